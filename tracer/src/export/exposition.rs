@@ -73,6 +73,8 @@ impl Latest {
         {
             return Ok(exposition.clone());
         }
+        // The old text goes first, so that there are never two.
+        *slot = None;
         let exposition = Arc::new(Exposition::new(make()?));
         *slot = Some((reading, exposition.clone()));
         Ok(exposition)

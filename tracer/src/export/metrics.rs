@@ -10,6 +10,7 @@ mod labels;
 mod openmetrics;
 mod pod;
 mod process;
+mod sample;
 mod tcp;
 mod text;
 mod zeros;

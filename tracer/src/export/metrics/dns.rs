@@ -1,6 +1,6 @@
 //! Lookups.
 
-use prometheus::proto::{Bucket, Histogram, MetricType, Summary};
+use prometheus::proto::{Bucket, Histogram, MetricType};
 use tracer_common::dns::{BUCKETS_NS, Cause, Counts, Outcome};
 
 use super::{families::Families, zeros::Kind};
@@ -113,17 +113,12 @@ pub fn pod(out: &mut Families, dns: &Counts, pod: [(&str, &str); 2]) {
             );
         }
     }
-    out.add(
+    out.summary(
         "pod_dns_lookup_duration_seconds",
         "From the first query to the answer, for the answered lookups of the pod.",
-        MetricType::SUMMARY,
         &pod,
-        |metric| {
-            let mut summary = Summary::default();
-            summary.set_sample_count(dns.answered());
-            summary.set_sample_sum(dns.duration_ns as f64 / 1e9);
-            metric.set_summary(summary);
-        },
+        dns.duration_ns as f64 / 1e9,
+        dns.answered(),
     );
     for (name, help, n) in [
         (

@@ -1,12 +1,14 @@
-//! Builds the text of metric families sample by sample. All samples at once, in the library's structures, would take several
-//! times the memory of the text for 250 pods, and the allocator would keep it.
+//! Builds the text of metric families sample by sample.
+//!
+//! The first sample of a family goes through the encoder of the format, which also writes the lines before it. Further samples
+//! look the same in both formats and are appended directly: the library's structures take ten allocations for each.
 
 use std::collections::HashMap;
 
 use anyhow::Result;
-use prometheus::proto::{Counter, Gauge, LabelPair, Metric, MetricFamily, MetricType};
+use prometheus::proto::{Counter, Gauge, LabelPair, Metric, MetricFamily, MetricType, Summary};
 
-use super::{openmetrics, text};
+use super::{openmetrics, sample, text};
 use crate::export::negotiate::Format;
 
 /// A label.
@@ -17,44 +19,21 @@ fn pair(name: &str, value: &str) -> LabelPair {
     pair
 }
 
-/// Samples of a family that are gathered before they are written. A sample takes several times the memory of its line.
-const WAITING: usize = 16;
-
-/// One family: the text so far, and the samples that are not written yet.
-struct Family {
-    waiting: MetricFamily,
-    text: String,
-}
-
-impl Family {
-    /// Writes the gathered samples.
-    fn write(&mut self, format: Format) -> Result<()> {
-        let mut text = match format {
-            Format::Text => text::encode(&self.waiting)?,
-            Format::OpenMetrics => openmetrics::encode(&self.waiting)?,
-        };
-        if !self.text.is_empty() {
-            text.drain(..head(&text));
-        }
-        self.text.push_str(&text);
-        self.waiting.mut_metric().clear();
-        Ok(())
+/// All names get the prefix `tracer_`, except those that start with `process_`.
+fn prefix(name: &str) -> &'static str {
+    if name.starts_with("process_") {
+        ""
+    } else {
+        "tracer_"
     }
-}
-
-/// Length of the lines before the first sample.
-fn head(text: &str) -> usize {
-    text.split_inclusive('\n')
-        .take_while(|line| line.starts_with('#'))
-        .map(str::len)
-        .sum()
 }
 
 /// Metric families in the order of their first sample, written as they come.
 pub struct Families {
     node: String,
     format: Format,
-    done: Vec<Family>,
+    /// The text of each family so far.
+    texts: Vec<String>,
     index: HashMap<&'static str, usize>,
     result: Result<()>,
 }
@@ -65,14 +44,13 @@ impl Families {
         Self {
             node: node.to_owned(),
             format,
-            done: Vec::new(),
+            texts: Vec::new(),
             index: HashMap::new(),
             result: Ok(()),
         }
     }
 
-    /// Adds a sample of any kind; `fill` sets its value. All names get the prefix `tracer_`, except those
-    /// that start with `process_`.
+    /// Adds a family of any kind, with its first sample; `fill` sets the value.
     pub fn add(
         &mut self,
         name: &'static str,
@@ -81,22 +59,6 @@ impl Families {
         labels: &[(&str, &str)],
         fill: impl FnOnce(&mut Metric),
     ) {
-        let index = *self.index.entry(name).or_insert_with(|| {
-            let mut waiting = MetricFamily::default();
-            let prefix = if name.starts_with("process_") {
-                ""
-            } else {
-                "tracer_"
-            };
-            waiting.set_name(format!("{prefix}{name}"));
-            waiting.set_help(help.to_owned());
-            waiting.set_field_type(kind);
-            self.done.push(Family {
-                waiting,
-                text: String::new(),
-            });
-            self.done.len() - 1
-        });
         let mut metric = Metric::default();
         metric.set_label(
             [("node", self.node.as_str())]
@@ -106,45 +68,122 @@ impl Families {
                 .collect(),
         );
         fill(&mut metric);
-        let family = &mut self.done[index];
-        family.waiting.mut_metric().push(metric);
-        if family.waiting.get_metric().len() == WAITING && self.result.is_ok() {
-            self.result = family.write(self.format);
+        let mut family = MetricFamily::default();
+        family.set_name(format!("{}{name}", prefix(name)));
+        family.set_help(help.to_owned());
+        family.set_field_type(kind);
+        family.set_metric(vec![metric]);
+        let text = match self.format {
+            Format::Text => text::encode(&family),
+            Format::OpenMetrics => openmetrics::encode(&family),
+        };
+        match text {
+            Ok(text) => {
+                let earlier = self.index.insert(name, self.texts.len());
+                debug_assert!(earlier.is_none(), "{name} is added twice");
+                self.texts.push(text);
+            }
+            Err(error) => self.result = Err(error),
         }
+    }
+
+    /// Appends a line for each suffix of the name. False if the family does not exist yet.
+    fn append(&mut self, name: &str, labels: &[(&str, &str)], values: &[(&str, f64)]) -> bool {
+        let Some(index) = self.index.get(name) else {
+            return false;
+        };
+        for (suffix, value) in values {
+            let labels = [("node", self.node.as_str())]
+                .into_iter()
+                .chain(labels.iter().copied());
+            sample::write(
+                &mut self.texts[*index],
+                &[prefix(name), name, suffix],
+                labels,
+                *value,
+            );
+        }
+        true
     }
 
     /// Adds a sample of a counter.
     pub fn counter(&mut self, name: &'static str, help: &str, labels: &[(&str, &str)], value: u64) {
-        self.add(name, help, MetricType::COUNTER, labels, |metric| {
-            let mut counter = Counter::default();
-            counter.set_value(value as f64);
-            metric.set_counter(counter);
-        });
+        if !self.append(name, labels, &[("", value as f64)]) {
+            self.add(name, help, MetricType::COUNTER, labels, |metric| {
+                let mut counter = Counter::default();
+                counter.set_value(value as f64);
+                metric.set_counter(counter);
+            });
+        }
     }
 
     /// Adds a sample of a gauge.
     pub fn gauge(&mut self, name: &'static str, help: &str, labels: &[(&str, &str)], value: f64) {
-        self.add(name, help, MetricType::GAUGE, labels, |metric| {
-            let mut gauge = Gauge::default();
-            gauge.set_value(value);
-            metric.set_gauge(gauge);
-        });
+        if !self.append(name, labels, &[("", value)]) {
+            self.add(name, help, MetricType::GAUGE, labels, |metric| {
+                let mut gauge = Gauge::default();
+                gauge.set_value(value);
+                metric.set_gauge(gauge);
+            });
+        }
+    }
+
+    /// Adds a sample of a summary without quantiles.
+    pub fn summary(
+        &mut self,
+        name: &'static str,
+        help: &str,
+        labels: &[(&str, &str)],
+        sum: f64,
+        count: u64,
+    ) {
+        if !self.append(name, labels, &[("_sum", sum), ("_count", count as f64)]) {
+            self.add(name, help, MetricType::SUMMARY, labels, |metric| {
+                let mut summary = Summary::default();
+                summary.set_sample_sum(sum);
+                summary.set_sample_count(count);
+                metric.set_summary(summary);
+            });
+        }
     }
 
     /// The text of all.
-    pub fn finish(self) -> Result<String> {
+    pub fn finish(mut self) -> Result<String> {
         self.result?;
-        let mut all = String::new();
-        for mut family in self.done {
-            if !family.waiting.get_metric().is_empty() {
-                family.write(self.format)?;
-            }
-            all.push_str(&family.text);
-        }
         if self.format == Format::OpenMetrics {
-            all.push_str(openmetrics::END);
+            self.texts.push(openmetrics::END.to_owned());
         }
-        all.shrink_to_fit();
-        Ok(all)
+        Ok(self.texts.concat())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    proptest! {
+        #[test]
+        fn a_further_sample_is_written_as_the_library_writes_the_first(
+            label in "[\\\\\"\n{}=, #aé]{0,12}",
+            counted in prop_oneof![0..1000_u64, any::<u64>()],
+            measured in prop_oneof![any::<f64>(), Just(f64::INFINITY), Just(f64::NAN)],
+        ) {
+            let samples = |times: usize| {
+                let mut families = Families::new(&label, Format::Text);
+                let labels = [("pod", label.as_str())];
+                for _ in 0..times {
+                    families.counter("lost_total", "Lost.", &labels, counted);
+                    families.gauge("age", "Age.", &labels, measured);
+                    families.summary("took_seconds", "Took.", &labels, measured, counted);
+                }
+                let text = families.finish().unwrap();
+                let lines = text.lines().filter(|line| !line.starts_with('#'));
+                lines.map(str::to_owned).collect::<Vec<String>>()
+            };
+            let once = samples(1);
+            prop_assert_eq!(samples(2), [0, 0, 1, 1, 2, 3, 2, 3].map(|line| once[line].clone()));
+        }
     }
 }

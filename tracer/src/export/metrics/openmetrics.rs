@@ -8,10 +8,12 @@
 //! - quotes in help are escaped;
 //! - the end is marked.
 
-use std::fmt::{self, Display, Formatter, Write as _};
+use std::fmt::Write as _;
 
 use anyhow::{Result, bail};
 use prometheus::proto::{Metric, MetricFamily, MetricType};
+
+use super::sample;
 
 /// Base units that end a family's name.
 const UNITS: [&str; 3] = ["seconds", "bytes", "ratio"];
@@ -44,32 +46,34 @@ pub fn encode(family: &MetricFamily) -> Result<String> {
     if let Some(unit) = unit {
         writeln!(out, "# UNIT {name} {unit}")?;
     }
-    writeln!(out, "# HELP {name} {}", Escaped(family.help()))?;
+    write!(out, "# HELP {name} ")?;
+    sample::escape(out, family.help());
+    out.push('\n');
     for metric in family.get_metric() {
         let mut sample = |suffix: &str, le: Option<f64>, value: f64| {
-            write_sample(out, [name, suffix], metric, le, value)
+            write_sample(out, [name, suffix], metric, le, value);
         };
         match family.get_field_type() {
-            MetricType::COUNTER => sample(suffix, None, metric.get_counter().get_value())?,
-            MetricType::GAUGE => sample(suffix, None, metric.get_gauge().get_value())?,
+            MetricType::COUNTER => sample(suffix, None, metric.get_counter().get_value()),
+            MetricType::GAUGE => sample(suffix, None, metric.get_gauge().get_value()),
             MetricType::HISTOGRAM => {
                 let histogram = metric.get_histogram();
                 for bucket in histogram.get_bucket() {
                     let (bound, below) = (bucket.upper_bound(), bucket.cumulative_count());
-                    sample("_bucket", Some(bound), below as f64)?;
+                    sample("_bucket", Some(bound), below as f64);
                 }
                 let count = histogram.get_sample_count() as f64;
-                sample("_bucket", Some(f64::INFINITY), count)?;
-                sample("_sum", None, histogram.get_sample_sum())?;
-                sample("_count", None, count)?;
+                sample("_bucket", Some(f64::INFINITY), count);
+                sample("_sum", None, histogram.get_sample_sum());
+                sample("_count", None, count);
             }
             MetricType::SUMMARY => {
                 let summary = metric.get_summary();
                 if !summary.get_quantile().is_empty() {
                     bail!("{full} has quantiles, which no metric of tracer's has");
                 }
-                sample("_sum", None, summary.sample_sum())?;
-                sample("_count", None, summary.sample_count() as f64)?;
+                sample("_sum", None, summary.sample_sum());
+                sample("_count", None, summary.sample_count() as f64);
             }
             MetricType::UNTYPED => bail!("{full} has no type"),
         }
@@ -77,77 +81,16 @@ pub fn encode(family: &MetricFamily) -> Result<String> {
     Ok(text)
 }
 
-fn write_sample(
-    out: &mut String,
-    name: [&str; 2],
-    metric: &Metric,
-    le: Option<f64>,
-    value: f64,
-) -> fmt::Result {
-    out.push_str(name[0]);
-    out.push_str(name[1]);
-    let mut before = '{';
-    for label in metric.get_label() {
-        write!(
-            out,
-            "{before}{}=\"{}\"",
-            label.name(),
-            Escaped(label.value())
-        )?;
-        before = ',';
-    }
-    if let Some(bound) = le {
-        write!(out, "{before}le=\"{}\"", Bound(bound))?;
-        before = ',';
-    }
-    if before == ',' {
-        out.push('}');
-    }
-    writeln!(out, " {}", Number(value))
-}
-
-/// Text of a label's value or of help.
-struct Escaped<'a>(&'a str);
-
-impl Display for Escaped<'_> {
-    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        let mut rest = self.0;
-        while let Some(at) = rest.find(['\\', '"', '\n']) {
-            f.write_str(&rest[..at])?;
-            f.write_str(match rest.as_bytes()[at] {
-                b'\\' => "\\\\",
-                b'"' => "\\\"",
-                _ => "\\n",
-            })?;
-            rest = &rest[at + 1..];
-        }
-        f.write_str(rest)
-    }
-}
-
-/// A value.
-struct Number(f64);
-
-impl Display for Number {
-    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        match self.0 {
-            f64::INFINITY => f.write_str("+Inf"),
-            f64::NEG_INFINITY => f.write_str("-Inf"),
-            number => write!(f, "{number}"),
-        }
-    }
-}
-
-/// A bucket's bound: `1.0`, where a value may be `1`.
-struct Bound(f64);
-
-impl Display for Bound {
-    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        match self.0 {
-            f64::INFINITY => f.write_str("+Inf"),
-            bound => write!(f, "{bound:?}"),
-        }
-    }
+fn write_sample(out: &mut String, name: [&str; 2], metric: &Metric, le: Option<f64>, value: f64) {
+    // A bucket's bound is `1.0`, where a value may be `1`.
+    let le = le.map(|bound| match bound {
+        f64::INFINITY => "+Inf".to_owned(),
+        bound => format!("{bound:?}"),
+    });
+    let labels = metric.get_label().iter();
+    let labels = labels.map(|label| (label.name(), label.value()));
+    let labels = labels.chain(le.as_deref().map(|bound| ("le", bound)));
+    sample::write(out, &name, labels, value);
 }
 
 #[cfg(test)]
