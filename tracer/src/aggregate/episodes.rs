@@ -4,7 +4,7 @@
 use std::time::{Duration, SystemTime};
 
 use super::window::{Attempts, Window};
-use crate::event::Trouble;
+use crate::event::{Signal, Trouble};
 
 /// Time without a failure that ends an episode. Longer than a minute, so that the failures of a cron job that runs every
 /// minute are one episode.
@@ -34,7 +34,7 @@ pub struct Episode {
     pub recent: Attempts,
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 struct Track {
     kind: Trouble,
     /// As of the last reading.
@@ -54,54 +54,96 @@ struct Failed {
     base: Attempts,
 }
 
+impl Track {
+    fn new(kind: Trouble) -> Self {
+        Self {
+            kind,
+            totals: Attempts::default(),
+            window: Window::default(),
+            failed: None,
+        }
+    }
+
+    fn note(&mut self, totals: Attempts, (second, span): (u64, u64), now: SystemTime) {
+        if totals.failed > self.totals.failed {
+            let lasts =
+                |failed: &Failed| second.saturating_sub(failed.last_second) < CALM.as_secs();
+            let (first, base) = match self.failed.filter(lasts) {
+                Some(failed) => (failed.first, failed.base),
+                None => (now, self.totals),
+            };
+            self.failed = Some(Failed {
+                first,
+                last: now,
+                last_second: second,
+                base,
+            });
+        }
+        self.window.note(second, totals, span);
+        self.totals = totals;
+    }
+}
+
+/// True if the failures of both kinds are shares of the same attempts.
+fn share_attempts(one: Trouble, other: Trouble) -> bool {
+    one == other || one.signal() == other.signal() && one.signal() != Signal::Neighbour
+}
+
 /// The episodes of one owner, or of the node.
 #[derive(Debug, Default)]
 pub struct Episodes {
+    /// The kinds that have failed, in the order of the observations.
     tracks: Vec<Track>,
+    /// Attempts without failures, once for all kinds that share them. At its first failure a kind continues a copy. Most kinds
+    /// never fail, and the window of a busy pod takes 1.5 kB.
+    attempts: Vec<Track>,
 }
 
 impl Episodes {
-    /// Adds a reading.
+    /// Adds a reading. The observations come in the same order each time, and those of one signal together.
     pub fn note(
         &mut self,
         observations: impl IntoIterator<Item = Observation>,
-        (second, span): (u64, u64),
+        seconds: (u64, u64),
         now: SystemTime,
     ) {
-        for (place, Observation { kind, totals }) in observations.into_iter().enumerate() {
-            // The observations come in the same order each time.
-            let is_it = |track: &Track| track.kind == kind;
-            let index = if self.tracks.get(place).is_some_and(is_it) {
-                Some(place)
-            } else {
-                self.tracks.iter().position(is_it)
+        let observations: Vec<Observation> = observations.into_iter().collect();
+        let mut next = 0;
+        for group in observations.chunk_by(|a, b| share_attempts(a.kind, b.kind)) {
+            let Observation { kind, totals } = group[0];
+            let index = match self.attempts.iter().position(|of| of.kind == kind) {
+                Some(index) => index,
+                None if group.iter().all(|of| of.totals == Attempts::default()) => continue,
+                None => {
+                    self.attempts.push(Track::new(kind));
+                    self.attempts.len() - 1
+                }
             };
-            let index = index.unwrap_or_else(|| {
-                self.tracks.push(Track {
-                    kind,
-                    totals: Attempts::default(),
-                    window: Window::default(),
-                    failed: None,
-                });
-                self.tracks.len() - 1
-            });
-            let track = &mut self.tracks[index];
-            if totals.failed > track.totals.failed {
-                let lasts =
-                    |failed: &Failed| second.saturating_sub(failed.last_second) < CALM.as_secs();
-                let (first, base) = match track.failed.filter(lasts) {
-                    Some(failed) => (failed.first, failed.base),
-                    None => (now, track.totals),
-                };
-                track.failed = Some(Failed {
-                    first,
-                    last: now,
-                    last_second: second,
-                    base,
-                });
+            let attempts = &mut self.attempts[index];
+            for &Observation { kind, totals } in group {
+                if self.tracks.get(next).is_none_or(|track| track.kind != kind) {
+                    if totals.failed == 0 {
+                        continue;
+                    }
+                    self.tracks.insert(
+                        next,
+                        Track {
+                            kind,
+                            ..attempts.clone()
+                        },
+                    );
+                }
+                self.tracks[next].note(totals, seconds, now);
+                next += 1;
             }
-            track.window.note(second, totals, span);
-            track.totals = totals;
+            attempts.note(
+                Attempts {
+                    failed: 0,
+                    ..totals
+                },
+                seconds,
+                now,
+            );
         }
     }
 
@@ -126,6 +168,8 @@ impl Episodes {
 
 #[cfg(test)]
 mod tests {
+    use tracer_common::dns::Cause;
+
     use super::*;
     use crate::event::Family;
 
@@ -148,6 +192,33 @@ mod tests {
 
     fn counts(all: u64, failed: u64) -> Attempts {
         Attempts { all, failed }
+    }
+
+    #[test]
+    fn a_cause_that_fails_late_knows_the_attempts_before() {
+        let kinds = [Cause::NoAnswer, Cause::Server, Cause::Netfilter].map(Trouble::Dns);
+        let mut episodes = Episodes::default();
+        for (second, all, failed) in [(1, 10, [0, 0, 0]), (30, 50, [0, 0, 4]), (70, 60, [2, 0, 4])]
+        {
+            let observations = kinds
+                .into_iter()
+                .zip(failed)
+                .map(|(kind, failed)| Observation {
+                    kind,
+                    totals: counts(all, failed),
+                });
+            episodes.note(observations, (second, 60), SystemTime::UNIX_EPOCH);
+        }
+        let found: Vec<_> = episodes
+            .all()
+            .map(|e| (e.kind, e.whole, e.recent))
+            .collect();
+        let expected = [
+            (kinds[0], counts(10, 2), counts(50, 2)),
+            (kinds[2], counts(50, 4), counts(50, 4)),
+        ];
+        assert_eq!(found, expected);
+        assert_eq!((episodes.tracks.len(), episodes.attempts.len()), (2, 1));
     }
 
     #[test]

@@ -292,6 +292,7 @@ impl<K: Copy + Eq + Hash, C: Additive> Ledger<K, C> {
     /// Figures by owner.
     pub fn totals(&self) -> HashMap<Arc<Owner>, C> {
         let mut totals = self.attributed.all.clone();
+        totals.reserve(self.keys.len());
         for entry in self.keys.values() {
             if let Some(owner) = &entry.owner {
                 let share = entry.share();
@@ -301,22 +302,22 @@ impl<K: Copy + Eq + Hash, C: Additive> Ledger<K, C> {
         totals
     }
 
-    /// The same without the counts from before this agent's start, because nobody knows when those came.
-    pub fn grown(&self) -> HashMap<Arc<Owner>, C> {
-        let mut grown = self.totals();
-        for (owner, share) in &mut grown {
-            if let Some(before) = self.attributed.before.get(owner) {
-                *share = share.since(before);
+    /// The part of them from before this agent's start. It belongs to no window, because nobody knows when it was counted.
+    pub fn before(&self) -> HashMap<Arc<Owner>, C> {
+        let mut before = self.attributed.before.clone();
+        for entry in self
+            .keys
+            .values()
+            .filter(|entry| entry.found != C::default())
+        {
+            if let Some(owner) = &entry.owner {
+                before
+                    .entry(owner.clone())
+                    .or_default()
+                    .plus(&entry.before());
             }
         }
-        for entry in self.keys.values() {
-            if let Some(owner) = &entry.owner
-                && let Some(share) = grown.get_mut(owner)
-            {
-                *share = share.since(&entry.before());
-            }
-        }
-        grown
+        before
     }
 
     /// Events whose owner is not known yet.

@@ -355,36 +355,37 @@ impl Aggregate {
             let figures = node.owners.entry(owner.clone()).or_default();
             figures.dead_attempts.clone_from(attempts);
         }
-        self.windows
-            .retain(|owner, _| node.owners.contains_key(owner));
-        let grown = self.grown();
-        let nothing = Figures::default();
-        for (owner, figures) in &mut node.owners {
-            let windows = self.windows.entry(owner.clone()).or_default();
-            let grown = grown.get(owner).unwrap_or(&nothing);
-            windows.note((second, span), figures, grown);
-        }
+        self.note_windows(&mut node, (second, span));
         self.reading = reading;
         self.figures = Arc::new(node);
     }
 
-    /// The counters that windows use, by owner, since this agent's start.
-    fn grown(&self) -> HashMap<Arc<Owner>, Figures> {
-        let mut all: HashMap<Arc<Owner>, Figures> = HashMap::new();
-        for (owner, counts) in self.neigh.grown().into_iter().chain(self.forwarded.grown()) {
-            all.entry(owner).or_default().neigh.plus(&counts);
+    /// Gives each owner's windows what was counted since this agent's start, and sets the owner's ratios and episodes.
+    fn note_windows(&mut self, node: &mut NodeFigures, seconds: (u64, u64)) {
+        let (neigh, forwarded) = (self.neigh.before(), self.forwarded.before());
+        let (dns, tcp) = (self.dns.before(), self.tcp.before());
+        let (lost, lost_before) = (self.receivers.totals(), self.receivers.before());
+        for (owner, figures) in &mut node.owners {
+            let mut before = Figures {
+                neigh: of_owner(&neigh, owner),
+                dns: of_owner(&dns, owner),
+                tcp: of_owner(&tcp, owner),
+                ..Figures::default()
+            };
+            before.neigh.plus(&of_owner(&forwarded, owner));
+            let mut grown = figures.since(&before);
+            if let Some(lost) = lost.get(owner) {
+                grown
+                    .receive_drops
+                    .insert(None, lost.since(&of_owner(&lost_before, owner)));
+            }
+            let windows = self.windows.entry(owner.clone()).or_default();
+            windows.note(seconds, figures, &grown);
         }
-        for (owner, counts) in self.dns.grown() {
-            all.entry(owner).or_default().dns = counts;
+        if self.windows.len() > node.owners.len() {
+            self.windows
+                .retain(|owner, _| node.owners.contains_key(owner));
         }
-        for (owner, counts) in self.tcp.grown() {
-            all.entry(owner).or_default().tcp = counts;
-        }
-        for (owner, dropped) in self.receivers.grown() {
-            let figures = all.entry(owner).or_default();
-            figures.receive_drops.insert(None, dropped);
-        }
-        all
     }
 
     /// Adds new counts to their owners, by port and by reason.
@@ -414,6 +415,10 @@ impl Aggregate {
         }
         self.reasons.add_up(second);
     }
+}
+
+fn of_owner<C: Additive>(all: &HashMap<Arc<Owner>, C>, owner: &Owner) -> C {
+    all.get(owner).copied().unwrap_or_default()
 }
 
 fn without_reason(key: &drops::Key) -> drops::Key {

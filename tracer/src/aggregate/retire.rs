@@ -61,16 +61,17 @@ impl Aggregate {
         let reading = &self.reading;
         let gone = &mut self.gone;
         let units = resolver.units();
+        let alive = resolver.owners();
         for owner in &self.admitted {
-            if resolver.is_alive(owner) || units.contains(owner) {
+            if alive.contains(owner) || units.contains(owner) {
                 gone.remove(owner);
             } else {
                 gone.entry(owner.clone()).or_insert(now);
             }
         }
         let ended = |owner: &Owner| {
-            gone.iter()
-                .any(|(o, since)| **o == *owner && now.duration_since(*since) >= ledger::GRACE)
+            gone.get(owner)
+                .is_some_and(|since| now.duration_since(*since) >= ledger::GRACE)
         };
         let crowded = |keys: usize| keys >= CROWDED;
         let idle = |crowded| {

@@ -12,7 +12,7 @@ pub struct Attempts {
 }
 
 /// Running totals, one for each second in which they changed.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct Window {
     seconds: VecDeque<(u64, Attempts)>,
     /// The totals at the window's beginning.

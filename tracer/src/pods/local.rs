@@ -2,7 +2,7 @@
 //! (Host processes get the name of their systemd unit in the resolver, from the cgroup.)
 
 use std::{
-    collections::HashMap,
+    collections::{HashMap, HashSet},
     fs, io,
     path::{Path, PathBuf},
     time::{Duration, Instant, SystemTime},
@@ -62,7 +62,10 @@ impl PodSource for Local {
         if let Ok(entries) = fs::read_dir(DIRECTORY) {
             for entry in entries.flatten() {
                 let path = entry.path();
-                if let Some(inode) = netns::inode(&path) {
+                // One system call for a namespace that is known already.
+                let known = entry.metadata().ok().map(|file| netns::inode_of(&file));
+                let known = known.filter(|inode| self.inside.contains_key(inode));
+                if let Some(inode) = known.or_else(|| netns::inode(&path)) {
                     let name = entry.file_name().to_string_lossy().into_owned();
                     found.push((name, path, inode));
                 }
@@ -102,8 +105,8 @@ impl Local {
         addresses: bool,
         look_inside: impl Fn(&Path) -> io::Result<Inside>,
     ) {
-        self.inside
-            .retain(|inode, _| found.iter().any(|(_, _, i)| i == inode));
+        let present: HashSet<&Inode> = found.iter().map(|(_, _, inode)| inode).collect();
+        self.inside.retain(|inode, _| present.contains(inode));
         for (_, path, inode) in found {
             let known = self.inside.get(inode);
             let wanted = known.is_none_or(|known| {

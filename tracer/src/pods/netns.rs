@@ -37,8 +37,12 @@ pub(super) fn inode(path: &Path) -> Option<Inode> {
     if statfs(path).ok()?.f_type as u64 != NSFS_MAGIC {
         return None;
     }
-    let metadata = fs::metadata(path).ok()?;
-    Some((metadata.ino(), metadata.ctime(), metadata.ctime_nsec()))
+    Some(inode_of(&fs::metadata(path).ok()?))
+}
+
+/// The same of any file.
+pub(super) fn inode_of(file: &fs::Metadata) -> Inode {
+    (file.ino(), file.ctime(), file.ctime_nsec())
 }
 
 /// Reads the cookie and the addresses of the namespace at `path`, from inside. Fails as [`run_inside`].

@@ -302,12 +302,10 @@ impl Resolver {
             .flat_map(|pod| pod.addresses.iter().copied())
     }
 
-    /// True if a source still reports this owner.
-    pub fn is_alive(&self, owner: &Owner) -> bool {
-        self.sources
-            .iter()
-            .flat_map(|s| &s.records)
-            .any(|pod| *pod.owner == *owner)
+    /// The owners that a source still reports.
+    pub fn owners(&self) -> HashSet<&Arc<Owner>> {
+        let records = self.sources.iter().flat_map(|s| &s.records);
+        records.map(|pod| &pod.owner).collect()
     }
 
     /// The current units of the host, as the owners that [`Self::resolve`] returns for them.
