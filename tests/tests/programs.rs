@@ -1,10 +1,18 @@
 //! The eBPF programs themselves, as they go into the binary and as the running kernel takes them.
 
+use std::net::{Ipv4Addr, TcpStream};
+use std::process::Command;
+use std::time::Duration;
+
+use aya::programs::loaded_programs;
 use tests::doctor::Doctor;
 use tests::host::HostLock;
-use tests::process::tracer_path;
+use tests::mechanisms::agent_without;
+use tests::process::{run, tracer_path};
 use tests::stack::{self, LIMIT};
 use tests::verified::{self, Instructions};
+use tests::wait::ensure;
+use tests::{Lab, eventually};
 
 /// Kernels before 6.9 add frames up with more rounding: what loads here might not load there.
 #[test]
@@ -12,11 +20,13 @@ fn no_program_takes_more_stack_than_older_kernels_give() {
     let bytes = std::fs::read(tracer_path()).expect("tracer is built");
     let stacks = stack::of_programs(&bytes).expect("the binary holds the programs");
     assert!(stacks.len() > 10, "{stacks:?}");
-    for (program, stack) in stacks {
+    for (program, stack) in &stacks {
         eprintln!(
             "{program}: {} bytes, {} before 6.9",
             stack.bytes, stack.before_6_9
         );
+    }
+    for (program, stack) in stacks {
         assert!(stack.before_6_9 <= LIMIT, "{program}: {stack:?}");
     }
 }
@@ -67,4 +77,44 @@ fn verified_instructions_of_the_mixture_in_between_are_near_what_is_recorded() {
     }
     assert!(!has("walk") && !has("conntrack_begin"), "{found:?}");
     verified::check(NEW, &found);
+}
+
+/// The kernel shows the program as it runs it: each direct read is one call less.
+#[test]
+fn kernel_memory_is_read_directly_where_possible_and_by_the_helper_after_a_refusal() {
+    const LIMIT: Duration = Duration::from_secs(10);
+    let lab = Lab::new();
+    let calls = |without: &str| {
+        let agent = agent_without(&format!("TRACER_WITHOUT={without}"), &[]);
+        let refused = lab
+            .hub
+            .run(|| TcpStream::connect((Ipv4Addr::LOCALHOST, 9)).is_err());
+        assert!(refused, "the lab failed");
+        eventually(LIMIT, || {
+            let counted = agent
+                .metrics()
+                .count("tracer_pod_connects_total", &lab.hub.labels());
+            ensure(counted == 1, || format!("without {without}: {counted}"))
+        });
+        let programs = loaded_programs().flatten();
+        let newest = programs
+            .filter(|program| program.name() == b"tcp_state")
+            .map(|program| program.id())
+            .max();
+        let id = newest.expect("it is loaded").to_string();
+        let code = run(
+            Command::new("bpftool").args(["prog", "dump", "xlated", "id", &id]),
+            LIMIT,
+        );
+        assert!(code.status.success(), "{}", code.stderr);
+        agent.stop_cleanly();
+        code.stdout.matches("(85) call").count()
+    };
+    let types = std::fs::read("/sys/kernel/btf/vmlinux").expect("the kernel has BTF");
+    let can_cast = types
+        .split(|byte| *byte == 0)
+        .any(|name| name == b"bpf_rdonly_cast");
+    let by_helper = calls("bpf_rdonly_cast");
+    assert_eq!(calls("") < by_helper, can_cast);
+    assert_eq!(calls("link:bpf_rdonly_cast"), by_helper);
 }

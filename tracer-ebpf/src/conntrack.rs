@@ -24,7 +24,7 @@ use tracer_common::{
 use crate::{
     layout::*,
     maps::{CONNTRACK_REFUSALS, POD_ADDRESSES, THIS_CPU},
-    util::{net_cookie, read},
+    util::{net_cookie, read, read_fast},
 };
 
 /// `IP_CT_ESTABLISHED`, `IP_CT_NEW`.
@@ -51,12 +51,12 @@ fn try_original_destination(packet: u64, family: u16, server: &mut Server) -> Op
     if OFF_SK_BUFF_NFCT.load() == ABSENT || OFF_NF_CONN_STATUS.load() == ABSENT {
         return None;
     }
-    let nfct = read::<u64>(packet, OFF_SK_BUFF_NFCT.load())?;
+    let nfct = read_fast::<u64>(packet, OFF_SK_BUFF_NFCT.load())?;
     let (connection, info) = (nfct & !7, nfct & 7);
     if connection == 0 || info >= REPLY {
         return None;
     }
-    if read::<u64>(connection, OFF_NF_CONN_STATUS.load())? & DST_NAT == 0 {
+    if read_fast::<u64>(connection, OFF_NF_CONN_STATUS.load())? & DST_NAT == 0 {
         return None;
     }
     // The tuple is all zero but for what is set: IPv4 has the first word.
@@ -72,12 +72,12 @@ pub fn ends_of_answer(packet: u64, family: u16) -> Option<(Server, Server)> {
     if OFF_SK_BUFF_NFCT.load() == ABSENT || OFF_NF_CONN_STATUS.load() == ABSENT {
         return None;
     }
-    let nfct = read::<u64>(packet, OFF_SK_BUFF_NFCT.load())?;
+    let nfct = read_fast::<u64>(packet, OFF_SK_BUFF_NFCT.load())?;
     let (connection, info) = (nfct & !7, nfct & 7);
     if connection == 0 || !matches!(info, REPLY | RELATED_REPLY) {
         return None;
     }
-    if read::<u64>(connection, OFF_NF_CONN_STATUS.load())? & (SRC_NAT | DST_NAT) == 0 {
+    if read_fast::<u64>(connection, OFF_NF_CONN_STATUS.load())? & (SRC_NAT | DST_NAT) == 0 {
         return None;
     }
     let client = Server {

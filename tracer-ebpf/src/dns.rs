@@ -37,6 +37,7 @@ pub use self::{
 };
 use crate::{
     conntrack,
+    drops::accept_queue::drops_unaccepted,
     log::log,
     packet::{self, Carrier},
     util::is_active,
@@ -44,7 +45,7 @@ use crate::{
 
 #[cgroup_skb(egress)]
 pub fn dns_egress(ctx: SkBuffContext) -> i32 {
-    if let Some(carrier) = packet::carrier::<true>(&ctx) {
+    if let Some(carrier) = packet::carrier::<true>(&ctx, || ()) {
         let mut query = Query::default();
         if carrier.over_tcp {
             stream::on_egress(&ctx, &carrier, &mut query);
@@ -57,7 +58,10 @@ pub fn dns_egress(ctx: SkBuffContext) -> i32 {
 
 #[cgroup_skb(ingress)]
 pub fn dns_ingress(ctx: SkBuffContext) -> i32 {
-    if let Some(carrier) = packet::carrier::<false>(&ctx) {
+    let on_syn = || {
+        drops_unaccepted(ctx.skb.skb);
+    };
+    if let Some(carrier) = packet::carrier::<false>(&ctx, on_syn) {
         let mut answer = Answer::default();
         if carrier.over_tcp {
             stream::on_ingress(&ctx, &carrier, &mut answer);

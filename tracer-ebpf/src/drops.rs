@@ -35,7 +35,7 @@ use crate::{
     layout::*,
     maps::REASONS,
     neigh,
-    util::{hide_from_verifier, is_active, read},
+    util::{hide_from_verifier, is_active, read, read_fast},
 };
 
 #[raw_tracepoint(tracepoint = "kfree_skb")]
@@ -53,7 +53,7 @@ fn try_kfree_skb(ctx: &RawTracePointContext) -> Option<()> {
     let reason = if has_reason {
         // Through memory: the verifier wants fixed offsets into the arguments, and LLVM makes a
         // computed one of any choice between two.
-        read::<u32>(ctx.as_ptr() as u64, ARG_DROP_REASON.load() * 8)?
+        read_fast::<u32>(ctx.as_ptr() as u64, ARG_DROP_REASON.load() * 8)?
     } else {
         MAX_REASONS
     };

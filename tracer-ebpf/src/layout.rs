@@ -138,6 +138,10 @@ pub static SILENT_PORTS: Global<[u16; tracer_common::tcp::MAX_SILENT_PORTS]> =
 #[unsafe(no_mangle)]
 pub static STREAM_MESSAGES: Global<u32> = Global::new(8);
 
+/// The type that `bpf_rdonly_cast` casts addresses to, by its id in the kernel's BTF. 0: the kernel cannot cast.
+#[unsafe(no_mangle)]
+pub static CAST_TYPE: Global<u32> = Global::new(0);
+
 /// Identifies this object with its parameters: see the map `ACTIVE`.
 #[unsafe(no_mangle)]
 pub static BUILD: Global<u64> = Global::new(0);

@@ -8,7 +8,7 @@ use aya_ebpf::{
 };
 use tracer_common::{AF_INET, AF_INET6, dns::MAX_PORTS};
 
-use crate::{drops::accept_queue::drops_unaccepted, layout::DNS_PORTS};
+use crate::layout::DNS_PORTS;
 
 const IPPROTO_TCP: u8 = 6;
 const IPPROTO_UDP: u8 = 17;
@@ -120,9 +120,12 @@ pub fn is_dns_port(port: u16) -> bool {
 }
 
 /// The packet's ports and what follows its headers, if it may carry a DNS message. Other packets, TCP above all, leave here
-/// as soon as possible. `TO_SERVER`: the packet leaves its socket; else it arrives.
+/// as soon as possible. `TO_SERVER`: the packet leaves its socket; else it arrives. `on_syn` is called if it asks for a connection.
 #[inline(always)]
-pub fn carrier<const TO_SERVER: bool>(ctx: &SkBuffContext) -> Option<Carrier> {
+pub fn carrier<const TO_SERVER: bool>(
+    ctx: &SkBuffContext,
+    on_syn: impl FnOnce(),
+) -> Option<Carrier> {
     let skb: *mut __sk_buff = ctx.skb.skb;
     // SAFETY: the verifier knows the context's fields; data begins with the IP header.
     let (start, end) = unsafe { ((*skb).data as usize, (*skb).data_end as usize) };
@@ -138,7 +141,7 @@ pub fn carrier<const TO_SERVER: bool>(ctx: &SkBuffContext) -> Option<Carrier> {
             // SAFETY: bounds checked above.
             let protocol = unsafe { *((start + 9) as *const u8) };
             if protocol == IPPROTO_TCP && first & 0xf == 5 {
-                return segment::<TO_SERVER>(skb, AF_INET, start, 20, end);
+                return segment::<TO_SERVER>(on_syn, AF_INET, start, 20, end);
             }
             if protocol != IPPROTO_UDP {
                 return None;
@@ -166,7 +169,7 @@ pub fn carrier<const TO_SERVER: bool>(ctx: &SkBuffContext) -> Option<Carrier> {
             // SAFETY: bounds checked above.
             let protocol = unsafe { *((start + 6) as *const u8) };
             if protocol == IPPROTO_TCP {
-                return segment::<TO_SERVER>(skb, AF_INET6, start, 40, end);
+                return segment::<TO_SERVER>(on_syn, AF_INET6, start, 40, end);
             }
             if protocol != IPPROTO_UDP {
                 return None;
@@ -191,7 +194,7 @@ pub fn carrier<const TO_SERVER: bool>(ctx: &SkBuffContext) -> Option<Carrier> {
 /// A segment between a client and a DNS port. The kernel keeps its headers in the linear part.
 #[inline(always)]
 fn segment<const TO_SERVER: bool>(
-    skb: *mut __sk_buff,
+    on_syn: impl FnOnce(),
     family: u16,
     start: usize,
     ip_header: usize,
@@ -204,8 +207,8 @@ fn segment<const TO_SERVER: bool>(
     // SAFETY: bounds checked above.
     let [source, destination] = unsafe { *(at as *const [u16; 2]) };
     // SAFETY: as above.
-    if !TO_SERVER && unsafe { *((at + 13) as *const u8) } & SYN_ACK_RST == SYN {
-        drops_unaccepted(skb);
+    if unsafe { *((at + 13) as *const u8) } & SYN_ACK_RST == SYN {
+        on_syn();
     }
     let (source_port, destination_port) = (u16::from_be(source), u16::from_be(destination));
     if !is_dns_port(if TO_SERVER {

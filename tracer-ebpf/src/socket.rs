@@ -1,6 +1,9 @@
 //! Reads a socket (`struct sock`), for all hooks.
 
-use crate::{layout::*, util::read};
+use crate::{
+    layout::*,
+    util::{read, read_fast},
+};
 
 /// The root's id in cgroup2.
 const ROOT: u64 = 1;
@@ -9,10 +12,10 @@ const ROOT: u64 = 1;
 /// cgroup1 keep there; it stands for the root, as no pointer does (include/linux/cgroup-defs.h, sock_cgroup_ptr).
 #[inline(always)]
 pub fn cgroup_id(sk: u64) -> u64 {
-    read::<u64>(sk, OFF_SOCK_CGROUP.load())
+    read_fast::<u64>(sk, OFF_SOCK_CGROUP.load())
         .filter(|cgroup| cgroup & 3 == 0)
-        .and_then(|cgroup| read::<u64>(cgroup, OFF_CGROUP_KN.load()))
-        .and_then(|node| read(node, OFF_KERNFS_NODE_ID.load()))
+        .and_then(|cgroup| read_fast::<u64>(cgroup, OFF_CGROUP_KN.load()))
+        .and_then(|node| read_fast(node, OFF_KERNFS_NODE_ID.load()))
         .unwrap_or(ROOT)
 }
 

@@ -41,7 +41,7 @@ use crate::{
     layout::*,
     maps::{ALREADY_COUNTED, CONNECTING},
     peer, quota, ring,
-    util::{add, is_active, read},
+    util::{add, is_active, read, read_fast, task_name},
 };
 
 const IPPROTO_TCP: u16 = 6;
@@ -141,7 +141,9 @@ impl Pass {
 #[inline(always)]
 fn try_state(ctx: &RawTracePointContext, pass: Pass) -> Option<()> {
     let (sk, old, new): (u64, u32, u32) = (ctx.arg(0), ctx.arg(1), ctx.arg(2));
-    if read::<u16>(sk, OFF_SOCK_PROTOCOL.load())? != IPPROTO_TCP {
+    // Four of the ten changes of a connection decide nothing.
+    let matters = matches!(old, SYN_SENT | SYN_RECV) || matches!(new, SYN_SENT | FIN_WAIT1 | CLOSE);
+    if !matters || read_fast::<u16>(sk, OFF_SOCK_PROTOCOL.load())? != IPPROTO_TCP {
         return None;
     }
     match (old, new) {
@@ -199,9 +201,9 @@ fn try_begin(sk: u64, pass: Pass) -> Option<()> {
     // connect() runs in the context of the process that asks.
     let connecting = Connecting {
         started_ns: now_ns,
-        pid: read(task, OFF_TASK_TGID.load()).unwrap_or_default(),
+        pid: read_fast(task, OFF_TASK_TGID.load()).unwrap_or_default(),
         error: 0,
-        comm: read(task, OFF_TASK_COMM.load()).unwrap_or_default(),
+        comm: task_name(task),
         quota: mine,
         _pad: 0,
     };
@@ -260,7 +262,7 @@ fn why(sk: u64, connecting: &Connecting) -> Outcome {
 #[inline(always)]
 fn stopped_reading(sk: u64) -> bool {
     OFF_SOCK_SHUTDOWN.load() == ABSENT
-        || read::<u8>(sk, OFF_SOCK_SHUTDOWN.load()).is_none_or(|how| how & RCV_SHUTDOWN != 0)
+        || read_fast::<u8>(sk, OFF_SOCK_SHUTDOWN.load()).is_none_or(|how| how & RCV_SHUTDOWN != 0)
 }
 
 /// This end closes or aborts an established connection. Counted if it waited for an answer that never came.
@@ -276,12 +278,12 @@ fn give_up(sk: u64, pass: Pass) -> Option<()> {
 /// An established connection is over.
 #[inline(always)]
 fn close(sk: u64, pass: Pass) -> Option<()> {
-    let port = u16::from_be(read(sk, OFF_SOCK_DPORT.load())?);
+    let port = u16::from_be(read_fast(sk, OFF_SOCK_DPORT.load())?);
     if silence::is_silent_port(port) {
         silence::stop_watching(sk);
     }
     // Retransmissions show it long before; keepalive and window probes do not.
-    if read::<u32>(sk, OFF_SOCK_ERR.load())? == ETIMEDOUT
+    if read_fast::<u32>(sk, OFF_SOCK_ERR.load())? == ETIMEDOUT
         && read::<u8>(sk, OFF_ICSK_RETRANSMITS.load())? < SILENT_RUN
         && pass.must_count(sk, SILENT_KEY)
     {

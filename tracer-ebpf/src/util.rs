@@ -12,9 +12,13 @@ use core::ffi::c_void;
 use aya_ebpf::helpers::{
     bpf_probe_read_kernel, generated::bpf_probe_read_kernel as probe_read_kernel,
 };
+use tracer_common::programs::CAST_PLACEHOLDER;
 
 use crate::{
-    layout::{ABSENT, BUILD, OFF_NET_HASH_MIX, OFF_NET_NET_COOKIE, OFF_NET_NS_INUM, ONLY_NETNS},
+    layout::{
+        ABSENT, BUILD, CAST_TYPE, OFF_NET_HASH_MIX, OFF_NET_NET_COOKIE, OFF_NET_NS_INUM,
+        OFF_TASK_COMM, ONLY_NETNS,
+    },
     maps::ACTIVE,
 };
 
@@ -113,6 +117,34 @@ pub fn read<T>(base: u64, offset: u32) -> Option<T> {
     unsafe { bpf_probe_read_kernel((base + offset as u64) as *const T) }.ok()
 }
 
+/// As [`read`], for code that runs when nothing fails: without a call, where the kernel allows that. Only for structures that
+/// are known to exist, because a bad address may give zeros instead of `None`. Each use makes the verifier's work longer.
+#[inline(always)]
+pub fn read_fast<T>(base: u64, offset: u32) -> Option<T> {
+    const { assert!(size_of::<T>() <= 16, "the size of `CAST_TYPE`") };
+    if base == 0 {
+        return None;
+    }
+    let to_type = CAST_TYPE.load();
+    if to_type == 0 {
+        return read(base, offset);
+    }
+    // SAFETY: the loader has made this a call of `bpf_rdonly_cast`, and the kernel catches a fault of the read.
+    unsafe {
+        let cast: extern "C" fn(u64, u64) -> *const T =
+            core::mem::transmute(CAST_PLACEHOLDER as usize);
+        Some(cast(base + offset as u64, to_type as u64).read())
+    }
+}
+
+/// Makes the CPU fetch the cache line of this address now. Lines that are asked for together arrive together, and one that
+/// another CPU has written takes as long as the rest of a program.
+#[inline(always)]
+pub fn prefetch<T>(value: *const T, offset: usize) {
+    // SAFETY: the verifier checks that it is within a map's value.
+    unsafe { value.cast::<u8>().add(offset).read_volatile() };
+}
+
 /// Reads a field into a map's value, without a copy on the stack. A bad address leaves zeros.
 #[inline(always)]
 pub fn read_into<T>(base: u64, offset: u32, to: &mut T) {
@@ -127,13 +159,21 @@ pub fn read_into<T>(base: u64, offset: u32, to: &mut T) {
     };
 }
 
+/// The name of a task (`struct task_struct`), NUL-padded.
+#[inline(always)]
+pub fn task_name(task: u64) -> [u8; 16] {
+    let words: [u64; 2] = read_fast(task, OFF_TASK_COMM.load()).unwrap_or_default();
+    // SAFETY: any bytes are valid.
+    unsafe { core::mem::transmute(words) }
+}
+
 /// Identifies a namespace (`struct net`) for ever; no later one has the same value. Before 5.12
 /// the kernel gives it a cookie only when somebody asks for one; there it is the inode with the 32
 /// random bits that each namespace is made with (`hash_mix`, since 5.1, net_namespace.c:setup_net).
 #[inline(always)]
 pub fn net_cookie(net: u64) -> Option<u64> {
     if OFF_NET_NET_COOKIE.load() != ABSENT {
-        return read(net, OFF_NET_NET_COOKIE.load());
+        return read_fast(net, OFF_NET_NET_COOKIE.load());
     }
     let inode = read::<u32>(net, OFF_NET_NS_INUM.load())?;
     let random = read::<u32>(net, OFF_NET_HASH_MIX.load())?;

@@ -93,16 +93,21 @@ impl Engine {
         // First, so that a wrong setting is reported before anything that takes long.
         let mut resolver = Resolver::new(config)?;
         let functions = load::functions();
-        let btf = Btf::open(btf::VMLINUX)?;
-        let offsets = Offsets::resolve(&btf);
-        let mut reasons = Reasons::resolve(&btf);
+        let types = thread::Builder::new().spawn(|| -> Result<(Offsets, Reasons)> {
+            let btf = Btf::open(btf::VMLINUX)?;
+            Ok((Offsets::resolve(&btf), Reasons::resolve(&btf)))
+        });
+        let types = types.context("cannot start a thread")?;
+        // Before the programs count, so that the first counts can be attributed.
+        resolver.refresh(Ask::Regularly);
+        let (offsets, mut reasons) = types
+            .join()
+            .ok()
+            .context("cannot read the kernel's types")??;
         for name in reasons.change(&config.drop_reasons.0) {
             tracing::warn!("drop-reasons: this kernel knows no reason {name}");
         }
-        drop(btf);
         let memory = state.as_mut().and_then(memory::recall);
-        // Before the programs count, so that the first counts can be attributed.
-        resolver.refresh(Ask::Regularly);
         let (programs, mut maps) = Loaded::load(
             &parameters(config),
             &offsets,

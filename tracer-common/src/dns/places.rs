@@ -130,14 +130,15 @@ impl PlaceKey for ServedKey {
 
     #[inline(always)]
     fn equals(&self, other: &Self) -> bool {
-        self.net_cookie == other.net_cookie
-            && self.client_port == other.client_port
-            && self.id == other.id
-            && self.client[0] == other.client[0]
-            && self.client[1] == other.client[1]
-            && self.client[2] == other.client[2]
-            && self.client[3] == other.client[3]
-            && self.server.equals(&other.server)
+        let a: &[u64; 6] = zerocopy::transmute_ref!(self);
+        let b: &[u64; 6] = zerocopy::transmute_ref!(other);
+        (a[0] ^ b[0])
+            | (a[1] ^ b[1])
+            | (a[2] ^ b[2])
+            | (a[3] ^ b[3])
+            | (a[4] ^ b[4])
+            | (a[5] ^ b[5])
+            == 0
     }
 
     #[inline(always)]

@@ -96,7 +96,7 @@ fn try_take(ctx: &SkBuffContext, answer: &Answer) -> Option<()> {
     let mut slot = 0;
     while slot < 2 {
         key.slot = slot;
-        if let Some(lookup) = WAITING.find(&key) {
+        if let Some(lookup) = WAITING.fast().find(&key) {
             // SAFETY: as in `lookups::follow`.
             let lookup = unsafe { &mut *lookup };
             // What came before a lookup began is no answer to it, but this CPU may have been held up since it read the

@@ -37,7 +37,7 @@ pub fn count_arrived() {
     }
     answered.packet = 0;
     let key = answered.key;
-    if let Some(lookup) = WAITING.find(&key) {
+    if let Some(lookup) = WAITING.fast().find(&key) {
         // SAFETY: as in `query`.
         let lookup = unsafe { &mut *lookup };
         // An error waits for a better answer, until `dns_age` ends it.

@@ -21,7 +21,7 @@ use super::{
     endpoints,
     message::{self, HEADER, bounded_len},
     packets,
-    places::{Claim, WAITING, publish},
+    places::{Claim, WAITING, is_in_first_place, publish},
     sends,
     socket::Socket,
 };
@@ -29,7 +29,7 @@ use crate::{
     layout::*,
     maps::{ANSWERED_LOOKUPS, EXPIRED, LOOKUP_ZERO, REFUSED_QUERY},
     packet, ring,
-    util::{add, read, read_into},
+    util::{add, prefetch, read_fast, task_name},
 };
 
 const EEXIST: i32 = -17;
@@ -67,6 +67,11 @@ pub extern "C" fn dns_ask(skb: *mut __sk_buff, query: *const Query) -> u64 {
 #[inline(always)]
 fn try_ask(ctx: &SkBuffContext, query: &Query) -> Option<()> {
     let socket = Socket::of(ctx)?;
+    WAITING.prefetch(LookupKey::set_of(socket.port, query.id));
+    let question = AnsweredLookup::question(query.question, &socket.key);
+    if let Some(answered) = ANSWERED_LOOKUPS.get_ptr(AnsweredLookup::place(question, query.id)) {
+        prefetch(answered, 0);
+    }
     let endpoint = if query.over_tcp != 0 {
         0
     } else {
@@ -85,7 +90,7 @@ fn try_ask(ctx: &SkBuffContext, query: &Query) -> Option<()> {
     // A dropped TCP segment is sent again.
     if query.over_tcp == 0 {
         packets::note(packets::address(ctx), &key, false);
-        if endpoint != 0 {
+        if endpoint != 0 && !is_in_first_place(endpoint, query.source_port, query.id) {
             endpoints::note(endpoint, query.source_port, &key);
         }
     }
@@ -162,7 +167,8 @@ pub fn follow<const MAY_END: bool>(
     while slot > 0 {
         slot -= 1;
         key.slot = slot;
-        match WAITING.find(&key) {
+        let waiting = if MAY_END { WAITING.fast() } else { WAITING };
+        match waiting.find(&key) {
             None => free = Some(slot),
             Some(lookup) => {
                 // SAFETY: a map's value; a reader at the same time may see a lookup that just ended, which the
@@ -267,8 +273,8 @@ pub fn follow<const MAY_END: bool>(
     // A query leaves a socket in the context of the process that sends it.
     // SAFETY: the helper has no precondition.
     let task = unsafe { bpf_get_current_task() };
-    lookup.pid = read(task, OFF_TASK_TGID.load()).unwrap_or_default();
-    read_into(task, OFF_TASK_COMM.load(), &mut lookup.comm);
+    lookup.pid = read_fast(task, OFF_TASK_TGID.load()).unwrap_or_default();
+    lookup.comm = task_name(task);
     add(&mut value.counts.started, 1);
     add(&mut node.started, 1);
     let started: *mut u64 = &mut lookup.started_ns;

@@ -147,7 +147,8 @@ pub extern "C" fn dns_hash(words: *const QuestionWords, len: u32) -> u64 {
 /// walks fifty times as long.
 #[inline(always)]
 fn hash_inline(words: &QuestionWords, len: u32) -> u64 {
-    let len = length(words.as_ptr().cast(), len);
+    // All ways out of the loop over the labels are one from here on.
+    let len = hide_from_verifier(length(words.as_ptr().cast(), len) as u64, words[0]) as u32;
     let mut hash = FNV_OFFSET;
     let mut i = 0;
     while i < QUESTION_WORDS {

@@ -19,7 +19,7 @@ use tracer_common::{
 use crate::{
     layout::STREAM_MESSAGES,
     maps::{OVERFLOW_COUNTS, PENDING, PENDING_PLACES, SERVED, SERVED_PLACES},
-    util::{add, exchange},
+    util::{add, exchange, prefetch},
 };
 
 /// Lookups that wait for an answer.
@@ -27,6 +27,7 @@ pub const WAITING: Table<LookupKey, Lookup> = Table {
     places: &PENDING_PLACES,
     overflow: &PENDING,
     counts: Overflow::Pending,
+    is_fast: false,
 };
 
 /// Queries that wait for a server's answer.
@@ -34,6 +35,7 @@ pub const SERVING: Table<ServedKey, Served> = Table {
     places: &SERVED_PLACES,
     overflow: &SERVED,
     counts: Overflow::Served,
+    is_fast: false,
 };
 
 /// The array of places, and the overflow map.
@@ -42,6 +44,8 @@ pub struct Table<K: 'static, V: 'static> {
     places: &'static Array<Place<K, V>>,
     overflow: &'static HashMap<K, V>,
     counts: Overflow,
+    /// See [`Self::fast`].
+    is_fast: bool,
 }
 
 /// Result of an attempt to claim a place.
@@ -142,7 +146,46 @@ pub fn find_endpoint(endpoint: u64, port: u16, id: u16) -> Option<LookupKey> {
         .then(|| unsafe { (*place).key })
 }
 
+/// True if the lookup with that endpoint, port and id has the first place of its set, as most have. Needs no call.
+#[inline(always)]
+pub fn is_in_first_place(endpoint: u64, port: u16, id: u16) -> bool {
+    let place = PENDING_PLACES.get_ptr(LookupKey::set_of(port, id));
+    // SAFETY: an array's value.
+    place.is_some_and(|place| {
+        is_taken(state(place)) && unsafe { (*place).value.endpoint == endpoint }
+    })
+}
+
 impl<K: TableKey, V> Table<K, V> {
+    /// The same table for code that every lookup runs: it finds most keys without a call, and takes more stack and code.
+    #[inline(always)]
+    pub const fn fast(self) -> Self {
+        Self {
+            is_fast: true,
+            ..self
+        }
+    }
+
+    /// Fetches the first place of a set into the CPU's cache: see [`prefetch`].
+    #[inline(always)]
+    pub fn prefetch(&self, set: u32) {
+        if let Some(place) = self.places.get_ptr(set) {
+            prefetch(place, 0);
+            prefetch(place, 64);
+        }
+    }
+
+    /// As [`TableKey::find_place`], but the place may be another key's. Most sets have no entry outside their first place,
+    /// and need no search.
+    #[inline(always)]
+    fn candidate(&self, key: &K) -> u64 {
+        if self.is_fast && self.overflow_count(self.counts.of_set(key.set())) == 0 {
+            key.set() as u64 + 1
+        } else {
+            key.find_place()
+        }
+    }
+
     /// The value of a key.
     #[inline(always)]
     pub fn find(&self, key: &K) -> Option<*mut V> {
@@ -152,7 +195,7 @@ impl<K: TableKey, V> Table<K, V> {
     /// The value of a key, and when it took its place; 0 where it has none.
     #[inline(always)]
     pub fn find_taken(&self, key: &K) -> Option<(*mut V, u64)> {
-        let found = key.find_place();
+        let found = self.candidate(key);
         if let Some((place, state)) = self.place(key, found) {
             // SAFETY: an array's value.
             return Some((unsafe { &raw mut (*place).value }, taken_ns(state)));
@@ -257,7 +300,7 @@ impl<K: TableKey, V> Table<K, V> {
     /// callers. A later entry with the same key stays, because it claimed the place later.
     #[inline(always)]
     pub fn remove(&self, key: &K, taken_ns: u64) -> bool {
-        let found = key.find_place();
+        let found = self.candidate(key);
         if taken_ns != 0
             && let Some((place, _)) = self.place(key, found)
         {

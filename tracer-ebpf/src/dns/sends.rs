@@ -8,12 +8,11 @@ use tracer_common::dns::CountedSend;
 
 use crate::maps::{COUNTED_SENDS, SENDS_WATCHED};
 
-/// Notes that the query which this task is sending on that socket is counted. Not inlined: it needs its
-/// own stack frame.
-#[inline(never)]
-pub fn note(sk: u64) -> u64 {
+/// Notes that the query which this task is sending on that socket is counted.
+#[inline(always)]
+pub fn note(sk: u64) {
     let Some(watched) = SENDS_WATCHED.get_ptr(0) else {
-        return 0;
+        return;
     };
     // SAFETY: an array's value.
     if unsafe { *watched } != 0 {
@@ -24,5 +23,4 @@ pub fn note(sk: u64) -> u64 {
             unsafe { *place = CountedSend { task, sk } };
         }
     }
-    0
 }

@@ -3,14 +3,14 @@
 use aya_ebpf::{EbpfContext as _, helpers::bpf_ktime_get_ns, programs::SkBuffContext};
 use tracer_common::{
     ClientMap,
-    dns::{AGE_MARGIN_NS, LookupKey, Outcome, Served, ServedKey, Server},
+    dns::{AGE_MARGIN_NS, Key, LookupKey, Outcome, PlaceKey as _, Served, ServedKey, Server},
 };
 
 use super::{
     counters::{client, node},
     message::Header,
     packets,
-    places::{Claim, SERVING, publish},
+    places::{Claim, SERVING, WAITING, publish},
     socket::Socket,
 };
 use crate::{conntrack, layout::DNS_TIMEOUT_NS, packet::Carrier, ring, util::add};
@@ -47,62 +47,70 @@ fn try_received(ctx: &SkBuffContext, carrier: &Carrier, header: &Header) -> Opti
         client_port: carrier.source_port,
         id: header.id,
     };
+    SERVING.prefetch(key.set());
     let value = client(socket.key, socket.netns)?;
-    let node = node()?;
     add(&mut value.counts.received, 1);
-    add(&mut node.received, 1);
+    add(&mut node()?.received, 1);
     // SAFETY: the helper has no precondition.
     let now_ns = unsafe { bpf_ktime_get_ns() };
-    if is_repeated(&key, now_ns) {
+    if is_repeated(SERVING.fast().find(&key), now_ns) {
         return Some(());
     }
-    let served = Served {
-        key: socket.key,
-        received_ns: now_ns,
-        waiting: 1,
-        lookup: packets::lookup(packets::address(ctx), header.id, false).unwrap_or(NOT_LOCAL),
-        _line: [0; 3],
-    };
-    let begun = match SERVING.claim(&key) {
+    let packet = packets::address(ctx);
+    let is_followed = match SERVING.claim(&key) {
         Claim::Place(place) => {
             // SAFETY: an array's value, this program's alone.
-            unsafe { (*place).value = served };
+            unsafe { (*place).value = first_copy(&key, socket.key.cgroup_id, packet, now_ns) };
             publish(place, &key, now_ns);
-            Ok(())
+            true
         }
-        // As below, but for a moment it cannot be found.
-        Claim::AlreadyClaimed => {
-            if !is_repeated(&key, now_ns) {
-                add(&mut value.counts.served_untracked, 1);
-                add(&mut node.served_untracked, 1);
-            }
-            return Some(());
-        }
+        // The same query again, on another CPU at the same time. For a moment it cannot be found.
+        Claim::AlreadyClaimed => is_repeated(SERVING.find(&key), now_ns),
         // As with lookups. This one is among them.
-        Claim::NoneFree if !SERVING.may_overflow(value.counts.serving() - 1) => {
-            add(&mut value.counts.served_untracked, 1);
-            add(&mut node.served_untracked, 1);
-            return Some(());
-        }
-        Claim::NoneFree => SERVING.put_overflow(&key, &served),
+        Claim::NoneFree if !SERVING.may_overflow(value.counts.serving() - 1) => false,
+        Claim::NoneFree => match put_overflow(&key, socket.key.cgroup_id, packet, now_ns) as i32 {
+            0 => true,
+            // As above.
+            EEXIST if is_repeated(SERVING.find(&key), now_ns) => true,
+            _ => {
+                ring::count_full(ClientMap::Served);
+                false
+            }
+        },
     };
-    match begun {
-        Ok(()) => {}
-        // The same query again, on another CPU at the same time.
-        Err(EEXIST) if is_repeated(&key, now_ns) => {}
-        Err(_) => {
-            ring::count_full(ClientMap::Served);
-            add(&mut value.counts.served_untracked, 1);
-            add(&mut node.served_untracked, 1);
-        }
+    if !is_followed {
+        add(&mut value.counts.served_untracked, 1);
+        add(&mut node()?.served_untracked, 1);
     }
     Some(())
 }
 
-/// The same query again while the server works on it.
+/// The entry of a query that has just reached a server in this cgroup, in the packet with this address.
 #[inline(always)]
-fn is_repeated(key: &ServedKey, now_ns: u64) -> bool {
-    let Some(served) = SERVING.find(key) else {
+fn first_copy(key: &ServedKey, cgroup_id: u64, packet: u64, now_ns: u64) -> Served {
+    Served {
+        key: Key {
+            cgroup_id,
+            net_cookie: key.net_cookie,
+        },
+        received_ns: now_ns,
+        waiting: 1,
+        lookup: packets::lookup(packet, key.id, false).unwrap_or(NOT_LOCAL),
+        _line: [0; 3],
+    }
+}
+
+/// Puts it into the overflow map; gives 0 or the error. Not inlined: it needs its own stack frame.
+#[inline(never)]
+fn put_overflow(key: &ServedKey, cgroup_id: u64, packet: u64, now_ns: u64) -> i64 {
+    let served = first_copy(key, cgroup_id, packet, now_ns);
+    SERVING.put_overflow(key, &served).err().unwrap_or_default() as i64
+}
+
+/// True if the query has an entry already: it came again while the server works on it. The copy is added to the entry.
+#[inline(always)]
+fn is_repeated(entry: Option<*mut Served>, now_ns: u64) -> bool {
+    let Some(served) = entry else {
         return false;
     };
     // SAFETY: a map's value.
@@ -145,8 +153,11 @@ fn try_answered(ctx: &SkBuffContext, carrier: &Carrier, header: &Header) -> Opti
         client_port: client_end.port,
         id: header.id,
     };
+    SERVING.prefetch(key.set());
+    // If the client is on this node, this CPU needs its lookup next.
+    WAITING.prefetch(LookupKey::set_of(key.client_port, key.id));
     // An answer to nothing received is none: the client will call it unmatched.
-    let (served, taken_ns) = SERVING.find_taken(&key)?;
+    let (served, taken_ns) = SERVING.fast().find_taken(&key)?;
     // SAFETY: as in `is_repeated`.
     let served = unsafe { &*served };
     if served.lookup.socket != 0 {
@@ -156,7 +167,7 @@ fn try_answered(ctx: &SkBuffContext, carrier: &Carrier, header: &Header) -> Opti
     let node = node()?;
     // One answer ends all copies of the query: some servers answer a repeated one only once. A second answer is to nothing.
     let copies = served.waiting;
-    if !SERVING.remove(&key, taken_ns) {
+    if !SERVING.fast().remove(&key, taken_ns) {
         return None; // the program that removes it counts it
     }
     // black_box: LLVM checks one register and indexes with another.

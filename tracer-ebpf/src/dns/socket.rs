@@ -11,7 +11,7 @@ use crate::{
     layout::*,
     maps::SOCKETS,
     socket::{SOCK_DGRAM, SOCK_STREAM},
-    util::{is_watched, is_watched_net, net_cookie, read},
+    util::{is_watched, is_watched_net, net_cookie, read_fast},
 };
 
 /// The socket at this end of the packet.
@@ -81,9 +81,9 @@ fn try_identify(ctx: &SkBuffContext, socket: &mut Socket) -> Option<()> {
         socket.sk = known.sk;
         return Some(());
     }
-    let sk = read::<u64>(ctx.as_ptr() as u64, OFF_SK_BUFF_SK.load())?;
-    let net = read::<u64>(sk, OFF_SOCK_NET.load())?;
-    let kind = read::<u16>(sk, OFF_SOCK_TYPE.load())?;
+    let sk = read_fast::<u64>(ctx.as_ptr() as u64, OFF_SK_BUFF_SK.load())?;
+    let net = read_fast::<u64>(sk, OFF_SOCK_NET.load())?;
+    let kind = read_fast::<u16>(sk, OFF_SOCK_TYPE.load())?;
     if !matches!(kind, SOCK_DGRAM | SOCK_STREAM) || !is_watched_net(net) {
         return None;
     }
@@ -92,7 +92,7 @@ fn try_identify(ctx: &SkBuffContext, socket: &mut Socket) -> Option<()> {
         cgroup_id: unsafe { bpf_skb_cgroup_id(ctx.skb.skb) },
         net_cookie: net_cookie(net)?,
     };
-    socket.netns = read(net, OFF_NET_NS_INUM.load())?;
+    socket.netns = read_fast(net, OFF_NET_NS_INUM.load())?;
     socket.sk = sk;
     let known = KnownSocket::new(socket.cookie, sk, socket.key, socket.netns, BUILD.load());
     // SAFETY: an array's value.

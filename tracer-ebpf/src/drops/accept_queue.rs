@@ -17,7 +17,7 @@ use crate::{
     maps::{DROPS_NODE, REASONS},
     ring,
     socket::cgroup_id,
-    util::{add, is_active, is_watched, net_cookie, read, read_into},
+    util::{add, is_active, is_watched, net_cookie, read, read_fast, read_into},
 };
 
 const IPPROTO_TCP: u8 = 6;
@@ -34,10 +34,10 @@ pub extern "C" fn drops_unaccepted(packet: *mut __sk_buff) -> u64 {
 
 #[inline(always)]
 fn try_unaccepted(skb: u64) -> Option<()> {
-    let socket = read::<u64>(skb, OFF_SK_BUFF_SK.load())?;
-    let limit = read::<u32>(socket, OFF_SOCK_MAX_ACK_BACKLOG.load())?;
+    let socket = read_fast::<u64>(skb, OFF_SK_BUFF_SK.load())?;
+    let limit = read_fast::<u32>(socket, OFF_SOCK_MAX_ACK_BACKLOG.load())?;
     // As `sk_acceptq_is_full`.
-    if read::<u32>(socket, OFF_SOCK_ACK_BACKLOG.load())? <= limit
+    if read_fast::<u32>(socket, OFF_SOCK_ACK_BACKLOG.load())? <= limit
         || read::<u8>(socket, OFF_SOCK_STATE.load())? != LISTEN
         || !is_active()
     {

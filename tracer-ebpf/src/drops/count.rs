@@ -29,7 +29,7 @@ use crate::{
     quota, ring,
     sender::sender_net,
     socket::{cgroup_id, is_datagram, is_whole},
-    util::{add, is_active, is_watched, net_cookie, read},
+    util::{add, is_active, is_watched_net, net_cookie, read, read_fast},
 };
 
 const IPPROTO_TCP: u8 = 6;
@@ -55,12 +55,12 @@ pub fn count_drops(ctx: RawTracePointContext) -> i32 {
 
 #[inline(always)]
 fn try_count(ctx: &RawTracePointContext) -> Option<()> {
-    let reason = read::<u32>(ctx.as_ptr() as u64, ARG_DROP_REASON.load() * 8)?;
+    let reason = read_fast::<u32>(ctx.as_ptr() as u64, ARG_DROP_REASON.load() * 8)?;
     // Through memory, as the reason.
     let receiver = if ARG_DROP_SOCKET.load() == ABSENT {
         0
     } else {
-        read::<u64>(ctx.as_ptr() as u64, ARG_DROP_SOCKET.load() * 8)?
+        read_fast::<u64>(ctx.as_ptr() as u64, ARG_DROP_SOCKET.load() * 8)?
     };
     if reason == REASON_UDP_MEMORY.load() && is_datagram(receiver) {
         drops_unreceived(receiver);
@@ -76,10 +76,7 @@ fn try_count(ctx: &RawTracePointContext) -> Option<()> {
         return None; // no drop at all
     }
     let skb: u64 = ctx.arg(0);
-    if !net(skb)
-        .and_then(|net| read(net, OFF_NET_NS_INUM.load()))
-        .is_none_or(is_watched)
-    {
+    if ONLY_NETNS.load() != 0 && !net(skb).is_none_or(is_watched_net) {
         return None;
     }
     // Packets to routes of the kinds unreachable, prohibit and blackhole are freed without a reason.

@@ -23,7 +23,7 @@ use crate::{
     log::log,
     maps::{ATTEMPTS, DESTINATIONS, TABLES},
     peer, quota,
-    util::{add, read},
+    util::{add, read_fast},
 };
 
 /// Largest segment that the other end announces on the loopback device (MTU 65,536; `ip_default_advmss` of
@@ -64,9 +64,11 @@ fn try_ended(sk: u64, outcome: Outcome, connecting: &Connecting) -> Option<()> {
         if !is_proxied(sk, &ends, key.net_cookie) {
             answered(&ends, key.net_cookie);
         }
-        let end = End::of(sk, outcome, &ends);
         // Without its beginning, nobody knows how long it took.
-        if end.retransmits > 0 && connecting.started_ns != 0 {
+        if read_fast::<u32>(sk, OFF_TCP_SOCK_TOTAL_RETRANS.load())? > 0
+            && connecting.started_ns != 0
+        {
+            let end = End::of(sk, outcome, &ends);
             add(&mut value.counts.slow, 1);
             add(&mut node.slow, 1);
             send_record(&key, &ends, None, &end, connecting);
@@ -107,7 +109,7 @@ fn is_proxied(sk: u64, ends: &Ends, net_cookie: u64) -> bool {
         LOOPBACK_MSS_V6
     };
     OFF_TCP_SOCK_MSS_CLAMP.load() != ABSENT
-        && read::<u16>(sk, OFF_TCP_SOCK_MSS_CLAMP.load()).is_some_and(|mss| mss >= largest)
+        && read_fast::<u16>(sk, OFF_TCP_SOCK_MSS_CLAMP.load()).is_some_and(|mss| mss >= largest)
         && !is_local(ends)
         && !conntrack::is_same(&ends.source, &ends.destination)
         // SAFETY: an array's value.

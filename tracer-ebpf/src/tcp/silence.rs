@@ -14,7 +14,12 @@ use super::{
     report::count_event,
     socket::{CLOSE, LISTEN},
 };
-use crate::{layout::*, maps::CONNECTIONS, quota, ring, util::read};
+use crate::{
+    layout::*,
+    maps::CONNECTIONS,
+    quota, ring,
+    util::{read, read_fast},
+};
 
 /// True for the ports of `--silent-port`.
 #[inline(always)]
@@ -72,8 +77,8 @@ pub fn unanswered_for(sk: u64) -> Option<u64> {
     {
         return None;
     }
-    if read::<u64>(sk, OFF_TCP_SOCK_BYTES_RECEIVED.load())? != 0
-        || read::<u32>(sk, OFF_TCP_SOCK_DATA_SEGS_OUT.load())? == 0
+    if read_fast::<u64>(sk, OFF_TCP_SOCK_BYTES_RECEIVED.load())? != 0
+        || read_fast::<u32>(sk, OFF_TCP_SOCK_DATA_SEGS_OUT.load())? == 0
         || read::<u32>(sk, OFF_SOCK_ERR.load())? != 0
         // A server's socket is a copy of the one that listens, this included.
         || read::<u32>(sk, OFF_SOCK_MAX_ACK_BACKLOG.load())? != 0

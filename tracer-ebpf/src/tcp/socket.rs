@@ -8,7 +8,7 @@ use tracer_common::{
 use crate::{
     layout::*,
     socket::cgroup_id,
-    util::{is_watched, net_cookie, read},
+    util::{is_watched, net_cookie, read, read_fast},
 };
 
 // include/net/tcp_states.h
@@ -34,31 +34,31 @@ pub fn ends_of(sk: u64, ends: &mut Ends) -> u64 {
 
 #[inline(always)]
 fn try_ends(sk: u64, ends: &mut Ends) -> Option<()> {
-    ends.source_port = u16::from_be(read(sk, OFF_INET_SOCK_SPORT.load())?);
-    ends.destination_port = u16::from_be(read(sk, OFF_SOCK_DPORT.load())?);
-    ends.family = read(sk, OFF_SOCK_FAMILY.load())?;
+    ends.source_port = u16::from_be(read_fast(sk, OFF_INET_SOCK_SPORT.load())?);
+    ends.destination_port = u16::from_be(read_fast(sk, OFF_SOCK_DPORT.load())?);
+    ends.family = read_fast(sk, OFF_SOCK_FAMILY.load())?;
     if ends.family == AF_INET6 {
-        ends.destination = read(sk, OFF_SOCK_V6_DADDR.load())?;
+        ends.destination = read_fast(sk, OFF_SOCK_V6_DADDR.load())?;
         let [a, b, c, d] = ends.destination;
         if a != 0 || b != 0 || u32::from_be(c) != 0xffff {
-            ends.source = read(sk, OFF_SOCK_V6_RCV_SADDR.load())?;
+            ends.source = read_fast(sk, OFF_SOCK_V6_RCV_SADDR.load())?;
             return Some(());
         }
         // An IPv6 socket that speaks IPv4 (RFC 4291 2.5.5.2).
         ends.destination = [d, 0, 0, 0];
         ends.family = AF_INET;
     } else {
-        ends.destination = [read(sk, OFF_SOCK_DADDR.load())?, 0, 0, 0];
+        ends.destination = [read_fast(sk, OFF_SOCK_DADDR.load())?, 0, 0, 0];
     }
-    ends.source = [read(sk, OFF_SOCK_RCV_SADDR.load())?, 0, 0, 0];
+    ends.source = [read_fast(sk, OFF_SOCK_RCV_SADDR.load())?, 0, 0, 0];
     Some(())
 }
 
 /// Whose a socket is. Not for those that are no whole `struct sock`.
 #[inline(always)]
 pub fn owner(sk: u64) -> Option<(Key, u32)> {
-    let net = read::<u64>(sk, OFF_SOCK_NET.load())?;
-    let netns = read(net, OFF_NET_NS_INUM.load())?;
+    let net = read_fast::<u64>(sk, OFF_SOCK_NET.load())?;
+    let netns = read_fast(net, OFF_NET_NS_INUM.load())?;
     if !is_watched(netns) {
         return None;
     }

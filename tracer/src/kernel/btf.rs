@@ -2,7 +2,8 @@
 
 use std::{
     cell::OnceCell,
-    collections::{BTreeMap, HashMap},
+    collections::BTreeMap,
+    hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher},
     path::{Path, PathBuf},
 };
 
@@ -16,8 +17,8 @@ pub const VMLINUX: &str = "/sys/kernel/btf/vmlinux";
 pub struct Btf {
     types: btf_rs::Btf,
     path: PathBuf,
-    /// Ids by name: the library looks through all 100,000 types for each name.
-    ids: OnceCell<HashMap<String, Vec<u32>>>,
+    /// Hash of the name and id of each type, sorted: the library looks through all 100,000 types for each name.
+    ids: OnceCell<Vec<(u32, u32)>>,
 }
 
 impl Btf {
@@ -96,8 +97,19 @@ impl Btf {
 
     /// True if there is a function of that name that a program can attach to.
     pub fn has_function(&self, name: &str) -> bool {
-        self.of_name(name)
-            .is_ok_and(|types| types.iter().any(|t| matches!(t, Type::Func(_))))
+        self.function_id(name).is_some()
+    }
+
+    /// The id of a function.
+    pub fn function_id(&self, name: &str) -> Option<u32> {
+        let mut named = self.named(name);
+        named.find_map(|(id, kind)| matches!(kind, Type::Func(_)).then_some(id))
+    }
+
+    /// The id of a structure.
+    pub fn structure_id(&self, name: &str) -> Option<u32> {
+        let mut named = self.named(name);
+        named.find_map(|(id, kind)| matches!(kind, Type::Struct(_)).then_some(id))
     }
 
     /// Size of a structure, bytes.
@@ -184,35 +196,42 @@ impl Btf {
     }
 
     fn of_name(&self, name: &str) -> Result<Vec<Type>> {
-        let ids = self.ids.get_or_init(|| self.index());
-        let ids = ids
-            .get(name)
-            .ok_or_else(|| anyhow!("no type {name} in {}", self.path.display()))?;
-        ids.iter()
-            .map(|id| Ok(self.types.resolve_type_by_id(*id)?))
-            .collect()
+        let types: Vec<Type> = self.named(name).map(|(_, kind)| kind).collect();
+        if types.is_empty() {
+            bail!("no type {name} in {}", self.path.display());
+        }
+        Ok(types)
     }
 
-    /// Types that somebody may ask for, by name.
-    fn index(&self) -> HashMap<String, Vec<u32>> {
-        let mut ids: HashMap<String, Vec<u32>> = HashMap::new();
+    /// The types of that name, with their ids.
+    fn named(&self, name: &str) -> impl Iterator<Item = (u32, Type)> {
+        let ids = self.ids.get_or_init(|| self.index());
+        let wanted = hash(name);
+        ids[ids.partition_point(|(hash, _)| *hash < wanted)..]
+            .iter()
+            .take_while(move |(hash, _)| *hash == wanted)
+            .filter_map(|(_, id)| Some((*id, self.types.resolve_type_by_id(*id).ok()?)))
+            .filter(move |(_, kind)| self.name_of(kind).is_some_and(|found| found == name))
+    }
+
+    fn index(&self) -> Vec<(u32, u32)> {
         // Ids count up from 1, without a gap.
         let types = (1..).map_while(|id| Some((id, self.types.resolve_type_by_id(id).ok()?)));
-        for (id, kind) in types {
-            if !matches!(
-                kind,
-                Type::Struct(_) | Type::Enum(_) | Type::Typedef(_) | Type::Func(_)
-            ) {
-                continue;
-            }
-            let named = kind.as_btf_type().map(|t| self.types.resolve_name(t));
-            if let Some(Ok(name)) = named
-                && !name.is_empty()
-            {
-                ids.entry(name).or_default().push(id);
-            }
-        }
+        let mut ids: Vec<(u32, u32)> = types
+            .filter_map(|(id, kind)| Some((hash(&self.name_of(&kind)?), id)))
+            .collect();
+        ids.sort_unstable();
         ids
+    }
+
+    /// The name of a type that somebody may ask for.
+    fn name_of(&self, kind: &Type) -> Option<String> {
+        match kind {
+            Type::Struct(_) | Type::Enum(_) | Type::Typedef(_) | Type::Func(_) => {
+                self.types.resolve_name(kind.as_btf_type()?).ok()
+            }
+            _ => None,
+        }
     }
 
     fn structure(&self, name: &str) -> Result<Struct> {
@@ -253,6 +272,10 @@ impl Btf {
         }
         None
     }
+}
+
+fn hash(name: &str) -> u32 {
+    BuildHasherDefault::<DefaultHasher>::new().hash_one(name) as u32
 }
 
 #[cfg(test)]

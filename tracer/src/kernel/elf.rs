@@ -28,6 +28,25 @@ pub fn code(object: &[u8]) -> Result<Vec<Range<usize>>> {
         .collect()
 }
 
+/// The object with this instruction instead of each that `is_wanted`.
+pub fn replaced(
+    object: &[u8],
+    is_wanted: impl Fn(&[u8; 8]) -> bool,
+    by: [u8; 8],
+) -> Result<Vec<u8>> {
+    let code = code(object)?;
+    let mut object = object.to_vec();
+    for section in code {
+        // The second half of a long instruction has the operation 0, so it looks like no other.
+        for instruction in object[section].as_chunks_mut().0 {
+            if is_wanted(instruction) {
+                *instruction = by;
+            }
+        }
+    }
+    Ok(object)
+}
+
 fn parse(object: &[u8]) -> Result<ElfFile64<'_, LittleEndian>> {
     ElfFile64::parse(object).context("cannot read the eBPF object")
 }

@@ -13,8 +13,6 @@ use super::{elf, features::Features, test_settings::is_without};
 /// `BPF_STX | BPF_ATOMIC | BPF_DW`, and `BPF_CMPXCHG` in the immediate (include/uapi/linux/bpf.h).
 const ATOMIC: u8 = 0xdb;
 const EXCHANGE: [u8; 4] = 0xf1_u32.to_le_bytes();
-/// `BPF_LD | BPF_IMM | BPF_DW`, which takes the space of two instructions.
-const LONG: u8 = 0x18;
 /// `r0 = 1`: an old state that is neither that of a free place nor the mark of a claim, so every claim fails.
 const ONE_WAS_THERE: [u8; 8] = [0xb7, 0, 0, 0, 1, 0, 0, 0];
 
@@ -28,19 +26,8 @@ pub fn has_exchange(features: &Features) -> bool {
 
 /// The object without it.
 pub fn removed(object: &[u8]) -> Result<Vec<u8>> {
-    let code = elf::code(object)?;
-    let mut object = object.to_vec();
-    for section in code {
-        let mut instructions = object[section].chunks_exact_mut(8);
-        while let Some(instruction) = instructions.next() {
-            if instruction[0] == LONG {
-                instructions.next();
-            } else if instruction[0] == ATOMIC && instruction[4..] == EXCHANGE {
-                instruction.copy_from_slice(&ONE_WAS_THERE);
-            }
-        }
-    }
-    Ok(object)
+    let is_exchange = |found: &[u8; 8]| found[0] == ATOMIC && found[4..] == EXCHANGE;
+    elf::replaced(object, is_exchange, ONE_WAS_THERE)
 }
 
 #[cfg(test)]

@@ -6,7 +6,9 @@ use std::{collections::BTreeSet, fs};
 use tracer_common::programs::Attachment;
 pub use tracer_common::programs::PROGRAMS;
 
-use super::{btf::Btf, obstacle::Obstacle, platform::Platform, test_settings::is_without};
+use super::{
+    btf::Btf, direct_reads::Cast, obstacle::Obstacle, platform::Platform, test_settings::is_without,
+};
 
 /// What came after 5.10, the oldest kernel that tracer runs on, and when; for the reasons that
 /// people read.
@@ -50,6 +52,8 @@ pub struct Features {
     /// A namespace has its cookie from its making: since 5.12. Before, it was given one when it
     /// was first asked for (`atomic64_t`), so most have none.
     pub net_cookie: bool,
+    /// What lets programs read kernel memory without a helper: since 6.2.
+    pub cast: Option<Cast>,
     types: BTreeSet<&'static str>,
     tracepoints: BTreeSet<&'static str>,
     helpers: BTreeSet<String>,
@@ -73,6 +77,7 @@ impl Features {
                     .is_ok()
                 && reasons.contains_key("SKB_DROP_REASON_NETFILTER_DROP"),
             net_cookie: btf.is_integer("net", "net_cookie"),
+            cast: Cast::find(btf),
             types: [MAP_MEMORY, MEM_ALLOC, TRAMP_IMAGE]
                 .into_iter()
                 .filter(|name| btf.size(name).is_ok())

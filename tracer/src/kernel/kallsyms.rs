@@ -54,6 +54,11 @@ pub(crate) fn ranges_in(mut text: impl BufRead, names: &[&'static str]) -> Resul
                 starts.entry(*wanted).or_insert(address);
             }
             addresses.push(address);
+            // The kernel's own symbols come first, sorted by address: once the last function has ended, the rest is of no use.
+            let is_own = !line.ends_with(b"]\n");
+            if is_own && starts.len() == names.len() && starts.values().all(|at| *at < address) {
+                break;
+            }
         }
         line.clear();
     }

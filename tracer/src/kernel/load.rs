@@ -25,6 +25,7 @@ use tracer_common::{
 
 use super::{
     cgroup,
+    direct_reads::Cast,
     elf::OBJECT,
     exchange,
     kallsyms::Reading,
@@ -89,60 +90,20 @@ impl Loaded {
             return Err(obstacle::error(obstacle, why));
         }
         let declared = object_maps::declared()?;
-        let mut loader = EbpfLoader::new();
-        for (name, map) in &declared {
-            loader.map_max_entries(name, map.max_entries());
-        }
-        // No program needs the kernel's BTF at load: the offsets are in the globals.
-        loader.btf(None).verifier_log_level(VerifierLogLevel::STATS);
         let functions = functions.ranges();
         let no_collections = why_no_collections(&functions);
-        let globals = Globals::of(parameters, offsets, &functions)?;
-        globals.set(&mut loader);
         let explained = |error| {
             let error = memlock::explain(refusal::of_object(error), &offsets.features);
             refusal::explain(error, refusal::LOADING)
         };
-        let mut maps = Vec::new();
-        if let Some(state) = &state {
-            maps = state.fit_maps(declared.clone()).map_err(explained)?;
-            for name in declared.keys() {
-                loader.map_pin_path(name, state.maps().join(name));
-            }
-        }
+        let fitted = match &state {
+            Some(state) => state.fit_maps(declared.clone()).map_err(explained)?,
+            None => Vec::new(),
+        };
         // Programs are attached to the root that their agent saw.
         let root = cgroup::mount_point().and_then(|root| Ok(fs::metadata(root)?.ino()));
-        let identity = (&globals, test_settings::without(), root.ok(), maps);
-        let build = pinning::fingerprint(identity);
-        loader.override_global("BUILD", &build, true);
-        let pins = state.as_ref().map(|state| state.pins(build));
-        let pins = pins.transpose()?;
-        let mut object = Cow::Borrowed(OBJECT);
-        if !linkage::takes_globals(&offsets.features) {
-            object = linkage::all_static(&object)?.into();
-        }
-        if !exchange::has_exchange(&offsets.features) {
-            object = exchange::removed(&object)?.into();
-        }
-        let mut ebpf = loader
-            .load(&object)
-            .map_err(|error| explained(error.into()))?;
-        #[cfg(feature = "log")]
-        program_log::print(&mut ebpf);
-
-        write_reasons(&mut ebpf, reasons, offsets.features.drop_reasons)?;
-        let maps = Maps::take(&mut ebpf, reasons)?;
+        let root = root.ok();
         let no_runs = refusal::of_running();
-
-        let mut programs = Self {
-            ebpf,
-            hooks: Vec::new(),
-            pins,
-            links: HashMap::new(),
-            verdicts: HashMap::new(),
-            sees_sends: false,
-            runs: no_runs.is_none(),
-        };
         let hidden = functions.as_ref().err().map(|why| format!("{why:#}"));
         // Names before what is counted under them; drops and answers before queries: no query is
         // counted whose end could go unseen.
@@ -162,7 +123,52 @@ impl Loaded {
             });
             (hook, plan)
         });
-        programs.verify(&plans, offsets);
+        let verified = |cast: Option<Cast>| -> Result<(Self, Maps, u64)> {
+            let mut loader = EbpfLoader::new();
+            for (name, map) in &declared {
+                loader.map_max_entries(name, map.max_entries());
+            }
+            // No program needs the kernel's BTF at load: the offsets are in the globals.
+            loader.btf(None).verifier_log_level(VerifierLogLevel::STATS);
+            if let Some(state) = &state {
+                for name in declared.keys() {
+                    loader.map_pin_path(name, state.maps().join(name));
+                }
+            }
+            let globals = Globals::of(parameters, offsets, &functions, cast)?;
+            globals.set(&mut loader);
+            let build = pinning::fingerprint((&globals, test_settings::without(), root, &fitted));
+            loader.override_global("BUILD", &build, true);
+            let pins = state.as_ref().map(|state| state.pins(build)).transpose()?;
+            let mut ebpf = loader
+                .load(&object(offsets, cast)?)
+                .map_err(|error| explained(error.into()))?;
+            #[cfg(feature = "log")]
+            program_log::print(&mut ebpf);
+            write_reasons(&mut ebpf, reasons, offsets.features.drop_reasons)?;
+            let maps = Maps::take(&mut ebpf, reasons)?;
+            let mut programs = Self {
+                ebpf,
+                hooks: Vec::new(),
+                pins,
+                links: HashMap::new(),
+                verdicts: HashMap::new(),
+                sees_sends: false,
+                runs: no_runs.is_none(),
+            };
+            programs.verify(&plans, offsets);
+            Ok((programs, maps, build))
+        };
+        let mut loaded = verified(offsets.features.cast)?;
+        // Direct reads only save time, so no hook may be lost for them.
+        if offsets.features.cast.is_some()
+            && let Some(why) = loaded.0.first_refusal()
+        {
+            tracing::debug!("loading again without direct reads: {why:#}");
+            drop(loaded);
+            loaded = verified(None)?;
+        }
+        let (mut programs, maps, build) = loaded;
         for (hook, plan) in plans {
             let status = programs.start(hook, plan, offsets, attach);
             programs.hooks.push(status);
@@ -197,6 +203,14 @@ impl Loaded {
             !pins.is_some_and(|pins| pins.program(name).exists())
         });
         self.verdicts = verify::all(&mut self.ebpf, &names);
+    }
+
+    /// Why the kernel has refused a program, if it has. Not of those at the ends of sends, which many kernels refuse.
+    fn first_refusal(&self) -> Option<&anyhow::Error> {
+        self.verdicts
+            .iter()
+            .filter(|(name, _)| mechanisms::sends().all(|(send, _)| send != *name))
+            .find_map(|(_, verdict)| verdict.as_ref().err())
     }
 
     /// The second-best way to find what removes an entry, if the stack does not show it.
@@ -356,6 +370,23 @@ impl Loaded {
             .parse()
             .ok()
     }
+}
+
+/// The eBPF object, adapted to this kernel.
+fn object(offsets: &Offsets, cast: Option<Cast>) -> Result<Cow<'static, [u8]>> {
+    let mut object = Cow::Borrowed(OBJECT);
+    if !linkage::takes_globals(&offsets.features) {
+        object = linkage::all_static(&object)?.into();
+    }
+    if !exchange::has_exchange(&offsets.features) {
+        object = exchange::removed(&object)?.into();
+    }
+    if let Some(cast) = cast
+        && !test_settings::is_without("link:bpf_rdonly_cast")
+    {
+        object = cast.linked(&object)?.into();
+    }
+    Ok(object)
 }
 
 /// Writes what the kernel's drop reasons mean for the programs.

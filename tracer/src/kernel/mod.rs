@@ -8,6 +8,7 @@ pub mod cgroup_names;
 pub mod cgroup_programs;
 pub mod conntrack;
 pub mod cpu_wait;
+pub mod direct_reads;
 pub mod duplicate_addresses;
 mod elf;
 mod exchange;

@@ -10,7 +10,8 @@ use std::{
 };
 
 use aya::{
-    maps::{MapData, MapError, MapType, RingBuf},
+    Pod,
+    maps::{HashMap, IterableMap as _, MapData, MapError, MapType, PerCpuArray, RingBuf},
     util::nr_cpus,
 };
 use tokio::io::{Interest, unix::AsyncFd};
@@ -491,6 +492,91 @@ pub fn lookup_and_delete<K: aya::Pod, V: aya::Pod>(map: BorrowedFd<'_>, key: &K)
     unsafe { on_element(OnElement::LookupAndDelete, map, key, place, 0) }?;
     // SAFETY: every pattern of bytes is valid of what is `Pod`, and all are written, at first with zeros.
     Ok(unsafe { value.assume_init() })
+}
+
+/// All entries of a hash map, with one system call for many.
+pub fn hash_entries<K: Pod, V: Pod>(map: &HashMap<MapData, K, V>) -> io::Result<Vec<(K, V)>> {
+    let mut all = Vec::new();
+    // SAFETY: the library has compared the types with the map's sizes. tracer has no per-CPU hash map.
+    unsafe { lookup_batches(map.map(), 1, |key, value| all.push((key, value[0]))) }?;
+    Ok(all)
+}
+
+/// Calls back with each index of a per-CPU array and the values of all CPUs. Needs Linux 5.13.
+pub fn each_per_cpu<V: Pod>(
+    map: &PerCpuArray<MapData, V>,
+    see: impl FnMut(u32, &[V]),
+) -> io::Result<()> {
+    const { assert!(size_of::<V>().is_multiple_of(8), "the kernel pads values") };
+    let cpus = nr_cpus().map_err(|(_, error)| error)?;
+    // SAFETY: the library has compared the type with the map's size, and there is a value for each CPU.
+    unsafe { lookup_batches(map.map(), cpus, see) }
+}
+
+/// # Safety
+///
+/// The map's keys must be as long as `K`, and the kernel must write `copies` of `V` for each.
+unsafe fn lookup_batches<K: Pod, V: Pod>(
+    map: &MapData,
+    copies: usize,
+    mut see: impl FnMut(K, &[V]),
+) -> io::Result<()> {
+    /// The part of `union bpf_attr` for batches.
+    #[repr(C)]
+    struct Batch {
+        from: u64,
+        next: u64,
+        keys: u64,
+        values: u64,
+        count: u32,
+        map: u32,
+        flags: [u64; 2],
+    }
+    /// include/uapi/linux/bpf.h
+    const BPF_MAP_LOOKUP_BATCH: u32 = 24;
+    const ENTRIES: usize = 64;
+    // SAFETY: every pattern of bytes is valid of what is `Pod`.
+    let (key, value): (K, V) = unsafe { std::mem::zeroed() };
+    let (mut keys, mut values) = (vec![key; ENTRIES], vec![value; ENTRIES * copies]);
+    // A bucket of a hash map, or an index of an array.
+    let mut position = 0_u32;
+    let mut from = 0;
+    loop {
+        let mut batch = Batch {
+            from,
+            next: &raw mut position as u64,
+            keys: keys.as_mut_ptr() as u64,
+            values: values.as_mut_ptr() as u64,
+            count: ENTRIES as u32,
+            map: map.fd().as_fd().as_raw_fd().cast_unsigned(),
+            flags: [0; 2],
+        };
+        // SAFETY: there is space for `count` entries, and everything lives until the call returns.
+        let ret = unsafe {
+            libc::syscall(
+                libc::SYS_bpf,
+                BPF_MAP_LOOKUP_BATCH,
+                &raw mut batch,
+                size_of::<Batch>(),
+            )
+        };
+        let is_last = match (ret, io::Error::last_os_error()) {
+            (0, _) => false,
+            (_, error) if error.kind() == io::ErrorKind::NotFound => true,
+            (_, error) => return Err(error),
+        };
+        for (key, values) in keys
+            .iter()
+            .zip(values.chunks(copies))
+            .take(batch.count as usize)
+        {
+            see(*key, values);
+        }
+        if is_last {
+            return Ok(());
+        }
+        from = batch.next;
+    }
 }
 
 /// Runs a program that takes no arguments; gives what it returned.

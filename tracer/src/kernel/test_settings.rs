@@ -9,7 +9,8 @@ use anyhow::{Context as _, Result};
 /// - `fexit`, `drop_reasons`, and `cmpxchg` (the instruction);
 /// - BPF helpers, such as `bpf_loop`;
 /// - tracepoints, such as `inet_sk_error_report`;
-/// - functions, such as `___neigh_create`;
+/// - functions, such as `___neigh_create` and `bpf_rdonly_cast`;
+/// - `link:bpf_rdonly_cast`: the verifier rejects the programs with direct reads;
 /// - `load:` and a program that the verifier is to reject, such as `load:kfree_skb`.
 const WITHOUT: &str = "TRACER_WITHOUT";
 

@@ -7,6 +7,7 @@ use aya::EbpfLoader;
 use tracer_common::{dns::MAX_PORTS, tcp::MAX_SILENT_PORTS};
 
 use crate::kernel::{
+    direct_reads::Cast,
     kallsyms::{Ranges, Reading},
     linkage,
     offsets::Offsets,
@@ -83,6 +84,7 @@ pub(super) struct Globals<'a> {
     silent_after_ns: u64,
     only_netns: u32,
     stream_messages: u32,
+    cast_type: u32,
     /// Where functions of the kernel begin and end.
     bounds: Vec<(&'static str, u64)>,
     offsets: &'a [(&'static str, u32)],
@@ -94,6 +96,7 @@ impl<'a> Globals<'a> {
         parameters: &Parameters,
         offsets: &'a Offsets,
         functions: &Result<Ranges>,
+        cast: Option<Cast>,
     ) -> Result<Self> {
         let knows_collections = why_no_collections(functions).is_none();
         let known = |name| {
@@ -122,6 +125,7 @@ impl<'a> Globals<'a> {
             only_netns: test_settings::only_netns()?,
             // With static functions, the verifier would take more steps than it may.
             stream_messages: if follows_tcp { 8 } else { 0 },
+            cast_type: cast.map_or(0, |cast| cast.to_type),
             bounds,
             offsets: &offsets.globals,
         })
@@ -136,6 +140,7 @@ impl<'a> Globals<'a> {
             .override_global("SILENT_PORTS", &self.silent_ports, true)
             .override_global("SILENT_AFTER_NS", &self.silent_after_ns, true)
             .override_global("ONLY_NETNS", &self.only_netns, true)
+            .override_global("CAST_TYPE", &self.cast_type, true)
             .override_global("STREAM_MESSAGES", &self.stream_messages, true);
         for (global, address) in &self.bounds {
             loader.override_global(global, address, true);

@@ -20,6 +20,9 @@ use crate::kernel::{mechanisms::sends, obstacle, refusal};
 /// At most so many processors of a node are used.
 const THREADS: usize = 4;
 
+/// These take the verifier longest. They come first, so that all threads end at about the same time.
+const SLOWEST: [&str; 3] = ["dns_egress", "dns_ingress", "kfree_skb"];
+
 /// Results of the verifier, by program.
 pub(super) type Verdicts = HashMap<String, Result<()>>;
 
@@ -29,8 +32,8 @@ pub(super) fn all(ebpf: &mut Ebpf, names: &[&str]) -> Verdicts {
     let programs = ebpf.programs_mut().filter(of_name);
     let (sends, mut others): (Vec<_>, Vec<_>) =
         programs.partition(|(_, program)| matches!(program, Program::FExit(_)));
-    // Taken from the end: the largest, those of the hook `dns`, first.
-    others.sort_by_key(|(name, _)| names.iter().position(|n| n == name));
+    // They are taken from the end.
+    others.sort_by_key(|(name, _)| SLOWEST.contains(name));
     let others = Mutex::new(others);
     let next = || others.lock().unwrap_or_else(PoisonError::into_inner).pop();
     let rest = || {

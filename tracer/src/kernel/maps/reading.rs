@@ -1,12 +1,12 @@
 //! Reads the counters and the state of the neighbour tables.
 
 use anyhow::{Context as _, Result};
-use aya::maps::{HashMap, MapData};
+use aya::maps::{HashMap, MapData, PerCpuArray};
 use tracer_common::{
     ClientMap, FAMILIES, Hook,
     counters::Counters as _,
     dns,
-    drops::{self, MAX_REASONS, ReceiverKey, ReceiverValue},
+    drops::{self, ReceiverKey, ReceiverValue},
     event::RingStats,
     neigh, peers,
     quota::{self, ByAddress, Share},
@@ -14,6 +14,7 @@ use tracer_common::{
 };
 
 use super::{HOOKS, Maps};
+use crate::kernel::sys;
 
 /// Span of the peaks, seconds.
 const PEAK_SPAN: u64 = 60;
@@ -68,21 +69,21 @@ impl Maps {
         let unknown_sources = [sources.get(&0, 0)?, sources.get(&1, 0)?];
         let mut reading = Reading {
             unknown_sources,
-            neigh: entries(&self.neigh).context("cannot read the eBPF map NEIGH")?,
+            neigh: many_entries(&self.neigh).context("cannot read the eBPF map NEIGH")?,
             forwarded: entries(&self.forwarded)
                 .context("cannot read the eBPF map NEIGH_FORWARDED")?,
             walks: [self.walk.get(&0, 0)?, self.walk.get(&1, 0)?],
-            dns: entries(&self.dns).context("cannot read the eBPF map DNS")?,
+            dns: many_entries(&self.dns).context("cannot read the eBPF map DNS")?,
             peers: entries(&self.peers).context("cannot read the eBPF map PEERS")?,
             // Ports before their owners, attempts before what has become of their destinations: a
             // part is never ahead of the whole.
             receive_ports: entries(&self.receive_ports)
                 .context("cannot read the eBPF map RECEIVE_PORTS")?,
-            drops: entries(&self.drops).context("cannot read the eBPF map DROPS")?,
+            drops: many_entries(&self.drops).context("cannot read the eBPF map DROPS")?,
             attempts: entries(&self.attempts).context("cannot read the eBPF map ATTEMPTS")?,
             destinations: entries(&self.destinations)
                 .context("cannot read the eBPF map DESTINATIONS")?,
-            tcp: entries(&self.tcp).context("cannot read the eBPF map TCP")?,
+            tcp: many_entries(&self.tcp).context("cannot read the eBPF map TCP")?,
             connections: self.connections()?,
             receive_drops: entries(&self.receive_drops)
                 .context("cannot read the eBPF map RECEIVE_DROPS")?,
@@ -97,12 +98,8 @@ impl Maps {
         for counts in self.tcp_node.get(&0, 0)?.iter() {
             reading.tcp_node.add(counts);
         }
-        for reason in 0..MAX_REASONS {
-            let dropped = self.drops_node.get(&reason, 0)?.iter().sum();
-            if dropped > 0 {
-                reading.drops_node.push((reason, dropped));
-            }
-        }
+        let dropped = over_cpus(&self.drops_node, |of_cpus| of_cpus.iter().sum())?;
+        reading.drops_node = (0..).zip(dropped).filter(|(_, n)| *n > 0).collect();
         for hook in Hook::ALL {
             let ring = &mut reading.ring[hook as usize];
             for stats in self.ring_stats.get(&(hook as u32), 0)?.iter() {
@@ -159,20 +156,18 @@ impl Maps {
 
     /// Highest `gc_entries` that a creation saw in the last 60 s, by family.
     pub fn peaks(&self, now_second: u64) -> Result<[u32; 2]> {
+        let by_second = over_cpus(&self.peak, |of_cpus| {
+            let recent = of_cpus
+                .iter()
+                .filter(|peak| peak.second + PEAK_SPAN > now_second);
+            recent.map(|peak| peak.entries).max().unwrap_or_default()
+        })?;
         let mut peaks = [0; 2];
-        for family in 0..FAMILIES {
-            for slot in 0..neigh::PEAK_SECONDS {
-                for peak in self
-                    .peak
-                    .get(&(family * neigh::PEAK_SECONDS + slot), 0)?
-                    .iter()
-                {
-                    if peak.second + PEAK_SPAN > now_second {
-                        let entries = u32::try_from(peak.entries)?;
-                        peaks[family as usize] = entries.max(peaks[family as usize]);
-                    }
-                }
-            }
+        for (peak, seconds) in peaks
+            .iter_mut()
+            .zip(by_second.chunks(neigh::PEAK_SECONDS as usize))
+        {
+            *peak = u32::try_from(seconds.iter().copied().max().unwrap_or_default())?;
         }
         Ok(peaks)
     }
@@ -182,4 +177,22 @@ impl Maps {
 /// that appears meanwhile may be missed until the next reading.
 fn entries<K: aya::Pod, V: aya::Pod>(map: &HashMap<MapData, K, V>) -> Result<Vec<(K, V)>> {
     map.iter().map(|entry| Ok(entry?)).collect()
+}
+
+/// The same in batches, if the kernel allows them. That is quicker for each entry and slower for each empty bucket, so it is
+/// for the maps that have entries on a healthy node.
+fn many_entries<K: aya::Pod, V: aya::Pod>(map: &HashMap<MapData, K, V>) -> Result<Vec<(K, V)>> {
+    sys::hash_entries(map).or_else(|_| entries(map))
+}
+
+/// One number for each index, made of the values of all CPUs.
+fn over_cpus<V: aya::Pod>(
+    map: &PerCpuArray<MapData, V>,
+    join: impl Fn(&[V]) -> u64,
+) -> Result<Vec<u64>> {
+    let mut all = Vec::new();
+    match sys::each_per_cpu(map, |_, of_cpus| all.push(join(of_cpus))) {
+        Ok(()) => Ok(all),
+        Err(_no_batches) => map.iter().map(|of_cpus| Ok(join(&of_cpus?))).collect(),
+    }
 }
