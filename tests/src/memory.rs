@@ -1,6 +1,11 @@
 //! What a process takes of the machine, from `/proc`.
 
+use std::collections::BTreeMap;
 use std::fs;
+use std::time::Duration;
+
+use nix::time::ClockId;
+use nix::unistd::Pid;
 
 fn kilobytes(pid: u32, field: &str) -> u64 {
     let path = format!("/proc/{pid}/status");
@@ -40,15 +45,34 @@ pub fn sockets(pid: u32) -> usize {
 
 /// Processor time so far, user and system, seconds.
 pub fn processor_time(pid: u32) -> f64 {
-    let path = format!("/proc/{pid}/stat");
-    let text = fs::read_to_string(&path).unwrap_or_else(|e| panic!("cannot read {path}: {e}"));
-    // The name in parentheses may hold anything; `utime` and `stime` are fields 14 and 15 (proc(5)).
-    let fields = text.rsplit_once(')').map_or("", |(_, rest)| rest);
-    let ticks: u64 = fields
-        .split_whitespace()
-        .skip(11)
-        .take(2)
-        .map(|field| field.parse::<u64>().expect("times are numbers"))
-        .sum();
-    ticks as f64 / rustix::param::clock_ticks_per_second() as f64
+    let time = ClockId::pid_cpu_clock_id(Pid::from_raw(pid as i32)).and_then(ClockId::now);
+    let time = time.unwrap_or_else(|e| panic!("cannot read the CPU time of {pid}: {e}"));
+    Duration::from(time).as_secs_f64()
+}
+
+/// The same of the threads with one of these names.
+pub fn thread_time(pid: u32, names: &[&str]) -> f64 {
+    let path = format!("/proc/{pid}/task");
+    let all = fs::read_dir(&path).unwrap_or_else(|e| panic!("cannot read {path}: {e}"));
+    let nanoseconds = all.flatten().filter_map(|thread| {
+        let read = |file: &str| fs::read_to_string(thread.path().join(file)).ok();
+        read("comm").filter(|name| names.contains(&name.trim()))?;
+        read("schedstat")?.split(' ').next()?.parse::<f64>().ok()
+    });
+    nanoseconds.sum::<f64>() / 1e9
+}
+
+/// Memory of the eBPF maps that it has open, bytes. Before Linux 6.4: as if all were full.
+pub fn of_maps(pid: u32) -> u64 {
+    let path = format!("/proc/{pid}/fdinfo");
+    let all = fs::read_dir(&path).unwrap_or_else(|e| panic!("cannot read {path}: {e}"));
+    let by_id = all.flatten().filter_map(|fd| {
+        let text = fs::read_to_string(fd.path()).ok()?;
+        let field = |name: &str| {
+            text.lines()
+                .find_map(|line| line.strip_prefix(name)?.trim().parse().ok())
+        };
+        field("map_id:").zip(field("memlock:"))
+    });
+    by_id.collect::<BTreeMap<u64, u64>>().values().sum()
 }

@@ -37,6 +37,10 @@ const RIVALS: &[Tool] = &[
         package: "tshark",
     },
     Tool {
+        program: "dnscap",
+        package: "dnscap",
+    },
+    Tool {
         program: "bpftrace",
         package: "bpftrace",
     },
@@ -53,10 +57,12 @@ pub enum Subject {
     Dns,
     /// TCP connections
     Connect,
-    /// What a busy node loses to tracer, and to tcpdump, tshark, bpftrace and bcc's tcpstates
+    /// What a busy node loses to tracer, and to tcpdump, tshark, dnscap, bpftrace and bcc's tcpstates
     Beside,
     /// The agent itself: start, memory, processor time, and how they grow
     Agent,
+    /// The agent on a full node and on one ten times as large, and in a flood of failures; needs 8 GiB of memory
+    Scale,
 }
 
 /// Format of the results.
@@ -96,6 +102,7 @@ pub fn run(subject: Option<Subject>, output: Output) -> Result<()> {
             Subject::Connect => "connect",
             Subject::Beside => "beside",
             Subject::Agent => "agent",
+            Subject::Scale => "scale",
         };
         let mut cargo = sh::cargo();
         cargo

@@ -13,8 +13,8 @@ use tests::netns::Pod;
 use tests::{Family, Lab};
 
 /// Of one run.
-const TIME: Duration = Duration::from_secs(2);
-const SECONDS: &str = "2";
+const TIME: Duration = Duration::from_millis(400);
+const SECONDS: &str = "1";
 const PORT: u16 = 5300;
 /// Bytes of a datagram: about a query's.
 const DATAGRAM: usize = 48;

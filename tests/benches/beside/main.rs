@@ -16,8 +16,8 @@ use crate::load::{Load, Loads};
 use crate::report::{Report, Row};
 use crate::watcher::Watcher;
 
-/// Each with every watcher.
-const ROUNDS: usize = 7;
+/// Each with every watcher. Many short ones, because the speed of a virtual machine changes within seconds.
+const ROUNDS: usize = 15;
 
 fn measure(interrupt: &Interrupt) -> Result<Vec<Row>> {
     let lab = Lab::new();

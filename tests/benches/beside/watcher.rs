@@ -35,6 +35,8 @@ pub enum Watcher {
     /// The same without text: it only copies the packets.
     TcpdumpWrite,
     Tshark,
+    /// DNS-OARC's tool for capturing DNS traffic.
+    Dnscap,
     Bpftrace,
     /// Of bcc: Debian's `libbpf-tools`. It needs no kprobes, as others of bcc do.
     Tcpstates,
@@ -49,6 +51,8 @@ enum Sign {
     Stdout(&'static str),
     /// It prints nothing until it has seen much; its programs are loaded.
     Programs,
+    /// It prints nothing; its namespace has a packet socket.
+    PacketSocket,
 }
 
 /// It is killed on drop.
@@ -59,12 +63,13 @@ pub enum Running {
 }
 
 impl Watcher {
-    pub const ALL: [Self; 7] = [
+    pub const ALL: [Self; 8] = [
         Self::Nobody,
         Self::Tracer,
         Self::Tcpdump,
         Self::TcpdumpWrite,
         Self::Tshark,
+        Self::Dnscap,
         Self::Bpftrace,
         Self::Tcpstates,
     ];
@@ -77,6 +82,7 @@ impl Watcher {
             Self::Tcpdump => "tcpdump -ni any udp port 53",
             Self::TcpdumpWrite => "tcpdump -ni any -w /dev/null udp port 53",
             Self::Tshark => "tshark -ni any -f 'udp port 53'",
+            Self::Dnscap => "dnscap -Np -i any -w -",
             Self::Bpftrace => "bpftrace: queries, neighbours",
             Self::Tcpstates => "tcpstates (bcc): TCP, no DNS",
         }
@@ -113,6 +119,11 @@ impl Watcher {
                 &["-ni", "any", "-f", "udp port 53"],
                 Sign::Stderr("Capturing"),
             ),
+            Self::Dnscap => (
+                "dnscap",
+                &["-Np", "-i", "any", "-w", "-"],
+                Sign::PacketSocket,
+            ),
             Self::Bpftrace => ("bpftrace", &["-e", SCRIPT], Sign::Stdout("Attaching")),
             Self::Tcpstates => ("tcpstates", &[], Sign::Programs),
         };
@@ -146,6 +157,10 @@ impl Watcher {
             let watches = match sign {
                 Sign::Stderr(word) | Sign::Stdout(word) => said.contains(word),
                 Sign::Programs => !loaded().is_subset(&others),
+                Sign::PacketSocket => {
+                    std::fs::read_to_string(format!("/proc/{}/net/packet", child.0.id()))
+                        .is_ok_and(|table| table.lines().count() > 1)
+                }
             };
             wait::ensure(watches, || format!("{}: {said}", self.name()))
         });

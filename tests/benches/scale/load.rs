@@ -1,0 +1,106 @@
+//! Pods, open connections and failures. Each pod talks to itself over its loopback device, because a bridge has only 1,023
+//! ports.
+
+use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4, TcpListener, TcpStream, UdpSocket};
+use std::os::fd::OwnedFd;
+use std::process::{Command, Stdio};
+use std::thread::sleep;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context as _, Result, ensure};
+use rustix::io::{FdFlags, fcntl_setfd};
+use tests::Netns;
+use tests::dns::{A, packet};
+use tests::process::Reaped;
+use tests::storm::CLOSED;
+
+/// Open connections of each pod.
+pub const CONNECTIONS: usize = 200;
+/// Pods whose sockets one process keeps open: few enough for the usual limit of 1,024 open files.
+pub const PODS_OF_A_HOLDER: usize = 4;
+/// Of `--silent-port`: the agent looks at these connections every second. Others cost nothing while they are open.
+const WATCHED: u16 = 6443;
+
+const fn local(port: u16) -> SocketAddr {
+    SocketAddr::V4(SocketAddrV4::new(Ipv4Addr::LOCALHOST, port))
+}
+
+/// One lookup that is answered.
+pub fn look_up(pod: &Netns) -> Result<()> {
+    pod.run(|| {
+        let (server, client) = (UdpSocket::bind(local(53))?, UdpSocket::bind(local(0))?);
+        let mut message = packet::query(1, packet::QUERY, "ok.scale.test", A);
+        client.send_to(&message, local(53))?;
+        server.recv(&mut [0; 512])?;
+        message[2] |= 0x80; // an answer without records
+        server.send_to(&message, client.local_addr()?)?;
+        client.recv(&mut [0; 512])?;
+        Ok(())
+    })
+}
+
+/// Opens the connections of these pods. They stay open as long as the returned process lives.
+pub fn connect(pods: &[Netns]) -> Result<Reaped> {
+    let mut sockets: Vec<OwnedFd> = Vec::new();
+    for pod in pods {
+        pod.run(|| -> Result<()> {
+            // The server's ends stay in its queue.
+            let listener = TcpListener::bind(local(WATCHED))?;
+            rustix::net::listen(&listener, CONNECTIONS as i32)?;
+            sockets.push(listener.into());
+            for _ in 0..CONNECTIONS {
+                sockets.push(TcpStream::connect(local(WATCHED))?.into());
+            }
+            Ok(())
+        })?;
+    }
+    for socket in &sockets {
+        fcntl_setfd(socket, FdFlags::empty())?;
+    }
+    let holder = Command::new("sleep")
+        .arg("900")
+        .stdin(Stdio::null())
+        .spawn();
+    Ok(Reaped(holder.context("cannot run sleep")?))
+}
+
+/// Connects that are refused, evenly over this time. Returns how many there were.
+pub fn refuse(pods: &[Netns], per_second: f64, time: Duration) -> Result<u64> {
+    paced(pods, per_second, time, |count| {
+        for _ in 0..count {
+            ensure!(
+                TcpStream::connect(local(CLOSED)).is_err(),
+                "the lab failed: somebody listens"
+            );
+        }
+        Ok(())
+    })
+}
+
+/// The same for datagrams that are dropped because nobody listens: the cheapest failure to cause.
+pub fn drop_datagrams(pods: &[Netns], per_second: f64, time: Duration) -> Result<u64> {
+    paced(pods, per_second, time, |count| {
+        let socket = UdpSocket::bind(local(0))?;
+        for _ in 0..count {
+            socket.send_to(b"flood", local(CLOSED))?;
+        }
+        Ok(())
+    })
+}
+
+/// Lets one pod after the other `fail` its share, all of them once in five seconds.
+fn paced(
+    pods: &[Netns],
+    per_second: f64,
+    time: Duration,
+    fail: impl Fn(u64) -> Result<()> + Sync,
+) -> Result<u64> {
+    let share = (5.0 * per_second / pods.len() as f64).ceil() as u64;
+    let (begun, mut done) = (Instant::now(), 0);
+    for pod in pods.iter().cycle().take_while(|_| begun.elapsed() < time) {
+        pod.run(|| fail(share))?;
+        done += share;
+        sleep(Duration::from_secs_f64(done as f64 / per_second).saturating_sub(begun.elapsed()));
+    }
+    Ok(done)
+}

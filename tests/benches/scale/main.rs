@@ -1,0 +1,163 @@
+//! The agent on a full node, on one ten times as large, and in a flood of failures. `cargo xtask bench scale` runs it. All
+//! traffic stays in network namespaces, and what it makes is removed also after a panic or a signal.
+
+mod load;
+
+use std::process::ExitCode;
+use std::thread::{self, sleep};
+use std::time::{Duration, Instant};
+
+use anyhow::{Context as _, Result};
+use serde::Serialize;
+use tests::bench::{Interrupt, Spread, exit_code};
+use tests::host::HostLock;
+use tests::memory::{of_maps, processor_time, resident, thread_time};
+use tests::{Agent, Netns};
+
+/// Pods of a full node, and ten times as many.
+const PODS: [usize; 2] = [250, 2_500];
+/// Failures of each pod in a second: a million a minute on the large node.
+const FAILURES: f64 = 400.0 / 60.0;
+/// Failures in a second of the flood.
+const FLOOD: f64 = 100_000.0;
+/// Of each measurement.
+const TIME: Duration = Duration::from_secs(15);
+/// The agent's threads that ask conntrack, cgroup files and network cards for evidence.
+const EVIDENCE: [&str; 2] = ["tracer-facts", "tracer-ports"];
+const MIB: f64 = (1 << 20) as f64;
+
+/// The agent under one load, scraped every second.
+#[derive(Debug, Serialize)]
+struct Row {
+    pods: usize,
+    connections: usize,
+    failures_per_second: f64,
+    /// Refused connects that were caused, and that the agent counted.
+    refused: [u64; 2],
+    resident_mib: f64,
+    maps_mib: f64,
+    cpu_ms_per_second: f64,
+    /// The part of it that collects evidence.
+    evidence_ms_per_second: f64,
+    scrape_ms: Spread,
+    /// The whole command `tracer why`, right after the load.
+    why_ms: Spread,
+}
+
+fn milliseconds<T>(work: impl FnOnce() -> T) -> f64 {
+    let begun = Instant::now();
+    work();
+    begun.elapsed().as_secs_f64() * 1e3
+}
+
+/// `rates`: refused connects and dropped datagrams in a second.
+fn measure(
+    agent: &Agent,
+    pods: &[Netns],
+    connections: usize,
+    rates: [Option<f64>; 2],
+) -> Result<Row> {
+    let pid = agent.pid();
+    let counted = || {
+        agent
+            .metrics()
+            .count("tracer_node_connects_total", &[("result", "refused")])
+    };
+    let counted_before = counted();
+    let times = || [processor_time(pid), thread_time(pid, &EVIDENCE)];
+    let (before, begun) = (times(), Instant::now());
+    let mut scrapes = Vec::new();
+    let [refused, dropped] = thread::scope(|scope| {
+        let loads = [
+            scope.spawn(|| rates[0].map_or(Ok(0), |rate| load::refuse(pods, rate, TIME))),
+            scope.spawn(|| rates[1].map_or(Ok(0), |rate| load::drop_datagrams(pods, rate, TIME))),
+        ];
+        while begun.elapsed() < TIME {
+            sleep(Duration::from_secs(1));
+            scrapes.push(milliseconds(|| agent.http("GET", "/metrics")));
+        }
+        loads.map(|load| load.join().expect("the load does not panic"))
+    });
+    let (refused, dropped, after) = (refused?, dropped?, times());
+    let [cpu, evidence] =
+        [0, 1].map(|i| (after[i] - before[i]) * 1e3 / begun.elapsed().as_secs_f64());
+    let resident_mib = resident(pid) as f64 / MIB;
+    let why_ms = Spread::of((0..5).map(|_| milliseconds(|| agent.why(None))));
+    // The next reading is complete.
+    sleep(Duration::from_secs(1));
+    Ok(Row {
+        pods: pods.len(),
+        connections,
+        failures_per_second: (refused + dropped) as f64 / TIME.as_secs_f64(),
+        refused: [refused, counted() - counted_before],
+        resident_mib,
+        maps_mib: of_maps(pid) as f64 / MIB,
+        cpu_ms_per_second: cpu,
+        evidence_ms_per_second: evidence,
+        scrape_ms: Spread::of(scrapes.into_iter()).context("no scrapes")?,
+        why_ms: why_ms.context("no verdicts")?,
+    })
+}
+
+fn with_pods(count: usize, interrupt: &Interrupt) -> Result<Vec<Row>> {
+    let pods = (0..count).map(|_| interrupt.check().map(|()| Netns::new("scale")));
+    let pods = pods.collect::<Result<Vec<Netns>>>()?;
+    let agent = Agent::start(&["--max-pods", "3000"]);
+    pods.iter().try_for_each(load::look_up)?;
+    let holders = pods.chunks(load::PODS_OF_A_HOLDER);
+    let holders = holders.map(|pods| interrupt.check().and_then(|()| load::connect(pods)));
+    let _holders = holders.collect::<Result<Vec<_>>>()?;
+    // The agent looks into new namespaces for five seconds.
+    sleep(Duration::from_secs(5));
+    let failing = Some(count as f64 * FAILURES);
+    let flood = (count == PODS[0]).then_some([failing, Some(FLOOD)]);
+    let loads = [[None, None], [failing, None]].into_iter().chain(flood);
+    let rows = loads.map(|rates| {
+        interrupt.check()?;
+        measure(&agent, &pods, count * load::CONNECTIONS, rates)
+    });
+    let rows = rows.collect();
+    agent.stop_cleanly();
+    rows
+}
+
+fn print(rows: &[Row]) {
+    println!(
+        " pods  connections  failures/s  refused  counted  resident MiB  maps MiB  CPU ms/s  for evidence  scrape ms  why ms"
+    );
+    for row in rows {
+        println!(
+            "{:5} {:12} {:11.0} {:8} {:8} {:13.1} {:9.1} {:9.1} {:13.1} {:10.1} {:7.0}",
+            row.pods,
+            row.connections,
+            row.failures_per_second,
+            row.refused[0],
+            row.refused[1],
+            row.resident_mib,
+            row.maps_mib,
+            row.cpu_ms_per_second,
+            row.evidence_ms_per_second,
+            row.scrape_ms.median,
+            row.why_ms.median,
+        );
+    }
+}
+
+fn run() -> Result<()> {
+    let interrupt = Interrupt::listen_alone()?;
+    let _lock = HostLock::take();
+    let mut rows = Vec::new();
+    for count in PODS {
+        rows.extend(with_pods(count, &interrupt)?);
+    }
+    if std::env::args().any(|argument| argument == "--output=json") {
+        println!("{}", serde_json::to_string_pretty(&rows)?);
+    } else {
+        print(&rows);
+    }
+    Ok(())
+}
+
+fn main() -> ExitCode {
+    exit_code(run())
+}
