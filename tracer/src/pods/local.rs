@@ -39,6 +39,9 @@ const YOUNG: Duration = Duration::from_secs(5);
 /// Each look costs a thread.
 const PAUSE: Duration = Duration::from_millis(900);
 
+/// Older namespaces whose addresses are read again at once. While packets are dropped, that is asked for five times a second.
+const IN_TURN: usize = 16;
+
 /// A name appears before the namespace is bound to it. So the folder is read again for this long after a change.
 const SETTLE: Duration = Duration::from_millis(500);
 
@@ -98,7 +101,22 @@ pub fn path_of(inode: u32) -> Option<PathBuf> {
 }
 
 impl Local {
-    /// Looks into the namespaces that are new or young; into all of them if `addresses` are wanted.
+    /// The namespaces that have not been looked into for longest.
+    fn next_in_turn(&self) -> Vec<Inode> {
+        let open = self
+            .inside
+            .iter()
+            .filter(|(_, known)| known.inside.is_some());
+        let mut open: Vec<(Instant, Inode)> =
+            open.map(|(inode, known)| (known.looked, *inode)).collect();
+        open.sort_unstable();
+        open.into_iter()
+            .take(IN_TURN)
+            .map(|(_, inode)| inode)
+            .collect()
+    }
+
+    /// Looks into the namespaces that are new or young; if `addresses` are wanted, also into the next [`IN_TURN`] of the others.
     fn learn(
         &mut self,
         found: &[(String, PathBuf, Inode)],
@@ -107,12 +125,18 @@ impl Local {
     ) {
         let present: HashSet<&Inode> = found.iter().map(|(_, _, inode)| inode).collect();
         self.inside.retain(|inode, _| present.contains(inode));
+        let due = if addresses {
+            self.next_in_turn()
+        } else {
+            Vec::new()
+        };
         for (_, path, inode) in found {
             let known = self.inside.get(inode);
             let wanted = known.is_none_or(|known| {
-                let is_young = known.noticed.elapsed() < YOUNG && known.looked.elapsed() >= PAUSE;
+                let is_young = known.noticed.elapsed() < YOUNG
+                    && (addresses || known.looked.elapsed() >= PAUSE);
                 // Without the right to enter it now, this process will not have it later.
-                known.inside.is_some() && (addresses || is_young)
+                known.inside.is_some() && (is_young || due.contains(inode))
             });
             if !wanted {
                 continue;
@@ -157,7 +181,7 @@ fn is_from_runtime(name: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use std::cell::Cell;
+    use std::cell::{Cell, RefCell};
 
     use super::*;
 
@@ -215,6 +239,29 @@ mod tests {
         known.looked = earlier(known.looked, PAUSE);
         known.noticed = earlier(known.noticed, YOUNG);
         assert_eq!(learn(&mut local), 2);
+    }
+
+    #[test]
+    fn of_many_old_namespaces_those_that_waited_longest_are_asked_for_addresses() {
+        let old = Instant::now().checked_sub(2 * YOUNG).unwrap();
+        let mut local = Local::default();
+        let mut found = Vec::new();
+        for n in 0..100 {
+            let known = Known {
+                inside: Some(Inside::default()),
+                noticed: old,
+                looked: old + Duration::from_millis(100 - n),
+            };
+            local.inside.insert((n, 0, 0), known);
+            found.push((String::new(), PathBuf::from(n.to_string()), (n, 0, 0)));
+        }
+        let asked = RefCell::new(Vec::new());
+        local.learn(&found, true, |path| {
+            asked.borrow_mut().push(path.to_owned());
+            Ok(Inside::default())
+        });
+        let longest = found[100 - IN_TURN..].iter().map(|(_, path, _)| path);
+        assert!(asked.borrow().iter().eq(longest), "{asked:?}");
     }
 
     #[test]
