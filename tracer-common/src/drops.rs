@@ -17,7 +17,7 @@ pub const LISTEN_OVERFLOW: u32 = MAX_REASONS - 2;
 #[repr(C)]
 #[derive(Clone, Copy, Debug, Default, FromBytes, IntoBytes, Immutable, KnownLayout)]
 pub struct Reason {
-    /// Not 0: a packet dropped for this reason counts as a failure.
+    /// Not 0: a packet dropped for this reason counts as a failure; see [`AT_ITS_DESTINATION`].
     pub is_failure: u8,
     /// [`crate::dns::Cause`] of a lookup whose packet was dropped for this reason.
     pub cause: u8,
@@ -28,6 +28,10 @@ pub struct Reason {
     /// was refused just before.
     pub ends_refusal: u8,
 }
+
+/// Value of [`Reason::is_failure`]: only if the packet was dropped in the pod that has its destination address. Anywhere else
+/// it was a copy, and is not counted at all.
+pub const AT_ITS_DESTINATION: u8 = 2;
 
 /// Value of [`Reason::is_unspecified`].
 pub const SAYS_NOTHING: u8 = 2;

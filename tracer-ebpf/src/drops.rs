@@ -27,7 +27,7 @@ use tracer_common::{
 use self::{
     datagram::Datagram,
     neighbour::{NOT_WANTED, drops_wanted, solicitation_failed, table_was_full},
-    skb::{net, route},
+    skb::{is_copy, net, route},
 };
 use crate::{
     conntrack,
@@ -64,6 +64,9 @@ fn try_kfree_skb(ctx: &RawTracePointContext) -> Option<()> {
     };
     // SAFETY: array values; REASONS is written before the hook is attached.
     let meaning = unsafe { &*REASONS.get_ptr(index)? };
+    if is_copy(skb, *meaning) {
+        return None;
+    }
     let mut was_refused = false;
     let mut source = [0; 4];
     if meaning.ends_refusal != 0

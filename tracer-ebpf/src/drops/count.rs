@@ -18,7 +18,7 @@ use tracer_common::{
 use super::{
     counters::counters,
     receive::drops_unreceived,
-    skb::{ETH_P_IP, ETH_P_IPV6, IPPROTO_UDP, net, route, tunnelled},
+    skb::{ETH_P_IP, ETH_P_IPV6, IPPROTO_UDP, is_copy, net, route, tunnelled},
 };
 use crate::{
     conntrack,
@@ -76,7 +76,7 @@ fn try_count(ctx: &RawTracePointContext) -> Option<()> {
         return None; // no drop at all
     }
     let skb: u64 = ctx.arg(0);
-    if ONLY_NETNS.load() != 0 && !net(skb).is_none_or(is_watched_net) {
+    if is_copy(skb, *meaning) || ONLY_NETNS.load() != 0 && !net(skb).is_none_or(is_watched_net) {
         return None;
     }
     // Packets to routes of the kinds unreachable, prohibit and blackhole are freed without a reason.

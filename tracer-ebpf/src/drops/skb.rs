@@ -1,9 +1,13 @@
 //! Reads a packet (`struct sk_buff`) from kernel memory.
 
-use tracer_common::{AF_INET, AF_INET6};
+use tracer_common::{
+    AF_INET, AF_INET6,
+    drops::{AT_ITS_DESTINATION, Reason},
+};
 
 use crate::{
     layout::*,
+    maps::POD_ADDRESSES,
     util::{net_cookie, read},
 };
 
@@ -24,6 +28,33 @@ pub fn net(skb: u64) -> Option<u64> {
         0 => read(read(skb, OFF_SK_BUFF_SK.load())?, OFF_SOCK_NET.load()),
         device => read(device, OFF_NET_DEVICE_ND_NET.load()),
     }
+}
+
+/// True if the dropped packet was only a copy of one that is meant for another pod.
+#[inline(always)]
+pub fn is_copy(skb: u64, meaning: Reason) -> bool {
+    meaning.is_failure == AT_ITS_DESTINATION && drops_at_destination(skb) == 0
+}
+
+/// Not 0 if the packet is in the namespace of the pod that has its destination address. Global: see [`crate::util`].
+#[unsafe(no_mangle)]
+#[inline(never)]
+extern "C" fn drops_at_destination(skb: u64) -> u64 {
+    is_at_destination(skb).unwrap_or_default() as u64
+}
+
+#[inline(always)]
+fn is_at_destination(skb: u64) -> Option<bool> {
+    let head = read::<u64>(skb, OFF_SK_BUFF_HEAD.load())?;
+    let header = head + read::<u16>(skb, OFF_SK_BUFF_NETWORK_HEADER.load())? as u64;
+    let destination: [u32; 4] = match u16::from_be(read(skb, OFF_SK_BUFF_PROTOCOL.load())?) {
+        ETH_P_IP => [read(header, 16)?, 0, 0, 0],
+        ETH_P_IPV6 => read(header, 24)?,
+        _ => return None,
+    };
+    // SAFETY: a map's value.
+    let owner = unsafe { *POD_ADDRESSES.get_ptr(destination)? };
+    Some(owner == read::<u32>(net(skb)?, OFF_NET_NS_INUM.load())?)
 }
 
 /// The packet's route: a `struct dst_entry`, the beginning of a `struct rt6_info` for IPv6.

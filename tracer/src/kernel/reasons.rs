@@ -4,7 +4,7 @@ use std::{borrow::Cow, collections::BTreeMap};
 
 use tracer_common::{
     dns::Cause,
-    drops::{LISTEN_OVERFLOW, MAX_REASONS, Reason, SAYS_NOTHING},
+    drops::{AT_ITS_DESTINATION, LISTEN_OVERFLOW, MAX_REASONS, Reason, SAYS_NOTHING},
 };
 
 use super::btf::Btf;
@@ -36,6 +36,7 @@ const FAILURES: &[(&str, Cause)] = &[
     ("no_socket", Cause::PortUnreachable),
     ("bpf_cgroup_egress", Cause::Dropped),
     ("ip_inaddrerrors", Cause::Dropped),
+    ("otherhost", Cause::Dropped),
     ("ip_rpfilter", Cause::Dropped),
     ("ip_csum", Cause::Dropped),
     ("udp_csum", Cause::Dropped),
@@ -75,8 +76,8 @@ const FAILURES: &[(&str, Cause)] = &[
     ("ipvlan_multicast_backlog", Cause::Dropped),
 ];
 
-/// Drops of copies that were meant for somebody else, such as a bridge floods to all its ports: whatever is known of the
-/// packet, it goes on.
+/// Mostly drops of copies, such as a bridge floods to all its ports while the packet itself goes on. They mean failure only in
+/// the pod that the packet is meant for, unless `--drop-reasons` asks for all.
 const COPIES: &[&str] = &["otherhost"];
 
 /// No drops at all.
@@ -162,10 +163,15 @@ impl Reasons {
                 return None;
             }
             let is_failure = self.is_failure(name);
+            let is_changed = self.changes.iter().any(|(changed, _)| changed == name);
             Some((
                 number,
                 Reason {
-                    is_failure: is_failure.into(),
+                    is_failure: if COPIES.contains(&name) && !is_changed {
+                        AT_ITS_DESTINATION
+                    } else {
+                        is_failure.into()
+                    },
                     cause: failure.map_or(Cause::Dropped, |(_, cause)| *cause) as u8,
                     is_unspecified: match name {
                         _ if is_failure => 0,
@@ -220,9 +226,13 @@ mod tests {
             meanings.collect::<Vec<_>>()
         };
         assert_eq!(of(&reasons), [(2, SAYS_NOTHING), (20, 0), (21, 1)]);
-        // Unless the user wants to know.
-        reasons.change(&[("otherhost".to_owned(), true)]);
-        assert_eq!(reasons.names_of_failures().len(), 1);
+        let counted = |reasons: &Reasons| reasons.meanings().nth(1).unwrap().1.is_failure;
+        assert_eq!(counted(&reasons), AT_ITS_DESTINATION);
+        // Unless the user wants all, or none.
+        for is_wanted in [true, false] {
+            reasons.change(&[("otherhost".to_owned(), is_wanted)]);
+            assert_eq!(counted(&reasons), u8::from(is_wanted));
+        }
     }
 
     #[test]
