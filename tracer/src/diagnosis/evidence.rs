@@ -10,8 +10,9 @@ use tracer_common::{Hook, tcp::Outcome};
 use super::failure::{Cause, address, is_loopback, most_common, port};
 pub use super::failure::{Failure, ranked};
 use super::joined::{Dropped, Drops};
+use super::refusals::Refusals;
 use super::signal::Trouble;
-use super::words::{later, name, parse_time, seconds_between};
+use super::words::{later, name, parse_time};
 use crate::event::{DropReason, Family, Field, Kind};
 use crate::export::snapshot::{self, Episode, Figures, Pod, Snapshot, Table};
 
@@ -19,13 +20,6 @@ use crate::export::snapshot::{self, Episode, Figures, Pod, Snapshot, Table};
 const AFTER: Duration = Duration::from_secs(10);
 /// A connection attempt may go on for this long after its first packets were dropped.
 const BEFORE: Duration = Duration::from_secs(150);
-
-/// Fewer failures than this towards a pod that ends are normal.
-const A_FEW: usize = 20;
-/// Time in which a pod ends after its server has closed its port: the default `terminationGracePeriodSeconds`.
-const ENDING: f64 = 30.0;
-/// Seconds after which clients usually have learnt that a pod is gone. Who still calls it then may go on for hours.
-const LEARNT: f64 = 3.0;
 
 /// All that a verdict may rest on.
 #[derive(Clone, Copy, Debug)]
@@ -161,30 +155,18 @@ impl<'a> Facts<'a> {
         most_common(&refused, |d| d.source.as_deref()).map(|(source, _)| source)
     }
 
-    /// True if these are a few refused connects to pods of this node that were just ending: their clients learn of that a moment
-    /// later. A server closes its port first, and its pod is gone up to 30 s later.
-    pub fn are_of_ending_pods(&self, failures: &[&Failure]) -> bool {
-        let is_of_one = |failure: &&Failure| {
-            let mut ends = failure.asked().filter_map(address);
-            ends.any(|asked| {
-                let vacant = &self.snapshot.vacant_addresses;
-                vacant.get(&asked).is_some_and(|ended| {
-                    let seconds = seconds_between(ended, &failure.time);
-                    seconds.is_some_and(|after| (-ENDING..LEARNT).contains(&after))
-                })
-            })
-        };
-        // Who gets no answer at all calls an address that was gone before.
-        let is_refused = |failure: &&Failure| failure.cause == Outcome::Refused.into();
-        !failures.is_empty()
-            && failures.len() < A_FEW
-            && failures.iter().all(|of| is_refused(of) && is_of_one(of))
+    /// The refused connects, and which of them are routine.
+    pub(super) fn refusals(&self) -> &'a Refusals<'a> {
+        &self.recent.refusals
     }
 
-    /// True if events of failures that began at this time may still come: they get names first, which takes up to 2 s.
-    pub fn may_lack_events(&self, since: &str) -> bool {
-        let age = seconds_between(since, &self.snapshot.time);
-        age.is_some_and(|age| age < LEARNT)
+    /// An episode of this pod or the node without the refusals of rollouts and restarts; `None` if nothing else fails.
+    pub fn unusual(&self, pod: Option<&Pod>, episode: &Episode) -> Option<Episode> {
+        let recent_failed = self.refusals().unusual(pod, episode, &self.snapshot.time);
+        (recent_failed > 0).then(|| Episode {
+            recent_failed,
+            ..episode.clone()
+        })
     }
 
     /// A dropped packet that shows where these failures' packets were sent in place of the address asked for, if there is
@@ -225,7 +207,8 @@ impl<'a> Facts<'a> {
 
     /// The pod of this node that this connection asked, behind a Service too.
     pub fn asked_pod(&self, failure: &'a Failure) -> Option<&'a str> {
-        let asked = failure.backend.as_deref().or(failure.towards.as_deref());
+        // The address of a pod that is gone may be another pod's by now.
+        let asked = failure.server().filter(|_| failure.gone_since.is_none());
         failure
             .owner
             .as_deref()
@@ -295,6 +278,8 @@ pub struct Recent<'a> {
     lost_lookups: HashSet<(&'a DropReason, &'a str)>,
     /// Addresses that refused a connection, or to which there was no way.
     refused_by: HashSet<&'a str>,
+    /// Refused connects, also from before the window.
+    refusals: Refusals<'a>,
 }
 
 impl<'a> Recent<'a> {
@@ -315,15 +300,19 @@ impl<'a> Recent<'a> {
                 && to.is_none_or(|to| time <= Some(to))
         };
         let held: Vec<&Failure> = failures.into_iter().filter(is_not_too_old).collect();
-        let hook = snapshot.hooks.iter().find(|h| h.name == Hook::Drops);
-        let has_gaps = hook.is_some_and(|h| lacks_details(snapshot, h));
+        let has_gaps = |hook: Hook| {
+            let mut hooks = snapshot.hooks.iter();
+            hooks.any(|h| h.name == hook && lacks_details(snapshot, h))
+        };
+        let drops = Drops::index(held.iter().copied(), has_gaps(Hook::Drops));
         let mut recent = Self {
             all: Vec::new(),
             by_pod: HashMap::new(),
             owners: HashMap::new(),
             names: HashMap::new(),
             nobody_at: HashSet::new(),
-            drops: Drops::index(held.iter().copied(), has_gaps),
+            refusals: Refusals::of(snapshot, &held, &drops, has_gaps(Hook::Tcp)),
+            drops,
             redirected: held
                 .iter()
                 .copied()
@@ -337,7 +326,7 @@ impl<'a> Recent<'a> {
         let all: Vec<&Failure> = held.into_iter().filter(is_recent).collect();
         let mut of_server: HashMap<&str, Vec<&Failure>> = HashMap::new();
         for failure in &all {
-            let asked = failure.backend.as_deref().or(failure.towards.as_deref());
+            let asked = failure.server();
             if let (Some(asked), Some(owner)) = (asked.and_then(address), failure.owner.as_deref())
             {
                 recent.owners.insert(asked, owner);

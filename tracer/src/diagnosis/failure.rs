@@ -106,6 +106,20 @@ impl Failure {
         self.towards.iter().chain(&self.backend).map(String::as_str)
     }
 
+    /// `ip:port` that the packets were sent to: behind a Service, the pod's, if it is known.
+    pub fn server(&self) -> Option<&str> {
+        self.backend.as_deref().or(self.towards.as_deref())
+    }
+
+    /// True for an attempt to connect that failed; false for failures of established connections.
+    pub fn is_failed_connect(&self) -> bool {
+        use tcp::Outcome::{Other, Refused, Timeout, Unreachable};
+        matches!(
+            self.cause,
+            Cause::Connection(Field::Known(Refused | Timeout | Unreachable | Other))
+        )
+    }
+
     /// `NS/NAME` of the client's or the server's pod, if the packet was dropped in its own network namespace.
     pub fn dropped_by_end(&self) -> Option<&str> {
         let dropped_in = self.dropped_in.as_deref()?;

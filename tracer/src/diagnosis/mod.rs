@@ -6,6 +6,7 @@ pub mod evidence;
 pub mod failure;
 pub mod finding;
 mod joined;
+mod refusals;
 pub mod rule;
 pub mod rules;
 pub mod sentence;

@@ -9,6 +9,7 @@ use super::{
     evidence::{Facts, Recent, lacks_details},
     failure::Failure,
     finding::{Finding, Weight},
+    refusals::GRACE,
     rules,
     signal::Signal,
     words,
@@ -280,6 +281,12 @@ fn unknown(facts: &Facts, findings: &[Finding]) -> Vec<String> {
              namespace"
                 .to_owned(),
         );
+    }
+    if let (None, Some(server)) = (facts.pod, facts.refusals().undecided()) {
+        unknown.push(format!(
+            "whether {} is restarting, ending or down: it has just refused connections, so ask again in {GRACE} s",
+            facts.destination(server)
+        ));
     }
     if snapshot.read_age_seconds > STALE {
         unknown.push(format!(

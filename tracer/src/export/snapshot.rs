@@ -54,6 +54,9 @@ pub struct Snapshot {
     /// towards them are normal.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub vacant_addresses: BTreeMap<IpAddr, String>,
+    /// Of those addresses that lost several pods in that time, the ends before the last.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub earlier_vacancies: BTreeMap<IpAddr, Vec<String>>,
     /// Failures towards peers, by name.
     #[serde(default)]
     pub peers: Vec<Peer>,

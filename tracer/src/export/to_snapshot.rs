@@ -33,6 +33,14 @@ pub fn snapshot(report: &NodeReport) -> Snapshot {
     let time = |at| humantime::format_rfc3339_micros(at).to_string();
     let tables = Family::ALL.into_iter().zip(&report.tables);
     let hook = |status: &HookStatus| hook(status, report);
+    let mut vacant_addresses = BTreeMap::new();
+    let mut earlier_vacancies: BTreeMap<_, Vec<_>> = BTreeMap::new();
+    // The report has the latest first.
+    for (address, at) in report.vacant.iter().rev() {
+        if let Some(earlier) = vacant_addresses.insert(*address, time_of(*at).to_string()) {
+            earlier_vacancies.entry(*address).or_default().push(earlier);
+        }
+    }
     Snapshot {
         time: time(SystemTime::now()),
         node: agent.node.clone(),
@@ -53,9 +61,8 @@ pub fn snapshot(report: &NodeReport) -> Snapshot {
         sources: report.sources.iter().map(source).collect(),
         total: total(figures, &agent.reasons, &agent.failure_reasons),
         dead_endpoints: figures.dead_endpoints.iter().map(dead_endpoint).collect(),
-        vacant_addresses: (report.vacant.iter())
-            .map(|(address, at)| (*address, time_of(*at).to_string()))
-            .collect(),
+        vacant_addresses,
+        earlier_vacancies,
         peers: peers(&report.peers),
         node_facts: (*report.node_facts).clone(),
         unattributed_pending: Hook::ALL

@@ -174,11 +174,13 @@ impl LeaseHistory {
         Some(&lease.owner)
     }
 
-    /// Addresses that lost an owner after this moment: the latest 1,000, with the time. Some have a new owner already.
+    /// Addresses that lost an owner after this moment: the latest 1,000 ends, the latest first. Some have a new owner
+    /// already, or have lost that one too.
     pub(super) fn vacant_since(&self, from: Instant) -> Vec<(IpAddr, Instant)> {
-        let ends = self.leases.iter().filter_map(|(address, leases)| {
-            let until = leases.iter().rev().find_map(|lease| lease.until)?;
-            (until >= from).then_some((*address, until))
+        let ends = self.leases.iter().flat_map(|(address, leases)| {
+            let ends = leases.iter().filter_map(|lease| lease.until);
+            ends.filter(move |until| *until >= from)
+                .map(|until| (*address, until))
         });
         let mut ends: Vec<_> = ends.collect();
         ends.sort_unstable_by_key(|(address, until)| (Reverse(*until), *address));
@@ -269,6 +271,9 @@ mod tests {
         leases.update([&holder("second", None)].into_iter(), second(2), None);
         assert_eq!(leases.vacant_since(start), [(ADDRESS, second(1))]);
         assert!(leases.vacant_since(second(2)).is_empty());
+        leases.update([].into_iter(), second(3), None);
+        let both = [(ADDRESS, second(3)), (ADDRESS, second(1))];
+        assert_eq!(leases.vacant_since(start), both);
     }
 
     #[test]

@@ -51,7 +51,9 @@ pub(super) fn clients_fail(facts: &Facts) -> Vec<Finding> {
     let results = FAILED.into_iter().map(of_result);
     // A restart that is over does not hide what fails since. One connection may have been cancelled.
     let most = results.max_by_key(|(failures, _)| {
-        let goes_on = failures.len() > 1 && !harmless::is_over(facts, failures);
+        let goes_on = failures.len() > 1
+            && harmless::routine(facts, failures).is_none()
+            && !harmless::is_over(facts, failures);
         (goes_on, failures.len())
     });
     let Some((failures, means)) = most else {
@@ -103,6 +105,9 @@ pub(super) fn clients_fail(facts: &Facts) -> Vec<Finding> {
     if harmless::is_over(facts, &failures) {
         finding.weight = Weight::Past;
         finding.sentence.push("; that is over");
+    } else if let Some((weight, why)) = harmless::routine(facts, &failures) {
+        finding.weight = weight;
+        finding.sentence.push(why);
     }
     vec![finding]
 }

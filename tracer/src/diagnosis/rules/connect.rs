@@ -15,6 +15,7 @@ use super::shared::{
 use crate::diagnosis::evidence::Facts;
 use crate::diagnosis::failure::{Failure, is_loopback, most_common};
 use crate::diagnosis::finding::{Finding, Weight};
+use crate::diagnosis::refusals::Routine;
 use crate::diagnosis::rule::Rule;
 use crate::diagnosis::sentence::Sentence;
 use crate::diagnosis::signal::{Signal, Trouble};
@@ -63,25 +64,16 @@ pub(super) fn dead_endpoint(facts: &Facts) -> Vec<Finding> {
     let mut found: Vec<Finding> = calls
         .iter()
         .flat_map(|(pod, ratio, called)| {
-            called.iter().filter_map(|dead| {
+            called.iter().map(|dead| {
                 let (failed, pods) = &callers[&*dead.destination];
                 // `failed` also has failures towards other addresses.
                 let recent = towards(facts, pod, dead);
-                let is_complete = recent.len() as u64 >= dead.attempts;
-                let is_ending = if recent.is_empty() {
-                    dead.owner_gone_since.is_some()
-                } else {
-                    facts.are_of_ending_pods(&recent)
-                };
-                if is_ending && (is_complete || facts.may_lack_events(&dead.since)) {
-                    return None;
-                }
                 let finding = Finding {
                     share: shared::ratio(*failed, attempts),
                     pods: pods.clone(),
                     ..call(facts, pod, dead, *ratio, &recent)
                 };
-                Some(explained(facts, finding, &recent, recent.len() as u64))
+                explained(facts, finding, &recent, recent.len() as u64)
             })
         })
         .collect();
@@ -94,22 +86,33 @@ pub(super) fn dead_endpoint(facts: &Facts) -> Vec<Finding> {
 }
 
 /// The dead endpoints that a pod calls in the window. Their attempts are counted since the start, so events of the window
-/// show which are called now. Events may be lost: without any, all endpoints count.
+/// show which are called now. Events may be lost: without any, all endpoints count. Those of rollouts and restarts
+/// never do.
 fn called<'a>(facts: &Facts<'a>, pod: &'a Pod) -> Vec<&'a DeadEndpoint> {
-    if pod.figures.dead_endpoints.is_empty() {
+    let episodes = pod.figures.episodes.iter();
+    let mut episodes = episodes.filter(|e| e.signal == Signal::Connect).peekable();
+    // An older agent has no episodes.
+    let fails =
+        episodes.peek().is_none() || episodes.any(|e| facts.unusual(Some(pod), e).is_some());
+    if pod.figures.dead_endpoints.is_empty() || !fails {
         return Vec::new();
     }
-    let recent: BTreeSet<&str> = facts
-        .recent_of(pod, Kind::ConnectFailure)
-        .filter(|f| {
-            let is_cause = |(result, _): &(Outcome, _)| f.cause == (*result).into();
-            FAILED.iter().any(is_cause)
-        })
+    let failed = || {
+        facts
+            .recent_of(pod, Kind::ConnectFailure)
+            .filter(|f| f.is_failed_connect())
+    };
+    let has_events = failed().next().is_some();
+    let recent: BTreeSet<&str> = failed()
+        .filter(|f| facts.refusals().routine(f).is_none())
         .flat_map(Failure::asked)
         .collect();
     let dead = pod.figures.dead_endpoints.iter();
     dead.filter(|dead| dead.attempts > 0 && dead.destination != "(other)")
-        .filter(|dead| recent.is_empty() || recent.contains(&*dead.destination))
+        .filter(|dead| {
+            recent.contains(&*dead.destination)
+                || !has_events && !facts.refusals().are_routine_at(&dead.destination)
+        })
         .collect()
 }
 
@@ -117,7 +120,7 @@ fn called<'a>(facts: &Facts<'a>, pod: &'a Pod) -> Vec<&'a DeadEndpoint> {
 fn towards<'a>(facts: &Facts<'a>, pod: &'a Pod, dead: &DeadEndpoint) -> Vec<&'a Failure> {
     facts
         .recent_of(pod, Kind::ConnectFailure)
-        .filter(|f| FAILED.iter().any(|(result, _)| f.cause == (*result).into()))
+        .filter(|f| f.is_failed_connect())
         .filter(|f| f.asked().any(|asked| asked == dead.destination))
         .collect()
 }
@@ -201,9 +204,20 @@ pub(super) fn connects_fail(facts: &Facts) -> Vec<Finding> {
     }
     let some_call_the_dead = facts.pod.is_none() && facts.snapshot.pods.iter().any(calls_the_dead);
     let of_result = |(result, means)| {
-        let episode = facts.active(Trouble::Connect(result))?;
-        let mut pods = facts.suffering(Trouble::Connect(result));
+        let counted = facts.active(Trouble::Connect(result))?;
+        let Some(episode) = &facts.unusual(facts.pod, counted) else {
+            return routine(facts, counted, (result, means));
+        };
+        let unusual: Vec<(&Pod, Episode)> = (facts.suffering(Trouble::Connect(result)).into_iter())
+            .filter_map(|(pod, episode)| Some((pod, facts.unusual(Some(pod), episode)?)))
+            .collect();
+        let mut pods: Vec<_> = unusual.iter().map(|(pod, of)| (*pod, of)).collect();
         let mut recent = facts.recent(result);
+        let is_unusual = |f: &&Failure| facts.refusals().routine(f).is_none();
+        // If only failures without an event are unusual, the others are all that is known of them.
+        if recent.iter().any(is_unusual) {
+            recent.retain(is_unusual);
+        }
         if some_call_the_dead {
             pods.retain(|(pod, _)| !calls_the_dead(pod));
             recent.retain(|f| pods.iter().any(|(pod, _)| f.is_of(pod)));
@@ -222,9 +236,6 @@ pub(super) fn connects_fail(facts: &Facts) -> Vec<Finding> {
             }
         }
         let victims = victims_among(facts, episode, &pods);
-        if facts.are_of_ending_pods(&recent) && recent.len() as u64 >= victims.failed {
-            return None;
-        }
         let mut finding = fails(facts, episode, &victims, &recent, (result, means), normal);
         if normal.is_some() {
             finding.weight = Weight::Past;
@@ -268,6 +279,24 @@ pub(super) fn connects_fail(facts: &Facts) -> Vec<Finding> {
         .collect()
 }
 
+/// Refusals of rollouts and restarts, for a pod that was asked for. Those of pods that have ended need no sentence.
+fn routine(facts: &Facts, episode: &Episode, result: (Outcome, &str)) -> Option<Finding> {
+    let pod = facts.pod?;
+    let mut recent = facts.recent(result.0);
+    recent.retain(|f| facts.refusals().routine(f) != Some(Routine::Ended));
+    let (weight, why) = harmless::routine(facts, &recent)?;
+    let episode = &Episode {
+        recent_failed: episode.recent_failed.min(recent.len() as u64),
+        ..episode.clone()
+    };
+    let victims = victims_among(facts, episode, &[(pod, episode)]);
+    Some(Finding {
+        weight,
+        unknown: None,
+        ..fails(facts, episode, &victims, &recent, result, Some(why))
+    })
+}
+
 /// What pods that call a dead endpoint fail to reach besides. Their figures have all failures together, so this rests on
 /// events.
 fn besides_the_dead(facts: &Facts) -> Vec<Finding> {
@@ -275,7 +304,7 @@ fn besides_the_dead(facts: &Facts) -> Vec<Finding> {
         .snapshot
         .pods
         .iter()
-        .filter(|pod| !pod.figures.dead_endpoints.is_empty())
+        .filter(|pod| !called(facts, pod).is_empty())
         .map(|pod| {
             let dead = pod.figures.dead_endpoints.iter();
             (name(pod), dead.map(|dead| &*dead.destination).collect())
@@ -283,10 +312,8 @@ fn besides_the_dead(facts: &Facts) -> Vec<Finding> {
         .collect();
     let is_other = |f: &&Failure| {
         let dead = dead.get(&format!("{}/{}", f.namespace, f.pod));
-        // Of many dead endpoints, some have no name.
-        dead.is_some_and(|dead| {
-            !dead.contains("(other)") && !f.asked().any(|asked| dead.contains(asked))
-        })
+        dead.is_some_and(|dead| !f.asked().any(|asked| dead.contains(asked)))
+            && facts.refusals().routine(f).is_none()
     };
     let attempts = recent(facts.figures(), Signal::Connect).1;
     let mut found = Vec::new();
@@ -298,7 +325,7 @@ fn besides_the_dead(facts: &Facts) -> Vec<Finding> {
             }
         }
         destinations.retain(|_, failures| {
-            failures.len() as u64 >= FEW && !facts.are_of_ending_pods(failures)
+            failures.len() as u64 >= FEW && !harmless::is_over(facts, failures)
         });
         for (towards, failures) in destinations {
             let count = failures.len() as u64;

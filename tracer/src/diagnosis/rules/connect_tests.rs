@@ -8,7 +8,7 @@ use crate::diagnosis::{Health, Verdict, judge};
 use crate::export::snapshot::{DeadEndpoint, Episode, Pod, Snapshot};
 
 /// A pod whose connects ended with this result in the window: so many of so many.
-fn pod(name: &str, result: &'static str, failed: u64, attempts: u64) -> Pod {
+pub(super) fn pod(name: &str, result: &'static str, failed: u64, attempts: u64) -> Pod {
     let mut pod = Pod {
         namespace: "shop".into(),
         pod: name.into(),
@@ -28,7 +28,7 @@ fn pod(name: &str, result: &'static str, failed: u64, attempts: u64) -> Pod {
     pod
 }
 
-fn snapshot(pods: Vec<Pod>) -> Snapshot {
+pub(super) fn snapshot(pods: Vec<Pod>) -> Snapshot {
     let mut snapshot: Snapshot = serde_json::from_str(include_str!("recorded/fine.json")).unwrap();
     snapshot.time = "2026-01-01T00:01:00Z".into();
     let mut total = pods[0].figures.episodes[0].clone();
@@ -42,7 +42,7 @@ fn snapshot(pods: Vec<Pod>) -> Snapshot {
 }
 
 /// An event of that second of the window.
-fn event(kind: &str, pod: &str, second: u64, more: &serde_json::Value) -> Failure {
+pub(super) fn event(kind: &str, pod: &str, second: u64, more: &serde_json::Value) -> Failure {
     let mut event = json!({"time": format!("2026-01-01T00:00:{second:02}Z"), "kind": kind, "node": "n",
         "pod": {"namespace": "shop", "name": pod}});
     let more = more.as_object().unwrap().clone();
@@ -234,35 +234,6 @@ fn a_failure_that_may_be_over_is_told_with_its_last_time() {
     );
     let goes_on = told("2026-01-01T00:00:55Z");
     assert!(!goes_on.contains("the last failure"), "{goes_on}");
-}
-
-/// The counters show the calls to a pod that has just ended, and their events are still on their way.
-#[test]
-fn calls_to_a_pod_that_has_just_ended_are_no_finding_before_their_events_come() {
-    let found = |since: &str, events: &[Failure]| {
-        let mut client = pod("cart", "refused", 3, 100);
-        client.figures.dead_endpoints = vec![DeadEndpoint {
-            destination: "10.0.0.9:80".into(),
-            attempts: 3,
-            owner_gone_since: Some("2026-01-01T00:00:57Z".into()),
-            since: since.into(),
-            ..DeadEndpoint::default()
-        }];
-        let mut snapshot = snapshot(vec![client]);
-        let ended = "2026-01-01T00:00:57Z".to_owned();
-        let address = "10.0.0.9".parse().unwrap();
-        snapshot.vacant_addresses.insert(address, ended);
-        let [node, _] = verdicts(&snapshot, events);
-        !node.findings.is_empty()
-    };
-    let refused = |second| fails("cart", second, "10.0.0.9:80", "refused");
-    let (now, before) = ("2026-01-01T00:00:58Z", "2026-01-01T00:00:50Z");
-    assert!(!found(now, &[]));
-    assert!(!found(now, &[refused(58), refused(58)]));
-    assert!(!found(before, &[refused(58), refused(58), refused(58)]));
-    // Attempts without an event that began long ago: events were lost, or the client goes on.
-    assert!(found(before, &[]));
-    assert!(found(before, &[refused(58), refused(58)]));
 }
 
 /// The address of a deleted pod may belong to a pod on another node by now.

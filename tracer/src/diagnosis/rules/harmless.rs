@@ -6,6 +6,8 @@ use tracer_common::tcp::Outcome;
 
 use crate::diagnosis::evidence::Facts;
 use crate::diagnosis::failure::{Failure, host, port};
+use crate::diagnosis::finding::Weight;
+use crate::diagnosis::refusals::{IN_A_ROW, Routine};
 use crate::diagnosis::signal::Trouble;
 use crate::diagnosis::words::{name, seconds_between};
 use crate::event::Kind;
@@ -18,8 +20,24 @@ const SCANNED: usize = 20;
 const RESTART: f64 = 30.0;
 /// It is back if nobody was refused for this long, seconds.
 const BACK: f64 = 5.0;
-/// After so many failures in a row, a destination counts as dead until it answers. Fewer do not show whether it has.
-const IN_A_ROW: usize = 3;
+
+const IS_BACK: &str = "; that is over, and the server accepts connections again";
+
+/// The weight of these failures and a clause that begins with `; `, if all come from rollouts and restarts.
+pub(super) fn routine(facts: &Facts, failures: &[&Failure]) -> Option<(Weight, &'static str)> {
+    let all: Option<Vec<Routine>> = failures
+        .iter()
+        .map(|f| facts.refusals().routine(f))
+        .collect();
+    Some(match all?.into_iter().max()? {
+        Routine::Ended => (Weight::Past, "; the pod ended at that time"),
+        Routine::Back => (Weight::Past, IS_BACK),
+        Routine::Undecided => (
+            Weight::Few,
+            "; it is too early to tell a restart from a failure",
+        ),
+    })
+}
 
 /// True if the pod tries the ports of a host one after the other, and most of its failures come from that. The host refuses:
 /// if it is down or a firewall drops the packets, an application that uses many ports fails in the same way.
@@ -71,10 +89,10 @@ pub(super) fn reason(facts: &Facts, pod: &Pod, failures: &[&Failure]) -> Option<
         ..*facts
     };
     let refused = of_pod.active(Trouble::Connect(Outcome::Refused));
+    let refused = refused.and_then(|episode| facts.unusual(Some(pod), episode));
     // Those without an event may go on.
     let is_complete = refused.is_some_and(|episode| episode.recent_failed <= own.len() as u64);
-    (is_complete && is_over(facts, &own))
-        .then_some("; that is over, and the server accepts connections again")
+    (is_complete && is_over(facts, &own)).then_some(IS_BACK)
 }
 
 /// True if servers refused these connects for a moment, and then accepted those of the same clients again: they started or
@@ -103,7 +121,7 @@ pub(super) fn is_over(facts: &Facts, refused: &[&Failure]) -> bool {
         pod.and_then(|pod| pod.figures.failure_ratio.get("connect"))
             .is_some_and(|failed| *failed < 1.0)
     };
-    let was_short = |refused: &Vec<&Failure>| {
+    let was_short = |(server, refused): (&&str, &Vec<&Failure>)| {
         let ([first, ..], [.., last]) = (&refused[..], &refused[..]) else {
             return false;
         };
@@ -114,10 +132,12 @@ pub(super) fn is_over(facts: &Facts, refused: &[&Failure]) -> bool {
         };
         // Who seldom calls may be refused the next time.
         let pause = lasted / refused.len().saturating_sub(1).max(1) as f64;
-        refused.len() >= IN_A_ROW && lasted <= RESTART && since >= BACK.max(3.0 * pause)
+        refused.len() + facts.refusals().earlier(server) >= IN_A_ROW
+            && lasted <= RESTART
+            && since >= BACK.max(3.0 * pause)
     };
     refused.iter().all(|f| f.cause == Outcome::Refused.into())
         && clients.iter().all(succeeds)
-        && servers.values().all(was_short)
+        && servers.iter().all(was_short)
         && !servers.keys().any(|server| is_dead(server))
 }

@@ -24,6 +24,8 @@ mod netfilter;
 mod node;
 mod reaction;
 mod resets;
+#[cfg(test)]
+mod rollout_tests;
 mod shared;
 mod slow;
 mod sockets;

@@ -112,7 +112,7 @@ fn a_dead_endpoint_of_before_is_not_held_against_who_fails_elsewhere() {
     snapshot.total.episodes = vec![episode("connect", "refused", 6, 12)];
     let refused = |towards: &str| {
         let line = format!(
-            r#"{{"time":"2026-11-22T06:39:30Z","kind":"connect_failure","node":"n",
+            r#"{{"time":"2026-11-22T06:39:58Z","kind":"connect_failure","node":"n",
             "pod":{{"namespace":"(netns)","name":"greedy"}},"source":"10.0.0.1:40000",
             "destination":"{towards}","result":"refused"}}"#
         );
