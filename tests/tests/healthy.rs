@@ -1,23 +1,21 @@
 //! `tracer why` finds nothing on a healthy node. `cargo xtask soak --healthy` runs the same for longer.
 
-use serde_json::json;
-use tests::healthy::rollout;
-use tests::{Agent, Family, Lab};
+use std::time::{Duration, Instant};
 
-/// Pods that are made and deleted, one after the other.
-const ROLLOUTS: u8 = 5;
+use tests::{Agent, Lab, healthy};
 
 #[test]
 fn a_healthy_node_has_no_findings() {
     let lab = Lab::new();
-    let agent = Agent::start(&[]);
-    for version in 1..=ROLLOUTS {
-        for family in Family::ALL {
-            rollout(&lab, 2 * version + family as u8, family);
-        }
-        let verdict = agent.why(None);
-        let found = (&verdict["health"], &verdict["findings"]);
-        assert_eq!(found, (&json!("fine"), &json!([])), "{verdict:#}");
-    }
+    // Within the minute, failures leave the window, and pods exceed the limit.
+    let agent = Agent::start(&["--window", "20s", "--max-pods", "20"]);
+    let end = Instant::now() + Duration::from_mins(1);
+    let report = healthy::run(&lab, &agent, |done| {
+        Instant::now() < end || done.scale_downs == 0
+    });
+    assert!(
+        report.wrong.is_empty() && report.restarts > 0,
+        "{report:#?}"
+    );
     agent.stop_cleanly();
 }
