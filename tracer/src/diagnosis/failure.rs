@@ -78,7 +78,7 @@ pub struct Failure {
     pub opens: bool,
     /// Why the other end reset the connection, if it is on this node.
     pub reset_reason: Option<String>,
-    /// The other end reset the connection while this client waited for an answer.
+    /// The other end reset the connection after this client had sent the last data, which may need no answer.
     pub is_interrupted: bool,
     /// What is missing on the connection while later packets have arrived.
     pub missing: Option<Missing>,

@@ -321,7 +321,7 @@ pub struct Connection {
     /// What is missing while later packets have arrived.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub missing: Option<Field<Missing>>,
-    /// The other end reset the connection while this client waited for an answer.
+    /// The other end reset the connection after this client had sent the last data, which may need no answer.
     #[serde(
         default,
         skip_serializing_if = "std::ops::Not::not",

@@ -165,7 +165,7 @@ fn connected(connection: &Connection, peer: &Peer) -> String {
         connection.missing.as_ref(),
     );
     let interrupted = if connection.interrupted {
-        " before it answered"
+        " (this end had sent the last data)"
     } else {
         ""
     };

@@ -190,7 +190,7 @@ fn a_firewall_in_the_pod_is_not_that_of_the_node() {
 }
 
 #[test]
-fn resets_in_place_of_answers_are_told() {
+fn resets_after_a_message_of_the_client_do_not_claim_that_it_waited() {
     let reset = |second: u64, interrupted: bool| {
         let more = json!({"source": format!("10.0.0.1:{}", 40_000 + second), "destination": "10.0.0.9:80",
             "result": "reset", "interrupted": interrupted});
@@ -208,9 +208,9 @@ fn resets_in_place_of_answers_are_told() {
     let each = |interrupted| (40..50).map(|second| reset(second, interrupted)).collect();
     let sentence = told(each(true)).unwrap();
     assert!(
-        sentence.starts_with(
-            "10 connections of shop/cart to 10.0.0.9:80 were reset before an answer came"
-        ),
+        sentence
+            .starts_with("10 connections of shop/cart to 10.0.0.9:80 were reset in the last 60 s")
+            && sentence.ends_with("each after the client had sent the last data"),
         "{sentence}"
     );
     // Applications that hang up so after the answer.

@@ -1,4 +1,4 @@
-//! Established connections that were reset: while their client waited for an answer, or for a reason of this node's kernel.
+//! Established connections that were reset: after their client had sent the last message, or for a reason of this node's kernel.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -113,7 +113,8 @@ pub(super) fn reset(facts: &Facts) -> Vec<Finding> {
     found
 }
 
-/// Servers, or something on the way to them, that reset connections in place of an answer.
+/// Servers, or something on the way to them, that reset connections on which the client had sent last. TCP does not show
+/// whether that was a request, or a message that needs no answer, such as an AMQP acknowledgement.
 fn interrupted(facts: &Facts) -> Vec<Finding> {
     let mut servers: BTreeMap<&str, Vec<&Failure>> = BTreeMap::new();
     let resets = facts.of_node().recent(Outcome::Reset).into_iter();
@@ -156,12 +157,14 @@ fn interrupted(facts: &Facts) -> Vec<Finding> {
             pods: pods.into_iter().collect(),
             towards_here: failures.iter().any(|f| facts.asked_pod(f).is_some()),
             sentence: Sentence::from(format!(
-                "{} of {whose} to {to} were reset before an answer came {}",
+                "{} of {whose} to {to} were reset {}",
                 counted(count, "connection", "connections"),
                 window(facts),
             ))
             .since(&since_first(facts, first))
-            .then(&means),
+            .then(&format!(
+                ", each after the client had sent the last data{means}"
+            )),
             since: Some(first.time.clone()),
             figures: figures([
                 ("destination", json!(towards)),
@@ -174,7 +177,7 @@ fn interrupted(facts: &Facts) -> Vec<Finding> {
             ),
             unknown: Some(format!(
                 "why {towards} resets them: the server may crash, or close connections that clients keep open; a proxy, load \
-                 balancer or firewall on the way may have forgotten them"
+                 balancer or firewall on the way may have forgotten them; and whether the client expected an answer to that data"
             )),
             ..Finding::new(Rule::ConnectionsReset)
         })
