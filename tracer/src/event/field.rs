@@ -16,7 +16,7 @@ use super::{
     kernel_name::KernelName,
     names::{Family, Missing, PressureState, Protocol, ResetReason},
     question,
-    signal::Signal,
+    signal::{EpisodeCause, Signal},
 };
 use crate::{config::Kind, kernel::load::State, pods::Owner};
 
@@ -104,6 +104,16 @@ impl Value for SystemTime {
 
     fn parse(_: &str) -> Option<Self> {
         None
+    }
+}
+
+impl Value for EpisodeCause {
+    fn show(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.name())
+    }
+
+    fn parse(text: &str) -> Option<Self> {
+        Self::all().find(|cause| cause.name() == text)
     }
 }
 

@@ -31,7 +31,7 @@ pub use self::{
     kernel_name::KernelName,
     names::{Family, Missing, PressureState, Protocol, ResetReason},
     peer::Peer,
-    signal::{Signal, Trouble},
+    signal::{EpisodeCause, Signal, Trouble},
 };
 pub use crate::config::Kind;
 use crate::pods::Owner;

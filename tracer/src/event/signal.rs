@@ -84,10 +84,51 @@ impl Trouble {
         }
     }
 
-    /// The cause, as in the snapshot.
-    pub const fn cause(self) -> &'static str {
+    /// Why it fails.
+    pub const fn cause(self) -> EpisodeCause {
         match self {
-            Self::Dns(cause) | Self::Slow(cause) => cause.name(),
+            Self::Dns(cause) | Self::Slow(cause) => EpisodeCause::Datagram(cause),
+            Self::Connect(result) => EpisodeCause::Connect(result),
+            Self::SynLost => EpisodeCause::SynLost,
+            Self::TableFull(family) => EpisodeCause::TableFull(family),
+            Self::Recreated(family) => EpisodeCause::Recreated(family),
+            Self::Unanswered => EpisodeCause::Unanswered,
+            Self::ReceiveBufferFull => EpisodeCause::Datagram(dns::Cause::SocketBufferFull),
+        }
+    }
+}
+
+/// The cause of a [`Trouble`]. Several signals may share one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum EpisodeCause {
+    /// What happened to a lookup, or to another datagram.
+    Datagram(dns::Cause),
+    /// The result of a connect.
+    Connect(tcp::Outcome),
+    /// The SYN was sent again.
+    SynLost,
+    /// The neighbour table is full.
+    TableFull(Family),
+    /// Neighbour entries are created again.
+    Recreated(Family),
+    /// A DNS server did not answer.
+    Unanswered,
+}
+
+impl EpisodeCause {
+    /// All causes.
+    pub fn all() -> impl Iterator<Item = Self> {
+        (dns::Cause::ALL.map(Self::Datagram).into_iter())
+            .chain(tcp::Outcome::RESULTS.map(Self::Connect))
+            .chain(Family::ALL.map(Self::TableFull))
+            .chain(Family::ALL.map(Self::Recreated))
+            .chain([Self::SynLost, Self::Unanswered])
+    }
+
+    /// As in the snapshot.
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Datagram(cause) => cause.name(),
             Self::Connect(result) => result.name(),
             Self::SynLost => "syn_lost",
             Self::TableFull(Family::Ipv4) => "ipv4_table_full",
@@ -95,7 +136,23 @@ impl Trouble {
             Self::Recreated(Family::Ipv4) => "ipv4_recreated",
             Self::Recreated(Family::Ipv6) => "ipv6_recreated",
             Self::Unanswered => "unanswered",
-            Self::ReceiveBufferFull => "socket_buffer_full",
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::HashSet;
+
+    use super::*;
+
+    #[test]
+    fn a_name_stands_for_one_cause() {
+        let names: HashSet<&str> = EpisodeCause::all().map(EpisodeCause::name).collect();
+        assert_eq!(names.len(), EpisodeCause::all().count());
+        assert_eq!(
+            Trouble::ReceiveBufferFull.cause().name(),
+            "socket_buffer_full"
+        );
     }
 }

@@ -1,13 +1,13 @@
 //! `/api/v1/snapshot`: everything the agent knows at one moment, as JSON. The agent writes it; `tracer top` and `tracer why`
 //! read it.
 
-use std::{borrow::Cow, collections::BTreeMap, net::IpAddr};
+use std::{collections::BTreeMap, net::IpAddr};
 
 use serde::{Deserialize, Serialize};
 
 use super::node_facts::NodeFacts;
 use crate::{
-    event::{Family, Field, PressureState, Signal, Trouble},
+    event::{EpisodeCause, Family, Field, PressureState, Signal, Trouble},
     kernel::{load::State, platform::Platform},
 };
 
@@ -101,7 +101,7 @@ pub struct Episode {
     /// Why they failed: of `dns` a cause, of `connect` a result, of `neighbour` `ipv4_table_full`,
     /// `ipv6_table_full`, `ipv4_recreated`, `ipv6_recreated` (thrown out, and asked for again within
     /// 10 s), of `served` `unanswered`, of `receive` `socket_buffer_full`.
-    pub cause: Cow<'static, str>,
+    pub cause: Field<EpisodeCause>,
     /// The first failure, to the second, RFC 3339, UTC.
     pub since: String,
     /// The last failure, likewise.

@@ -52,7 +52,7 @@ fn first(verdict: &Verdict) -> (&'static str, &str) {
 fn episode(signal: &str, cause: &str, failed: u64, attempts: u64) -> Episode {
     Episode {
         signal: signal.into(),
-        cause: cause.to_owned().into(),
+        cause: cause.into(),
         since: "2026-11-22T06:30:00Z".into(),
         last: "2026-11-22T06:39:00Z".into(),
         failed: 10 * failed,

@@ -16,7 +16,7 @@ fn fine() -> Snapshot {
 fn episode(signal: &str, cause: &str, failed: u64, since: &str) -> Episode {
     Episode {
         signal: signal.into(),
-        cause: cause.to_owned().into(),
+        cause: cause.into(),
         since: since.into(),
         last: "2026-11-22T06:39:00Z".into(),
         failed,
