@@ -1,9 +1,11 @@
 //! `tracer why` names the reason for which this node drops the packets of failed connections, and the command that ends it.
 
-use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::net::{SocketAddr, TcpListener, TcpStream, UdpSocket};
 use std::time::Duration;
 
+use tests::dns::{A, Server, packet::query};
 use tests::netns::DEVICE;
+use tests::nft::Rules;
 use tests::tcp::kernel::extended;
 use tests::wait::ensure;
 use tests::{Agent, Family, Lab, eventually};
@@ -132,5 +134,38 @@ fn a_filter_inside_a_pod_is_not_taken_for_the_nodes() {
     // As the command does.
     pod.netns.sysctl(&filter, "2");
     assert!(connect(), "the command does not help");
+    agent.stop_cleanly();
+}
+
+/// The server's socket never sees the queries, and the dropped packets count for their sender.
+#[test]
+fn a_dns_server_whose_firewall_drops_queries_is_not_fine() {
+    const QUERIES: u16 = 6;
+    let lab = Lab::new();
+    let pods = [lab.pod("dns", 1, 1), lab.pod("dns", 2, 1)];
+    let agent = Agent::start(&[]);
+    for (pod, family) in pods.iter().zip(Family::ALL) {
+        let _server = Server::start(&pod.netns, &[pod.address(family)]);
+        let rules = Rules::drop(&pod.netns, "input", "udp dport 53");
+        lab.hub.run(|| {
+            let socket = UdpSocket::bind((pod.hub(family), 0)).expect("it is bound");
+            for id in 0..QUERIES {
+                let question = query(id, 0, "ok.test", A);
+                socket
+                    .send_to(&question, (pod.address(family), 53))
+                    .expect("it is sent");
+            }
+        });
+        let name = format!("(netns)/{}", pod.netns.name());
+        let verdict = eventually(Duration::from_secs(5), || {
+            let verdict = agent.why(Some(&name));
+            let is_complete = verdict["findings"][0]["figures"]["recorded"] == QUERIES;
+            ensure(is_complete, || format!("{verdict:#}")).map(|()| verdict)
+        });
+        assert_eq!(rules.hits(), u64::from(QUERIES), "the lab failed");
+        assert_ne!(verdict["health"], "fine", "{verdict:#}");
+        let next = format!("ip netns exec {} nft list ruleset", pod.netns.name());
+        assert_eq!(verdict["next"], next, "{verdict:#}");
+    }
     agent.stop_cleanly();
 }

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use tracer_common::{Hook, tcp::Outcome};
 
+use super::drops::explain;
 use super::failure::{Cause, address, is_loopback, most_common, port};
 pub use super::failure::{Failure, ranked};
 use super::joined::{Dropped, Drops};
@@ -262,6 +263,8 @@ pub struct Recent<'a> {
     by_pod: HashMap<String, Vec<&'a Failure>>,
     /// Pods of this node by address.
     owners: HashMap<IpAddr, &'a str>,
+    /// Pods of this node to which packets were dropped, for a reason that can explain a failure.
+    receivers: HashSet<&'a str>,
     /// Names of the addresses that were called, and of those behind Services, each with the address.
     names: HashMap<&'a str, String>,
     /// Addresses where this node's kernel found no listening socket.
@@ -309,6 +312,7 @@ impl<'a> Recent<'a> {
             all: Vec::new(),
             by_pod: HashMap::new(),
             owners: HashMap::new(),
+            receivers: HashSet::new(),
             names: HashMap::new(),
             nobody_at: HashSet::new(),
             refusals: Refusals::of(snapshot, &held, &drops, has_gaps(Hook::Tcp)),
@@ -366,6 +370,9 @@ impl<'a> Recent<'a> {
                 Some(Kind::Drop) if failure.drop_reason == Some(DropReason::NoSocket) => {
                     recent.nobody_at.extend(failure.asked());
                 }
+                Some(Kind::Drop) if failure.drop_reason.as_ref().and_then(explain).is_some() => {
+                    recent.receivers.extend(failure.receiver());
+                }
                 _ => {}
             }
             if let Cause::Connection(Field::Known(Outcome::Refused | Outcome::Unreachable)) =
@@ -388,7 +395,9 @@ impl<'a> Recent<'a> {
     /// True if anything failed in the window for this pod, or towards it.
     pub fn names(&self, pod: &Pod) -> bool {
         let name = name(pod);
-        self.by_pod.contains_key(&name) || self.owners.values().any(|owner| *owner == name)
+        self.by_pod.contains_key(&name)
+            || self.receivers.contains(&*name)
+            || self.owners.values().any(|owner| *owner == name)
     }
 }
 

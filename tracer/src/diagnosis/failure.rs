@@ -127,6 +127,21 @@ impl Failure {
         (is_server || self.whose() == dropped_in).then_some(dropped_in)
     }
 
+    /// `NS/NAME` of the pod of this node that a dropped packet was on its way to. `None` if it never left its sender.
+    pub fn receiver(&self) -> Option<&str> {
+        let exists = self.kind == Kind::Drop && self.gone_since.is_none();
+        let pod = self.last_owner.as_deref().filter(|_| exists)?;
+        self.dropped_by_end()
+            .is_none_or(|end| end == pod)
+            .then_some(pod)
+    }
+
+    /// The same, if the packet is a request: it opens a connection, or is a DNS query.
+    pub fn requested_pod(&self) -> Option<&str> {
+        let is_query = || self.towards.as_deref().is_some_and(|to| port(to) == "53");
+        (self.opens || is_query()).then(|| self.receiver())?
+    }
+
     /// True for a packet that its receiver's socket could not take.
     pub fn is_dropped_by_server(&self) -> bool {
         matches!(

@@ -96,6 +96,8 @@ impl Observer {
             own.retain(|of| {
                 is_serious(&of)
                     && of.rule != Rule::ClientsFail
+                    && !(of.rule == Rule::PacketsDropped
+                        && of.figures.get("server_pod").is_some_and(|pod| pod == *name))
                     && !all.contains(&(of.rule, of.subject.clone()))
             });
             for of in &mut own {

@@ -7,7 +7,7 @@ use anyhow::{anyhow, bail};
 use crate::{
     client::Client,
     config::{PodName, WhyConfig},
-    diagnosis::{Verdict, evidence::Failure, judge, words},
+    diagnosis::{Health, Verdict, evidence::Failure, judge, words},
     export::snapshot::{Pod, Snapshot},
     output::printable,
 };
@@ -36,11 +36,26 @@ pub(super) async fn verdict(config: &WhyConfig) -> anyhow::Result<Verdict> {
             () = &mut patience => break,
         }
     }
-    let pod = match &config.pod {
-        Some(asked) => Some(find(&snapshot, asked)?),
-        None => None,
+    let Some(asked) = &config.pod else {
+        return Ok(judge(&snapshot, &failures, None));
     };
-    Ok(judge(&snapshot, &failures, pod))
+    // A server that no packet reaches has no figures, nor has a pod above `--max-pods`. Events still name them.
+    let bare = Pod {
+        namespace: asked.namespace.clone(),
+        pod: asked.name.clone(),
+        ..Pod::default()
+    };
+    match find(&snapshot, asked) {
+        Ok(pod) => Ok(judge(&snapshot, &failures, Some(pod))),
+        Err(unknown) => {
+            let verdict = judge(&snapshot, &failures, Some(&bare));
+            let name = words::name(&bare);
+            let is_named = verdict.findings.iter().any(|f| f.pods.contains(&name));
+            (is_named && verdict.health != Health::Fine)
+                .then_some(verdict)
+                .ok_or(unknown)
+        }
+    }
 }
 
 /// The pod, or an error that names the likeliest ones.

@@ -21,10 +21,13 @@ use crate::export::snapshot::Pod;
 pub(super) fn packets_dropped(facts: &Facts) -> Vec<Finding> {
     // By reason, then by client and server.
     let mut reasons: BTreeMap<usize, BTreeMap<Flow, Vec<&Failure>>> = BTreeMap::new();
+    let asked = facts.pod.map(name);
     for drop in facts.drops() {
         let is_of_pod = |pod: &Pod| {
             let to = || Flow::of(drop).and_then(|flow| facts.owner(flow.server.ip()));
-            drop.is_of(pod) || to() == Some(&name(pod))
+            let own = asked.as_deref();
+            // Requests to the pod have a rule of their own.
+            drop.requested_pod() != own && (drop.is_of(pod) || drop.receiver().or_else(to) == own)
         };
         if !facts.pod.is_none_or(is_of_pod) || facts.is_reported(drop) {
             continue;
@@ -47,7 +50,8 @@ pub(super) fn packets_dropped(facts: &Facts) -> Vec<Finding> {
         }
         // Others may lose packets for the same reason, but the sentence is not about them.
         let pods: BTreeSet<String> = drops.iter().map(|drop| drop.whose()).collect();
-        let owner = facts.owner(flow.server.ip());
+        let receiver = drops[0].receiver().filter(|_| !flow.is_answer);
+        let owner = receiver.or_else(|| facts.owner(flow.server.ip()));
         let address = flow.server.to_string();
         let server = match (facts.destination(&address), owner) {
             (unnamed, Some(owner)) if unnamed == address => format!("{address} ({owner})"),
@@ -130,7 +134,7 @@ impl Flow {
             IpAddr::V4(ip) => !(ip.is_multicast() || ip.is_broadcast() || ip.is_loopback()),
             IpAddr::V6(ip) => !(ip.is_multicast() || ip.is_loopback()),
         };
-        let is_answer = from.port() < to.port();
+        let is_answer = !drop.opens && from.port() < to.port();
         let (client, server) = if is_answer { (to, from) } else { (from, to) };
         ([from, to].iter().all(is_host) && server.port() != 0).then_some(Self {
             client: client.ip(),

@@ -18,6 +18,7 @@ mod established;
 #[cfg(test)]
 mod field_tests;
 mod harmless;
+mod incoming;
 mod masquerade;
 mod neighbour;
 mod netfilter;
@@ -75,6 +76,7 @@ pub fn findings(facts: &Facts) -> Vec<Finding> {
     let mut found: Vec<Finding> = (Rule::ALL.iter())
         .flat_map(|rule| find(*rule, facts))
         .collect();
+    incoming::add_dropped_requests(facts, &mut found);
     sockets::add_consequences(&mut found);
     established::remove_consequences(&mut found);
     dns_tcp::remove_consequences(&mut found);
