@@ -31,7 +31,7 @@ pub struct Meaning {
     pub alone: Option<Weight>,
     /// A clause. `DEVICE`, `FROM` and `TO` stand for the packet's device and addresses, `SOCKET` for `TO`
     /// with the port, `WHO` for the pod that dropped it, or the node, `WHERE` for its network namespace, `QUEUE` for
-    /// the length of the accept queue.
+    /// the length of the accept queue, `APPLICATION` for the owner of the socket.
     says: &'static str,
     /// What ends it or shows more, with the same words.
     next: Next,
@@ -68,7 +68,7 @@ const MEANINGS: &[Meaning] = &[
         &[DropReason::TcpListenOverflow],
         Weight::Node,
         Some(Weight::Node),
-        "the accept queue of SOCKET is fullQUEUE: the application accepts connections too slowly, or not at all",
+        "the accept queue of SOCKET is fullQUEUE: APPLICATION accepts connections too slowly, or not at all",
         Next::Show(Place::OfPod, "ss -ltn"),
     ),
     meaning(
@@ -145,7 +145,7 @@ const MEANINGS: &[Meaning] = &[
         &[DropReason::SocketRcvbuff, DropReason::SocketBacklog],
         Weight::Node,
         None,
-        "the receive buffer of SOCKET is full: data arrives faster than the application reads it",
+        "the receive buffer of SOCKET is full: data arrives faster than APPLICATION reads it",
         Next::Show(Place::OfPod, "ss -tuamn"),
     ),
     meaning(
@@ -335,6 +335,10 @@ fn fill(text: &str, drop: &Failure, device: impl Fn(&str) -> String) -> String {
     let words = [
         ("QUEUE", Some(queue.unwrap_or_default())),
         ("WHO", Some(who.unwrap_or("this node").to_owned())),
+        (
+            "APPLICATION",
+            Some(who.unwrap_or("the application").to_owned()),
+        ),
         ("WHERE", Some(place(drop))),
         ("SOCKET", to.map(|to| to.to_string())),
         ("FROM", host(from)),

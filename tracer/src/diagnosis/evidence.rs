@@ -33,6 +33,8 @@ pub struct Facts<'a> {
     pub pod: Option<&'a Pod>,
     /// Most findings of one rule.
     pub most: usize,
+    /// Where failures of one kind have several causes, those that are being explained.
+    pub part: Option<&'a [&'a Failure]>,
 }
 
 impl<'a> Facts<'a> {
@@ -44,7 +46,11 @@ impl<'a> Facts<'a> {
     /// The same facts for the whole node.
     #[must_use]
     pub fn of_node(&self) -> Self {
-        Self { pod: None, ..*self }
+        Self {
+            pod: None,
+            part: None,
+            ..*self
+        }
     }
 
     /// The last episode of this trouble, of the pod or the node.
@@ -91,8 +97,8 @@ impl<'a> Facts<'a> {
     /// Failures of the last window for this cause, of the pod or the node.
     pub fn recent(&self, cause: impl Into<Cause>) -> Vec<&'a Failure> {
         let cause = cause.into();
-        self.recent
-            .all
+        self.part
+            .unwrap_or(&self.recent.all)
             .iter()
             .copied()
             .filter(|f| f.cause == cause && self.pod.is_none_or(|pod| f.is_of(pod)))

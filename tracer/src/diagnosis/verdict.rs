@@ -81,6 +81,7 @@ pub fn reported<'a, 's>(
             recent,
             pod,
             most: MOST,
+            part: None,
         };
         let mut found = rules::findings(&facts).into_iter();
         found.any(|finding| matches!(finding.weight, Weight::Node | Weight::Elsewhere))
@@ -104,6 +105,7 @@ pub fn judge<'a>(
         recent: &Recent::of(snapshot, failures),
         pod,
         most: MOST,
+        part: None,
     };
     let findings = rules::findings(&facts);
     let health = match findings.first().map(|f| f.weight) {

@@ -55,6 +55,7 @@ impl Observer {
             recent,
             pod: None,
             most: MOST,
+            part: None,
         };
         let mut observed = found(&facts, &failures);
         let is_serious = |of: &&Observed| of.severity > Severity::Info;

@@ -7,8 +7,8 @@ use tracer_common::tcp::Outcome;
 
 use super::connect_cause::explained;
 use super::established::are_large_packets_lost;
-use super::harmless;
 use super::shared::{figures, since_first, window};
+use super::{harmless, parts};
 use crate::diagnosis::evidence::Facts;
 use crate::diagnosis::failure::Failure;
 use crate::diagnosis::finding::{Finding, Weight};
@@ -27,7 +27,7 @@ const FAILED: [(Outcome, &str); 4] = [
     (Outcome::Silent, "were established, and then got no answer"),
 ];
 
-/// Connections to this pod fail. One finding, about the most frequent result.
+/// Connections to this pod fail. One finding for each cause of the most frequent result.
 pub(super) fn clients_fail(facts: &Facts) -> Vec<Finding> {
     let Some(pod) = facts.pod else {
         return Vec::new();
@@ -59,16 +59,22 @@ pub(super) fn clients_fail(facts: &Facts) -> Vec<Finding> {
     let Some((failures, means)) = most else {
         return Vec::new();
     };
+    parts::by_reason(facts, &failures, failures.len() as u64, |_, failures| {
+        finding(facts, &own, failures, means)
+    })
+}
+
+fn finding(facts: &Facts, own: &str, failures: &[&Failure], means: &str) -> Option<Finding> {
     // One connection may have been cancelled.
     let [first, _, ..] = failures[..] else {
-        return Vec::new();
+        return None;
     };
     // Has a finding of its own.
-    if are_large_packets_lost(facts, &failures) {
-        return Vec::new();
+    if are_large_packets_lost(facts, failures) {
+        return None;
     }
     let mut clients: BTreeMap<String, u64> = BTreeMap::new();
-    for failure in &failures {
+    for failure in failures {
         *clients
             .entry(format!("{}/{}", failure.namespace, failure.pod))
             .or_default() += 1;
@@ -82,8 +88,8 @@ pub(super) fn clients_fail(facts: &Facts) -> Vec<Finding> {
         pods => counted(pods as u64, "pod", "pods"),
     };
     let finding = Finding {
-        subject: own.clone(),
-        pods: vec![own.clone()],
+        subject: own.to_owned(),
+        pods: vec![own.to_owned()],
         weight: Weight::Elsewhere,
         towards_here: true,
         sentence: Sentence::from(format!(
@@ -101,13 +107,13 @@ pub(super) fn clients_fail(facts: &Facts) -> Vec<Finding> {
         next: "tracer events --since 5m --kind connect_failure".into(),
         ..Finding::new(Rule::ClientsFail)
     };
-    let mut finding = explained(facts, finding, &failures, failures.len() as u64);
-    if harmless::is_over(facts, &failures) {
+    let mut finding = explained(facts, finding, failures, failures.len() as u64);
+    if harmless::is_over(facts, failures) {
         finding.weight = Weight::Past;
         finding.sentence.push("; that is over");
-    } else if let Some((weight, why)) = harmless::routine(facts, &failures) {
+    } else if let Some((weight, why)) = harmless::routine(facts, failures) {
         finding.weight = weight;
         finding.sentence.push(why);
     }
-    vec![finding]
+    Some(finding)
 }

@@ -7,11 +7,11 @@ use tracer_common::tcp::Outcome;
 
 use super::commands::pod_flag;
 use super::connect_cause::explained;
-use super::harmless;
 use super::reaction::Reaction;
 use super::shared::{
     self, FEW, Victims, elsewhere, figures, recent, since, since_first, victims_among, window,
 };
+use super::{harmless, parts};
 use crate::diagnosis::evidence::Facts;
 use crate::diagnosis::failure::{Failure, is_loopback, most_common};
 use crate::diagnosis::finding::{Finding, Weight};
@@ -206,7 +206,7 @@ pub(super) fn connects_fail(facts: &Facts) -> Vec<Finding> {
     let of_result = |(result, means)| {
         let counted = facts.active(Trouble::Connect(result))?;
         let Some(episode) = &facts.unusual(facts.pod, counted) else {
-            return routine(facts, counted, (result, means));
+            return Some(vec![routine(facts, counted, (result, means))?]);
         };
         let unusual: Vec<(&Pod, Episode)> = (facts.suffering(Trouble::Connect(result)).into_iter())
             .filter_map(|(pod, episode)| Some((pod, facts.unusual(Some(pod), episode)?)))
@@ -235,19 +235,20 @@ pub(super) fn connects_fail(facts: &Facts) -> Vec<Finding> {
                 is_part = true;
             }
         }
-        let victims = victims_among(facts, episode, &pods);
-        let mut finding = fails(facts, episode, &victims, &recent, (result, means), normal);
-        if normal.is_some() {
-            finding.weight = Weight::Past;
-            finding.unknown = None;
-        }
-        Some(Finding {
+        let failed = victims_among(facts, episode, &pods).failed;
+        Some(parts::by_reason(facts, &recent, failed, |facts, recent| {
+            let victims = victims_among(facts, episode, &pods);
+            let mut finding = fails(facts, episode, &victims, recent, (result, means), normal);
+            if normal.is_some() {
+                finding.weight = Weight::Past;
+                finding.unknown = None;
+            }
             // The episode has the failures of the other pods as well.
-            trouble: finding.trouble.filter(|_| !is_part),
-            ..finding
-        })
+            finding.trouble = finding.trouble.filter(|_| !is_part);
+            Some(finding)
+        }))
     };
-    let mut found: Vec<Finding> = FAILED.into_iter().filter_map(of_result).collect();
+    let mut found: Vec<Finding> = FAILED.into_iter().filter_map(of_result).flatten().collect();
     if some_call_the_dead {
         found.extend(besides_the_dead(facts));
         return found;

@@ -258,3 +258,43 @@ fn a_missing_route_is_no_cause_for_a_deleted_pod_but_for_its_successor() {
     let moved = sentence(json!({"pod": "shop/web-1", "node": "n2"}));
     assert!(moved.contains("no route"), "{moved}");
 }
+
+#[test]
+fn the_more_frequent_of_two_causes_does_not_explain_the_other() {
+    let pods = [("api", 0), ("denied", 9), ("cart", 6)];
+    let snapshot = snapshot(
+        pods.map(|(name, failed)| pod(name, "timeout", failed, 20))
+            .into(),
+    );
+    let mut events = Vec::new();
+    for (client, seconds, reason) in [
+        ("denied", 30..39, "netfilter_drop"),
+        ("cart", 40..46, "tcp_listen_overflow"),
+    ] {
+        for second in seconds {
+            let more = json!({"source": format!("10.0.0.{}:{}", second / 10, 40_000 + second), "destination": "10.0.0.9:80",
+                "last_owner": "shop/api", "dropped_in": "shop/api", "opens": true, "reason": reason, "result": "timeout"});
+            events
+                .extend(["drop", "connect_failure"].map(|kind| event(kind, client, second, &more)));
+        }
+    }
+    for verdict in verdicts(&snapshot, &events) {
+        let [filter, queue] = &verdict.findings[..] else {
+            panic!("{verdict:#?}");
+        };
+        for (finding, words, failed) in [
+            (filter, ["shop/denied", "netfilter"], 9),
+            (
+                queue,
+                ["shop/cart", "shop/api accepts connections too slowly"],
+                6,
+            ),
+        ] {
+            assert!(
+                words.iter().all(|words| finding.sentence.contains(words)),
+                "{finding:?}"
+            );
+            assert_eq!(finding.figures["failed_because_of_it"], failed);
+        }
+    }
+}

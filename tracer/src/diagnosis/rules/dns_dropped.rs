@@ -8,7 +8,7 @@ use super::commands::{inside, next_for};
 use super::dns::{drop_reasons, events, finding};
 use super::masquerade::PortConflict;
 use super::shared::{of_this_node, ratio};
-use super::{netfilter, stale};
+use super::{netfilter, parts, stale};
 use crate::diagnosis::drops::explain;
 use crate::diagnosis::evidence::Facts;
 use crate::diagnosis::failure::{host, most_common};
@@ -64,7 +64,7 @@ struct Explanation {
 
 /// Packets of lookups are dropped on this node.
 pub(super) fn killed_here(facts: &Facts) -> Vec<Finding> {
-    let of_cause = |(cause, means, next): (Cause, &str, &str)| {
+    let of_cause = |facts: &Facts, (cause, means, next): (Cause, &str, &str)| {
         let episode = facts.active(Trouble::Dns(cause))?;
         let why = match cause {
             Cause::Netfilter => netfilter(facts, means, next),
@@ -97,7 +97,18 @@ pub(super) fn killed_here(facts: &Facts) -> Vec<Finding> {
             ..finding
         })
     };
-    HERE.into_iter().filter_map(of_cause).collect()
+    let by_reason =
+        |here @ (cause, ..): (Cause, &str, &str)| match facts.active(Trouble::Dns(cause)) {
+            // This cause stands for many reasons.
+            Some(episode) if cause == Cause::Dropped => {
+                let recent = facts.recent(cause);
+                parts::by_reason(facts, &recent, episode.recent_failed, |facts, _| {
+                    of_cause(facts, here)
+                })
+            }
+            _ => of_cause(facts, here).into_iter().collect(),
+        };
+    HERE.into_iter().flat_map(by_reason).collect()
 }
 
 fn netfilter(facts: &Facts, means: &str, next: &str) -> Explanation {

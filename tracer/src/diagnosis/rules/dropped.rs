@@ -169,6 +169,7 @@ mod tests {
             recent: &Recent::of(&snapshot, &failures),
             pod: None,
             most: 1,
+            part: None,
         };
         let found = packets_dropped(&facts);
         assert_eq!(found[0].pods, ["(netns)/fr-far"], "{}", found[0].sentence);

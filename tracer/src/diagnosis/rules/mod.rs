@@ -23,6 +23,7 @@ mod masquerade;
 mod neighbour;
 mod netfilter;
 mod node;
+mod parts;
 mod reaction;
 mod resets;
 #[cfg(test)]

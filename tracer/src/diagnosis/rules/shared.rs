@@ -79,7 +79,13 @@ pub(super) fn victims_among(
     episode: &Episode,
     pods: &[(&Pod, &Episode)],
 ) -> Victims {
-    let whose = match (facts.pod, pods) {
+    let is_in_part = |(pod, _): &(&Pod, _)| {
+        facts
+            .part
+            .is_none_or(|part| part.iter().any(|f| f.is_of(pod)))
+    };
+    let pods: Vec<_> = pods.iter().copied().filter(is_in_part).collect();
+    let whose = match (facts.pod, &pods[..]) {
         (Some(pod), _) => format!(" of {}", name(pod)),
         (None, [(pod, _)]) => format!(" of {}", name(pod)),
         (None, []) => String::new(),
@@ -90,7 +96,10 @@ pub(super) fn victims_among(
     } else {
         pods.iter().map(|(_, episode)| *episode).collect()
     };
-    let failed = theirs.iter().map(|e| e.recent_failed).sum();
+    let failed: u64 = theirs.iter().map(|e| e.recent_failed).sum();
+    let failed = facts
+        .part
+        .map_or(failed, |part| failed.min(part.len() as u64));
     let attempts = theirs.iter().map(|e| e.recent_attempts).sum();
     let of_node = if facts.pod.is_none() && 2 * attempts < episode.recent_attempts {
         let part = share(failed, episode.recent_attempts);

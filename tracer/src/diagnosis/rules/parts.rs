@@ -1,0 +1,64 @@
+//! Failures of one kind with several causes at the same time: the most frequent cause does not explain the others.
+
+use std::collections::BTreeMap;
+
+use crate::diagnosis::evidence::Facts;
+use crate::diagnosis::failure::Failure;
+use crate::diagnosis::finding::Finding;
+
+/// So many failures with another cause get a finding of their own.
+const OWN: usize = 3;
+
+/// One finding for each reason for which this node dropped packets of these failures, the most frequent first, and one for
+/// those without a reason. `counted`: how many failures there are, also without an event.
+pub(super) fn by_reason(
+    facts: &Facts,
+    failures: &[&Failure],
+    counted: u64,
+    finding: impl Fn(&Facts, &[&Failure]) -> Option<Finding>,
+) -> Vec<Finding> {
+    // Only events can be divided. A few may be on their way, or have left the window before their counts.
+    let is_complete = 10 * failures.len() as u64 >= 9 * counted;
+    let parts = if is_complete {
+        parts(facts, failures)
+    } else {
+        Vec::new()
+    };
+    if parts.len() < 2 {
+        return finding(facts, failures).into_iter().collect();
+    }
+    let of_part = |part: &Vec<&Failure>| {
+        finding(
+            &Facts {
+                part: Some(part),
+                ..*facts
+            },
+            part,
+        )
+    };
+    parts.iter().filter_map(of_part).take(facts.most).collect()
+}
+
+fn parts<'a>(facts: &Facts<'a>, failures: &[&'a Failure]) -> Vec<Vec<&'a Failure>> {
+    // Not every dropped packet has an event, so the connections of one client to one server are judged together.
+    let mut flows: BTreeMap<_, Vec<&Failure>> = BTreeMap::new();
+    for failure in failures {
+        let own = failure.drop_reason.as_ref().map(ToString::to_string);
+        let flow = (own, &failure.namespace, &failure.pod, &failure.towards);
+        flows.entry(flow).or_default().push(failure);
+    }
+    let mut reasons: BTreeMap<Option<String>, Vec<&Failure>> = BTreeMap::new();
+    for ((own, ..), flow) in flows {
+        let joined = || Some(facts.dropped(&flow)?.drop.drop_reason.as_ref()?.to_string());
+        reasons.entry(own.or_else(joined)).or_default().extend(flow);
+    }
+    let mut parts: Vec<_> = reasons
+        .into_values()
+        .filter(|part| part.len() >= OWN)
+        .collect();
+    for part in &mut parts {
+        part.sort_by(|a, b| a.time.cmp(&b.time));
+    }
+    parts.sort_by_key(|part| std::cmp::Reverse(part.len()));
+    parts
+}
