@@ -1,6 +1,6 @@
 //! Established TCP connections on which nothing comes back.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::time::{Duration, SystemTime};
 
 use serde_json::json;
@@ -10,12 +10,12 @@ use super::commands::{inside_of, pod_flag};
 use super::connect_cause::dropped;
 use super::shared::{figures, median_wait, ratio, recent, since_first, window};
 use crate::diagnosis::evidence::Facts;
-use crate::diagnosis::failure::{Failure, host, most_common};
+use crate::diagnosis::failure::{Failure, host};
 use crate::diagnosis::finding::{Finding, Weight};
 use crate::diagnosis::rule::Rule;
 use crate::diagnosis::sentence::Sentence;
 use crate::diagnosis::signal::Signal;
-use crate::diagnosis::words::{counted, parse_time};
+use crate::diagnosis::words::{counted, name, parse_time};
 use crate::event::Missing;
 
 /// At least so many connections must lose the same kind of packet to prove a cause.
@@ -29,10 +29,27 @@ pub(super) fn large_packets_lost(facts: &Facts) -> Vec<Finding> {
         let of = |pod| ends.iter().any(|end| end.is_of(pod));
         facts.pod.is_none_or(of)
     };
-    if let Some(finding) = missing_beginning(facts) {
-        return vec![finding];
+    let asked = facts.pod.map(name);
+    let is_own = |f: &Failure| facts.pod.is_none_or(|pod| f.is_of(pod));
+    let mut holes = holes(facts);
+    // Both ends of a connection may show it. The pod's own view comes first.
+    holes.sort_by_key(|failures| {
+        (
+            !failures.iter().any(|f| is_own(f)),
+            std::cmp::Reverse(connections(failures).len()),
+        )
+    });
+    let (mut found, mut reported) = (Vec::new(), HashSet::new());
+    for mut failures in holes {
+        failures.retain(|f| is_own(f) || facts.asked_pod(f) == asked.as_deref());
+        let own = connections(&failures);
+        if reported.is_disjoint(&own) {
+            found.extend(missing_beginning(facts, &failures));
+        }
+        reported.extend(own);
     }
     let lost = lost_answers(facts).into_iter().filter(is_asked_for);
+    let lost = lost.filter(|lost| !reported.contains(&connection(lost.client)));
     let attempts = recent(facts.figures(), Signal::Connect).1;
     let finding = |lost: Lost| {
         let connections = lost.connections as u64;
@@ -68,32 +85,62 @@ pub(super) fn large_packets_lost(facts: &Facts) -> Vec<Finding> {
             ..Finding::new(Rule::LargePacketsLost)
         }
     };
-    lost.map(finding).take(facts.most).collect()
+    found.extend(lost.map(finding));
+    found.truncate(facts.most);
+    found
 }
 
-/// One end shows it alone: the end of a message arrives, but not its beginning. The end is a small packet, the beginning
-/// consists of large ones.
-fn missing_beginning(facts: &Facts) -> Option<Finding> {
-    let results = [Outcome::Unanswered, Outcome::Silent];
-    let broken: Vec<&Failure> = results
-        .into_iter()
-        .flat_map(|result| facts.recent(result))
-        .filter(|f| f.missing.is_some())
-        .collect();
-    let (peer, count) = most_common(&broken, |f| f.towards.as_deref().map(host))?;
-    if count < PROOF {
-        return None;
+/// The client's end and the server's, behind a Service too. The same for the events of both ends.
+type Connection<'a> = (Option<&'a str>, Option<&'a str>);
+
+fn connection(failure: &Failure) -> Connection<'_> {
+    if failure.is_of_server() {
+        (failure.towards.as_deref(), failure.source.as_deref())
+    } else {
+        (failure.source.as_deref(), failure.server())
     }
-    let is_of_peer = |f: &&Failure| f.towards.as_deref().map(host) == Some(peer);
-    let of_peer: Vec<&Failure> = broken.iter().copied().filter(is_of_peer).collect();
-    let first = *of_peer.first()?;
+}
+
+/// One connection may have several events.
+fn connections<'a>(failures: &[&'a Failure]) -> HashSet<Connection<'a>> {
+    failures.iter().map(|f| connection(f)).collect()
+}
+
+/// Failures of the node at which the end of a message has arrived, but not its beginning, by other host and direction. The
+/// end is a small packet, the beginning consists of large ones.
+fn holes<'a>(facts: &Facts<'a>) -> Vec<Vec<&'a Failure>> {
+    let results = [Outcome::Unanswered, Outcome::Silent].into_iter();
+    let mut peers: BTreeMap<_, Vec<&Failure>> = BTreeMap::new();
+    for failure in results.flat_map(|result| facts.of_node().recent(result)) {
+        if let (Some(missing), Some(peer)) = (failure.missing, &failure.towards) {
+            peers
+                .entry((host(peer), missing.name()))
+                .or_default()
+                .push(failure);
+        }
+    }
+    peers
+        .into_values()
+        .filter(|failures| connections(failures).len() >= PROOF)
+        .collect()
+}
+
+/// The finding on one group of [`holes`].
+fn missing_beginning(facts: &Facts, of_peer: &[&Failure]) -> Option<Finding> {
+    let first = *of_peer.iter().min_by_key(|f| &f.time)?;
+    let peer = host(first.towards.as_deref()?);
+    let count = connections(of_peer).len();
     let owner = peer.parse().ok().and_then(|address| facts.owner(address));
     let other = owner.map_or_else(|| peer.to_owned(), |owner| format!("{owner} ({peer})"));
-    let (from, to) = match first.missing? {
-        Missing::Received => (other, first.whose()),
-        Missing::Sent => (first.whose(), other),
-    };
     let whose: BTreeSet<String> = of_peer.iter().map(|f| f.whose()).collect();
+    let own = match whose.len() {
+        1 => first.whose(),
+        pods => counted(pods as u64, "pod", "pods"),
+    };
+    let (from, to) = match first.missing? {
+        Missing::Received => (other, own),
+        Missing::Sent => (own, other),
+    };
     let finding = Finding {
         subject: peer.to_owned(),
         pods: whose.into_iter().collect(),
@@ -102,7 +149,7 @@ fn missing_beginning(facts: &Facts) -> Option<Finding> {
             count as u64,
             recent(facts.figures(), Signal::Connect).1.max(count as u64),
         ),
-        towards_here: facts.is_here(&broken),
+        towards_here: facts.is_here(of_peer),
         sentence: Sentence::from(format!(
             "large packets from {from} to {to} are lost, while small ones arrive ({} {}",
             counted(count as u64, "connection", "connections"),
@@ -128,7 +175,7 @@ fn missing_beginning(facts: &Facts) -> Option<Finding> {
         )),
         ..Finding::new(Rule::LargePacketsLost)
     };
-    Some(match facts.dropped(&of_peer) {
+    Some(match facts.dropped(of_peer) {
         Some(why) => dropped(facts, finding, &why, count as u64),
         None => finding,
     })
@@ -157,7 +204,7 @@ impl Lost<'_> {
     /// True if this is a connection between the same two.
     fn explains(&self, failure: &Failure) -> bool {
         let is_between = |one: &Failure, other: &Failure| {
-            let (own, its) = (failure.host(), failure.towards.as_deref().map(host));
+            let (own, its) = (failure.host(), failure.server().map(host));
             own == one.host() && its == other.source.as_deref().map(host)
         };
         is_between(self.server, self.client) || is_between(self.client, self.server)
@@ -166,12 +213,14 @@ impl Lost<'_> {
 
 /// True if lost large packets explain these failures.
 pub(super) fn are_large_packets_lost(facts: &Facts, failures: &[&Failure]) -> bool {
-    let lost = lost_answers(facts);
-    let shows_itself = missing_beginning(facts).is_some();
-    let is_explained = |f: &&Failure| {
-        shows_itself && f.missing.is_some() || lost.iter().any(|lost| lost.explains(f))
-    };
-    failures.iter().any(is_explained)
+    let is_explained = loses_large_packets(facts);
+    failures.iter().any(|f| is_explained(f))
+}
+
+/// A test for failures that [`large_packets_lost`] reports.
+fn loses_large_packets<'a>(facts: &Facts<'a>) -> impl Fn(&Failure) -> bool + use<'a> {
+    let (lost, holes) = (lost_answers(facts), connections(&holes(facts).concat()));
+    move |f| holes.contains(&connection(f)) || lost.iter().any(|lost| lost.explains(f))
 }
 
 fn lost_answers<'a>(facts: &Facts<'a>) -> Vec<Lost<'a>> {
@@ -179,11 +228,11 @@ fn lost_answers<'a>(facts: &Facts<'a>) -> Vec<Lost<'a>> {
     let silent = node.recent(Outcome::Silent);
     let servers: HashMap<_, &Failure> = (silent.iter())
         .filter(|f| f.is_of_server())
-        .map(|f| ((&f.source, &f.towards), *f))
+        .map(|f| (connection(f), *f))
         .collect();
     let mut pairs: BTreeMap<(String, String), Vec<(&Failure, &Failure)>> = BTreeMap::new();
     for client in node.recent(Outcome::Unanswered) {
-        if let Some(server) = servers.get(&(&client.towards, &client.source)) {
+        if let Some(server) = servers.get(&connection(client)) {
             let pods = (server.whose(), client.whose());
             pairs.entry(pods).or_default().push((server, client));
         }
@@ -295,10 +344,13 @@ fn silences(
     result: Outcome,
     describe: impl Fn(Peer, &str) -> (String, String),
 ) -> Vec<Finding> {
-    let lost = lost_answers(facts);
-    let shows_itself = missing_beginning(facts).is_some();
+    let loses_large_packets = loses_large_packets(facts);
+    let silent = facts.of_node().recent(Outcome::Silent).into_iter();
+    let (of_servers, of_clients): (Vec<_>, Vec<_>) = silent.partition(|f| f.is_of_server());
+    let (answered, silent) = (connections(&of_servers), connections(&of_clients));
+    // A client gives up on a silent connection in the end, which is no second failure.
     let is_explained = |f: &Failure| {
-        shows_itself && f.missing.is_some() || lost.iter().any(|lost| lost.explains(f))
+        loses_large_packets(f) || result == Outcome::Unanswered && silent.contains(&connection(f))
     };
     let mut peers: BTreeMap<Peer, Vec<&Failure>> = BTreeMap::new();
     for failure in facts.recent(result) {
@@ -326,7 +378,18 @@ fn silences(
         };
         let first = failures[0];
         let (Peer::Server(towards) | Peer::Client(towards)) = peer;
-        let (what, more) = describe(peer, &whose);
+        let (mut what, more) = describe(peer, &whose);
+        let why = facts.dropped(&failures);
+        // The other end is not silent if packets are dropped here, or if it sends its answer again and again.
+        let answers = failures
+            .iter()
+            .all(|f| !f.is_of_server() && answered.contains(&connection(f)));
+        if why.is_some() || answers {
+            what = format!(
+                "no answer from {} arrives on established connections of {whose}",
+                facts.destination(towards)
+            );
+        }
         let finding = Finding {
             subject: towards.to_owned(),
             pods: pods.iter().cloned().collect(),
@@ -357,7 +420,7 @@ fn silences(
             )),
             ..Finding::new(rule)
         };
-        match facts.dropped(&failures) {
+        match why {
             Some(why) => dropped(facts, finding, &why, failures.len() as u64),
             None => finding,
         }
