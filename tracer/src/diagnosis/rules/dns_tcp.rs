@@ -1,5 +1,7 @@
 //! Answers that are too large for UDP: the client asks again over TCP, which is often forgotten in policies.
 
+use std::collections::BTreeSet;
+
 use serde_json::json;
 use tracer_common::tcp::Outcome;
 
@@ -64,6 +66,11 @@ fn of_pod(facts: &Facts, pod: &Pod) -> Option<Finding> {
             inside(facts, pod, &format!("dig +tcp @{} .", host(server))),
         ),
     };
+    let backends: BTreeSet<&str> = (failed.iter().chain(&dropped))
+        .filter(|f| asked(f) == Some(server))
+        .filter_map(|f| f.server())
+        .filter(|backend| *backend != server)
+        .collect();
     let attempts = failed.len().max(1);
     Some(Finding {
         subject: server.to_owned(),
@@ -88,6 +95,10 @@ fn of_pod(facts: &Facts, pod: &Pod) -> Option<Finding> {
         figures: figures([
             ("pod", json!(name(pod))),
             ("destination", json!(server)),
+            (
+                "backends",
+                json!((!backends.is_empty()).then_some(backends)),
+            ),
             ("truncated_answers", json!(truncated(pod))),
             ("connects_failed", json!(failed.len())),
             ("packets_dropped", json!(dropped.len())),
@@ -117,7 +128,14 @@ pub(super) fn remove_consequences(found: &mut Vec<Finding>) {
     let blocked: Vec<String> = found
         .iter()
         .filter(|f| f.rule == Rule::DnsOverTcpBlocked)
-        .filter_map(destination)
+        .flat_map(|f| {
+            let backends = f.figures.get("backends").and_then(|all| all.as_array());
+            let backends = backends
+                .into_iter()
+                .flatten()
+                .filter_map(|one| one.as_str());
+            backends.map(str::to_owned).chain(destination(f))
+        })
         .collect();
     let is_consequence = |f: &Finding| {
         f.rule != Rule::DnsOverTcpBlocked
