@@ -18,6 +18,8 @@ pub enum Place {
     OfDrop,
     /// In the network namespace of the pod that the drop is attributed to.
     OfPod,
+    /// In the network namespace of the pod that sent the packet, wherever it was dropped.
+    OfSender,
 }
 
 /// What one reason means.
@@ -82,8 +84,18 @@ const MEANINGS: &[Meaning] = &[
         &[DropReason::IpInaddrerrors],
         Weight::Node,
         None,
-        "packets to TO reach a pod or host that does not have this address and does not forward them: a neighbour entry or a route is wrong, or net.ipv4.ip_forward is 0",
-        Next::Show(Place::OfPod, "ip neigh show TO"),
+        "packets to TO reach WHO, which does not have this address and does not forward them: a neighbour entry or a route is wrong, or net.ipv4.ip_forward is 0",
+        Next::Show(Place::OfSender, "ip neigh show TO"),
+    ),
+    meaning(
+        &[DropReason::Otherhost],
+        Weight::Node,
+        Some(Weight::Node),
+        "packets to TO arrive on DEVICE with a MAC address that is not its own: the neighbour entry for TO is wrong",
+        Next::Show(
+            Place::Node,
+            "ip neigh show TO  # on a bridge, also in the network namespace of FROM",
+        ),
     ),
     meaning(
         &[

@@ -308,7 +308,11 @@ impl<'a> Recent<'a> {
             time >= from.and_then(|from| from.checked_sub(BEFORE))
                 && to.is_none_or(|to| time <= Some(to))
         };
-        let held: Vec<&Failure> = failures.into_iter().filter(is_not_too_old).collect();
+        let held: Vec<&Failure> = failures
+            .into_iter()
+            .filter(is_not_too_old)
+            .filter(|f| !f.is_copy())
+            .collect();
         let has_gaps = |hook: Hook| {
             let mut hooks = snapshot.hooks.iter();
             hooks.any(|h| h.name == hook && lacks_details(snapshot, h))

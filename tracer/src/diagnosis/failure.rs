@@ -142,6 +142,13 @@ impl Failure {
         (self.opens || is_query()).then(|| self.receiver())?
     }
 
+    /// True for a copy of a packet that a bridge has flooded to a pod without its address. The packet itself goes on.
+    pub fn is_copy(&self) -> bool {
+        self.kind == Kind::Drop
+            && self.drop_reason == Some(DropReason::Otherhost)
+            && (self.dropped_in.is_none() || self.dropped_in != self.last_owner)
+    }
+
     /// True for a packet that its receiver's socket could not take.
     pub fn is_dropped_by_server(&self) -> bool {
         matches!(

@@ -66,6 +66,7 @@ reasons! {
     NetfilterDrop = "netfilter_drop",
     NoSocket = "no_socket",
     Nomem = "nomem",
+    Otherhost = "otherhost",
     PktTooBig = "pkt_too_big",
     ProtoMem = "proto_mem",
     QdiscBurstDrop = "qdisc_burst_drop",

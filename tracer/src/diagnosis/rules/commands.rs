@@ -92,7 +92,7 @@ pub(super) fn next_for(facts: &Facts, meaning: &Meaning, drop: &Failure) -> Stri
                 |pod| Namespace::of_pod(facts, pod),
             )
         }
-        (Place::OfPod, None) => Namespace::of(facts, drop),
+        (Place::OfPod, None) | (Place::OfSender, _) => Namespace::of(facts, drop),
         (Place::OfDrop | Place::Node, _) => Namespace::Host,
     };
     namespace.run(&command)

@@ -298,3 +298,50 @@ fn the_more_frequent_of_two_causes_does_not_explain_the_other() {
         }
     }
 }
+
+#[test]
+fn a_wrong_mac_address_is_named_but_not_a_flooded_copy() {
+    let is_named = |dropped_in: &str| {
+        let more = json!({"source": "10.0.0.1:40000", "destination": "10.0.0.9:80", "last_owner": "shop/api",
+            "dropped_in": dropped_in, "reason": "otherhost", "result": "timeout"});
+        let events = ["drop", "connect_failure"].map(|kind| event(kind, "cart", 50, &more));
+        let [node, _] = verdicts(&snapshot(vec![pod("cart", "timeout", 1, 2)]), &events);
+        node.findings[0].sentence.contains("MAC address")
+    };
+    assert!(is_named("shop/api") && !is_named("shop/other"));
+}
+
+/// Each connection falls silent, and is then given up.
+#[test]
+fn large_packets_are_lost_towards_many_hosts_and_each_connection_counts_once() {
+    let mut events = Vec::new();
+    for (n, result) in (0..12).flat_map(|n| [(n, "silent"), (n, "unanswered")]) {
+        let more = json!({"source": format!("10.0.0.1:{}", 40_000 + n), "destination": format!("10.1.0.{}:443", n % 3),
+            "result": result, "missing": "sent", "mtu": 1450});
+        events.push(event("connect_failure", "cart", 50, &more));
+    }
+    for verdict in verdicts(&snapshot(vec![pod("cart", "timeout", 0, 12)]), &events) {
+        let counts = verdict
+            .findings
+            .iter()
+            .map(|f| f.figures["connections"].as_u64());
+        assert_eq!(counts.collect::<Vec<_>>(), [Some(4); 3]);
+        assert!(verdict.next.contains("-s 1422 "), "{}", verdict.next);
+    }
+}
+
+#[test]
+fn only_recent_truncated_answers_show_that_dns_needs_tcp() {
+    for (recent, rule) in [(0, "connects-fail"), (1, "dns-over-tcp-blocked")] {
+        let mut cart = pod("cart", "timeout", 1, 2);
+        (
+            cart.figures.dns.truncated,
+            cart.figures.dns.recent_truncated,
+        ) = (9, Some(recent));
+        let [node, _] = verdicts(
+            &snapshot(vec![cart]),
+            &[fails("cart", 50, "10.0.0.9:53", "timeout")],
+        );
+        assert_eq!(node.findings[0].rule.name(), rule);
+    }
+}
