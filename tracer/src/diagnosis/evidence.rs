@@ -187,7 +187,8 @@ impl<'a> Facts<'a> {
                     && (&drop.namespace, &drop.pod) == (&failure.namespace, &failure.pod)
                     && own_port(failure).is_none_or(|own| Some(own) == own_port(drop))
             };
-            found.extend(self.recent.redirected.iter().find(is_of));
+            // The latest: a client may use one port for hours.
+            found.extend(self.recent.redirected.iter().rev().find(is_of));
         }
         let (to, count) = most_common(&found, |drop| drop.towards.as_deref())?;
         (2 * count >= failures.len()).then(|| {
