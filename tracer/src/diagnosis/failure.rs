@@ -108,7 +108,8 @@ impl Failure {
 
     /// `ip:port` that the packets were sent to: behind a Service, the pod's, if it is known.
     pub fn server(&self) -> Option<&str> {
-        self.backend.as_deref().or(self.towards.as_deref())
+        let behind = self.backend.as_deref().or(self.redirected_to.as_deref());
+        behind.or(self.towards.as_deref())
     }
 
     /// True for an attempt to connect that failed; false for failures of established connections.

@@ -10,7 +10,7 @@ use tracer_common::{dns::Cause, tcp::Outcome};
 use super::commands::inside;
 use super::shared::{FEW, figures, ratio, recent, window};
 use crate::diagnosis::evidence::Facts;
-use crate::diagnosis::failure::{Failure, address};
+use crate::diagnosis::failure::{self, Failure, address, most_common};
 use crate::diagnosis::finding::{Finding, Weight};
 use crate::diagnosis::rule::Rule;
 use crate::diagnosis::signal::Trouble;
@@ -254,8 +254,16 @@ fn slow_server<'a>(facts: &Facts<'a>, finding: &Finding) -> Option<&'a CpuWait> 
     let mut servers: Vec<String> = Vec::new();
     let mut asked = None;
     match finding.rule {
-        Rule::DnsKilledElsewhere if finding.trouble == Some(Trouble::Dns(Cause::NoAnswer)) => {
-            asked = text(finding, "server").and_then(address);
+        Rule::DnsKilledElsewhere | Rule::DnsSlow => {
+            let lookups = match finding.trouble? {
+                Trouble::Dns(Cause::NoAnswer) => facts.recent(Cause::NoAnswer),
+                Trouble::Slow(cause @ (Cause::NoAnswer | Cause::Server)) => {
+                    facts.recent(failure::Cause::SlowLookup(cause.into()))
+                }
+                _ => return None,
+            };
+            let server = most_common(&lookups, Failure::server);
+            asked = server.and_then(|(server, _)| address(server));
         }
         Rule::ServerDoesNotAnswer | Rule::ReceiveBufferFull => {
             servers.extend(text(finding, "pod").map(str::to_owned));
