@@ -84,7 +84,7 @@ const MEANINGS: &[Meaning] = &[
         &[DropReason::IpInaddrerrors],
         Weight::Node,
         None,
-        "packets to TO reach WHO, which does not have this address and does not forward them: a neighbour entry or a route is wrong, or net.ipv4.ip_forward is 0",
+        "packets to TO reach WHO, which does not have this address and does not forward them: a neighbour entry or a route is wrong, or IP forwarding is off",
         Next::Show(Place::OfSender, "ip neigh show TO"),
     ),
     meaning(

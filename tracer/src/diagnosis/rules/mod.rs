@@ -81,6 +81,7 @@ pub fn findings(facts: &Facts) -> Vec<Finding> {
     sockets::add_consequences(&mut found);
     established::remove_consequences(&mut found);
     dns_tcp::remove_consequences(&mut found);
+    node::add_consequences(facts, &mut found);
     slow::remove_repeated(&mut found);
     node::explain(facts, &mut found);
     found.sort_by(|a, b| (b.weight.cmp(&a.weight)).then_with(|| b.share.total_cmp(&a.share)));

@@ -15,6 +15,7 @@ use crate::diagnosis::finding::{Finding, Weight};
 use crate::diagnosis::rule::Rule;
 use crate::diagnosis::signal::Trouble;
 use crate::diagnosis::words::{count, counted, later, moment, name, span};
+use crate::event::{DropReason, Kind};
 use crate::export::node_facts::{CpuWait, NetworkLoss, RouteDeletion};
 use crate::export::snapshot::{Episode, Pod};
 
@@ -98,6 +99,9 @@ fn deleted(facts: &Facts, deletion: &RouteDeletion) -> Option<Finding> {
     for trouble in WITHOUT_ROUTE {
         let before = failed;
         for (pod, episode) in facts.suffering(trouble).into_iter().filter(began_soon) {
+            if has_another_cause(facts, pod, trouble) {
+                continue;
+            }
             failed += episode.recent_failed;
             if matches!(
                 trouble,
@@ -177,6 +181,61 @@ fn deleted(facts: &Facts, deletion: &RouteDeletion) -> Option<Finding> {
             "whether the deletion is the cause: compare `ip rule` and `ip route` with those of a healthy node".into()
         }),
         ..Finding::new(Rule::RoutesDeleted)
+    })
+}
+
+/// True if this node drops the packets of these connects for a reason that has nothing to do with routes.
+fn has_another_cause(facts: &Facts, pod: &Pod, trouble: Trouble) -> bool {
+    let Trouble::Connect(result) = trouble else {
+        return false;
+    };
+    let failures = facts.recent_of(pod, Kind::ConnectFailure);
+    let failures: Vec<&Failure> = failures.filter(|f| f.cause == result.into()).collect();
+    facts.dropped(&failures).is_some_and(|why| {
+        !why.meaning.is_missing_host() && why.drop.drop_reason != Some(DropReason::IpRpfilter)
+    })
+}
+
+/// Connects that fail because of a deleted route or a duplicate address become part of that finding.
+pub(super) fn add_consequences(facts: &Facts, found: &mut Vec<Finding>) {
+    let is_cause = |f: &mut Finding| matches!(f.rule, Rule::RoutesDeleted | Rule::DuplicateAddress);
+    let mut causes: Vec<Finding> = found.extract_if(.., is_cause).collect();
+    for cause in &mut causes {
+        let follows = |f: &mut Finding| {
+            matches!(f.rule, Rule::DeadEndpoint | Rule::ConnectsFail)
+                && f.pods.iter().all(|pod| cause.pods.contains(pod))
+                && match cause.rule {
+                    Rule::RoutesDeleted => matches!(
+                        f.drop_reason,
+                        Some(DropReason::IpInnoroutes | DropReason::IpOutnoroutes)
+                    ),
+                    _ => has_link_local_source(facts, f),
+                }
+        };
+        let consequences: Vec<Finding> = found.extract_if(.., follows).collect();
+        for consequence in &consequences {
+            cause.weight = cause.weight.max(consequence.weight);
+            cause.share = cause.share.max(consequence.share);
+        }
+        if let Some(to) = consequences.iter().find_map(|f| text(f, "destination")) {
+            let to = facts.destination(to);
+            cause.sentence.push(&match cause.rule {
+                Rule::RoutesDeleted => format!("; packets of connects to {to} find no route"),
+                _ => format!("; its connects to {to} fail"),
+            });
+        }
+    }
+    found.splice(..0, causes);
+}
+
+/// True if the connects of this finding were sent from a link-local address, as by a pod without another one.
+fn has_link_local_source(facts: &Facts, finding: &Finding) -> bool {
+    let results = [Outcome::Timeout, Outcome::Unreachable].into_iter();
+    results.flat_map(|result| facts.recent(result)).any(|f| {
+        matches!(f.host(), Some(IpAddr::V6(own)) if own.is_unicast_link_local())
+            && f.asked()
+                .any(|asked| Some(asked) == text(finding, "destination"))
+            && finding.pods.contains(&f.whose())
     })
 }
 
