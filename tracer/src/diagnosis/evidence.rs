@@ -437,6 +437,15 @@ fn lost_lookup<'a>(
     reason: Option<&'a DropReason>,
     server: Option<&'a str>,
 ) -> Option<(&'a DropReason, &'a str)> {
+    // Only the lookup shows that it was connection tracking, and no rule.
+    static NETFILTER: DropReason = DropReason::NetfilterDrop;
+    let reason = reason.map(|reason| {
+        if reason.is_conntrack() {
+            &NETFILTER
+        } else {
+            reason
+        }
+    });
     reason.zip(server.map(port))
 }
 

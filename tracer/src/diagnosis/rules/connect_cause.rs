@@ -149,7 +149,7 @@ fn dropped_of(
     } else if let Some(conflict) = conflict {
         conflict.next
     } else if is_masquerade {
-        "conntrack -S  # insert_failed grows: reuse connections, or masquerade with more ports or addresses"
+        "conntrack -S  # if insert_failed grows, masquerade with more ports or addresses; if not: nft list ruleset"
             .to_owned()
     } else {
         next_for(facts, meaning, drop)

@@ -6,6 +6,7 @@ use serde_json::json;
 use tracer_common::tcp::Outcome;
 
 use super::commands::pod_flag;
+use super::connect_cause::dropped;
 use super::shared::{FEW, figures, since_first, window};
 use crate::diagnosis::evidence::Facts;
 use crate::diagnosis::failure::{Failure, most_common};
@@ -152,7 +153,7 @@ fn interrupted(facts: &Facts) -> Vec<Finding> {
             Some(server) if !to.contains(server) => format!("{to}, which is {server},"),
             _ => to,
         };
-        Some(Finding {
+        let finding = Finding {
             subject: towards.to_owned(),
             pods: pods.into_iter().collect(),
             towards_here: failures.iter().any(|f| facts.asked_pod(f).is_some()),
@@ -180,7 +181,17 @@ fn interrupted(facts: &Facts) -> Vec<Finding> {
                  balancer or firewall on the way may have forgotten them; and whether the client expected an answer to that data"
             )),
             ..Finding::new(Rule::ConnectionsReset)
-        })
+        };
+        // A firewall that rejects a packet sends the reset in the server's name.
+        Some(
+            match facts
+                .dropped(&failures)
+                .filter(|why| why.meaning.is_netfilter())
+            {
+                Some(why) => dropped(facts, finding, &why, count),
+                None => finding,
+            },
+        )
     };
     let mut servers: Vec<_> = servers.into_iter().collect();
     servers.sort_by_key(|(_, failures)| std::cmp::Reverse(failures.len()));
