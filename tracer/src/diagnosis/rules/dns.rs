@@ -10,7 +10,7 @@ use tracer_common::{
 
 use super::commands::pod_flag;
 use super::shared::{elsewhere, figures, ratio, since, victims};
-use super::stale;
+use super::{parts, stale};
 use crate::diagnosis::evidence::Facts;
 use crate::diagnosis::failure::{Failure, most_common, ranked};
 use crate::diagnosis::finding::Finding;
@@ -100,45 +100,71 @@ pub(super) fn killed_elsewhere(facts: &Facts) -> Vec<Finding> {
     ELSEWHERE
         .into_iter()
         .filter(|(cause, ..)| !is_told(*cause))
-        .filter_map(|(cause, means, unknown)| {
-            let episode = facts.active(Trouble::Dns(cause))?;
-            // All network namespaces of the node share the table. Where it is full, a host on this node cannot make an
-            // entry for the one that asks, and so does not answer.
-            let node = facts.of_node();
-            let full = Family::ALL
-                .into_iter()
-                .any(|family| node.active(Trouble::TableFull(family)).is_some());
-            // Without such a drop, the server's host has reported it, or a firewall on the way.
-            let nobody_listens = cause == Cause::PortUnreachable
-                && drop_reasons(facts, cause).contains(&&DropReason::NoSocket);
-            let means = if cause == Cause::NoAnswer && !facts.is_attached(Hook::Drops) {
-                "no answer came"
-            } else if cause == Cause::NeighbourUnresolved && full {
-                "the next host on the way to the server does not answer ARP or neighbour \
+        .flat_map(
+            |row @ (cause, ..)| match facts.active(Trouble::Dns(cause)) {
+                // A forwarder does not explain the errors of other servers.
+                Some(episode) if cause == Cause::Server && forwarder.is_some() => parts::by_server(
+                    facts,
+                    &facts.recent(cause),
+                    episode.recent_failed,
+                    |facts, _| of_cause(facts, row),
+                ),
+                _ => of_cause(facts, row).into_iter().collect(),
+            },
+        )
+        .collect()
+}
+
+/// The finding for one row of [`ELSEWHERE`].
+fn of_cause(facts: &Facts, (cause, means, unknown): (Cause, &str, &str)) -> Option<Finding> {
+    let episode = facts.active(Trouble::Dns(cause))?;
+    // All network namespaces of the node share the table. Where it is full, a host on this node cannot make an
+    // entry for the one that asks, and so does not answer.
+    let node = facts.of_node();
+    let full = Family::ALL
+        .into_iter()
+        .any(|family| node.active(Trouble::TableFull(family)).is_some());
+    // Without such a drop, the server's host has reported it, or a firewall on the way.
+    let nobody_listens = cause == Cause::PortUnreachable
+        && drop_reasons(facts, cause).contains(&&DropReason::NoSocket);
+    let means = if cause == Cause::NoAnswer && !facts.is_attached(Hook::Drops) {
+        "no answer came"
+    } else if cause == Cause::NeighbourUnresolved && full {
+        "the next host on the way to the server does not answer ARP or neighbour \
                  discovery, and a neighbour table of this node is full"
-            } else if nobody_listens {
-                "nobody listens at the server's port"
-            } else {
-                means
-            };
-            let forwarder = forwarder.as_ref().filter(|_| cause == Cause::Server);
-            let means = match forwarder {
-                Some(forwarder) => forwarder.means(),
-                None if cause == Cause::Server => format!("{means}{}", errors(facts)),
-                None => means.to_owned(),
-            };
-            let means = format!("{means}{}", only(facts, cause, episode));
-            let stale = (cause == Cause::NeighbourUnresolved)
-                .then(|| stale::explain(facts, &facts.recent(cause), "udp"))
-                .flatten();
-            if let Some(stale) = stale {
-                return Some(Finding {
-                    towards_here: true,
-                    unknown: stale.unknown,
-                    ..finding(Rule::DnsKilledElsewhere, facts, cause, episode, &stale.means, stale.next)
-                });
-            }
-            let unknown = forwarder.map_or_else(
+    } else if nobody_listens {
+        "nobody listens at the server's port"
+    } else {
+        means
+    };
+    let forwarder = (cause == Cause::Server)
+        .then(|| Forwarder::of(facts))
+        .flatten();
+    let forwarder = forwarder.as_ref();
+    let means = match forwarder {
+        Some(forwarder) => forwarder.means(),
+        None if cause == Cause::Server => format!("{means}{}", errors(facts)),
+        None => means.to_owned(),
+    };
+    let means = format!("{means}{}", only(facts, cause, episode));
+    let stale = (cause == Cause::NeighbourUnresolved)
+        .then(|| stale::explain(facts, &facts.recent(cause), "udp"))
+        .flatten();
+    if let Some(stale) = stale {
+        return Some(Finding {
+            towards_here: true,
+            unknown: stale.unknown,
+            ..finding(
+                Rule::DnsKilledElsewhere,
+                facts,
+                cause,
+                episode,
+                &stale.means,
+                stale.next,
+            )
+        });
+    }
+    let unknown = forwarder.map_or_else(
                 || unknown.to_owned(),
                 |forwarder| {
                     format!(
@@ -148,19 +174,26 @@ pub(super) fn killed_elsewhere(facts: &Facts) -> Vec<Finding> {
                     )
                 },
             );
-            let mut finding = finding(Rule::DnsKilledElsewhere, facts, cause, episode, &means, events(facts));
-            finding.pods.extend(forwarder.map(|forwarder| name(forwarder.pod)));
-            Some(Finding {
-                weight: elsewhere(
-                    episode.recent_failed,
-                    ratio(episode.recent_failed, episode.recent_attempts),
-                ),
-                towards_here: finding.towards_here || nobody_listens,
-                unknown: (!nobody_listens).then_some(unknown),
-                ..finding
-            })
-        })
-        .collect()
+    let mut finding = finding(
+        Rule::DnsKilledElsewhere,
+        facts,
+        cause,
+        episode,
+        &means,
+        events(facts),
+    );
+    finding
+        .pods
+        .extend(forwarder.map(|forwarder| name(forwarder.pod)));
+    Some(Finding {
+        weight: elsewhere(
+            episode.recent_failed,
+            ratio(episode.recent_failed, episode.recent_attempts),
+        ),
+        towards_here: finding.towards_here || nobody_listens,
+        unknown: (!nobody_listens).then_some(unknown),
+        ..finding
+    })
 }
 
 /// ` (SERVFAIL)`: the errors that servers answer with, the most frequent first.

@@ -17,13 +17,41 @@ pub(super) fn by_reason(
     counted: u64,
     finding: impl Fn(&Facts, &[&Failure]) -> Option<Finding>,
 ) -> Vec<Finding> {
+    each(facts, failures, counted, || parts(facts, failures), finding)
+}
+
+/// The same for each server that was asked.
+pub(super) fn by_server(
+    facts: &Facts,
+    failures: &[&Failure],
+    counted: u64,
+    finding: impl Fn(&Facts, &[&Failure]) -> Option<Finding>,
+) -> Vec<Finding> {
+    let divide = || {
+        let mut servers: BTreeMap<_, Vec<&Failure>> = BTreeMap::new();
+        for failure in failures {
+            servers.entry(&failure.towards).or_default().push(failure);
+        }
+        servers.into_values().collect()
+    };
+    each(facts, failures, counted, divide, finding)
+}
+
+fn each<'a>(
+    facts: &Facts,
+    failures: &[&Failure],
+    counted: u64,
+    divide: impl FnOnce() -> Vec<Vec<&'a Failure>>,
+    finding: impl Fn(&Facts, &[&Failure]) -> Option<Finding>,
+) -> Vec<Finding> {
     // Only events can be divided. A few may be on their way, or have left the window before their counts.
     let is_complete = 10 * failures.len() as u64 >= 9 * counted;
-    let parts = if is_complete {
-        parts(facts, failures)
-    } else {
-        Vec::new()
-    };
+    let mut parts = if is_complete { divide() } else { Vec::new() };
+    parts.retain(|part| part.len() >= OWN);
+    for part in &mut parts {
+        part.sort_by(|a, b| a.time.cmp(&b.time));
+    }
+    parts.sort_by_key(|part| std::cmp::Reverse(part.len()));
     if parts.len() < 2 {
         return finding(facts, failures).into_iter().collect();
     }
@@ -47,18 +75,15 @@ fn parts<'a>(facts: &Facts<'a>, failures: &[&'a Failure]) -> Vec<Vec<&'a Failure
         let flow = (own, &failure.namespace, &failure.pod, &failure.towards);
         flows.entry(flow).or_default().push(failure);
     }
-    let mut reasons: BTreeMap<Option<String>, Vec<&Failure>> = BTreeMap::new();
+    let mut reasons: BTreeMap<_, Vec<&Failure>> = BTreeMap::new();
     for ((own, ..), flow) in flows {
-        let joined = || Some(facts.dropped(&flow)?.drop.drop_reason.as_ref()?.to_string());
-        reasons.entry(own.or_else(joined)).or_default().extend(flow);
+        let drop = facts.dropped(&flow).map(|why| why.drop);
+        let reason = own.or_else(|| Some(drop?.drop_reason.as_ref()?.to_string()));
+        // The full queues of two servers are two causes.
+        let socket = drop
+            .filter(|drop| drop.is_dropped_by_server())
+            .map(|drop| &drop.towards);
+        reasons.entry((reason, socket)).or_default().extend(flow);
     }
-    let mut parts: Vec<_> = reasons
-        .into_values()
-        .filter(|part| part.len() >= OWN)
-        .collect();
-    for part in &mut parts {
-        part.sort_by(|a, b| a.time.cmp(&b.time));
-    }
-    parts.sort_by_key(|part| std::cmp::Reverse(part.len()));
-    parts
+    reasons.into_values().collect()
 }

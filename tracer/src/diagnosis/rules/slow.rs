@@ -8,7 +8,7 @@ use tracer_common::{dns::Cause, tcp::Outcome};
 use super::commands::pod_flag;
 use super::connect_cause::explained;
 use super::shared::{LITTLE, Victims, figures, median_wait, of_this_node, ratio, since, victims};
-use super::stale;
+use super::{parts, stale};
 use crate::diagnosis::evidence::Facts;
 use crate::diagnosis::failure::{self, Failure, most_common};
 use crate::diagnosis::finding::{Finding, Weight};
@@ -107,9 +107,17 @@ pub(super) fn connects_slow(facts: &Facts) -> Vec<Finding> {
         return Vec::new();
     };
     let recent = facts.recent(Outcome::Established);
-    let towards = most_common(&recent, |f| f.towards.as_deref());
-    let to = towards.map_or_else(String::new, |(towards, _)| {
-        format!(" to {}", facts.destination(towards))
+    parts::by_reason(facts, &recent, episode.recent_failed, |facts, recent| {
+        Some(second_tries(facts, episode, recent))
+    })
+}
+
+fn second_tries(facts: &Facts, episode: &Episode, recent: &[&Failure]) -> Finding {
+    let trouble = Trouble::SynLost;
+    let towards = most_common(recent, |f| f.towards.as_deref());
+    let to = towards.map_or_else(String::new, |(towards, n)| {
+        let mostly = if n == recent.len() { "" } else { "mostly " };
+        format!(" {mostly}to {}", facts.destination(towards))
     });
     let victims = victims(facts, trouble, episode);
     let finding = Finding {
@@ -117,11 +125,11 @@ pub(super) fn connects_slow(facts: &Facts) -> Vec<Finding> {
         trouble: Some(trouble),
         weight: Weight::Elsewhere,
         share: ratio(victims.failed, episode.recent_attempts),
-        towards_here: facts.is_here(&recent),
+        towards_here: facts.is_here(recent),
         sentence: Sentence::from(format!(
             "{}{to} succeed only at the second try or later{}",
             victims.sentence(facts, "TCP connects", ""),
-            waited(&recent),
+            waited(recent),
         ))
         .since(&format!(" {}", since(facts, &victims.since)))
         .then(", because the first packet gets no answer"),
@@ -134,7 +142,7 @@ pub(super) fn connects_slow(facts: &Facts) -> Vec<Finding> {
         unknown: Some("where the first packet is lost: look at the node of the destination".into()),
         ..Finding::new(Rule::ConnectsSlow)
     };
-    vec![explained(facts, finding, &recent, victims.failed)]
+    explained(facts, finding, recent, victims.failed)
 }
 
 /// Keeps one of several findings with the same cause, if some connections to a destination are slow and others fail, or
