@@ -380,6 +380,9 @@ impl<'a> Recent<'a> {
                 }
                 Some(Kind::Drop) if failure.drop_reason == Some(DropReason::NoSocket) => {
                     recent.nobody_at.extend(failure.asked());
+                    if failure.is_refused_query() {
+                        recent.receivers.extend(failure.receiver());
+                    }
                 }
                 Some(Kind::Drop) if failure.drop_reason.as_ref().and_then(explain).is_some() => {
                     recent.receivers.extend(failure.receiver());

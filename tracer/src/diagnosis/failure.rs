@@ -143,6 +143,13 @@ impl Failure {
         (self.opens || is_query()).then(|| self.receiver())?
     }
 
+    /// True for a DNS query that found no socket in the pod that it was sent to.
+    pub fn is_refused_query(&self) -> bool {
+        self.drop_reason == Some(DropReason::NoSocket)
+            && !self.opens
+            && self.requested_pod().is_some()
+    }
+
     /// True for a copy of a packet that a bridge has flooded to a pod without its address. The packet itself goes on.
     pub fn is_copy(&self) -> bool {
         self.kind == Kind::Drop

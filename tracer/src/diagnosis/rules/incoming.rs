@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::json;
 
-use super::commands::next_for;
+use super::commands::{inside, next_for};
 use super::netfilter;
 use super::shared::{FEW, figures, window};
 use crate::diagnosis::drops::{Meaning, explain};
@@ -13,7 +13,8 @@ use crate::diagnosis::evidence::Facts;
 use crate::diagnosis::failure::Failure;
 use crate::diagnosis::finding::{Finding, Weight};
 use crate::diagnosis::rule::Rule;
-use crate::diagnosis::words::{counted, name};
+use crate::diagnosis::words::{counted, moment, name};
+use crate::event::DropReason;
 
 /// Adds one finding for each reason that no finding about the pod's clients names yet, about the port that loses most.
 pub(super) fn add_dropped_requests(facts: &Facts, found: &mut Vec<Finding>) {
@@ -41,6 +42,40 @@ pub(super) fn add_dropped_requests(facts: &Facts, found: &mut Vec<Finding>) {
         .filter_map(|servers| servers.values().max_by_key(|drops| drops.len()));
     let findings = most.filter_map(|drops| finding(facts, &pod, drops));
     found.extend(findings.take(facts.most));
+    found.extend(closed_dns_port(facts, &pod));
+}
+
+/// Queries arrive in the pod, and find no socket.
+fn closed_dns_port(facts: &Facts, pod: &str) -> Option<Finding> {
+    let drops = facts
+        .drops()
+        .filter(|drop| drop.is_refused_query() && drop.receiver() == Some(pod));
+    let drops: Vec<&Failure> = drops.collect();
+    let last = drops.last().filter(|_| drops.len() as u64 >= FEW)?;
+    let server = last.towards.as_ref()?;
+    Some(Finding {
+        subject: DropReason::NoSocket.to_string(),
+        pods: vec![pod.to_owned()],
+        towards_here: true,
+        sentence: format!(
+            "{} to {pod} found that nobody listens at {server}, the last at {}",
+            counted(
+                drops.len() as u64,
+                "recorded DNS query",
+                "recorded DNS queries"
+            ),
+            moment(&last.time, &facts.snapshot.time),
+        )
+        .into(),
+        since: Some(drops[0].time.clone()),
+        figures: figures([
+            ("server", json!(server)),
+            ("server_pod", json!(pod)),
+            ("recorded", json!(drops.len())),
+        ]),
+        next: inside(facts, facts.pod?, "ss -ulnp"),
+        ..Finding::new(Rule::PacketsDropped)
+    })
 }
 
 fn finding(facts: &Facts, pod: &str, drops: &[&Failure]) -> Option<Finding> {
@@ -128,6 +163,19 @@ mod tests {
                 "Requests from 6 addresses do not reach shop/web at [fd00::5]:50051 (6 packets recorded in the last 60 s): \
               netfilter on this node drops the packets."
             ]
+        );
+    }
+
+    #[test]
+    fn a_dns_server_that_does_not_listen_is_not_fine() {
+        let verdict = verdict(|drop| {
+            drop.opens = false;
+            drop.towards = Some("[fd00::5]:53".into());
+            drop.drop_reason = Some(DropReason::NoSocket);
+        });
+        assert!(
+            verdict.sentences[0].contains("nobody listens at [fd00::5]:53"),
+            "{verdict:?}"
         );
     }
 
