@@ -283,6 +283,8 @@ impl Failure {
                     source_port: lookup.client_port,
                     over_tcp: lookup.over_tcp,
                     towards: lookup.server.text(),
+                    last_owner: lookup.last_owner.as_deref().and_then(Field::text),
+                    gone_since: lookup.owner_gone_since.as_deref().and_then(Field::text),
                     redirected_to: lookup.backend.as_deref().and_then(Field::text),
                     ..failure
                 }

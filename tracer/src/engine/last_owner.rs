@@ -1,12 +1,17 @@
 //! The pod of this node that has, or had last, the address that a failed connection or a dropped packet was to.
 
 use std::{
+    net::SocketAddr,
     sync::Mutex,
     time::{Duration, Instant},
 };
 
 use super::locks::lock;
-use crate::{event::Details, export::time_of_day::time_of, pods::Resolver};
+use crate::{
+    event::Details,
+    export::time_of_day::time_of,
+    pods::{AddressLease, Resolver},
+};
 
 /// How long the failure took.
 pub fn waited(details: &Details) -> Duration {
@@ -43,15 +48,30 @@ pub fn add(details: &mut Details, resolver: &Mutex<Resolver>) {
     let Some(asked) = asked.known() else {
         return;
     };
-    let lease = lock(resolver).lease(&asked.ip());
-    // A pod that got the address during the attempt is not the one that was called.
-    let times = lease.noticed.zip(began);
-    if times.is_some_and(|(noticed, began)| noticed > began) {
-        (*last_owner, *owner_gone_since) = (None, None);
-        return;
-    }
+    let lease = lease(asked, began, resolver);
     *last_owner = lease.owner.map(Into::into);
     *owner_gone_since = lease.until.map(|until| time_of(until).into());
+}
+
+/// The same for a lookup. This allocates, so it is not for the ring's reader.
+pub fn add_to_lookup(details: &mut Details, resolver: &Mutex<Resolver>) {
+    let began = Instant::now().checked_sub(waited(details));
+    if let Details::DnsFailure(lookup) | Details::DnsSlow(lookup) = details
+        && let Some(asked) = lookup.backend.as_deref().unwrap_or(&lookup.server).known()
+    {
+        let lease = lease(asked, began, resolver);
+        lookup.last_owner = lease.owner.map(|owner| Box::new(owner.into()));
+        lookup.owner_gone_since = lease.until.map(|until| Box::new(time_of(until).into()));
+    }
+}
+
+fn lease(asked: &SocketAddr, began: Option<Instant>, resolver: &Mutex<Resolver>) -> AddressLease {
+    let lease = lock(resolver).lease(&asked.ip());
+    match lease.noticed.zip(began) {
+        // A pod that got the address during the attempt is not the one that was called.
+        Some((noticed, began)) if noticed > began => AddressLease::default(),
+        _ => lease,
+    }
 }
 
 #[cfg(test)]

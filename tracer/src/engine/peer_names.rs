@@ -211,6 +211,7 @@ impl Worker {
             match message {
                 Ok(Message::Event(mut unnamed)) => {
                     self.find_backend(&mut unnamed.event);
+                    last_owner::add_to_lookup(&mut unnamed.event.details, &self.resolver);
                     self.name(unnamed);
                 }
                 Err(RecvTimeoutError::Timeout) => {}

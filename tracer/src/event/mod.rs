@@ -269,6 +269,13 @@ pub struct Lookup {
     /// `ip:port` behind it that got the query, where netfilter redirected it. Boxed, because most events have none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub backend: Option<Box<Field<SocketAddr>>>,
+    /// `NS/NAME` of the pod of this node that has the address of the backend, else of the server, or had it last. Boxed like
+    /// the next, because lookups are the largest events.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_owner: Option<Box<Field<Arc<Owner>>>>,
+    /// Since when it is gone, RFC 3339, UTC.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub owner_gone_since: Option<Box<Field<Rfc3339Timestamp>>>,
     /// The client's own port.
     #[serde(
         default,

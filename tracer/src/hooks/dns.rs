@@ -21,6 +21,8 @@ pub fn details(record: &Failure, reasons: &Reasons) -> Details {
         qtype: qtype.into(),
         server: SocketAddr::new(address(server.family, server.address), server.port).into(),
         backend: None,
+        last_owner: None,
+        owner_gone_since: None,
         client_port: Some(record.client_port).filter(|port| *port != 0),
         over_tcp: record.seen.is_over_tcp(),
         id: Some(record.id),
