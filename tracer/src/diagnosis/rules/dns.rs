@@ -147,7 +147,7 @@ fn of_cause(facts: &Facts, (cause, means, unknown): (Cause, &str, &str)) -> Opti
         None => means.to_owned(),
     };
     let means = format!("{means}{}", only(facts, cause, episode));
-    let stale = (cause == Cause::NeighbourUnresolved)
+    let stale = matches!(cause, Cause::NeighbourUnresolved | Cause::NoAnswer)
         .then(|| stale::explain(facts, &facts.recent(cause), "udp"))
         .flatten();
     if let Some(stale) = stale {

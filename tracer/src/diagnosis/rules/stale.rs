@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::shared::of_this_node;
 use crate::diagnosis::evidence::Facts;
-use crate::diagnosis::failure::{Failure, host, port};
+use crate::diagnosis::failure::{Failure, host, most_common, port};
 use crate::diagnosis::finding::{Finding, Weight};
 use crate::diagnosis::words::{later, moment};
 
@@ -21,7 +21,9 @@ const LEARNT: Duration = Duration::from_secs(10);
 /// Explains failed or slow lookups (`udp`) and connections (`tcp`) whose packets this node dropped on the way to the address
 /// of a deleted pod.
 pub(super) fn explain(facts: &Facts, failures: &[&Failure], protocol: &str) -> Option<Stale> {
-    let drop = facts.redirected(failures)?;
+    let Some(drop) = facts.redirected(failures) else {
+        return without_drop(facts, failures);
+    };
     let (to, asked) = (drop.towards.as_deref()?, drop.translated_from.as_deref()?);
     let (owner, gone_since) = (drop.last_owner.as_deref()?, drop.gone_since.as_deref()?);
     let until = moment(gone_since, &facts.snapshot.time);
@@ -57,6 +59,39 @@ pub(super) fn explain(facts: &Facts, failures: &[&Failure], protocol: &str) -> O
             port(client)
         ),
         unknown: None,
+    })
+}
+
+/// The same where the packets leave this node. Only a dropped packet would show whether a rule or an old entry sends them.
+fn without_drop(facts: &Facts, failures: &[&Failure]) -> Option<Stale> {
+    let is_stale = |f: &Failure| {
+        // A pod on another node may have the address by now.
+        let has_new_owner = f
+            .peer
+            .as_ref()
+            .is_some_and(|peer| peer.pod.is_some() && peer.pod != f.last_owner);
+        f.gone_since.is_some()
+            && f.server() != f.towards.as_deref()
+            && !f.is_slow()
+            && !has_new_owner
+    };
+    let (to, _) = most_common(failures, |f| f.server().filter(|_| is_stale(f)))?;
+    let last = failures
+        .iter()
+        .rfind(|f| is_stale(f) && f.server() == Some(to))?;
+    Some(Stale {
+        means: format!(
+            "packets for {} were sent to {to}, the address of {} until {}",
+            last.towards.as_ref()?,
+            last.last_owner.as_ref()?,
+            moment(last.gone_since.as_ref()?, &facts.snapshot.time)
+        ),
+        next: endpoints(to),
+        unknown: Some(format!(
+            "what sends them there: if neither the endpoints nor the rules have the address, `conntrack -D --reply-src {}` \
+             removes the old entries",
+            host(to)
+        )),
     })
 }
 
