@@ -11,7 +11,7 @@ use super::reaction::Reaction;
 use super::shared::{
     self, FEW, Victims, elsewhere, figures, recent, since, since_first, victims_among, window,
 };
-use super::{harmless, parts};
+use super::{harmless, parts, untranslated};
 use crate::diagnosis::evidence::Facts;
 use crate::diagnosis::failure::{Failure, is_loopback, most_common};
 use crate::diagnosis::finding::{Finding, Weight};
@@ -129,7 +129,8 @@ fn call(facts: &Facts, pod: &Pod, dead: &DeadEndpoint, ratio: f64, recent: &[&Fa
     let now = &facts.snapshot.time;
     let gone = dead.owner_gone_since.as_deref();
     let owner = dead.last_owner.as_deref().filter(|o| !o.is_empty());
-    let is_dropped = facts.dropped(recent).is_some();
+    let is_dropped =
+        facts.dropped(recent).is_some() || untranslated::answerer(facts, recent).is_some();
     let reaction = Reaction::of(facts, recent);
     // Only attempts since the last answer to anyone on this node count for the endpoint.
     let attempts = dead.attempts.max(recent.len() as u64);

@@ -9,7 +9,7 @@ use tracer_common::tcp::Outcome;
 use super::commands::{Namespace, next_for};
 use super::masquerade::{PortConflict, is_to};
 use super::shared::{figures, of_this_node};
-use super::{netfilter, stale};
+use super::{netfilter, stale, untranslated};
 use crate::diagnosis::drops::Command;
 use crate::diagnosis::evidence::Facts;
 use crate::diagnosis::failure::{Failure, host};
@@ -40,6 +40,18 @@ pub(super) fn explained(
         }
         let pods = recent.iter().map(|f| f.whose()).collect();
         return dropped_of(facts, finding, &why, failed, &pods);
+    }
+    if let Some(from) = untranslated::answerer(facts, recent) {
+        return Finding {
+            weight: of_this_node(failed, finding.share),
+            towards_here: true,
+            sentence: finding.sentence.then(&format!(
+                "; the answers come from {from} and are not translated back, so the client refuses them"
+            )),
+            next: untranslated::next(facts, from),
+            unknown: Some(untranslated::UNKNOWN.into()),
+            ..finding
+        };
     }
     let Some((port, example)) = missing_port(recent) else {
         return finding;

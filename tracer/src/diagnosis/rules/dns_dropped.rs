@@ -8,7 +8,7 @@ use super::commands::{inside, next_for};
 use super::dns::{drop_reasons, events, finding};
 use super::masquerade::PortConflict;
 use super::shared::{of_this_node, ratio};
-use super::{netfilter, parts, stale};
+use super::{netfilter, parts, stale, untranslated};
 use crate::diagnosis::drops::explain;
 use crate::diagnosis::evidence::Facts;
 use crate::diagnosis::failure::{host, most_common};
@@ -236,26 +236,26 @@ fn dropped(facts: &Facts, means: &str) -> Explanation {
 
 /// An answer finds no socket: it came too late, or from an address that the client did not ask.
 fn refused_answers(facts: &Facts) -> Explanation {
-    match facts.answers_instead(&facts.recent(Cause::Dropped)) {
+    let lookups = facts.recent(Cause::Dropped);
+    // A pod's own address is not translated.
+    let is_direct = lookups
+        .iter()
+        .all(|f| f.last_owner.is_some() && f.redirected_to.is_none());
+    match facts.answers_instead(&lookups) {
+        Some(instead) if is_direct => Explanation {
+            means: format!("the answers come from {instead} instead, so the clients refuse them"),
+            next: events(facts),
+            unknown: Some("why: a server with several addresses has to bind a socket to each of them".into()),
+            is_here: true,
+            ..Explanation::default()
+        },
         Some(instead) => Explanation {
             means: format!(
                 "the answers come from {instead} instead, so the clients refuse them: netfilter does not \
                  translate them back, or the server answers from another of its addresses"
             ),
-            next: facts.snapshot.platform.set(&[(
-                // `[fd00::7]:53`
-                if instead.starts_with('[') {
-                    "net.bridge.bridge-nf-call-ip6tables"
-                } else {
-                    "net.bridge.bridge-nf-call-iptables"
-                },
-                1,
-            )]),
-            unknown: Some(
-                "why the answers bypass netfilter: if client and server are on the same bridge, this setting \
-                 is 0 or the module br_netfilter is not loaded"
-                    .into(),
-            ),
+            next: untranslated::next(facts, instead),
+            unknown: Some(untranslated::UNKNOWN.into()),
             is_here: true,
             ..Explanation::default()
         },

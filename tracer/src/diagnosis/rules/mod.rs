@@ -34,6 +34,7 @@ mod sockets;
 mod stale;
 #[cfg(test)]
 mod tests;
+mod untranslated;
 
 use self::shared::{FEW, ratio, recent};
 use super::evidence::Facts;
