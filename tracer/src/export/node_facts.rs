@@ -21,6 +21,9 @@ pub struct NodeFacts {
     /// IPv6 addresses of failing pods that another host has too.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub duplicate_addresses: Vec<DuplicateAddress>,
+    /// When the full table of connection tracking last dropped packets, if that was in the window. RFC 3339, UTC.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub conntrack_full_at: Option<String>,
 }
 
 impl NodeFacts {

@@ -12,9 +12,9 @@ use crate::diagnosis::finding::{Finding, Weight};
 use crate::diagnosis::rule::Rule;
 use crate::diagnosis::sentence::Sentence;
 use crate::diagnosis::signal::{Signal, Trouble};
-use crate::diagnosis::words::{argument, count, counted, name, share};
+use crate::diagnosis::words::{argument, count, counted, later, moment, name, share};
 use crate::event::DropReason;
-use crate::export::snapshot::{Episode, Pod};
+use crate::export::snapshot::{Conntrack, Episode, Pod};
 
 /// Share of the limit from which there is a warning.
 const FULL: f64 = 0.95;
@@ -26,8 +26,11 @@ pub(super) fn conntrack_full(facts: &Facts) -> Vec<Finding> {
     };
     let filled = ratio(conntrack.entries, conntrack.limit);
     // 0 is no limit.
-    if conntrack.limit == 0 || filled < FULL {
+    if conntrack.limit == 0 {
         return Vec::new();
+    }
+    if filled < FULL {
+        return conntrack_was_full(facts, conntrack).into_iter().collect();
     }
     // A moment later there may be a few free entries.
     let was_full = |f: &&Failure| f.drop_reason == Some(DropReason::ConntrackTableFull);
@@ -72,6 +75,38 @@ pub(super) fn conntrack_full(facts: &Facts) -> Vec<Finding> {
     }]
 }
 
+/// The table has free entries again, but what it dropped is still in the window, and looks like the work of a firewall.
+fn conntrack_was_full(facts: &Facts, conntrack: &Conntrack) -> Option<Finding> {
+    let at = facts.snapshot.node_facts.conntrack_full_at.as_ref()?;
+    let is_asked_for = |drop: &&Failure| {
+        facts
+            .pod
+            .is_none_or(|pod| drop.is_of(pod) || drop.receiver() == Some(&name(pod)))
+    };
+    let (after, until): (Vec<_>, Vec<_>) = (facts.drops().filter(is_asked_for))
+        .filter(|drop| drop.drop_reason == Some(DropReason::NetfilterDrop))
+        .partition(|drop| later(at, &drop.time).is_some());
+    // Drops that go on are those of a rule.
+    (until.len() > 4 * after.len()).then(|| Finding {
+        weight: Weight::Node,
+        sentence: format!(
+            "connection tracking was full and dropped packets until {} (now {} of {} entries)",
+            moment(at, &facts.snapshot.time),
+            count(conntrack.entries),
+            count(conntrack.limit),
+        )
+        .into(),
+        figures: figures([
+            ("entries", json!(conntrack.entries)),
+            ("limit", json!(conntrack.limit)),
+            ("drops_since_boot", json!(conntrack.drops)),
+            ("full_at", json!(at)),
+        ]),
+        next: "tracer why --since 10m".into(),
+        ..Finding::new(Rule::ConntrackFull)
+    })
+}
+
 /// What netfilter drops while connection tracking is full becomes part of that finding.
 pub(super) fn add_consequences(found: &mut Vec<Finding>) {
     let is_full = |f: &Finding| {
@@ -89,7 +124,7 @@ pub(super) fn add_consequences(found: &mut Vec<Finding>) {
     found.retain(|f| {
         let figure = |name: &str| f.figures.get(name);
         if f.drop_reason != Some(DropReason::NetfilterDrop)
-            || !matches!(f.weight, Weight::Node | Weight::Few)
+            || !matches!(f.weight, Weight::Node | Weight::Few) && f.rule != Rule::PacketsDropped
             || f.is_port_conflict
         {
             return true;

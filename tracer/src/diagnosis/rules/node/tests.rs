@@ -322,6 +322,7 @@ fn facts_survive_their_way_to_the_reader() {
             .contains("node_facts")
     );
     snapshot.node_facts = NodeFacts {
+        conntrack_full_at: None,
         cpu_waits: vec![wait("hub", 0.97, None)],
         network_losses: loss("rx_missed_errors", 5),
         route_deletions: vec![networkd()],
