@@ -137,7 +137,7 @@ impl Btf {
     pub fn tracepoint_argument(&self, tracepoint: &str, enumeration: &str) -> Result<u32> {
         let missing = || anyhow!("tracepoint {tracepoint} has no argument enum {enumeration}");
         for (index, parameter) in self.tracepoint(tracepoint)?.iter().enumerate() {
-            let Ok(kind) = self.types.resolve_chained_type(parameter) else {
+            let Ok(kind) = self.follow(parameter) else {
                 continue;
             };
             if let Type::Enum(e) = &kind
