@@ -1,15 +1,24 @@
 //! Prints tables as plain text, for scripts.
 
+use std::collections::VecDeque;
 use std::time::Duration;
 
 use tokio::time::{Instant, MissedTickBehavior, interval_at};
 
-use super::source::Source;
+use super::source::{Source, Stream};
 use super::table::{rows, total};
 use super::text::text;
 use crate::config::{Column, TopConfig};
+use crate::diagnosis::{self, evidence::Failure, words};
 use crate::export::snapshot::Snapshot;
-use crate::output::{Output, Signals};
+use crate::output::{Output, Signals, printable};
+
+/// Most events that are kept: as many as the agent holds for `tracer why`.
+const EVENTS: usize = 10_000;
+/// Events from this long before the window may explain failures in it.
+const BEFORE: Duration = Duration::from_secs(150);
+/// Most pods that the line about `tracer why` names.
+const NAMED: usize = 20;
 
 /// Prints one table, or tables until a signal comes or the reader closes the output. Then stops the source.
 pub(super) async fn watch(
@@ -36,11 +45,21 @@ async fn print(
     let mut taken = Instant::now();
     let mut ticks = interval_at(taken + config.interval, config.interval);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let window = Duration::try_from_secs_f64(before.window_seconds).unwrap_or_default();
+    // The table itself needs no events.
+    let mut events = source.events(window.saturating_add(BEFORE)).await.ok();
+    let mut failures = VecDeque::new();
     loop {
-        ticks.tick().await;
+        tokio::select! {
+            _ = ticks.tick() => {}
+            () = collect(&mut events, &mut failures) => {}
+        }
         let after = source.snapshot().await?;
         let now = Instant::now();
-        let text = one_table(&before, &after, now - taken, config.sort);
+        let mut text = one_table(&before, &after, now - taken, config.sort);
+        // Among the lines about the node, because scripts take all below the headings for rows.
+        let second_line = text.find('\n').map_or(0, |end| end + 1);
+        text.insert_str(second_line, &reported(&after, &failures));
         let text = if config.once {
             text
         } else {
@@ -51,6 +70,46 @@ async fn print(
         }
         (before, taken) = (after, now);
     }
+}
+
+/// Reads events until it is cancelled.
+async fn collect(events: &mut Option<Stream>, failures: &mut VecDeque<Failure>) {
+    while let Some(stream) = events
+        && let Ok(Some(line)) = stream.next().await
+    {
+        if failures.len() == EVENTS {
+            failures.pop_front();
+        }
+        failures.extend(Failure::parse(&line));
+        tokio::task::coop::consume_budget().await;
+    }
+    *events = None;
+    std::future::pending::<()>().await;
+}
+
+/// A line with the pods that `tracer why` reports although their rows show no share of failures; empty if there are none.
+fn reported(snapshot: &Snapshot, failures: &VecDeque<Failure>) -> String {
+    let pods = snapshot.pods.iter().filter(|pod| {
+        pod.figures
+            .failure_ratio
+            .values()
+            .all(|failed| *failed <= 0.0)
+    });
+    let pods = diagnosis::reported(snapshot, failures, pods);
+    let names: Vec<String> = pods
+        .iter()
+        .take(NAMED)
+        .map(|pod| words::name(pod))
+        .collect();
+    let more = match pods.len() {
+        0 => return String::new(),
+        1..=NAMED => String::new(),
+        all => format!(" and {} more", all - NAMED),
+    };
+    format!(
+        "other failures, see `tracer why NS/POD`: {}{more}\n",
+        printable(&names.join(", "))
+    )
 }
 
 /// The text of one table. `interval` is the measured time between the snapshots.
@@ -75,7 +134,6 @@ mod tests {
     use super::*;
     use crate::config::File;
     use crate::config::args::{Cli, Command};
-    use crate::top::source::Stream;
 
     #[derive(Clone)]
     struct Fake {
@@ -124,6 +182,19 @@ mod tests {
         let result = watch(&config, source, output, &mut Signals::new().unwrap()).await;
         assert!(stopped.load(Ordering::Relaxed));
         (result, std::fs::read_to_string(file.path()).unwrap())
+    }
+
+    #[test]
+    fn a_server_that_hangs_and_its_client_do_not_look_healthy() {
+        let snapshot = include_str!("../diagnosis/rules/recorded/hanging-server.json");
+        let snapshot: Snapshot = serde_json::from_str(snapshot).unwrap();
+        let events = include_str!("../diagnosis/rules/recorded/hanging-server.ndjson");
+        let line = reported(
+            &snapshot,
+            &events.lines().filter_map(Failure::parse).collect(),
+        );
+        assert_eq!(line.matches("(netns)/").count(), 2, "{line}");
+        assert_eq!(reported(&snapshot, &VecDeque::new()), "");
     }
 
     #[tokio::test]
