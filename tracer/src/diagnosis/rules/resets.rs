@@ -15,14 +15,15 @@ use crate::diagnosis::rule::Rule;
 use crate::diagnosis::sentence::Sentence;
 use crate::diagnosis::words::{counted, name, seconds_between};
 
+const UNKNOWN_CONNECTION: &str = "its kernel does not know the connection: the process has restarted, the packets now reach \
+                                  another backend, or one came with an address that was not translated back";
+
 /// Reasons of the kernel, what each means, and whether it is a fault. Applications that reset connections on purpose are
 /// none.
-const REASONS: [(&str, &str, bool); 6] = [
-    (
-        "no_socket",
-        "its kernel does not know the connection: the process has restarted, or a packet came with an address that was not translated back",
-        true,
-    ),
+const REASONS: [(&str, &str, bool); 7] = [
+    ("no_socket", UNKNOWN_CONNECTION, true),
+    // The same at a port that has a listener, which takes only SYNs.
+    ("tcp_flags", UNKNOWN_CONNECTION, true),
     (
         "tcp_abort_on_memory",
         "its kernel had no memory for the connection",
