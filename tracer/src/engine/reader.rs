@@ -62,10 +62,11 @@ pub fn run(
     let mut ring = sys::async_ring(ring).context("cannot wait for the eBPF ring")?;
     Ok(async move {
         let mut retry = tokio::time::interval(RETRY);
+        retry.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         loop {
             tokio::select! {
                 () = stop.cancelled() => break,
-                _ = retry.tick() => reader.retry(),
+                _ = retry.tick(), if !reader.waiting.is_empty() => reader.retry(),
                 ready = ring.readable_mut() => {
                     let Ok(mut ready) = ready else { break };
                     if drain(ready.get_inner_mut(), &mut reader, &undecodable) {
