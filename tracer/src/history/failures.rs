@@ -40,18 +40,24 @@ impl Failures {
                 break;
             }
             taken += events.len();
+            let excess = (self.held.len() + events.len()).saturating_sub(MOST);
+            self.held.drain(..excess);
+            // Doubling would go beyond the limit, and a ring touches all of its memory in the end.
+            let needed = self.held.len() + events.len();
+            if needed > self.held.capacity() {
+                self.held
+                    .reserve_exact((needed + needed / 4).min(MOST) - self.held.len());
+            }
             let failures = events.iter().map(Failure::of);
             self.held.extend(failures.map(|failure| (now, failure)));
         }
-        let excess = self.held.len().saturating_sub(MOST);
-        self.held.drain(..excess);
         while (self.held.front())
             .is_some_and(|(at, _)| now.duration_since(*at) > self.window + BEFORE)
         {
             self.held.pop_front();
         }
-        if self.held.is_empty() {
-            self.held.shrink_to(0);
+        if self.held.len() <= self.held.capacity() / 4 {
+            self.held.shrink_to_fit();
         }
         taken > 0
     }
@@ -65,5 +71,29 @@ impl Failures {
     pub fn are_recent(&self) -> bool {
         let last = self.held.back();
         last.is_some_and(|(at, _)| at.elapsed() <= self.window)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use super::*;
+    use crate::{event::tests::event, export::events::Hub};
+
+    #[test]
+    fn a_flood_takes_no_more_memory_than_the_limit() {
+        let hub = Arc::<Hub>::default();
+        let mut failures = Failures::new(hub.follow(None), Duration::from_mins(1));
+        for _ in 0..2 {
+            for _ in 0..MOST {
+                hub.publish(Instant::now(), event());
+            }
+            assert!(failures.update());
+        }
+        assert_eq!(
+            (failures.held.len(), failures.held.capacity()),
+            (MOST, MOST)
+        );
     }
 }
