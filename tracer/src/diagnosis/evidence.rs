@@ -181,14 +181,15 @@ impl<'a> Facts<'a> {
     pub fn redirected(&self, failures: &[&'a Failure]) -> Option<&'a Failure> {
         let mut found: Vec<&Failure> = Vec::new();
         for failure in failures {
-            let is_of = |drop: &&&Failure| {
-                drop.translated_from.is_some()
-                    && drop.translated_from == failure.towards
-                    && (&drop.namespace, &drop.pod) == (&failure.namespace, &failure.pod)
-                    && own_port(failure).is_none_or(|own| Some(own) == own_port(drop))
-            };
-            // The latest: a client may use one port for hours.
-            found.extend(self.recent.redirected.iter().rev().find(is_of));
+            if let Some(asked) = &failure.towards {
+                let key = (
+                    &*failure.namespace,
+                    &*failure.pod,
+                    &**asked,
+                    own_port(failure),
+                );
+                found.extend(self.recent.redirected.get(&key));
+            }
         }
         let (to, count) = most_common(&found, |drop| drop.towards.as_deref())?;
         (2 * count >= failures.len()).then(|| {
@@ -270,7 +271,7 @@ pub struct Recent<'a> {
     by_pod: HashMap<String, Vec<&'a Failure>>,
     /// Pods of this node by address.
     owners: HashMap<IpAddr, &'a str>,
-    /// Pods of this node to which packets were dropped, for a reason that can explain a failure.
+    /// Pods of this node to which connections failed, or packets were dropped for a reason that can explain a failure.
     receivers: HashSet<&'a str>,
     /// Names of the addresses that were called, and of those behind Services, each with the address.
     names: HashMap<&'a str, String>,
@@ -279,7 +280,7 @@ pub struct Recent<'a> {
     /// Dropped packets, also from before the window.
     drops: Drops<'a>,
     /// Dropped packets whose destination was translated, also from before the window.
-    redirected: Vec<&'a Failure>,
+    redirected: Redirected<'a>,
     /// Clients' ends of failed connections.
     reported: HashSet<&'a str>,
     /// Servers of failed connections, with the reason for which this node dropped the packets of most.
@@ -328,11 +329,7 @@ impl<'a> Recent<'a> {
             nobody_at: HashSet::new(),
             refusals: Refusals::of(snapshot, &held, &drops, has_gaps(Hook::Tcp)),
             drops,
-            redirected: held
-                .iter()
-                .copied()
-                .filter(|event| event.translated_from.is_some())
-                .collect(),
+            redirected: redirected(&held),
             reported: HashSet::new(),
             explained: HashSet::new(),
             lost_lookups: HashSet::new(),
@@ -402,6 +399,7 @@ impl<'a> Recent<'a> {
                 .explained
                 .extend(reason.map(|reason| (reason, server)));
         }
+        recent.receivers.extend(recent.owners.values());
         recent.all = all;
         recent
     }
@@ -409,9 +407,7 @@ impl<'a> Recent<'a> {
     /// True if anything failed in the window for this pod, or towards it.
     pub fn names(&self, pod: &Pod) -> bool {
         let name = name(pod);
-        self.by_pod.contains_key(&name)
-            || self.receivers.contains(&*name)
-            || self.owners.values().any(|owner| *owner == name)
+        self.by_pod.contains_key(&name) || self.receivers.contains(&*name)
     }
 }
 
@@ -424,6 +420,22 @@ pub fn lacks_details(snapshot: &Snapshot, hook: &snapshot::Hook) -> bool {
         Some(at) => later(at, &snapshot.time).is_none_or(|age| age <= recent),
         None => hook.lost + hook.suppressed > 0,
     }
+}
+
+/// By the client's namespace and name, the address that it asked, and its port; `None` for any port.
+type Redirected<'a> = HashMap<(&'a str, &'a str, &'a str, Option<u16>), &'a Failure>;
+
+/// Keeps the latest of each, because a client may use one port for hours.
+fn redirected<'a>(events: &[&'a Failure]) -> Redirected<'a> {
+    let mut latest = Redirected::new();
+    for drop in events {
+        if let Some(asked) = &drop.translated_from {
+            for port in [None, own_port(drop)] {
+                latest.insert((&drop.namespace, &drop.pod, asked, port), drop);
+            }
+        }
+    }
+    latest
 }
 
 /// The client's own port.

@@ -37,6 +37,9 @@ pub struct Finding {
     /// The pods that are affected, `NS/NAME`.
     #[serde(skip)]
     pub pods: Vec<String>,
+    /// Other pods with the same problem, where they are too many for a finding each.
+    #[serde(skip)]
+    pub alike: Vec<String>,
     /// What fails, if the agent counts it as an episode.
     #[serde(skip)]
     pub trouble: Option<Trouble>,
@@ -77,6 +80,7 @@ impl Finding {
             rule,
             subject: String::new(),
             pods: Vec::new(),
+            alike: Vec::new(),
             trouble: None,
             weight: Weight::Elsewhere,
             share: 0.0,

@@ -5,7 +5,7 @@
 //! by one and earlier than the counts do. So a destination is judged by all of its events, also those before the window,
 //! and only [`Refusals::unusual`] compares them with a counter.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, HashSet};
 
 use tracer_common::tcp::Outcome;
 
@@ -69,6 +69,10 @@ pub struct Refusals<'a> {
     of_node: Recorded,
     /// Refusals just before the window, by the address that was called.
     earlier: HashMap<&'a str, usize>,
+    /// Refused clients of which other connects succeed.
+    succeeding: HashSet<(&'a str, &'a str)>,
+    /// Destinations that have answered nobody since their last failure.
+    dead: HashSet<String>,
     /// True if events were lost or held back.
     has_gaps: bool,
 }
@@ -87,7 +91,12 @@ impl<'a> Refusals<'a> {
                 attempts.push(Attempt { age, failure });
             }
         }
+        let dead = snapshot
+            .pods
+            .iter()
+            .flat_map(|pod| &pod.figures.dead_endpoints);
         let mut refusals = Self {
+            dead: dead.map(|dead| dead.destination.clone()).collect(),
             has_gaps,
             ..Self::default()
         };
@@ -120,9 +129,15 @@ impl<'a> Refusals<'a> {
             unusual: (before_window <= 0.0 && !is_routine).into(),
         };
         self.of_node.add(one);
+        let client = (&*failure.namespace, &*failure.pod);
+        if node
+            .failed_share(failure)
+            .is_some_and(|failed| failed < 1.0)
+        {
+            self.succeeding.insert(client);
+        }
         let mut episodes = (node.client(failure).into_iter()).flat_map(|pod| &pod.figures.episodes);
         if episodes.any(|episode| episode.is_of(Trouble::Connect(Outcome::Refused))) {
-            let client = (&*failure.namespace, &*failure.pod);
             self.of_client.entry(client).or_default().add(one);
         } else {
             self.of_others.add(one);
@@ -138,6 +153,17 @@ impl<'a> Refusals<'a> {
     /// True if all failed connects to this `ip:port` are routine.
     pub fn are_routine_at(&self, server: &str) -> bool {
         self.routine.contains_key(server)
+    }
+
+    /// True if other connects of this refused client succeed.
+    pub fn has_successes(&self, refused: &Failure) -> bool {
+        self.succeeding
+            .contains(&(&*refused.namespace, &*refused.pod))
+    }
+
+    /// True if this `ip:port` has answered nobody since its last failure.
+    pub fn is_dead(&self, server: &str) -> bool {
+        self.dead.contains(server)
     }
 
     /// A server that has only just begun to refuse connections.
@@ -289,8 +315,13 @@ impl<'s> Node<'s> {
 
     /// True if all connects of this client fail, so that nothing shows that it ever reached the server.
     fn only_fails(&self, failure: &Failure) -> bool {
-        let ratios = self.client(failure).map(|pod| &pod.figures.failure_ratio);
-        let failed = ratios.and_then(|ratios| ratios.get(Signal::Connect.name()));
-        failed.is_some_and(|failed| *failed >= 1.0)
+        self.failed_share(failure)
+            .is_some_and(|failed| failed >= 1.0)
+    }
+
+    /// The share of this client's connects that failed in the window.
+    fn failed_share(&self, failure: &Failure) -> Option<f64> {
+        let ratios = &self.client(failure)?.figures.failure_ratio;
+        ratios.get(Signal::Connect.name()).copied()
     }
 }

@@ -140,8 +140,9 @@ fn found(facts: &Facts, failures: &[&Failure]) -> Vec<Observed> {
             |of: &&mut Observed| (of.rule, &of.subject) == (finding.rule, &finding.subject);
         match all.iter_mut().find(is_same) {
             Some(worse) => {
+                let known: HashSet<&String> = worse.pods.iter().collect();
                 let more = finding.pods.into_iter();
-                let more: Vec<String> = more.filter(|pod| !worse.pods.contains(pod)).collect();
+                let more: Vec<String> = more.filter(|pod| !known.contains(pod)).collect();
                 worse.pods.extend(more);
             }
             None => all.push(observed(facts, finding, failures)),
@@ -206,12 +207,13 @@ fn attempts(facts: &Facts, finding: &Finding) -> Option<u64> {
 /// The time of the last failure that a finding is about, as far as events show it.
 fn last<'a>(finding: &Finding, failures: &[&'a Failure]) -> Option<&'a String> {
     let address = overlap::destination(&finding.figures);
+    let pods: HashSet<&String> = finding.pods.iter().collect();
     let is_it = |failure: &&&Failure| match address {
         Some(address) => failure
             .asked()
             .chain(failure.source.as_deref())
             .any(|of| of == address),
-        None => finding.pods.contains(&failure.whose()),
+        None => pods.contains(&failure.whose()),
     };
     let last = failures.iter().rev().find(is_it);
     last.map(|failure| &failure.time)

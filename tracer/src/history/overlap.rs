@@ -1,5 +1,7 @@
 //! Which findings are about the same failures. The history has one finding for them.
 
+use std::collections::HashSet;
+
 use serde_json::{Map, Value};
 
 use super::observed::Observed;
@@ -56,12 +58,16 @@ const EXPLAINED: [(Rule, Rule, &str); 6] = [
     (Rule::TableFull, Rule::DnsSlow, "neighbour_table_full"),
 ];
 
+fn set(pods: &[String]) -> HashSet<&String> {
+    pods.iter().collect()
+}
+
 /// Removes findings that another one explains for all pods that they name.
 pub fn remove_repeated(found: &mut Vec<Finding>) {
     let is_repeated = |of: &Finding, found: &[Finding]| {
         found.iter().any(|cause| {
             EXPLAINED.contains(&(cause.rule, of.rule, &*of.subject))
-                && of.pods.iter().all(|pod| cause.pods.contains(pod))
+                && set(&of.pods).is_subset(&set(&cause.pods))
         })
     };
     let repeated: Vec<bool> = found.iter().map(|of| is_repeated(of, found)).collect();
@@ -138,6 +144,6 @@ pub fn goes_on_as(earlier: &PreviousFinding, new: &Observed) -> bool {
         _ => true,
     };
     // No pods: it concerns the whole node.
-    let is_same_pod = new.pods.is_empty() || earlier.pods.iter().any(|pod| new.pods.contains(pod));
+    let is_same_pod = new.pods.is_empty() || !set(earlier.pods).is_disjoint(&set(&new.pods));
     before.iter().any(|topic| now.contains(topic)) && is_same_destination && is_same_pod
 }

@@ -20,7 +20,7 @@ use crate::diagnosis::rule::Rule;
 use crate::diagnosis::sentence::Sentence;
 use crate::diagnosis::signal::{Signal, Trouble};
 use crate::diagnosis::words::{argument, counted, moment, name};
-use crate::event::Kind;
+use crate::event::{DropReason, Kind};
 use crate::export::snapshot::{DeadEndpoint, Episode, Pod};
 
 /// Results of a connection attempt that failed, and what each means.
@@ -30,6 +30,9 @@ const FAILED: [(Outcome, &str); 4] = [
     (Outcome::Unreachable, "find no way"),
     (Outcome::Other, "fail"),
 ];
+
+/// Callers of one dead endpoint, with one cause, that get a finding of their own.
+const EXPLAINED: usize = 3;
 
 /// Pods keep connecting to an address that never answers.
 pub(super) fn dead_endpoint(facts: &Facts) -> Vec<Finding> {
@@ -61,27 +64,48 @@ pub(super) fn dead_endpoint(facts: &Facts) -> Vec<Finding> {
         }
     }
     let attempts = recent(facts.figures(), Signal::Connect).1;
-    let mut found: Vec<Finding> = calls
-        .iter()
-        .flat_map(|(pod, ratio, called)| {
-            called.iter().map(|dead| {
-                let (failed, pods) = &callers[&*dead.destination];
-                // `failed` also has failures towards other addresses.
-                let recent = towards(facts, pod, dead);
-                let finding = Finding {
-                    share: shared::ratio(*failed, attempts),
-                    pods: pods.clone(),
-                    ..call(facts, pod, dead, *ratio, &recent)
-                };
-                explained(facts, finding, &recent, recent.len() as u64)
-            })
-        })
-        .collect();
+    // Thousands of pods may fail in the same way. Only the busiest of them are explained.
+    let mut alike: BTreeMap<_, Vec<_>> = BTreeMap::new();
+    for (pod, ratio, called) in &calls {
+        for dead in called {
+            let recent = towards(facts, pod, dead);
+            let reason = facts
+                .dropped(&recent)
+                .and_then(|why| why.drop.drop_reason.as_ref());
+            let cause = (&dead.destination, reason.map(DropReason::name));
+            alike
+                .entry(cause)
+                .or_default()
+                .push((*pod, *dead, *ratio, recent));
+        }
+    }
+    let mut found = Vec::new();
+    for mut calls in alike.into_values() {
+        calls.sort_by_key(|(_, dead, _, recent)| {
+            std::cmp::Reverse(dead.attempts.max(recent.len() as u64))
+        });
+        let mut others = Vec::new();
+        if calls.len() > EXPLAINED {
+            others.extend(calls[1..].iter().map(|(pod, ..)| name(pod)));
+        }
+        for (pod, dead, ratio, recent) in calls.iter().take(EXPLAINED) {
+            let finding = Finding {
+                // It also has failures towards other addresses.
+                share: shared::ratio(callers[&*dead.destination].0, attempts),
+                alike: std::mem::take(&mut others),
+                ..call(facts, pod, dead, *ratio, recent)
+            };
+            found.push(explained(facts, finding, recent, recent.len() as u64));
+        }
+    }
     // Failures that this node causes come first.
     found.sort_by_key(|f| {
         std::cmp::Reverse((f.weight, f.towards_here, f.figures["attempts"].as_u64()))
     });
     found.truncate(facts.most);
+    for finding in &mut found {
+        finding.pods.clone_from(&callers[&*finding.subject].1);
+    }
     found
 }
 
@@ -221,18 +245,18 @@ pub(super) fn connects_fail(facts: &Facts) -> Vec<Finding> {
         }
         if some_call_the_dead {
             pods.retain(|(pod, _)| !calls_the_dead(pod));
-            recent.retain(|f| pods.iter().any(|(pod, _)| f.is_of(pod)));
+            keep_those_of(&pods, &mut recent);
             pods.first()?;
         }
         let mut is_part = some_call_the_dead;
         // What is normal is told only to who asks for the pod.
-        let normal = (facts.pod).and_then(|pod| harmless::reason(facts, pod, &recent));
+        let normal = (facts.pod).and_then(|pod| harmless::reason(facts, pod, result));
         if facts.pod.is_none() {
             let before = pods.len();
-            pods.retain(|(pod, _)| harmless::reason(facts, pod, &recent).is_none());
+            pods.retain(|(pod, _)| harmless::reason(facts, pod, result).is_none());
             if pods.len() < before {
                 pods.first()?;
-                recent.retain(|f| pods.iter().any(|(pod, _)| f.is_of(pod)));
+                keep_those_of(&pods, &mut recent);
                 is_part = true;
             }
         }
@@ -281,6 +305,14 @@ pub(super) fn connects_fail(facts: &Facts) -> Vec<Finding> {
         .collect()
 }
 
+fn keep_those_of(pods: &[(&Pod, &Episode)], failures: &mut Vec<&Failure>) {
+    let pods: BTreeSet<_> = pods
+        .iter()
+        .map(|(pod, _)| (&pod.namespace, &pod.pod))
+        .collect();
+    failures.retain(|f| pods.contains(&(&f.namespace, &f.pod)));
+}
+
 /// Refusals of rollouts and restarts, for a pod that was asked for. Those of pods that have ended need no sentence.
 fn routine(facts: &Facts, episode: &Episode, result: (Outcome, &str)) -> Option<Finding> {
     let pod = facts.pod?;
@@ -306,6 +338,7 @@ fn besides_the_dead(facts: &Facts) -> Vec<Finding> {
         .snapshot
         .pods
         .iter()
+        .filter(|pod| facts.pod.is_none_or(|asked| asked.pod == pod.pod))
         .filter(|pod| !called(facts, pod).is_empty())
         .map(|pod| {
             let dead = pod.figures.dead_endpoints.iter();

@@ -2,6 +2,7 @@
 
 use serde_json::json;
 
+use crate::diagnosis::evidence::{Facts, Recent};
 use crate::diagnosis::failure::Failure;
 use crate::diagnosis::finding::Weight;
 use crate::diagnosis::{Health, Verdict, judge};
@@ -344,4 +345,33 @@ fn only_recent_truncated_answers_show_that_dns_needs_tcp() {
         );
         assert_eq!(node.findings[0].rule.name(), rule);
     }
+}
+
+#[test]
+fn thousands_of_callers_of_a_dead_endpoint_are_named_a_few_times_only() {
+    const PODS: usize = 2500;
+    let caller = |n| {
+        let mut pod = pod(&format!("cart-{n}"), "timeout", 3, 3);
+        pod.figures.dead_endpoints = vec![DeadEndpoint {
+            destination: "10.0.0.9:80".into(),
+            attempts: 3,
+            ..DeadEndpoint::default()
+        }];
+        pod
+    };
+    let snapshot = &snapshot((0..PODS).map(caller).collect());
+    let found = super::findings(&Facts {
+        snapshot,
+        recent: &Recent::of(snapshot, []),
+        pod: None,
+        most: 200,
+        part: None,
+    });
+    assert_eq!(found[0].pods.len(), PODS);
+    assert!(
+        found[0]
+            .sentence
+            .ends_with("2,499 more pods have the same problem")
+    );
+    assert!(found.iter().map(|f| f.pods.len()).sum::<usize>() <= 3 * PODS);
 }

@@ -42,8 +42,8 @@ fn of_pod(facts: &Facts, pod: &Pod) -> Option<Finding> {
         .collect();
     // The attempt itself may go on for two minutes.
     let dropped: Vec<&Failure> = facts
-        .drops()
-        .filter(|drop| drop.opens && drop.is_of(pod) && to_dns(asked(drop)))
+        .recent_of(pod, Kind::Drop)
+        .filter(|drop| drop.opens && to_dns(asked(drop)))
         .collect();
     let first = failed.iter().chain(&dropped).min_by_key(|f| &f.time)?;
     let (server, _) =

@@ -1,6 +1,6 @@
 //! Connects that fail although nothing is wrong: port scans, and servers that were down for a moment.
 
-use std::collections::{BTreeMap, BTreeSet, HashSet};
+use std::collections::{BTreeMap, HashSet};
 
 use tracer_common::tcp::Outcome;
 
@@ -72,13 +72,12 @@ pub(super) fn scanners(facts: &Facts) -> HashSet<String> {
         .collect()
 }
 
-/// Why these failures of the pod are none of the cluster, as a clause that begins with `; `.
-pub(super) fn reason(facts: &Facts, pod: &Pod, failures: &[&Failure]) -> Option<&'static str> {
-    let own: Vec<&Failure> = (failures.iter().copied())
-        .filter(|f| f.is_of(pod))
+/// Why the pod's connects with this result are no fault of the cluster, as a clause that begins with `; `.
+pub(super) fn reason(facts: &Facts, pod: &Pod, result: Outcome) -> Option<&'static str> {
+    let own: Vec<&Failure> = (facts.recent_of(pod, Kind::ConnectFailure))
+        .filter(|f| f.cause == result.into() && facts.refusals().routine(f).is_none())
         .collect();
-    let is_refused = |f: &&Failure| f.cause == Outcome::Refused.into();
-    if own.is_empty() || !own.iter().all(is_refused) {
+    if own.is_empty() || result != Outcome::Refused {
         return None;
     }
     if is_scanner(facts, pod) {
@@ -108,19 +107,6 @@ pub(super) fn is_over(facts: &Facts, refused: &[&Failure]) -> bool {
         };
         servers.entry(towards).or_default().push(failure);
     }
-    let clients: BTreeSet<(&str, &str)> =
-        refused.iter().map(|f| (&*f.namespace, &*f.pod)).collect();
-    // A destination that has answered nobody since is on the list of a pod that calls it.
-    let is_dead = |server: &str| {
-        let mut dead = (facts.snapshot.pods.iter()).flat_map(|pod| &pod.figures.dead_endpoints);
-        dead.any(|dead| dead.destination == server)
-    };
-    let succeeds = |(namespace, pod): &(&str, &str)| {
-        let mut pods = facts.snapshot.pods.iter();
-        let pod = pods.find(|known| (&*known.namespace, &*known.pod) == (*namespace, *pod));
-        pod.and_then(|pod| pod.figures.failure_ratio.get("connect"))
-            .is_some_and(|failed| *failed < 1.0)
-    };
     let was_short = |(server, refused): (&&str, &Vec<&Failure>)| {
         let ([first, ..], [.., last]) = (&refused[..], &refused[..]) else {
             return false;
@@ -137,7 +123,9 @@ pub(super) fn is_over(facts: &Facts, refused: &[&Failure]) -> bool {
             && since >= BACK.max(3.0 * pause)
     };
     refused.iter().all(|f| f.cause == Outcome::Refused.into())
-        && clients.iter().all(succeeds)
+        && refused.iter().all(|f| facts.refusals().has_successes(f))
         && servers.iter().all(was_short)
-        && !servers.keys().any(|server| is_dead(server))
+        && !servers
+            .keys()
+            .any(|server| facts.refusals().is_dead(server))
 }

@@ -201,9 +201,10 @@ pub(super) fn add_consequences(facts: &Facts, found: &mut Vec<Finding>) {
     let is_cause = |f: &mut Finding| matches!(f.rule, Rule::RoutesDeleted | Rule::DuplicateAddress);
     let mut causes: Vec<Finding> = found.extract_if(.., is_cause).collect();
     for cause in &mut causes {
+        let affected: BTreeSet<&String> = cause.pods.iter().collect();
         let follows = |f: &mut Finding| {
             matches!(f.rule, Rule::DeadEndpoint | Rule::ConnectsFail)
-                && f.pods.iter().all(|pod| cause.pods.contains(pod))
+                && f.pods.iter().all(|pod| affected.contains(pod))
                 && match cause.rule {
                     Rule::RoutesDeleted => matches!(
                         f.drop_reason,

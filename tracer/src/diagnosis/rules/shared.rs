@@ -1,5 +1,7 @@
 //! What several rules need: shares of the pods concerned, and times in words.
 
+use std::collections::HashSet;
+
 use serde_json::{Map, Value};
 
 use crate::diagnosis::evidence::Facts;
@@ -79,11 +81,10 @@ pub(super) fn victims_among(
     episode: &Episode,
     pods: &[(&Pod, &Episode)],
 ) -> Victims {
-    let is_in_part = |(pod, _): &(&Pod, _)| {
-        facts
-            .part
-            .is_none_or(|part| part.iter().any(|f| f.is_of(pod)))
-    };
+    let part = facts.part.into_iter().flatten();
+    let part: HashSet<_> = part.map(|f| (&f.namespace, &f.pod)).collect();
+    let is_in_part =
+        |(pod, _): &(&Pod, _)| facts.part.is_none() || part.contains(&(&pod.namespace, &pod.pod));
     let pods: Vec<_> = pods.iter().copied().filter(is_in_part).collect();
     let whose = match (facts.pod, &pods[..]) {
         (Some(pod), _) => format!(" of {}", name(pod)),

@@ -164,16 +164,17 @@ pub(super) fn remove_repeated(found: &mut Vec<Finding>) {
     found.sort_by(|a, b| b.share.total_cmp(&a.share));
     let mut kept: Vec<Finding> = Vec::new();
     let mut others: Vec<BTreeSet<String>> = Vec::new();
-    for finding in found.drain(..) {
+    for mut finding in found.drain(..) {
+        let alike = std::mem::take(&mut finding.alike);
         let cause = same(&finding);
         let first = kept
             .iter()
             .position(|f| cause.is_some() && same(f) == cause);
         if let Some(at) = first {
-            others[at].extend(told(&finding));
+            others[at].extend(told(&finding).into_iter().chain(alike));
         } else {
             kept.push(finding);
-            others.push(BTreeSet::new());
+            others.push(alike.into_iter().collect());
         }
     }
     for (finding, mut others) in kept.iter_mut().zip(others) {
