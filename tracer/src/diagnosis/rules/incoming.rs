@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::json;
 
 use super::commands::{inside, next_for};
+use super::masquerade::PortConflict;
 use super::netfilter;
 use super::shared::{FEW, figures, window};
 use crate::diagnosis::drops::{Meaning, explain};
@@ -88,20 +89,23 @@ fn finding(facts: &Facts, pod: &str, drops: &[&Failure]) -> Option<Finding> {
         || counted(clients.len() as u64, "address", "addresses"),
         ToString::to_string,
     );
-    let rule = meaning
-        .is_blocked()
+    let conflict = PortConflict::of(drops.iter().copied());
+    let rule = (meaning.is_blocked() && conflict.is_none())
         .then(|| netfilter::Rule::of(drops.iter().copied()));
     Some(Finding {
         subject: reason.to_string(),
         pods: vec![pod.to_owned()],
         weight: weight(facts, meaning, first),
         towards_here: true,
+        is_port_conflict: conflict.is_some(),
         drop_reason: Some(reason.clone()),
         sentence: format!(
             "requests from {from} do not reach {pod} at {server} ({} recorded {}): {}{}",
             counted(drops.len() as u64, "packet", "packets"),
             window(facts),
-            meaning.sentence(first),
+            conflict
+                .as_ref()
+                .map_or_else(|| meaning.sentence(first), |of| of.sentence.clone()),
             rule.as_ref().map_or("", |rule| &rule.says),
         )
         .into(),
@@ -115,6 +119,7 @@ fn finding(facts: &Facts, pod: &str, drops: &[&Failure]) -> Option<Finding> {
             ("recorded", json!(drops.len())),
         ]),
         next: (rule.as_ref().and_then(|rule| rule.next.clone()))
+            .or(conflict.map(|conflict| conflict.next))
             .unwrap_or_else(|| next_for(facts, meaning, first)),
         unknown: rule
             .filter(|_| meaning.is_netfilter())
