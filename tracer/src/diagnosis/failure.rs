@@ -269,6 +269,7 @@ impl Failure {
             },
             Details::DnsFailure(lookup) | Details::DnsSlow(lookup) => {
                 let cause = lookup.cause.clone();
+                let pod = lookup.server_pod.as_ref();
                 Self {
                     cause: if matches!(event.details, Details::DnsSlow(_)) {
                         Cause::SlowLookup(cause)
@@ -283,8 +284,8 @@ impl Failure {
                     source_port: lookup.client_port,
                     over_tcp: lookup.over_tcp,
                     towards: lookup.server.text(),
-                    last_owner: lookup.last_owner.as_deref().and_then(Field::text),
-                    gone_since: lookup.owner_gone_since.as_deref().and_then(Field::text),
+                    last_owner: pod.and_then(|pod| pod.last_owner.text()),
+                    gone_since: pod.and_then(|pod| pod.owner_gone_since.as_ref()?.text()),
                     redirected_to: lookup.backend.as_deref().and_then(Field::text),
                     ..failure
                 }

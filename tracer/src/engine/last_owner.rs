@@ -8,7 +8,7 @@ use std::{
 
 use super::locks::lock;
 use crate::{
-    event::Details,
+    event::{Details, ServerPod},
     export::time_of_day::time_of,
     pods::{AddressLease, Resolver},
 };
@@ -60,8 +60,12 @@ pub fn add_to_lookup(details: &mut Details, resolver: &Mutex<Resolver>) {
         && let Some(asked) = lookup.backend.as_deref().unwrap_or(&lookup.server).known()
     {
         let lease = lease(asked, began, resolver);
-        lookup.last_owner = lease.owner.map(|owner| Box::new(owner.into()));
-        lookup.owner_gone_since = lease.until.map(|until| Box::new(time_of(until).into()));
+        lookup.server_pod = lease.owner.map(|owner| {
+            Box::new(ServerPod {
+                last_owner: owner.into(),
+                owner_gone_since: lease.until.map(|until| time_of(until).into()),
+            })
+        });
     }
 }
 

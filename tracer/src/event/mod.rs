@@ -269,13 +269,9 @@ pub struct Lookup {
     /// `ip:port` behind it that got the query, where netfilter redirected it. Boxed, because most events have none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub backend: Option<Box<Field<SocketAddr>>>,
-    /// `NS/NAME` of the pod of this node that has the address of the backend, else of the server, or had it last. Boxed like
-    /// the next, because lookups are the largest events.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub last_owner: Option<Box<Field<Arc<Owner>>>>,
-    /// Since when it is gone, RFC 3339, UTC.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub owner_gone_since: Option<Box<Field<Rfc3339Timestamp>>>,
+    /// The pod that was asked. Boxed, because lookups are the largest events.
+    #[serde(flatten)]
+    pub server_pod: Option<Box<ServerPod>>,
     /// The client's own port.
     #[serde(
         default,
@@ -305,6 +301,16 @@ pub struct Lookup {
     /// From the first query to the end.
     #[serde(default, deserialize_with = "lenient")]
     pub waited_seconds: Option<f64>,
+}
+
+/// The pod of this node that has the address of a lookup's backend, else of its server, or had it last.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct ServerPod {
+    /// `NS/NAME`.
+    pub last_owner: Field<Arc<Owner>>,
+    /// Since when it is gone, RFC 3339, UTC.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub owner_gone_since: Option<Field<Rfc3339Timestamp>>,
 }
 
 /// A TCP connection, or an attempt to make one.

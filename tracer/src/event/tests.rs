@@ -103,8 +103,10 @@ fn complete() -> [Details; 7] {
         qtype: qtype.into(),
         server: address.into(),
         backend: Some(Box::new(address.into())),
-        last_owner: connection.last_owner.clone().map(Box::new),
-        owner_gone_since: connection.owner_gone_since.clone().map(Box::new),
+        server_pod: Some(Box::new(ServerPod {
+            last_owner: connection.last_owner.clone().unwrap(),
+            owner_gone_since: connection.owner_gone_since.clone(),
+        })),
         client_port: Some(33_000),
         over_tcp: true,
         id: Some(7),
