@@ -21,6 +21,7 @@ pub mod doctor;
 pub mod entries;
 pub mod events;
 pub mod faults;
+pub mod field;
 pub mod gossip;
 pub mod healthy;
 pub mod host;

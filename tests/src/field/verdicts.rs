@@ -1,0 +1,248 @@
+//! Compares verdicts with what is true. A wrong verdict does not end the replay, so that one run shows all of them.
+
+use std::path::Path;
+use std::sync::Mutex;
+use std::time::{Duration, Instant};
+use std::{env, fs, thread};
+
+use serde_json::Value;
+
+use super::{Case, Host, causes, shell};
+use crate::Agent;
+use crate::process::{run, tracer, tracer_path};
+use crate::tmux::Terminal;
+use crate::wait::{ensure, patient};
+
+/// The agent has read all counters and events after this time.
+const SOON: Duration = Duration::from_secs(5);
+/// Each look at a verdict starts a process.
+const INTERVAL: Duration = Duration::from_millis(150);
+
+#[derive(Debug, Default)]
+pub(super) struct Results {
+    faults: Mutex<Vec<String>>,
+    /// Pods that `tracer why` has reported.
+    reported: Mutex<Vec<String>>,
+}
+
+impl Results {
+    /// Waits for a condition, and records a fault if it does not come true.
+    fn check(&self, condition: impl Fn() -> Result<(), String>) -> bool {
+        let mut end = Instant::now();
+        // The first fault has given the agent enough time.
+        if self.faults.lock().expect("no holder panics").is_empty() {
+            end += patient(SOON);
+        }
+        while let Err(fault) = condition() {
+            if Instant::now() >= end {
+                self.faults.lock().expect("no holder panics").push(fault);
+                return false;
+            }
+            thread::sleep(INTERVAL);
+        }
+        true
+    }
+
+    /// Panics if a verdict was wrong, or `tracer top` disagrees.
+    pub fn finish(&self, agent: &Agent, hosts: &[Host]) {
+        if let Some(folder) = env::var_os("TRACER_RECORD") {
+            record(agent, hosts, Path::new(&folder));
+        }
+        let faults = self.faults.lock().expect("no holder panics");
+        assert!(faults.is_empty(), "{}", faults.join("\n"));
+
+        let reported = self.reported.lock().expect("no holder panics");
+        let folder = tempfile::tempdir().expect("temporary folders can be made");
+        let terminal = Terminal::open(220, 50, folder.path());
+        terminal.type_line(&format!(
+            "{} top --interval 200ms --agent {}",
+            tracer_path().display(),
+            agent.address()
+        ));
+        for pod in reported.iter() {
+            let rows = ['★', '●', '○'].map(|mark| format!("{mark} {pod}"));
+            terminal.wait(
+                |screen| rows.iter().any(|row| screen.contains(row)),
+                &format!("a mark for {pod}"),
+            );
+        }
+    }
+}
+
+fn ask(agent: &Agent, arguments: &[&str]) -> String {
+    let mut command = tracer();
+    command.args(arguments).args(["--agent", &agent.address()]);
+    run(&mut command, Duration::from_secs(10)).stdout
+}
+
+fn record(agent: &Agent, hosts: &[Host], folder: &Path) {
+    let test = thread::current()
+        .name()
+        .unwrap_or("case")
+        .replace("::", "-");
+    let mut verdicts = ask(agent, &["why"]);
+    verdicts.extend(hosts.iter().map(|host| ask(agent, &["why", &host.name])));
+    let events = [
+        "events", "--output", "json", "--since", "5m", "--for", "200ms",
+    ];
+    for (extension, text) in [
+        ("txt", verdicts),
+        ("top", ask(agent, &["top", "--once", "--interval", "100ms"])),
+        ("json", agent.snapshot().to_string()),
+        ("ndjson", ask(agent, &events)),
+    ] {
+        fs::write(folder.join(format!("{test}.{extension}")), text)
+            .expect("TRACER_RECORD is a folder");
+    }
+}
+
+/// The sentences of the findings about current failures, in lower case, and each with a space before it.
+fn sentences(verdict: &Value) -> Vec<String> {
+    let findings = verdict["findings"].as_array().into_iter().flatten();
+    findings
+        .filter(|finding| finding["weight"] != "past")
+        .filter_map(|finding| finding["sentence"].as_str())
+        .map(|sentence| format!(" {}", sentence.to_lowercase()))
+        .collect()
+}
+
+fn has(text: &str, words: &str) -> bool {
+    words.split('|').any(|words| text.contains(words))
+}
+
+/// Checks that the verdict has these findings and no others, each with all its words and without another cause.
+fn compare(verdict: &Value, expected: &[&[&str]]) -> Result<(), String> {
+    let found = sentences(verdict);
+    let fault = |what: String| format!("{}: {what}: {found:#?}", verdict["pod"]);
+    for words in expected {
+        let sentence = found
+            .iter()
+            .find(|sentence| words.iter().all(|words| has(sentence, words)));
+        let sentence = sentence.ok_or_else(|| fault(format!("no finding has {words:?}")))?;
+        let mut others = causes::ALL.iter().filter(|cause| !words.contains(cause));
+        if let Some(other) = others.find(|cause| has(sentence, cause)) {
+            return Err(fault(format!("{other:?} is not the cause")));
+        }
+    }
+    ensure(found.len() == expected.len(), || {
+        fault(format!("expected {} findings", expected.len()))
+    })
+}
+
+impl Case<'_> {
+    /// Null until the agent has seen traffic of the pod.
+    fn why(&self, host: &Host) -> Value {
+        let text = ask(self.agent, &["why", &host.name, "--output", "json"]);
+        serde_json::from_str(&text).unwrap_or_default()
+    }
+
+    /// Expects one finding for the pod, with all these words and no other of the [`causes`]. The verdict on the node must
+    /// name the cause too.
+    pub fn expect(&self, host: &Host, words: &[&str]) {
+        self.expect_each(host, &[words]);
+    }
+
+    /// The same for several findings.
+    pub fn expect_each(&self, host: &Host, findings: &[&[&str]]) {
+        if !self.results.check(|| compare(&self.why(host), findings)) {
+            return;
+        }
+        for cause in findings
+            .concat()
+            .iter()
+            .filter(|words| causes::ALL.contains(words))
+        {
+            self.expect_on_node(cause);
+        }
+        let mut reported = self.results.reported.lock().expect("no holder panics");
+        reported.push(host.name.clone());
+    }
+
+    /// Expects that the verdict on the node names this cause.
+    fn expect_on_node(&self, cause: &str) {
+        self.results.check(|| {
+            let found = sentences(&self.agent.why(None));
+            ensure(has(&found.concat(), cause), || {
+                format!("the node: no finding has {cause:?}: {found:#?}")
+            })
+        });
+    }
+
+    /// Expects no finding for the pod. Call it after [`Case::expect`] for another pod, which shows that the agent is up to
+    /// date.
+    pub fn expect_fine(&self, host: &Host) {
+        self.results.check(|| {
+            let verdict = self.why(host);
+            compare(&verdict, &[])?;
+            ensure(verdict["health"] == "fine", || {
+                format!("{}: {verdict}", host.name)
+            })
+        });
+    }
+
+    /// Expects that neither the findings of the pod nor its next command have these words.
+    pub fn expect_not(&self, host: &Host, words: &str) {
+        let verdict = self.why(host);
+        let text = format!(
+            "{}; next: {}",
+            sentences(&verdict).concat(),
+            verdict["next"]
+        );
+        self.results.check(|| {
+            ensure(!has(&text, words), || {
+                format!("{}: {words:?} is wrong:{text}", host.name)
+            })
+        });
+    }
+
+    /// Expects this next command for the pod, and runs it on the node.
+    pub fn fix(&self, host: &Host, command: &str) {
+        self.results.check(|| {
+            let verdict = self.why(host);
+            let next = verdict["next"].as_str().unwrap_or_default();
+            ensure(next.split("  #").next() == Some(command), || {
+                format!("{}: next is `{next}`, not `{command}`", host.name)
+            })
+        });
+        shell(self.node, command);
+    }
+
+    /// What `tracer top --once` prints about the pod, without its name and its neighbour entries.
+    pub fn in_table(&self, host: &Host) -> Vec<String> {
+        let table = ask(self.agent, &["top", "--once", "--interval", "100ms"]);
+        let header = table
+            .lines()
+            .find(|line| line.starts_with("NAMESPACE"))
+            .expect("the table has a header");
+        table
+            .lines()
+            .filter(|line| line.contains(host.netns.name()))
+            .flat_map(|line| header.split_whitespace().zip(line.split_whitespace()))
+            .filter(|(column, _)| *column != "POD" && !column.starts_with("NEIGH"))
+            .map(|(column, value)| format!("{column}={value}"))
+            .collect()
+    }
+
+    /// Waits until the verdict on the pod no longer has these words.
+    pub fn await_end_of(&self, host: &Host, words: &str) {
+        self.results.check(|| {
+            let text = sentences(&self.why(host)).concat();
+            ensure(!has(&text, words), || {
+                format!("{}: {words:?} is over:{text}", host.name)
+            })
+        });
+    }
+
+    /// Repeats `traffic` until the verdict on the pod has these words, for evidence that takes the agent some seconds. Ends
+    /// after 25 s without them.
+    pub fn repeat_until(&self, host: &Host, words: &str, mut traffic: impl FnMut()) {
+        let end = Instant::now() + patient(Duration::from_secs(25));
+        loop {
+            traffic();
+            if has(&sentences(&self.why(host)).concat(), words) || Instant::now() >= end {
+                return;
+            }
+            thread::sleep(INTERVAL);
+        }
+    }
+}
