@@ -89,4 +89,8 @@ mod unanswered;
 mod upgrade;
 mod usage;
 mod why;
+mod why_dns;
 mod why_dropped;
+mod why_mtu;
+mod why_nat;
+mod why_ports;

@@ -1,0 +1,240 @@
+//! `tracer why` on failures of address translation and connection tracking, and on their lookalikes.
+
+use tests::Family;
+use tests::field::apps::{Call, LONG, SHORT, Seen, TIMEOUT, await_answer, send_query};
+use tests::field::causes::{
+    CONNTRACK_FULL, FIREWALL, MASQUERADE_PORTS, OTHER_ADDRESS, STALE_ENTRY, STALE_RULE, failed,
+};
+use tests::field::{Case, Host, replay, replay_over};
+use tests::netns::DEVICE;
+use tests::nft::Rules;
+use tests::router::filter_bridged;
+use tests::snmp::conntrack;
+use tests::tcp::kernel::Statistics;
+
+/// The client sends all queries from one port, so its entry never expires.
+#[test]
+fn a_stale_entry_is_named_and_the_command_ends_it() {
+    replay(
+        ["proxy", "cart", "old", "new"],
+        |case, [proxy, cart, old, new]| {
+            let (old_server, _new_server) = (old.serve_dns(), new.serve_dns());
+            let (old_rules, service) = case.service(53, &[old]);
+            let socket = proxy.socket(service);
+            let look_up = |timeout| {
+                send_query(&socket, "ok.test");
+                await_answer(&socket, timeout)
+            };
+            assert_eq!(look_up(LONG), Seen::Answer);
+            case.expect_fine(old);
+
+            let _new_rules = case.service(53, &[new]);
+            drop((old_rules, old_server));
+            case.node.ip(&format!("route add blackhole {}", old.ip));
+            case.delete(old);
+            cart.look_up(5, service, "ok.test", Seen::Answer);
+            let mut lost = 0;
+            case.repeat_until(proxy, STALE_ENTRY, || {
+                assert_eq!(look_up(SHORT), Seen::NoAnswer);
+                lost += 1;
+            });
+            case.expect(proxy, &[STALE_ENTRY, &old.name, &failed(lost)]);
+            case.expect_fine(cart);
+            case.expect_fine(new);
+
+            let port = socket.local_addr().expect("it is bound").port();
+            case.fix(
+                proxy,
+                &format!("conntrack -D -p udp -s {} --sport {port}", proxy.ip),
+            );
+            assert_eq!(look_up(LONG), Seen::Answer);
+        },
+    );
+}
+
+/// Without a blackhole route, packets to a deleted pod leave the node, and nothing is dropped here.
+#[test]
+fn a_deleted_backend_is_named_if_its_packets_leave_the_node() {
+    replay(
+        ["asker", "caller", "old", "uplink"],
+        |case, [asker, caller, old, uplink]| {
+            let server = old.serve_dns();
+            let (_dns_rules, dns) = case.service(53, &[old]);
+            let (_web_rules, web) = case.service(80, &[old]);
+            asker.look_up(1, dns, "ok.test", Seen::Answer);
+            case.expect_fine(old);
+            case.node
+                .ip(&format!("route add default via {}", uplink.ip));
+            let _lost = case.lose(uplink, "");
+            drop(server);
+            case.delete(old);
+
+            asker.look_up(7, dns, "ok.test", Seen::NoAnswer);
+            caller.call(6, web, TIMEOUT);
+            case.expect(asker, &[&old.name, "deleted|until", &failed(7)]);
+            case.expect(caller, &[&old.name, "deleted|until", &failed(6)]);
+        },
+    );
+}
+
+#[test]
+fn a_rule_that_sends_a_third_of_the_calls_to_a_deleted_pod_is_named() {
+    replay(["cart", "api", "old"], |case, [cart, api, old]| {
+        let (_server, old_server) = (api.serve(9000), old.serve(9000));
+        let (_rules, service) = case.service(9000, &[api, old, api]);
+        cart.call(3, service, Seen::Answer);
+        case.expect_fine(old);
+        drop(old_server);
+        case.node.ip(&format!("route add blackhole {}", old.ip));
+        case.delete(old);
+
+        // A resent SYN gets the next backend, so the calls are only slow.
+        case.repeat_until(cart, STALE_RULE, || cart.call(3, service, Seen::Answer));
+        assert!(Statistics::of(&cart.netns).syns_retransmitted > 0);
+        case.expect(cart, &[STALE_RULE, &old.name, &service.to_string()]);
+        case.expect_not(cart, &api.name);
+        case.expect_fine(api);
+    });
+}
+
+/// Lets bridged packets of the case's family bypass netfilter, and returns the command that undoes it.
+fn bypass_netfilter(case: &Case) -> String {
+    // Loads the module.
+    filter_bridged(&tests::Netns::new("module"), true);
+    let setting = case.pick("bridge-nf-call-iptables", "bridge-nf-call-ip6tables");
+    case.node.sysctl(&format!("bridge/{setting}"), "0");
+    format!("sysctl -w net.bridge.{setting}=1")
+}
+
+#[test]
+fn dns_answers_that_bypass_netfilter_are_named_and_the_command_ends_it() {
+    replay(["cart", "dns"], |case, [cart, dns]| {
+        case.bridge(&[cart, dns]);
+        let fix = bypass_netfilter(case);
+        let server = dns.serve_dns();
+        let (_rules, service) = case.service(53, &[dns]);
+        cart.look_up(7, service, "ok.test", Seen::NoAnswer);
+        assert_eq!(server.answered(), 7);
+        case.expect(cart, &[OTHER_ADDRESS, &dns.ip.to_string(), &failed(7)]);
+        case.fix(cart, &fix);
+        cart.look_up(1, service, "ok.test", Seen::Answer);
+    });
+}
+
+#[test]
+fn tcp_answers_that_bypass_netfilter_are_named_and_the_command_ends_it() {
+    replay(["cart", "api"], |case, [cart, api]| {
+        case.bridge(&[cart, api]);
+        let fix = bypass_netfilter(case);
+        let _server = api.serve(80);
+        let (_rules, service) = case.service(80, &[api]);
+        cart.call(7, service, TIMEOUT);
+        case.expect(cart, &[OTHER_ADDRESS, &failed(7)]);
+        case.fix(cart, &fix);
+        cart.call(1, service, Seen::Answer);
+    });
+}
+
+/// The node has neither a bridge nor a translation.
+#[test]
+fn a_server_that_answers_from_its_second_address_is_not_blamed_on_a_bridge() {
+    replay(["cart", "dns"], |case, [cart, dns]| {
+        dns.netns.ip(&format!(
+            "address add {} dev {DEVICE} {}",
+            dns.spare,
+            case.pick("", "nodad")
+        ));
+        let _server = tests::dns::Server::start(&dns.netns, &[dns.ip, dns.spare]);
+        cart.look_up(6, dns.at(53), "wrongaddr.test", Seen::NoAnswer);
+        case.expect(cart, &[OTHER_ADDRESS, &dns.spare.to_string(), &failed(6)]);
+        case.expect_not(cart, "bridge-nf-call");
+    });
+}
+
+/// One family at a time, because they share the table.
+#[test]
+fn a_full_table_is_named_with_the_pod_that_fills_it() {
+    const ENTRIES: usize = 600;
+    for family in Family::ALL {
+        replay_over(
+            &[family],
+            ["cart", "crawler", "api"],
+            |case, [cart, crawler, api]| {
+                let _servers = (api.listen(80, 1024), api.serve_dns());
+                let (_rules, service) = case.service(80, &[api]);
+                let _held = crawler.hold(ENTRIES, service);
+                case.with_setting("/proc/sys/net/netfilter/nf_conntrack_max", ENTRIES, || {
+                    cart.call(6, service, TIMEOUT);
+                    cart.look_up(7, api.at(53), "ok.test", Seen::NoAnswer);
+                    assert!(conntrack(Some(case.node)).drop >= 13);
+                    case.expect(
+                        cart,
+                        &[
+                            CONNTRACK_FULL,
+                            "600 of 600",
+                            &crawler.name,
+                            "6 connects",
+                            "7 lookups",
+                        ],
+                    );
+                });
+                // The table has free entries again, and the failures are still in the window.
+                case.await_end_of(cart, "600 of 600");
+                case.expect_not(cart, FIREWALL);
+            },
+        );
+    }
+}
+
+/// Masquerades connections to a host with eight ports.
+fn masquerade(case: &Case, to: &Host) -> Rules {
+    case.rule(
+        "nat hook postrouting priority 100",
+        &format!(
+            "oifname {} meta l4proto {{ tcp, udp }} masquerade to :20000-20007",
+            to.link
+        ),
+    )
+}
+
+#[test]
+fn a_lack_of_masquerade_ports_is_named_with_their_holder() {
+    replay(["cart", "batch", "db"], |case, [cart, batch, db]| {
+        let (_rules, _listener) = (masquerade(case, db), db.listen(3306, 64));
+        let _held = batch.hold(8, db.at(3306));
+        // Long enough for a second SYN.
+        cart.send(6, Call::new(db.at(3306), 3 * SHORT), TIMEOUT);
+        assert!(conntrack(Some(case.node)).insert_failed >= 6);
+        case.expect(cart, &[MASQUERADE_PORTS, &batch.name, &failed(6)]);
+        case.expect_fine(batch);
+    });
+}
+
+#[test]
+fn a_lack_of_masquerade_ports_is_named_for_lookups() {
+    replay(["cart", "batch", "dns"], |case, [cart, batch, dns]| {
+        let (_rules, _server) = (masquerade(case, dns), dns.serve_dns());
+        let sockets = [(); 8].map(|()| batch.socket(dns.at(53)));
+        for socket in &sockets {
+            send_query(socket, "ok.test");
+            assert_eq!(await_answer(socket, LONG), Seen::Answer);
+        }
+        cart.look_up(6, dns.at(53), "ok.test", Seen::NoAnswer);
+        case.expect(cart, &[MASQUERADE_PORTS, &batch.name, &failed(6)]);
+    });
+}
+
+#[test]
+fn a_firewall_behind_the_masquerade_is_not_a_lack_of_ports() {
+    replay(["cart", "db"], |case, [cart, db]| {
+        let (_rules, _server) = (masquerade(case, db), db.serve(3306));
+        let _firewall = case.rule(
+            "filter hook postrouting priority 200",
+            "tcp dport 3306 drop",
+        );
+        cart.call(6, db.at(3306), TIMEOUT);
+        assert_eq!(conntrack(Some(case.node)).insert_failed, 0);
+        case.expect(cart, &[FIREWALL, &failed(6)]);
+        case.expect_not(cart, "insert_failed grows:");
+    });
+}

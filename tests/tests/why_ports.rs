@@ -1,0 +1,113 @@
+//! `tracer why` on connects that lack a local port or a place in the accept queue, on slow connects, and on their lookalikes.
+
+use std::io::ErrorKind;
+use std::thread;
+
+use rustix::net::{AddressFamily, SocketType, sockopt};
+use tests::eventually;
+use tests::field::apps::{Call, LONG, SHORT, Seen, TIMEOUT};
+use tests::field::causes::{ACCEPT_QUEUE, BOUND_PORT, LOCAL_PORTS, failed};
+use tests::field::replay;
+use tests::tcp::kernel::extended;
+use tests::wait::ensure;
+
+const NO_PORT: Seen = Seen::NoConnection(ErrorKind::AddrNotAvailable);
+
+#[test]
+fn a_lack_of_local_ports_is_named_and_the_command_ends_it() {
+    replay(["proxy", "db"], |case, [proxy, db]| {
+        let _server = db.serve(6379);
+        let (_rules, service) = case.service(6379, &[db]);
+        proxy
+            .netns
+            .sysctl("ipv4/ip_local_port_range", "50000 50019");
+        // Closed connections keep their ports in TIME-WAIT.
+        drop(proxy.hold(20, service));
+        proxy.call(9, service, NO_PORT);
+        case.expect(proxy, &[LOCAL_PORTS, &service.to_string(), "9 of 29"]);
+        case.expect_fine(db);
+        case.fix(
+            proxy,
+            &format!(
+                "ip netns exec {} sysctl -w net.ipv4.ip_local_port_range=\"1024 65535\"",
+                proxy.netns.name()
+            ),
+        );
+        proxy.call(1, service, Seen::Answer);
+    });
+}
+
+#[test]
+fn a_bound_port_in_use_is_not_a_lack_of_ports() {
+    replay(["backup", "nfs"], |case, [backup, nfs]| {
+        let _listener = nfs.listen(2049, 8);
+        let connect = || {
+            let family = case.pick(AddressFamily::INET, AddressFamily::INET6);
+            let socket = rustix::net::socket(family, SocketType::STREAM, None)?;
+            sockopt::set_socket_reuseaddr(&socket, true)?;
+            rustix::net::bind(&socket, &backup.at(871))?;
+            rustix::net::connect(&socket, &nfs.at(2049)).map(|()| socket)
+        };
+        let _first = backup.netns.run(connect).expect("the port is free");
+        for _ in 0..6 {
+            assert_eq!(
+                backup.netns.run(connect).err(),
+                Some(rustix::io::Errno::ADDRNOTAVAIL)
+            );
+        }
+        case.expect(backup, &[BOUND_PORT, "port 871", "6 of 7"]);
+        case.expect_fine(nfs);
+    });
+}
+
+#[test]
+fn the_backend_with_the_full_accept_queue_is_named() {
+    replay(
+        ["cart", "stuck", "healthy"],
+        |case, [cart, stuck, healthy]| {
+            let _servers = (stuck.listen(8443, 2), healthy.serve(8443));
+            let _queued = cart.hold(3, stuck.at(8443));
+            let (_rules, service) = case.service(8443, &[stuck, healthy]);
+            let seen = cart.at_once(14, || Call::new(service, 2 * SHORT).run());
+            assert_eq!(seen.iter().filter(|seen| **seen == TIMEOUT).count(), 7);
+            assert!(extended(&stuck.netns, "ListenOverflows") >= 7);
+            case.expect(cart, &[ACCEPT_QUEUE, &stuck.name, ":8443", &failed(7)]);
+            case.expect(stuck, &[ACCEPT_QUEUE]);
+            case.expect_fine(healthy);
+        },
+    );
+}
+
+#[test]
+fn connects_that_a_full_accept_queue_only_delays_are_explained() {
+    replay(["cart", "api"], |case, [cart, api]| {
+        let listener = api.listen(80, 1);
+        let _queued = cart.hold(2, api.at(80));
+        thread::scope(|scope| {
+            for _ in 0..8 {
+                scope.spawn(|| cart.hold(1, api.at(80)));
+            }
+            eventually(LONG, || {
+                let overflows = extended(&api.netns, "ListenOverflows");
+                ensure(overflows >= 8, || format!("{overflows} overflows"))
+            });
+            rustix::net::listen(&listener, 64).expect("the queue can grow");
+        });
+        case.expect(cart, &[ACCEPT_QUEUE, "second try", "8 of 10"]);
+        case.expect(api, &[ACCEPT_QUEUE]);
+    });
+}
+
+#[test]
+fn syns_that_are_lost_elsewhere_get_no_cause() {
+    replay(["slow", "failing", "api"], |case, [slow, failing, api]| {
+        let _servers = (api.serve(80), api.serve(81));
+        let first = case.lose(api, "tcp dport 80 tcp flags == syn numgen inc mod 1000 < 7");
+        let _all = case.lose(api, "tcp dport 81");
+        slow.call(12, api.at(80), Seen::Answer);
+        assert_eq!(first.hits(), 7);
+        failing.call(6, api.at(81), TIMEOUT);
+        case.expect(slow, &["second try", "7 of 12", &api.at(80).to_string()]);
+        case.expect(failing, &["no answer|does not answer", &failed(6)]);
+    });
+}
