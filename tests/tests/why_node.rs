@@ -1,0 +1,161 @@
+//! `tracer why` on causes that no packet shows: CPU limits, deleted routes and duplicate addresses.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use tests::cgroup::Cgroup;
+use tests::dns::programs::Dnsmasq;
+use tests::field::apps::{Call, DNS_TIMEOUT, LONG, SHORT, Seen, TIMEOUT};
+use tests::field::causes::{CPU_LIMIT, DELETED_ROUTE, DUPLICATE, FIREWALL, failed};
+use tests::field::{replay, replay_over, shell};
+use tests::netns::DEVICE;
+use tests::process::Reaped;
+use tests::wait::ensure;
+use tests::{Family, eventually};
+
+/// A CPU limit of 1 ms in 200 ms. It is lifted on drop, so that the processes can end.
+struct CpuLimit {
+    file: PathBuf,
+    unlimited: &'static str,
+}
+
+impl CpuLimit {
+    /// A cgroup in the hierarchy that has the CPU controller.
+    fn cgroup() -> Cgroup {
+        let version_1 = Path::new("/sys/fs/cgroup/cpu");
+        if version_1.join("cpu.cfs_quota_us").exists() {
+            return Cgroup::make_in(version_1, "pod");
+        }
+        let cgroup = Cgroup::make("pod");
+        fs::write(
+            cgroup.path().with_file_name("cgroup.subtree_control"),
+            "+cpu",
+        )
+        .expect("the CPU controller is enabled");
+        cgroup
+    }
+
+    fn set(cgroup: &Cgroup) -> Self {
+        let period = cgroup.path().join("cpu.cfs_period_us");
+        let (file, limit, unlimited) = if period.exists() {
+            fs::write(period, "200000").expect("the period can be set");
+            ("cpu.cfs_quota_us", "1000", "-1")
+        } else {
+            ("cpu.max", "1000 200000", "max")
+        };
+        let file = cgroup.path().join(file);
+        fs::write(&file, limit).expect("the limit can be set");
+        Self { file, unlimited }
+    }
+}
+
+impl Drop for CpuLimit {
+    fn drop(&mut self) {
+        if let Err(error) = fs::write(&self.file, self.unlimited) {
+            eprintln!("cannot write {}: {error}", self.file.display());
+        }
+    }
+}
+
+/// The limit does not explain what a policy drops on the way to the same pod.
+#[test]
+fn a_throttled_server_is_named_with_its_numbers() {
+    replay(["cart", "denied", "dns"], |case, [cart, denied, dns]| {
+        let cgroup = CpuLimit::cgroup();
+        let _server = Dnsmasq::start(&dns.netns, &[dns.ip], &["--address=/test/192.0.2.1"]);
+        let (_rules, service) = case.service(53, &[dns]);
+        cart.look_up(1, service, "ok.test", Seen::Answer);
+        let _busy = dns.netns.run(|| {
+            Reaped(
+                Command::new("sh")
+                    .args(["-c", "while :; do :; done"])
+                    .spawn()
+                    .expect("sh runs"),
+            )
+        });
+        for pid in shell(case.node, &format!("ip netns pids {}", dns.netns.name())).lines() {
+            cgroup.take_in(pid.parse().expect("it is a process ID"));
+        }
+        let _limit = CpuLimit::set(&cgroup);
+        let _policy = case.deny(dns, "tcp dport 9153");
+        denied.call(6, dns.at(9153), TIMEOUT);
+
+        let mut seen = Vec::new();
+        case.repeat_until(dns, CPU_LIMIT, || {
+            seen.extend(cart.at_once(40, || cart.resolve(service, "ok.test", DNS_TIMEOUT)));
+        });
+        assert!(seen.contains(&Seen::NoAnswer));
+        let statistics =
+            fs::read_to_string(cgroup.path().join("cpu.stat")).expect("it can be read");
+        assert!(!statistics.contains("nr_throttled 0"), "{statistics}");
+        case.expect(cart, &[CPU_LIMIT, &dns.name, "periods"]);
+        case.expect(denied, &[FIREWALL, &failed(6)]);
+    });
+}
+
+/// Another pod begins to fail at the same time, for another reason.
+#[test]
+fn a_deleted_route_or_rule_explains_only_the_calls_that_needed_it() {
+    replay(
+        ["cart", "api", "denied", "db"],
+        |case, [cart, api, denied, db]| {
+            let _listener = api.listen(80, 8);
+            // The pod is reached by a rule and a table of its own. IPv4 loses the rule, IPv6 the route.
+            let route = format!("{} dev {} table 100", api.ip, api.link);
+            let rule = format!("to {} table 100 priority 512", api.ip);
+            case.node.ip_batch(&format!(
+                "route add {route}\nroute add blackhole {}",
+                api.ip
+            ));
+            case.node
+                .ip(&format!("{} rule add {rule}", case.pick("-4", "-6")));
+            let _open = cart.hold(1, api.at(80));
+            case.expect_fine(api);
+
+            case.node
+                .ip(&case.pick(format!("rule del {rule}"), format!("route del {route}")));
+            let _policy = case.deny(db, "");
+            denied.call(6, db.at(5432), TIMEOUT);
+            case.repeat_until(cart, DELETED_ROUTE, || cart.call(1, api.at(80), TIMEOUT));
+            case.expect(cart, &[DELETED_ROUTE]);
+            case.expect(denied, &[FIREWALL, &failed(6)]);
+        },
+    );
+}
+
+/// The kernel detects duplicates only for IPv6.
+#[test]
+fn a_duplicate_address_is_named() {
+    replay_over(
+        &[Family::V6],
+        ["new", "old", "api"],
+        |case, [new, old, api]| {
+            case.bridge(&[new, old]);
+            let _server = api.serve(80);
+            let _process = new.netns.run(|| {
+                Reaped(
+                    Command::new("sleep")
+                        .arg("600")
+                        .spawn()
+                        .expect("sleep runs"),
+                )
+            });
+            new.netns
+                .sysctl(&format!("ipv6/conf/{DEVICE}/accept_dad"), "1");
+            old.netns
+                .ip(&format!("address add {}/64 dev {DEVICE} nodad", new.ip));
+            new.netns.ip_batch(&format!(
+            "address add fe80::2/64 dev {DEVICE} nodad\naddress del {0}/64 dev {DEVICE}\naddress add {0}/64 dev {DEVICE}",
+            new.ip
+        ));
+            eventually(LONG, || {
+                let addresses = shell(&new.netns, "ip -6 address");
+                ensure(addresses.contains("dadfailed"), || addresses.clone())
+            });
+            let seen = new.at_once(6, || Call::new(api.at(80), SHORT).run());
+            assert!(!seen.contains(&Seen::Answer), "{seen:?}");
+            case.expect(new, &[DUPLICATE, &new.ip.to_string()]);
+        },
+    );
+}

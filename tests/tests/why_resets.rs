@@ -1,0 +1,70 @@
+//! `tracer why` on connections that are reset: by whom, and why.
+
+use std::io::ErrorKind;
+
+use tests::field::apps::{Call, LONG, Seen};
+use tests::field::causes::{FIREWALL, OTHER_ADDRESS};
+use tests::field::{replay, shell};
+use tests::tcp::kernel::extended;
+use tests::unseen::has_value;
+
+const RESET: Seen = Seen::Error(ErrorKind::ConnectionReset);
+
+/// A client that resets its own connections after the answer has no problem.
+#[test]
+fn a_server_that_closes_without_reading_is_named() {
+    replay(
+        ["cart", "api", "probe", "web"],
+        |case, [cart, api, probe, web]| {
+            let _closing = api.serve_with(80, |stream| drop(stream.peek(&mut [0])));
+            let _healthy = web.serve(80);
+            for stream in probe.hold(8, web.at(80)) {
+                assert_eq!(Call::new(web.at(80), LONG).over(&stream), Seen::Answer);
+                tests::tcp::server::reset(stream);
+            }
+            case.repeat_until(cart, "reset", || cart.call(1, api.at(80), RESET));
+            assert!(extended(&api.netns, "TCPAbortOnClose") >= 5);
+            case.expect(cart, &["reset", &api.name]);
+            case.expect_fine(probe);
+            case.expect_fine(web);
+        },
+    );
+}
+
+#[test]
+fn resets_of_a_firewall_are_not_blamed_on_the_server() {
+    replay(["cart", "api"], |case, [cart, api]| {
+        let _listener = api.listen(80, 512);
+        let _firewall = case.rule(
+            "filter hook forward priority 0",
+            "tcp dport 80 tcp flags & psh == psh reject with tcp reset",
+        );
+        case.repeat_until(cart, "reset", || cart.call(1, api.at(80), RESET));
+        case.expect(cart, &["reset", FIREWALL]);
+    });
+}
+
+/// Connection tracking has lost the entries of idle connections, so their next packets reach another backend.
+#[test]
+fn a_backend_that_does_not_know_the_connection_is_named() {
+    if !has_value("tcp/tcp_send_reset", "NO_SOCKET") {
+        return;
+    }
+    replay(
+        ["cart", "first", "second"],
+        |case, [cart, first, second]| {
+            let _listeners = (first.listen(80, 512), second.listen(80, 512));
+            let (rules, service) = case.service(80, &[first]);
+            let mut idle = cart.hold(170, service);
+            let _rules = case.service(80, &[second]);
+            drop(rules);
+            shell(case.node, &format!("conntrack -D -s {}", cart.ip));
+            case.repeat_until(cart, "reset", || {
+                if let Some(stream) = idle.pop() {
+                    assert_eq!(Call::new(service, LONG).over(&stream), RESET);
+                }
+            });
+            case.expect(cart, &["does not know the connection", OTHER_ADDRESS]);
+        },
+    );
+}
