@@ -97,3 +97,5 @@ mod why_nat;
 mod why_node;
 mod why_ports;
 mod why_resets;
+mod why_top;
+mod why_two_causes;
