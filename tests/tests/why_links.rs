@@ -87,6 +87,18 @@ fn wrong_checksums_are_named() {
 }
 
 #[test]
+fn a_mac_address_that_nobody_has_is_named() {
+    replay(PODS, |case, pods| {
+        let Host { ip, link, .. } = &pods[2];
+        fail_with(case, pods, &[WRONG_MAC], || {
+            case.node.ip(&format!(
+                "neigh replace {ip} lladdr 02:00:00:00:00:99 dev {link}"
+            ));
+        });
+    });
+}
+
+#[test]
 fn the_mac_address_of_another_pod_is_named() {
     replay(["cart", "api", "other"], |case, [cart, api, other]| {
         const MAC: &str = "02:00:00:00:00:77";

@@ -25,6 +25,9 @@ fn a_server_that_closes_without_reading_is_named() {
             case.repeat_until(cart, "reset", || cart.call(1, api.at(80), RESET));
             assert!(extended(&api.netns, "TCPAbortOnClose") >= 5);
             case.expect(cart, &["reset", &api.name]);
+            if has_value("tcp/tcp_send_reset", "TCP_ABORT_ON_CLOSE") {
+                case.expect(cart, &["before it had read"]);
+            }
             case.expect_fine(probe);
             case.expect_fine(web);
         },
