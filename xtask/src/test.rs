@@ -44,6 +44,14 @@ const TOOLS: &[Tool] = &[
         package: "nftables",
     },
     Tool {
+        program: "conntrack",
+        package: "conntrack",
+    },
+    Tool {
+        program: "ethtool",
+        package: "ethtool",
+    },
+    Tool {
         program: "dnsmasq",
         package: "dnsmasq-base",
     },
