@@ -99,6 +99,8 @@ macro_rules! kernel_fields {
                 OFF_TCP_SOCK_LAST_SENT, "tcp_sock", "lsndtime", [];
                 OFF_TCP_SOCK_WRITE_SEQ, "tcp_sock", "write_seq", [];
                 OFF_TCP_SOCK_SND_UNA, "tcp_sock", "snd_una", [];
+                OFF_TCP_SOCK_RCV_NXT, "tcp_sock", "rcv_nxt", [];
+                OFF_TCP_SOCK_COPIED_SEQ, "tcp_sock", "copied_seq", [];
                 OFF_TCP_SOCK_SEGS_OUT, "tcp_sock", "segs_out", [Tcp];
                 OFF_TCP_SOCK_TOTAL_RETRANS, "tcp_sock", "total_retrans", [Tcp];
                 OFF_TCP_SOCK_BYTES_RECEIVED, "tcp_sock", "bytes_received", [Tcp];

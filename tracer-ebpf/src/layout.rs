@@ -70,6 +70,10 @@ pub static REASON_NO_ROUTE: Global<u32> = Global::new(ABSENT);
 #[unsafe(no_mangle)]
 pub static ARG_RESET_REASON: Global<u32> = Global::new(ABSENT);
 
+/// The reason of a reset for a socket that is closed with unread data, which came with 6.12.
+#[unsafe(no_mangle)]
+pub static RESET_ABORT_ON_CLOSE: Global<u32> = Global::new(ABSENT);
+
 /// Index of `err` among `tcp_retransmit_skb`'s raw arguments.
 #[unsafe(no_mangle)]
 pub static ARG_RETRANSMIT_ERROR: Global<u32> = Global::new(ABSENT);

@@ -170,6 +170,7 @@ fn try_state(ctx: &RawTracePointContext, pass: Pass) -> Option<()> {
         (ESTABLISHED, FIN_WAIT1) if stopped_reading(sk) => give_up(sk, pass),
         (ESTABLISHED.., CLOSE) if old != LISTEN && old != CLOSE => {
             if old == ESTABLISHED {
+                reset::tcp_note_unread(sk);
                 give_up(sk, pass);
             }
             close(sk, pass)

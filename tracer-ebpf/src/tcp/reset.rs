@@ -31,6 +31,31 @@ fn try_note(ctx: &RawTracePointContext) -> Option<()> {
     let (sk, skb): (u64, u64) = (ctx.arg(0), ctx.arg(1));
     // Through memory, as in the hook `drops`.
     let reason = read::<u32>(ctx.as_ptr() as u64, ARG_RESET_REASON.load() * 8)?;
+    note(sk, skb, reason)
+}
+
+/// An established connection ends. If that is because its application closes it with unread data, a reset follows
+/// (`__tcp_close` in net/ipv4/tcp.c). The tracepoint comes only after a receiver on this node has got that reset, so the reason
+/// is noted here. Global: see [`crate::util`].
+#[unsafe(no_mangle)]
+#[inline(never)]
+pub extern "C" fn tcp_note_unread(sk: u64) -> u64 {
+    /// `SHUTDOWN_MASK` (include/net/sock.h).
+    const CLOSED: u8 = 3;
+    if RESET_ABORT_ON_CLOSE.load() != ABSENT
+        && OFF_TCP_SOCK_RCV_NXT.load() != ABSENT
+        && OFF_TCP_SOCK_COPIED_SEQ.load() != ABSENT
+        && read(sk, OFF_SOCK_SHUTDOWN.load()) == Some(CLOSED)
+        && read::<u32>(sk, OFF_TCP_SOCK_RCV_NXT.load()) != read(sk, OFF_TCP_SOCK_COPIED_SEQ.load())
+    {
+        let _ = note(sk, 0, RESET_ABORT_ON_CLOSE.load()); // the receiver's event has no reason then
+    }
+    0
+}
+
+/// Notes a reset for the sender of this segment; without one, for the other end of the socket.
+#[inline(always)]
+fn note(sk: u64, skb: u64, reason: u32) -> Option<()> {
     let mut to = ResetKey::default();
     if skb != 0 {
         sender_of(skb, &mut to)?;

@@ -116,6 +116,9 @@ impl Offsets {
         );
         let reset_reason = btf.tracepoint_argument("tcp_send_reset", "sk_rst_reason");
         offsets.set("ARG_RESET_REASON", reset_reason.unwrap_or(ABSENT));
+        let resets = btf.enumeration("sk_rst_reason").unwrap_or_default();
+        let on_close = resets.get("SK_RST_REASON_TCP_ABORT_ON_CLOSE");
+        offsets.set("RESET_ABORT_ON_CLOSE", on_close.copied().unwrap_or(ABSENT));
         match offsets.messages(btf) {
             Ok(()) => {}
             Err(why) => offsets.no_sends = Some(format!("{why:#}")),

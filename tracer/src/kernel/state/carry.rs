@@ -150,7 +150,7 @@ mod tests {
         let sum = format!("{:016x}", hasher.finish());
         assert_eq!(
             (tracer_common::SCHEMA, sum.as_str()),
-            (7, "c5a7618dd17a325b")
+            (7, "ffbd4aa78746ae4f")
         );
     }
 
