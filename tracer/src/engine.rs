@@ -8,6 +8,7 @@
 
 mod blocked;
 mod collector;
+mod conntrack_full;
 mod conntrack_holders;
 mod last_owner;
 mod locks;

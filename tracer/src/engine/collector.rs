@@ -15,6 +15,7 @@ use tokio::sync::watch;
 use tracer_common::Hook;
 
 use super::{
+    conntrack_full::FullConntrack,
     conntrack_holders::ConntrackHolders,
     locks::lock,
     memory::{self, Memory, Writer, Written},
@@ -88,6 +89,7 @@ pub struct Collector {
     trends: [Trend; 2],
     history: History,
     conntrack: conntrack::Reader,
+    conntrack_full: FullConntrack,
     conntrack_holders: ConntrackHolders,
     /// Refusals for forwarded packets, and dropped packets without a socket.
     forwarded: u64,
@@ -125,6 +127,7 @@ impl Collector {
             trends: Default::default(),
             history: History::default(),
             conntrack: conntrack::Reader::default(),
+            conntrack_full: FullConntrack::default(),
             conntrack_holders: ConntrackHolders::default(),
             forwarded: 0,
             retired: None,
@@ -230,6 +233,9 @@ impl Collector {
         match self.conntrack.read() {
             Ok(figures) => {
                 self.report.conntrack = figures;
+                let window = self.report.agent.window;
+                self.report.conntrack_full_at = figures
+                    .and_then(|table| self.conntrack_full.note(table, Instant::now(), window));
                 self.conntrack_holders.update(
                     figures,
                     &self.resolver,

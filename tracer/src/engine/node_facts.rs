@@ -21,7 +21,6 @@ use crate::{
         events::Hub,
         node_facts::{CpuWait, DuplicateAddress, NetworkLoss, NodeFacts, RouteDeletion},
         report::NodeReport,
-        time_of_day::time_of,
     },
     kernel::{
         cgroup::MountedCgroups,
@@ -70,7 +69,6 @@ impl Watcher {
         let mut deletions = RouteDeletions::default();
         let mut failing: Option<Failing> = None;
         let mut without_answer = Growth::default();
-        let mut conntrack = FullConntrack::default();
         while self.reports.has_changed().is_ok() {
             follow(&mut changes, &mut deletions);
             if deletions.is_due(Instant::now()) {
@@ -97,7 +95,6 @@ impl Watcher {
             }
             let facts = NodeFacts {
                 route_deletions: deletions.reported().map(route_deletion).collect(),
-                conntrack_full_at: conntrack.note(&report, now),
                 ..failing
                     .as_ref()
                     .map_or_else(NodeFacts::default, Failing::facts)
@@ -195,30 +192,6 @@ impl Growth {
             self.last = Some(now);
         }
         self.last
-    }
-}
-
-/// Remembers when connection tracking dropped packets while it was full. It also drops some for other reasons.
-#[derive(Default)]
-struct FullConntrack {
-    drops: Growth,
-    was_full: bool,
-    last: Option<(Instant, String)>,
-}
-
-impl FullConntrack {
-    /// The time of day, if it is in the window.
-    fn note(&mut self, report: &NodeReport, now: Instant) -> Option<String> {
-        let table = report.conntrack?;
-        let is_full =
-            table.limit > 0 && 100 * u64::from(table.entries) >= 95 * u64::from(table.limit);
-        let has_dropped = self.drops.note(table.counters?.drops, now) == Some(now);
-        if has_dropped && (is_full || self.was_full) {
-            self.last = Some((now, time_of(now).to_string()));
-        }
-        self.was_full = is_full;
-        let (at, time) = self.last.as_ref()?;
-        (now.duration_since(*at) <= report.agent.window).then(|| time.clone())
     }
 }
 

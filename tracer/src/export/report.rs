@@ -119,6 +119,8 @@ pub struct NodeReport {
     pub services: Vec<(Kind, String, u64)>,
     /// What may explain the failures.
     pub node_facts: Arc<NodeFacts>,
+    /// When the full table of connection tracking last dropped packets, if that was in the window.
+    pub conntrack_full_at: Option<Instant>,
     /// The findings that last.
     pub findings: Arc<Vec<OpenFinding>>,
     /// Readings of the kernel's counters that failed.
@@ -151,6 +153,7 @@ impl NodeReport {
             peers: Vec::new(),
             services: Vec::new(),
             node_facts: Arc::default(),
+            conntrack_full_at: None,
             findings: Arc::default(),
             read_errors: 0,
             undecodable: 0,

@@ -6,6 +6,7 @@ use tracer_common::{Hook, dns, neigh, peers::Kind, tcp};
 
 use super::{
     metrics::dns::served,
+    node_facts::NodeFacts,
     report::{ConntrackHolder, NodeReport, TableReport},
     snapshot::{self, Snapshot},
     time_of_day::time_of,
@@ -64,7 +65,10 @@ pub fn snapshot(report: &NodeReport) -> Snapshot {
         vacant_addresses,
         earlier_vacancies,
         peers: peers(&report.peers),
-        node_facts: (*report.node_facts).clone(),
+        node_facts: NodeFacts {
+            conntrack_full_at: report.conntrack_full_at.map(|at| time_of(at).to_string()),
+            ..(*report.node_facts).clone()
+        },
         unattributed_pending: Hook::ALL
             .iter()
             .map(|hook| (hook.name().to_owned(), figures.pending[*hook as usize]))
