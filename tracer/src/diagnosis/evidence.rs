@@ -63,6 +63,12 @@ impl<'a> Facts<'a> {
         self.episode(trouble).filter(|e| e.recent_failed > 0)
     }
 
+    /// How many recent failures of this episode are being explained.
+    pub fn failed(&self, episode: &Episode) -> u64 {
+        let all = episode.recent_failed;
+        self.part.map_or(all, |part| all.min(part.len() as u64))
+    }
+
     /// Pods in which this trouble goes on, most failures first.
     pub fn suffering(&self, trouble: Trouble) -> Vec<(&'a Pod, &'a Episode)> {
         let mut pods: Vec<_> = self
@@ -160,6 +166,11 @@ impl<'a> Facts<'a> {
             return None;
         }
         most_common(&refused, |d| d.source.as_deref()).map(|(source, _)| source)
+    }
+
+    /// The sender of the last packet for this client's `ip:port` that found no socket.
+    pub fn refused_sender(&self, client: &str) -> Option<&'a str> {
+        self.recent.refused_senders.get(client).copied()
     }
 
     /// The refused connects, and which of them are routine.
@@ -277,6 +288,8 @@ pub struct Recent<'a> {
     names: HashMap<&'a str, String>,
     /// Addresses where this node's kernel found no listening socket.
     nobody_at: HashSet<&'a str>,
+    /// Sources of packets that found no socket and open no connection, by destination.
+    refused_senders: HashMap<&'a str, &'a str>,
     /// Dropped packets, also from before the window.
     drops: Drops<'a>,
     /// Dropped packets whose destination was translated, also from before the window.
@@ -327,6 +340,7 @@ impl<'a> Recent<'a> {
             receivers: HashSet::new(),
             names: HashMap::new(),
             nobody_at: HashSet::new(),
+            refused_senders: HashMap::new(),
             refusals: Refusals::of(snapshot, &held, &drops, has_gaps(Hook::Tcp)),
             drops,
             redirected: redirected(&held),
@@ -377,6 +391,10 @@ impl<'a> Recent<'a> {
                 }
                 Some(Kind::Drop) if failure.drop_reason == Some(DropReason::NoSocket) => {
                     recent.nobody_at.extend(failure.asked());
+                    let ends = failure.towards.as_deref().zip(failure.source.as_deref());
+                    recent
+                        .refused_senders
+                        .extend(ends.filter(|_| !failure.opens));
                     if failure.is_refused_query() {
                         recent.receivers.extend(failure.receiver());
                     }

@@ -6,7 +6,7 @@ use crate::diagnosis::evidence::{Facts, Recent};
 use crate::diagnosis::failure::Failure;
 use crate::diagnosis::finding::Weight;
 use crate::diagnosis::{Health, Verdict, judge};
-use crate::export::snapshot::{DeadEndpoint, Episode, Pod, Snapshot};
+use crate::export::snapshot::{Conntrack, DeadEndpoint, Episode, Pod, Snapshot};
 
 /// A pod whose connects ended with this result in the window: so many of so many.
 pub(super) fn pod(name: &str, result: &'static str, failed: u64, attempts: u64) -> Pod {
@@ -374,4 +374,41 @@ fn thousands_of_callers_of_a_dead_endpoint_are_named_a_few_times_only() {
             .ends_with("2,499 more pods have the same problem")
     );
     assert!(found.iter().map(|f| f.pods.len()).sum::<usize>() <= 3 * PODS);
+}
+
+/// A connect that times out, and its packet that netfilter dropped.
+fn blocked(pod: &str, second: u64, to: &str) -> [Failure; 2] {
+    let connect = fails(pod, second, to, "timeout");
+    let more = json!({"reason": "netfilter_drop", "source": connect.source, "destination": to, "opens": true});
+    [event("drop", pod, second, &more), connect]
+}
+
+#[test]
+fn two_small_causes_matter_together() {
+    let mut events: Vec<Failure> = (50..54)
+        .flat_map(|at| blocked("cart", at, "10.0.0.9:80"))
+        .collect();
+    events.extend((54..58).map(|at| fails("cart", at, "10.0.0.8:80", "timeout")));
+    let [node, _] = verdicts(&snapshot(vec![pod("cart", "timeout", 8, 1000)]), &events);
+    assert_ne!(node.health, Health::Fine, "{node:?}");
+}
+
+#[test]
+fn a_table_that_was_full_explains_no_later_drops() {
+    let mut snapshot = snapshot(vec![pod("cart", "timeout", 6, 60)]);
+    snapshot.conntrack = Some(Conntrack {
+        entries: 10,
+        limit: 600,
+        drops: Some(30),
+        ..Conntrack::default()
+    });
+    snapshot.node_facts.conntrack_full_at = Some("2026-01-01T00:00:45Z".into());
+    for (seconds, is_blocked) in [(35..41, false), (50..56, true)] {
+        let burst = (1..31).map(|at| blocked("crawler", at, "10.0.0.7:80")[0].clone());
+        let own = seconds.flat_map(|at| blocked("cart", at, "10.0.0.9:80"));
+        let [node, _] = verdicts(&snapshot, &burst.chain(own).collect::<Vec<_>>());
+        let text = node.sentences.concat();
+        assert!(text.contains("was full"), "{text}");
+        assert_eq!(text.contains("10.0.0.9:80"), is_blocked, "{text}");
+    }
 }

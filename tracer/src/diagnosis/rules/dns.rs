@@ -187,8 +187,8 @@ fn of_cause(facts: &Facts, (cause, means, unknown): (Cause, &str, &str)) -> Opti
         .extend(forwarder.map(|forwarder| name(forwarder.pod)));
     Some(Finding {
         weight: elsewhere(
-            episode.recent_failed,
-            ratio(episode.recent_failed, episode.recent_attempts),
+            facts.failed(episode),
+            ratio(facts.failed(episode), episode.recent_attempts),
         ),
         towards_here: finding.towards_here || nobody_listens,
         unknown: (!nobody_listens).then_some(unknown),

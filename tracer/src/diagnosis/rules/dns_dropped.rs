@@ -84,12 +84,12 @@ pub(super) fn killed_here(facts: &Facts) -> Vec<Finding> {
             &why.means,
             why.next,
         );
-        let share = ratio(episode.recent_failed, episode.recent_attempts);
+        let share = ratio(facts.failed(episode), episode.recent_attempts);
         Some(Finding {
             weight: if why.is_elsewhere {
                 Weight::Elsewhere
             } else {
-                of_this_node(episode.recent_failed, share)
+                of_this_node(facts.failed(episode), share)
             },
             towards_here: finding.towards_here || why.is_here,
             is_port_conflict: why.is_port_conflict,
@@ -237,10 +237,11 @@ fn dropped(facts: &Facts, means: &str) -> Explanation {
 /// An answer finds no socket: it came too late, or from an address that the client did not ask.
 fn refused_answers(facts: &Facts) -> Explanation {
     let lookups = facts.recent(Cause::Dropped);
-    // A pod's own address is not translated.
-    let is_direct = lookups
+    // A pod's own address is not translated. In a flood, some events lack the pod.
+    let direct = lookups
         .iter()
-        .all(|f| f.last_owner.is_some() && f.redirected_to.is_none());
+        .filter(|f| f.last_owner.is_some() && f.redirected_to.is_none());
+    let is_direct = 2 * direct.count() > lookups.len();
     match facts.answers_instead(&lookups) {
         Some(instead) if is_direct => Explanation {
             means: format!("the answers come from {instead} instead, so the clients refuse them"),

@@ -42,11 +42,9 @@ pub(super) fn large_packets_lost(facts: &Facts) -> Vec<Finding> {
     let (mut found, mut reported) = (Vec::new(), HashSet::new());
     for mut failures in holes {
         failures.retain(|f| is_own(f) || facts.asked_pod(f) == asked.as_deref());
-        let own = connections(&failures);
-        if reported.is_disjoint(&own) {
-            found.extend(missing_beginning(facts, &failures));
-        }
-        reported.extend(own);
+        failures.retain(|f| !reported.contains(&connection(f)));
+        found.extend(missing_beginning(facts, &failures));
+        reported.extend(connections(&failures));
     }
     let lost = lost_answers(facts).into_iter().filter(is_asked_for);
     let lost = lost.filter(|lost| !reported.contains(&connection(lost.client)));

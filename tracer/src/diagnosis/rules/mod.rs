@@ -79,7 +79,7 @@ pub fn findings(facts: &Facts) -> Vec<Finding> {
         .flat_map(|rule| find(*rule, facts))
         .collect();
     incoming::add_dropped_requests(facts, &mut found);
-    sockets::add_consequences(&mut found);
+    sockets::add_consequences(facts, &mut found);
     established::remove_consequences(&mut found);
     dns_tcp::remove_consequences(&mut found);
     node::add_consequences(facts, &mut found);

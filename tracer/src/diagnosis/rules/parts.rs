@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use super::shared::FEW;
 use crate::diagnosis::evidence::Facts;
 use crate::diagnosis::failure::Failure;
 use crate::diagnosis::finding::Finding;
@@ -47,12 +48,17 @@ fn each<'a>(
     // Only events can be divided. A few may be on their way, or have left the window before their counts.
     let is_complete = 10 * failures.len() as u64 >= 9 * counted;
     let mut parts = if is_complete { divide() } else { Vec::new() };
-    parts.retain(|part| part.len() >= OWN);
+    let rest = parts.extract_if(.., |part| part.len() < OWN);
+    let rest: Vec<&Failure> = rest.flatten().collect();
+    if rest.len() >= OWN {
+        parts.push(rest);
+    }
     for part in &mut parts {
         part.sort_by(|a, b| a.time.cmp(&b.time));
     }
     parts.sort_by_key(|part| std::cmp::Reverse(part.len()));
-    if parts.len() < 2 {
+    // Parts that are each too small to matter may matter together.
+    if parts.len() < 2 || (parts[0].len() as u64) < FEW {
         return finding(facts, failures).into_iter().collect();
     }
     let of_part = |part: &Vec<&Failure>| {

@@ -1,5 +1,7 @@
 //! Connection tracking, receive buffers, and servers on this node that do not answer.
 
+use std::collections::HashSet;
+
 use serde_json::{Value, json};
 use tracer_common::dns::Cause;
 
@@ -108,7 +110,7 @@ fn conntrack_was_full(facts: &Facts, conntrack: &Conntrack) -> Option<Finding> {
 }
 
 /// What netfilter drops while connection tracking is full becomes part of that finding.
-pub(super) fn add_consequences(found: &mut Vec<Finding>) {
+pub(super) fn add_consequences(facts: &Facts, found: &mut Vec<Finding>) {
     let is_full = |f: &Finding| {
         let has_dropped = f
             .figures
@@ -120,12 +122,21 @@ pub(super) fn add_consequences(found: &mut Vec<Finding>) {
         return;
     };
     let mut full = found.remove(at);
+    // Drops that go on after the table had free entries again are those of a rule.
+    let until = full.figures.get("full_at").and_then(Value::as_str);
+    let blocked: HashSet<String> = facts
+        .drops()
+        .filter(|drop| drop.drop_reason == Some(DropReason::NetfilterDrop))
+        .filter(|drop| until.is_some_and(|until| later(until, &drop.time).is_some()))
+        .map(Failure::whose)
+        .collect();
     let mut failed = [("connects", 0), ("lookups", 0)];
     found.retain(|f| {
         let figure = |name: &str| f.figures.get(name);
         if f.drop_reason != Some(DropReason::NetfilterDrop)
             || !matches!(f.weight, Weight::Node | Weight::Few) && f.rule != Rule::PacketsDropped
             || f.is_port_conflict
+            || f.pods.iter().any(|pod| blocked.contains(pod))
         {
             return true;
         }

@@ -1,10 +1,7 @@
 //! Answers of the pod behind a Service that reach the client with the pod's own address.
 
-use std::collections::HashMap;
-
 use crate::diagnosis::evidence::Facts;
 use crate::diagnosis::failure::Failure;
-use crate::event::DropReason;
 
 pub(super) const UNKNOWN: &str = "why the answers bypass netfilter: if client and server are on the same bridge, this \
                                   setting is 0 or the module br_netfilter is not loaded";
@@ -21,13 +18,8 @@ pub(super) fn next(facts: &Facts, from: &str) -> String {
 
 /// An `ip:port` that answered in place of the one that was called, if that happened to at least half of these connects.
 pub(super) fn answerer<'a>(facts: &Facts<'a>, connects: &[&Failure]) -> Option<&'a str> {
-    let refused: HashMap<&str, &str> = facts
-        .drops()
-        .filter(|drop| drop.drop_reason == Some(DropReason::NoSocket) && !drop.opens)
-        .filter_map(|drop| drop.towards.as_deref().zip(drop.source.as_deref()))
-        .collect();
     let instead = |connect: &&Failure| {
-        let from = *refused.get(connect.source.as_deref()?)?;
+        let from = facts.refused_sender(connect.source.as_deref()?)?;
         // An answer that is only late comes from the address that was called.
         let is_backend = connect.backend.as_deref().is_none_or(|own| own == from);
         (is_backend && connect.towards.as_deref() != Some(from)).then_some(from)
