@@ -20,7 +20,7 @@ use aya::{
 use tracer_common::{
     Hook,
     dns::Cause,
-    drops::{MAX_REASONS, Reason},
+    drops::{AT_ITS_DESTINATION, MAX_REASONS, Reason},
 };
 
 use super::{
@@ -145,7 +145,7 @@ impl Loaded {
                 .map_err(|error| explained(error.into()))?;
             #[cfg(feature = "log")]
             program_log::print(&mut ebpf);
-            write_reasons(&mut ebpf, reasons, offsets.features.drop_reasons)?;
+            write_reasons(&mut ebpf, reasons, offsets.features.drop_reasons, false)?;
             let maps = Maps::take(&mut ebpf, reasons)?;
             let mut programs = Self {
                 ebpf,
@@ -184,6 +184,12 @@ impl Loaded {
         // With nothing to count, those that count go on.
         if attach && programs.counts() {
             programs.activate(build)?;
+            write_reasons(
+                &mut programs.ebpf,
+                reasons,
+                offsets.features.drop_reasons,
+                true,
+            )?;
             if let Some(state) = state {
                 state.take_over_replaced()?;
             }
@@ -389,8 +395,14 @@ fn object(offsets: &Offsets, cast: Option<Cast>) -> Result<Cow<'static, [u8]>> {
     Ok(object)
 }
 
-/// Writes what the kernel's drop reasons mean for the programs.
-fn write_reasons(ebpf: &mut Ebpf, reasons: &Reasons, are_given: bool) -> Result<()> {
+/// Writes what the kernel's drop reasons mean for the programs. Until this build `is_active`, those of an earlier one
+/// may read the map, and would take [`AT_ITS_DESTINATION`] for every packet.
+fn write_reasons(
+    ebpf: &mut Ebpf,
+    reasons: &Reasons,
+    are_given: bool,
+    is_active: bool,
+) -> Result<()> {
     let map = ebpf.map_mut("REASONS");
     let map = map.ok_or_else(|| anyhow!("the eBPF object has no map REASONS"))?;
     let mut meanings: Array<_, Reason> = Array::try_from(map)?;
@@ -402,7 +414,8 @@ fn write_reasons(ebpf: &mut Ebpf, reasons: &Reasons, are_given: bool) -> Result<
         ends_refusal: 1,
     };
     let unknown = (!are_given).then_some((MAX_REASONS - 1, unknown));
-    for (number, reason) in reasons.meanings().chain(unknown) {
+    let all = reasons.meanings().chain(unknown);
+    for (number, reason) in all.filter(|(_, of)| is_active || of.is_failure != AT_ITS_DESTINATION) {
         meanings
             .set(number, reason, 0)
             .context("cannot fill the map REASONS")?;
