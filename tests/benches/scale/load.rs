@@ -18,11 +18,25 @@ use tests::storm::CLOSED;
 pub const CONNECTIONS: usize = 200;
 /// Pods whose sockets one process keeps open: few enough for the usual limit of 1,024 open files.
 pub const PODS_OF_A_HOLDER: usize = 4;
-/// Of `--silent-port`: the agent looks at these connections every second. Others cost nothing while they are open.
+/// Of `--silent-port`: the agent looks at these connections every second, at as many as its map holds.
+/// Others cost nothing while they are open.
 const WATCHED: u16 = 6443;
 
 const fn local(port: u16) -> SocketAddr {
     SocketAddr::V4(SocketAddrV4::new(Ipv4Addr::LOCALHOST, port))
+}
+
+/// The address of the pod with this number.
+fn address(number: usize) -> Ipv4Addr {
+    let [high, low] = (number as u16 + 256).to_be_bytes();
+    Ipv4Addr::new(10, 99, high, low)
+}
+
+/// A pod with an address of its own.
+pub fn pod(number: usize) -> Netns {
+    let pod = Netns::new("scale");
+    pod.ip(&format!("address add {}/32 dev lo", address(number)));
+    pod
 }
 
 /// One lookup that is answered.
@@ -66,10 +80,11 @@ pub fn connect(pods: &[Netns]) -> Result<Reaped> {
 
 /// Connects that are refused, evenly over this time. Returns how many there were.
 pub fn refuse(pods: &[Netns], per_second: f64, time: Duration) -> Result<u64> {
-    paced(pods, per_second, time, |count| {
-        for _ in 0..count {
+    paced(pods, per_second, time, |own, count| {
+        // A destination that all pods call, and one for each.
+        for to in [local(CLOSED), own].iter().cycle().take(count as usize) {
             ensure!(
-                TcpStream::connect(local(CLOSED)).is_err(),
+                TcpStream::connect(to).is_err(),
                 "the lab failed: somebody listens"
             );
         }
@@ -79,10 +94,10 @@ pub fn refuse(pods: &[Netns], per_second: f64, time: Duration) -> Result<u64> {
 
 /// The same for datagrams that are dropped because nobody listens: the cheapest failure to cause.
 pub fn drop_datagrams(pods: &[Netns], per_second: f64, time: Duration) -> Result<u64> {
-    paced(pods, per_second, time, |count| {
-        let socket = UdpSocket::bind(local(0))?;
+    paced(pods, per_second, time, |own, count| {
+        let socket = UdpSocket::bind((own.ip(), 0))?;
         for _ in 0..count {
-            socket.send_to(b"flood", local(CLOSED))?;
+            socket.send_to(b"flood", own)?;
         }
         Ok(())
     })
@@ -93,12 +108,17 @@ fn paced(
     pods: &[Netns],
     per_second: f64,
     time: Duration,
-    fail: impl Fn(u64) -> Result<()> + Sync,
+    fail: impl Fn(SocketAddr, u64) -> Result<()> + Sync,
 ) -> Result<u64> {
     let share = (5.0 * per_second / pods.len() as f64).ceil() as u64;
     let (begun, mut done) = (Instant::now(), 0);
-    for pod in pods.iter().cycle().take_while(|_| begun.elapsed() < time) {
-        pod.run(|| fail(share))?;
+    for (number, pod) in pods
+        .iter()
+        .enumerate()
+        .cycle()
+        .take_while(|_| begun.elapsed() < time)
+    {
+        pod.run(|| fail((address(number), CLOSED).into(), share))?;
         done += share;
         sleep(Duration::from_secs_f64(done as f64 / per_second).saturating_sub(begun.elapsed()));
     }

@@ -22,8 +22,9 @@ const FAILURES: f64 = 400.0 / 60.0;
 const FLOOD: f64 = 100_000.0;
 /// Of each measurement.
 const TIME: Duration = Duration::from_secs(15);
-/// The agent's threads that ask conntrack, cgroup files and network cards for evidence.
-const EVIDENCE: [&str; 2] = ["tracer-facts", "tracer-ports"];
+/// The agent's threads that ask conntrack, cgroup files and network cards for evidence. They also name the other end of
+/// each event.
+const EVIDENCE: [&str; 3] = ["tracer-facts", "tracer-names", "tracer-ports"];
 const MIB: f64 = (1 << 20) as f64;
 
 /// The agent under one load, scraped every second.
@@ -36,6 +37,7 @@ struct Row {
     refused: [u64; 2],
     resident_mib: f64,
     maps_mib: f64,
+    /// Of the agent, without the eBPF programs that packets run.
     cpu_ms_per_second: f64,
     /// The part of it that collects evidence.
     evidence_ms_per_second: f64,
@@ -100,7 +102,7 @@ fn measure(
 }
 
 fn with_pods(count: usize, interrupt: &Interrupt) -> Result<Vec<Row>> {
-    let pods = (0..count).map(|_| interrupt.check().map(|()| Netns::new("scale")));
+    let pods = (0..count).map(|number| interrupt.check().map(|()| load::pod(number)));
     let pods = pods.collect::<Result<Vec<Netns>>>()?;
     let agent = Agent::start(&["--max-pods", "3000"]);
     pods.iter().try_for_each(load::look_up)?;
