@@ -295,6 +295,18 @@ impl ActiveFinding {
             }
             _ => return None,
         };
+        self.note(now, change)
+    }
+
+    /// Records a warning that another rule is about to replace, however short it was. Otherwise the failures would seem to
+    /// have begun with the warning.
+    pub fn record_warning(&mut self, now: Moment) -> Option<Record> {
+        let is_due = self.rule == Rule::TableFills && self.recorded.is_none();
+        is_due.then(|| self.note(now, Change::Started))?
+    }
+
+    /// Makes the record of a change, and remembers it.
+    fn note(&mut self, now: Moment, change: Change) -> Option<Record> {
         let record = match change {
             Change::Started => self.record(self.started, change)?,
             Change::Changed => {

@@ -518,3 +518,14 @@ fn a_pod_has_no_causes_from_before_it_was_affected() {
     assert_eq!(places("shop/c", &[3]), [0, 4, 5, 6]);
     assert!(places("shop/d", &[]).is_empty());
 }
+
+#[test]
+fn a_table_is_not_full_since_its_short_warning() {
+    let mut node = Node::new();
+    node.looks(3, |_| vec![fills(0.9)]);
+    node.looks(10, |node| vec![full(node, 3, 8)]);
+    assert_eq!(
+        node.story(),
+        "13:00:00 1 Started Warning table-fills 0: 90 %\n13:00:03 1 Changed Critical table-full 37: 4.8 % fail\n"
+    );
+}

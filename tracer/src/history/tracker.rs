@@ -107,15 +107,16 @@ impl Tracker {
                 None => new.push(of),
             }
         }
+        let mut records = Vec::new();
         for of in new {
-            self.add(now, clock, of);
+            self.add(now, clock, of, &mut records);
         }
         self.merge(now);
-        let records: Vec<Record> = self
-            .open
-            .iter_mut()
-            .filter_map(|open| open.next_record(now))
-            .collect();
+        records.extend(
+            self.open
+                .iter_mut()
+                .filter_map(|open| open.next_record(now)),
+        );
         self.open
             .retain(|open| open.merged_into.is_none() && !open.is_over(now));
         self.quotas.retain(|_, quota| quota.renewed(now) < HOURLY);
@@ -137,7 +138,7 @@ impl Tracker {
         }
     }
 
-    fn add(&mut self, now: Moment, clock: &Clock, mut of: Observed) {
+    fn add(&mut self, now: Moment, clock: &Clock, mut of: Observed, records: &mut Vec<Record>) {
         if let Some(open) = self
             .open
             .iter_mut()
@@ -157,6 +158,7 @@ impl Tracker {
                 && overlap::goes_on_as(&open.as_previous(), &of)
         });
         if let Some(open) = earlier.min_by_key(|open| open.started) {
+            records.extend(open.record_warning(now));
             open.change_rule(now, clock, of);
             return;
         }
