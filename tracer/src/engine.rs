@@ -99,7 +99,7 @@ impl Engine {
             Ok((Offsets::resolve(&btf), Reasons::resolve(&btf)))
         });
         let types = types.context("cannot start a thread")?;
-        // Before the programs count, so that the first counts can be attributed.
+        // The first time takes longest: it enters every named network namespace.
         resolver.refresh(Ask::Regularly);
         let (offsets, mut reasons) = types
             .join()
@@ -109,6 +109,8 @@ impl Engine {
             tracing::warn!("drop-reasons: this kernel knows no reason {name}");
         }
         let memory = state.as_mut().and_then(memory::recall);
+        // Before the programs count, so that the first counts can be attributed. More sources may have answered by now.
+        resolver.refresh(Ask::Changed);
         let (programs, mut maps) = Loaded::load(
             &parameters(config),
             &offsets,
