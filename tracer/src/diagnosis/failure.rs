@@ -90,6 +90,14 @@ pub struct Failure {
     pub sentence: String,
 }
 
+/// The event in a line of the agent's stream, if it has one with a time.
+fn read(line: &str) -> Option<Box<Event>> {
+    match Line::read(line)? {
+        Line::Event(event) if event.time.text().is_some() => Some(event),
+        Line::Event(_) | Line::Missed(_) => None,
+    }
+}
+
 impl Failure {
     /// True if it happened to this pod.
     pub fn is_of(&self, pod: &Pod) -> bool {
@@ -233,16 +241,19 @@ impl Failure {
 
     /// Reads a line of the stream; `None` for what is no event, or has no time.
     pub fn parse(line: &str) -> Option<Self> {
-        match Line::read(line)? {
-            Line::Event(event) if event.time.text().is_some() => Some(Self {
-                sentence: sentence(&event),
-                ..Self::of(&event)
-            }),
-            Line::Event(_) | Line::Missed(_) => None,
-        }
+        let event = read(line)?;
+        Some(Self {
+            sentence: sentence(&event),
+            ..Self::of(&event)
+        })
     }
 
-    /// The same without the sentence.
+    /// The same without the sentence, which no rule needs.
+    pub fn parse_for_rules(line: &str) -> Option<Self> {
+        read(line).map(|event| Self::of(&event))
+    }
+
+    /// Of an event, without the sentence.
     pub fn of(event: &Event) -> Self {
         let failure = Self {
             time: event.time.to_string(),

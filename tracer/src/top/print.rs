@@ -80,7 +80,7 @@ async fn collect(events: &mut Option<Stream>, failures: &mut VecDeque<Failure>) 
         if failures.len() == EVENTS {
             failures.pop_front();
         }
-        failures.extend(Failure::parse(&line));
+        failures.extend(Failure::parse_for_rules(&line));
         tokio::task::coop::consume_budget().await;
     }
     *events = None;

@@ -30,7 +30,7 @@ pub(super) async fn verdict(config: &WhyConfig) -> anyhow::Result<Verdict> {
     loop {
         tokio::select! {
             line = lines.next() => match line? {
-                Some(line) => failures.extend(Failure::parse(&line)),
+                Some(line) => failures.extend(Failure::parse_for_rules(&line)),
                 None => break,
             },
             () = &mut patience => break,
