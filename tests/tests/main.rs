@@ -30,6 +30,7 @@ mod dns_over_tcp;
 mod dns_paths;
 mod dns_ports;
 mod dns_programs;
+mod dns_questions;
 mod dns_resolvers;
 mod dns_served;
 mod doctor;

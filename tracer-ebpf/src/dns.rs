@@ -13,6 +13,7 @@ mod lookups;
 mod message;
 pub mod packets;
 pub mod places;
+mod question;
 mod refused;
 mod sends;
 mod served;
@@ -27,7 +28,8 @@ use tracer_common::dns::Server;
 use self::{
     answers::{Answer, dns_take},
     lookups::{Query, dns_ask},
-    message::{Header, question},
+    message::Header,
+    question::question,
 };
 pub use self::{
     end::undo_answer,

@@ -102,7 +102,8 @@ pub static PENDING_PLACES: Array<dns::Place<dns::LookupKey, dns::Lookup>> =
 #[map(name = "FAR")]
 pub static OVERFLOW_COUNTS: Array<u64> = Array::with_max_entries(dns::Overflow::LEN, 0);
 
-/// Sockets that DNS packets went through. Each has one place, which a later socket may overwrite.
+/// Sockets that DNS packets went through, on kernels without direct reads. Each has one place, which a later socket may
+/// overwrite.
 #[map]
 pub static SOCKETS: Array<dns::KnownSocket> = Array::with_max_entries(dns::SOCKETS_LEN, IN_LINE);
 

@@ -66,36 +66,31 @@ pub fn address(ctx: &SkBuffContext, family: u16, destination: bool) -> Option<[u
     }
 }
 
-/// Bytes at a fixed place, linear or not.
+/// Numbers at a fixed place, linear or not, in network byte order. As words and not as bytes, which LLVM would read and keep
+/// on the stack one by one.
 #[inline(always)]
-pub fn load<const N: usize>(ctx: &SkBuffContext, offset: u32) -> Option<[u8; N]> {
-    let mut bytes = [0u8; N];
-    // SAFETY: `bytes` holds N bytes.
-    let ret = unsafe {
-        bpf_skb_load_bytes(
-            ctx.skb.skb.cast(),
-            offset,
-            bytes.as_mut_ptr().cast(),
-            N as u32,
-        )
-    };
-    (ret == 0).then_some(bytes)
+pub fn load<T: Copy + Default>(ctx: &SkBuffContext, offset: u32) -> Option<T> {
+    let mut numbers = T::default();
+    let (to, len) = ((&raw mut numbers).cast(), size_of::<T>() as u32);
+    // SAFETY: `numbers` holds so many bytes, and any bytes are valid numbers.
+    let ret = unsafe { bpf_skb_load_bytes(ctx.skb.skb.cast(), offset, to, len) };
+    (ret == 0).then_some(numbers)
 }
 
 /// The same; quicker where they are linear, which is the usual case.
 #[inline(always)]
-pub fn load_linear<const N: usize>(ctx: &SkBuffContext, offset: u32) -> Option<[u8; N]> {
+pub fn load_linear<T: Copy + Default>(ctx: &SkBuffContext, offset: u32) -> Option<T> {
     let skb: *mut __sk_buff = ctx.skb.skb;
     // SAFETY: the verifier knows the context's fields.
     let (start, end) = unsafe { ((*skb).data as usize, (*skb).data_end as usize) };
     // No header is longer; the verifier wants to see it, and LLVM not to know it, or it leaves it out. What goes
     // through the stack in between is without bounds for verifiers before 5.16.
     let at = start + (core::hint::black_box(offset) & 0x7f) as usize;
-    if at + N > end {
+    if at + size_of::<T>() > end {
         return load(ctx, offset);
     }
     // SAFETY: bounds checked above.
-    Some(unsafe { *(at as *const [u8; N]) })
+    Some(unsafe { *(at as *const T) })
 }
 
 /// True for the ports of `--dns-port`. They are constants for the verifier, which removes what comes behind the first unused
@@ -178,14 +173,14 @@ pub fn carrier<const TO_SERVER: bool>(
         }
         _ => return None,
     };
-    let [a, b, c, d] = match ports {
+    let [source, destination] = match ports {
         Some(ports) => ports,
-        None => load::<4>(ctx, header as u32)?,
+        None => load(ctx, header as u32)?,
     };
     Some(Carrier {
         family,
-        source_port: u16::from_be_bytes([a, b]),
-        destination_port: u16::from_be_bytes([c, d]),
+        source_port: u16::from_be(source),
+        destination_port: u16::from_be(destination),
         over_tcp: false,
         message: header as u32 + UDP_HEADER,
     })
@@ -230,10 +225,10 @@ fn segment<const TO_SERVER: bool>(
 }
 
 #[inline(always)]
-fn linear_ports(at: usize, end: usize) -> Option<[u8; 4]> {
+fn linear_ports(at: usize, end: usize) -> Option<[u16; 2]> {
     if at + 4 > end {
         return None;
     }
     // SAFETY: bounds checked above.
-    Some(unsafe { *(at as *const [u8; 4]) })
+    Some(unsafe { *(at as *const [u16; 2]) })
 }

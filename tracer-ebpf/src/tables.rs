@@ -20,7 +20,7 @@ use crate::{
     layout::*,
     maps::{TABLES, WALK},
     neigh::{client, note_peak},
-    util::{hide_from_verifier, net_cookie, read},
+    util::{hide_from_verifier, net_cookie, read, read_fast},
 };
 
 /// Reads the tables' heads. It reaches them from the caller's namespace: lo -> ip_ptr -> arp_parms
@@ -170,13 +170,13 @@ unsafe extern "C" fn step(_index: u32, walk: *mut Walk) -> i64 {
             walk.complete = 1;
             return 1;
         }
-        walk.entry = read(walk.buckets, walk.bucket.wrapping_mul(8)).unwrap_or_default();
+        walk.entry = read_fast(walk.buckets, walk.bucket.wrapping_mul(8)).unwrap_or_default();
         walk.bucket += 1;
         return 0;
     }
     // Since 6.13 buckets are hlists through `neighbour.hash`; before, entries point at each other.
     let neighbour = walk.entry - OFF_NEIGHBOUR_NODE.load() as u64;
-    walk.entry = read(neighbour, OFF_NEIGHBOUR_NEXT.load()).unwrap_or_default();
+    walk.entry = read_fast(neighbour, OFF_NEIGHBOUR_NEXT.load()).unwrap_or_default();
     walk.seen += 1;
     let _ = count(neighbour, walk.family, walk.generation); // an entry that is going away
     0
@@ -184,14 +184,14 @@ unsafe extern "C" fn step(_index: u32, walk: *mut Walk) -> i64 {
 
 #[inline(always)]
 fn count(neighbour: u64, family: u32, generation: u32) -> Option<()> {
-    let device = read::<u64>(neighbour, OFF_NEIGHBOUR_DEV.load())?;
-    let net = read::<u64>(device, OFF_NET_DEVICE_ND_NET.load())?;
+    let device = read_fast::<u64>(neighbour, OFF_NEIGHBOUR_DEV.load())?;
+    let net = read_fast::<u64>(device, OFF_NET_DEVICE_ND_NET.load())?;
     let key = Key {
         net_cookie: net_cookie(net)?,
         family,
         _pad: 0,
     };
-    let value = client(key, read(net, OFF_NET_NS_INUM.load())?)?;
+    let value = client(key, read_fast(net, OFF_NET_NS_INUM.load())?)?;
     // Only this program writes these two.
     if value.live_generation == generation {
         value.live += 1;

@@ -121,19 +121,24 @@ pub fn read<T>(base: u64, offset: u32) -> Option<T> {
 /// are known to exist, because a bad address may give zeros instead of `None`. Each use makes the verifier's work longer.
 #[inline(always)]
 pub fn read_fast<T>(base: u64, offset: u32) -> Option<T> {
-    const { assert!(size_of::<T>() <= 16, "the size of `CAST_TYPE`") };
     if base == 0 {
-        return None;
+        None
+    } else if CAST_TYPE.load() == 0 {
+        read(base, offset)
+    } else {
+        Some(read_direct(base, offset))
     }
-    let to_type = CAST_TYPE.load();
-    if to_type == 0 {
-        return read(base, offset);
-    }
+}
+
+/// The same without the helper to fall back on: only for code that has checked that `CAST_TYPE` is not 0.
+#[inline(always)]
+pub fn read_direct<T>(base: u64, offset: u32) -> T {
+    const { assert!(size_of::<T>() <= 16, "the size of `CAST_TYPE`") };
     // SAFETY: the loader has made this a call of `bpf_rdonly_cast`, and the kernel catches a fault of the read.
     unsafe {
         let cast: extern "C" fn(u64, u64) -> *const T =
             core::mem::transmute(CAST_PLACEHOLDER as usize);
-        Some(cast(base + offset as u64, to_type as u64).read())
+        cast(base + offset as u64, CAST_TYPE.load() as u64).read()
     }
 }
 

@@ -19,9 +19,10 @@ use super::{
     counters::{client, node},
     end::dns_end,
     endpoints,
-    message::{self, HEADER, bounded_len},
+    message::HEADER,
     packets,
     places::{Claim, WAITING, is_in_first_place, publish},
+    question::{bounded_len, len_of},
     sends,
     socket::Socket,
 };
@@ -265,7 +266,7 @@ pub fn follow<const MAY_END: bool>(
     lookup.endpoint = endpoint;
     if query.question != 0 {
         copy(&mut lookup.question);
-        lookup.question_len = message::len_of(query.question);
+        lookup.question_len = len_of(query.question);
     }
     lookup.netns = socket.netns;
     lookup.asked(query.server);

@@ -13,7 +13,7 @@ use tracer_common::dns::{Key, LookupKey, QUESTION_LEN, QUESTION_WORDS, Server};
 
 use super::{
     lookups::{self, Query},
-    message,
+    question::{bounded_len, dns_hash},
     socket::Socket,
 };
 use crate::{
@@ -88,7 +88,7 @@ fn try_follow<const PLACE: u32>(refused: &Refused) -> Option<LookupKey> {
     // program twice on a CPU.
     let words = unsafe { &mut *QUESTION.get_ptr_mut(PLACE)? };
     *words = [0; QUESTION_WORDS];
-    let len = message::bounded_len(0, refused.len);
+    let len = bounded_len(0, refused.len);
     let mut question = 0;
     if refused.has_question && len > 0 {
         let (to, from) = (words.as_mut_ptr().cast(), refused.start as *const c_void);
@@ -101,7 +101,7 @@ fn try_follow<const PLACE: u32>(refused: &Refused) -> Option<LookupKey> {
             }
         };
         if read == 0 {
-            question = message::dns_hash(words, len);
+            question = dns_hash(words, len);
         }
     }
     let query = Query {

@@ -11,7 +11,7 @@ use crate::{
     layout::*,
     maps::SOCKETS,
     socket::{SOCK_DGRAM, SOCK_STREAM},
-    util::{is_watched, is_watched_net, net_cookie, read_fast},
+    util::{is_watched, is_watched_net, net_cookie, read_direct, read_fast},
 };
 
 /// The socket at this end of the packet.
@@ -38,6 +38,55 @@ impl Socket {
     /// None for a raw socket: those get a copy of what another is meant to get.
     #[inline(always)]
     pub fn of(ctx: &SkBuffContext) -> Option<Self> {
+        let can_read_directly = CAST_TYPE.load() != 0
+            && OFF_SOCK_COOKIE.load() != ABSENT
+            && OFF_SOCK_NUM.load() != ABSENT
+            && OFF_SOCK_CGROUP.load() != ABSENT
+            && OFF_CGROUP_KN.load() != ABSENT
+            && OFF_KERNFS_NODE_ID.load() != ABSENT
+            && OFF_NET_NET_COOKIE.load() != ABSENT;
+        if can_read_directly {
+            Self::read(ctx)
+        } else {
+            Self::cached(ctx)
+        }
+    }
+
+    /// From the kernel's memory, which takes less time than a helper and the cache.
+    #[inline(always)]
+    fn read(ctx: &SkBuffContext) -> Option<Self> {
+        let sk: u64 = read_direct(ctx.as_ptr() as u64, OFF_SK_BUFF_SK.load());
+        if sk == 0 || !is_followed(read_direct(sk, OFF_SOCK_TYPE.load())) {
+            return None;
+        }
+        let net: u64 = read_direct(sk, OFF_SOCK_NET.load());
+        let netns: u32 = read_direct(net, OFF_NET_NS_INUM.load());
+        if !is_watched(netns) {
+            return None;
+        }
+        let mut cookie: u64 = read_direct(sk, OFF_SOCK_COOKIE.load());
+        if cookie == 0 {
+            // The first caller gives it one.
+            // SAFETY: the helper takes the context.
+            cookie = unsafe { bpf_get_socket_cookie(ctx.skb.skb.cast()) };
+        }
+        let cgroup: u64 = read_direct(sk, OFF_SOCK_CGROUP.load());
+        let cgroup_node: u64 = read_direct(cgroup, OFF_CGROUP_KN.load());
+        Some(Self {
+            key: Key {
+                cgroup_id: read_direct(cgroup_node, OFF_KERNFS_NODE_ID.load()),
+                net_cookie: read_direct(net, OFF_NET_NET_COOKIE.load()),
+            },
+            netns,
+            cookie,
+            sk,
+            port: read_direct(sk, OFF_SOCK_NUM.load()),
+        })
+    }
+
+    /// From the map `SOCKETS`, for kernels on which each read is a call of a helper.
+    #[inline(always)]
+    fn cached(ctx: &SkBuffContext) -> Option<Self> {
         // SAFETY: the verifier knows the context's fields; the helper takes the context.
         let (port, cookie) = unsafe {
             let common = (*ctx.skb.skb).__bindgen_anon_2.sk;
@@ -58,6 +107,11 @@ impl Socket {
         };
         (identify(ctx, &mut socket) != 0).then_some(socket)
     }
+}
+
+#[inline(always)]
+fn is_followed(socket_type: u16) -> bool {
+    matches!(socket_type, SOCK_DGRAM | SOCK_STREAM)
 }
 
 /// Fills in the owner of the socket with that cookie. The result is cached, which saves each packet six reads of kernel
@@ -84,7 +138,7 @@ fn try_identify(ctx: &SkBuffContext, socket: &mut Socket) -> Option<()> {
     let sk = read_fast::<u64>(ctx.as_ptr() as u64, OFF_SK_BUFF_SK.load())?;
     let net = read_fast::<u64>(sk, OFF_SOCK_NET.load())?;
     let kind = read_fast::<u16>(sk, OFF_SOCK_TYPE.load())?;
-    if !matches!(kind, SOCK_DGRAM | SOCK_STREAM) || !is_watched_net(net) {
+    if !is_followed(kind) || !is_watched_net(net) {
         return None;
     }
     socket.key = Key {

@@ -6,7 +6,8 @@ use aya_ebpf::{bindings::__sk_buff, programs::SkBuffContext};
 use super::{
     answers::{Answer, dns_take},
     lookups::{Query, dns_ask},
-    message::{HEADER, Header, question},
+    message::{HEADER, Header},
+    question::question,
 };
 use crate::{
     conntrack,
@@ -116,8 +117,7 @@ fn message(
     at: u32,
     is_wanted: impl Fn(&Header) -> bool,
 ) -> Option<(Header, u64)> {
-    let [high, low] = packet::load::<{ LENGTH_PREFIX as usize }>(ctx, at)?;
-    let len = u16::from_be_bytes([high, low]) as u32;
+    let len = u16::from_be(packet::load(ctx, at)?) as u32;
     carrier.message = at + LENGTH_PREFIX;
     if len >= HEADER
         && let Some(header) = Header::load(ctx, carrier)
