@@ -77,12 +77,11 @@ pub fn node(out: &mut Families, counts: &Counts, pending: u64) {
 }
 
 /// A pod's, as a client.
-pub fn pod(out: &mut Families, dns: &Counts, pod: [(&str, &str); 2]) {
-    let with = |name, value| [pod[0], pod[1], (name, value)];
+pub fn pod(out: &mut Families, dns: &Counts) {
     out.counter(
         "pod_dns_queries_total",
         "Query packets of the pod, retransmissions too.",
-        &pod,
+        &[],
         dns.queries,
     );
     let kind = Kind::dns(dns);
@@ -90,7 +89,7 @@ pub fn pod(out: &mut Families, dns: &Counts, pod: [(&str, &str); 2]) {
         out.counter(
             "pod_dns_lookups_total",
             "Lookups of the pod that ended, by outcome.",
-            &with("outcome", outcome.name()),
+            &[("outcome", outcome.name())],
             n,
         );
     }
@@ -98,7 +97,7 @@ pub fn pod(out: &mut Families, dns: &Counts, pod: [(&str, &str); 2]) {
         out.counter(
             "pod_dns_failures_total",
             "Failed lookups of the pod, by cause.",
-            &with("cause", cause.name()),
+            &[("cause", cause.name())],
             n,
         );
     }
@@ -108,7 +107,7 @@ pub fn pod(out: &mut Families, dns: &Counts, pod: [(&str, &str); 2]) {
             out.counter(
                 "pod_dns_slow_lookups_total",
                 "Lookups of the pod that succeeded slowly, by cause.",
-                &with("cause", cause.name()),
+                &[("cause", cause.name())],
                 n,
             );
         }
@@ -116,7 +115,7 @@ pub fn pod(out: &mut Families, dns: &Counts, pod: [(&str, &str); 2]) {
     out.summary(
         "pod_dns_lookup_duration_seconds",
         "From the first query to the answer, for the answered lookups of the pod.",
-        &pod,
+        &[],
         dns.duration_ns as f64 / 1e9,
         dns.answered(),
     );
@@ -143,7 +142,7 @@ pub fn pod(out: &mut Families, dns: &Counts, pod: [(&str, &str); 2]) {
         ),
     ] {
         if kind.shows(n) {
-            out.counter(name, help, &pod, n);
+            out.counter(name, help, &[], n);
         }
     }
 }

@@ -3,9 +3,8 @@
 //! The first sample of a family goes through the encoder of the format, which also writes the lines before it. Further samples
 //! look the same in both formats and are appended directly: the library's structures take ten allocations for each.
 
-use std::collections::HashMap;
-
 use anyhow::Result;
+use foldhash::HashMap;
 use prometheus::proto::{Counter, Gauge, LabelPair, Metric, MetricFamily, MetricType, Summary};
 
 use super::{openmetrics, sample, text};
@@ -30,7 +29,10 @@ fn prefix(name: &str) -> &'static str {
 
 /// Metric families in the order of their first sample, written as they come.
 pub struct Families {
-    node: String,
+    /// The labels that the next samples begin with: the node's name, then those of [`Self::with_labels`].
+    common: Vec<(&'static str, String)>,
+    /// The same as text.
+    common_text: String,
     format: Format,
     /// The text of each family so far.
     texts: Vec<String>,
@@ -42,12 +44,25 @@ impl Families {
     /// For one node.
     pub fn new(node: &str, format: Format) -> Self {
         Self {
-            node: node.to_owned(),
+            common: vec![("node", node.to_owned())],
+            common_text: sample::labels([("node", node)]),
             format,
             texts: Vec::new(),
-            index: HashMap::new(),
+            index: HashMap::default(),
             result: Ok(()),
         }
+    }
+
+    /// Each sample that `add` adds gets these labels before its own.
+    pub fn with_labels(&mut self, labels: &[(&'static str, &str)], add: impl FnOnce(&mut Self)) {
+        let (count, length) = (self.common.len(), self.common_text.len());
+        for (name, value) in labels {
+            self.common.push((name, (*value).to_owned()));
+            sample::add_label(&mut self.common_text, name, value);
+        }
+        add(self);
+        self.common.truncate(count);
+        self.common_text.truncate(length);
     }
 
     /// Adds a family of any kind, with its first sample; `fill` sets the value.
@@ -60,13 +75,9 @@ impl Families {
         fill: impl FnOnce(&mut Metric),
     ) {
         let mut metric = Metric::default();
-        metric.set_label(
-            [("node", self.node.as_str())]
-                .iter()
-                .chain(labels)
-                .map(|(name, value)| pair(name, value))
-                .collect(),
-        );
+        let common = self.common.iter().map(|(name, value)| pair(name, value));
+        let own = labels.iter().map(|(name, value)| pair(name, value));
+        metric.set_label(common.chain(own).collect());
         fill(&mut metric);
         let mut family = MetricFamily::default();
         family.set_name(format!("{}{name}", prefix(name)));
@@ -93,13 +104,11 @@ impl Families {
             return false;
         };
         for (suffix, value) in values {
-            let labels = [("node", self.node.as_str())]
-                .into_iter()
-                .chain(labels.iter().copied());
             sample::write(
                 &mut self.texts[*index],
                 &[prefix(name), name, suffix],
-                labels,
+                &self.common_text,
+                labels.iter().copied(),
                 *value,
             );
         }
@@ -172,10 +181,12 @@ mod tests {
         ) {
             let samples = |times: usize| {
                 let mut families = Families::new(&label, Format::Text);
-                let labels = [("pod", label.as_str())];
+                let labels = [("cause", label.as_str())];
                 for _ in 0..times {
-                    families.counter("lost_total", "Lost.", &labels, counted);
-                    families.gauge("age", "Age.", &labels, measured);
+                    families.with_labels(&[("pod", &label)], |families| {
+                        families.counter("lost_total", "Lost.", &labels, counted);
+                        families.gauge("age", "Age.", &[], measured);
+                    });
                     families.summary("took_seconds", "Took.", &labels, measured, counted);
                 }
                 let text = families.finish().unwrap();

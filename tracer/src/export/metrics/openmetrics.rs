@@ -90,7 +90,7 @@ fn write_sample(out: &mut String, name: [&str; 2], metric: &Metric, le: Option<f
     let labels = metric.get_label().iter();
     let labels = labels.map(|label| (label.name(), label.value()));
     let labels = labels.chain(le.as_deref().map(|bound| ("le", bound)));
-    sample::write(out, &name, labels, value);
+    sample::write(out, &name, "", labels, value);
 }
 
 #[cfg(test)]

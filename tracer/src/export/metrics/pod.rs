@@ -16,21 +16,24 @@ use crate::{
 /// Adds them.
 pub(super) fn add(out: &mut Families, owner: &Owner, figures: &Figures, agent: &AgentInfo) {
     let pod = [("namespace", owner.namespace()), ("pod", owner.pod())];
-    let with = |name, value| [pod[0], pod[1], (name, value)];
+    out.with_labels(&pod, |out| samples(out, figures, agent));
+}
+
+fn samples(out: &mut Families, figures: &Figures, agent: &AgentInfo) {
     for ((family, counts), entries) in FAMILY_NAMES.iter().zip(&figures.neigh).zip(figures.entries)
     {
-        neighbours(out, pod, family, counts, entries);
+        neighbours(out, family, counts, entries);
     }
     let dns = &figures.dns;
     if dns.queries + dns.late + dns.unmatched > 0 {
-        dns::pod(out, dns, pod);
+        dns::pod(out, dns);
     }
     if dns.received > 0 {
         for (outcome, n) in dns::served(dns) {
             out.counter(
                 "pod_dns_served_total",
                 "Queries that reached a DNS port of the pod, by how it answered.",
-                &with("outcome", outcome),
+                &[("outcome", outcome)],
                 n,
             );
         }
@@ -40,14 +43,14 @@ pub(super) fn add(out: &mut Families, owner: &Owner, figures: &Figures, agent: &
         // With 0 for a server, so that its first loss is an increase.
         for port in &agent.dns_ports {
             if !lost.contains_key(&Some(*port)) {
-                receive_drops(out, pod, &port.to_string(), 0);
+                receive_drops(out, &port.to_string(), 0);
             }
         }
     }
     for (port, n) in lost {
         match port {
-            Some(port) => receive_drops(out, pod, &port.to_string(), *n),
-            None => receive_drops(out, pod, OTHER, *n),
+            Some(port) => receive_drops(out, &port.to_string(), *n),
+            None => receive_drops(out, OTHER, *n),
         }
     }
     for (number, n) in &figures.drops {
@@ -55,33 +58,27 @@ pub(super) fn add(out: &mut Families, owner: &Owner, figures: &Figures, agent: &
             out.counter(
                 "pod_drops_total",
                 "Packets of the pod dropped for a reason that means failure, by the kernel's reason.",
-                &with("reason", reason),
+                &[("reason", reason)],
                 *n,
             );
         }
     }
-    tcp::pod(out, figures, pod);
+    tcp::pod(out, figures);
     for (signal, ratio) in ratios(figures) {
         if let Some(ratio) = ratio {
             out.gauge(
                 "pod_failure_ratio",
                 "Failures divided by attempts of the pod in the last window.",
-                &with("signal", signal),
+                &[("signal", signal)],
                 ratio,
             );
         }
     }
 }
 
-fn neighbours(
-    out: &mut Families,
-    pod: [(&str, &str); 2],
-    family: &str,
-    counts: &neigh::Counts,
-    entries: u32,
-) {
-    let family = [pod[0], pod[1], ("family", family)];
-    let with = |name, value| [family[0], family[1], family[2], (name, value)];
+fn neighbours(out: &mut Families, family: &str, counts: &neigh::Counts, entries: u32) {
+    let family = [("family", family)];
+    let with = |name, value| [family[0], (name, value)];
     if *counts != neigh::Counts::default() || entries > 0 {
         out.gauge(
             "pod_neighbour_entries",
@@ -123,11 +120,11 @@ fn neighbours(
     }
 }
 
-fn receive_drops(out: &mut Families, pod: [(&str, &str); 2], port: &str, n: u64) {
+fn receive_drops(out: &mut Families, port: &str, n: u64) {
     out.counter(
         "pod_udp_receive_drops_total",
         "Datagrams to the pod lost in a full receive buffer, by port: the node's busiest 20, else (other).",
-        &[pod[0], pod[1], ("port", port)],
+        &[("port", port)],
         n,
     );
 }

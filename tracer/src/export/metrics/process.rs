@@ -77,15 +77,23 @@ impl Figures {
     fn read(process: &Path) -> Self {
         let stat = Stat::read(process);
         let ticks = stat.field(14).zip(stat.field(15));
-        let open = fs::read_dir(process.join("fd"));
         Self {
             cpu_seconds: ticks.map(|(user, system)| (user + system) / ticks_per_second()),
-            open_fds: open.ok().map(|files| files.count() as f64),
+            open_fds: open_fds(process),
             max_fds: max_fds(process),
             virtual_bytes: stat.field(23),
             resident_bytes: resident_bytes(process),
             threads: stat.field(20),
         }
+    }
+}
+
+/// Since Linux 6.2 the folder's size is the number of its entries, which saves listing them.
+fn open_fds(process: &Path) -> Option<f64> {
+    let folder = process.join("fd");
+    match fs::metadata(&folder).ok()?.len() {
+        0 => Some(fs::read_dir(folder).ok()?.count() as f64),
+        open => Some(open as f64),
     }
 }
 

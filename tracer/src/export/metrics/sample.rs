@@ -5,37 +5,55 @@ use std::fmt::Write as _;
 /// Below this, a float holds every whole number.
 const EXACT: u64 = 1 << 53;
 
-/// Appends the line. `name`: its parts.
+/// The text of labels that many lines begin with.
+pub fn labels<'a>(labels: impl IntoIterator<Item = (&'a str, &'a str)>) -> String {
+    let mut text = String::new();
+    for (name, value) in labels {
+        add_label(&mut text, name, value);
+    }
+    text
+}
+
+/// Appends a label and the comma after it.
+pub fn add_label(out: &mut String, name: &str, value: &str) {
+    out.push_str(name);
+    out.push_str("=\"");
+    escape(out, value);
+    out.push_str("\",");
+}
+
+/// Appends the line. `name`: its parts. `common`: its first labels, from [`labels`].
 pub fn write<'a>(
     out: &mut String,
     name: &[&str],
+    common: &str,
     labels: impl Iterator<Item = (&'a str, &'a str)>,
     value: f64,
 ) {
     out.extend(name.iter().copied());
-    let mut before = '{';
+    out.push('{');
+    out.push_str(common);
     for (name, value) in labels {
-        out.push(before);
-        out.push_str(name);
-        out.push_str("=\"");
-        escape(out, value);
-        out.push('"');
-        before = ',';
+        add_label(out, name, value);
     }
-    if before == ',' {
+    // The last comma; or the brace, if there is no label.
+    if out.pop() == Some(',') {
         out.push('}');
     }
+    out.push(' ');
     let whole = value as u64;
-    // A String takes all.
-    let _ = match value {
-        f64::INFINITY => writeln!(out, " +Inf"),
-        f64::NEG_INFINITY => writeln!(out, " -Inf"),
+    match value {
+        f64::INFINITY => out.push_str("+Inf"),
+        f64::NEG_INFINITY => out.push_str("-Inf"),
         // The same digits, but quicker.
         _ if whole < EXACT && (whole as f64).to_bits() == value.to_bits() => {
-            writeln!(out, " {whole}")
+            out.push_str(itoa::Buffer::new().format(whole));
         }
-        _ => writeln!(out, " {value}"),
-    };
+        _ => {
+            let _ = write!(out, "{value}"); // a String takes all
+        }
+    }
+    out.push('\n');
 }
 
 /// Appends the text of a label's value, or of help in OpenMetrics.

@@ -43,7 +43,7 @@ pub fn node(out: &mut Families, node: &NodeFigures) {
 }
 
 /// A pod's.
-pub fn pod(out: &mut Families, figures: &Figures, pod: [(&str, &str); 2]) {
+pub fn pod(out: &mut Families, figures: &Figures) {
     let counts = &figures.tcp;
     let kind = Kind::tcp(counts);
     // The server's side of a connection makes no attempts.
@@ -52,7 +52,7 @@ pub fn pod(out: &mut Families, figures: &Figures, pod: [(&str, &str); 2]) {
             out.counter(
                 "pod_connects_total",
                 "TCP connection attempts of the pod that ended, by result.",
-                &[pod[0], pod[1], ("result", result.name())],
+                &[("result", result.name())],
                 n,
             );
         }
@@ -85,7 +85,7 @@ pub fn pod(out: &mut Families, figures: &Figures, pod: [(&str, &str); 2]) {
         ),
     ] {
         if kind.shows(n) {
-            out.counter(name, help, &pod, n);
+            out.counter(name, help, &[], n);
         }
     }
     for (destination, n) in &figures.dead_attempts {
@@ -94,7 +94,7 @@ pub fn pod(out: &mut Families, figures: &Figures, pod: [(&str, &str); 2]) {
             "pod_dead_endpoint_attempts_total",
             "Failed attempts of the pod to a destination that answers nobody: the node's busiest 100, \
              else (other).",
-            &[pod[0], pod[1], ("destination", destination)],
+            &[("destination", destination)],
             *n,
         );
     }
