@@ -4,8 +4,9 @@ use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
+use rustix::mount::{UnmountFlags, mount_bind, unmount};
 use tests::neigh::{FIRST_SILENT, burst};
-use tests::netns::Pod;
+use tests::netns::{Netns, Pod};
 use tests::wait::ensure;
 use tests::{Agent, Family, Lab, eventually};
 
@@ -29,6 +30,34 @@ fn replace(path: &Path, text: &str) {
     let new = path.with_extension("new");
     fs::write(&new, text).expect("file can be written");
     fs::rename(&new, path).expect("file can be renamed");
+}
+
+/// A mount does not change the time of the folder.
+#[test]
+fn a_name_that_is_unbound_and_bound_again_is_followed() {
+    let lab = Lab::new();
+    let cart = Netns::new("cart");
+    let agent = Agent::start(&["--pods", "local"]);
+    let named = || {
+        agent
+            .metrics()
+            .count("tracer_node_pods", &[("source", "local")])
+    };
+    let all = named();
+    let wait_for = |wanted: u64| {
+        eventually(Duration::from_secs(5), || {
+            let named = named();
+            ensure(named == wanted, || format!("{named} instead of {wanted}"))
+        });
+    };
+    // Twice: at first the folder is read anyway, because it has just changed.
+    for _ in 0..2 {
+        unmount(cart.path(), UnmountFlags::DETACH).expect("it is mounted");
+        wait_for(all - 1);
+        mount_bind(lab.hub.path(), cart.path()).expect("the file is still there");
+        wait_for(all);
+    }
+    agent.stop_cleanly();
 }
 
 #[test]

@@ -5,25 +5,32 @@ use std::{
     collections::{HashMap, HashSet},
     fs, io,
     path::{Path, PathBuf},
-    time::{Duration, Instant, SystemTime},
+    time::{Duration, Instant},
 };
 
 use anyhow::Result;
 
 use super::{
+    named::{Folder, Named},
     netns::{self, Inode, Inside},
-    owner::Owner,
     record::PodRecord,
     source::PodSource,
 };
 
 const DIRECTORY: &str = "/run/netns";
 /// The source, with what is known of each namespace.
-#[derive(Default)]
 pub struct Local {
+    folder: Folder,
     inside: HashMap<Inode, Known>,
-    folder_changed: Option<SystemTime>,
-    noticed: Option<Instant>,
+}
+
+impl Default for Local {
+    fn default() -> Self {
+        Self {
+            folder: Folder::new(Path::new(DIRECTORY)),
+            inside: HashMap::new(),
+        }
+    }
 }
 
 /// What is known of a namespace.
@@ -36,14 +43,11 @@ struct Known {
 
 /// A namespace gets its devices and addresses after its name. So it is looked into again for this long.
 const YOUNG: Duration = Duration::from_secs(5);
-/// Each look costs a thread.
+/// Each look takes about 20 system calls.
 const PAUSE: Duration = Duration::from_millis(900);
 
 /// Older namespaces whose addresses are read again at once. While packets are dropped, that is asked for five times a second.
 const IN_TURN: usize = 16;
-
-/// A name appears before the namespace is bound to it. So the folder is read again for this long after a change.
-const SETTLE: Duration = Duration::from_millis(500);
 
 impl PodSource for Local {
     fn name(&self) -> &'static str {
@@ -51,42 +55,24 @@ impl PodSource for Local {
     }
 
     fn has_changed(&mut self) -> bool {
-        let changed = fs::metadata(DIRECTORY).and_then(|m| m.modified()).ok();
-        if changed != self.folder_changed {
-            self.folder_changed = changed;
-            self.noticed = Some(Instant::now());
-        }
-        self.noticed.is_some_and(|at| at.elapsed() < SETTLE)
+        self.folder.is_changing()
     }
 
     fn pods(&mut self, addresses: bool) -> Result<Vec<PodRecord>> {
-        let mut found = Vec::new();
-        // Without the folder there are no named namespaces.
-        if let Ok(entries) = fs::read_dir(DIRECTORY) {
-            for entry in entries.flatten() {
-                let path = entry.path();
-                // One system call for a namespace that is known already.
-                let known = entry.metadata().ok().map(|file| netns::inode_of(&file));
-                let known = known.filter(|inode| self.inside.contains_key(inode));
-                if let Some(inode) = known.or_else(|| netns::inode(&path)) {
-                    let name = entry.file_name().to_string_lossy().into_owned();
-                    found.push((name, path, inode));
-                }
-            }
-        }
-        self.learn(&found, addresses, netns::look_inside);
+        let found = self.folder.list(|inode| self.inside.contains_key(inode));
+        self.learn(&found, addresses, netns::look_inside_each);
         Ok(found
-            .into_iter()
-            .map(|(name, _, inode)| {
-                let known = self.inside.get(&inode);
+            .iter()
+            .map(|named| {
+                let known = self.inside.get(&named.inode);
                 let inside = known.and_then(|known| known.inside.clone());
                 let inside = inside.unwrap_or_default();
                 PodRecord {
                     net_cookie: inside.cookie,
-                    netns: u32::try_from(inode.0).ok(),
+                    netns: u32::try_from(named.inode.0).ok(),
                     addresses: inside.addresses,
-                    provisional: is_from_runtime(&name),
-                    ..PodRecord::of(Owner::network_namespace(&name))
+                    provisional: is_from_runtime(named.owner.pod()),
+                    ..PodRecord::of(named.owner.clone())
                 }
             })
             .collect())
@@ -119,35 +105,39 @@ impl Local {
     /// Looks into the namespaces that are new or young; if `addresses` are wanted, also into the next [`IN_TURN`] of the others.
     fn learn(
         &mut self,
-        found: &[(String, PathBuf, Inode)],
+        found: &[Named],
         addresses: bool,
-        look_inside: impl Fn(&Path) -> io::Result<Inside>,
+        look_inside: impl FnOnce(&[&Path]) -> Vec<io::Result<Inside>>,
     ) {
-        let present: HashSet<&Inode> = found.iter().map(|(_, _, inode)| inode).collect();
+        let present: HashSet<&Inode> = found.iter().map(|named| &named.inode).collect();
         self.inside.retain(|inode, _| present.contains(inode));
         let due = if addresses {
             self.next_in_turn()
         } else {
             Vec::new()
         };
-        for (_, path, inode) in found {
-            let known = self.inside.get(inode);
-            let wanted = known.is_none_or(|known| {
-                let is_young = known.noticed.elapsed() < YOUNG
-                    && (addresses || known.looked.elapsed() >= PAUSE);
+        let now = Instant::now();
+        let is_wanted = |named: &&Named| {
+            self.inside.get(&named.inode).is_none_or(|known| {
+                let is_young =
+                    now - known.noticed < YOUNG && (addresses || now - known.looked >= PAUSE);
                 // Without the right to enter it now, this process will not have it later.
-                known.inside.is_some() && (is_young || due.contains(inode))
-            });
-            if !wanted {
-                continue;
-            }
-            let inside = match look_inside(path) {
+                known.inside.is_some() && (is_young || due.contains(&named.inode))
+            })
+        };
+        let wanted: Vec<&Named> = found.iter().filter(is_wanted).collect();
+        if wanted.is_empty() {
+            return;
+        }
+        let paths: Vec<&Path> = wanted.iter().map(|named| &*named.path).collect();
+        for (Named { path, inode, .. }, inside) in wanted.into_iter().zip(look_inside(&paths)) {
+            let inside = match inside {
                 Ok(inside) => Some(inside),
                 Err(why) if why.kind() == io::ErrorKind::PermissionDenied => None,
                 Err(_) => continue,
             };
             let looked = Instant::now();
-            let noticed = known.map_or(looked, |known| known.noticed);
+            let noticed = self.inside.get(inode).map_or(looked, |known| known.noticed);
             // If the inode is still the same, the answer did not come from a successor.
             if netns::inode(path) == Some(*inode) {
                 let known = Known {
@@ -184,8 +174,14 @@ mod tests {
     use std::cell::{Cell, RefCell};
 
     use super::*;
+    use crate::pods::Owner;
 
     const OWN: &str = "/proc/thread-self/ns/net";
+
+    fn named(path: PathBuf, inode: Inode) -> Named {
+        let owner = Owner::network_namespace("cart");
+        Named { owner, path, inode }
+    }
 
     #[test]
     fn without_the_right_to_enter_it_a_namespace_is_asked_once() {
@@ -193,13 +189,13 @@ mod tests {
         // Unless somebody holds it, the kernel makes the inode anew, with another time.
         let _held = fs::File::open(&path).unwrap();
         let inode = netns::inode(&path).unwrap();
-        let found = [("cart".to_owned(), path, inode)];
+        let found = [named(path, inode)];
         let mut local = Local::default();
         let asked = Cell::new(0);
         let mut learn = |addresses, answer: Result<Inside, io::ErrorKind>| {
             local.learn(&found, addresses, |_| {
                 asked.set(asked.get() + 1);
-                answer.clone().map_err(io::Error::from)
+                vec![answer.clone().map_err(io::Error::from)]
             });
             asked.get()
         };
@@ -209,9 +205,9 @@ mod tests {
         assert_eq!(learn(false, Ok(Inside::default())), 2);
         assert_eq!(learn(true, Ok(Inside::default())), 2);
         // Its name may be another's by now.
-        local.learn(&[], false, |_| Ok(Inside::default()));
+        local.learn(&[], false, |_| vec![Ok(Inside::default())]);
         assert!(local.inside.is_empty());
-        local.learn(&found, false, |_| Ok(Inside::default()));
+        local.learn(&found, false, |_| vec![Ok(Inside::default())]);
         assert!(local.inside[&inode].inside.is_some());
     }
 
@@ -220,13 +216,13 @@ mod tests {
         let path = PathBuf::from(OWN);
         let _held = fs::File::open(&path).unwrap();
         let inode = netns::inode(&path).unwrap();
-        let found = [("cart".to_owned(), path, inode)];
+        let found = [named(path, inode)];
         let mut local = Local::default();
         let asked = Cell::new(0);
         let learn = |local: &mut Local| {
             local.learn(&found, false, |_| {
                 asked.set(asked.get() + 1);
-                Ok(Inside::default())
+                vec![Ok(Inside::default())]
             });
             asked.get()
         };
@@ -253,14 +249,14 @@ mod tests {
                 looked: old + Duration::from_millis(100 - n),
             };
             local.inside.insert((n, 0, 0), known);
-            found.push((String::new(), PathBuf::from(n.to_string()), (n, 0, 0)));
+            found.push(named(PathBuf::from(n.to_string()), (n, 0, 0)));
         }
         let asked = RefCell::new(Vec::new());
-        local.learn(&found, true, |path| {
-            asked.borrow_mut().push(path.to_owned());
-            Ok(Inside::default())
+        local.learn(&found, true, |paths| {
+            asked.replace(paths.iter().copied().map(Path::to_owned).collect());
+            Vec::new()
         });
-        let longest = found[100 - IN_TURN..].iter().map(|(_, path, _)| path);
+        let longest = found[100 - IN_TURN..].iter().map(|named| &named.path);
         assert!(asked.borrow().iter().eq(longest), "{asked:?}");
     }
 

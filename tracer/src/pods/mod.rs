@@ -10,6 +10,7 @@ mod join;
 pub mod kubernetes;
 mod leases;
 pub mod local;
+mod named;
 mod namespaces;
 mod netns;
 pub mod node_addresses;

@@ -4,7 +4,8 @@ use std::{
     fs, io,
     net::IpAddr,
     os::{fd::AsFd as _, unix::fs::MetadataExt as _},
-    path::{Path, PathBuf},
+    path::Path,
+    thread,
 };
 
 use nix::{ifaddrs::getifaddrs, sys::socket::SockaddrStorage};
@@ -47,42 +48,61 @@ pub(super) fn inode_of(file: &fs::Metadata) -> Inode {
 
 /// Reads the cookie and the addresses of the namespace at `path`, from inside. Fails as [`run_inside`].
 pub(super) fn look_inside(path: &Path) -> io::Result<Inside> {
-    run_inside(path, || {
-        let socket = rustix::net::socket(AddressFamily::UNIX, SocketType::DGRAM, None)?;
-        let addresses = getifaddrs().map_or_else(
-            |_| Vec::new(),
-            |interfaces| {
-                interfaces
-                    .filter_map(|interface| interface.address)
-                    .filter_map(|address| routable(&address))
-                    .collect()
-            },
-        );
-        Ok(Inside {
-            cookie: sys::netns_cookie(&socket).ok(),
-            addresses,
-        })
+    run_inside(path, look_around)
+}
+
+/// The same for several namespaces, with one thread for all. Empty if no thread can be created now.
+pub(super) fn look_inside_each(paths: &[&Path]) -> Vec<io::Result<Inside>> {
+    let look = |path: &&Path| enter(path).and_then(|()| look_around());
+    on_new_thread(|| Ok(paths.iter().map(look).collect())).unwrap_or_default()
+}
+
+/// Reads the cookie and the addresses of this thread's namespace.
+fn look_around() -> io::Result<Inside> {
+    let socket = rustix::net::socket(AddressFamily::UNIX, SocketType::DGRAM, None)?;
+    let addresses = getifaddrs().map_or_else(
+        |_| Vec::new(),
+        |interfaces| {
+            interfaces
+                .filter_map(|interface| interface.address)
+                .filter_map(|address| routable(&address))
+                .collect()
+        },
+    );
+    Ok(Inside {
+        cookie: sys::netns_cookie(&socket).ok(),
+        addresses,
     })
 }
 
 /// Does something in the network namespace at `path`. Fails with [`io::ErrorKind::PermissionDenied`] without
-/// CAP_SYS_ADMIN. Uses a new thread, because a thread cannot leave a namespace that it has entered by name.
-pub fn run_inside<T: Send + 'static>(
+/// CAP_SYS_ADMIN.
+pub fn run_inside<T: Send>(
     path: &Path,
-    work: impl FnOnce() -> io::Result<T> + Send + 'static,
+    work: impl FnOnce() -> io::Result<T> + Send,
 ) -> io::Result<T> {
-    let path: PathBuf = path.to_owned();
-    // If no thread can be created now, the caller tries this namespace again.
-    let thread = std::thread::Builder::new().spawn(move || -> io::Result<T> {
-        let namespace = open(&path, OFlags::RDONLY | OFlags::CLOEXEC, Mode::empty())?;
-        if fstatfs(&namespace)?.f_type as u64 != NSFS_MAGIC {
-            return Err(io::ErrorKind::NotFound.into());
-        }
-        move_into_link_name_space(namespace.as_fd(), Some(LinkNameSpaceType::Network))?;
-        work()
-    })?;
-    let panicked = |_| io::Error::other("it panicked");
-    thread.join().map_err(panicked)?
+    on_new_thread(|| enter(path).and_then(|()| work()))
+}
+
+/// For work that calls [`enter`], so that none of the agent's own threads is ever in a pod's namespace. If no thread can be
+/// created now, the caller tries again later.
+fn on_new_thread<T: Send>(work: impl FnOnce() -> io::Result<T> + Send) -> io::Result<T> {
+    thread::scope(|scope| {
+        let thread = thread::Builder::new().spawn_scoped(scope, work)?;
+        thread.join().map_err(|_| io::Error::other("it panicked"))?
+    })
+}
+
+/// Moves this thread into the namespace at `path`.
+fn enter(path: &Path) -> io::Result<()> {
+    let namespace = open(path, OFlags::RDONLY | OFlags::CLOEXEC, Mode::empty())?;
+    if fstatfs(&namespace)?.f_type as u64 != NSFS_MAGIC {
+        return Err(io::ErrorKind::NotFound.into());
+    }
+    Ok(move_into_link_name_space(
+        namespace.as_fd(),
+        Some(LinkNameSpaceType::Network),
+    )?)
 }
 
 /// The address, if it means something outside of its namespace: loopback and link-local addresses do not.

@@ -137,8 +137,9 @@ impl PodSource for Cri {
     }
 
     fn is_idle(&self) -> bool {
-        let is_idle = |state: &&RuntimeState| state.answered.is_none() && state.outcome.is_idle();
-        !self.endpoint.wanted && self.with_states(|states| states.iter().all(is_idle))
+        let mut states = self.runtimes.iter().map(|runtime| runtime.state());
+        !self.endpoint.wanted
+            && states.all(|state| state.answered.is_none() && state.outcome.is_idle())
     }
 }
 
