@@ -289,15 +289,19 @@ impl<K: Copy + Eq + Hash, C: Additive> Ledger<K, C> {
         self.decisions
     }
 
+    /// The parts of the owners' figures. An owner may have several.
+    pub fn shares(&self) -> impl Iterator<Item = (&Arc<Owner>, C)> {
+        let attributed = self.attributed.all.iter();
+        let keys = self.keys.values();
+        let of_keys = keys.filter_map(|entry| Some((entry.owner.as_ref()?, entry.share())));
+        attributed.map(|(owner, all)| (owner, *all)).chain(of_keys)
+    }
+
     /// Figures by owner.
     pub fn totals(&self) -> HashMap<Arc<Owner>, C> {
-        let mut totals = self.attributed.all.clone();
-        totals.reserve(self.keys.len());
-        for entry in self.keys.values() {
-            if let Some(owner) = &entry.owner {
-                let share = entry.share();
-                totals.entry(owner.clone()).or_default().plus(&share);
-            }
+        let mut totals: HashMap<Arc<Owner>, C> = HashMap::new();
+        for (owner, share) in self.shares() {
+            totals.entry(owner.clone()).or_default().plus(&share);
         }
         totals
     }

@@ -19,6 +19,7 @@ pub mod window;
 
 use std::{
     collections::{HashMap, HashSet},
+    hash::Hash,
     sync::Arc,
     time::{Duration, Instant},
 };
@@ -307,17 +308,10 @@ impl Aggregate {
             .note((second, span), &mut node.total, &grown);
         node.dead_endpoints = self.dead.endpoints();
 
-        // The rest keys always exist. They are shown once something was counted under them.
-        for (owner, counts) in self.neigh.totals() {
-            if counts != NeighCounts::default() {
-                node.owners.entry(owner).or_default().neigh = counts;
-            }
-        }
-        for (owner, counts) in self.forwarded.totals() {
-            if counts != NeighCounts::default() {
-                node.owners.entry(owner).or_default().neigh.plus(&counts);
-            }
-        }
+        add_shares(&mut node, &self.neigh, |figures| &mut figures.neigh);
+        add_shares(&mut node, &self.forwarded, |figures| &mut figures.neigh);
+        add_shares(&mut node, &self.dns, |figures| &mut figures.dns);
+        add_shares(&mut node, &self.tcp, |figures| &mut figures.tcp);
         for (key, value) in &reading.neigh {
             let Some(family) = family_index(key.family as u16) else {
                 continue;
@@ -328,16 +322,6 @@ impl Aggregate {
                 && let Some(owner) = self.neigh.owner(&key.net_cookie)
             {
                 node.owners.entry(owner.clone()).or_default().entries[family] += value.live;
-            }
-        }
-        for (owner, counts) in self.dns.totals() {
-            if counts != dns::Counts::default() {
-                node.owners.entry(owner).or_default().dns = counts;
-            }
-        }
-        for (owner, counts) in self.tcp.totals() {
-            if counts != tcp::Counts::default() {
-                node.owners.entry(owner).or_default().tcp = counts;
             }
         }
         for (owner, ports) in self.ports.all() {
@@ -414,6 +398,18 @@ impl Aggregate {
             }
         }
         self.reasons.add_up(second);
+    }
+}
+
+/// Adds a ledger's counts to that part of their owners' figures.
+fn add_shares<K: Copy + Eq + Hash, C: Additive>(
+    node: &mut NodeFigures,
+    ledger: &Ledger<K, C>,
+    part: impl Fn(&mut Figures) -> &mut C,
+) {
+    // The rest keys always exist. They are shown once something was counted under them.
+    for (owner, share) in ledger.shares().filter(|(_, share)| *share != C::default()) {
+        part(node.owners.entry(owner.clone()).or_default()).plus(&share);
     }
 }
 

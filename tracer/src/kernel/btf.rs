@@ -95,11 +95,6 @@ impl Btf {
             })
     }
 
-    /// True if there is a function of that name that a program can attach to.
-    pub fn has_function(&self, name: &str) -> bool {
-        self.function_id(name).is_some()
-    }
-
     /// The id of a function.
     pub fn function_id(&self, name: &str) -> Option<u32> {
         let mut named = self.named(name);

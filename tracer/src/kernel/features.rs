@@ -1,7 +1,10 @@
 //! What the running kernel has for the programs, besides fields: tracepoints, BPF helpers, functions
 //! to attach to. All by its BTF, never by its version: distributions carry much of newer kernels.
 
-use std::{collections::BTreeSet, fs};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fs,
+};
 
 use tracer_common::programs::Attachment;
 pub use tracer_common::programs::PROGRAMS;
@@ -57,7 +60,8 @@ pub struct Features {
     types: BTreeSet<&'static str>,
     tracepoints: BTreeSet<&'static str>,
     helpers: BTreeSet<String>,
-    functions: BTreeSet<&'static str>,
+    /// With their ids in the kernel's BTF.
+    functions: BTreeMap<&'static str, u32>,
 }
 
 impl Features {
@@ -92,8 +96,7 @@ impl Features {
                 .collect(),
             functions: FUNCTIONS
                 .iter()
-                .filter(|name| btf.has_function(name))
-                .copied()
+                .filter_map(|name| Some((*name, btf.function_id(name)?)))
                 .collect(),
         }
     }
@@ -175,12 +178,17 @@ impl Features {
 
     /// The functions to attach to that are known, by name.
     pub fn functions(&self) -> impl Iterator<Item = &'static str> {
-        self.functions.iter().copied()
+        self.functions.keys().copied()
+    }
+
+    /// The id of such a function in the kernel's BTF.
+    pub fn function_id(&self, name: &str) -> Option<u32> {
+        self.functions.get(name).copied()
     }
 
     /// True if there is a function of that name to attach to. Only those of [`FUNCTIONS`] are known.
     pub fn has_function(&self, name: &str) -> bool {
-        self.functions.contains(name)
+        self.functions.contains_key(name)
     }
 }
 

@@ -5,10 +5,7 @@ use std::{
     borrow::Cow,
     collections::HashMap,
     fs,
-    os::{
-        fd::{AsFd as _, AsRawFd as _},
-        unix::fs::MetadataExt as _,
-    },
+    os::{fd::AsFd as _, unix::fs::MetadataExt as _},
 };
 
 use anyhow::{Context as _, Result, anyhow};
@@ -37,7 +34,7 @@ use super::{
     reasons::Reasons,
     refusal,
     state::{Pins, StateDir},
-    test_settings,
+    sys, test_settings,
 };
 use expected::{no_sends, plan, why_no_sends};
 use globals::{Globals, why_no_collections};
@@ -90,6 +87,8 @@ impl Loaded {
             return Err(obstacle::error(obstacle, why));
         }
         let declared = object_maps::declared()?;
+        // Before the wait for the functions: a new loader parses the kernel's BTF, which takes as long.
+        let mut first_loader = Some(loader());
         let functions = functions.ranges();
         let no_collections = why_no_collections(&functions);
         let explained = |error| {
@@ -123,13 +122,11 @@ impl Loaded {
             });
             (hook, plan)
         });
-        let verified = |cast: Option<Cast>| -> Result<(Self, Maps, u64)> {
-            let mut loader = EbpfLoader::new();
+        let mut verified = |cast: Option<Cast>| -> Result<(Self, Maps, u64)> {
+            let mut loader = first_loader.take().unwrap_or_else(loader);
             for (name, map) in &declared {
                 loader.map_max_entries(name, map.max_entries());
             }
-            // No program needs the kernel's BTF at load: the offsets are in the globals.
-            loader.btf(None).verifier_log_level(VerifierLogLevel::STATS);
             if let Some(state) = &state {
                 for name in declared.keys() {
                     loader.map_pin_path(name, state.maps().join(name));
@@ -208,7 +205,7 @@ impl Loaded {
             let pins = self.pins.as_ref();
             !pins.is_some_and(|pins| pins.program(name).exists())
         });
-        self.verdicts = verify::all(&mut self.ebpf, &names);
+        self.verdicts = verify::all(&mut self.ebpf, &names, &offsets.features);
     }
 
     /// Why the kernel has refused a program, if it has. Not of those at the ends of sends, which many kernels refuse.
@@ -345,7 +342,7 @@ impl Loaded {
     }
 
     /// Runs that the kernel skipped because the program was at work on that CPU already, by hook.
-    /// The kernel shows them since 5.12, in the program's fdinfo.
+    /// The kernel shows them since 5.12.
     pub fn misses(&self) -> Vec<(Hook, u64)> {
         Hook::ALL
             .into_iter()
@@ -362,20 +359,16 @@ impl Loaded {
     }
 
     fn program_misses(&self, name: &str) -> Option<u64> {
-        let fd = match self.ebpf.program(name)? {
-            Program::RawTracePoint(p) => p.fd().ok()?.as_fd().as_raw_fd(),
-            Program::CgroupSkb(p) => p.fd().ok()?.as_fd().as_raw_fd(),
-            Program::FExit(p) => p.fd().ok()?.as_fd().as_raw_fd(),
-            _ => return None,
-        };
-        std::fs::read_to_string(format!("/proc/self/fdinfo/{fd}"))
-            .ok()?
-            .lines()
-            .find_map(|line| line.strip_prefix("recursion_misses:"))?
-            .trim()
-            .parse()
-            .ok()
+        let fd = self.ebpf.program(name)?.fd().ok()?;
+        sys::recursion_misses(fd.as_fd()).ok()
     }
+}
+
+fn loader<'a>() -> EbpfLoader<'a> {
+    let mut loader = EbpfLoader::new();
+    // No program needs the kernel's BTF at load: the offsets are in the globals.
+    loader.btf(None).verifier_log_level(VerifierLogLevel::STATS);
+    loader
 }
 
 /// The eBPF object, adapted to this kernel.

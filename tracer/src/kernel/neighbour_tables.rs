@@ -3,12 +3,12 @@
 //! need no capability. The number of entries here includes those that do not count against the limit, so the program
 //! `tables` reads `gc_entries` from the kernel's memory.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
 use netlink_packet_core::{NLM_F_DUMP, NLM_F_REQUEST, NetlinkMessage, NetlinkPayload};
 use netlink_packet_route::{
-    RouteNetlinkMessage,
+    AddressFamily, RouteNetlinkMessage,
     neighbour_table::{NeighbourTableAttribute, NeighbourTableMessage},
 };
 use netlink_sys::{Socket, SocketAddr, protocols::NETLINK_ROUTE};
@@ -26,16 +26,15 @@ pub struct NeighbourTable {
     pub gc_periodic: u64,
 }
 
-/// The kernel's names of the tables, in the order of `tracer_common::family_index`.
-const NAMES: [&str; 2] = ["arp_cache", "ndisc_cache"];
-
 /// The IPv4 and the IPv6 table; `None` where the kernel has none.
 pub fn read() -> Result<[Option<NeighbourTable>; 2]> {
-    let mut tables = dump().context("cannot read the neighbour tables by netlink")?;
-    Ok(NAMES.map(|name| tables.remove(name)))
+    let table = |family| table(family).context("cannot read the neighbour tables by netlink");
+    Ok([table(AddressFamily::Inet)?, table(AddressFamily::Inet6)?])
 }
 
-fn dump() -> Result<BTreeMap<String, NeighbourTable>> {
+/// The first message of a family's dump has the figures. One for each device follows, which is hundreds on a node: these
+/// are not read.
+fn table(family: AddressFamily) -> Result<Option<NeighbourTable>> {
     let mut socket = Socket::new(NETLINK_ROUTE)?;
     socket.bind_auto()?;
     socket.connect(&SocketAddr::new(0, 0))?;
@@ -44,44 +43,30 @@ fn dump() -> Result<BTreeMap<String, NeighbourTable>> {
         rustix::net::sockopt::Timeout::Recv,
         Some(Duration::from_secs(2)),
     )?;
-    let mut request = NetlinkMessage::from(RouteNetlinkMessage::GetNeighbourTable(
-        NeighbourTableMessage::default(),
-    ));
+    let mut wanted = NeighbourTableMessage::default();
+    wanted.header.family = family;
+    let mut request = NetlinkMessage::from(RouteNetlinkMessage::GetNeighbourTable(wanted));
     request.header.flags = NLM_F_REQUEST | NLM_F_DUMP;
     request.finalize();
     let mut buffer = vec![0; request.header.length as usize];
     request.serialize(&mut buffer);
     socket.send(&buffer, 0)?;
 
-    let mut tables = BTreeMap::new();
-    loop {
-        let (datagram, _) = socket.recv_from_full()?;
-        let mut rest = &datagram[..];
-        while !rest.is_empty() {
-            let message = NetlinkMessage::<RouteNetlinkMessage>::deserialize(rest)?;
-            let length = (message.header.length as usize).next_multiple_of(4);
-            match message.payload {
-                NetlinkPayload::Done(_) => return Ok(tables),
-                NetlinkPayload::Error(error) => bail!("the kernel returned {error}"),
-                NetlinkPayload::InnerMessage(RouteNetlinkMessage::NewNeighbourTable(table)) => {
-                    collect(&table, &mut tables);
-                }
-                _ => {}
-            }
-            rest = rest.get(length..).unwrap_or_default();
+    let (datagram, _) = socket.recv_from_full()?;
+    match NetlinkMessage::<RouteNetlinkMessage>::deserialize(&datagram)?.payload {
+        NetlinkPayload::InnerMessage(RouteNetlinkMessage::NewNeighbourTable(table)) => {
+            Ok(figures(&table))
         }
+        NetlinkPayload::Error(error) => bail!("the kernel returned {error}"),
+        _ => Ok(None),
     }
 }
 
-/// A dump holds one message with the figures for each table, and one for each device with
-/// parameters only.
-fn collect(message: &NeighbourTableMessage, tables: &mut BTreeMap<String, NeighbourTable>) {
-    let mut name = None;
+fn figures(message: &NeighbourTableMessage) -> Option<NeighbourTable> {
     let mut table = NeighbourTable::default();
     let mut has_figures = false;
     for attribute in &message.attributes {
         match attribute {
-            NeighbourTableAttribute::Name(n) => name = Some(n.clone()),
             NeighbourTableAttribute::Threshold1(n) => table.limits[0] = *n,
             NeighbourTableAttribute::Threshold2(n) => table.limits[1] = *n,
             NeighbourTableAttribute::Threshold3(n) => table.limits[2] = *n,
@@ -94,9 +79,7 @@ fn collect(message: &NeighbourTableMessage, tables: &mut BTreeMap<String, Neighb
             _ => {}
         }
     }
-    if let (Some(name), true) = (name, has_figures) {
-        tables.insert(name, table);
-    }
+    has_figures.then_some(table)
 }
 
 #[cfg(test)]

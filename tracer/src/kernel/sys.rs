@@ -14,6 +14,7 @@ use aya::{
     maps::{HashMap, IterableMap as _, MapData, MapError, MapType, PerCpuArray, RingBuf},
     util::nr_cpus,
 };
+use aya_obj::generated::bpf_prog_info;
 use tokio::io::{Interest, unix::AsyncFd};
 
 /// `SO_NETNS_COOKIE` (5.14, include/uapi/asm-generic/socket.h).
@@ -248,6 +249,39 @@ pub fn load_program(instructions: &[u64]) -> io::Result<OwnedFd> {
     }
     // SAFETY: the kernel has just made it, for us alone.
     Ok(unsafe { OwnedFd::from_raw_fd(fd as i32) })
+}
+
+/// Runs of a program that the kernel skipped, because the program was already running on that CPU. 0 before Linux 5.12.
+pub fn recursion_misses(program: BorrowedFd<'_>) -> io::Result<u64> {
+    /// The part of `union bpf_attr` for `BPF_OBJ_GET_INFO_BY_FD`.
+    #[repr(C)]
+    struct Request {
+        fd: u32,
+        len: u32,
+        info: u64,
+    }
+    /// include/uapi/linux/bpf.h
+    const BPF_OBJ_GET_INFO_BY_FD: u32 = 15;
+    // SAFETY: it consists of numbers.
+    let mut info: bpf_prog_info = unsafe { std::mem::zeroed() };
+    let mut request = Request {
+        fd: program.as_raw_fd().cast_unsigned(),
+        len: size_of::<bpf_prog_info>() as u32,
+        info: &raw mut info as u64,
+    };
+    // SAFETY: the kernel writes to `request` and at most `len` bytes of `info`, which names no further buffers.
+    let ret = unsafe {
+        libc::syscall(
+            libc::SYS_bpf,
+            BPF_OBJ_GET_INFO_BY_FD,
+            &raw mut request,
+            size_of::<Request>(),
+        )
+    };
+    if ret != 0 {
+        return Err(io::Error::last_os_error());
+    }
+    Ok(info.recursion_misses)
 }
 
 /// Programs attached directly to a cgroup, at one place.

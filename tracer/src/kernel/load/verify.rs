@@ -12,42 +12,59 @@ use std::{
 use anyhow::{Context as _, Result, anyhow};
 use aya::{
     Btf, Ebpf,
-    programs::{Program, ProgramError},
+    programs::{FExit, Program, ProgramError},
 };
+use aya_obj::btf::{BtfType, Func, FuncLinkage, Ptr};
 
-use crate::kernel::{mechanisms::sends, obstacle, refusal};
+use crate::kernel::{features::Features, mechanisms::sends, obstacle, refusal};
 
 /// At most so many processors of a node are used.
 const THREADS: usize = 4;
 
-/// These take the verifier longest. They come first, so that all threads end at about the same time.
-const SLOWEST: [&str; 3] = ["dns_egress", "dns_ingress", "kfree_skb"];
+/// These take the verifier longest, the last one most. They come first, so that all threads end at about the same time.
+const SLOWEST: [&str; 8] = [
+    "tcp_state_again",
+    "tcp_state",
+    "count_drops",
+    "udpv6_sent",
+    "udp_sent",
+    "dns_ingress",
+    "dns_egress",
+    "kfree_skb",
+];
 
 /// Results of the verifier, by program.
 pub(super) type Verdicts = HashMap<String, Result<()>>;
 
 /// Loads the programs of those names.
-pub(super) fn all(ebpf: &mut Ebpf, names: &[&str]) -> Verdicts {
+pub(super) fn all(ebpf: &mut Ebpf, names: &[&str], features: &Features) -> Verdicts {
     let of_name = |(name, _): &(&str, &mut Program)| names.contains(name);
-    let programs = ebpf.programs_mut().filter(of_name);
-    let (sends, mut others): (Vec<_>, Vec<_>) =
-        programs.partition(|(_, program)| matches!(program, Program::FExit(_)));
+    let mut programs: Vec<_> = ebpf.programs_mut().filter(of_name).collect();
     // They are taken from the end.
-    others.sort_by_key(|(name, _)| SLOWEST.contains(name));
-    let others = Mutex::new(others);
-    let next = || others.lock().unwrap_or_else(PoisonError::into_inner).pop();
+    programs.sort_by_key(|(name, _)| SLOWEST.iter().position(|slow| slow == name));
+    let programs = Mutex::new(programs);
+    let next = || {
+        programs
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .pop()
+    };
     let rest = || {
-        std::iter::from_fn(next)
-            .map(|(name, program)| (name.to_owned(), load(name, program)))
-            .collect::<Verdicts>()
+        let verdict = |(name, program): (&str, &mut Program)| {
+            let verdict = match program {
+                Program::FExit(program) => load_send(name, program, features),
+                other => load(name, other),
+            };
+            (name.to_owned(), verdict)
+        };
+        std::iter::from_fn(next).map(verdict).collect::<Verdicts>()
     };
     let threads = thread::available_parallelism().map_or(1, usize::from);
     thread::scope(|scope| {
         let beside: Vec<_> = (1..threads.min(THREADS))
             .filter_map(|_| thread::Builder::new().spawn_scoped(scope, rest).ok())
             .collect();
-        let mut verdicts = of_sends(sends);
-        verdicts.extend(rest());
+        let mut verdicts = rest();
         for thread in beside {
             // What is missing then is loaded again, by itself.
             verdicts.extend(thread.join().unwrap_or_default());
@@ -56,28 +73,27 @@ pub(super) fn all(ebpf: &mut Ebpf, names: &[&str]) -> Verdicts {
     })
 }
 
-/// Those that are bound to functions of the kernel take the ids that its types have.
-fn of_sends(programs: Vec<(&str, &mut Program)>) -> Verdicts {
-    if programs.is_empty() {
-        return Verdicts::new();
+/// Loads a program that is bound to a function of the kernel.
+fn load_send(name: &str, program: &mut FExit, features: &Features) -> Result<()> {
+    let function = sends().find(|(program, _)| *program == name);
+    let (_, function) = function.with_context(|| format!("{name} has no function"))?;
+    let id = features.function_id(function);
+    let id = id.with_context(|| format!("this kernel has no function {function}"))?;
+    let result = program.load(function, &only_function(function, id));
+    result.map_err(|error| explain(name, error))
+}
+
+/// Type information with nothing but this function under this id. The library wants the kernel's only to look up the id,
+/// and parsing that takes a tenth of an agent's start.
+fn only_function(name: &str, id: u32) -> Btf {
+    let mut btf = Btf::new();
+    let function = Func::new(btf.add_string(name), 0, FuncLinkage::Global);
+    // Ids count up from 1.
+    for _ in 1..id {
+        btf.add_type(BtfType::Ptr(Ptr::new(0, 0)));
     }
-    // The library's own form, read for this and dropped at once.
-    let btf = Btf::from_sys_fs();
-    let load = |name: &str, program: &mut Program| {
-        let btf = btf.as_ref().map_err(|error| anyhow!("{error}"));
-        let btf = btf.context("cannot read the kernel's BTF")?;
-        let Program::FExit(program) = program else {
-            return Err(anyhow!("{name} is no fexit program"));
-        };
-        let function = sends().find(|(program, _)| *program == name);
-        let (_, function) = function.with_context(|| format!("{name} has no function"))?;
-        let result = program.load(function, btf);
-        result.map_err(|error| explain(name, error))
-    };
-    programs
-        .into_iter()
-        .map(|(name, program)| (name.to_owned(), load(name, program)))
-        .collect()
+    btf.add_type(BtfType::Func(function));
+    btf
 }
 
 /// Loads one.
@@ -137,4 +153,26 @@ fn write_private(path: &Path, text: &str) -> io::Result<()> {
         .create_new(true)
         .open(path)?
         .write_all(text.as_bytes())
+}
+
+#[cfg(test)]
+mod tests {
+    use aya_obj::btf::BtfKind;
+
+    use super::*;
+    use crate::kernel::btf::{self, VMLINUX};
+
+    #[test]
+    fn the_library_finds_the_id_that_it_finds_in_the_kernels_types() {
+        let Ok(kernel) = Btf::from_sys_fs() else {
+            return;
+        };
+        let features = Features::resolve(&btf::Btf::open(VMLINUX).unwrap());
+        for (_, function) in sends() {
+            let find = |btf: &Btf| btf.id_by_type_name_kind(function, BtfKind::Func).ok();
+            let id = features.function_id(function);
+            let found = id.and_then(|id| find(&only_function(function, id)));
+            assert_eq!(found, find(&kernel), "{function}");
+        }
+    }
 }
