@@ -3,6 +3,7 @@
 pub mod dnsperf;
 pub mod growth;
 pub mod hooks;
+pub mod side;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::os::fd::OwnedFd;
@@ -40,6 +41,9 @@ pub struct Spread {
     pub lowest: f64,
     /// The greatest.
     pub highest: f64,
+    /// The true median is between these two with a probability of 95 %. With fewer than 9 figures they are the lowest
+    /// and the highest, and with fewer than 6 the probability is less.
+    pub confidence: [f64; 2],
 }
 
 impl Spread {
@@ -49,7 +53,9 @@ impl Spread {
         figures.sort_by(f64::total_cmp);
         let middle = figures.len() / 2;
         let upper = *figures.get(middle)?;
+        let outside = outside_confidence(figures.len());
         Some(Self {
+            confidence: [figures[outside], figures[figures.len() - 1 - outside]],
             median: if figures.len().is_multiple_of(2) {
                 f64::midpoint(figures[middle - 1], upper)
             } else {
@@ -58,6 +64,23 @@ impl Spread {
             lowest: *figures.first()?,
             highest: *figures.last()?,
         })
+    }
+}
+
+/// How many of so many sorted figures are below the confidence interval of their median, and as many above it. Each figure
+/// is below the true median as often as a coin shows heads.
+fn outside_confidence(figures: usize) -> usize {
+    // The probability that exactly `outside` figures are below it, and that at most so many are.
+    let mut exactly = 0.5_f64.powi(figures as i32);
+    let mut at_most = exactly;
+    let mut outside = 0;
+    loop {
+        exactly *= (figures - outside) as f64 / (outside + 1) as f64;
+        at_most += exactly;
+        if at_most > 0.025 || exactly == 0.0 {
+            return outside;
+        }
+        outside += 1;
     }
 }
 
@@ -175,5 +198,25 @@ impl Cost {
         let ran = samples.iter().filter(|(runs, _)| *runs > 0);
         let ns = Spread::of(ran.map(|(runs, ns)| *ns as f64 / *runs as f64))?;
         (runs >= FEW).then_some(Self { runs, ns })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Spread;
+
+    /// The ranks are those in tables of the sign test.
+    #[test]
+    fn the_confidence_interval_of_a_median_is_between_two_ranks() {
+        for (figures, ranks) in [
+            (1, [1, 1]),
+            (8, [1, 8]),
+            (9, [2, 8]),
+            (20, [6, 15]),
+            (100, [40, 61]),
+        ] {
+            let spread = Spread::of((1..=figures).rev().map(f64::from)).unwrap();
+            assert_eq!(spread.confidence.map(|rank| rank as u32), ranks);
+        }
     }
 }

@@ -27,9 +27,14 @@ pub fn check(command: &mut Command) {
 
 /// Runs `f`, and the threads and processes that it starts, on the CPU that runs it now.
 pub fn on_one_cpu<T>(f: impl FnOnce() -> T) -> T {
+    on_cpu(sched_getcpu(), f)
+}
+
+/// The same on the CPU with this number.
+pub fn on_cpu<T>(cpu: usize, f: impl FnOnce() -> T) -> T {
     let all = sched_getaffinity(None).expect("the CPUs can be read");
     let mut one = CpuSet::new();
-    one.set(sched_getcpu());
+    one.set(cpu);
     sched_setaffinity(None, &one).expect("a thread can keep to its CPU");
     let done = f();
     sched_setaffinity(None, &all).expect("and leave it");

@@ -133,6 +133,7 @@ impl fmt::Display for Report {
                 median,
                 lowest,
                 highest,
+                ..
             } = spread;
             writeln!(f, "{what:30} {median:.0} ({lowest:.0}–{highest:.0})")?;
         }
@@ -152,6 +153,7 @@ impl fmt::Display for Report {
                     median,
                     lowest,
                     highest,
+                    ..
                 } = spread;
                 format!("{median:.digits$} ({lowest:.digits$}–{highest:.digits$})")
             });

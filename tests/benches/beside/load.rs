@@ -9,12 +9,13 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, Result, ensure};
 use serde::Serialize;
 use tests::bench::dnsperf::DnsPerf;
+use tests::bench::side::Side;
 use tests::netns::Pod;
 use tests::{Family, Lab};
 
 /// Of one run.
-const TIME: Duration = Duration::from_millis(400);
-const SECONDS: &str = "1";
+const TIME: Duration = Duration::from_millis(200);
+const SECONDS: &str = "0.3";
 const PORT: u16 = 5300;
 /// Bytes of a datagram: about a query's.
 const DATAGRAM: usize = 48;
@@ -70,8 +71,12 @@ impl<'a> Loads<'a> {
         })
     }
 
-    /// How many there were in a second.
-    pub fn run(&mut self, load: Load) -> Result<f64> {
+    /// One run of each load: how many there were in a second, in the order of [`Load::ALL`].
+    pub fn run_all(&mut self) -> Result<Vec<f64>> {
+        Load::ALL.into_iter().map(|load| self.run(load)).collect()
+    }
+
+    fn run(&mut self, load: Load) -> Result<f64> {
         match load {
             Load::Lookups => Ok(self.dnsperf.run(self.client)?.per_second),
             Load::Datagrams => self.datagrams(),
@@ -92,12 +97,14 @@ impl<'a> Loads<'a> {
         let stop = AtomicBool::new(false);
         thread::scope(|scope| {
             let sending = scope.spawn(|| {
-                while !stop.load(Ordering::Relaxed) {
-                    // Refused where a queue is full: what arrives is counted.
-                    let _ = client.send(&[1; DATAGRAM]);
-                }
+                Side::Client.run(|| {
+                    while !stop.load(Ordering::Relaxed) {
+                        // Refused where a queue is full: what arrives is counted.
+                        let _ = client.send(&[1; DATAGRAM]);
+                    }
+                });
             });
-            let received = count(TIME, || match server.recv(&mut [0; DATAGRAM]) {
+            let received = count(Side::Server, || match server.recv(&mut [0; DATAGRAM]) {
                 Ok(_) => Ok(1),
                 Err(error) if error.kind() == ErrorKind::WouldBlock => Ok(0),
                 Err(error) => Err(error.into()),
@@ -115,9 +122,9 @@ impl<'a> Loads<'a> {
         let (mut server, _) = listener.accept()?;
         thread::scope(|scope| {
             let written = vec![1; CHUNK];
-            scope.spawn(move || while client.write_all(&written).is_ok() {});
+            scope.spawn(move || Side::Client.run(|| while client.write_all(&written).is_ok() {}));
             let mut chunk = vec![0; CHUNK];
-            let bytes = count(TIME, || Ok(server.read(&mut chunk)?));
+            let bytes = count(Side::Server, || Ok(server.read(&mut chunk)?));
             // The client's next write fails.
             drop(server);
             bytes
@@ -132,9 +139,11 @@ impl<'a> Loads<'a> {
         let stop = AtomicBool::new(false);
         thread::scope(|scope| {
             scope.spawn(|| {
-                while !stop.load(Ordering::Relaxed) {
-                    drop(listener.accept());
-                }
+                Side::Server.run(|| {
+                    while !stop.load(Ordering::Relaxed) {
+                        drop(listener.accept());
+                    }
+                });
             });
             // The next only when the server has closed this one: where its queue overflows, a connection takes seconds.
             let connect = || {
@@ -142,7 +151,7 @@ impl<'a> Loads<'a> {
                 ensure!(closed == 0, "the server says something");
                 Ok(1)
             };
-            let connected = self.client.netns.run(|| count(TIME, connect));
+            let connected = self.client.netns.run(|| count(Side::Client, connect));
             stop.store(true, Ordering::Relaxed);
             // The server waits for one more.
             self.lab.hub.run(|| TcpStream::connect(to))?;
@@ -151,12 +160,16 @@ impl<'a> Loads<'a> {
     }
 }
 
-/// Does it for that long; how much of it there was in a second.
-fn count(time: Duration, mut once: impl FnMut() -> Result<usize>) -> Result<f64> {
-    let begun = Instant::now();
-    let mut sum = 0;
-    while begun.elapsed() < time {
-        sum += once().context("the load stopped")?;
-    }
-    Ok(sum as f64 / begun.elapsed().as_secs_f64())
+/// Does it for [`TIME`] on that side's CPU; how much of it there was in a second.
+fn count(side: Side, mut once: impl FnMut() -> Result<usize> + Send) -> Result<f64> {
+    let repeat = || {
+        let begun = Instant::now();
+        let mut sum = 0;
+        while begun.elapsed() < TIME {
+            sum += once().context("the load stopped")?;
+        }
+        Ok(sum as f64 / begun.elapsed().as_secs_f64())
+    };
+    let counted = thread::scope(|scope| scope.spawn(|| side.run(repeat)).join());
+    counted.expect("the load does not panic")
 }

@@ -16,55 +16,64 @@ use crate::load::{Load, Loads};
 use crate::report::{Report, Row};
 use crate::watcher::Watcher;
 
-/// Each with every watcher. Many short ones, because the speed of a virtual machine changes within seconds.
-const ROUNDS: usize = 15;
+/// Many short ones, because the speed of a virtual machine changes within seconds.
+const ROUNDS: usize = 45;
+/// Watchers that are not close to tracer take part in one of this many rounds.
+const SELDOM: usize = 5;
+
+/// Rates of all loads, without a watcher and beside it, measured one right after the other.
+struct Pair {
+    without: Vec<f64>,
+    with: Vec<f64>,
+}
 
 fn measure(interrupt: &Interrupt) -> Result<Vec<Row>> {
     let lab = Lab::new();
     let client = lab.pod("client", 1, 1);
     let mut loads = Loads::new(&lab, &client)?;
-    let watchers: Vec<Watcher> = Watcher::ALL
+    let mut pairs: Vec<(Watcher, Vec<Pair>)> = Watcher::ALL
         .into_iter()
-        .filter(|watcher| watcher.is_here())
+        .filter(|watcher| *watcher != Watcher::Nobody && watcher.is_here())
+        .map(|watcher| (watcher, Vec::new()))
         .collect();
-    for load in Load::ALL {
-        loads.run(load)?; // warms up
-    }
-    // By watcher, by load: what each round gave.
-    let mut rates = vec![[const { Vec::new() }; Load::ALL.len()]; watchers.len()];
+    loads.run_all()?; // warms up
     for round in 0..ROUNDS {
-        // Another comes first each time, so that a trend of the machine favours none.
-        for turn in 0..watchers.len() {
-            let number = (round + turn) % watchers.len();
-            let running = watchers[number].start(&lab)?;
-            for (place, load) in rates[number].iter_mut().zip(Load::ALL) {
-                interrupt.check()?;
-                place.push(loads.run(load)?);
+        for (watcher, pairs) in &mut pairs {
+            if !watcher.is_close() && round % SELDOM != 0 {
+                continue;
             }
-            running.stop().with_context(|| {
-                format!("not all was measured beside {}", watchers[number].name())
-            })?;
+            interrupt.check()?;
+            // In turn before and after, so that a trend of the machine favours neither.
+            let before = (round % 2 == 0).then(|| loads.run_all()).transpose()?;
+            let running = watcher.start(&lab)?;
+            let with = loads.run_all()?;
+            let stopped = running.stop();
+            stopped.with_context(|| format!("not all was measured beside {}", watcher.name()))?;
+            let without = before.map_or_else(|| loads.run_all(), Ok)?;
+            pairs.push(Pair { without, with });
         }
         eprintln!("round {} of {ROUNDS}", round + 1);
     }
-    let alone = rates[0].clone();
-    let spread = |figures: Vec<f64>| Spread::of(figures.into_iter()).context("no rounds");
-    watchers
+    let alone = pairs.iter().flat_map(|(_, pairs)| pairs).map(|pair| Pair {
+        without: pair.without.clone(),
+        with: pair.without.clone(),
+    });
+    pairs.insert(0, (Watcher::Nobody, alone.collect()));
+    pairs
         .iter()
-        .zip(rates)
-        .map(|(watcher, rates)| {
-            let mut row = Row::of(*watcher);
-            for ((load, rates), alone) in Load::ALL.into_iter().zip(rates).zip(&alone) {
-                let ratio = rates
-                    .iter()
-                    .zip(alone)
-                    .map(|(with, without)| with / without);
-                row.ratios.insert(load, spread(ratio.collect())?);
-                row.rates.insert(load, spread(rates)?);
-            }
-            Ok(row)
-        })
+        .map(|(watcher, pairs)| row(*watcher, pairs))
         .collect()
+}
+
+fn row(watcher: Watcher, pairs: &[Pair]) -> Result<Row> {
+    let mut row = Row::of(watcher);
+    for (n, load) in Load::ALL.into_iter().enumerate() {
+        let rates = Spread::of(pairs.iter().map(|pair| pair.with[n]));
+        let ratios = Spread::of(pairs.iter().map(|pair| pair.with[n] / pair.without[n]));
+        row.rates.insert(load, rates.context("no rounds")?);
+        row.ratios.insert(load, ratios.context("no rounds")?);
+    }
+    Ok(row)
 }
 
 fn run() -> Result<()> {

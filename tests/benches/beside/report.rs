@@ -25,7 +25,7 @@ pub struct Row {
     pub watcher: Watcher,
     /// In a second.
     pub rates: BTreeMap<Load, Spread>,
-    /// Of the rate in the same round while nobody watched.
+    /// Of the rate right before or after, while nobody watched.
     pub ratios: BTreeMap<Load, Spread>,
 }
 
@@ -44,7 +44,7 @@ impl fmt::Display for Report {
         writeln!(f, "Linux {}", self.kernel)?;
         write!(f, "{:40}", "who watches")?;
         for load in Load::ALL {
-            write!(f, "  {:>12}  {:<20}", load.unit().0, "× (lowest–highest)")?;
+            write!(f, "  {:>12}  {:<20}", load.unit().0, "× (95 % confidence)")?;
         }
         writeln!(f)?;
         for row in &self.rows {
@@ -55,7 +55,7 @@ impl fmt::Display for Report {
                 let digits = if rate < 1000.0 { 2 } else { 0 };
                 let ratio = format!(
                     "{:.2} ({:.2}–{:.2})",
-                    ratio.median, ratio.lowest, ratio.highest
+                    ratio.median, ratio.confidence[0], ratio.confidence[1]
                 );
                 write!(f, "  {rate:>12.digits$}  {ratio:<20}")?;
             }

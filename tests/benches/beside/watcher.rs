@@ -1,9 +1,12 @@
 //! Who watches the node meanwhile.
 
+use std::collections::BTreeSet;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
+use aya::maps::{Array, Map, MapData};
+use aya::programs::loaded_programs;
 use rustix::process::Signal;
 use serde::Serialize;
 use tests::bench::loaded;
@@ -31,6 +34,9 @@ pub enum Watcher {
     /// The measure of the others.
     Nobody,
     Tracer,
+    /// The agent's programs return as soon as they see that they are not to count. This leaves what the kernel takes to
+    /// call them.
+    TracerHooks,
     Tcpdump,
     /// The same without text: it only copies the packets.
     TcpdumpWrite,
@@ -63,9 +69,10 @@ pub enum Running {
 }
 
 impl Watcher {
-    pub const ALL: [Self; 8] = [
+    pub const ALL: [Self; 9] = [
         Self::Nobody,
         Self::Tracer,
+        Self::TracerHooks,
         Self::Tcpdump,
         Self::TcpdumpWrite,
         Self::Tshark,
@@ -79,6 +86,7 @@ impl Watcher {
         match self {
             Self::Nobody => "nobody",
             Self::Tracer => "tracer agent",
+            Self::TracerHooks => "tracer's hooks, counting nothing",
             Self::Tcpdump => "tcpdump -ni any udp port 53",
             Self::TcpdumpWrite => "tcpdump -ni any -w /dev/null udp port 53",
             Self::Tshark => "tshark -ni any -f 'udp port 53'",
@@ -86,6 +94,11 @@ impl Watcher {
             Self::Bpftrace => "bpftrace: queries, neighbours",
             Self::Tcpstates => "tcpstates (bcc): TCP, no DNS",
         }
+    }
+
+    /// True for tracer, and for those that it takes many rounds to distinguish from it.
+    pub const fn is_close(self) -> bool {
+        matches!(self, Self::Tracer | Self::TracerHooks | Self::TcpdumpWrite)
     }
 
     /// True if it can be run on this machine.
@@ -103,7 +116,7 @@ impl Watcher {
     /// What runs it.
     fn command(self) -> Option<(Command, Sign)> {
         let (program, arguments, sign): (_, &[&str], _) = match self {
-            Self::Nobody | Self::Tracer => return None,
+            Self::Nobody | Self::Tracer | Self::TracerHooks => return None,
             Self::Tcpdump => (
                 "tcpdump",
                 &["-ni", "any", "udp", "port", "53"],
@@ -137,6 +150,12 @@ impl Watcher {
         let Some((mut command, sign)) = self.command() else {
             return Ok(match self {
                 Self::Tracer => Running::Agent(Agent::start(&[])),
+                Self::TracerHooks => {
+                    let others = loaded();
+                    let agent = Agent::start(&[]);
+                    switch_off(&others)?;
+                    Running::Agent(agent)
+                }
                 _ => Running::Nobody,
             });
         };
@@ -165,9 +184,26 @@ impl Watcher {
             wait::ensure(watches, || format!("{}: {said}", self.name()))
         });
         // The last bit of its start is silent.
-        std::thread::sleep(Duration::from_millis(500));
+        std::thread::sleep(Duration::from_millis(if self.is_close() {
+            50
+        } else {
+            500
+        }));
         Ok(Running::Program(child))
     }
+}
+
+/// Tells the programs that were loaded after `others` that another build counts, as during an upgrade.
+fn switch_off(others: &BTreeSet<u32>) -> Result<()> {
+    let programs = loaded_programs().flatten();
+    let maps = programs
+        .filter(|program| !others.contains(&program.id()))
+        .flat_map(|program| program.map_ids().ok().flatten().unwrap_or_default());
+    let switch = maps
+        .filter_map(|id| MapData::from_id(id).ok())
+        .find(|map| map.info().is_ok_and(|info| info.name() == b"ACTIVE"));
+    let switch = Map::Array(switch.context("the agent has no map ACTIVE")?);
+    Ok(Array::<_, u64>::try_from(switch)?.set(0, 0, 0)?)
 }
 
 impl Running {

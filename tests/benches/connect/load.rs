@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
 use serde::Serialize;
+use tests::bench::side::Side;
 use tests::netns::Pod;
 use tests::{Family, Lab};
 
@@ -63,12 +64,14 @@ impl Load {
         let stop = Arc::new(AtomicBool::new(false));
         let stopped = Arc::clone(&stop);
         let server = std::thread::spawn(move || {
-            while !stopped.load(Ordering::Relaxed) {
-                // Closed at once; a client that is gone again has had its connection.
-                if let Err(error) = listener.accept() {
-                    assert_eq!(error.kind(), ErrorKind::ConnectionAborted, "{error}");
+            Side::Server.run(|| {
+                while !stopped.load(Ordering::Relaxed) {
+                    // Closed at once; a client that is gone again has had its connection.
+                    if let Err(error) = listener.accept() {
+                        assert_eq!(error.kind(), ErrorKind::ConnectionAborted, "{error}");
+                    }
                 }
-            }
+            });
         });
         Ok(Self {
             client: client.clone(),
@@ -81,32 +84,36 @@ impl Load {
     /// As much of this kind as [`Kind::count`].
     pub fn run(&self, kind: Kind) -> Result<()> {
         self.client.netns.run(|| {
-            for _ in 0..kind.count() {
-                match kind {
-                    Kind::Connection => connect(self.hub)?,
-                    Kind::Refusal => {
-                        let to = SocketAddr::new(self.hub.ip(), CLOSED);
-                        let answer = TcpStream::connect(to).err().map(|e| e.kind());
-                        let refused = answer == Some(ErrorKind::ConnectionRefused);
-                        ensure!(refused, "{to} answered {answer:?}");
+            Side::Client.run(|| {
+                for _ in 0..kind.count() {
+                    match kind {
+                        Kind::Connection => connect(self.hub)?,
+                        Kind::Refusal => {
+                            let to = SocketAddr::new(self.hub.ip(), CLOSED);
+                            let answer = TcpStream::connect(to).err().map(|e| e.kind());
+                            let refused = answer == Some(ErrorKind::ConnectionRefused);
+                            ensure!(refused, "{to} answered {answer:?}");
+                        }
+                        Kind::SecondAtRest => sleep(Duration::from_secs(1)),
                     }
-                    Kind::SecondAtRest => sleep(Duration::from_secs(1)),
                 }
-            }
-            Ok(())
+                Ok(())
+            })
         })
     }
 
     /// Connections a second, for this long.
     pub fn rate(&self, time: Duration) -> Result<f64> {
         self.client.netns.run(|| {
-            let begun = Instant::now();
-            let mut connections = 0_u32;
-            while begun.elapsed() < time {
-                connect(self.hub)?;
-                connections += 1;
-            }
-            Ok(f64::from(connections) / begun.elapsed().as_secs_f64())
+            Side::Client.run(|| {
+                let begun = Instant::now();
+                let mut connections = 0_u32;
+                while begun.elapsed() < time {
+                    connect(self.hub)?;
+                    connections += 1;
+                }
+                Ok(f64::from(connections) / begun.elapsed().as_secs_f64())
+            })
         })
     }
 }

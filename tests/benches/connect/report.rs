@@ -76,6 +76,7 @@ impl fmt::Display for Report {
                 median,
                 lowest,
                 highest,
+                ..
             } = spread;
             writeln!(
                 f,

@@ -105,6 +105,7 @@ impl fmt::Display for Report {
                 median,
                 lowest,
                 highest,
+                ..
             } = spread;
             writeln!(
                 f,

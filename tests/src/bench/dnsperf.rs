@@ -8,6 +8,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result};
 use tempfile::TempDir;
 
+use super::side::Side;
 use crate::dns::{A, packet};
 use crate::netns::Pod;
 use crate::process::{Reaped, run};
@@ -44,25 +45,27 @@ impl DnsPerf {
         let lines: Vec<String> = (0..NAMES).map(|n| format!("n{n}.bench.test A")).collect();
         fs::write(&names, lines.join("\n") + "\n")?;
         let server = lab.hub.run(|| {
-            Command::new("dnsmasq")
-                .args([
-                    "--keep-in-foreground",
-                    "--conf-file=/dev/null",
-                    "--pid-file=",
-                ])
-                .args([
-                    "--user=root",
-                    "--no-resolv",
-                    "--no-hosts",
-                    "--bind-interfaces",
-                ])
-                .args([
-                    &format!("--listen-address={address}"),
-                    "--except-interface=lo",
-                ])
-                .arg("--address=/bench.test/192.0.2.1")
-                .stdin(Stdio::null())
-                .spawn()
+            Side::Server.run(|| {
+                Command::new("dnsmasq")
+                    .args([
+                        "--keep-in-foreground",
+                        "--conf-file=/dev/null",
+                        "--pid-file=",
+                    ])
+                    .args([
+                        "--user=root",
+                        "--no-resolv",
+                        "--no-hosts",
+                        "--bind-interfaces",
+                    ])
+                    .args([
+                        &format!("--listen-address={address}"),
+                        "--except-interface=lo",
+                    ])
+                    .arg("--address=/bench.test/192.0.2.1")
+                    .stdin(Stdio::null())
+                    .spawn()
+            })
         });
         let server = Reaped(server.context("cannot run dnsmasq")?);
         let probe = client.netns.run(|| UdpSocket::bind("0.0.0.0:0"))?;
@@ -85,7 +88,9 @@ impl DnsPerf {
 
     /// One run of dnsperf.
     pub fn run(&mut self, pod: &Pod) -> Result<Run> {
-        let ended = pod.netns.run(|| run(&mut self.client, LIMIT));
+        let ended = pod
+            .netns
+            .run(|| Side::Client.run(|| run(&mut self.client, LIMIT)));
         anyhow::ensure!(ended.status.success(), "dnsperf failed: {}", ended.stderr);
         let figure = |label: &str| {
             let line = ended
