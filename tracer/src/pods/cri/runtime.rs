@@ -25,8 +25,8 @@ use crate::output::printable;
 const INTERVAL: Duration = Duration::from_secs(1);
 /// How old the last list must be before a hint causes a new request.
 const CHANGED_INTERVAL: Duration = Duration::from_millis(50);
-/// Shortest and longest pause between attempts to reach a runtime that does not answer. A new socket is never looked
-/// for more often than the shortest.
+/// Shortest and longest pause between attempts to reach a runtime that does not answer. The shortest is also the
+/// interval at which a new socket is looked for.
 const BACKOFF: [Duration; 2] = [Duration::from_millis(200), Duration::from_secs(5)];
 /// How long before a socket without CRI is tried again, unless it is replaced by another one.
 const NO_CRI_PAUSE: Duration = Duration::from_mins(1);
@@ -137,8 +137,6 @@ impl Runtime {
             if file.is_none() && answered.is_none() {
                 self.state().outcome = Outcome::Absent;
                 time::sleep(BACKOFF[0]).await;
-                // Most of these sockets never appear. A new pod causes a hint.
-                let _ = time::timeout(INTERVAL, self.wake.notified()).await;
                 continue;
             }
             let Err(why) = self.ask().await;
