@@ -42,7 +42,7 @@ use crate::{
     drops::accept_queue::drops_unaccepted,
     log::log,
     packet::{self, Carrier},
-    util::is_active,
+    util::{hide_from_verifier, is_active},
 };
 
 #[cgroup_skb(egress)]
@@ -111,8 +111,13 @@ fn on_egress(ctx: &SkBuffContext, carrier: &Carrier, query: &mut Query) -> Optio
     }
     query.id = header.id;
     query.source_port = carrier.source_port;
-    query.start = carrier.message;
-    query.question = question(ctx, carrier.message, header.questions != 0);
+    // All ways to here are one from here on: the oldest kernels verify the rest again for each.
+    let hide = |number: u32| hide_from_verifier(number as u64, ctx.len() as u64) as u32;
+    query.start = hide(carrier.message);
+    query.server.family = hide(query.server.family as u32) as u16;
+    query.server.port = hide(query.server.port as u32) as u16;
+    query.server.address = query.server.address.map(hide);
+    query.question = question(ctx, query.start, hide(header.questions as u32) != 0);
     // SAFETY: the verifier knows the context's fields.
     query.segments = unsafe { (*ctx.skb.skb).gso_segs } as u16;
     dns_ask(ctx.skb.skb, query);
