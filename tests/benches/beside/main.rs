@@ -7,6 +7,8 @@ mod report;
 mod watcher;
 
 use std::process::ExitCode;
+use std::thread::sleep;
+use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use tests::Lab;
@@ -17,9 +19,11 @@ use crate::report::{Report, Row};
 use crate::watcher::Watcher;
 
 /// Many short ones, because the speed of a virtual machine changes within seconds.
-const ROUNDS: usize = 45;
+const ROUNDS: usize = 40;
 /// Watchers that are not close to tracer take part in one of this many rounds.
-const SELDOM: usize = 5;
+const SELDOM: usize = 4;
+/// The kernel removes a watcher's programs and maps after it has ended. The next run waits this long.
+const CLEAN_UP: Duration = Duration::from_millis(200);
 
 /// Rates of all loads, without a watcher and beside it, measured one right after the other.
 struct Pair {
@@ -33,7 +37,7 @@ fn measure(interrupt: &Interrupt) -> Result<Vec<Row>> {
     let mut loads = Loads::new(&lab, &client)?;
     let mut pairs: Vec<(Watcher, Vec<Pair>)> = Watcher::ALL
         .into_iter()
-        .filter(|watcher| *watcher != Watcher::Nobody && watcher.is_here())
+        .filter(|watcher| watcher.is_here())
         .map(|watcher| (watcher, Vec::new()))
         .collect();
     loads.run_all()?; // warms up
@@ -44,21 +48,21 @@ fn measure(interrupt: &Interrupt) -> Result<Vec<Row>> {
             }
             interrupt.check()?;
             // In turn before and after, so that a trend of the machine favours neither.
-            let before = (round % 2 == 0).then(|| loads.run_all()).transpose()?;
+            let before = (pairs.len() % 2 == 0)
+                .then(|| loads.run_all())
+                .transpose()?;
             let running = watcher.start(&lab)?;
+            // At another time after its start in each round, so that work that it does once a second is included.
+            sleep(Duration::from_millis(1000 * round as u64 / ROUNDS as u64));
             let with = loads.run_all()?;
             let stopped = running.stop();
             stopped.with_context(|| format!("not all was measured beside {}", watcher.name()))?;
+            sleep(CLEAN_UP);
             let without = before.map_or_else(|| loads.run_all(), Ok)?;
             pairs.push(Pair { without, with });
         }
         eprintln!("round {} of {ROUNDS}", round + 1);
     }
-    let alone = pairs.iter().flat_map(|(_, pairs)| pairs).map(|pair| Pair {
-        without: pair.without.clone(),
-        with: pair.without.clone(),
-    });
-    pairs.insert(0, (Watcher::Nobody, alone.collect()));
     pairs
         .iter()
         .map(|(watcher, pairs)| row(*watcher, pairs))

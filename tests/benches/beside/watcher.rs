@@ -31,11 +31,11 @@ tracepoint:neigh:neigh_create { @creates[str(args->dev)] = count(); }
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Watcher {
-    /// The measure of the others.
+    /// Shows the noise: its ratios should be 1.
     Nobody,
     Tracer,
     /// The agent's programs return as soon as they see that they are not to count. This leaves what the kernel takes to
-    /// call them.
+    /// call them, and a look at each packet's ports.
     TracerHooks,
     Tcpdump,
     /// The same without text: it only copies the packets.
@@ -98,7 +98,10 @@ impl Watcher {
 
     /// True for tracer, and for those that it takes many rounds to distinguish from it.
     pub const fn is_close(self) -> bool {
-        matches!(self, Self::Tracer | Self::TracerHooks | Self::TcpdumpWrite)
+        matches!(
+            self,
+            Self::Nobody | Self::Tracer | Self::TracerHooks | Self::TcpdumpWrite
+        )
     }
 
     /// True if it can be run on this machine.
