@@ -1,5 +1,5 @@
-//! Client and server of a load each keep to one CPU. If the scheduler places them, the rate changes by a third between
-//! runs, depending on whether they share one.
+//! Client and server of a load each keep to one CPU. Otherwise the rate of a run depends on where the scheduler puts
+//! them.
 
 use rustix::process::getpid;
 use rustix::thread::{CpuSet, sched_getaffinity};
@@ -16,8 +16,8 @@ pub enum Side {
 }
 
 impl Side {
-    /// Runs `f`, and the threads and processes that it starts, on this side's CPU. Not for the main thread, whose CPUs
-    /// are the ones to choose from.
+    /// Runs `f`, and the threads and processes that it starts, on this side's CPU. It chooses among the CPUs of the main
+    /// thread, so do not call it on that thread.
     pub fn run<T>(self, f: impl FnOnce() -> T) -> T {
         let allowed = sched_getaffinity(Some(getpid())).expect("the CPUs can be read");
         let mut cpus = (0..CpuSet::MAX_CPU).filter(|cpu| allowed.is_set(*cpu));
