@@ -43,7 +43,7 @@ struct Known {
 
 /// A namespace gets its devices and addresses after its name. So it is looked into again for this long.
 const YOUNG: Duration = Duration::from_secs(5);
-/// Each look takes about 20 system calls.
+/// The pause between two looks, because each enters the namespace and asks for all its addresses.
 const PAUSE: Duration = Duration::from_millis(900);
 
 /// Older namespaces whose addresses are read again at once. While packets are dropped, that is asked for five times a second.

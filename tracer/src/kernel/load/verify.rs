@@ -84,7 +84,7 @@ fn load_send(name: &str, program: &mut FExit, features: &Features) -> Result<()>
 }
 
 /// Type information with nothing but this function under this id. The library wants the kernel's only to look up the id,
-/// and parsing that takes a tenth of an agent's start.
+/// and parsing that slows every start.
 fn only_function(name: &str, id: u32) -> Btf {
     let mut btf = Btf::new();
     let function = Func::new(btf.add_string(name), 0, FuncLinkage::Global);
