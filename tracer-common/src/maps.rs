@@ -136,6 +136,7 @@ pub const MAPS: &[MapInfo] = &[
     // Of all hooks.
     map("PEERS", counters::<u64>(offset_of!(peers::Value, failed))),
     map("POD_ADDRESSES", Keep),
+    map("POD_NAMESPACES", Keep),
     map("QUOTAS", ALL),
     map("RETURNED", ALL),
     map("STRANGERS", ALL),

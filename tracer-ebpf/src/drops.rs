@@ -3,7 +3,7 @@
 //!
 //! Raw tracepoint `kfree_skb`, with a reason since 5.17 (include/trace/events/skb.h):
 //! `TP_PROTO(struct sk_buff *skb, void *location, enum skb_drop_reason reason)`, and since 6.11 one
-//! more `struct sock *rx_sk`, which may be NULL and is not used. User space takes the reason's
+//! more `struct sock *rx_sk`, which may be NULL. User space takes the reason's
 //! index from the prototype in BTF and the meaning of its numbers from the enum: both move. Before
 //! 5.17 the function that freed the packet (`location`) and the refusal that waits on this CPU take its place.
 
@@ -34,7 +34,7 @@ use crate::{
     dns::{self, places::WAITING},
     layout::*,
     maps::REASONS,
-    neigh,
+    neigh, node,
     util::{hide_from_verifier, is_active, read, read_fast},
 };
 
@@ -64,7 +64,7 @@ fn try_kfree_skb(ctx: &RawTracePointContext) -> Option<()> {
     };
     // SAFETY: array values; REASONS is written before the hook is attached.
     let meaning = unsafe { &*REASONS.get_ptr(index)? };
-    if is_copy(skb, *meaning) {
+    if is_copy(skb, *meaning) || !node::has_packet(skb, receiver(ctx)) {
         return None;
     }
     let mut was_refused = false;
@@ -154,6 +154,16 @@ fn try_kfree_skb(ctx: &RawTracePointContext) -> Option<()> {
     };
     note(&datagram, &mut key, found, &drop);
     Some(())
+}
+
+/// The socket that got the packet, where that decides which node dropped it; else 0.
+#[inline(always)]
+fn receiver(ctx: &RawTracePointContext) -> u64 {
+    if !node::is_shared() || ARG_DROP_SOCKET.load() == ABSENT {
+        return 0;
+    }
+    // Through memory, as the reason.
+    read_fast(ctx.as_ptr() as u64, ARG_DROP_SOCKET.load() * 8).unwrap_or_default()
 }
 
 /// Notes the drop in the lookup, if it still waits. Not inlined: it needs its own stack frame.

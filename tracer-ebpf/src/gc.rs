@@ -22,6 +22,7 @@ use crate::{
     layout::*,
     maps::{EVICTED, FORCED, NEIGH_NODE, PERIODIC_TASKS, TABLES},
     neigh::{address, client},
+    node,
     util::{add, is_active, net_cookie, read},
 };
 
@@ -44,6 +45,14 @@ fn try_neigh_cleanup(ctx: &RawTracePointContext) -> Option<()> {
     let index = family_index(family)?;
     let device = read::<u64>(neighbour, OFF_NEIGHBOUR_DEV.load())?;
     let net = read::<u64>(device, OFF_NET_DEVICE_ND_NET.load())?;
+    if matches!(gc, Gc::Forced) {
+        // The creation that forced it is traced next on this CPU, and charged, whichever node had the entry.
+        // SAFETY: a per-CPU array's value, written by the tracing programs of this CPU only.
+        unsafe { *FORCED.get_ptr_mut(index)? += 1 };
+    }
+    if !node::has_net(net) {
+        return None;
+    }
     let net_cookie = net_cookie(net)?;
     let value = client(
         Key {
@@ -59,9 +68,6 @@ fn try_neigh_cleanup(ctx: &RawTracePointContext) -> Option<()> {
         Gc::Forced => {
             add(&mut node.evictions[Gc::Forced as usize], 1);
             add(&mut value.counts.evictions[Gc::Forced as usize], 1);
-            // The creation that forced it is traced next on this CPU, and charged.
-            // SAFETY: a per-CPU array's value, written by the tracing programs of this CPU only.
-            unsafe { *FORCED.get_ptr_mut(index)? += 1 };
             let key = EvictedKey {
                 net_cookie,
                 ifindex: read(device, OFF_NET_DEVICE_IFINDEX.load())?,

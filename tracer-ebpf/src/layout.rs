@@ -119,9 +119,18 @@ pub static NF_HOOK_SLOW_START: Global<u64> = Global::new(0);
 #[unsafe(no_mangle)]
 pub static NF_HOOK_SLOW_END: Global<u64> = Global::new(0);
 
-/// Not 0: the one network namespace, by inode, whose sockets and drops are counted (`TRACER_ONLY_NETNS`).
+/// Inode of the node's network namespace, if other nodes may share the kernel; else 0. See [`crate::node`].
 #[unsafe(no_mangle)]
-pub static ONLY_NETNS: Global<u32> = Global::new(0);
+pub static NODE_NETNS: Global<u32> = Global::new(0);
+/// ID of the cgroup that holds all processes of such a node; 0 if it has none.
+#[unsafe(no_mangle)]
+pub static NODE_CGROUP: Global<u64> = Global::new(0);
+/// `net.rtnl`. Set together with `NODE_CGROUP`.
+#[unsafe(no_mangle)]
+pub static OFF_NET_RTNL: Global<u32> = Global::new(ABSENT);
+/// `cgroup.self.parent`, which points at the first member of the parent. Set together with `NODE_CGROUP`.
+#[unsafe(no_mangle)]
+pub static OFF_CGROUP_PARENT: Global<u32> = Global::new(ABSENT);
 
 /// Ring records a second for each hook (`--event-rate`).
 #[unsafe(no_mangle)]

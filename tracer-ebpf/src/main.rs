@@ -20,6 +20,7 @@ mod layout;
 mod log;
 mod maps;
 mod neigh;
+mod node;
 mod packet;
 mod peer;
 mod quota;

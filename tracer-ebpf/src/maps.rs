@@ -160,6 +160,11 @@ pub static QUESTION: PerCpuArray<dns::QuestionWords> = PerCpuArray::with_max_ent
 pub static POD_ADDRESSES: HashMap<[u32; 4], u32> =
     HashMap::with_max_entries(8192, BPF_F_NO_PREALLOC);
 
+/// Inodes of the network namespaces of this node's pods, if other nodes share the kernel. Kept by user space, and used
+/// only if cgroups do not show which node a namespace belongs to.
+#[map]
+pub static POD_NAMESPACES: HashMap<u32, u8> = HashMap::with_max_entries(4096, BPF_F_NO_PREALLOC);
+
 /// Not 0: the program that sees dropped packets runs.
 #[map]
 pub static DROPS_WATCHED: Array<u32> = Array::with_max_entries(1, 0);

@@ -33,7 +33,7 @@ use crate::{
         DROPS_WATCHED, EVICTED, FORCED, NEIGH, NEIGH_FORWARDED, NEIGH_LAST_FULL, NEIGH_NODE,
         NEIGH_PEAK, POD_ADDRESSES, REFUSED,
     },
-    quota, ring,
+    node, quota, ring,
     util::{add, exchange, is_active, net_cookie, read},
 };
 
@@ -82,6 +82,12 @@ fn try_neigh_create(ctx: &RawTracePointContext) -> Option<()> {
     note_peak(index, now_ns, entries);
 
     let net = read::<u64>(device, OFF_NET_DEVICE_ND_NET.load())?;
+    if !node::has_net(net) {
+        // The collection that this creation may have forced is another node's too.
+        // SAFETY: a per-CPU array's value, written by the tracing programs of this CPU only.
+        unsafe { *FORCED.get_ptr_mut(index)? = 0 };
+        return None;
+    }
     let net_cookie = net_cookie(net)?;
     let netns = read::<u32>(net, OFF_NET_NS_INUM.load())?;
     let ifindex = read::<u32>(device, OFF_NET_DEVICE_IFINDEX.load())?;

@@ -7,6 +7,7 @@
 use crate::{
     layout::*,
     maps::TABLES,
+    node,
     util::{hide_from_verifier, read},
 };
 
@@ -20,12 +21,15 @@ const EXTENSION_UNIT: u64 = 8;
 /// `LOOPBACK_IFINDEX` (include/net/flow.h): the first device of each namespace.
 const LOOPBACK: u32 = 1;
 
-/// Address of the namespace, a `struct net`. 0: unknown, or the node's own, which forwards packets of others.
+/// Address of the namespace, a `struct net`. 0: unknown, outside of this node, or the node's own, which forwards packets of
+/// others.
 /// Global: see [`crate::util`].
 #[unsafe(no_mangle)]
 #[inline(never)]
 pub extern "C" fn sender_net(skb: u64) -> u64 {
-    find(skb).filter(|net| !is_host(*net)).unwrap_or_default()
+    find(skb)
+        .filter(|net| !is_host(*net) && node::has_net(*net))
+        .unwrap_or_default()
 }
 
 /// True if it is the node's own namespace, or if that is not known.
@@ -36,7 +40,7 @@ fn is_host(net: u64) -> bool {
     let host = TABLES
         .get_ptr(0)
         .map_or(0, |table| unsafe { (*table).init_netns });
-    host == 0 || inode == 0 || inode == host || inode == ONLY_NETNS.load()
+    host == 0 || inode == 0 || inode == host || inode == NODE_NETNS.load()
 }
 
 #[inline(always)]

@@ -20,6 +20,7 @@ use crate::{
     layout::*,
     maps::{TABLES, WALK},
     neigh::{client, note_peak},
+    node,
     util::{hide_from_verifier, net_cookie, read, read_fast},
 };
 
@@ -186,6 +187,9 @@ unsafe extern "C" fn step(_index: u32, walk: *mut Walk) -> i64 {
 fn count(neighbour: u64, family: u32, generation: u32) -> Option<()> {
     let device = read_fast::<u64>(neighbour, OFF_NEIGHBOUR_DEV.load())?;
     let net = read_fast::<u64>(device, OFF_NET_DEVICE_ND_NET.load())?;
+    if !node::has_net(net) {
+        return None;
+    }
     let key = Key {
         net_cookie: net_cookie(net)?,
         family,

@@ -17,7 +17,7 @@ use tracer_common::programs::CAST_PLACEHOLDER;
 use crate::{
     layout::{
         ABSENT, BUILD, CAST_TYPE, OFF_NET_HASH_MIX, OFF_NET_NET_COOKIE, OFF_NET_NS_INUM,
-        OFF_TASK_COMM, ONLY_NETNS,
+        OFF_TASK_COMM,
     },
     maps::ACTIVE,
 };
@@ -183,16 +183,4 @@ pub fn net_cookie(net: u64) -> Option<u64> {
     let inode = read::<u32>(net, OFF_NET_NS_INUM.load())?;
     let random = read::<u32>(net, OFF_NET_HASH_MIX.load())?;
     Some((inode as u64) << 32 | random as u64)
-}
-
-/// True if events in the namespace with this inode are counted. All are, unless several nodes of a lab share the kernel.
-#[inline(always)]
-pub fn is_watched(netns: u32) -> bool {
-    ONLY_NETNS.load() == 0 || ONLY_NETNS.load() == netns
-}
-
-/// The same of a namespace by its address (`struct net`), which is read only where it matters.
-#[inline(always)]
-pub fn is_watched_net(net: u64) -> bool {
-    ONLY_NETNS.load() == 0 || read(net, OFF_NET_NS_INUM.load()).is_some_and(is_watched)
 }

@@ -23,6 +23,8 @@ use crate::{
         self,
         btf::{self, Btf},
         capabilities, cgroup, refusal,
+        shared::Node,
+        test_settings,
     },
 };
 
@@ -51,6 +53,9 @@ pub struct Report {
     pub cgroup2: Check,
     /// How cgroups are laid out, and what that costs.
     pub cgroups: cgroups::Cgroups,
+    /// What is counted, if other nodes share the kernel.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub shared_kernel: Option<String>,
     /// The kernel's settings that matter.
     pub settings: Vec<system::Setting>,
     /// What the process may do.
@@ -103,16 +108,24 @@ const NOT_SEEN: &[&str] = &[
 ];
 
 /// Looks at the node. `agent`: the snapshot of the agent on it, if one answers; it knows the past.
+/// `is_shared`: the setting `--shared-kernel`.
 pub fn examine(
     agent: Option<&Snapshot>,
     sources: Vec<sources::SourceReport>,
     state_dir: Option<&Path>,
+    is_shared: Option<bool>,
 ) -> Report {
+    test_settings::warn();
     let btf = Btf::open(btf::VMLINUX);
+    let is_shared = is_shared.or(agent.map(|agent| agent.shared_kernel));
+    let node = btf.as_ref().ok().and_then(|btf| {
+        let node = Node::find(is_shared, btf);
+        node.inspect_err(|why| tracing::warn!("{why:#}")).ok()?
+    });
     let known = btf.as_ref().map_err(|why| format!("{why:#}"));
     let lockdown = system::lockdown();
     let settings = system::settings(btf.as_ref().ok()); // before loading raises a limit
-    let (hooks, entries) = hooks::examine(known, &lockdown);
+    let (hooks, entries) = hooks::examine(known, &lockdown, node);
     let main_job = [Hook::Neigh, Hook::Dns];
     let of_hooks = hooks.iter().map(|hook| hook.not_seen.as_str());
     let not_seen = NOT_SEEN.iter().copied().chain(of_hooks);
@@ -130,7 +143,8 @@ pub fn examine(
         lockdown,
         seccomp_filter: refusal::seccomp_filter(),
         cgroup2: system::check(cgroup::mount_point().map(|path| path.display().to_string())),
-        cgroups: cgroups::examine(btf.as_ref().ok()),
+        cgroups: cgroups::examine(btf.as_ref().ok(), node.is_some()),
+        shared_kernel: node.map(|node| node.to_string()),
         settings,
         btf: system::check(btf.map(|_| btf::VMLINUX.to_owned())),
         capabilities: capabilities::NEEDS

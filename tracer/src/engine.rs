@@ -60,9 +60,11 @@ use crate::{
         load::{self, HookStatus, Loaded, Parameters},
         offsets::Offsets,
         reasons::Reasons,
+        shared::Node,
         state::StateDir,
+        test_settings,
     },
-    pods::{Ask, Resolver},
+    pods::{Ask, Host, Resolver},
 };
 
 /// The agent is not ready if its figures are older than this.
@@ -94,17 +96,24 @@ impl Engine {
         // First, so that a wrong setting is reported before anything that takes long.
         let mut resolver = Resolver::new(config)?;
         let functions = load::functions();
-        let types = thread::Builder::new().spawn(|| -> Result<(Offsets, Reasons)> {
+        test_settings::warn();
+        let shared = config.shared_kernel;
+        let types = thread::Builder::new().spawn(move || -> Result<_> {
             let btf = Btf::open(btf::VMLINUX)?;
-            Ok((Offsets::resolve(&btf), Reasons::resolve(&btf)))
+            let offsets = Offsets::resolve(&btf);
+            Ok((offsets, Reasons::resolve(&btf), Node::find(shared, &btf)?))
         });
         let types = types.context("cannot start a thread")?;
         // The first time takes longest: it enters every named network namespace.
         resolver.refresh(Ask::Regularly);
-        let (offsets, mut reasons) = types
+        let (offsets, mut reasons, node) = types
             .join()
             .ok()
             .context("cannot read the kernel's types")??;
+        if let Some(node) = node {
+            tracing::info!("shared kernel: {node}");
+            resolver.set_host(Host::Inode(node.netns));
+        }
         for name in reasons.change(&config.drop_reasons.0) {
             tracing::warn!("drop-reasons: this kernel knows no reason {name}");
         }
@@ -112,7 +121,7 @@ impl Engine {
         // Before the programs count, so that the first counts can be attributed. More sources may have answered by now.
         resolver.refresh(Ask::Changed);
         let (programs, mut maps) = Loaded::load(
-            &parameters(config),
+            &parameters(config, node),
             &offsets,
             &reasons,
             functions,
@@ -139,6 +148,7 @@ impl Engine {
         let mut collector = Collector::new(Parts {
             agent: AgentInfo {
                 node: config.node.clone(),
+                shared_kernel: node,
                 dns_ports: config.dns_ports.clone(),
                 window: config.window,
                 since: memory.as_ref().map_or(watched_since, |of| of.since),
@@ -310,8 +320,9 @@ fn check_hooks(programs: &Loaded) -> Result<()> {
 }
 
 /// The settings of the eBPF programs.
-pub fn parameters(config: &Config) -> Parameters {
+fn parameters(config: &Config, node: Option<Node>) -> Parameters {
     Parameters {
+        node,
         event_rate: config.event_rate,
         dns_ports: config.dns_ports.clone(),
         dns_timeout: config.dns_timeout,

@@ -81,8 +81,13 @@ fn run(cli: Cli) -> Result<ExitCode> {
                 let node = config::node_of(&file)?;
                 runtime.block_on(doctor::sources::try_all(&node, config::runtime_of(&file)))
             };
-            let DoctorConfig { state_dir, output } = DoctorConfig::new(&args, &file);
-            let report = doctor::examine(agent.as_ref(), sources, state_dir.as_deref());
+            let DoctorConfig {
+                state_dir,
+                shared_kernel,
+                output,
+            } = DoctorConfig::new(&args, &file);
+            let report =
+                doctor::examine(agent.as_ref(), sources, state_dir.as_deref(), shared_kernel);
             let text = match output {
                 OutputFormat::Json => plain_json(serde_json::to_string_pretty(&report)? + "\n"),
                 OutputFormat::Text => report.to_string(),

@@ -35,6 +35,9 @@ listen: "[::]:9773"
 podSource: kubernetes
 # For podSource cri. The socket's folder is mounted.
 criEndpoint: unix:///run/containerd/containerd.sock
+# Whether several nodes share one kernel, as in kind, k3d and minikube: auto, on or off. With on, an agent counts only its
+# own node. auto is on if the node is a container; it needs hostPID.
+sharedKernel: auto
 
 # The state folder, on the node's bpf file system below /sys/fs/bpf, or none. Counters and pod names in it outlive the
 # pod, and the kernel goes on counting until the next agent starts.

@@ -10,8 +10,9 @@ use tracer_common::dns::{Key, KnownSocket};
 use crate::{
     layout::*,
     maps::SOCKETS,
+    node,
     socket::{SOCK_DGRAM, SOCK_STREAM},
-    util::{is_watched, is_watched_net, net_cookie, read_direct, read_fast},
+    util::{net_cookie, read_direct, read_fast},
 };
 
 /// The socket at this end of the packet.
@@ -61,7 +62,7 @@ impl Socket {
         }
         let net: u64 = read_direct(sk, OFF_SOCK_NET.load());
         let netns: u32 = read_direct(net, OFF_NET_NS_INUM.load());
-        if !is_watched(netns) {
+        if !node::has_net(net) {
             return None;
         }
         let mut cookie: u64 = read_direct(sk, OFF_SOCK_COOKIE.load());
@@ -129,7 +130,7 @@ fn try_identify(ctx: &SkBuffContext, socket: &mut Socket) -> Option<()> {
     let place = SOCKETS.get_ptr_mut(KnownSocket::place(socket.cookie))?;
     // SAFETY: an array's value; a copy that was made while another CPU wrote it shows by its sum.
     let known = unsafe { *place };
-    if known.is_of(socket.cookie, BUILD.load()) && is_watched(known.netns) {
+    if known.is_of(socket.cookie, BUILD.load()) {
         socket.key = known.key;
         socket.netns = known.netns;
         socket.sk = known.sk;
@@ -138,7 +139,7 @@ fn try_identify(ctx: &SkBuffContext, socket: &mut Socket) -> Option<()> {
     let sk = read_fast::<u64>(ctx.as_ptr() as u64, OFF_SK_BUFF_SK.load())?;
     let net = read_fast::<u64>(sk, OFF_SOCK_NET.load())?;
     let kind = read_fast::<u16>(sk, OFF_SOCK_TYPE.load())?;
-    if !is_followed(kind) || !is_watched_net(net) {
+    if !is_followed(kind) || !node::has_net(net) {
         return None;
     }
     socket.key = Key {

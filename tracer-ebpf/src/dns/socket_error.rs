@@ -4,7 +4,7 @@
 use aya_ebpf::helpers::bpf_ktime_get_ns;
 use tracer_common::dns::SocketError;
 
-use crate::{layout::*, maps::SOCKET_ERRORS, packet::is_dns_port, util::read};
+use crate::{layout::*, maps::SOCKET_ERRORS, node, packet::is_dns_port, util::read};
 
 /// ECONNREFUSED (include/uapi/asm-generic/errno.h).
 const PORT_UNREACHABLE: u64 = 111;
@@ -12,7 +12,7 @@ const PORT_UNREACHABLE: u64 = 111;
 /// A datagram socket got an error. `dns_age` ends its lookups.
 #[inline(always)]
 pub fn note(sk: u64) -> Option<()> {
-    if !is_dns_port(u16::from_be(read(sk, OFF_SOCK_DPORT.load())?)) {
+    if !is_dns_port(u16::from_be(read(sk, OFF_SOCK_DPORT.load())?)) || !node::has_socket(sk) {
         return None;
     }
     let socket = read::<u64>(sk, OFF_SOCK_COOKIE.load())?;

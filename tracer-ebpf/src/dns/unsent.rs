@@ -26,6 +26,7 @@ use super::{
 use crate::{
     layout::*,
     maps::COUNTED_SENDS,
+    node,
     packet::is_dns_port,
     util::{is_active, read},
 };
@@ -90,7 +91,7 @@ fn count<const PLACE: u32>(sk: u64, msg: u64, error: i32) -> Option<()> {
     let cause = meaning(error)?;
     let mut server = Server::default();
     destination::<PLACE>(sk, msg, &mut server)?;
-    if !is_dns_port(server.port) {
+    if !is_dns_port(server.port) || !node::has_socket(sk) {
         return None;
     }
     let (start, len) = payload(msg)?;

@@ -15,9 +15,9 @@ use super::counters::counters;
 use crate::{
     layout::*,
     maps::{DROPS_NODE, REASONS},
-    ring,
+    node, ring,
     socket::cgroup_id,
-    util::{add, is_active, is_watched, net_cookie, read, read_fast, read_into},
+    util::{add, is_active, net_cookie, read, read_fast, read_into},
 };
 
 const IPPROTO_TCP: u8 = 6;
@@ -45,7 +45,7 @@ fn try_unaccepted(skb: u64) -> Option<()> {
     }
     let net = read::<u64>(socket, OFF_SOCK_NET.load())?;
     let netns = read(net, OFF_NET_NS_INUM.load())?;
-    if !is_watched(netns) {
+    if !node::has_net(net) {
         return None;
     }
     let reason = REASON_LISTEN_OVERFLOW.load();

@@ -25,11 +25,12 @@ use crate::{
     layout::*,
     log::log,
     maps::{DNAT_BACKENDS, DROPS, DROPS_NODE, POD_ADDRESSES, REASONS},
+    node,
     packet::is_dns_port,
     quota, ring,
     sender::sender_net,
     socket::{cgroup_id, is_datagram, is_whole},
-    util::{add, is_active, is_watched_net, net_cookie, read, read_fast},
+    util::{add, is_active, net_cookie, read, read_fast},
 };
 
 const IPPROTO_TCP: u8 = 6;
@@ -76,7 +77,7 @@ fn try_count(ctx: &RawTracePointContext) -> Option<()> {
         return None; // no drop at all
     }
     let skb: u64 = ctx.arg(0);
-    if is_copy(skb, *meaning) || ONLY_NETNS.load() != 0 && !net(skb).is_none_or(is_watched_net) {
+    if is_copy(skb, *meaning) || !node::has_packet(skb, receiver) {
         return None;
     }
     // Packets to routes of the kinds unreachable, prohibit and blackhole are freed without a reason.
@@ -106,7 +107,11 @@ fn try_count(ctx: &RawTracePointContext) -> Option<()> {
         packet.is_reply = 1;
     }
     let socket = if receiver == 0 {
-        read::<u64>(skb, OFF_SK_BUFF_SK.load()).unwrap_or_default()
+        // A packet from another node on this kernel may still have its sender's socket.
+        let sender = read::<u64>(skb, OFF_SK_BUFF_SK.load());
+        sender
+            .filter(|sk| node::has_socket(*sk))
+            .unwrap_or_default()
     } else {
         receiver
     };

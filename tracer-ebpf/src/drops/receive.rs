@@ -11,9 +11,9 @@ use tracer_common::{
 use crate::{
     layout::*,
     maps::{RECEIVE_DROPS, RECEIVE_PORTS},
-    ring,
+    node, ring,
     socket::cgroup_id,
-    util::{add, is_active, is_watched, net_cookie, read},
+    util::{add, is_active, net_cookie, read},
 };
 
 /// `udp_fail_queue_rcv_skb(int rc, struct sock *sk, ..)` (include/trace/events/udp.h): once for each
@@ -38,7 +38,7 @@ pub extern "C" fn drops_unreceived(sk: u64) -> u64 {
 fn try_unreceived(sk: u64) -> Option<()> {
     let net = read::<u64>(sk, OFF_SOCK_NET.load())?;
     let netns = read(net, OFF_NET_NS_INUM.load())?;
-    if !is_watched(netns) {
+    if !node::has_net(net) {
         return None;
     }
     let mut key = ReceiverKey {

@@ -61,7 +61,7 @@ fn try_ended(sk: u64, outcome: Outcome, connecting: &Connecting) -> Option<()> {
         if silence::is_silent_port(ends.destination_port) {
             silence::watch(sk, place(&key));
         }
-        if !is_proxied(sk, &ends, key.net_cookie) {
+        if !is_proxied(sk, &ends, key.net_cookie, netns) {
             answered(&ends, key.net_cookie);
         }
         // Without its beginning, nobody knows how long it took.
@@ -102,7 +102,7 @@ fn try_ended(sk: u64, outcome: Outcome, connecting: &Connecting) -> Option<()> {
 /// state of the destination is unknown. Only the loopback device carries segments of that size, and devices with the
 /// largest MTU. False on the host, where a Service's backend may be on the host itself.
 #[inline(always)]
-fn is_proxied(sk: u64, ends: &Ends, net_cookie: u64) -> bool {
+fn is_proxied(sk: u64, ends: &Ends, net_cookie: u64, netns: u32) -> bool {
     let largest = if ends.family == AF_INET {
         LOOPBACK_MSS_V4
     } else {
@@ -112,6 +112,7 @@ fn is_proxied(sk: u64, ends: &Ends, net_cookie: u64) -> bool {
         && read_fast::<u16>(sk, OFF_TCP_SOCK_MSS_CLAMP.load()).is_some_and(|mss| mss >= largest)
         && !is_local(ends)
         && !conntrack::is_same(&ends.source, &ends.destination)
+        && netns != NODE_NETNS.load()
         // SAFETY: an array's value.
         && TABLES.get_ptr(0).is_some_and(|table| unsafe {
             let host = (*table).init_net_cookie;

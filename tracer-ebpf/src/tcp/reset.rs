@@ -14,6 +14,7 @@ use super::socket::ends_of;
 use crate::{
     layout::*,
     maps::RESETS_SENT,
+    node,
     socket::is_whole,
     util::{is_active, read},
 };
@@ -29,6 +30,9 @@ pub fn tcp_reset_sent(ctx: RawTracePointContext) -> i32 {
 #[inline(always)]
 fn try_note(ctx: &RawTracePointContext) -> Option<()> {
     let (sk, skb): (u64, u64) = (ctx.arg(0), ctx.arg(1));
+    if !node::has_packet(skb, sk) {
+        return None;
+    }
     // Through memory, as in the hook `drops`.
     let reason = read::<u32>(ctx.as_ptr() as u64, ARG_RESET_REASON.load() * 8)?;
     note(sk, skb, reason)
@@ -47,6 +51,7 @@ pub extern "C" fn tcp_note_unread(sk: u64) -> u64 {
         && OFF_TCP_SOCK_COPIED_SEQ.load() != ABSENT
         && read(sk, OFF_SOCK_SHUTDOWN.load()) == Some(CLOSED)
         && read::<u32>(sk, OFF_TCP_SOCK_RCV_NXT.load()) != read(sk, OFF_TCP_SOCK_COPIED_SEQ.load())
+        && node::has_socket(sk)
     {
         let _ = note(sk, 0, RESET_ABORT_ON_CLOSE.load()); // the receiver's event has no reason then
     }

@@ -7,8 +7,9 @@ use tracer_common::{
 
 use crate::{
     layout::*,
+    node,
     socket::cgroup_id,
-    util::{is_watched, net_cookie, read, read_fast},
+    util::{net_cookie, read, read_fast},
 };
 
 // include/net/tcp_states.h
@@ -59,7 +60,7 @@ fn try_ends(sk: u64, ends: &mut Ends) -> Option<()> {
 pub fn owner(sk: u64) -> Option<(Key, u32)> {
     let net = read_fast::<u64>(sk, OFF_SOCK_NET.load())?;
     let netns = read_fast(net, OFF_NET_NS_INUM.load())?;
-    if !is_watched(netns) {
+    if !node::has_net(net) {
         return None;
     }
     let key = Key {

@@ -237,7 +237,7 @@ fn what_is_nobodys_waits_and_then_is_unknown() {
 fn one_pod_more_than_there_is_room_for_is_other() {
     let mut aggregate = Aggregate::new(SPAN, 1);
     let mut resolver = resolver();
-    resolver.set_host(1);
+    resolver.set_host(crate::pods::Host::Cookie(1));
     let now = Instant::now();
     aggregate.update(counted(WEB, WEBS, 100), &resolver, now, 0);
     // Entries of the host's devices are the kernel's, which needs no room, nor does what nobody owns.

@@ -12,8 +12,8 @@ use clap::{Args, CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 
 use super::{
     AgentAddr, Api, At, Color, CriEndpoint, DnsTimeout, DropReasons, Interval, Kind, LogFormat,
-    LogLevel, NodeName, OutputFormat, PodName, Pods, Range, Secret, SilentAfter, Sort, Span,
-    StateDir, Timeout, WhyOutput, Window,
+    LogLevel, NodeName, OutputFormat, PodName, Pods, Range, Secret, SharedKernel, SilentAfter,
+    Sort, Span, StateDir, Timeout, WhyOutput, Window,
 };
 
 /// Finds network failures inside the kernel of a Kubernetes node: which pod, which node, why.
@@ -132,6 +132,16 @@ pub struct TraceArgs {
     /// existing socket of containerd, CRI-O, k3s, RKE2, MicroK8s, k0s and cri-dockerd]
     #[arg(long, value_name = "URL", env = "TRACER_CRI_ENDPOINT")]
     pub cri_endpoint: Option<CriEndpoint>,
+    /// Count only this node if several nodes share the kernel, as in kind, k3d and minikube: auto, on or off; auto is
+    /// on if the node is a container and the pod source is kubernetes or cri [default: auto]
+    #[arg(
+        long,
+        value_enum,
+        value_name = "WHEN",
+        env = "TRACER_SHARED_KERNEL",
+        hide_possible_values = true
+    )]
+    pub shared_kernel: Option<SharedKernel>,
     /// Port of DNS servers, UDP and TCP (repeatable, up to 8) [default: 53]
     #[arg(
         long,
@@ -418,6 +428,15 @@ pub struct WhyArgs {
 /// Flags of `tracer doctor`.
 #[derive(Clone, Debug, Default, Args)]
 pub struct DoctorArgs {
+    /// The agent's setting for nodes that share the kernel: auto, on or off [default: auto]
+    #[arg(
+        long,
+        value_enum,
+        value_name = "WHEN",
+        env = "TRACER_SHARED_KERNEL",
+        hide_possible_values = true
+    )]
+    pub shared_kernel: Option<SharedKernel>,
     /// The agent's directory on a bpffs, or none [default: /sys/fs/bpf/tracer]
     #[arg(long, value_name = "DIR", env = "TRACER_STATE_DIR")]
     pub state_dir: Option<StateDir>,

@@ -11,8 +11,8 @@ use serde::{Deserialize, Deserializer};
 
 use super::{
     AgentAddr, Api, At, Color, CriEndpoint, DnsTimeout, DropReasons, Interval, Kind, LogFormat,
-    LogLevel, NodeName, OutputFormat, PodName, Pods, Range, Secret, SilentAfter, Sort, Span,
-    StateDir, Timeout, UsageError, Window,
+    LogLevel, NodeName, OutputFormat, PodName, Pods, Range, Secret, SharedKernel, SilentAfter,
+    Sort, Span, StateDir, Timeout, UsageError, Window,
 };
 use crate::output::printable;
 
@@ -32,6 +32,7 @@ pub struct File {
     pub(super) pods: Option<Pods>,
     #[serde(deserialize_with = "text")]
     pub(super) cri_endpoint: Option<CriEndpoint>,
+    pub(super) shared_kernel: Option<SharedKernel>,
     #[serde(deserialize_with = "one_or_more")]
     pub(super) dns_port: Vec<u16>,
     #[serde(deserialize_with = "text")]

@@ -24,7 +24,8 @@ pub(crate) use prometheus::read_token;
 pub use prometheus::{Access, ClusterConfig, Range, Secret, Timeout};
 pub use values::{
     Api, Color, CriEndpoint, DEFAULT_SOCKET, DnsTimeout, DropReasons, Interval, Kind, LogFormat,
-    LogLevel, NodeName, OutputFormat, PodName, Pods, SilentAfter, Span, StateDir, Window,
+    LogLevel, NodeName, OutputFormat, PodName, Pods, SharedKernel, SilentAfter, Span, StateDir,
+    Window,
 };
 pub use why::{WhyCluster, WhyConfig, WhyOutput, WhyTime};
 
@@ -75,6 +76,8 @@ pub struct Config {
     pub pods: Pods,
     /// Socket of the container runtime; `None` tries the usual ones.
     pub cri_endpoint: Option<CriEndpoint>,
+    /// Whether other nodes share the kernel; `None` if tracer has to find out.
+    pub shared_kernel: Option<bool>,
     /// Ports of DNS servers, UDP and TCP: 1 to 8, all different.
     pub dns_ports: Vec<u16>,
     /// Time after which a lookup without an answer counts as failed.
@@ -137,6 +140,7 @@ impl Config {
             listen: DEFAULT_LISTEN,
             api: Api::None,
             node: node(args, file, std::env::var("NODE_NAME").ok())?,
+            shared_kernel: shared_kernel(args.shared_kernel, &pods, file),
             pods,
             cri_endpoint,
             dns_ports: ports("dns-port", [&args.dns_port, &file.dns_port], &[53])?,
@@ -224,6 +228,15 @@ fn pods(args: &TraceArgs, file: &File) -> Result<(Pods, Option<CriEndpoint>), Us
         ));
     }
     Ok((pods, endpoint))
+}
+
+/// Without a cluster there are no other nodes, unless the user says so.
+fn shared_kernel(given: Option<SharedKernel>, pods: &Pods, file: &File) -> Option<bool> {
+    match (given.or(file.shared_kernel).unwrap_or_default(), pods) {
+        (SharedKernel::On, _) => Some(true),
+        (SharedKernel::Auto, Pods::Auto | Pods::Kubernetes | Pods::Cri) => None,
+        _ => Some(false),
+    }
 }
 
 /// Returns the first list that is given, else the default.
@@ -357,6 +370,8 @@ impl EventsConfig {
 pub struct DoctorConfig {
     /// The agent's state directory; `None` if the agent has none.
     pub state_dir: Option<PathBuf>,
+    /// Whether other nodes share the kernel; `None` if tracer has to find out.
+    pub shared_kernel: Option<bool>,
     /// Output format.
     pub output: OutputFormat,
 }
@@ -367,6 +382,11 @@ impl DoctorConfig {
         let state_dir = args.state_dir.clone().or(file.state_dir.clone());
         Self {
             state_dir: state_dir.unwrap_or_default().0,
+            shared_kernel: shared_kernel(
+                args.shared_kernel,
+                file.pods.as_ref().unwrap_or(&Pods::Auto),
+                file,
+            ),
             output: args.output.or(file.output).unwrap_or_default(),
         }
     }

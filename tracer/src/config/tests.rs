@@ -85,6 +85,7 @@ fn a_flag_beats_the_file_and_the_file_beats_the_default() {
         node: "flagged".into(),
         pods: Pods::None,
         cri_endpoint: None,
+        shared_kernel: Some(false),
         dns_ports: vec![54],
         dns_timeout: Duration::from_secs(1),
         dns_slow: Duration::from_secs(2),
@@ -102,6 +103,23 @@ fn a_flag_beats_the_file_and_the_file_beats_the_default() {
         max_pods: 6,
     };
     assert_eq!(config, expected);
+}
+
+#[test]
+fn a_shared_kernel_is_looked_for_only_with_a_clusters_pod_source() {
+    let shared = |flags: &[&str], text| agent(flags, text).unwrap().shared_kernel;
+    for pods in ["--pods=auto", "--pods=kubernetes", "--pods=cri"] {
+        assert_eq!(shared(&[pods], ""), None);
+        assert_eq!(shared(&[pods, "--shared-kernel=off"], ""), Some(false));
+    }
+    for pods in ["--pods=local", "--pods=none", "--pods=file:/a"] {
+        assert_eq!(shared(&[pods], ""), Some(false));
+        assert_eq!(shared(&[pods], "shared-kernel = \"on\""), Some(true));
+    }
+    assert_eq!(
+        shared(&["--shared-kernel=true"], "shared-kernel = \"off\""),
+        Some(true)
+    );
 }
 
 #[test]

@@ -128,6 +128,22 @@ impl FromStr for Pods {
     }
 }
 
+/// Whether other nodes share this node's kernel.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum SharedKernel {
+    /// On if the node is a container and the pod source is kubernetes or cri
+    #[default]
+    Auto,
+    /// Count only this node's network namespace and its pods
+    // YAML reads `on` and `off` as booleans.
+    #[value(alias = "true")]
+    On,
+    /// Count everything in this kernel
+    #[value(alias = "false")]
+    Off,
+}
+
 /// The container runtime's socket.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CriEndpoint(pub PathBuf);

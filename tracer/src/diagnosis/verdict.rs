@@ -236,8 +236,13 @@ fn fine(facts: &Facts, little: bool) -> String {
     let tables = if tables.is_empty() {
         String::new()
     } else {
+        let shared = if facts.snapshot.shared_kernel {
+            ", shared by all nodes on this kernel,"
+        } else {
+            ""
+        };
         format!(
-            ", and the neighbour tables hold {} entries",
+            ", and the neighbour tables{shared} hold {} entries",
             tables.join(" and ")
         )
     };

@@ -46,15 +46,16 @@ pub struct Cgroups {
     pub costs: Vec<String>,
 }
 
-/// Looks at the mounts.
-pub fn examine(btf: Option<&Btf>) -> Cgroups {
+/// Looks at the mounts. A node that shares the kernel (`is_shared`) needs only its own part of the hierarchy.
+pub fn examine(btf: Option<&Btf>, is_shared: bool) -> Cgroups {
     let mounted = MountedCgroups::find().unwrap_or_default();
     let seen = Seen {
         inode: mounted
             .v2
             .as_ref()
             .and_then(|root| fs::metadata(root).ok())
-            .map(|root| root.ino()),
+            .map(|root| root.ino())
+            .filter(|_| !is_shared),
         pods_in_v2: mounted.v2.as_deref().is_some_and(has_pods),
         pods_in_v1: mounted.v1.iter().any(|(path, _)| has_pods(path)),
         // Until 5.15 a socket could store its cgroup or its class, not both, and the first cgroup of net_cls or

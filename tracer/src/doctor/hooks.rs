@@ -18,6 +18,7 @@ use crate::{
         obstacle::Obstacle,
         offsets::Offsets,
         reasons::Reasons,
+        shared::Node,
     },
 };
 
@@ -55,11 +56,12 @@ fn by_name<S: Serializer>(state: &State, serializer: S) -> Result<S::Ok, S::Erro
 pub fn examine(
     btf: Result<&Btf, String>,
     lockdown: &Lockdown,
+    node: Option<Node>,
 ) -> (Vec<HookReport>, [Option<u32>; 2]) {
     let mut entries = [None, None];
     let statuses = match btf {
         Err(why) => cannot(None, None, |_| why.clone()),
-        Ok(btf) => try_all(btf, &mut entries),
+        Ok(btf) => try_all(btf, node, &mut entries),
     };
     let reports = statuses
         .into_iter()
@@ -86,7 +88,7 @@ pub fn examine(
     (reports, entries)
 }
 
-fn try_all(btf: &Btf, entries: &mut [Option<u32>; 2]) -> Vec<HookStatus> {
+fn try_all(btf: &Btf, node: Option<Node>, entries: &mut [Option<u32>; 2]) -> Vec<HookStatus> {
     let offsets = Offsets::resolve(btf);
     let missing = capabilities::missing();
     // What the kernel lacks is reported even if the process lacks capabilities.
@@ -105,6 +107,7 @@ fn try_all(btf: &Btf, entries: &mut [Option<u32>; 2]) -> Vec<HookStatus> {
         return without(&anyhow!("{} missing", loading.join(" and ")));
     }
     let parameters = Parameters {
+        node,
         event_rate: 1,
         dns_ports: vec![53],
         dns_timeout: Duration::from_secs(5),

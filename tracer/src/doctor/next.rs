@@ -177,6 +177,7 @@ mod tests {
             verified_instructions: std::collections::BTreeMap::new(),
         };
         let report = Report {
+            shared_kernel: None,
             main_job_can_run: false,
             next: Vec::new(),
             version: "",

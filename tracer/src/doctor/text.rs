@@ -56,6 +56,9 @@ impl Display for Report {
         for cost in &self.cgroups.costs {
             more(f, cost)?;
         }
+        if let Some(counted) = &self.shared_kernel {
+            row(f, OK, "shared kernel", counted)?;
+        }
         self.settings(f)?;
         self.rights(f)?;
         writeln!(f, "hooks")?;

@@ -32,7 +32,7 @@ use crate::{
         report::{AgentInfo, NodeReport},
     },
     kernel::{self, address, conntrack, load::Loaded, neighbour_tables, state::StateDir},
-    pods::{AddressOwners, Ask, Resolver},
+    pods::{AddressOwners, Ask, Host, Resolver},
 };
 
 /// How often the pod sources are asked whether anything has changed.
@@ -123,7 +123,7 @@ impl Collector {
             state: parts.state,
             writer: Writer::default(),
             epoch,
-            host_netns: 0,
+            host_netns: report.agent.shared_kernel.map_or(0, |node| node.netns),
             trends: Default::default(),
             history: History::default(),
             conntrack: conntrack::Reader::default(),
@@ -202,6 +202,19 @@ impl Collector {
         if change && lock(&self.resolver).refresh(Ask::Changed) == Some(AddressOwners::Changed) {
             // What is counted from now on does not belong to the pods that have just gone.
             self.collect();
+        }
+        if change
+            && self
+                .report
+                .agent
+                .shared_kernel
+                .is_some_and(|node| node.has_pods)
+        {
+            // At once, because the programs may not count a pod before they know it.
+            let resolver = lock(&self.resolver);
+            self.probes
+                .maps
+                .write_pod_namespaces(resolver.namespaces(), resolver.have_sources_answered());
         }
         self.pods_change = change;
         let sources_answered = lock(&self.resolver).have_sources_answered();
@@ -289,6 +302,14 @@ impl Collector {
         let addresses = addresses.map(|(address, netns)| (address::words(address), netns));
         maps.write_pod_addresses(addresses, resolver.have_sources_answered());
         maps.write_unknown_sources(&reading)?;
+        if self
+            .report
+            .agent
+            .shared_kernel
+            .is_some_and(|node| node.has_pods)
+        {
+            maps.write_pod_namespaces(resolver.namespaces(), resolver.have_sources_answered());
+        }
         self.peers.learn(&resolver);
         self.peers.update(&reading.peers, now, second);
         let forwarded: u64 = reading
@@ -356,8 +377,8 @@ impl Collector {
         let seen = maps.tables()?;
         let peaks = maps.peaks(kernel::monotonic().as_secs())?;
         for (family, seen) in seen.iter().enumerate() {
-            if seen.init_net_cookie != 0 {
-                lock(&self.resolver).set_host(seen.init_net_cookie);
+            if seen.init_net_cookie != 0 && self.report.agent.shared_kernel.is_none() {
+                lock(&self.resolver).set_host(Host::Cookie(seen.init_net_cookie));
                 self.host_netns = seen.init_netns;
             }
             let table = &mut self.report.tables[family];

@@ -237,7 +237,9 @@ impl Failing {
         let window = report.agent.window;
         let is_old = |at: &Instant| now.duration_since(*at) > window;
 
-        self.losses.push_back((now, network_losses::read()));
+        let is_shared = report.agent.shared_kernel.is_some();
+        self.losses
+            .push_back((now, network_losses::read(is_shared)));
         while self.losses.get(1).is_some_and(|(at, _)| is_old(at)) {
             self.losses.pop_front();
         }

@@ -87,6 +87,7 @@ mod tests {
 
     fn report(took: Duration) -> Arc<NodeReport> {
         let agent = AgentInfo {
+            shared_kernel: None,
             node: "n1".to_owned(),
             dns_ports: Vec::new(),
             window: Duration::ZERO,

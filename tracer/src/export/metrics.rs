@@ -47,6 +47,14 @@ pub fn render(report: &NodeReport, format: Format) -> Result<String> {
 }
 
 fn node(out: &mut Families, report: &NodeReport) {
+    if report.agent.shared_kernel.is_some() {
+        out.gauge(
+            "node_shared_kernel",
+            "1 if other nodes share the kernel: the neighbour tables' sizes, limits and kernel counters are those of all.",
+            &[],
+            1.0,
+        );
+    }
     for (family, of) in FAMILY_NAMES.iter().zip(&report.tables) {
         if let Some(entries) = of.entries {
             out.gauge(

@@ -18,6 +18,7 @@ use crate::{
         maps::{Filling, HOOKS},
         neighbour_tables::NeighbourTable,
         reasons::Reasons,
+        shared::Node,
     },
     pods::{Owner, SourceStatus},
 };
@@ -38,6 +39,8 @@ pub struct ConntrackHolder {
 pub struct AgentInfo {
     /// The node's name.
     pub node: String,
+    /// The only node that is counted, if several share the kernel.
+    pub shared_kernel: Option<Node>,
     /// `--dns-port`.
     pub dns_ports: Vec<u16>,
     /// Time range of the failure ratios (`--window`).

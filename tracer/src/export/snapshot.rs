@@ -1,7 +1,7 @@
 //! `/api/v1/snapshot`: everything the agent knows at one moment, as JSON. The agent writes it; `tracer top` and `tracer why`
 //! read it.
 
-use std::{collections::BTreeMap, net::IpAddr};
+use std::{collections::BTreeMap, net::IpAddr, ops::Not};
 
 use serde::{Deserialize, Serialize};
 
@@ -23,6 +23,9 @@ pub struct Snapshot {
     /// `talos`, `bottlerocket` or `linux`: how the node's kernel settings are changed.
     #[serde(default)]
     pub platform: Platform,
+    /// True if other nodes share the kernel. Only this node is counted then, but `tables` are those of all nodes.
+    #[serde(default, skip_serializing_if = "Not::not")]
+    pub shared_kernel: bool,
     /// When counting began, RFC 3339, UTC.
     pub since: String,
     /// When this agent began to look: later than `since` where another had counted before. RFC 3339, UTC. Ratios and

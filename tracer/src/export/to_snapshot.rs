@@ -47,6 +47,7 @@ pub fn snapshot(report: &NodeReport) -> Snapshot {
         node: agent.node.clone(),
         version: env!("CARGO_PKG_VERSION").to_owned(),
         platform: Platform::detect(),
+        shared_kernel: agent.shared_kernel.is_some(),
         since: time(agent.since),
         watched_since: time(agent.watched_since),
         read_age_seconds: report.read_age().as_secs_f64(),

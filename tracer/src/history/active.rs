@@ -1,6 +1,6 @@
 //! A finding that lasts: what is known of it, and when the history has to record a change.
 
-use std::{env, mem, sync::LazyLock, time::Duration};
+use std::{mem, sync::LazyLock, time::Duration};
 
 use serde::{Deserialize, Serialize};
 
@@ -15,19 +15,16 @@ use super::{
 use crate::{
     diagnosis::{rule::Rule, words::counted},
     event::Field,
+    kernel::test_settings,
     output::printable,
 };
 
 /// A finding is recorded this long after its first failure, with the figures of then. One second after the first failure
 /// they would mean little, and the cause may not be known yet.
 const SETTLE: Duration = Duration::from_secs(5);
-/// Time without a failure that ends a finding. The same as for the episodes of `tracer why`. Tests set `TRACER_CALM`, because
-/// they cannot wait for so long.
-static CALM: LazyLock<Duration> = LazyLock::new(|| {
-    let given = env::var("TRACER_CALM").ok();
-    let given = given.and_then(|text| humantime::parse_duration(&text).ok());
-    given.unwrap_or(Duration::from_mins(5))
-});
+/// Time without a failure that ends a finding. The same as for the episodes of `tracer why`.
+static CALM: LazyLock<Duration> =
+    LazyLock::new(|| test_settings::calm().unwrap_or(Duration::from_mins(5)));
 /// A finding that was there so long ago may have turned into another one.
 pub const JUST_NOW: Duration = Duration::from_secs(10);
 /// The least time between two changes. It grows with the age of the finding, so that one that lasts a day has about 50.

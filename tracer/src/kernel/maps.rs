@@ -3,6 +3,7 @@
 mod delete;
 mod filling;
 mod pod_addresses;
+mod pod_namespaces;
 mod reading;
 
 use std::{
@@ -54,6 +55,9 @@ pub struct Maps {
     /// How many did not fit, since this agent started.
     rejected_total: u64,
     pod_addresses_max: u64,
+    pod_namespaces: HashMap<MapData, u32, u8>,
+    /// What is in `POD_NAMESPACES`; `None` until it was written for the first time.
+    written_namespaces: Option<HashSet<u32>>,
     unknown_sources: Array<MapData, u64>,
     unknown_sources_present: Array<MapData, UnknownSources>,
     returned: Array<MapData, Quota>,
@@ -148,6 +152,8 @@ impl Maps {
         Ok(Self {
             neigh,
             neigh_node: take(ebpf, "NEIGH_NODE")?,
+            pod_namespaces: take(ebpf, "POD_NAMESPACES")?,
+            written_namespaces: None,
             tables: take(ebpf, "TABLES")?,
             forwarded: take(ebpf, "NEIGH_FORWARDED")?,
             pod_addresses: take(ebpf, "POD_ADDRESSES")?,

@@ -30,9 +30,10 @@ pub mod reasons;
 pub mod refusal;
 pub mod route_changes;
 mod run;
+pub mod shared;
 pub mod state;
 pub mod sys;
-mod test_settings;
+pub mod test_settings;
 
 use std::time::Duration;
 

@@ -28,8 +28,9 @@ const SOFTNET: &str = "/proc/net/softnet_stat";
 /// Counters by device and name. Those of the whole node have no device.
 pub type Counters = BTreeMap<(String, &'static str), u64>;
 
-/// All counters of this moment. What cannot be read is left out.
-pub fn read() -> Counters {
+/// All counters of this moment. What cannot be read is left out. So are the CPUs' queues if the kernel `is_shared`, because
+/// their counters do not show which node lost a packet.
+pub fn read(is_shared: bool) -> Counters {
     let mut counters = Counters::new();
     for device in fs::read_dir(DEVICES).into_iter().flatten().flatten() {
         // Only physical devices have this link.
@@ -39,10 +40,11 @@ pub fn read() -> Counters {
             read_device(&device.path(), &name, &mut counters);
         }
     }
-    if let Some((dropped, squeezed)) = fs::read_to_string(SOFTNET)
-        .ok()
-        .as_deref()
-        .and_then(softnet)
+    if !is_shared
+        && let Some((dropped, squeezed)) = fs::read_to_string(SOFTNET)
+            .ok()
+            .as_deref()
+            .and_then(softnet)
     {
         counters.insert((String::new(), BACKLOG_DROPPED), dropped);
         counters.insert((String::new(), TIME_SQUEEZE), squeezed);
@@ -149,6 +151,8 @@ mod tests {
 
     #[test]
     fn this_kernel_has_the_counters_of_its_queues() {
-        assert!(read().contains_key(&(String::new(), BACKLOG_DROPPED)));
+        let has_queues =
+            |is_shared| read(is_shared).contains_key(&(String::new(), BACKLOG_DROPPED));
+        assert!(has_queues(false) && !has_queues(true));
     }
 }

@@ -1,6 +1,6 @@
 //! Environment variables for tests. They are no settings, and no file of `--config` has them.
 
-use std::{env, fs, os::unix::fs::MetadataExt as _};
+use std::{env, fs, os::unix::fs::MetadataExt as _, time::Duration};
 
 use anyhow::{Context as _, Result};
 
@@ -14,12 +14,31 @@ use anyhow::{Context as _, Result};
 /// - `load:` and a program that the verifier is to reject, such as `load:kfree_skb`.
 const WITHOUT: &str = "TRACER_WITHOUT";
 
-/// The path of the only network namespace in which sockets and drops are counted. In a lab several nodes share one kernel,
-/// each with its own agent. What belongs to no socket and is no drop, such as the neighbour tables, is the whole kernel's.
+/// The path of the only network namespace that is counted: a node without pods, as with `--shared-kernel on`. The agent
+/// may run outside of it.
 const ONLY_NETNS: &str = "TRACER_ONLY_NETNS";
 
 /// Entries of maps, so that tests can fill them: `DNS=8,TCP=8`.
 const MAP_ENTRIES: &str = "TRACER_MAP_ENTRIES";
+
+/// Time without a failure that ends a finding, such as `3s`. Tests cannot wait for the five minutes.
+const CALM: &str = "TRACER_CALM";
+
+/// Logs a warning for each of these variables that is set, because each changes what tracer reports.
+pub fn warn() {
+    for name in [WITHOUT, ONLY_NETNS, MAP_ENTRIES, CALM] {
+        if let Some(value) = env::var_os(name).filter(|value| !value.is_empty()) {
+            tracing::warn!(
+                "the test switch {name} is set to {value:?}: results may be incomplete; unset it outside of tests"
+            );
+        }
+    }
+}
+
+/// The time in `TRACER_CALM`.
+pub fn calm() -> Option<Duration> {
+    humantime::parse_duration(&env::var(CALM).ok()?).ok()
+}
 
 /// All of `TRACER_WITHOUT`.
 pub fn without() -> String {
@@ -31,14 +50,14 @@ pub fn is_without(feature: &str) -> bool {
     without().split(',').any(|name| name.trim() == feature)
 }
 
-/// The inode of the namespace in `TRACER_ONLY_NETNS`; 0: all namespaces.
-pub fn only_netns() -> Result<u32> {
-    let Some(path) = env::var_os(ONLY_NETNS) else {
-        return Ok(0);
+/// The inode of the namespace in `TRACER_ONLY_NETNS`.
+pub fn only_netns() -> Result<Option<u32>> {
+    let Some(path) = env::var_os(ONLY_NETNS).filter(|path| !path.is_empty()) else {
+        return Ok(None);
     };
     let about = || format!("{ONLY_NETNS}: {}", path.display());
     let inode = fs::metadata(&path).with_context(about)?.ino();
-    u32::try_from(inode).with_context(about)
+    u32::try_from(inode).map(Some).with_context(about)
 }
 
 /// The maps in `TRACER_MAP_ENTRIES`, with their entries.

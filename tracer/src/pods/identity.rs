@@ -32,6 +32,25 @@ pub struct NetworkNamespace {
     pub inode: u32,
 }
 
+/// The node's own network namespace.
+#[derive(Clone, Copy, Debug)]
+pub enum Host {
+    /// The kernel's first namespace (`init_net`), by its cookie.
+    Cookie(u64),
+    /// That of a node which shares the kernel, by its inode. The inode is not reused while the node runs.
+    Inode(u32),
+}
+
+impl Host {
+    /// True if the failure happened in this namespace.
+    pub(super) const fn has(self, identity: &Identity) -> bool {
+        match self {
+            Self::Cookie(cookie) => cookie == identity.net_cookie,
+            Self::Inode(inode) => inode == identity.netns,
+        }
+    }
+}
+
 /// The time range in which something happened. Both ends are included.
 #[derive(Clone, Copy, Debug)]
 pub struct When {

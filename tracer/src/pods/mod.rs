@@ -21,7 +21,7 @@ mod source;
 
 pub use self::{
     gone::GoneAddresses,
-    identity::{Identity, NetworkNamespace, When},
+    identity::{Host, Identity, NetworkNamespace, When},
     leases::AddressLease,
     netns::run_inside,
     owner::Owner,

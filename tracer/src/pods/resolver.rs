@@ -14,7 +14,7 @@ use super::{
     cri::{Cri, Endpoint},
     file::PodFile,
     gone::GoneAddresses,
-    identity::{Identity, NetworkNamespace, When},
+    identity::{Host, Identity, NetworkNamespace, When},
     join::Join,
     kubernetes::{Access, Kubernetes},
     leases::{AddressLease, LeaseHistory},
@@ -53,7 +53,7 @@ pub struct Resolver {
     leases: LeaseHistory,
     gone: GoneAddresses,
     namespaces: Namespaces,
-    host: Option<u64>,
+    host: Option<Host>,
     refreshed: Option<Instant>,
     addresses_asked: Option<Instant>,
 }
@@ -121,9 +121,9 @@ impl Resolver {
         self.gone = gone;
     }
 
-    /// Sets the host's network namespace: the cookie of `init_net`.
-    pub fn set_host(&mut self, net_cookie: u64) {
-        self.host = Some(net_cookie);
+    /// Sets the host's network namespace.
+    pub fn set_host(&mut self, host: Host) {
+        self.host = Some(host);
     }
 
     /// From now on, the kernel reports the names of new cgroups.
@@ -276,7 +276,7 @@ impl Resolver {
         if awaited {
             return None;
         }
-        if self.host == Some(identity.net_cookie) {
+        if self.host.is_some_and(|host| host.has(identity)) {
             return match identity.cgroup_id {
                 None => Some(Owner::kernel()),
                 Some(_) => cgroup.map(|path| Owner::host_unit(&cgroup::unit(path))),
@@ -292,6 +292,12 @@ impl Resolver {
             let netns = pod.netns.unwrap_or_default();
             pod.addresses.iter().map(move |address| (*address, netns))
         })
+    }
+
+    /// Inodes of the network namespaces that the sources know, also of those that have no name yet.
+    pub fn namespaces(&self) -> impl Iterator<Item = u32> {
+        let records = self.sources.iter().flat_map(|s| &s.records);
+        records.filter_map(|pod| pod.netns)
     }
 
     /// The addresses that this node's pods have in the pod network.

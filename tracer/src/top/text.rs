@@ -29,7 +29,12 @@ fn head(snapshot: &Snapshot, total: &Row) -> String {
         seconds(snapshot.window_seconds),
     )];
     let tables = snapshot.tables.iter();
-    lines.extend(tables.map(|table| neighbour_table(table, &snapshot.total)));
+    let shared = if snapshot.shared_kernel {
+        " (shared by all nodes on this kernel)"
+    } else {
+        ""
+    };
+    lines.extend(tables.map(|table| neighbour_table(table, &snapshot.total) + shared));
     lines.push(format!(
         "all pods: {} lookups/s, {}% failed, {} timeouts/s, {} refused creations/s; \
          in all {} lookups failed, {} creations refused",

@@ -64,6 +64,10 @@ tolerations:
 - name: TRACER_STATE_DIR
   value: {{ .Values.stateDir | quote }}
 {{- end }}
+{{- if and (ne (toString .Values.sharedKernel) "auto") (not (kindIs "invalid" .Values.sharedKernel)) (not (has "TRACER_SHARED_KERNEL" $extra)) }}
+- name: TRACER_SHARED_KERNEL
+  value: {{ .Values.sharedKernel | quote }}
+{{- end }}
 # `tracer top` needs both, and some runtimes do not set them for `kubectl exec`.
 {{- if not (has "TERM" $extra) }}
 - name: TERM

@@ -30,7 +30,7 @@ const SOON: f64 = 600.0;
 /// Creations are refused, because the table is full.
 pub(super) fn table_full(facts: &Facts) -> Vec<Finding> {
     let rule = |family: Family| -> Option<Finding> {
-        let label = family.label();
+        let label = table_name(facts, family);
         let refused = facts.active(Trouble::TableFull(family));
         let of_lookups = Trouble::Dns(Cause::NeighbourTableFull);
         let lookups = facts.active(of_lookups);
@@ -96,7 +96,7 @@ pub(super) fn table_full(facts: &Facts) -> Vec<Finding> {
             trouble: Some(Trouble::TableFull(family)),
             weight: Weight::Node,
             share: ratio(died.recent_failed, died.recent_attempts),
-            sentence: Sentence::from(format!("{label} neighbour table full"))
+            sentence: Sentence::from(format!("{label} full"))
                 .since(&format!(" {}", since(facts, began)))
                 .then(&format!(": {what}{held}; {advice}")),
             since: Some(began.clone()),
@@ -125,7 +125,7 @@ pub(super) fn table_full(facts: &Facts) -> Vec<Finding> {
 /// Entries are removed and created again at once: the next step is a full table.
 pub(super) fn table_thrashes(facts: &Facts) -> Vec<Finding> {
     let rule = |family: Family| -> Option<Finding> {
-        let label = family.label();
+        let label = table_name(facts, family);
         let again = facts.active(Trouble::Recreated(family))?;
         let part = ratio(again.recent_failed, again.recent_attempts);
         if again.recent_failed < THRASHES_AT_LEAST || part < THRASHES {
@@ -137,7 +137,7 @@ pub(super) fn table_thrashes(facts: &Facts) -> Vec<Finding> {
             trouble: Some(Trouble::Recreated(family)),
             weight: Weight::Node,
             share: part / 10.0, // costs time, and no packet yet
-            sentence: Sentence::from(format!("{label} neighbour table thrashes"))
+            sentence: Sentence::from(format!("{label} thrashes"))
                 .since(&format!(" {}", since(facts, &again.since)))
                 .then(&format!(
                     ": {} of {} new entries {} had been evicted less than 10 s before, because the node talks to \
@@ -163,7 +163,7 @@ pub(super) fn table_thrashes(facts: &Facts) -> Vec<Finding> {
 /// The pressure is up, and nothing is refused yet.
 pub(super) fn table_fills(facts: &Facts) -> Vec<Finding> {
     let rule = |family: Family| -> Option<Finding> {
-        let label = family.label();
+        let label = table_name(facts, family);
         let table = facts.table(family)?;
         let entries = table.entries?;
         let node = facts.of_node();
@@ -200,7 +200,7 @@ pub(super) fn table_fills(facts: &Facts) -> Vec<Finding> {
             weight: Weight::Warning,
             share: ratio(entries, limit),
             sentence: format!(
-                "{label} neighbour table has {} of {} entries ({}){until}{held}; {refused}",
+                "{label} has {} of {} entries ({}){until}{held}; {refused}",
                 count(entries),
                 count(limit),
                 share(entries, limit)
@@ -228,7 +228,7 @@ pub(super) fn table_fills(facts: &Facts) -> Vec<Finding> {
 /// It was full within the last hour.
 pub(super) fn was_full(facts: &Facts) -> Vec<Finding> {
     let rule = |family: Family| -> Option<Finding> {
-        let label = family.label();
+        let label = table_name(facts, family);
         let episode = facts.episode(Trouble::TableFull(family))?;
         let over = episode.recent_failed == 0;
         let ago = later(&episode.last, &facts.snapshot.time)?.as_secs();
@@ -246,7 +246,7 @@ pub(super) fn was_full(facts: &Facts) -> Vec<Finding> {
             weight: Weight::Past,
             share: ratio(episode.failed, episode.attempts),
             sentence: format!(
-                "{label} neighbour table was full from {} to {}: {}{of} refused; none since",
+                "{label} was full from {} to {}: {}{of} refused; none since",
                 moment(&episode.since, now),
                 moment(&episode.last, now),
                 counted(episode.failed, "new entry", "new entries"),
@@ -266,6 +266,16 @@ pub(super) fn was_full(facts: &Facts) -> Vec<Finding> {
         })
     };
     Family::ALL.into_iter().filter_map(rule).collect()
+}
+
+/// What a sentence calls the table.
+fn table_name(facts: &Facts, family: Family) -> String {
+    let shared = if facts.snapshot.shared_kernel {
+        " (shared by all nodes on this kernel)"
+    } else {
+        ""
+    };
+    format!("{} neighbour table{shared}", family.label())
 }
 
 /// The highest number of entries that was seen.

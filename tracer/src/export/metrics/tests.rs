@@ -61,6 +61,7 @@ fn report() -> NodeReport {
         verified: Vec::new(),
     });
     let agent = AgentInfo {
+        shared_kernel: None,
         node: "n1".to_owned(),
         dns_ports: vec![53],
         window: Duration::from_mins(1),

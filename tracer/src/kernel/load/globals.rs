@@ -11,6 +11,7 @@ use crate::kernel::{
     kallsyms::{Ranges, Reading},
     linkage,
     offsets::Offsets,
+    shared::{Creators, Node},
     test_settings,
 };
 
@@ -29,6 +30,8 @@ pub struct Parameters {
     pub silent_ports: Vec<u16>,
     /// How long a request may wait there.
     pub silent_after: Duration,
+    /// The only node that is counted, if several share the kernel.
+    pub node: Option<Node>,
 }
 
 /// Kernel functions that the programs recognise by address, and the globals for their bounds.
@@ -82,7 +85,8 @@ pub(super) struct Globals<'a> {
     dns_slow_ns: u64,
     silent_ports: [u16; MAX_SILENT_PORTS],
     silent_after_ns: u64,
-    only_netns: u32,
+    node_netns: u32,
+    creators: Creators,
     stream_messages: u32,
     cast_type: u32,
     /// Where functions of the kernel begin and end.
@@ -122,7 +126,10 @@ impl<'a> Globals<'a> {
             dns_slow_ns: u64::try_from(deadline(parameters.dns_slow).as_nanos())?,
             silent_ports: filled(&silent_ports),
             silent_after_ns: u64::try_from(parameters.silent_after.as_nanos())?,
-            only_netns: test_settings::only_netns()?,
+            node_netns: parameters.node.map_or(0, |node| node.netns),
+            creators: parameters
+                .node
+                .map_or(Creators::UNKNOWN, |node| node.creators),
             // With static functions, the verifier would take more steps than it may.
             stream_messages: if follows_tcp { 8 } else { 0 },
             cast_type: cast.map_or(0, |cast| cast.to_type),
@@ -139,7 +146,10 @@ impl<'a> Globals<'a> {
             .override_global("DNS_SLOW_NS", &self.dns_slow_ns, true)
             .override_global("SILENT_PORTS", &self.silent_ports, true)
             .override_global("SILENT_AFTER_NS", &self.silent_after_ns, true)
-            .override_global("ONLY_NETNS", &self.only_netns, true)
+            .override_global("NODE_NETNS", &self.node_netns, true)
+            .override_global("NODE_CGROUP", &self.creators.cgroup, true)
+            .override_global("OFF_NET_RTNL", &self.creators.socket_offset, true)
+            .override_global("OFF_CGROUP_PARENT", &self.creators.parent_offset, true)
             .override_global("CAST_TYPE", &self.cast_type, true)
             .override_global("STREAM_MESSAGES", &self.stream_messages, true);
         for (global, address) in &self.bounds {

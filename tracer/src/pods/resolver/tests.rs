@@ -28,7 +28,7 @@ fn resolver_with(sources: Vec<Box<dyn PodSource>>) -> Resolver {
     let mut resolver = Resolver::with(sources);
     resolver.cgroups =
         Cgroups::known(&[(7, "/kubepods/podA/c1"), (8, "/system.slice/sshd.service")]);
-    resolver.set_host(1);
+    resolver.set_host(Host::Cookie(1));
     resolver.refresh(Ask::Regularly);
     resolver
 }

@@ -6,7 +6,7 @@ use ratatui::text::{Line, Span};
 use crate::diagnosis::words::{count, family, later, moment, span};
 use crate::diagnosis::{self, Health};
 use crate::event::{PressureState, Signal};
-use crate::export::snapshot::{History, Snapshot, Table};
+use crate::export::snapshot::{Snapshot, Table};
 use crate::output::{printable, until_full};
 use crate::top::live::state::{NodeView, Page};
 use crate::top::screen::theme::{Theme, Tone};
@@ -61,7 +61,7 @@ pub(super) fn lines<'a>(state: &NodeView, theme: Theme, area: Rect) -> Vec<Line<
     let mut tables: Vec<(usize, &Table)> = snapshot.tables.iter().enumerate().collect();
     tables.sort_by(|(_, a), (_, b)| filled(b).total_cmp(&filled(a)));
     for (place, table) in tables {
-        rest.push((place, neighbours(table, &snapshot.history, theme, width)));
+        rest.push((place, neighbours(table, snapshot, theme, width)));
     }
     let place = rest.len();
     rest.insert(place.min(1), (place, ratios(snapshot, theme, width)));
@@ -214,7 +214,12 @@ fn share_of_limit(table: &Table, n: u64) -> f64 {
     }
 }
 
-fn neighbours<'a>(table: &Table, history: &History, theme: Theme, width: usize) -> Line<'a> {
+fn neighbours<'a>(table: &Table, snapshot: &Snapshot, theme: Theme, width: usize) -> Line<'a> {
+    let shared = if snapshot.shared_kernel {
+        " shared"
+    } else {
+        ""
+    };
     let [low, middle, limit] = table.limits;
     let share_of = |n: u64| share_of_limit(table, n);
     let filled = filled(table);
@@ -225,7 +230,7 @@ fn neighbours<'a>(table: &Table, history: &History, theme: Theme, width: usize) 
     };
     let entries = table.entries.map_or_else(|| "?".into(), count);
     let figures = format!(
-        " {:>13} {:>4.0}%",
+        " {:>13} {:>4.0}%{shared}",
         format!("{entries}/{}", count(limit)),
         100.0 * filled
     );
@@ -249,7 +254,8 @@ fn neighbours<'a>(table: &Table, history: &History, theme: Theme, width: usize) 
     spans.extend(theme.bar(bar_width, filled, &[share_of(low), share_of(middle)], tone));
     spans.push(Span::styled(figures, theme.style(tone)));
     spans.push(Span::raw(" "));
-    let past: Vec<f64> = history
+    let past: Vec<f64> = snapshot
+        .history
         .entries
         .get(&table.family.to_string())
         .map(|entries| entries.iter().map(|n| *n as f64).collect())
