@@ -73,7 +73,8 @@ extern "C" fn node_has_net(net: u64) -> u64 {
     is_own as u64
 }
 
-/// `None` if cgroups do not show it: the node has none of its own, or the creator was in the root.
+/// `None` if cgroups do not show it: the node has none of its own, or the socket has lost its cgroup to `net_cls` or
+/// `net_prio` (before 5.15).
 #[inline(always)]
 fn was_created_here(net: u64) -> Option<bool> {
     if NODE_CGROUP.load() == 0 {
@@ -86,7 +87,7 @@ fn was_created_here(net: u64) -> Option<bool> {
     while level < DEPTH {
         let parent = read_fast::<u64>(cgroup, OFF_CGROUP_PARENT.load())?;
         if parent == 0 {
-            return (level > 0).then_some(false);
+            return Some(false);
         }
         let folder = read_fast::<u64>(cgroup, OFF_CGROUP_KN.load())?;
         if read_fast::<u64>(folder, OFF_KERNFS_NODE_ID.load())? == NODE_CGROUP.load() {

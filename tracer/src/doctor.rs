@@ -54,7 +54,6 @@ pub struct Report {
     /// How cgroups are laid out, and what that costs.
     pub cgroups: cgroups::Cgroups,
     /// What is counted, if other nodes share the kernel.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub shared_kernel: Option<String>,
     /// The kernel's settings that matter.
     pub settings: Vec<system::Setting>,

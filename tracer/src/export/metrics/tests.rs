@@ -15,6 +15,7 @@ use crate::{
         conntrack::{Conntrack, Counters},
         maps::Filling,
         neighbour_tables::NeighbourTable,
+        shared::{Creators, Node},
     },
     pods::{AddressLease, SourceStatus},
 };
@@ -61,7 +62,11 @@ fn report() -> NodeReport {
         verified: Vec::new(),
     });
     let agent = AgentInfo {
-        shared_kernel: None,
+        shared_kernel: Some(Node {
+            netns: 7,
+            creators: Creators::UNKNOWN,
+            has_pods: true,
+        }),
         node: "n1".to_owned(),
         dns_ports: vec![53],
         window: Duration::from_mins(1),
