@@ -73,6 +73,20 @@ impl HostLock {
     }
 }
 
+/// True if other tests run at the same time. This one then has its own network namespace, cgroup and `/run`, and so its own
+/// lock (`xtask/src/test/sandbox.rs`).
+pub fn is_sandboxed() -> bool {
+    std::env::var_os("TRACER_SANDBOX").is_some()
+}
+
+/// Panics unless the test has the kernel to itself.
+pub fn require_whole_kernel() {
+    assert!(
+        !is_sandboxed(),
+        "this test needs the whole kernel: add it to tests/exclusive.txt"
+    );
+}
+
 /// Panics with the reason where these tests cannot run.
 pub fn require_host() {
     assert!(
@@ -81,7 +95,7 @@ pub fn require_host() {
     );
     let path = "/proc/sys/net/ipv4/neigh/default/gc_thresh3";
     assert!(
-        fs::exists(path).unwrap_or(false),
+        is_sandboxed() || fs::exists(path).unwrap_or(false),
         "{path} is missing: run these tests in the host's network namespace"
     );
 }
@@ -98,6 +112,7 @@ pub struct Settings<'a> {
 impl<'a> Settings<'a> {
     /// Writes each value to its file.
     pub fn set(lock: &'a mut HostLock, new: &[(String, String)]) -> Self {
+        require_whole_kernel();
         let read = |path: &String| {
             let value =
                 fs::read_to_string(path).unwrap_or_else(|e| panic!("cannot read {path}: {e}"));

@@ -6,6 +6,7 @@ use std::path::Path;
 use std::sync::OnceLock;
 use std::time::Duration;
 
+use crate::host::require_whole_kernel;
 use crate::process::tracer_path;
 use crate::stack::of_programs;
 use crate::wait::{ensure, eventually};
@@ -58,6 +59,7 @@ impl Leftovers {
 /// Ids of tracer's programs. A program that is not attached goes when its loader ends, so one that
 /// outlives the agent is attached or pinned.
 pub fn programs() -> BTreeSet<u32> {
+    require_whole_kernel();
     aya::programs::loaded_programs()
         // A program may go between being listed and being asked.
         .filter_map(Result::ok)

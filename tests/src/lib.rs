@@ -47,6 +47,7 @@ pub mod stack;
 pub mod standin_apiserver;
 pub mod standin_cri;
 pub mod standin_events;
+pub mod standin_node;
 pub mod standin_tls;
 pub mod storm;
 pub mod tcp;

@@ -3,7 +3,7 @@
 use std::fs;
 use std::net::{IpAddr, UdpSocket};
 
-use crate::host::{HostLock, Settings};
+use crate::host::{HostLock, Settings, require_whole_kernel};
 use crate::netns::{Netns, Pod};
 
 /// Address family.
@@ -96,6 +96,7 @@ impl Statistics {
 
 /// Reads the kernel's counters.
 pub fn statistics(family: Family) -> Statistics {
+    require_whole_kernel();
     let path = family.statistics_path();
     let text = fs::read_to_string(path).unwrap_or_else(|e| panic!("cannot read {path}: {e}"));
     parse_statistics(&text).unwrap_or_else(|why| panic!("{path}: {why}"))

@@ -37,9 +37,15 @@ impl Netns {
     /// IPv6 is kept from speaking by itself (no duplicate address detection, no link-local address,
     /// no router solicitation), so that neighbour entries are made by the test's traffic only.
     pub fn new(label: &str) -> Self {
+        Self::made_by(&[], label)
+    }
+
+    /// The same by a command that this wrapper runs.
+    pub fn made_by(wrapper: &[&str], label: &str) -> Self {
         let number = COUNTER.fetch_add(1, Ordering::Relaxed);
         let name = format!("tt{}-{number}-{label}", std::process::id());
-        check(Command::new("ip").args(["netns", "add", &name]));
+        let words = [wrapper, &["ip", "netns", "add", &name]].concat();
+        check(Command::new(words[0]).args(&words[1..]));
         let netns = Self { name };
         netns.run(|| {
             for (key, value) in [

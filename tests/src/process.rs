@@ -177,11 +177,12 @@ pub fn tracer() -> Command {
     command
 }
 
-/// Takes tracer's environment variables away from a command. `TRACER_WITHOUT` is no setting: with it
-/// all tests can be run by another mechanism.
+/// Takes tracer's environment variables away from a command. Two stay: with `TRACER_WITHOUT` all tests can be run by
+/// another mechanism, and `TRACER_SHARED_KERNEL` keeps an agent to the sandbox of its test.
 pub fn without_settings(command: &mut Command) {
     for (name, _) in std::env::vars_os() {
-        if (name.to_string_lossy().starts_with("TRACER_") && name != "TRACER_WITHOUT")
+        let stays = name == "TRACER_WITHOUT" || name == "TRACER_SHARED_KERNEL";
+        if (name.to_string_lossy().starts_with("TRACER_") && !stays)
             || name == "NODE_NAME"
             || name == "KUBECONFIG"
         {

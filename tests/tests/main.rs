@@ -81,6 +81,7 @@ mod restart_builds;
 mod restart_figures;
 mod rules;
 mod series;
+mod shared_kernel;
 mod silent;
 mod storms;
 mod top;

@@ -55,12 +55,23 @@ pub fn build_quick() -> Result<PathBuf> {
     Ok(binary)
 }
 
+/// All packages that run on the machine. Every build for tests selects them, because cargo derives the features of
+/// dependencies from the selection, and compiles them again for each other one.
+pub const WORKSPACE: [&str; 3] = ["--workspace", "--exclude", "tracer-ebpf"];
+
 /// Builds the binary that the tests run, with overflow and debug assertions, and what else they run of the crate
-/// (`tracer/examples`). Of the dependencies that the tests are built of anyway.
+/// (`tracer/examples`).
 pub fn build_for_tests(arch: Arch) -> Result<()> {
-    build_binary(arch, "dev", &tested_binary(arch))?;
-    sh::run(cross::cargo(arch).args(["build", "--package", "tracer", "--examples"]))
-        .context("the examples could not be built")
+    if arch != Arch::HOST {
+        // A static one, because the machine for another architecture has other libraries.
+        build_binary(arch, "dev", &tested_binary(arch))?;
+        return sh::run(cross::cargo(arch).args(["build", "--package", "tracer", "--examples"]))
+            .context("the examples could not be built");
+    }
+    ebpf::ensure_current()?;
+    let targets = ["--bin", "tracer", "--example", "schema_7"];
+    sh::run(sh::cargo().arg("build").args(WORKSPACE).args(targets))
+        .context("the binary could not be built")
 }
 
 fn build_binary(arch: Arch, profile: &str, binary: &Path) -> Result<()> {

@@ -1,6 +1,6 @@
 //! The end-to-end tests, as this kernel and the virtual machines run them: one binary, with a module for each file
-//! of `tests/tests`. Each file runs in a process of its own, so that a crash, or what a failed test leaves running,
-//! does not reach the other files.
+//! of `tests/tests`. On this kernel each test runs in a process of its own, and in the machines each file, so that a
+//! crash, or what a failed test leaves running, does not reach the others.
 
 use std::{
     collections::BTreeMap,
@@ -11,7 +11,7 @@ use std::{
 use anyhow::{Context as _, Result, ensure};
 use serde_json::Value;
 
-use crate::{arch::Arch, setup::cross, sh};
+use crate::{arch::Arch, build::WORKSPACE, setup::cross, sh};
 
 /// Up to so many failed end-to-end tests are run again, once: their labs are real, and a machine that lets
 /// them wait, or hides an event from programs (`tests/src/unseen.rs`), can spoil one. What passes
@@ -78,7 +78,8 @@ pub fn fits(filter: &str, test: &str) -> bool {
 fn build(arch: Arch) -> Result<PathBuf> {
     let mut cargo = cross::cargo(arch);
     cargo
-        .args(["test", "--package", "tests", "--test", "e2e", "--no-run"])
+        .args(["test", "--test", "e2e", "--no-run"])
+        .args(WORKSPACE)
         .arg("--message-format=json-render-diagnostics")
         // The compiler's messages go to the user.
         .stderr(Stdio::inherit());

@@ -55,18 +55,31 @@ pub fn ensure_current() -> Result<()> {
     Ok(())
 }
 
-/// Fails if the committed object is not what its sources make.
-pub fn verify_committed() -> Result<()> {
+/// Fails if the sources have changed since the committed object was built.
+pub fn require_current() -> Result<()> {
     if let Some(why) = why_stale()? {
         anyhow::bail!(
             "{why}; run `cargo xtask build` and commit {}",
             folder().display()
         );
     }
+    Ok(())
+}
+
+/// Fails if the committed object is not what its sources make. The user's cache remembers a success, so this compiles only
+/// after the sources, the object or the toolchain have changed.
+pub fn verify_committed() -> Result<()> {
+    require_current()?;
     let toolchain = setup::ensure(&[])?;
-    let bytes = build(&toolchain)?;
     let recorded = record()?;
     let (rustc, linker) = versions(&toolchain)?;
+    let checked = format!("{recorded:?}\n{rustc}\n{linker}\n");
+    let note = setup::unpacked::base()?.join("verified-object");
+    if disk::read(&note).is_ok_and(|noted| noted == checked.as_bytes()) {
+        sh::step("this eBPF object was compared with its sources before");
+        return Ok(());
+    }
+    let bytes = build(&toolchain)?;
     if (&rustc, &linker) != (&recorded.rustc, &recorded.linker) {
         sh::step(format!(
             "NOT COMPARED with the committed object: it was built with {} and {}, this machine has {rustc} and {linker}",
@@ -81,7 +94,8 @@ pub fn verify_committed() -> Result<()> {
         different.join(", ")
     );
     sh::step("the committed eBPF object is what its sources make");
-    Ok(())
+    disk::create_dir_all(setup::unpacked::base()?)?;
+    disk::write(note, checked)
 }
 
 /// Builds programs that log what they see, into a folder of their own: the committed object never logs. Gives the

@@ -1,6 +1,6 @@
 //! Results of tests, as libtest prints them.
 
-use std::{fmt, ops::AddAssign};
+use std::{collections::BTreeSet, fmt, ops::AddAssign};
 
 /// Results of tests, from the lines that each test binary prints.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -12,6 +12,8 @@ pub struct Tally {
     pub failures: Vec<String>,
     /// Names of those that failed at first, and passed when they were run again.
     pub flaky: Vec<String>,
+    /// Tests that could not check all that they are for, each as `NAME: REASON`.
+    pub skipped: BTreeSet<String>,
     /// Test binaries that began, less those that reported results: one that crashed reports none.
     pub open: u64,
     /// Within a list of failures.
@@ -20,10 +22,12 @@ pub struct Tally {
 
 impl Tally {
     /// Reads a line: of `test result: ok. 3 passed; 0 failed; 1 ignored; …` the figures, of the list
-    /// under `failures:` the names; any other line counts nothing.
+    /// under `failures:` the names, and each line `SKIPPED NAME: REASON`; any other line counts nothing.
     pub fn read(&mut self, line: &str) {
         if line.starts_with("running ") && line.contains(" test") {
             self.open += 1;
+        } else if let Some(skipped) = line.strip_prefix("SKIPPED ") {
+            self.skipped.insert(skipped.to_owned());
         } else if let Some(results) = line.strip_prefix("test result: ") {
             self.open -= u64::from(self.open > 0);
             let words: Vec<&str> = results.split_whitespace().collect();
@@ -47,18 +51,6 @@ impl Tally {
             self.listing = line == "failures:";
         }
     }
-
-    /// Takes in that what failed was run again, with these results.
-    pub fn again(&mut self, again: &Self) {
-        let failed = std::mem::take(&mut self.failures);
-        let (flaky, failures) = failed
-            .into_iter()
-            .partition(|name| !again.failures.contains(name));
-        self.flaky.extend::<Vec<_>>(flaky);
-        self.failures = failures;
-        self.failed = self.failures.len() as u64;
-        self.passed += self.flaky.len() as u64;
-    }
 }
 
 /// A path of Rust, and not a line of a message or of a backtrace.
@@ -74,20 +66,32 @@ impl AddAssign for Tally {
         self.ignored += other.ignored;
         self.failures.extend(other.failures);
         self.flaky.extend(other.flaky);
+        self.skipped.extend(other.skipped);
         self.open += other.open;
     }
 }
 
 impl fmt::Display for Tally {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        for skipped in &self.skipped {
+            writeln!(f, "  SKIPPED {skipped}")?;
+        }
+        for name in &self.flaky {
+            writeln!(f, "  FLAKY   {name}: failed, and passed when run again")?;
+        }
+        for name in &self.failures {
+            writeln!(f, "  FAILED  {name}")?;
+        }
+        if self.ignored > 0 {
+            writeln!(f, "  {} ignored: they run by hand only", self.ignored)?;
+        }
         write!(
             f,
-            "tests: {} passed, {} failed, {} ignored",
-            self.passed, self.failed, self.ignored
+            "tests: {} passed, {} failed, {} skipped",
+            self.passed,
+            self.failed,
+            self.skipped.len()
         )?;
-        for name in &self.flaky {
-            write!(f, "\n  FLAKY   {name}: failed, and passed when run again")?;
-        }
         Ok(())
     }
 }
@@ -140,14 +144,12 @@ test result: FAILED. 2 passed; 2 failed; 0 ignored; 0 measured; 0 filtered out; 
     }
 
     #[test]
-    fn what_passes_the_second_time_is_flaky() {
-        let mut first = tally(TWO_FILES);
-        first.again(&tally(
-            "failures:\n    c\n\ntest result: FAILED. 1 passed; 1 failed; 0 ignored; 0 measured",
-        ));
-        assert_eq!((first.passed, first.failed), (6, 1));
-        assert_eq!(first.failures, ["c"]);
-        assert_eq!(first.flaky, ["a::b"]);
-        assert!(first.to_string().contains("FLAKY   a::b:"));
+    fn skipped_tests_are_counted_and_named() {
+        let shown =
+            tally("test a ... \nSKIPPED a: no netem\nok\ntest result: ok. 1 passed;").to_string();
+        assert_eq!(
+            shown,
+            "  SKIPPED a: no netem\ntests: 1 passed, 0 failed, 1 skipped"
+        );
     }
 }

@@ -1,0 +1,270 @@
+//! Several nodes on one kernel: each agent counts its own node only, and a real node is not mistaken for one of them.
+
+use std::io::ErrorKind;
+use std::net::{IpAddr, Ipv4Addr, TcpStream, UdpSocket};
+use std::time::Duration;
+
+use tests::dns::{A, packet};
+use tests::doctor::Doctor;
+use tests::host::HostLock;
+use tests::neigh::{send, table_fulls};
+use tests::nft::Rules;
+use tests::standin_node::StandinNode;
+use tests::wait::ensure;
+use tests::{Agent, Family, Metrics, Netns, Thresholds, eventually};
+
+const LIMIT: Duration = Duration::from_secs(15);
+const REFUSED: [(&str, &str); 1] = [("result", "refused")];
+
+fn refuse(netns: &Netns, count: u64) {
+    netns.run(|| {
+        for _ in 0..count {
+            let error = TcpStream::connect((Ipv4Addr::LOCALHOST, 9)).unwrap_err();
+            assert_eq!(error.kind(), ErrorKind::ConnectionRefused);
+        }
+    });
+}
+
+/// Sends queries, and returns their sockets, which wait for answers.
+fn ask(netns: &Netns, server: &str, count: u16) -> Vec<UdpSocket> {
+    let query = |id| {
+        let socket = UdpSocket::bind("0.0.0.0:0").expect("a port is free");
+        let query = packet::query(id, 0, &format!("name-{id}.test"), A);
+        // A rule in the sender's own namespace makes this fail.
+        let _ = socket.send_to(&query, (server, 53));
+        socket
+    };
+    netns.run(|| (0..count).map(query).collect())
+}
+
+/// Joins two namespaces in the network `10.NUMBER.0.0/16`: the first has the address 1, the second 2.
+fn link(number: u8, ends: [&Netns; 2]) {
+    let peer = ends[1].name();
+    ends[0].ip(&format!(
+        "link add to{number} index 1{number} type veth peer name to{number} netns {peer}"
+    ));
+    for (host, netns) in (1..).zip(ends) {
+        netns.ip(&format!(
+            "address add 10.{number}.0.{host}/16 dev to{number}"
+        ));
+        netns.ip(&format!("link set to{number} up"));
+    }
+}
+
+/// The name of a metric, some of its labels, and the count of all series that have them.
+type Count<'a> = (&'a str, &'a [(&'a str, &'a str)], u64);
+
+/// Waits until the agent has these counts.
+fn expect(agent: &Agent, series: &[Count]) -> Metrics {
+    eventually(LIMIT, || {
+        let metrics = agent.metrics();
+        for (name, labels, count) in series {
+            let counted = metrics.count(name, labels);
+            ensure(counted == *count, || {
+                format!("{name} {labels:?}: {counted}, not {count}")
+            })?;
+        }
+        Ok::<_, String>(metrics)
+    })
+}
+
+#[test]
+fn each_agent_counts_only_its_own_node() {
+    let _lock = HostLock::take();
+    let [one, two] = ["one", "two"].map(StandinNode::start);
+    let outside = Netns::new("outside");
+    // This pod is older than the agents, the other one younger.
+    let server = two.pod("server");
+    let [of_one, of_two] = [&one, &two].map(|node| node.agent(&["--dns-timeout", "1s"]));
+    let client = one.pod("client");
+    refuse(&client, 3);
+    refuse(&server, 5);
+    refuse(&one.netns, 7);
+    refuse(&outside, 11);
+
+    link(1, [&one.netns, &client]);
+    link(2, [&one.netns, &two.netns]);
+    one.netns.sysctl("ipv4/ip_forward", "1");
+    client.ip("route add default via 10.1.0.1");
+    two.netns.ip("route add default via 10.2.0.1");
+    let on_two = Rules::drop(&two.netns, "input", "udp dport 53");
+    let in_server = Rules::drop(&server, "output", "udp dport 53");
+    let _waiting = [ask(&client, "10.2.0.2", 4), ask(&server, "127.0.0.1", 2)];
+
+    let netfilter = [("reason", "netfilter_drop")];
+    let hosts = [("namespace", "(host)"), REFUSED[0]];
+    let first = expect(
+        &of_one,
+        &[
+            ("tracer_node_shared_kernel", &[], 1),
+            ("tracer_node_connects_total", &REFUSED, 3 + 7),
+            ("tracer_pod_connects_total", &client.labels(), 3),
+            ("tracer_node_dns_failures_total", &[], 4),
+            // As on a kernel of its own, the client's node does not know what happened to the queries.
+            (
+                "tracer_node_dns_failures_total",
+                &[("cause", "netfilter")],
+                0,
+            ),
+            ("tracer_node_drops_total", &netfilter, 0),
+        ],
+    );
+    assert_eq!((on_two.hits(), in_server.hits()), (4, 2), "the lab failed");
+    let second = expect(
+        &of_two,
+        &[
+            ("tracer_node_connects_total", &REFUSED, 5),
+            ("tracer_pod_connects_total", &server.labels(), 5),
+            ("tracer_node_dns_failures_total", &[], 2),
+            ("tracer_node_drops_total", &netfilter, 4 + 2),
+        ],
+    );
+    assert_eq!(first.count("tracer_pod_connects_total", &hosts), 7);
+    for (metrics, foreign) in [
+        (&first, [&*server, &two.netns]),
+        (&second, [&client, &one.netns]),
+    ] {
+        for netns in foreign {
+            let created = metrics.count("tracer_pod_neighbour_creates_total", &netns.labels());
+            assert_eq!(created, 0, "{netns:?}");
+        }
+    }
+    assert!(first.count("tracer_pod_neighbour_creates_total", &client.labels()) > 0);
+}
+
+#[test]
+fn a_full_neighbour_table_is_shared_and_its_refusals_are_not() {
+    let mut lock = HostLock::take();
+    let [one, two] = ["one", "two"].map(StandinNode::start);
+    let greedy = one.pod("greedy");
+    link(1, [&one.netns, &greedy]);
+    let [of_one, of_two] = [&one, &two].map(|node| node.agent(&[]));
+    let before = table_fulls(Family::V4);
+    let _limits = Thresholds::set(&mut lock, [32, 64, 64]);
+    let silent: Vec<IpAddr> = (1..=200).map(|n| [10, 1, 9, n].into()).collect();
+    send(&greedy, [10, 1, 0, 2].into(), &silent);
+    let refused = table_fulls(Family::V4) - before;
+    assert!(refused > 100, "the lab failed: {refused}");
+
+    let full = [("family", "ipv4"), ("result", "table_full")];
+    let creates = "tracer_node_neighbour_creates_total";
+    let of_pod = [greedy.labels(), full].concat();
+    expect(
+        &of_one,
+        &[(
+            "tracer_pod_neighbour_creates_total",
+            &of_pod,
+            200 - entries(&greedy),
+        )],
+    );
+    let second = expect(&of_two, &[(creates, &[], 0)]);
+    let peak = second.count("tracer_node_neighbour_entries_peak", &full[..1]);
+    assert!(peak >= 64, "{peak}");
+    let verdict = of_one.why(None)["sentences"].to_string();
+    assert!(
+        verdict.contains("table (shared by all nodes on this kernel) full"),
+        "{verdict}"
+    );
+    assert_eq!(of_two.snapshot()["shared_kernel"], true);
+}
+
+/// The entries that a namespace has got for its silent neighbours, by `ip`.
+fn entries(netns: &Netns) -> u64 {
+    let mut list = std::process::Command::new("ip");
+    list.args([
+        "-n",
+        netns.name(),
+        "neigh",
+        "show",
+        "to",
+        "10.1.9.0/24",
+        "nud",
+        "all",
+    ]);
+    tests::process::run(&mut list, LIMIT).stdout.lines().count() as u64
+}
+
+#[test]
+fn the_whole_kernel_is_counted_unless_the_node_is_a_container_of_a_cluster() {
+    let _lock = HostLock::take();
+    let container = StandinNode::start("container");
+    // A pod without `hostPID` and `hostNetwork` on a real node: process 1 is the pod's own.
+    let pod = StandinNode::start_with("pod", "pause", true);
+    // A real node whose process 1 has a PID namespace, as under WSL.
+    let real = StandinNode::start_with("real", "kubelet", false);
+    let agents = [
+        pod.agent(&[]),
+        real.agent(&[]),
+        container.agent(&["--pods", "local"]),
+        container.agent(&["--shared-kernel", "off"]),
+    ];
+    let outside = Netns::new("outside");
+    refuse(&outside, 3);
+    for agent in &agents {
+        let metrics = expect(
+            agent,
+            &[("tracer_pod_connects_total", &outside.labels(), 3)],
+        );
+        assert_eq!(metrics.get("tracer_node_shared_kernel", &[]), None);
+        assert_eq!(agent.snapshot().get("shared_kernel"), None);
+    }
+    let doctor = |node: &StandinNode| Doctor::ask(&node.enter(), &[]).json["shared_kernel"].clone();
+    assert!(doctor(&container).is_string() && doctor(&pod).is_null());
+}
+
+#[test]
+fn without_a_cgroup_of_the_node_the_pod_source_decides() {
+    let _lock = HostLock::take();
+    let [own, foreign] = ["own", "foreign"].map(Netns::new);
+    let pods = tempfile::NamedTempFile::new().expect("temporary files can be made");
+    let pod = format!(
+        "[[pod]]\nnamespace = \"shop\"\nname = \"cart\"\nnetns = {}\n",
+        own.inode()
+    );
+    std::fs::write(&pods, pod).expect("the file can be written");
+    // A node has its own names of namespaces.
+    let own_names = r#"mount -t tmpfs none /run/netns; exec "$0" "$@""#;
+    let source = format!("file:{}", pods.path().display());
+    let mut agent = Agent::launch(
+        &["unshare", "--mount", "sh", "-ec", own_names],
+        &["--shared-kernel", "on", "--pods", &source],
+    );
+    agent.wait_ready();
+    let before = agent.metrics();
+    refuse(&foreign, 5);
+    refuse(&own, 3);
+    let after = expect(
+        &agent,
+        &[("tracer_pod_connects_total", &[("pod", "cart")], 3)],
+    );
+    assert_eq!(
+        after.growth(&before, "tracer_node_connects_total", &REFUSED),
+        3
+    );
+    assert!(
+        agent.stderr().contains("has no cgroup of its own"),
+        "{}",
+        agent.stderr()
+    );
+}
+
+#[test]
+fn a_test_switch_is_logged_as_a_warning() {
+    let _lock = HostLock::take();
+    let switches = [
+        "TRACER_WITHOUT=bpf_loop",
+        "TRACER_ONLY_NETNS=/proc/self/ns/net",
+        "TRACER_MAP_ENTRIES=DNS=8",
+        "TRACER_CALM=3s",
+    ];
+    let mut agent = Agent::launch(&[&["env"], &switches[..]].concat(), &[]);
+    agent.wait_ready();
+    let log = agent.stderr();
+    for name in switches
+        .iter()
+        .filter_map(|switch| switch.split('=').next())
+    {
+        let is_warning = |line: &str| line.contains("WARN") && line.contains(name);
+        assert!(log.lines().any(is_warning), "{name}: {log}");
+    }
+}

@@ -1,0 +1,134 @@
+//! Which jobs there are, and which of them need the kernel to themselves.
+
+use std::{path::Path, process::Stdio};
+
+use anyhow::{Context as _, Result, ensure};
+use serde_json::Value;
+
+use super::jobs::Job;
+use crate::{
+    build::WORKSPACE,
+    e2e::{self, Suite},
+    sh,
+};
+
+/// Files and tests that cannot run in a sandbox or beside others.
+const EXCLUSIVE: &str = include_str!("../../../tests/exclusive.txt");
+
+/// The entries of a list, without comments.
+fn entries(list: &str) -> impl Iterator<Item = &str> {
+    let lines = list.lines().map(str::trim);
+    lines.filter(|line| !line.is_empty() && !line.starts_with('#'))
+}
+
+/// A job for each end-to-end test that fits a filter, or for all without filters.
+pub fn end_to_end(suite: &Suite, filters: &[String]) -> Result<Vec<Job>> {
+    for entry in entries(EXCLUSIVE) {
+        ensure!(
+            suite.tests().any(|test| e2e::is_named(entry, test)),
+            "tests/exclusive.txt names {entry}, but there is no such file or test"
+        );
+    }
+    let job = |test: &str| Job {
+        name: test.to_owned(),
+        program: suite.binary.clone(),
+        arguments: vec!["--exact".to_owned(), test.to_owned()],
+        folder: sh::root().join("tests"),
+        is_sandboxed: !entries(EXCLUSIVE).any(|entry| e2e::is_named(entry, test)),
+        may_run_again: true,
+    };
+    let wanted = suite.tests().filter(|test| is_wanted(test, filters));
+    Ok(wanted.map(job).collect())
+}
+
+/// True if a filter fits the test, or there is no filter.
+pub fn is_wanted(test: &str, filters: &[String]) -> bool {
+    filters.is_empty() || filters.iter().any(|filter| e2e::fits(filter, test))
+}
+
+/// The programs with unit tests.
+pub struct UnitTests {
+    /// Those of the package `tests`, which make labs and change settings of the machine.
+    pub of_lab: Vec<Job>,
+    pub others: Vec<Job>,
+}
+
+impl UnitTests {
+    /// Builds them. libtest applies the filters.
+    pub fn build(filters: &[String]) -> Result<Self> {
+        let mut cargo = sh::cargo();
+        cargo
+            .args([
+                "test",
+                "--no-run",
+                "--message-format=json-render-diagnostics",
+            ])
+            .args(WORKSPACE)
+            .stderr(Stdio::inherit());
+        let messages = sh::output(&mut cargo).context("the tests could not be built")?;
+        let messages = messages
+            .lines()
+            .filter_map(|line| serde_json::from_str(line).ok());
+        let jobs = messages.filter_map(|message| unit_tests(&message, filters));
+        let (mut of_lab, mut others): (Vec<Job>, Vec<Job>) =
+            jobs.partition(|job| job.folder.ends_with("tests"));
+        for job in &mut of_lab {
+            job.arguments.push("--test-threads=1".to_owned());
+        }
+        others.sort_by(|a, b| a.name.cmp(&b.name));
+        Ok(Self { of_lab, others })
+    }
+}
+
+/// The job for one of cargo's messages, if that is about a test program (The Cargo Book, "External tools").
+fn unit_tests(message: &Value, filters: &[String]) -> Option<Job> {
+    if message["profile"]["test"] != true || message["target"]["name"] == "e2e" {
+        return None;
+    }
+    let source = Path::new(message["target"]["src_path"].as_str()?);
+    Some(Job {
+        name: source
+            .strip_prefix(sh::root())
+            .unwrap_or(source)
+            .display()
+            .to_string(),
+        program: message["executable"].as_str()?.into(),
+        arguments: filters.to_vec(),
+        folder: Path::new(message["manifest_path"].as_str()?)
+            .parent()?
+            .to_owned(),
+        is_sandboxed: false,
+        may_run_again: false,
+    })
+}
+
+/// Runs the examples in the documentation. They are compiled each time, so cargo has to run them.
+pub fn doc_tests() -> Result<()> {
+    sh::run(
+        sh::cargo()
+            .args(["test", "--doc", "--quiet"])
+            .args(WORKSPACE),
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_exclusive_test_that_does_not_exist_is_an_error() {
+        let suite = Suite::of(Path::new("/e2e"), ["only::this"]);
+        let error = end_to_end(&suite, &[]).unwrap_err().to_string();
+        assert!(error.contains("there is no such file or test"), "{error}");
+    }
+
+    #[test]
+    fn only_the_listed_tests_run_without_a_sandbox() {
+        let listed = entries(EXCLUSIVE).map(|entry| format!("{entry}::test"));
+        let tests: Vec<String> = listed.chain(["new::test".to_owned()]).collect();
+        let suite = Suite::of(Path::new("/e2e"), tests.iter().map(String::as_str));
+        let jobs = end_to_end(&suite, &[]).unwrap();
+        let sandboxed = jobs.iter().filter(|job| job.is_sandboxed);
+        assert!(sandboxed.map(|job| &job.name).eq(["new::test"]));
+    }
+}
