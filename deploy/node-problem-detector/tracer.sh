@@ -27,8 +27,7 @@ warning) rules='table-fills:omen|table-thrashes:node|conntrack-full:omen' unknow
     ;;
 esac
 
-verdict=$(${TRACER:-tracer} why --output json 2>&1)
-if [ $? -ne 0 ]; then
+if ! verdict=$(${TRACER:-tracer} why --output json 2>&1); then
     # The last line has the reason.
     printf '%s\n' "$verdict" | sed -n '$p'
     exit $unknown

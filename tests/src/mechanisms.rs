@@ -7,7 +7,7 @@ use crate::dns::packet::{QUERY, query};
 use crate::dns::{A, Client};
 use crate::doctor::Doctor;
 use crate::point::POD_ENTRIES;
-use crate::{Agent, Family, Metrics};
+use crate::{Agent, Family, Metrics, skip};
 
 /// As long as the agent's, so that both judge alike.
 pub const CLIENT: Client = Client {
@@ -46,6 +46,15 @@ pub fn sees_sends(wrapper: &[&str]) -> bool {
         let reason = why.split_once("no fexit here: ").expect("a reason").1;
         assert!(!reason.is_empty(), "{why}");
         eprintln!("not seen here: {reason}");
+    }
+    sees
+}
+
+/// As [`sees_sends`], and reports a skip if tracer does not see them.
+pub fn can_check_failed_sends() -> bool {
+    let sees = sees_sends(&[]);
+    if !sees {
+        skip("sends that fail before there is a packet: fexit does not work on this kernel");
     }
     sees
 }

@@ -61,6 +61,9 @@ fn datagrams_lost_in_full_sockets_are_counted_for_each_port() {
         told.contains(&Family::V4),
         "the lab failed: nothing is told"
     );
+    if !told.contains(&Family::V6) {
+        tests::skip("IPv6 losses by port: kernels before 6.5 do not report them");
+    }
     let of = |pod: &Pod, families: &[Family]| -> u64 {
         let errors = |family: &Family| receive_buffer_errors(&pod.netns, *family);
         families.iter().map(errors).sum()

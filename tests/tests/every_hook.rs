@@ -19,7 +19,7 @@ use tests::tcp::{Scene, Tally, every_way, truth as tcp};
 use tests::unseen::{has_drop_reasons, has_tracepoint};
 use tests::verified;
 use tests::wait::{ensure, is_emulated, is_guest};
-use tests::{Agent, Family, Metrics, Point, Thresholds, eventually};
+use tests::{Agent, Family, Metrics, Point, Thresholds, eventually, skip};
 
 const SOON: Duration = Duration::from_secs(5);
 /// Far below what a burst asks for, far above what the lab itself has.
@@ -103,6 +103,9 @@ fn what_each_pod_of_a_failing_node_is_charged_with_is_its_own() {
         has_drop_reasons(),
         has_tracepoint("sock/inet_sk_error_report"),
     );
+    if !has_reasons {
+        skip("drops by reason: kernels before 5.18 have no drop reasons");
+    }
     for (name, is_whole) in [
         ("neigh", true),
         ("dns", true),
@@ -130,6 +133,8 @@ fn what_each_pod_of_a_failing_node_is_charged_with_is_its_own() {
     assert_eq!(unsent.outcome("timeout"), 2, "the lab failed: {unsent:?}");
     if has_fexit {
         seen.add(&unsent);
+    } else {
+        skip("sends that fail before there is a packet: fexit does not work on this kernel");
     }
 
     // Attempts that end in every way, and datagrams to nobody behind the node.

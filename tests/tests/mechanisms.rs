@@ -8,7 +8,7 @@ use tests::dns::packet::{QUERY, query};
 use tests::dns::scene::lookups;
 use tests::dns::truth::{check_node, compare};
 use tests::dns::{A, Lookup, Scene, Server, Tally};
-use tests::mechanisms::{CLIENT, agent_without, hook, live, sees_sends, send};
+use tests::mechanisms::{CLIENT, agent_without, can_check_failed_sends, hook, live, send};
 use tests::neigh::{FIRST_SILENT, burst, table_fulls};
 use tests::nft::Rules;
 use tests::rights::{LEAST, root_with, words};
@@ -28,7 +28,7 @@ const NOWHERE: [(&str, [&str; 2]); 4] = [
 
 #[test]
 fn queries_without_a_route_are_lookups_where_the_kernel_tells_of_them() {
-    let sees = sees_sends(&[]);
+    let sees = can_check_failed_sends();
     let (_lab, mut scene) = Scene::new(Wiring::Routed);
     for (kind, errors) in NOWHERE {
         for (family, error) in Family::ALL.into_iter().zip(errors) {
@@ -70,7 +70,7 @@ fn queries_without_a_route_are_lookups_where_the_kernel_tells_of_them() {
 
 #[test]
 fn each_failed_send_is_one_query_of_its_lookup() {
-    let sees = sees_sends(&[]);
+    let sees = can_check_failed_sends();
     let (_lab, mut scene) = Scene::new(Wiring::Routed);
     let server = scene.address(Family::V4);
     let IpAddr::V4(plain) = server else {
@@ -208,6 +208,9 @@ fn without_drop_reasons_causes_are_told_by_who_freed_the_packet() {
     };
     let old = blind(&["TRACER_WITHOUT=drop_reasons"]);
     let new = has_drop_reasons().then(|| blind(&[]));
+    if new.is_none() {
+        tests::skip("the agent that uses drop reasons: kernels before 5.18 have none");
+    }
     let far = Family::ALL.map(|family| node.far.address(family));
     let nobody = Family::ALL.map(|family| node.far.neighbour(family, 1000));
     let unreachable = Family::ALL.map(|family| routed(family, 251).ip());
@@ -279,6 +282,8 @@ fn a_program_that_is_refused_does_not_take_its_hook_along() {
     assert_eq!(hook(&agent, "neigh").0, "attached");
     if has_tracepoint("sock/inet_sk_error_report") {
         assert_eq!(hook(&agent, "tcp").0, "attached");
+    } else {
+        tests::skip("the state of the tcp hook: this kernel has no inet_sk_error_report");
     }
     let rules = Rules::drop(&pod.netns, "output", "udp dport 9");
     burst(&pod, Family::V4, 1, 1);

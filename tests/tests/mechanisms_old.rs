@@ -7,7 +7,9 @@ use std::time::Duration;
 
 use tests::dns::truth::{check_node, compare};
 use tests::dns::{A, Lookup, Server};
-use tests::mechanisms::{CLIENT, agent_without, hook, live, sees_sends, send};
+use tests::mechanisms::{
+    CLIENT, agent_without, can_check_failed_sends, hook, live, sees_sends, send,
+};
 use tests::neigh::{FIRST_SILENT, burst};
 use tests::netns::Pod;
 use tests::point::within;
@@ -175,6 +177,9 @@ fn count_connections_alike(without: &str) {
     // no event.
     let (faults, unseen) = (scene.faults(), scene.unseen() + BETWEEN_THEM);
     let told = has_tracepoint("sock/inet_sk_error_report");
+    if !told {
+        tests::skip("the results of connects: this kernel has no inet_sk_error_report");
+    }
     assert!(
         !told || faults <= unseen,
         "{faults} faults are printed above, {unseen} events were shown to no program"
@@ -232,7 +237,7 @@ fn without_the_networks_errors_attempts_are_counted_all_the_same() {
 /// are seen by the one alone. Where the kernel takes no fexit both agents are alike, and that is all that is shown.
 #[test]
 fn with_and_without_fexit_what_is_sent_counts_the_same() {
-    let sees = sees_sends(&[]);
+    let sees = can_check_failed_sends();
     assert!(!sees_sends(&["env", "TRACER_WITHOUT=fexit"]));
     let lab = Lab::new();
     let pod = lab.pod("pod", 1, 2);
@@ -294,13 +299,6 @@ fn with_and_without_fexit_what_is_sent_counts_the_same() {
             check_node(&metrics)
         });
     }
-    let said = if sees {
-        "fexit: both ways were counted, and 6 sends that never became packets by the one alone"
-    } else {
-        "fexit: NOT TRIED, the running kernel takes none"
-    };
-    // Past the harness, which keeps what a test that passes says.
-    writeln!(std::io::stderr(), "{said}").expect("stderr can be written");
     without.stop_cleanly();
     with.stop_cleanly();
 }

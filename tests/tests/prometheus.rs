@@ -109,6 +109,8 @@ fn a_real_prometheus_has_every_metric_as_the_agent_has_it() {
     let mut contract = CONTRACT.to_owned();
     if Path::new("/proc/sys/net/netfilter/nf_conntrack_max").exists() {
         contract = format!("{contract} {CONNTRACK}");
+    } else {
+        tests::skip("the conntrack metrics: nf_conntrack is not loaded");
     }
     eventually(SOON, || {
         let metrics = scene.agent.metrics();

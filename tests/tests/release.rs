@@ -189,10 +189,10 @@ fn runs_without_libraries(binary: &Path) {
     let file = ElfFile64::<object::Endianness>::parse(&*bytes).expect("it is a program");
     let mut segments = file.elf_program_headers().iter();
     if segments.any(|segment| segment.p_type(file.endian()) == elf::PT_INTERP) {
-        eprintln!(
-            "NOT TRIED: {} is linked to libraries; `cargo xtask build` links it statically",
+        tests::skip(&format!(
+            "the run without libraries: {} is linked dynamically; `cargo xtask build` links it statically",
             tracer_path().display()
-        );
+        ));
         return;
     }
     let root = tempfile::tempdir().expect("temporary folders can be made");

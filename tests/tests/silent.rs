@@ -60,9 +60,7 @@ fn a_connection_whose_peer_vanishes_is_silent() {
 #[test]
 fn a_connection_that_can_send_nothing_again_is_silent_too() {
     if !has_field("tcp/tcp_retransmit_skb", "err") {
-        eprintln!(
-            "nothing checked: before 6.17 the kernel does not tell of what it could not send again"
-        );
+        tests::skip("kernels before 6.17 do not report failed retransmissions");
         return;
     }
     let (mut scene, [client]) = Scene::new(Wiring::Routed, ["client"]);

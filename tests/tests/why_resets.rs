@@ -13,6 +13,10 @@ const RESET: Seen = Seen::Error(ErrorKind::ConnectionReset);
 /// A client that resets its own connections after the answer has no problem.
 #[test]
 fn a_server_that_closes_without_reading_is_named() {
+    let has_reason = has_value("tcp/tcp_send_reset", "TCP_ABORT_ON_CLOSE");
+    if !has_reason {
+        tests::skip("the reason for the reset: this kernel does not report TCP_ABORT_ON_CLOSE");
+    }
     replay(
         ["cart", "api", "probe", "web"],
         |case, [cart, api, probe, web]| {
@@ -25,7 +29,7 @@ fn a_server_that_closes_without_reading_is_named() {
             case.repeat_until(cart, "reset", || cart.call(1, api.at(80), RESET));
             assert!(extended(&api.netns, "TCPAbortOnClose") >= 5);
             case.expect(cart, &["reset", &api.name]);
-            if has_value("tcp/tcp_send_reset", "TCP_ABORT_ON_CLOSE") {
+            if has_reason {
                 case.expect(cart, &["before it had read"]);
             }
             case.expect_fine(probe);
@@ -51,6 +55,7 @@ fn resets_of_a_firewall_are_not_blamed_on_the_server() {
 #[test]
 fn a_backend_that_does_not_know_the_connection_is_named() {
     if !has_value("tcp/tcp_send_reset", "NO_SOCKET") {
+        tests::skip("kernels before 6.10 do not report why they send a reset");
         return;
     }
     replay(

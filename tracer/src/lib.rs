@@ -24,6 +24,8 @@ pub mod output;
 pub mod pods;
 pub mod program;
 mod promql;
+#[cfg(test)]
+mod skip;
 pub mod top;
 pub mod usage;
 pub mod why;

@@ -1,9 +1,12 @@
 //! `deploy/kubectl-tracer` against a stand-in for kubectl, which records its arguments. `cargo xtask cluster` tries it
 //! with the real one.
 
+#[path = "../src/skip.rs"]
+mod skip;
+
 use std::{
     env, fs,
-    io::Write as _,
+    io::{ErrorKind, Write as _},
     os::unix::fs::PermissionsExt as _,
     path::{Path, PathBuf},
     process::{Child, Command, Output, Stdio},
@@ -384,15 +387,24 @@ fn until(is_so: impl Fn() -> bool) {
 }
 
 #[test]
-fn the_script_has_no_known_mistakes() {
-    // Not on every machine.
-    if !Path::new("/usr/bin/shellcheck").exists() {
-        return;
-    }
-    let said = Command::new("shellcheck").arg(PLUGIN).output().unwrap();
+fn the_shell_scripts_pass_shellcheck() {
+    let mut shellcheck = Command::new("shellcheck");
+    shellcheck
+        .current_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("../deploy"))
+        .arg(PLUGIN)
+        .args(["debian/postinst", "debian/postrm", "debian/prerm"])
+        .arg("node-problem-detector/tracer.sh");
+    let said = match shellcheck.output() {
+        Err(error) if error.kind() == ErrorKind::NotFound => {
+            skip::skip("shellcheck is not installed");
+            return;
+        }
+        said => said.unwrap(),
+    };
     assert!(
         said.status.success(),
-        "{}",
-        String::from_utf8_lossy(&said.stdout)
+        "{}{}",
+        String::from_utf8_lossy(&said.stdout),
+        String::from_utf8_lossy(&said.stderr)
     );
 }

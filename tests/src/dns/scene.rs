@@ -127,6 +127,9 @@ impl Scene {
     pub fn expect(&mut self, what: &str, lookups: &[Lookup], cause: &str, reasons: &[&str]) {
         let end = Instant::now() + patient(Duration::from_secs(2));
         let has_none = reasons.is_empty() || !has_drop_reasons();
+        if has_none && !reasons.is_empty() {
+            crate::skip("the drop reasons in events: kernels before 5.18 have none");
+        }
         for lookup in lookups {
             let left = end.saturating_duration_since(Instant::now());
             let found = self.events.find(left, |event| {

@@ -163,6 +163,7 @@ mod tests {
     fn the_running_kernel_says_what_its_files_say() {
         let mut reader = Reader::default();
         let Some(figures) = reader.read().unwrap() else {
+            crate::skip::skip("nf_conntrack is not loaded");
             return;
         };
         assert_eq!(Some(figures.limit), sysctl(LIMIT).unwrap());
@@ -176,6 +177,10 @@ mod tests {
                 .map(|mut line| u64::from_str_radix(line.nth(column).unwrap(), 16).unwrap())
                 .sum();
             assert_eq!(counters.drops, drops);
+        } else {
+            crate::skip::skip(
+                "the counters: they need CAP_NET_ADMIN and /proc/net/stat/nf_conntrack",
+            );
         }
     }
 }

@@ -165,6 +165,7 @@ mod tests {
     #[test]
     fn the_library_finds_the_id_that_it_finds_in_the_kernels_types() {
         let Ok(kernel) = Btf::from_sys_fs() else {
+            crate::skip::skip("the BTF of this kernel cannot be read");
             return;
         };
         let features = Features::resolve(&btf::Btf::open(VMLINUX).unwrap());
