@@ -1,6 +1,7 @@
 //! Debian's and Ubuntu's package manager.
 
 use std::{
+    collections::BTreeSet,
     fs,
     path::{Path, PathBuf},
     process::{Command, Stdio},
@@ -100,6 +101,16 @@ impl Packages {
             UNREAD.store(true, Ordering::Relaxed);
         }
         Ok(())
+    }
+
+    /// Names of the installed packages. Empty for another architecture, and on a host without dpkg.
+    pub fn installed(&self) -> BTreeSet<String> {
+        if self.is_foreign() {
+            return BTreeSet::new();
+        }
+        let mut query = Command::new("dpkg-query");
+        query.args(["--show", "--showformat=${db:Status-Status} ${Package}\n"]);
+        parse_installed(&sh::output(&mut query).unwrap_or_default())
     }
 
     /// Names of packages that match a regular expression.
@@ -215,6 +226,13 @@ pub fn owner(file: &Path) -> Result<Candidate> {
     })
 }
 
+/// Names of the packages that an archive depends on, with all alternatives.
+pub fn dependencies(archive: &Path) -> Result<Vec<String>> {
+    let mut show = Command::new("dpkg-deb");
+    show.args(["--show", "--showformat=${Pre-Depends},${Depends}"]);
+    Ok(parse_dependencies(&sh::output(show.arg(archive))?))
+}
+
 /// Installs packages; nothing that is installed gives way to them.
 pub fn install(packages: &[String]) -> Result<()> {
     sh::step(format!("installing packages: {}", packages.join(" ")));
@@ -278,6 +296,24 @@ fn parse_policy(text: &str) -> Vec<Candidate> {
     found
 }
 
+/// `STATUS NAME`, one a package. A removed package stays on the list as `config-files`.
+fn parse_installed(text: &str) -> BTreeSet<String> {
+    text.lines()
+        .filter_map(|line| line.split_once(' '))
+        .filter(|(status, _)| !["config-files", "not-installed"].contains(status))
+        .map(|(_, name)| name.to_owned())
+        .collect()
+}
+
+/// `libc6 (>= 2.34), python3:any | perl`
+fn parse_dependencies(text: &str) -> Vec<String> {
+    text.split([',', '|'])
+        .filter_map(|entry| entry.trim().split([' ', ':', '(']).next())
+        .filter(|name| !name.is_empty())
+        .map(str::to_owned)
+        .collect()
+}
+
 /// `Inst NAME (VERSION …)`, one a package.
 fn parse_simulation(text: &str) -> Vec<String> {
     text.lines()
@@ -312,6 +348,18 @@ Inst kmod (30+20221128-1 Debian:12.11/oldstable [amd64])
 Conf libkmod2 (30+20221128-1 Debian:12.11/oldstable [amd64])
 ";
         assert_eq!(parse_simulation(text), ["libkmod2", "kmod"]);
+    }
+
+    #[test]
+    fn a_removed_package_is_not_installed() {
+        let installed = parse_installed("installed libc6\nconfig-files kmod");
+        assert_eq!(Vec::from_iter(installed), ["libc6"]);
+    }
+
+    #[test]
+    fn dependencies_are_names_without_versions() {
+        let names = parse_dependencies(",libc6 (>= 2.34), python3:any | perl");
+        assert_eq!(names, ["libc6", "python3", "perl"]);
     }
 
     #[test]

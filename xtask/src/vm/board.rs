@@ -33,7 +33,9 @@ const AMD64: Board = Board {
         package: "qemu-user",
     },
     machine: "pc",
-    processor: "max",
+    // With ERMS or FSRM the kernel copies memory with `rep movsb`, which QEMU emulates byte by byte. With LA57 each
+    // page walk has one more level.
+    processor: "max,-erms,-fsrm,-la57",
     line: ["-serial", "chardev:tests"],
     tests: "/dev/ttyS1",
     // What looks for broken timers at boot stops where an emulated machine is slow.

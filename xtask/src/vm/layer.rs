@@ -234,29 +234,38 @@ impl Layer {
     /// Finds programs; fetches what is neither on the host nor in the folder.
     fn ensure(&self, tools: &[&[Tool]]) -> Result<()> {
         let release = stamp::release();
-        let whole = || {
-            let packages = stamp::packages(&self.stamp(), &release);
-            packages.filter(|_| self.root.is_dir())
-        };
-        if whole().is_some() && self.missing(tools).is_empty() {
+        let usable = || self.borrowed(&release, &self.packages.installed());
+        if usable().is_some() && self.missing(tools).is_empty() {
             return Ok(());
         }
         let _lock = unpacked::lock()?;
         // Another xtask may have fetched it meanwhile.
-        let mut packages = if let Some(packages) = whole() {
-            packages
-        } else {
+        let usable = usable();
+        // The stamp is written again when the folder is complete.
+        stamp::remove(&self.stamp())?;
+        if usable.is_none() {
             unpacked::fresh(&self.root)?;
-            BTreeSet::new()
-        };
+        }
+        let mut borrowed = usable.unwrap_or_default();
         let missing = self.missing(tools);
         if !missing.is_empty() {
-            // It is back when all is there.
-            stamp::remove(&self.stamp())?;
-            self.add(&missing)?;
+            borrowed.extend(self.add(&missing)?);
         }
-        packages.extend(missing.into_iter().map(str::to_owned));
-        stamp::write(&self.stamp(), &release, &packages)
+        stamp::write(&self.stamp(), &release, &borrowed)?;
+        let missing = self.missing(tools);
+        ensure!(
+            missing.is_empty(),
+            "{}: unpacked, but a program is still missing",
+            missing.join(", ")
+        );
+        Ok(())
+    }
+
+    /// The host's packages that the folder depends on. `None` if the folder must be made again: it is incomplete, it
+    /// is of another release, or one of these packages has been removed.
+    fn borrowed(&self, release: &str, installed: &BTreeSet<String>) -> Option<BTreeSet<String>> {
+        stamp::packages(&self.stamp(), release)
+            .filter(|borrowed| self.root.is_dir() && borrowed.is_subset(installed))
     }
 
     /// The packages of those that are nowhere.
@@ -307,10 +316,13 @@ impl Layer {
             .with_context(|| format!("there is no {program}, although its package is unpacked"))?;
         let mut command = Command::new(&path);
         if path.starts_with(&self.root) {
-            let libraries = self.libraries()?;
-            command
-                .env("LD_LIBRARY_PATH", &libraries)
-                .env("QEMU_MODULE_DIR", libraries.join("qemu"));
+            // There is none if the host has all libraries.
+            if let Some(libraries) = library_folders(&self.root).next() {
+                command.env("LD_LIBRARY_PATH", libraries);
+            }
+            if let Some(modules) = qemu_modules(&[&self.root, Path::new("/")]) {
+                command.env("QEMU_MODULE_DIR", modules);
+            }
         }
         Ok(command)
     }
@@ -322,25 +334,23 @@ impl Layer {
         Ok(command)
     }
 
-    /// Where QEMU finds the machine's firmware, in the order in which it is to look.
-    pub fn firmware(&self) -> impl Iterator<Item = PathBuf> {
-        ["usr/share/seabios", "usr/share/qemu"]
-            .map(|folder| self.root.join(folder))
+    /// Where this QEMU finds the machine's firmware, in the order in which it is to look. The host's own QEMU needs no
+    /// help. An unpacked one looks only beside itself, but the firmware's packages may be installed on the host.
+    pub fn firmware(&self, qemu: &Path) -> Vec<PathBuf> {
+        if !qemu.starts_with(&self.root) {
+            return Vec::new();
+        }
+        [&self.root, Path::new("/")]
             .into_iter()
+            .flat_map(|root| {
+                ["usr/share/seabios", "usr/share/qemu"].map(|folder| root.join(folder))
+            })
             .filter(|folder| folder.is_dir())
+            .collect()
     }
 
-    /// Debian's folder of the machine's libraries, `usr/lib/x86_64-linux-gnu`.
-    fn libraries(&self) -> Result<PathBuf> {
-        let folder = self.root.join("usr/lib");
-        fs::read_dir(&folder)
-            .with_context(|| format!("failed to read {}", folder.display()))?
-            .filter_map(|entry| Some(entry.ok()?.path()))
-            .find(|path| path.to_string_lossy().ends_with("-linux-gnu"))
-            .with_context(|| format!("{} has no libraries", folder.display()))
-    }
-
-    fn add(&self, packages: &[&str]) -> Result<()> {
+    /// Unpacks these packages, and their dependencies that the host lacks. Returns the dependencies that the host has.
+    fn add(&self, packages: &[&str]) -> Result<BTreeSet<String>> {
         let names = packages.join(", ");
         if !apt::exists() {
             bail!("programs are missing; install {names}");
@@ -348,11 +358,11 @@ impl Layer {
         if self.packages.can_update()? {
             self.packages.update()?;
         }
-        let wanted = self.packages.closure(packages)?;
-        ensure!(
-            !wanted.is_empty(),
-            "{names}: installed, but a program is missing"
-        );
+        let mut wanted = self.packages.closure(packages)?;
+        // A package may be installed although its program is not in `PATH`.
+        wanted.extend(packages.iter().map(|package| (*package).to_owned()));
+        wanted.sort();
+        wanted.dedup();
         sh::step(format!(
             "unpacking {} packages ({names} and what they need) into {}",
             wanted.len(),
@@ -360,11 +370,15 @@ impl Layer {
         ));
         let partial = self.root.with_extension("partial");
         unpacked::fresh(&partial)?;
+        let mut needed = BTreeSet::new();
         for archive in self.packages.download_all(&wanted, &partial)? {
             self.unpack(&archive)?;
+            needed.extend(apt::dependencies(&archive)?);
         }
         disk::remove_dir_all(&partial)?;
-        Ok(())
+        let installed = self.packages.installed();
+        needed.retain(|package| installed.contains(package) && !wanted.contains(package));
+        Ok(needed)
     }
 
     /// With `/bin` and the like as links into `/usr`, as the host has them: else the guest would see
@@ -385,6 +399,25 @@ impl Layer {
             &patterns,
         )
     }
+}
+
+/// Debian's folders of libraries below a root, such as `usr/lib/x86_64-linux-gnu`.
+fn library_folders(root: &Path) -> impl Iterator<Item = PathBuf> + use<> {
+    fs::read_dir(root.join("usr/lib"))
+        .into_iter()
+        .flatten()
+        .filter_map(|entry| Some(entry.ok()?.path()))
+        .filter(|path| path.to_string_lossy().ends_with("-linux-gnu"))
+}
+
+/// QEMU's modules, below the first root that has them. They are a package of their own, which the host has if it has
+/// QEMU for another architecture.
+fn qemu_modules(roots: &[&Path]) -> Option<PathBuf> {
+    roots
+        .iter()
+        .flat_map(|root| library_folders(root))
+        .map(|libraries| libraries.join("qemu"))
+        .find(|modules| modules.is_dir())
 }
 
 /// What a package holds.
@@ -429,4 +462,95 @@ pub fn unpack(
             Ok(())
         })
         .with_context(|| format!("failed to unpack {}", archive.display()))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::{env, ffi::OsStr, process};
+
+    use super::*;
+
+    /// A program that no host has.
+    const PROGRAM: &str = "only-in-the-layer";
+
+    /// A layer with these files, removed on drop.
+    struct Fake(Layer);
+
+    impl Fake {
+        fn with(name: &str, files: &[&str]) -> Self {
+            let root = env::temp_dir().join(format!("xtask-layer-{name}-{}", process::id()));
+            unpacked::fresh(&root).unwrap();
+            for file in files {
+                let path = root.join(file);
+                disk::create_dir_all(path.parent().unwrap()).unwrap();
+                disk::write(path, "").unwrap();
+            }
+            Self(Layer {
+                root,
+                packages: apt::HOST,
+            })
+        }
+
+        fn library_path(&self, program: &str) -> Option<PathBuf> {
+            let command = self.0.command(program).unwrap();
+            let mut variables = command.get_envs();
+            let (_, value) = variables.find(|(name, _)| *name == OsStr::new("LD_LIBRARY_PATH"))?;
+            value.map(PathBuf::from)
+        }
+    }
+
+    impl Drop for Fake {
+        fn drop(&mut self) {
+            disk::remove_dir_all(&self.0.root).unwrap();
+            stamp::remove(&self.0.stamp()).unwrap();
+        }
+    }
+
+    #[test]
+    fn a_program_runs_from_a_layer_without_libraries() {
+        let program = format!("usr/bin/{PROGRAM}");
+        for files in [&[&*program][..], &[&program, "usr/lib/modprobe.d/a.conf"]] {
+            assert_eq!(Fake::with("bare", files).library_path(PROGRAM), None);
+        }
+    }
+
+    #[test]
+    fn only_unpacked_programs_use_unpacked_libraries() {
+        let program = format!("usr/sbin/{PROGRAM}");
+        let files = [&program, "usr/bin/sh", "usr/lib/x86_64-linux-gnu/a.so"];
+        let layer = Fake::with("libraries", &files);
+        let libraries = layer.0.root.join("usr/lib/x86_64-linux-gnu");
+        assert_eq!(layer.library_path(PROGRAM), Some(libraries));
+        assert_eq!(layer.library_path("sh"), None);
+    }
+
+    #[test]
+    fn qemu_modules_come_from_the_host_if_the_layer_has_none() {
+        let host = Fake::with("host", &["usr/lib/x86_64-linux-gnu/qemu/tcg.so"]);
+        let layer = Fake::with("modules", &["usr/lib/x86_64-linux-gnu/a.so"]);
+        let roots = [layer.0.root(), host.0.root()];
+        let [own, hosts] = roots.map(|root| root.join("usr/lib/x86_64-linux-gnu/qemu"));
+        assert_eq!(qemu_modules(&roots), Some(hosts));
+        disk::create_dir_all(&own).unwrap();
+        assert_eq!(qemu_modules(&roots), Some(own));
+    }
+
+    #[test]
+    fn an_installed_qemu_keeps_its_own_firmware() {
+        let Fake(layer) = &Fake::with("firmware", &["usr/share/seabios/bios.bin"]);
+        assert!(layer.firmware(Path::new("/usr/bin/qemu")).is_empty());
+        let unpacked = layer.firmware(&layer.root.join("usr/bin/qemu"));
+        assert_eq!(unpacked[0], layer.root.join("usr/share/seabios"));
+    }
+
+    #[test]
+    fn a_layer_is_made_again_when_the_host_loses_a_dependency() {
+        let Fake(layer) = &Fake::with("borrowed", &[]);
+        let set = |names: &[&str]| names.iter().map(|name| (*name).to_owned()).collect();
+        assert_eq!(layer.borrowed("12", &set(&["libkmod2"])), None);
+        stamp::write(&layer.stamp(), "12", &set(&["libkmod2"])).unwrap();
+        let borrowed = layer.borrowed("12", &set(&["libkmod2", "zstd"]));
+        assert_eq!(borrowed, Some(set(&["libkmod2"])));
+        assert_eq!(layer.borrowed("12", &set(&["zstd"])), None);
+    }
 }

@@ -61,7 +61,7 @@ pub fn qemu(
 ) -> Result<Command> {
     let board = Board::of(layers.arch)?;
     let mut qemu = layers.host.command(board.qemu.program)?;
-    for folder in layers.host.firmware() {
+    for folder in layers.host.firmware(Path::new(qemu.get_program())) {
         qemu.arg("-L").arg(folder);
     }
     qemu.args(["-machine", board.machine])
@@ -77,10 +77,10 @@ pub fn qemu(
         .arg(initrd)
         .arg("-append")
         // An emulated machine, or one whose host is busy, is slow: what looks for processors that
-        // stand still would find them.
+        // stand still would find them. Clearing each allocation slows the verifier.
         .arg(format!(
             "{} panic=-1 nokaslr nowatchdog rcupdate.rcu_cpu_stall_suppress=1 \
-             sysrq_always_enabled=1 loglevel=5 {more}",
+             sysrq_always_enabled=1 loglevel=5 init_on_alloc=0 {more}",
             board.parameters
         ));
     Ok(qemu)
@@ -150,11 +150,15 @@ impl Machine {
 
     /// Its next output; `None` once it has ended, an error if it is silent for too long.
     pub fn bytes(&mut self, limit: Duration) -> Result<Option<Vec<u8>>> {
-        match self.output.recv_timeout(limit) {
-            Ok(bytes) => Ok(Some(bytes)),
-            Err(RecvTimeoutError::Disconnected) => Ok(None),
-            Err(RecvTimeoutError::Timeout) => bail!("silent for {limit:?}"),
+        let start = self.age();
+        while let Some(left) = limit.checked_sub(self.age().saturating_sub(start)) {
+            match self.output.recv_timeout(left) {
+                Ok(bytes) => return Ok(Some(bytes)),
+                Err(RecvTimeoutError::Disconnected) => return Ok(None),
+                Err(RecvTimeoutError::Timeout) => {}
+            }
         }
+        bail!("silent for {limit:?}")
     }
 
     /// After the end of its output: how QEMU itself failed, with its messages. If only the guest ends, QEMU has not failed.
@@ -173,10 +177,26 @@ impl Machine {
         self.child.stdin.take()
     }
 
-    /// How long ago it was started.
+    /// How long it has run, without the time that it waited for a CPU: on a busy host a machine is slow, not hung.
     pub fn age(&self) -> Duration {
-        self.started.elapsed()
+        let waited = cpu_wait(self.child.id());
+        self.started.elapsed().saturating_sub(waited)
     }
+}
+
+/// The longest time that a thread of this process has waited for a CPU; zero if the kernel does not report it.
+fn cpu_wait(pid: u32) -> Duration {
+    let threads = fs::read_dir(format!("/proc/{pid}/task"));
+    let waits = threads.into_iter().flatten().filter_map(|thread| {
+        run_delay(&fs::read_to_string(thread.ok()?.path().join("schedstat")).ok()?)
+    });
+    waits.max().unwrap_or_default()
+}
+
+/// The second field of `schedstat` (Documentation/scheduler/sched-stats.rst).
+fn run_delay(schedstat: &str) -> Option<Duration> {
+    let nanoseconds = schedstat.split_whitespace().nth(1)?.parse().ok()?;
+    Some(Duration::from_nanos(nanoseconds))
 }
 
 /// The log of a machine's kernel. A machine that never began has no such file.
@@ -215,6 +235,20 @@ mod tests {
         assert_eq!(machine.more(limit).unwrap().as_deref(), Some("up\n"));
         assert_eq!(machine.more(limit).unwrap(), None);
         assert_eq!(machine.failure().unwrap(), None);
+    }
+
+    #[test]
+    fn a_silent_machine_is_given_up() {
+        let mut machine = start(Command::new("sleep").arg("60")).unwrap();
+        let error = machine.more(Duration::from_millis(50)).unwrap_err();
+        assert_eq!(error.to_string(), "silent for 50ms");
+    }
+
+    #[test]
+    fn the_wait_for_a_cpu_is_read_from_schedstat() {
+        let delay = run_delay("7000000 2000000000 31\n");
+        assert_eq!(delay, Some(Duration::from_secs(2)));
+        assert_eq!(run_delay(""), None);
     }
 
     #[test]

@@ -1,5 +1,5 @@
-//! What a layer of programs was made of, written when all of it is there. One that was cut short, or unpacked by
-//! another release of the distribution, would fail in ways that nobody understands.
+//! Marks a layer of programs as complete, and records what it needs of the host: the release of the distribution, and
+//! the installed packages that its programs depend on. Without them it would fail in ways that nobody understands.
 
 use std::{collections::BTreeSet, fs, io::ErrorKind, path::Path};
 
