@@ -8,6 +8,7 @@ use std::fs;
 use std::io::Write as _;
 
 use crate::kubernetes::repository;
+use crate::skip;
 
 /// Instructions by program.
 pub type Instructions = BTreeMap<String, u32>;
@@ -65,7 +66,9 @@ pub fn write(
 
 const HEAD: &str = "\
 # Instructions that the verifier walks through, by series of kernels and program; the limit is 1,000,000.
-# Renew it for the running kernel with
+# Renew it for 6.1 and 6.12 with
+#     UPDATE=1 cargo xtask vm -- verified_instructions
+# or for the running kernel with
 #     UPDATE=1 cargo test -p tests --test e2e verified
 # and look at what grew.
 ";
@@ -150,10 +153,7 @@ pub fn check(without: &str, found: &Instructions) {
             !recorded.contains_key(&series),
             "{RECORDED} has {series}, and nothing was told"
         );
-        say(&format!(
-            "{release}: before 5.16 no kernel tells of a loaded program: that they load was checked, under the \
-             verifier's own limit\n"
-        ));
+        skip("kernels before 5.16 do not report the verifier's steps");
         return;
     }
     // Stand-ins are tried on kernels that they are not for, of which 6.1 takes more than half.
@@ -192,9 +192,10 @@ fn check_without_record(
     section: &str,
 ) {
     let Some((other, programs)) = nearest(recorded, series) else {
-        say(&format!(
-            "{RECORDED} has nothing like {series}: only the limit was checked. It would be:\n{section}"
+        skip(&format!(
+            "the comparison: {RECORDED} has nothing like {series}, so only the limit was checked"
         ));
+        say(&format!("The record would be:\n{section}"));
         return;
     };
     let grown = grown(programs, found);

@@ -36,6 +36,9 @@ fn instructions(without: &str) -> Instructions {
     let doctor = Doctor::ask(&["env", &format!("TRACER_WITHOUT={without}")], &[]);
     let mut found = Instructions::new();
     for hook in doctor.json["hooks"].as_array().expect("it is a list") {
+        // A rejected program has no figure, so no comparison would show it on a kernel without a record.
+        let reason = hook["reason"].as_str().expect("it is text");
+        assert!(!reason.contains("the verifier refuses"), "{hook}");
         let programs: Instructions = serde_json::from_value(hook["verified_instructions"].clone())
             .unwrap_or_else(|e| panic!("{e}: {hook}"));
         found.extend(programs);

@@ -10,7 +10,8 @@ use anyhow::{Context as _, Result};
 
 use super::{
     board::Board,
-    results::{EXIT, MARK, STATUS, UP},
+    results::{EXIT, MARK, STATUS, UP, VERIFIED},
+    verified,
 };
 use crate::{arch::Arch, e2e::Suite, sh};
 
@@ -36,6 +37,9 @@ pub fn of_tests(arch: Arch, suite: &Suite, tested: &Path) -> Result<String> {
     ];
     // The host's, seen through the shared files.
     let mut body = "rm -f /tmp/tracer-verifier-*.log\n".to_owned();
+    if verified::is_renewed() {
+        body += "export UPDATE=1\n";
+    }
     for (file, tests) in &suite.files {
         writeln!(body, "echo '{MARK}file {file}'")?;
         write!(
@@ -49,6 +53,10 @@ pub fn of_tests(arch: Arch, suite: &Suite, tested: &Path) -> Result<String> {
         // On a line of its own, also where the binary crashed in the middle of one.
         writeln!(body, "\nprintf '\\n{MARK}{EXIT}%s\\n' $?")?;
         body += REFUSALS;
+    }
+    if verified::is_renewed() {
+        let file = quoted(&text(&verified::path())?);
+        writeln!(body, "sed 's/^/{MARK}{VERIFIED}/' {file}")?;
     }
     writeln!(
         body,

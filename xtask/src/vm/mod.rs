@@ -19,6 +19,7 @@ mod run;
 mod show;
 mod stamp;
 mod suite;
+mod verified;
 
 use std::{
     env,

@@ -1,6 +1,9 @@
 //! What a guest wrote on its serial lines: results by test, and the kernel's own complaints.
 
-use std::{collections::BTreeMap, fmt};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt,
+};
 
 /// Marks the guest script's own lines.
 pub const MARK: &str = "tracer-vm: ";
@@ -13,6 +16,12 @@ pub const EXIT: &str = "exit ";
 
 /// On the console: how a program ended.
 pub const STATUS: &str = "tracer-vm: status ";
+
+/// Begins the line of a test that could not check something (`tests/src/skip.rs`).
+const SKIPPED: &str = "SKIPPED ";
+
+/// Before each line of the guest's copy of `tests/verified.toml`.
+pub const VERIFIED: &str = "verified ";
 
 /// libtest's own exit status where a test failed (`ERROR_EXIT_CODE` of library/test/src/lib.rs).
 const FAILURE: i32 = 101;
@@ -52,6 +61,10 @@ pub struct Results {
     exits: BTreeMap<String, i32>,
     /// The guest's script came to its end.
     pub finished: bool,
+    /// What tests could not check, each as `TEST: REASON`.
+    pub skipped: BTreeSet<String>,
+    /// The guest's `tests/verified.toml`, if it was asked to renew it.
+    pub verified: String,
 }
 
 impl Results {
@@ -66,6 +79,8 @@ impl Results {
             current: None,
             exits: BTreeMap::new(),
             finished: false,
+            skipped: BTreeSet::new(),
+            verified: String::new(),
         }
     }
 
@@ -81,12 +96,16 @@ impl Results {
                 if let Ok(status) = status.parse() {
                     self.exits.insert(self.file.clone(), status);
                 }
+            } else if let Some(line) = words.strip_prefix(VERIFIED) {
+                self.verified.extend([line, "\n"]);
             } else if words == "end" {
                 self.finished = true;
             }
             return;
         }
-        if let Some(rest) = line.strip_prefix("test ")
+        if let Some(skip) = line.strip_prefix(SKIPPED) {
+            self.skipped.insert(skip.to_owned());
+        } else if let Some(rest) = line.strip_prefix("test ")
             && let Some((name, end)) = rest.split_once(" ... ")
             && let Some(index) = self.find(name.split(" - ").next().unwrap_or(name))
         {
@@ -232,6 +251,15 @@ tracer-vm: end",
         );
         assert_eq!(outcomes(&results), [Passed, Failed, Ignored, Passed]);
         assert!(results.finished);
+    }
+
+    #[test]
+    fn skips_are_collected_once_each() {
+        let results = results(
+            "tracer-vm: file neigh\ntest a ... \nSKIPPED a: no fexit\n\nSKIPPED a: no fexit\nok\ntest b ... ok",
+        );
+        assert_eq!(results.count(Outcome::Passed), 2);
+        assert_eq!(Vec::from_iter(results.skipped), ["a: no fexit"]);
     }
 
     #[test]

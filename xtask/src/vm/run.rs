@@ -17,6 +17,7 @@ use super::{
     plan::{BOOT, Plan},
     results::{self, Outcome, Results},
     suite::{self, Tests},
+    verified,
 };
 use crate::{
     disk,
@@ -64,6 +65,13 @@ pub fn on(kernels: &[Kernel], tests: Tests<'_>, tested: &Path, layers: &Layers) 
                 reports.push((plan, report));
             }
         });
+    }
+    if verified::is_renewed() {
+        let reports = reports
+            .iter()
+            .filter_map(|(_, report)| report.as_ref().ok());
+        let finished = reports.filter(|report| report.results.finished);
+        verified::renew(finished.map(|report| report.results.verified.as_str()))?;
     }
     let mut failed = Vec::new();
     for (plan, report) in &reports {
@@ -213,11 +221,15 @@ impl Report {
         for (_, test, outcome) in &results.tests {
             eprintln!("  {:11} {test}", outcome.to_string());
         }
+        for skip in &results.skipped {
+            eprintln!("  {:11} {skip}", "SKIPPED");
+        }
         let passed = results.count(Outcome::Passed);
         eprintln!(
-            "  {passed} of {} passed in {:.0} s",
+            "  {passed} of {} passed in {:.0} s; skipped checks: {}",
             results.tests.len(),
-            self.took.as_secs_f64()
+            self.took.as_secs_f64(),
+            results.skipped.len()
         );
         let complaints = results::complaints(&self.console);
         for complaint in &complaints {

@@ -7,7 +7,17 @@ use crate::e2e::{self, Suite};
 
 /// What proves the main job on a kernel: files, or single tests of one as `FILE::TEST`. A machine
 /// without hardware virtualisation needs some ten seconds for an agent's start alone, so one agent has all hooks.
-const CORE: &[&str] = &["every_hook::what_each_pod_of_a_failing_node_is_charged_with_is_its_own"];
+/// That agent also checks the verifier's steps in the normal mode, which saves loading the programs once more.
+const CORE: &[&str] = &[
+    "every_hook::what_each_pod_of_a_failing_node_is_charged_with_is_its_own",
+    STEPS_OLDEST,
+    STEPS_BETWEEN,
+];
+
+/// The verifier's steps in the modes for older kernels. A new kernel needs far fewer steps, so it hides regressions.
+const STEPS_OLDEST: &str = "programs::verified_instructions_of_stand_ins_are_near_what_is_recorded";
+const STEPS_BETWEEN: &str =
+    "programs::verified_instructions_of_the_mixture_in_between_are_near_what_is_recorded";
 
 /// What proves the product where only machines can: files with a lab for each hook, the mechanisms, what survives, and
 /// an outage. Not `incident_overflow`: it compares a forecast with the time that is left, which an emulated machine
@@ -32,12 +42,14 @@ const PRODUCT: &[&str] = &[
     "restart",
     "restart_builds",
     "restart_figures",
+    STEPS_OLDEST,
+    STEPS_BETWEEN,
 ];
 
 /// Which tests are picked.
 #[derive(Clone, Copy, Debug)]
 pub enum Tests<'a> {
-    /// The main job on one more kernel, in a minute.
+    /// The main job and the verifier's steps on one more kernel.
     Core,
     /// As much as a machine without a fit kernel of its own needs to believe in it.
     Product,
