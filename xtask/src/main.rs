@@ -56,13 +56,17 @@ enum Verb {
     Vm(vm::Options),
     /// Run the fuzz targets, each for a bounded time; ends with the input that one failed of
     Fuzz(fuzz::Options),
-    /// The agent in a real Kubernetes cluster of one node; builds Kubernetes once; needs root
-    Cluster,
-    /// What the cluster's pods run
+    /// Test the chart and the agent in a real Kubernetes cluster of three nodes; needs root. TRACER_BIN=PATH tests
+    /// another binary
+    Cluster(cluster::Options),
+    /// Process 1 of a node of that cluster
     #[command(hide = true)]
-    ClusterDns {
+    ClusterInit { hostname: String },
+    /// The clients and servers of that cluster
+    #[command(hide = true)]
+    ClusterWorkload {
         #[command(subcommand)]
-        role: cluster::dns::Role,
+        role: cluster::workload::Role,
     },
     /// Make Grafana's dashboard of deploy/grafana/dashboard.toml
     Dashboard {
@@ -111,8 +115,9 @@ fn main() -> ExitCode {
         Verb::Vm(options) => vm::run(&options),
         Verb::Soak(options) => soak::run(&options),
         Verb::Fuzz(options) => fuzz::run(&options),
-        Verb::Cluster => cluster::run(),
-        Verb::ClusterDns { role } => cluster::dns::run(role),
+        Verb::Cluster(options) => cluster::run(&options),
+        Verb::ClusterInit { hostname } => cluster::init::run(&hostname),
+        Verb::ClusterWorkload { role } => cluster::workload::run(&role),
         Verb::Dist(wanted) => dist::run(&wanted),
         Verb::Manifests { check } => manifests::run(check),
         Verb::Dashboard { check } => dashboard::run(check),

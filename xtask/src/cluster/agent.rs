@@ -1,224 +1,157 @@
-//! The agent on the node, and its reports.
+//! Questions to the agent of one node.
 
 use std::{
-    collections::HashMap,
-    fs,
-    io::{BufRead as _, BufReader, Read as _, Write as _},
-    os::unix::net::UnixStream,
-    path::{Path, PathBuf},
-    process::{Child, Stdio},
-    sync::{Arc, Mutex, PoisonError},
-    thread,
-    time::{Duration, Instant, SystemTime},
+    io::{BufRead as _, BufReader},
+    net::TcpStream,
+    path::PathBuf,
+    time::Instant,
 };
 
 use anyhow::{Context as _, Result, ensure};
 use serde_json::Value;
 
 use super::{
-    lab::{self, Cluster},
-    pki::{self, NODE},
+    api::{Api, elements, text},
+    chart, http,
+    machine::Machine,
+    metrics::Metrics,
+    wait,
 };
-use crate::{disk, sh};
 
-/// How long the agent has to show something.
-const PATIENCE: Duration = Duration::from_secs(20);
+/// The chart's default.
+pub const METRICS_PORT: u16 = 9773;
 
-/// When the first event of a pod came out, by the pod's name; seconds since 1970.
-type FirstEvents = Arc<Mutex<HashMap<String, f64>>>;
-
-/// The agent.
-pub struct Agent {
-    child: Child,
-    socket: PathBuf,
-    log: PathBuf,
-    first: FirstEvents,
+pub struct Agent<'a> {
+    pub node: &'a Machine,
+    /// The name of its pod.
+    pub pod: String,
+    /// Its API.
+    pub socket: PathBuf,
 }
 
-impl Agent {
-    /// Starts it with a service account of its own and waits until it is ready.
-    pub fn start(cluster: &Cluster, binary: &Path) -> Result<Self> {
-        let token = lab::until("the account has a token", || {
-            let secret = cluster.kubectl(&[
-                "--namespace=kube-system",
-                "get",
-                "serviceaccount/tracer",
-                "-o",
-                "jsonpath={.secrets[0].name}",
-            ])?;
-            cluster.kubectl(&[
-                "--namespace=kube-system",
-                "get",
-                "secret",
-                &secret,
-                "-o",
-                "go-template={{.data.token | base64decode}}",
-            ])
-        })?;
-        let config = cluster.folder().join("agent.kubeconfig");
-        disk::write(&config, pki::kubeconfig(&format!("{{token: \"{token}\"}}")))?;
-        let socket = cluster.folder().join("agent.sock");
-        let log = cluster.folder().join("agent.log");
-        let child = cluster
-            .inside(binary)
-            .args(["agent", "--pods", "auto", "--node", NODE])
-            .args(["--dns-timeout", "2s", "--state-dir", "none"])
-            .arg("--api")
-            .arg(format!("unix:{}", socket.display()))
-            .env("KUBECONFIG", &config)
-            .stdin(Stdio::null())
-            .stderr(disk::create(&log)?)
-            .spawn()
-            .context("cannot start the agent")?;
-        let agent = Self {
-            child,
-            socket,
-            log,
-            first: FirstEvents::default(),
-        };
-        until(|| {
-            let source = agent.source()?;
+impl<'a> Agent<'a> {
+    /// Waits until the DaemonSet has an agent on the node that knows the node's pods.
+    pub fn of_daemonset(api: &Api, node: &'a Machine) -> Result<Self> {
+        let name = &node.name;
+        wait::until(&format!("{name} has an agent"), || {
+            let pods = api.list(&format!(
+                "{}&fieldSelector=spec.nodeName%3D{name}",
+                chart::AGENTS
+            ))?;
+            let stays = |pod: &&Value| pod["metadata"]["deletionTimestamp"].is_null();
+            let pod = pods.iter().find(stays).context("it has no pod")?;
+            let status = &pod["status"];
             ensure!(
-                source["reason"] == "",
-                "{source}; it said: {}",
-                agent.said()
+                status["phase"] == "Running",
+                "its pod has the status {status}"
             );
-            Ok(())
-        })?;
-        agent.follow()?;
-        Ok(agent)
+            let uid = text(&pod["metadata"]["uid"]);
+            let volume = format!("/var/lib/kubelet/pods/{uid}/volumes/kubernetes.io~empty-dir/run");
+            let agent = Self {
+                node,
+                pod: text(&pod["metadata"]["name"]).to_owned(),
+                socket: node.file(&volume).join("tracer.sock"),
+            };
+            agent.is_watching().with_context(|| status.to_string())?;
+            Ok(agent)
+        })
     }
 
-    /// Its stderr.
-    pub fn said(&self) -> String {
-        fs::read_to_string(&self.log).unwrap_or_default()
+    pub fn snapshot(&self) -> Result<Value> {
+        Ok(serde_json::from_str(&self.get("/api/v1/snapshot")?)?)
     }
 
-    /// Its source `kubernetes`.
+    pub fn metrics(&self) -> Result<Metrics> {
+        let connect = || Ok(TcpStream::connect(("127.0.0.1", METRICS_PORT))?);
+        let stream = self.node.in_network(connect)?;
+        stream.set_read_timeout(Some(http::TIMEOUT))?;
+        http::ask(stream, "GET /metrics", None).map(Metrics)
+    }
+
+    /// The state of its pod source `kubernetes`.
     pub fn source(&self) -> Result<Value> {
         let snapshot = self.snapshot()?;
-        let sources = snapshot["sources"].as_array();
-        let found = sources.and_then(|all| all.iter().find(|of| of["name"] == "kubernetes"));
-        Ok(found.context("no source kubernetes")?.clone())
+        let mut sources = elements(&snapshot["sources"]).iter();
+        let found = sources.find(|source| source["name"] == "kubernetes");
+        found.cloned().context("it has no pod source kubernetes")
     }
 
-    /// A pod's lookups with this outcome.
-    pub fn lookups(&self, namespace: &str, pod: &str, outcome: &str) -> Result<u64> {
-        self.figure(namespace, pod, &format!("/dns/outcomes/{outcome}"))
+    /// Fails unless its watch of the API server works.
+    pub fn is_watching(&self) -> Result<()> {
+        let source = self.source()?;
+        ensure!(source["reason"] == "", "its pod source is {source}");
+        Ok(())
     }
 
-    /// Queries that a pod answered so.
-    pub fn served(&self, namespace: &str, pod: &str, outcome: &str) -> Result<u64> {
-        self.figure(namespace, pod, &format!("/dns/served/{outcome}"))
+    /// Waits until a figure in a pod's row of the snapshot has this value. `figure` is like `/dns/outcomes/servfail`.
+    pub fn wait_for_figure(
+        &self,
+        namespace: &str,
+        pod: &str,
+        figure: &str,
+        wanted: u64,
+    ) -> Result<()> {
+        wait::until(&format!("{} has counted for {pod}", self.node.name), || {
+            let row = self.row(namespace, pod)?;
+            let found = row.pointer(figure).and_then(Value::as_u64).unwrap_or(0);
+            ensure!(found == wanted, "{figure} is {found}, not {wanted}: {row}");
+            Ok(())
+        })
     }
 
-    /// 0 where the pod has no row.
-    fn figure(&self, namespace: &str, pod: &str, path: &str) -> Result<u64> {
-        let snapshot = self.snapshot()?;
-        let pods = snapshot["pods"].as_array().context("no pods")?;
-        let row = pods
-            .iter()
-            .find(|row| row["namespace"] == namespace && row["pod"] == pod);
-        Ok(row
-            .and_then(|row| row.pointer(path))
+    /// Fails if a lookup, a connect or a dropped packet was counted as `(unknown)`.
+    pub fn knows_every_owner(&self) -> Result<()> {
+        let row = self.row("(unknown)", "(unknown)")?;
+        let metrics = self.metrics()?;
+        let mut counted = row
+            .pointer("/dns/started")
             .and_then(Value::as_u64)
-            .unwrap_or_default())
-    }
-
-    /// Fails where a lookup was counted as nobody's.
-    pub fn nobody_is_unknown(&self) -> Result<()> {
-        let unknown = self.snapshot()?;
-        let unknown = unknown["pods"]
-            .as_array()
-            .and_then(|pods| pods.iter().find(|row| row["pod"] == "(unknown)"));
-        let started = unknown.and_then(|row| row.pointer("/dns/started")?.as_u64());
-        ensure!(started.unwrap_or_default() == 0, "(unknown): {unknown:?}");
-        Ok(())
-    }
-
-    /// When the pod's first failure came out, seconds since 1970.
-    pub fn first_named(&self, pod: &str) -> Result<f64> {
-        let first = self.first.lock().unwrap_or_else(PoisonError::into_inner);
-        first.get(pod).copied().context("no event of the pod")
-    }
-
-    /// The last event of this kind of a pod.
-    pub fn last_event(&self, pod: &str, kind: &str) -> Result<Value> {
-        let stream = self.request("/api/v1/events?since=10m&follow=false")?;
-        let lines = BufReader::new(stream).lines().map_while(Result::ok);
-        let events = lines.filter_map(|line| serde_json::from_str::<Value>(&line).ok());
-        let own = events.filter(|event| event["pod"]["name"] == pod && event["kind"] == kind);
-        own.last()
-            .with_context(|| format!("{pod} has no event {kind}"))
-    }
-
-    /// Ends it; it must end cleanly.
-    pub fn stop(&mut self) -> Result<()> {
-        sh::quietly(std::process::Command::new("kill").arg(self.child.id().to_string()))?;
-        let status = self.child.wait()?;
-        ensure!(
-            status.success(),
-            "the agent ended badly ({status}): {}",
-            self.said()
-        );
-        Ok(())
-    }
-
-    fn snapshot(&self) -> Result<Value> {
-        let mut stream = self.request("/api/v1/snapshot")?;
-        let mut answer = String::new();
-        stream.read_to_string(&mut answer)?;
-        let (_, body) = answer.split_once("\r\n\r\n").context("half an answer")?;
-        Ok(serde_json::from_str(body)?)
-    }
-
-    /// Notes when events come out.
-    fn follow(&self) -> Result<()> {
-        let stream = self.request("/api/v1/events")?;
-        let first = Arc::clone(&self.first);
-        thread::spawn(move || {
-            for line in BufReader::new(stream).lines() {
-                let Ok(line) = line else { return };
-                // The head and the sizes of chunks are no objects.
-                let Ok(event) = serde_json::from_str::<Value>(&line) else {
-                    continue;
-                };
-                let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH);
-                if let (Some(pod), Ok(now)) = (event["pod"]["name"].as_str(), now) {
-                    let mut first = first.lock().unwrap_or_else(PoisonError::into_inner);
-                    first.entry(pod.to_owned()).or_insert(now.as_secs_f64());
-                }
-            }
-        });
-        Ok(())
-    }
-
-    fn request(&self, target: &str) -> Result<UnixStream> {
-        let mut stream = UnixStream::connect(&self.socket)?;
-        write!(
-            stream,
-            "GET {target} HTTP/1.1\r\nHost: agent\r\nConnection: close\r\n\r\n"
-        )?;
-        Ok(stream)
-    }
-}
-
-impl Drop for Agent {
-    fn drop(&mut self) {
-        // Mostly it has ended already.
-        let _ = self.child.kill();
-        let _ = self.child.wait();
-    }
-}
-
-/// Tries for a while; the last failure is the error.
-pub fn until<T>(mut attempt: impl FnMut() -> Result<T>) -> Result<T> {
-    let deadline = Instant::now() + PATIENCE;
-    loop {
-        match attempt() {
-            Ok(done) => return Ok(done),
-            Err(why) if Instant::now() > deadline => return Err(why),
-            Err(_) => thread::sleep(Duration::from_millis(200)),
+            .unwrap_or(0);
+        for metric in ["tracer_pod_connects_total", "tracer_pod_drops_total"] {
+            counted += metrics.sum(metric, &[("pod", "(unknown)")]);
         }
+        ensure!(counted == 0, "{} has (unknown): {row}", self.node.name);
+        Ok(())
+    }
+
+    /// The past events of one kind of a pod, the oldest first.
+    pub fn events(&self, namespace: &str, pod: &str, kind: &str) -> Result<Vec<Value>> {
+        let lines = self.get("/api/v1/events?since=30m&follow=false")?;
+        let all = lines
+            .lines()
+            .filter_map(|line| serde_json::from_str::<Value>(line).ok());
+        let is_own =
+            |event: &Value| event["pod"]["namespace"] == namespace && event["pod"]["name"] == pod;
+        Ok(all
+            .filter(|event| is_own(event) && event["kind"] == kind)
+            .collect())
+    }
+
+    /// The events from now on, until the deadline of a wait.
+    pub fn follow(&self) -> Result<impl Iterator<Item = Value> + use<>> {
+        let mut stream = http::connect(&self.socket)?;
+        stream.set_read_timeout(Some(wait::DEADLINE))?;
+        http::send(&mut stream, "GET /api/v1/events", None)?;
+        let mut lines = BufReader::new(stream).lines().map_while(Result::ok);
+        // The agent has subscribed when it sends the head.
+        lines
+            .find(String::is_empty)
+            .context("no stream of events")?;
+        let started = Instant::now();
+        Ok(lines
+            .take_while(move |_| started.elapsed() < wait::DEADLINE)
+            .filter_map(|line| serde_json::from_str(&line).ok()))
+    }
+
+    /// A pod's row in the snapshot; null if it has none.
+    fn row(&self, namespace: &str, pod: &str) -> Result<Value> {
+        let snapshot = self.snapshot()?;
+        let mut rows = elements(&snapshot["pods"]).iter();
+        let row = rows.find(|row| row["namespace"] == namespace && row["pod"] == pod);
+        Ok(row.cloned().unwrap_or_default())
+    }
+
+    fn get(&self, path: &str) -> Result<String> {
+        http::ask(http::connect(&self.socket)?, &format!("GET {path}"), None)
     }
 }

@@ -1,68 +1,75 @@
-//! The one image of the cluster: busybox, and xtask itself with the libraries that it needs, because
-//! xtask contains the programs that the pods run. Made here, because there is no registry.
+//! The images of the cluster. They are made here and imported into each node, because there is no registry.
 
 use std::{
-    env, fs,
+    env,
     path::{Path, PathBuf},
     process::Command,
 };
 
-use anyhow::{Context as _, Result};
+use anyhow::Result;
 use serde_json::json;
 
+use super::programs::Programs;
 use crate::{arch::Arch, disk, dist, setup::unpacked, sh};
 
-/// What the image is called.
-pub const NAME: &str = "tracer.local/lab:1";
-/// xtask, inside.
-pub const PROGRAM: &str = "/lab/xtask";
+/// The image of all pods but tracer's: busybox, CoreDNS, and xtask with its clients and servers.
+pub const WORKLOAD: &str = "localhost/workload:1";
+/// tracer's binary, in the cluster's folder.
+pub const TRACER: &str = "tracer";
 
-/// Writes the image as `docker save` does, and returns its path.
-pub fn make(folder: &Path) -> Result<PathBuf> {
-    let root = folder.join("image");
-    let inside = |path: &str| root.join(path.trim_start_matches('/'));
-    for part in ["/bin", "/tmp", "/lab", "/etc"] {
-        disk::create_dir_all(inside(part))?;
+/// Writes both images into the folder, and returns their paths.
+pub fn make(folder: &Path, programs: &Programs, tracer: &Path) -> Result<[PathBuf; 2]> {
+    let stripped = folder.join(TRACER);
+    copy_stripped(tracer, &stripped)?;
+    let tracer = dist::image(&stripped, &folder.join("dist"))?.archive;
+    Ok([workload(&folder.join("workload"), programs)?, tracer])
+}
+
+/// Debug information is most of a debug binary, and would be packed once and unpacked three times.
+fn copy_stripped(from: &Path, to: &Path) -> Result<()> {
+    let mut strip = Command::new("strip");
+    sh::quietly(strip.args(["--strip-debug", "-o"]).args([to, from]))
+}
+
+/// Writes the image as `docker save` does.
+fn workload(folder: &Path, programs: &Programs) -> Result<PathBuf> {
+    let root = folder.join("root");
+    for part in ["bin", "tmp", "etc"] {
+        disk::create_dir_all(root.join(part))?;
     }
-    disk::copy(unpacked::busybox()?, inside("/bin/busybox"))?;
-    for applet in ["sh", "sleep", "cat", "date"] {
-        disk::symlink("busybox", inside("/bin").join(applet))?;
+    let busybox = unpacked::busybox()?;
+    disk::copy(&busybox, root.join("bin/busybox"))?;
+    let applets = sh::output(Command::new(&busybox).arg("--list"))?;
+    for applet in applets.lines().filter(|applet| *applet != "busybox") {
+        disk::symlink("busybox", root.join("bin").join(applet))?;
     }
-    let myself = env::current_exe()?;
-    disk::copy(&myself, inside(PROGRAM))?;
-    for library in dist::libraries(&sh::output(Command::new("ldd").arg(&myself))?) {
-        let target = inside(&library);
-        disk::create_dir_all(target.with_file_name(""))?;
-        fs::copy(&library, target).with_context(|| format!("cannot copy {library}"))?;
+    copy_stripped(&env::current_exe()?, &root.join("bin/xtask"))?;
+    disk::copy(programs.folder.join("coredns"), root.join("bin/coredns"))?;
+    for program in ["bin/xtask", "bin/coredns"] {
+        // ldd fails for a static program.
+        let needed = sh::output(Command::new("ldd").arg(root.join(program))).unwrap_or_default();
+        for library in dist::libraries(&needed) {
+            let target = root.join(library.trim_start_matches('/'));
+            disk::create_dir_all(target.with_file_name(""))?;
+            disk::copy(&library, target)?;
+        }
     }
-    let layer = folder.join("layer.tar");
-    sh::quietly(
-        Command::new("tar")
-            .args(["--owner=0", "--group=0", "--sort=name", "-C"])
-            .arg(&root)
-            .arg("-cf")
-            .arg(&layer)
-            .arg("."),
-    )?;
-    let sum = sh::output(Command::new("sha256sum").arg(&layer))?;
+    let run = |words: &str| {
+        let mut shell = Command::new("sh");
+        sh::output(shell.current_dir(folder).args(["-ec", words]))
+    };
+    let sum = run("tar --owner=0 --group=0 -C root -cf layer.tar .; sha256sum layer.tar")?;
     let digest = sum.split_whitespace().next().unwrap_or_default();
     let config = json!({
         "architecture": Arch::HOST.debian(), "os": "linux",
-        // The sandbox's, which has nothing to do but to be there.
+        // For the sandbox, and for pods that only wait for commands.
         "config": {"Entrypoint": ["/bin/sleep", "2147483647"], "Env": ["PATH=/bin"]},
         "rootfs": {"type": "layers", "diff_ids": [format!("sha256:{digest}")]},
     });
-    let manifest = json!([{"Config": "config.json", "RepoTags": [NAME], "Layers": ["layer.tar"]}]);
+    let manifest =
+        json!([{"Config": "config.json", "RepoTags": [WORKLOAD], "Layers": ["layer.tar"]}]);
     disk::write(folder.join("config.json"), config.to_string())?;
     disk::write(folder.join("manifest.json"), manifest.to_string())?;
-    let image = folder.join("image.tar");
-    sh::quietly(
-        Command::new("tar")
-            .arg("-C")
-            .arg(folder)
-            .arg("-cf")
-            .arg(&image)
-            .args(["manifest.json", "config.json", "layer.tar"]),
-    )?;
-    Ok(image)
+    run("tar -cf image.tar manifest.json config.json layer.tar; rm -r root layer.tar")?;
+    Ok(folder.join("image.tar"))
 }

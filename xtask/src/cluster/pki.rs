@@ -1,70 +1,69 @@
 //! Keys, certificates and kubeconfigs of the cluster, by openssl.
 
-use std::{path::Path, process::Command};
+use std::{net::SocketAddr, path::Path, process::Command};
 
 use anyhow::Result;
+use serde_json::{Value, json};
 
+use super::layout::{CONTROL_PLANE, Layout, NODES, node_name};
 use crate::{disk, sh};
 
-/// The node's name.
-pub const NODE: &str = "node1";
-/// The node's address.
-pub const ADDRESS: &str = "172.30.0.1";
-/// The API server's port, on [`ADDRESS`].
+/// The API server's port.
 pub const PORT: u16 = 6443;
+/// Elliptic curves, because such keys are made in a millisecond.
+const NEW_KEY: &str = "-newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes -days 30";
 
-/// Names of those who speak to the API server, and as whom.
-const CLIENTS: &[(&str, &str)] = &[
-    ("admin", "/O=system:masters/CN=admin"),
-    ("controllers", "/CN=system:kube-controller-manager"),
-    ("scheduler", "/CN=system:kube-scheduler"),
-    ("proxy", "/CN=system:kube-proxy"),
-];
-
-/// Makes all of them in a folder.
-pub fn make(folder: &Path) -> Result<()> {
+/// Writes `NAME.key`, `NAME.crt` and `NAME.kubeconfig` for the administrator, kube-proxy and each node, and the keys of
+/// the API server.
+pub fn make(folder: &Path, layout: Layout) -> Result<()> {
     let openssl = |words: &str| {
-        sh::quietly(
-            Command::new("openssl")
-                .current_dir(folder)
-                .args(words.split(' ')),
-        )
+        let mut openssl = Command::new("openssl");
+        sh::quietly(openssl.current_dir(folder).args(words.split(' ')))
     };
-    openssl("req -x509 -newkey rsa:2048 -nodes -days 2 -subj /CN=lab -keyout ca.key -out ca.crt")?;
-    openssl("genrsa -out sa.key 2048")?;
-    openssl("rsa -in sa.key -pubout -out sa.pub")?;
+    openssl(&format!(
+        "req -x509 {NEW_KEY} -subj /CN=lab -keyout ca.key -out ca.crt"
+    ))?;
+    openssl("ecparam -name prime256v1 -genkey -noout -out accounts.key")?;
+    openssl("ec -in accounts.key -pubout -out accounts.pub")?;
+    let family = layout.primary();
+    let (address, service) = (family.machine(CONTROL_PLANE), family.api_service());
     disk::write(
         folder.join("names"),
-        format!("subjectAltName=IP:{ADDRESS},IP:127.0.0.1,IP:10.96.0.1,DNS:localhost"),
+        format!("subjectAltName=IP:{address},IP:{service},DNS:kubernetes.default.svc"),
     )?;
     let sign = |name: &str, subject: &str| {
         openssl(&format!(
-            "req -newkey rsa:2048 -nodes -subj {subject} -keyout {name}.key -out {name}.csr"
+            "req {NEW_KEY} -subj {subject} -keyout {name}.key -out {name}.csr"
         ))?;
         openssl(&format!(
-            "x509 -req -in {name}.csr -CA ca.crt -CAkey ca.key -CAcreateserial -days 2 \
+            "x509 -req -in {name}.csr -CA ca.crt -CAkey ca.key -CAcreateserial -days 30 \
              -extfile names -out {name}.crt"
         ))
     };
-    sign("apiserver", "/CN=kube-apiserver")?;
-    let node = format!("/O=system:nodes/CN=system:node:{NODE}");
-    for (name, subject) in CLIENTS.iter().copied().chain([("node", node.as_str())]) {
+    let client = |name: &str, subject: &str| {
         sign(name, subject)?;
-        let user = format!("{{client-certificate: {name}.crt, client-key: {name}.key}}");
-        disk::write(folder.join(format!("{name}.kubeconfig")), kubeconfig(&user))?;
+        let user = json!({"client-certificate": format!("{name}.crt"), "client-key": format!("{name}.key")});
+        write_kubeconfig(folder, layout, name, &user)
+    };
+    sign("apiserver", "/CN=kube-apiserver")?;
+    client("admin", "/O=system:masters/CN=admin")?;
+    client("kube-proxy", "/CN=system:kube-proxy")?;
+    for node in NODES.map(node_name) {
+        client(&node, &format!("/O=system:nodes/CN=system:node:{node}"))?;
     }
     Ok(())
 }
 
-/// A kubeconfig; `user` is the entry for its user. Its paths are as seen from its folder.
-pub fn kubeconfig(user: &str) -> String {
-    format!(
-        "apiVersion: v1\n\
-         kind: Config\n\
-         current-context: lab\n\
-         contexts: [{{name: lab, context: {{cluster: lab, user: lab}}}}]\n\
-         clusters: [{{name: lab, cluster: {{server: \"https://{ADDRESS}:{PORT}\", \
-         certificate-authority: ca.crt}}}}]\n\
-         users: [{{name: lab, user: {user}}}]\n"
-    )
+/// Writes `NAME.kubeconfig`. Paths in `user` are relative to the folder.
+pub fn write_kubeconfig(folder: &Path, layout: Layout, name: &str, user: &Value) -> Result<()> {
+    let server = SocketAddr::new(layout.primary().machine(CONTROL_PLANE), PORT);
+    let cluster = json!({"server": format!("https://{server}"), "certificate-authority": "ca.crt"});
+    let config = json!({
+        "apiVersion": "v1", "kind": "Config", "current-context": "lab",
+        "contexts": [{"name": "lab", "context": {"cluster": "lab", "user": "lab"}}],
+        "clusters": [{"name": "lab", "cluster": cluster}],
+        "users": [{"name": "lab", "user": user}],
+    });
+    let path = folder.join(format!("{name}.kubeconfig"));
+    disk::write(path, config.to_string())
 }

@@ -5,6 +5,7 @@
 //! rustc's. rustup's server is asked for the sources first: a few megabytes and no root, where
 //! packages are a hundred. Where it cannot be reached the distribution's packages do it all.
 
+pub mod conda;
 pub mod cross;
 pub mod kubernetes;
 mod linker;

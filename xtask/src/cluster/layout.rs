@@ -1,0 +1,155 @@
+//! The shape of the cluster: its options, its nodes and their addresses.
+
+use std::net::IpAddr;
+
+use clap::{Args, ValueEnum};
+
+/// The numbers of the nodes.
+pub const NODES: [usize; 3] = [1, 2, 3];
+/// The number of the control plane, which is no node.
+pub const CONTROL_PLANE: usize = 0;
+
+/// The name of a node.
+pub fn node_name(node: usize) -> String {
+    format!("node{node}")
+}
+
+#[derive(Args, Clone, Copy)]
+pub struct Layout {
+    /// How packets of pods get to another node
+    #[arg(long, value_enum, default_value = "vxlan")]
+    pub network: Network,
+    /// The addresses of nodes, pods and Services
+    #[arg(long, value_enum, default_value = "dual")]
+    ip_family: Stack,
+    /// The mode of kube-proxy
+    #[arg(long, value_enum, default_value = "mixed")]
+    proxy_mode: ProxyModes,
+    /// What enforces NetworkPolicies
+    #[arg(long, value_enum, default_value = "stand-in")]
+    pub policies: Policies,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub enum Network {
+    Vxlan,
+    Routes,
+}
+
+#[derive(Clone, Copy, ValueEnum)]
+enum Stack {
+    Dual,
+    Ipv4,
+    Ipv6,
+}
+
+#[derive(Clone, Copy, ValueEnum)]
+enum ProxyModes {
+    /// iptables on node2, nftables on the others
+    Mixed,
+    Nftables,
+    Iptables,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub enum Policies {
+    StandIn,
+    None,
+}
+
+impl Layout {
+    /// The address families, the primary one first.
+    pub fn families(self) -> &'static [Family] {
+        match self.ip_family {
+            Stack::Dual => &[Family::V4, Family::V6],
+            Stack::Ipv4 => &[Family::V4],
+            Stack::Ipv6 => &[Family::V6],
+        }
+    }
+
+    pub fn primary(self) -> Family {
+        self.families()[0]
+    }
+
+    /// One value for each family.
+    pub fn each<T>(self, value: impl Fn(Family) -> T) -> Vec<T> {
+        self.families().iter().copied().map(value).collect()
+    }
+
+    /// True if kube-proxy uses iptables on this node, false if nftables.
+    pub fn uses_iptables(self, node: usize) -> bool {
+        match self.proxy_mode {
+            ProxyModes::Mixed => node == 2,
+            ProxyModes::Nftables => false,
+            ProxyModes::Iptables => true,
+        }
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Family {
+    V4,
+    V6,
+}
+
+impl Family {
+    /// The family of an address or a subnet.
+    pub fn of(address: &str) -> Self {
+        if address.contains(':') {
+            Self::V6
+        } else {
+            Self::V4
+        }
+    }
+
+    pub fn pick<T>(self, v4: T, v6: T) -> T {
+        match self {
+            Self::V4 => v4,
+            Self::V6 => v6,
+        }
+    }
+
+    /// Its name in nftables.
+    pub fn nft(self) -> &'static str {
+        self.pick("ip", "ip6")
+    }
+
+    /// The address of a node or of the control plane.
+    pub fn machine(self, number: usize) -> IpAddr {
+        let last = 10 + number as u8;
+        self.pick(
+            IpAddr::from([172, 30, 0, last]),
+            IpAddr::from([0xfd00, 0x30, 0, 0, 0, 0, 0, last.into()]),
+        )
+    }
+
+    /// The subnet of all pods.
+    pub fn all_pods(self) -> &'static str {
+        self.pick("10.244.0.0/16", "fd00:244::/32")
+    }
+
+    /// The subnet of a node's pods.
+    pub fn pods(self, node: usize) -> String {
+        format!("{}/{}", self.tunnel_end(node), self.pick(24, 64))
+    }
+
+    /// The address of a node's VXLAN device: the first of its pods' subnet.
+    pub fn tunnel_end(self, node: usize) -> String {
+        self.pick(format!("10.244.{node}.0"), format!("fd00:244:{node}::"))
+    }
+
+    /// The subnet of Services.
+    pub fn services(self) -> &'static str {
+        self.pick("10.96.0.0/16", "fd00:96::/112")
+    }
+
+    /// The address of the Service `kubernetes`.
+    pub fn api_service(self) -> &'static str {
+        self.pick("10.96.0.1", "fd00:96::1")
+    }
+
+    /// The address of the Service `kube-dns`.
+    pub fn dns_service(self) -> &'static str {
+        self.pick("10.96.0.10", "fd00:96::a")
+    }
+}

@@ -1,0 +1,51 @@
+//! Ties the cluster to this process. Process 1 of each node reads a pipe, and exits when the pipe is closed. The kernel
+//! then kills everything on that node. So even `kill -9` of xtask leaves no process.
+
+use std::{
+    io::{self, PipeReader},
+    os::fd::IntoRawFd as _,
+    sync::atomic::{AtomicBool, AtomicI32, Ordering},
+};
+
+use anyhow::{Result, ensure};
+
+/// The pipe's end for writing; -1 if it is closed.
+static WRITER: AtomicI32 = AtomicI32::new(-1);
+static IS_CUT: AtomicBool = AtomicBool::new(false);
+
+/// Makes the pipe. From now on SIGINT, SIGTERM and SIGHUP close it, and xtask ends through its normal error path.
+pub fn open() -> Result<PipeReader> {
+    extern "C" fn on_signal(_: libc::c_int) {
+        cut();
+    }
+    let (reader, writer) = io::pipe()?;
+    WRITER.store(writer.into_raw_fd(), Ordering::SeqCst);
+    // A shell ignores SIGINT for its background jobs, and children would inherit that. They do not inherit a handler.
+    for signal in [libc::SIGINT, libc::SIGTERM, libc::SIGHUP] {
+        // SAFETY: the handler only uses atomics and close(), which are safe in a signal handler.
+        unsafe {
+            let before = libc::signal(signal, on_signal as *const () as libc::sighandler_t);
+            // Under nohup.
+            if signal == libc::SIGHUP && before == libc::SIG_IGN {
+                libc::signal(signal, libc::SIG_IGN);
+            }
+        }
+    }
+    Ok(reader)
+}
+
+/// Ends all nodes.
+pub fn cut() {
+    IS_CUT.store(true, Ordering::SeqCst);
+    let writer = WRITER.swap(-1, Ordering::SeqCst);
+    if writer >= 0 {
+        // SAFETY: the swap has made this call the only owner of the descriptor.
+        unsafe { libc::close(writer) };
+    }
+}
+
+/// Fails once the nodes have been told to end.
+pub fn check() -> Result<()> {
+    ensure!(!IS_CUT.load(Ordering::SeqCst), "interrupted");
+    Ok(())
+}

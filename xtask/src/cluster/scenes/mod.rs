@@ -1,0 +1,79 @@
+//! The scenes. Each is a function, and a line in [`ALL`].
+
+mod api_server;
+mod attribution;
+mod events;
+mod install;
+mod network;
+mod own_node;
+mod peers;
+mod plugin;
+
+use anyhow::Result;
+
+use super::scene::Scene;
+
+/// When a scene runs.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Stage {
+    /// Alone, before the others: it reads the totals of a node, so nothing else may fail meanwhile.
+    Quiet,
+    /// Side by side with the others of this stage.
+    Shared,
+    /// Alone, after the others: it disturbs the whole cluster.
+    Disruptive,
+}
+
+#[derive(Clone, Copy)]
+pub struct Entry {
+    pub name: &'static str,
+    pub stage: Stage,
+    pub play: fn(&Scene) -> Result<()>,
+}
+
+impl Entry {
+    pub fn test_name(&self) -> String {
+        format!("cluster::{}", self.name)
+    }
+}
+
+macro_rules! scenes {
+    ($($stage:ident $module:ident::$name:ident,)*) => {
+        &[$(Entry { name: stringify!($name), stage: Stage::$stage, play: $module::$name }),*]
+    };
+}
+
+/// The scenes of a stage start in this order, so the slowest come first.
+pub const ALL: &[Entry] = scenes![
+    Quiet own_node::each_agent_counts_only_its_node,
+    Shared events::lasting_failure_becomes_an_event,
+    Shared plugin::debug_pod_replaces_a_missing_agent,
+    Shared install::agent_runs_on_the_host,
+    Shared attribution::lookups_count_for_their_pods,
+    Shared attribution::short_lived_pods_are_named,
+    Shared peers::events_name_the_service_and_its_pod,
+    Shared peers::egress_policy_is_named,
+    Shared peers::ingress_policy_drops_on_the_servers_node,
+    Shared network::services_work_from_every_node,
+    Shared network::pod_traffic_takes_the_chosen_path,
+    Shared network::nodes_are_separate_containers,
+    Shared plugin::developer_asks_the_agent,
+    Shared install::helm_test_passes,
+    Disruptive api_server::watch_survives_a_cut_connection,
+    Disruptive api_server::watch_survives_an_api_server_crash,
+    Disruptive install::manifests_replace_the_helm_release,
+];
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::*;
+
+    #[test]
+    fn each_name_makes_a_namespace_of_its_own() {
+        let names: BTreeSet<&str> = ALL.iter().map(|entry| entry.name).collect();
+        assert_eq!(names.len(), ALL.len());
+        assert!(names.iter().all(|name| name.len() <= 63));
+    }
+}

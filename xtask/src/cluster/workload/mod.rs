@@ -1,0 +1,118 @@
+//! The clients and servers that run in pods and on nodes. Each client counts its own results, so that the agents'
+//! figures can be compared with the truth.
+
+mod dns;
+mod tcp;
+
+use std::{
+    collections::BTreeMap,
+    net::SocketAddr,
+    thread,
+    time::{Duration, SystemTime},
+};
+
+use anyhow::{Context as _, Result, ensure};
+use clap::Subcommand;
+use serde::{Deserialize, Serialize};
+
+/// The ports of [`Role::Serve`].
+pub const DNS_PORT: u16 = 53;
+pub const TCP_PORT: u16 = 8080;
+
+#[derive(Subcommand)]
+pub enum Role {
+    /// Accept TCP connections, and answer DNS queries: SERVFAIL to `servfail.…`, nothing to `silent.…`, else an address
+    Serve {
+        #[arg(long, default_value_t = SocketAddr::from(([0; 16], TCP_PORT)))]
+        tcp: SocketAddr,
+    },
+    /// Send so many queries for a name, one packet each, and print a report
+    Lookup {
+        server: SocketAddr,
+        name: String,
+        count: u16,
+    },
+    /// Open so many TCP connections, one after the other, and print a report
+    Connect {
+        /// ADDRESS:PORT, or NAME:PORT for the C library's resolver
+        server: String,
+        count: u16,
+        /// Seconds after which an attempt is given up
+        #[arg(long, default_value_t = 30)]
+        timeout: u64,
+    },
+}
+
+/// What a client prints at its end.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct Report {
+    pub started: SystemTime,
+    /// How often it got each result.
+    results: BTreeMap<String, u64>,
+}
+
+impl Report {
+    /// Reads the last line of a client's output.
+    pub fn parse(output: &str) -> Result<Self> {
+        let line = output.lines().last().unwrap_or_default();
+        serde_json::from_str(line).with_context(|| format!("no report in {output:?}"))
+    }
+
+    pub fn count(&self, result: &str) -> u64 {
+        self.results.get(result).copied().unwrap_or(0)
+    }
+
+    /// Fails unless the client got this result so many times, and no other.
+    pub fn expect(&self, result: &str, count: u64) -> Result<()> {
+        ensure!(
+            self.count(result) == count && self.results.len() == 1,
+            "the client got {:?}, not {count} times {result}",
+            self.results
+        );
+        Ok(())
+    }
+}
+
+/// The shell command of a server.
+pub fn serve() -> String {
+    "xtask cluster-workload serve".to_owned()
+}
+
+/// The shell command of a DNS client. Its results: `noerror`, `servfail`, `nxdomain`, `timeout`, `unreachable`, `other`.
+pub fn lookups(server: SocketAddr, name: &str, count: u64) -> String {
+    format!("xtask cluster-workload lookup '{server}' {name} {count}")
+}
+
+/// The shell command of a TCP client. Its results: `established`, `refused`, `timeout`, `unresolved`, `other`.
+pub fn connects(server: impl std::fmt::Display, count: u64) -> String {
+    format!("xtask cluster-workload connect '{server}' {count}")
+}
+
+pub fn run(role: &Role) -> Result<()> {
+    let started = SystemTime::now();
+    let all = match role {
+        Role::Serve { tcp } => {
+            let socket = dns::bind(DNS_PORT)?;
+            thread::spawn(move || dns::serve(&socket));
+            return tcp::serve(*tcp);
+        }
+        Role::Lookup {
+            server,
+            name,
+            count,
+        } => dns::look_up(*server, name, *count)?,
+        Role::Connect {
+            server,
+            count,
+            timeout,
+        } => (0..*count)
+            .map(|_| tcp::connect(server, Duration::from_secs(*timeout)))
+            .collect(),
+    };
+    let mut results = BTreeMap::new();
+    for result in all {
+        *results.entry(result.to_owned()).or_default() += 1;
+    }
+    println!("{}", serde_json::to_string(&Report { started, results })?);
+    Ok(())
+}
