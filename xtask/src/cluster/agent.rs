@@ -7,7 +7,7 @@ use std::{
     time::Instant,
 };
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Context as _, Result, bail, ensure};
 use serde_json::Value;
 
 use super::{
@@ -101,30 +101,26 @@ impl<'a> Agent<'a> {
 
     /// Fails if a lookup, a connect or a dropped packet was counted as `(unknown)`.
     pub fn knows_every_owner(&self) -> Result<()> {
-        let row = self.row("(unknown)", "(unknown)")?;
         let metrics = self.metrics()?;
-        let mut counted = row
-            .pointer("/dns/started")
-            .and_then(Value::as_u64)
-            .unwrap_or(0);
-        for metric in ["tracer_pod_connects_total", "tracer_pod_drops_total"] {
-            counted += metrics.sum(metric, &[("pod", "(unknown)")]);
+        for counted in ["dns_queries", "connects", "drops"] {
+            let metric = format!("tracer_pod_{counted}_total");
+            if metrics.sum(&metric, &[("pod", "(unknown)")]) > 0 {
+                let is_unknown =
+                    |line: &&str| line.starts_with(&metric) && line.contains("(unknown)");
+                let series: Vec<&str> = metrics.0.lines().filter(is_unknown).collect();
+                bail!("{} has {}", self.node.name, series.join(", "));
+            }
         }
-        ensure!(counted == 0, "{} has (unknown): {row}", self.node.name);
         Ok(())
     }
 
-    /// The past events of one kind of a pod, the oldest first.
-    pub fn events(&self, namespace: &str, pod: &str, kind: &str) -> Result<Vec<Value>> {
+    /// The past events of one kind, the oldest first.
+    pub fn events(&self, kind: &str) -> Result<Vec<Value>> {
         let lines = self.get("/api/v1/events?since=30m&follow=false")?;
         let all = lines
             .lines()
             .filter_map(|line| serde_json::from_str::<Value>(line).ok());
-        let is_own =
-            |event: &Value| event["pod"]["namespace"] == namespace && event["pod"]["name"] == pod;
-        Ok(all
-            .filter(|event| is_own(event) && event["kind"] == kind)
-            .collect())
+        Ok(all.filter(|event| event["kind"] == kind).collect())
     }
 
     /// The events from now on, until the deadline of a wait.

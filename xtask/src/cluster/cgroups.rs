@@ -7,7 +7,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use anyhow::{Context as _, Result, bail};
+use anyhow::{Context as _, Result, bail, ensure};
 
 use crate::disk;
 
@@ -84,6 +84,24 @@ impl Cgroup {
                     disk::write(cgroup.join(file), all)?;
                 }
             }
+        }
+        Ok(())
+    }
+
+    /// Fails unless its children get the controllers that a kubelet needs. They are not turned on here, because that would
+    /// be a setting of the whole machine.
+    pub fn check_controllers(&self) -> Result<()> {
+        if !self.v1.is_empty() {
+            return Ok(());
+        }
+        let file = self.v2.join("cgroup.subtree_control");
+        let enabled = String::from_utf8(disk::read(&file)?)?;
+        for needed in ["cpu", "cpuset", "memory", "pids"] {
+            ensure!(
+                enabled.split_whitespace().any(|name| name == needed),
+                "a kubelet needs the cgroup controller {needed}; to turn it on: echo +{needed} >{}",
+                file.display()
+            );
         }
         Ok(())
     }

@@ -34,6 +34,7 @@ impl Footprint {
     /// Also removes what killed runs have left.
     pub fn create() -> Result<Self> {
         let root = Cgroup::root()?;
+        root.check_controllers()?;
         // Keeps other runs from removing the new cgroup before it is locked.
         let one_at_a_time = File::open(&root.v2)?;
         one_at_a_time.lock()?;

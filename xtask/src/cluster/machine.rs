@@ -191,8 +191,8 @@ impl Machine {
             let log = fs::read_to_string(self.log(name)).unwrap_or_default();
             let _ = writeln!(text, "--- {name} on {}", self.name);
             let lines: Vec<&str> = log.lines().collect();
-            for line in &lines[lines.len().saturating_sub(5)..] {
-                let _ = writeln!(text, "{line:.400}");
+            for line in &lines[lines.len().saturating_sub(3)..] {
+                let _ = writeln!(text, "{line:.300}");
             }
         }
         text

@@ -226,12 +226,18 @@ impl<'a> Scene<'a> {
         agent.wait_for_figure(&self.namespace, &pod.name, &figure, count)
     }
 
-    /// Waits until the agent of a node has an event of this kind for the pod, and returns the last one.
-    pub fn last_event(&self, node: usize, pod: &Pod, kind: &str) -> Result<Value> {
-        let agent = self.cluster.agent(node)?;
+    /// Waits until the agent of a pod's node has an event of this kind for it, and returns the last one.
+    pub fn last_event(&self, pod: &Pod, kind: &str) -> Result<Value> {
+        let agent = self.cluster.agent(pod.node)?;
+        let is_own = |event: &Value| {
+            event["pod"]["namespace"] == self.namespace && event["pod"]["name"] == pod.name
+        };
         wait::until(&format!("{} has an event {kind}", pod.name), || {
-            let mut events = agent.events(&self.namespace, &pod.name, kind)?;
-            events.pop().context("it has none")
+            agent
+                .events(kind)?
+                .into_iter()
+                .rfind(is_own)
+                .context("it has none")
         })
     }
 

@@ -46,7 +46,7 @@ pub fn lookups_count_for_their_pods(scene: &Scene) -> Result<()> {
             let report = scene.report(&pod)?;
             report.expect(outcome, count)?;
             scene.wait_for_lookups(&pod, outcome, count)?;
-            scene.last_event(pod.node, &pod, "dns_failure")?;
+            scene.last_event(&pod, "dns_failure")?;
             served += report.count("servfail");
             if event["pod"]["name"] == pod.name {
                 let delay = arrived.duration_since(report.started)?;

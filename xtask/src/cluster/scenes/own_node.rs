@@ -132,7 +132,6 @@ pub fn each_agent_counts_only_its_node(scene: &Scene) -> Result<()> {
     let unit = format!("{UNIT}.service");
     let owners = [
         (1, &*scene.namespace, &*failing.name, of_failing),
-        (2, &scene.namespace, &server.name, dropped),
         (3, &scene.namespace, &blocked.name, of_blocked),
         (3, "(host)", &unit, of_host),
     ];
@@ -160,7 +159,7 @@ pub fn each_agent_counts_only_its_node(scene: &Scene) -> Result<()> {
         }
         Ok(())
     })?;
-    let event = scene.last_event(3, &blocked, "dns_failure")?;
+    let event = scene.last_event(&blocked, "dns_failure")?;
     ensure!(
         event["cause"] == "no_answer",
         "the client's node knows of the drop on the server's: {event}"

@@ -1,6 +1,6 @@
 //! Events name the other end of a failure: the Service, the pod behind it, and the policy in the way.
 
-use anyhow::{Result, bail, ensure};
+use anyhow::{Context as _, Result, bail, ensure};
 use serde_json::{Value, json};
 
 use crate::cluster::{
@@ -11,19 +11,20 @@ use crate::cluster::{
     workload::{DNS_PORT, TCP_PORT, connects, lookups},
 };
 
-/// Runs a client until the last event of this kind of a pod is as wanted. An agent asks the API server for names only
-/// after the first failure, so the first events may lack them.
+/// Runs a client in a pod until the pod's last event of this kind is as wanted. An agent asks the API server for names
+/// only after the first failure, so the first events may lack them.
 fn fail_until(
     scene: &Scene,
-    (client, command): (&Pod, &str),
-    (owner, kind): (&Pod, &str),
+    pod: &Pod,
+    client: &str,
+    kind: &str,
     is_wanted: impl Fn(&Value) -> bool,
 ) -> Result<()> {
     wait::until(
-        &format!("an event {kind} of {} has the names", owner.name),
+        &format!("an event {kind} of {} has the names", pod.name),
         || {
-            scene.run(client, command)?;
-            let event = scene.last_event(owner.node, owner, kind)?;
+            scene.run(pod, client)?;
+            let event = scene.last_event(pod, kind)?;
             ensure!(is_wanted(&event), "the last one is {event}");
             Ok(())
         },
@@ -47,20 +48,14 @@ pub fn events_name_the_service_and_its_pod(scene: &Scene) -> Result<()> {
     let name = scene.qualified("server");
     for client in &clients {
         let failing = lookups(addresses.dns(), "servfail.test", 20);
-        fail_until(
-            scene,
-            (client, &failing),
-            (client, "dns_failure"),
-            |event| event["peer"]["service"] == name && event["peer"]["pod"] == name,
-        )?;
+        fail_until(scene, client, &failing, "dns_failure", |event| {
+            event["peer"]["service"] == name && event["peer"]["pod"] == name
+        })?;
     }
     let rejected = lookups(empty.dns(), "ok.test", 3);
-    fail_until(
-        scene,
-        (&clients[0], &rejected),
-        (&clients[0], "dns_failure"),
-        |event| event["peer"]["service"] == scene.qualified("empty"),
-    )
+    fail_until(scene, &clients[0], &rejected, "dns_failure", |event| {
+        event["peer"]["service"] == scene.qualified("empty")
+    })
 }
 
 /// A policy allows a pod one TCP port, and no lookups.
@@ -76,10 +71,10 @@ pub fn egress_policy_is_named(scene: &Scene) -> Result<()> {
         .run(&client, &connects(service.tcp(), 3))?
         .expect("established", 3)?;
     let blocked = lookups(service.dns(), "ok.test", 100);
-    fail_until(scene, (&client, &blocked), (&client, "drop"), |event| {
+    fail_until(scene, &client, &blocked, "drop", |event| {
         event["policies"] == json!([scene.qualified("no-lookups")])
     })?;
-    let event = scene.last_event(client.node, &client, "dns_failure")?;
+    let event = scene.last_event(&client, "dns_failure")?;
     ensure!(
         event["peer"]["service"] == scene.qualified("server"),
         "{event}"
@@ -105,17 +100,25 @@ pub fn ingress_policy_drops_on_the_servers_node(scene: &Scene) -> Result<()> {
         scene.run(&allowed, &client)?.expect("noerror", 5)?;
         scene.run(&denied, &client)?.expect("timeout", 5)?;
     }
-    let blocked = format!("{} --timeout 1", connects(service.tcp(), 1));
-    fail_until(scene, (&denied, &blocked), (&server, "drop"), |event| {
-        event["policies"] == json!([scene.qualified("one-client")])
+    // A packet from another node has no owner here, so its event is found by the server's name.
+    let drops = |node| -> Result<Vec<Value>> {
+        let mut events = scene.cluster.agent(node)?.events("drop")?;
+        events.retain(|event| {
+            event["reason"] == "netfilter_drop" && event["peer"]["pod"] == scene.qualified("server")
+        });
+        Ok(events)
+    };
+    let blocked = format!("{} --timeout 2", connects(service.tcp(), 1));
+    wait::until("the server's node names the policy", || {
+        scene.run(&denied, &blocked)?.expect("timeout", 1)?;
+        let event = drops(server.node)?.pop().context("it has no event")?;
+        ensure!(
+            event["policies"] == json!([scene.qualified("one-client")]),
+            "the last event is {event}"
+        );
+        Ok(())
     })?;
-    let seen = scene
-        .cluster
-        .agent(denied.node)?
-        .events(&scene.namespace, &denied.name, "drop")?;
-    ensure!(
-        seen.is_empty(),
-        "the client's node has seen the drops: {seen:?}"
-    );
+    let seen = drops(denied.node)?.pop();
+    ensure!(seen.is_none(), "the client's node has seen {}", json!(seen));
     Ok(())
 }
