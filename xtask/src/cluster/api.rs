@@ -37,8 +37,8 @@ impl Api {
     }
 
     /// Changes the fields that the patch has. `null` removes a field.
-    pub fn patch(&self, path: &str, patch: &Value) -> Result<()> {
-        let body = ("application/merge-patch+json", &*patch.to_string());
+    pub fn patch(&self, path: &str, changes: &Value) -> Result<()> {
+        let body = ("application/merge-patch+json", &*changes.to_string());
         self.ask(&format!("PATCH {path}"), Some(body)).map(drop)
     }
 

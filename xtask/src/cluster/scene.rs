@@ -144,7 +144,7 @@ impl<'a> Scene<'a> {
             self.apply(pod)?;
         }
         let mut started = Vec::new();
-        for pod in &pods {
+        for pod in pods {
             let name = text(&pod["metadata"]["name"]);
             let path = self.path(&format!("/pods/{name}"));
             let get = || Pod::started(&self.cluster.api.get(&path)?);

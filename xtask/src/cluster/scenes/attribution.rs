@@ -36,7 +36,7 @@ pub fn lookups_count_for_their_pods(scene: &Scene) -> Result<()> {
         .join()
         .map_err(|_| anyhow!("a thread panicked"))?;
     let (event, arrived) = first_event.context("the stream of events has none of these pods")?;
-    let mut served = 0;
+    let mut answered = 0;
     for (app, pods, outcome, count) in [
         ("failing", 2, "servfail", 40),
         ("host", NODES.len(), "servfail", 30),
@@ -47,7 +47,7 @@ pub fn lookups_count_for_their_pods(scene: &Scene) -> Result<()> {
             report.expect(outcome, count)?;
             scene.wait_for_lookups(&pod, outcome, count)?;
             scene.last_event(&pod, "dns_failure")?;
-            served += report.count("servfail");
+            answered += report.count("servfail");
             if event["pod"]["name"] == pod.name {
                 let delay = arrived.duration_since(report.started)?;
                 sh::step(format!(
@@ -61,7 +61,7 @@ pub fn lookups_count_for_their_pods(scene: &Scene) -> Result<()> {
         &scene.namespace,
         &server.name,
         "/dns/served/servfail",
-        served,
+        answered,
     )?;
     NODES
         .into_iter()

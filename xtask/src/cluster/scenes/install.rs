@@ -73,12 +73,12 @@ pub fn manifests_replace_the_helm_release(scene: &Scene) -> Result<()> {
 pub fn agent_runs_on_the_host(scene: &Scene) -> Result<()> {
     let (cluster, name) = (scene.cluster, &scene.namespace);
     let rbac = "rbac.authorization.k8s.io/v1";
-    let rule = |group, resources: &[&str], verbs: &[&str]| json!({"apiGroups": [group], "resources": resources, "verbs": verbs});
+    let allow = |group, resources: &[&str], verbs: &[&str]| json!({"apiGroups": [group], "resources": resources, "verbs": verbs});
     let role = json!({"apiVersion": rbac, "kind": "ClusterRole", "metadata": {"name": name}, "rules": [
-        rule("", &["nodes", "pods"], &["get", "list", "watch"]),
-        rule("", &["services", "namespaces"], &["get", "list"]),
-        rule("discovery.k8s.io", &["endpointslices"], &["get", "list"]),
-        rule("networking.k8s.io", &["networkpolicies"], &["get", "list"]),
+        allow("", &["nodes", "pods"], &["get", "list", "watch"]),
+        allow("", &["services", "namespaces"], &["get", "list"]),
+        allow("discovery.k8s.io", &["endpointslices"], &["get", "list"]),
+        allow("networking.k8s.io", &["networkpolicies"], &["get", "list"]),
     ]});
     let binding = json!({
         "apiVersion": rbac, "kind": "ClusterRoleBinding", "metadata": {"name": name},

@@ -87,13 +87,13 @@ pub fn each_agent_counts_only_its_node(scene: &Scene) -> Result<()> {
     let [mut of_failing, mut of_blocked, mut of_host] = [Failures::default(); 3];
     for dns in server.addresses.each(DNS_PORT) {
         let closed = SocketAddr::new(dns.ip(), CLOSED_PORT);
-        let on_host = |client: String| scene.run_on_host(3, UNIT, &client);
+        let backup = |client: String| scene.run_on_host(3, UNIT, &client);
         of_failing.servfail += scene
             .run(&failing, &lookups(dns, "servfail.test", 11))?
             .count("servfail");
         of_failing.refused += scene.run(&failing, &connects(closed, 7))?.count("refused");
-        of_host.servfail += on_host(lookups(dns, "servfail.test", 13))?.count("servfail");
-        of_host.refused += on_host(connects(closed, 3))?.count("refused");
+        of_host.servfail += backup(lookups(dns, "servfail.test", 13))?.count("servfail");
+        of_host.refused += backup(connects(closed, 3))?.count("refused");
     }
     let rules = cluster.layout.each(|family| {
         format!(
