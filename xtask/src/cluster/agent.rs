@@ -99,10 +99,11 @@ impl<'a> Agent<'a> {
         })
     }
 
-    /// Fails if a lookup, a connect or a dropped packet was counted as `(unknown)`.
+    /// Fails if a lookup or a connect was counted as `(unknown)`. A dropped packet may be: as in a real cluster, one that
+    /// came from another node has no owner on this one.
     pub fn knows_every_owner(&self) -> Result<()> {
         let metrics = self.metrics()?;
-        for counted in ["dns_queries", "connects", "drops"] {
+        for counted in ["dns_queries", "connects"] {
             let metric = format!("tracer_pod_{counted}_total");
             if metrics.sum(&metric, &[("pod", "(unknown)")]) > 0 {
                 let is_unknown =
