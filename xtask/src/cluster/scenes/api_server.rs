@@ -34,13 +34,7 @@ pub fn watch_survives_a_cut_connection(scene: &Scene) -> Result<()> {
         pki::PORT,
         own_address(scene)
     );
-    if scene
-        .cluster
-        .control_plane
-        .shell(&cut)
-        .unwrap_or_default()
-        .is_empty()
-    {
+    if scene.cluster.control_plane.shell(&cut)?.is_empty() {
         bail!(Skipped(
             "this kernel cannot cut connections (CONFIG_INET_DIAG_DESTROY)"
         ));

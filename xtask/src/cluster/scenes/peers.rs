@@ -58,6 +58,19 @@ pub fn events_name_the_service_and_its_pod(scene: &Scene) -> Result<()> {
     })
 }
 
+/// `docs/cluster.md` shows this scene as its example.
+pub fn service_without_endpoints_is_named(scene: &Scene) -> Result<()> {
+    let [client] = scene.start([idle("client", 2)])?;
+    let empty = scene.service(&service("empty", "nobody"), 0)?;
+    wait::until("the verdict names the Service", || {
+        let report = scene.run(&client, &connects(empty.tcp(), 6))?;
+        report.expect("refused", 6)?;
+        let why = scene.why(&client)?;
+        ensure!(why.contains("/empty has no ready endpoints"), "{why}");
+        Ok(())
+    })
+}
+
 /// A policy allows a pod one TCP port, and no lookups.
 pub fn egress_policy_is_named(scene: &Scene) -> Result<()> {
     needs_policies(scene)?;
