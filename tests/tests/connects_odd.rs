@@ -4,11 +4,15 @@ use std::net::{IpAddr, SocketAddr, TcpListener, TcpStream};
 use std::os::fd::{AsFd, OwnedFd};
 use std::process::{Command, Stdio};
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::io::Errno;
-use rustix::net::sockopt::{set_socket_linger, set_socket_reuseaddr};
-use rustix::net::{SendFlags, bind, connect, connect_unspec, sendto};
+use rustix::net::sockopt::{
+    set_socket_linger, set_socket_reuseaddr, set_tcp_user_timeout, socket_error,
+};
+use rustix::net::{SendFlags, Shutdown, bind, connect, connect_unspec, sendto, shutdown};
+use tests::bench::side::Side;
 use tests::netns::Pod;
 use tests::process::Reaped;
 use tests::router::Wiring;
@@ -378,4 +382,66 @@ fn a_call_that_fails_before_its_first_packet_is_unreachable_or_not_counted() {
         )
     });
     scene.agent.stop_cleanly();
+}
+
+/// Connects on one CPU. On another, reads `SO_ERROR` without a pause until it has an error.
+fn spin_for_error(socket: &OwnedFd, to: SocketAddr) -> Errno {
+    // Timers fire on the CPU that started them.
+    Side::Server.run(|| assert_eq!(connect(socket, &to), Err(Errno::INPROGRESS), "to {to}"));
+    Side::Client.run(|| {
+        let begun = Instant::now();
+        loop {
+            if let Err(error) = socket_error(socket).expect("sockets have a state") {
+                // An error that arrived during connect() does not end the attempt, but the next one does.
+                let limit = Timespec::try_from(4 * PATIENCE).expect("it is short");
+                let mut polled = [PollFd::new(socket, PollFlags::empty())];
+                poll(&mut polled, Some(&limit)).expect("sockets can be polled");
+                return error;
+            }
+            assert!(begun.elapsed() < 4 * PATIENCE, "no error from {to}");
+        }
+    })
+}
+
+/// `SO_ERROR` takes the error without the socket's lock. A client that spins on one CPU, while the error arrives on
+/// another, gets it before the socket changes its state.
+#[test]
+fn an_error_that_the_client_takes_at_once_keeps_its_result() {
+    let (scene, client) = scene();
+    let mut expected = Tally::default();
+    for family in Family::ALL {
+        // The node reports the missing neighbour after 10 ms.
+        let neighbours = format!("{}/neigh/{}", family.label(), scene.node.far.link());
+        for (key, value) in [("retrans_time_ms", "10"), ("mcast_solicit", "1")] {
+            scene
+                .node
+                .router
+                .sysctl(&format!("{neighbours}/{key}"), value);
+        }
+        let to = scene.nobody(family, 1);
+        // A few in 100 win the race. Over IPv4 the hook also finds the error in the socket's error queue.
+        let rounds = if to.is_ipv6() { 500 } else { 50 };
+        for _ in 0..rounds {
+            let attempt = Attempt::endless(to, Means::Polled);
+            let error = client.netns.run(|| {
+                let socket = attempt.socket();
+                spin_for_error(&socket, to)
+            });
+            assert_eq!(error, Errno::HOSTUNREACH, "the lab failed");
+            expected.add("unreachable", 1);
+        }
+        // The same race when the kernel gives up.
+        let to = scene.port(family, DROPPED);
+        let error = client.netns.run(|| {
+            let socket = Attempt::endless(to, Means::Polled).socket();
+            set_tcp_user_timeout(&socket, 200).expect("the timeout can be set");
+            spin_for_error(&socket, to)
+        });
+        assert_eq!(error, Errno::TIMEDOUT, "the lab failed");
+        // Unlike close(), shutdown() leaves no mark on the socket before the attempt ends.
+        let socket = under_way(&client, to);
+        shutdown(&socket, Shutdown::Both).expect("an attempt can be aborted");
+        expected.add("timeout", 2);
+    }
+    scene.settle(&[(&client, &expected)]);
 }

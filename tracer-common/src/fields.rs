@@ -83,6 +83,7 @@ macro_rules! kernel_fields {
                 OFF_SOCK_ERR, "sock", "sk_err", [Tcp];
                 OFF_SOCK_ERR_SOFT, "sock", "sk_err_soft", [Tcp];
                 OFF_SOCK_ERROR_QUEUE_TAIL, "sock", "sk_error_queue.prev", [Tcp];
+                OFF_SOCK_OWNED, "sock", "sk_lock.owned", [];
                 OFF_SOCK_CGROUP, "sock", "sk_cgrp_data.cgroup", [];
                 OFF_SOCK_V6_DADDR, "sock", "__sk_common.skc_v6_daddr", [];
                 OFF_SOCK_V6_RCV_SADDR, "sock", "__sk_common.skc_v6_rcv_saddr", [];
@@ -94,6 +95,7 @@ macro_rules! kernel_fields {
                 OFF_SOCK_EXTERR_ERRNO, "sock_exterr_skb", "ee.ee_errno", [Tcp];
                 OFF_INET_SOCK_SPORT, "inet_sock", "inet_sport", [Tcp];
                 OFF_ICSK_RETRANSMITS, "inet_connection_sock", "icsk_retransmits", [Tcp];
+                OFF_ICSK_PENDING, "inet_connection_sock", "icsk_pending", [];
                 OFF_ICSK_PMTU, "inet_connection_sock", "icsk_pmtu_cookie", [];
                 OFF_ICSK_LAST_RECEIVED, "inet_connection_sock", "icsk_ack.lrcvtime", [];
                 OFF_TCP_SOCK_LAST_SENT, "tcp_sock", "lsndtime", [];

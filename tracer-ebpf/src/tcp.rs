@@ -242,10 +242,7 @@ fn end(sk: u64, state: u32, connecting: Connecting) -> Option<()> {
 fn why(sk: u64, connecting: &Connecting) -> Outcome {
     let error = match read::<u32>(sk, OFF_SOCK_ERR.load()) {
         Some(error) if error != 0 => error,
-        _ if connecting.error & SOFT == 0 => connecting.error, // the application has taken it
-        // An application that polls gets the soft error and gives up; one that blocks never gets it.
-        _ if read::<u32>(sk, OFF_SOCK_ERR_SOFT.load()) == Some(0) => connecting.error & !SOFT,
-        _ => 0,
+        _ => tcp_taken_error(sk, connecting.error) as u32,
     };
     match error {
         ECONNREFUSED => Outcome::Refused,
@@ -256,6 +253,63 @@ fn why(sk: u64, connecting: &Connecting) -> Outcome {
         // The application gave up; or nothing was sent, because no port was free.
         0 if has_sent(sk) => Outcome::Timeout,
         _ => Outcome::Other,
+    }
+}
+
+/// The error that the application has already taken from the socket; 0 if there was none. `noted`:
+/// [`Connecting::error`].
+///
+/// `SO_ERROR` clears `sk_err` without the socket's lock, so it can do that on another CPU before any tracepoint is
+/// reached. The socket still shows what ended the attempt. Global: see [`crate::util`].
+#[unsafe(no_mangle)]
+#[inline(never)]
+extern "C" fn tcp_taken_error(sk: u64, noted: u32) -> u64 {
+    if noted != 0 && noted & SOFT == 0 {
+        return noted as u64;
+    }
+    let noted = noted & !SOFT;
+    let soft = read::<u32>(sk, OFF_SOCK_ERR_SOFT.load()).unwrap_or_default();
+    let error = match ended_by(sk) {
+        // An application that polls gets the soft error and gives up; one that blocks never gets it.
+        EndedBy::Application if soft == 0 => noted,
+        EndedBy::Application => 0,
+        // As tcp_write_err() of net/ipv4/tcp_timer.c.
+        EndedBy::Timer if soft == 0 => ETIMEDOUT,
+        EndedBy::Timer => soft,
+        EndedBy::Icmp if noted != 0 => noted,
+        // IPv6 queues no error without IPV6_RECVERR (net/ipv6/datagram.c, ipv6_icmp_error), so the code is lost. An
+        // earlier error of this attempt is the best evidence. Without one: all usual codes but one mean unreachable.
+        EndedBy::Icmp if soft != 0 => soft,
+        EndedBy::Icmp => EHOSTUNREACH,
+    };
+    error as u64
+}
+
+/// What ends an attempt that got no reset.
+enum EndedBy {
+    /// A system call such as `close()`. Also if the socket cannot be read.
+    Application,
+    /// The retransmission timer.
+    Timer,
+    /// An ICMP error.
+    Icmp,
+}
+
+/// Only valid during the change of state: the kernel stops the socket's timers right after it.
+#[inline(always)]
+fn ended_by(sk: u64) -> EndedBy {
+    // System calls own the socket. Timers and ICMP errors end an attempt only while no system call does.
+    if OFF_SOCK_OWNED.load() == ABSENT
+        || OFF_ICSK_PENDING.load() == ABSENT
+        || read::<u32>(sk, OFF_SOCK_OWNED.load()) != Some(0)
+    {
+        return EndedBy::Application;
+    }
+    // The timer clears this before it does its work (net/ipv4/tcp_timer.c, tcp_write_timer_handler).
+    match read::<u8>(sk, OFF_ICSK_PENDING.load()) {
+        Some(0) => EndedBy::Timer,
+        Some(_) => EndedBy::Icmp,
+        None => EndedBy::Application,
     }
 }
 

@@ -64,8 +64,7 @@ pub fn check_node(metrics: &Metrics) -> Result<(), String> {
 }
 
 /// As [`compare`], but as many of the attempts may be missing or stand under another result as the
-/// kernel showed to no program; see [`crate::unseen`]. And of a thousand one may be `timeout` that was unreachable, for its
-/// program took the error before the hook could read it (docs/hooks/tcp.md).
+/// kernel showed to no program; see [`crate::unseen`].
 pub fn compare_seen(
     metrics: &Metrics,
     pod: [(&str, &str); 2],
@@ -76,12 +75,9 @@ pub fn compare_seen(
         let shown = |result| metrics.count(POD_CONNECTS, &[pod[0], pod[1], ("result", result)]);
         let off = RESULTS.map(|result| shown(result).abs_diff(tally.count(result)));
         let off: u64 = off.into_iter().sum();
-        let more = shown("timeout").saturating_sub(tally.count("timeout"));
-        let less = (tally.count("unreachable")).saturating_sub(shown("unreachable"));
-        let taken = more.min(less).min(tally.attempts() / 1000);
         let missed = metrics.sum("tracer_program_misses_total", &[("hook", "tcp")]);
         // One that stands under another result is missing there, and one too many here.
-        ensure(off <= 2 * (unseen + taken), || {
+        ensure(off <= 2 * unseen, || {
             format!("{why}; {unseen} were shown to no program, {missed} runs missed")
         })
     })
