@@ -3,8 +3,8 @@
 //! Some virtual machines run with a kernel that keeps their supervisor, process 1, from being traced:
 //! what a softirq does while it interrupts one of its threads reaches ftrace's ring, but neither a BPF
 //! program nor a stack trace (measured on a 6.18.44 of such a machine: of 10,000 connection attempts 0
-//! to 16 ended so, the kernel counts no miss, and all others were seen). Nothing that runs as a BPF
-//! program could count these; so tests that compare exactly ask here how many there were.
+//! to 16 ended so, the kernel counts no miss, and all others were seen; on a 7.3, 15 to 22). Nothing
+//! that runs as a BPF program could count these; so tests that compare exactly ask here how many there were.
 
 use std::fs;
 use std::path::{Path, PathBuf};

@@ -14,6 +14,8 @@ use tests::wait::ensure;
 use tests::{Family, eventually};
 
 const PATIENCE: Duration = Duration::from_millis(2500);
+/// Limit for rounds of attempts, including repeated ones.
+const MAX_ROUNDS: usize = 6;
 
 fn service(family: Family) -> SocketAddr {
     let address: IpAddr = match family {
@@ -130,13 +132,21 @@ fn a_service_whose_backend_is_gone() {
         let mut tally = Tally::default();
         for family in Family::ALL {
             let services = [service(family)];
-            for _ in 0..2 {
+            // The attempts of a round end in one softirq. If the kernel hides that from all programs
+            // (`tests::unseen`), too few are left for a dead endpoint, so the round is repeated.
+            let mut seen_rounds = 0;
+            for _ in 0..MAX_ROUNDS {
+                let unseen = scene.unseen();
                 let ended = run(&client.netns, &by_all_means(&services, PATIENCE), 500);
                 assert!(
                     ended.iter().all(|one| one.result != "established"),
                     "the lab failed: {ended:?}"
                 );
                 tally.join(&Tally::of(&ended));
+                seen_rounds += usize::from(scene.unseen() == unseen);
+                if seen_rounds == 2 {
+                    break;
+                }
             }
         }
         eprintln!("masquerade {masked}: {tally:?}");
