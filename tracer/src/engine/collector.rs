@@ -246,7 +246,7 @@ impl Collector {
         }
         match self.read() {
             Ok(()) => {
-                self.report.read_at = Some(Instant::now());
+                self.report.read_at = self.aggregate.reading().at;
                 // Before the report is published: a count that was shown must not go to another pod after a restart.
                 self.remember(memory::STALE);
             }

@@ -43,13 +43,14 @@ pub fn snapshot(report: &NodeReport) -> Snapshot {
         }
     }
     Snapshot {
+        // Taken together: the history computes the time of the reading from these two.
         time: time(SystemTime::now()),
+        read_age_seconds: report.read_age().as_secs_f64(),
         node: agent.node.clone(),
         version: env!("CARGO_PKG_VERSION").to_owned(),
         platform: Platform::detect(),
         since: time(agent.since),
         watched_since: time(agent.watched_since),
-        read_age_seconds: report.read_age().as_secs_f64(),
         window_seconds: agent.window.as_secs_f64(),
         tables: tables
             .filter_map(|(family, of)| table(family, of))

@@ -1,5 +1,7 @@
 //! Reads the counters and the state of the neighbour tables.
 
+use std::time::Instant;
+
 use anyhow::{Context as _, Result};
 use aya::maps::{HashMap, MapData, PerCpuArray};
 use tracer_common::{
@@ -52,6 +54,8 @@ pub struct Reading {
     pub destinations: Vec<(tcp::Destination, tcp::DestinationValue)>,
     /// Failed attempts by client and destination.
     pub attempts: Vec<(tcp::AttemptsKey, tcp::AttemptsValue)>,
+    /// When `attempts` was read. The history adds the failures of later events to it, so this has to be exact.
+    pub at: Option<Instant>,
     /// Packets dropped on the node, by reason, whatever it means; only reasons that occurred.
     pub drops_node: Vec<(u32, u64)>,
     /// The ring's figures, by hook.
@@ -81,6 +85,7 @@ impl Maps {
                 .context("cannot read the eBPF map RECEIVE_PORTS")?,
             drops: many_entries(&self.drops).context("cannot read the eBPF map DROPS")?,
             attempts: entries(&self.attempts).context("cannot read the eBPF map ATTEMPTS")?,
+            at: Some(Instant::now()),
             destinations: entries(&self.destinations)
                 .context("cannot read the eBPF map DESTINATIONS")?,
             tcp: many_entries(&self.tcp).context("cannot read the eBPF map TCP")?,
