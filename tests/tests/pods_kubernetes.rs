@@ -10,7 +10,7 @@ use aya::maps::{HashMap, Map};
 use serde_json::Value;
 use tempfile::TempDir;
 use tests::bpffs::{BpfFs, pinned};
-use tests::cgroup::{Container, Version1};
+use tests::cgroup::{Cgroup, Container, Version1};
 use tests::dns::{A, Client, Lookup};
 use tests::doctor::Doctor;
 use tests::neigh::{FIRST_SILENT, burst};
@@ -96,6 +96,8 @@ fn a_pod_whose_cgroup_is_of_version_1_is_named_by_the_namespace_of_its_processes
     const UID: &str = "3f2b4c1d-0000-4000-8000-000000000001";
     let lab = Lab::new();
     let pod = lab.pod("old", 1, 1);
+    // An earlier container runtime has left an empty cgroup in cgroup2.
+    let _leftover = Cgroup::make("kubepods/pod3f2b4c1d-0000-4000-8000-000000000002/main");
     let hierarchy = Version1::mount();
     let _container = Container::start_in(hierarchy.path(), &pod.netns, UID);
     let server = StandinApiserver::start();

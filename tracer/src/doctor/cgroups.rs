@@ -6,7 +6,7 @@ use serde::Serialize;
 
 use crate::kernel::{
     btf::Btf,
-    cgroup::{MountedCgroups, ROOT_INODE},
+    cgroup::{self, MountedCgroups, ROOT_INODE},
 };
 
 /// Which versions of cgroups are mounted.
@@ -49,13 +49,17 @@ pub struct Cgroups {
 /// Looks at the mounts.
 pub fn examine(btf: Option<&Btf>) -> Cgroups {
     let mounted = MountedCgroups::find().unwrap_or_default();
+    let runs_pods = |mount: &Path| cgroup::any_in_use(mount, cgroup::pods_below(mount));
+    let runs_in_v1 = mounted.v1.iter().any(|(path, _)| runs_pods(path));
+    // An earlier container runtime may have left empty cgroups in cgroup2.
+    let is_used = |v2: &Path| has_pods(v2) && (!runs_in_v1 || runs_pods(v2));
     let seen = Seen {
         inode: mounted
             .v2
             .as_ref()
             .and_then(|root| fs::metadata(root).ok())
             .map(|root| root.ino()),
-        pods_in_v2: mounted.v2.as_deref().is_some_and(has_pods),
+        pods_in_v2: mounted.v2.as_deref().is_some_and(is_used),
         pods_in_v1: mounted.v1.iter().any(|(path, _)| has_pods(path)),
         // Until 5.15 a socket could store its cgroup or its class, not both, and the first cgroup of net_cls or
         // net_prio took the cgroup from all sockets (commit 8520e224f547). Distributions backport this, so the

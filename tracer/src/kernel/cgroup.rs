@@ -137,6 +137,25 @@ pub fn is_pods(path: &str) -> bool {
     pod_uids(path).any(|uid| is_uuid(&uid.replace('_', "-")) || is_hash(&uid))
 }
 
+/// The paths of the pods' cgroups in a hierarchy, and of all cgroups below them.
+pub fn pods_below(mount: &Path) -> Vec<String> {
+    let mut pods = Vec::new();
+    walk(mount, "/", |_, path| {
+        if is_pods(path) {
+            pods.push(path.to_owned());
+        }
+    });
+    pods
+}
+
+/// True if a process is in one of these cgroups. Those that an earlier container runtime left behind are empty.
+pub fn any_in_use(mount: &Path, paths: impl IntoIterator<Item = impl AsRef<str>>) -> bool {
+    paths.into_iter().any(|path| {
+        let cgroup = mount.join(path.as_ref().trim_start_matches('/'));
+        fs::read(cgroup.join("cgroup.procs")).is_ok_and(|processes| !processes.is_empty())
+    })
+}
+
 /// A static pod's stands in for its uid: 32 hexadecimal digits, unlike any uid that an API server gives.
 pub fn is_hash(text: &str) -> bool {
     text.len() == 32 && text.bytes().all(|b| b.is_ascii_hexdigit())

@@ -33,7 +33,7 @@ pub(super) struct Cgroups {
     mount: Option<PathBuf>,
     /// Mount points of version 1, one for each of [`V1`].
     v1: Vec<PathBuf>,
-    /// Mount point of the version 1 hierarchy with the pods, and their paths there. Only set if cgroup2 has no pods.
+    /// Mount point of the version 1 hierarchy with the pods, and their paths there. Only set if no pod runs in cgroup2.
     v1_pods: Option<(PathBuf, Vec<String>)>,
     by_id: HashMap<u64, Cgroup>,
     /// Receives the names of new cgroups from the kernel.
@@ -89,9 +89,9 @@ impl Cgroups {
         self.walked = None;
     }
 
-    /// Mount point of the hierarchy with the pods' cgroups, as of the last walk. This is one of version 1 if cgroup2
-    /// has no pods, for example if the kubelet creates the cgroups itself on a hybrid host. Sockets have only a cgroup2
-    /// ID, but processes are in both hierarchies.
+    /// Mount point of the hierarchy with the pods' cgroups, as of the last walk. This is one of version 1 if the pods
+    /// run only there, for example if the kubelet creates the cgroups itself on a hybrid host. Sockets have only a
+    /// cgroup2 ID, but processes are in both hierarchies.
     pub(super) fn mount(&self) -> Option<&Path> {
         let v1 = self.v1_pods.as_ref().map(|(mount, _)| mount.as_path());
         v1.or(self.mount.as_deref())
@@ -158,12 +158,29 @@ impl Cgroups {
         self.by_id
             .retain(|_, cgroup| now.duration_since(cgroup.seen) < REMEMBER);
         self.walked = Some(now);
-        self.v1_pods = if self.present().any(cgroup::is_pods) {
-            None
-        } else {
-            self.v1.iter().find_map(|mount| pods_below(mount))
-        };
+        self.v1_pods = self.find_v1_pods();
         true
+    }
+
+    /// The hierarchy of version 1 to use instead of cgroup2, and the paths of its pods. The first hierarchy with a
+    /// running pod is used. If no pod runs, it is the first with a pod's cgroup. cgroup2 comes first.
+    fn find_v1_pods(&self) -> Option<(PathBuf, Vec<String>)> {
+        let v2_pods = || self.present().filter(|path| cgroup::is_pods(path));
+        let runs_in_v2 = |mount: &PathBuf| cgroup::any_in_use(mount, v2_pods());
+        if self.v1.is_empty() || self.mount.as_ref().is_some_and(runs_in_v2) {
+            return None;
+        }
+        let mut unused = None;
+        for mount in &self.v1 {
+            let pods = cgroup::pods_below(mount);
+            if cgroup::any_in_use(mount, &pods) {
+                return Some((mount.clone(), pods));
+            }
+            if unused.is_none() && !pods.is_empty() {
+                unused = Some((mount.clone(), pods));
+            }
+        }
+        unused.filter(|_| v2_pods().next().is_none())
     }
 
     fn walk_below(&mut self, top: &str, now: Instant) -> bool {
@@ -205,17 +222,6 @@ impl Cgroups {
         let v2 = v2.filter(|_| self.v1_pods.is_none());
         v1.chain(v2).map(String::as_str)
     }
-}
-
-/// A hierarchy's mount point and the paths of its pods; `None` if it has no pods.
-fn pods_below(mount: &Path) -> Option<(PathBuf, Vec<String>)> {
-    let mut pods = Vec::new();
-    cgroup::walk(mount, "/", |_, path| {
-        if cgroup::is_pods(path) {
-            pods.push(path.to_owned());
-        }
-    });
-    (!pods.is_empty()).then(|| (mount.to_owned(), pods))
 }
 
 #[cfg(test)]
@@ -274,6 +280,25 @@ mod tests {
         let mut cgroups = Cgroups::of(mounted(Some(at(&v2))));
         assert!(cgroups.walk(false));
         assert_eq!(cgroups.mount(), Some(v2.path()));
+    }
+
+    #[test]
+    fn empty_cgroups_of_earlier_pods_do_not_hide_running_pods() {
+        const POD: &str = "kubepods/pod01234567-89ab-cdef-0123-456789abcdef/main";
+        let hierarchies = [(); 3].map(|()| tempfile::tempdir().unwrap());
+        let [v2, pids, systemd] = hierarchies.each_ref().map(tempfile::TempDir::path);
+        for mount in [v2, pids, systemd] {
+            fs::create_dir_all(mount.join(POD)).unwrap();
+            fs::write(mount.join(POD).join("cgroup.procs"), "").unwrap();
+        }
+        let mut cgroups = Cgroups::at(Some(v2.to_owned()));
+        cgroups.v1 = vec![pids.to_owned(), systemd.to_owned()];
+        for mount in [systemd, pids, v2] {
+            fs::write(mount.join(POD).join("cgroup.procs"), "7\n").unwrap();
+            cgroups.walked = None;
+            assert!(cgroups.walk(false));
+            assert_eq!(cgroups.mount(), Some(mount));
+        }
     }
 
     #[test]
