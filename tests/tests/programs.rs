@@ -33,7 +33,12 @@ fn no_program_takes_more_stack_than_older_kernels_give() {
 
 /// Of all programs that tracer loads on this kernel, by the doctor's word; `without` names what it does without.
 fn instructions(without: &str) -> Instructions {
-    let doctor = Doctor::ask(&["env", &format!("TRACER_WITHOUT={without}")], &[]);
+    // The modes for older kernels take the most steps, so they include the code for nodes that share a kernel.
+    let shared = if without.is_empty() { "off" } else { "on" };
+    let doctor = Doctor::ask(
+        &["env", &format!("TRACER_WITHOUT={without}")],
+        &["--shared-kernel", shared],
+    );
     let mut found = Instructions::new();
     for hook in doctor.json["hooks"].as_array().expect("it is a list") {
         // A rejected program has no figure, so no comparison would show it on a kernel without a record.

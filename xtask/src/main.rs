@@ -23,6 +23,7 @@ mod setup;
 mod sh;
 mod soak;
 mod test;
+mod tests_lock;
 mod vm;
 
 use std::process::ExitCode;
@@ -48,7 +49,7 @@ enum Verb {
         #[arg(last = true)]
         args: Vec<String>,
     },
-    /// Format check, lints, unit tests, end-to-end tests on this kernel, and the core of them in virtual
+    /// Format check, lints, unit tests, end-to-end tests on this kernel and in a cluster, and the core of them in virtual
     /// machines; without root the machines run them alone
     Test(test::Options),
     /// End-to-end tests in virtual machines with other kernels; needs no root. TRACER_BIN=PATH

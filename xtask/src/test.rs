@@ -17,9 +17,9 @@ mod stages;
 mod tally;
 mod tools;
 
-use std::{num::NonZeroUsize, process::Command, thread};
+use std::{env, num::NonZeroUsize, process::Command, sync::mpsc, thread};
 
-use anyhow::{Result, ensure};
+use anyhow::{Context as _, Result, ensure};
 use clap::{ArgAction, Args, builder::FalseyValueParser};
 
 use self::{
@@ -27,7 +27,7 @@ use self::{
     plan::UnitTests,
     stages::{Stages, beside, use_idle_time_only},
 };
-use crate::{arch::Arch, build, e2e::Suite, ebpf, setup, sh, vm};
+use crate::{arch::Arch, build, cluster, e2e::Suite, ebpf, setup, sh, tests_lock, vm};
 
 /// Tests that run at once for each CPU.
 const JOBS_PER_CPU: usize = 3;
@@ -108,6 +108,7 @@ impl Run<'_> {
 
     fn on_this_kernel(&self) -> Result<()> {
         let (stages, results) = (&self.stages, &self.results);
+        let cluster = plan::cluster(&self.options.filters)?;
         let (suite, machines) = beside(
             || {
                 stages.run("build", || {
@@ -115,43 +116,42 @@ impl Run<'_> {
                     Suite::build(Arch::HOST, |binary| Ok(Command::new(binary)))
                 })
             },
-            || stages.run("setup", || self.setup()),
+            || stages.run("setup", || self.setup(cluster.is_some())),
         )?;
         let jobs = plan::end_to_end(&suite, &self.options.filters)?;
         let (mut together, alone): (Vec<Job>, _) =
             jobs.into_iter().partition(|job| job.is_sandboxed);
         sandbox::remove_abandoned()?;
-        let ((), unit) = beside(
-            || {
-                stages.run("tests that need the whole kernel", || {
-                    results.run(&alone, 1, stages)
-                })
-            },
-            || {
-                use_idle_time_only()?;
-                self.compile_and_lint()
-            },
-        )?;
-        stages.run("unit tests of the lab", || {
-            results.run(&unit.of_lab, 1, stages)
-        })?;
-        together.splice(..0, unit.others);
-        beside(
-            || {
-                stages.run("tests side by side", || {
-                    results.run(&together, self.width(), stages)
-                })
-            },
-            || {
-                let Some(machines) = &machines else {
-                    return Ok(());
-                };
+        let (built, unit_tests) = mpsc::channel();
+        let test = || {
+            stages.run("tests that need the whole kernel", || {
+                results.run(&alone, 1, stages)
+            })?;
+            let unit: UnitTests = unit_tests.recv().context("no unit tests were built")?;
+            stages.run("unit tests of the lab", || {
+                results.run(&unit.of_lab, 1, stages)
+            })?;
+            // The longest first.
+            together.splice(..0, cluster.into_iter().chain(unit.others));
+            let _lock = tests_lock::share()?;
+            stages.run("tests side by side", || {
+                results.run(&together, self.width(), stages)
+            })
+        };
+        // Nothing here sends a packet on this kernel, because agents under test would count it.
+        let compute = move || {
+            use_idle_time_only()?;
+            // If nobody waits for them, a stage has failed.
+            let _ = built.send(self.build_unit_tests()?);
+            if let Some(machines) = &machines {
                 let tested = build::tested_binary(Arch::HOST);
                 stages.run("core tests in virtual machines", || {
                     machines.test(vm::Tests::Core, &tested)
-                })
-            },
-        )?;
+                })?;
+            }
+            self.lint()
+        };
+        beside(test, compute)?;
         if results.may_run_again() {
             stages.run("failed tests once more", || {
                 results.run_again();
@@ -168,8 +168,13 @@ impl Run<'_> {
     }
 
     /// Downloads everything now: later, an agent under test would count the downloads' lookups and connections.
-    fn setup(&self) -> Result<Option<vm::Kernels>> {
+    fn setup(&self, with_cluster: bool) -> Result<Option<vm::Kernels>> {
         tools::for_host()?;
+        if with_cluster && let Some(why) = cluster::prepare()? {
+            // Without CI, the scenes report themselves as skipped.
+            ensure!(env::var_os("CI").is_none(), "{why}");
+            sh::step(why);
+        }
         if self.options.verify_object {
             ebpf::verify_committed()?;
         }
@@ -180,17 +185,21 @@ impl Run<'_> {
         Ok(machines)
     }
 
-    /// Only computes, and sends no packet.
-    fn compile_and_lint(&self) -> Result<UnitTests> {
-        let stages = &self.stages;
-        if self.is_complete() {
-            stages.run("clippy", lints::clippy)?;
-            stages.run("tracer without the tests' features", lints::check_alone)?;
-            stages.run("examples in the documentation", plan::doc_tests)?;
-        }
-        stages.run("build the unit tests", || {
+    fn build_unit_tests(&self) -> Result<UnitTests> {
+        self.stages.run("build the unit tests", || {
             UnitTests::build(&self.options.filters)
         })
+    }
+
+    fn lint(&self) -> Result<()> {
+        if !self.is_complete() {
+            return Ok(());
+        }
+        self.stages.run("clippy", lints::clippy)?;
+        self.stages
+            .run("tracer without the tests' features", lints::check_alone)?;
+        self.stages
+            .run("examples in the documentation", plan::doc_tests)
     }
 
     fn in_machines_only(&self) -> Result<()> {
@@ -204,7 +213,12 @@ impl Run<'_> {
             stages.run("eBPF object", ebpf::verify_committed)?;
         }
         stages.run("build", || build::build_for_tests(Arch::HOST))?;
-        let unit = self.compile_and_lint()?;
+        self.lint()?;
+        let unit = self.build_unit_tests()?;
+        self.results.skip(
+            "cluster",
+            "it needs root and a kernel that runs the end-to-end tests",
+        );
         stages.run("unit tests", || {
             self.results.run(&unit.others, 1, stages)?;
             self.require_passed()

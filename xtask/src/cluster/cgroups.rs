@@ -116,17 +116,6 @@ impl Cgroup {
         Ok(())
     }
 
-    /// Gives it as much processor time as so many busy processes get, where the `cpu` controller is on.
-    pub fn set_weight(&self, processes: u32) -> Result<()> {
-        let shares = self.v1.iter().map(|path| (path.join("cpu.shares"), 1024));
-        for (file, one) in shares.chain([(self.v2.join("cpu.weight"), 100)]) {
-            if file.exists() {
-                disk::write(file, (one * processes).to_string())?;
-            }
-        }
-        Ok(())
-    }
-
     /// Kills all its processes, and removes it with all its children.
     pub fn remove(&self) -> Result<()> {
         let started = Instant::now();

@@ -53,8 +53,6 @@ impl Footprint {
         };
         footprint.cgroup.create()?;
         footprint.cgroup.delegate()?;
-        // By default, all its processes together would get the share of a single one.
-        footprint.cgroup.set_weight(4)?;
         // It has the administrator's key.
         let private = DirBuilder::new().mode(0o700).create(&footprint.folder);
         private.with_context(|| format!("failed to make {}", footprint.folder.display()))?;

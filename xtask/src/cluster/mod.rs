@@ -31,8 +31,7 @@ mod wait;
 pub mod workload;
 
 use std::{
-    env,
-    fs::{self, File},
+    env, fs,
     path::PathBuf,
     thread,
     time::{Duration, Instant},
@@ -42,10 +41,7 @@ use anyhow::{Context as _, Result, ensure};
 use clap::Args;
 
 use self::{lab::Cluster, layout::Layout, programs::Programs, runner::Tally, scenes::Entry};
-use crate::{arch::Arch, build, disk, sh};
-
-/// Tests that change settings of the whole machine hold this lock exclusively.
-const TESTS_LOCK: &str = "/run/tracer-tests.lock";
+use crate::{arch::Arch, build, sh, tests_lock};
 
 #[derive(Args)]
 pub struct Options {
@@ -67,7 +63,6 @@ pub struct Options {
 }
 
 /// Downloads and installs what the cluster needs. Returns the reason if its programs are not available.
-#[allow(dead_code, reason = "for `cargo xtask test`")]
 pub fn prepare() -> Result<Option<String>> {
     Ok(Programs::ensure(None)?.err())
 }
@@ -117,7 +112,7 @@ fn play(options: &Options, chosen: &[&Entry], tally: &mut Tally) -> Result<()> {
         }
     };
     let binary = binary()?;
-    let _lock = share_the_machine()?;
+    let _lock = tests_lock::share()?;
     let started = Instant::now();
     let cluster = Cluster::start(&programs, options.layout, &binary)?;
     sh::step(format!(
@@ -145,18 +140,4 @@ fn binary() -> Result<PathBuf> {
     }
     build::build_for_tests(Arch::HOST)?;
     Ok(build::tested_binary(Arch::HOST))
-}
-
-/// Takes [`TESTS_LOCK`] as one of many, unless the caller has it.
-fn share_the_machine() -> Result<Option<File>> {
-    if env::var_os("TRACER_TESTS_LOCKED").is_some() {
-        return Ok(None);
-    }
-    let lock = disk::create(TESTS_LOCK)?;
-    if lock.try_lock_shared().is_err() {
-        sh::step(format!("waiting for the tests that hold {TESTS_LOCK}"));
-        lock.lock_shared()
-            .with_context(|| format!("failed to lock {TESTS_LOCK}"))?;
-    }
-    Ok(Some(lock))
 }

@@ -1,4 +1,4 @@
-//! Asks the kernel with bpf(2) whether it lets programs read its memory. The only unsafe code of xtask.
+//! Asks the kernel with bpf(2) whether it lets programs read its memory.
 
 use std::{
     io,
@@ -92,7 +92,13 @@ mod tests {
     /// A mistake in the program would look like a kernel under lockdown.
     #[test]
     fn only_lockdown_keeps_the_program_from_reading() {
-        if let Ok(false) = can_read_kernel() {
+        let can_read = can_read_kernel().unwrap_or_else(|why| {
+            // As `tests::skip`: libtest captures `eprintln!`.
+            let line = format!("\nSKIPPED only_lockdown_keeps_the_program_from_reading: {why}\n");
+            io::Write::write_all(&mut io::stderr(), line.as_bytes()).unwrap();
+            true
+        });
+        if !can_read {
             let lockdown = fs::read_to_string("/sys/kernel/security/lockdown").unwrap_or_default();
             assert!(lockdown.contains("[confidentiality]"), "{lockdown:?}");
         }

@@ -1,6 +1,6 @@
 //! Which jobs there are, and which of them need the kernel to themselves.
 
-use std::{path::Path, process::Stdio};
+use std::{env, path::Path, process::Stdio};
 
 use anyhow::{Context as _, Result, ensure};
 use serde_json::Value;
@@ -8,6 +8,7 @@ use serde_json::Value;
 use super::jobs::Job;
 use crate::{
     build::WORKSPACE,
+    cluster,
     e2e::{self, Suite},
     sh,
 };
@@ -41,8 +42,25 @@ pub fn end_to_end(suite: &Suite, filters: &[String]) -> Result<Vec<Job>> {
     Ok(wanted.map(job).collect())
 }
 
+/// One job for the scenes in the cluster that fit the filters, if any does.
+pub fn cluster(filters: &[String]) -> Result<Option<Job>> {
+    let scenes = cluster::scene_names().into_iter();
+    let scenes: Vec<String> = scenes.filter(|scene| is_wanted(scene, filters)).collect();
+    if scenes.is_empty() {
+        return Ok(None);
+    }
+    Ok(Some(Job {
+        name: "cluster".to_owned(),
+        program: env::current_exe()?,
+        arguments: [vec!["cluster".to_owned()], scenes].concat(),
+        folder: sh::root().join("xtask"),
+        is_sandboxed: false,
+        may_run_again: true,
+    }))
+}
+
 /// True if a filter fits the test, or there is no filter.
-pub fn is_wanted(test: &str, filters: &[String]) -> bool {
+fn is_wanted(test: &str, filters: &[String]) -> bool {
     filters.is_empty() || filters.iter().any(|filter| e2e::fits(filter, test))
 }
 
