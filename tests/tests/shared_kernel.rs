@@ -87,7 +87,7 @@ fn each_agent_counts_only_its_own_node() {
     one.netns.sysctl("ipv4/ip_forward", "1");
     client.ip("route add default via 10.1.0.1");
     two.netns.ip("route add default via 10.2.0.1");
-    let on_two = Rules::drop(&two.netns, "input", "udp dport 53");
+    let arriving = Rules::drop(&two.netns, "input", "udp dport 53");
     let in_server = Rules::drop(&server, "output", "udp dport 53");
     let _waiting = [ask(&client, "10.2.0.2", 4), ask(&server, "127.0.0.1", 2)];
 
@@ -109,7 +109,11 @@ fn each_agent_counts_only_its_own_node() {
             ("tracer_node_drops_total", &netfilter, 0),
         ],
     );
-    assert_eq!((on_two.hits(), in_server.hits()), (4, 2), "the lab failed");
+    assert_eq!(
+        (arriving.hits(), in_server.hits()),
+        (4, 2),
+        "the lab failed"
+    );
     let second = expect(
         &of_two,
         &[

@@ -141,6 +141,7 @@ impl Run<'_> {
         // Nothing here sends a packet on this kernel, because agents under test would count it.
         let compute = move || {
             use_idle_time_only()?;
+            self.lint()?;
             // If nobody waits for them, a stage has failed.
             let _ = built.send(self.build_unit_tests()?);
             if let Some(machines) = &machines {
@@ -149,7 +150,7 @@ impl Run<'_> {
                     machines.test(vm::Tests::Core, &tested)
                 })?;
             }
-            self.lint()
+            Ok(())
         };
         beside(test, compute)?;
         if results.may_run_again() {
