@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 
 use tempfile::TempDir;
 
+use crate::host::require_whole_kernel;
 use crate::netns::Netns;
 use crate::process::{Reaped, check};
 
@@ -67,6 +68,7 @@ impl Cgroup {
 /// Takes this process out of all cgroups: what pods of a lab may take is each one's own then, as that of containers is,
 /// and not the test's.
 pub fn leave() {
+    require_whole_kernel();
     let root = mount().join("cgroup.procs");
     let pid = std::process::id();
     fs::write(&root, pid.to_string()).unwrap_or_else(|e| panic!("{}: {e}", root.display()));

@@ -63,8 +63,14 @@ fn settled(agent: &Agent, before: &Point) -> Point {
                 let pods = after
                     .metrics
                     .growth(&before.metrics, POD_EVICTIONS, &labels);
-                ensure(pods == node, || {
-                    format!("{labels:?}: {pods} of pods, {node} of the node")
+                // A namespace of an earlier test may outlive its name. Its entries have no owner for 30 s.
+                let waiting = after
+                    .metrics
+                    .count("tracer_unattributed_pending", &[("hook", "neigh")]);
+                ensure((pods..=pods + waiting).contains(&node), || {
+                    format!(
+                        "{labels:?}: {pods} of pods, {waiting} without an owner, {node} of the node"
+                    )
                 })?;
             }
         }

@@ -30,7 +30,7 @@ use self::{
 use crate::{arch::Arch, build, cluster, e2e::Suite, ebpf, setup, sh, tests_lock, vm};
 
 /// Tests that run at once for each CPU.
-const JOBS_PER_CPU: usize = 3;
+const JOBS_PER_CPU: usize = 2;
 
 /// What `cargo xtask test` takes.
 #[derive(Args)]
@@ -43,7 +43,7 @@ pub struct Options {
     /// toolchain
     #[arg(long, env = "CI", value_parser = FalseyValueParser::new(), action = ArgAction::SetTrue)]
     verify_object: bool,
-    /// How many tests run at once [default: three for each CPU]
+    /// How many tests run at once [default: two for each CPU]
     #[arg(long, short, value_name = "N")]
     jobs: Option<NonZeroUsize>,
     /// Run only the tests of these files, and those whose name contains one of these, without format check, lints
