@@ -49,7 +49,8 @@ fn went_as(before: &Point, pod: &Pod, family: Family, went: u64, evicted: u64) {
 /// A point at which nothing is under way and all sums are right: evictions of the node are the
 /// entries that the kernel has fewer (but for those that it showed to no program), those of all pods are the node's, and the runs the kernel's.
 fn settled(agent: &Agent, before: &Point) -> Point {
-    eventually(Duration::from_secs(5), || {
+    // A namespace of an earlier test may outlive its name. Its entries count as `(unknown)` only after 30 s.
+    eventually(Duration::from_secs(40), || {
         let after = Point::take(agent, before)?;
         after.compare(before)?;
         for (index, family) in Family::ALL.into_iter().enumerate() {
@@ -63,14 +64,8 @@ fn settled(agent: &Agent, before: &Point) -> Point {
                 let pods = after
                     .metrics
                     .growth(&before.metrics, POD_EVICTIONS, &labels);
-                // A namespace of an earlier test may outlive its name. Its entries have no owner for 30 s.
-                let waiting = after
-                    .metrics
-                    .count("tracer_unattributed_pending", &[("hook", "neigh")]);
-                ensure((pods..=pods + waiting).contains(&node), || {
-                    format!(
-                        "{labels:?}: {pods} of pods, {waiting} without an owner, {node} of the node"
-                    )
+                ensure(pods == node, || {
+                    format!("{labels:?}: {pods} of pods, {node} of the node")
                 })?;
             }
         }
