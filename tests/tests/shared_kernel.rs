@@ -137,6 +137,37 @@ fn each_agent_counts_only_its_own_node() {
 }
 
 #[test]
+fn a_fragment_that_has_lost_its_device_counts_on_its_destinations_node() {
+    let _lock = HostLock::take();
+    let [one, two] = ["one", "two"].map(StandinNode::start);
+    let (client, server) = (one.pod("client"), two.pod("server"));
+    link(1, [&client, &server]);
+    server.sysctl("ipv4/ipfrag_time", "1");
+    // Each node knows its own pod only, as it does in a cluster.
+    let hide = r#"mount --bind /dev/null "$0"; exec "$@""#;
+    let [of_one, of_two] = [(&one, &server), (&two, &client)].map(|(node, foreign)| {
+        let path = foreign.path().display().to_string();
+        let mut agent = Agent::launch(
+            &[&node.enter()[..], &["sh", "-ec", hide, &path]].concat(),
+            &[],
+        );
+        agent.wait_ready();
+        agent
+    });
+    // Of three fragments, only the middle one gets as far as reassembly.
+    let _lost = Rules::load(
+        &server,
+        "chain early { type filter hook prerouting priority -450; ip frag-off & 0x1fff == 0 drop; \
+         ip frag-off & 0x2000 == 0 drop; }",
+    );
+    let sent = client.run(|| UdpSocket::bind("0.0.0.0:0")?.send_to(&[0; 4000], "10.1.0.2:9"));
+    assert_eq!(sent.ok(), Some(4000), "the lab failed");
+    let expired = [("reason", "frag_reasm_timeout")];
+    expect(&of_two, &[("tracer_node_drops_total", &expired, 1)]);
+    expect(&of_one, &[("tracer_node_drops_total", &expired, 0)]);
+}
+
+#[test]
 fn a_full_neighbour_table_is_shared_and_its_refusals_are_not() {
     let mut lock = HostLock::take();
     let [one, two] = ["one", "two"].map(StandinNode::start);

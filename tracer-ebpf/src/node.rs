@@ -8,7 +8,7 @@
 
 use crate::{
     layout::*,
-    maps::POD_NAMESPACES,
+    maps::{POD_ADDRESSES, POD_NAMESPACES},
     util::{hide_from_verifier, read, read_fast},
 };
 
@@ -54,7 +54,24 @@ extern "C" fn node_has_packet(skb: u64, receiver: u64) -> u64 {
     let net = of_socket(receiver)
         .or_else(of_device)
         .or_else(|| of_socket(read(skb, OFF_SK_BUFF_SK.load())?));
-    node_has_net(net.unwrap_or_default())
+    match net {
+        Some(net) => node_has_net(net),
+        // Such as a fragment that waited for the others.
+        None => is_for_pod(skb).unwrap_or_default() as u64,
+    }
+}
+
+/// True if a pod of this node has the packet's destination address.
+#[inline(always)]
+fn is_for_pod(skb: u64) -> Option<bool> {
+    let head = read::<u64>(skb, OFF_SK_BUFF_HEAD.load())?;
+    let header = head + read::<u16>(skb, OFF_SK_BUFF_NETWORK_HEADER.load())? as u64;
+    let destination: [u32; 4] = match read::<u8>(header, 0)? >> 4 {
+        4 => [read(header, 16)?, 0, 0, 0],
+        6 => read(header, 24)?,
+        _ => return None,
+    };
+    Some(POD_ADDRESSES.get_ptr(destination).is_some())
 }
 
 /// Global: see [`crate::util`].

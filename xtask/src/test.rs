@@ -95,6 +95,10 @@ impl Run<'_> {
             "end-to-end tests cannot run on this kernel ({why}); leave --no-vm away, and virtual \
              machines run them"
         );
+        ensure!(
+            env::var_os("CI").is_none() || plan::cluster(&self.options.filters)?.is_none(),
+            "the cluster cannot run on this kernel ({why}), and with CI set it has to"
+        );
         sh::step(format!(
             "end-to-end tests cannot run on this kernel ({why}): virtual machines run them"
         ));

@@ -155,10 +155,11 @@ impl Results {
         Ok(())
     }
 
-    /// True if only a few jobs have failed, and all of them get a second try.
+    /// True if only a few tests have failed, and all of them get a second try.
     pub fn may_run_again(&self) -> bool {
         let failed = &self.lock().failed;
-        (1..=e2e::RUN_AGAIN).contains(&failed.len())
+        let tests: u64 = failed.iter().map(|(_, tally)| tally.failed).sum();
+        (1..=e2e::RUN_AGAIN as u64).contains(&tests)
             && failed.iter().all(|(job, _)| job.may_run_again)
     }
 
