@@ -192,9 +192,13 @@ fn a_full_neighbour_table_is_shared_and_its_refusals_are_not() {
             200 - entries(&greedy),
         )],
     );
-    let second = expect(&of_two, &[(creates, &[], 0)]);
-    let peak = second.count("tracer_node_neighbour_entries_peak", &full[..1]);
-    assert!(peak >= 64, "{peak}");
+    // A reading that shows the full table is from after the creations.
+    let second = eventually(LIMIT, || {
+        let metrics = of_two.metrics();
+        let peak = metrics.count("tracer_node_neighbour_entries_peak", &full[..1]);
+        ensure(peak >= 64, || format!("a peak of {peak}")).map(|()| metrics)
+    });
+    assert_eq!(second.count(creates, &[]), 0);
     let verdict = of_one.why(None)["sentences"].to_string();
     assert!(
         verdict.contains("table (shared by all nodes on this kernel) full"),
