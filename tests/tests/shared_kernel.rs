@@ -10,6 +10,7 @@ use tests::host::HostLock;
 use tests::neigh::{send, table_fulls};
 use tests::nft::Rules;
 use tests::standin_node::StandinNode;
+use tests::unseen::has_type_name;
 use tests::wait::ensure;
 use tests::{Agent, Family, Metrics, Netns, Thresholds, eventually};
 
@@ -138,6 +139,9 @@ fn each_agent_counts_only_its_own_node() {
 
 #[test]
 fn a_fragment_that_has_lost_its_device_counts_on_its_destinations_node() {
+    if !has_type_name("SKB_DROP_REASON_FRAG_REASM_TIMEOUT") {
+        return tests::skip("this kernel has no drop reason for expired fragments");
+    }
     let _lock = HostLock::take();
     let [one, two] = ["one", "two"].map(StandinNode::start);
     let (client, server) = (one.pod("client"), two.pod("server"));
