@@ -92,6 +92,19 @@ impl Client {
 
     /// Requests a path and parses the whole answer as JSON.
     pub async fn get_json<T: DeserializeOwned>(&self, path: &str) -> Result<T, Error> {
+        self.parse(path, &self.get_bytes(path).await?)
+    }
+
+    /// As [`Self::get_json`], and also returns the answer as it came.
+    pub async fn get_json_and_text<T: DeserializeOwned>(
+        &self,
+        path: &str,
+    ) -> Result<(T, String), Error> {
+        let text = String::from_utf8_lossy(&self.get_bytes(path).await?).into_owned();
+        Ok((self.parse(path, text.as_bytes())?, text))
+    }
+
+    async fn get_bytes(&self, path: &str) -> Result<Bytes, Error> {
         let answer = async {
             let (response, _connection) = self.get(path).await?;
             let body = Limited::new(response.into_body(), MAX_ANSWER);
@@ -100,8 +113,11 @@ impl Client {
                 Err(e) => Err(self.error(format!("broke off its answer to {path}: {e}"))),
             }
         };
-        let answer = self.in_time(path, answer).await?;
-        serde_json::from_slice(&answer).map_err(|e| {
+        self.in_time(path, answer).await
+    }
+
+    fn parse<T: DeserializeOwned>(&self, path: &str, answer: &[u8]) -> Result<T, Error> {
+        serde_json::from_slice(answer).map_err(|e| {
             let e = e.to_string();
             let e = printable(&e);
             self.error(format!(

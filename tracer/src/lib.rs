@@ -24,6 +24,8 @@ pub mod output;
 pub mod pods;
 pub mod program;
 mod promql;
+pub mod record_cmd;
+pub mod recording;
 #[cfg(test)]
 mod skip;
 pub mod top;

@@ -78,7 +78,7 @@ mod tests {
     #[test]
     fn the_page_tells_of_every_command_but_the_hidden() {
         let page = String::from_utf8(page().unwrap()).unwrap();
-        for section in ["AGENT", "TOP", "EVENTS", "DOCTOR"] {
+        for section in ["AGENT", "TOP", "EVENTS", "DOCTOR", "RECORD"] {
             assert!(page.contains(&format!(".SH \"TRACER {section}\"\n")));
         }
         assert!(page.contains("dns\\-timeout"));

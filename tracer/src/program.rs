@@ -14,7 +14,7 @@ use crate::{
     client::Client,
     config::{
         self, AgentAddr, Config, DoctorConfig, EventsConfig, File, LogFormat, Logging,
-        OutputFormat, TopConfig, UsageError, WhyConfig,
+        OutputFormat, RecordConfig, TopConfig, UsageError, WhyConfig,
         args::{Cli, Command},
     },
     doctor,
@@ -23,7 +23,7 @@ use crate::{
     export::snapshot::Snapshot,
     held_log, kernel, man,
     output::plain_json,
-    top, usage, why,
+    record_cmd, top, usage, why,
 };
 
 /// Runs the command that the process's arguments name.
@@ -68,6 +68,10 @@ fn run(cli: Cli) -> Result<ExitCode> {
         }
         Command::Why(args) => {
             runtime()?.block_on(why::run(WhyConfig::new(&args, &file)?))?;
+        }
+        Command::Record(args) => {
+            let config = RecordConfig::new(&args, &file);
+            print(runtime()?.block_on(record_cmd::run(&config))?.as_bytes())?;
         }
         Command::Doctor(args) => {
             // An agent on this node knows what happened before. `doctor` also works without one.

@@ -1,5 +1,6 @@
 //! `tracer why`: asks the agent what is wrong with its node or with one pod of it, now ([`now`]) or in the past
 //! ([`timeline`], [`moment`]), or a Prometheus what was wrong on all nodes ([`outbreaks`]), and prints the answer.
+//! A recording ([`saved`]) can take the place of the agent.
 
 mod cluster;
 mod history;
@@ -8,6 +9,7 @@ mod moment;
 mod now;
 mod outbreaks;
 mod page;
+mod saved;
 mod timeline;
 mod times;
 
@@ -19,21 +21,24 @@ use crate::{
     config::{WhyConfig, WhyOutput, WhyTime},
     diagnosis::text,
     output::{Output, Signals, plain_json},
+    recording::Recording,
 };
 
 /// Asks and prints.
 pub async fn run(config: WhyConfig) -> Result<()> {
+    // Before the signals are caught, so that Ctrl-C ends a read that blocks.
+    let saved = config.from.as_deref().map(saved::read).transpose()?;
     let mut signals = Signals::new()?;
     let output = Output::stdout()?;
     let text = tokio::select! {
-        text = answer(&config) => text?,
+        text = answer(&config, saved) => text?,
         () = signals.recv() => return Ok(()),
     };
     output.write(text).await;
     output.finish_or_signal(false, &mut signals).await
 }
 
-async fn answer(config: &WhyConfig) -> Result<String> {
+async fn answer(config: &WhyConfig, saved: Option<Recording>) -> Result<String> {
     if let (WhyTime::Since(span), Some(cluster)) = (config.time, &config.cluster) {
         let history = ClusterHistory::ask(cluster, span).await?;
         return match config.output {
@@ -43,7 +48,11 @@ async fn answer(config: &WhyConfig) -> Result<String> {
     }
     match config.time {
         WhyTime::Now => {
-            let verdict = now::verdict(config).await?;
+            let recording = match saved {
+                Some(recording) => recording,
+                None => now::ask(&config.agent).await?,
+            };
+            let verdict = now::verdict(&recording, config.pod.as_ref())?;
             match config.output {
                 WhyOutput::Json => json(&verdict),
                 WhyOutput::Text | WhyOutput::Markdown => Ok(text::text(&verdict)),

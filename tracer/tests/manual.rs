@@ -70,7 +70,7 @@ fn links_lead_to_files_and_headings() {
 fn commands_have_the_flags_that_the_manual_gives_them() {
     let is_of_word = |c: char| c.is_ascii_alphanumeric() || c == '-';
     let (pages, mut checked, mut unknown) = (pages(), 0, Vec::new());
-    for command in ["agent", "doctor", "events", "top", "why"] {
+    for command in ["agent", "doctor", "events", "record", "top", "why"] {
         let help = Command::new(env!("CARGO_BIN_EXE_tracer"))
             .args([command, "--help"])
             .output();

@@ -18,11 +18,11 @@ const CRATES: &[(&str, &[&str])] = &[
         "tracer/src",
         &[
             "program",
-            "top why events_cmd",
+            "top why events_cmd record_cmd",
             "agent man usage",
             "history",
             "diagnosis",
-            "engine doctor",
+            "engine doctor recording",
             "export",
             "aggregate",
             "hooks",

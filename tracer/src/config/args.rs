@@ -106,6 +106,8 @@ pub enum Command {
     Doctor(DoctorArgs),
     /// Explain what is wrong on this node or with a pod, why, and since when
     Why(Box<WhyArgs>),
+    /// Write the evidence of an agent to stdout, for `tracer why --from FILE`
+    Record(RecordArgs),
     /// Print the completion script for a shell
     #[command(hide = true)]
     Completions {
@@ -399,6 +401,9 @@ pub struct WhyArgs {
     /// Address of the agent: unix:PATH or http://HOST:PORT [default: unix:/run/tracer.sock]
     #[arg(long, value_name = "ADDR", env = "TRACER_AGENT")]
     pub agent: Option<AgentAddr>,
+    /// Judge a file of `tracer record` instead of asking an agent; - is standard input
+    #[arg(long, value_name = "FILE", env = "TRACER_FROM")]
+    pub from: Option<PathBuf>,
     /// Print what was wrong in this time range, such as 6h: one line per start, change and end
     #[arg(long, value_name = "DURATION", env = "TRACER_SINCE", hide_env = true)]
     pub since: Option<Span>,
@@ -423,6 +428,38 @@ pub struct WhyArgs {
     /// The flags that are on the command line.
     #[arg(skip)]
     pub flags: HashSet<String>,
+}
+
+/// Flags of `tracer record`.
+#[derive(Clone, Debug, Default, Args)]
+pub struct RecordArgs {
+    /// Address of the agent: unix:PATH or http://HOST:PORT [default: unix:/run/tracer.sock]
+    #[arg(long, value_name = "ADDR", env = "TRACER_AGENT")]
+    pub agent: Option<AgentAddr>,
+    /// Replace all names and IP addresses with pseudonyms, and remove error messages
+    #[arg(
+        long,
+        value_name = "BOOL",
+        env = "TRACER_REDACT",
+        value_parser = BoolishValueParser::new(),
+        num_args = 0..=1,
+        require_equals = true,
+        default_missing_value = "true",
+        hide_possible_values = true
+    )]
+    pub redact: Option<bool>,
+    /// Replace the DNS names that pods look up with `(redacted)`
+    #[arg(
+        long,
+        value_name = "BOOL",
+        env = "TRACER_REDACT_NAMES",
+        value_parser = BoolishValueParser::new(),
+        num_args = 0..=1,
+        require_equals = true,
+        default_missing_value = "true",
+        hide_possible_values = true
+    )]
+    pub redact_names: Option<bool>,
 }
 
 /// Flags of `tracer doctor`.

@@ -45,6 +45,7 @@ pub struct File {
     pub(super) silent_after: Option<SilentAfter>,
     #[serde(deserialize_with = "text")]
     pub(super) drop_reasons: Option<DropReasons>,
+    pub(super) redact: Option<bool>,
     pub(super) redact_names: Option<bool>,
     #[serde(deserialize_with = "text")]
     pub(super) window: Option<Window>,
@@ -81,6 +82,7 @@ pub struct File {
     pub(super) since: Option<Span>,
     #[serde(deserialize_with = "text")]
     pub(super) at: Option<At>,
+    pub(super) from: Option<PathBuf>,
     pub(super) output: Option<OutputFormat>,
     #[serde(deserialize_with = "text")]
     pub(super) pod: Option<PodName>,

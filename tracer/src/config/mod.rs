@@ -7,6 +7,7 @@ mod at;
 mod columns;
 mod file;
 mod prometheus;
+mod record;
 mod values;
 mod why;
 
@@ -22,6 +23,7 @@ pub use columns::{Column, NodeColumn, Sort};
 pub use file::File;
 pub(crate) use prometheus::read_token;
 pub use prometheus::{Access, ClusterConfig, Range, Secret, Timeout};
+pub use record::RecordConfig;
 pub use values::{
     Api, Color, CriEndpoint, DEFAULT_SOCKET, DnsTimeout, DropReasons, Interval, Kind, LogFormat,
     LogLevel, NodeName, OutputFormat, PodName, Pods, SharedKernel, SilentAfter, Span, StateDir,

@@ -1,5 +1,6 @@
 //! Configuration of `tracer why`.
 
+use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::ValueEnum;
@@ -13,6 +14,8 @@ use super::{Access, AgentAddr, At, File, OutputFormat, PodName, UsageError};
 pub struct WhyConfig {
     /// Address of the agent.
     pub agent: AgentAddr,
+    /// Judge this recording instead; `-` is standard input.
+    pub from: Option<PathBuf>,
     /// Ask a Prometheus about all nodes instead.
     pub cluster: Option<WhyCluster>,
     /// Pod to explain; `None` is the whole node.
@@ -69,7 +72,17 @@ impl WhyConfig {
     pub fn new(args: &WhyArgs, file: &File) -> Result<Self, UsageError> {
         let agent = args.agent.as_ref().or(file.agent.as_ref());
         let output = args.output.or(file.output.map(WhyOutput::from));
-        let (time, output) = (time(args, file)?, output.unwrap_or_default());
+        let output = output.unwrap_or_default();
+        let from = from(args, file)?;
+        let time = match from {
+            Some(_) => WhyTime::Now,
+            None => time(args, file)?,
+        };
+        if output == WhyOutput::Markdown && from.is_some() {
+            return Err(UsageError(
+                "output: markdown is for the timeline, which a recording does not have; use text or json".into(),
+            ));
+        }
         if output == WhyOutput::Markdown && time == WhyTime::Now {
             return Err(UsageError(
                 "output: markdown needs --since or --at, such as --since 6h".into(),
@@ -77,11 +90,33 @@ impl WhyConfig {
         }
         Ok(Self {
             agent: agent.cloned().unwrap_or_default(),
+            from,
             cluster: cluster(args, file, time)?,
             pod: args.pod.clone(),
             time,
             output,
         })
+    }
+}
+
+/// A recording replaces the agent and has only one moment. If a flag and a setting of the environment or the file
+/// contradict each other, the flag wins.
+fn from(args: &WhyArgs, file: &File) -> Result<Option<PathBuf>, UsageError> {
+    const OTHER_SOURCE: &str = "a recording is judged without asking anything else";
+    const ONE_MOMENT: &str = "a recording has only the moment at which it was made";
+    let conflicts = [
+        ("agent", OTHER_SOURCE),
+        ("prometheus", OTHER_SOURCE),
+        ("since", ONE_MOMENT),
+        ("at", ONE_MOMENT),
+    ];
+    let is_flag = |name: &str| args.flags.contains(name);
+    match conflicts.into_iter().find(|(flag, _)| is_flag(flag)) {
+        Some((flag, reason)) if is_flag("from") => Err(UsageError(format!(
+            "from: --{flag} is given too, but {reason}; leave one of them out"
+        ))),
+        Some(_) => Ok(None),
+        None => Ok(args.from.clone().or(file.from.clone())),
     }
 }
 
@@ -189,6 +224,37 @@ mod tests {
             has_cluster(&["--since=2h", "--agent=unix:/a"], set, ""),
             Ok(false)
         );
+    }
+
+    #[test]
+    fn a_recording_excludes_other_sources_and_times() {
+        for flag in [
+            "--agent=unix:/a",
+            "--prometheus=http://p",
+            "--since=1h",
+            "--at=13:35",
+        ] {
+            let error = config(&["--from=a", flag], |_| {}, "").unwrap_err();
+            let name = flag.split('=').next().unwrap();
+            assert!(
+                error.starts_with(&format!("from: {name} is given too")),
+                "{error}"
+            );
+        }
+        let error = config(&["--from=a", "--output=markdown"], |_| {}, "").unwrap_err();
+        assert!(error.contains("a recording"), "{error}");
+    }
+
+    #[test]
+    fn a_flag_decides_between_a_recording_and_the_agent() {
+        let others = "agent = \"unix:/a\"\nat = \"13:35\"\nprometheus = \"http://p\"\nfrom = \"b\"";
+        let saved = config(&["--from=a"], |_| {}, others).unwrap();
+        assert_eq!((saved.from, saved.time), (Some("a".into()), WhyTime::Now));
+        assert_eq!(config(&[], |_| {}, others).unwrap().from, Some("b".into()));
+        for flag in ["--agent=unix:/a", "--since=1h", "--at=13:35"] {
+            let set: fn(&mut WhyArgs) = |args| args.from = Some("a".into());
+            assert_eq!(config(&[flag], set, "").unwrap().from, None);
+        }
     }
 
     #[test]

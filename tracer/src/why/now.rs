@@ -6,38 +6,28 @@ use anyhow::{anyhow, bail};
 
 use crate::{
     client::Client,
-    config::{PodName, WhyConfig},
+    config::{AgentAddr, PodName},
     diagnosis::{Health, Verdict, evidence::Failure, judge, words},
     export::snapshot::{Pod, Snapshot},
     output::printable,
+    recording::{Recording, fetch},
 };
-
-/// Failures asked for: more than the longest sensible window, so that the events cover it.
-const EVENTS: &str = "/api/v1/events?since=3600000ms&follow=false";
 
 /// How long the held events may take.
 const PATIENCE: Duration = Duration::from_secs(5);
 
-/// Asks the agent and judges.
-pub(super) async fn verdict(config: &WhyConfig) -> anyhow::Result<Verdict> {
-    let client = Client::new(config.agent.clone());
-    let snapshot: Snapshot = client.get_json("/api/v1/snapshot").await?;
-    let mut failures = Vec::new();
-    let mut lines = client.stream_lines(EVENTS).await?;
-    // An agent that does not know `follow` goes on for ever.
-    let patience = tokio::time::sleep(PATIENCE);
-    tokio::pin!(patience);
-    loop {
-        tokio::select! {
-            line = lines.next() => match line? {
-                Some(line) => failures.extend(Failure::parse_for_rules(&line)),
-                None => break,
-            },
-            () = &mut patience => break,
-        }
-    }
-    let Some(asked) = &config.pod else {
-        return Ok(judge(&snapshot, &failures, None));
+/// Asks the agent. If it is slow, the events that have arrived are enough: a verdict is needed now.
+pub(super) async fn ask(agent: &AgentAddr) -> anyhow::Result<Recording> {
+    let fetched = fetch(&Client::new(agent.clone()), PATIENCE).await?;
+    Ok(fetched.recording)
+}
+
+/// Judges the node, or one pod of it.
+pub(super) fn verdict(recording: &Recording, pod: Option<&PodName>) -> anyhow::Result<Verdict> {
+    let snapshot = &recording.snapshot;
+    let failures: Vec<Failure> = recording.events.iter().map(Failure::of).collect();
+    let Some(asked) = pod else {
+        return Ok(judge(snapshot, &failures, None));
     };
     // A server that no packet reaches has no figures, nor has a pod above `--max-pods`. Events still name them.
     let bare = Pod {
@@ -45,10 +35,10 @@ pub(super) async fn verdict(config: &WhyConfig) -> anyhow::Result<Verdict> {
         pod: asked.name.clone(),
         ..Pod::default()
     };
-    match find(&snapshot, asked) {
-        Ok(pod) => Ok(judge(&snapshot, &failures, Some(pod))),
+    match find(snapshot, asked) {
+        Ok(pod) => Ok(judge(snapshot, &failures, Some(pod))),
         Err(unknown) => {
-            let verdict = judge(&snapshot, &failures, Some(&bare));
+            let verdict = judge(snapshot, &failures, Some(&bare));
             let name = words::name(&bare);
             let is_named = verdict.findings.iter().any(|f| f.pods.contains(&name));
             (is_named && verdict.health != Health::Fine)

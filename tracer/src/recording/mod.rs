@@ -1,0 +1,16 @@
+//! The evidence of one agent at one moment: all that a verdict is made of. It comes from the agent ([`fetch`]) or from a
+//! file of `tracer record` ([`Recording::read`]). The format is described in `docs/recordings.md`.
+
+mod encoding;
+mod fetch;
+mod format;
+mod parsed;
+mod raw;
+pub mod redact;
+
+pub use fetch::{Fetched, fetch};
+pub use parsed::Recording;
+pub use raw::Raw;
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,156 @@
+//! Decides for each field what replaces its text. A text stays only if a rule here keeps it, so a new field is redacted
+//! until it gets a rule.
+
+use std::net::{IpAddr, SocketAddr};
+
+use serde_json::{Map, Value};
+
+use super::{addresses::Addresses, names::Names};
+use crate::event::question::REDACTED;
+
+/// Texts that tracer writes in place of a name.
+const PLACEHOLDERS: [&str; 10] = [
+    "",
+    "?",
+    "(host)",
+    "(kernel)",
+    "(netns)",
+    "(other)",
+    "(root)",
+    "(unknown)",
+    "the kernel",
+    REDACTED,
+];
+
+/// Fields with a word that tracer or the kernel defines.
+const WORDS: [&str; 15] = [
+    "cause",
+    "counter",
+    "drop_reason",
+    "family",
+    "kind",
+    "missing",
+    "outcome",
+    "platform",
+    "pressure",
+    "protocol",
+    "qtype",
+    "reset_reason",
+    "result",
+    "signal",
+    "state",
+];
+
+/// Where a text is.
+#[derive(Clone, Copy, Default)]
+struct Place<'a> {
+    /// The field that holds its object; empty at the top.
+    parent: &'a str,
+    field: &'a str,
+    /// Its object has the field `namespace`, so a pod's name is not `NS/NAME`.
+    has_namespace: bool,
+}
+
+/// The pseudonyms of one recording.
+#[derive(Default)]
+pub(super) struct Redactor {
+    names: Names,
+    addresses: Addresses,
+}
+
+impl Redactor {
+    /// Redacts a snapshot or an event.
+    pub(super) fn redact(&mut self, value: Value) -> Value {
+        self.value(value, Place::default())
+    }
+
+    fn value(&mut self, value: Value, place: Place) -> Value {
+        match value {
+            Value::String(text) => self.text(&text, place).into(),
+            Value::Array(items) => items.into_iter().map(|v| self.value(v, place)).collect(),
+            Value::Object(fields) => self.object(fields, place.field).into(),
+            Value::Null | Value::Bool(_) | Value::Number(_) => value,
+        }
+    }
+
+    fn object(&mut self, fields: Map<String, Value>, parent: &str) -> Map<String, Value> {
+        let has_namespace = fields.contains_key("namespace");
+        let redact = |(field, value): (String, Value)| {
+            let place = Place {
+                parent,
+                field: &field,
+                has_namespace,
+            };
+            (self.key(&field), self.value(value, place))
+        };
+        fields.into_iter().map(redact).collect()
+    }
+
+    /// Keys are field names, words, ports or addresses. A map with names as keys would need its own rule, because a name
+    /// can look like a word.
+    fn key(&mut self, key: &str) -> String {
+        if is_word(key) || PLACEHOLDERS.contains(&key) {
+            return key.to_owned();
+        }
+        self.address_or_name("name", key)
+    }
+
+    fn text(&mut self, text: &str, place: Place) -> String {
+        if PLACEHOLDERS.contains(&text) {
+            return text.to_owned();
+        }
+        match (place.parent, place.field) {
+            ("", "version") => text.to_owned(),
+            ("", "reason") | ("hooks" | "sources", "name") if is_word(text) => text.to_owned(),
+            (_, field) if WORDS.contains(&field) && is_word(text) => text.to_owned(),
+            // Error messages can quote anything: paths, URLs, names of users.
+            ("hooks" | "sources", "reason" | "detail" | "mechanism") => REDACTED.to_owned(),
+            (_, "qname") => self.names.dns_name(text),
+            (_, "device") => self.names.device(text),
+            (_, "namespace") => self.name("ns", text),
+            (_, "pod" | "name") if place.has_namespace => self.name("pod", text),
+            (_, "pod" | "last_owner" | "dropped_in" | "port_holder_pod") => {
+                self.namespaced("pod", text)
+            }
+            (_, "service") => self.namespaced("service", text),
+            (_, "policies") => self.namespaced("policy", text),
+            (_, "comm" | "by") => self.name("process", text),
+            (_, "uid") => self.name("uid", text),
+            (_, "node" | "peer") => self.address_or_name("node", text),
+            _ if humantime::parse_rfc3339(text).is_ok() => text.to_owned(),
+            _ => self.address_or_name("name", text),
+        }
+    }
+
+    fn name(&mut self, kind: &'static str, name: &str) -> String {
+        if PLACEHOLDERS.contains(&name) {
+            return name.to_owned();
+        }
+        self.names.pseudonym(kind, name)
+    }
+
+    /// Of `NS/NAME`.
+    fn namespaced(&mut self, kind: &'static str, text: &str) -> String {
+        match text.split_once('/') {
+            Some((namespace, name)) => {
+                format!("{}/{}", self.name("ns", namespace), self.name(kind, name))
+            }
+            None => self.name(kind, text),
+        }
+    }
+
+    fn address_or_name(&mut self, kind: &'static str, text: &str) -> String {
+        if let Ok(address) = text.parse::<IpAddr>() {
+            return self.addresses.pseudonym(address).to_string();
+        }
+        if let Ok(mut address) = text.parse::<SocketAddr>() {
+            address.set_ip(self.addresses.pseudonym(address.ip()));
+            return address.to_string();
+        }
+        self.name(kind, text)
+    }
+}
+
+fn is_word(text: &str) -> bool {
+    text.bytes().all(|c| c.is_ascii_alphanumeric() || c == b'_')
+}
