@@ -15,6 +15,7 @@ use crate::metrics::Metrics;
 use crate::process::{
     Collected, Ended, Reaped, collect, run, tracer, tracer_path, without_settings,
 };
+use crate::recordings;
 use crate::wait::{ensure, eventually, patient};
 
 /// A running agent; killed on drop.
@@ -196,8 +197,14 @@ impl Agent {
         folder
     }
 
-    /// Stops it and panics unless that was clean and quick.
+    /// Saves a recording if `TRACER_RECORD` names a folder: under this name, else under that of the test.
+    pub fn save_recording(&self, name: Option<&str>) {
+        recordings::save(&self.socket(), name);
+    }
+
+    /// Saves a recording, stops it and panics unless that was clean and quick.
     pub fn stop_cleanly(mut self) {
+        self.save_recording(None);
         let (status, took) = self.stop(Signal::TERM);
         assert!(status.success(), "{status}; it said:\n{}", self.stderr());
         assert!(

@@ -4,7 +4,7 @@
 //! for IPv4 and IPv6 at the same time, each with its own pods. Every case also checks that `tracer top` marks the pods
 //! that `tracer why` reports.
 //!
-//! `TRACER_RECORD=DIR` keeps the snapshot, the events and the verdicts of each case.
+//! `TRACER_RECORD=DIR` keeps a recording and the verdicts of each case.
 
 pub mod apps;
 pub mod causes;

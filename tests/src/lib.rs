@@ -39,6 +39,7 @@ pub mod overflow;
 pub mod point;
 pub mod process;
 pub mod prometheus;
+mod recordings;
 pub mod replay;
 pub mod rights;
 pub mod router;

@@ -24,15 +24,7 @@ fn text(agent: &Agent, pod: Option<&str>) -> String {
 
 /// Keeps what the agent knows, to be judged again by the rules' own tests.
 fn record(agent: &Agent, name: &str) {
-    if let Some(folder) = std::env::var_os("TRACER_RECORD") {
-        let folder = std::path::Path::new(&folder);
-        let snapshot = agent.api("GET", "/api/v1/snapshot").body;
-        let events = agent
-            .api("GET", "/api/v1/events?since=1h&follow=false")
-            .body;
-        std::fs::write(folder.join(format!("{name}.json")), snapshot).expect("it is written");
-        std::fs::write(folder.join(format!("{name}.ndjson")), events).expect("it is written");
-    }
+    agent.save_recording(Some(name));
 }
 
 #[test]

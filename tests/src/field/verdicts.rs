@@ -49,6 +49,10 @@ impl Results {
             record(agent, hosts, Path::new(&folder));
         }
         let faults = self.faults.lock().expect("no holder panics");
+        if !faults.is_empty() {
+            // The test ends before it stops the agent.
+            agent.save_recording(None);
+        }
         assert!(faults.is_empty(), "{}", faults.join("\n"));
 
         let reported = self.reported.lock().expect("no holder panics");
@@ -75,6 +79,7 @@ fn ask(agent: &Agent, arguments: &[&str]) -> String {
     run(&mut command, Duration::from_secs(10)).stdout
 }
 
+/// Saves the verdicts and the table as text. [`Agent::stop_cleanly`] saves the evidence.
 fn record(agent: &Agent, hosts: &[Host], folder: &Path) {
     let test = thread::current()
         .name()
@@ -82,14 +87,10 @@ fn record(agent: &Agent, hosts: &[Host], folder: &Path) {
         .replace("::", "-");
     let mut verdicts = ask(agent, &["why"]);
     verdicts.extend(hosts.iter().map(|host| ask(agent, &["why", &host.name])));
-    let events = [
-        "events", "--output", "json", "--since", "5m", "--for", "200ms",
-    ];
+    fs::create_dir_all(folder).expect("TRACER_RECORD is a folder");
     for (extension, text) in [
         ("txt", verdicts),
         ("top", ask(agent, &["top", "--once", "--interval", "100ms"])),
-        ("json", agent.snapshot().to_string()),
-        ("ndjson", ask(agent, &events)),
     ] {
         fs::write(folder.join(format!("{test}.{extension}")), text)
             .expect("TRACER_RECORD is a folder");
