@@ -38,14 +38,15 @@ pub(super) struct Names {
 }
 
 impl Names {
-    /// Such as `pod-3`. `kind` counts only when the name occurs for the first time.
+    /// Such as `anon-node-2`, because `node-2` may be the real name of another node. `kind` counts only when the name
+    /// occurs for the first time.
     pub(super) fn pseudonym(&mut self, kind: &'static str, name: &str) -> String {
         if let Some(known) = self.pseudonyms.get(name) {
             return known.clone();
         }
         let count = self.counts.entry(kind).or_default();
         *count += 1;
-        let pseudonym = format!("{kind}-{count}");
+        let pseudonym = format!("anon-{kind}-{count}");
         self.pseudonyms.insert(name.to_owned(), pseudonym.clone());
         pseudonym
     }
