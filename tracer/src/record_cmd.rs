@@ -72,6 +72,7 @@ mod tests {
         let socket = folder.path().join("api.sock");
         let listener = UnixListener::bind(&socket).unwrap();
         let mut snapshot = serde_json::to_value(Snapshot::default()).unwrap();
+        snapshot["time"] = "2026-01-01T00:00:00Z".into();
         snapshot["newer"] = "\u{1b}\u{202e}".into();
         let serve = async {
             let mut open = Vec::new();
