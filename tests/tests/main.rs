@@ -73,6 +73,7 @@ mod pods_runtime;
 mod programs;
 mod prometheus;
 mod quotas;
+mod record;
 mod refusals;
 mod refused;
 mod release;

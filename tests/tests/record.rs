@@ -1,0 +1,216 @@
+//! `tracer record` against a running agent, and `tracer why --from` with its files.
+
+use std::fs;
+use std::os::unix::fs::PermissionsExt as _;
+use std::process::Command;
+use std::time::Duration;
+
+use serde_json::Value;
+use tempfile::TempDir;
+use tests::dns::{A, Client, Lookup, Server};
+use tests::process::{Ended, run, tracer, tracer_path, without_settings};
+use tests::rights::ForAnyone;
+use tests::wait::ensure;
+use tests::{Agent, Family, Lab, eventually};
+
+const LIMIT: Duration = Duration::from_secs(10);
+const LOOKUPS: usize = 12;
+
+/// An agent that has seen a server refuse the lookups of a pod.
+struct Scene {
+    agent: Agent,
+    /// `NS/NAME`.
+    pod: String,
+    server: String,
+    folder: TempDir,
+    // Last: it holds the lock.
+    _lab: Lab,
+}
+
+impl Scene {
+    fn new() -> Self {
+        let lab = Lab::new();
+        let pod = lab.pod("basket", 1, 1);
+        let at = pod.hub(Family::V4);
+        let _server = Server::start(&lab.hub, &[at]);
+        let agent = Agent::start(&["--dns-timeout", "1s"]);
+        let client = Client {
+            timeout: Duration::from_secs(1),
+            linger: Duration::ZERO,
+        };
+        let lookup = |n| Lookup::new(format!("refused-{n}.secret.test"), A, at);
+        let tally = client.run(&pod, (0..LOOKUPS).map(lookup).collect());
+        assert_eq!(tally.outcome("refused"), LOOKUPS as u64, "{tally:?}");
+        eventually(LIMIT, || {
+            let events = agent
+                .api("GET", "/api/v1/events?since=1h&follow=false")
+                .body;
+            let counted = &agent.snapshot()["total"]["dns"]["outcomes"]["refused"];
+            let is_known = *counted == LOOKUPS && events.matches("secret.test").count() == LOOKUPS;
+            ensure(is_known, || format!("{counted} counted; events:\n{events}"))
+        });
+        Self {
+            agent,
+            pod: format!("(netns)/{}", pod.netns.name()),
+            server: at.to_string(),
+            folder: tempfile::tempdir().expect("temporary folders can be made"),
+            _lab: lab,
+        }
+    }
+
+    fn record(&self, flags: &[&str]) -> String {
+        let address = self.agent.address();
+        output(tracer().args(["record", "--agent", &address]).args(flags))
+    }
+
+    /// Saves a file that everybody may read, and returns its path.
+    fn save(&self, text: &str) -> String {
+        let path = self.folder.path().join("node.recording");
+        fs::write(&path, text).expect("the file can be written");
+        for (path, mode) in [(self.folder.path(), 0o755), (&path, 0o644)] {
+            fs::set_permissions(path, fs::Permissions::from_mode(mode)).expect("it is ours");
+        }
+        path.display().to_string()
+    }
+}
+
+fn output(command: &mut Command) -> String {
+    let ended = run(command, LIMIT);
+    assert!(
+        ended.status.success() && ended.stderr.is_empty(),
+        "{ended:#?}"
+    );
+    ended.stdout
+}
+
+fn why_from(path: &str, arguments: &[&str]) -> Ended {
+    run(
+        tracer().args(["why", "--from", path]).args(arguments),
+        LIMIT,
+    )
+}
+
+fn verdict(path: &str, pod: Option<&str>) -> Value {
+    let text = output(
+        tracer()
+            .args(["why", "--output=json", "--from", path])
+            .args(pod),
+    );
+    serde_json::from_str(&text).expect("the verdict is JSON")
+}
+
+/// Health, and the rule and weight of each finding.
+fn summary(verdict: &Value) -> Vec<&Value> {
+    let findings = verdict["findings"].as_array().expect("they are a list");
+    assert!(!findings.is_empty(), "{verdict:#}");
+    let findings = findings.iter().flat_map(|f| [&f["rule"], &f["weight"]]);
+    findings.chain([&verdict["health"]]).collect()
+}
+
+#[test]
+fn a_recording_gives_the_same_verdict_as_the_agent() {
+    let scene = Scene::new();
+    for pod in [None, Some(&*scene.pod)] {
+        // Each request has its own time, and a second can end between two of them.
+        eventually(LIMIT, || {
+            let path = scene.save(&scene.record(&[]));
+            let (mut live, mut saved) = (scene.agent.why(pod), verdict(&path, pod));
+            assert_eq!(summary(&live), summary(&saved));
+            live["time"].take();
+            saved["time"].take();
+            ensure(live == saved, || {
+                format!("live: {live:#}\nsaved: {saved:#}")
+            })?;
+            let address = scene.agent.address();
+            let live = output(tracer().args(["why", "--agent", &address]).args(pod));
+            let saved = why_from(&path, pod.as_slice()).stdout;
+            ensure(live == saved, || format!("live: {live}\nsaved: {saved}"))
+        });
+    }
+    let path = scene.save(&scene.record(&[]));
+    why_from(&path, &["shop/nobody"]).assert_refused(1, &["shop/nobody", "node lab"]);
+    scene.agent.stop_cleanly();
+}
+
+#[test]
+fn a_recording_is_judged_without_root_and_without_an_agent() {
+    let scene = Scene::new();
+    let path = scene.save(&scene.record(&[]));
+    scene.agent.stop_cleanly();
+    let expected = output(tracer().args(["why", "--from", &path]));
+    assert!(expected.starts_with("node lab: "), "{expected}");
+
+    let binary = ForAnyone::copy();
+    let wrapper = binary.wrapper(&[]);
+    let mut nobody = Command::new(&wrapper[0]);
+    without_settings(&mut nobody);
+    nobody.args(&wrapper[1..]).arg(tracer_path());
+    assert_eq!(output(nobody.args(["why", "--from", &path])), expected);
+
+    let mut pipe = Command::new("sh");
+    without_settings(&mut pipe);
+    pipe.args(["-c", r#"gzip < "$1" | "$2" why --from -"#, "sh", &path]);
+    assert_eq!(output(pipe.arg(tracer_path())), expected);
+    assert_eq!(
+        output(tracer().arg("why").env("TRACER_FROM", &path)),
+        expected
+    );
+}
+
+#[test]
+fn a_redacted_recording_has_the_findings_but_no_names() {
+    let scene = Scene::new();
+    let plain = scene.record(&[]);
+    let expected = verdict(&scene.save(&plain), None);
+
+    let redacted = scene.record(&["--redact"]);
+    for secret in ["basket", "secret", "\"lab\"", &scene.server] {
+        assert!(
+            plain.contains(secret) && !redacted.contains(secret),
+            "{secret}: {redacted}"
+        );
+    }
+    let found = verdict(&scene.save(&redacted), None);
+    assert_eq!(summary(&found), summary(&expected));
+
+    let without_names = scene.record(&["--redact-names"]);
+    assert!(
+        without_names.contains("basket") && !without_names.contains("secret"),
+        "{without_names}"
+    );
+    scene.agent.stop_cleanly();
+}
+
+#[test]
+fn cut_and_foreign_files_give_an_error_and_no_verdict() {
+    let scene = Scene::new();
+    let whole = scene.record(&[]);
+    let last_line = whole.trim_end().rfind('\n').expect("it has lines") + 1;
+    let newer = whole.replacen("\"tracer_recording\":1", "\"tracer_recording\":2", 1);
+    for (text, words) in [
+        (&whole[..last_line], "cut off"),
+        (&whole[..whole.len() / 2], "cut off"),
+        ("", "empty"),
+        (&scene.agent.snapshot().to_string(), "not a recording"),
+        (&newer, "newer tracer"),
+    ] {
+        let path = scene.save(text);
+        why_from(&path, &[]).assert_refused(1, &[&path, words]);
+    }
+    scene.agent.stop_cleanly();
+}
+
+#[test]
+fn wrong_paths_and_flags_are_refused() {
+    let folder = tempfile::tempdir().expect("temporary folders can be made");
+    let folder = folder.path().display().to_string();
+    let missing = format!("{folder}/missing");
+    let agent = format!("--agent=unix:{missing}");
+    why_from(&missing, &[]).assert_refused(1, &[&missing, "No such file"]);
+    why_from(&folder, &[]).assert_refused(1, &[&folder, "directory"]);
+    why_from("-", &[]).assert_refused(1, &["standard input", "empty"]);
+    for flag in ["--since=1h", "--at=13:35", &agent] {
+        why_from(&missing, &[flag]).assert_refused(2, &["from", "leave one of them out"]);
+    }
+    run(tracer().args(["record", &agent]), LIMIT).assert_refused(1, &["no agent answers"]);
+}
