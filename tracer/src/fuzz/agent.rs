@@ -52,7 +52,7 @@ pub(super) fn snapshot(bytes: &[u8]) -> bool {
 
 /// True if all whole numbers are small enough to be counts. Sums of larger ones overflow, which panics only in the build
 /// that is fuzzed; other builds show a wrong sum of wrong numbers.
-fn counts(value: &Value) -> bool {
+pub(super) fn counts(value: &Value) -> bool {
     const MOST: u64 = 1 << 53;
     match value {
         Value::Number(number) => number.as_u64().is_none_or(|n| n <= MOST),

@@ -7,6 +7,7 @@
 mod agent;
 mod kernel;
 mod node;
+mod recording;
 
 /// Reads bytes that somebody else wrote.
 pub struct Target {
@@ -22,7 +23,7 @@ const fn target(name: &'static str, from: &'static str, run: fn(&[u8]) -> bool) 
 }
 
 /// All of them.
-pub const TARGETS: [Target; 15] = [
+pub const TARGETS: [Target; 16] = [
     target("record", "the ring", kernel::record),
     target("question", "pods, by DNS", kernel::question),
     target(
@@ -49,6 +50,7 @@ pub const TARGETS: [Target; 15] = [
     ),
     target("events", "an agent, by its stream of events", agent::events),
     target("snapshot", "an agent, by its snapshot", agent::snapshot),
+    target("recording", "the file of --from", recording::recording),
     target("prometheus", "a Prometheus", crate::top::fuzz::prometheus),
 ];
 
