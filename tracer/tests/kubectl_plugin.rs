@@ -36,9 +36,10 @@ case " $* " in
 *" config view "*) echo dev ;;
 *" create "*)
     cat >"$folder/created"
+    echo pod created
     [ ! -e "$folder/no-create" ]
     ;;
-*" delete "*) [ ! -e "$folder/no-delete" ] ;;
+*" delete "*) echo pod deleted; [ ! -e "$folder/no-delete" ] ;;
 *" exec "*)
     if [ -e "$folder/wait" ]; then exec sleep 60; fi
     while [ "$1" != -- ]; do
@@ -207,8 +208,8 @@ fn every_flag_of_tracer_keeps_its_value() {
             .cloned()
             .chain(command.get_arguments().filter_map(flag))
         {
-            // These are the plugin's too.
-            if ["--node", "--pod"].contains(&flag.as_str()) {
+            // The plugin reads these itself.
+            if ["--node", "--pod", "--from"].contains(&flag.as_str()) {
                 continue;
             }
             let has_value = command
@@ -294,6 +295,38 @@ fn only_a_person_gets_a_terminal() {
     let ended = Ended::of(script.output().unwrap());
     assert_eq!(ended.stdout, "terminal\r\ntracer\r\ntop\r\n");
     assert_eq!(ended.code, Some(7));
+}
+
+#[test]
+fn record_asks_the_node_of_the_pod_without_a_terminal() {
+    let cluster = Cluster::new();
+    let passed = cluster.passed(&["record", "--redact", "cart"]);
+    assert_eq!(passed, ["record", "--redact"]);
+    assert!(cluster.read("calls").contains("spec.nodeName=n1 "));
+    let command = format!("{PLUGIN} record");
+    let mut script = cluster.command("script", &["-qec", &command, "/dev/null"]);
+    let ended = Ended::of(script.output().unwrap());
+    assert_eq!(ended.stdout, "tracer\r\nrecord\r\n");
+}
+
+#[test]
+fn record_in_a_debug_pod_watches_first_and_prints_only_the_recording() {
+    let cluster = Cluster::without_agent();
+    let sleep = cluster.file("sleep", "#!/bin/sh\n");
+    fs::set_permissions(sleep, fs::Permissions::from_mode(0o755)).unwrap();
+    let child = cluster.start(&["record", "cart"], "y\n");
+    let ended = Ended::of(child.wait_with_output().unwrap());
+    ended.assert(7, "watching node n1");
+    assert_eq!(ended.stdout, "tracer\nrecord\n");
+}
+
+#[test]
+fn a_local_file_is_not_sent_to_the_node() {
+    let cluster = Cluster::new();
+    for arguments in [&["why", "--from", "a"][..], &["why", "--from=a"]] {
+        cluster.run(arguments).assert(2, "tracer why --from FILE");
+    }
+    assert_eq!(cluster.read("calls"), "");
 }
 
 #[test]
