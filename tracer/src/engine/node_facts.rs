@@ -1,5 +1,8 @@
-//! A thread that collects facts about the node that may explain failures. It reads files only while something fails, every
-//! ten seconds and for a limited number of pods. Apart from that, it waits for deleted routes, which the kernel reports.
+//! A thread that collects facts about the node that may explain failures. It reads files only while something fails, by a
+//! [`schedule`] and for a limited number of pods. Apart from that, it waits for deleted routes, which the kernel reports.
+
+mod schedule;
+mod waits;
 
 use std::{
     collections::{HashMap, VecDeque},
@@ -11,8 +14,9 @@ use std::{
 
 use anyhow::{Context as _, Result};
 use tokio::sync::watch;
-use tracer_common::tcp::Outcome;
+use tracer_common::{dns::Cause, tcp::Outcome};
 
+use self::{schedule::Schedule, waits::Waits};
 use super::locks::lock;
 use crate::{
     aggregate::{Figures, route_deletions::RouteDeletions},
@@ -35,10 +39,11 @@ use crate::{
 
 /// How long the thread waits for deleted routes before it looks whether something fails.
 const PAUSE: Duration = Duration::from_secs(1);
-/// How often files are read while something fails.
-const INTERVAL: Duration = Duration::from_secs(10);
 /// Most pods that are looked at: those with most failures.
 const MOST_PODS: usize = 8;
+
+/// Numbers of failures by pod.
+type Failures = HashMap<Arc<Owner>, u64>;
 
 /// What the thread works with.
 pub struct Watcher {
@@ -86,10 +91,7 @@ impl Watcher {
                 .note(counts.unanswered + counts.silent, now)
                 .is_some_and(|at| now.duration_since(at) <= report.agent.window);
             if fails(&report) || goes_unanswered {
-                let failing = failing.get_or_insert_default();
-                if failing.read_at.is_none_or(|at| at.elapsed() >= INTERVAL) {
-                    failing.read(&self, &report);
-                }
+                failing.get_or_insert_default().look(&self, &report, now);
             } else {
                 failing = None;
             }
@@ -111,8 +113,8 @@ impl Watcher {
 
     /// Pods of this node that may be too slow, and the number of failures that show it: they leave requests unanswered or
     /// lose datagrams.
-    fn slow_servers(&self, report: &NodeReport) -> HashMap<Arc<Owner>, u64> {
-        let mut failures: HashMap<Arc<Owner>, u64> = HashMap::new();
+    fn slow_servers(&self, report: &NodeReport) -> Failures {
+        let mut failures = Failures::new();
         for (owner, figures) in &report.figures.owners {
             let episodes = figures.episodes.iter();
             let own =
@@ -123,17 +125,7 @@ impl Watcher {
             }
         }
         self.hub.look_back(report.agent.window, |event| {
-            let Details::ConnectFailure(connection) = &event.details else {
-                return;
-            };
-            let has_no_answer = matches!(
-                connection.result.known(),
-                Some(Outcome::Timeout | Outcome::Silent | Outcome::Unanswered)
-            );
-            if has_no_answer
-                && connection.owner_gone_since.is_none()
-                && let Some(owner) = connection.last_owner.as_ref().and_then(|of| of.known())
-            {
+            if let Some(owner) = awaited_pod(&event.details) {
                 *failures.entry(owner.clone()).or_default() += 1;
             }
         });
@@ -152,6 +144,32 @@ impl Watcher {
         let of_owner = |(owner, (place, processes))| (owner, place, processes);
         owners.into_iter().zip(places).map(of_owner).collect()
     }
+}
+
+/// The pod of this node whose answer came late or not at all. A client's event shows that seconds before the pod's own
+/// counters do, because most clients give up before tracer does.
+fn awaited_pod(details: &Details) -> Option<&Arc<Owner>> {
+    let (owner, gone_since) = match details {
+        Details::ConnectFailure(connection) => {
+            let has_no_answer = matches!(
+                connection.result.known(),
+                Some(Outcome::Timeout | Outcome::Silent | Outcome::Unanswered)
+            );
+            let owner = connection.last_owner.as_ref().filter(|_| has_no_answer)?;
+            (owner, &connection.owner_gone_since)
+        }
+        Details::DnsFailure(lookup) | Details::DnsSlow(lookup) => {
+            let has_waited = match lookup.cause.known()? {
+                Cause::NoAnswer => true,
+                Cause::Server => matches!(details, Details::DnsSlow(_)),
+                _ => false,
+            };
+            let server = lookup.server_pod.as_deref().filter(|_| has_waited)?;
+            (&server.last_owner, &server.owner_gone_since)
+        }
+        _ => return None,
+    };
+    owner.known().filter(|_| gone_since.is_none())
 }
 
 /// Waits for deleted routes and takes them over.
@@ -205,18 +223,52 @@ fn has_failed(figures: &Figures) -> bool {
     figures.episodes.iter().any(|e| e.recent.failed > 0)
 }
 
+/// Failing pods that have addresses of their own, and the number of their failures.
+fn failing_pods(report: &NodeReport) -> Failures {
+    let failed = |(owner, figures): (&Arc<Owner>, &Figures)| {
+        // The addresses of the host are not those of its services.
+        let has_own = matches!(**owner, Owner::Pod { .. } | Owner::NetworkNamespace(_));
+        let failed: u64 = figures.episodes.iter().map(|e| e.recent.failed).sum();
+        (has_own && failed > 0).then(|| (owner.clone(), failed))
+    };
+    report.figures.owners.iter().filter_map(failed).collect()
+}
+
 /// The pods with most failures.
-fn worst(failures: HashMap<Arc<Owner>, u64>) -> Vec<Arc<Owner>> {
-    let mut failures: Vec<_> = failures.into_iter().collect();
+fn worst(failures: &Failures) -> Vec<Arc<Owner>> {
+    let mut failures: Vec<_> = failures.iter().collect();
     failures.sort_by(|(a, of_a), (b, of_b)| of_b.cmp(of_a).then_with(|| a.cmp(b)));
-    failures.truncate(MOST_PODS);
-    failures.into_iter().map(|(owner, _)| owner).collect()
+    let worst = failures.into_iter().take(MOST_PODS);
+    worst.map(|(owner, _)| owner.clone()).collect()
+}
+
+/// Pods in which the cause of failures may be found.
+#[derive(Default)]
+struct Suspects {
+    /// They may wait for a CPU.
+    servers: Failures,
+    /// They may have a duplicate address.
+    failing: Failures,
+}
+
+impl Suspects {
+    /// True if a pod would be looked at that was no suspect earlier. A change of places among many suspects does not count.
+    fn has_new(&self, earlier: &Self) -> bool {
+        let has_new = |now, earlier: &Failures| {
+            let mut worst = worst(now).into_iter();
+            worst.any(|owner| !earlier.contains_key(&owner))
+        };
+        has_new(&self.servers, &earlier.servers) || has_new(&self.failing, &earlier.failing)
+    }
 }
 
 /// What was read since something began to fail.
 #[derive(Default)]
 struct Failing {
-    read_at: Option<Instant>,
+    looked_at: Option<Instant>,
+    schedule: Schedule,
+    /// Those of the last reading.
+    suspects: Suspects,
     /// The readings of the window, and the last one before it.
     losses: VecDeque<(Instant, Counters)>,
     servers: HashMap<Arc<Owner>, Server>,
@@ -226,14 +278,32 @@ struct Failing {
 /// A pod that may be too slow.
 struct Server {
     addresses: Vec<IpAddr>,
-    last: Reading,
-    /// The waits of the window.
-    waits: VecDeque<(Instant, SystemTime, MeasuredWait)>,
+    /// The reading at which the current measurement began.
+    first: Reading,
+    waits: Waits,
 }
 
 impl Failing {
-    fn read(&mut self, watcher: &Watcher, report: &NodeReport) {
-        let now = Instant::now();
+    /// Looks for new suspects, which needs no file, and reads the files if that is due.
+    fn look(&mut self, watcher: &Watcher, report: &NodeReport, now: Instant) {
+        // Changes of routes wake the thread more often.
+        if self.looked_at.is_some_and(|at| now < at + PAUSE / 2) {
+            return;
+        }
+        self.looked_at = Some(now);
+        let suspects = Suspects {
+            servers: watcher.slow_servers(report),
+            failing: failing_pods(report),
+        };
+        let has_new = suspects.has_new(&self.suspects);
+        if self.schedule.is_due(now, has_new) {
+            self.suspects = suspects;
+            self.read(watcher, report, now);
+            self.schedule.note(now, now.elapsed(), has_new);
+        }
+    }
+
+    fn read(&mut self, watcher: &Watcher, report: &NodeReport, now: Instant) {
         let window = report.agent.window;
         let is_old = |at: &Instant| now.duration_since(*at) > window;
 
@@ -244,7 +314,7 @@ impl Failing {
             self.losses.pop_front();
         }
 
-        let servers = watcher.processes(worst(watcher.slow_servers(report)));
+        let servers = watcher.processes(worst(&self.suspects.servers));
         self.servers
             .retain(|owner, _| servers.iter().any(|(of, ..)| of == owner));
         if !servers.is_empty() {
@@ -255,31 +325,20 @@ impl Failing {
                 let Some(server) = self.servers.get_mut(&owner) else {
                     let server = Server {
                         addresses: lock(&watcher.resolver).addresses_of(&owner),
-                        last: reading,
-                        waits: VecDeque::new(),
+                        first: reading,
+                        waits: Waits::new(now),
                     };
                     self.servers.insert(owner, server);
                     continue;
                 };
-                if let Some(wait) = reading.since(&server.last) {
-                    server.waits.push_back((now, SystemTime::now(), wait));
-                }
-                server.last = reading;
-                while server.waits.front().is_some_and(|(at, ..)| is_old(at)) {
-                    server.waits.pop_front();
+                if server.waits.note(reading.since(&server.first), now, window) {
+                    server.first = reading;
                 }
             }
         }
 
-        let failed = |(owner, figures): (&Arc<Owner>, &Figures)| {
-            // The addresses of the host are not those of its services.
-            let has_own = matches!(**owner, Owner::Pod { .. } | Owner::NetworkNamespace(_));
-            let failed: u64 = figures.episodes.iter().map(|e| e.recent.failed).sum();
-            (has_own && failed > 0).then(|| (owner.clone(), failed))
-        };
-        let failing = report.figures.owners.iter().filter_map(failed).collect();
         self.duplicates.clear();
-        for (owner, place, processes) in watcher.processes(worst(failing)) {
+        for (owner, place, processes) in watcher.processes(worst(&self.suspects.failing)) {
             // All processes of a pod have the same addresses. Without a network namespace of its own, these are the host's.
             let process = processes.first().filter(|_| place.netns.is_some());
             let addresses = process.map(|pid| duplicate_addresses::of(*pid));
@@ -291,19 +350,15 @@ impl Failing {
                 });
             }
         }
-        self.read_at = Some(Instant::now());
     }
 
     fn facts(&self) -> NodeFacts {
         let mut cpu_waits: Vec<CpuWait> = (self.servers.iter())
             .filter_map(|(owner, server)| {
-                let longest = |a: &&(_, _, MeasuredWait), b: &&(_, _, MeasuredWait)| {
-                    a.2.share.total_cmp(&b.2.share)
-                };
-                let (_, at, wait) = server.waits.iter().max_by(longest)?;
+                let (at, wait) = server.waits.longest()?;
                 Some(CpuWait {
                     addresses: server.addresses.clone(),
-                    ..cpu_wait(owner, *at, wait)
+                    ..cpu_wait(owner, at, wait)
                 })
             })
             .collect();
@@ -360,6 +415,25 @@ fn route_deletion(of: &crate::aggregate::route_deletions::RouteDeletion) -> Rout
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_suspect_is_new_once_in_each_role() {
+        let pods = |failures: &[u64]| -> Failures {
+            let pod = |(n, failed): (usize, &u64)| (Owner::new("shop", &n.to_string()), *failed);
+            failures.iter().enumerate().map(pod).collect()
+        };
+        let suspects = |servers, failing| Suspects {
+            servers: pods(servers),
+            failing: pods(failing),
+        };
+        let client = suspects(&[], &[1]);
+        assert!(client.has_new(&Suspects::default()));
+        assert!(!suspects(&[], &[7]).has_new(&client));
+        assert!(suspects(&[1], &[7]).has_new(&client));
+        // The last of many gets most failures.
+        let many = suspects(&[2, 2, 2, 2, 2, 2, 2, 2, 1], &[]);
+        assert!(!suspects(&[2, 2, 2, 2, 2, 2, 2, 2, 3], &[]).has_new(&many));
+    }
 
     #[test]
     fn only_growth_counts() {
