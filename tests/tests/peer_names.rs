@@ -2,17 +2,19 @@
 //! xtask cluster`.
 
 use std::cell::Cell;
-use std::net::SocketAddr;
-use std::time::Duration;
+use std::net::{IpAddr, SocketAddr};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread::scope;
+use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 use tempfile::TempDir;
 use tests::netns::Pod;
-use tests::router::Wiring;
+use tests::router::{Node, Wiring};
 use tests::standin_apiserver::{LONG_AGO, NODE, StandinApiserver};
 use tests::tcp::scene::{DROPPED, prepare};
 use tests::tcp::{Attempt, Means, Scene, run};
-use tests::wait::ensure;
+use tests::wait::{SetAtEnd, ensure, patient};
 use tests::{Agent, Family, eventually};
 
 const SOON: Duration = Duration::from_secs(10);
@@ -31,6 +33,25 @@ struct Cluster {
     _folder: TempDir,
 }
 
+/// Starts an agent that gets its pods from this server. The folder has its kubeconfig.
+fn watch(node: Node, server: &StandinApiserver) -> (Scene, TempDir) {
+    let folder = tempfile::tempdir().expect("temporary folders can be made");
+    let variable = format!("KUBECONFIG={}", server.kubeconfig(folder.path()).display());
+    let scene = Scene::around(node, || {
+        let arguments = ["--node", "lab", "--pods", "kubernetes"];
+        let mut agent = Agent::launch(&["env", &variable], &arguments);
+        agent.wait_ready();
+        agent
+    });
+    // Both watches are open: what follows is asked for because of failures.
+    eventually(SOON, || {
+        let watches = server.watches();
+        ensure(watches == 2, || format!("{watches} watches"))
+    });
+    server.take_requests();
+    (scene, folder)
+}
+
 impl Cluster {
     /// With a node `lab`, and what `fill` adds.
     fn new(fill: impl FnOnce(&StandinApiserver)) -> Self {
@@ -40,20 +61,7 @@ impl Cluster {
         let address = client.address(Family::V4).to_string();
         server.apply_pod("cart", "uid-cart", &address);
         fill(&server);
-        let folder = tempfile::tempdir().expect("temporary folders can be made");
-        let variable = format!("KUBECONFIG={}", server.kubeconfig(folder.path()).display());
-        let scene = Scene::around(node, || {
-            let arguments = ["--node", "lab", "--pods", "kubernetes"];
-            let mut agent = Agent::launch(&["env", &variable], &arguments);
-            agent.wait_ready();
-            agent
-        });
-        // Both watches are open: what follows is asked for because of failures.
-        eventually(SOON, || {
-            let watches = server.watches();
-            ensure(watches == 2, || format!("{watches} watches"))
-        });
-        server.take_requests();
+        let (scene, folder) = watch(node, &server);
         Self {
             server,
             scene,
@@ -239,4 +247,86 @@ fn a_policy_that_allows_no_such_packet_is_named() {
         ensure(why.contains(named), || why)
     });
     cluster.scene.agent.stop_cleanly();
+}
+
+/// Five pods call Services without ready endpoints, and policies block three others.
+#[test]
+fn eight_faults_at_once_all_get_their_names() {
+    eight_faults(0);
+}
+
+/// The same, but the Services have failed for so long that the agent asks for their endpoints again and again.
+#[test]
+fn lasting_faults_leave_requests_for_new_ones() {
+    eight_faults(30);
+}
+
+/// The policies begin to block when each Service has failed `head_start` times.
+fn eight_faults(head_start: usize) {
+    const SERVICES: usize = 5;
+    const NAMES: [&str; 8] = ["s0", "s1", "s2", "s3", "s4", "p5", "p6", "p7"];
+    let (node, pods) = prepare(Wiring::Routed, NAMES);
+    let server = StandinApiserver::start();
+    server.apply_node("lab", NODE);
+    let far = node.far.address(Family::V4);
+    server.apply_remote_pod("ledger", "node-2", &far.to_string(), LONG_AGO);
+    let mut called = Vec::new();
+    for (n, (name, pod)) in NAMES.into_iter().zip(&pods).enumerate() {
+        server.apply_pod(name, name, &pod.address(Family::V4).to_string());
+        if n < SERVICES {
+            let address = IpAddr::from([10, 96, 0, 10 + n as u8]);
+            called.push(SocketAddr::new(address, 80));
+            server.apply_service(name, &address.to_string(), LONG_AGO);
+            server.apply_endpoints(name, LONG_AGO, &[], false);
+        } else {
+            called.push(SocketAddr::new(far, DROPPED));
+            let selector = json!({"matchLabels": {"app": name}});
+            let spec = json!({"podSelector": selector, "policyTypes": ["Egress"]});
+            server.apply_policy(name, LONG_AGO, &spec);
+        }
+    }
+    let (mut scene, _folder) = watch(node, &server);
+    let began = Instant::now();
+    let done = AtomicBool::new(false);
+    scope(|threads| {
+        let _at_end = SetAtEnd(&done);
+        let call = |n: usize| {
+            let attempts =
+                vec![Attempt::new(called[n], Means::Polled, Duration::from_millis(200)); 2];
+            let (netns, done) = (&pods[n].netns, &done);
+            threads.spawn(move || {
+                while !done.load(Ordering::Relaxed) {
+                    run(netns, &attempts, 2);
+                }
+            });
+        };
+        (0..SERVICES).for_each(call);
+        if head_start > 0 {
+            let failed = Cell::new(0);
+            scene.events.wait(6 * SOON, |event| {
+                failed.set(failed.get() + usize::from(event.text("kind") == "connect_failure"));
+                failed.get() >= SERVICES * head_start
+            });
+        }
+        (SERVICES..NAMES.len()).for_each(call);
+        let blocked = Instant::now();
+        for (n, name) in NAMES.into_iter().enumerate() {
+            let name = format!("shop/{name}");
+            scene.events.wait(6 * SOON, |event| {
+                let peer = &event.json["peer"];
+                if n < SERVICES {
+                    peer["service"] == name && peer["no_ready_endpoints"] == true
+                } else {
+                    event.json["policies"] == json!([name])
+                }
+            });
+        }
+        eprintln!("all were named after {:?}", blocked.elapsed());
+        assert!(blocked.elapsed() < patient(SOON + SOON / 2));
+    });
+    // Eight at once, then one a second. Up to eight questions are under way, and may each need two more.
+    let (requests, seconds) = (server.take_requests().len(), began.elapsed().as_secs());
+    eprintln!("{requests} requests in {seconds} s");
+    assert!(requests as u64 <= 8 + seconds + 2 * 8, "{requests}");
+    scene.agent.stop_cleanly();
 }

@@ -26,6 +26,13 @@ const LONGEST_PAUSE: Duration = Duration::from_mins(10);
 /// A cluster whose size is not known may be this large.
 pub(super) const UNKNOWN_SIZE: usize = 1000;
 
+/// Shows that at least one request is left.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Offer {
+    /// Requests that are kept for urgent questions of owners that seldom ask.
+    reserve: f64,
+}
+
 /// The requests that are left.
 #[derive(Debug)]
 pub(super) struct Budget {
@@ -51,8 +58,8 @@ impl Budget {
         }
     }
 
-    /// Takes a request because of a failure of this owner. False if there is none left.
-    pub fn take(&mut self, asker: &Arc<Owner>, nodes: Option<usize>, now: Instant) -> bool {
+    /// Notes that a request is wanted. `None` if there is none left.
+    pub fn offer(&mut self, nodes: Option<usize>, now: Instant) -> Option<Offer> {
         let nodes = nodes.unwrap_or(UNKNOWN_SIZE) as u32;
         let interval = INTERVAL.max(INTERVAL_PER_NODE * nodes);
         let elapsed = now.saturating_duration_since(self.at);
@@ -68,13 +75,17 @@ impl Budget {
             // Chance decides which agents ask at once. The others follow one after another.
             self.left = self.left.min(burst + random());
         }
-        if self.paused_until.is_some_and(|until| now < until) {
-            return false;
-        }
-        let own = self.askers.iter().filter(|of| *of == asker).count();
+        let is_paused = self.paused_until.is_some_and(|until| now < until);
         // After a pause, no other owner waits.
-        let reserved = if own >= MANY && !is_drawn {
-            most / 2.0
+        let reserve = if is_drawn { 0.0 } else { most / 2.0 };
+        (!is_paused && self.left >= 1.0).then_some(Offer { reserve })
+    }
+
+    /// Takes a request because of a failure of this owner. False if those that are left are kept for other questions.
+    pub fn take(&mut self, offer: Offer, asker: &Arc<Owner>, is_urgent: bool) -> bool {
+        let own = self.askers.iter().filter(|of| *of == asker).count();
+        let reserved = if own >= MANY || !is_urgent {
+            offer.reserve
         } else {
             0.0
         };
@@ -89,9 +100,9 @@ impl Budget {
         true
     }
 
-    /// Takes what a question needed in addition to its first request.
-    pub fn take_more(&mut self, requests: u32) {
-        self.left -= f64::from(requests);
+    /// Corrects the one request that was taken for a question to the number that it has needed.
+    pub fn settle(&mut self, requests: u32) {
+        self.left += 1.0 - f64::from(requests);
     }
 
     /// The server does not answer: it is left alone for a while.
@@ -117,9 +128,16 @@ pub(super) fn random() -> f64 {
 mod tests {
     use super::*;
 
+    impl Budget {
+        fn ask(&mut self, asker: &Arc<Owner>, nodes: Option<usize>, now: Instant) -> bool {
+            let offer = self.offer(nodes, now);
+            offer.is_some_and(|offer| self.take(offer, asker, true))
+        }
+    }
+
     fn taken(budget: &mut Budget, asker: &Arc<Owner>, nodes: usize, now: Instant) -> usize {
         let mut all = 0..1000;
-        all.position(|_| !budget.take(asker, Some(nodes), now))
+        all.position(|_| !budget.ask(asker, Some(nodes), now))
             .unwrap()
     }
 
@@ -133,7 +151,7 @@ mod tests {
         assert_eq!(taken(&mut budget, &pods[1], 10, now), 4);
         let later = now + Duration::from_secs(3);
         assert_eq!(taken(&mut budget, &pods[2], 10, later), 3);
-        budget.take_more(2);
+        budget.settle(3);
         let later = later + Duration::from_secs(3);
         assert_eq!(taken(&mut budget, &pods[2], 10, later), 1);
     }
@@ -148,7 +166,7 @@ mod tests {
         let mut asked = |seconds: u64| {
             let now = now + Duration::from_secs(seconds);
             let pod = &pods[seconds as usize % pods.len()];
-            let asked = budgets.iter_mut().map(|of| of.take(pod, Some(NODES), now));
+            let asked = budgets.iter_mut().map(|of| of.ask(pod, Some(NODES), now));
             asked.map(usize::from).sum::<usize>()
         };
         let at_once = asked(0);
@@ -164,7 +182,7 @@ mod tests {
             let mut budget = Budget::new(now);
             let pod = Owner::new("a", "b");
             let hour = (0..3600).map(|second| now + Duration::from_secs(second));
-            let asked = hour.filter(|at| budget.take(&pod, Some(nodes), *at));
+            let asked = hour.filter(|at| budget.ask(&pod, Some(nodes), *at));
             let (asked, expected) = (asked.count(), 3600 * 200 / nodes.max(200));
             assert!(asked.abs_diff(expected) <= 10, "{nodes}: {asked}");
         }
@@ -176,7 +194,7 @@ mod tests {
         let mut budget = Budget::new(now);
         let pod = Owner::new("a", "b");
         let minutes = (0..1000).map(|minute| now + Duration::from_secs(60 * minute));
-        let asked = minutes.filter(|at| budget.take(&pod, Some(10_000), *at));
+        let asked = minutes.filter(|at| budget.ask(&pod, Some(10_000), *at));
         // By chance, about 160.
         let asked = asked.count();
         assert!((80..260).contains(&asked), "{asked}");
@@ -188,11 +206,11 @@ mod tests {
         let mut budget = Budget::new(now);
         let pod = Owner::new("a", "b");
         budget.pause(now);
-        assert!(!budget.take(&pod, Some(10), now + PAUSE / 3));
-        assert!(budget.take(&pod, Some(10), now + 2 * PAUSE));
+        assert!(!budget.ask(&pod, Some(10), now + PAUSE / 3));
+        assert!(budget.ask(&pod, Some(10), now + 2 * PAUSE));
         budget.pause(now);
-        assert!(!budget.take(&pod, Some(10), now + PAUSE));
+        assert!(!budget.ask(&pod, Some(10), now + PAUSE));
         budget.resume();
-        assert!(budget.take(&pod, Some(10), now));
+        assert!(budget.ask(&pod, Some(10), now));
     }
 }

@@ -1,8 +1,8 @@
 //! The names of addresses elsewhere in the cluster: Services, pods of other nodes, and nodes.
 //!
 //! Nothing is watched for this. The API server is asked for an address when something has failed to reach it, and only then.
-//! A task of its own asks, one question after another, within a budget. Nobody waits for it: whoever wants a name gets what
-//! is known, or learns that the answer may come soon.
+//! A task of its own asks, one question after another, within a budget that the questions share by
+//! [`turns`]. Nobody waits for it: whoever wants a name gets what is known, or learns that the answer may come soon.
 //!
 //! It needs the rights to get and list services, endpointslices, networkpolicies and namespaces, and those that the watches
 //! have. Without them, and
@@ -12,8 +12,10 @@ mod budget;
 mod lease;
 mod objects;
 mod policy;
+mod recent;
 mod requests;
 mod traffic;
+mod turns;
 mod unseen;
 
 use std::{
@@ -36,6 +38,7 @@ use self::{
     lease::{Leases, NOT_READY},
     requests::{Found, Requests},
     traffic::Blocked,
+    turns::{Need, Turn, Turns},
 };
 pub use self::{
     lease::{Endpoints, Held, Holder, Span},
@@ -45,7 +48,7 @@ pub use self::{
 use super::{access::Access, failure::describe, nodes::Nodes};
 use crate::pods::owner::Owner;
 
-/// Most questions that wait for their turn.
+/// Most questions that are within the budget and wait for the task.
 const QUEUE: usize = 8;
 /// Most addresses that are remembered.
 const REMEMBERED: usize = 1000;
@@ -78,7 +81,7 @@ struct IsAsked(bool);
 pub struct Directory {
     nodes: Arc<Nodes>,
     shared: Arc<Shared>,
-    questions: mpsc::Sender<Question>,
+    questions: mpsc::Sender<Turn<Question>>,
     task: JoinHandle<()>,
 }
 
@@ -91,6 +94,7 @@ struct Shared {
 struct Answers {
     known: HashMap<Question, Answer>,
     budget: Budget,
+    turns: Turns<Question>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -117,6 +121,7 @@ impl Directory {
             answers: Mutex::new(Answers {
                 known: HashMap::new(),
                 budget: Budget::new(Instant::now()),
+                turns: Turns::default(),
             }),
             ended: AtomicU64::new(0),
         });
@@ -152,7 +157,7 @@ impl Directory {
                 Name::Unknown
             };
         }
-        let found = self.ask(Question::Address(address), asker, |answer| {
+        let found = self.ask(&Question::Address(address), asker, |answer| {
             answer.leases.at(span).map_or(Name::Unknown, Name::Held)
         });
         match found {
@@ -170,7 +175,7 @@ impl Directory {
         span: Span,
         asker: &Arc<Owner>,
     ) -> Option<Vec<String>> {
-        let answer = self.ask(Question::Traffic(traffic), asker, |answer| {
+        let answer = self.ask(&Question::Traffic(traffic), asker, |answer| {
             let blocked = answer.blocked.as_ref();
             let blocked = blocked.filter(|blocked| blocked.since <= span.from);
             blocked.map_or_else(Vec::new, |blocked| blocked.policies.clone())
@@ -182,36 +187,41 @@ impl Directory {
         }
     }
 
-    /// Reads a valid answer. Without one, asks the API server if the budget allows it.
+    /// Reads a valid answer. Without one, asks the API server as soon as it is the question's turn.
     fn ask<T>(
         &self,
-        question: Question,
+        question: &Question,
         asker: &Arc<Owner>,
         read: impl FnOnce(&Answer) -> T,
     ) -> Result<T, IsAsked> {
         let (nodes, now) = (self.nodes.count(), Instant::now());
         let answers = &mut *self.shared.answers();
-        let known = answers.known.get(&question);
-        if known.is_some_and(|answer| answer.is_pending) {
-            return Err(IsAsked(true));
-        }
-        let valid =
-            known.filter(|answer| (answer.at).is_some_and(|(at, valid_for)| now < at + valid_for));
         // In a large cluster, the next answer would come too late for this failure.
         let is_soon = longest_spread(nodes) < SOON;
-        if let Some(answer) = valid
-            && !(is_soon && answer.may_change(now))
-        {
-            return Ok(read(answer));
+        let need = match answers.known.get(question) {
+            Some(answer) if answer.is_pending => None,
+            Some(answer) if answer.is_valid(now) => {
+                (is_soon && answer.may_change(now)).then_some(Need::Update)
+            }
+            Some(answer) if answer.at.is_some() => Some(Need::Renewal),
+            _ => Some(Need::First),
+        };
+        if let Some(need) = need {
+            answers.turns.want(question, need, asker, now);
         }
-        if !answers.budget.take(asker, nodes, now)
-            || self.questions.try_send(question.clone()).is_err()
+        while let Ok(slot) = self.questions.try_reserve()
+            && let Some(turn) = answers.turns.next(&mut answers.budget, nodes, now)
         {
-            return valid.map(read).ok_or(IsAsked(false));
+            answers.make_room(question);
+            let answer = answers.known.entry(turn.question.clone()).or_default();
+            answer.is_pending = true;
+            slot.send(turn);
         }
-        answers.make_room();
-        answers.known.entry(question).or_default().is_pending = true;
-        Err(IsAsked(true))
+        match answers.known.get(question) {
+            Some(answer) if answer.is_pending => Err(IsAsked(true)),
+            Some(answer) if answer.is_valid(now) => Ok(read(answer)),
+            _ => Err(IsAsked(false)),
+        }
     }
 
     /// The Service that has the address now. `None`: not known. `Some(None)`: no Service has it. Asks nobody.
@@ -247,6 +257,10 @@ impl Shared {
 }
 
 impl Answer {
+    fn is_valid(&self, now: Instant) -> bool {
+        self.at.is_some_and(|(at, valid_for)| now < at + valid_for)
+    }
+
     /// True if a Service had no ready endpoints and may have some by now.
     fn may_change(&self, now: Instant) -> bool {
         let Some(Holder::Service {
@@ -261,12 +275,15 @@ impl Answer {
 }
 
 impl Answers {
-    /// Forgets the oldest answer if there are too many.
-    fn make_room(&mut self) {
+    /// Forgets the oldest answer if there are too many, but not the one to this question.
+    fn make_room(&mut self, kept: &Question) {
         if self.known.len() < REMEMBERED {
             return;
         }
-        let ended = self.known.iter().filter(|(_, of)| !of.is_pending);
+        let ended = self
+            .known
+            .iter()
+            .filter(|(question, of)| !of.is_pending && *question != kept);
         let oldest = ended.min_by_key(|(_, of)| of.at.map(|(at, _)| at));
         if let Some(oldest) = oldest.map(|(question, _)| question.clone()) {
             self.known.remove(&oldest);
@@ -302,12 +319,23 @@ fn longest_spread(nodes: Option<usize>) -> Duration {
 async fn answer(
     mut requests: Requests,
     nodes: Arc<Nodes>,
-    mut questions: mpsc::Receiver<Question>,
+    mut questions: mpsc::Receiver<Turn<Question>>,
     shared: Arc<Shared>,
 ) {
     let mut has_failed = false;
-    while let Some(question) = questions.recv().await {
+    loop {
+        let next = timeout(recent::KEPT, questions.recv()).await;
+        let next = if let Ok(next) = next {
+            next
+        } else {
+            requests.forget();
+            questions.recv().await
+        };
+        let Some(Turn { question, since }) = next else {
+            return;
+        };
         tokio::time::sleep(longest_spread(nodes.count()).mul_f64(random())).await;
+        requests.begin(since);
         let found = timeout(PATIENCE, find(&mut requests, &question)).await;
         let found = found.unwrap_or_else(|_| {
             requests.give_up();
@@ -315,7 +343,7 @@ async fn answer(
         });
         let now = Instant::now();
         let mut answers = shared.answers();
-        answers.budget.take_more(requests.sent.saturating_sub(1));
+        answers.budget.settle(requests.sent);
         let answer = answers.known.entry(question).or_default();
         answer.is_pending = false;
         match found {
@@ -325,13 +353,15 @@ async fn answer(
                     None => answer.leases = Leases::default(),
                 }
                 answer.blocked = blocked;
-                answer.at = Some((now, found.valid_for));
-                answers.budget.resume();
+                answer.at = Some((now, found.valid_for.saturating_sub(requests.age())));
+                if requests.sent > 0 {
+                    answers.budget.resume();
+                }
             }
             Err(why) => {
                 answers.budget.pause(now);
                 // The others would wait for nothing.
-                while let Ok(question) = questions.try_recv() {
+                while let Ok(Turn { question, .. }) = questions.try_recv() {
                     answers.known.entry(question).or_default().is_pending = false;
                 }
                 let why = describe(&why);

@@ -75,10 +75,7 @@ pub(super) fn blocking(policies: &[NetworkPolicy], connection: &Connection) -> V
         let Some(spec) = &policy.spec else {
             continue;
         };
-        // An empty selector selects all pods.
-        let selector = spec.pod_selector.as_ref();
-        let selected = selector.map_or(Some(true), |s| selects(s, &connection.pod.labels));
-        match selected {
+        match selects_pod(spec, connection.pod) {
             Some(true) if concerns(spec, connection.direction) => {}
             Some(_) => continue,
             None => return Vec::new(),
@@ -90,6 +87,28 @@ pub(super) fn blocking(policies: &[NetworkPolicy], connection: &Connection) -> V
         names.extend(name.filter(|name| is_plain(name, 253)).map(str::to_owned));
     }
     names
+}
+
+/// True if one of these policies is about this direction.
+pub(super) fn any_concerns(policies: &[NetworkPolicy], direction: Direction) -> bool {
+    let mut specs = policies.iter().filter_map(|policy| policy.spec.as_ref());
+    specs.any(|spec| concerns(spec, direction))
+}
+
+/// True if one of these policies selects the pod in this direction. If none does, the other end does not matter.
+pub(super) fn any_selects(
+    policies: &[NetworkPolicy],
+    pod: &PodLabels,
+    direction: Direction,
+) -> bool {
+    let mut specs = policies.iter().filter_map(|policy| policy.spec.as_ref());
+    specs.any(|spec| concerns(spec, direction) && selects_pod(spec, pod) == Some(true))
+}
+
+/// An empty selector selects all pods.
+fn selects_pod(spec: &NetworkPolicySpec, pod: &PodLabels) -> Option<bool> {
+    let selector = spec.pod_selector.as_ref();
+    selector.map_or(Some(true), |selector| selects(selector, &pod.labels))
 }
 
 /// True if a rule of these policies selects namespaces by their labels.

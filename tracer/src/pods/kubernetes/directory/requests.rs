@@ -26,7 +26,8 @@ use super::{
     budget::{UNKNOWN_SIZE, random},
     lease::{Holder, Lease},
     objects::{self, PodObject, ServiceObject},
-    policy::{self, Connection, Direction, Peer},
+    policy::{self, Connection, Direction, Labels, Peer},
+    recent::Recent,
     traffic::{Blocked, Traffic},
     unseen::may_be_pods,
 };
@@ -98,7 +99,8 @@ pub(super) struct Requests {
     /// What the server denies, and since when.
     denied: HashMap<Kind, Instant>,
     next_search: Option<Instant>,
-    /// Requests since the last question.
+    recent: Recent,
+    /// Requests for the current question.
     pub sent: u32,
 }
 
@@ -111,13 +113,29 @@ impl Requests {
             services: Services::Selected,
             denied: HashMap::new(),
             next_search: None,
+            recent: Recent::new(Instant::now()),
             sent: 0,
         }
     }
 
+    /// Begins a question that has been open since then.
+    pub fn begin(&mut self, since: Instant) {
+        self.sent = 0;
+        self.recent.begin(since, Instant::now());
+    }
+
+    /// The age of the oldest object that the current question has taken over from an earlier one.
+    pub fn age(&self) -> Duration {
+        self.recent.age()
+    }
+
+    /// Frees the objects of earlier questions.
+    pub fn forget(&mut self) {
+        self.recent = Recent::new(Instant::now());
+    }
+
     /// Finds who has the address.
     pub async fn find(&mut self, address: IpAddr) -> Result<Found> {
-        self.sent = 0;
         let found = self.find_with_client(address).await;
         if found.is_err() {
             // The address of the server or the credentials may have changed.
@@ -132,8 +150,19 @@ impl Requests {
     }
 
     async fn find_with_client(&mut self, address: IpAddr) -> Result<Found> {
+        if let Some(service) = self.recent.service_with_slices(address) {
+            let (found, has_slices) = self.with_endpoints(service, address.is_ipv4()).await?;
+            // Otherwise the Service may have been deleted.
+            if has_slices {
+                return Ok(found);
+            }
+        }
         if let Some(service) = self.service(address).await? {
-            return self.with_endpoints(service, address.is_ipv4()).await;
+            let (found, has_slices) = self.with_endpoints(service, address.is_ipv4()).await?;
+            if has_slices {
+                self.recent.note_slices(address);
+            }
+            return Ok(found);
         }
         let Some(pods) = self.pods(address).await? else {
             return Ok(Found {
@@ -162,7 +191,9 @@ impl Requests {
                     let mut services = found.into_iter().flat_map(|found| found.items);
                     let found = services
                         .find(|service| objects::addresses(service).any(|own| own == address));
-                    return Ok(found.as_ref().and_then(objects::service));
+                    let found = found.as_ref().and_then(objects::service);
+                    self.recent.keep_service(address, found.clone());
+                    return Ok(found);
                 }
                 Err(kube::Error::Api(status)) if status.code == 400 => {
                     self.services = Services::Listed(HashMap::new(), None);
@@ -214,8 +245,10 @@ impl Requests {
         Ok(())
     }
 
-    async fn with_endpoints(&mut self, mut service: Lease, is_ipv4: bool) -> Result<Found> {
+    /// Adds the endpoints to a Service. Also returns whether it has any slices.
+    async fn with_endpoints(&mut self, mut service: Lease, is_ipv4: bool) -> Result<(Found, bool)> {
         let mut valid_for = STABLE;
+        let mut has_slices = false;
         if let Holder::Service { name, endpoints } = &mut service.holder
             && let Some((namespace, name)) = name.split_once('/')
         {
@@ -224,6 +257,7 @@ impl Requests {
                 .labels(&format!("kubernetes.io/service-name={name}"))
                 .match_any();
             if let Some(slices) = self.list(Kind::EndpointSlices, &api, &selection).await? {
+                has_slices = !slices.items.is_empty();
                 // Many endpoints are much to transfer.
                 valid_for = CHANGING * slices.items.len().max(1) as u32;
                 let now = SystemTime::now();
@@ -231,10 +265,8 @@ impl Requests {
                 *endpoints = Some(found);
             }
         }
-        Ok(Found {
-            leases: Some(vec![service]),
-            valid_for,
-        })
+        let leases = Some(vec![service]);
+        Ok((Found { leases, valid_for }, has_slices))
     }
 
     /// The pods with this address. `None` if they may not be asked for, or not now.
@@ -250,6 +282,9 @@ impl Requests {
         if let Some(pods) = &mut pods {
             pods.items
                 .retain(|pod| objects::address(pod) == Some(address));
+            for pod in &pods.items {
+                self.recent.keep_pod(pod);
+            }
         }
         Ok(pods)
     }
@@ -276,7 +311,7 @@ impl Requests {
         if self.nodes.with_address(address).is_some() {
             return Ok(Some(NODE_PORTS.contains(&port)));
         }
-        if self.nodes.of_pod(address).is_some() {
+        if self.nodes.of_pod(address).is_some() || self.recent.pod_at(address).is_some() {
             return Ok(Some(false));
         }
         let has_service = self.service(address).await?.is_some();
@@ -302,11 +337,14 @@ impl Requests {
         let Some(own) = own.filter(|own| own.is_ipv4() == address.is_ipv4()) else {
             return Ok((Peer::Unknown, None));
         };
-        let Some(pods) = self.pods(address).await? else {
-            return Ok((Peer::Unknown, None));
-        };
-        let mut pods = pods.items.into_iter();
-        let Some(pod) = pods.find(|pod| !objects::is_over(pod)) else {
+        let mut pod = self.recent.pod_at(address);
+        if pod.is_none() {
+            let Some(pods) = self.pods(address).await? else {
+                return Ok((Peer::Unknown, None));
+            };
+            pod = pods.items.into_iter().find(|pod| !objects::is_over(pod));
+        }
+        let Some(pod) = pod else {
             let is_unseen = self.nodes.of_pod(address).is_some() || may_be_pods(address, own);
             let peer = if is_unseen {
                 Peer::Unknown
@@ -324,7 +362,6 @@ impl Requests {
 
     /// Finds the policies that select the pod and do not allow this traffic.
     pub async fn find_blocking(&mut self, traffic: &Traffic) -> Result<Blocked> {
-        self.sent = 0;
         let found = self.find_blocking_with_client(traffic).await;
         if found.is_err() {
             self.client = None;
@@ -341,24 +378,23 @@ impl Requests {
         let Some((namespace, name)) = traffic.pod.split_once('/') else {
             return Ok(nothing);
         };
-        let api: Api<NetworkPolicy> = Api::namespaced(self.client().await?, namespace);
-        let all = ListParams::default().match_any();
-        let policies = self.list(Kind::Policies, &api, &all).await?;
-        let policies = policies.map_or_else(Vec::new, |all| all.items);
-        if policies.is_empty() {
+        // See below: policies cannot be compared with a packet to a Service.
+        if traffic.direction == Direction::Egress && self.recent.service(traffic.peer).is_some() {
             return Ok(nothing);
         }
-        let pods: Api<PodObject> = Api::namespaced_with(
-            self.client().await?,
-            namespace,
-            &ApiResource::erase::<PodResource>(&()),
-        );
-        let Some(object) = self.get(Kind::Pods, &pods, name).await? else {
+        let policies = self.policies(namespace).await?;
+        if !policy::any_concerns(&policies, traffic.direction) {
+            return Ok(nothing);
+        }
+        let Some(object) = self.pod(namespace, name).await? else {
             return Ok(nothing);
         };
         let Some(pod) = objects::selectable(&object) else {
             return Ok(nothing);
         };
+        if !policy::any_selects(&policies, &pod, traffic.direction) {
+            return Ok(nothing);
+        }
         // Packets to a Service are translated before policies see them, unless the Service has no endpoints: then kube-proxy
         // rejects them. Policies are about addresses and ports of pods, so they cannot be compared with such a packet.
         let is_service = match traffic.direction {
@@ -387,9 +423,7 @@ impl Requests {
         if let Peer::Pod(pod) = &peer
             && policy::select_namespaces(&policies)
         {
-            let api: Api<Namespace> = Api::all(self.client().await?);
-            let namespace = self.get(Kind::Namespaces, &api, &pod.namespace).await?;
-            peer_namespace = namespace.and_then(|of| of.metadata.labels);
+            peer_namespace = self.labels(&pod.namespace).await?;
         }
         let connection = Connection {
             direction: traffic.direction,
@@ -409,6 +443,40 @@ impl Requests {
                 .collect(),
             since: changed.chain(peer_since).max().unwrap_or(now),
         })
+    }
+
+    /// The policies of a namespace.
+    async fn policies(&mut self, namespace: &str) -> Result<Arc<[NetworkPolicy]>> {
+        if let Some(policies) = self.recent.policies(namespace) {
+            return Ok(policies);
+        }
+        let api: Api<NetworkPolicy> = Api::namespaced(self.client().await?, namespace);
+        let all = ListParams::default().match_any();
+        let policies = self.list(Kind::Policies, &api, &all).await?;
+        let policies: Arc<[_]> = policies.map_or_else(Vec::new, |all| all.items).into();
+        self.recent.keep_policies(namespace, policies.clone());
+        Ok(policies)
+    }
+
+    async fn pod(&mut self, namespace: &str, name: &str) -> Result<Option<PodObject>> {
+        if let Some(pod) = self.recent.pod(namespace, name) {
+            return Ok(Some(pod));
+        }
+        let resource = ApiResource::erase::<PodResource>(&());
+        let api = Api::namespaced_with(self.client().await?, namespace, &resource);
+        let pod = self.get(Kind::Pods, &api, name).await?;
+        Ok(pod.inspect(|pod| self.recent.keep_pod(pod)))
+    }
+
+    /// The labels of a namespace.
+    async fn labels(&mut self, namespace: &str) -> Result<Option<Labels>> {
+        if let Some(labels) = self.recent.labels(namespace) {
+            return Ok(Some(labels));
+        }
+        let api: Api<Namespace> = Api::all(self.client().await?);
+        let object = self.get(Kind::Namespaces, &api, namespace).await?;
+        let labels = object.and_then(|of| of.metadata.labels);
+        Ok(labels.inspect(|labels| self.recent.keep_labels(namespace, labels.clone())))
     }
 
     async fn client(&mut self) -> Result<Client> {
