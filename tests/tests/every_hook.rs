@@ -321,15 +321,24 @@ fn check_tables(
         );
         assert_eq!(full(old), 0, "{family:?}");
 
-        let has = addresses(old, family);
-        let gone = had.difference(&has).count() as u64;
-        assert!(gone > 0, "the lab failed: {family:?}: nothing was evicted");
         let forced = [("gc", "forced")];
         let evicted = after.pod_growth(before, POD_EVICTIONS, old.labels(), family, &forced);
-        assert!(
-            evicted.abs_diff(gone) <= slack,
-            "{family:?}: {evicted} of {gone}"
-        );
+        // Besides the stale entries, the pod has some that the kernel made. The one for the node's link-local address fails
+        // at about the time of the overflow. Then the next periodic collection removes it, unless a forced one is first.
+        eventually(SOON, || {
+            let gone = had.difference(&addresses(old, family)).count() as u64;
+            assert!(gone > 0, "the lab failed: {family:?}: nothing was evicted");
+            let now = Point::take(agent, before)?;
+            let by = [("gc", "periodic")];
+            let periodic = now.pod_growth(before, POD_EVICTIONS, old.labels(), family, &by);
+            let counted = evicted + periodic;
+            let is_complete = counted.abs_diff(gone) <= slack
+                || within(counted, gone, || before.hidden().removals(family) + slack).is_ok();
+            let not_stale = had.len() as u64 - u64::from(STALE);
+            ensure(is_complete && periodic <= not_stale, || {
+                format!("{family:?}: {evicted} forced and {periodic} periodic of {gone}")
+            })
+        });
         let labels = [("family", family.label()), forced[0]];
         let of_node = after
             .metrics
@@ -337,8 +346,8 @@ fn check_tables(
         let name = "tracer_pod_neighbour_forced_gc_total";
         let forced_by = after.pod_growth(before, name, greedy.labels(), family, &[]);
         assert!(
-            (gone..=of_node).contains(&forced_by),
-            "{family:?}: greedy forced out {forced_by}, {gone} of one pod, {of_node} in all"
+            (evicted..=of_node).contains(&forced_by),
+            "{family:?}: greedy forced out {forced_by}, {evicted} of one pod, {of_node} in all"
         );
     }
     eventually(SOON, || {
