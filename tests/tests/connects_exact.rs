@@ -149,15 +149,29 @@ fn a_port_scan_stays_within_the_bounds_and_pushes_nobody_out() {
             vec![Attempt::new(to, Means::Polled, PATIENCE); 4]
         })
         .collect();
-    let mut called = run(&victim.netns, &calls, 1000);
-    assert_eq!(
-        Tally::of(&called).count("unreachable"),
-        12,
-        "the lab failed"
-    );
+    // The attempts to one destination wait for the same neighbour and end in one softirq. If the kernel shows that softirq
+    // to no program, all four are missing.
+    let unseen = || scene.unseen_ends(victim.address(Family::V4));
+    let is_exact = |metrics: &tests::Metrics, failed: u64| {
+        let (shown, expected) = (dead(metrics, victim.labels()), (3, failed - unseen()));
+        ensure(shown == expected, || {
+            format!("the victim's dead and attempts: {shown:?}, not {expected:?} of {failed}")
+        })
+    };
+    let mut called = Vec::new();
+    // Each destination must be dead before the scan.
+    for round in 1.. {
+        let before = unseen();
+        called.extend(run(&victim.netns, &calls, 1000));
+        if unseen() == before {
+            break;
+        }
+        assert!(round < 10, "the lab failed: too many ends are unseen");
+    }
+    let failed = Tally::of(&called).count("unreachable");
+    assert_eq!(failed, called.len() as u64, "the lab failed");
     eventually(Duration::from_secs(5), || {
-        let shown = dead(&scene.agent.metrics(), victim.labels());
-        ensure(shown == (3, 12), || format!("dead and attempts: {shown:?}"))
+        is_exact(&scene.agent.metrics(), failed)
     });
 
     let scan: Vec<Attempt> = (1..=u16::MAX)
@@ -183,16 +197,15 @@ fn a_port_scan_stays_within_the_bounds_and_pushes_nobody_out() {
         scanning.join().expect("the scan ends")
     });
     let [found, called] = [&found, &called].map(Tally::of);
-    eprintln!("scanned {found:?}, called {called:?}");
+    eprintln!(
+        "scanned {found:?}, called {called:?}, of which {} unseen",
+        unseen()
+    );
     let refused = found.count("refused");
     assert!(refused > 65_500, "the lab failed: {refused} refused");
     eventually(Duration::from_secs(10), || {
         let metrics = scene.agent.metrics();
-        let shown = dead(&metrics, victim.labels());
-        let expected = (3, called.failed());
-        ensure(shown == expected, || {
-            format!("the victim's dead and attempts: {shown:?}, not {expected:?}")
-        })?;
+        is_exact(&metrics, called.failed())?;
         let told = metrics.count("tracer_node_connect_destinations_untracked_total", &[]);
         ensure((60_000..=refused).contains(&told), || {
             format!("{told} of {refused} are told as not followed")
