@@ -35,7 +35,7 @@ fn an_overflow_is_named_with_figures_and_the_command_that_ends_it() {
     assert_eq!(healthy["health"], "fine", "{healthy:#}");
     assert_eq!(healthy["findings"], serde_json::json!([]), "{healthy:#}");
     let said = text(&scene.agent, None);
-    assert!(said.contains("Nothing is wrong on this node"), "{said}");
+    assert!(said.starts_with("node lab: fine\n"), "{said}");
     record(&scene.agent, "fine");
 
     let limits = Thresholds::set(lab.lock(), LIMITS);
@@ -67,9 +67,9 @@ fn an_overflow_is_named_with_figures_and_the_command_that_ends_it() {
     let said = text(&scene.agent, None);
     for words in [
         "sick",
-        "IPv4 neighbour table full since",
+        "critical[neighbour-table-full]: The IPv4 neighbour table is full",
         &greedy,
-        "next: sysctl",
+        "change  sysctl",
     ] {
         assert!(said.contains(words), "{words} in:\n{said}");
     }
@@ -134,8 +134,8 @@ fn a_server_that_refuses_is_not_the_nodes_fault() {
         format!("{at}:53")
     );
     let said = text(&agent, None);
-    assert!(said.contains("Nothing is wrong on this node"), "{said}");
-    assert!(said.contains("25.0 % of the lookups"), "{said}");
+    assert!(said.contains("warning[dns-server-error]"), "{said}");
+    assert!(said.contains("10 of 40 lookups"), "{said}");
     eprintln!("{said}");
     agent.stop_cleanly();
 }

@@ -7,7 +7,7 @@ use std::thread;
 use tests::Family;
 use tests::dns::packet;
 use tests::field::apps::{LONG, SHORT, Seen, TIMEOUT};
-use tests::field::causes::{CLOSED_PORT, FIREWALL, UPSTREAM, failed};
+use tests::field::causes::{CLOSED_PORT, DNS_ERROR, FIREWALL, UPSTREAM, failed};
 use tests::field::{Host, replay, replay_over};
 
 const SERVFAIL: u8 = 2;
@@ -64,7 +64,7 @@ fn errors_of_a_forwarder_are_traced_to_its_upstream_server() {
                 );
 
                 web.look_up(6, broken.at(53), "servfail.test", Seen::ServerError);
-                case.expect(web, &["servfail", &failed(6)]);
+                case.expect(web, &[DNS_ERROR, "servfail", &failed(6)]);
             },
         );
     }

@@ -128,7 +128,7 @@ fn a_filter_inside_a_pod_is_not_taken_for_the_nodes() {
     });
     let sentence = verdict["findings"][0]["sentence"].as_str();
     let sentence = sentence.expect("it is a text");
-    let place = format!("arrive on {DEVICE} of (netns)/{}", pod.netns.name());
+    let place = format!("packets on {DEVICE} of (netns)/{}", pod.netns.name());
     assert!(sentence.contains(&place), "{place} in: {sentence}");
 
     // As the command does.

@@ -7,7 +7,9 @@ use std::{fs, thread};
 use rustix::net::sockopt;
 use tests::Family;
 use tests::field::apps::{SHORT, Seen, TIMEOUT, await_answer, send_query};
-use tests::field::causes::{BACKLOG, CHECKSUM, QDISC, REVERSE_PATH, TC_POLICY, WRONG_MAC, failed};
+use tests::field::causes::{
+    BACKLOG, CHECKSUM, NOT_FORWARDED, QDISC, REVERSE_PATH, TC_POLICY, WRONG_MAC, failed,
+};
 use tests::field::{Case, Host, replay, replay_over, shell};
 use tests::netns::DEVICE;
 use tests::tcp::kernel::extended;
@@ -115,6 +117,16 @@ fn the_mac_address_of_another_pod_is_named() {
         case.expect(cart, &[WRONG_MAC, &failed(6)]);
         // The wrong entry is the client's.
         case.expect_not(cart, &format!("exec {}", other.netns.name()));
+    });
+}
+
+/// IPv6 has another reason for this.
+#[test]
+fn a_node_that_does_not_forward_is_named() {
+    replay_over(&[Family::V4], PODS, |case, pods| {
+        fail_with(case, pods, &[NOT_FORWARDED], || {
+            case.node.sysctl("ipv4/ip_forward", "0");
+        });
     });
 }
 

@@ -5,7 +5,7 @@ use std::thread;
 use std::time::Duration;
 
 use tests::field::apps::{Call, Seen};
-use tests::field::causes::{HANGS, LARGE_PACKETS, failed};
+use tests::field::causes::{HANGS, LARGE_PACKETS, TOO_BIG, failed};
 use tests::field::{Case, Host, replay};
 use tests::nft::Rules;
 use tests::tcp::kernel::extended;
@@ -119,7 +119,7 @@ fn packets_too_big_for_this_node_are_named_only_if_calls_fail() {
             other.send(5, download(files.at(443), 50_000), Seen::Answer);
             cart.send(5, download(deaf.at(443), 50_000), Seen::NoAnswer);
             assert!(filter.hits() > 0);
-            case.expect(cart, &[LARGE_PACKETS, "this node drops"]);
+            case.expect(cart, &[TOO_BIG]);
             case.expect_fine(other);
             case.expect_fine(files);
         },

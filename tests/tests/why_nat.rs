@@ -3,7 +3,8 @@
 use tests::Family;
 use tests::field::apps::{Call, LONG, SHORT, Seen, TIMEOUT, await_answer, send_query};
 use tests::field::causes::{
-    CONNTRACK_FULL, FIREWALL, MASQUERADE_PORTS, OTHER_ADDRESS, STALE_ENTRY, STALE_RULE, failed,
+    CONNTRACK_FULL, DELETED_BACKEND, FIREWALL, MASQUERADE_PORTS, OTHER_ADDRESS, STALE_ENTRY,
+    STALE_RULE, UNTRANSLATED, failed,
 };
 use tests::field::{Case, Host, replay, replay_over};
 use tests::netns::DEVICE;
@@ -71,8 +72,8 @@ fn a_deleted_backend_is_named_if_its_packets_leave_the_node() {
 
             asker.look_up(7, dns, "ok.test", Seen::NoAnswer);
             caller.call(6, web, TIMEOUT);
-            case.expect(asker, &[&old.name, "deleted|until", &failed(7)]);
-            case.expect(caller, &[&old.name, "deleted|until", &failed(6)]);
+            case.expect(asker, &[&old.name, DELETED_BACKEND, &failed(7)]);
+            case.expect(caller, &[&old.name, DELETED_BACKEND, &failed(6)]);
         },
     );
 }
@@ -115,7 +116,7 @@ fn dns_answers_that_bypass_netfilter_are_named_and_the_command_ends_it() {
         let (_rules, service) = case.service(53, &[dns]);
         cart.look_up(7, service, "ok.test", Seen::NoAnswer);
         assert_eq!(server.answered(), 7);
-        case.expect(cart, &[OTHER_ADDRESS, &dns.ip.to_string(), &failed(7)]);
+        case.expect(cart, &[UNTRANSLATED, &dns.ip.to_string(), &failed(7)]);
         case.fix(cart, &fix);
         cart.look_up(1, service, "ok.test", Seen::Answer);
     });
@@ -129,7 +130,7 @@ fn tcp_answers_that_bypass_netfilter_are_named_and_the_command_ends_it() {
         let _server = api.serve(80);
         let (_rules, service) = case.service(80, &[api]);
         cart.call(7, service, TIMEOUT);
-        case.expect(cart, &[OTHER_ADDRESS, &failed(7)]);
+        case.expect(cart, &[UNTRANSLATED, &failed(7)]);
         case.fix(cart, &fix);
         cart.call(1, service, Seen::Answer);
     });
@@ -173,13 +174,13 @@ fn a_full_table_is_named_with_the_pod_that_fills_it() {
                             CONNTRACK_FULL,
                             "600 of 600",
                             &crawler.name,
-                            "6 connects",
-                            "7 lookups",
+                            "6 of 6 tcp connects",
+                            "7 of 7 lookups",
                         ],
                     );
                 });
                 // The table has free entries again, and the failures are still in the window.
-                case.await_end_of(cart, "600 of 600");
+                case.await_end_of(cart, "is full");
                 case.expect_not(cart, FIREWALL);
             },
         );

@@ -3,7 +3,7 @@
 use std::io::ErrorKind;
 
 use tests::field::apps::{Call, LONG, Seen};
-use tests::field::causes::{FIREWALL, OTHER_ADDRESS};
+use tests::field::causes::{FIREWALL, RESET_BY_SERVER, UNKNOWN, UNKNOWN_CONNECTION};
 use tests::field::{replay, shell};
 use tests::tcp::kernel::extended;
 use tests::unseen::has_value;
@@ -28,9 +28,10 @@ fn a_server_that_closes_without_reading_is_named() {
             }
             case.repeat_until(cart, "reset", || cart.call(1, api.at(80), RESET));
             assert!(extended(&api.netns, "TCPAbortOnClose") >= 5);
-            case.expect(cart, &["reset", &api.name]);
             if has_reason {
-                case.expect(cart, &["before it had read"]);
+                case.expect(cart, &[RESET_BY_SERVER, &api.name, "before it had read"]);
+            } else {
+                case.expect(cart, &[UNKNOWN, "reset", &api.name]);
             }
             case.expect_fine(probe);
             case.expect_fine(web);
@@ -72,7 +73,7 @@ fn a_backend_that_does_not_know_the_connection_is_named() {
                     assert_eq!(Call::new(service, LONG).over(&stream), RESET);
                 }
             });
-            case.expect(cart, &["does not know the connection", OTHER_ADDRESS]);
+            case.expect(cart, &[UNKNOWN_CONNECTION]);
         },
     );
 }

@@ -1,39 +1,50 @@
-//! The words by which a verdict names each cause, in lower case. `|` separates alternatives.
+//! The ids of causes, in brackets, so that they can stand among the words that a finding must have.
 
 macro_rules! causes {
-    ($($name:ident = $words:literal,)*) => {
-        $(#[doc = $words] pub const $name: &str = $words;)*
-        /// A verdict may name only those of them that the test expects.
-        pub(super) const ALL: &[&str] = &[$($name,)*];
+    ($($name:ident = $id:literal,)*) => {
+        $(#[doc = concat!("`", $id, "`.")] pub const $name: &str = concat!("[", $id, "]");)*
     };
 }
 
 causes! {
-    ACCEPT_QUEUE = "accept queue",
-    BACKLOG = "netdev_max_backlog|queue of received packets",
-    BOUND_PORT = "fixed local port",
-    CHECKSUM = "checksum",
-    CLOSED_PORT = "nobody listens|nothing listens",
-    CONNTRACK_FULL = "connection tracking has",
-    CPU_LIMIT = "cpu limit throttles",
-    DELETED_ROUTE = "route to a pod|routes to pods|routing rule|default route",
-    DUPLICATE = "duplicate address",
-    FIREWALL = "netfilter on this node|netfilter in the network namespace",
-    HANGS = "but does not answer before|were accepted, but got no answer",
-    LARGE_PACKETS = "large packets|larger than the mtu",
-    LOCAL_PORTS = "no local port",
-    MASQUERADE_PORTS = "source port",
-    OTHER_ADDRESS = "answers come from|translated back|translate them back",
-    QDISC = "qdisc",
-    REVERSE_PATH = "reverse path filter",
-    STALE_ENTRY = "connection tracking still sends",
-    STALE_RULE = "still send packets",
-    TC_POLICY = "tc filter",
-    UPSTREAM = "of its own lookups",
-    WRONG_MAC = "mac address|neighbour entry",
+    ACCEPT_QUEUE = "accept-queue-full",
+    BACKLOG = "cpu-backlog-full",
+    BOUND_PORT = "local-port-in-use",
+    CHECKSUM = "bad-checksum",
+    CLOSED_PORT = "port-closed",
+    CONNTRACK_FULL = "conntrack-full",
+    CPU_LIMIT = "cpu-throttled",
+    CPU_STARVED = "cpu-starved",
+    DELETED_BACKEND = "deleted-backend",
+    DELETED_ROUTE = "routes-deleted",
+    DEVICE_DOWN = "kernel-drop",
+    DNS_ERROR = "dns-server-error",
+    DUPLICATE = "duplicate-address",
+    FIREWALL = "firewall-rule",
+    LARGE_PACKETS = "large-packets-lost",
+    LOCAL_PORTS = "local-ports-exhausted",
+    MASQUERADE_PORTS = "snat-ports-exhausted",
+    NOT_FORWARDED = "not-forwarded",
+    OTHER_ADDRESS = "answers-from-other-address",
+    QDISC = "send-queue-full",
+    RESET_BY_SERVER = "reset-by-server",
+    REVERSE_PATH = "reverse-path-filter",
+    STALE_ENTRY = "stale-conntrack-entry",
+    STALE_RULE = "stale-service-rule",
+    TC_POLICY = "bpf-filter",
+    TOO_BIG = "packet-too-big",
+    UNKNOWN_CONNECTION = "connection-unknown-to-server",
+    UNTRANSLATED = "untranslated-answers",
+    UPSTREAM = "dns-upstream-silent",
+    WRONG_MAC = "wrong-mac-address",
+    UNKNOWN = "unknown",
 }
 
-/// The ways in which a verdict reports this number of failures.
+/// The words for a server that accepts connections and does not answer. Its cause is unknown.
+pub const HANGS: &str =
+    "accepts connections but does not answer|accepted connections but did not answer";
+
+/// The ways in which a finding reports this number of failures.
 pub fn failed(count: usize) -> String {
-    format!("({count} of | {count} attempts| {count} connect|({count} connect|({count} times")
+    format!(", {count} of |; {count} of |, {count} established|; {count} established")
 }

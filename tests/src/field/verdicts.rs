@@ -97,13 +97,13 @@ fn record(agent: &Agent, hosts: &[Host], folder: &Path) {
     }
 }
 
-/// The sentences of the findings about current failures, in lower case, and each with a space before it.
+/// The findings about current failures: each as the id of its cause in brackets, and its sentence in lower case.
 fn sentences(verdict: &Value) -> Vec<String> {
     let findings = verdict["findings"].as_array().into_iter().flatten();
     findings
         .filter(|finding| finding["weight"] != "past")
-        .filter_map(|finding| finding["sentence"].as_str())
-        .map(|sentence| format!(" {}", sentence.to_lowercase()))
+        .filter_map(|finding| Some((finding["cause"].as_str()?, finding["sentence"].as_str()?)))
+        .map(|(cause, sentence)| format!("[{cause}] {}", sentence.to_lowercase()))
         .collect()
 }
 
@@ -111,18 +111,25 @@ fn has(text: &str, words: &str) -> bool {
     words.split('|').any(|words| text.contains(words))
 }
 
-/// Checks that the verdict has these findings and no others, each with all its words and without another cause.
+/// The one of the [`causes`] among these words. Without one, the cause must be unknown.
+fn cause<'a>(words: &[&'a str]) -> &'a str {
+    let is_id = |words: &&str| words.starts_with('[') && words.ends_with(']');
+    words.iter().copied().find(is_id).unwrap_or(causes::UNKNOWN)
+}
+
+/// Checks that the verdict has these findings and no others, each with its cause and all its words.
 fn compare(verdict: &Value, expected: &[&[&str]]) -> Result<(), String> {
     let found = sentences(verdict);
     let fault = |what: String| format!("{}: {what}: {found:#?}", verdict["pod"]);
     for words in expected {
-        let sentence = found
-            .iter()
-            .find(|sentence| words.iter().all(|words| has(sentence, words)));
-        let sentence = sentence.ok_or_else(|| fault(format!("no finding has {words:?}")))?;
-        let mut others = causes::ALL.iter().filter(|cause| !words.contains(cause));
-        if let Some(other) = others.find(|cause| has(sentence, cause)) {
-            return Err(fault(format!("{other:?} is not the cause")));
+        let has_all = |sentence: &String| {
+            sentence.starts_with(cause(words)) && words.iter().all(|words| has(sentence, words))
+        };
+        if !found.iter().any(has_all) {
+            return Err(fault(format!(
+                "no finding has {} and {words:?}",
+                cause(words)
+            )));
         }
     }
     ensure(found.len() == expected.len(), || {
@@ -137,7 +144,7 @@ impl Case<'_> {
         serde_json::from_str(&text).unwrap_or_default()
     }
 
-    /// Expects one finding for the pod, with all these words and no other of the [`causes`]. The verdict on the node must
+    /// Expects one finding for the pod, with all these words, of which one may be from [`causes`]. The verdict on the node must
     /// name the cause too.
     pub fn expect(&self, host: &Host, words: &[&str]) {
         self.expect_each(host, &[words]);
@@ -148,12 +155,8 @@ impl Case<'_> {
         if !self.results.check(|| compare(&self.why(host), findings)) {
             return;
         }
-        for cause in findings
-            .concat()
-            .iter()
-            .filter(|words| causes::ALL.contains(words))
-        {
-            self.expect_on_node(cause);
+        for words in findings {
+            self.expect_on_node(cause(words));
         }
         let mut reported = self.results.reported.lock().expect("no holder panics");
         reported.push(host.name.clone());

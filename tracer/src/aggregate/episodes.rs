@@ -4,7 +4,7 @@
 use std::time::{Duration, SystemTime};
 
 use super::window::{Attempts, Window};
-use crate::event::{Signal, Trouble};
+use crate::event::{FailureKind, Signal};
 
 /// Time without a failure that ends an episode. Longer than a minute, so that the failures of a cron job that runs every
 /// minute are one episode.
@@ -14,7 +14,7 @@ const CALM: Duration = Duration::from_mins(5);
 #[derive(Clone, Copy, Debug)]
 pub struct Observation {
     /// Which.
-    pub kind: Trouble,
+    pub kind: FailureKind,
     /// Since counting began.
     pub totals: Attempts,
 }
@@ -23,7 +23,7 @@ pub struct Observation {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Episode {
     /// What fails, and why.
-    pub kind: Trouble,
+    pub kind: FailureKind,
     /// First failure, to the second.
     pub since: SystemTime,
     /// Last failure, likewise.
@@ -32,15 +32,19 @@ pub struct Episode {
     pub whole: Attempts,
     /// In the window of the ratios.
     pub recent: Attempts,
+    /// When an attempt of the same signal last succeeded, to the second.
+    pub last_success: Option<SystemTime>,
 }
 
 #[derive(Clone, Debug)]
 struct Track {
-    kind: Trouble,
+    kind: FailureKind,
     /// As of the last reading.
     totals: Attempts,
     window: Window,
     failed: Option<Failed>,
+    /// Only for [`Episodes::attempts`]: how many have succeeded, and when the last one did.
+    succeeded: (u64, Option<SystemTime>),
 }
 
 /// An episode so far.
@@ -55,12 +59,13 @@ struct Failed {
 }
 
 impl Track {
-    fn new(kind: Trouble) -> Self {
+    fn new(kind: FailureKind) -> Self {
         Self {
             kind,
             totals: Attempts::default(),
             window: Window::default(),
             failed: None,
+            succeeded: (0, None),
         }
     }
 
@@ -85,7 +90,7 @@ impl Track {
 }
 
 /// True if the failures of both kinds are shares of the same attempts.
-fn share_attempts(one: Trouble, other: Trouble) -> bool {
+fn share_attempts(one: FailureKind, other: FailureKind) -> bool {
     one == other || one.signal() == other.signal() && one.signal() != Signal::Neighbour
 }
 
@@ -136,6 +141,11 @@ impl Episodes {
                 self.tracks[next].note(totals, seconds, now);
                 next += 1;
             }
+            let failed: u64 = group.iter().map(|of| of.totals.failed).sum();
+            let succeeded = totals.all.saturating_sub(failed);
+            if succeeded > attempts.succeeded.0 {
+                attempts.succeeded = (succeeded, Some(now));
+            }
             attempts.note(
                 Attempts {
                     failed: 0,
@@ -152,6 +162,10 @@ impl Episodes {
         self.tracks.iter().filter_map(|track| {
             let failed = track.failed?;
             let base = failed.base;
+            let attempts = self
+                .attempts
+                .iter()
+                .find(|of| share_attempts(of.kind, track.kind));
             Some(Episode {
                 kind: track.kind,
                 since: failed.first,
@@ -161,6 +175,7 @@ impl Episodes {
                     failed: track.totals.failed.saturating_sub(base.failed),
                 },
                 recent: track.window.counts(),
+                last_success: attempts.and_then(|of| of.succeeded.1),
             })
         })
     }
@@ -173,7 +188,7 @@ mod tests {
     use super::*;
     use crate::event::Family;
 
-    const FULL: Trouble = Trouble::TableFull(Family::Ipv4);
+    const FULL: FailureKind = FailureKind::TableFull(Family::Ipv4);
 
     fn note(episodes: &mut Episodes, second: u64, all: u64, failed: u64) {
         let totals = Attempts { all, failed };
@@ -196,7 +211,7 @@ mod tests {
 
     #[test]
     fn a_cause_that_fails_late_knows_the_attempts_before() {
-        let kinds = [Cause::NoAnswer, Cause::Server, Cause::Netfilter].map(Trouble::Dns);
+        let kinds = [Cause::NoAnswer, Cause::Server, Cause::Netfilter].map(FailureKind::Dns);
         let mut episodes = Episodes::default();
         for (second, all, failed) in [(1, 10, [0, 0, 0]), (30, 50, [0, 0, 4]), (70, 60, [2, 0, 4])]
         {

@@ -12,7 +12,7 @@ use super::{
     window::{Attempts, Window},
 };
 use crate::{
-    event::{Family, Trouble},
+    event::{FailureKind, Family},
     kernel::maps::HOOKS,
     pods::Owner,
 };
@@ -188,31 +188,40 @@ impl Figures {
         let unanswered = self.dns.served[dns::Outcome::Timeout as usize];
         [
             observation(
-                Trouble::TableFull(Family::Ipv4),
+                FailureKind::TableFull(Family::Ipv4),
                 v4.table_full,
                 v4.attempts(),
             ),
             observation(
-                Trouble::TableFull(Family::Ipv6),
+                FailureKind::TableFull(Family::Ipv6),
                 v6.table_full,
                 v6.attempts(),
             ),
-            observation(Trouble::Recreated(Family::Ipv4), v4.recreated, v4.created),
-            observation(Trouble::Recreated(Family::Ipv6), v6.recreated, v6.created),
-            observation(Trouble::Unanswered, unanswered, self.dns.received),
-            observation(Trouble::ReceiveBufferFull, dropped, dropped),
-            observation(Trouble::SynLost, self.tcp.slow, connects),
+            observation(
+                FailureKind::Recreated(Family::Ipv4),
+                v4.recreated,
+                v4.created,
+            ),
+            observation(
+                FailureKind::Recreated(Family::Ipv6),
+                v6.recreated,
+                v6.created,
+            ),
+            observation(FailureKind::Unanswered, unanswered, self.dns.received),
+            observation(FailureKind::ReceiveBufferFull, dropped, dropped),
+            observation(FailureKind::SynLost, self.tcp.slow, connects),
         ]
         .into_iter()
         .chain(
-            causes.map(move |(cause, failed)| observation(Trouble::Dns(*cause), failed, lookups)),
+            causes
+                .map(move |(cause, failed)| observation(FailureKind::Dns(*cause), failed, lookups)),
         )
-        .chain(slow.map(move |(cause, slow)| observation(Trouble::Slow(*cause), slow, answered)))
         .chain(
-            failed_connects.map(move |(result, failed)| {
-                observation(Trouble::Connect(*result), failed, connects)
-            }),
+            slow.map(move |(cause, slow)| observation(FailureKind::Slow(*cause), slow, answered)),
         )
+        .chain(failed_connects.map(move |(result, failed)| {
+            observation(FailureKind::Connect(*result), failed, connects)
+        }))
     }
 }
 

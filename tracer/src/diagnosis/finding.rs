@@ -1,97 +1,95 @@
-//! What a rule finds.
+//! A fault in words and figures.
 
-use serde::Serialize;
+use std::net::SocketAddr;
+use std::time::SystemTime;
+
+use serde::{Serialize, Serializer};
 use serde_json::{Map, Value};
 
+use super::command::Command;
+use super::explanation::UNKNOWN;
+pub use super::fault::Weight;
+use super::hop::Hop;
+use super::path::Step;
 use super::rule::Rule;
-use super::sentence::Sentence;
-use super::signal::Trouble;
-use crate::event::DropReason;
+use super::words::rfc3339;
 
-/// How bad a finding is, and whether this node is the cause.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
-#[serde(rename_all = "snake_case")]
-pub enum Weight {
-    /// It is over.
-    Past,
-    /// This node drops packets, but so few that nobody needs to act.
-    Few,
-    /// Something fails, and nothing on this node is seen to be the cause.
-    Elsewhere,
-    /// Nothing fails yet.
-    #[serde(rename = "omen")]
-    Warning,
-    /// This node drops packets.
-    Node,
-}
-
-/// What one rule found.
+/// One fault. `docs/why.md` describes the fields of the JSON.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct Finding {
-    /// The rule.
+    /// The kind of its most important symptom.
     pub rule: Rule,
-    /// What it is about, such as the destination or the table. It stays the same while the same thing is wrong, whatever the
-    /// figures are. Empty if the rule alone names it.
-    #[serde(skip)]
-    pub subject: String,
-    /// The pods that are affected, `NS/NAME`.
-    #[serde(skip)]
-    pub pods: Vec<String>,
-    /// Other pods with the same problem, where they are too many for a finding each.
-    #[serde(skip)]
-    pub alike: Vec<String>,
-    /// What fails, if the agent counts it as an episode.
-    #[serde(skip)]
-    pub trouble: Option<Trouble>,
     /// How bad it is.
     pub weight: Weight,
-    /// Share of the attempts that fail because of it, 0 to 1: of the node's attempts, or of those of the pod that was
-    /// asked for. Ranks findings of the same weight.
-    #[serde(skip)]
-    pub share: f64,
-    /// True if the host or pod that does not answer is on this node. The failure is then not elsewhere, whatever the
-    /// cause.
-    #[serde(skip)]
-    pub towards_here: bool,
-    /// Why this node drops the packets, where it does.
-    #[serde(skip)]
-    pub drop_reason: Option<DropReason>,
-    /// True if they are dropped because another connection has the source port that a masquerade gave them.
-    #[serde(skip)]
-    pub is_port_conflict: bool,
-    /// The sentence.
-    pub sentence: Sentence,
-    /// Since when, RFC 3339, UTC.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub since: Option<String>,
-    /// The figures that the sentence rests on.
+    /// The id of its cause.
+    pub cause: &'static str,
+    /// Where the path is broken, if that is known.
+    #[serde(serialize_with = "hop")]
+    pub hop: Option<Hop>,
+    /// The cause in at most 12 words, or the symptom if no cause is known.
+    pub headline: String,
+    /// A complete statement: the headline, `why`, `hit` and the time.
+    pub sentence: String,
+    /// The mechanism and its evidence.
+    pub why: String,
+    /// Who is hit and how often, one for each kind of failure.
+    pub hit: Vec<String>,
+    /// The hops of its most important symptom.
+    pub path: Vec<Step>,
+    /// What succeeded in the same window.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub works: Vec<String>,
+    /// `rule`, and the kinds of its other symptoms.
+    pub rules: Vec<Rule>,
+    /// The pods that are affected, `NS/NAME`, the one with most failures first.
+    pub pods: Vec<String>,
+    /// The first failure.
+    #[serde(skip_serializing_if = "Option::is_none", serialize_with = "time")]
+    pub since: Option<SystemTime>,
+    /// The last failure.
+    #[serde(skip_serializing_if = "Option::is_none", serialize_with = "time")]
+    pub last: Option<SystemTime>,
+    /// True if the failures have stopped.
+    #[serde(rename = "over")]
+    pub is_over: bool,
+    /// The figures that it rests on.
     pub figures: Map<String, Value>,
-    /// The next command to run.
+    /// The text of the first command.
     pub next: String,
+    /// What shows more or ends it.
+    pub commands: Vec<Command>,
     /// What cannot be known from here.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub unknown: Option<String>,
+    /// `since 13:29:07 UTC`, and the end if it is over. Empty if that is not known.
+    #[serde(skip)]
+    pub when: String,
+    /// The sentence without that: an entry of the history has its own time.
+    #[serde(skip)]
+    pub statement: String,
+    /// What it is about, such as the destination or the table. Empty if the rule alone names it.
+    #[serde(skip)]
+    pub subject: String,
+    /// The address that all its calls went to, if it is one.
+    #[serde(skip)]
+    pub destination: Option<SocketAddr>,
 }
 
-impl Finding {
-    /// Of this rule, without anything that the rule has to add. Nothing is known to be at fault on this node.
-    pub fn new(rule: Rule) -> Self {
-        Self {
-            rule,
-            subject: String::new(),
-            pods: Vec::new(),
-            alike: Vec::new(),
-            trouble: None,
-            weight: Weight::Elsewhere,
-            share: 0.0,
-            towards_here: false,
-            drop_reason: None,
-            is_port_conflict: false,
-            sentence: Sentence::default(),
-            since: None,
-            figures: Map::new(),
-            next: String::new(),
-            unknown: None,
-        }
-    }
+/// The name of a hop that may not be known.
+pub fn hop_name(hop: Option<Hop>) -> &'static str {
+    hop.map_or(UNKNOWN, Hop::name)
+}
+
+#[expect(
+    clippy::ref_option,
+    clippy::trivially_copy_pass_by_ref,
+    reason = "serde calls it so"
+)]
+fn hop<S: Serializer>(hop: &Option<Hop>, serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.serialize_str(hop_name(*hop))
+}
+
+#[expect(clippy::ref_option, reason = "serde calls it so")]
+fn time<S: Serializer>(time: &Option<SystemTime>, serializer: S) -> Result<S::Ok, S::Error> {
+    time.map(rfc3339).serialize(serializer)
 }

@@ -1,18 +1,33 @@
-//! What is wrong on a node or with a pod, from measured figures only: evidence, rules and the verdict. The rules are
-//! described in `docs/why.md`.
+//! What is wrong on a node or with a pod, from measured figures only. Each step uses only those before it:
+//!
+//! 1. [`evidence`] indexes a snapshot and the events.
+//! 2. [`symptoms`] groups the failures by kind, client and server.
+//! 3. [`causes`] explains each symptom.
+//! 4. [`view`] selects those of the node or of one pod.
+//! 5. [`merge`] joins symptoms with the same cause, and [`fault`] weighs and ranks them.
+//! 6. [`path`], [`render`] and `text` put them into words.
 
+pub mod causes;
+pub mod command;
 mod drops;
 pub mod evidence;
-pub mod failure;
+pub mod explanation;
+pub mod fault;
 pub mod finding;
-mod joined;
-mod refusals;
+pub mod hop;
+pub mod merge;
+pub mod path;
+#[cfg(test)]
+pub(crate) mod recordings;
+pub mod render;
 pub mod rule;
-pub mod rules;
-pub mod sentence;
-pub mod signal;
+pub mod symptoms;
+#[cfg(test)]
+mod tests;
 pub(crate) mod text;
+pub mod thresholds;
 pub mod verdict;
+pub mod view;
 pub mod words;
 
 pub use verdict::{Health, Verdict, judge, reported};

@@ -1,4 +1,4 @@
-//! The rules by name.
+//! The kinds of symptom, by their names in the interface. A rule says what fails, and a cause says why.
 
 use std::fmt;
 
@@ -9,13 +9,13 @@ use crate::event::FieldValue;
 macro_rules! rules {
     ($($(#[$doc:meta])* $rule:ident = $name:literal,)*) => {
         /// A rule of `tracer why`. `docs/why.md` describes them.
-        #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
         pub enum Rule {
             $($(#[$doc])* $rule,)*
         }
 
         impl Rule {
-            /// All rules. Of two findings that weigh the same, that of the first rule stands above.
+            /// All rules. A finding with several symptoms has the first of their rules.
             pub const ALL: &[Self] = &[$(Self::$rule,)*];
 
             /// As in JSON, metrics and the history. Never changes.

@@ -1,13 +1,24 @@
-//! A verdict for people.
+//! A verdict for people: the state, then one block for each finding.
 
 use std::fmt::Write as _;
 
 use serde_json::{Map, Value};
 
+use super::command::{Action, Command, Shell};
+use super::explanation::UNKNOWN;
+use super::finding::{Finding, Weight};
+use super::hop::Hop;
+use super::path::{State, Step};
 use super::verdict::{Health, Verdict};
+use super::words::{capital, counted};
 use crate::output::{printable, wrap};
 
-/// The sentences, what they rest on, what is not known, and the next command.
+/// So many findings get a whole block.
+const IN_FULL: usize = 5;
+/// So many get at least their headline, who is hit, and a command.
+const SHOWN: usize = 20;
+
+/// The whole text.
 pub(crate) fn text(verdict: &Verdict) -> String {
     let mut out = String::new();
     let health = match verdict.health {
@@ -21,70 +32,134 @@ pub(crate) fn text(verdict: &Verdict) -> String {
         Some(pod) => format!("pod {pod} on node {}", verdict.node),
         None => format!("node {}", verdict.node),
     };
-    line(&mut out, "", &format!("{of}: {health}"));
-    for sentence in &verdict.sentences {
-        line(&mut out, "  ", sentence);
+    wrap(&mut out, "", "  ", &format!("{of}: {health}"));
+    if let (Health::Fine, Some(all_clear)) = (verdict.health, verdict.sentences.first()) {
+        wrap(&mut out, "  ", "    ", all_clear);
     }
-    if !verdict.findings.is_empty() {
-        line(&mut out, "", "rests on:");
-        for finding in &verdict.findings {
-            let figures = figures(&finding.figures);
-            line(&mut out, "  ", &format!("{}: {figures}", finding.rule));
+    for (place, finding) in verdict.findings.iter().take(SHOWN).enumerate() {
+        block(
+            &mut out,
+            verdict,
+            finding,
+            place < IN_FULL && finding.weight > Weight::Few,
+        );
+    }
+    let more = verdict.findings.len().saturating_sub(SHOWN) + verdict.findings_omitted;
+    if more > 0 {
+        let more = counted(more as u64, "more finding is", "more findings are");
+        wrap(
+            &mut out,
+            "\n",
+            "",
+            &format!("{more} not shown: ask for a pod, or use --output json"),
+        );
+    }
+    if !verdict.blind_spots.is_empty() {
+        out.push_str("\ncannot know:\n");
+        for unknown in &verdict.blind_spots {
+            wrap(&mut out, "  ", "    ", unknown);
         }
     }
-    if !verdict.unknown.is_empty() {
-        line(&mut out, "", "cannot know:");
-        for unknown in &verdict.unknown {
-            line(&mut out, "  ", unknown);
-        }
-    }
-    // Never broken: it is to be copied.
-    writeln!(out, "next: {}", printable(&verdict.next)).expect("a String takes every text");
     out
+}
+
+fn block(out: &mut String, verdict: &Verdict, finding: &Finding, in_full: bool) {
+    let severity = match finding.weight {
+        Weight::Node => "critical",
+        Weight::Elsewhere | Weight::Warning => "warning",
+        Weight::Few | Weight::Harmless => "info",
+    };
+    let over = if finding.is_over { " (over)" } else { "" };
+    out.push('\n');
+    wrap(
+        out,
+        "",
+        "    ",
+        &format!(
+            "{severity}[{}]: {}{over}",
+            finding.cause,
+            capital(&finding.headline)
+        ),
+    );
+    let mut line =
+        |label: &str, text: &str| wrap(out, &format!("  {label:<8}"), &" ".repeat(10), text);
+    line("why", &finding.why);
+    for (place, hit) in finding.hit.iter().enumerate() {
+        line(if place == 0 { "hit" } else { "" }, hit);
+    }
+    if in_full {
+        if finding.path.len() > 1 {
+            line("path", &path(&finding.path));
+        }
+        if finding.cause == UNKNOWN && !finding.works.is_empty() {
+            line("works", &finding.works.join("; "));
+        }
+        if !finding.when.is_empty() {
+            line(
+                "when",
+                &format!(
+                    "{}; counts cover the last {:.0} s",
+                    finding.when, verdict.window_seconds
+                ),
+            );
+        }
+        if let Some(unknown) = &finding.unknown {
+            line("unknown", unknown);
+        }
+    }
+    let commands = match finding.weight {
+        Weight::Harmless => 0,
+        _ if in_full => usize::MAX,
+        _ => 1,
+    };
+    for command in finding.commands.iter().take(commands) {
+        // Never broken: it is to be copied.
+        let text = command_line(command, &verdict.node);
+        writeln!(out, "  {}", printable(&text)).expect("a String takes every text");
+    }
+}
+
+/// `client pod ok > node BROKEN > server pod ?`.
+fn path(steps: &[Step]) -> String {
+    let has_two_nodes = steps.iter().any(|step| step.hop == Hop::ServerNode);
+    let step = |step: &Step| {
+        let is_only_node = step.hop == Hop::ClientNode && !has_two_nodes;
+        let state = match step.state {
+            State::Passed => "ok",
+            State::Broken => "BROKEN",
+            State::Unknown => "?",
+        };
+        format!(
+            "{} {state}",
+            if is_only_node {
+                "node"
+            } else {
+                step.hop.label()
+            }
+        )
+    };
+    steps.iter().map(step).collect::<Vec<_>>().join(" > ")
+}
+
+/// `check   ss -ltn  # on node n1`. A `kubectl` command runs anywhere.
+fn command_line(command: &Command, node: &str) -> String {
+    let label = match command.action {
+        Action::Check => "check",
+        Action::Change => "change",
+    };
+    let text = &command.text;
+    match (command.shell, text.contains("  # ")) {
+        (Shell::Workstation, _) => format!("{label:<8}{text}"),
+        (Shell::Node, true) => format!("{label:<8}{text}; run on node {node}"),
+        (Shell::Node, false) => format!("{label:<8}{text}  # on node {node}"),
+    }
 }
 
 /// `entries=920 limit=1024`.
 pub(crate) fn figures(figures: &Map<String, Value>) -> String {
-    let figures = figures.iter();
-    let figures = figures.map(|(name, value)| format!("{name}={}", plain(value)));
-    figures.collect::<Vec<_>>().join(" ")
-}
-
-fn plain(value: &Value) -> String {
-    match value {
-        Value::String(text) => text.clone(),
-        other => other.to_string(),
-    }
-}
-
-/// A text broken into lines, the later ones indented by two more.
-fn line(out: &mut String, indent: &str, text: &str) {
-    wrap(out, indent, &format!("{indent}  "), text);
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn long_lines_are_broken_and_commands_are_not() {
-        let verdict = Verdict {
-            node: "n1".into(),
-            pod: None,
-            time: String::new(),
-            health: Health::Sick,
-            is_blameless: false,
-            sentences: vec!["word ".repeat(40).trim().into()],
-            next: "x".repeat(150),
-            findings: Vec::new(),
-            unknown: vec!["\u{1b}[2J".into()],
-        };
-        let text = text(&verdict);
-        let mut lines = text.lines();
-        assert_eq!(lines.next(), Some("node n1: sick"));
-        assert!(lines.next().unwrap().len() <= 100);
-        assert!(lines.next().unwrap().starts_with("    word"));
-        assert!(text.contains("\\u{1b}[2J"), "{text}");
-        assert!(text.ends_with(&format!("next: {}\n", "x".repeat(150))));
-    }
+    let figure = |(name, value): (&String, &Value)| match value {
+        Value::String(text) => format!("{name}={text}"),
+        other => format!("{name}={other}"),
+    };
+    figures.iter().map(figure).collect::<Vec<_>>().join(" ")
 }

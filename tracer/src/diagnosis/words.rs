@@ -65,6 +65,41 @@ pub fn moment(time: &str, now: &str) -> String {
     }
 }
 
+/// The same for two times.
+pub fn clock(time: SystemTime, now: SystemTime) -> String {
+    moment(&rfc3339(time), &rfc3339(now))
+}
+
+/// RFC 3339 with microseconds, UTC.
+pub fn rfc3339(time: SystemTime) -> String {
+    humantime::format_rfc3339_micros(time).to_string()
+}
+
+/// `a`, `a and b`, `a, b and c`, `a, b, c and 2 more`.
+pub fn list<T: AsRef<str>>(names: impl ExactSizeIterator<Item = T>) -> String {
+    const NAMED: usize = 3;
+    let more = names.len().saturating_sub(NAMED);
+    let named = names.take(NAMED).map(|name| name.as_ref().to_owned());
+    let mut parts: Vec<String> = named.collect();
+    if more > 0 {
+        parts.push(format!("{} more", count(more as u64)));
+    }
+    match parts.split_last() {
+        Some((last, first)) if !first.is_empty() => format!("{} and {last}", first.join(", ")),
+        _ => parts.concat(),
+    }
+}
+
+/// Makes the first letter upper case, unless the first word is a name with other characters than letters.
+pub fn capital(sentence: &str) -> String {
+    let first_word = sentence.split(' ').next().unwrap_or_default();
+    let mut sentence = sentence.to_owned();
+    if !first_word.is_empty() && first_word.chars().all(|c| c.is_ascii_alphabetic()) {
+        sentence[..1].make_ascii_uppercase();
+    }
+    sentence
+}
+
 /// Reads RFC 3339.
 pub fn parse_time(text: &str) -> Option<SystemTime> {
     humantime::parse_rfc3339(text).ok()
@@ -76,13 +111,12 @@ pub fn later(from: &str, to: &str) -> Option<Duration> {
     to?.duration_since(from?).ok()
 }
 
-/// Seconds from the first time to the second, negative where that is earlier; none where either cannot be read.
-pub fn seconds_between(from: &str, to: &str) -> Option<f64> {
-    let [from, to] = [parse_time(from)?, parse_time(to)?];
-    Some(match to.duration_since(from) {
+/// Seconds from the first time to the second, negative if that is earlier.
+pub fn seconds_between(from: SystemTime, to: SystemTime) -> f64 {
+    match to.duration_since(from) {
         Ok(after) => after.as_secs_f64(),
         Err(before) => -before.duration().as_secs_f64(),
-    })
+    }
 }
 
 /// `IPv4`, of a neighbour table.
@@ -118,6 +152,13 @@ mod tests {
         assert_eq!(argument("shop/cart-0"), "shop/cart-0");
         assert_eq!(argument("(netns)/a$(b)"), "'(netns)/a$(b)'");
         assert_eq!(argument("(netns)/it's"), r"'(netns)/it'\''s'");
+    }
+
+    #[test]
+    fn a_list_names_three_and_counts_the_rest() {
+        let lists = [0, 1, 2, 3, 5].map(|n| list(["a", "b", "c", "d", "e"][..n].iter()));
+        let expected = ["", "a", "a and b", "a, b and c", "a, b, c and 2 more"];
+        assert_eq!(lists, expected);
     }
 
     #[test]

@@ -31,7 +31,7 @@ pub use self::{
     kernel_name::KernelName,
     names::{Family, Missing, PressureState, Protocol, ResetReason},
     peer::Peer,
-    signal::{EpisodeCause, Signal, Trouble},
+    signal::{EpisodeCause, FailureKind, Signal},
 };
 pub use crate::config::Kind;
 use crate::pods::Owner;

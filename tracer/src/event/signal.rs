@@ -51,7 +51,7 @@ impl Signal {
 
 /// A signal that fails for one cause: what an episode is about.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Trouble {
+pub enum FailureKind {
     /// Lookups fail.
     Dns(dns::Cause),
     /// Lookups succeed slowly.
@@ -70,7 +70,7 @@ pub enum Trouble {
     ReceiveBufferFull,
 }
 
-impl Trouble {
+impl FailureKind {
     /// What fails.
     pub const fn signal(self) -> Signal {
         match self {
@@ -98,7 +98,7 @@ impl Trouble {
     }
 }
 
-/// The cause of a [`Trouble`]. Several signals may share one.
+/// The cause of a [`FailureKind`]. Several signals may share one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum EpisodeCause {
     /// What happened to a lookup, or to another datagram.
@@ -151,7 +151,7 @@ mod tests {
         let names: HashSet<&str> = EpisodeCause::all().map(EpisodeCause::name).collect();
         assert_eq!(names.len(), EpisodeCause::all().count());
         assert_eq!(
-            Trouble::ReceiveBufferFull.cause().name(),
+            FailureKind::ReceiveBufferFull.cause().name(),
             "socket_buffer_full"
         );
     }

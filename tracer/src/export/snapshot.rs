@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::node_facts::NodeFacts;
 use crate::{
-    event::{EpisodeCause, Family, Field, PressureState, Signal, Trouble},
+    event::{EpisodeCause, FailureKind, Family, Field, PressureState, Signal},
     kernel::{load::State, platform::Platform},
 };
 
@@ -117,11 +117,14 @@ pub struct Episode {
     pub recent_failed: u64,
     /// All attempts of the signal within that window.
     pub recent_attempts: u64,
+    /// When an attempt of the signal last succeeded, to the second, RFC 3339, UTC. An older agent does not report it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_success: Option<String>,
 }
 
 impl Episode {
     /// True if this has failed.
-    pub fn is_of(&self, trouble: Trouble) -> bool {
+    pub fn is_of(&self, trouble: FailureKind) -> bool {
         self.signal == trouble.signal() && self.cause == trouble.cause()
     }
 }
@@ -410,7 +413,7 @@ mod tests {
 
     #[test]
     fn words_of_other_versions_stay_as_they_came() {
-        let text = include_str!("../diagnosis/rules/recorded/overflow.json");
+        let text = &crate::diagnosis::recordings::text("overflow").0;
         let newer = [
             (r#""family":"ipv4""#, r#""family":"ipv8""#),
             (r#""pressure":"critical""#, r#""pressure":"boiling""#),

@@ -177,6 +177,7 @@ fn episode(of: &Episode) -> snapshot::Episode {
         attempts: of.whole.all,
         recent_failed: of.recent.failed,
         recent_attempts: of.recent.all,
+        last_success: of.last_success.map(time),
     }
 }
 

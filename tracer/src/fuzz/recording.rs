@@ -2,7 +2,7 @@
 
 use super::{agent::counts, assert_plain};
 use crate::{
-    diagnosis::{failure::Failure, judge, text::text},
+    diagnosis::{evidence::Failure, judge, text::text},
     recording::{Raw, Recording, redact},
 };
 

@@ -6,14 +6,14 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     clock::{Clock, Moment},
-    entry::{Change, Entry, Severity},
-    observed::{Observed, Total},
-    overlap::{self, PreviousFinding, destination},
+    entry::{Change, Entry, NAMED_PODS, Severity},
+    observed::Observed,
+    overlap::{self, PreviousFinding},
     record::Record,
-    titles::{failed, title},
+    totals::{self, Count},
 };
 use crate::{
-    diagnosis::{rule::Rule, words::counted},
+    diagnosis::{explanation::UNKNOWN, rule::Rule, words::counted},
     event::Field,
     kernel::test_settings,
     output::printable,
@@ -29,8 +29,6 @@ static CALM: LazyLock<Duration> =
 pub const JUST_NOW: Duration = Duration::from_secs(10);
 /// The least time between two changes. It grows with the age of the finding, so that one that lasts a day has about 50.
 const PAUSE: Duration = Duration::from_mins(1);
-/// Pods that an entry names.
-const NAMED: usize = 10;
 /// Pods by which an entry can be found.
 const PODS: usize = 1000;
 /// The subject of a finding that stands for more than are recorded one by one.
@@ -46,7 +44,11 @@ pub struct ActiveFinding {
     pub rule: Field<Rule>,
     /// What it is about.
     pub subject: String,
-    /// For a finding that only the figures of this pod show.
+    /// The id of its cause. Empty if an agent that knew no ids has saved it.
+    cause: String,
+    /// See [`Observed::objects`].
+    objects: Vec<String>,
+    /// For a finding that stands for several of one pod: that pod.
     pub pod: Option<String>,
     destination: Option<String>,
     /// The first failure.
@@ -67,6 +69,11 @@ pub struct ActiveFinding {
     #[serde(skip)]
     read: Option<Moment>,
     uncounted: u64,
+    /// True once other findings have shared its counter. From then on, its events are counted.
+    counts_events: bool,
+    /// Failures until then are in `totals`.
+    #[serde(skip)]
+    counted_until: Option<Moment>,
     /// The first failure that the present rule reports, if it was another rule before.
     #[serde(skip)]
     rule_changed: Option<Moment>,
@@ -95,20 +102,15 @@ struct Recorded {
     /// How bad it was at worst, and what it was called then.
     worst: Severity,
     title: String,
+    /// The known causes that its records have had.
+    causes: Vec<String>,
 }
 
-/// How often something failed.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
-#[serde(default)]
-struct Count {
-    /// `lookup failed`, `lookups failed`.
-    words: (String, String),
-    /// In earlier episodes.
-    before: u64,
-    /// In the present one.
-    now: u64,
-    /// Of these, those before the finding began.
-    earlier: u64,
+impl Recorded {
+    /// True if this is a known cause that no record has had yet.
+    fn is_news(&self, cause: &str) -> bool {
+        !cause.is_empty() && cause != UNKNOWN && !self.causes.iter().any(|known| known == cause)
+    }
 }
 
 impl ActiveFinding {
@@ -132,7 +134,7 @@ impl ActiveFinding {
     pub fn begin_with_last(&mut self, connects: u64) {
         self.started = self.failed;
         for count in &mut self.totals {
-            count.earlier = (count.now + self.uncounted).saturating_sub(connects);
+            count.earlier = (count.before + count.now + self.uncounted).saturating_sub(connects);
         }
     }
 
@@ -153,25 +155,32 @@ impl ActiveFinding {
         Some(&self.recorded.as_ref()?.record)
     }
 
-    /// What was last recorded of it, with the severity and the pods of now.
-    pub fn shown(&self) -> Option<(&Entry, Severity, &[String])> {
+    /// What was last recorded of it, with the severity, the pods and the rules of now.
+    pub fn shown(&self) -> Option<(&Entry, Severity, &[String], &[Rule])> {
         let entry = &self.last_record()?.entry;
         // This agent may not have seen it yet.
         Some(match &self.observed {
-            None => (entry, entry.severity, &*entry.pods),
-            Some(now) => (entry, self.worst.0, &*now.pods),
+            None => (entry, entry.severity, &*entry.pods, &[]),
+            Some(now) => (entry, self.worst.0, &*now.pods, &now.rules),
         })
     }
 
-    /// True if the rule finds the same again.
+    /// True if this is the same fault again.
     pub fn is_same(&self, of: &Observed) -> bool {
-        self.rule == of.rule && self.subject == of.subject && self.pod == of.pod
+        if self.subject == OTHER {
+            false
+        } else if self.cause.is_empty() {
+            self.rule == of.rule && self.subject == of.subject
+        } else {
+            self.cause == of.cause && of.objects.iter().any(|of| self.objects.contains(of))
+        }
     }
 
     /// The same for the comparison with what is found now.
     pub fn as_previous(&self) -> PreviousFinding<'_> {
         PreviousFinding {
             rule: &self.rule,
+            cause: &self.cause,
             subject: &self.subject,
             destination: self.destination.as_deref(),
             pods: &self.pods,
@@ -191,7 +200,7 @@ impl ActiveFinding {
         let Some(read) = self.read else {
             return;
         };
-        let failed = of.connects.iter().filter_map(|at| clock.moment(now, *at));
+        let failed = of.times.iter().filter_map(|at| clock.moment(now, *at));
         let failed: Vec<Moment> = failed.filter(|at| at.is_after(read)).collect();
         self.uncounted = self.uncounted.max(failed.len() as u64);
         self.failed = failed.into_iter().fold(self.failed, Moment::max);
@@ -210,20 +219,15 @@ impl ActiveFinding {
         self.seen = now;
         let last = of.last.and_then(|last| clock.moment(now, last));
         self.failed = last.unwrap_or(now);
-        self.destination = destination(&of.figures).map(str::to_owned);
+        self.destination = of.destination.map(|at| at.to_string());
+        of.cause.clone_into(&mut self.cause);
+        self.objects.clone_from(&of.objects);
         for pod in &of.pods {
             if self.pods.len() < PODS && !self.pods.contains(pod) {
                 self.pods.push(pod.clone());
             }
         }
-        if let Some(total) = of.total {
-            self.count(total);
-        }
-        (self.read, self.uncounted) = (None, 0);
-        if of.rule == Rule::DeadEndpoint {
-            self.read = of.read.and_then(|read| clock.moment(now, read));
-            self.add_uncounted(now, clock, &of);
-        }
+        self.count(now, clock, &of);
         // Alerts wait for a metric that stays, so one better look does not count.
         if of.severity >= self.worst.0 || now.since(self.worst.1) >= *CALM {
             self.worst = (of.severity, now);
@@ -237,10 +241,10 @@ impl ActiveFinding {
         self.rule = of.rule.into();
         self.subject.clone_from(&of.subject);
         if (mem::replace(&mut self.pod, of.pod.clone()) != of.pod || says_more)
-            && let Some(total) = of.total
+            && let Some(total) = of.total.filter(|_| !self.counts_events)
         {
             // The figures of the node include those of the pod, and those of a cause include what failed before it was known.
-            let count = self.count(total);
+            let count = totals::update(&mut self.totals, total);
             let all = (count.before).max(count.now);
             count.before = all - count.now;
         }
@@ -254,22 +258,28 @@ impl ActiveFinding {
         self.see(now, clock, of);
     }
 
-    fn count(&mut self, total: Total) -> &mut Count {
-        let (one, many) = failed(total.trouble);
-        let place = self.totals.iter().position(|count| count.words.1 == many);
-        let place = place.unwrap_or_else(|| {
-            self.totals.push(Count {
-                words: (one.to_owned(), many.to_owned()),
-                ..Count::default()
-            });
-            self.totals.len() - 1
-        });
-        let count = &mut self.totals[place];
-        if total.failed < count.now {
-            count.before += count.now;
+    /// Brings `totals` up to date: by a counter as long as that has only this finding's failures, then by events.
+    fn count(&mut self, now: Moment, clock: &Clock, of: &Observed) {
+        if let Some(total) = of.total.filter(|_| !self.counts_events) {
+            totals::update(&mut self.totals, total);
+            self.counted_until = of.read.and_then(|read| clock.moment(now, read));
+            (self.read, self.uncounted) = (None, 0);
+            if of.rule == Rule::DeadEndpoint {
+                self.read = self.counted_until;
+                self.add_uncounted(now, clock, of);
+            }
+        } else if let Some(kind) = of.kind {
+            (self.read, self.uncounted, self.counts_events) = (None, 0, true);
+            let until = self.counted_until;
+            let times = of.times.iter().filter_map(|at| clock.moment(now, *at));
+            let new: Vec<Moment> = times
+                .filter(|at| until.is_none_or(|until| at.is_after(until)))
+                .collect();
+            let count = totals::of_kind(&mut self.totals, kind);
+            count.before += new.len() as u64;
+            count.is_lower_bound |= of.is_sampled;
+            self.counted_until = new.into_iter().chain(until).max();
         }
-        count.now = total.failed;
-        count
     }
 
     /// True if it has not failed for so long that it counts as ended.
@@ -316,10 +326,12 @@ impl ActiveFinding {
             Change::Ended => self.end(self.recorded.as_ref()?),
         };
         let recorded = self.recorded.get_or_insert_default();
-        let says_more = overlap::says_more(&recorded.record.entry.rule, &self.rule);
+        let is_news = recorded.is_news(&self.cause);
+        recorded.causes.extend(is_news.then(|| self.cause.clone()));
+        let says_more = is_news || overlap::says_more(&recorded.record.entry.rule, &self.rule);
         if recorded.title.is_empty() || record.entry.severity > recorded.worst || says_more {
             recorded.worst = recorded.worst.max(record.entry.severity);
-            recorded.title = title(&self.rule, &self.subject);
+            recorded.title.clone_from(&record.entry.headline);
         }
         recorded.at = now;
         recorded.share = self.observed.as_ref().map_or(0.0, |now| now.share);
@@ -334,6 +346,7 @@ impl ActiveFinding {
             return false;
         };
         if of.severity > recorded.worst
+            || recorded.is_news(of.cause)
             || overlap::says_more(&recorded.record.entry.rule, &self.rule)
         {
             return true;
@@ -350,6 +363,7 @@ impl ActiveFinding {
         let are_others = !pods.contains(&0) && !of.pods.iter().any(is_named);
         of.severity != before.severity
             || self.rule != before.rule
+            || self.cause != before.cause
             || of.severity > Severity::Info
                 && (share >= 0.2
                     || share >= 0.01 && has_doubled(recorded.share, of.share)
@@ -370,6 +384,9 @@ impl ActiveFinding {
                 finding: self.id,
                 rule: self.rule.clone(),
                 subject: self.subject.clone(),
+                cause: of.cause.to_owned(),
+                hop: of.hop.to_owned(),
+                headline: printable(&of.headline).into_owned(),
                 severity: of.severity,
                 pod_count: of.pods.len() as u64,
                 pods,
@@ -394,7 +411,12 @@ impl ActiveFinding {
             let words = &count.words;
             let total = count.before + count.now + self.uncounted;
             let total = total.saturating_sub(count.earlier);
-            parts.push(counted(total, &words.0, &words.1));
+            let at_least = if count.is_lower_bound {
+                "at least "
+            } else {
+                ""
+            };
+            parts.push(format!("{at_least}{}", counted(total, &words.0, &words.1)));
             figures.insert(words.1.replace(' ', "_"), total.into());
         }
         let (pods, more_pods) = named(&self.pods);
@@ -405,6 +427,9 @@ impl ActiveFinding {
                 finding: self.id,
                 rule: self.rule.clone(),
                 subject: self.subject.clone(),
+                cause: recorded.record.entry.cause.clone(),
+                hop: recorded.record.entry.hop.clone(),
+                headline: recorded.record.entry.headline.clone(),
                 severity: recorded.worst,
                 pod_count: self.pods.len() as u64,
                 pods,
@@ -419,7 +444,7 @@ impl ActiveFinding {
 
 /// The pods that an entry names, and the others: sorted, because then they take a quarter of the space when compressed.
 fn named(pods: &[String]) -> (Vec<String>, Vec<String>) {
-    let (named, more) = pods.split_at(pods.len().min(NAMED));
+    let (named, more) = pods.split_at(pods.len().min(NAMED_PODS));
     let mut more = more.to_vec();
     more.sort_unstable();
     (named.to_vec(), more)
@@ -439,10 +464,13 @@ mod tests {
             .map(|name| &**name)
             .collect();
         let expected = [
+            "cause",
+            "counts_events",
             "destination",
             "failed",
             "id",
             "noticed",
+            "objects",
             "pod",
             "pods",
             "rule",

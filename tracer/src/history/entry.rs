@@ -5,6 +5,9 @@ use serde_json::{Map, Value};
 
 use crate::{diagnosis::rule::Rule, event::Field};
 
+/// Most pods that an entry names.
+pub const NAMED_PODS: usize = 10;
+
 /// The answer of `/api/v1/findings`.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
@@ -35,6 +38,15 @@ pub struct Entry {
     pub rule: Field<Rule>,
     /// What the finding is about, such as the destination or the table; empty if the rule alone names it.
     pub subject: String,
+    /// The id of the cause. This and the next two are empty in entries of agents that knew no ids.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub cause: String,
+    /// Where the path is broken.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub hop: String,
+    /// The cause in at most 12 words. The sentence begins with it.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub headline: String,
     /// How bad it is.
     pub severity: Severity,
     /// Pods that are affected, `NS/NAME`, at most ten.

@@ -20,7 +20,7 @@ use super::{
     store::SavedHistory,
     tracker::Tracker,
 };
-use crate::export::findings::OpenFinding;
+use crate::{diagnosis::explanation::UNKNOWN, export::findings::OpenFinding};
 
 /// Gaps that are kept.
 const GAPS: usize = 1000;
@@ -114,11 +114,16 @@ impl History {
     /// The findings that last, for the metrics.
     pub fn shown(&self) -> Vec<OpenFinding> {
         let state = self.state();
-        let shown = state.tracker.shown().map(|(entry, severity, pods)| {
+        let shown = state.tracker.shown().map(|(entry, severity, pods, rules)| {
             let only = if let [only] = pods { only.as_str() } else { "" };
             let (namespace, pod) = only.split_once('/').unwrap_or_default();
+            let or_unknown = |text: &str| if text.is_empty() { UNKNOWN } else { text }.to_owned();
             OpenFinding {
                 rule: entry.rule.to_string(),
+                other_rules: rules.iter().map(ToString::to_string).collect(),
+                cause: or_unknown(&entry.cause),
+                hop: or_unknown(&entry.hop),
+                headline: entry.headline.clone(),
                 namespace: namespace.to_owned(),
                 pod: pod.to_owned(),
                 severity: severity.name(),
@@ -270,13 +275,23 @@ pub fn of_pod(records: Vec<Record>, pod: &str, affecting: &[u64]) -> Vec<Record>
             first.entry(*finding).or_insert(*place);
         }
     }
-    let is_about = |place: usize, entry: &Entry| {
-        let first = first.get(&entry.finding);
-        first.is_some_and(|first| place >= *first || entry.pod_count == 0)
+    let about_pod = |(place, mut record): (usize, Record)| {
+        let first = *first.get(&record.entry.finding)?;
+        if record.entry.pod_count == 0 || place >= first && record.names(pod) {
+            return Some(record);
+        }
+        // The cause is the pod's too, but the failures in the sentence are those of others.
+        let entry = &mut record.entry;
+        if !entry.headline.is_empty() {
+            entry.sentence.clone_from(&entry.headline);
+        }
+        (place == first).then_some(record)
     };
-    let records = records.into_iter().enumerate();
-    let records = records.filter(|(place, record)| is_about(*place, &record.entry));
-    records.map(|(_, record)| record).collect()
+    records
+        .into_iter()
+        .enumerate()
+        .filter_map(about_pod)
+        .collect()
 }
 
 /// The records that are young enough, and the last earlier one of each finding that lasted until then.

@@ -16,6 +16,8 @@ pub fn finding(entry: &Entry) {
                 change,
                 time = entry.time,
                 rule = %entry.rule,
+                cause = entry.cause,
+                hop = entry.hop,
                 subject = entry.subject,
                 severity = entry.severity.name(),
                 pods = entry.pods.join(","),

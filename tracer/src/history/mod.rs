@@ -22,7 +22,7 @@ mod saved;
 mod store;
 #[cfg(test)]
 mod tests;
-mod titles;
+mod totals;
 mod tracker;
 mod watcher;
 

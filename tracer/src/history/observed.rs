@@ -1,20 +1,30 @@
 //! A finding as it is at one moment.
 
-use std::time::SystemTime;
+use std::{net::SocketAddr, time::SystemTime};
 
 use serde_json::{Map, Value};
 
 use super::entry::Severity;
-use crate::diagnosis::{rule::Rule, signal::Trouble};
+use crate::{diagnosis::rule::Rule, event::FailureKind};
 
 /// A finding as it is now.
 #[derive(Clone, Debug)]
 pub struct Observed {
     /// The rule.
     pub rule: Rule,
+    /// The rules of all its symptoms.
+    pub rules: Vec<Rule>,
+    /// The id of its cause.
+    pub cause: &'static str,
+    /// Where the path is broken.
+    pub hop: &'static str,
+    /// What is at fault. A finding with the same cause that shares one of these is the same finding.
+    pub objects: Vec<String>,
     /// What it is about.
     pub subject: String,
-    /// The pod, for a finding that only its own figures show.
+    /// The address that all its calls went to, if it is one.
+    pub destination: Option<SocketAddr>,
+    /// For a finding that stands for several of one pod: that pod.
     pub pod: Option<String>,
     /// How bad it is.
     pub severity: Severity,
@@ -22,8 +32,12 @@ pub struct Observed {
     pub share: f64,
     /// All pods that are affected.
     pub pods: Vec<String>,
+    /// The cause in a few words.
+    pub headline: String,
     /// The sentence, without the time at which it began.
     pub sentence: String,
+    /// If several pods are affected: the first of them, each with a sentence about its own failures.
+    pub own_sentences: Vec<(String, String)>,
     /// The next command.
     pub next: String,
     /// What the sentence rests on.
@@ -32,19 +46,23 @@ pub struct Observed {
     pub first: Option<SystemTime>,
     /// The last failure, if it is known.
     pub last: Option<SystemTime>,
-    /// What has failed since the first one, if the agent counts it.
+    /// What mainly fails, if the agent counts it.
+    pub kind: Option<FailureKind>,
+    /// How often that has failed since the first time, if a counter has these failures and no others.
     pub total: Option<Total>,
-    /// When the counters of `total` were read.
+    /// When the counters were read.
     pub read: Option<SystemTime>,
-    /// The last failed connects towards one destination, if it is about one.
-    pub connects: Vec<SystemTime>,
+    /// When it failed in the window, according to the events.
+    pub times: Vec<SystemTime>,
+    /// True if some of those events are missing.
+    pub is_sampled: bool,
 }
 
-/// An episode's figures.
+/// A counter of failures.
 #[derive(Clone, Copy, Debug)]
 pub struct Total {
     /// What fails.
-    pub trouble: Trouble,
+    pub kind: FailureKind,
     /// How often.
     pub failed: u64,
 }

@@ -1,44 +1,40 @@
-//! What is wrong now: the rules of `tracer why`, for the node and for pods that the node's findings leave out.
+//! What is wrong now, as the history follows it: the faults of the node, each weighed by its effect on the pods that it hits.
 
 use std::{
-    collections::{BTreeMap, HashSet},
+    collections::BTreeSet,
     time::{Duration, SystemTime},
 };
 
-use tracer_common::tcp::Outcome;
-
 use super::{
-    entry::Severity,
+    entry::{NAMED_PODS, Severity},
     observed::{Observed, Total},
-    overlap,
 };
 use crate::{
     diagnosis::{
-        evidence::{Facts, Failure, Recent},
-        failure::Cause,
-        finding::{Finding, Weight},
+        evidence::{Evidence, Failure},
+        fault::{Fault, Scale, Weight, faults},
+        finding::hop_name,
+        render,
         rule::Rule,
-        rules,
-        signal::Trouble,
-        words::{name, parse_time},
+        thresholds::ratio,
+        verdict::{MOST_FINDINGS, explain},
+        view::Views,
+        words::parse_time,
     },
-    export::snapshot::{Episode, Pod, Snapshot},
+    event::FailureKind,
+    export::snapshot::Snapshot,
 };
 
-/// Findings of one rule.
-const MOST: usize = 200;
-/// Pods judged at once: with thousands of failures, each takes a millisecond.
-const PODS: usize = 8;
-/// Failures among which the last connects towards a destination are looked for.
-const LAST: usize = 1000;
+/// Most objects by which a fault is recognised at the next look.
+const OBJECTS: usize = 20;
+/// The events of a dead endpoint's last failures arrive within so many seconds after its counter was read.
+const STRAGGLERS: f64 = 15.0;
 
-/// Judges the node, and in turn the pods.
+/// Judges the node again and again.
 #[derive(Debug, Default)]
 pub struct Observer {
-    /// What was found last for pods with failures that no finding of the node names.
-    pods: BTreeMap<String, Vec<Observed>>,
-    /// The pod that was judged last.
-    last: String,
+    /// The dead endpoints of the last looks.
+    dead: Vec<Observed>,
 }
 
 impl Observer {
@@ -48,194 +44,145 @@ impl Observer {
         snapshot: &Snapshot,
         failures: impl IntoIterator<Item = &'a Failure>,
     ) -> Vec<Observed> {
-        let failures: Vec<&Failure> = failures.into_iter().collect();
-        let recent = &Recent::of(snapshot, failures.iter().copied());
-        let facts = Facts {
-            snapshot,
-            recent,
-            pod: None,
-            most: MOST,
-            part: None,
-        };
-        let mut observed = found(&facts, &failures);
-        let is_serious = |of: &&Observed| of.severity > Severity::Info;
-        let named: HashSet<&String> = observed
-            .iter()
-            .filter(is_serious)
-            .flat_map(|of| &of.pods)
-            .collect();
-        let all: HashSet<(Rule, String)> = (observed.iter().filter(is_serious))
-            .map(|of| (of.rule, of.subject.clone()))
-            .collect();
-        for own in self.pods.values_mut() {
-            own.retain(|of| !all.contains(&(of.rule, of.subject.clone())));
-        }
-        // What a pod had of its own goes on when the node's findings name the pod for something else.
-        let has_own = |name: &String| self.pods.get(name).is_some_and(|own| !own.is_empty());
-        let left_out: BTreeMap<String, &Pod> = (snapshot.pods.iter())
-            .filter(|pod| fails(pod))
-            .map(|pod| (name(pod), pod))
-            .filter(|(name, _)| !named.contains(name) || has_own(name))
-            .collect();
-        self.pods.retain(|name, _| left_out.contains_key(name));
-        // Goes on behind the pod that was the last one.
-        let rest = left_out.range::<String, _>((
-            std::ops::Bound::Excluded(&self.last),
-            std::ops::Bound::Unbounded,
-        ));
-        let turn: Vec<_> = rest
-            .chain(&left_out)
-            .take(PODS.min(left_out.len()))
-            .collect();
-        for (name, pod) in &turn {
-            let facts = Facts {
-                pod: Some(pod),
-                ..facts
-            };
-            let mut own = found(&facts, &failures);
-            // What its clients see of it is a finding of theirs.
-            own.retain(|of| {
-                is_serious(&of)
-                    && of.rule != Rule::ClientsFail
-                    && !(of.rule == Rule::PacketsDropped
-                        && of.figures.get("server_pod").is_some_and(|pod| pod == *name))
-                    && !all.contains(&(of.rule, of.subject.clone()))
-            });
-            for of in &mut own {
-                of.pod = Some((*name).clone());
-            }
-            self.pods.insert((*name).clone(), own);
-        }
-        if let Some((name, _)) = turn.last() {
-            self.last.clone_from(name);
-        }
-        let own = self.pods.values().flatten();
-        // The node's finding is the same, but too small to matter there.
-        observed.retain(|of| {
-            of.severity > Severity::Info
-                || !self
-                    .pods
-                    .values()
-                    .flatten()
-                    .any(|own| (own.rule, &own.subject) == (of.rule, &of.subject))
-        });
-        observed.extend(own.cloned());
+        let evidence = &Evidence::of(snapshot, Vec::from_iter(failures));
+        let views = explain(evidence);
+        let faults = faults(evidence, views.node(), Scale::EachPod);
+        let faults = faults.iter().filter(|of| of.weight != Weight::Harmless);
+        let observed = faults
+            .take(MOST_FINDINGS)
+            .map(|of| observed(evidence, &views, of));
+        let mut observed: Vec<Observed> = observed.collect();
+        self.add_revived(evidence, &mut observed);
         observed
     }
-}
 
-/// True if something failed in the window for this pod.
-fn fails(pod: &Pod) -> bool {
-    pod.figures.episodes.iter().any(|e| e.recent_failed > 0)
-}
-
-/// What the rules find, each thing once, without what is over.
-fn found(facts: &Facts, failures: &[&Failure]) -> Vec<Observed> {
-    let mut found = rules::findings(facts);
-    found.retain(|finding| finding.weight != Weight::Past);
-    overlap::remove_repeated(&mut found);
-    let mut all: Vec<Observed> = Vec::new();
-    for finding in found {
-        let is_same =
-            |of: &&mut Observed| (of.rule, &of.subject) == (finding.rule, &finding.subject);
-        match all.iter_mut().find(is_same) {
-            Some(worse) => {
-                let known: HashSet<&String> = worse.pods.iter().collect();
-                let more = finding.pods.into_iter();
-                let more: Vec<String> = more.filter(|pod| !known.contains(pod)).collect();
-                worse.pods.extend(more);
+    /// The count of a dead endpoint is gone as soon as it answers, and its last refusals then look like those of a restart.
+    /// So it is reported once more if connects have failed since its count was last read.
+    fn add_revived(&mut self, evidence: &Evidence, observed: &mut Vec<Observed>) {
+        let mut gone = std::mem::take(&mut self.dead);
+        gone.retain(|dead| {
+            let is_recent = dead
+                .read
+                .is_some_and(|at| evidence.counters.age(at) <= STRAGGLERS);
+            is_recent && !observed.iter().any(|of| of.destination == dead.destination)
+        });
+        let now = observed
+            .iter()
+            .filter(|of| of.rule == Rule::DeadEndpoint && of.destination.is_some());
+        self.dead.extend(now.cloned());
+        for mut dead in gone {
+            let failed = evidence.events.iter().filter(|of| of.is_failed_connect());
+            let failed = failed.filter(|of| of.destination == dead.destination);
+            let times: Vec<SystemTime> = failed.map(|of| of.time).collect();
+            if times.last() > dead.times.iter().max() {
+                dead.last = times.last().copied();
+                dead.times = times;
+                observed.push(dead.clone());
             }
-            None => all.push(observed(facts, finding, failures)),
+            self.dead.push(dead);
         }
     }
-    all
 }
 
-fn observed(facts: &Facts, finding: Finding, failures: &[&Failure]) -> Observed {
-    let episode = finding
-        .trouble
-        .and_then(|trouble| Some((trouble, facts.episode(trouble)?)));
-    let last = match episode {
-        Some((_, episode)) => Some(&episode.last),
-        None => last(&finding, failures),
-    };
-    let total = match episode {
-        Some((trouble, Episode { failed, .. })) => Some(Total {
-            trouble,
-            failed: *failed,
-        }),
-        None => attempts(facts, &finding).map(|failed| Total {
-            trouble: Trouble::Connect(Outcome::Timeout),
-            failed,
-        }),
-    };
-    let connects = connects(&finding, failures);
+fn observed(evidence: &Evidence, views: &Views, fault: &Fault) -> Observed {
+    // An entry describes its own time, so it is in the present tense.
+    let finding = render::finding(evidence, fault, None, false);
+    let objects: BTreeSet<_> = fault.seen.iter().flat_map(|of| &of.cause.objects).collect();
+    let scope = fault.cause().scope;
+    let mut objects: Vec<String> = (objects.iter().take(OBJECTS))
+        .map(|of| format!("{scope} {of}"))
+        .collect();
+    if objects.is_empty() {
+        objects.push(scope.to_owned());
+    }
+    let is_refusal = |kind: &FailureKind| matches!(kind, FailureKind::TableFull(_));
+    let refusals = fault
+        .symptoms()
+        .filter_map(|of| of.counted())
+        .find(is_refusal);
+    let kind = refusals.or(fault.main().counted());
+    let is_connect = |kind| matches!(kind, Some(FailureKind::Connect(_)));
+    let counted = fault
+        .symptoms()
+        .filter(|of| of.counted() == kind || is_connect(kind) && is_connect(of.counted()));
+    let of_pod = |pod: &String| Some((pod.clone(), render::statement_for(evidence, fault, pod)?));
+    let others = finding
+        .pods
+        .iter()
+        .take(NAMED_PODS)
+        .filter(|_| finding.pods.len() > 1);
     Observed {
         rule: finding.rule,
+        rules: finding.rules,
+        cause: finding.cause,
+        hop: hop_name(finding.hop),
+        objects,
+        subject: finding.subject,
+        destination: finding.destination,
+        pod: None,
         severity: match finding.weight {
-            Weight::Past | Weight::Few => Severity::Info,
+            Weight::Harmless | Weight::Few => Severity::Info,
             Weight::Elsewhere | Weight::Warning => Severity::Warning,
             Weight::Node => Severity::Critical,
         },
-        share: finding.share,
-        sentence: finding.sentence.without_time(),
-        first: finding.since.as_deref().and_then(parse_time),
-        last: last.and_then(|last| parse_time(last)),
-        read: read(facts.snapshot),
-        connects,
-        subject: finding.subject,
-        pod: None,
+        share: fault.share.max(fill(evidence, fault)),
+        own_sentences: others
+            .filter(|pod| !pod.starts_with('('))
+            .filter_map(of_pod)
+            .collect(),
         pods: finding.pods,
+        headline: finding.headline,
+        sentence: finding.statement,
         next: finding.next,
         figures: finding.figures,
-        total,
+        first: finding.since,
+        last: finding.last,
+        kind,
+        total: kind.and_then(|kind| total(evidence, views, fault, kind)),
+        read: read(evidence.counters.snapshot),
+        is_sampled: counted.clone().any(|of| of.is_sampled),
+        times: counted
+            .flat_map(|of| &of.events)
+            .map(|of| of.time)
+            .collect(),
     }
 }
 
-/// Failed attempts at a dead endpoint: of the pod that was asked for, or of all. Those of the pods that call it now would fall
-/// when one of them stops.
-fn attempts(facts: &Facts, finding: &Finding) -> Option<u64> {
-    let dead = match facts.pod {
-        Some(pod) => &pod.figures.dead_endpoints,
-        None => &facts.snapshot.dead_endpoints,
-    };
-    let mut dead = dead.iter();
-    let dead = dead.find(|dead| dead.destination == finding.subject)?;
-    (finding.rule == Rule::DeadEndpoint).then_some(dead.attempts)
+/// How full the table of a warning is, 0 to 1. The history records when that changes.
+fn fill(evidence: &Evidence, fault: &Fault) -> f64 {
+    let tables = evidence.counters.snapshot.tables.iter();
+    let mut own = tables.filter(|table| {
+        let mut objects = fault.cause().objects.iter();
+        fault.rule() == Rule::TableFills
+            && objects.any(|of| of.to_string() == table.family.to_string())
+    });
+    own.next().map_or(0.0, |table| {
+        ratio(table.entries.unwrap_or_default(), table.limits[2])
+    })
 }
 
-/// The time of the last failure that a finding is about, as far as events show it.
-fn last<'a>(finding: &Finding, failures: &[&'a Failure]) -> Option<&'a String> {
-    let address = overlap::destination(&finding.figures);
-    let pods: HashSet<&String> = finding.pods.iter().collect();
-    let is_it = |failure: &&&Failure| match address {
-        Some(address) => failure
-            .asked()
-            .chain(failure.source.as_deref())
-            .any(|of| of == address),
-        None => pods.contains(&failure.whose()),
-    };
-    let last = failures.iter().rev().find(is_it);
-    last.map(|failure| &failure.time)
+/// The failures since the fault began, if a counter has them and no others.
+fn total(evidence: &Evidence, views: &Views, fault: &Fault, kind: FailureKind) -> Option<Total> {
+    let counters = &evidence.counters;
+    let dead: BTreeSet<_> = fault
+        .symptoms()
+        .filter_map(|of| Some(&of.dead?.destination))
+        .collect();
+    // The attempts of all clients: those of the pods that call it now would fall when one of them stops.
+    if let (Rule::DeadEndpoint, Some(dead), 1) = (fault.rule(), dead.first(), dead.len()) {
+        let failed = counters.dead(dead.parse().ok()?)?.attempts;
+        return Some(Total { kind, failed });
+    }
+    let own = fault
+        .symptoms()
+        .filter(|of| of.counted() == Some(kind))
+        .count();
+    let failed = counters.episode(None, kind)?.failed;
+    (own == views.count(kind)).then_some(Total { kind, failed })
 }
 
 /// When the snapshot's counters were read.
 fn read(snapshot: &Snapshot) -> Option<SystemTime> {
     let age = Duration::try_from_secs_f64(snapshot.read_age_seconds).ok()?;
     parse_time(&snapshot.time)?.checked_sub(age)
-}
-
-/// When the last connects towards the destination of this finding failed.
-fn connects(finding: &Finding, failures: &[&Failure]) -> Vec<SystemTime> {
-    let Some(address) = overlap::destination(&finding.figures) else {
-        return Vec::new();
-    };
-    let last = failures.iter().rev().take(LAST);
-    last.filter(|failure| {
-        matches!(failure.cause, Cause::Connection(_))
-            && !failure.is_slow()
-            && failure.asked().any(|of| of == address)
-    })
-    .filter_map(|failure| parse_time(&failure.time))
-    .collect()
 }

@@ -23,9 +23,8 @@ use super::{
     tracker::Tracker,
 };
 use crate::{
-    diagnosis::{evidence::Failure, rule::Rule, signal::Trouble, words::parse_time},
-    event::{Family, Signal},
-    export::snapshot::Snapshot,
+    diagnosis::{finding::Weight, judge, recordings, rule::Rule, words::parse_time},
+    event::{FailureKind, Family, Signal},
 };
 
 mod persistence;
@@ -109,6 +108,15 @@ fn pods(count: usize) -> Vec<String> {
 fn observed(rule: Rule) -> Observed {
     Observed {
         rule,
+        rules: Vec::new(),
+        cause: "",
+        hop: "",
+        objects: Vec::new(),
+        destination: None,
+        headline: String::new(),
+        own_sentences: Vec::new(),
+        kind: None,
+        is_sampled: false,
         subject: String::new(),
         pod: None,
         severity: Severity::default(),
@@ -121,7 +129,7 @@ fn observed(rule: Rule) -> Observed {
         last: None,
         total: None,
         read: None,
-        connects: Vec::new(),
+        times: Vec::new(),
     }
 }
 
@@ -143,10 +151,12 @@ fn full(node: &Node, since: u64, refused: u64) -> Observed {
         share: 0.05,
         pods: pods(37),
         sentence: "4.8 % fail".into(),
+        headline: "IPv4 neighbour table full".into(),
+        kind: Some(FailureKind::TableFull(Family::Ipv4)),
         first: Some(day(since)),
         last: Some(node.now()),
         total: Some(Total {
-            trouble: Trouble::TableFull(Family::Ipv4),
+            kind: FailureKind::TableFull(Family::Ipv4),
             failed: refused,
         }),
         ..observed(Rule::TableFull)
@@ -161,9 +171,8 @@ fn calls(destination: &str, pod: &str, node: &Node) -> Observed {
         sentence: format!("{pod} calls {destination}"),
         first: Some(node.now()),
         last: Some(node.now()),
-        figures: [("destination".to_owned(), destination.into())]
-            .into_iter()
-            .collect(),
+        destination: destination.parse().ok(),
+        headline: format!("calls to {destination} failing"),
         ..observed(Rule::DeadEndpoint)
     }
 }
@@ -208,7 +217,7 @@ fn a_finding_names_the_pods_that_it_affects_now() {
     let mut node = Node::new();
     let shown = |node: &Node| -> Vec<String> {
         let shown = node.tracker.shown();
-        shown.flat_map(|(_, _, pods)| pods.to_vec()).collect()
+        shown.flat_map(|(_, _, pods, _)| pods.to_vec()).collect()
     };
     node.looks(600, |node| vec![calls("10.0.0.9:80", "shop/a", node)]);
     assert_eq!(shown(&node), ["shop/a"]);
@@ -232,10 +241,9 @@ fn a_dead_endpoint_has_the_first_failure_and_all_of_them() {
         sentence: format!("{failures} connects of {pod} get no answer"),
         first: Some(day(0)),
         last: Some(day(last)),
-        figures: [("destination".to_owned(), address.into())]
-            .into_iter()
-            .collect(),
-        connects: (0..=last).map(day).collect(),
+        destination: address.parse().ok(),
+        headline: format!("calls to {address} failing"),
+        times: (0..=last).map(day).collect(),
         ..observed(Rule::ConnectsFail)
     };
     node.looks(8, |node| vec![general(node.second, node.second + 1)]);
@@ -244,11 +252,11 @@ fn a_dead_endpoint_has_the_first_failure_and_all_of_them() {
         vec![Observed {
             first: Some(day(0)),
             total: Some(Total {
-                trouble: Trouble::Connect(Outcome::Timeout),
+                kind: FailureKind::Connect(Outcome::Timeout),
                 failed: node.second,
             }),
             read: Some(day(node.second - 1)),
-            connects: (0..=node.second).map(day).collect(),
+            times: (0..=node.second).map(day).collect(),
             ..calls(address, pod, node)
         }]
     });
@@ -289,7 +297,7 @@ fn attempts(node: &Node, before: u64) -> Observed {
     Observed {
         first: Some(day(0)),
         total: Some(Total {
-            trouble: Trouble::Connect(Outcome::Timeout),
+            kind: FailureKind::Connect(Outcome::Timeout),
             failed: before + node.second,
         }),
         read: Some(node.now()),
@@ -304,7 +312,7 @@ fn an_address_that_was_dead_for_hours_is_called_now() {
     node.second = 7200;
     node.looks(60, |node| {
         vec![Observed {
-            connects: vec![node.now()],
+            times: vec![node.now()],
             ..attempts(node, 500)
         }]
     });
@@ -414,77 +422,129 @@ fn a_finding_that_changes_all_day_does_not_fill_the_history() {
     );
 }
 
-macro_rules! recorded {
-    ($($name:literal)*) => {
-        [$((
-            $name,
-            include_str!(concat!("../diagnosis/rules/recorded/", $name, ".json")),
-            include_str!(concat!("../diagnosis/rules/recorded/", $name, ".ndjson")),
-        )),*]
-    };
-}
-
-/// One line for each finding of the recorded incidents.
+/// The history follows the same faults that `tracer why` shows.
 #[test]
-fn each_recorded_incident_has_few_findings() {
-    let recorded = recorded!(
-        "accept-queue" "bound-port" "client-elsewhere" "conntrack-full" "dns-over-tcp" "fine" "half-gone"
-        "hanging-server" "impatient-client" "large-packets" "masquerade" "netfilter" "no-local-port" "node-down"
-        "overflow" "resets" "resolver-limit" "rp-filter" "server" "small-tail" "stale-conntrack"
-        "untranslated-answers"
-    );
-    let mut text = String::new();
-    for (name, snapshot, events) in recorded {
-        let snapshot: Snapshot = serde_json::from_str(snapshot).unwrap();
-        let failures: Vec<Failure> = events.lines().filter_map(Failure::parse).collect();
-        writeln!(text, "{name}").unwrap();
-        for of in Observer::default().observe(&snapshot, &failures) {
-            let pod = of
-                .pod
-                .map_or_else(String::new, |pod| format!(" of {pod} alone"));
-            writeln!(
-                text,
-                "  {:?} {} {}{pod} ({}): {}",
-                of.severity,
-                of.rule,
-                of.subject,
-                of.pods.len(),
-                of.sentence
-            )
-            .unwrap();
+fn each_recorded_incident_has_the_causes_of_its_verdict() {
+    for name in recordings::names() {
+        let (snapshot, failures) = recordings::load(&name);
+        let observed = Observer::default().observe(&snapshot, &failures);
+        for finding in judge(&snapshot, &failures, None).findings {
+            let is_same = |of: &Observed| (of.cause, &of.pods) == (finding.cause, &finding.pods);
+            let is_followed = finding.weight == Weight::Harmless || observed.iter().any(is_same);
+            assert!(is_followed, "{name}: {finding:?}");
         }
     }
-    insta::assert_snapshot!(text);
 }
 
 #[test]
-fn what_a_pod_has_of_its_own_goes_on_when_the_node_has_another_finding_on_it() {
-    let text = include_str!("../diagnosis/rules/recorded/dns-over-tcp.json");
-    let events = include_str!("../diagnosis/rules/recorded/dns-over-tcp.ndjson");
-    let events: Vec<Failure> = events.lines().filter_map(Failure::parse).collect();
-    let mut both: Snapshot = serde_json::from_str(text).unwrap();
-    // Two of four lookups are many for the pod, and few for the node.
-    for episode in &mut both.total.episodes {
+fn what_is_little_for_the_node_is_a_warning_if_it_is_much_for_one_pod() {
+    let (mut snapshot, events) = recordings::load("dns-over-tcp");
+    // Two of the pod's four lookups fail.
+    for episode in &mut snapshot.total.episodes {
         if episode.signal == Signal::Dns {
             episode.recent_attempts = 4000;
         }
     }
-    let mut lookups = both.clone();
-    let pods = lookups.pods.iter_mut().map(|pod| &mut pod.figures);
-    for figures in pods.chain([&mut lookups.total]) {
-        figures
-            .episodes
-            .retain(|episode| episode.signal == Signal::Dns);
+    let findings = judge(&snapshot, &events, None).findings;
+    let of_node = findings.iter().find(|of| of.cause == "port-closed");
+    assert_eq!(of_node.unwrap().weight, Weight::Few);
+    let observed = Observer::default().observe(&snapshot, &events);
+    let followed = observed.iter().find(|of| of.cause == "port-closed");
+    assert_eq!(followed.unwrap().severity, Severity::Warning);
+}
+
+/// Refused connects of a pod with this cause, one each second since `first`.
+fn refusals(node: &Node, pod: &str, cause: &'static str, object: &str, first: u64) -> Observed {
+    Observed {
+        cause,
+        objects: vec![object.into()],
+        subject: "refused".into(),
+        severity: Severity::Warning,
+        pods: vec![pod.into()],
+        headline: format!("{cause} of {object}"),
+        sentence: format!("{pod} is refused by {object}"),
+        first: Some(day(first)),
+        last: Some(node.now()),
+        kind: Some(FailureKind::Connect(Outcome::Refused)),
+        read: Some(node.now()),
+        times: (first..=node.second).map(day).collect(),
+        ..observed(Rule::ConnectsFail)
     }
-    let mut observer = Observer::default();
-    let mut own = |snapshot: &Snapshot, events: &[Failure]| {
-        let found = observer.observe(snapshot, events).into_iter();
-        let own = found.filter(|of| of.pod.is_some());
-        own.map(|of| of.rule.name()).collect::<Vec<_>>()
-    };
-    assert_eq!(own(&lookups, &[]), ["dns-killed-elsewhere"]);
-    // Now its connects fail as well, which the node's findings show.
-    assert_eq!(own(&both, &events), ["dns-killed-elsewhere"]);
+}
+
+#[test]
+fn two_faults_with_the_same_symptom_have_their_own_entries_and_counts() {
+    let mut node = Node::new();
+    node.looks(20, |node| {
+        let total = Total {
+            kind: FailureKind::Connect(Outcome::Refused),
+            failed: node.second + 1,
+        };
+        vec![Observed {
+            total: Some(total),
+            ..refusals(node, "shop/a", "port-closed", "db", 0)
+        }]
+    });
+    node.looks(20, |node| {
+        vec![
+            refusals(node, "shop/b", "port-closed", "api", 20),
+            refusals(node, "shop/a", "port-closed", "db", 0),
+        ]
+    });
+    node.looks(310, |_| Vec::new());
+    insta::assert_snapshot!(node.story(), @"
+    13:00:00 1 Started Warning connects-fail 1: shop/a is refused by db
+    13:00:20 2 Started Warning connects-fail 1: shop/b is refused by api
+    13:00:39 1 Ended Warning connects-fail 1: resolved: port-closed of db; 40 TCP connects failed
+    13:00:39 2 Ended Warning connects-fail 1: resolved: port-closed of api; 20 TCP connects failed
+    ");
+}
+
+#[test]
+fn a_cause_that_is_found_later_continues_the_finding() {
+    let mut node = Node::new();
+    node.looks(8, |node| {
+        vec![refusals(node, "shop/a", "unknown", "10.0.0.9", 0)]
+    });
+    node.looks(8, |node| {
+        vec![refusals(node, "shop/a", "port-closed", "db", 0)]
+    });
+    let entries = node
+        .records
+        .iter()
+        .map(|of| (of.entry.finding, &*of.entry.cause));
+    assert_eq!(
+        entries.collect::<Vec<_>>(),
+        [(1, "unknown"), (1, "port-closed")]
+    );
+}
+
+#[test]
+fn the_event_of_each_pod_has_its_own_failures() {
+    let (snapshot, events) = recordings::load("overflow");
+    let mut observed = Observer::default().observe(&snapshot, &events);
+    let mut node = Node::new();
+    let pods = ["shop/a", "shop/b"].map(str::to_owned);
+    let own = pods
+        .clone()
+        .map(|pod| (pod.clone(), format!("{pod} fails")));
+    node.looks(40, |node| {
+        vec![Observed {
+            pods: pods.to_vec(),
+            own_sentences: own.to_vec(),
+            first: Some(day(0)),
+            last: Some(node.now()),
+            ..observed[0].clone()
+        }]
+    });
+    let now = node
+        .clock
+        .read(Duration::from_secs(DAY + node.second), node.now());
+    let lasting = node.tracker.lasting(now, Duration::from_secs(30));
+    let lasting = lasting.map(|of| (of.entry.pods.concat(), of.entry.sentence));
+    assert_eq!(lasting.collect::<Vec<_>>(), own);
+    // Network namespaces get no events.
+    assert_eq!(observed.remove(0).own_sentences, []);
 }
 
 #[test]
@@ -513,7 +573,8 @@ fn a_pod_has_no_causes_from_before_it_was_affected() {
         let place = |one: &Record| records.iter().rposition(|record| record == one).unwrap();
         about.iter().map(place).collect()
     };
-    assert_eq!(places("shop/b", &[]), [0, 2, 4, 5]);
+    // The entry that names only shop/a is about the failures of that pod.
+    assert_eq!(places("shop/b", &[]), [0, 2, 5]);
     // Affected between two entries: the last one before has the cause.
     assert_eq!(places("shop/c", &[3]), [0, 4, 5, 6]);
     assert!(places("shop/d", &[]).is_empty());

@@ -9,7 +9,6 @@ use super::{
     observed::Observed,
     overlap,
     record::Record,
-    titles::title,
 };
 use crate::diagnosis::rule::Rule;
 
@@ -72,18 +71,32 @@ impl Tracker {
         self.open.iter().filter_map(ActiveFinding::last_record)
     }
 
-    /// What was last recorded of each finding that lasts, with the severity and the pods of now.
-    pub fn shown(&self) -> impl Iterator<Item = (&Entry, Severity, &[String])> {
+    /// What was last recorded of each finding that lasts, with the severity, the pods and the rules of now.
+    pub fn shown(&self) -> impl Iterator<Item = (&Entry, Severity, &[String], &[Rule])> {
         self.open.iter().filter_map(ActiveFinding::shown)
     }
 
-    /// What is wrong now with those that still fail, so long after their first failure.
+    /// What is wrong now with those that still fail, so long after their first failure. Each pod that is named gets
+    /// a record of its own, so that it is not shown the failures of others.
     pub fn lasting(&self, now: Moment, long: Duration) -> impl Iterator<Item = Record> {
         let open = self.open.iter().filter(move |open| {
             let lasts = open.failed.since(open.started) >= long;
             open.last_record().is_some() && lasts && now.since(open.failed) < long
         });
-        open.filter_map(move |open| open.record(now, Change::Changed))
+        let records = open.filter_map(move |open| {
+            Some((open.record(now, Change::Changed)?, open.observed.as_ref()?))
+        });
+        records.flat_map(|(record, observed)| {
+            if observed.own_sentences.is_empty() {
+                return vec![record];
+            }
+            let own = |(pod, sentence): &(String, String)| {
+                let mut own = record.clone();
+                (own.entry.pods, own.entry.sentence) = (vec![pod.clone()], sentence.clone());
+                own
+            };
+            observed.own_sentences.iter().map(own).collect()
+        })
     }
 
     /// The findings that last and affect this pod.
@@ -102,8 +115,14 @@ impl Tracker {
     pub fn update(&mut self, now: Moment, clock: &Clock, observed: Vec<Observed>) -> Vec<Record> {
         let mut new = Vec::new();
         for of in observed {
-            match self.open.iter_mut().find(|open| open.is_same(&of)) {
-                Some(open) => open.see(now, clock, of),
+            let mut open = self.open.iter_mut();
+            match open.find(|open| open.seen != now && open.is_same(&of)) {
+                Some(open) if open.has_explained(now, clock, &of) => new.push(of),
+                Some(open) if open.rule == of.rule => {
+                    open.subject.clone_from(&of.subject);
+                    open.see(now, clock, of);
+                }
+                Some(open) => open.change_rule(now, clock, of),
                 None => new.push(of),
             }
         }
@@ -131,9 +150,9 @@ impl Tracker {
             // What is really over has not failed for the whole window.
             if open.has_just_gone(now) && now.since(open.failed) <= JUST_NOW {
                 let absorbs = |now: &Observed| overlap::absorbs(now, &open.as_previous());
-                let mut seen = seen.iter();
-                let other = seen.find(|other| other.observed.as_ref().is_some_and(absorbs));
-                open.merged_into = other.map(|other| title(&other.rule, &other.subject));
+                let mut seen = seen.iter().filter_map(|other| other.observed.as_ref());
+                let other = seen.find(|other| absorbs(other));
+                open.merged_into = other.map(|other| other.headline.clone());
             }
         }
     }
@@ -174,7 +193,7 @@ impl Tracker {
             if other.seen != now {
                 OTHER.clone_into(&mut of.subject);
                 // At each look, it may be that of another one.
-                of.total = None;
+                (of.total, of.kind) = (None, None);
                 other.see(now, clock, of);
             }
             return;
@@ -188,16 +207,16 @@ impl Tracker {
             at: now,
         };
         // An episode begins anew after five minutes. A dead endpoint may have been dead before.
-        let is_episode = of.total.is_some() && of.rule != Rule::DeadEndpoint;
+        let is_episode = of.kind.is_some() && of.rule != Rule::DeadEndpoint;
         if quota.left < 1.0 || self.open.len() >= OPEN {
             OTHER.clone_into(&mut of.subject);
-            of.total = None;
+            (of.total, of.kind) = (None, None);
             of.pod = Some(whose);
         } else {
             quota.left -= 1.0;
         }
         self.last += 1;
-        let connects = of.connects.len() as u64;
+        let connects = of.times.len() as u64;
         let mut open = ActiveFinding::new(self.last, now, clock, of);
         // An address may have been dead for days, and be called once an hour. Each time is a finding.
         let is_first_look = self.began.is_some_and(|began| now.since(began) < NOTICED);

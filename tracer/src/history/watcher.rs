@@ -19,6 +19,7 @@ use super::{
 };
 use crate::{
     aggregate::{Figures, pressure::PressureState},
+    diagnosis::thresholds::{CONNTRACK_NEARLY_FULL, ratio},
     engine::Engine,
     export::{report::NodeReport, to_snapshot},
 };
@@ -32,8 +33,6 @@ const CALM_INTERVAL: Duration = Duration::from_secs(3);
 const PAUSE_FACTOR: u32 = 100;
 /// The longest pause.
 const LONGEST: Duration = Duration::from_secs(5);
-/// Share of the connection tracking table from which a rule warns, in per cent.
-const CONNTRACK: u64 = 95;
 
 /// The running thread.
 pub struct Watcher {
@@ -119,5 +118,5 @@ fn is_wrong(report: &NodeReport) -> bool {
         || report.figures.owners.values().any(fails)
         || tables.any(|table| table.pressure != PressureState::Normal)
         || (report.conntrack)
-            .is_some_and(|of| u64::from(of.entries) * 100 >= u64::from(of.limit) * CONNTRACK)
+            .is_some_and(|of| ratio(of.entries.into(), of.limit.into()) >= CONNTRACK_NEARLY_FULL)
 }

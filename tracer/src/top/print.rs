@@ -186,13 +186,8 @@ mod tests {
 
     #[test]
     fn a_server_that_hangs_and_its_client_do_not_look_healthy() {
-        let snapshot = include_str!("../diagnosis/rules/recorded/hanging-server.json");
-        let snapshot: Snapshot = serde_json::from_str(snapshot).unwrap();
-        let events = include_str!("../diagnosis/rules/recorded/hanging-server.ndjson");
-        let line = reported(
-            &snapshot,
-            &events.lines().filter_map(Failure::parse).collect(),
-        );
+        let (snapshot, events) = diagnosis::recordings::load("hanging-server");
+        let line = reported(&snapshot, &events.into_iter().collect());
         assert_eq!(line.matches("(netns)/").count(), 2, "{line}");
         assert_eq!(reported(&snapshot, &VecDeque::new()), "");
     }

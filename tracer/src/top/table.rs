@@ -7,7 +7,7 @@ use std::time::Duration;
 use tracer_common::dns::Outcome;
 
 use crate::config::Column;
-use crate::event::{Family, Signal, Trouble};
+use crate::event::{FailureKind, Family, Signal};
 use crate::export::snapshot::{Episode, Figures, Snapshot};
 
 /// The figures of a pod: rates over the interval, and totals since counting started.
@@ -198,7 +198,7 @@ fn drops(figures: &Figures) -> u64 {
 fn since(figures: &Figures) -> Option<String> {
     let is_failure = |e: &&Episode| {
         let is_slow = e.signal == Signal::Slow || e.signal == Signal::SlowConnect;
-        let mut recreated = Family::ALL.into_iter().map(Trouble::Recreated);
+        let mut recreated = Family::ALL.into_iter().map(FailureKind::Recreated);
         !is_slow && !recreated.any(|recreated| e.is_of(recreated))
     };
     let failures = figures.episodes.iter().filter(is_failure);

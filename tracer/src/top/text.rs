@@ -5,7 +5,7 @@ use std::fmt::Display;
 use super::grid::table;
 use super::table::Row;
 use crate::config::Column;
-use crate::event::{Field, PressureState, Trouble};
+use crate::event::{FailureKind, Field, PressureState};
 use crate::export::snapshot::{Figures, Hook, Snapshot, Table};
 use crate::output::{printable, seconds, until_full};
 
@@ -88,7 +88,7 @@ fn neighbour_table(table: &Table, node: &Figures) -> String {
     let until = forecast.map_or_else(String::new, |left| {
         format!(", {}", until_full(left, seconds))
     });
-    let full = table.family.known().copied().map(Trouble::TableFull);
+    let full = table.family.known().copied().map(FailureKind::TableFull);
     let mut episodes = node.episodes.iter();
     let refusing = episodes.find(|e| full.is_some_and(|full| e.is_of(full)) && e.recent_failed > 0);
     let since_boot = table.table_fulls;

@@ -105,7 +105,7 @@ mod tests {
     use super::*;
     use crate::{
         aggregate::{Figures, episodes::Episode, window::Attempts},
-        event::Trouble,
+        event::FailureKind,
     };
 
     fn at(second: u64) -> SystemTime {
@@ -115,11 +115,12 @@ mod tests {
     /// Figures in which shop/cart has these episodes: first and last failure.
     fn node(episodes: &[(u64, u64)]) -> NodeFigures {
         let episode = |&(since, last): &(u64, u64)| Episode {
-            kind: Trouble::SynLost,
+            kind: FailureKind::SynLost,
             since: at(since),
             last: at(last),
             whole: Attempts::default(),
             recent: Attempts::default(),
+            last_success: None,
         };
         let figures = Figures {
             episodes: episodes.iter().map(episode).collect(),

@@ -25,7 +25,7 @@ use tokio::time::{sleep, timeout};
 use self::{
     failing::{FailingPods, LONG},
     limits::Limits,
-    object::reason,
+    object::key,
     publish::publish,
     turn::{Turn, count_nodes},
 };
@@ -136,7 +136,7 @@ impl KubernetesEvents {
         let now = Instant::now();
         let mut affected = affected(findings).into_iter();
         affected.any(|(finding, namespace, name)| {
-            let cause = reason(&finding.rule);
+            let cause = key(finding);
             self.limits.allow(namespace, name, &cause, now)
         })
     }
@@ -154,7 +154,7 @@ impl KubernetesEvents {
         let mut refusing = HashSet::new();
         for (finding, namespace, name) in affected(findings) {
             let now = Instant::now();
-            let cause = reason(&finding.rule);
+            let cause = key(finding);
             if refusing.contains(namespace) || !self.limits.allow(namespace, name, &cause, now) {
                 continue;
             }

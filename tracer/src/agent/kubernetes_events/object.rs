@@ -8,7 +8,12 @@ use k8s_openapi::{
     apimachinery::pkg::apis::meta::v1::{ObjectMeta, Time},
 };
 
-use crate::{diagnosis::rule::Rule, event::Field, history::entry::Entry, output::printable};
+use crate::{
+    diagnosis::{rule::Rule, words::capital},
+    event::Field,
+    history::entry::Entry,
+    output::printable,
+};
 
 /// Kubernetes' own components keep to this limit, in bytes.
 const MAX_MESSAGE: usize = 1024;
@@ -21,8 +26,7 @@ const COMPONENT: &str = "tracer";
 /// has one event of them, also after a restart of the agent.
 pub fn event(finding: &Entry, node: &str, pod: ObjectReference, now: Time) -> Event {
     let mut hasher = DefaultHasher::new();
-    let reason = reason(&finding.rule);
-    (&pod.uid, &reason).hash(&mut hasher);
+    (&pod.uid, key(finding)).hash(&mut hasher);
     let name = pod.name.as_deref().unwrap_or_default();
     let name: String = name.chars().take(MAX_POD_NAME).collect();
     let name = name.trim_end_matches(['.', '-']);
@@ -33,8 +37,8 @@ pub fn event(finding: &Entry, node: &str, pod: ObjectReference, now: Time) -> Ev
             ..ObjectMeta::default()
         },
         type_: Some("Warning".to_owned()),
-        reason: Some(reason),
-        message: Some(message(&finding.sentence, &pod)),
+        reason: Some(reason(&finding.rule)),
+        message: Some(message(finding, &pod)),
         count: Some(1),
         first_timestamp: Some(now.clone()),
         last_timestamp: Some(now),
@@ -49,8 +53,13 @@ pub fn event(finding: &Entry, node: &str, pod: ObjectReference, now: Time) -> Ev
     }
 }
 
-/// The cause in one word: `TableFull` for the rule `table-full`.
-pub fn reason(rule: &Field<Rule>) -> String {
+/// A pod has one event for all findings with the same key.
+pub fn key(finding: &Entry) -> String {
+    format!("{} {}", reason(&finding.rule), finding.cause)
+}
+
+/// The rule in one word: `TableFull` for `table-full`.
+fn reason(rule: &Field<Rule>) -> String {
     if let Some(Rule::DnsKilledHere | Rule::DnsKilledElsewhere) = rule.known() {
         return "LookupsFail".to_owned();
     }
@@ -64,13 +73,16 @@ pub fn reason(rule: &Field<Rule>) -> String {
         .collect()
 }
 
-/// The sentence, cut if it is too long, and a command for those who have only kubectl. The finding's own next command may be
+/// The sentence, cut if it is too long, the cause's id, and a command for those who have only kubectl. The finding's own next command may be
 /// one for a shell on the node.
-fn message(sentence: &str, pod: &ObjectReference) -> String {
+fn message(finding: &Entry, pod: &ObjectReference) -> String {
     let name = |name: &Option<String>| name.clone().unwrap_or_default();
     let (namespace, name) = (name(&pod.namespace), name(&pod.name));
-    let next = format!(". Next: kubectl tracer why {namespace}/{name}");
-    let mut sentence = printable(sentence.trim_end_matches('.')).into_owned();
+    let next = format!(
+        ". Cause: {}. Next: kubectl tracer why {namespace}/{name}",
+        finding.cause
+    );
+    let mut sentence = capital(&printable(finding.sentence.trim_end_matches('.')));
     let space = MAX_MESSAGE - next.len();
     if sentence.len() > space {
         sentence.truncate(space - "..".len());

@@ -105,6 +105,7 @@ fn agent() -> KubernetesEvents {
 fn finding(pods: &[&str], sentence: &str) -> Entry {
     Entry {
         rule: "dns-slow".into(),
+        cause: "cpu-throttled".into(),
         severity: Severity::Warning,
         pods: pods.iter().map(|pod| (*pod).to_owned()).collect(),
         sentence: sentence.to_owned(),
@@ -153,7 +154,7 @@ async fn a_pod_gets_an_event() {
     );
     assert_eq!(
         event["message"],
-        "Lookups fail. Next: kubectl tracer why shop/cart"
+        "Lookups fail. Cause: cpu-throttled. Next: kubectl tracer why shop/cart"
     );
 }
 
@@ -169,14 +170,14 @@ async fn a_later_event_is_counted_with_the_first() {
     assert_eq!(send("a").await[0]["count"], 1);
     let soon = send("b").await;
     assert!(
-        soon[0]["message"].as_str().unwrap().starts_with('a'),
+        soon[0]["message"].as_str().unwrap().starts_with("A."),
         "{soon:?}"
     );
     server.lock().unwrap().events[0]["lastTimestamp"] = json!("2026-01-01T00:00:00Z");
     let later = send("c").await;
     assert_eq!((later.len(), &later[0]["count"]), (1, &json!(2)));
     assert!(
-        later[0]["message"].as_str().unwrap().starts_with('c'),
+        later[0]["message"].as_str().unwrap().starts_with("C."),
         "{later:?}"
     );
     assert_ne!(later[0]["lastTimestamp"], "2026-01-01T00:00:00Z");

@@ -5,48 +5,66 @@ use std::collections::BTreeSet;
 use super::{families::Families, labels::OTHER};
 use crate::export::findings::OpenFinding;
 
-/// Most series. The last one stands for what is above that.
+/// Most series of each metric. The last one stands for what is above that.
 const MOST: usize = 100;
 
-/// Adds them: the worst first.
+/// Adds one series for each rule of a finding, and one for its cause.
 pub(super) fn add(out: &mut Families, findings: &[OpenFinding]) {
-    // Two findings of a rule may be about the same pod.
-    let different: BTreeSet<&OpenFinding> = findings.iter().collect();
-    let mut findings: Vec<&OpenFinding> = different.into_iter().collect();
-    let rank = |finding: &&OpenFinding| {
-        ["critical", "warning"]
-            .iter()
-            .position(|name| *name == finding.severity)
-            .unwrap_or(2)
-    };
-    findings.sort_by_key(rank);
-    let shown = if findings.len() > MOST {
-        MOST - 1
-    } else {
-        MOST
-    };
-    for finding in findings.iter().take(shown) {
-        gauge(
-            out,
-            &finding.rule,
-            &finding.namespace,
-            &finding.pod,
-            finding.severity,
-        );
-    }
-    if let Some(worst) = findings.get(shown) {
-        gauge(out, OTHER, OTHER, OTHER, worst.severity);
-    }
+    let rules = findings.iter().flat_map(|of| {
+        let rules = [&of.rule].into_iter().chain(&of.other_rules);
+        rules.map(|rule| (of.severity, [&**rule, &of.namespace, &of.pod]))
+    });
+    let help = "1 while the finding lasts.";
+    gauges(out, "finding", help, ["rule", "namespace", "pod"], rules);
+    let causes = findings.iter().map(|of| {
+        (
+            of.severity,
+            [
+                &*of.cause,
+                &of.hop,
+                &of.rule,
+                &of.namespace,
+                &of.pod,
+                &of.headline,
+            ],
+        )
+    });
+    let help = "1 while the finding lasts, with its cause.";
+    let labels = ["cause", "hop", "rule", "namespace", "pod", "headline"];
+    gauges(out, "finding_cause", help, labels, causes);
 }
 
-fn gauge(out: &mut Families, rule: &str, namespace: &str, pod: &str, severity: &str) {
-    let labels = [
-        ("rule", rule),
-        ("namespace", namespace),
-        ("pod", pod),
-        ("severity", severity),
-    ];
-    out.gauge("finding", "1 while the finding lasts.", &labels, 1.0);
+/// Adds the series with these severities and label values, the worst first.
+fn gauges<'a, const N: usize>(
+    out: &mut Families,
+    name: &'static str,
+    help: &'static str,
+    labels: [&'static str; N],
+    series: impl Iterator<Item = (&'static str, [&'a str; N])>,
+) {
+    let rank = |severity| {
+        ["critical", "warning"]
+            .iter()
+            .position(|of| *of == severity)
+            .unwrap_or(2)
+    };
+    // Two findings may have the same labels.
+    let series: BTreeSet<_> = series
+        .map(|(severity, values)| (rank(severity), severity, values))
+        .collect();
+    let has_rest = series.len() > MOST;
+    for (place, (_, severity, values)) in series.into_iter().take(MOST).enumerate() {
+        let values = if has_rest && place == MOST - 1 {
+            [OTHER; N]
+        } else {
+            values
+        };
+        let labels = labels
+            .into_iter()
+            .zip(values)
+            .chain([("severity", severity)]);
+        out.gauge(name, help, &labels.collect::<Vec<_>>(), 1.0);
+    }
 }
 
 #[cfg(test)]
@@ -61,6 +79,7 @@ mod tests {
             namespace: "shop".into(),
             pod: format!("cart-{n}"),
             severity: if n == 700 { "critical" } else { "info" },
+            ..OpenFinding::default()
         };
         let written = |count| {
             let mut out = Families::new("n1", Format::Text);

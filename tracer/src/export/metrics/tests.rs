@@ -112,6 +112,10 @@ fn report() -> NodeReport {
         gone: vec![([10, 0, 0, 2].into(), Owner::new("shop", "till"))],
         node_addresses: Some(vec![[172, 30, 0, 11].into()]),
         findings: Arc::new(vec![OpenFinding {
+            other_rules: Vec::new(),
+            cause: "deleted-pod".into(),
+            hop: "server_pod".into(),
+            headline: "shop/db-0 was deleted, but its address is still called".into(),
             rule: "dead-endpoint".to_owned(),
             namespace: "shop".to_owned(),
             pod: "cart".to_owned(),

@@ -84,8 +84,7 @@ fn a_finding_that_lasts_is_in_the_answer_although_its_records_were_dropped() {
 /// Two entries for each of so many findings, with sentences and figures of a usual length.
 fn records(findings: u64) -> Vec<Record> {
     let mut node = Node::new();
-    let text = include_str!("../../diagnosis/rules/recorded/conntrack-full.json");
-    let snapshot: Snapshot = serde_json::from_str(text).unwrap();
+    let (snapshot, _) = recordings::load("conntrack-full");
     let [observed, ..] = &Observer::default().observe(&snapshot, &[])[..] else {
         panic!("nothing is wrong");
     };

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 use super::{addresses::Addresses, fields::Redactor};
 use crate::{
-    diagnosis::{failure::Failure, judge},
+    diagnosis::{evidence::Failure, judge},
     recording::{
         Raw, Recording,
         tests::{FORMAT_1, raw},

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use serde_json::{Value, json};
 
 use super::state::{NodeView, Page};
+use crate::diagnosis::words::rfc3339;
 use crate::top::screen::export::save;
 
 /// Writes the figures of the screen to a new file and returns its path.
@@ -50,8 +51,9 @@ fn seen(state: &NodeView) -> Value {
     let events: Vec<_> = events
         .into_iter()
         .map(|e| {
-            json!({"time": e.time, "kind": e.kind, "cause": e.cause_name(), "what": e.sentence,
-                "pod": {"namespace": e.namespace, "name": e.pod}})
+            let (namespace, name) = e.pod.split_once('/').unwrap_or_default();
+            json!({"time": rfc3339(e.time), "kind": e.kind, "cause": e.cause_name(), "what": e.sentence,
+                "pod": {"namespace": namespace, "name": name}})
         })
         .collect();
     let snapshot = &shown.snapshot;

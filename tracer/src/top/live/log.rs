@@ -47,7 +47,7 @@ impl Log {
     /// Events of one pod, newest first.
     pub fn of<'a>(&'a self, (namespace, pod): (&'a str, &'a str)) -> Vec<&'a Failure> {
         let held = self.held.iter().rev();
-        held.filter(|f| f.namespace == namespace && f.pod == pod)
+        held.filter(|f| f.pod.split_once('/') == Some((namespace, pod)))
             .collect()
     }
 }
@@ -55,22 +55,14 @@ impl Log {
 /// A hash that identifies an event. The time alone is not enough, because somebody may set the clock.
 pub(super) fn mark(failure: &Failure) -> u64 {
     let mut hasher = DefaultHasher::new();
-    let parts = [
-        &failure.time,
-        &failure.kind.to_string(),
-        &failure.namespace,
-        &failure.pod,
-        &failure.sentence,
-    ];
-    parts.hash(&mut hasher);
+    let kind = failure.kind.to_string();
+    (failure.time, kind, &failure.pod, &failure.sentence).hash(&mut hasher);
     hasher.finish()
 }
 
 /// True if the event contains this text. `filter` is in lower case.
 pub(super) fn shows(failure: &Failure, filter: &str) -> bool {
     let words = [
-        &failure.namespace,
-        "/",
         &failure.pod,
         " ",
         &failure.kind.to_string(),
@@ -86,10 +78,9 @@ mod tests {
 
     fn failure(second: usize, pod: &str) -> Failure {
         Failure {
-            time: format!("2026-01-01T00:{:02}:{:02}Z", second / 60 % 60, second % 60),
+            time: std::time::UNIX_EPOCH + std::time::Duration::from_secs(second as u64),
             kind: "dns_failure".into(),
-            namespace: "shop".into(),
-            pod: pod.into(),
+            pod: format!("shop/{pod}"),
             sentence: format!("A name{second}. failed"),
             ..Failure::default()
         }

@@ -10,7 +10,7 @@ use tracer_common::dns::BUCKETS_NS;
 use tracer_common::tcp::Outcome;
 
 use super::{events, pods};
-use crate::diagnosis::evidence::{Failure, ranked};
+use crate::diagnosis::evidence::{Failure, failure::ranked};
 use crate::diagnosis::words::{count, moment, share};
 use crate::event::Kind;
 use crate::export::snapshot::Pod;
@@ -140,24 +140,24 @@ fn columns<'a>(
     let latency = latency(pod, state, width, theme);
     let listed = if roomy { 2 * LISTED } else { LISTED };
     let mut lists = Vec::new();
-    let part = |title, kind: Kind, of: for<'f> fn(&'f Failure) -> Option<&'f str>| {
+    let part = |title, kind: Kind, of: fn(&Failure) -> Option<String>| {
         let lookups: Vec<&Failure> = failures
             .iter()
             .copied()
             .filter(|f| f.kind == kind)
             .collect();
         let named = ranked(&lookups, of).into_iter();
-        let named: Vec<_> = named.map(|(of, n)| (with_name(failures, of), n)).collect();
+        let named: Vec<_> = named.map(|(of, n)| (with_name(failures, &of), n)).collect();
         list(title, &named, width, listed, theme)
     };
     lists.extend(part("servers of failed lookups", Kind::DnsFailure, |f| {
-        f.towards.as_deref()
+        f.destination.map(|to| to.to_string())
     }));
     lists.extend(part("names that fail most", Kind::DnsFailure, |f| {
-        f.name.as_deref()
+        f.name.clone()
     }));
     lists.extend(part("names that are slow most often", Kind::DnsSlow, |f| {
-        f.name.as_deref()
+        f.name.clone()
     }));
     lists.extend(unreachable(pod, state, failures, width, listed, theme));
     if wide {
@@ -176,9 +176,19 @@ fn columns<'a>(
 
 /// An address with its latest name, if it has one. `failures`: newest first.
 fn with_name(failures: &[&Failure], address: &str) -> String {
-    let mut names = failures.iter().flat_map(|failure| failure.names());
-    let name = names.find(|(of, _)| *of == address);
-    name.map_or_else(|| address.to_owned(), |(_, name)| name)
+    let parsed = address.parse().ok();
+    let named = failures.iter().find_map(|failure| {
+        let (_, name) = failure.names().find(|(of, _)| Some(*of) == parsed)?;
+        let peer = failure
+            .peer
+            .as_ref()
+            .filter(|_| failure.destination == parsed);
+        Some(format!(
+            "{name} ({address}{})",
+            peer.map_or("", |peer| peer.state())
+        ))
+    });
+    named.unwrap_or_else(|| address.to_owned())
 }
 
 fn section<'a>(title: &str, theme: Theme) -> Line<'a> {

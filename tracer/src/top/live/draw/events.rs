@@ -5,7 +5,7 @@ use ratatui::layout::Rect;
 use ratatui::text::{Line, Span};
 
 use crate::diagnosis::evidence::Failure;
-use crate::diagnosis::words::count;
+use crate::diagnosis::words::{count, rfc3339};
 use crate::output::printable;
 use crate::top::live::state::NodeView;
 use crate::top::screen::theme::{Theme, Tone};
@@ -56,13 +56,13 @@ pub(super) fn draw(frame: &mut Frame, area: Rect, state: &NodeView, theme: Theme
 pub(super) fn line<'a>(event: &Failure, width: u16, with_pod: bool, theme: Theme) -> Line<'a> {
     let width = usize::from(width);
     let mut spans = vec![Span::styled(
-        format!(" {} ", clock(&event.time)),
+        format!(" {} ", clock(&rfc3339(event.time))),
         theme.style(Tone::Faint),
     )];
     let mut used = 10;
     if with_pod {
         let room = (width / 4).clamp(16, 40);
-        let pod = printable(&format!("{}/{}", event.namespace, event.pod)).into_owned();
+        let pod = printable(&event.pod).into_owned();
         spans.push(Span::styled(
             format!("{:<room$} ", shorten(&pod, room, theme)),
             theme.style(Tone::Title),

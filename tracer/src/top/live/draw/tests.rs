@@ -1,7 +1,5 @@
 //! Draws every page on a terminal in memory, with figures recorded in the lab.
 
-use std::fs;
-use std::path::Path;
 use std::time::Duration;
 
 use ratatui::Terminal;
@@ -17,7 +15,7 @@ use crate::config::{File, TopConfig};
 use crate::diagnosis::evidence::Failure;
 use crate::diagnosis::finding::{Finding, Weight};
 use crate::diagnosis::judge;
-use crate::diagnosis::rule::Rule;
+use crate::diagnosis::recordings;
 use crate::export::snapshot::{DeadEndpoint, Episode, Snapshot};
 use crate::top::live::state::Update;
 use crate::top::screen::keys::{Action, handle};
@@ -27,17 +25,6 @@ const THEME: Theme = Theme {
     unicode: true,
     old: false,
 };
-
-macro_rules! recorded {
-    ($name:literal, $kind:literal) => {
-        include_str!(concat!(
-            "../../../diagnosis/rules/recorded/",
-            $name,
-            ".",
-            $kind
-        ))
-    };
-}
 
 fn snapshot(text: &str) -> Snapshot {
     serde_json::from_str(text).unwrap()
@@ -58,15 +45,15 @@ fn figures(state: &mut NodeView, snapshot: Snapshot) {
 
 fn idle() -> NodeView {
     let mut state = new();
-    figures(&mut state, snapshot(recorded!("fine", "json")));
-    figures(&mut state, snapshot(recorded!("fine", "json")));
+    figures(&mut state, snapshot(&recordings::text("fine").0));
+    figures(&mut state, snapshot(&recordings::text("fine").0));
     state
 }
 
 /// The recorded overflow, half a minute after a quiet start, with ten minutes of history.
 fn incident() -> NodeView {
     let mut state = new();
-    let mut after = snapshot(recorded!("overflow", "json"));
+    let mut after = snapshot(&recordings::text("overflow").0);
     for (family, last) in [("ipv4", 64), ("ipv6", 4)] {
         let ramp = (0..120).map(|n| n * last / 119).collect();
         after.history.entries.insert(family.into(), ramp);
@@ -77,10 +64,10 @@ fn incident() -> NodeView {
         after.history.failed.insert(signal.into(), past);
         after.history.attempts.insert(signal.into(), vec![all; 120]);
     }
-    let mut before = snapshot(recorded!("fine", "json"));
+    let mut before = snapshot(&recordings::text("fine").0);
     before.since.clone_from(&after.since);
     figures(&mut state, before);
-    for line in recorded!("overflow", "ndjson").lines() {
+    for line in recordings::text("overflow").1.lines() {
         state.update(Update::Event(Box::new(Failure::parse(line).unwrap())));
     }
     figures(&mut state, after);
@@ -136,7 +123,7 @@ fn incident_at_every_size() {
 #[test]
 fn small_screens_show_who_is_hit_and_what_is_in_trouble() {
     let mut state = incident();
-    let mut after = snapshot(recorded!("overflow", "json"));
+    let mut after = snapshot(&recordings::text("overflow").0);
     let dns = after
         .hooks
         .iter_mut()
@@ -198,7 +185,7 @@ fn events_and_help() {
 #[test]
 fn slow_lookups_do_not_look_healthy() {
     let mut state = idle();
-    let mut after = snapshot(recorded!("fine", "json"));
+    let mut after = snapshot(&recordings::text("fine").0);
     let pod = &mut after.pods[0];
     let name = pod.pod.clone();
     pod.figures.dns.slow.insert("no_answer".into(), 7);
@@ -223,35 +210,25 @@ fn slow_lookups_do_not_look_healthy() {
 
 #[test]
 fn a_pod_that_has_a_verdict_does_not_look_healthy() {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/diagnosis/rules/recorded");
     let (mut reported, mut unmarked) = (0, Vec::new());
-    for file in fs::read_dir(folder).unwrap() {
-        let path = file.unwrap().path();
-        if path.extension().is_none_or(|extension| extension != "json") {
-            continue;
-        }
-        let after = snapshot(&fs::read_to_string(&path).unwrap());
-        let events = fs::read_to_string(path.with_extension("ndjson")).unwrap();
+    for name in recordings::names() {
+        let (after, events) = recordings::load(&name);
         let mut state = new();
-        for failure in events.lines().filter_map(Failure::parse) {
+        for failure in events {
             state.update(Update::Event(Box::new(failure)));
         }
         figures(&mut state, after);
         let shown = state.shown.as_ref().unwrap();
         for pod in &shown.snapshot.pods {
             let findings = judge(&shown.snapshot, state.log.iter(), Some(pod)).findings;
-            // A full conntrack table is reported for every pod, affected or not.
-            let fails = |f: &&Finding| {
-                matches!(f.weight, Weight::Node | Weight::Elsewhere)
-                    && f.rule != Rule::ConntrackFull
-            };
+            let fails = |f: &&Finding| matches!(f.weight, Weight::Node | Weight::Elsewhere);
             let Some(finding) = findings.iter().find(fails) else {
                 continue;
             };
             reported += 1;
             let row = shown.rows.iter().find(|row| row.pod == pod.pod).unwrap();
             if row.is_healthy() {
-                unmarked.push((path.clone(), pod.pod.clone(), finding.clone()));
+                unmarked.push((name.clone(), pod.pod.clone(), finding.clone()));
             }
         }
     }
@@ -262,7 +239,7 @@ fn a_pod_that_has_a_verdict_does_not_look_healthy() {
 #[test]
 fn dead_destinations_show_their_last_owner() {
     let mut state = incident();
-    let mut after = snapshot(recorded!("overflow", "json"));
+    let mut after = snapshot(&recordings::text("overflow").0);
     let worst = after.pods.iter_mut().find(|p| p.pod == "greedy").unwrap();
     worst.figures.dead_endpoints = vec![DeadEndpoint {
         destination: "10.0.0.9:8080".into(),
@@ -300,7 +277,7 @@ fn what_is_old_is_grey_and_says_so() {
     // " NO ANSWER 12 s " and nothing else.
     assert_eq!(badge.count(), 16);
     // The agent answers again.
-    figures(&mut state, snapshot(recorded!("overflow", "json")));
+    figures(&mut state, snapshot(&recordings::text("overflow").0));
     assert!(!screen(&state, 80, 24).contains("NO ANSWER"));
 }
 
@@ -310,7 +287,7 @@ fn frozen_stands_still_until_it_goes_on() {
     press(&mut state, " ");
     let still = screen(&state, 80, 24);
     assert!(still.contains("FROZEN"));
-    figures(&mut state, snapshot(recorded!("fine", "json")));
+    figures(&mut state, snapshot(&recordings::text("fine").0));
     assert_eq!(screen(&state, 80, 24), still);
     press(&mut state, " ");
     assert!(screen(&state, 80, 24).contains("FINE"));
@@ -354,7 +331,7 @@ fn any_size_can_be_drawn() {
 
 #[test]
 fn names_cannot_draw() {
-    let mut after = snapshot(recorded!("overflow", "json"));
+    let mut after = snapshot(&recordings::text("overflow").0);
     after.pods[0].pod = "\u{1b}[31m\n\u{202e}x".into();
     after.node = "\u{9b}2J".into();
     let mut state = new();

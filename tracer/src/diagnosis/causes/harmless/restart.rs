@@ -1,0 +1,97 @@
+//! A server refuses connections for a moment, because its pod ends, starts or restarts.
+
+use crate::diagnosis::causes::prelude::*;
+use crate::diagnosis::evidence::refusals::{ROUTINE_REFUSALS, Routine};
+use crate::diagnosis::thresholds::{PATTERN, SKEW};
+use crate::diagnosis::words::{parse_time, seconds_between};
+use crate::event::Signal;
+
+const ID: &str = "server-restart";
+pub const CAUSE: Cause = Cause {
+    ids: &[ID],
+    explain,
+};
+
+/// A server that starts or restarts refuses connections for up to so many seconds.
+const RESTART: f64 = 30.0;
+/// It is back if nobody was refused for so many seconds.
+const BACK: f64 = 5.0;
+
+fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanation<'a>> {
+    if symptom.connect_result() != Some(Outcome::Refused) {
+        return None;
+    }
+    // Refusals without an event may go on.
+    if symptom.is_sampled && !are_events_on_their_way(evidence, symptom) {
+        return None;
+    }
+    let routine = match symptom.events.last() {
+        Some(last) => evidence.refusals.routine(last.server()?),
+        None => Some(Routine::Undecided),
+    };
+    let routine = routine.or_else(|| is_back(evidence, symptom).then_some(Routine::Back))?;
+    let (blame, headline, why) = match routine {
+        Routine::Ended => (
+            Blame::Harmless,
+            "refused connections while its pod ended",
+            "clients learn of that a moment later, in every rollout",
+        ),
+        Routine::Back => (
+            Blame::Harmless,
+            "refused connections for a moment",
+            "that is over, and the server accepts connections again",
+        ),
+        Routine::Undecided => (
+            Blame::Undecided,
+            "has just begun to refuse connections",
+            "it is too early to tell a restart from a failure",
+        ),
+    };
+    let describe = move |case: &Case| Description {
+        headline: format!("{} {headline}", case.servers()),
+        why: why.to_owned(),
+        ..Description::default()
+    };
+    let explanation = Explanation::new(ID, Hop::ServerPod, blame, describe);
+    Some(explanation.of(symptom.called.map(Object::Socket)))
+}
+
+/// True if the counter is ahead of the events by a few refusals of the last seconds.
+fn are_events_on_their_way(evidence: &Evidence, symptom: &Symptom) -> bool {
+    let counters = &evidence.counters;
+    let last = symptom
+        .episode
+        .and_then(|episode| parse_time(&episode.last));
+    !counters.has_gaps(tracer_common::Hook::Tcp)
+        && symptom.failed - (symptom.events.len() as u64) < ROUTINE_REFUSALS
+        && last.is_some_and(|last| counters.age(last) < SKEW)
+}
+
+/// True if the server refused these connects for a moment, and has accepted those of the same client since.
+fn is_back(evidence: &Evidence, symptom: &Symptom) -> bool {
+    let counters = &evidence.counters;
+    let (Some(first), Some(last), Some(called), Some(pod)) = (
+        symptom.events.first(),
+        symptom.events.last(),
+        symptom.called,
+        symptom.pod,
+    ) else {
+        return false;
+    };
+    // In a rollout, one pod after the other refuses.
+    let (began, ended) = evidence
+        .refusals
+        .span(called)
+        .unwrap_or((first.time, last.time));
+    // A client that seldom calls may be refused the next time.
+    let pause = seconds_between(first.time, last.time) / (symptom.events.len() - 1).max(1) as f64;
+    let failed = counters.failure_ratio(pod, Signal::Connect);
+    // Fewer failures would not have made the server count as dead, so they do not show that it has answered.
+    symptom.events.len() + evidence.refusals.earlier(called) >= PATTERN
+        && seconds_between(began, ended) <= RESTART
+        && counters.age(ended) >= BACK.max(3.0 * pause)
+        && failed.is_some_and(|failed| failed < 1.0)
+        && symptom.dropped.is_none()
+        && !symptom.is_sampled
+        && counters.dead(called).is_none()
+}

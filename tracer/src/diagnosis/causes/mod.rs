@@ -1,0 +1,135 @@
+//! The causes, one in each file, in a folder for each hop. A cause sees only a symptom and the evidence, so it applies to
+//! lookups, connects, established connections and dropped packets alike.
+//!
+//! A new cause is a file, its `mod` line and an entry in [`CAUSES`]. Tests then ask for a section in `docs/causes.md` and a
+//! recording.
+
+mod client_pod {
+    pub mod duplicate_address;
+    pub mod local_ports;
+}
+mod harmless {
+    pub mod port_scan;
+    pub mod restart;
+}
+mod name {
+    pub mod server_error;
+    pub mod silent_upstream;
+}
+mod network {
+    pub mod card_losses;
+    pub mod large_packets;
+    pub mod next_hop;
+}
+mod node {
+    pub mod conntrack_full;
+    pub mod firewall;
+    pub mod kernel_drop;
+    pub mod neighbour_table;
+    pub mod network_policy;
+    pub mod routes_deleted;
+    pub mod source_ports;
+}
+mod prelude;
+mod server_pod {
+    pub mod accept_queue;
+    pub mod cpu;
+    pub mod deleted_pod;
+    pub mod port_closed;
+    pub mod receive_buffer;
+    pub mod resets;
+}
+mod service {
+    pub mod deleted_backend;
+    pub mod no_endpoints;
+    pub mod other_address;
+}
+mod unknown;
+
+use std::collections::{BTreeSet, HashMap};
+
+use super::drops::MEANINGS;
+use super::evidence::Evidence;
+use super::explanation::{Blame, Cause, Explanation, UNKNOWN};
+use super::symptoms::Symptom;
+
+/// The most specific first: the first cause that explains a symptom takes it.
+const CAUSES: &[Cause] = &[
+    harmless::port_scan::CAUSE,
+    harmless::restart::CAUSE,
+    node::neighbour_table::CAUSE,
+    client_pod::local_ports::CAUSE,
+    client_pod::duplicate_address::CAUSE,
+    service::deleted_backend::CAUSE,
+    service::no_endpoints::CAUSE,
+    node::network_policy::CAUSE,
+    node::source_ports::CAUSE,
+    node::conntrack_full::CAUSE,
+    node::firewall::CAUSE,
+    server_pod::deleted_pod::CAUSE,
+    node::routes_deleted::CAUSE,
+    service::other_address::CAUSE,
+    server_pod::cpu::CAUSE,
+    server_pod::accept_queue::CAUSE,
+    server_pod::receive_buffer::CAUSE,
+    server_pod::port_closed::CAUSE,
+    network::next_hop::CAUSE,
+    node::kernel_drop::CAUSE,
+    network::large_packets::CAUSE,
+    server_pod::resets::CAUSE,
+    name::silent_upstream::CAUSE,
+    name::server_error::CAUSE,
+];
+
+/// A symptom and its cause.
+pub type Explained<'a> = (Symptom<'a>, Explanation<'a>);
+
+/// All ids that a finding may have.
+pub fn ids() -> BTreeSet<&'static str> {
+    let of_drops = MEANINGS.iter().filter_map(|of| Some(of.cause.as_ref()?.id));
+    let own = CAUSES.iter().flat_map(|cause| cause.ids).copied();
+    own.chain(of_drops).chain([UNKNOWN]).collect()
+}
+
+/// Finds the cause of each symptom, and adds the bad states that no failure shows.
+pub fn explain<'a>(evidence: &'a Evidence, symptoms: Vec<Symptom<'a>>) -> Vec<Explained<'a>> {
+    let cause = |symptom: Symptom<'a>| {
+        let mut causes = CAUSES.iter();
+        let known = causes.find_map(|cause| (cause.explain)(evidence, &symptom));
+        let explanation = known.unwrap_or_else(|| unknown::explain(evidence, &symptom));
+        (symptom, explanation)
+    };
+    let mut explained: Vec<Explained> = symptoms.into_iter().map(cause).collect();
+    explain_nameless(&mut explained);
+    explained.extend(node::neighbour_table::states(evidence));
+    explained.extend(node::conntrack_full::state(evidence));
+    explained.extend(client_pod::duplicate_address::states(evidence));
+    explained
+}
+
+/// The address behind a Service is not known for every call. Such calls have the cause of the same client's other calls to
+/// that Service, if those are more.
+fn explain_nameless(explained: &mut [Explained]) {
+    let key = |of: &Symptom| (of.pod.map(str::to_owned), of.called, of.rule);
+    let mut known: HashMap<_, usize> = HashMap::new();
+    for (place, (symptom, cause)) in explained.iter().enumerate() {
+        if cause.id != UNKNOWN && cause.blame > Blame::Undecided && symptom.called != symptom.server
+        {
+            let most = known.entry(key(symptom)).or_insert(place);
+            if symptom.failed > explained[*most].0.failed {
+                *most = place;
+            }
+        }
+    }
+    for place in 0..explained.len() {
+        let (symptom, cause) = &explained[place];
+        if cause.id == UNKNOWN
+            && symptom.called == symptom.server
+            && let Some((other, cause)) = known.get(&key(symptom)).map(|at| &explained[*at])
+            && other.what == symptom.what
+            && other.failed >= symptom.failed
+        {
+            explained[place].1 = cause.clone();
+        }
+    }
+}

@@ -1,0 +1,64 @@
+//! The next host on the way does not answer ARP or neighbour discovery.
+
+use crate::diagnosis::causes::prelude::*;
+use crate::event::Family;
+
+const ID: &str = "next-hop-unreachable";
+pub const CAUSE: Cause = Cause {
+    ids: &[ID],
+    explain,
+};
+
+fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanation<'a>> {
+    if !symptom.is_dropped(&DropReason::NeighFailed) {
+        return None;
+    }
+    let hop = if symptom.is_server_here(evidence) {
+        Hop::ServerPod
+    } else {
+        Hop::Network
+    };
+    let is_here = symptom.lookup_cause() == Some(dns::Cause::NeighbourQueueFull);
+    let blame = if is_here {
+        Blame::Node
+    } else {
+        Blame::Elsewhere
+    };
+    let explanation = Explanation::new(ID, hop, blame, describe);
+    Some(Explanation {
+        may_spread: true,
+        ..explanation.of(symptom.server.map(|to| Object::Host(to.ip())))
+    })
+}
+
+fn describe(case: &Case) -> Description {
+    // All network namespaces share the table. If it is full, a host on this node cannot make an entry for the one that
+    // asks, and so does not answer.
+    let counters = &case.evidence.counters;
+    let is_full = |family| {
+        counters
+            .active(None, FailureKind::TableFull(family))
+            .is_some()
+    };
+    let full = if Family::ALL.into_iter().any(is_full) {
+        ", and a neighbour table of this node is full"
+    } else {
+        ""
+    };
+    let does = case.tense("does", "did");
+    let dropped_in = case
+        .packet()
+        .map_or(case.only_pod(), |of| of.dropped_in.as_deref());
+    Description {
+        headline: format!(
+            "the next host towards {} {does} not answer ARP",
+            case.servers()
+        ),
+        why: format!(
+            "it {does} not answer ARP or neighbour discovery, so the packets never left{full}"
+        ),
+        unknown: Some("whether that host is gone or cut off".into()),
+        commands: Command::check("ip neigh show").inside(case.evidence, dropped_in),
+        ..Description::default()
+    }
+}

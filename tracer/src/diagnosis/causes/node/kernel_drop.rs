@@ -1,0 +1,137 @@
+//! The kernel drops the packets for a reason that says it all. The reasons are in `diagnosis/drops.rs`.
+
+use crate::diagnosis::causes::prelude::*;
+use std::net::SocketAddr;
+
+use crate::diagnosis::drops::{Advice, DropCause, KERNEL_DROP, Shared, Where};
+
+pub const CAUSE: Cause = Cause {
+    ids: &[KERNEL_DROP],
+    explain,
+};
+
+fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanation<'a>> {
+    let dropped = symptom
+        .dropped
+        .as_ref()
+        .filter(|of| of.reason != DropReason::NoSocket)?;
+    let (hop, blame) = (hop_of_drop(evidence, symptom), blame_of_drop(symptom));
+    let Some(cause) = dropped.meaning().and_then(|of| of.cause.as_ref()) else {
+        let reason = symptom
+            .events
+            .first()
+            .and_then(|of| of.drop_reason.as_ref());
+        let explanation = Explanation::new(KERNEL_DROP, hop, blame, unlisted);
+        return Some(explanation.of(reason.map(|reason| Object::Name(reason.name()))));
+    };
+    let explanation = Explanation::new(cause.id, hop, blame, move |case| describe(case, cause));
+    let explanation = explanation.at_drop(symptom);
+    let device = symptom.packet().and_then(|of| of.device.as_deref());
+    Some(match cause.shared {
+        // Rare reasons share their id.
+        Shared::Place => explanation.of([Object::Name(dropped.meaning()?.name())]),
+        Shared::Device => explanation.of(device.map(Object::Name)),
+        Shared::Destination => explanation.of(symptom.server.map(|to| Object::Host(to.ip()))),
+        Shared::Ends => explanation.of_ends(symptom),
+    })
+}
+
+fn unlisted(case: &Case) -> Description {
+    let reason = case
+        .main()
+        .dropped
+        .as_ref()
+        .map_or("", |of| of.reason.name());
+    Description {
+        headline: format!(
+            "the kernel of {} {} packets of calls",
+            case.node(),
+            case.tense("drops", "dropped")
+        ),
+        why: format!("its reason is {reason}"),
+        commands: vec![case.events(), Command::tracer(case.evidence, "doctor")],
+        ..Description::default()
+    }
+}
+
+fn describe(case: &Case, cause: &DropCause) -> Description {
+    let evidence = case.evidence;
+    let packet = case.packet();
+    let dropped_in = packet.and_then(|of| of.dropped_in.as_deref());
+    let commands = match cause.advice {
+        Advice::Show(place, text) => {
+            let pod = match place {
+                Where::Node => None,
+                Where::Drop => dropped_in,
+                Where::Sender => packet.map(|of| &*of.pod).or(case.only_pod()),
+            };
+            Command::check(fill(case, text, Use::Command)).inside(evidence, pod)
+        }
+        Advice::Set(name, value) => {
+            let name = fill(case, name, Use::Setting);
+            match dropped_in {
+                // The configuration of the platform does not reach a pod.
+                Some(_) => Command::change(format!("sysctl -w {name}={value}"))
+                    .inside(evidence, dropped_in),
+                None => vec![Command::set(evidence, &[(&name, value)])],
+            }
+        }
+    };
+    Description {
+        headline: fill(case, cause.headline, Use::Text),
+        why: fill(case, cause.why, Use::Text),
+        commands,
+        ..Description::default()
+    }
+}
+
+/// What a text is for.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Use {
+    Text,
+    Command,
+    Setting,
+}
+
+/// Replaces the words in braces with what is known of a packet. In a command, an unknown one becomes a placeholder.
+fn fill(case: &Case, text: &str, purpose: Use) -> String {
+    let packet = case.packet();
+    // The command is pasted into a shell, and the kernel allows nearly any device name.
+    let is_plain = |name: &&str| {
+        !name.is_empty() && (name.chars()).all(|c| c.is_ascii_alphanumeric() || "._-@".contains(c))
+    };
+    let host = |address: Option<SocketAddr>| address.map(|address| address.ip().to_string());
+    let value = |word: &str| match word {
+        "place" => Some(
+            packet
+                .and_then(|of| of.dropped_in.clone())
+                .unwrap_or_else(|| case.node()),
+        ),
+        "from" => host(packet.and_then(|of| of.source)),
+        "to" => host(
+            packet
+                .and_then(|of| of.destination)
+                .or(case.main().server.filter(|_| purpose != Use::Text)),
+        ),
+        "device" => {
+            let device = packet?.device.as_deref().filter(is_plain)?;
+            // A dot in the name of a device is a slash to sysctl(8).
+            Some(device.replace('.', if purpose == Use::Setting { "/" } else { "." }))
+        }
+        verb => verb
+            .split_once('|')
+            .map(|(present, past)| case.tense(present, past).to_owned()),
+    };
+    let unknown = |word: &str| match (purpose, word) {
+        (Use::Text, "device") => "a device".to_owned(),
+        (Use::Text, "from") => "the client".to_owned(),
+        (Use::Text, _) => "the server".to_owned(),
+        _ => word.to_uppercase(),
+    };
+    let mut parts = text.split('{');
+    let first = parts.next().unwrap_or_default().to_owned();
+    parts.fold(first, |out, part| {
+        let (word, rest) = part.split_once('}').unwrap_or((part, ""));
+        out + &value(word).unwrap_or_else(|| unknown(word)) + rest
+    })
+}

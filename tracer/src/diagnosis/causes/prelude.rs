@@ -1,0 +1,15 @@
+//! What nearly every cause needs.
+
+pub use serde_json::json;
+pub use tracer_common::{dns, tcp::Outcome};
+
+pub use crate::diagnosis::command::Command;
+pub use crate::diagnosis::evidence::{Evidence, Failure};
+pub use crate::diagnosis::explanation::{
+    Blame, Case, Cause, Description, Explanation, Object, blame_of_drop, figures, hop_of_drop,
+};
+pub use crate::diagnosis::hop::Hop;
+pub use crate::diagnosis::rule::Rule;
+pub use crate::diagnosis::symptoms::{Symptom, What};
+pub use crate::diagnosis::thresholds::is_most;
+pub use crate::event::{DropReason, FailureKind};

@@ -1,0 +1,68 @@
+//! Clients call the address of a pod that no longer exists.
+
+use crate::diagnosis::causes::prelude::*;
+use crate::diagnosis::words::parse_time;
+
+const ID: &str = "deleted-pod";
+pub const CAUSE: Cause = Cause {
+    ids: &[ID],
+    explain,
+};
+
+fn explain<'a>(_: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanation<'a>> {
+    let called = symptom
+        .called
+        .filter(|_| symptom.called == symptom.server)?;
+    // Where packets to that address go does not matter.
+    let has_other_cause = symptom
+        .dropped
+        .as_ref()
+        .is_some_and(|of| !of.is_missing_host());
+    if has_other_cause
+        || symptom.is_slow()
+        || symptom.is_server_end
+        || symptom.lookup_cause() == Some(dns::Cause::Server)
+    {
+        return None;
+    }
+    let peer = symptom.peer().filter(|peer| peer.service.is_none());
+    let (pod, gone_since) = match peer.and_then(|peer| Some((peer.pod.as_deref()?, peer.is_gone))) {
+        // A pod of another node has the address now.
+        Some((_, false)) => return None,
+        of_cluster => {
+            let of_events = symptom
+                .events
+                .last()
+                .and_then(|of| of.last_owner.as_deref().zip(of.gone_since));
+            let of_counter = symptom.dead.and_then(|dead| {
+                dead.last_owner
+                    .as_deref()
+                    .zip(parse_time(dead.owner_gone_since.as_ref()?))
+            });
+            let here = of_counter
+                .or(of_events)
+                .map(|(pod, gone)| (pod, Some(gone)));
+            here.or(of_cluster.map(|(pod, _)| (pod, None)))?
+        }
+    };
+    let describe = move |case: &Case| {
+        let until =
+            gone_since.map_or_else(String::new, |gone| format!(" until {}", case.clock(gone)));
+        Description {
+            headline: format!(
+                "{pod} was deleted, but its address {} still called",
+                case.tense("is", "was")
+            ),
+            why: format!(
+                "{called} was the address of {pod}{until}, and the clients {} not look for the new one",
+                case.tense("do", "did"),
+            ),
+            commands: vec![case.events()],
+            ..Description::default()
+        }
+    };
+    Some(
+        Explanation::new(ID, Hop::ServerPod, Blame::Elsewhere, describe)
+            .of([Object::Host(called.ip())]),
+    )
+}

@@ -1,0 +1,93 @@
+//! Answers reach the client from another address than it called, so it refuses them.
+
+use crate::diagnosis::causes::prelude::*;
+use std::net::SocketAddr;
+
+const UNTRANSLATED: &str = "untranslated-answers";
+const SECOND_ADDRESS: &str = "answers-from-other-address";
+pub const CAUSE: Cause = Cause {
+    ids: &[UNTRANSLATED, SECOND_ADDRESS],
+    explain,
+};
+
+fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanation<'a>> {
+    let called = symptom.called?;
+    let from = if symptom.is_answered_late() {
+        symptom.packet()?.source?
+    } else {
+        answerer(evidence, symptom)?
+    };
+    // An answer that is only late comes from the address that was called.
+    if from == called {
+        return None;
+    }
+    // A pod's own address is not translated.
+    let last = symptom.events.last()?;
+    Some(if last.backend.is_none() && last.last_owner.is_some() {
+        let describe = move |case: &Case| second_address(case, called, from);
+        Explanation::new(SECOND_ADDRESS, Hop::ServerPod, Blame::Node, describe)
+            .of([Object::Host(called.ip())])
+    } else {
+        let describe = move |case: &Case| untranslated(case, called, from);
+        Explanation::new(UNTRANSLATED, Hop::Service, Blame::Node, describe)
+    })
+}
+
+/// The address that answered most of these connects, and found no socket.
+fn answerer(evidence: &Evidence, symptom: &Symptom) -> Option<SocketAddr> {
+    symptom
+        .connect_result()
+        .filter(|_| symptom.dropped.is_none())?;
+    let senders = symptom.events.iter().filter_map(|connect| {
+        let from = evidence.stray_sender(connect.source?)?;
+        let is_backend = connect.backend.is_none_or(|backend| backend == from);
+        (is_backend && connect.destination != Some(from)).then_some(from)
+    });
+    let senders: Vec<SocketAddr> = senders.collect();
+    let is_proven = senders.len() > 1 && is_most(senders.len(), symptom.events.len());
+    senders.last().copied().filter(|_| is_proven)
+}
+
+fn why(case: &Case, called: SocketAddr, from: SocketAddr) -> String {
+    format!(
+        "the answers {} from {from}, not {called}, so the clients {} them",
+        case.tense("come", "came"),
+        case.tense("refuse", "refused"),
+    )
+}
+
+fn second_address(case: &Case, called: SocketAddr, from: SocketAddr) -> Description {
+    let pod = case.main().server_pod;
+    Description {
+        headline: format!(
+            "{} {} from another of its addresses",
+            case.servers(),
+            case.tense("answers", "answered")
+        ),
+        why: format!(
+            "{}; a server with several addresses needs a socket for each",
+            why(case, called, from)
+        ),
+        commands: Command::check("ss -ulnp").inside(case.evidence, pod),
+        ..Description::default()
+    }
+}
+
+fn untranslated(case: &Case, called: SocketAddr, from: SocketAddr) -> Description {
+    let setting = if from.is_ipv6() {
+        "net.bridge.bridge-nf-call-ip6tables"
+    } else {
+        "net.bridge.bridge-nf-call-iptables"
+    };
+    Description {
+        headline: format!("answers {} not translated back to the address {called}", case.tense("are", "were")),
+        why: why(case, called, from),
+        unknown: Some(
+            "why the answers bypass netfilter: if client and server are on the same bridge, this setting is 0 or the \
+             module br_netfilter is not loaded"
+                .into(),
+        ),
+        commands: vec![Command::set(case.evidence, &[(setting, 1)])],
+        ..Description::default()
+    }
+}

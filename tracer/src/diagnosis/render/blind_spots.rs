@@ -1,0 +1,138 @@
+//! What tracer has watched, and what it could not see.
+
+use tracer_common::Hook;
+
+use crate::diagnosis::evidence::{Evidence, counters::Counters, refusals::GRACE};
+use crate::diagnosis::words::{count, later, moment, span};
+use crate::event::Signal;
+
+/// Figures older than so many seconds do not show the present state.
+const STALE: f64 = 10.0;
+
+/// One line for a node or pod without a finding that matters.
+pub fn all_clear(counters: &Counters, pod: Option<&str>) -> String {
+    let snapshot = counters.snapshot;
+    let hooks = [Hook::Neigh, Hook::Dns, Hook::Tcp];
+    if snapshot.read_age_seconds > STALE
+        || !hooks.into_iter().all(|hook| counters.is_attached(hook))
+    {
+        return "tracer sees no failure, but it cannot see everything".into();
+    }
+    let ratio = |signal: Signal| {
+        counters
+            .figures(pod)?
+            .failure_ratio
+            .get(signal.name())
+            .copied()
+    };
+    let signals = [
+        (ratio(Signal::Dns), "lookup"),
+        (ratio(Signal::Connect), "TCP connect"),
+    ];
+    let made = signals.iter().filter(|(ratio, _)| ratio.is_some());
+    let failed = made.clone().filter_map(|(ratio, what)| match (*ratio)? {
+        ..=0.0 => None,
+        ..0.001 => Some(format!("less than 0.1 % of the {what}s")),
+        ratio => Some(format!("{:.1} % of the {what}s", 100.0 * ratio)),
+    });
+    let failed: Vec<String> = failed.collect();
+    let made: Vec<&str> = made.map(|(_, what)| *what).collect();
+    let what = if made.is_empty() {
+        "there were no lookups and no TCP connects".to_owned()
+    } else if failed.is_empty() {
+        format!("no {} failed", made.join(" or "))
+    } else {
+        format!("nothing needs action: {} failed", failed.join(" and "))
+    };
+    match watched(counters) {
+        Some(seconds) => format!("{what} in the {} that tracer has watched", span(seconds)),
+        None => format!("{what} in the last {:.0} s", snapshot.window_seconds),
+    }
+}
+
+/// The seconds for which the agent has watched, if that is less than its window.
+fn watched(counters: &Counters) -> Option<f64> {
+    let snapshot = counters.snapshot;
+    let watched = later(snapshot.watched_since(), &snapshot.time)?.as_secs_f64();
+    (watched < snapshot.window_seconds).then_some(watched)
+}
+
+/// What tracer would normally see, and did not. `has_failures`: the verdict has findings that rest on events.
+pub fn of_agent(evidence: &Evidence, pod: Option<&str>, has_failures: bool) -> Vec<String> {
+    let counters = &evidence.counters;
+    let snapshot = counters.snapshot;
+    let mut unknown = Vec::new();
+    if let (None, Some(server)) = (pod, evidence.refusals.undecided()) {
+        let name = evidence
+            .name(server)
+            .map_or_else(String::new, |name| format!(" ({name})"));
+        unknown.push(format!(
+            "whether {server}{name} is restarting, ending or down: it has just refused connections, so ask again in {GRACE} s"
+        ));
+    }
+    if snapshot.read_age_seconds > STALE {
+        unknown.push(format!(
+            "anything of the last {}: the agent cannot read the kernel's counters, and its log says why",
+            span(snapshot.read_age_seconds)
+        ));
+    }
+    for hook in snapshot.hooks.iter().filter(|hook| !hook.is_attached()) {
+        let what = match hook.name.known() {
+            Some(Hook::Neigh) => "entries and overflows",
+            Some(Hook::Gc) => "who throws entries out",
+            Some(Hook::Dns) => "lookups",
+            Some(Hook::Drops) => "why packets are dropped",
+            Some(Hook::Tcp) => "connections",
+            Some(Hook::Cgroups) | None => "what it would see",
+        };
+        let colon = if hook.reason.is_empty() { "" } else { ": " };
+        unknown.push(format!(
+            "{what}: the hook {} is {}{colon}{}",
+            hook.name, hook.state, hook.reason
+        ));
+    }
+    for source in snapshot
+        .sources
+        .iter()
+        .filter(|of| !of.reason.is_empty() && !of.idle)
+    {
+        unknown.push(format!(
+            "names of pods: the source {} does not answer: {}",
+            source.name, source.reason
+        ));
+    }
+    let incomplete = snapshot
+        .hooks
+        .iter()
+        .filter(|hook| counters.lacks_details(hook));
+    let lost = incomplete
+        .flat_map(|hook| [hook.lost, hook.suppressed])
+        .fold(0, u64::saturating_add);
+    if lost > 0 && has_failures {
+        unknown.push(format!(
+            "details of recent failures: the agent lost or held back events ({} since counting began); the counts of \
+             lookups and connects are complete",
+            count(lost)
+        ));
+    }
+    unknown
+}
+
+/// What no verdict of this kind can know. The text leaves it out. `is_fine`: there is no finding.
+pub fn always(counters: &Counters, pod: Option<&str>, is_fine: bool) -> Vec<String> {
+    let snapshot = counters.snapshot;
+    // Somebody who asks about a pod has seen it fail.
+    let without_route = (pod.is_some() && is_fine).then(|| {
+        "TCP connects that fail before a packet is sent, because the pod has no route: run `ip route` in its network \
+         namespace"
+            .to_owned()
+    });
+    let earlier = watched(counters).map(|seconds| {
+        let since = moment(snapshot.watched_since(), &snapshot.time);
+        format!(
+            "what was before {since}: tracer has watched for {} only",
+            span(seconds)
+        )
+    });
+    without_route.into_iter().chain(earlier).collect()
+}

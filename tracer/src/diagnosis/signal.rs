@@ -1,3 +1,0 @@
-//! What can fail, under the name that the rules use.
-
-pub use crate::event::{Signal, Trouble};
