@@ -60,8 +60,11 @@ spec:
             .Labels.pod }} with {{ .Value }}. {{ end }}{{ end -}} Raise gc_thresh3 on
             the node now.'
           runbook_url: https://tracer.example/docs/runbooks/TracerNeighbourTableFilling.md
-          summary: 'Node {{ $labels.node }}: the {{ $labels.family }} neighbour table
-            is {{ $value | humanizePercentage }} full'
+          summary: '{{ with printf "count by (headline) (pod:tracer_finding_headline:max{cluster=%q,node=%q,severity!=''info'',rule=''table-fills'',headline=~''(?i).*%s.*''})"
+            $labels.cluster $labels.node $labels.family | query -}} {{ . | first | label
+            "headline" }}. Node {{ $labels.node }}: it is {{ $value | humanizePercentage
+            }} full {{- else -}} Node {{ $labels.node }}: the {{ $labels.family }} neighbour
+            table is {{ $value | humanizePercentage }} full {{- end }}'
         expr: |
           node:tracer_neighbour_entries:ratio > 0.9
           or (
@@ -84,8 +87,11 @@ spec:
             .Labels.pod }} with {{ .Value }}. {{ end }}{{ end -}} Raise gc_thresh3 on
             all nodes of this kind.'
           runbook_url: https://tracer.example/docs/runbooks/TracerNeighbourTableFilling.md
-          summary: 'Node {{ $labels.node }}: the {{ $labels.family }} neighbour table
-            is {{ $value | humanizePercentage }} full and filling'
+          summary: '{{ with printf "count by (headline) (pod:tracer_finding_headline:max{cluster=%q,node=%q,severity!=''info'',rule=''table-fills'',headline=~''(?i).*%s.*''})"
+            $labels.cluster $labels.node $labels.family | query -}} {{ . | first | label
+            "headline" }}. Node {{ $labels.node }}: it is {{ $value | humanizePercentage
+            }} full {{- else -}} Node {{ $labels.node }}: the {{ $labels.family }} neighbour
+            table is {{ $value | humanizePercentage }} full and filling {{- end }}'
         expr: |
           node:tracer_neighbour_entries:ratio > 0.7
           or (
@@ -111,9 +117,12 @@ spec:
             .Labels.pod }} with {{ .Value }}. {{ end }}{{ end -}} Raise gc_thresh3 now;
             it takes effect at once.'
           runbook_url: https://tracer.example/docs/runbooks/TracerNeighbourTableFull.md
-          summary: 'Node {{ $labels.node }}: the {{ $labels.family }} neighbour table
-            is full, {{ $value | printf "%.0f" }} packets were dropped because of it in
-            3 minutes'
+          summary: '{{ with printf "count by (headline) (pod:tracer_finding_headline:max{cluster=%q,node=%q,severity!=''info'',rule=''table-full'',headline=~''(?i).*%s.*''})"
+            $labels.cluster $labels.node $labels.family | query -}} {{ . | first | label
+            "headline" }}. Node {{ $labels.node }}: {{ $value | printf "%.0f" }} packets
+            were dropped because of it in 3 minutes {{- else -}} Node {{ $labels.node
+            }}: the {{ $labels.family }} neighbour table is full, {{ $value | printf "%.0f"
+            }} packets were dropped because of it in 3 minutes {{- end }}'
         expr: node:tracer_neighbour_table_fulls:rate3m * 180 > 0
         for: 3m
         labels:
@@ -170,8 +179,11 @@ spec:
             $labels.node | query }} {{ .Labels.namespace }}/{{ .Labels.pod }} {{ .Value
             | printf "%.0f" }};{{ end }}'
           runbook_url: https://tracer.example/docs/runbooks/TracerDNSFailingOnNode.md
-          summary: 'DNS fails on node {{ $labels.node }}: {{ $value | humanizePercentage
-            }} of its lookups, mostly by {{ $labels.cause }}'
+          summary: '{{ $found := printf "count by (headline) (pod:tracer_finding_headline:max{cluster=%q,node=%q,severity!=''info'',rule=~''dns-killed-here|dns-killed-elsewhere|table-full''})"
+            $labels.cluster $labels.node | query -}} {{ if eq (len $found) 1 }}{{ with
+            $found | first | label "headline" }}{{ . }}. {{ end }}{{ end -}} DNS fails
+            on node {{ $labels.node }}: {{ $value | humanizePercentage }} of its lookups,
+            mostly by {{ $labels.cause }}'
         expr: |
           (
             topk by (cluster, node) (1, node:tracer_dns_failures:rate3m and on (cluster, node) node:tracer_dns_failing:ratio)
@@ -192,8 +204,13 @@ spec:
             $labels.cluster $labels.node $labels.namespace $labels.pod | query }} {{ .Labels.cause
             }} {{ .Value | printf "%.0f" }};{{ end }}'
           runbook_url: https://tracer.example/docs/runbooks/TracerDNSFailingForPod.md
-          summary: 'DNS fails for pod {{ $labels.namespace }}/{{ $labels.pod }}: {{ $value
-            | humanizePercentage }} of its lookups, mostly by {{ $labels.cause }}'
+          summary: '{{ $found := printf "count by (headline) (pod:tracer_finding_headline:max{cluster=%[1]q,node=%[2]q,severity!=''info'',rule=~''dns-killed-here|dns-killed-elsewhere|table-full'',namespace=%[3]q,pod=%[4]q}
+            or pod:tracer_finding_headline:max{cluster=%[1]q,node=%[2]q,severity!=''info'',rule=~''dns-killed-here|dns-killed-elsewhere|table-full'',pod=''''})"
+            $labels.cluster $labels.node $labels.namespace $labels.pod | query -}} {{
+            if eq (len $found) 1 }}{{ with $found | first | label "headline" }}{{ . }}.
+            {{ end }}{{ end -}} DNS fails for pod {{ $labels.namespace }}/{{ $labels.pod
+            }}: {{ $value | humanizePercentage }} of its lookups, mostly by {{ $labels.cause
+            }}'
         expr: |
           (
             topk by (cluster, node, namespace, pod) (1,
@@ -221,8 +238,11 @@ spec:
             $labels.cluster $labels.node | query }} {{ .Labels.namespace }}/{{ .Labels.pod
             }} {{ .Value | printf "%.0f" }};{{ end }}
           runbook_url: https://tracer.example/docs/runbooks/TracerDNSSlow.md
-          summary: 'DNS is slow on node {{ $labels.node }}: {{ $value | humanizePercentage
-            }} of the answered lookups'
+          summary: '{{ $found := printf "count by (headline) (pod:tracer_finding_headline:max{cluster=%q,node=%q,severity!=''info'',rule=''dns-slow''})"
+            $labels.cluster $labels.node | query -}} {{ if eq (len $found) 1 }}{{ with
+            $found | first | label "headline" }}{{ . }}. {{ end }}{{ end -}} DNS is slow
+            on node {{ $labels.node }}: {{ $value | humanizePercentage }} of the answered
+            lookups'
         expr: node:tracer_dns_slow:ratio
         for: 5m
         labels:
@@ -342,8 +362,12 @@ spec:
             }}{{ end }} last. {{- else -}} No node knows who had the address. {{- end
             }} {{- end }}'
           runbook_url: https://tracer.example/docs/runbooks/TracerDeadEndpointTraffic.md
-          summary: Pod {{ $labels.namespace }}/{{ $labels.pod }} keeps calling {{ $labels.destination
-            }}, which answers nobody
+          summary: '{{ $found := printf "count by (headline) (pod:tracer_finding_headline:max{cluster=%[1]q,node=%[2]q,severity!=''info'',rule=''dead-endpoint'',namespace=%[3]q,pod=%[4]q}
+            or pod:tracer_finding_headline:max{cluster=%[1]q,node=%[2]q,severity!=''info'',rule=''dead-endpoint'',pod=''''})"
+            $labels.cluster $labels.node $labels.namespace $labels.pod | query -}} {{
+            if eq (len $found) 1 }}{{ with $found | first | label "headline" }}{{ . }}.
+            {{ end }}{{ end -}} Pod {{ $labels.namespace }}/{{ $labels.pod }} keeps calling
+            {{ $labels.destination }}, which answers nobody'
         expr: |
           pod:tracer_dead_endpoint_attempts:rate3m * 180 >= 3
           unless pod:tracer_dead_endpoint_attempts:rate3m{namespace="(host)", pod=~"(kubelet|k3s|k3s-agent|rke2-server|rke2-agent|k0scontroller|k0sworker|snap.microk8s.daemon-kubelite).service"}
@@ -454,8 +478,15 @@ spec:
             neighbour: entries refused; towards: failures of other nodes towards it; all
             in 5 minutes).'
           runbook_url: https://tracer.example/docs/runbooks/TracerNodeOutlier.md
-          summary: 'Node {{ $labels.node }} is unlike the others: {{ $labels.signal }},
-            score {{ $value | humanize }}'
+          summary: '{{ $rules := "none" -}} {{ if eq $labels.signal "dns" }}{{ $rules
+            = "dns-killed-here|dns-killed-elsewhere|table-full" }}{{ end -}} {{ if eq
+            $labels.signal "connect" }}{{ $rules = "connects-fail|dead-endpoint|dns-over-tcp-blocked"
+            }}{{ end -}} {{ if eq $labels.signal "neighbour" }}{{ $rules = "table-full"
+            }}{{ end -}} {{ $found := printf "count by (headline) (pod:tracer_finding_headline:max{cluster=%q,node=%q,severity!=''info'',rule=~%q})"
+            $labels.cluster $labels.node $rules | query -}} {{ if eq (len $found) 1 }}{{
+            with $found | first | label "headline" }}{{ . }}. {{ end }}{{ end -}} Node
+            {{ $labels.node }} is unlike the others: {{ $labels.signal }}, score {{ $value
+            | humanize }}'
         expr: |
           (
             node:tracer_outlier:score >= 5
@@ -474,10 +505,15 @@ spec:
       rules:
       - alert: TracerFinding
         annotations:
-          description: tracer why on {{ $labels.node }} explains the finding and prints
-            the next command.
+          description: '{{ range printf "count by (cause, headline) (pod:tracer_finding_headline:max{cluster=%q,node=%q,severity=''critical'',rule=%q,headline!=''''})"
+            $labels.cluster $labels.node $labels.rule | query | sortByLabel "headline"
+            -}} {{ .Labels.headline }} (cause {{ .Labels.cause }}). {{ end -}} tracer
+            why on {{ $labels.node }} explains the finding and prints the next command.'
           runbook_url: https://tracer.example/docs/runbooks/TracerFinding.md
-          summary: 'Node {{ $labels.node }} drops packets: finding {{ $labels.rule }}'
+          summary: '{{ with printf "count by (cause, headline) (pod:tracer_finding_headline:max{cluster=%q,node=%q,severity=''critical'',rule=%q,headline!=''''})"
+            $labels.cluster $labels.node $labels.rule | query -}} {{ . | sortByLabel "headline"
+            | first | label "headline" }}. {{ end -}} Node {{ $labels.node }} drops packets:
+            finding {{ $labels.rule }}'
         expr: max by (cluster, node, rule) (tracer_finding{severity="critical"}) > 0
         for: 10m
         labels:
@@ -774,6 +810,21 @@ spec:
               "namespace", "$1", "exported_namespace", "(.+)"), "pod", "$1", "exported_pod", "(.+)")
           )
         record: pod:tracer_dead_endpoint_attempts:rate3m
+      - expr: |
+          max by (cluster, node, namespace, pod, severity, rule, cause, headline) (
+            label_replace(label_replace(
+              tracer_finding_cause
+              or ignoring (cause, hop, headline) (
+                tracer_finding * ignoring (rule, cause, hop, headline) group_left (cause, headline) (
+                  tracer_finding_cause
+                  and ignoring (rule, cause, hop, headline)
+                  count without (rule, cause, hop, headline) (tracer_finding_cause) == 1
+                )
+              )
+              or ignoring (cause, hop, headline) tracer_finding,
+              "namespace", "$1", "exported_namespace", "(.+)"), "pod", "$1", "exported_pod", "(.+)")
+          )
+        record: pod:tracer_finding_headline:max
     - interval: 30s
       name: tracer-cluster
       rules:

@@ -23,3 +23,25 @@ tests:
               summary: "Node n1 drops packets: finding conntrack-full"
               description: "tracer why on n1 explains the finding and prints the next command."
               runbook_url: "https://tracer.example/docs/runbooks/TracerFinding.md"
+  - name: an outlier gets the headline of a finding about its signal
+    interval: 60s
+    input_series:
+      - {series: 'node:tracer_outlier:score{node="n1",signal="neighbour"}', values: '9x12'}
+      - {series: 'node:tracer_failures:increase5m{node="n1",signal="neighbour"}', values: '9x12'}
+      - {series: 'node:tracer_outlier:score{node="n1",signal="connect"}', values: '9x12'}
+      - {series: 'node:tracer_failures:increase5m{node="n1",signal="connect"}', values: '9x12'}
+      - {series: 'pod:tracer_finding_headline:max{node="n1",rule="table-full",severity="critical",cause="neighbour-table-full",headline="The IPv4 neighbour table is full"}', values: '1x12'}
+    alert_rule_test:
+      - alertname: TracerNodeOutlier
+        eval_time: 12m
+        exp_alerts:
+          - exp_labels: {node: n1, scope: node, severity: warning, signal: neighbour}
+            exp_annotations:
+              summary: "The IPv4 neighbour table is full. Node n1 is unlike the others: neighbour, score 9"
+              description: " on n1 (dns and connect in per cent that fail; neighbour: entries refused; towards: failures of other nodes towards it; all in 5 minutes)."
+              runbook_url: "https://tracer.example/docs/runbooks/TracerNodeOutlier.md"
+          - exp_labels: {node: n1, scope: node, severity: warning, signal: connect}
+            exp_annotations:
+              summary: "Node n1 is unlike the others: connect, score 9"
+              description: " on n1 (dns and connect in per cent that fail; neighbour: entries refused; towards: failures of other nodes towards it; all in 5 minutes)."
+              runbook_url: "https://tracer.example/docs/runbooks/TracerNodeOutlier.md"

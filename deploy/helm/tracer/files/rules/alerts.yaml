@@ -4,6 +4,9 @@
 #
 # `cause` is a label, so that it can be routed by. An alert that has it has no `for`: the pending
 # time would begin anew when the leading cause changes. What it rests on holds for minutes instead.
+#
+# A summary begins with the headline of `tracer why` if exactly one finding fits the alert. A headline
+# contains names that others chose: print it, but never put it into a query or a label of an alert.
 groups:
   - name: tracer-neighbour
     interval: 30s
@@ -20,7 +23,12 @@ groups:
         for: 1m
         labels: {severity: critical, scope: node}
         annotations:
-          summary: 'Node {{ $labels.node }}: the {{ $labels.family }} neighbour table is {{ $value | humanizePercentage }} full'
+          summary: >-
+            {{ with printf "count by (headline) (pod:tracer_finding_headline:max{cluster=%q,node=%q,severity!='info',rule='table-fills',headline=~'(?i).*%s.*'})" $labels.cluster $labels.node $labels.family | query -}}
+            {{ . | first | label "headline" }}. Node {{ $labels.node }}: it is {{ $value | humanizePercentage }} full
+            {{- else -}}
+            Node {{ $labels.node }}: the {{ $labels.family }} neighbour table is {{ $value | humanizePercentage }} full
+            {{- end }}
           description: >-
             Once full, packets of every pod on {{ $labels.node }} are dropped.
             {{ with printf "node:tracer_neighbour_time_until_full_seconds:min{cluster='%s',node='%s',family='%s'} < 86400" $labels.cluster $labels.node $labels.family | query }}At the present trend that is in {{ . | first | value | humanizeDuration }}. {{ end -}}
@@ -42,7 +50,12 @@ groups:
         for: 5m
         labels: {severity: warning, scope: node}
         annotations:
-          summary: 'Node {{ $labels.node }}: the {{ $labels.family }} neighbour table is {{ $value | humanizePercentage }} full and filling'
+          summary: >-
+            {{ with printf "count by (headline) (pod:tracer_finding_headline:max{cluster=%q,node=%q,severity!='info',rule='table-fills',headline=~'(?i).*%s.*'})" $labels.cluster $labels.node $labels.family | query -}}
+            {{ . | first | label "headline" }}. Node {{ $labels.node }}: it is {{ $value | humanizePercentage }} full
+            {{- else -}}
+            Node {{ $labels.node }}: the {{ $labels.family }} neighbour table is {{ $value | humanizePercentage }} full and filling
+            {{- end }}
           description: >-
             Nothing is lost yet.
             {{ with printf "node:tracer_neighbour_time_until_full_seconds:min{cluster='%s',node='%s',family='%s'} < 86400" $labels.cluster $labels.node $labels.family | query }}At the present trend the table is full in {{ . | first | value | humanizeDuration }}. {{ end -}}
@@ -55,7 +68,12 @@ groups:
         for: 3m
         labels: {severity: critical, scope: node}
         annotations:
-          summary: 'Node {{ $labels.node }}: the {{ $labels.family }} neighbour table is full, {{ $value | printf "%.0f" }} packets were dropped because of it in 3 minutes'
+          summary: >-
+            {{ with printf "count by (headline) (pod:tracer_finding_headline:max{cluster=%q,node=%q,severity!='info',rule='table-full',headline=~'(?i).*%s.*'})" $labels.cluster $labels.node $labels.family | query -}}
+            {{ . | first | label "headline" }}. Node {{ $labels.node }}: {{ $value | printf "%.0f" }} packets were dropped because of it in 3 minutes
+            {{- else -}}
+            Node {{ $labels.node }}: the {{ $labels.family }} neighbour table is full, {{ $value | printf "%.0f" }} packets were dropped because of it in 3 minutes
+            {{- end }}
           description: >-
             The kernel of {{ $labels.node }} refuses new neighbours, for all of its pods: lookups and connects fail at random.
             {{ with printf "node:tracer_failures:ratio_rate3m{cluster='%s',node='%s',signal='dns'} > 0" $labels.cluster $labels.node | query }}{{ . | first | value | humanizePercentage }} of its lookups fail. {{ end -}}
@@ -105,7 +123,10 @@ groups:
           unless on (cluster, node) (max_over_time(node:tracer_dns_worst_pod:ratio[2m]) >= 0.8)
         labels: {severity: critical, scope: node}
         annotations:
-          summary: 'DNS fails on node {{ $labels.node }}: {{ $value | humanizePercentage }} of its lookups, mostly by {{ $labels.cause }}'
+          summary: >-
+            {{ $found := printf "count by (headline) (pod:tracer_finding_headline:max{cluster=%q,node=%q,severity!='info',rule=~'dns-killed-here|dns-killed-elsewhere|table-full'})" $labels.cluster $labels.node | query -}}
+            {{ if eq (len $found) 1 }}{{ with $found | first | label "headline" }}{{ . }}. {{ end }}{{ end -}}
+            DNS fails on node {{ $labels.node }}: {{ $value | humanizePercentage }} of its lookups, mostly by {{ $labels.cause }}
           description: >-
             Not most nodes fail, and more than one pod suffers:
             {{ if eq $labels.cause "server" }}the servers answer so: look at what these pods ask, and at a DNS cache on {{ $labels.node }}.{{ else }}the trouble is on {{ $labels.node }} or on its way to the servers.{{ end }}
@@ -129,7 +150,10 @@ groups:
           )
         labels: {severity: warning, scope: pod}
         annotations:
-          summary: 'DNS fails for pod {{ $labels.namespace }}/{{ $labels.pod }}: {{ $value | humanizePercentage }} of its lookups, mostly by {{ $labels.cause }}'
+          summary: >-
+            {{ $found := printf "count by (headline) (pod:tracer_finding_headline:max{cluster=%[1]q,node=%[2]q,severity!='info',rule=~'dns-killed-here|dns-killed-elsewhere|table-full',namespace=%[3]q,pod=%[4]q} or pod:tracer_finding_headline:max{cluster=%[1]q,node=%[2]q,severity!='info',rule=~'dns-killed-here|dns-killed-elsewhere|table-full',pod=''})" $labels.cluster $labels.node $labels.namespace $labels.pod | query -}}
+            {{ if eq (len $found) 1 }}{{ with $found | first | label "headline" }}{{ . }}. {{ end }}{{ end -}}
+            DNS fails for pod {{ $labels.namespace }}/{{ $labels.pod }}: {{ $value | humanizePercentage }} of its lookups, mostly by {{ $labels.cause }}
           description: >-
             It is no trouble of the whole node {{ $labels.node }}: look at what this pod asks, whom it asks, and what is in its way.
             Causes, in 3 minutes:{{ range printf "sort_desc(180 * pod:tracer_dns_failures:rate3m{cluster='%s',node='%s',namespace='%s',pod='%s'})" $labels.cluster $labels.node $labels.namespace $labels.pod | query }} {{ .Labels.cause }} {{ .Value | printf "%.0f" }};{{ end }}
@@ -139,7 +163,10 @@ groups:
         for: 5m
         labels: {severity: warning, scope: node}
         annotations:
-          summary: 'DNS is slow on node {{ $labels.node }}: {{ $value | humanizePercentage }} of the answered lookups'
+          summary: >-
+            {{ $found := printf "count by (headline) (pod:tracer_finding_headline:max{cluster=%q,node=%q,severity!='info',rule='dns-slow'})" $labels.cluster $labels.node | query -}}
+            {{ if eq (len $found) 1 }}{{ with $found | first | label "headline" }}{{ . }}. {{ end }}{{ end -}}
+            DNS is slow on node {{ $labels.node }}: {{ $value | humanizePercentage }} of the answered lookups
           description: >-
             These lookups succeed, but only after --dns-slow (1 s) or after the client has asked again.
             Causes, in 3 minutes:{{ range printf "sort_desc(180 * node:tracer_dns_slow:rate3m{cluster='%s',node='%s'})" $labels.cluster $labels.node | query }} {{ .Labels.cause }} {{ .Value | printf "%.0f" }};{{ end }}
@@ -242,7 +269,10 @@ groups:
         for: 4m
         labels: {severity: warning, scope: pod}
         annotations:
-          summary: 'Pod {{ $labels.namespace }}/{{ $labels.pod }} keeps calling {{ $labels.destination }}, which answers nobody'
+          summary: >-
+            {{ $found := printf "count by (headline) (pod:tracer_finding_headline:max{cluster=%[1]q,node=%[2]q,severity!='info',rule='dead-endpoint',namespace=%[3]q,pod=%[4]q} or pod:tracer_finding_headline:max{cluster=%[1]q,node=%[2]q,severity!='info',rule='dead-endpoint',pod=''})" $labels.cluster $labels.node $labels.namespace $labels.pod | query -}}
+            {{ if eq (len $found) 1 }}{{ with $found | first | label "headline" }}{{ . }}. {{ end }}{{ end -}}
+            Pod {{ $labels.namespace }}/{{ $labels.pod }} keeps calling {{ $labels.destination }}, which answers nobody
           description: >-
             {{ $value | printf "%.0f" }} failed attempts in the last 3 minutes from node {{ $labels.node }}.
             {{ with printf "tracer_dead_endpoint_info{cluster='%s',node='%s',destination='%s',last_owner!=''}" $labels.cluster $labels.node $labels.destination | query -}}
@@ -358,7 +388,14 @@ groups:
         for: 5m
         labels: {severity: warning, scope: node}
         annotations:
-          summary: 'Node {{ $labels.node }} is unlike the others: {{ $labels.signal }}, score {{ $value | humanize }}'
+          summary: >-
+            {{ $rules := "none" -}}
+            {{ if eq $labels.signal "dns" }}{{ $rules = "dns-killed-here|dns-killed-elsewhere|table-full" }}{{ end -}}
+            {{ if eq $labels.signal "connect" }}{{ $rules = "connects-fail|dead-endpoint|dns-over-tcp-blocked" }}{{ end -}}
+            {{ if eq $labels.signal "neighbour" }}{{ $rules = "table-full" }}{{ end -}}
+            {{ $found := printf "count by (headline) (pod:tracer_finding_headline:max{cluster=%q,node=%q,severity!='info',rule=~%q})" $labels.cluster $labels.node $rules | query -}}
+            {{ if eq (len $found) 1 }}{{ with $found | first | label "headline" }}{{ . }}. {{ end }}{{ end -}}
+            Node {{ $labels.node }} is unlike the others: {{ $labels.signal }}, score {{ $value | humanize }}
           description: >-
             {{ with printf "node:tracer_outlier:figure{cluster='%s',node='%s',signal='%s'}" $labels.cluster $labels.node $labels.signal | query }}{{ . | first | value | humanize }}{{ end }} on {{ $labels.node }}
             {{- with printf "cluster:tracer_outlier:median{cluster='%s',signal='%s'}" $labels.cluster $labels.signal | query }}, the median of all nodes is {{ . | first | value | humanize }}{{ end }}
@@ -375,8 +412,15 @@ groups:
         for: 10m
         labels: {severity: warning, scope: node}
         annotations:
-          summary: 'Node {{ $labels.node }} drops packets: finding {{ $labels.rule }}'
-          description: 'tracer why on {{ $labels.node }} explains the finding and prints the next command.'
+          # Each finding with this rule is a reason for the alert, so any of their headlines fits.
+          summary: >-
+            {{ with printf "count by (cause, headline) (pod:tracer_finding_headline:max{cluster=%q,node=%q,severity='critical',rule=%q,headline!=''})" $labels.cluster $labels.node $labels.rule | query -}}
+            {{ . | sortByLabel "headline" | first | label "headline" }}. {{ end -}}
+            Node {{ $labels.node }} drops packets: finding {{ $labels.rule }}
+          description: >-
+            {{ range printf "count by (cause, headline) (pod:tracer_finding_headline:max{cluster=%q,node=%q,severity='critical',rule=%q,headline!=''})" $labels.cluster $labels.node $labels.rule | query | sortByLabel "headline" -}}
+            {{ .Labels.headline }} (cause {{ .Labels.cause }}). {{ end -}}
+            tracer why on {{ $labels.node }} explains the finding and prints the next command.
           runbook_url: https://tracer.example/docs/runbooks/TracerFinding.md
 
   - name: tracer-itself

@@ -182,6 +182,24 @@ groups:
               rate(tracer_pod_dead_endpoint_attempts_total{destination!="(other)"}[3m]) > 0,
               "namespace", "$1", "exported_namespace", "(.+)"), "pod", "$1", "exported_pod", "(.+)")
           )
+      # For the texts of alerts: each series of tracer_finding, with the cause and headline of its finding.
+      # tracer_finding_cause has only the main rule of a finding. The other rules get its headline if no other
+      # finding has the same pod and severity. The rest, and the findings of older agents, have no headline.
+      - record: pod:tracer_finding_headline:max
+        expr: |
+          max by (cluster, node, namespace, pod, severity, rule, cause, headline) (
+            label_replace(label_replace(
+              tracer_finding_cause
+              or ignoring (cause, hop, headline) (
+                tracer_finding * ignoring (rule, cause, hop, headline) group_left (cause, headline) (
+                  tracer_finding_cause
+                  and ignoring (rule, cause, hop, headline)
+                  count without (rule, cause, hop, headline) (tracer_finding_cause) == 1
+                )
+              )
+              or ignoring (cause, hop, headline) tracer_finding,
+              "namespace", "$1", "exported_namespace", "(.+)"), "pod", "$1", "exported_pod", "(.+)")
+          )
 
   - name: tracer-cluster
     interval: 30s
