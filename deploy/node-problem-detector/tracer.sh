@@ -27,6 +27,11 @@ warning) rules='table-fills:omen|table-thrashes:node|conntrack-full:omen' unknow
     ;;
 esac
 
+# Prints one line, cut to the max_output_length of the plugin's configuration. A sentence begins with its cause.
+report() {
+    printf '%s\n' "$1" | sed 's/^\(.\{237\}\).\{4,\}$/\1.../'
+}
+
 if ! verdict=$(${TRACER:-tracer} why --output json 2>&1); then
     # The last line has the reason.
     printf '%s\n' "$verdict" | sed -n '$p'
@@ -58,10 +63,10 @@ found=$(printf '%s\n' "$verdict" | awk -v rules="^($rules)\$" '
     /^    [}],?$/ && (rule ":" weight) ~ rules { print sentence; exit }
 ')
 if [ -n "$found" ]; then
-    printf '%s\n' "$found"
+    report "$found"
     exit 1
 fi
-printf '%s\n' "$sentence"
+report "$sentence"
 # Without these hooks, finding nothing proves nothing.
 if printf '%s\n' "$verdict" | grep -Eq '^ *"[a-z ]*: the hook (neigh|dns) is '; then
     exit $unknown

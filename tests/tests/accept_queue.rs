@@ -46,7 +46,9 @@ fn a_full_accept_queue_is_counted_and_named_with_its_pod_and_port() {
             })
         });
         let verdict = agent.why(None);
-        let cause = format!("the accept queue of {at} is full ({QUEUE} connections)");
+        let cause = format!(
+            "{at} accepts connections too slowly or not at all, and its queue holds {QUEUE} connections"
+        );
         let findings = verdict["findings"].as_array().expect("it is a list");
         let mut sentences = findings
             .iter()

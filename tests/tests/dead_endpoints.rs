@@ -452,12 +452,20 @@ fn a_new_owner_begins_with_a_clean_slate() {
     await_pods(&scene.agent, 2);
     pods.write(&[]);
     await_pods(&scene.agent, 1);
-    call(&client, to, Means::Polled, 3, "unreachable");
+    // An attempt whose end the kernel shows to no program is made again.
+    let mut made = 0;
+    let mut call_until = |seen: u64| {
+        while made - scene.unseen_ends(client.address(Family::V6)) < seen {
+            call(&client, to, Means::Polled, 1, "unreachable");
+            made += 1;
+        }
+    };
+    call_until(3);
     await_owner(&scene.agent, to, Some("shop/old"));
     pods.write(&[("new", &[to])]);
     await_owner(&scene.agent, to, None);
     // It is starting: two calls come too early.
-    call(&client, to, Means::Polled, 2, "unreachable");
+    call_until(5);
     eventually(SOON, || {
         let counted = scene
             .agent

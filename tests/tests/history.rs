@@ -101,12 +101,15 @@ fn a_finding_is_one_story_although_the_agent_is_killed() {
     drop(agent.kill());
     let agent = Agent::start(&flags);
     assert_eq!(refused(&pod, to, CLOSED..=CLOSED), 1, "the lab failed");
-    // A lookup that fails later, so that the agent has judged both when the second is in the history.
+    // A lookup that fails later at another server, so that the agent has judged both when the second is in the history.
     let client = Client {
         timeout: Duration::from_millis(100),
         linger: Duration::ZERO,
     };
-    client.run(&pod, vec![Lookup::new("a.example", A, to)]);
+    client.run(
+        &pod,
+        vec![Lookup::new("a.example", A, [127, 0, 0, 2].into())],
+    );
     let both = of_pod(&agent, &name, 2);
     let starts: Vec<_> = both
         .iter()

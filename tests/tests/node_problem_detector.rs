@@ -86,7 +86,10 @@ fn a_sick_node_gets_its_condition_and_the_reason() {
         for problem in ["sick", "warning"] {
             let (code, line) = check(shell, problem, program, &agent);
             assert_eq!(code, Some(0), "a healthy node: {line}");
-            assert!(line.starts_with("Nothing is wrong"), "{line}");
+            assert!(
+                line.contains("that tracer has watched") || line.contains("in the last"),
+                "{line}"
+            );
         }
     }
 
@@ -110,7 +113,10 @@ fn a_sick_node_gets_its_condition_and_the_reason() {
         assert_eq!(code, Some(1), "{line}");
         let told = sentence(&agent);
         assert_eq!(line[..40], told[..40]);
-        assert!(line.starts_with("IPv4 neighbour table full"), "{line}");
+        assert!(
+            line.starts_with("The IPv4 neighbour table is full"),
+            "{line}"
+        );
     }
     drop(limits);
 

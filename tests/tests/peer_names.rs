@@ -136,7 +136,7 @@ fn a_service_and_a_pod_elsewhere_have_names() {
     assert_eq!(cluster.questions(), [""; 0]);
 
     let why = cluster.scene.agent.why(None).to_string();
-    let named = "the Service shop/payments (10.96.0.7:80, no ready endpoints)";
+    let named = "The Service shop/payments has no ready endpoints";
     assert!(why.contains(named), "{why}");
     let labels = [("service", "shop/payments"), ("kind", "connect")];
     eventually(SOON, || {
@@ -240,7 +240,7 @@ fn a_policy_that_allows_no_such_packet_is_named() {
     let events = &mut cluster.scene.events;
     let event = events.wait(SOON, |event| event.text("kind") == "drop").json;
     assert_eq!(event["policies"], json!(["shop/only-dns"]), "{event}");
-    let named = "these network policies select the pod and do not allow it: shop/only-dns";
+    let named = "these network policies select the pod and do not allow the packets: shop/only-dns";
     eventually(SOON, || {
         // The events of the other packets come after the first.
         let why = cluster.scene.agent.why(None).to_string();

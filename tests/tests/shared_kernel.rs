@@ -205,7 +205,7 @@ fn a_full_neighbour_table_is_shared_and_its_refusals_are_not() {
     assert_eq!(second.count(creates, &[]), 0);
     let verdict = of_one.why(None)["sentences"].to_string();
     assert!(
-        verdict.contains("table (shared by all nodes on this kernel) full"),
+        verdict.contains("the table is shared by all nodes on this kernel"),
         "{verdict}"
     );
     assert_eq!(of_two.snapshot()["shared_kernel"], true);

@@ -114,7 +114,7 @@ fn the_mac_address_of_another_pod_is_named() {
             api.ip
         ));
         cart.call(6, api.at(80), TIMEOUT);
-        case.expect(cart, &[WRONG_MAC, &failed(6)]);
+        case.expect(cart, &[NOT_FORWARDED, "neighbour entry", &failed(6)]);
         // The wrong entry is the client's.
         case.expect_not(cart, &format!("exec {}", other.netns.name()));
     });

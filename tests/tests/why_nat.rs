@@ -3,8 +3,8 @@
 use tests::Family;
 use tests::field::apps::{Call, LONG, SHORT, Seen, TIMEOUT, await_answer, send_query};
 use tests::field::causes::{
-    CONNTRACK_FULL, DELETED_BACKEND, FIREWALL, MASQUERADE_PORTS, OTHER_ADDRESS, STALE_ENTRY,
-    STALE_RULE, UNTRANSLATED, failed,
+    CONNTRACK_FULL, CONNTRACK_NEARLY_FULL, DELETED_BACKEND, FIREWALL, MASQUERADE_PORTS,
+    OTHER_ADDRESS, STALE_ENTRY, STALE_RULE, UNTRANSLATED, failed,
 };
 use tests::field::{Case, Host, replay, replay_over};
 use tests::netns::DEVICE;
@@ -148,6 +148,7 @@ fn a_server_that_answers_from_its_second_address_is_not_blamed_on_a_bridge() {
         let _server = tests::dns::Server::start(&dns.netns, &[dns.ip, dns.spare]);
         cart.look_up(6, dns.at(53), "wrongaddr.test", Seen::NoAnswer);
         case.expect(cart, &[OTHER_ADDRESS, &dns.spare.to_string(), &failed(6)]);
+        case.expect(dns, &[OTHER_ADDRESS]);
         case.expect_not(cart, "bridge-nf-call");
     });
 }
@@ -164,6 +165,14 @@ fn a_full_table_is_named_with_the_pod_that_fills_it() {
                 let _servers = (api.listen(80, 1024), api.serve_dns());
                 let (_rules, service) = case.service(80, &[api]);
                 let _held = crawler.hold(ENTRIES, service);
+                case.with_setting(
+                    "/proc/sys/net/netfilter/nf_conntrack_max",
+                    ENTRIES + 20,
+                    || {
+                        case.expect_warning(crawler, CONNTRACK_NEARLY_FULL);
+                        case.save_recording("nearly-full");
+                    },
+                );
                 case.with_setting("/proc/sys/net/netfilter/nf_conntrack_max", ENTRIES, || {
                     cart.call(6, service, TIMEOUT);
                     cart.look_up(7, api.at(53), "ok.test", Seen::NoAnswer);

@@ -7,7 +7,7 @@ use std::process::Command;
 use tests::cgroup::Cgroup;
 use tests::dns::programs::Dnsmasq;
 use tests::field::apps::{Call, DNS_TIMEOUT, LONG, SHORT, Seen, TIMEOUT};
-use tests::field::causes::{CPU_LIMIT, DELETED_ROUTE, DUPLICATE, FIREWALL, failed};
+use tests::field::causes::{CPU_LIMIT, CPU_STARVED, DELETED_ROUTE, DUPLICATE, FIREWALL, failed};
 use tests::field::{replay, replay_over, shell};
 use tests::netns::DEVICE;
 use tests::process::Reaped;
@@ -91,6 +91,28 @@ fn a_throttled_server_is_named_with_its_numbers() {
         assert!(!statistics.contains("nr_throttled 0"), "{statistics}");
         case.expect(cart, &[CPU_LIMIT, &dns.name, "periods"]);
         case.expect(denied, &[FIREWALL, &failed(6)]);
+    });
+}
+
+/// The server has no limit. It shares one CPU with a busy process that the scheduler prefers.
+#[test]
+fn a_server_that_waits_for_a_busy_cpu_is_not_called_throttled() {
+    replay_over(&[Family::V4], ["cart", "dns"], |case, [cart, dns]| {
+        let _server = Dnsmasq::start(&dns.netns, &[dns.ip], &["--address=/test/192.0.2.1"]);
+        cart.look_up(1, dns.at(53), "ok.test", Seen::Answer);
+        let pids = shell(case.node, &format!("ip netns pids {}", dns.netns.name()));
+        let pin = "taskset -apc $(sed -n 's/^Cpus_allowed_list:\\s*\\([0-9]*\\).*/\\1/p' /proc/self/status)";
+        let busy = Command::new("sh")
+            .args(["-c", &format!("{pin} $$ >/dev/null; while :; do :; done")])
+            .spawn();
+        let _busy = Reaped(busy.expect("sh runs"));
+        for pid in pids.lines() {
+            shell(case.node, &format!("{pin} {pid} && chrt --idle -p 0 {pid}"));
+        }
+        case.repeat_until(dns, CPU_STARVED, || {
+            cart.at_once(200, || cart.resolve(dns.at(53), "ok.test", DNS_TIMEOUT));
+        });
+        case.expect(cart, &[CPU_STARVED, &dns.name]);
     });
 }
 

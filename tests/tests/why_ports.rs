@@ -6,7 +6,7 @@ use std::thread;
 use rustix::net::{AddressFamily, SocketType, sockopt};
 use tests::eventually;
 use tests::field::apps::{Call, LONG, SHORT, Seen, TIMEOUT};
-use tests::field::causes::{ACCEPT_QUEUE, BOUND_PORT, LOCAL_PORTS, failed};
+use tests::field::causes::{ACCEPT_QUEUE, BOUND_PORT, LOCAL_PORTS, PORT_SCAN, RESTART, failed};
 use tests::field::replay;
 use tests::tcp::kernel::extended;
 use tests::wait::ensure;
@@ -21,8 +21,7 @@ fn a_lack_of_local_ports_is_named_and_the_command_ends_it() {
         proxy
             .netns
             .sysctl("ipv4/ip_local_port_range", "50000 50019");
-        // Closed connections keep their ports in TIME-WAIT.
-        drop(proxy.hold(20, service));
+        let _open = proxy.hold(20, service);
         proxy.call(9, service, NO_PORT);
         case.expect(proxy, &[LOCAL_PORTS, &service.to_string(), "9 of 29"]);
         case.expect_fine(db);
@@ -109,5 +108,21 @@ fn syns_that_are_lost_elsewhere_get_no_cause() {
         failing.call(6, api.at(81), TIMEOUT);
         case.expect(slow, &["second try", "7 of 12", &api.at(80).to_string()]);
         case.expect(failing, &["no answer|does not answer", &failed(6)]);
+    });
+}
+
+#[test]
+fn a_port_scan_and_a_restart_are_normal() {
+    replay(["scanner", "cart", "api"], |case, [scanner, cart, api]| {
+        let refused = Seen::NoConnection(ErrorKind::ConnectionRefused);
+        for port in 1000..1025 {
+            scanner.call(1, api.at(port), refused);
+        }
+        cart.call(4, api.at(80), refused);
+        let _server = api.serve(80);
+        cart.call(4, api.at(80), Seen::Answer);
+        case.expect_harmless(scanner, PORT_SCAN);
+        case.expect_harmless(cart, RESTART);
+        case.expect_fine(api);
     });
 }

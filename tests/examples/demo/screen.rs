@@ -122,11 +122,18 @@ impl Viewer for Screen {
     }
 }
 
-/// Of what `tracer why` says, the sentences and the command; what they rest on is for larger screens.
+/// The lines of `tracer why` that fit on the screen: the state, the cause, who is hit, and the command.
 fn verdict(said: &str) -> String {
-    let sentences = said.lines().take_while(|line| *line != "rests on:");
-    let next = said.lines().filter(|line| line.starts_with("next: "));
-    sentences.chain(next).collect::<Vec<_>>().join("\n")
+    let mut is_shown = true;
+    let lines = said.lines().take_while(|line| *line != "cannot know:");
+    let lines = lines.filter(|line| {
+        if !line.starts_with("    ") {
+            let label = line.split_whitespace().next().unwrap_or_default();
+            is_shown = !["", "path", "works", "when", "unknown"].contains(&label);
+        }
+        is_shown
+    });
+    lines.collect::<Vec<_>>().join("\n")
 }
 
 fn wait(time: Duration) {

@@ -11,7 +11,7 @@ use super::{Case, Host, causes, shell};
 use crate::Agent;
 use crate::process::{run, tracer, tracer_path};
 use crate::tmux::Terminal;
-use crate::wait::{ensure, patient};
+use crate::wait::{ensure, eventually, patient};
 
 /// The agent has read all counters and events after this time.
 const SOON: Duration = Duration::from_secs(5);
@@ -182,6 +182,34 @@ impl Case<'_> {
                 format!("{}: {verdict}", host.name)
             })
         });
+    }
+
+    /// Expects that the pod is fine, and that its verdict shows this one of the [`causes`] as normal.
+    pub fn expect_harmless(&self, host: &Host, cause: &str) {
+        // A restart is told from a failure by some seconds without one.
+        eventually(4 * SOON, || {
+            let verdict = self.why(host);
+            let first = &verdict["findings"][0];
+            let id = format!("[{}]", first["cause"].as_str().unwrap_or_default());
+            ensure(id == cause && first["weight"] == "past", || {
+                verdict.to_string()
+            })
+        });
+        self.expect_fine(host);
+    }
+
+    /// Expects that nothing fails for the pod yet, and that its verdict warns of this one of the [`causes`].
+    pub fn expect_warning(&self, host: &Host, cause: &str) {
+        self.results.check(|| {
+            let verdict = self.why(host);
+            compare(&verdict, &[&[cause]])?;
+            ensure(verdict["health"] == "warning", || verdict.to_string())
+        });
+    }
+
+    /// Saves the evidence of this moment, if `TRACER_RECORD` is set.
+    pub fn save_recording(&self, moment: &str) {
+        self.agent.save_recording(Some(moment));
     }
 
     /// Expects that neither the findings of the pod nor its next command have these words.

@@ -272,7 +272,9 @@ impl Overflow {
     pub fn follow_advice(&self, timeline: &mut Timeline) -> String {
         // Under another name than the verdict under load.
         let said = timeline.ask(&self.agent, &["why", "--output", "text"]);
-        let advice = said.lines().find_map(|line| line.strip_prefix("next: "));
+        let advice = said
+            .lines()
+            .find_map(|line| line.strip_prefix("  change  ")?.split("  # ").next());
         let advice = advice
             .unwrap_or_else(|| panic!("no advice:\n{said}"))
             .to_owned();

@@ -7,6 +7,7 @@ use serde::Serialize;
 
 use super::evidence::{Evidence, counters::Counters, failure::median_wait};
 use super::explanation::{Blame, Explanation};
+use super::hop::Hop;
 use super::merge::merge;
 use super::rule::Rule;
 use super::symptoms::{Symptom, What};
@@ -145,6 +146,12 @@ impl<'a> Fault<'a> {
             (Blame::Table, What::State, Scale::Pod(_)) => Blame::Warning,
             // A filter may block a client on purpose, but its server must know.
             (Blame::Minor, ..) if seen.is_incoming => Blame::Involved,
+            // Its server is healthy.
+            (Blame::Node | Blame::Table, ..)
+                if seen.is_incoming && seen.cause.hop != Some(Hop::ServerPod) =>
+            {
+                Blame::Involved
+            }
             (blame, ..) => blame,
         };
         let blame = seen.iter().map(blame_of).max()?;
@@ -232,9 +239,21 @@ impl<'a> Fault<'a> {
             .rev()
             .take(PACE)
             .map(|two| seconds_between(two[0], two[1]));
-        // A call that is waiting now fails only at its timeout.
+        let pace = (2.0 * gaps.fold(0.0, f64::max)).max(QUIET);
+        // A call that is waiting now fails only at its timeout. If none waits, the last failed one began that long before.
         let waits = median_wait(events).unwrap_or_default();
-        let needed = (2.0 * gaps.fold(0.0, f64::max)).max(1.5 * waits).max(QUIET);
+        let has_none_waiting = |of: &Symptom| {
+            of.lookup_cause().is_none()
+                || counters
+                    .figures(of.pod)
+                    .is_some_and(|of| of.dns.pending == 0)
+        };
+        let needed =
+            if self.main().lookup_cause().is_some() && self.symptoms().all(has_none_waiting) {
+                pace - waits
+            } else {
+                pace.max(1.5 * waits)
+            };
         let succeeds = |of: &Symptom| match of.counted().map(FailureKind::signal) {
             Some(signal @ (Signal::Dns | Signal::Connect | Signal::Slow | Signal::SlowConnect)) => {
                 let success = of
@@ -243,14 +262,14 @@ impl<'a> Fault<'a> {
                 let is_dead = signal == Signal::Connect
                     && of.called.is_some_and(|to| counters.dead(to).is_some());
                 // The counters are read once a second.
-                success.is_some_and(|at| counters.age(at) + 1.0 < quiet)
+                success.is_some_and(|at| counters.age(at) + 1.0 < quiet + (pace - needed).max(0.0))
                     && (!is_dead || quiet >= ABANDONED)
             }
             _ => of.what != What::State,
         };
         // Only the successes of lookups and connects are counted.
         let has_counts = self.symptoms().any(Symptom::is_call);
-        quiet >= needed + counters.snapshot.read_age_seconds.min(1.0)
+        quiet >= needed.max(1.0) + counters.snapshot.read_age_seconds.min(1.0)
             && (has_counts || quiet >= ABANDONED)
             && self.symptoms().all(succeeds)
     }

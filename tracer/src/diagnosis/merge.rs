@@ -22,8 +22,14 @@ pub fn merge<'a>(evidence: &Evidence, seen: Vec<Seen<'a>>) -> Vec<Vec<Seen<'a>>>
     let (guests, rest) = find_hosts(vague, &clear);
     let all: Vec<Seen> = clear.into_iter().chain(rest).collect();
     let mut sets = Sets::new(all.len());
-    let mut first_with = HashMap::new();
+    let (mut first_with, mut first_of) = (HashMap::new(), HashMap::new());
     for (place, Seen { cause, .. }) in all.iter().enumerate() {
+        if let Some(fault) = cause.fault {
+            sets.join(
+                *first_of.entry((cause.family, fault)).or_insert(place),
+                place,
+            );
+        }
         let objects = cause.objects.iter().map(Some);
         for object in objects.chain(cause.objects.is_empty().then_some(None)) {
             let first = first_with.entry((cause.family, cause.scope, object));

@@ -8,6 +8,9 @@ use super::explanation::{Explanation, UNKNOWN};
 use super::hop::Hop;
 use super::symptoms::{Symptom, What};
 
+/// The evidence of a hop that has dropped nothing. It may still have sent the packets the wrong way.
+const NO_DROP: (State, &str) = (State::Passed, "no drop was seen");
+
 /// What is known of a hop.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
@@ -30,6 +33,9 @@ pub struct Step {
     /// How that is known, or why not. Empty for the broken hop, which the finding explains.
     #[serde(skip_serializing_if = "str::is_empty")]
     pub evidence: &'static str,
+    /// True if the hop has passed only as far as drops show.
+    #[serde(skip)]
+    pub is_assumed: bool,
 }
 
 /// The path of a symptom. Hops that its calls do not have are left out, such as the network between pods of one node.
@@ -41,6 +47,7 @@ pub fn follow(evidence: &Evidence, symptom: &Symptom, cause: &Explanation) -> Ve
             hop,
             state,
             evidence,
+            is_assumed: (state, evidence) == NO_DROP && hop != Hop::ClientPod,
         }
     };
     hops.into_iter().map(step).collect()
@@ -91,7 +98,7 @@ fn state(
         _ if has_answer && cause.hop.is_some_and(|broken| hop > broken) => {
             return (State::Passed, "the server answered");
         }
-        Some(broken) if hop > broken && !was_open => {
+        Some(broken) if hop > broken && !was_open && broken != Hop::Name => {
             return (State::Unknown, "the calls did not get that far");
         }
         Some(broken) if hop < broken && (is_dropped || symptom.is_server_here(evidence)) => {
@@ -105,7 +112,7 @@ fn state(
             .lookup_cause()
             .is_some_and(|cause| cause != dns::Cause::Dropped);
     let on_this_node = if sees_drops {
-        (State::Passed, "no drop was seen")
+        NO_DROP
     } else {
         (State::Unknown, "some drops are not seen")
     };
@@ -116,6 +123,14 @@ fn state(
         }
         Hop::ClientPod if symptom.is_server_end => {
             (State::Unknown, "it does not acknowledge the packets")
+        }
+        Hop::ClientNode
+            if is_client_here && symptom.lacks_answer() && symptom.server_pod.is_some() =>
+        {
+            (
+                State::Unknown,
+                "it dropped nothing that was seen, but may have sent the packets elsewhere",
+            )
         }
         Hop::ClientPod | Hop::ClientNode if is_client_here => on_this_node,
         Hop::ServerNode | Hop::ServerPod if symptom.is_server_end => on_this_node,

@@ -10,7 +10,7 @@ use super::finding::{Finding, Weight};
 use super::hop::Hop;
 use super::path::{State, Step};
 use super::verdict::{Health, Verdict};
-use super::words::{capital, counted};
+use super::words::counted;
 use crate::output::{printable, wrap};
 
 /// So many findings get a whole block.
@@ -46,12 +46,17 @@ pub(crate) fn text(verdict: &Verdict) -> String {
     }
     let more = verdict.findings.len().saturating_sub(SHOWN) + verdict.findings_omitted;
     if more > 0 {
+        let json = if verdict.findings_omitted == 0 {
+            ", or use --output json"
+        } else {
+            ""
+        };
         let more = counted(more as u64, "more finding is", "more findings are");
         wrap(
             &mut out,
             "\n",
             "",
-            &format!("{more} not shown: ask for a pod, or use --output json"),
+            &format!("{more} not shown: ask for a pod{json}"),
         );
     }
     if !verdict.blind_spots.is_empty() {
@@ -75,11 +80,7 @@ fn block(out: &mut String, verdict: &Verdict, finding: &Finding, in_full: bool) 
         out,
         "",
         "    ",
-        &format!(
-            "{severity}[{}]: {}{over}",
-            finding.cause,
-            capital(&finding.headline)
-        ),
+        &format!("{severity}[{}]: {}{over}", finding.cause, finding.headline),
     );
     let mut line =
         |label: &str, text: &str| wrap(out, &format!("  {label:<8}"), &" ".repeat(10), text);
@@ -88,9 +89,7 @@ fn block(out: &mut String, verdict: &Verdict, finding: &Finding, in_full: bool) 
         line(if place == 0 { "hit" } else { "" }, hit);
     }
     if in_full {
-        if finding.path.len() > 1 {
-            line("path", &path(&finding.path));
-        }
+        line("path", &path(&finding.path));
         if finding.cause == UNKNOWN && !finding.works.is_empty() {
             line("works", &finding.works.join("; "));
         }
@@ -104,7 +103,7 @@ fn block(out: &mut String, verdict: &Verdict, finding: &Finding, in_full: bool) 
             );
         }
         if let Some(unknown) = &finding.unknown {
-            line("unknown", unknown);
+            line("unclear", unknown);
         }
     }
     let commands = match finding.weight {
@@ -125,6 +124,7 @@ fn path(steps: &[Step]) -> String {
     let step = |step: &Step| {
         let is_only_node = step.hop == Hop::ClientNode && !has_two_nodes;
         let state = match step.state {
+            State::Passed if step.is_assumed => "no drop",
             State::Passed => "ok",
             State::Broken => "BROKEN",
             State::Unknown => "?",

@@ -8,9 +8,10 @@ use super::{
     evidence::{Evidence, Failure},
     fault::{Fault, Scale, Weight, faults},
     finding::Finding,
+    merge::merge,
     render::{self, blind_spots},
     symptoms,
-    view::Views,
+    view::{Seen, Views},
     words::{argument, capital, name},
 };
 use crate::{
@@ -70,7 +71,14 @@ pub struct Verdict {
 
 /// Groups the failures of a node into symptoms, and explains them.
 pub fn explain<'a>(evidence: &'a Evidence) -> Views<'a> {
-    Views::of(causes::explain(evidence, symptoms::group(evidence)))
+    let mut views = Views::of(causes::explain(evidence, symptoms::group(evidence)));
+    let places = |fault: Vec<Seen>| fault.iter().map(|seen| seen.place).collect();
+    let faults: Vec<Vec<usize>> = merge(evidence, views.node())
+        .into_iter()
+        .map(places)
+        .collect();
+    views.link(&faults);
+    views
 }
 
 /// Those of these pods that [`judge`] reports, because something fails for them or towards them.

@@ -23,6 +23,8 @@ pub struct Seen<'a> {
     pub cause: &'a Explanation<'a>,
     /// True if the pod that was asked for is the server.
     pub is_incoming: bool,
+    /// Its place among all symptoms of the node.
+    pub place: usize,
 }
 
 impl Seen<'_> {
@@ -72,6 +74,25 @@ impl<'a> Views<'a> {
         }
     }
 
+    /// Notes which symptoms are one fault of the node, by their places. A pod alone may have too few of them to show that.
+    pub fn link(&mut self, faults: &[Vec<usize>]) {
+        for (number, places) in faults.iter().enumerate() {
+            for place in places {
+                self.all[*place].1.fault = Some(number);
+            }
+        }
+    }
+
+    fn seen(&self, place: usize) -> Seen<'_> {
+        let (symptom, cause) = &self.all[place];
+        Seen {
+            symptom,
+            cause,
+            is_incoming: false,
+            place,
+        }
+    }
+
     /// How many symptoms have this kind, harmless ones included.
     pub fn count(&self, kind: FailureKind) -> usize {
         let (signal, cause) = (kind.signal().name(), kind.cause().name());
@@ -83,11 +104,7 @@ impl<'a> Views<'a> {
 
     /// What the verdict on the node shows.
     pub fn node(&self) -> Vec<Seen<'_>> {
-        let all = self.all.iter().map(|(symptom, cause)| Seen {
-            symptom,
-            cause,
-            is_incoming: false,
-        });
+        let all = (0..self.all.len()).map(|place| self.seen(place));
         all.filter(|Seen { symptom, cause, .. }| match cause.blame {
             Blame::Harmless | Blame::Undecided => false,
             // The node has an episode of its own.
@@ -104,13 +121,12 @@ impl<'a> Views<'a> {
                 .get(&pod)
                 .into_iter()
                 .flatten()
-                .map(|at| &self.all[*at])
+                .map(|place| self.seen(*place))
         };
-        let own = of(Some(pod)).map(|(symptom, cause)| Seen {
-            symptom,
-            cause,
-            is_incoming: symptom.server_pod == Some(pod)
-                && (symptom.pod != Some(pod) || symptom.what == What::Packets),
+        let own = of(Some(pod)).map(|seen| Seen {
+            is_incoming: seen.symptom.server_pod == Some(pod)
+                && (seen.symptom.pod != Some(pod) || seen.symptom.what == What::Packets),
+            ..seen
         });
         let own: Vec<Seen> = own
             .filter(|seen| !seen.is_incoming || concerns_server(seen))
@@ -138,12 +154,7 @@ impl<'a> Views<'a> {
             }
         };
         let tables =
-            of(None).filter(|(of, cause)| of.what == What::State && cause.blame != Blame::Past);
-        let tables = tables.map(|(symptom, cause)| Seen {
-            symptom,
-            cause,
-            is_incoming: false,
-        });
+            of(None).filter(|of| of.symptom.what == What::State && of.cause.blame != Blame::Past);
         own.iter().copied().filter(matters).chain(tables).collect()
     }
 }

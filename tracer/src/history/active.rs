@@ -387,6 +387,7 @@ impl ActiveFinding {
                 cause: of.cause.to_owned(),
                 hop: of.hop.to_owned(),
                 headline: printable(&of.headline).into_owned(),
+                hit: printable(&of.hit).into_owned(),
                 severity: of.severity,
                 pod_count: of.pods.len() as u64,
                 pods,

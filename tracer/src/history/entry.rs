@@ -38,7 +38,7 @@ pub struct Entry {
     pub rule: Field<Rule>,
     /// What the finding is about, such as the destination or the table; empty if the rule alone names it.
     pub subject: String,
-    /// The id of the cause. This and the next two are empty in entries of agents that knew no ids.
+    /// The id of the cause. This and the next three are empty in entries of agents that knew no ids.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub cause: String,
     /// Where the path is broken.
@@ -47,6 +47,9 @@ pub struct Entry {
     /// The cause in at most 12 words. The sentence begins with it.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub headline: String,
+    /// Who was hit most, and how often. Empty if nothing had failed yet.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub hit: String,
     /// How bad it is.
     pub severity: Severity,
     /// Pods that are affected, `NS/NAME`, at most ten.
@@ -59,6 +62,17 @@ pub struct Entry {
     pub next: String,
     /// The figures of that time.
     pub figures: Map<String, Value>,
+}
+
+impl Entry {
+    /// For a line of a timeline: the headline and who is hit, or else the sentence.
+    pub fn summary(&self) -> String {
+        if self.hit.is_empty() {
+            self.sentence.clone()
+        } else {
+            format!("{}: {}", self.headline, self.hit)
+        }
+    }
 }
 
 /// What happened to a finding.

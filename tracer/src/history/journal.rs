@@ -284,6 +284,7 @@ pub fn of_pod(records: Vec<Record>, pod: &str, affecting: &[u64]) -> Vec<Record>
         let entry = &mut record.entry;
         if !entry.headline.is_empty() {
             entry.sentence.clone_from(&entry.headline);
+            entry.hit.clear();
         }
         (place == first).then_some(record)
     };

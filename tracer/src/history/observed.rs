@@ -34,6 +34,8 @@ pub struct Observed {
     pub pods: Vec<String>,
     /// The cause in a few words.
     pub headline: String,
+    /// Who is hit most, and how often.
+    pub hit: String,
     /// The sentence, without the time at which it began.
     pub sentence: String,
     /// If several pods are affected: the first of them, each with a sentence about its own failures.

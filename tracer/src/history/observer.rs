@@ -106,11 +106,12 @@ fn observed(evidence: &Evidence, views: &Views, fault: &Fault) -> Observed {
         .symptoms()
         .filter(|of| of.counted() == kind || is_connect(kind) && is_connect(of.counted()));
     let of_pod = |pod: &String| Some((pod.clone(), render::statement_for(evidence, fault, pod)?));
-    let others = finding
+    // What is not a pod has a word in parentheses, and gets no Event.
+    let named = finding
         .pods
         .iter()
-        .take(NAMED_PODS)
-        .filter(|_| finding.pods.len() > 1);
+        .filter(|pod| finding.pods.len() > 1 && !pod.starts_with('('));
+    let own_sentences = named.take(NAMED_PODS).filter_map(of_pod).collect();
     Observed {
         rule: finding.rule,
         rules: finding.rules,
@@ -126,12 +127,10 @@ fn observed(evidence: &Evidence, views: &Views, fault: &Fault) -> Observed {
             Weight::Node => Severity::Critical,
         },
         share: fault.share.max(fill(evidence, fault)),
-        own_sentences: others
-            .filter(|pod| !pod.starts_with('('))
-            .filter_map(of_pod)
-            .collect(),
+        own_sentences,
         pods: finding.pods,
         headline: finding.headline,
+        hit: finding.hit.into_iter().next().unwrap_or_default(),
         sentence: finding.statement,
         next: finding.next,
         figures: finding.figures,

@@ -114,6 +114,7 @@ fn observed(rule: Rule) -> Observed {
         objects: Vec::new(),
         destination: None,
         headline: String::new(),
+        hit: String::new(),
         own_sentences: Vec::new(),
         kind: None,
         is_sampled: false,

@@ -79,13 +79,21 @@ fn entries(
     let all = &finding.entries;
     let first_within = all.partition_point(|(time, _)| *time < from);
     let is_shown = move |index: usize| {
-        let says_more = index == 0 || all[index].1.sentence != all[index - 1].1.sentence;
+        let says_more = index == 0 || says_more(&all[index - 1].1, &all[index].1);
         index == 0
             || index + 1 >= first_within && (says_more || all[index].1.change != Change::Changed)
     };
     let all = all.iter().enumerate();
     all.filter(move |(index, _)| is_shown(*index))
         .map(move |(_, (time, entry))| (*time, Event::Entry(finding, entry)))
+}
+
+/// False if the later entry repeats the earlier one, or only names its symptom by another rule.
+fn says_more(earlier: &Entry, later: &Entry) -> bool {
+    let is_renamed = earlier.rule != later.rule
+        && !later.headline.is_empty()
+        && (&earlier.headline, earlier.severity) == (&later.headline, later.severity);
+    earlier.sentence != later.sentence && !is_renamed
 }
 
 /// The lines in the order of time. `above`: the time whose date stands above them.
@@ -129,7 +137,7 @@ fn sentence(time: SystemTime, event: &Event, times: &Times) -> String {
             Some(start) => format!("{} (began {})", entry.sentence, times.beside(start, time)),
             None => entry.sentence.clone(),
         },
-        Event::Entry(_, entry) => entry.sentence.clone(),
+        Event::Entry(_, entry) => entry.summary(),
     }
 }
 

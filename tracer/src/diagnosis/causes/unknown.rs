@@ -104,7 +104,7 @@ fn describe(case: &Case, reaction: Reaction) -> Description {
     let is_here = main.is_server_here(evidence);
     let has_reached = has_reached_server(evidence, main);
     let to = case.servers();
-    let (is, are) = (case.tense("is", "was"), case.tense("are", "were"));
+    let are = case.tense("are", "were");
     let no_drop =
         if !evidence.counters.is_attached(tracer_common::Hook::Drops) || evidence.drops.has_gaps {
             "tracer may have missed drops on this node"
@@ -136,15 +136,15 @@ fn describe(case: &Case, reaction: Reaction) -> Description {
                 "connects {}, so the host can be reached",
                 case.tense("succeed", "succeeded")
             ),
-            "whether the application does not answer, or its answers are lost on the way",
+            "whether the application hangs, or its answers are lost on the way",
         ),
         Reaction::Silence => (
             silence(case),
-            format!("the packets were sent, and {no_drop}"),
+            format!("the client sent its packets, and {no_drop}"),
             if is_here && !main.is_server_end {
-                "whether the packets reach the server's socket"
+                "whether the node routes the packets to the server, and its answers back"
             } else {
-                "whether the other end is down, or the packets are lost on the way or on its node"
+                "whether the packets are lost on the way, such as by a wrong route or a missing masquerade, or the other end is silent"
             },
         ),
         Reaction::Refusal => (
@@ -156,7 +156,10 @@ fn describe(case: &Case, reaction: Reaction) -> Description {
             "whether nobody listens there, or a firewall on the way refuses the calls",
         ),
         Reaction::Unreachable => (
-            format!("the way to {to} {is} reported to be unreachable"),
+            format!(
+                "calls to {to} {} the error \"unreachable\"",
+                case.tense("get", "got")
+            ),
             format!(
                 "an ICMP error {} back, and {no_drop}",
                 case.tense("comes", "came")
@@ -240,6 +243,12 @@ fn silence(case: &Case) -> String {
         What::Counted(FailureKind::Slow(dns::Cause::Server)) => {
             format!("{to} {} lookups slowly", case.tense("answers", "answered"))
         }
+        _ if main.pod == main.server_pod && main.called != main.server => {
+            format!(
+                "{to} {} no answer from itself through a Service",
+                case.tense("gets", "got")
+            )
+        }
         _ if main.is_slow() => format!("the first packets to {to} {get} no answer"),
         What::Counted(FailureKind::Dns(_) | FailureKind::Unanswered) => {
             format!("{to} {} lookups unanswered", case.tense("leaves", "left"))
@@ -288,6 +297,13 @@ fn advice(case: &Case, is_here: bool) -> Vec<Command> {
     if commands.is_empty() {
         commands.push(case.events());
     }
+    // A node that drops nothing may still send the packets the wrong way.
+    let is_lost = main.lacks_answer() && main.is_call() && !has_reached_server(evidence, main);
+    let to = main
+        .server
+        .map(|to| to.ip())
+        .filter(|to| is_lost && !to.is_loopback() && !evidence.is_service(*to));
+    commands.extend(to.map(|to| Command::check(format!("ip route get {to}"))));
     // Only the network between two nodes loses large packets silently.
     let has_stalled = matches!(
         main.what,
@@ -300,7 +316,7 @@ fn advice(case: &Case, is_here: bool) -> Vec<Command> {
     let pings = end.into_iter().flat_map(|end| ping(evidence, end)).take(1);
     commands.extend(pings.map(|ping| Command {
         text: format!(
-            "{}  # no reply, but one without -s: large packets are lost",
+            "{}  # if only a ping without -s gets a reply, large packets are lost",
             ping.text
         ),
         ..ping

@@ -79,7 +79,7 @@ pub fn of_agent(evidence: &Evidence, pod: Option<&str>, has_failures: bool) -> V
     for hook in snapshot.hooks.iter().filter(|hook| !hook.is_attached()) {
         let what = match hook.name.known() {
             Some(Hook::Neigh) => "entries and overflows",
-            Some(Hook::Gc) => "who throws entries out",
+            Some(Hook::Gc) => "what evicts neighbour entries",
             Some(Hook::Dns) => "lookups",
             Some(Hook::Drops) => "why packets are dropped",
             Some(Hook::Tcp) => "connections",

@@ -63,8 +63,12 @@ pub(super) fn hit(evidence: &Evidence, tally: &Tally, earlier: Option<&Tally>) -
         ),
         Unit::Connects(Outcome::Refused) => format!("{} {were} refused{}", connects(), to("at")),
         Unit::Connects(Outcome::Timeout) => format!("{} got no answer{}", connects(), to("from")),
-        Unit::Connects(Outcome::Unreachable) => format!("{} found no way{}", connects(), to("to")),
-        Unit::Connects(_) => format!("{} failed{}", connects(), to("towards")),
+        Unit::Connects(Outcome::Unreachable) => format!(
+            "{} could not reach {}",
+            connects(),
+            servers.as_deref().unwrap_or("their server")
+        ),
+        Unit::Connects(_) => format!("{}{} failed", connects(), to("to")),
         Unit::SlowConnects => format!(
             "{} needed a second try or more{}{typically}",
             connects(),
@@ -97,10 +101,13 @@ pub(super) fn hit(evidence: &Evidence, tally: &Tally, earlier: Option<&Tally>) -
             "{who} lost {}",
             counted(tally.failed, "datagram", "datagrams")
         ),
-        Unit::RefusedEntries => format!("{} {were} refused", some("new entry", "new entries")),
+        Unit::RefusedEntries => format!(
+            "{} {were} refused",
+            some("new neighbour entry", "new neighbour entries")
+        ),
         Unit::RecreatedEntries => format!(
             "{} had been evicted less than 10 s before",
-            some("new entry", "new entries")
+            some("new neighbour entry", "new neighbour entries")
         ),
         Unit::Packets => packets(tally, &servers.unwrap_or_default(), were),
         Unit::Nothing => return None,
@@ -178,8 +185,8 @@ fn server(
 fn names(tally: &Tally) -> String {
     let events = tally.events();
     let name = match most_common(&events, |f| f.name.as_deref()) {
-        Some((name, count)) if count as u64 >= tally.failed => format!(", all for {name}"),
-        Some((name, _)) => format!(", mostly for {name}"),
+        Some((name, count)) if count as u64 >= tally.failed => format!(", all for \"{name}\""),
+        Some((name, _)) => format!(", mostly for \"{name}\""),
         None => String::new(),
     };
     // Without some of the events, the others may be of another type.

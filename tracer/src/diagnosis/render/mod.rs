@@ -18,7 +18,7 @@ use super::path;
 use super::rule::Rule;
 use super::symptoms::{Symptom, What};
 use super::view::Seen;
-use super::words::{clock, parse_time, seconds_between};
+use super::words::{capital, clock, parse_time, seconds_between};
 
 /// The first reading comes within so many seconds of the agent's start.
 const FIRST_READING: f64 = 3.0;
@@ -36,6 +36,7 @@ pub fn finding(evidence: &Evidence, fault: &Fault, pod: Option<&str>, is_over: b
     };
     let (cause, rule, main) = (fault.cause(), fault.rule(), fault.main());
     let mut description = (cause.describe)(&case);
+    description.headline = capital(&description.headline);
     let tallies = Tally::all(&fault.seen);
     let hit = hits(evidence, &tallies);
     let statement = statement(&evidence.counters, &description, &hit);
@@ -60,10 +61,10 @@ pub fn finding(evidence: &Evidence, fault: &Fault, pod: Option<&str>, is_over: b
         weight: fault.weight,
         cause: cause.id,
         hop: cause.hop,
-        sentence: if when.is_empty() {
-            statement.clone()
-        } else {
-            format!("{statement}, {when}")
+        sentence: match (&*when, is_over) {
+            ("", _) => statement.clone(),
+            (_, true) => format!("{statement}. This lasted {when}"),
+            (_, false) => format!("{statement}. This has gone on {when}"),
         },
         path: path::follow(evidence, main, cause),
         works: works::works(&case),
@@ -107,7 +108,7 @@ pub fn statement_for(evidence: &Evidence, fault: &Fault, pod: &str) -> Option<St
         is_over: false,
     });
     let hit = hits(evidence, &Tally::all(&own));
-    Some(statement(&evidence.counters, &description, &hit))
+    Some(capital(&statement(&evidence.counters, &description, &hit)))
 }
 
 fn hits(evidence: &Evidence, tallies: &[Tally]) -> Vec<String> {

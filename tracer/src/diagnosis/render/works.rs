@@ -1,11 +1,11 @@
-//! What succeeded in the same window. It shows which parts are not at fault.
+//! What succeeds at the same time. It shows which parts are not at fault.
 
 use tracer_common::tcp::Outcome;
 
 use crate::diagnosis::explanation::Case;
 use crate::diagnosis::symptoms::{Symptom, What};
 use crate::diagnosis::thresholds::{PATTERN, SKEW};
-use crate::diagnosis::words::counted;
+use crate::diagnosis::words::{parse_time, seconds_between};
 use crate::event::{FailureKind, Signal};
 
 /// The snapshot names so many dead endpoints at most.
@@ -17,13 +17,13 @@ pub(super) fn works(case: &Case) -> Vec<String> {
     let mut works = Vec::new();
     if answers_some(case, main) {
         works.push(format!(
-            "{} has answered some connects from this node",
+            "{} has answered some connects from this node, perhaps those of other pods",
             case.servers()
         ));
     }
-    let (signal, one, many) = match main.what {
-        What::Counted(FailureKind::Dns(_)) => (Signal::Dns, "lookup", "lookups"),
-        What::Counted(FailureKind::Connect(_)) => (Signal::Connect, "TCP connect", "TCP connects"),
+    let (signal, calls) = match main.what {
+        What::Counted(FailureKind::Dns(_)) => (Signal::Dns, "lookups"),
+        What::Counted(FailureKind::Connect(_)) => (Signal::Connect, "TCP connects"),
         What::Established(_) => {
             let succeeds = |pod: &&str| counters.failure_ratio(pod, Signal::Connect) == Some(0.0);
             works.extend(
@@ -35,27 +35,31 @@ pub(super) fn works(case: &Case) -> Vec<String> {
         }
         _ => return works,
     };
+    // What succeeded before the fault began shows nothing. The counters are read once a second.
+    let began = case.symptoms.iter().filter_map(|of| of.first()).min();
+    let has_succeeded = |pod: Option<&str>| {
+        let episode = main.counted().and_then(|kind| counters.episode(pod, kind));
+        let last = episode.and_then(|of| parse_time(of.last_success.as_ref()?));
+        began
+            .zip(last)
+            .is_some_and(|(began, last)| seconds_between(began, last) > 1.0)
+    };
     let succeeded = |pod| {
         let (failed, attempts) = counters.totals(pod, signal);
         attempts - failed
     };
     let pods = case.pods();
-    let own = pods
+    if pods
         .iter()
-        .map(|pod| succeeded(Some(pod)))
-        .fold(0, u64::saturating_add);
-    if own > 0 {
+        .any(|pod| succeeded(Some(pod)) > 0 && has_succeeded(Some(pod)))
+    {
+        let pods = case.only_pod().unwrap_or("these pods");
         works.push(format!(
-            "{} of {} succeeded",
-            counted(own, one, many),
-            case.only_pod().unwrap_or("these pods")
+            "other {calls} of {pods} have succeeded since this began"
         ));
-    }
-    let others = succeeded(None).saturating_sub(own);
-    if others > 0 && !pods.is_empty() {
+    } else if !pods.is_empty() && succeeded(None) > 0 && has_succeeded(None) {
         works.push(format!(
-            "{} of other pods on this node succeeded",
-            counted(others, one, many)
+            "{calls} of other pods on this node have succeeded since this began"
         ));
     }
     works

@@ -38,6 +38,15 @@ pub(super) fn symptoms<'a>(evidence: &'a Evidence) -> Vec<Symptom<'a>> {
         symptoms.extend(by_server(evidence, &blank, &events));
     }
     for symptom in &mut symptoms {
+        // A client that got the small answers before reports nothing, but it waits all the same.
+        if let (Rule::LargePacketsLost, true, Some(last)) =
+            (symptom.rule, symptom.is_server_end, symptom.events.last())
+            && let Some(client) = last.owner()
+        {
+            (symptom.server_pod, symptom.pod) = (symptom.pod, Some(client));
+            (symptom.called, symptom.server, symptom.is_server_end) =
+                (last.source, last.source, false);
+        }
         if symptom.rule == Rule::ConnectionsReset {
             symptom.are_lasting_resets = lasting.contains(&symptom.called);
             // Only a firewall answers a dropped packet with a reset, in the server's name.

@@ -62,6 +62,12 @@ fn find_server<'a>(evidence: &'a Evidence, symptom: &mut Symptom<'a>) {
     let (Some(server), Some(last)) = (symptom.server, symptom.events.last()) else {
         return;
     };
+    // A packet that is sent again may reach another backend. That one has answered, and is not at fault.
+    let first_try = evidence.redirected(last).filter(|_| symptom.is_slow());
+    if let Some(packet) = first_try.filter(|of| of.destination != Some(server)) {
+        (symptom.server, symptom.server_pod) = (packet.destination, packet.owner());
+        return;
+    }
     // The address of a pod that is gone may be another pod's by now.
     if last.gone_since.is_some() {
         return;

@@ -31,12 +31,12 @@ fn a_port_scan_is_no_finding_and_hides_none() {
 fn each_reaction_leaves_another_question_open() {
     for (result, words, unknown) in [
         ("refused", "are refused", "whether nobody listens"),
-        ("unreachable", "reported to be unreachable", "which router"),
         (
-            "timeout",
-            "does not answer",
-            "whether the other end is down",
+            "unreachable",
+            "get the error \"unreachable\"",
+            "which router",
         ),
+        ("timeout", "does not answer", "whether the packets are lost"),
     ] {
         let node = Scene::new().calls(("cart", DB, result), 54..60).node();
         says(&node, &[words]);
@@ -306,9 +306,9 @@ fn the_holder_of_a_source_port_is_named_only_if_most_packets_have_one() {
         &packets(&[(1, jobs), (2, jobs)]),
         &["already in use", "by shop/jobs"],
     );
-    assert_eq!(
-        causes(&packets(&[(1, Some("10.0.0.5:1"))])),
-        ["conntrack-race"]
+    says(
+        &packets(&[(1, Some("10.0.0.5:1"))]),
+        &["a race in connection tracking"],
     );
     assert_eq!(
         causes(&packets(&[(1, None), (1, None), (1, jobs)])),

@@ -297,3 +297,15 @@ fn rules_and_old_entries_for_one_deleted_pod_are_one_fault() {
     assert_eq!(causes(&scene.node()), ["stale-service-rule"]);
     assert_eq!(causes(&scene.pod("cart")), ["deleted-backend"]);
 }
+
+#[test]
+fn what_is_one_fault_for_the_node_is_one_for_each_pod() {
+    let scene = Scene::new()
+        .lookups(("cart", "10.1.0.1:53", "no_answer"), 50..60, [NONE; 2])
+        .calls(("cart", "10.1.0.2:80", "timeout"), 50..60);
+    assert_eq!(scene.pod("cart").findings.len(), 2);
+    let scene = scene.calls(("web", "10.1.0.3:80", "timeout"), 50..60);
+    for verdict in [scene.node(), scene.pod("cart")] {
+        assert_eq!(causes(&verdict), ["unknown"]);
+    }
+}

@@ -27,8 +27,11 @@ fn causes(verdict: &Verdict) -> Vec<&str> {
 /// Checks that the first sentence has all these words.
 #[track_caller]
 fn says(verdict: &Verdict, words: &[&str]) {
-    let sentence = &verdict.findings[0].sentence;
+    let sentence = verdict.findings[0].sentence.to_lowercase();
     for words in words {
-        assert!(sentence.contains(words), "{words:?} in: {sentence}");
+        assert!(
+            sentence.contains(&words.to_lowercase()),
+            "{words:?} in: {sentence}"
+        );
     }
 }

@@ -147,7 +147,10 @@ fn the_path_shows_how_far_the_calls_got() {
     let drop = json!({"reason": "netfilter_drop", "destination": "10.1.0.9:80"});
     assert_eq!(path(&remote, &drop), [dropped, rest].concat());
     let local = json!({"backend": "10.0.0.9:80", "last_owner": "shop/pay-1"});
-    assert_eq!(path(&local, NONE), [&sent[..], &rest[2..]].concat());
+    assert_eq!(
+        path(&local, NONE),
+        [&sent[..2], &[(ClientNode, Unknown)], &rest[2..]].concat()
+    );
 }
 
 #[test]
@@ -277,4 +280,52 @@ fn findings_that_are_left_out_are_counted() {
     let text = text(&node);
     assert_eq!(text.matches("warning[network-policy]").count(), 20);
     assert!(text.contains("210 more findings are not shown"), "{text}");
+}
+
+#[test]
+fn lookups_are_in_the_past_tense_soon_after_the_last_one_has_timed_out() {
+    let waited = json!({"waited_seconds": 5.0});
+    // Repaired at second 52.
+    let scene = Scene::new().lookups(
+        ("cart", "10.0.0.9:53", "no_answer"),
+        40..58,
+        [&waited, NONE],
+    );
+    let scene = scene.succeed("cart", "dns", 8, 60);
+    assert!(scene.node().findings[0].is_over);
+    assert!(
+        !scene
+            .figures("cart", |of| of.dns.pending = 3)
+            .node()
+            .findings[0]
+            .is_over
+    );
+}
+
+#[test]
+fn only_calls_after_the_start_of_a_fault_show_what_works() {
+    let works = |second| {
+        let scene = Scene::new().succeed("cart", "connect", 9, second);
+        scene
+            .calls(("cart", "10.0.0.9:80", "timeout"), 56..60)
+            .node()
+            .findings
+            .remove(0)
+            .works
+    };
+    assert_eq!(works(55), [""; 0]);
+    assert_eq!(
+        works(59),
+        ["other TCP connects of shop/cart have succeeded since this began"]
+    );
+}
+
+#[test]
+fn a_server_is_not_sick_because_of_a_drop_on_the_way() {
+    let drop = json!({"reason": "netfilter_drop", "last_owner": "shop/db"});
+    let scene = Scene::new().blocked("cart", "10.0.0.9:80", 54..60, &drop);
+    assert_eq!(
+        [scene.pod("cart").health, scene.pod("db").health],
+        [Health::Sick, Health::FailsElsewhere]
+    );
 }

@@ -8,6 +8,7 @@ mod network;
 mod own_node;
 mod peers;
 mod plugin;
+mod verdicts;
 
 use anyhow::Result;
 
@@ -47,6 +48,7 @@ macro_rules! scenes {
 pub const ALL: &[Entry] = scenes![
     Quiet own_node::each_agent_counts_only_its_node,
     Shared events::lasting_failure_becomes_an_event,
+    Shared verdicts::six_faults_are_told_apart,
     Shared plugin::debug_pod_replaces_a_missing_agent,
     Shared plugin::developer_asks_the_agent,
     Shared install::agent_runs_on_the_host,

@@ -31,7 +31,7 @@ fn fail_until(
     )
 }
 
-fn needs_policies(scene: &Scene) -> Result<()> {
+pub(super) fn needs_policies(scene: &Scene) -> Result<()> {
     if scene.cluster.layout.policies == Policies::None {
         bail!(Skipped("this cluster does not enforce policies"));
     }

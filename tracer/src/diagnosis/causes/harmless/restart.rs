@@ -34,7 +34,7 @@ fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanat
         Routine::Ended => (
             Blame::Harmless,
             "refused connections while its pod ended",
-            "clients learn of that a moment later, in every rollout",
+            "clients learn of that a moment later, which is normal in a rollout",
         ),
         Routine::Back => (
             Blame::Harmless,

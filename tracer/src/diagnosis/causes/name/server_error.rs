@@ -44,7 +44,7 @@ fn describe(case: &Case) -> Description {
             case.tense("reach", "reached"),
             case.tense("returns", "returned")
         ),
-        unknown: Some("why the server answers so: read its log".into()),
+        unknown: Some("why the server returns errors: read its log".into()),
         commands: log.into_iter().chain([case.events()]).collect(),
         ..Description::default()
     }

@@ -37,18 +37,18 @@ fn describe(case: &Case, forwarder: Forwarder) -> Description {
     } = forwarder;
     let description = Description {
         headline: format!(
-            "upstream DNS server {upstream} {} lookups unanswered",
-            case.tense("leaves", "left")
+            "{pod} {} no answers from its upstream DNS server {upstream}",
+            case.tense("gets", "got")
         ),
         why: format!(
-            "{pod} {} no answer to {} of its own lookups, so it {} with errors",
-            case.tense("gets", "got"),
+            "{} of its own lookups {} unanswered, so its clients {} errors or no answer",
             share(episode.recent_failed, episode.recent_attempts),
-            case.tense("answers", "answered"),
+            case.tense("stay", "stayed"),
+            case.tense("get", "got"),
         ),
         unknown: Some(format!(
-            "whether {upstream} limits the rate of queries, or they are lost on the way (on AWS, `ethtool -S` counts \
-             linklocal_allowance_exceeded)"
+            "whether the queries are lost on the way, or {upstream} is down or limits their rate (on AWS, `ethtool -S` \
+             counts that as linklocal_allowance_exceeded)"
         )),
         commands: vec![Command::events(case.evidence, "dns_failure", Some(pod))],
         figures: figures([("upstream", json!(upstream)), ("forwarder", json!(pod))]),

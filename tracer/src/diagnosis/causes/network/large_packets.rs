@@ -75,7 +75,7 @@ fn describe(case: &Case) -> Description {
         headline: format!("large packets from {from} to {to} {are} {lost}"),
         why: format!("{why}, as with an MTU that is too large for the path"),
         unknown: peer.filter(|_| !commands.is_empty()).map(|peer| {
-            format!("the largest packet that arrives: lower -s until {peer} replies, and add {} to get the MTU", headers(peer))
+            format!("the largest packet that arrives: lower the size of the ping until {peer} replies, and add {} to get the MTU", headers(peer))
         }),
         commands,
         figures: if loss.is_certain {

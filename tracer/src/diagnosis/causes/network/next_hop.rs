@@ -13,10 +13,14 @@ fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanat
     if !symptom.is_dropped(&DropReason::NeighFailed) {
         return None;
     }
-    let hop = if symptom.is_server_here(evidence) {
-        Hop::ServerPod
-    } else {
-        Hop::Network
+    // A pod's next host is its gateway, unless the server is on the same bridge.
+    let client = symptom
+        .pod
+        .filter(|_| hop_of_drop(evidence, symptom) == Hop::ClientPod);
+    let hop = match client {
+        Some(_) => Hop::ClientPod,
+        None if symptom.is_server_here(evidence) => Hop::ServerPod,
+        None => Hop::Network,
     };
     let is_here = symptom.lookup_cause() == Some(dns::Cause::NeighbourQueueFull);
     let blame = if is_here {
@@ -27,7 +31,9 @@ fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanat
     let explanation = Explanation::new(ID, hop, blame, describe);
     Some(Explanation {
         may_spread: true,
-        ..explanation.of(symptom.server.map(|to| Object::Host(to.ip())))
+        ..explanation
+            .of(symptom.server.map(|to| Object::Host(to.ip())))
+            .of(client.map(Object::Client))
     })
 }
 
@@ -46,16 +52,26 @@ fn describe(case: &Case) -> Description {
         ""
     };
     let does = case.tense("does", "did");
+    let is_ipv6 = case
+        .main()
+        .server
+        .is_some_and(|to| to.ip().to_canonical().is_ipv6());
+    let protocol = if is_ipv6 {
+        "neighbour discovery"
+    } else {
+        "ARP"
+    };
     let dropped_in = case
         .packet()
         .map_or(case.only_pod(), |of| of.dropped_in.as_deref());
     Description {
         headline: format!(
-            "the next host towards {} {does} not answer ARP",
+            "the next host towards {} {does} not answer {protocol}",
             case.servers()
         ),
         why: format!(
-            "it {does} not answer ARP or neighbour discovery, so the packets never left{full}"
+            "{} learned no MAC address for that gateway or server, so the packets were not sent{full}",
+            case.place()
         ),
         unknown: Some("whether that host is gone or cut off".into()),
         commands: Command::check("ip neigh show").inside(case.evidence, dropped_in),

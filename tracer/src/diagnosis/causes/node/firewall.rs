@@ -74,7 +74,10 @@ fn describe(case: &Case, is_rejected: bool) -> Description {
         commands.insert(0, Command::check(ports));
     }
     Description {
-        headline: format!("a firewall rule {place} {blocks} calls to {}", case.servers()),
+        headline: match case.servers() {
+            own if Some(&*own) == in_pod => format!("a firewall rule {place} {blocks} incoming calls"),
+            servers => format!("a firewall rule {place} {blocks} calls to {servers}"),
+        },
         why: format!("netfilter {namespace} {drops} the {what}{after}"),
         unknown: Some(match in_pod {
             // Neither kube-proxy nor a masquerade works there.

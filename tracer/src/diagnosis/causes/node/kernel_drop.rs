@@ -44,11 +44,11 @@ fn unlisted(case: &Case) -> Description {
         .map_or("", |of| of.reason.name());
     Description {
         headline: format!(
-            "the kernel of {} {} packets of calls",
+            "the kernel of {} {} packets ({reason})",
             case.node(),
             case.tense("drops", "dropped")
         ),
-        why: format!("its reason is {reason}"),
+        why: "tracer has no explanation for this reason".into(),
         commands: vec![case.events(), Command::tracer(case.evidence, "doctor")],
         ..Description::default()
     }

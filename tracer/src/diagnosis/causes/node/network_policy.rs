@@ -12,7 +12,10 @@ pub const CAUSE: Cause = Cause {
 };
 
 fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanation<'a>> {
-    let policies = policies(symptom);
+    let is_filtered = [DropReason::NetfilterDrop, DropReason::TcIngress]
+        .iter()
+        .any(|of| symptom.is_dropped(of));
+    let policies = is_filtered.then(|| policies(symptom))?;
     let hop = hop_of_drop(evidence, symptom);
     let explanation = Explanation::new(ID, hop, Blame::Involved, describe);
     (!policies.is_empty()).then(|| explanation.of(policies.iter().map(|name| Object::Name(name))))

@@ -1,8 +1,9 @@
 //! Somebody deleted routes or routing rules of this node, and then pods began to fail.
 
 use crate::diagnosis::causes::prelude::*;
+use crate::diagnosis::evidence::drops::Dropped;
 use crate::diagnosis::thresholds::FEW;
-use crate::diagnosis::words::{counted, later, list, parse_time};
+use crate::diagnosis::words::{counted, list, parse_time, seconds_between};
 use crate::export::node_facts::RouteDeletion;
 
 const ID: &str = "routes-deleted";
@@ -12,7 +13,7 @@ pub const CAUSE: Cause = Cause {
 };
 
 /// Failures that begin within so many seconds after a deletion may come from it.
-const SOON: u64 = 60;
+const SOON: f64 = 60.0;
 /// Failures that a missing route or rule causes. The kernel reports only the first two as such.
 const WITHOUT_ROUTE: [FailureKind; 4] = [
     FailureKind::Dns(dns::Cause::NoRoute),
@@ -23,17 +24,27 @@ const WITHOUT_ROUTE: [FailureKind; 4] = [
 
 fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanation<'a>> {
     let counters = &evidence.counters;
-    let kind = symptom
-        .counted()
-        .filter(|kind| WITHOUT_ROUTE.contains(kind))?;
-    let mut deletions = counters.snapshot.node_facts.route_deletions.iter().rev();
-    let began = &symptom.episode?.since;
-    let deletion =
-        deletions.find(|of| later(&of.time, began).is_some_and(|gap| gap.as_secs() <= SOON))?;
-    let has_other_cause = symptom
+    // A node that has lost its routes also stops answering ARP for its pods' gateway.
+    let has_no_host = symptom
         .dropped
         .as_ref()
-        .is_some_and(|of| !of.is_missing_host() && of.reason != DropReason::IpRpfilter);
+        .is_some_and(Dropped::is_missing_host);
+    let kind = symptom
+        .counted()
+        .filter(|kind| WITHOUT_ROUTE.contains(kind));
+    if kind.is_none() && !has_no_host {
+        return None;
+    }
+    let mut deletions = counters.snapshot.node_facts.route_deletions.iter().rev();
+    let began = symptom
+        .episode
+        .and_then(|of| parse_time(&of.since))
+        .or(symptom.first())?;
+    let deletion = deletions.find(|of| {
+        parse_time(&of.time).is_some_and(|at| (0.0..=SOON).contains(&seconds_between(at, began)))
+    })?;
+    let has_other_cause =
+        symptom.dropped.is_some() && !has_no_host && !symptom.is_dropped(&DropReason::IpRpfilter);
     let failed = WITHOUT_ROUTE
         .iter()
         .filter_map(|kind| counters.active(None, *kind));
@@ -43,8 +54,8 @@ fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanat
     if has_other_cause || failed < FEW {
         return None;
     }
-    let is_proven =
-        WITHOUT_ROUTE[..2].contains(&kind) || symptom.is_dropped(&DropReason::IpOutnoroutes);
+    let is_proven = kind.is_some_and(|kind| WITHOUT_ROUTE[..2].contains(&kind))
+        || symptom.is_dropped(&DropReason::IpOutnoroutes);
     let blame = if is_proven {
         Blame::Node
     } else {
@@ -90,7 +101,7 @@ fn describe(case: &Case, deletion: &RouteDeletion, is_proven: bool) -> Descripti
         parse_time(&deletion.time).map_or_else(String::new, |at| format!(" at {}", case.clock(at)));
     Description {
         headline: format!("{by} deleted {deleted} on {}", case.node()),
-        why: format!("it deleted {}{at}, and calls began to fail within a minute", list(what.iter())),
+        why: format!("calls began to fail within a minute after the deletion of {}{at}", list(what.iter())),
         unknown: (!is_proven).then(|| {
             "whether the deletion is the cause: compare `ip rule` and `ip route` with those of a healthy node".into()
         }),

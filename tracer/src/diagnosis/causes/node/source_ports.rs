@@ -3,13 +3,14 @@
 use crate::diagnosis::causes::prelude::*;
 use std::collections::HashSet;
 
+use crate::diagnosis::drops::KERNEL_DROP;
 use crate::diagnosis::evidence::failure::{most_common, ranked};
 use crate::diagnosis::words::counted;
 
 const TAKEN: &str = "snat-ports-exhausted";
-const RACE: &str = "conntrack-race";
+
 pub const CAUSE: Cause = Cause {
-    ids: &[TAKEN, RACE],
+    ids: &[TAKEN, KERNEL_DROP],
     explain,
 };
 
@@ -28,13 +29,16 @@ fn explain<'a>(_: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanation<'a>
         .filter(|of| of.port_holder == of.client)
         .count();
     let (masqueraded, held) = (masqueraded.count(), held.count());
-    // Otherwise a rule drops them.
-    if !is_most(masqueraded, packets.len()) || !is_most(held, masqueraded) && held < ENOUGH {
+    let is_masqueraded = is_most(masqueraded, packets.len());
+    let has_holders = is_masqueraded && (is_most(held, masqueraded) || held >= ENOUGH);
+    // Otherwise a rule drops them. Only a lookup shows by itself that its entry could not be inserted.
+    if !has_holders && !symptom.is_dropped(&DropReason::ConntrackInsertFailed) {
         return None;
     }
     let blame = blame_of_drop(symptom);
-    Some(if 2 * raced > held {
-        Explanation::new(RACE, Hop::ClientNode, blame, race)
+    Some(if 2 * raced > held || !is_masqueraded {
+        // Rare since Linux 5.7, which resolves most such races.
+        Explanation::new(KERNEL_DROP, Hop::ClientNode, blame, race).of([Object::Name("race")])
     } else {
         Explanation::new(TAKEN, Hop::ClientNode, blame, taken)
             .of(symptom.server.map(Object::Socket))
@@ -43,15 +47,22 @@ fn explain<'a>(_: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanation<'a>
 
 fn race(case: &Case) -> Description {
     Description {
-        headline: format!("a race in connection tracking {} packets", case.tense("drops", "dropped")),
-        why: "two packets of one connection passed it at the same time, and this node dropped one of them".into(),
-        commands: vec![Command::check("conntrack -S  # insert_failed counts these packets")],
+        headline: format!(
+            "a race in connection tracking {} packets",
+            case.tense("drops", "dropped")
+        ),
+        why:
+            "two packets needed the same entry at the same time, and this node dropped one of them"
+                .into(),
+        commands: vec![Command::check(
+            "conntrack -S  # insert_failed counts these packets",
+        )],
         ..Description::default()
     }
 }
 
 fn taken(case: &Case) -> Description {
-    let packets = case.main().packets().iter().copied();
+    let packets = case.symptoms.iter().flat_map(|of| of.packets()).copied();
     let taken: Vec<&Failure> = packets
         .filter(|of| of.port_holder.is_some() && of.port_holder != of.client)
         .collect();
@@ -64,6 +75,7 @@ fn taken(case: &Case) -> Description {
     let (holder, holds) = match most_common(&taken, holder) {
         Some((holder, count)) if count == taken.len() => (holder, format!("{holds} them")),
         Some((holder, _)) => (holder, format!("{holds} most of them")),
+        None if taken.is_empty() => ("another connection".to_owned(), format!("{holds} them")),
         None => (
             counted(ranked(&taken, holder).len() as u64, "client", "clients"),
             format!("{} them", case.tense("hold", "held")),

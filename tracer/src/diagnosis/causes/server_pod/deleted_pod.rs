@@ -50,13 +50,10 @@ fn explain<'a>(_: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanation<'a>
             gone_since.map_or_else(String::new, |gone| format!(" until {}", case.clock(gone)));
         Description {
             headline: format!(
-                "{pod} was deleted, but its address {} still called",
-                case.tense("is", "was")
+                "{pod} was deleted, but clients still {} its address",
+                case.tense("call", "called")
             ),
-            why: format!(
-                "{called} was the address of {pod}{until}, and the clients {} not look for the new one",
-                case.tense("do", "did"),
-            ),
+            why: format!("{called} was the address of {pod}{until}"),
             commands: vec![case.events()],
             ..Description::default()
         }

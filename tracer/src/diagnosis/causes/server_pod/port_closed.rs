@@ -14,7 +14,11 @@ pub const CAUSE: Cause = Cause {
 fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanation<'a>> {
     let server = symptom.server?;
     let is_closed = if symptom.connect_result() == Some(Outcome::Refused) {
-        symptom.dropped.is_none() && evidence.is_closed(server)
+        let reason = symptom
+            .events
+            .last()
+            .and_then(|of| of.reset_reason.as_deref());
+        symptom.dropped.is_none() && (evidence.is_closed(server) || reason == Some("no_socket"))
     } else {
         symptom.is_dropped(&DropReason::NoSocket) && !symptom.is_answered_late()
     };
@@ -45,12 +49,18 @@ fn describe(case: &Case) -> Description {
     } else {
         main.server_pod
     };
+    let is_one_pod = pod.is_some() && case.symptoms.iter().all(|of| of.server_pod == pod);
+    let of = if is_one_pod || main.called == main.server {
+        "of"
+    } else {
+        "behind"
+    };
     let at = match ports.first() {
         _ if is_loopback || pod.is_none() && servers.len() == 1 => {
             list(servers.iter().take(1).map(ToString::to_string))
         }
-        Some(port) if ports.len() == 1 => format!("port {port} of {}", case.servers()),
-        _ => format!("{} ports of {}", ports.len(), case.servers()),
+        Some(port) if ports.len() == 1 => format!("port {port} {of} {}", case.servers()),
+        _ => format!("{} ports {of} {}", ports.len(), case.servers()),
     };
     let is_tcp = main.connect_result().is_some();
     Description {

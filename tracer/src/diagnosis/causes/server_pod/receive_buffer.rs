@@ -69,7 +69,7 @@ fn describe(case: &Case, reader: Option<&str>) -> Description {
             case.tense("is", "was"),
         ),
         why: format!(
-            "data {} faster than the process {} it, or it has reached a memory limit",
+            "data {} faster than the process {} it, or its sockets have reached a memory limit",
             case.tense("arrives", "arrived"),
             case.tense("reads", "read"),
         ),

@@ -1,4 +1,4 @@
-//! A server on this node resets established connections, and its kernel reports why (since Linux 6.10).
+//! A server on this node resets established connections, and its kernel reports why (all reasons since Linux 6.11).
 
 use crate::diagnosis::causes::prelude::*;
 const UNKNOWN_CONNECTION: &str = "connection-unknown-to-server";
@@ -38,7 +38,12 @@ const REASONS: [(&str, &str, bool); 5] = [
 ];
 
 fn explain<'a>(_: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanation<'a>> {
-    let reason = symptom.events.last()?.reset_reason.as_deref()?;
+    // A refusal is a reset too.
+    let last = symptom
+        .events
+        .last()
+        .filter(|_| symptom.rule == Rule::ConnectionsReset)?;
+    let reason = last.reset_reason.as_deref()?;
     let servers = symptom.called.map(Object::Socket);
     // The second one is the reason at a port with a listener, which takes only SYNs.
     if matches!(reason, "no_socket" | "tcp_flags") {
@@ -75,7 +80,7 @@ fn explain<'a>(_: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanation<'a>
 
 fn unknown_connection(case: &Case) -> Description {
     Description {
-        headline: format!("{} {} not know the connections, and {} them", case.servers(), case.tense("does", "did"), case.tense("resets", "reset")),
+        headline: format!("{} {} connections that its kernel {} not know", case.servers(), case.tense("resets", "reset"), case.tense("does", "did")),
         why: "its kernel has no socket for them".into(),
         unknown: Some(
             "why: the process has restarted, the packets now reach another backend, or one came with an address that was \

@@ -145,7 +145,7 @@ impl<'a> Backend<'a> {
         Description {
             headline: format!("this node's rules still {} packets to the deleted pod {}", case.tense("send", "sent"), self.pod),
             unknown: Some(
-                "whether the Service's endpoints are out of date, or only this node's rules: then read the log of kube-proxy".into(),
+                "whether the Service's endpoints are out of date, or only this node's rules; the log of kube-proxy shows the second".into(),
             ),
             ..self.description(case)
         }

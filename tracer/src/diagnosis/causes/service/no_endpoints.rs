@@ -14,11 +14,14 @@ fn explain<'a>(_: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanation<'a>
         || matches!(symptom.what, What::Established(_))
         || symptom.lookup_cause() == Some(dns::Cause::Server);
     // The agent may ask the API server only so often, so not every event has the answer.
+    let rejected = symptom
+        .is_dropped(&DropReason::NetfilterDrop)
+        .then(|| symptom.packets());
     let mut events = symptom
         .events
         .iter()
-        .rev()
-        .chain(symptom.packets().iter().rev());
+        .chain(rejected.unwrap_or_default())
+        .rev();
     let service = events.find_map(|event| {
         let peer = event.peer.as_ref().filter(|peer| peer.no_ready_endpoints)?;
         peer.service

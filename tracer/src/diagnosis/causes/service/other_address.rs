@@ -11,6 +11,9 @@ pub const CAUSE: Cause = Cause {
 };
 
 fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanation<'a>> {
+    if symptom.counted() == Some(FailureKind::Unanswered) {
+        return of_server(evidence, symptom.pod?);
+    }
     let called = symptom.called?;
     let from = if symptom.is_answered_late() {
         symptom.packet()?.source?
@@ -24,13 +27,30 @@ fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanat
     // A pod's own address is not translated.
     let last = symptom.events.last()?;
     Some(if last.backend.is_none() && last.last_owner.is_some() {
-        let describe = move |case: &Case| second_address(case, called, from);
-        Explanation::new(SECOND_ADDRESS, Hop::ServerPod, Blame::Node, describe)
-            .of([Object::Host(called.ip())])
+        has_second_address(called, from)
     } else {
         let describe = move |case: &Case| untranslated(case, called, from);
         Explanation::new(UNTRANSLATED, Hop::Service, Blame::Node, describe)
     })
+}
+
+fn has_second_address<'a>(called: SocketAddr, from: SocketAddr) -> Explanation<'a> {
+    let describe = move |case: &Case| second_address(case, called, from);
+    Explanation::new(SECOND_ADDRESS, Hop::ServerPod, Blame::Node, describe)
+        .of([Object::Host(called.ip())])
+}
+
+/// An answer from another address does not match its query, so the server also counts as not answering.
+fn of_server<'a>(evidence: &Evidence, pod: &str) -> Option<Explanation<'a>> {
+    let lookup = evidence.events.iter().rfind(|of| {
+        of.lookup_cause == Some(dns::Cause::Dropped)
+            && of.backend.is_none()
+            && of.owner() == Some(pod)
+    })?;
+    let dropped = evidence.drops.of_lookups(dns::Cause::Dropped, &[lookup])?;
+    let (called, from) = lookup.destination.zip(dropped.packet?.source)?;
+    (dropped.reason == DropReason::NoSocket && from != called)
+        .then(|| has_second_address(called, from))
 }
 
 /// The address that answered most of these connects, and found no socket.
@@ -83,7 +103,7 @@ fn untranslated(case: &Case, called: SocketAddr, from: SocketAddr) -> Descriptio
         headline: format!("answers {} not translated back to the address {called}", case.tense("are", "were")),
         why: why(case, called, from),
         unknown: Some(
-            "why the answers bypass netfilter: if client and server are on the same bridge, this setting is 0 or the \
+            "why the answers bypass netfilter: if client and server are on the same bridge, bridge-nf-call is 0 or the \
              module br_netfilter is not loaded"
                 .into(),
         ),

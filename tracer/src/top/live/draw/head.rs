@@ -3,7 +3,7 @@
 use ratatui::layout::Rect;
 use ratatui::text::{Line, Span};
 
-use crate::diagnosis::words::{capital, count, family, later, moment, span};
+use crate::diagnosis::words::{count, family, later, moment, span};
 use crate::diagnosis::{self, Health};
 use crate::event::{PressureState, Signal};
 use crate::export::snapshot::{Snapshot, Table};
@@ -163,7 +163,7 @@ fn verdict<'a>(state: &NodeView, theme: Theme, width: usize, most: usize) -> Vec
         .filter(|_| verdict.health != Health::Fine);
     let lines = serious.map(|finding| {
         let hit = finding.hit.first().unwrap_or(&finding.why);
-        printable(&format!("{}: {hit}.", capital(&finding.headline))).into_owned()
+        printable(&format!("{}: {hit}.", finding.headline)).into_owned()
     });
     let text = match lines.collect::<Vec<_>>() {
         lines if lines.is_empty() => verdict.sentences.join(" "),
