@@ -277,7 +277,7 @@ fn check_story(scene: &Overflow, timeline: &mut Timeline) {
     let full = full.expect("it was full");
     assert_exact(full, failure);
     let sentence = full["sentence"].as_str().unwrap_or_default();
-    assert!(sentence.contains("neighbour table full"), "{full:#}");
+    assert!(sentence.contains("neighbour table is full"), "{full:#}");
     let end = &story[story.len() - 1];
     let over = timeline.reached(Stage::Over).expect("it is over");
     let last_refusal = scene.last_refusal.expect("it is over");

@@ -101,6 +101,7 @@ fn a_sick_node_gets_its_condition_and_the_reason() {
         ensure(code == Some(1), || format!("{code:?}: {line}"))
     });
     assert_eq!(check(SHELLS[0], "sick", program, &agent).0, Some(0));
+    scene.agent.save_recording(Some("table-fills"));
 
     scene.strike();
     eventually(SOON, || {

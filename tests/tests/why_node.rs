@@ -85,11 +85,18 @@ fn a_throttled_server_is_named_with_its_numbers() {
         case.repeat_until(dns, CPU_LIMIT, || {
             seen.extend(cart.at_once(40, || cart.resolve(service, "ok.test", DNS_TIMEOUT)));
         });
-        assert!(seen.contains(&Seen::NoAnswer));
+        // Slow answers are enough to name the limit, so it may take longer until one is missing.
+        eventually(6 * LONG, || {
+            seen.extend(cart.at_once(40, || cart.resolve(service, "ok.test", DNS_TIMEOUT)));
+            ensure(seen.contains(&Seen::NoAnswer), || {
+                "all were answered".into()
+            })
+        });
         let statistics =
             fs::read_to_string(cgroup.path().join("cpu.stat")).expect("it can be read");
         assert!(!statistics.contains("nr_throttled 0"), "{statistics}");
         case.expect(cart, &[CPU_LIMIT, &dns.name, "periods"]);
+        case.save_recording("throttled");
         case.expect(denied, &[FIREWALL, &failed(6)]);
     });
 }

@@ -1,6 +1,10 @@
 //! A finding that lasts: what is known of it, and when the history has to record a change.
 
-use std::{mem, sync::LazyLock, time::Duration};
+use std::{
+    mem,
+    sync::LazyLock,
+    time::{Duration, SystemTime},
+};
 
 use serde::{Deserialize, Serialize};
 
@@ -73,7 +77,10 @@ pub struct ActiveFinding {
     counts_events: bool,
     /// Failures until then are in `totals`.
     #[serde(skip)]
-    counted_until: Option<Moment>,
+    counted_until: Option<SystemTime>,
+    /// The last event that is in `totals`.
+    #[serde(skip)]
+    last_event: Option<SystemTime>,
     /// The first failure that the present rule reports, if it was another rule before.
     #[serde(skip)]
     rule_changed: Option<Moment>,
@@ -197,6 +204,7 @@ impl ActiveFinding {
 
     /// Adds the connects that failed after the attempts were last counted.
     pub fn add_uncounted(&mut self, now: Moment, clock: &Clock, of: &Observed) {
+        self.count_events(of);
         let Some(read) = self.read else {
             return;
         };
@@ -260,25 +268,28 @@ impl ActiveFinding {
 
     /// Brings `totals` up to date: by a counter as long as that has only this finding's failures, then by events.
     fn count(&mut self, now: Moment, clock: &Clock, of: &Observed) {
+        self.count_events(of);
         if let Some(total) = of.total.filter(|_| !self.counts_events) {
             totals::update(&mut self.totals, total);
-            self.counted_until = of.read.and_then(|read| clock.moment(now, read));
+            self.counted_until = of.read;
             (self.read, self.uncounted) = (None, 0);
             if of.rule == Rule::DeadEndpoint {
-                self.read = self.counted_until;
+                self.read = of.read.and_then(|read| clock.moment(now, read));
                 self.add_uncounted(now, clock, of);
             }
         } else if let Some(kind) = of.kind {
             (self.read, self.uncounted, self.counts_events) = (None, 0, true);
-            let until = self.counted_until;
-            let times = of.times.iter().filter_map(|at| clock.moment(now, *at));
-            let new: Vec<Moment> = times
-                .filter(|at| until.is_none_or(|until| at.is_after(until)))
-                .collect();
             let count = totals::of_kind(&mut self.totals, kind);
-            count.before += new.len() as u64;
+            count.before += newer(&of.times, &mut self.counted_until);
             count.is_lower_bound |= of.is_sampled;
-            self.counted_until = new.into_iter().chain(until).max();
+        }
+    }
+
+    /// Counts the events that are new since the last look.
+    fn count_events(&mut self, of: &Observed) {
+        if let Some(kind) = of.kind {
+            totals::of_kind(&mut self.totals, kind).events +=
+                newer(&of.times, &mut self.last_event);
         }
     }
 
@@ -411,7 +422,7 @@ impl ActiveFinding {
         for count in &self.totals {
             let words = &count.words;
             let total = count.before + count.now + self.uncounted;
-            let total = total.saturating_sub(count.earlier);
+            let total = total.saturating_sub(count.earlier).max(count.events);
             let at_least = if count.is_lower_bound {
                 "at least "
             } else {
@@ -441,6 +452,14 @@ impl ActiveFinding {
             more_pods,
         }
     }
+}
+
+/// How many of these times are later than `until`, which then moves to the latest. They are compared as they were reported,
+/// because a conversion may differ by a millisecond from one look to the next.
+fn newer(times: &[SystemTime], until: &mut Option<SystemTime>) -> u64 {
+    let count = times.iter().filter(|at| Some(**at) > *until).count();
+    *until = times.iter().copied().chain(*until).max();
+    count as u64
 }
 
 /// The pods that an entry names, and the others: sorted, because then they take a quarter of the space when compressed.

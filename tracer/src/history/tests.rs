@@ -501,6 +501,30 @@ fn two_faults_with_the_same_symptom_have_their_own_entries_and_counts() {
     ");
 }
 
+/// The fourth connect fails just before the counters are read, and the endpoint answers before they are read again.
+#[test]
+fn the_total_of_a_dead_endpoint_is_not_below_its_events() {
+    let mut node = Node::new();
+    node.second = 4;
+    node.looks(8, |node| {
+        vec![Observed {
+            rule: Rule::DeadEndpoint,
+            total: Some(Total {
+                kind: FailureKind::Connect(Outcome::Refused),
+                failed: 3,
+            }),
+            times: (0..4).map(day).collect(),
+            ..refusals(node, "shop/a", "deleted-pod", "db", 0)
+        }]
+    });
+    node.looks(310, |_| Vec::new());
+    assert!(
+        node.story().ends_with("4 TCP connects failed\n"),
+        "{}",
+        node.story()
+    );
+}
+
 #[test]
 fn a_cause_that_is_found_later_continues_the_finding() {
     let mut node = Node::new();

@@ -19,6 +19,8 @@ pub struct Count {
     pub earlier: u64,
     /// True if it rests on events, of which some were missing.
     pub is_lower_bound: bool,
+    /// How many events there were. A dead endpoint's counter is gone before its last failures are read.
+    pub events: u64,
 }
 
 /// The count of this kind. It is added if there is none.

@@ -81,8 +81,12 @@ pub fn six_faults_are_told_apart(scene: &Scene) -> Result<()> {
     scene.service(&service("payments", "server"), 1)?;
     scene.wait_for_log(&pods[0], "established")?;
     wait::until("the repaired fault is in the past tense", || {
-        let why = scene.why(&pods[0])?;
-        ensure!(why.contains("/payments had no ready endpoints"), "{why}");
+        let verdict = why(scene, &[&scene.qualified(&pods[0].name)])?;
+        let headline = text(&verdict["findings"][0]["headline"]);
+        ensure!(
+            headline.ends_with("/payments had no ready endpoints"),
+            "{verdict}"
+        );
         Ok(())
     })
 }

@@ -163,7 +163,12 @@ fn verdict<'a>(state: &NodeView, theme: Theme, width: usize, most: usize) -> Vec
         .filter(|_| verdict.health != Health::Fine);
     let lines = serious.map(|finding| {
         let hit = finding.hit.first().unwrap_or(&finding.why);
-        printable(&format!("{}: {hit}.", finding.headline)).into_owned()
+        let when = if finding.when.is_empty() {
+            String::new()
+        } else {
+            format!(" ({})", finding.when)
+        };
+        printable(&format!("{}{when}: {hit}.", finding.headline)).into_owned()
     });
     let text = match lines.collect::<Vec<_>>() {
         lines if lines.is_empty() => verdict.sentences.join(" "),
