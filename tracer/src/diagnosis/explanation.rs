@@ -176,7 +176,7 @@ pub fn hop_of_drop(evidence: &Evidence, symptom: &Symptom) -> Hop {
 
 /// The blame for packets that this node drops.
 pub fn blame_of_drop(symptom: &Symptom) -> Blame {
-    let meaning = symptom.dropped.as_ref().and_then(|of| of.meaning());
+    let meaning = symptom.drop_meaning();
     let is_fault = meaning.is_some_and(|of| of.without_client != WithoutClient::Minor);
     if symptom.rule == Rule::PacketsDropped && !is_fault {
         Blame::Minor

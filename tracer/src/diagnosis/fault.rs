@@ -84,9 +84,9 @@ pub fn faults<'a>(evidence: &Evidence, seen: Vec<Seen<'a>>, scale: Scale) -> Vec
     }
     for small in small.into_values() {
         if small.iter().map(|fault| fault.failed).sum::<u64>() >= FEW {
-            small
-                .into_iter()
-                .for_each(|fault| fault.weight = weight_of(fault.blame));
+            for fault in small {
+                fault.weight = weight_of(fault.blame);
+            }
         }
     }
     faults.sort_by(|a, b| {

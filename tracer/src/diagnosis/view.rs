@@ -161,7 +161,7 @@ impl<'a> Views<'a> {
 
 /// True if these packets of one client and one server are worth a finding, although no failed call is known.
 fn are_packets_a_fault(symptom: &Symptom) -> bool {
-    let meaning = symptom.dropped.as_ref().and_then(|of| of.meaning());
+    let meaning = symptom.drop_meaning();
     symptom.failed >= FEW && meaning.is_some_and(|of| of.without_client != WithoutClient::Ignored)
 }
 

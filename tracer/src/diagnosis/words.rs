@@ -79,8 +79,8 @@ pub fn rfc3339(time: SystemTime) -> String {
 pub fn list<T: AsRef<str>>(names: impl ExactSizeIterator<Item = T>) -> String {
     const NAMED: usize = 3;
     let more = names.len().saturating_sub(NAMED);
-    let named = names.take(NAMED).map(|name| name.as_ref().to_owned());
-    let mut parts: Vec<String> = named.collect();
+    let first = names.take(NAMED).map(|name| name.as_ref().to_owned());
+    let mut parts: Vec<String> = first.collect();
     if more > 0 {
         parts.push(format!("{} more", count(more as u64)));
     }

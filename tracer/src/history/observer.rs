@@ -16,6 +16,7 @@ use crate::{
         finding::hop_name,
         render,
         rule::Rule,
+        symptoms::Symptom,
         thresholds::ratio,
         verdict::{MOST_FINDINGS, explain},
         view::Views,
@@ -98,7 +99,7 @@ fn observed(evidence: &Evidence, views: &Views, fault: &Fault) -> Observed {
     let is_refusal = |kind: &FailureKind| matches!(kind, FailureKind::TableFull(_));
     let refusals = fault
         .symptoms()
-        .filter_map(|of| of.counted())
+        .filter_map(Symptom::counted)
         .find(is_refusal);
     let kind = refusals.or(fault.main().counted());
     let is_connect = |kind| matches!(kind, Some(FailureKind::Connect(_)));

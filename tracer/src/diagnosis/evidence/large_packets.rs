@@ -86,8 +86,8 @@ fn lost_answers<'a>(stalled: &[&'a Failure]) -> impl Iterator<Item = (Connection
         .map(|(of, _)| of_pair(of))
         .collect();
     let servers = servers.into_iter();
-    let lost = servers.filter(move |(_, server)| proven.contains(&of_pair(server)));
-    lost.map(|(connection, event)| {
+    let resent = servers.filter(move |(_, server)| proven.contains(&of_pair(server)));
+    resent.map(|(connection, event)| {
         let loss = Loss {
             event,
             is_sent: true,

@@ -10,6 +10,7 @@ use crate::diagnosis::evidence::failure::most_common;
 use crate::diagnosis::explanation::figures;
 use crate::diagnosis::rule::Rule;
 use crate::diagnosis::symptoms::Symptom;
+use crate::diagnosis::view::Seen;
 use crate::event::Signal;
 
 /// The figures of all tallies. If two have the same key, the first one counts.
@@ -23,7 +24,7 @@ pub(super) fn of_tallies(evidence: &Evidence, rule: Rule, tallies: &[Tally]) -> 
         );
     }
     for tally in tallies {
-        let mut rules: Vec<Rule> = tally.seen.iter().map(|seen| seen.rule()).collect();
+        let mut rules: Vec<Rule> = tally.seen.iter().map(Seen::rule).collect();
         rules.dedup();
         let own = rules
             .into_iter()

@@ -123,7 +123,7 @@ pub(super) fn hit(evidence: &Evidence, tally: &Tally, earlier: Option<&Tally>) -
 fn who(pods: &[&str]) -> Option<String> {
     match pods.len() {
         0 => None,
-        ..=PATTERN => Some(list(pods.iter())),
+        1..=PATTERN => Some(list(pods.iter())),
         many => Some(format!("{} pods", count(many as u64))),
     }
 }

@@ -34,8 +34,8 @@ pub fn finding(evidence: &Evidence, fault: &Fault, pod: Option<&str>, is_over: b
         pod,
         is_over,
     };
-    let (cause, rule, main) = (fault.cause(), fault.rule(), fault.main());
-    let mut description = (cause.describe)(&case);
+    let (explanation, rule, main) = (fault.cause(), fault.rule(), fault.main());
+    let mut description = (explanation.describe)(&case);
     description.headline = capital(&description.headline);
     let tallies = Tally::all(&fault.seen);
     let hit = hits(evidence, &tallies);
@@ -59,14 +59,14 @@ pub fn finding(evidence: &Evidence, fault: &Fault, pod: Option<&str>, is_over: b
         rule,
         rules,
         weight: fault.weight,
-        cause: cause.id,
-        hop: cause.hop,
+        cause: explanation.id,
+        hop: explanation.hop,
         sentence: match (&*when, is_over) {
             ("", _) => statement.clone(),
             (_, true) => format!("{statement}. This lasted {when}"),
             (_, false) => format!("{statement}. This has gone on {when}"),
         },
-        path: path::follow(evidence, main, cause),
+        path: path::follow(evidence, main, explanation),
         works: works::works(&case),
         pods: pods(&tallies, pod),
         since: fault

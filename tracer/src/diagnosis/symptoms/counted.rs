@@ -69,14 +69,14 @@ fn of_kind<'a>(evidence: &'a Evidence, kind: FailureKind) -> Vec<Symptom<'a>> {
     let mut failing: BTreeMap<&str, &Episode> = counters.failing_pods(kind).collect();
     if let FailureKind::Recreated(_) = kind {
         // Some entries are created again on every node.
-        let thrashes = |of: &&Episode| {
+        let thrashes = |of: &Episode| {
             of.recent_failed >= THRASHING_ENTRIES
                 && ratio(of.recent_failed, of.recent_attempts) >= THRASHING_SHARE
         };
-        if of_node.filter(thrashes).is_none() {
+        if !of_node.is_some_and(thrashes) {
             return Vec::new();
         }
-        failing.retain(|_, of| thrashes(&&**of));
+        failing.retain(|_, of| thrashes(of));
     }
     if of_node.is_none() && failing.is_empty() {
         return Vec::new();

@@ -5,6 +5,7 @@ use std::time::SystemTime;
 
 use tracer_common::{dns, tcp::Outcome};
 
+use crate::diagnosis::drops::Meaning;
 use crate::diagnosis::evidence::{Evidence, Failure, drops::Dropped};
 use crate::diagnosis::rule::Rule;
 use crate::diagnosis::words::parse_time;
@@ -141,6 +142,11 @@ impl<'a> Symptom<'a> {
     pub fn is_dropped(&self, reason: &DropReason) -> bool {
         let dropped = self.dropped.as_ref();
         dropped.is_some_and(|of| of.reason == *reason || of.is_like(reason))
+    }
+
+    /// What the reason for the drops means.
+    pub fn drop_meaning(&self) -> Option<&'static Meaning> {
+        self.dropped.as_ref()?.meaning()
     }
 
     /// One of the dropped packets.

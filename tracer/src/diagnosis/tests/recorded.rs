@@ -17,9 +17,9 @@ fn verdicts(snapshot: &Snapshot, events: &[Failure]) -> Vec<Verdict> {
 fn each_verdict(mut check: impl FnMut(&str, &Verdict)) {
     for name in recordings::names() {
         let (snapshot, events) = recordings::load(&name);
-        verdicts(&snapshot, &events)
-            .iter()
-            .for_each(|verdict| check(&name, verdict));
+        for verdict in verdicts(&snapshot, &events) {
+            check(&name, &verdict);
+        }
     }
 }
 

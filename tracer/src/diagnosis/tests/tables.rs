@@ -37,7 +37,7 @@ fn lookups_that_end_after_the_refusals_left_the_window_still_have_that_cause() {
 fn lookups_without_details_belong_to_the_table_that_has_refused_most() {
     let scene = Scene::new().count("cart", ("dns", "neighbour_table_full"), 5, 58);
     let scene = scene.figures("", |of| {
-        of.neighbour.entry("ipv6".into()).or_default().table_full = 30
+        of.neighbour.entry("ipv6".into()).or_default().table_full = 30;
     });
     says(&scene.node(), &["the IPv6 neighbour table"]);
 }

@@ -52,7 +52,7 @@ fn describe(case: &Case) -> Description {
         (other, own)
     };
     let (are, arrive) = (case.tense("are", "were"), case.tense("arrive", "arrived"));
-    let (lost, why) = if loss.is_certain {
+    let (verdict, why) = if loss.is_certain {
         (
             "lost",
             format!(
@@ -72,7 +72,7 @@ fn describe(case: &Case) -> Description {
     let commands = ping(evidence, end);
     let client = case.main();
     Description {
-        headline: format!("large packets from {from} to {to} {are} {lost}"),
+        headline: format!("large packets from {from} to {to} {are} {verdict}"),
         why: format!("{why}, as with an MTU that is too large for the path"),
         unknown: peer.filter(|_| !commands.is_empty()).map(|peer| {
             format!("the largest packet that arrives: lower the size of the ping until {peer} replies, and add {} to get the MTU", headers(peer))

@@ -54,11 +54,11 @@ fn unlisted(case: &Case) -> Description {
     }
 }
 
-fn describe(case: &Case, cause: &DropCause) -> Description {
+fn describe(case: &Case, entry: &DropCause) -> Description {
     let evidence = case.evidence;
     let packet = case.packet();
     let dropped_in = packet.and_then(|of| of.dropped_in.as_deref());
-    let commands = match cause.advice {
+    let commands = match entry.advice {
         Advice::Show(place, text) => {
             let pod = match place {
                 Where::Node => None,
@@ -78,8 +78,8 @@ fn describe(case: &Case, cause: &DropCause) -> Description {
         }
     };
     Description {
-        headline: fill(case, cause.headline, Use::Text),
-        why: fill(case, cause.why, Use::Text),
+        headline: fill(case, entry.headline, Use::Text),
+        why: fill(case, entry.why, Use::Text),
         commands,
         ..Description::default()
     }
