@@ -257,7 +257,16 @@ fn lookups_that_find_no_room_are_counted_and_not_followed() {
     });
     await_counted(50, ASKED);
     ask();
-    let metrics = await_counted(100, ASKED);
+    await_counted(100, ASKED);
+    // The server's side is read from other maps, so it may be a reading behind.
+    let metrics = eventually(SOON, || {
+        let metrics = agent.metrics();
+        let served = metrics.count("tracer_pod_dns_served_total", &lab.hub.labels());
+        ensure(served == u64::from(ASKED) + 100, || {
+            format!("{served} served")
+        })?;
+        Ok::<Metrics, String>(metrics)
+    });
     let [asked, followed, not] = ["queries", "lookups", "untracked"].map(|what| {
         of_pod(
             &metrics,
@@ -271,7 +280,6 @@ fn lookups_that_find_no_room_are_counted_and_not_followed() {
         let labels = [&lab.hub.labels()[..], labels].concat();
         metrics.count("tracer_pod_dns_served_total", &labels)
     };
-    assert_eq!(served(&[]), u64::from(ASKED) + 100);
     assert!(served(&[("outcome", "untracked")]) > 0);
     for map in ["PENDING", "SERVED"] {
         let full = metrics.count(FULL, &[("map", map)]);

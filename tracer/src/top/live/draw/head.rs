@@ -168,7 +168,12 @@ fn verdict<'a>(state: &NodeView, theme: Theme, width: usize, most: usize) -> Vec
         } else {
             format!(" ({})", finding.when)
         };
-        printable(&format!("{}{when}: {hit}.", finding.headline)).into_owned()
+        // A single finding has room for its evidence, such as who fills the table.
+        let detail = match verdict.findings.len() {
+            1 if *hit != finding.why => format!("{}; {hit}", finding.why),
+            _ => hit.clone(),
+        };
+        printable(&format!("{}{when}: {detail}.", finding.headline)).into_owned()
     });
     let text = match lines.collect::<Vec<_>>() {
         lines if lines.is_empty() => verdict.sentences.join(" "),

@@ -132,6 +132,12 @@ fn title<'a>(state: &NodeView, shown: &Shown, rows: &[&Row], theme: Theme) -> Ve
         others => format!(", {} with other problems", count(others as u64)),
     };
     let reverse = if state.reverse { " reversed" } else { "" };
+    // On a narrow screen, the reason why rows are missing needs this room.
+    let rate = if state.hide_healthy || !state.pod_filter.is_empty() {
+        String::new()
+    } else {
+        format!(", {} lookups/s", figure(shown.total.lookups))
+    };
     let mut spans = vec![
         Span::styled(pods, theme.style(Tone::Title)),
         Span::styled(
@@ -139,7 +145,7 @@ fn title<'a>(state: &NodeView, shown: &Shown, rows: &[&Row], theme: Theme) -> Ve
             theme.style(tone),
         ),
         Span::styled(slow + &others, theme.style(Tone::Warn)),
-        Span::raw(format!(", {} lookups/s", figure(shown.total.lookups))),
+        Span::raw(rate),
         Span::raw(match state.sort {
             Column::Worst => format!(", worst first{reverse}"),
             column => format!(", by {}{reverse}", column.name()),
