@@ -209,9 +209,10 @@ impl ActiveFinding {
             return;
         };
         let failed = of.times.iter().filter_map(|at| clock.moment(now, *at));
-        let failed: Vec<Moment> = failed.filter(|at| at.is_after(read)).collect();
-        self.uncounted = self.uncounted.max(failed.len() as u64);
-        self.failed = failed.into_iter().fold(self.failed, Moment::max);
+        let uncounted = failed.clone().filter(|at| at.is_after(read)).count();
+        self.uncounted = self.uncounted.max(uncounted as u64);
+        // A connect that failed just before the reading may be missing from it too.
+        self.failed = failed.fold(self.failed, Moment::max);
     }
 
     /// True if the rule found it until a moment ago.

@@ -525,6 +525,39 @@ fn the_total_of_a_dead_endpoint_is_not_below_its_events() {
     );
 }
 
+/// The same, but the fourth connect's event arrives when the endpoint is no longer dead.
+#[test]
+fn a_dead_endpoint_ends_with_its_last_event() {
+    let mut node = Node::new();
+    node.second = 4;
+    let failures = |node: &Node, last: u64| Observed {
+        destination: "10.0.0.9:80".parse().ok(),
+        last: Some(day(last)),
+        times: [0, 1, 2, 11]
+            .map(day)
+            .into_iter()
+            .filter(|at| *at <= day(last))
+            .collect(),
+        ..refusals(node, "shop/a", "deleted-pod", "db", 0)
+    };
+    node.looks(9, |node| {
+        vec![Observed {
+            rule: Rule::DeadEndpoint,
+            total: Some(Total {
+                kind: FailureKind::Connect(Outcome::Refused),
+                failed: 3,
+            }),
+            ..failures(node, 2)
+        }]
+    });
+    node.looks(30, |node| vec![failures(node, 11)]);
+    node.looks(310, |_| Vec::new());
+    let story = node.story();
+    let end = story.lines().last().unwrap();
+    assert!(end.starts_with("13:00:11 1 Ended"), "{story}");
+    assert!(end.ends_with("4 TCP connects failed"), "{story}");
+}
+
 #[test]
 fn a_cause_that_is_found_later_continues_the_finding() {
     let mut node = Node::new();
