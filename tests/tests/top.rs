@@ -56,7 +56,7 @@ fn an_overflow_shows_with_pod_cause_and_since_when() {
 
     let limits = Thresholds::set(lab.lock(), LIMITS);
     let (lost, _) = scene.strike();
-    terminal.wait_for(&["SICK", "IPv4 neighbour table is full (since", " holds "]);
+    terminal.wait_for(&["SICK", "IPv4 neighbour table is full (since", "holds"]);
     // Whose lookups died of it is marked, and nobody else.
     let expected = lost.iter().filter(|lost| **lost > 0).count();
     let is_marked = |row: &&str| row.starts_with(['★', '●']) && row.contains(" table full ");
