@@ -452,7 +452,7 @@ fn a_new_owner_begins_with_a_clean_slate() {
     await_pods(&scene.agent, 2);
     pods.write(&[]);
     await_pods(&scene.agent, 1);
-    // An attempt whose end the kernel shows to no program is made again.
+    // Repeat an attempt if it ended without the kernel running any eBPF program.
     let mut made = 0;
     let mut call_until = |seen: u64| {
         while made - scene.unseen_ends(client.address(Family::V6)) < seen {

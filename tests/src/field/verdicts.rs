@@ -186,7 +186,7 @@ impl Case<'_> {
 
     /// Expects that the pod is fine, and that its verdict shows this one of the [`causes`] as normal.
     pub fn expect_harmless(&self, host: &Host, cause: &str) {
-        // A restart is told from a failure by some seconds without one.
+        // A restart counts as harmless only after some seconds without a failure.
         eventually(4 * SOON, || {
             let verdict = self.why(host);
             let first = &verdict["findings"][0];

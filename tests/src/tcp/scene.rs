@@ -146,7 +146,7 @@ impl Scene {
         self.unseen.count()
     }
 
-    /// Attempts from this address whose end the kernel showed to no program.
+    /// Attempts from this address that ended without the kernel running any eBPF program.
     pub fn unseen_ends(&self, source: IpAddr) -> u64 {
         let field = match source {
             IpAddr::V4(_) => format!(" saddr={source} "),

@@ -1,4 +1,4 @@
-//! A netfilter rule drops or rejects the packets, and nothing shows whose rule it is.
+//! A netfilter rule drops or rejects the packets, and the rule is unknown.
 
 use crate::diagnosis::causes::prelude::*;
 const ID: &str = "firewall-rule";

@@ -84,7 +84,7 @@ fn dropped_packet<'a>(evidence: &Evidence<'a>, symptom: &Symptom<'a>) -> Option<
     packets.find(|packet| packet.destination == Some(to))
 }
 
-/// The backend according to the calls, whose packets leave this node.
+/// Finds the backend from the failed calls when this node drops none of their packets.
 fn without_drop<'a>(symptom: &Symptom<'a>) -> Option<Backend<'a>> {
     let last = symptom.events.last().filter(|_| !symptom.is_slow())?;
     // A pod on another node may have the address by now.
