@@ -91,7 +91,8 @@ pub struct Case<'a> {
     pub family: Family,
     /// The node's network namespace.
     pub node: &'a Arc<Netns>,
-    agent: &'a Agent,
+    /// The node's agent.
+    pub agent: &'a Agent,
     lab: &'a Mutex<Lab>,
     results: &'a Results,
 }
@@ -103,6 +104,11 @@ impl Case<'_> {
             Family::V4 => v4,
             Family::V6 => v6,
         }
+    }
+
+    /// The agent's metrics.
+    pub fn metrics(&self) -> crate::metrics::Metrics {
+        self.node.run(|| self.agent.metrics())
     }
 
     /// Runs `f` while a setting of the whole machine has another value.

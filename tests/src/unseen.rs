@@ -7,11 +7,15 @@
 //! that runs as a BPF program could count these; so tests that compare exactly ask here how many there were.
 
 use std::fs;
+use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::process;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 const TRACEFS: &str = "/sys/kernel/tracing";
+
+/// The tracepoint and the filter for changes of state from `SYN_SENT`.
+pub const ENDS_OF_ATTEMPTS: (&str, &str) = ("sock/inet_sock_set_state", "oldstate==2");
 
 /// Notes every occurrence of some tracepoints while it lives.
 #[derive(Debug)]
@@ -113,6 +117,18 @@ impl Unseen {
     pub fn count(&self) -> u64 {
         let unseen = |traced: &&Traced| traced.unseen;
         self.all().iter().filter(unseen).count() as u64
+    }
+
+    /// Connection attempts from this address that ended unseen. Needs [`ENDS_OF_ATTEMPTS`].
+    pub fn ends_of_attempts(&self, source: IpAddr) -> u64 {
+        let field = match source {
+            IpAddr::V4(_) => format!(" saddr={source} "),
+            IpAddr::V6(_) => format!(" saddrv6={source} "),
+        };
+        let is_one = |traced: &&Traced| {
+            traced.unseen && traced.is(ENDS_OF_ATTEMPTS.0, &[]) && traced.line.contains(&field)
+        };
+        self.all().iter().filter(is_one).count() as u64
     }
 
     /// All of them so far.

@@ -16,7 +16,7 @@ use tests::tcp::truth::{
     DEAD_INFO, PEERS as PEER_FAILURES, POD_CONNECTS, RETRANSMITS, dead_of, last_owner,
 };
 use tests::tcp::{Manner, Server, Tally, kernel};
-use tests::unseen::Unseen;
+use tests::unseen::{ENDS_OF_ATTEMPTS, Unseen};
 use tests::wait::ensure;
 use tests::{Agent, Lab, eventually};
 
@@ -79,7 +79,7 @@ fn check_nobody_else(scene: &DeadEndpoint) {
 const READING: Duration = Duration::from_millis(1500);
 
 /// Attempts of each client by result, and those at the dead: as the clients saw them.
-fn check_counts(scene: &mut DeadEndpoint) {
+fn check_counts(scene: &mut DeadEndpoint, unseen: &Unseen) {
     for way in &mut scene.ways {
         way.client.stop();
     }
@@ -92,12 +92,16 @@ fn check_counts(scene: &mut DeadEndpoint) {
         for (pod, client) in clients.chain([calm]) {
             let ended = client.ended();
             let tally = Tally::of(ended.iter().map(|(_, one)| one));
-            for result in ["established", "refused", "timeout", "unreachable"] {
+            let hidden = unseen.ends_of_attempts(pod.address);
+            for result in ["other", "established", "refused", "timeout", "unreachable"] {
                 let labels = [&pod.listed.labels()[..], &[("result", result)]].concat();
                 let shown = metrics.count(POD_CONNECTS, &labels);
                 let saw = tally.count(result);
-                ensure(shown == saw, || {
-                    format!("{}: {result} {shown}, the client saw {saw}", pod.name())
+                ensure((shown..=shown + hidden).contains(&saw), || {
+                    format!(
+                        "{}: {result} {shown}, the client saw {saw}, {hidden} were hidden",
+                        pod.name()
+                    )
                 })?;
             }
         }
@@ -134,6 +138,7 @@ fn clients_that_call_the_dead_are_named_with_who_it_was() {
     let mut timeline = Timeline::of_test();
     let lab = Lab::new();
     let node = Arc::clone(&lab.hub);
+    let unseen = Unseen::watch(&[ENDS_OF_ATTEMPTS]);
     let mut scene = DeadEndpoint::new(&node, &mut timeline);
     scene.events.listen(Duration::from_millis(500));
     check_nobody_else(&scene);
@@ -194,7 +199,7 @@ fn clients_that_call_the_dead_are_named_with_who_it_was() {
         let shown = last_owner(&metrics, &way.to.to_string());
         assert_eq!(shown.as_deref(), Some(way.owner), "{} goes on", way.what);
     }
-    check_counts(&mut scene);
+    check_counts(&mut scene, &unseen);
     // Now that nobody calls: none of those that are still dead is missing.
     eventually(Duration::from_secs(10), || {
         let metrics = scene.agent.metrics();

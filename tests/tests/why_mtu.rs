@@ -5,7 +5,7 @@ use std::thread;
 use std::time::Duration;
 
 use tests::field::apps::{Call, Seen};
-use tests::field::causes::{HANGS, LARGE_PACKETS, TOO_BIG, failed};
+use tests::field::causes::{HANGS, LARGE_PACKETS, TOO_BIG, UNREAD, failed};
 use tests::field::{Case, Host, replay};
 use tests::nft::Rules;
 use tests::tcp::kernel::extended;
@@ -145,8 +145,8 @@ fn a_server_that_hangs_and_a_host_that_dies_lose_no_large_packets() {
                 }
                 cart.send(5, upload(hung.at(443)), Seen::NoAnswer);
             });
-            case.expect(cart, &[HANGS, &failed(5)]);
-            case.expect(hung, &[HANGS, &failed(5)]);
+            case.expect(cart, &[UNREAD, HANGS, &failed(5)]);
+            case.expect(hung, &[UNREAD, HANGS, &failed(5)]);
             case.expect(web, &["does not answer|does not acknowledge", &failed(5)]);
         },
     );

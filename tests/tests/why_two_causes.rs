@@ -4,7 +4,7 @@ use std::thread;
 
 use tests::field::apps::{Call, SHORT, Seen, TIMEOUT};
 use tests::field::causes::{
-    ACCEPT_QUEUE, FIREWALL, HANGS, LARGE_PACKETS, QDISC, TC_POLICY, failed,
+    ACCEPT_QUEUE, FIREWALL, HANGS, LARGE_PACKETS, QDISC, TC_POLICY, UNREAD, failed,
 };
 use tests::field::{replay, shell};
 
@@ -98,11 +98,11 @@ fn one_server_hangs_while_large_packets_of_another_are_lost() {
         case.expect_each(
             cart,
             &[
-                &[HANGS, &hung.at(80).to_string(), &failed(7)],
+                &[UNREAD, HANGS, &hung.at(80).to_string(), &failed(7)],
                 &[LARGE_PACKETS, &files.name, &failed(5)],
             ],
         );
-        case.expect(hung, &[HANGS, &failed(7)]);
+        case.expect(hung, &[UNREAD, HANGS, &failed(7)]);
         case.expect(files, &[LARGE_PACKETS, &failed(5)]);
     });
 }

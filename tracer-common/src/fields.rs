@@ -54,6 +54,7 @@ macro_rules! kernel_fields {
                 OFF_NET_DEV_INDEX_HEAD, "net", "dev_index_head", [];
                 OFF_TASK_NSPROXY, "task_struct", "nsproxy", [Neigh, Drops];
                 OFF_TASK_TGID, "task_struct", "tgid", [Dns, Drops, Tcp];
+                OFF_TASK_FLAGS, "task_struct", "flags", [];
                 OFF_TASK_COMM, "task_struct", "comm", [Dns, Drops, Tcp];
                 OFF_NSPROXY_NET_NS, "nsproxy", "net_ns", [Neigh, Drops];
                 OFF_SK_BUFF_SK, "sk_buff", "sk", [Dns, Drops];
@@ -109,6 +110,7 @@ macro_rules! kernel_fields {
                 OFF_TCP_SOCK_BYTES_ACKED, "tcp_sock", "bytes_acked", [Tcp];
                 OFF_TCP_SOCK_DATA_SEGS_OUT, "tcp_sock", "data_segs_out", [];
                 OFF_TCP_SOCK_MSTAMP, "tcp_sock", "tcp_mstamp", [];
+                OFF_TCP_SOCK_FIRST_SENT, "tcp_sock", "first_tx_mstamp", [];
                 OFF_TCP_SOCK_MSS_CLAMP, "tcp_sock", "rx_opt.mss_clamp", [];
                 OFF_TCP_SOCK_OUT_OF_ORDER, "tcp_sock", "out_of_order_queue", [];
                 OFF_TCP_SOCK_SACKED_OUT, "tcp_sock", "sacked_out", [];

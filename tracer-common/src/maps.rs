@@ -125,6 +125,10 @@ pub const MAPS: &[MapInfo] = &[
     map("TURNS", Discard),
     map("RESETS_SENT", Discard),
     map("BEHIND", Discard),
+    map("REACHED", Discard),
+    map("CALLERS", Discard),
+    map("TRIES", Discard),
+    map("GIVEN_UP", Discard),
     map(
         "DESTINATIONS",
         counters::<u64>(offset_of!(tcp::DestinationValue, answered)),

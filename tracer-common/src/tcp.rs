@@ -1,7 +1,10 @@
 //! Hook `tcp`: connection attempts and how they ended, and what became of established connections.
 
+mod follow_up;
+
 use zerocopy::{FromBytes, Immutable, IntoBytes, KnownLayout};
 
+pub use self::follow_up::*;
 use crate::{counters::Counters, event};
 
 /// Whose connections: the client's socket. All 0: the rest key, charged when the map is full.
@@ -74,8 +77,7 @@ pub const RESULTS: usize = 5;
 /// taken to be silent: at least 1.4 s after the first, when ordinary loss has been repaired.
 pub const SILENT_RUN: u8 = 3;
 
-/// How long both ends of a connection must be quiet before a close means that the client gave up waiting. A client that
-/// only sends closes right after it. Nanoseconds.
+/// How long after its last data a client must close a connection to have given up waiting. Nanoseconds.
 pub const GIVEN_UP_NS: u64 = 150_000_000;
 
 /// Ports on which a request must be answered (`--silent-port`), at most.
@@ -316,7 +318,7 @@ pub struct DnatBackend {
 pub struct Failure {
     /// Common part.
     pub header: event::Header,
-    /// From the first SYN to the end; from the request to now for a silent server; else 0.
+    /// From the first SYN to the end; from the request to now for a server that does not answer; else 0.
     /// Nanoseconds.
     pub waited_ns: u64,
     /// Between whom.
@@ -336,6 +338,8 @@ pub struct Failure {
     pub reset_reason: u8,
     /// The largest packet that the route allows, as the socket knows it; 0: not known.
     pub mtu: u16,
+    /// The client's other calls to this destination. The first released programs end the record before it.
+    pub context: Context,
 }
 
 /// What is missing on a connection, as its socket shows.

@@ -18,6 +18,9 @@ use tracer_common::{
 /// Clients (namespaces, or cgroup and namespace) with counters of their own.
 const CLIENTS: u32 = 8192;
 
+/// Length of the arrays that show what comes before and after a failed connection.
+pub const SLOTS: u32 = 8192;
+
 /// Values of an array begin where the kernel's `struct bpf_array` ends, anywhere in a line of the cache; on a page of
 /// their own where a process could map them (`array_map_alloc`, kernel/bpf/arraymap.c, 5.5). For what each DNS packet touches.
 const IN_LINE: u32 = BPF_F_MMAPABLE;
@@ -255,6 +258,22 @@ pub static ATTEMPTS: HashMap<tcp::AttemptsKey, tcp::AttemptsValue> =
 #[map(name = "BEHIND")]
 pub static DNAT_BACKENDS: LruHashMap<tcp::DnatKey, tcp::DnatBackend> =
     LruHashMap::with_max_entries(8192, 0);
+
+/// When servers last accepted a connection.
+#[map]
+pub static REACHED: Array<tcp::Reached> = Array::with_max_entries(SLOTS, 0);
+
+/// How the last calls ended, by client and destination.
+#[map]
+pub static CALLERS: Array<tcp::Caller> = Array::with_max_entries(SLOTS, 0);
+
+/// The last attempts, by process and port.
+#[map]
+pub static TRIES: Array<tcp::Tries> = Array::with_max_entries(SLOTS, 0);
+
+/// Hashes of the client ends of connections that were just given up without an answer.
+#[map]
+pub static GIVEN_UP: Array<u64> = Array::with_max_entries(SLOTS, 0);
 
 /// What the kernel's drop reasons mean, by number.
 #[map]

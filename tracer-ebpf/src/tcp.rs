@@ -10,11 +10,14 @@
 //!   kernels up to 6.9, behind it since.
 //! - `tcp_retransmit_skb(const struct sock *sk, const struct sk_buff *skb)`, on success only; since 6.17 always, with `int err`.
 
+mod context;
 mod count;
 mod counters;
+mod follow_up;
 mod report;
 mod reset;
 mod silence;
+mod slots;
 mod socket;
 
 use aya_ebpf::{
@@ -28,13 +31,16 @@ use tracer_common::{
     ClientMap,
     peers::{self, Kind},
     quota::{Share, place},
-    tcp::{Connecting, Ends, Outcome, SILENT_RUN},
+    tcp::{Connecting, Ends, Next, Outcome, SILENT_RUN},
 };
 
 use self::{
     counters::{client, node},
     report::count_event,
-    socket::{CLOSE, ESTABLISHED, FIN_WAIT1, LISTEN, SYN_RECV, SYN_SENT, ends_of, has_sent, owner},
+    socket::{
+        CLOSE, CLOSE_WAIT, ESTABLISHED, FIN_WAIT1, LISTEN, SYN_RECV, SYN_SENT, ends_of, has_sent,
+        owner,
+    },
 };
 use crate::{
     dns,
@@ -141,8 +147,9 @@ impl Pass {
 #[inline(always)]
 fn try_state(ctx: &RawTracePointContext, pass: Pass) -> Option<()> {
     let (sk, old, new): (u64, u32, u32) = (ctx.arg(0), ctx.arg(1), ctx.arg(2));
-    // Four of the ten changes of a connection decide nothing.
-    let matters = matches!(old, SYN_SENT | SYN_RECV) || matches!(new, SYN_SENT | FIN_WAIT1 | CLOSE);
+    // Three of the ten changes of a connection decide nothing.
+    let matters = matches!(old, SYN_SENT | SYN_RECV)
+        || matches!(new, SYN_SENT | FIN_WAIT1 | CLOSE_WAIT | CLOSE);
     if !matters || read_fast::<u16>(sk, OFF_SOCK_PROTOCOL.load())? != IPPROTO_TCP {
         return None;
     }
@@ -162,13 +169,24 @@ fn try_state(ctx: &RawTracePointContext, pass: Pass) -> Option<()> {
                 quota::release(connecting.quota, Share::Connecting);
                 add(&mut node()?.over, 1);
             } else if old == SYN_RECV || matches!(pass, Pass::Second) {
-                return None; // a server's side; or the first of the pair has counted it
+                // A server's side; or the first of the pair has counted it.
+                if new == ESTABLISHED && matches!(pass, Pass::First) {
+                    context::tcp_note_accepted(sk);
+                }
+                return None;
             }
             // None: begun before the hook was, or the map was full.
             end(sk, new, connecting.unwrap_or_default())
         }
         (ESTABLISHED, FIN_WAIT1) if stopped_reading(sk) => give_up(sk, pass),
+        (ESTABLISHED, CLOSE_WAIT) if matches!(pass, Pass::First) => {
+            tcp_note_end(sk, old as u64, new as u64);
+            None
+        }
         (ESTABLISHED.., CLOSE) if old != LISTEN && old != CLOSE => {
+            if matches!(pass, Pass::First) {
+                tcp_note_end(sk, old as u64, new as u64);
+            }
             if old == ESTABLISHED {
                 reset::tcp_note_unread(sk);
                 give_up(sk, pass);
@@ -326,6 +344,50 @@ fn give_up(sk: u64, pass: Pass) -> Option<()> {
     let waited_ns = silence::unanswered_for(sk)?;
     if pass.must_count(sk, UNANSWERED_KEY) {
         count_event(sk, Outcome::Unanswered, waited_ns);
+    }
+    None
+}
+
+/// The other end has closed a connection, or it is over. Notes whether it was answered, and if not, how its server reacts.
+/// Global: see [`crate::util`].
+#[unsafe(no_mangle)]
+#[inline(never)]
+extern "C" fn tcp_note_end(sk: u64, old: u64, new: u64) -> u64 {
+    let _ = try_note_end(sk, old as u32, new as u32); // events lack these hints then
+    0
+}
+
+#[inline(always)]
+fn try_note_end(sk: u64, old: u32, new: u32) -> Option<()> {
+    if OFF_SOCK_MAX_ACK_BACKLOG.load() == ABSENT
+        || OFF_TCP_SOCK_DATA_SEGS_OUT.load() == ABSENT
+        || OFF_TCP_SOCK_RCV_NXT.load() == ABSENT
+        || OFF_TCP_SOCK_COPIED_SEQ.load() == ABSENT
+    {
+        return None;
+    }
+    let has_sent = read_fast::<u32>(sk, OFF_TCP_SOCK_DATA_SEGS_OUT.load())? != 0;
+    // A FIN counts as one byte.
+    let received = read_fast::<u64>(sk, OFF_TCP_SOCK_BYTES_RECEIVED.load())?;
+    // A server's socket is a copy of the one that listens, this included.
+    if read_fast::<u32>(sk, OFF_SOCK_MAX_ACK_BACKLOG.load())? == 0 {
+        if new == CLOSE && received > 1 {
+            context::tcp_note_answered(sk);
+        } else if new == CLOSE && received == 1 && has_sent {
+            follow_up::tcp_note_reaction(sk, Next::ServerClosed as u64);
+        }
+        return None;
+    }
+    let fin = (new == CLOSE_WAIT) as u32;
+    if old == ESTABLISHED && !has_sent && received > fin as u64 {
+        let unread = read::<u32>(sk, OFF_TCP_SOCK_RCV_NXT.load())?
+            .wrapping_sub(read(sk, OFF_TCP_SOCK_COPIED_SEQ.load())?);
+        let next = if unread > fin {
+            Next::RequestUnread
+        } else {
+            Next::RequestRead
+        };
+        follow_up::tcp_note_reaction(sk, next as u64);
     }
     None
 }

@@ -10,6 +10,7 @@ mod blocked;
 mod collector;
 mod conntrack_full;
 mod conntrack_holders;
+mod follow_ups;
 mod last_owner;
 mod locks;
 pub(crate) mod memory;

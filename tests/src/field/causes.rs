@@ -9,6 +9,14 @@ macro_rules! causes {
 causes! {
     ACCEPT_QUEUE = "accept-queue-full",
     BACKLOG = "cpu-backlog-full",
+    BRIEF = "brief-failure",
+    CANCELLED = "cancelled-requests",
+    CLIENT_EXIT = "client-exit",
+    FALLBACK = "address-fallback",
+    ONE_WAY = "one-way-client",
+    OWN_PORT = "own-port-probe",
+    STARTING = "pod-starting",
+    UNREAD = "requests-unread",
     BOUND_PORT = "local-port-in-use",
     CHECKSUM = "bad-checksum",
     CLOSED_PORT = "port-closed",
@@ -42,7 +50,7 @@ causes! {
     UNKNOWN = "unknown",
 }
 
-/// The words for a server that accepts connections and does not answer. Its cause is unknown.
+/// The words for a server that accepts connections and does not answer.
 pub const HANGS: &str =
     "accepts connections but does not answer|accepted connections but did not answer";
 

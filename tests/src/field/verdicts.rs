@@ -139,7 +139,7 @@ fn compare(verdict: &Value, expected: &[&[&str]]) -> Result<(), String> {
 
 impl Case<'_> {
     /// Null until the agent has seen traffic of the pod.
-    fn why(&self, host: &Host) -> Value {
+    pub fn why(&self, host: &Host) -> Value {
         let text = ask(self.agent, &["why", &host.name, "--output", "json"]);
         serde_json::from_str(&text).unwrap_or_default()
     }
@@ -196,6 +196,27 @@ impl Case<'_> {
             })
         });
         self.expect_fine(host);
+    }
+
+    /// Expects that the node is fine and has never been otherwise. Call it after [`Case::expect_harmless`].
+    pub fn expect_no_alarm(&self) {
+        self.results.check(|| {
+            let verdict = self.agent.why(None);
+            compare(&verdict, &[])?;
+            let history = self.agent.api("GET", "/api/v1/findings").body;
+            let history: Value = serde_json::from_str(&history).map_err(|e| e.to_string())?;
+            let mut entries = history["entries"].as_array().into_iter().flatten();
+            let alarm = entries.find(|entry| entry["severity"] != "info");
+            ensure(alarm.is_none(), || format!("the history has {alarm:?}"))
+        });
+    }
+
+    /// Expects that the node's verdict has this health.
+    pub fn expect_health(&self, health: &str) {
+        self.results.check(|| {
+            let verdict = self.agent.why(None);
+            ensure(verdict["health"] == health, || verdict.to_string())
+        });
     }
 
     /// Expects that nothing fails for the pod yet, and that its verdict warns of this one of the [`causes`].

@@ -16,7 +16,7 @@ use crate::neigh::Family;
 use crate::netns::{Netns, Pod};
 use crate::nft::Rules;
 use crate::router::{Node, Wiring};
-use crate::unseen::{Traced, Unseen};
+use crate::unseen::{ENDS_OF_ATTEMPTS, Unseen};
 use crate::wait::{eventually, is_emulated, patient};
 
 /// Long enough for the kernel to send a SYN again and to give its verdict, where it has one.
@@ -39,9 +39,6 @@ pub const ROUTES: [(u8, &str); 4] = [
     (252, "prohibit"),
     (253, ""),
 ];
-
-/// The tracepoint of a socket's change of state.
-const STATE: &str = "sock/inet_sock_set_state";
 
 /// The scene.
 #[derive(Debug)]
@@ -95,11 +92,7 @@ impl Scene {
                  tcp dport {RESET} reject with tcp reset; }}\n"
             ),
         );
-        let unseen = Unseen::watch(&[
-            // From SYN_SENT: an attempt's end.
-            (STATE, "oldstate==2"),
-            ("sock/inet_sk_error_report", "0"),
-        ]);
+        let unseen = Unseen::watch(&[ENDS_OF_ATTEMPTS, ("sock/inet_sk_error_report", "0")]);
         let agent = start();
         let events = agent.events();
         Self {
@@ -148,14 +141,7 @@ impl Scene {
 
     /// Attempts from this address that ended without the kernel running any eBPF program.
     pub fn unseen_ends(&self, source: IpAddr) -> u64 {
-        let field = match source {
-            IpAddr::V4(_) => format!(" saddr={source} "),
-            IpAddr::V6(_) => format!(" saddrv6={source} "),
-        };
-        let is_one = |traced: &&Traced| {
-            traced.unseen && traced.is(STATE, &[]) && traced.line.contains(&field)
-        };
-        self.unseen.all().iter().filter(is_one).count() as u64
+        self.unseen.ends_of_attempts(source)
     }
 
     /// Packets that the node dropped without a word.

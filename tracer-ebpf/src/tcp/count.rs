@@ -12,10 +12,12 @@ use tracer_common::{
 };
 
 use super::{
+    context,
     counters::{client, node},
+    follow_up,
     report::{End, redirected, send_record},
     silence,
-    socket::{ends_of, has_sent, owner},
+    socket::{ends_of, has_sent, is_local, owner},
 };
 use crate::{
     conntrack,
@@ -63,6 +65,10 @@ fn try_ended(sk: u64, outcome: Outcome, connecting: &Connecting) -> Option<()> {
         }
         if !is_proxied(sk, &ends, key.net_cookie, netns) {
             answered(&ends, key.net_cookie);
+            // SAFETY: the helper has no precondition.
+            let now_ns = unsafe { bpf_ktime_get_ns() };
+            context::tcp_note_connected(&raw const key, &raw const ends, now_ns);
+            follow_up::tcp_note_fallback(key.net_cookie, &raw const ends, connecting, now_ns);
         }
         // Without its beginning, nobody knows how long it took.
         if read_fast::<u32>(sk, OFF_TCP_SOCK_TOTAL_RETRANS.load())? > 0
@@ -77,7 +83,14 @@ fn try_ended(sk: u64, outcome: Outcome, connecting: &Connecting) -> Option<()> {
     }
     let mut to = destination(&ends, key.net_cookie);
     let is_redirected = redirected(&ends, connecting.started_ns, &mut to);
+    let mut end = End::of(sk, outcome, &ends);
     if has_sent(sk) {
+        end.context = context::from_word(context::tcp_note_failed(
+            &raw const key,
+            &raw const ends,
+            &raw const to,
+            connecting.started_ns,
+        ));
         peer::count(
             &peers::Key {
                 address: ends.destination,
@@ -88,13 +101,16 @@ fn try_ended(sk: u64, outcome: Outcome, connecting: &Connecting) -> Option<()> {
             1,
             place(&key),
         );
-        if !is_impatient(outcome, connecting) {
+        // A destination that others reach is not dead.
+        if !is_impatient(outcome, connecting) && end.context.others_connect == 0 {
             failed(&key, &to, value, is_redirected);
         }
     }
     let backend = (is_redirected != 0).then_some(&to);
-    let end = End::of(sk, outcome, &ends);
-    send_record(&key, &ends, backend, &end, connecting);
+    if send_record(&key, &ends, backend, &end, connecting) != 0 {
+        let port = ends.destination_port as u64;
+        follow_up::tcp_await_fallback(sk, key.net_cookie, port, connecting);
+    }
     None
 }
 
@@ -151,16 +167,6 @@ fn destination(ends: &Ends, net_cookie: u64) -> Destination {
         port: ends.destination_port,
         _pad: 0,
     }
-}
-
-/// True for addresses that mean another host in each namespace: loopback and link-local.
-#[inline(always)]
-fn is_local(ends: &Ends) -> bool {
-    let [a, b, c, d] = ends.destination.map(u32::from_be);
-    if ends.family == AF_INET {
-        return a >> 24 == 127;
-    }
-    (a | b | c == 0 && d == 1) || a >> 22 == 0xfe80 >> 6
 }
 
 /// Notes a failed attempt under its destination. Not inlined: it needs its own stack frame.

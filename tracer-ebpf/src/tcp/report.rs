@@ -5,12 +5,13 @@ use tracer_common::{
     Hook, event,
     peers::{self, Kind},
     quota::place,
-    tcp::{Connecting, Destination, DnatKey, Ends, Failure, Gap, Key, Outcome},
+    tcp::{Connecting, Context, Destination, DnatKey, Ends, Failure, Gap, Key, Outcome},
 };
 
 use super::{
+    context,
     counters::{client, node},
-    reset,
+    follow_up, reset,
     socket::{self, CLOSE, ESTABLISHED, FIN_WAIT1, SYN_SENT, ends_of, owner},
 };
 use crate::{
@@ -74,8 +75,15 @@ fn try_count_event(sk: u64, outcome: Outcome, waited_ns: u64) -> Option<()> {
     };
     let mut to = Destination::default();
     let backend = (redirected(&ends, 0, &mut to) != 0).then_some(&to);
-    let end = End::of(sk, outcome, &ends);
-    send_record(&key, &ends, backend, &end, &nobody);
+    let mut end = End::of(sk, outcome, &ends);
+    let is_unanswered = matches!(outcome, Outcome::Unanswered);
+    if is_unanswered {
+        let word = context::tcp_note_unanswered(&raw const key, &raw const ends);
+        end.context = context::from_word(word);
+    }
+    if send_record(&key, &ends, backend, &end, &nobody) != 0 && is_unanswered {
+        follow_up::await_reaction(&ends);
+    }
     None
 }
 
@@ -109,7 +117,7 @@ pub fn redirected(ends: &Ends, since_ns: u64, to: &mut Destination) -> u64 {
     1
 }
 
-/// Sends the record. Not inlined: it needs its own stack frame.
+/// Sends the record; 0 if it is held back or lost, which is counted. Not inlined: it needs its own stack frame.
 #[inline(never)]
 pub fn send_record(
     key: &Key,
@@ -118,8 +126,7 @@ pub fn send_record(
     end: &End,
     connecting: &Connecting,
 ) -> u64 {
-    let _ = try_send_record(key, ends, backend, end, connecting); // held back or lost, and counted so
-    0
+    try_send_record(key, ends, backend, end, connecting).is_some() as u64
 }
 
 /// How an attempt or a connection ended, and what its socket shows.
@@ -134,6 +141,7 @@ pub struct End {
     pub reset_reason: u8,
     /// As [`Failure::mtu`].
     pub mtu: u16,
+    pub context: Context,
 }
 
 impl End {
@@ -156,6 +164,7 @@ impl End {
                 _ => 0,
             },
             mtu: (shown >> 32) as u16,
+            context: Context::default(),
         }
     }
 }
@@ -166,7 +175,7 @@ fn awaits_answer(sk: u64) -> u64 {
     socket::awaits_answer(sk).unwrap_or_default() as u64
 }
 
-/// The last four fields of [`End`] in one word. Global: see [`crate::util`].
+/// The fields of [`End`] from `retransmits` to `mtu`, in one word. Global: see [`crate::util`].
 #[unsafe(no_mangle)]
 #[inline(never)]
 extern "C" fn tcp_socket_shows(sk: u64, ends: *const Ends) -> u64 {
@@ -258,6 +267,7 @@ fn try_send_record(
         (*record).gap = end.gap;
         (*record).reset_reason = end.reset_reason;
         (*record).mtu = end.mtu;
+        (*record).context = end.context;
     }
     entry.submit(0);
     Some(())

@@ -85,8 +85,13 @@ pub fn unanswered_for(sk: u64) -> Option<u64> {
     {
         return None;
     }
-    // Microseconds of CLOCK_MONOTONIC: the last packet of either end.
-    let spoken_ns = read::<u64>(sk, OFF_TCP_SOCK_MSTAMP.load())? * 1000;
+    // Microseconds of CLOCK_MONOTONIC. `first_tx_mstamp` is when the last acknowledged data was sent, or else the first
+    // that is still on its way (net/ipv4/tcp_rate.c). `tcp_mstamp` is the last packet of either end, keepalives included.
+    let spoken = match OFF_TCP_SOCK_FIRST_SENT.load() {
+        ABSENT => OFF_TCP_SOCK_MSTAMP.load(),
+        first_sent => first_sent,
+    };
+    let spoken_ns = read::<u64>(sk, spoken).filter(|at| *at != 0)? * 1000;
     // SAFETY: the helper has no precondition.
     let waited_ns = unsafe { bpf_ktime_get_ns() }.saturating_sub(spoken_ns);
     (waited_ns >= GIVEN_UP_NS).then_some(waited_ns)

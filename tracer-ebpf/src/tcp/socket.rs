@@ -55,6 +55,16 @@ fn try_ends(sk: u64, ends: &mut Ends) -> Option<()> {
     Some(())
 }
 
+/// True for addresses that mean another host in each namespace: loopback and link-local.
+#[inline(always)]
+pub fn is_local(ends: &Ends) -> bool {
+    let [a, b, c, d] = ends.destination.map(u32::from_be);
+    if ends.family == AF_INET {
+        return a >> 24 == 127;
+    }
+    (a | b | c == 0 && d == 1) || a >> 22 == 0xfe80 >> 6
+}
+
 /// Whose a socket is. Not for those that are no whole `struct sock`.
 #[inline(always)]
 pub fn owner(sk: u64) -> Option<(Key, u32)> {

@@ -15,7 +15,9 @@ use super::evidence::{Evidence, Failure};
 use super::hop::Hop;
 use super::rule::Rule;
 use super::symptoms::{Symptom, What};
+use super::thresholds::FEW;
 use super::words::{clock, counted};
+use crate::event::DropReason;
 
 /// The id of findings without a known cause.
 pub const UNKNOWN: &str = "unknown";
@@ -180,6 +182,33 @@ pub fn blame_of_drop(symptom: &Symptom) -> Blame {
     let is_fault = meaning.is_some_and(|of| of.without_client != WithoutClient::Minor);
     if symptom.rule == Rule::PacketsDropped && !is_fault {
         Blame::Minor
+    } else {
+        Blame::Node
+    }
+}
+
+/// The same for packets that a filter drops. A filter that blocks some clients, and lets others through, is a policy at
+/// work and no fault of the node.
+pub fn blame_of_filter(evidence: &Evidence, symptom: &Symptom) -> Blame {
+    if symptom.rule == Rule::PacketsDropped {
+        // The client is on another node. A scanner tries a port once or twice, and an application keeps trying.
+        let attempts = symptom
+            .events
+            .iter()
+            .filter(|of| of.opens && of.receiver().is_some());
+        let attempts: BTreeSet<_> = attempts.filter_map(|of| of.client_port()).collect();
+        let keeps_trying = attempts.len() as u64 >= FEW;
+        return if keeps_trying {
+            Blame::Involved
+        } else {
+            Blame::Minor
+        };
+    }
+    // Network plugins attach their policies to the devices of pods.
+    if symptom.is_dropped(&DropReason::TcIngress)
+        || symptom.pod.is_some_and(|pod| evidence.is_singled_out(pod))
+    {
+        Blame::Involved
     } else {
         Blame::Node
     }

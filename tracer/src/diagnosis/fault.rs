@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::SystemTime;
 
 use serde::Serialize;
+use tracer_common::tcp::Outcome;
 
 use super::evidence::{Evidence, counters::Counters, failure::median_wait};
 use super::explanation::{Blame, Explanation};
@@ -11,7 +12,7 @@ use super::hop::Hop;
 use super::merge::merge;
 use super::rule::Rule;
 use super::symptoms::{Symptom, What};
-use super::thresholds::{FEW, SMALL_SHARE, ratio};
+use super::thresholds::{FEW, PATTERN, SMALL_SHARE, ratio};
 use super::view::Seen;
 use super::words::{parse_time, seconds_between};
 use crate::event::{FailureKind, Signal};
@@ -269,8 +270,12 @@ impl<'a> Fault<'a> {
         };
         // Only the successes of lookups and connects are counted.
         let has_counts = self.symptoms().any(Symptom::is_call);
+        // But a steady flow of failed connections shows its end by its pace. A silent one is reported only once.
+        let is_steady = matches!(self.main().what, What::Established(of) if of != Outcome::Silent)
+            && times.len() >= PATTERN
+            && seconds_between(times[0], times[times.len() - 1]) >= waits.max(1.0);
         quiet >= needed.max(1.0) + counters.snapshot.read_age_seconds.min(1.0)
-            && (has_counts || quiet >= ABANDONED)
+            && (has_counts || is_steady || quiet >= ABANDONED)
             && self.symptoms().all(succeeds)
     }
 }

@@ -64,6 +64,9 @@ pub struct Finding {
     /// `since 13:29:07 UTC`, and the end if it is over. Empty if that is not known.
     #[serde(skip)]
     pub when: String,
+    /// How many calls failed, if that is normal.
+    #[serde(skip)]
+    pub harmless: Option<u64>,
     /// The sentence without that: an entry of the history has its own time.
     #[serde(skip)]
     pub statement: String,

@@ -74,6 +74,14 @@ fn block(out: &mut String, verdict: &Verdict, finding: &Finding, in_full: bool) 
         Weight::Elsewhere | Weight::Warning => "warning",
         Weight::Few | Weight::Harmless => "info",
     };
+    if let Some(failed) = finding.harmless {
+        let times = counted(failed, "time", "times");
+        let line = format!(
+            "{severity}[{}]: {} ({times})",
+            finding.cause, finding.headline
+        );
+        return wrap(out, "  ", "    ", &line);
+    }
     let over = if finding.is_over { " (over)" } else { "" };
     out.push('\n');
     wrap(

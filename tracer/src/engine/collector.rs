@@ -43,6 +43,8 @@ const AGE_INTERVAL: Duration = Duration::from_millis(200);
 const TRIM_INTERVAL: Duration = Duration::from_mins(1);
 /// Failures of the window may have been towards pods that ended this long before it.
 const ENDED_BEFORE: Duration = Duration::from_secs(10);
+/// How long a pod may be starting, whatever its startup probes allow.
+const NEW_POD: Duration = Duration::from_mins(15);
 /// How often keys and figures that are no longer needed are looked for.
 const RETIRE_INTERVAL: Duration = Duration::from_secs(30);
 
@@ -429,6 +431,7 @@ impl Collector {
             report.sources = resolver.sources();
             report.gone = resolver.gone_addresses();
             report.vacant = resolver.vacant_addresses(report.agent.window + ENDED_BEFORE);
+            report.new_pods = resolver.new_pods(NEW_POD);
             report.node_addresses = resolver.node_addresses();
         }
         report.pod_ranges = self.peers.own_ranges();

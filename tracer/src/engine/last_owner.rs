@@ -25,9 +25,9 @@ pub fn waited(details: &Details) -> Duration {
     Duration::try_from_secs_f64(seconds.unwrap_or_default()).unwrap_or_default()
 }
 
-/// Adds it to the event.
-pub fn add(details: &mut Details, resolver: &Mutex<Resolver>) {
-    let began = Instant::now().checked_sub(waited(details));
+/// Adds it to the event of a failure that ended so long ago.
+pub fn add(details: &mut Details, age: Duration, resolver: &Mutex<Resolver>) {
+    let began = Instant::now().checked_sub(age.saturating_add(waited(details)));
     let (asked, last_owner, owner_gone_since) = match details {
         Details::ConnectFailure(connection) | Details::ConnectSlow(connection) => (
             connection
@@ -117,7 +117,7 @@ mod tests {
                 waited_seconds: Some(waited),
                 ..Connection::default()
             });
-            add(&mut details, &resolver);
+            add(&mut details, Duration::ZERO, &resolver);
             let Details::ConnectFailure(connection) = details else {
                 unreachable!();
             };

@@ -404,7 +404,9 @@ impl Worker {
                         }
                         Details::ConnectFailure(connection) | Details::ConnectSlow(connection) => {
                             connection.backend = backend;
-                            last_owner::add(&mut event.details, &self.resolver);
+                            let age = event.time.known().and_then(|at| at.elapsed().ok());
+                            let age = age.unwrap_or_default();
+                            last_owner::add(&mut event.details, age, &self.resolver);
                         }
                         _ => {}
                     }

@@ -15,6 +15,7 @@ use anyhow::{Context as _, Result};
 use tokio_util::sync::CancellationToken;
 
 use super::{
+    follow_ups::{self, FollowUps, Held},
     last_owner,
     locks::lock,
     peer_names::{PeerNames, Publisher},
@@ -48,6 +49,8 @@ pub struct Reader {
     resolver: Arc<Mutex<Resolver>>,
     publisher: Publisher,
     waiting: VecDeque<(Instant, Record)>,
+    /// With the pod, if it was known at once.
+    follow_ups: FollowUps<Option<Arc<Owner>>>,
     port_holders: PortHolders,
     peer_names: Option<PeerNames>,
 }
@@ -66,7 +69,13 @@ pub fn run(
         loop {
             tokio::select! {
                 () = stop.cancelled() => break,
-                _ = retry.tick(), if !reader.waiting.is_empty() => reader.retry(),
+                _ = retry.tick(), if !reader.waiting.is_empty() || !reader.follow_ups.is_empty() => {
+                    // What follows a failure may be in the ring already.
+                    let now = Instant::now();
+                    drain(ring.get_mut(), &mut reader, &undecodable);
+                    reader.release(Some(now));
+                    reader.retry();
+                }
                 ready = ring.readable_mut() => {
                     let Ok(mut ready) = ready else { break };
                     if drain(ready.get_inner_mut(), &mut reader, &undecodable) {
@@ -115,6 +124,7 @@ impl Reader {
             resolver,
             publisher,
             waiting: VecDeque::new(),
+            follow_ups: FollowUps::default(),
             peer_names: None,
         }
     }
@@ -129,20 +139,38 @@ impl Reader {
         Ok(())
     }
 
-    /// Decodes a record of the ring. Publishes it, or keeps it until its pod's name is known.
+    /// Decodes a record of the ring. Publishes it, or keeps it until its pod's name and what follows it are known.
     pub fn read(&mut self, record: &[u8]) -> Result<()> {
+        if let Some(follow_up) = hooks::follow_up(record) {
+            let mut held = std::mem::take(&mut self.follow_ups);
+            held.add(&follow_up, |complete| self.take(complete));
+            self.follow_ups = held;
+            return Ok(());
+        }
         let mut record = hooks::decode(record, &self.reasons)?;
         // Here, before the record is kept anywhere.
         if self.redact_names {
             record.details.redact();
         }
-        self.take(record);
+        let owner = self.owner(&record);
+        if !follow_ups::may_follow(&record) {
+            self.take((Instant::now(), record, owner));
+        } else if let Some(oldest) = self.follow_ups.hold(record, owner) {
+            self.take(oldest);
+        }
         Ok(())
     }
 
-    fn take(&mut self, record: Record) {
-        if let Some(owner) = self.owner(&record) {
-            self.publish(owner, record, Instant::now());
+    /// Goes on with the failures that nothing has followed until this moment. Without a moment, with all.
+    fn release(&mut self, now: Option<Instant>) {
+        while let Some(due) = self.follow_ups.due(now) {
+            self.take(due);
+        }
+    }
+
+    fn take(&mut self, (since, record, owner): Held<Option<Arc<Owner>>>) {
+        if let Some(owner) = owner {
+            self.publish(owner, record, since);
             return;
         }
         if self.waiting.len() == MAX_WAITING
@@ -150,7 +178,7 @@ impl Reader {
         {
             self.publish(Owner::unknown(), oldest, since);
         }
-        self.waiting.push_back((Instant::now(), record));
+        self.waiting.push_back((since, record));
     }
 
     fn owner(&self, record: &Record) -> Option<Arc<Owner>> {
@@ -186,6 +214,7 @@ impl Reader {
     }
 
     fn flush(&mut self) {
+        self.release(None);
         while let Some((since, record)) = self.waiting.pop_front() {
             let owner = self.owner(&record).unwrap_or_else(Owner::unknown);
             self.publish(owner, record, since);
@@ -198,9 +227,9 @@ impl Reader {
 
     /// Publishes an event that arrived at `since`.
     fn publish(&mut self, owner: Arc<Owner>, mut record: Record, since: Instant) {
-        last_owner::add(&mut record.details, &self.resolver);
-        self.name_place(record.dropped_in, &mut record.details);
         let age = age(&record);
+        last_owner::add(&mut record.details, age, &self.resolver);
+        self.name_place(record.dropped_in, &mut record.details);
         let pid = NonZeroU32::new(record.pid);
         let event = Event {
             time: before(SystemTime::now(), age).into(),

@@ -1,6 +1,7 @@
 //! One failure, or one change of a table's state, as docs/events.md describes it. The agent writes events and the clients
 //! read them: one type for both, so that both agree on every name.
 
+mod circumstances;
 mod drop_reason;
 mod field;
 pub mod kernel_name;
@@ -26,6 +27,7 @@ use tracer_common::{dns, tcp};
 
 use self::field::lenient;
 pub use self::{
+    circumstances::Circumstances,
     drop_reason::DropReason,
     field::{Field, Value as FieldValue},
     kernel_name::KernelName,
@@ -348,14 +350,16 @@ pub struct Connection {
         deserialize_with = "lenient"
     )]
     pub mtu: Option<NonZeroU16>,
+    /// What came before and after.
+    #[serde(flatten)]
+    pub circumstances: Circumstances,
     /// `NS/NAME` of the pod of this node that had the address last, or has it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_owner: Option<Field<Arc<Owner>>>,
     /// Since when it is gone, RFC 3339, UTC.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub owner_gone_since: Option<Field<Rfc3339Timestamp>>,
-    /// From the first SYN to the end; from the request to now for a silent server; since the last packet for one that
-    /// never answered.
+    /// From the first SYN to the end; from the request to now for a server that does not answer.
     #[serde(
         default,
         skip_serializing_if = "Option::is_none",

@@ -6,7 +6,7 @@ use std::fmt::Display;
 use serde_json::{Map, Value};
 
 use super::{
-    Connection, Details, Event, Lookup, Peer,
+    Circumstances, Connection, Details, Event, Lookup, Peer,
     field::{number, word},
 };
 use crate::output::{printable, seconds, until_full};
@@ -176,9 +176,27 @@ fn connected(connection: &Connection, peer: &Peer) -> String {
         connection.last_owner.as_ref(),
         connection.owner_gone_since.as_ref(),
     );
+    let next = next(&connection.circumstances);
     format!(
-        "{source} -> {destination}{name}: {result}{interrupted}{reason}{waited}{missing}{backend}{owner}"
+        "{source} -> {destination}{name}: {result}{interrupted}{reason}{waited}{missing}{backend}{owner}{next}"
     )
+}
+
+/// What followed a failure, where that changes its meaning.
+fn next(circumstances: &Circumstances) -> String {
+    let notes = [
+        (circumstances.exited, "; the process ended"),
+        (
+            circumstances.request_read == Some(false),
+            "; the server had not read the request",
+        ),
+        (circumstances.server_closed, "; the server then closed too"),
+    ];
+    let fallback = circumstances
+        .fallback
+        .map(|to| format!("; then connected to {to}"));
+    let notes = notes.into_iter().filter(|(applies, _)| *applies);
+    notes.fold(fallback.unwrap_or_default(), |all, (_, note)| all + note)
 }
 
 /// The pod of this node that has an address, if it has no name yet, or that had it last.

@@ -112,6 +112,8 @@ pub struct NodeReport {
     pub gone: Vec<(IpAddr, Arc<Owner>)>,
     /// Addresses whose pods ended in the window or shortly before, and when.
     pub vacant: Vec<(IpAddr, Instant)>,
+    /// Pods that may still be starting.
+    pub new_pods: Vec<crate::pods::NewPod>,
     /// The node's own addresses, if a pod source knows them.
     pub node_addresses: Option<Vec<IpAddr>>,
     /// Address ranges that only pods of this node have addresses in.
@@ -151,6 +153,7 @@ impl NodeReport {
             sources: Vec::new(),
             gone: Vec::new(),
             vacant: Vec::new(),
+            new_pods: Vec::new(),
             node_addresses: None,
             pod_ranges: Vec::new(),
             peers: Vec::new(),

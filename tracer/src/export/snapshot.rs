@@ -60,6 +60,12 @@ pub struct Snapshot {
     /// Of those addresses that lost several pods in that time, the ends before the last.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub earlier_vacancies: BTreeMap<IpAddr, Vec<String>>,
+    /// Pods that became known in the last 15 minutes: they may not listen yet.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub new_pods: Vec<NewPod>,
+    /// Inode of the agent's network namespace, which is the node's with the chart's defaults.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub netns: Option<u32>,
     /// Failures towards peers, by name.
     #[serde(default)]
     pub peers: Vec<Peer>,
@@ -81,6 +87,21 @@ impl Snapshot {
             &self.watched_since
         }
     }
+}
+
+/// A pod that may still be starting.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct NewPod {
+    /// Kubernetes namespace, or a word in parentheses.
+    pub namespace: String,
+    /// Its name.
+    pub pod: String,
+    /// When it got its addresses, or when the agent learned of that. RFC 3339, UTC.
+    pub since: String,
+    /// The time that its startup probes give it to start.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub startup_seconds: Option<u64>,
 }
 
 /// The node's last ten minutes in steps, oldest first; the last step is not over yet.

@@ -27,6 +27,21 @@ use crate::{
     pods::SourceStatus,
 };
 
+fn new_pod(pod: &crate::pods::NewPod) -> snapshot::NewPod {
+    snapshot::NewPod {
+        namespace: pod.owner.namespace().to_owned(),
+        pod: pod.owner.pod().to_owned(),
+        since: time_of(pod.since).to_string(),
+        startup_seconds: pod.startup.map(|startup| startup.as_secs()),
+    }
+}
+
+fn own_netns() -> Option<u32> {
+    use std::os::unix::fs::MetadataExt as _;
+    let namespace = std::fs::metadata("/proc/self/ns/net").ok()?;
+    namespace.ino().try_into().ok()
+}
+
 /// What `top`, `why` and `doctor` read.
 pub fn snapshot(report: &NodeReport) -> Snapshot {
     let agent = &report.agent;
@@ -66,6 +81,8 @@ pub fn snapshot(report: &NodeReport) -> Snapshot {
         dead_endpoints: figures.dead_endpoints.iter().map(dead_endpoint).collect(),
         vacant_addresses,
         earlier_vacancies,
+        new_pods: report.new_pods.iter().map(new_pod).collect(),
+        netns: own_netns(),
         peers: peers(&report.peers),
         node_facts: NodeFacts {
             conntrack_full_at: report.conntrack_full_at.map(|at| time_of(at).to_string()),

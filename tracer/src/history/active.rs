@@ -237,6 +237,9 @@ impl ActiveFinding {
             }
         }
         self.count(now, clock, &of);
+        // A later failure may be counted already that the rule now gives to another cause.
+        let counted = self.last_event.and_then(|at| clock.moment(now, at));
+        self.failed = counted.into_iter().fold(self.failed, Moment::max);
         // Alerts wait for a metric that stays, so one better look does not count.
         if of.severity >= self.worst.0 || now.since(self.worst.1) >= *CALM {
             self.worst = (of.severity, now);

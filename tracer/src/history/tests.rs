@@ -551,6 +551,8 @@ fn a_dead_endpoint_ends_with_its_last_event() {
         }]
     });
     node.looks(30, |node| vec![failures(node, 11)]);
+    // A new pod got the address during the fourth connect, so that event does not name the deleted one.
+    node.looks(5, |node| vec![failures(node, 2)]);
     node.looks(310, |_| Vec::new());
     let story = node.story();
     let end = story.lines().last().unwrap();

@@ -7,8 +7,8 @@ pub mod neigh;
 pub mod tcp;
 
 use anyhow::{Result, bail};
-use tracer_common::{Hook, drops::Dropped, event};
-use zerocopy::FromBytes;
+use tracer_common::{Hook, drops::Dropped, event, tcp::FollowUp};
+use zerocopy::{FromBytes, IntoBytes};
 
 use crate::{
     event::{Details, KernelName},
@@ -79,12 +79,15 @@ pub fn decode(bytes: &[u8], reasons: &Reasons) -> Result<Record> {
         }
         event::KIND_DNS_FAILURE => (Hook::Dns, dns::details(&whole(bytes)?, reasons)),
         event::KIND_DROP => {
-            let dropped = dropped(bytes)?;
+            let dropped: Dropped = extended(bytes, FIRST_DROPPED)?;
             identity = drops::identity(&dropped.key, header.netns);
             dropped_in = dropped.dropped_in;
             (Hook::Drops, drops::details(&dropped, reasons))
         }
-        event::KIND_CONNECT_FAILURE => (Hook::Tcp, tcp::details(&whole(bytes)?, reasons)),
+        event::KIND_CONNECT_FAILURE => {
+            let failure = extended(bytes, FIRST_CONNECT_FAILURE)?;
+            (Hook::Tcp, tcp::details(&failure, reasons))
+        }
         kind => bail!("a ring record has the unknown kind {kind}"),
     };
     Ok(Record {
@@ -100,16 +103,25 @@ pub fn decode(bytes: &[u8], reasons: &Reasons) -> Result<Record> {
 
 /// Bytes of a [`Dropped`] as the first released programs wrote it. After an upgrade the ring may still have some of these.
 const FIRST_DROPPED: usize = 160;
+/// The same for a failed connection.
+const FIRST_CONNECT_FAILURE: usize = std::mem::offset_of!(tracer_common::tcp::Failure, context);
 
-/// New fields come behind the others, and are 0 in a shorter record of an earlier version.
-fn dropped(bytes: &[u8]) -> Result<Dropped> {
-    if bytes.len() < FIRST_DROPPED {
+/// New fields come behind the others, and are 0 in a shorter record of an earlier version. That has at least `first` bytes.
+fn extended<T: FromBytes + IntoBytes>(bytes: &[u8], first: usize) -> Result<T> {
+    if bytes.len() < first {
         return whole(bytes);
     }
-    let mut record = [0; size_of::<Dropped>()];
-    let len = bytes.len().min(record.len());
-    record[..len].copy_from_slice(&bytes[..len]);
-    whole(&record)
+    let mut record = T::new_zeroed();
+    let len = bytes.len().min(size_of::<T>());
+    record.as_mut_bytes()[..len].copy_from_slice(&bytes[..len]);
+    Ok(record)
+}
+
+/// The record, if it is an addition to an earlier one and no failure of its own.
+pub fn follow_up(bytes: &[u8]) -> Option<FollowUp> {
+    let (record, _) = FollowUp::read_from_prefix(bytes).ok()?;
+    let event::Header { kind, version, .. } = record.header;
+    (kind == event::KIND_CONNECT_FOLLOW_UP && version == event::VERSION).then_some(record)
 }
 
 fn whole<T: FromBytes>(bytes: &[u8]) -> Result<T> {

@@ -5,7 +5,7 @@ use std::{net::SocketAddr, num::NonZeroU16};
 use tracer_common::tcp::{Failure, Gap, Outcome};
 
 use crate::{
-    event::{Connection, Details, Missing, ResetReason},
+    event::{Circumstances, Connection, Details, Missing, ResetReason},
     kernel::{address::address, reasons::Reasons},
 };
 
@@ -27,6 +27,13 @@ pub fn details(record: &Failure, reasons: &Reasons) -> Details {
         missing: missing(record.gap).map(Into::into),
         interrupted: record.gap == Gap::Answer as u8,
         mtu: is_open.then_some(NonZeroU16::new(record.mtu)).flatten(),
+        circumstances: Circumstances {
+            others_connect: record.context.others_connect != 0,
+            in_a_row: NonZeroU16::new(record.context.in_a_row),
+            answered_before: NonZeroU16::new(record.context.answered),
+            exited: record.context.exited != 0,
+            ..Circumstances::default()
+        },
         last_owner: None,
         owner_gone_since: None,
         waited_seconds: (record.waited_ns != 0).then_some(record.waited_ns as f64 / 1e9),

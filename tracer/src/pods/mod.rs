@@ -26,6 +26,6 @@ pub use self::{
     netns::run_inside,
     owner::Owner,
     record::PodRecord,
-    resolver::{AddressOwners, Resolver},
+    resolver::{AddressOwners, NewPod, Resolver},
     source::{Ask, PodSource, SourceStatus},
 };

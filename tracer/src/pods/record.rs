@@ -1,6 +1,10 @@
 //! What a pod source reports about a pod.
 
-use std::{net::IpAddr, sync::Arc, time::Instant};
+use std::{
+    net::IpAddr,
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
 use super::owner::Owner;
 
@@ -26,6 +30,8 @@ pub struct PodRecord {
     pub own_namespace: bool,
     /// True if a source that names pods knows better, even if it does not know this pod yet.
     pub provisional: bool,
+    /// The time that its startup probes give it to start, if it has any.
+    pub startup: Option<Duration>,
 }
 
 impl PodRecord {
@@ -41,6 +47,7 @@ impl PodRecord {
             addresses: Vec::new(),
             own_namespace: false,
             provisional: false,
+            startup: None,
         }
     }
 }

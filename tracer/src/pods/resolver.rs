@@ -45,6 +45,17 @@ pub enum AddressOwners {
     Changed,
 }
 
+/// A pod that may still be starting.
+#[derive(Clone, Debug)]
+pub struct NewPod {
+    /// The pod.
+    pub owner: Arc<Owner>,
+    /// When it got its addresses, or when the agent learned of that.
+    pub since: Instant,
+    /// As [`PodRecord::startup`].
+    pub startup: Option<Duration>,
+}
+
 /// Joins identities to owners.
 pub struct Resolver {
     sources: Vec<SourceState>,
@@ -357,6 +368,22 @@ impl Resolver {
     pub fn vacant_addresses(&self, within: Duration) -> Vec<(IpAddr, Instant)> {
         let from = Instant::now().checked_sub(within);
         from.map_or_else(Vec::new, |from| self.leases.vacant_since(from))
+    }
+
+    /// Pods whose addresses became known within this time.
+    pub fn new_pods(&self, within: Duration) -> Vec<NewPod> {
+        let new = |pod: &PodRecord| {
+            let noticed = self.leases.last(pod.addresses.first()?).noticed?;
+            let since = pod.since.unwrap_or(noticed);
+            (since.elapsed() <= within).then(|| NewPod {
+                owner: pod.owner.clone(),
+                since,
+                startup: pod.startup,
+            })
+        };
+        reliable(&self.sources, self.has_pods())
+            .filter_map(new)
+            .collect()
     }
 
     /// Where the processes of a pod, a named network namespace or a unit of the host are. `None` if that is not known.

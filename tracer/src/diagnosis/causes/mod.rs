@@ -9,8 +9,12 @@ mod client_pod {
     pub mod local_ports;
 }
 mod harmless {
+    pub mod fallback;
     pub mod port_scan;
     pub mod restart;
+    pub mod rollout;
+    pub mod starting;
+    pub mod unanswered;
 }
 mod name {
     pub mod server_error;
@@ -38,6 +42,7 @@ mod server_pod {
     pub mod port_closed;
     pub mod receive_buffer;
     pub mod resets;
+    pub mod unread;
 }
 mod service {
     pub mod deleted_backend;
@@ -55,9 +60,13 @@ use super::symptoms::Symptom;
 
 /// The most specific first: the first cause that explains a symptom takes it.
 const CAUSES: &[Cause] = &[
-    harmless::port_scan::CAUSE,
-    harmless::restart::CAUSE,
     node::neighbour_table::CAUSE,
+    harmless::port_scan::CAUSE,
+    harmless::fallback::CAUSE,
+    harmless::starting::CAUSE,
+    harmless::restart::CAUSE,
+    harmless::rollout::CAUSE,
+    harmless::unanswered::CAUSE,
     client_pod::local_ports::CAUSE,
     client_pod::duplicate_address::CAUSE,
     service::deleted_backend::CAUSE,
@@ -71,6 +80,7 @@ const CAUSES: &[Cause] = &[
     service::other_address::CAUSE,
     server_pod::cpu::CAUSE,
     server_pod::accept_queue::CAUSE,
+    server_pod::unread::CAUSE,
     server_pod::receive_buffer::CAUSE,
     server_pod::port_closed::CAUSE,
     network::next_hop::CAUSE,

@@ -9,7 +9,7 @@ use tracer_common::Hook;
 use crate::diagnosis::thresholds::SKEW;
 use crate::diagnosis::words::{later, name, parse_time, seconds_between};
 use crate::event::{FailureKind, Family, Signal};
-use crate::export::snapshot::{self, DeadEndpoint, Episode, Figures, Pod, Snapshot, Table};
+use crate::export::snapshot::{self, DeadEndpoint, Episode, Figures, NewPod, Pod, Snapshot, Table};
 
 /// A connection attempt may go on for so many seconds after its first packets were dropped.
 pub const LONGEST_ATTEMPT: f64 = 150.0;
@@ -23,6 +23,8 @@ pub struct Counters<'a> {
     pub now: SystemTime,
     /// By `NS/NAME`.
     pub pods: BTreeMap<String, &'a Pod>,
+    /// Pods that may still be starting, by `NS/NAME`.
+    pub new_pods: HashMap<String, &'a NewPod>,
     dead: HashMap<SocketAddr, &'a DeadEndpoint>,
     /// By client.
     dead_of_pod: HashMap<(&'a str, &'a str, SocketAddr), &'a DeadEndpoint>,
@@ -36,6 +38,9 @@ impl<'a> Counters<'a> {
             snapshot,
             now: parse_time(&snapshot.time).unwrap_or(SystemTime::UNIX_EPOCH),
             pods: snapshot.pods.iter().map(|pod| (name(pod), pod)).collect(),
+            new_pods: (snapshot.new_pods.iter())
+                .map(|new| (format!("{}/{}", new.namespace, new.pod), new))
+                .collect(),
             dead: (snapshot.dead_endpoints.iter().filter_map(by_address)).collect(),
             dead_of_pod: HashMap::new(),
         };

@@ -8,11 +8,13 @@ use std::time::SystemTime;
 
 use tracer_common::{dns, tcp};
 
-use crate::diagnosis::thresholds::is_most;
-use crate::diagnosis::words::parse_time;
+use crate::diagnosis::thresholds::{PATTERN, is_most};
+use crate::diagnosis::words::{parse_time, seconds_between};
 use crate::event::question::REDACTED;
 use crate::event::sentence::sentence;
-use crate::event::{Details, DropReason, Event, Family, Field, Kind, Line, Missing, Peer};
+use crate::event::{
+    Circumstances, Details, DropReason, Event, Family, Field, Kind, Line, Missing, Peer,
+};
 
 /// The port of DNS servers.
 pub const DNS_PORT: u16 = 53;
@@ -27,6 +29,8 @@ pub struct Failure {
     pub kind: Field<Kind>,
     /// `NS/NAME` of the pod that it counts for.
     pub pod: String,
+    /// Inode of the network namespace.
+    pub netns: u32,
     /// The process that made the call, by its ID on the host.
     pub pid: Option<u32>,
     /// Why a lookup failed or was slow.
@@ -87,6 +91,8 @@ pub struct Failure {
     pub missing: Option<Missing>,
     /// The largest packet that the route allows, as this end of an established connection knows it.
     pub mtu: Option<u16>,
+    /// What came before and after a failed connection.
+    pub circumstances: Circumstances,
     /// Names of the other end.
     pub peer: Option<Arc<Peer>>,
     /// The whole event as a sentence, for people only.
@@ -99,6 +105,7 @@ impl Default for Failure {
             time: SystemTime::UNIX_EPOCH,
             kind: Field::default(),
             pod: String::new(),
+            netns: 0,
             pid: None,
             lookup_cause: None,
             result: None,
@@ -129,6 +136,7 @@ impl Default for Failure {
             is_interrupted: false,
             missing: None,
             mtu: None,
+            circumstances: Circumstances::default(),
             peer: None,
             sentence: String::new(),
         }
@@ -214,6 +222,13 @@ impl Failure {
         )
     }
 
+    /// True for an attempt of a client that keeps failing at a server to which others connect.
+    pub fn is_singled_out(&self) -> bool {
+        let run = self.circumstances.in_a_row;
+        self.circumstances.others_connect
+            && run.is_some_and(|run| usize::from(run.get()) >= PATTERN)
+    }
+
     /// True for a call that succeeded in the end.
     pub fn is_slow(&self) -> bool {
         self.kind == Kind::DnsSlow || self.kind == Kind::ConnectSlow
@@ -283,6 +298,7 @@ impl Failure {
             time: time.unwrap_or(SystemTime::UNIX_EPOCH),
             kind: event.details.kind(),
             pod: format!("{}/{}", event.pod.namespace(), event.pod.pod()),
+            netns: event.netns,
             pid: event.pid.map(NonZeroU32::get),
             peer: event.peer.clone(),
             ..Self::default()
@@ -355,6 +371,7 @@ impl Failure {
                 mtu: connection.mtu.map(NonZeroU16::get),
                 missing: connection.missing.as_ref().and_then(|m| m.known().copied()),
                 waited: connection.waited_seconds,
+                circumstances: connection.circumstances,
                 ..failure
             },
             Details::NeighbourOverflow { family, .. }
@@ -388,6 +405,14 @@ pub fn ranked<'a, T: Ord>(
     let mut ranked: Vec<_> = counts.into_iter().collect();
     ranked.sort_by_key(|(_, count)| std::cmp::Reverse(*count));
     ranked
+}
+
+/// The typical number of seconds between these failures, which are in the order of time. `None` for fewer than two.
+pub fn median_pause(failures: &[&Failure]) -> Option<f64> {
+    let pause = |two: &[&Failure]| seconds_between(two[0].time, two[1].time);
+    let mut pauses: Vec<f64> = failures.windows(2).map(pause).collect();
+    pauses.sort_by(f64::total_cmp);
+    pauses.get(pauses.len() / 2).copied()
 }
 
 /// How long these typically waited, in seconds.

@@ -45,7 +45,7 @@ pub struct Evidence<'a> {
     /// Dropped packets, also from before the window.
     pub drops: Drops<'a>,
     /// Refused connects, also from before the window.
-    pub refusals: Refusals,
+    pub refusals: Refusals<'a>,
     /// Connections that lose large packets.
     pub large_packets: HashMap<Connection, Loss<'a>>,
     /// Pods that scan ports.
@@ -77,6 +77,10 @@ pub struct Evidence<'a> {
     resending: HashSet<Connection>,
     /// The pod that loses datagrams in full receive buffers, if there is only one.
     only_losing_pod: Option<String>,
+    /// The number of failed connects, by client and the address that it called.
+    failed_connects: HashMap<(&'a str, SocketAddr), usize>,
+    /// Clients that keep failing at a server to which others connect.
+    singled_out: HashSet<&'a str>,
     /// Pods, and the servers at which their lookups over UDP fail.
     failing_over_udp: HashSet<(&'a str, Option<SocketAddr>)>,
 }
@@ -123,6 +127,8 @@ impl<'a> Evidence<'a> {
             full_queues: HashMap::new(),
             redirected: HashMap::new(),
             refusing: HashSet::new(),
+            failed_connects: HashMap::new(),
+            singled_out: HashSet::new(),
             failing_over_udp: HashSet::new(),
         };
         for &drop in &held {
@@ -170,6 +176,15 @@ impl<'a> Evidence<'a> {
             Some(Outcome::Refused | Outcome::Unreachable)
         ) {
             self.refusing.extend(failure.asked());
+        }
+        if let Some(called) = failure.destination.filter(|_| failure.is_failed_connect()) {
+            *self
+                .failed_connects
+                .entry((&failure.pod, called))
+                .or_default() += 1;
+        }
+        if failure.is_singled_out() {
+            self.singled_out.insert(&failure.pod);
         }
         if failure.result == Some(Outcome::Silent) && failure.is_of_server() {
             self.resending.insert(failure.connection());
@@ -259,6 +274,17 @@ impl<'a> Evidence<'a> {
     /// True if lookups of this pod over UDP fail at this server.
     pub fn fails_over_udp(&self, pod: &str, server: Option<SocketAddr>) -> bool {
         self.failing_over_udp.contains(&(pod, server))
+    }
+
+    /// How many connects of this client to this address have failed, whichever pods are behind it.
+    pub fn failed_connects(&self, pod: &'a str, called: SocketAddr) -> usize {
+        let failed = self.failed_connects.get(&(pod, called));
+        failed.copied().unwrap_or_default()
+    }
+
+    /// True if this client keeps failing at a server to which others connect.
+    pub fn is_singled_out(&self, pod: &str) -> bool {
+        self.singled_out.contains(pod)
     }
 
     /// True if connects to this address were refused, or it was reported to be unreachable.

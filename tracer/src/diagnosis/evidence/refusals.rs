@@ -28,6 +28,8 @@ const ENDING: f64 = 30.0;
 const CLIENTS_NOTICE: f64 = 3.0;
 /// Seconds without a refusal that end a burst.
 const PAUSE: f64 = 2.0;
+/// Seconds without a refusal that end a series. Probes come every 10 s by default, and some every 30 s.
+const SERIES_PAUSE: f64 = 35.0;
 
 /// Why refusals are no fault, the most certain first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -42,18 +44,22 @@ pub enum Routine {
 
 /// The refused connects of a window.
 #[derive(Debug, Default)]
-pub struct Refusals {
+pub struct Refusals<'a> {
     /// Servers towards which nothing else fails.
     routine: BTreeMap<SocketAddr, Routine>,
     /// Refusals just before the window, by the address that was called.
     earlier: HashMap<SocketAddr, usize>,
     /// The first and the last refusal of the window, likewise.
     spans: HashMap<SocketAddr, (SystemTime, SystemTime)>,
+    /// Their number, likewise.
+    counts: HashMap<SocketAddr, usize>,
+    /// The first and the last refusal of the latest series, also before the window: by client, server and its pod.
+    series: HashMap<(&'a str, SocketAddr, Option<&'a str>), (SystemTime, SystemTime)>,
 }
 
-impl Refusals {
+impl<'a> Refusals<'a> {
     /// Takes the events of the window and of the minutes before it.
-    pub fn of(counters: &Counters, events: &[&Failure], drops: &Drops) -> Self {
+    pub fn of(counters: &Counters, events: &[&'a Failure], drops: &Drops) -> Self {
         let node = Node { counters, drops };
         let mut refusals = Self::default();
         // An address may have several pods in turn.
@@ -66,12 +72,20 @@ impl Refusals {
             let pods = servers.entry(server).or_default();
             let of_pod = pods.entry(failure.last_owner.as_deref()).or_default();
             of_pod.push(failure);
+            if is_refused(failure) {
+                let key = (&*failure.pod, server, failure.last_owner.as_deref());
+                let now = (failure.time, failure.time);
+                let series = refusals.series.entry(key).or_insert(now);
+                let goes_on = seconds_between(series.1, failure.time) < SERIES_PAUSE;
+                *series = if goes_on { (series.0, now.1) } else { now };
+            }
             let before_window = counters.age(failure.time) - counters.snapshot.window_seconds;
             if is_refused(failure) && (0.0..ENDING).contains(&before_window) {
                 *refusals.earlier.entry(called).or_default() += 1;
             } else if is_refused(failure) && before_window < 0.0 {
                 let time = failure.time;
                 refusals.spans.entry(called).or_insert((time, time)).1 = time;
+                *refusals.counts.entry(called).or_default() += 1;
             }
         }
         for (server, pods) in servers {
@@ -99,6 +113,17 @@ impl Refusals {
     /// The first and the last refusal of the window at this address, of any client and any pod behind it.
     pub fn span(&self, called: SocketAddr) -> Option<(SystemTime, SystemTime)> {
         self.spans.get(&called).copied()
+    }
+
+    /// The first and the last refusal of the latest series between the ends of this one.
+    pub fn series(&self, of: &'a Failure) -> Option<(SystemTime, SystemTime)> {
+        let key = (&*of.pod, of.server()?, of.last_owner.as_deref());
+        self.series.get(&key).copied()
+    }
+
+    /// Refusals at this address in the window and just before it.
+    pub fn total(&self, called: SocketAddr) -> usize {
+        self.counts.get(&called).copied().unwrap_or_default() + self.earlier(called)
     }
 
     /// Refusals at this address that have just left the window.
@@ -145,7 +170,7 @@ impl Node<'_> {
         if dead.is_some_and(|dead| dead.attempts >= ROUTINE_REFUSALS) {
             return None;
         }
-        if burst.iter().all(|failure| self.was_ending(failure)) {
+        if burst.iter().all(|failure| was_ending(counters, failure)) {
             return Some(Routine::Ended);
         }
         // If all connects of a client fail, nothing shows that it ever reached the server.
@@ -174,19 +199,20 @@ impl Node<'_> {
         (has_answered && burst.len() >= PATTERN && seconds_between(first.time, last.time) < GRACE)
             .then_some(Routine::Back)
     }
+}
 
-    /// True if a pod with the address that was called ended at about that time.
-    fn was_ending(&self, failure: &Failure) -> bool {
-        let snapshot = self.counters.snapshot;
-        let ends = failure.asked().flat_map(|asked| {
-            let earlier = snapshot.earlier_vacancies.get(&asked.ip());
-            let last = snapshot.vacant_addresses.get(&asked.ip());
-            earlier.into_iter().flatten().chain(last)
-        });
-        // The event may be newer than the snapshot.
-        let mut ends = ends
-            .filter_map(|at| parse_time(at))
-            .chain(failure.gone_since);
-        ends.any(|ended| (-ENDING..CLIENTS_NOTICE).contains(&seconds_between(ended, failure.time)))
-    }
+/// True if a pod with the address that was called ended at about the time at which this call began.
+pub fn was_ending(counters: &Counters, failure: &Failure) -> bool {
+    let snapshot = counters.snapshot;
+    let ends = failure.asked().flat_map(|asked| {
+        let earlier = snapshot.earlier_vacancies.get(&asked.ip());
+        let last = snapshot.vacant_addresses.get(&asked.ip());
+        earlier.into_iter().flatten().chain(last)
+    });
+    // The event may be newer than the snapshot.
+    let mut ends = ends
+        .filter_map(|at| parse_time(at))
+        .chain(failure.gone_since);
+    let began = |ended| seconds_between(ended, failure.time) - failure.waited.unwrap_or_default();
+    ends.any(|ended| (-ENDING..CLIENTS_NOTICE).contains(&began(ended)))
 }

@@ -11,7 +11,7 @@ use std::collections::HashSet;
 
 use self::tally::{Tally, Unit};
 use super::evidence::{Evidence, counters::Counters};
-use super::explanation::{Case, Description};
+use super::explanation::{Blame, Case, Description};
 use super::fault::Fault;
 use super::finding::Finding;
 use super::path;
@@ -75,6 +75,7 @@ pub fn finding(evidence: &Evidence, fault: &Fault, pod: Option<&str>, is_over: b
         last: fault.last(),
         next: description.commands[0].text.clone(),
         subject: subject(fault),
+        harmless: (explanation.blame == Blame::Harmless).then_some(fault.failed),
         destination: main.called.filter(|_| {
             symptoms
                 .iter()

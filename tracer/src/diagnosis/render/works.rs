@@ -15,7 +15,9 @@ pub(super) fn works(case: &Case) -> Vec<String> {
     let counters = &case.evidence.counters;
     let main = case.main();
     let mut works = Vec::new();
-    if answers_some(case, main) {
+    if main.events.iter().any(|of| of.is_singled_out()) {
+        works.push(format!("other clients connect to {}", case.servers()));
+    } else if answers_some(case, main) {
         works.push(format!(
             "{} has answered some connects from this node, perhaps those of other pods",
             case.servers()

@@ -8,6 +8,7 @@ use tracer_common::{dns, tcp::Outcome};
 use crate::diagnosis::drops::Meaning;
 use crate::diagnosis::evidence::{Evidence, Failure, drops::Dropped};
 use crate::diagnosis::rule::Rule;
+use crate::diagnosis::thresholds::is_most;
 use crate::diagnosis::words::parse_time;
 use crate::event::{DropReason, FailureKind, Peer};
 use crate::export::snapshot::{DeadEndpoint, Episode};
@@ -161,6 +162,12 @@ impl<'a> Symptom<'a> {
             (Some(dropped), _) => dropped.packets,
             (None, _) => &[],
         }
+    }
+
+    /// True if this holds for at least half of the events.
+    pub fn mostly(&self, holds: impl Fn(&Failure) -> bool) -> bool {
+        let holding = self.events.iter().filter(|event| holds(event));
+        is_most(holding.count(), self.events.len())
     }
 
     /// The latest names of the other end.

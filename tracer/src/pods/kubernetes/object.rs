@@ -1,6 +1,10 @@
 //! The parts of a pod object that tracer reads, and the record that it makes from them.
 
-use std::{net::IpAddr, sync::Arc, time::Instant};
+use std::{
+    net::IpAddr,
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
 use kube::core::Object;
 use serde::Deserialize;
@@ -19,6 +23,24 @@ pub(super) type PodObject = Object<PodSpec, PodStatus>;
 #[serde(rename_all = "camelCase")]
 pub(super) struct PodSpec {
     host_network: Option<bool>,
+    containers: Option<Vec<Container>>,
+    init_containers: Option<Vec<Container>>,
+}
+
+/// Part of Container v1.
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Container {
+    startup_probe: Option<Probe>,
+}
+
+/// Part of Probe v1. The API server fills in the defaults.
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+struct Probe {
+    initial_delay_seconds: u32,
+    period_seconds: u32,
+    failure_threshold: u32,
 }
 
 /// Part of PodStatus v1.
@@ -111,6 +133,7 @@ pub(super) fn read(pod: &PodObject) -> Option<WatchedPod> {
         record: PodRecord {
             cgroup_uids,
             addresses: addresses(pod),
+            startup: startup(&pod.spec),
             own_namespace: pod.spec.host_network != Some(true),
             ..PodRecord::of(Arc::new(Owner::Pod {
                 namespace: namespace.to_owned(),
@@ -126,6 +149,21 @@ pub(super) fn read(pod: &PodObject) -> Option<WatchedPod> {
             .map_or(0, |at| at.0.as_second()),
         node_addresses: node_addresses(pod),
     })
+}
+
+/// The longest time for which a startup probe may fail before the kubelet restarts its container.
+fn startup(spec: &PodSpec) -> Option<Duration> {
+    let containers = spec
+        .containers
+        .iter()
+        .chain(&spec.init_containers)
+        .flatten();
+    let probes = containers.filter_map(|container| container.startup_probe.as_ref());
+    let seconds = probes.map(|probe| {
+        u64::from(probe.initial_delay_seconds)
+            + u64::from(probe.period_seconds) * u64::from(probe.failure_threshold)
+    });
+    seconds.max().map(Duration::from_secs)
 }
 
 /// True if all containers of the pod have ended for good.
@@ -224,6 +262,15 @@ mod tests {
         assert_eq!(kept.record.addresses, expected);
         assert_eq!(kept.created, 1_767_323_045);
         assert!(!kept.ending);
+    }
+
+    #[test]
+    fn the_slowest_startup_probe_sets_the_time_to_start() {
+        let probe = |period| json!({"startupProbe": {"initialDelaySeconds": 5, "periodSeconds": period, "failureThreshold": 30}});
+        let startup = |spec| pod(&json!({}), &spec, &json!({})).unwrap().record.startup;
+        assert_eq!(startup(json!({})), None);
+        let two = json!({"containers": [probe(2), {}], "initContainers": [probe(10)]});
+        assert_eq!(startup(two), Some(Duration::from_secs(305)));
     }
 
     #[test]

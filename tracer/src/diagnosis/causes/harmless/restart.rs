@@ -2,9 +2,11 @@
 
 use crate::diagnosis::causes::prelude::*;
 use crate::diagnosis::evidence::refusals::{ROUTINE_REFUSALS, Routine};
-use crate::diagnosis::thresholds::{PATTERN, SKEW};
+use crate::diagnosis::explanation::UNKNOWN;
+use crate::diagnosis::thresholds::{FEW, PATTERN, SKEW, ratio};
 use crate::diagnosis::words::{parse_time, seconds_between};
 use crate::event::Signal;
+use tracer_common::Hook;
 
 const ID: &str = "server-restart";
 pub const CAUSE: Cause = Cause {
@@ -16,9 +18,16 @@ pub const CAUSE: Cause = Cause {
 const RESTART: f64 = 30.0;
 /// It is back if nobody was refused for so many seconds.
 const BACK: f64 = 5.0;
+/// From this share of a client's connects on, many refusals are a failure even if they are over at once.
+const HARMFUL_SHARE: f64 = 0.05;
+/// An event is published within so many seconds of the whole second in which its counter has grown.
+const EVENT_DELAY: f64 = 3.0;
 
 fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanation<'a>> {
-    if symptom.connect_result() != Some(Outcome::Refused) {
+    if symptom.events.is_empty() && is_just_counted(evidence, symptom) {
+        return Some(awaited());
+    }
+    if symptom.connect_result() != Some(Outcome::Refused) || are_many(evidence, symptom) {
         return None;
     }
     // Refusals without an event may go on.
@@ -56,13 +65,49 @@ fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanat
     Some(explanation.of(symptom.called.map(Object::Socket)))
 }
 
+/// True if so many calls to this address were refused that a rollout or restart has done harm.
+fn are_many(evidence: &Evidence, symptom: &Symptom) -> bool {
+    let refused = symptom.called.map_or(0, |to| evidence.refusals.total(to)) as u64;
+    let attempts = symptom.episode.map_or(0, |of| of.recent_attempts);
+    refused >= ROUTINE_REFUSALS && ratio(refused, attempts) >= HARMFUL_SHARE
+}
+
+/// True for the first failures of a kind that may be harmless, as long as their events wait for names.
+fn is_just_counted(evidence: &Evidence, symptom: &Symptom) -> bool {
+    let counters = &evidence.counters;
+    let hook = match (symptom.connect_result(), symptom.lookup_cause()) {
+        (Some(_), _) => Hook::Tcp,
+        (_, Some(dns::Cause::PortUnreachable)) => Hook::Dns,
+        _ => return false,
+    };
+    let episode = symptom.episode.filter(|_| !counters.has_gaps(hook));
+    let time = episode.map(|of| {
+        if symptom.failed < FEW {
+            &of.last
+        } else {
+            &of.since
+        }
+    });
+    time.and_then(|time| parse_time(time))
+        .is_some_and(|time| counters.age(time) < EVENT_DELAY)
+}
+
+fn awaited<'a>() -> Explanation<'a> {
+    let describe = |_: &Case| Description {
+        headline: "calls have just begun to fail".into(),
+        why: "their details follow in a moment".into(),
+        ..Description::default()
+    };
+    Explanation::new(UNKNOWN, None, Blame::Undecided, describe)
+}
+
 /// True if the counter is ahead of the events by a few refusals of the last seconds.
 fn are_events_on_their_way(evidence: &Evidence, symptom: &Symptom) -> bool {
     let counters = &evidence.counters;
     let last = symptom
         .episode
         .and_then(|episode| parse_time(&episode.last));
-    !counters.has_gaps(tracer_common::Hook::Tcp)
+    !counters.has_gaps(Hook::Tcp)
         && symptom.failed - (symptom.events.len() as u64) < ROUTINE_REFUSALS
         && last.is_some_and(|last| counters.age(last) < SKEW)
 }

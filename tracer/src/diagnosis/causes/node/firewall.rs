@@ -21,7 +21,7 @@ fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanat
     let blame = if is_rejected {
         Blame::Involved
     } else {
-        blame_of_drop(symptom)
+        blame_of_filter(evidence, symptom)
     };
     let describe = move |case: &Case| describe(case, is_rejected);
     Some(Explanation::new(ID, hop_of_drop(evidence, symptom), blame, describe).of_ends(symptom))

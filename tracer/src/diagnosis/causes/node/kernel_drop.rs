@@ -15,7 +15,12 @@ fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanat
         .dropped
         .as_ref()
         .filter(|of| of.reason != DropReason::NoSocket)?;
-    let (hop, blame) = (hop_of_drop(evidence, symptom), blame_of_drop(symptom));
+    let hop = hop_of_drop(evidence, symptom);
+    let blame = if symptom.is_dropped(&DropReason::TcIngress) {
+        blame_of_filter(evidence, symptom)
+    } else {
+        blame_of_drop(symptom)
+    };
     let Some(cause) = dropped.meaning().and_then(|of| of.cause.as_ref()) else {
         let reason = symptom
             .events

@@ -1,0 +1,241 @@
+//! `tracer why` on failed connects that harm nobody, and on the failures that look like them.
+
+use std::io::ErrorKind;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, TcpStream};
+use std::thread::sleep;
+use std::time::{Duration, Instant};
+
+use tests::Family;
+use tests::field::apps::{Call, LONG, SHORT, Seen};
+use tests::field::causes::{BRIEF, CLOSED_PORT, FALLBACK, OWN_PORT, STARTING, failed};
+use tests::field::{replay, replay_over};
+
+const REFUSED: Seen = Seen::NoConnection(ErrorKind::ConnectionRefused);
+/// The pace of a client.
+const PAUSE: Duration = Duration::from_millis(100);
+/// The pace of the kubelet's probes.
+const PERIOD: Duration = Duration::from_secs(1);
+
+fn localhost(port: u16) -> [SocketAddr; 2] {
+    let hosts: [IpAddr; 2] = [Ipv6Addr::LOCALHOST.into(), Ipv4Addr::LOCALHOST.into()];
+    hosts.map(|host| SocketAddr::new(host, port))
+}
+
+/// Connects so many times, each time to the first of these addresses that accepts.
+fn connect_to_any(addresses: &[SocketAddr], times: usize) {
+    for _ in 0..times {
+        TcpStream::connect(addresses).expect("one of them listens");
+        sleep(PAUSE);
+    }
+}
+
+#[test]
+fn a_fallback_from_ipv6_to_ipv4_on_localhost_is_harmless() {
+    replay_over(&[Family::V4], ["app"], |case, [app]| {
+        let [ipv6, ipv4] = localhost(8080);
+        let _listener = app
+            .netns
+            .run(|| TcpListener::bind(ipv4).expect("the port is free"));
+        app.netns.run(|| connect_to_any(&[ipv6, ipv4], 30));
+        case.expect_harmless(app, FALLBACK);
+        case.expect_no_alarm();
+        let labels = [("pod", app.netns.name()), ("result", "refused")];
+        assert_eq!(
+            case.metrics()
+                .count("tracer_pod_connects_total", &labels),
+            30
+        );
+        let events = case
+            .agent
+            .api("GET", "/api/v1/events?since=60000ms&follow=false")
+            .body;
+        assert!(
+            events.contains(&format!(r#""fallback":"{ipv4}""#)),
+            "{events}"
+        );
+    });
+}
+
+#[test]
+fn a_client_that_does_not_fall_back_is_found() {
+    replay_over(&[Family::V4], ["app"], |case, [app]| {
+        let ([ipv6, ipv4], [_, other]) = (localhost(8080), localhost(6379));
+        let bind = |at| {
+            app.netns
+                .run(|| TcpListener::bind(at).expect("the port is free"))
+        };
+        let _listeners = [ipv4, other].map(bind);
+        // It goes on with other work.
+        app.netns.run(|| {
+            for _ in 0..10 {
+                assert_eq!(Call::new(ipv6, LONG).run(), REFUSED);
+                TcpStream::connect(other).expect("it listens");
+            }
+        });
+        case.repeat_until(app, "nobody listens", || {});
+        case.expect(app, &[CLOSED_PORT, &ipv6.to_string(), &failed(10)]);
+    });
+}
+
+#[test]
+fn a_list_of_servers_is_harmless_until_all_refuse() {
+    replay(
+        ["app", "db0", "db1", "db2"],
+        |case, [app, db0, db1, db2]| {
+            let server = db2.serve(5432);
+            let list = [db0.at(5432), db1.at(5432), db2.at(5432)];
+            app.netns.run(|| connect_to_any(&list, 15));
+            case.expect_harmless(app, FALLBACK);
+            case.expect_fine(db0);
+            drop(server);
+            case.repeat_until(app, CLOSED_PORT, || {
+                app.netns
+                    .run(|| TcpStream::connect(&list[..]).expect_err("nobody listens"));
+            });
+            case.expect_health("fails_elsewhere");
+        },
+    );
+}
+
+#[test]
+fn calls_to_two_services_in_a_row_are_no_fallback() {
+    replay(
+        ["web", "prices", "catalog"],
+        |case, [web, prices, catalog]| {
+            let _server = catalog.serve(80);
+            let (_rules, service) = case.service(80, &[prices]);
+            web.netns
+                .run(|| connect_to_any(&[service, catalog.at(80)], 25));
+            case.expect(web, &[CLOSED_PORT, &prices.name, &failed(25)]);
+        },
+    );
+}
+
+#[test]
+fn a_client_that_ends_the_slower_of_two_attempts_is_harmless() {
+    replay_over(&[Family::V4], ["app"], |case, [app]| {
+        let [ipv6, ipv4] = localhost(443);
+        let _listener = app
+            .netns
+            .run(|| TcpListener::bind(ipv4).expect("the port is free"));
+        let rule = "table ip6 lost { chain in { type filter hook input priority 0; tcp dport 443 drop; }; }";
+        tests::field::shell(&app.netns, &format!("nft '{rule}'"));
+        for _ in 0..6 {
+            app.netns.run(|| {
+                let first = socket_connecting_to(ipv6);
+                sleep(SHORT / 2); // the head start of IPv6
+                TcpStream::connect(ipv4).expect("it listens");
+                drop(first);
+            });
+        }
+        case.expect_harmless(app, FALLBACK);
+        case.expect_no_alarm();
+    });
+}
+
+fn socket_connecting_to(to: SocketAddr) -> std::os::fd::OwnedFd {
+    use rustix::net::{AddressFamily, SocketFlags, SocketType};
+    let socket = rustix::net::socket_with(
+        AddressFamily::INET6,
+        SocketType::STREAM,
+        SocketFlags::NONBLOCK,
+        None,
+    );
+    let socket = socket.expect("sockets can be made");
+    assert_eq!(
+        rustix::net::connect(&socket, &to),
+        Err(rustix::io::Errno::INPROGRESS)
+    );
+    socket
+}
+
+#[test]
+fn probes_of_a_pod_that_starts_slowly_are_harmless() {
+    replay(["slow"], |case, [slow]| {
+        let probe = || {
+            sleep(PERIOD);
+            case.node.run(|| Call::new(slow.at(8080), LONG).run())
+        };
+        for _ in 0..12 {
+            assert_eq!(probe(), REFUSED);
+        }
+        case.expect_no_alarm();
+        let _server = slow.serve(8080);
+        assert_eq!(probe(), Seen::Answer);
+        case.expect_harmless(slow, STARTING);
+        case.expect_no_alarm();
+    });
+}
+
+#[test]
+fn a_pod_that_never_listens_is_found_after_a_minute() {
+    replay(["broken"], |case, [broken]| {
+        let probe = || {
+            sleep(PERIOD);
+            assert_eq!(
+                case.node.run(|| Call::new(broken.at(8080), LONG).run()),
+                REFUSED
+            );
+        };
+        let began = Instant::now();
+        while began.elapsed() < 55 * PERIOD {
+            probe();
+        }
+        case.repeat_until(broken, CLOSED_PORT, probe);
+        case.expect(broken, &[CLOSED_PORT, "port 8080"]);
+    });
+}
+
+#[test]
+fn a_process_that_probes_its_own_port_is_harmless() {
+    replay(["api", "dns"], |case, [api, dns]| {
+        api.call(1, api.at(8080), REFUSED);
+        dns.look_up(
+            1,
+            dns.at(53),
+            "ok.test",
+            Seen::Error(ErrorKind::ConnectionRefused),
+        );
+        let _servers = (api.serve(8080), dns.serve_dns());
+        dns.look_up(1, dns.at(53), "ok.test", Seen::Answer);
+        case.expect_harmless(api, OWN_PORT);
+        case.expect_harmless(dns, OWN_PORT);
+        case.expect_no_alarm();
+    });
+}
+
+#[test]
+fn a_rollout_that_loses_two_calls_is_harmless() {
+    replay(["web", "old", "new"], |case, [web, old, new]| {
+        let server = old.serve(80);
+        let (rules, service) = case.service(80, &[old]);
+        web.call(10, service, Seen::Answer);
+        drop(server);
+        web.call(2, service, REFUSED);
+        drop(rules);
+        let (_server, _rules) = (new.serve(80), case.service(80, &[new]));
+        web.call(10, service, Seen::Answer);
+        case.expect_harmless(web, BRIEF);
+        case.expect_no_alarm();
+    });
+}
+
+#[test]
+fn a_rollout_that_loses_many_calls_is_found() {
+    replay(["web", "old", "new"], |case, [web, old, new]| {
+        let server = old.serve(80);
+        let (rules, service) = case.service(80, &[old]);
+        web.call(40, service, Seen::Answer);
+        drop(server);
+        web.call(30, service, REFUSED);
+        drop(rules);
+        let (_server, _rules) = (new.serve(80), case.service(80, &[new]));
+        case.repeat_until(web, "nobody listened", || {
+            web.call(1, service, Seen::Answer)
+        });
+        case.expect(
+            web,
+            &[CLOSED_PORT, "nobody listened", &old.name, &failed(30)],
+        );
+    });
+}

@@ -1,0 +1,209 @@
+//! `tracer why` on connections that end without an answer and harm nobody, and on the failures that look like them.
+
+use std::io::{Read as _, Write as _};
+use std::net::{SocketAddr, TcpStream, UdpSocket};
+use std::process::Command;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread::{self, sleep};
+use std::time::{Duration, Instant};
+
+use rustix::net::sockopt;
+use tests::eventually;
+use tests::field::apps::{Call, SHORT, Seen};
+use tests::field::causes::{CANCELLED, CLIENT_EXIT, HANGS, ONE_WAY, UNREAD, failed};
+use tests::field::{Host, replay};
+use tests::wait::{ensure, patient};
+
+/// Reads until the client closes, and then closes too.
+fn read_all(mut stream: TcpStream) {
+    let _ = stream.read_to_end(&mut Vec::new()); // a reset ends it as well
+}
+
+/// Answers requests of 100 bytes. Reads those of 99, and then waits for something else, as a thread does for its database.
+fn answer_or_block(mut stream: TcpStream) {
+    if is_answered(&mut stream) == Some(false) {
+        sleep(Duration::from_secs(30)); // longer than any client waits
+    }
+}
+
+/// The same, but it notices when the client gives up, as an event loop does.
+fn answer_or_wait(mut stream: TcpStream) {
+    if is_answered(&mut stream) == Some(false) {
+        read_all(stream);
+    }
+}
+
+fn is_answered(stream: &mut TcpStream) -> Option<bool> {
+    let length = stream.read(&mut [0; 200]).ok()?;
+    let is_answered = length == 104;
+    if is_answered {
+        stream.write_all(&[0; 100]).ok()?;
+    }
+    Some(is_answered)
+}
+
+/// A request that these servers do not answer.
+fn stuck(to: SocketAddr, timeout: Duration) -> Call {
+    Call {
+        request: 99,
+        ..Call::new(to, timeout)
+    }
+}
+
+/// Runs a process that sends a request, and exits while it waits.
+fn exit_while_waiting(client: &Host, to: SocketAddr) {
+    let script = format!(
+        "exec 3<>/dev/tcp/{}/{}; echo BLPOP >&3; read -t 0.4 <&3; exit 0",
+        to.ip(),
+        to.port()
+    );
+    let status = client
+        .netns
+        .run(|| Command::new("bash").args(["-c", &script]).status());
+    assert!(status.expect("bash runs").success());
+}
+
+#[test]
+fn a_client_that_only_sends_is_harmless() {
+    replay(["job", "logs"], |case, [job, logs]| {
+        let _server = logs.serve_with(514, read_all);
+        for _ in 0..4 {
+            job.call(2, logs.at(514), Seen::NoAnswer);
+        }
+        case.expect_harmless(job, ONE_WAY);
+        case.expect_fine(logs);
+        case.expect_no_alarm();
+        let labels = [("pod", job.netns.name())];
+        let counted = case.metrics()
+            .count("tracer_pod_unanswered_connections_total", &labels);
+        assert_eq!(counted, 8);
+    });
+}
+
+#[test]
+fn a_server_that_leaves_requests_unread_is_named() {
+    replay(["job", "worker", "logs"], |case, [job, worker, logs]| {
+        let _listener = logs.listen(514, 64);
+        job.call(6, logs.at(514), Seen::NoAnswer);
+        for _ in 0..2 {
+            exit_while_waiting(worker, logs.at(514));
+        }
+        case.expect(job, &[UNREAD, &logs.name, &failed(6)]);
+        case.expect(worker, &[UNREAD, &failed(2)]);
+        case.expect(logs, &[UNREAD]);
+    });
+}
+
+#[test]
+fn a_process_that_exits_while_it_waits_is_harmless() {
+    replay(["worker", "queue"], |case, [worker, queue]| {
+        let _server = queue.serve_with(6379, answer_or_block);
+        thread::scope(|scope| {
+            for _ in 0..6 {
+                scope.spawn(|| exit_while_waiting(worker, queue.at(6379)));
+            }
+        });
+        case.expect_harmless(worker, CLIENT_EXIT);
+        case.expect_no_alarm();
+    });
+}
+
+#[test]
+fn long_polls_are_harmless_and_their_wait_is_right_despite_keepalives() {
+    const POLL: Duration = Duration::from_secs(9);
+    replay(["web", "api"], |case, [web, api]| {
+        let _server = api.serve_with(80, answer_or_block);
+        let poll = || {
+            let stream = TcpStream::connect(api.at(80)).expect("the server listens");
+            let second = Duration::from_secs(1);
+            sockopt::set_socket_keepalive(&stream, true)
+                .and_then(|()| sockopt::set_tcp_keepidle(&stream, second))
+                .and_then(|()| sockopt::set_tcp_keepintvl(&stream, second))
+                .expect("it is a TCP socket");
+            stuck(api.at(80), POLL).over(&stream)
+        };
+        for _ in 0..2 {
+            web.call(12, api.at(80), Seen::Answer);
+            assert_eq!(web.at_once(3, poll), [Seen::NoAnswer; 3]);
+        }
+        case.expect_harmless(web, CANCELLED);
+        case.expect_no_alarm();
+        let hit = case.why(web)["findings"][0]["hit"].to_string();
+        assert!(hit.contains("typically after 9"), "{hit}");
+    });
+}
+
+#[test]
+fn a_server_that_leaves_half_of_the_requests_unanswered_is_found() {
+    replay(["web", "api"], |case, [web, api]| {
+        let _server = api.serve_with(80, answer_or_wait);
+        for _ in 0..5 {
+            web.call(2, api.at(80), Seen::Answer);
+            web.send(2, stuck(api.at(80), SHORT), Seen::NoAnswer);
+        }
+        case.expect(web, &[HANGS, &failed(10)]);
+    });
+}
+
+#[test]
+fn a_server_that_stops_answering_is_found_and_its_repair_is_seen_within_10_s() {
+    replay(["web", "api"], |case, [web, api]| {
+        let _server = api.serve_with(80, answer_or_wait);
+        web.call(25, api.at(80), Seen::Answer);
+        for _ in 0..6 {
+            web.send(1, stuck(api.at(80), SHORT), Seen::NoAnswer);
+        }
+        let repaired = Instant::now();
+        let is_done = AtomicBool::new(false);
+        thread::scope(|scope| {
+            scope.spawn(|| {
+                while !is_done.load(Ordering::Relaxed) && repaired.elapsed() < patient(30 * SHORT) {
+                    web.call(1, api.at(80), Seen::Answer);
+                    sleep(SHORT); // the client's pace
+                }
+            });
+            case.expect(web, &[HANGS, &failed(6)]);
+            eventually(
+                Duration::from_secs(10).saturating_sub(repaired.elapsed()),
+                || {
+                    let verdict = case.why(web);
+                    let is_over = verdict["findings"][0]["over"] == true;
+                    ensure(is_over && verdict["health"] == "fails_elsewhere", || {
+                        verdict.to_string()
+                    })
+                },
+            );
+            is_done.store(true, Ordering::Relaxed);
+        });
+    });
+}
+
+#[test]
+fn datagrams_that_nobody_is_meant_to_answer_are_harmless() {
+    replay(["app", "statsd", "logs"], |case, [app, statsd, logs]| {
+        let groups = case.pick(
+            ["224.0.0.251:5353", "239.255.255.250:1900"],
+            ["[ff05::fb]:5353", "[ff05::c]:1900"],
+        );
+        let mut targets = groups
+            .map(|group| group.parse().expect("it is an address"))
+            .to_vec();
+        targets.extend([
+            statsd.at(8125),
+            SocketAddr::new(app.gateway, 8125),
+            app.at(8125),
+        ]);
+        let socket = app
+            .netns
+            .run(|| UdpSocket::bind(app.at(0)).expect("a port is free"));
+        for to in targets.iter().cycle().take(200) {
+            socket.send_to(b"requests:1|c", to).expect("it is sent");
+        }
+        // Its verdict shows that the agent has read all that came before.
+        let _server = logs.serve_with(514, read_all);
+        app.call(3, logs.at(514), Seen::NoAnswer);
+        case.expect_harmless(app, ONE_WAY);
+        case.expect_no_alarm();
+        case.expect_fine(statsd);
+    });
+}

@@ -1,0 +1,127 @@
+//! What comes before and after a failed connection. It shows whether an application was harmed.
+//!
+//! The kernel keeps that in arrays, in the slot that a hash of the key selects. Another key may take the slot, and two CPUs
+//! may write at once. So these are hints for the diagnosis, and no counter depends on them being complete.
+
+use zerocopy::{FromBytes, Immutable, IntoBytes, KnownLayout};
+
+use super::Ends;
+use crate::event;
+
+/// A client that falls back begins its next attempt within this time. Nanoseconds.
+pub const FALLBACK_NS: u64 = 250_000_000;
+
+/// How long a connection of another client shows that a destination can be reached. Nanoseconds.
+pub const REACHED_NS: u64 = 10_000_000_000;
+
+/// A client's other calls to the destination of a failure.
+#[repr(C)]
+#[derive(Clone, Copy, Debug, Default, FromBytes, IntoBytes, Immutable, KnownLayout)]
+pub struct Context {
+    /// Of an unanswered connection: [`Caller::answered`].
+    pub answered: u16,
+    /// Of an unanswered connection: [`Caller::unanswered`]. Of an attempt: [`Caller::failed`].
+    pub in_a_row: u16,
+    /// Not 0: others have connected to the destination since this client began to fail.
+    pub others_connect: u8,
+    /// Not 0: the connection was closed because its process ended.
+    pub exited: u8,
+    /// Keeps the layout free of padding.
+    pub _pad: u16,
+}
+
+/// The last connection to an address and port, from any client: value of the map `REACHED`.
+#[repr(C)]
+#[derive(Clone, Copy, Debug, Default, FromBytes, IntoBytes, Immutable, KnownLayout)]
+pub struct Reached {
+    /// Hash of the key.
+    pub tag: u64,
+    /// `CLOCK_MONOTONIC`, nanoseconds.
+    pub ktime_ns: u64,
+}
+
+/// The last calls of one client to one destination: value of the map `CALLERS`.
+#[repr(C)]
+#[derive(Clone, Copy, Debug, Default, FromBytes, IntoBytes, Immutable, KnownLayout)]
+pub struct Caller {
+    /// Hash of the key.
+    pub tag: u64,
+    /// When an attempt last succeeded, `CLOCK_MONOTONIC` nanoseconds; 0: never.
+    pub connected_ns: u64,
+    /// When the first attempt began that has failed since.
+    pub failing_ns: u64,
+    /// Attempts that have failed since.
+    pub failed: u16,
+    /// The last series of connections that had received data when they ended: its length.
+    pub answered: u16,
+    /// Connections that were given up without an answer since that series.
+    pub unanswered: u16,
+    /// Keeps the layout free of padding.
+    pub _pad: u16,
+}
+
+/// The last attempts of one process at one port, of any host: value of the map `TRIES`.
+#[repr(C)]
+#[derive(Clone, Copy, Debug, Default, FromBytes, IntoBytes, Immutable, KnownLayout)]
+pub struct Tries {
+    /// Hash of the key.
+    pub tag: u64,
+    /// When one last failed, `CLOCK_MONOTONIC` nanoseconds.
+    pub failed_ns: u64,
+    /// The address of its `struct sock`.
+    pub failed_socket: u64,
+    /// Failures that may still get a [`FollowUp`].
+    pub open: u64,
+    /// When the last successful attempt began.
+    pub started_ns: u64,
+    /// When it succeeded.
+    pub connected_ns: u64,
+    /// Its ends.
+    pub ends: Ends,
+}
+
+/// What has followed a failure.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[repr(u8)]
+pub enum Next {
+    /// The process has connected to the same port, maybe of another address.
+    Connected = 0,
+    /// The same, but it had not read the error of the failed attempt yet.
+    ConnectedUnaware = 1,
+    /// The server's application closed an unanswered connection together with its acknowledgement of the client's FIN.
+    /// Linux delays that acknowledgement by 40 ms or more.
+    ServerClosed = 2,
+    /// The server is on this node, and had read all data when the client gave up.
+    RequestRead = 3,
+    /// The server is on this node, and had not.
+    RequestUnread = 4,
+}
+
+impl Next {
+    /// All, by number.
+    pub const ALL: [Self; 5] = [
+        Self::Connected,
+        Self::ConnectedUnaware,
+        Self::ServerClosed,
+        Self::RequestRead,
+        Self::RequestUnread,
+    ];
+}
+
+/// Ring record: an addition to a [`super::Failure`] of the last moments. It is no event of its own.
+#[repr(C)]
+#[derive(Clone, Copy, Debug, FromBytes, IntoBytes, Immutable, KnownLayout)]
+pub struct FollowUp {
+    /// Common part. After a failed attempt, `net_cookie` and `pid` are those of the process.
+    pub header: event::Header,
+    /// When the successful attempt began, `CLOCK_MONOTONIC` nanoseconds.
+    pub started_ns: u64,
+    /// When the process had last begun a successful attempt at this port before; 0: not known.
+    pub previous_ns: u64,
+    /// Of the successful attempt, or of the unanswered connection as the reporting end sees it.
+    pub ends: Ends,
+    /// [`Next`].
+    pub next: u8,
+    /// Keeps the layout free of padding.
+    pub _pad: [u8; 7],
+}

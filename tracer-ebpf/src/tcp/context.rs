@@ -1,0 +1,178 @@
+//! Notes how connections end, so that a failure can be compared with the other calls to its destination.
+//!
+//! The functions are global: see [`crate::util`]. Those that return a word return a [`Context`].
+
+use aya_ebpf::helpers::{bpf_get_current_task, bpf_ktime_get_ns};
+use tracer_common::tcp::{Caller, Context, Destination, Ends, Key, REACHED_NS, Reached};
+
+use super::{
+    slots::{hash, mix, slot},
+    socket::{ends_of, is_local, owner},
+};
+use crate::{
+    layout::*,
+    maps::{CALLERS, REACHED},
+    util::{net_cookie, read, read_fast},
+};
+
+/// Of `task_struct.flags` (include/linux/sched.h). The files of a process are closed after it is set.
+const PF_EXITING: u32 = 4;
+
+/// The context in a word that a function of this file has returned.
+#[inline(always)]
+pub fn from_word(word: u64) -> Context {
+    // SAFETY: any bytes are valid.
+    unsafe { core::mem::transmute(word) }
+}
+
+#[inline(always)]
+fn to_word(context: Context) -> u64 {
+    // SAFETY: it has no padding.
+    unsafe { core::mem::transmute(context) }
+}
+
+/// The hash of a destination, as in [`Destination`].
+#[inline(always)]
+fn called(ends: &Ends, net_cookie: u64) -> u64 {
+    let scope = if is_local(ends) { net_cookie } else { 0 };
+    hash(&ends.destination, ends.destination_port, scope)
+}
+
+#[inline(always)]
+fn caller(key: &Key, called: u64) -> Option<&'static mut Caller> {
+    let tag = mix(mix(called, key.net_cookie), key.cgroup_id);
+    let caller = slot(&CALLERS, tag)?;
+    if caller.tag != tag {
+        *caller = Caller {
+            tag,
+            ..Caller::default()
+        };
+    }
+    Some(caller)
+}
+
+#[inline(always)]
+fn note_reached(tag: u64, ktime_ns: u64) {
+    if let Some(reached) = slot(&REACHED, tag) {
+        *reached = Reached { tag, ktime_ns };
+    }
+}
+
+/// When this server last accepted a connection; 0 if that is not known.
+#[inline(always)]
+fn reached(tag: u64) -> u64 {
+    let reached = slot(&REACHED, tag).filter(|reached| reached.tag == tag);
+    reached.map_or(0, |reached| reached.ktime_ns)
+}
+
+/// An attempt has succeeded.
+#[unsafe(no_mangle)]
+#[inline(never)]
+pub extern "C" fn tcp_note_connected(key: *const Key, ends: *const Ends, now_ns: u64) -> u64 {
+    // SAFETY: the caller passes valid pointers, or null.
+    let (Some(key), Some(ends)) = (unsafe { key.as_ref() }, unsafe { ends.as_ref() }) else {
+        return 0;
+    };
+    let called = called(ends, key.net_cookie);
+    note_reached(called, now_ns);
+    if let Some(caller) = caller(key, called) {
+        (caller.connected_ns, caller.failed) = (now_ns, 0);
+    }
+    0
+}
+
+/// A server on this node has accepted a connection. Its client may be on another node, or have called a Service.
+#[unsafe(no_mangle)]
+#[inline(never)]
+pub extern "C" fn tcp_note_accepted(sk: u64) -> u64 {
+    let mut ends = Ends::default();
+    if ends_of(sk, &mut ends) == 0 {
+        return 0;
+    }
+    (ends.destination, ends.destination_port) = (ends.source, ends.source_port);
+    if let Some(cookie) = read_fast(sk, OFF_SOCK_NET.load()).and_then(net_cookie) {
+        // SAFETY: the helper has no precondition.
+        note_reached(called(&ends, cookie), unsafe { bpf_ktime_get_ns() });
+    }
+    0
+}
+
+/// An attempt has failed. `to`: where its packets went. `started_ns` is 0 if it is not known.
+#[unsafe(no_mangle)]
+#[inline(never)]
+pub extern "C" fn tcp_note_failed(
+    key: *const Key,
+    ends: *const Ends,
+    to: *const Destination,
+    started_ns: u64,
+) -> u64 {
+    // SAFETY: the caller passes valid pointers, or null.
+    let (Some(key), Some(ends), Some(to)) = (unsafe { (key.as_ref(), ends.as_ref(), to.as_ref()) })
+    else {
+        return 0;
+    };
+    let called = called(ends, key.net_cookie);
+    let Some(caller) = caller(key, called) else {
+        return 0;
+    };
+    // SAFETY: the helper has no precondition.
+    let now_ns = unsafe { bpf_ktime_get_ns() };
+    if caller.failed == 0 {
+        caller.failing_ns = if started_ns == 0 { now_ns } else { started_ns };
+    }
+    caller.failed = caller.failed.saturating_add(1);
+    let mut reached_ns = reached(hash(&to.address, to.port, to.net_cookie));
+    // A Service may answer with its other pods. This client would then get through now and then too.
+    if caller.connected_ns == 0 || now_ns.wrapping_sub(caller.connected_ns) > REACHED_NS {
+        reached_ns = reached_ns.max(reached(called));
+    }
+    let others_connect = reached_ns > caller.failing_ns
+        && caller.connected_ns < caller.failing_ns
+        && reached_ns + REACHED_NS > now_ns;
+    to_word(Context {
+        in_a_row: caller.failed,
+        others_connect: others_connect as u8,
+        ..Context::default()
+    })
+}
+
+/// A client's connection ends that has received data.
+#[unsafe(no_mangle)]
+#[inline(never)]
+pub extern "C" fn tcp_note_answered(sk: u64) -> u64 {
+    let mut ends = Ends::default();
+    if let Some((key, _)) = owner(sk)
+        && ends_of(sk, &mut ends) != 0
+        && let Some(caller) = caller(&key, called(&ends, key.net_cookie))
+    {
+        if caller.unanswered != 0 {
+            (caller.answered, caller.unanswered) = (0, 0);
+        }
+        caller.answered = caller.answered.saturating_add(1);
+    }
+    0
+}
+
+/// The current process gives up a connection without an answer.
+#[unsafe(no_mangle)]
+#[inline(never)]
+pub extern "C" fn tcp_note_unanswered(key: *const Key, ends: *const Ends) -> u64 {
+    // SAFETY: the caller passes valid pointers, or null.
+    let (Some(key), Some(ends)) = (unsafe { key.as_ref() }, unsafe { ends.as_ref() }) else {
+        return 0;
+    };
+    let Some(caller) = caller(key, called(ends, key.net_cookie)) else {
+        return 0;
+    };
+    caller.unanswered = caller.unanswered.saturating_add(1);
+    // SAFETY: the helper has no precondition.
+    let task = unsafe { bpf_get_current_task() };
+    let exited = OFF_TASK_FLAGS.load() != ABSENT
+        && read::<u32>(task, OFF_TASK_FLAGS.load()).is_some_and(|flags| flags & PF_EXITING != 0);
+    to_word(Context {
+        answered: caller.answered,
+        in_a_row: caller.unanswered,
+        exited: exited as u8,
+        ..Context::default()
+    })
+}

@@ -1,0 +1,168 @@
+//! Reports what follows a failure: the client connects to another address, or the server reacts to the end of a connection
+//! that it has not answered. Only failures with a record get these, so the event rate limits them too.
+//!
+//! The functions are global: see [`crate::util`].
+
+use aya_ebpf::helpers::bpf_ktime_get_ns;
+use tracer_common::{
+    event,
+    tcp::{Connecting, Ends, FALLBACK_NS, FollowUp, Next, Tries},
+};
+
+use super::{
+    slots::{hash, mix, slot},
+    socket::ends_of,
+};
+use crate::{
+    layout::*,
+    maps::{GIVEN_UP, RING, TRIES},
+    util::read,
+};
+
+/// Most failures of one process and port that wait for a fallback at the same time.
+const MOST_OPEN: u64 = 64;
+
+#[inline(always)]
+fn tries(net_cookie: u64, pid: u32, port: u16) -> Option<&'static mut Tries> {
+    let tag = mix(mix(1, net_cookie), (pid as u64) << 16 | port as u64);
+    let tries = slot(&TRIES, tag).filter(|_| pid != 0)?;
+    if tries.tag != tag {
+        (tries.tag, tries.open, tries.started_ns) = (tag, 0, 0);
+    }
+    Some(tries)
+}
+
+/// An attempt has failed, and has a record.
+#[unsafe(no_mangle)]
+#[inline(never)]
+pub extern "C" fn tcp_await_fallback(
+    sk: u64,
+    net_cookie: u64,
+    port: u64,
+    connecting: *const Connecting,
+) -> u64 {
+    // SAFETY: the caller passes a valid pointer, or null.
+    let Some(connecting) = (unsafe { connecting.as_ref() }) else {
+        return 0;
+    };
+    let Some(tries) = tries(net_cookie, connecting.pid, port as u16) else {
+        return 0;
+    };
+    // SAFETY: the helper has no precondition.
+    let now_ns = unsafe { bpf_ktime_get_ns() };
+    // A later attempt has won the race, and the client ends this one (Happy Eyeballs, RFC 8305).
+    if tries.started_ns > connecting.started_ns && tries.connected_ns + FALLBACK_NS > now_ns {
+        let process = (net_cookie, connecting.pid);
+        send(Next::Connected, &tries.ends, process, [tries.started_ns, 0]);
+    }
+    if tries.failed_ns + FALLBACK_NS < now_ns {
+        tries.open = 0;
+    }
+    tries.open = MOST_OPEN.min(tries.open + 1);
+    (tries.failed_ns, tries.failed_socket) = (now_ns, sk);
+    0
+}
+
+/// An attempt has succeeded.
+#[unsafe(no_mangle)]
+#[inline(never)]
+pub extern "C" fn tcp_note_fallback(
+    net_cookie: u64,
+    ends: *const Ends,
+    connecting: *const Connecting,
+    now_ns: u64,
+) -> u64 {
+    // SAFETY: the caller passes valid pointers, or null.
+    let (Some(ends), Some(connecting)) = (unsafe { (ends.as_ref(), connecting.as_ref()) }) else {
+        return 0;
+    };
+    let Some(tries) = tries(net_cookie, connecting.pid, ends.destination_port) else {
+        return 0;
+    };
+    if tries.open != 0 && connecting.started_ns < tries.failed_ns + FALLBACK_NS {
+        tries.open -= 1;
+        // The application clears the error by reading it. If the socket is freed, its memory has none either.
+        let next = match read::<u32>(tries.failed_socket, OFF_SOCK_ERR.load()) {
+            Some(1..) => Next::ConnectedUnaware,
+            _ => Next::Connected,
+        };
+        let times = [connecting.started_ns, tries.started_ns];
+        send(next, ends, (net_cookie, connecting.pid), times);
+    }
+    (tries.started_ns, tries.connected_ns) = (connecting.started_ns, now_ns);
+    tries.ends = *ends;
+    0
+}
+
+/// A client has given up this connection without an answer, and that has a record.
+#[inline(always)]
+pub fn await_reaction(ends: &Ends) {
+    let tag = hash(&ends.source, ends.source_port, 0);
+    if let Some(given_up) = slot(&GIVEN_UP, tag) {
+        *given_up = tag;
+    }
+}
+
+/// Reports `next` if the client has given up this connection. The socket is the client's for [`Next::ServerClosed`], else
+/// the server's.
+#[unsafe(no_mangle)]
+#[inline(never)]
+pub extern "C" fn tcp_note_reaction(sk: u64, next: u64) -> u64 {
+    let mut ends = Ends::default();
+    if ends_of(sk, &mut ends) == 0 {
+        return 0;
+    }
+    let is_last = next == Next::ServerClosed as u64;
+    let tag = if is_last {
+        hash(&ends.source, ends.source_port, 0)
+    } else {
+        hash(&ends.destination, ends.destination_port, 0)
+    };
+    let Some(given_up) = slot(&GIVEN_UP, tag).filter(|given_up| **given_up == tag) else {
+        return 0;
+    };
+    if is_last {
+        *given_up = 0;
+    }
+    send_number(next as u8, &ends, (0, 0), [0; 2]);
+    0
+}
+
+#[inline(always)]
+fn send(next: Next, ends: &Ends, process: (u64, u32), times: [u64; 2]) {
+    send_number(next as u8, ends, process, times);
+}
+
+/// If the ring is full, the failure's event lacks this addition.
+#[inline(always)]
+fn send_number(
+    next: u8,
+    ends: &Ends,
+    (net_cookie, pid): (u64, u32),
+    [started_ns, previous_ns]: [u64; 2],
+) {
+    let Some(mut entry) = RING.reserve::<FollowUp>(0) else {
+        return;
+    };
+    let record = entry.as_mut_ptr();
+    // SAFETY: the ring reserved this memory; every field is written before it is submitted.
+    unsafe {
+        (*record).header = event::Header {
+            kind: event::KIND_CONNECT_FOLLOW_UP,
+            version: event::VERSION,
+            netns: 0,
+            ktime_ns: 0,
+            net_cookie,
+            cgroup_id: 0,
+            pid,
+            _pad: 0,
+            comm: [0; 16],
+        };
+        (*record).started_ns = started_ns;
+        (*record).previous_ns = previous_ns;
+        (*record).ends = *ends;
+        (*record).next = next;
+        (*record)._pad = [0; 7];
+    }
+    entry.submit(0);
+}

@@ -1,0 +1,160 @@
+//! A pod does not listen yet, and only probes call it: the kubelet's, a monitor's, or its own.
+
+use std::time::SystemTime;
+
+use crate::diagnosis::causes::prelude::*;
+use crate::diagnosis::evidence::{failure::median_pause, refusals::GRACE};
+use crate::diagnosis::thresholds::{FEW, PATTERN};
+use crate::diagnosis::words::{parse_time, seconds_between};
+
+const PROBED: &str = "pod-starting";
+const OWN_PORT: &str = "own-port-probe";
+pub const CAUSE: Cause = Cause {
+    ids: &[PROBED, OWN_PORT],
+    explain,
+};
+
+/// Seconds for which a pod may refuse probes, unless its startup probes allow more. Just under a minute, so that the seventh
+/// of probes that come every 10 s exceeds it.
+const STARTUP: f64 = 59.0;
+/// A new pod is probed within so many seconds. It may wait for its own port for as long again before that is a failure.
+const NEW: f64 = 30.0;
+/// The agent learns of all existing pods within so many seconds of its start.
+const FIRST_LIST: f64 = 1.0;
+
+/// Who calls.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Prober {
+    /// The pod's node, as its kubelet does.
+    Node,
+    /// The pod itself.
+    Itself,
+    /// Another pod, such as a load balancer's health check.
+    Other,
+}
+
+impl Prober {
+    /// The fewest seconds between two probes. Calls that come faster are an application's work.
+    const fn pause(self) -> f64 {
+        match self {
+            // Up to three probes, each once a second.
+            Self::Node => 0.2,
+            Self::Itself => 0.05,
+            Self::Other => 0.9,
+        }
+    }
+}
+
+fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanation<'a>> {
+    let (client, server) = symptom.pod.zip(symptom.server_pod)?;
+    let last = *symptom.events.last()?;
+    if symptom.is_through_service(evidence) {
+        return None;
+    }
+    let is_own_namespace = Some(last.netns) == evidence.counters.snapshot.netns;
+    let prober = match client {
+        _ if client.starts_with("(host)/") => Prober::Node,
+        _ if client.starts_with("(netns)/") && is_own_namespace => Prober::Node,
+        _ if client == server => Prober::Itself,
+        _ => Prober::Other,
+    };
+    // The node's own services are not pods that start.
+    if prober == Prober::Node && client == server {
+        return None;
+    }
+    let blame = match (symptom.connect_result(), symptom.lookup_cause()) {
+        (Some(Outcome::Refused), _) if symptom.dropped.is_none() => {
+            refusals(evidence, symptom, prober, server)?
+        }
+        (_, Some(dns::Cause::PortUnreachable)) if prober == Prober::Itself => {
+            own_lookups(evidence, symptom)?
+        }
+        _ => return None,
+    };
+    let (id, what, why) = match prober {
+        Prober::Itself => (
+            OWN_PORT,
+            "its own calls",
+            "a process that starts may probe its own port",
+        ),
+        _ => (
+            PROBED,
+            "probes",
+            "a pod that starts or ends does not listen for a while",
+        ),
+    };
+    let describe = move |_: &Case| Description {
+        headline: match blame {
+            Blame::Undecided => format!("{server} refuses {what}, and may be starting"),
+            _ => format!("{server} refused {what} for a while"),
+        },
+        why: why.to_owned(),
+        ..Description::default()
+    };
+    Some(Explanation::new(id, Hop::ServerPod, blame, describe).of([Object::Name(server)]))
+}
+
+/// `None` if these refusals are no probes, or have gone on for too long.
+fn refusals<'a>(
+    evidence: &Evidence<'a>,
+    symptom: &Symptom<'a>,
+    prober: Prober,
+    server: &str,
+) -> Option<Blame> {
+    let counters = &evidence.counters;
+    let (first, last) = evidence.refusals.series(symptom.events.last()?)?;
+    // The counter remembers longer than the events do.
+    let dead_since = symptom.dead.and_then(|dead| parse_time(&dead.since));
+    let first = dead_since.map_or(first, |since| since.min(first));
+    let pause = median_pause(&symptom.events);
+    let is_single = symptom.failed < PATTERN as u64;
+    if !is_single && pause.is_none_or(|pause| pause < prober.pause()) {
+        return None;
+    }
+    let is_over =
+        symptom.dead.is_none() && counters.age(last) >= GRACE.max(2.0 * pause.unwrap_or_default());
+    let declared = counters
+        .new_pods
+        .get(server)
+        .and_then(|of| of.startup_seconds);
+    let startup = STARTUP.max(declared.unwrap_or_default() as f64);
+    let allowed = match prober {
+        Prober::Node => startup,
+        Prober::Itself if is_single || is_over => startup,
+        _ if !is_new(evidence, server, first) => return None,
+        Prober::Itself => NEW,
+        Prober::Other => startup,
+    };
+    (seconds_between(first, last) < allowed).then_some(if is_over {
+        Blame::Harmless
+    } else {
+        Blame::Undecided
+    })
+}
+
+/// True if the pod had just been created at this time.
+fn is_new(evidence: &Evidence, pod: &str, time: SystemTime) -> bool {
+    let counters = &evidence.counters;
+    let since = counters
+        .new_pods
+        .get(pod)
+        .and_then(|of| parse_time(&of.since));
+    let watched = parse_time(counters.snapshot.watched_since());
+    since.zip(watched).is_some_and(|(since, watched)| {
+        // These times have whole seconds.
+        seconds_between(watched, since).abs() > FIRST_LIST && seconds_between(since, time) < NEW
+    })
+}
+
+/// A DNS server may ask itself before it listens, as CoreDNS does to detect a loop.
+fn own_lookups(evidence: &Evidence, symptom: &Symptom) -> Option<Blame> {
+    let counters = &evidence.counters;
+    let serves = counters
+        .figures(symptom.pod)
+        .is_some_and(|of| of.dns.received > 0);
+    match (symptom.failed < FEW, serves) {
+        (true, true) => Some(Blame::Harmless),
+        (true, false) if counters.age(symptom.first()?) < GRACE => Some(Blame::Undecided),
+        _ => None,
+    }
+}

@@ -1,0 +1,252 @@
+//! Holds back failed connections for a moment, and adds what the kernel reports next: a fallback to another address, or the
+//! server's reaction to the end of an unanswered connection.
+
+use std::{
+    collections::VecDeque,
+    net::SocketAddr,
+    time::{Duration, Instant},
+};
+
+use tracer_common::tcp::{FALLBACK_NS, FollowUp, Next, Outcome};
+
+use crate::{
+    event::{Connection, Details},
+    hooks::Record,
+    kernel::address::address,
+};
+
+/// How long a failure waits: the client's next attempt begins within [`FALLBACK_NS`], and takes a round trip.
+const HOLD: Duration = Duration::from_millis(500);
+/// Most failures that wait. After that, the oldest is published as it is.
+const MOST: usize = 1_000;
+/// A client that waits longer than so many seconds before it tries another address is harmed by the delay.
+const PATIENCE: f64 = 1.0;
+/// An attempt that begins so soon after a failure is a reaction to it, even in a busy client. Nanoseconds.
+const AT_ONCE_NS: u64 = 1_000_000;
+/// Most addresses that a client tries in vain before one works.
+const MOST_TRIED: usize = 8;
+
+/// Failures that wait, oldest first, each with its time of arrival and something that the caller keeps with it.
+pub struct FollowUps<T>(VecDeque<Held<T>>);
+
+/// A failure that waits.
+pub type Held<T> = (Instant, Record, T);
+
+impl<T> Default for FollowUps<T> {
+    fn default() -> Self {
+        Self(VecDeque::new())
+    }
+}
+
+/// True if the kernel may report more about this failure.
+pub fn may_follow(record: &Record) -> bool {
+    let Details::ConnectFailure(connection) = &record.details else {
+        return false;
+    };
+    connection.result == Outcome::Unanswered || may_fall_back(connection) && record.pid != 0
+}
+
+fn may_fall_back(connection: &Connection) -> bool {
+    use Outcome::{Refused, Timeout, Unreachable};
+    matches!(
+        connection.result.known(),
+        Some(Refused | Timeout | Unreachable)
+    ) && connection
+        .waited_seconds
+        .is_some_and(|waited| waited < PATIENCE)
+}
+
+impl<T> FollowUps<T> {
+    /// True if nothing waits.
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Lets a failure wait. Returns the oldest one if there are too many.
+    pub fn hold(&mut self, record: Record, kept: T) -> Option<Held<T>> {
+        let oldest = self.0.len() == MOST;
+        let oldest = oldest.then(|| self.0.pop_front()).flatten();
+        self.0.push_back((Instant::now(), record, kept));
+        oldest
+    }
+
+    /// The oldest failure, if it has waited long enough at this moment. Without a moment, in any case.
+    pub fn due(&mut self, now: Option<Instant>) -> Option<Held<T>> {
+        let (since, ..) = self.0.front()?;
+        let is_due = now.is_none_or(|now| now >= *since + HOLD);
+        is_due.then(|| self.0.pop_front())?
+    }
+
+    /// Adds this to the failures that it follows, and passes on those that are complete.
+    pub fn add(&mut self, follow_up: &FollowUp, mut complete: impl FnMut(Held<T>)) {
+        let ends = &follow_up.ends;
+        let own = SocketAddr::new(address(ends.family, ends.source), ends.source_port);
+        let other = SocketAddr::new(
+            address(ends.family, ends.destination),
+            ends.destination_port,
+        );
+        match Next::ALL.get(usize::from(follow_up.next)) {
+            Some(Next::Connected | Next::ConnectedUnaware) => {
+                // One failure for each address of the client's list.
+                let mut tried = [None; MOST_TRIED];
+                for turn in 0..MOST_TRIED {
+                    let found = self.find(|record, connection| {
+                        let to = connection.destination.known().copied();
+                        !tried.contains(&to) && is_fallback(record, connection, follow_up, other)
+                    });
+                    let Some((place, connection)) = found else {
+                        break;
+                    };
+                    connection.circumstances.fallback = Some(other);
+                    tried[turn] = connection.destination.known().copied();
+                    self.0.remove(place).map(&mut complete);
+                }
+            }
+            Some(Next::ServerClosed) => {
+                if let Some((place, connection)) = self.find(|_, of| is_given_up(of, own)) {
+                    connection.circumstances.server_closed = true;
+                    self.0.remove(place).map(complete);
+                }
+            }
+            Some(next @ (Next::RequestRead | Next::RequestUnread)) => {
+                if let Some((_, connection)) = self.find(|_, of| is_given_up(of, other)) {
+                    connection.circumstances.request_read = Some(*next == Next::RequestRead);
+                }
+            }
+            None => {}
+        }
+    }
+
+    /// The oldest failure that fits, and its place.
+    fn find(
+        &mut self,
+        fits: impl Fn(&Record, &Connection) -> bool,
+    ) -> Option<(usize, &mut Connection)> {
+        let place = self.0.iter().position(|(_, record, _)| {
+            matches!(&record.details, Details::ConnectFailure(connection) if fits(record, connection))
+        })?;
+        match &mut self.0[place].1.details {
+            Details::ConnectFailure(connection) => Some((place, connection)),
+            _ => None,
+        }
+    }
+}
+
+fn is_given_up(connection: &Connection, client: SocketAddr) -> bool {
+    connection.result == Outcome::Unanswered && connection.source.known() == Some(&client)
+}
+
+/// True if the process connected to `next` because this attempt had failed, or took too long.
+fn is_fallback(
+    record: &Record,
+    failed: &Connection,
+    follow_up: &FollowUp,
+    next: SocketAddr,
+) -> bool {
+    let header = &follow_up.header;
+    let Some(tried) = failed.destination.known() else {
+        return false;
+    };
+    if (record.pid, record.identity.net_cookie) != (header.pid, header.net_cookie)
+        || tried.port() != next.port()
+        || *tried == next
+        || !may_fall_back(failed)
+    {
+        return false;
+    }
+    let waited_ns = (failed.waited_seconds.unwrap_or_default() * 1e9) as u64;
+    let began_ns = record.ktime_ns.saturating_sub(waited_ns);
+    let pause_ns = follow_up.started_ns.checked_sub(record.ktime_ns);
+    if tried.is_ipv4() != next.is_ipv4() {
+        return follow_up.started_ns > began_ns && pause_ns.is_none_or(|pause| pause < FALLBACK_NS);
+    }
+    // A process may call many servers at one port. Its next call then follows a failure by chance, about as late as its
+    // last call came before.
+    let idle_ns = began_ns.saturating_sub(follow_up.previous_ns);
+    follow_up.next == Next::Connected as u8
+        && pause_ns.is_some_and(|pause| pause < (idle_ns / 4).clamp(AT_ONCE_NS, FALLBACK_NS))
+}
+
+#[cfg(test)]
+mod tests {
+    use tracer_common::{AF_INET, AF_INET6, event, tcp};
+    use zerocopy::{FromZeros as _, IntoBytes as _};
+
+    use super::*;
+    use crate::{
+        hooks,
+        kernel::{address::words, reasons::Reasons},
+    };
+
+    const MS: u64 = 1_000_000;
+    /// When the attempts fail.
+    const FAILED: u64 = 100_000 * MS;
+
+    fn ends(to: &str) -> tcp::Ends {
+        let to: SocketAddr = to.parse().unwrap();
+        tcp::Ends {
+            destination: words(to.ip()),
+            destination_port: to.port(),
+            family: if to.is_ipv4() { AF_INET } else { AF_INET6 },
+            ..tcp::Ends::default()
+        }
+    }
+
+    fn refused(to: &str) -> Record {
+        let mut failure = tcp::Failure::new_zeroed();
+        let header = &mut failure.header;
+        (header.kind, header.version) = (event::KIND_CONNECT_FAILURE, event::VERSION);
+        (header.pid, header.ktime_ns) = (7, FAILED);
+        (failure.ends, failure.waited_ns) = (ends(to), MS);
+        failure.outcome = Outcome::Refused as u8;
+        hooks::decode(failure.as_bytes(), &Reasons::default()).unwrap()
+    }
+
+    /// How many of these failures get a fallback if the process connects 20 ms later.
+    fn fallbacks(failed: &[&str], to: &str, change: impl FnOnce(&mut FollowUp)) -> usize {
+        let mut held = FollowUps::default();
+        for to in failed {
+            assert!(may_follow(&refused(to)) && held.hold(refused(to), ()).is_none());
+        }
+        let mut follow_up = FollowUp::new_zeroed();
+        (follow_up.header.pid, follow_up.ends) = (7, ends(to));
+        follow_up.started_ns = FAILED + 20 * MS;
+        change(&mut follow_up);
+        let mut complete = 0;
+        held.add(&follow_up, |_| complete += 1);
+        complete
+    }
+
+    #[test]
+    fn one_connection_follows_one_failure_at_each_address() {
+        let tried = ["[::1]:80", "[::1]:80", "10.0.0.1:80", "10.0.0.2:80"];
+        assert_eq!(fallbacks(&tried, "10.0.0.3:80", |_| {}), 3);
+    }
+
+    #[test]
+    fn other_connections_are_no_fallback() {
+        let tried = ["10.0.0.1:80"];
+        assert_eq!(fallbacks(&tried, "10.0.0.1:80", |_| {}), 0, "a retry");
+        assert_eq!(fallbacks(&tried, "10.0.0.2:81", |_| {}), 0, "another port");
+        let changes: [fn(&mut FollowUp); 6] = [
+            |of| of.header.pid = 8,
+            |of| of.header.net_cookie = 8,
+            |of| of.next = Next::ConnectedUnaware as u8,
+            |of| of.started_ns = FAILED - 1,
+            |of| of.started_ns = FAILED + FALLBACK_NS,
+            // The process connects every 30 ms anyway.
+            |of| of.previous_ns = FAILED - 10 * MS,
+        ];
+        for (number, change) in changes.into_iter().enumerate() {
+            assert_eq!(fallbacks(&tried, "10.0.0.2:80", change), 0, "{number}");
+        }
+    }
+
+    #[test]
+    fn a_flood_does_not_pile_up() {
+        let mut held = FollowUps::default();
+        let early = (0..3 * MOST).filter_map(|_| held.hold(refused("[::1]:80"), ()));
+        assert_eq!(early.count(), 2 * MOST);
+        assert!(held.due(Some(Instant::now() + HOLD)).is_some());
+    }
+}
