@@ -41,8 +41,7 @@ fn a_fallback_from_ipv6_to_ipv4_on_localhost_is_harmless() {
         case.expect_no_alarm();
         let labels = [("pod", app.netns.name()), ("result", "refused")];
         assert_eq!(
-            case.metrics()
-                .count("tracer_pod_connects_total", &labels),
+            case.metrics().count("tracer_pod_connects_total", &labels),
             30
         );
         let events = case

@@ -74,7 +74,8 @@ fn a_client_that_only_sends_is_harmless() {
         case.expect_fine(logs);
         case.expect_no_alarm();
         let labels = [("pod", job.netns.name())];
-        let counted = case.metrics()
+        let counted = case
+            .metrics()
             .count("tracer_pod_unanswered_connections_total", &labels);
         assert_eq!(counted, 8);
     });

@@ -121,7 +121,8 @@ pub extern "C" fn tcp_note_failed(
         caller.failing_ns = if started_ns == 0 { now_ns } else { started_ns };
     }
     caller.failed = caller.failed.saturating_add(1);
-    let mut reached_ns = reached(hash(&to.address, to.port, to.net_cookie));
+    let server = hash(&to.address, to.port, to.net_cookie);
+    let mut reached_ns = reached(server);
     // A Service may answer with its other pods. This client would then get through now and then too.
     if caller.connected_ns == 0 || now_ns.wrapping_sub(caller.connected_ns) > REACHED_NS {
         reached_ns = reached_ns.max(reached(called));
@@ -129,6 +130,11 @@ pub extern "C" fn tcp_note_failed(
     let others_connect = reached_ns > caller.failing_ns
         && caller.connected_ns < caller.failing_ns
         && reached_ns + REACHED_NS > now_ns;
+    // A client that got through before fails now, so the earlier connections prove nothing any more.
+    if caller.failed == 1 && caller.connected_ns != 0 && reached_ns < caller.failing_ns {
+        note_reached(server, 0);
+        note_reached(called, 0);
+    }
     to_word(Context {
         in_a_row: caller.failed,
         others_connect: others_connect as u8,

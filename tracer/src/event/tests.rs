@@ -44,8 +44,8 @@ fn every_kind_is_written_and_read_to_the_byte() {
         r#""kind":"dns_failure","qname":"","qtype":"","server":"10.0.0.1:53","backend":"10.0.0.1:53","last_owner":"shop/cart","owner_gone_since":"1970-01-01T00:00:00.000Z","client_port":33000,"over_tcp":true,"id":7,"outcome":"timeout","cause":"dropped","drop_reason":"neigh_failed","waited_seconds":5.0}"#,
         r#""kind":"dns_slow","qname":"","qtype":"","server":"10.0.0.1:53","backend":"10.0.0.1:53","last_owner":"shop/cart","owner_gone_since":"1970-01-01T00:00:00.000Z","client_port":33000,"over_tcp":true,"id":7,"outcome":"timeout","cause":"dropped","drop_reason":"neigh_failed","waited_seconds":5.0}"#,
         r#""kind":"drop","reason":"neigh_failed","protocol":"udp","source":"","destination":"","device":"eth0","client":"10.0.0.1:53","asked":"10.0.0.1:53","established":true,"opens":true,"port_holder":"10.0.0.1:53","port_holder_pod":"shop/cart","policies":["shop/deny"],"last_owner":"shop/cart","owner_gone_since":"1970-01-01T00:00:00.000Z","accept_queue":128,"dropped_in":"shop/cart"}"#,
-        r#""kind":"connect_failure","source":"10.0.0.1:53","destination":"10.0.0.1:53","backend":"10.0.0.1:53","result":"refused","reset_reason":"no_socket","missing":"received","interrupted":true,"mtu":1450,"last_owner":"shop/cart","owner_gone_since":"1970-01-01T00:00:00.000Z","waited_seconds":5.0}"#,
-        r#""kind":"connect_slow","source":"10.0.0.1:53","destination":"10.0.0.1:53","backend":"10.0.0.1:53","result":"refused","reset_reason":"no_socket","missing":"received","interrupted":true,"mtu":1450,"last_owner":"shop/cart","owner_gone_since":"1970-01-01T00:00:00.000Z","waited_seconds":5.0}"#,
+        r#""kind":"connect_failure","source":"10.0.0.1:53","destination":"10.0.0.1:53","backend":"10.0.0.1:53","result":"refused","reset_reason":"no_socket","missing":"received","interrupted":true,"mtu":1450,"fallback":"10.0.0.3:80","others_connect":true,"in_a_row":3,"answered_before":20,"exited":true,"server_closed":true,"request_read":false,"last_owner":"shop/cart","owner_gone_since":"1970-01-01T00:00:00.000Z","waited_seconds":5.0}"#,
+        r#""kind":"connect_slow","source":"10.0.0.1:53","destination":"10.0.0.1:53","backend":"10.0.0.1:53","result":"refused","reset_reason":"no_socket","missing":"received","interrupted":true,"mtu":1450,"fallback":"10.0.0.3:80","others_connect":true,"in_a_row":3,"answered_before":20,"exited":true,"server_closed":true,"request_read":false,"last_owner":"shop/cart","owner_gone_since":"1970-01-01T00:00:00.000Z","waited_seconds":5.0}"#,
     ];
     for (details, own) in complete().into_iter().zip(own) {
         let line = serde_json::to_string(&Event { details, ..event() }).unwrap();
@@ -86,6 +86,15 @@ fn complete() -> [Details; 7] {
     let (qname, qtype) = question::decode(&[]);
     let gone_since = humantime::format_rfc3339_millis(SystemTime::UNIX_EPOCH);
     let connection = Connection {
+        circumstances: Circumstances {
+            fallback: "10.0.0.3:80".parse().ok(),
+            others_connect: true,
+            in_a_row: NonZeroU16::new(3),
+            answered_before: NonZeroU16::new(20),
+            exited: true,
+            server_closed: true,
+            request_read: Some(false),
+        },
         source: address.into(),
         destination: address.into(),
         backend: Some(address.into()),

@@ -229,6 +229,12 @@ impl Failure {
             && run.is_some_and(|run| usize::from(run.get()) >= PATTERN)
     }
 
+    /// True if the client fell back to the other address family.
+    pub fn changes_family(&self) -> bool {
+        let ends = self.destination.zip(self.circumstances.fallback);
+        ends.is_some_and(|(tried, next)| tried.is_ipv4() != next.is_ipv4())
+    }
+
     /// True for a call that succeeded in the end.
     pub fn is_slow(&self) -> bool {
         self.kind == Kind::DnsSlow || self.kind == Kind::ConnectSlow

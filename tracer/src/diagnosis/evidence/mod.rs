@@ -33,6 +33,17 @@ const AFTER: f64 = 10.0;
 /// A refusal follows the packet that found no socket within so many seconds.
 const AT_ONCE: f64 = 2.0;
 
+/// The failed connects of one client to one address.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct FailedConnects {
+    /// How many there are.
+    pub all: u64,
+    /// How many were followed by a connection to another address.
+    pub followed: u64,
+    /// The latest such address.
+    pub fallback: Option<SocketAddr>,
+}
+
 /// The evidence of one node.
 #[derive(Debug)]
 pub struct Evidence<'a> {
@@ -77,8 +88,8 @@ pub struct Evidence<'a> {
     resending: HashSet<Connection>,
     /// The pod that loses datagrams in full receive buffers, if there is only one.
     only_losing_pod: Option<String>,
-    /// The number of failed connects, by client and the address that it called.
-    failed_connects: HashMap<(&'a str, SocketAddr), usize>,
+    /// By client and the address that it called.
+    failed_connects: HashMap<(&'a str, SocketAddr), FailedConnects>,
     /// Clients that keep failing at a server to which others connect.
     singled_out: HashSet<&'a str>,
     /// Pods, and the servers at which their lookups over UDP fail.
@@ -178,10 +189,13 @@ impl<'a> Evidence<'a> {
             self.refusing.extend(failure.asked());
         }
         if let Some(called) = failure.destination.filter(|_| failure.is_failed_connect()) {
-            *self
+            let failed = self
                 .failed_connects
                 .entry((&failure.pod, called))
-                .or_default() += 1;
+                .or_default();
+            failed.all += 1;
+            failed.followed += u64::from(failure.circumstances.fallback.is_some());
+            failed.fallback = failure.circumstances.fallback.or(failed.fallback);
         }
         if failure.is_singled_out() {
             self.singled_out.insert(&failure.pod);
@@ -276,8 +290,8 @@ impl<'a> Evidence<'a> {
         self.failing_over_udp.contains(&(pod, server))
     }
 
-    /// How many connects of this client to this address have failed, whichever pods are behind it.
-    pub fn failed_connects(&self, pod: &'a str, called: SocketAddr) -> usize {
+    /// The connects of this client to this address that have failed, whichever pods are behind it.
+    pub fn failed_connects(&self, pod: &'a str, called: SocketAddr) -> FailedConnects {
         let failed = self.failed_connects.get(&(pod, called));
         failed.copied().unwrap_or_default()
     }

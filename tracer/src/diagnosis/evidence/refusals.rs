@@ -72,7 +72,7 @@ impl<'a> Refusals<'a> {
             let pods = servers.entry(server).or_default();
             let of_pod = pods.entry(failure.last_owner.as_deref()).or_default();
             of_pod.push(failure);
-            if is_refused(failure) {
+            if is_refused(failure) && !failure.changes_family() {
                 let key = (&*failure.pod, server, failure.last_owner.as_deref());
                 let now = (failure.time, failure.time);
                 let series = refusals.series.entry(key).or_insert(now);

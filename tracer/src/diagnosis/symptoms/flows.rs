@@ -26,7 +26,7 @@ pub(super) fn by_server<'a>(
             (event.destination, unheard.or(event.server()), false)
         };
         let reason = event.drop_reason.as_ref().map(DropReason::name);
-        let flow = flows.entry((ends, reason, &event.reset_reason));
+        let flow = flows.entry((ends, reason, &event.reset_reason, event.changes_family()));
         flow.or_default().push(event);
     }
     let flows = flows.into_iter();

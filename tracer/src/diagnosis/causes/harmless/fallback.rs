@@ -1,7 +1,6 @@
 //! A client tries one address, and then connects to the next.
 
 use crate::diagnosis::causes::prelude::*;
-use crate::diagnosis::evidence::failure::ranked;
 
 const ID: &str = "address-fallback";
 pub const CAUSE: Cause = Cause {
@@ -11,11 +10,12 @@ pub const CAUSE: Cause = Cause {
 
 fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanation<'a>> {
     let (pod, called) = symptom.pod.zip(symptom.called)?;
-    let fallbacks = ranked(&symptom.events, |of| of.circumstances.fallback);
-    let (next, _) = *fallbacks.first()?;
+    symptom.connect_result()?;
+    let failed = evidence.failed_connects(pod, called);
+    let next = failed.fallback?;
     // A busy machine delays some second attempts for too long. If those fail too, their address has a symptom of its own.
-    let followed: usize = fallbacks.iter().map(|(_, count)| count).sum();
-    if 3 * followed < 2 * symptom.events.len() {
+    let is_usual = 3 * failed.followed >= 2 * failed.all;
+    if !is_usual && !symptom.mostly(Failure::changes_family) {
         return None;
     }
     // In one address family, a process may as well call two different applications in a row. So a cause that the node can

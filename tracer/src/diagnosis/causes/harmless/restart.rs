@@ -6,6 +6,7 @@ use crate::diagnosis::explanation::UNKNOWN;
 use crate::diagnosis::thresholds::{FEW, PATTERN, SKEW, ratio};
 use crate::diagnosis::words::{parse_time, seconds_between};
 use crate::event::Signal;
+use crate::export::snapshot::Episode;
 use tracer_common::Hook;
 
 const ID: &str = "server-restart";
@@ -80,14 +81,16 @@ fn is_just_counted(evidence: &Evidence, symptom: &Symptom) -> bool {
         (_, Some(dns::Cause::PortUnreachable)) => Hook::Dns,
         _ => return false,
     };
-    let episode = symptom.episode.filter(|_| !counters.has_gaps(hook));
-    let time = episode.map(|of| {
-        if symptom.failed < FEW {
-            &of.last
-        } else {
-            &of.since
-        }
-    });
+    // The node's, because a few failures in each of many pods are an outage.
+    let episode = symptom
+        .counted()
+        .and_then(|kind| counters.episode(None, kind));
+    let episode = episode.filter(|_| !counters.has_gaps(hook));
+    let is_few = |of: &Episode| {
+        let events = evidence.events.len() + evidence.just_before.len();
+        symptom.failed < FEW && of.recent_failed < events as u64 + ROUTINE_REFUSALS
+    };
+    let time = episode.map(|of| if is_few(of) { &of.last } else { &of.since });
     time.and_then(|time| parse_time(time))
         .is_some_and(|time| counters.age(time) < EVENT_DELAY)
 }

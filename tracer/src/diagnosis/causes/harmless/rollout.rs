@@ -32,7 +32,7 @@ fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanat
     // The end of a pod on another node is not seen. It refuses first, and then its address is silent.
     let may_have_ended = result == Outcome::Refused
         || symptom.is_through_service(evidence) && !symptom.is_server_here(evidence);
-    let failed = evidence.failed_connects(pod, symptom.called?) as u64;
+    let failed = evidence.failed_connects(pod, symptom.called?).all;
     let (all_failed, attempts) = counters.totals(Some(pod), crate::event::Signal::Connect);
     let is_few = failed < PATTERN as u64 || failed < FEW && ratio(failed, attempts) < SHARE;
     let is_complete =

@@ -46,8 +46,10 @@ impl Prober {
 }
 
 fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanation<'a>> {
-    let (client, server) = symptom.pod.zip(symptom.server_pod)?;
-    let last = *symptom.events.last()?;
+    let (client, last) = (symptom.pod?, *symptom.events.last()?);
+    // The kubelet's first probe may come before it has reported the pod's address.
+    let refusing = || evidence.unheard(last)?.dropped_in.as_deref();
+    let server = symptom.server_pod.or_else(refusing)?;
     if symptom.is_through_service(evidence) {
         return None;
     }
