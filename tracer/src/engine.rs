@@ -23,6 +23,7 @@ pub mod reader;
 mod reports;
 
 use std::{
+    net::IpAddr,
     sync::{Arc, Mutex, atomic::AtomicU64},
     thread,
     time::{Duration, Instant, SystemTime},
@@ -45,6 +46,7 @@ use crate::{
     aggregate::{Aggregate, peers::Peers},
     config::Config,
     export::{
+        assessment::Assessment,
         events::{Follower, Hub},
         exposition::{Exposition, Latest},
         findings::OpenFinding,
@@ -65,7 +67,7 @@ use crate::{
         state::StateDir,
         test_settings,
     },
-    pods::{Ask, Host, Resolver},
+    pods::{Ask, Host, Resolver, kubernetes::Directory},
 };
 
 /// The agent is not ready if its figures are older than this.
@@ -78,6 +80,8 @@ pub struct Engine {
     exposition: Latest,
     hub: Arc<Hub>,
     findings: watch::Sender<Arc<Vec<OpenFinding>>>,
+    assessment: Mutex<Arc<Assessment>>,
+    directory: Option<Arc<Directory>>,
     stop: CancellationToken,
     /// Cancelled once a worker has ended: after `stop`, or because it panicked.
     worker_ended: CancellationToken,
@@ -145,7 +149,8 @@ impl Engine {
         let (findings, shown) = watch::channel(Arc::default());
         let mut reader = Reader::new(config, reasons.clone(), resolver.clone(), hub.clone());
         let peers = Peers::start(&config.pods, &config.node)?;
-        reader.name_peers(hub.clone(), peers.directory())?;
+        let directory = peers.directory();
+        reader.name_peers(hub.clone(), directory.clone())?;
         let mut collector = Collector::new(Parts {
             agent: AgentInfo {
                 node: config.node.clone(),
@@ -206,6 +211,8 @@ impl Engine {
             exposition: Latest::default(),
             hub,
             findings,
+            assessment: Mutex::default(),
+            directory,
             stop,
             worker_ended,
             workers: Mutex::new(Some(Workers { reader, collector })),
@@ -267,8 +274,9 @@ impl Engine {
     /// What Prometheus scrapes. Blocks while the counters are read.
     pub fn metrics(&self, format: Format) -> Result<Arc<Exposition>> {
         let report = self.reports.fresh()?;
-        self.exposition
-            .of(report.at, format, || metrics::render(&report, format))
+        let assessment = lock(&self.assessment).clone();
+        let render = || metrics::render(&report, &assessment, format);
+        self.exposition.of(report.at, format, render)
     }
 
     /// The latest report, however old it is. Never waits for the collector.
@@ -291,6 +299,17 @@ impl Engine {
             }
             is_new
         });
+    }
+
+    /// Which failures are harmless, for the metrics.
+    pub fn show_assessment(&self, assessment: Assessment) {
+        *lock(&self.assessment) = assessment.into();
+    }
+
+    /// The label `peer` of an address: the name of its node if that is known, else the address.
+    pub fn peer_name(&self, address: IpAddr) -> String {
+        let node = self.directory.as_ref().and_then(|of| of.node(address));
+        node.unwrap_or_else(|| address.to_string())
     }
 
     /// A reader of the events of the last `since` that are still held, and of all new ones.

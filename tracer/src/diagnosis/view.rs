@@ -157,6 +157,11 @@ impl<'a> Views<'a> {
             of(None).filter(|of| of.symptom.what == What::State && of.cause.blame != Blame::Past);
         own.iter().copied().filter(matters).chain(tables).collect()
     }
+
+    /// All symptoms, including those that no verdict shows.
+    pub fn all(&self) -> impl Iterator<Item = Seen<'_>> {
+        (0..self.all.len()).map(|place| self.seen(place))
+    }
 }
 
 /// True if these packets of one client and one server are worth a finding, although no failed call is known.

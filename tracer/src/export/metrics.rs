@@ -1,5 +1,6 @@
 //! Prometheus metrics, made from a report. Nothing is counted here.
 
+mod assessment;
 mod conntrack;
 pub mod dns;
 mod families;
@@ -23,7 +24,7 @@ use tracer_common::{
 };
 
 use self::{families::Families, labels::ratios};
-use super::{negotiate::Format, report::NodeReport};
+use super::{assessment::Assessment, negotiate::Format, report::NodeReport};
 use crate::{
     aggregate::ledger::Additive as _,
     kernel::{
@@ -34,13 +35,14 @@ use crate::{
 };
 
 /// What Prometheus scrapes.
-pub fn render(report: &NodeReport, format: Format) -> Result<String> {
+pub fn render(report: &NodeReport, assessment: &Assessment, format: Format) -> Result<String> {
     let mut families = Families::new(&report.agent.node, format);
     node(&mut families, report);
     for (owner, figures) in &report.figures.owners {
         pod::add(&mut families, owner, figures, &report.agent);
     }
     findings::add(&mut families, &report.findings);
+    assessment::add(&mut families, assessment, &report.peers);
     own(&mut families, report);
     process::add(&mut families);
     families.finish()

@@ -1,5 +1,6 @@
 //! The output of the agent: metrics, snapshots and the stream of events.
 
+pub mod assessment;
 pub mod events;
 pub mod exposition;
 pub mod findings;

@@ -5,9 +5,12 @@
 //! report ─► snapshot ─┴► observer ─► tracker ─► archive ─► /api/v1/findings
 //!           (what is wrong now)   (what changed)
 //! ```
+//!
+//! Each look also gives the metrics an `assessment`: which of the counted failures are harmless.
 
 mod active;
 mod archive;
+mod assessment;
 mod clock;
 pub mod entry;
 mod failures;

@@ -11,14 +11,14 @@ use super::{
 };
 use crate::{
     diagnosis::{
-        evidence::{Evidence, Failure},
+        evidence::Evidence,
         fault::{Fault, Scale, Weight, faults},
         finding::hop_name,
         render,
         rule::Rule,
         symptoms::Symptom,
         thresholds::ratio,
-        verdict::{MOST_FINDINGS, explain},
+        verdict::MOST_FINDINGS,
         view::Views,
         words::parse_time,
     },
@@ -40,18 +40,12 @@ pub struct Observer {
 
 impl Observer {
     /// All findings, the worst first.
-    pub fn observe<'a>(
-        &mut self,
-        snapshot: &Snapshot,
-        failures: impl IntoIterator<Item = &'a Failure>,
-    ) -> Vec<Observed> {
-        let evidence = &Evidence::of(snapshot, Vec::from_iter(failures));
-        let views = explain(evidence);
+    pub fn observe(&mut self, evidence: &Evidence, views: &Views) -> Vec<Observed> {
         let faults = faults(evidence, views.node(), Scale::EachPod);
         let faults = faults.iter().filter(|of| of.weight != Weight::Harmless);
         let observed = faults
             .take(MOST_FINDINGS)
-            .map(|of| observed(evidence, &views, of));
+            .map(|of| observed(evidence, views, of));
         let mut observed: Vec<Observed> = observed.collect();
         self.add_revived(evidence, &mut observed);
         observed

@@ -23,8 +23,16 @@ use super::{
     tracker::Tracker,
 };
 use crate::{
-    diagnosis::{finding::Weight, judge, recordings, rule::Rule, words::parse_time},
+    diagnosis::{
+        evidence::{Evidence, Failure},
+        finding::Weight,
+        judge, recordings,
+        rule::Rule,
+        verdict::explain,
+        words::parse_time,
+    },
     event::{FailureKind, Family, Signal},
+    export::snapshot::Snapshot,
 };
 
 mod persistence;
@@ -423,12 +431,18 @@ fn a_finding_that_changes_all_day_does_not_fill_the_history() {
     );
 }
 
+/// What a new observer finds.
+fn first_look(snapshot: &Snapshot, failures: &[Failure]) -> Vec<Observed> {
+    let evidence = &Evidence::of(snapshot, Vec::from_iter(failures));
+    Observer::default().observe(evidence, &explain(evidence))
+}
+
 /// The history follows the same faults that `tracer why` shows.
 #[test]
 fn each_recorded_incident_has_the_causes_of_its_verdict() {
     for name in recordings::names() {
         let (snapshot, failures) = recordings::load(&name);
-        let observed = Observer::default().observe(&snapshot, &failures);
+        let observed = first_look(&snapshot, &failures);
         for finding in judge(&snapshot, &failures, None).findings {
             let is_same = |of: &Observed| (of.cause, &of.pods) == (finding.cause, &finding.pods);
             let is_followed = finding.weight == Weight::Harmless || observed.iter().any(is_same);
@@ -449,7 +463,7 @@ fn what_is_little_for_the_node_is_a_warning_if_it_is_much_for_one_pod() {
     let findings = judge(&snapshot, &events, None).findings;
     let of_node = findings.iter().find(|of| of.cause == "port-closed");
     assert_eq!(of_node.unwrap().weight, Weight::Few);
-    let observed = Observer::default().observe(&snapshot, &events);
+    let observed = first_look(&snapshot, &events);
     let followed = observed.iter().find(|of| of.cause == "port-closed");
     assert_eq!(followed.unwrap().severity, Severity::Warning);
 }
@@ -582,7 +596,7 @@ fn a_cause_that_is_found_later_continues_the_finding() {
 #[test]
 fn the_event_of_each_pod_has_its_own_failures() {
     let (snapshot, events) = recordings::load("overflow");
-    let mut observed = Observer::default().observe(&snapshot, &events);
+    let mut observed = first_look(&snapshot, &events);
     let mut node = Node::new();
     let pods = ["shop/a", "shop/b"].map(str::to_owned);
     let own = pods

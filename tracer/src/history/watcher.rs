@@ -12,6 +12,7 @@ use std::{
 use anyhow::{Context as _, Result};
 
 use super::{
+    assessment::assess,
     failures::Failures,
     journal::History,
     observer::Observer,
@@ -19,9 +20,13 @@ use super::{
 };
 use crate::{
     aggregate::{Figures, pressure::PressureState},
-    diagnosis::thresholds::{CONNTRACK_NEARLY_FULL, ratio},
+    diagnosis::{
+        evidence::Evidence,
+        thresholds::{CONNTRACK_NEARLY_FULL, ratio},
+        verdict::explain,
+    },
     engine::Engine,
-    export::{report::NodeReport, to_snapshot},
+    export::{assessment::Assessment, report::NodeReport, to_snapshot},
 };
 
 /// How often the thread looks.
@@ -89,11 +94,16 @@ fn watch(engine: &Engine, history: &History, mut store: Store, stopped: &Receive
         }
         judged = start;
         let report = engine.report();
-        let found = if is_wrong(&report) || failures.are_recent() {
-            observer.observe(&to_snapshot::snapshot(&report), failures.all())
+        let (found, assessment) = if is_wrong(&report) || failures.are_recent() {
+            let snapshot = to_snapshot::snapshot(&report);
+            let evidence = &Evidence::of(&snapshot, failures.all());
+            let views = &explain(evidence);
+            let assessment = assess(evidence, views, |address| engine.peer_name(address));
+            (observer.observe(evidence, views), assessment)
         } else {
-            Vec::new()
+            (Vec::new(), Assessment::default())
         };
+        engine.show_assessment(assessment);
         let is_new = (!found.is_empty() || history.lasts()) && history.update(found);
         engine.show_findings(history.shown());
         let unsaved = match (is_last, is_new) {

@@ -8,6 +8,7 @@ use super::*;
 use crate::{
     aggregate::{Figures, NodeFigures, dead_endpoints::DeadEndpoint},
     export::{
+        assessment::Tally,
         findings::OpenFinding,
         report::{AgentInfo, TableReport},
     },
@@ -123,6 +124,35 @@ fn report() -> NodeReport {
         }]),
         ..NodeReport::before_first_reading(agent.into())
     }
+}
+
+/// The metrics of a report, on a node where a quarter of the failures are harmless.
+fn render(report: &NodeReport, format: Format) -> Result<String> {
+    let tally = Tally {
+        harmless: 1,
+        all: 4,
+    };
+    let dead = "10.0.0.9:80".to_owned();
+    let assessment = Assessment {
+        node: [(Kind::Connect, tally)].into(),
+        peers: ["n2", "10.0.0.7"]
+            .map(|peer| ((Kind::Dns, peer.to_owned()), tally))
+            .into(),
+        dead_endpoints: [(("shop/cart".to_owned(), dead.clone()), tally)].into(),
+        services: [(dead, "shop/pay".to_owned())].into(),
+    };
+    super::render(report, &assessment, format)
+}
+
+#[test]
+fn only_peers_with_a_counter_have_a_harmless_ratio() {
+    let text = render(&report(), Format::Text).unwrap();
+    let name = "tracer_node_peer_harmless_ratio";
+    let series: Vec<_> = text
+        .lines()
+        .filter_map(|line| line.strip_prefix(name))
+        .collect();
+    assert_eq!(series, [r#"{node="n1",peer="n2",kind="dns"} 0.25"#]);
 }
 
 /// Type and label names of each metric, as the page has them.

@@ -85,7 +85,7 @@ fn a_finding_that_lasts_is_in_the_answer_although_its_records_were_dropped() {
 fn records(findings: u64) -> Vec<Record> {
     let mut node = Node::new();
     let (snapshot, _) = recordings::load("conntrack-full");
-    let [observed, ..] = &Observer::default().observe(&snapshot, &[])[..] else {
+    let [observed, ..] = &first_look(&snapshot, &[])[..] else {
         panic!("nothing is wrong");
     };
     for n in 0..findings {

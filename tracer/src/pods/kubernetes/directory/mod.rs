@@ -238,6 +238,11 @@ impl Directory {
         })
     }
 
+    /// The node that the address is on, as the counters by peer name it. Asks nobody.
+    pub fn node(&self, address: IpAddr) -> Option<String> {
+        self.nodes.name(address)
+    }
+
     /// Counts the questions that have ended: if it has not changed, there is nothing new.
     pub fn ended(&self) -> u64 {
         self.shared.ended.load(Ordering::Acquire)
