@@ -241,7 +241,7 @@ spec:
       - alert: TracerFailuresAboveYesterday
         annotations:
           description: '{{ $value | printf "%.0f" }} in the last hour on {{ $labels.node
-            }}{{ with printf "3600 * node:tracer_failures:rate1h{cluster=''%s'',node=''%s'',signal=''%s''}
+            }}{{ with printf "3600 * node:tracer_relevant_failures:rate1h{cluster=''%s'',node=''%s'',signal=''%s''}
             offset 1d" $labels.cluster $labels.node $labels.signal | query }}, yesterday
             {{ . | first | value | printf "%.0f" }}{{ end }}. The day before the outage
             often looks like this.'
@@ -250,17 +250,21 @@ spec:
             the same hour yesterday'
         expr: |
           (
-            3600 * node:tracer_failures:rate1h
-            > 3 * 3600 * max_over_time(node:tracer_failures:rate1h[1h] offset 23h30m) + 72
+            3600 * node:tracer_relevant_failures:rate1h
+            > 3 * 3600 * (
+              max_over_time(node:tracer_relevant_failures:rate1h[1h] offset 23h30m)
+              or max_over_time(node:tracer_failures:rate1h[1h] offset 23h30m)
+            ) + 72
           )
           unless on (cluster, node, signal) (
             # Yesterday it was idle: then a hundredth is the measure.
-            node:tracer_failures:rate1h / (node:tracer_attempts:rate1h > 0) <= 0.01
-            unless on (cluster, node, signal) node:tracer_attempts:rate1h offset 1d > 0
+            node:tracer_relevant_failures:rate1h / (node:tracer_relevant_attempts:rate1h > 0) <= 0.01
+            unless on (cluster, node, signal) (node:tracer_relevant_attempts:rate1h offset 1d or node:tracer_attempts:rate1h offset 1d) > 0
           )
           unless on (cluster, node, signal) (
-            node:tracer_failures:rate1h / (node:tracer_attempts:rate1h > 0)
-            <= 2 * (node:tracer_failures:rate1h offset 1d) / (node:tracer_attempts:rate1h offset 1d > 0)
+            node:tracer_relevant_failures:rate1h / (node:tracer_relevant_attempts:rate1h > 0)
+            <= 2 * (node:tracer_relevant_failures:rate1h offset 1d or node:tracer_failures:rate1h offset 1d)
+            / ((node:tracer_relevant_attempts:rate1h offset 1d or node:tracer_attempts:rate1h offset 1d) > 0)
           )
         for: 10m
         labels:
@@ -269,10 +273,10 @@ spec:
       - alert: TracerFailuresAboveYesterday
         annotations:
           description: '{{ $value | printf "%.0f" }} in the last hour{{ with printf "3600
-            * cluster:tracer_failures:rate1h{cluster=''%s'',signal=''%s''} offset 1d"
-            $labels.cluster $labels.signal | query }}, yesterday {{ . | first | value
+            * cluster:tracer_relevant_failures:rate1h{cluster=''%s'',signal=''%s''} offset
+            1d" $labels.cluster $labels.signal | query }}, yesterday {{ . | first | value
             | printf "%.0f" }}{{ end }}. Most of them on:{{ range printf "topk(3, 3600
-            * node:tracer_failures:rate1h{cluster=''%s'',signal=''%s''})" $labels.cluster
+            * node:tracer_relevant_failures:rate1h{cluster=''%s'',signal=''%s''})" $labels.cluster
             $labels.signal | query }} {{ .Labels.node }} {{ .Value | printf "%.0f" }};{{
             end }}'
           runbook_url: https://tracer.example/docs/runbooks/TracerFailuresAboveYesterday.md
@@ -280,16 +284,20 @@ spec:
             same hour yesterday'
         expr: |
           (
-            3600 * cluster:tracer_failures:rate1h
-            > 3 * 3600 * max_over_time(cluster:tracer_failures:rate1h[1h] offset 23h30m) + 180
+            3600 * cluster:tracer_relevant_failures:rate1h
+            > 3 * 3600 * (
+              max_over_time(cluster:tracer_relevant_failures:rate1h[1h] offset 23h30m)
+              or max_over_time(cluster:tracer_failures:rate1h[1h] offset 23h30m)
+            ) + 180
           )
           unless on (cluster, signal) (
-            cluster:tracer_failures:rate1h / (cluster:tracer_attempts:rate1h > 0) <= 0.01
-            unless on (cluster, signal) cluster:tracer_attempts:rate1h offset 1d > 0
+            cluster:tracer_relevant_failures:rate1h / (cluster:tracer_relevant_attempts:rate1h > 0) <= 0.01
+            unless on (cluster, signal) (cluster:tracer_relevant_attempts:rate1h offset 1d or cluster:tracer_attempts:rate1h offset 1d) > 0
           )
           unless on (cluster, signal) (
-            cluster:tracer_failures:rate1h / (cluster:tracer_attempts:rate1h > 0)
-            <= 2 * (cluster:tracer_failures:rate1h offset 1d) / (cluster:tracer_attempts:rate1h offset 1d > 0)
+            cluster:tracer_relevant_failures:rate1h / (cluster:tracer_relevant_attempts:rate1h > 0)
+            <= 2 * (cluster:tracer_relevant_failures:rate1h offset 1d or cluster:tracer_failures:rate1h offset 1d)
+            / ((cluster:tracer_relevant_attempts:rate1h offset 1d or cluster:tracer_attempts:rate1h offset 1d) > 0)
           )
         for: 10m
         labels:
@@ -320,26 +328,32 @@ spec:
       rules:
       - alert: TracerDeadEndpointTraffic
         annotations:
-          description: '{{ $value | printf "%.0f" }} failed attempts in the last 3 minutes
-            from node {{ $labels.node }}. {{ with printf "tracer_dead_endpoint_info{cluster=''%s'',node=''%s'',destination=''%s'',last_owner!=''''}"
-            $labels.cluster $labels.node $labels.destination | query -}} The address is
+          description: '{{ $services := printf "count by (service) (last_over_time(tracer_dead_endpoint_service_info{cluster=%q,node=%q,destination=%q}[3m]))"
+            $labels.cluster $labels.node $labels.destination | query -}} {{ $value | printf
+            "%.0f" }} failed attempts in the last 3 minutes from node {{ $labels.node
+            }}. {{- range $services | sortByLabel "service" }} Clients call it as the
+            Service {{ .Labels.service }}.{{ end -}} {{ with printf "tracer_dead_endpoint_info{cluster=''%s'',node=''%s'',destination=''%s'',last_owner!=''''}"
+            $labels.cluster $labels.node $labels.destination | query }} The address is
             or was last that of {{ (. | first).Labels.last_owner }}. {{- else -}} {{ with
             printf "tracer_gone_pod_address_info{cluster=''%s'',address=''%s''}" $labels.cluster
             (reReplaceAll "[][]" "" (reReplaceAll ":[0-9]+$" "" $labels.destination))
-            | query -}} The address was {{ with . | first }}{{ or .Labels.exported_namespace
+            | query }} The address was {{ with . | first }}{{ or .Labels.exported_namespace
             .Labels.namespace }}/{{ or .Labels.exported_pod .Labels.pod }} on {{ .Labels.node
-            }}{{ end }} last. {{- else -}} No node knows who had the address. {{- end
-            }} {{- end }}'
+            }}{{ end }} last. {{- else -}} {{ if not $services }} No node knows who had
+            the address.{{ end }} {{- end }} {{- end }}'
           runbook_url: https://tracer.example/docs/runbooks/TracerDeadEndpointTraffic.md
           summary: '{{ $found := printf "count by (headline) (pod:tracer_finding_headline:max{cluster=%[1]q,node=%[2]q,severity!=''info'',rule=''dead-endpoint'',namespace=%[3]q,pod=%[4]q}
             or pod:tracer_finding_headline:max{cluster=%[1]q,node=%[2]q,severity!=''info'',rule=''dead-endpoint'',pod=''''})"
             $labels.cluster $labels.node $labels.namespace $labels.pod | query -}} {{
             if eq (len $found) 1 }}{{ with $found | first | label "headline" }}{{ . }}.
             {{ end }}{{ end -}} Pod {{ $labels.namespace }}/{{ $labels.pod }} keeps calling
-            {{ $labels.destination }}, which answers nobody'
+            {{ $labels.destination }} {{- $services := printf "count by (service) (last_over_time(tracer_dead_endpoint_service_info{cluster=%q,node=%q,destination=%q}[3m]))"
+            $labels.cluster $labels.node $labels.destination | query -}} {{ if eq (len
+            $services) 1 }} (Service {{ $services | first | label "service" }}){{ end
+            }}, which answers nobody'
         expr: |
-          pod:tracer_dead_endpoint_attempts:rate3m * 180 >= 3
-          unless pod:tracer_dead_endpoint_attempts:rate3m{namespace="(host)", pod=~"(kubelet|k3s|k3s-agent|rke2-server|rke2-agent|k0scontroller|k0sworker|snap.microk8s.daemon-kubelite).service"}
+          pod:tracer_relevant_dead_endpoint_attempts:rate3m * 180 >= 3
+          unless pod:tracer_relevant_dead_endpoint_attempts:rate3m{namespace="(host)", pod=~"(kubelet|k3s|k3s-agent|rke2-server|rke2-agent|k0scontroller|k0sworker|snap.microk8s.daemon-kubelite).service"}
         for: 4m
         labels:
           scope: pod
@@ -348,7 +362,7 @@ spec:
         annotations:
           description: 'Many more callers than usual hold stale addresses at once: whatever
             hands them out (control plane of the mesh, kube-proxy, DNS) has stopped. Called
-            most:{{ range printf "topk(3, 180 * sum by (destination) (pod:tracer_dead_endpoint_attempts:rate3m{cluster=''%s''}))"
+            most:{{ range printf "topk(3, 180 * sum by (destination) (pod:tracer_relevant_dead_endpoint_attempts:rate3m{cluster=''%s''}))"
             $labels.cluster | query }} {{ .Labels.destination }} {{ .Value | printf "%.0f"
             }} times in 3 minutes;{{ end }} restarting the callers helps only once that
             works again.'
@@ -381,7 +395,7 @@ spec:
           description: 'Lookups or connects to {{ $labels.peer }} fail from many nodes,
             and to others they do not: something on {{ $labels.peer }} is sick, whatever
             its own figures say. By kind, in 5 minutes:{{ range printf "sum by (kind)
-            (node_peer:tracer_named_failures:increase5m{cluster=''%s'',peer=''%s''})"
+            (node_peer:tracer_named_relevant_failures:increase5m{cluster=''%s'',peer=''%s''})"
             $labels.cluster $labels.peer | query }} {{ .Labels.kind }} {{ .Value | printf
             "%.0f" }};{{ end }} if they are connects that are refused (tracer events on
             a node that fails says so), its kernel and network answer: look at the pod
@@ -401,10 +415,10 @@ spec:
               )
               and on (cluster, peer) peer:tracer_nodes:count
               and on (cluster, peer) (
-                node_peer:tracer_failures:increase2m
+                node_peer:tracer_relevant_failures:increase2m
                 or label_replace(
                   sum by (cluster, peer_node) (
-                    node_peer:tracer_failures:increase2m * on (cluster, peer) group_left (peer_node) peer:tracer_peer_node:count
+                    node_peer:tracer_relevant_failures:increase2m * on (cluster, peer) group_left (peer_node) peer:tracer_peer_node:count
                   ),
                   "peer", "$1", "peer_node", "(.+)")
               )
@@ -421,7 +435,7 @@ spec:
       - alert: TracerManyNodesFailTowardsPeer
         annotations:
           description: '{{ $labels.peer }} is no node: a service, a pod or something outside
-            the cluster. By kind, in 5 minutes:{{ range printf "sum by (kind) (node_peer:tracer_named_failures:increase5m{cluster=''%s'',peer=''%s''})"
+            the cluster. By kind, in 5 minutes:{{ range printf "sum by (kind) (node_peer:tracer_named_relevant_failures:increase5m{cluster=''%s'',peer=''%s''})"
             $labels.cluster $labels.peer | query }} {{ .Labels.kind }} {{ .Value | printf
             "%.0f" }};{{ end }}'
           runbook_url: https://tracer.example/docs/runbooks/TracerManyNodesFailTowardsPeer.md
@@ -460,7 +474,7 @@ spec:
           (
             node:tracer_outlier:score >= 5
             and on (cluster, node, signal) (
-              node:tracer_failures:increase5m{signal=~"dns|connect|neighbour"} >= 5
+              node:tracer_relevant_failures:increase5m{signal=~"dns|connect|neighbour"} >= 5
               or node:tracer_outlier:figure{signal="towards"} >= 10
             )
           )
@@ -701,6 +715,31 @@ spec:
           sum by (cluster, node, peer) (increase(tracer_node_peer_failures_total{peer!="(other)",kind!="retransmit"}[2m])) > 0
         record: node_peer:tracer_failures:increase2m
       - expr: |
+          node:tracer_failures:rate3m
+          * (1 - min by (cluster, node, signal) (min_over_time(tracer_node_harmless_ratio[3m])))
+          or node:tracer_failures:rate3m
+        record: node:tracer_relevant_failures:rate3m
+      - expr: node:tracer_attempts:rate3m - (node:tracer_failures:rate3m - node:tracer_relevant_failures:rate3m)
+        record: node:tracer_relevant_attempts:rate3m
+      - expr: |
+          node:tracer_failures:increase5m
+          * (1 - min by (cluster, node, signal) (min_over_time(tracer_node_harmless_ratio[5m])))
+          or node:tracer_failures:increase5m{signal!="retransmit"}
+        record: node:tracer_relevant_failures:increase5m
+      - expr: node:tracer_attempts:increase5m - (node:tracer_failures:increase5m - node:tracer_relevant_failures:increase5m)
+        record: node:tracer_relevant_attempts:increase5m
+      - expr: |
+          (
+            node_peer:tracer_failures:increase5m
+            * (1 - min by (cluster, node, peer, kind) (min_over_time(tracer_node_peer_harmless_ratio[5m])))
+            or node_peer:tracer_failures:increase5m
+          ) > 0
+        record: node_peer:tracer_relevant_failures:increase5m
+      - expr: |
+          node_peer:tracer_failures:increase2m
+          unless min by (cluster, node, peer) (min_over_time(tracer_node_peer_harmless_ratio[1m])) == 1
+        record: node_peer:tracer_relevant_failures:increase2m
+      - expr: |
           sum by (cluster, node) (increase(tracer_node_dns_failures_total{cause!~"neighbour_table_full|neighbour_queue_full|netfilter|socket_buffer_full|no_route|dropped|server"}[5m]))
           / (sum by (cluster, node) (increase(tracer_node_dns_failures_total[5m])) > 0)
         record: node:tracer_dns_others_fault:ratio5m
@@ -780,6 +819,14 @@ spec:
           )
         record: pod:tracer_dead_endpoint_attempts:rate3m
       - expr: |
+          pod:tracer_dead_endpoint_attempts:rate3m
+          unless min by (cluster, node, namespace, pod, destination) (
+            label_replace(label_replace(
+              min_over_time(tracer_pod_dead_endpoint_harmless_ratio[3m]),
+              "namespace", "$1", "exported_namespace", "(.+)"), "pod", "$1", "exported_pod", "(.+)")
+          ) == 1
+        record: pod:tracer_relevant_dead_endpoint_attempts:rate3m
+      - expr: |
           max by (cluster, node, namespace, pod, severity, rule, cause, headline) (
             label_replace(label_replace(
               tracer_finding_cause
@@ -806,13 +853,13 @@ spec:
         record: cluster:tracer_dns_failing_nodes:ratio
       - expr: |
           count by (cluster) (
-            sum by (cluster, node, namespace, pod) (pod:tracer_dead_endpoint_attempts:rate3m{namespace!="(host)"} * 180 >= 3)
+            sum by (cluster, node, namespace, pod) (pod:tracer_relevant_dead_endpoint_attempts:rate3m{namespace!="(host)"} * 180 >= 3)
           )
           or on (cluster) count by (cluster) (node:tracer_agents:count) * 0
         record: cluster:tracer_dead_endpoint_callers:count
       - expr: |
           count by (cluster) (
-            sum by (cluster, destination) (pod:tracer_dead_endpoint_attempts:rate3m{namespace!="(host)"} * 180 >= 3)
+            sum by (cluster, destination) (pod:tracer_relevant_dead_endpoint_attempts:rate3m{namespace!="(host)"} * 180 >= 3)
           )
           or on (cluster) count by (cluster) (node:tracer_agents:count) * 0
         record: cluster:tracer_dead_endpoints:count
@@ -862,11 +909,23 @@ spec:
           )
         record: node_peer:tracer_named_failures:increase5m
       - expr: |
+          sum by (cluster, node, peer, kind) (
+            label_replace(
+              sum by (cluster, node, kind, peer_node) (
+                node_peer:tracer_relevant_failures:increase5m * on (cluster, peer) group_left (peer_node) peer:tracer_peer_node:count
+              ),
+              "peer", "$1", "peer_node", "(.+)")
+            or
+            node_peer:tracer_relevant_failures:increase5m{peer!~"127[.].+|::1|169[.]254[.].+|fe80:.+"}
+            unless on (cluster, peer) peer:tracer_peer_node:count
+          )
+        record: node_peer:tracer_named_relevant_failures:increase5m
+      - expr: |
           (
-            node_peer:tracer_named_failures:increase5m{kind="dns"}
+            node_peer:tracer_named_relevant_failures:increase5m{kind="dns"}
             * on (cluster, node) group_left () node:tracer_dns_others_fault:ratio5m
-            or node_peer:tracer_named_failures:increase5m{kind!="retransmit"}
-            or node_peer:tracer_named_failures:increase5m{kind="retransmit"} >= 150
+            or node_peer:tracer_named_relevant_failures:increase5m{kind!="retransmit"}
+            or node_peer:tracer_named_relevant_failures:increase5m{kind="retransmit"} >= 150
           )
           unless on (cluster, node, peer)
           label_replace(node:tracer_agents:count, "peer", "$1", "node", "(.+)")
@@ -913,9 +972,10 @@ spec:
         record: node:tracer_excused_failures:increase5m
       - expr: |
           100 * clamp_min(
-            (node:tracer_failures:increase5m{signal=~"dns|connect"} - on (cluster, node, signal) node:tracer_excused_failures:increase5m)
-            or on (cluster, node, signal) node:tracer_failures:increase5m{signal=~"dns|connect"}, 0
-          ) / on (cluster, node, signal) (node:tracer_attempts:increase5m >= 20)
+            (node:tracer_relevant_failures:increase5m{signal=~"dns|connect"} - on (cluster, node, signal) node:tracer_excused_failures:increase5m)
+            or on (cluster, node, signal) node:tracer_relevant_failures:increase5m{signal=~"dns|connect"}, 0
+          ) / on (cluster, node, signal) (node:tracer_relevant_attempts:increase5m >= 20)
+          or 0 * (node:tracer_relevant_attempts:increase5m < 20 and node:tracer_attempts:increase5m >= 20)
           or clamp_min(
             (node:tracer_failures:increase5m{signal="retransmit"} - on (cluster, node, signal) node:tracer_excused_failures:increase5m)
             or on (cluster, node, signal) node:tracer_failures:increase5m{signal="retransmit"}, 0
@@ -959,6 +1019,14 @@ spec:
         record: cluster:tracer_attempts:rate1h
       - expr: sum by (cluster, signal) (node:tracer_failures:rate1h)
         record: cluster:tracer_failures:rate1h
+      - expr: avg_over_time(node:tracer_relevant_attempts:rate3m[1h])
+        record: node:tracer_relevant_attempts:rate1h
+      - expr: avg_over_time(node:tracer_relevant_failures:rate3m[1h])
+        record: node:tracer_relevant_failures:rate1h
+      - expr: sum by (cluster, signal) (node:tracer_relevant_attempts:rate1h)
+        record: cluster:tracer_relevant_attempts:rate1h
+      - expr: sum by (cluster, signal) (node:tracer_relevant_failures:rate1h)
+        record: cluster:tracer_relevant_failures:rate1h
       - expr: sum by (cluster, node, family) (increase(tracer_node_neighbour_table_fulls_total[1d]))
         record: node:tracer_neighbour_table_fulls:increase1d
 ---

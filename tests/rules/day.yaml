@@ -76,6 +76,34 @@ tests:
               summary: "All nodes together: dns failures are well above the same hour yesterday"
               description: "2400 in the last hour, yesterday 240. Most of them on: n1 1800; n3 600;"
               runbook_url: "https://tracer.example/docs/runbooks/TracerFailuresAboveYesterday.md"
+  - name: more harmless failures than yesterday are no news, and hide no real ones
+    interval: 1m
+    input_series:
+      # A client that falls back to another address, from 26h on.
+      - {series: 'tracer_node_connects_total{cluster="harmless",node="n1",result="established"}', values: '0+600x1700'}
+      - {series: 'tracer_node_connects_total{cluster="harmless",node="n1",result="refused"}', values: '0x1560 600+600x139'}
+      - {series: 'tracer_node_harmless_ratio{cluster="harmless",node="n1",signal="connect"}', values: '_x1561 1x139'}
+      # It has always done so. From 26h on, 25 real failures a minute are added.
+      - {series: 'tracer_node_connects_total{cluster="mixed",node="n1",result="established"}', values: '0+600x1700'}
+      - {series: 'tracer_node_connects_total{cluster="mixed",node="n1",result="refused"}', values: '0+600x1560 936625+625x139'}
+      - {series: 'tracer_node_harmless_ratio{cluster="mixed",node="n1",signal="connect"}', values: '1x1560 0.96x139'}
+      - {series: 'tracer_node_connects_total{cluster="older",node="n1",result="established"}', values: '0+600x1700'}
+      - {series: 'tracer_node_connects_total{cluster="older",node="n1",result="refused"}', values: '0x1560 600+600x139'}
+      # The rules were upgraded today, so yesterday has only the figures of all failures.
+      - {series: 'tracer_node_connects_total{cluster="upgraded",node="n1",result="established"}', values: '_x1500 0+600x200'}
+      - {series: 'tracer_node_connects_total{cluster="upgraded",node="n1",result="refused"}', values: '_x1500 0+60x200'}
+      - {series: 'node:tracer_attempts:rate1h{cluster="upgraded",node="n1",signal="connect"}', values: '10x1400'}
+      - {series: 'node:tracer_failures:rate1h{cluster="upgraded",node="n1",signal="connect"}', values: '0x1400'}
+    promql_expr_test:
+      - expr: count by (cluster, scope) (ALERTS{alertname="TracerFailuresAboveYesterday",alertstate="firing"})
+        eval_time: 28h
+        exp_samples:
+          - {labels: '{cluster="mixed",scope="node"}', value: 1}
+          - {labels: '{cluster="mixed",scope="cluster"}', value: 1}
+          - {labels: '{cluster="older",scope="node"}', value: 1}
+          - {labels: '{cluster="older",scope="cluster"}', value: 1}
+          - {labels: '{cluster="upgraded",scope="node"}', value: 1}
+          - {labels: '{cluster="upgraded",scope="cluster"}', value: 1}
   - name: a step in pods, not a roll-out, not a new node
     interval: 1m
     input_series:

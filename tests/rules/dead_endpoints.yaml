@@ -44,6 +44,30 @@ tests:
               summary: "Pod bank/proxy keeps calling 10.0.0.9:80, which answers nobody"
               description: "60 failed attempts in the last 3 minutes from node n1. The address is or was last that of bank/ledger-1."
               runbook_url: "https://tracer.example/docs/runbooks/TracerDeadEndpointTraffic.md"
+  - name: the Service is named, also between the calls of a client that seldom calls
+    interval: 1m
+    input_series:
+      - {series: 'tracer_pod_dead_endpoint_attempts_total{node="n1",namespace="shop",pod="cart",destination="10.96.0.7:80"}', values: '0+20x12'}
+      - {series: 'tracer_dead_endpoint_service_info{node="n1",destination="10.96.0.7:80",service="shop/payments"}', values: '1x10 stale'}
+      # A deleted pod behind two Services.
+      - {series: 'tracer_pod_dead_endpoint_attempts_total{node="n1",namespace="shop",pod="till",destination="10.0.0.9:80"}', values: '0+20x12'}
+      - {series: 'tracer_dead_endpoint_info{node="n1",destination="10.0.0.9:80",last_owner="shop/db-0"}', values: '1x12'}
+      - {series: 'tracer_dead_endpoint_service_info{node="n1",destination="10.0.0.9:80",service="shop/db"}', values: '1x12'}
+      - {series: 'tracer_dead_endpoint_service_info{node="n1",destination="10.0.0.9:80",service="shop/db-read"}', values: '1x12'}
+    alert_rule_test:
+      - alertname: TracerDeadEndpointTraffic
+        eval_time: 12m
+        exp_alerts:
+          - exp_labels: {destination: "10.96.0.7:80", namespace: shop, node: n1, pod: cart, scope: pod, severity: warning}
+            exp_annotations:
+              summary: "Pod shop/cart keeps calling 10.96.0.7:80 (Service shop/payments), which answers nobody"
+              description: "60 failed attempts in the last 3 minutes from node n1. Clients call it as the Service shop/payments."
+              runbook_url: "https://tracer.example/docs/runbooks/TracerDeadEndpointTraffic.md"
+          - exp_labels: {destination: "10.0.0.9:80", namespace: shop, node: n1, pod: till, scope: pod, severity: warning}
+            exp_annotations:
+              summary: "Pod shop/till keeps calling 10.0.0.9:80, which answers nobody"
+              description: "60 failed attempts in the last 3 minutes from node n1. Clients call it as the Service shop/db. Clients call it as the Service shop/db-read. The address is or was last that of shop/db-0."
+              runbook_url: "https://tracer.example/docs/runbooks/TracerDeadEndpointTraffic.md"
   - name: many pods at once are one page, with Google's labels too
     interval: 30s
     input_series:

@@ -27,9 +27,9 @@ tests:
     interval: 60s
     input_series:
       - {series: 'node:tracer_outlier:score{node="n1",signal="neighbour"}', values: '9x12'}
-      - {series: 'node:tracer_failures:increase5m{node="n1",signal="neighbour"}', values: '9x12'}
+      - {series: 'node:tracer_relevant_failures:increase5m{node="n1",signal="neighbour"}', values: '9x12'}
       - {series: 'node:tracer_outlier:score{node="n1",signal="connect"}', values: '9x12'}
-      - {series: 'node:tracer_failures:increase5m{node="n1",signal="connect"}', values: '9x12'}
+      - {series: 'node:tracer_relevant_failures:increase5m{node="n1",signal="connect"}', values: '9x12'}
       - {series: 'pod:tracer_finding_headline:max{node="n1",rule="table-full",severity="critical",cause="neighbour-table-full",headline="The IPv4 neighbour table is full"}', values: '1x12'}
     alert_rule_test:
       - alertname: TracerNodeOutlier

@@ -193,52 +193,61 @@ groups:
     interval: 1m
     rules:
       # Three times the worst of yesterday's hour, half an hour either way, and 72 failures more; and
-      # not just because there is more traffic. Without a yesterday there is nothing to say.
+      # not just because there is more traffic. Without a yesterday there is nothing to say. If
+      # yesterday has no relevant figures, because older rules ran, all failures of yesterday are the measure.
       - alert: TracerFailuresAboveYesterday
         expr: |
           (
-            3600 * node:tracer_failures:rate1h
-            > 3 * 3600 * max_over_time(node:tracer_failures:rate1h[1h] offset 23h30m) + 72
+            3600 * node:tracer_relevant_failures:rate1h
+            > 3 * 3600 * (
+              max_over_time(node:tracer_relevant_failures:rate1h[1h] offset 23h30m)
+              or max_over_time(node:tracer_failures:rate1h[1h] offset 23h30m)
+            ) + 72
           )
           unless on (cluster, node, signal) (
             # Yesterday it was idle: then a hundredth is the measure.
-            node:tracer_failures:rate1h / (node:tracer_attempts:rate1h > 0) <= 0.01
-            unless on (cluster, node, signal) node:tracer_attempts:rate1h offset 1d > 0
+            node:tracer_relevant_failures:rate1h / (node:tracer_relevant_attempts:rate1h > 0) <= 0.01
+            unless on (cluster, node, signal) (node:tracer_relevant_attempts:rate1h offset 1d or node:tracer_attempts:rate1h offset 1d) > 0
           )
           unless on (cluster, node, signal) (
-            node:tracer_failures:rate1h / (node:tracer_attempts:rate1h > 0)
-            <= 2 * (node:tracer_failures:rate1h offset 1d) / (node:tracer_attempts:rate1h offset 1d > 0)
+            node:tracer_relevant_failures:rate1h / (node:tracer_relevant_attempts:rate1h > 0)
+            <= 2 * (node:tracer_relevant_failures:rate1h offset 1d or node:tracer_failures:rate1h offset 1d)
+            / ((node:tracer_relevant_attempts:rate1h offset 1d or node:tracer_attempts:rate1h offset 1d) > 0)
           )
         for: 10m
         labels: {severity: warning, scope: node}
         annotations:
           summary: 'Node {{ $labels.node }}: {{ $labels.signal }} failures are well above the same hour yesterday'
           description: >-
-            {{ $value | printf "%.0f" }} in the last hour on {{ $labels.node }}{{ with printf "3600 * node:tracer_failures:rate1h{cluster='%s',node='%s',signal='%s'} offset 1d" $labels.cluster $labels.node $labels.signal | query }}, yesterday {{ . | first | value | printf "%.0f" }}{{ end }}.
+            {{ $value | printf "%.0f" }} in the last hour on {{ $labels.node }}{{ with printf "3600 * node:tracer_relevant_failures:rate1h{cluster='%s',node='%s',signal='%s'} offset 1d" $labels.cluster $labels.node $labels.signal | query }}, yesterday {{ . | first | value | printf "%.0f" }}{{ end }}.
             The day before the outage often looks like this.
           runbook_url: https://tracer.example/docs/runbooks/TracerFailuresAboveYesterday.md
       - alert: TracerFailuresAboveYesterday
         # For clusters whose nodes come and go: no node need have been there yesterday.
         expr: |
           (
-            3600 * cluster:tracer_failures:rate1h
-            > 3 * 3600 * max_over_time(cluster:tracer_failures:rate1h[1h] offset 23h30m) + 180
+            3600 * cluster:tracer_relevant_failures:rate1h
+            > 3 * 3600 * (
+              max_over_time(cluster:tracer_relevant_failures:rate1h[1h] offset 23h30m)
+              or max_over_time(cluster:tracer_failures:rate1h[1h] offset 23h30m)
+            ) + 180
           )
           unless on (cluster, signal) (
-            cluster:tracer_failures:rate1h / (cluster:tracer_attempts:rate1h > 0) <= 0.01
-            unless on (cluster, signal) cluster:tracer_attempts:rate1h offset 1d > 0
+            cluster:tracer_relevant_failures:rate1h / (cluster:tracer_relevant_attempts:rate1h > 0) <= 0.01
+            unless on (cluster, signal) (cluster:tracer_relevant_attempts:rate1h offset 1d or cluster:tracer_attempts:rate1h offset 1d) > 0
           )
           unless on (cluster, signal) (
-            cluster:tracer_failures:rate1h / (cluster:tracer_attempts:rate1h > 0)
-            <= 2 * (cluster:tracer_failures:rate1h offset 1d) / (cluster:tracer_attempts:rate1h offset 1d > 0)
+            cluster:tracer_relevant_failures:rate1h / (cluster:tracer_relevant_attempts:rate1h > 0)
+            <= 2 * (cluster:tracer_relevant_failures:rate1h offset 1d or cluster:tracer_failures:rate1h offset 1d)
+            / ((cluster:tracer_relevant_attempts:rate1h offset 1d or cluster:tracer_attempts:rate1h offset 1d) > 0)
           )
         for: 10m
         labels: {severity: warning, scope: cluster}
         annotations:
           summary: 'All nodes together: {{ $labels.signal }} failures are well above the same hour yesterday'
           description: >-
-            {{ $value | printf "%.0f" }} in the last hour{{ with printf "3600 * cluster:tracer_failures:rate1h{cluster='%s',signal='%s'} offset 1d" $labels.cluster $labels.signal | query }}, yesterday {{ . | first | value | printf "%.0f" }}{{ end }}.
-            Most of them on:{{ range printf "topk(3, 3600 * node:tracer_failures:rate1h{cluster='%s',signal='%s'})" $labels.cluster $labels.signal | query }} {{ .Labels.node }} {{ .Value | printf "%.0f" }};{{ end }}
+            {{ $value | printf "%.0f" }} in the last hour{{ with printf "3600 * cluster:tracer_relevant_failures:rate1h{cluster='%s',signal='%s'} offset 1d" $labels.cluster $labels.signal | query }}, yesterday {{ . | first | value | printf "%.0f" }}{{ end }}.
+            Most of them on:{{ range printf "topk(3, 3600 * node:tracer_relevant_failures:rate1h{cluster='%s',signal='%s'})" $labels.cluster $labels.signal | query }} {{ .Labels.node }} {{ .Value | printf "%.0f" }};{{ end }}
           runbook_url: https://tracer.example/docs/runbooks/TracerFailuresAboveYesterday.md
       - alert: TracerPodsStepOnNode
         # Against the most of the hour before the last, so that a roll-out's surge and a new node that fills up
@@ -264,24 +273,28 @@ groups:
       - alert: TracerDeadEndpointTraffic
         # Longer than a roll-out leaves stale addresses behind. The kubelet probes pods that start, or do not.
         expr: |
-          pod:tracer_dead_endpoint_attempts:rate3m * 180 >= 3
-          unless pod:tracer_dead_endpoint_attempts:rate3m{namespace="(host)", pod=~"(kubelet|k3s|k3s-agent|rke2-server|rke2-agent|k0scontroller|k0sworker|snap.microk8s.daemon-kubelite).service"}
+          pod:tracer_relevant_dead_endpoint_attempts:rate3m * 180 >= 3
+          unless pod:tracer_relevant_dead_endpoint_attempts:rate3m{namespace="(host)", pod=~"(kubelet|k3s|k3s-agent|rke2-server|rke2-agent|k0scontroller|k0sworker|snap.microk8s.daemon-kubelite).service"}
         for: 4m
         labels: {severity: warning, scope: pod}
         annotations:
           summary: >-
             {{ $found := printf "count by (headline) (pod:tracer_finding_headline:max{cluster=%[1]q,node=%[2]q,severity!='info',rule='dead-endpoint',namespace=%[3]q,pod=%[4]q} or pod:tracer_finding_headline:max{cluster=%[1]q,node=%[2]q,severity!='info',rule='dead-endpoint',pod=''})" $labels.cluster $labels.node $labels.namespace $labels.pod | query -}}
             {{ if eq (len $found) 1 }}{{ with $found | first | label "headline" }}{{ . }}. {{ end }}{{ end -}}
-            Pod {{ $labels.namespace }}/{{ $labels.pod }} keeps calling {{ $labels.destination }}, which answers nobody
+            Pod {{ $labels.namespace }}/{{ $labels.pod }} keeps calling {{ $labels.destination }}
+            {{- $services := printf "count by (service) (last_over_time(tracer_dead_endpoint_service_info{cluster=%q,node=%q,destination=%q}[3m]))" $labels.cluster $labels.node $labels.destination | query -}}
+            {{ if eq (len $services) 1 }} (Service {{ $services | first | label "service" }}){{ end }}, which answers nobody
           description: >-
+            {{ $services := printf "count by (service) (last_over_time(tracer_dead_endpoint_service_info{cluster=%q,node=%q,destination=%q}[3m]))" $labels.cluster $labels.node $labels.destination | query -}}
             {{ $value | printf "%.0f" }} failed attempts in the last 3 minutes from node {{ $labels.node }}.
-            {{ with printf "tracer_dead_endpoint_info{cluster='%s',node='%s',destination='%s',last_owner!=''}" $labels.cluster $labels.node $labels.destination | query -}}
+            {{- range $services | sortByLabel "service" }} Clients call it as the Service {{ .Labels.service }}.{{ end -}}
+            {{ with printf "tracer_dead_endpoint_info{cluster='%s',node='%s',destination='%s',last_owner!=''}" $labels.cluster $labels.node $labels.destination | query }}
             The address is or was last that of {{ (. | first).Labels.last_owner }}.
             {{- else -}}
-            {{ with printf "tracer_gone_pod_address_info{cluster='%s',address='%s'}" $labels.cluster (reReplaceAll "[][]" "" (reReplaceAll ":[0-9]+$" "" $labels.destination)) | query -}}
+            {{ with printf "tracer_gone_pod_address_info{cluster='%s',address='%s'}" $labels.cluster (reReplaceAll "[][]" "" (reReplaceAll ":[0-9]+$" "" $labels.destination)) | query }}
             The address was {{ with . | first }}{{ or .Labels.exported_namespace .Labels.namespace }}/{{ or .Labels.exported_pod .Labels.pod }} on {{ .Labels.node }}{{ end }} last.
             {{- else -}}
-            No node knows who had the address.
+            {{ if not $services }} No node knows who had the address.{{ end }}
             {{- end }}
             {{- end }}
           runbook_url: https://tracer.example/docs/runbooks/TracerDeadEndpointTraffic.md
@@ -312,7 +325,7 @@ groups:
           summary: '{{ $value }} pods keep calling addresses that answer nobody'
           description: >-
             Many more callers than usual hold stale addresses at once: whatever hands them out (control plane of the mesh, kube-proxy, DNS) has stopped.
-            Called most:{{ range printf "topk(3, 180 * sum by (destination) (pod:tracer_dead_endpoint_attempts:rate3m{cluster='%s'}))" $labels.cluster | query }} {{ .Labels.destination }} {{ .Value | printf "%.0f" }} times in 3 minutes;{{ end }}
+            Called most:{{ range printf "topk(3, 180 * sum by (destination) (pod:tracer_relevant_dead_endpoint_attempts:rate3m{cluster='%s'}))" $labels.cluster | query }} {{ .Labels.destination }} {{ .Value | printf "%.0f" }} times in 3 minutes;{{ end }}
             restarting the callers helps only once that works again.
           runbook_url: https://tracer.example/docs/runbooks/TracerDeadEndpointTrafficWidespread.md
 
@@ -334,10 +347,10 @@ groups:
               )
               and on (cluster, peer) peer:tracer_nodes:count
               and on (cluster, peer) (
-                node_peer:tracer_failures:increase2m
+                node_peer:tracer_relevant_failures:increase2m
                 or label_replace(
                   sum by (cluster, peer_node) (
-                    node_peer:tracer_failures:increase2m * on (cluster, peer) group_left (peer_node) peer:tracer_peer_node:count
+                    node_peer:tracer_relevant_failures:increase2m * on (cluster, peer) group_left (peer_node) peer:tracer_peer_node:count
                   ),
                   "peer", "$1", "peer_node", "(.+)")
               )
@@ -353,7 +366,7 @@ groups:
           summary: '{{ $value }} nodes fail towards node {{ $labels.peer }}'
           description: >-
             Lookups or connects to {{ $labels.peer }} fail from many nodes, and to others they do not: something on {{ $labels.peer }} is sick, whatever its own figures say.
-            By kind, in 5 minutes:{{ range printf "sum by (kind) (node_peer:tracer_named_failures:increase5m{cluster='%s',peer='%s'})" $labels.cluster $labels.peer | query }} {{ .Labels.kind }} {{ .Value | printf "%.0f" }};{{ end }}
+            By kind, in 5 minutes:{{ range printf "sum by (kind) (node_peer:tracer_named_relevant_failures:increase5m{cluster='%s',peer='%s'})" $labels.cluster $labels.peer | query }} {{ .Labels.kind }} {{ .Value | printf "%.0f" }};{{ end }}
             if they are connects that are refused (tracer events on a node that fails says so), its kernel and network answer: look at the pod that is called first. Else take the node out of service first, find out why later.
           runbook_url: https://tracer.example/docs/runbooks/TracerManyNodesFailTowardsPeer.md
       # The same for an address: a service, or something outside the cluster.
@@ -371,7 +384,7 @@ groups:
           summary: '{{ $value }} nodes fail towards {{ $labels.peer }}'
           description: >-
             {{ $labels.peer }} is no node: a service, a pod or something outside the cluster.
-            By kind, in 5 minutes:{{ range printf "sum by (kind) (node_peer:tracer_named_failures:increase5m{cluster='%s',peer='%s'})" $labels.cluster $labels.peer | query }} {{ .Labels.kind }} {{ .Value | printf "%.0f" }};{{ end }}
+            By kind, in 5 minutes:{{ range printf "sum by (kind) (node_peer:tracer_named_relevant_failures:increase5m{cluster='%s',peer='%s'})" $labels.cluster $labels.peer | query }} {{ .Labels.kind }} {{ .Value | printf "%.0f" }};{{ end }}
           runbook_url: https://tracer.example/docs/runbooks/TracerManyNodesFailTowardsPeer.md
       - alert: TracerNodeOutlier
         # A burst is in the figures for less than 5 minutes. Where the median itself is bad no node is
@@ -380,7 +393,7 @@ groups:
           (
             node:tracer_outlier:score >= 5
             and on (cluster, node, signal) (
-              node:tracer_failures:increase5m{signal=~"dns|connect|neighbour"} >= 5
+              node:tracer_relevant_failures:increase5m{signal=~"dns|connect|neighbour"} >= 5
               or node:tracer_outlier:figure{signal="towards"} >= 10
             )
           )

@@ -1,6 +1,8 @@
 # Recording rules: what the alerts rest on, and most of what the dashboard's open rows show.
 #
-# - Counters only; the ratio gauges are for people.
+# - Figures come from counters; the gauges *_failure_ratio are for people.
+# - "relevant" means: without the failures that `tracer why` calls harmless. The lowest harmless share of
+#   the time range is subtracted, so that real failures are not hidden. Without a share, all are relevant.
 # - A rate looks back 3 minutes: three scrapes at the slowest interval we support (60 s), so that one
 #   lost scrape leaves two. A burst shorter than a scrape interval is in it for less than 3 minutes:
 #   what stays above a limit for 3 minutes goes on.
@@ -87,6 +89,34 @@ groups:
       - record: node_peer:tracer_failures:increase2m
         expr: |
           sum by (cluster, node, peer) (increase(tracer_node_peer_failures_total{peer!="(other)",kind!="retransmit"}[2m])) > 0
+
+      # The same without harmless failures. They are no attempts either: a port scan would lower the share of real failures.
+      - record: node:tracer_relevant_failures:rate3m
+        expr: |
+          node:tracer_failures:rate3m
+          * (1 - min by (cluster, node, signal) (min_over_time(tracer_node_harmless_ratio[3m])))
+          or node:tracer_failures:rate3m
+      - record: node:tracer_relevant_attempts:rate3m
+        expr: node:tracer_attempts:rate3m - (node:tracer_failures:rate3m - node:tracer_relevant_failures:rate3m)
+      - record: node:tracer_relevant_failures:increase5m
+        expr: |
+          node:tracer_failures:increase5m
+          * (1 - min by (cluster, node, signal) (min_over_time(tracer_node_harmless_ratio[5m])))
+          or node:tracer_failures:increase5m{signal!="retransmit"}
+      - record: node:tracer_relevant_attempts:increase5m
+        expr: node:tracer_attempts:increase5m - (node:tracer_failures:increase5m - node:tracer_relevant_failures:increase5m)
+      - record: node_peer:tracer_relevant_failures:increase5m
+        expr: |
+          (
+            node_peer:tracer_failures:increase5m
+            * (1 - min by (cluster, node, peer, kind) (min_over_time(tracer_node_peer_harmless_ratio[5m])))
+            or node_peer:tracer_failures:increase5m
+          ) > 0
+      # The share covers the agent's window of a minute, so one more minute covers both.
+      - record: node_peer:tracer_relevant_failures:increase2m
+        expr: |
+          node_peer:tracer_failures:increase2m
+          unless min by (cluster, node, peer) (min_over_time(tracer_node_peer_harmless_ratio[1m])) == 1
 
       # What of a node's failed lookups whom it asked may be to blame for: not its own causes, nor an answer.
       - record: node:tracer_dns_others_fault:ratio5m
@@ -182,6 +212,15 @@ groups:
               rate(tracer_pod_dead_endpoint_attempts_total{destination!="(other)"}[3m]) > 0,
               "namespace", "$1", "exported_namespace", "(.+)"), "pod", "$1", "exported_pod", "(.+)")
           )
+      # The share ends a minute after the last attempt, the rate after three: both look back equally far.
+      - record: pod:tracer_relevant_dead_endpoint_attempts:rate3m
+        expr: |
+          pod:tracer_dead_endpoint_attempts:rate3m
+          unless min by (cluster, node, namespace, pod, destination) (
+            label_replace(label_replace(
+              min_over_time(tracer_pod_dead_endpoint_harmless_ratio[3m]),
+              "namespace", "$1", "exported_namespace", "(.+)"), "pod", "$1", "exported_pod", "(.+)")
+          ) == 1
       # For the texts of alerts: each series of tracer_finding, with the cause and headline of its finding.
       # tracer_finding_cause has only the main rule of a finding. The other rules get its headline if no other
       # finding has the same pod and severity. The rest, and the findings of older agents, have no headline.
@@ -214,16 +253,17 @@ groups:
           and on (cluster) (count by (cluster) (node:tracer_dns_failing:ratio) >= 2)
       # Pods that call addresses where nobody answers, and these addresses; 0 where there are none, so that
       # the usual of a day can be told. Without units of the host: each node's kubelet probes what starts.
+      # Without harmless attempts.
       - record: cluster:tracer_dead_endpoint_callers:count
         expr: |
           count by (cluster) (
-            sum by (cluster, node, namespace, pod) (pod:tracer_dead_endpoint_attempts:rate3m{namespace!="(host)"} * 180 >= 3)
+            sum by (cluster, node, namespace, pod) (pod:tracer_relevant_dead_endpoint_attempts:rate3m{namespace!="(host)"} * 180 >= 3)
           )
           or on (cluster) count by (cluster) (node:tracer_agents:count) * 0
       - record: cluster:tracer_dead_endpoints:count
         expr: |
           count by (cluster) (
-            sum by (cluster, destination) (pod:tracer_dead_endpoint_attempts:rate3m{namespace!="(host)"} * 180 >= 3)
+            sum by (cluster, destination) (pod:tracer_relevant_dead_endpoint_attempts:rate3m{namespace!="(host)"} * 180 >= 3)
           )
           or on (cluster) count by (cluster) (node:tracer_agents:count) * 0
       # Nodes of the last hour as peers: one that is too sick to be scraped is still a node.
@@ -277,7 +317,19 @@ groups:
             node_peer:tracer_failures:increase5m{peer!~"127[.].+|::1|169[.]254[.].+|fe80:.+"}
             unless on (cluster, peer) peer:tracer_peer_node:count
           )
-      # Failures of other nodes towards a peer, whatever it is. Segments are sent again on every
+      - record: node_peer:tracer_named_relevant_failures:increase5m
+        expr: |
+          sum by (cluster, node, peer, kind) (
+            label_replace(
+              sum by (cluster, node, kind, peer_node) (
+                node_peer:tracer_relevant_failures:increase5m * on (cluster, peer) group_left (peer_node) peer:tracer_peer_node:count
+              ),
+              "peer", "$1", "peer_node", "(.+)")
+            or
+            node_peer:tracer_relevant_failures:increase5m{peer!~"127[.].+|::1|169[.]254[.].+|fe80:.+"}
+            unless on (cluster, peer) peer:tracer_peer_node:count
+          )
+      # Relevant failures of other nodes towards a peer, whatever it is. Segments are sent again on every
       # network, and most often towards whom everybody talks to: they accuse nobody, and from 150 of a node
       # on excuse it where their receiver is accused of something else. Lookups
       # that whom it asked has answered, or the node killed itself, are left out by their share. A
@@ -285,10 +337,10 @@ groups:
       - record: node_peer:tracer_others_failures:increase5m
         expr: |
           (
-            node_peer:tracer_named_failures:increase5m{kind="dns"}
+            node_peer:tracer_named_relevant_failures:increase5m{kind="dns"}
             * on (cluster, node) group_left () node:tracer_dns_others_fault:ratio5m
-            or node_peer:tracer_named_failures:increase5m{kind!="retransmit"}
-            or node_peer:tracer_named_failures:increase5m{kind="retransmit"} >= 150
+            or node_peer:tracer_named_relevant_failures:increase5m{kind!="retransmit"}
+            or node_peer:tracer_named_relevant_failures:increase5m{kind="retransmit"} >= 150
           )
           unless on (cluster, node, peer)
           label_replace(node:tracer_agents:count, "peer", "$1", "node", "(.+)")
@@ -341,13 +393,14 @@ groups:
             and on (cluster, peer)
             label_replace(node:tracer_outlier:figure{signal="towards"} >= 10, "peer", "$1", "node", "(.+)")
           )
-      # dns and connect in per cent, the others as counts.
+      # dns and connect in per cent, the others as counts. A node with only harmless attempts has 0, and counts for the median.
       - record: node:tracer_outlier:figure
         expr: |
           100 * clamp_min(
-            (node:tracer_failures:increase5m{signal=~"dns|connect"} - on (cluster, node, signal) node:tracer_excused_failures:increase5m)
-            or on (cluster, node, signal) node:tracer_failures:increase5m{signal=~"dns|connect"}, 0
-          ) / on (cluster, node, signal) (node:tracer_attempts:increase5m >= 20)
+            (node:tracer_relevant_failures:increase5m{signal=~"dns|connect"} - on (cluster, node, signal) node:tracer_excused_failures:increase5m)
+            or on (cluster, node, signal) node:tracer_relevant_failures:increase5m{signal=~"dns|connect"}, 0
+          ) / on (cluster, node, signal) (node:tracer_relevant_attempts:increase5m >= 20)
+          or 0 * (node:tracer_relevant_attempts:increase5m < 20 and node:tracer_attempts:increase5m >= 20)
           or clamp_min(
             (node:tracer_failures:increase5m{signal="retransmit"} - on (cluster, node, signal) node:tracer_excused_failures:increase5m)
             or on (cluster, node, signal) node:tracer_failures:increase5m{signal="retransmit"}, 0
@@ -398,6 +451,14 @@ groups:
         expr: sum by (cluster, signal) (node:tracer_attempts:rate1h)
       - record: cluster:tracer_failures:rate1h
         expr: sum by (cluster, signal) (node:tracer_failures:rate1h)
+      - record: node:tracer_relevant_attempts:rate1h
+        expr: avg_over_time(node:tracer_relevant_attempts:rate3m[1h])
+      - record: node:tracer_relevant_failures:rate1h
+        expr: avg_over_time(node:tracer_relevant_failures:rate3m[1h])
+      - record: cluster:tracer_relevant_attempts:rate1h
+        expr: sum by (cluster, signal) (node:tracer_relevant_attempts:rate1h)
+      - record: cluster:tracer_relevant_failures:rate1h
+        expr: sum by (cluster, signal) (node:tracer_relevant_failures:rate1h)
       # Of the whole day at once: a node whose table is full may not be scraped for long, and its
       # figure has grown when it is again.
       - record: node:tracer_neighbour_table_fulls:increase1d
