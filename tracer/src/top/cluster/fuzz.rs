@@ -10,8 +10,8 @@ use crate::top::plain::assert_plain;
 const RANGE: Duration = Duration::from_mins(5);
 const BASE: &str = "http://prometheus:9090";
 
-/// Reads an answer per line: to ten queries about all nodes, to ten about one, to the two about owners, to the last two
-/// about all nodes, and to the last about one.
+/// Reads an answer per line: to ten queries about all nodes, to ten about one, to the two about owners, to two more
+/// about all nodes, to the last about one, and to that about harmless failures.
 pub(crate) fn prometheus(bytes: &[u8]) -> bool {
     let all = String::from_utf8_lossy(bytes);
     let mut lines = all.split('\n');
@@ -28,6 +28,7 @@ pub(crate) fn prometheus(bytes: &[u8]) -> bool {
     let (mut of_nodes, mut of_pods, of_owners) = (next(10), next(10), next(2));
     of_nodes.samples.extend(next(2).samples);
     of_pods.samples.extend(next(1).samples);
+    of_nodes.samples.extend(next(1).samples);
     let cluster = Cluster::new(of_nodes, RANGE.as_secs_f64());
     let Ok(cluster) = cluster else {
         return false;

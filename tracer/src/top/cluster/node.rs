@@ -69,6 +69,9 @@ pub(super) struct Attempts {
     pub by: BTreeMap<String, f64>,
     /// Failures on the way to nodes that several nodes fail to reach.
     pub excused: f64,
+    /// Failures that `tracer why` calls harmless.
+    #[serde(skip)]
+    pub harmless: f64,
     /// The peer with most failures, and their number.
     pub worst_peer: Option<(String, f64)>,
 }
@@ -79,13 +82,17 @@ impl Attempts {
         share(self.failed, self.all)
     }
 
-    /// The same without failures for which other nodes are to blame.
+    /// The failures that are not harmless, and for which no other node is to blame.
+    fn own_failed(&self) -> f64 {
+        (self.failed - self.excused - self.harmless).max(0.0)
+    }
+
+    /// The percentage of those.
     fn own_percent(&self) -> Option<f64> {
-        let all = self.all - self.excused;
-        let failed = self.failed - self.excused;
+        let all = self.all - self.excused - self.harmless;
         // If too few attempts are left, the node counts as healthy.
         self.percent()
-            .map(|_| share(failed.max(0.0), all).unwrap_or(0.0))
+            .map(|_| share(self.own_failed(), all).unwrap_or(0.0))
     }
 
     /// The most frequent cause.
@@ -179,8 +186,8 @@ impl Node {
     pub fn enough(&self, signal: Signal, figure: f64) -> bool {
         match signal {
             Signal::Neighbour => figure >= MIN_FAILURES,
-            Signal::Dns => self.dns.failed - self.dns.excused >= MIN_FAILURES,
-            Signal::Connect => self.connects.failed - self.connects.excused >= MIN_FAILURES,
+            Signal::Dns => self.dns.own_failed() >= MIN_FAILURES,
+            Signal::Connect => self.connects.own_failed() >= MIN_FAILURES,
             Signal::Retransmit => figure >= MIN_SEGMENTS,
             Signal::Towards => {
                 figure >= MIN_TOWARDS / 2.0

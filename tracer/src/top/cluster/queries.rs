@@ -58,7 +58,7 @@ impl Queries {
     }
 
     /// Queries about all nodes. [`super::ranking::Cluster::new`] takes the answers in this order.
-    pub fn nodes(&self) -> [String; 12] {
+    pub fn nodes(&self) -> [String; 13] {
         let built = format!(
             "last_over_time({}[{MEMORY}])",
             self.select("tracer_build_info", "")
@@ -69,6 +69,15 @@ impl Queries {
             let series = self.select(metric, own);
             format!("max by (node, family) ({series})")
         };
+        let harmless = |by: &str, metric| {
+            let series = self.select(metric, "");
+            format!("min by ({by}) (min_over_time({series}[{}]))", self.range)
+        };
+        let peers = self.increase(
+            "node, peer, kind",
+            "tracer_node_peer_failures_total",
+            "peer!=\"(other)\"",
+        );
         [
             format!("group by (cluster, node, job, instance) ({built})"),
             // Targets of tracer are found by the series that they have sent; those that have never sent any, by the
@@ -95,12 +104,8 @@ impl Queries {
             self.increase("node, result", "tracer_node_connects_total", ""),
             self.increase("node", "tracer_pod_retransmits_total", ""),
             format!(
-                "topk({MAX_PAIRS}, {} > 0)",
-                self.increase(
-                    "node, peer, kind",
-                    "tracer_node_peer_failures_total",
-                    "peer!=\"(other)\""
-                )
+                "topk({MAX_PAIRS}, ({peers} * (1 - {}) or {peers}) > 0)",
+                harmless("node, peer, kind", "tracer_node_peer_harmless_ratio")
             ),
             format!(
                 "max by (node) ({} / {})",
@@ -117,6 +122,7 @@ impl Queries {
                 self.increase("node", "tracer_node_dns_slow_lookups_total", ""),
                 lookups("outcome!~\"timeout|unreachable|abandoned\"")
             ),
+            harmless("node, signal", "tracer_node_harmless_ratio"),
         ]
     }
 

@@ -151,6 +151,8 @@ fn not_odd(node: &Node, over: &str) -> Vec<String> {
         };
         let excuse = if attempts.excused >= NAMED_PEER * attempts.failed {
             ", towards a node that others fail towards too"
+        } else if attempts.harmless >= NAMED_PEER * attempts.failed {
+            ", mostly harmless"
         } else {
             ""
         };

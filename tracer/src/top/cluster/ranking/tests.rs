@@ -36,6 +36,7 @@ fn answer(nodes: &[&str]) -> Vec<Vec<Sample>> {
         none(),
         none(),
         none(),
+        none(),
     ]
 }
 
@@ -65,6 +66,21 @@ fn connect_failed(node: &str, n: f64) -> Sample {
 }
 
 const FOUR: [&str; 4] = ["a", "b", "c", "d"];
+
+#[test]
+fn harmless_failures_make_no_node_odd_and_hide_no_others() {
+    let with = |ratio| {
+        let mut samples = answer(&FOUR);
+        samples[6].push(connect_failed("b", 10_000.0));
+        samples[12].push(sample(&[("node", "b"), ("signal", "connect")], ratio));
+        judged(samples)
+    };
+    let scanning = with(1.0);
+    assert!(odd(&scanning).is_empty());
+    let reason = reason::of(&scanning.nodes[1], Duration::from_mins(5));
+    assert!(reason.ends_with("failed, mostly harmless"), "{reason}");
+    assert_eq!(odd(&with(0.99)), ["b"]);
+}
 
 #[test]
 fn a_clean_and_a_quiet_cluster_have_nobody_odd() {
@@ -240,7 +256,7 @@ fn what_cannot_be_scraped_comes_first() {
 #[test]
 fn nothing_known_is_an_error() {
     let answers = Answers {
-        samples: vec![Vec::new(); 12],
+        samples: vec![Vec::new(); 13],
         warnings: Vec::new(),
     };
     let error = Cluster::new(answers, RANGE).unwrap_err().to_string();
