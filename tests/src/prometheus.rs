@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::fs;
 use std::net::SocketAddr;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::{Duration, SystemTime};
 
@@ -14,6 +14,7 @@ use tempfile::TempDir;
 
 use crate::agent::free_address;
 use crate::http::{self, Response};
+use crate::kubernetes;
 use crate::metrics::Labels;
 use crate::process::{Collected, Reaped, collect};
 use crate::unpacked;
@@ -258,6 +259,25 @@ pub fn agents_job(agents: &[(&str, SocketAddr)]) -> String {
         .expect("strings can be written");
     }
     job
+}
+
+/// Copies the chart's rules into a folder, to be evaluated every second. With `wait`, alerts are pending for that long
+/// instead of minutes. The time ranges of the queries stay as they are.
+pub fn hurried_rules(folder: &Path, wait: Option<Duration>) -> [PathBuf; 2] {
+    ["recording.yaml", "alerts.yaml"].map(|name| {
+        let text = kubernetes::read(&format!("deploy/helm/tracer/files/rules/{name}"));
+        let lines = text.lines().map(|line| match wait {
+            _ if line.starts_with("    interval: ") => "    interval: 1s".to_owned(),
+            Some(wait) if line.starts_with("        for: ") => {
+                format!("        for: {}s", wait.as_secs())
+            }
+            _ => line.to_owned(),
+        });
+        let lines: Vec<String> = lines.collect();
+        let copy = folder.join(name);
+        fs::write(&copy, lines.join("\n")).expect("files can be written");
+        copy
+    })
 }
 
 /// `promtool`, to be given arguments.

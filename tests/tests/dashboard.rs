@@ -8,12 +8,11 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use serde_json::Value;
-use tempfile::TempDir;
 use tests::metrics::Labels;
 use tests::neigh::table_fulls;
 use tests::nft::Rules;
 use tests::overflow::{LIMITS, Overflow};
-use tests::prometheus::{INTERVAL, Prometheus, Sample};
+use tests::prometheus::{INTERVAL, Prometheus, Sample, hurried_rules};
 use tests::tcp::{Attempt, Manner, Means, Server, run};
 use tests::wait::ensure;
 use tests::{Family, Lab, Thresholds, eventually};
@@ -198,25 +197,6 @@ fn answer(prometheus: &Prometheus, query: &Query) -> Vec<Sample> {
         .collect()
 }
 
-/// The rules, evaluated every second instead of twice a minute.
-fn hurried_rules() -> TempDir {
-    let folder = tempfile::tempdir().expect("temporary folders can be made");
-    let from = workspace("deploy/helm/tracer/files/rules");
-    for name in ["recording.yaml", "alerts.yaml"] {
-        let text = fs::read_to_string(from.join(name)).expect("rules can be read");
-        let lines = text.lines().map(|line| {
-            if line.starts_with("    interval: ") {
-                "    interval: 1s"
-            } else {
-                line
-            }
-        });
-        let text: Vec<&str> = lines.collect();
-        fs::write(folder.path().join(name), text.join("\n")).expect("files can be written");
-    }
-    folder
-}
-
 /// What the rules make of the same failures; alerts of them wait for some minutes, and so are pending.
 fn check_rules(prometheus: &Prometheus, scene: &Overflow, dead: &str) {
     let greedy = scene.greedy.netns.name();
@@ -274,8 +254,8 @@ fn no_panel_is_empty_and_no_rule_fails() {
     let mut stream = greedy.netns.run(|| connect(open));
     // A pod's failures count from its first traffic of that kind.
     drop(victim.netns.run(|| connect(also_open)));
-    let rules = hurried_rules();
-    let files = ["recording.yaml", "alerts.yaml"].map(|name| rules.path().join(name));
+    let rules = tempfile::tempdir().expect("temporary folders can be made");
+    let files = hurried_rules(rules.path(), None);
     let agents = [("lab", scene.agent.listen())];
     let prometheus = Prometheus::of_agents(&agents, &[&files[0], &files[1]]);
     prometheus.await_up("tracer", 1);

@@ -3,6 +3,7 @@
 
 mod accept_queue;
 mod agent;
+mod alerts;
 mod capabilities;
 mod capacity;
 mod cgroups;
