@@ -115,6 +115,10 @@ fn play_one(cluster: &Cluster, entry: &Entry, turn: Turn<'_>, keep: bool) -> Out
         panic::catch_unwind(AssertUnwindSafe(play)).unwrap_or_else(|_| Err(anyhow!("it panicked")));
     if !keep {
         played = played.and(scene.delete_namespace());
+        if entry.stage == Stage::Quiet {
+            // The next scene may read the totals of a node too.
+            played = played.and(scene.wait_until_empty());
+        }
     }
     let name = entry.test_name();
     sh::step(format!("{name} took {:.1?}", started.elapsed()));

@@ -115,6 +115,17 @@ impl<'a> Scene<'a> {
         self.cluster.api.delete(&self.path(""))
     }
 
+    /// After [`Self::delete_namespace`], ends its pods at once and waits until they are gone.
+    pub fn wait_until_empty(&self) -> Result<()> {
+        let api = &self.cluster.api;
+        api.delete(&self.path("/pods?gracePeriodSeconds=1"))?;
+        wait::until("the scene's pods are gone", || {
+            let pods = api.list(&self.path("/pods"))?.len();
+            ensure!(pods == 0, "{pods} are left");
+            Ok(())
+        })
+    }
+
     /// Waits until the scenes that share the cluster have ended. Then this one may disturb the node and its agent, while
     /// others do the same on other nodes. It must undo that before it ends.
     pub fn take_node(&self, node: usize) -> Result<()> {
