@@ -64,7 +64,11 @@ pub struct Options {
 
 /// Downloads and installs what the cluster needs. Returns the reason if its programs are not available.
 pub fn prepare() -> Result<Option<String>> {
-    Ok(Programs::ensure(None)?.err())
+    if let Err(reason) = Programs::ensure(None)? {
+        return Ok(Some(reason));
+    }
+    scenes::prepare(&Vec::from_iter(scenes::ALL))?;
+    Ok(None)
 }
 
 /// The names of all scenes, as the results show them.
@@ -111,6 +115,7 @@ fn play(options: &Options, chosen: &[&Entry], tally: &mut Tally) -> Result<()> {
             return Ok(());
         }
     };
+    scenes::prepare(chosen)?;
     let binary = binary()?;
     let _lock = tests_lock::share()?;
     let started = Instant::now();

@@ -200,6 +200,12 @@ impl<'a> Scene<'a> {
         })
     }
 
+    /// The last lines of a pod's log.
+    pub fn log_tail(&self, pod: &str, lines: usize) -> Result<String> {
+        let path = self.path(&format!("/pods/{pod}/log?tailLines={lines}"));
+        self.cluster.api.text(&path)
+    }
+
     /// Waits for the report of the client that is a pod's command.
     pub fn report(&self, pod: &Pod) -> Result<Report> {
         Report::parse(&self.wait_for_log(pod, "}}")?)

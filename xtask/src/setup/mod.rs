@@ -12,6 +12,7 @@ mod linker;
 pub mod lints;
 mod llvm;
 mod packaged_std;
+pub mod root_folder;
 mod rustc;
 pub mod unpacked;
 

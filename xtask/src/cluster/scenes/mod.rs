@@ -3,6 +3,7 @@
 mod api_server;
 mod attribution;
 mod events;
+pub mod healthy;
 mod install;
 mod network;
 mod own_node;
@@ -44,8 +45,9 @@ macro_rules! scenes {
     };
 }
 
-/// The scenes of a stage start in this order, so the slowest come first.
+/// The scenes of a stage start in this order, so the slowest come first. The healthy one must be the first of all.
 pub const ALL: &[Entry] = scenes![
+    Quiet healthy::real_programs_raise_no_alarm,
     Quiet own_node::each_agent_counts_only_its_node,
     Shared events::lasting_failure_becomes_an_event,
     Shared verdicts::six_faults_are_told_apart,
@@ -67,6 +69,14 @@ pub const ALL: &[Entry] = scenes![
     Disruptive install::manifests_replace_the_helm_release,
 ];
 
+/// Downloads what these scenes need besides the cluster.
+pub fn prepare(chosen: &[&Entry]) -> Result<()> {
+    if chosen.iter().any(|entry| entry.name == healthy::NAME) {
+        healthy::programs::ensure()?;
+    }
+    Ok(())
+}
+
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeSet;
@@ -78,5 +88,10 @@ mod tests {
         let names: BTreeSet<&str> = ALL.iter().map(|entry| entry.name).collect();
         assert_eq!(names.len(), ALL.len());
         assert!(names.iter().all(|name| name.len() <= 63));
+    }
+
+    #[test]
+    fn no_scene_causes_failures_before_the_healthy_one() {
+        assert!(ALL[0].name == healthy::NAME && ALL[0].stage == Stage::Quiet);
     }
 }

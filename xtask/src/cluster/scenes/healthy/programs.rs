@@ -1,0 +1,101 @@
+//! The programs that the scene runs: Debian's packages with all their libraries, and the compiled clients.
+
+use std::{
+    path::{Path, PathBuf},
+    process::Command,
+};
+
+use anyhow::Result;
+
+use crate::{
+    apt, disk,
+    setup::{root_folder, unpacked},
+    sh,
+};
+
+/// Why [`ensure`] returns `None`.
+pub const UNAVAILABLE: &str = "the real programs are Debian packages, and this machine has no apt";
+
+/// CoreDNS and etcd are among the programs of the cluster.
+const PACKAGES: &[&str] = &[
+    "nginx",
+    "haproxy",
+    "redis-server",
+    "postgresql",
+    "rsyslog",
+    "prometheus",
+    "bsdutils",
+    "golang-go",
+    "default-jre-headless",
+    "nodejs",
+    "python3-redis",
+    "python3-psycopg2",
+];
+
+/// The user ID of `postgres`. PostgreSQL does not run as root.
+pub const POSTGRES_USER: u32 = 999;
+
+/// What an installed system has in `/etc`. The container runtime mounts its own files on the empty ones.
+const SETTINGS: &[(&str, &str)] = &[
+    (
+        "etc/passwd",
+        "root:x:0:0::/tmp:/bin/sh\npostgres:x:999:999::/tmp:/bin/sh\nnobody:x:65534:65534::/tmp:/bin/sh\n",
+    ),
+    (
+        "etc/group",
+        "root:x:0:\npostgres:x:999:\nnogroup:x:65534:\n",
+    ),
+    ("etc/host.conf", "multi on\n"),
+    ("etc/hosts", ""),
+    ("etc/hostname", ""),
+    ("etc/resolv.conf", ""),
+];
+
+/// Compiles the clients in the root folder. Otherwise each start of a pod would take seconds of CPU time.
+const COMPILE: &str = include_str!("files/compile.sh");
+const SOURCES: [(&str, &str); 2] = [
+    ("client.go", include_str!("files/client.go")),
+    ("Client.java", include_str!("files/Client.java")),
+];
+
+pub struct RealPrograms {
+    /// Has `usr` and `etc` for the pods.
+    pub root: PathBuf,
+    /// The folder with the compiled clients, as the pods see it.
+    pub clients: String,
+}
+
+/// Downloads and compiles what is not in the cache. Needs root.
+pub fn ensure() -> Result<Option<RealPrograms>> {
+    if !apt::exists() {
+        return Ok(None);
+    }
+    let root = root_folder::ensure("real-programs", PACKAGES, SETTINGS)?;
+    // All clones share the cache, and their sources may differ.
+    let version = sh::sha256(format!("{COMPILE}{SOURCES:?}").as_bytes())?;
+    let clients = format!("usr/clients-{version:.12}");
+    let folder = root.join(&clients);
+    if !folder.exists() {
+        compile(&root, &folder)?;
+    }
+    let clients = format!("/{clients}");
+    Ok(Some(RealPrograms { root, clients }))
+}
+
+fn compile(root: &Path, folder: &Path) -> Result<()> {
+    let _lock = unpacked::lock()?;
+    // Another xtask may have compiled them meanwhile.
+    if folder.exists() {
+        return Ok(());
+    }
+    sh::step("compiling the clients of the cluster's healthy scene");
+    let build = root.join("build");
+    unpacked::fresh(&build)?;
+    for (name, source) in SOURCES {
+        disk::write(build.join(name), source)?;
+    }
+    let mut shell = Command::new("unshare");
+    shell.args(["--mount", "--net", "sh", "-ec", COMPILE]);
+    sh::quietly(shell.current_dir(root))?;
+    disk::rename(build, folder)
+}
