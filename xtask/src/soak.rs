@@ -1,4 +1,7 @@
 //! `cargo xtask soak`: an agent under mixed load for a while. The load and the report are `tests/benches/soak`.
+//! `--healthy` runs a scene of the cluster instead.
+
+use std::{env, path::PathBuf, time::Duration};
 
 use anyhow::{Context as _, Result, ensure};
 use clap::Args;
@@ -6,6 +9,7 @@ use clap::Args;
 use crate::{
     arch::Arch,
     build,
+    cluster::soak::Soak,
     setup::{self, Tool},
     sh,
 };
@@ -25,34 +29,55 @@ pub struct Options {
     /// Watch the binary as the tests run it, with overflow and debug assertions; quicker to build, slower to run
     #[arg(long)]
     debug: bool,
-    /// Only what a healthy node does, of which `tracer why` must report nothing
+    /// Run real programs in a healthy cluster of three nodes, about which tracer must report nothing
     #[arg(long)]
     healthy: bool,
+    /// With --healthy: no cluster, but one node with the tests' own clients and servers
+    #[arg(long, requires = "healthy")]
+    one_node: bool,
 }
 
 pub fn run(options: &Options) -> Result<()> {
+    ensure!(
+        (0.2..=24.0 * 60.0).contains(&options.minutes),
+        "from 0.2 minutes to a day, not {}",
+        options.minutes
+    );
     setup::ensure_tools(TOOLS)?;
-    let mut cargo = sh::cargo();
-    if std::env::var_os("TRACER_BIN").is_none() {
-        let binary = if options.debug {
-            build::build_for_tests(Arch::HOST)?;
-            build::tested_binary(Arch::HOST)
-        } else {
-            build::build(Arch::HOST)?;
-            build::binary(Arch::HOST)
-        };
-        cargo.env("TRACER_BIN", binary);
-    }
+    let binary = binary(options)?;
     ensure!(
         sh::is_root()?,
         "it loads eBPF programs and needs root; run `sudo env \"PATH=$PATH\" \"HOME=$HOME\" cargo \
          xtask soak`"
     );
+    if options.healthy && !options.one_node {
+        match Soak::prepare()? {
+            Ok(soak) => return soak.run(&binary, Duration::from_secs_f64(60.0 * options.minutes)),
+            Err(reason) => sh::step(format!(
+                "running as with --one-node, without the cluster and the real programs: {reason}"
+            )),
+        }
+    }
     // The load itself need not be quick, and the tests' build of it is there already.
+    let mut cargo = sh::cargo();
     cargo
+        .env("TRACER_BIN", binary)
         .args(["bench", "--quiet", "--package", "tests", "--bench", "soak"])
         .args(["--profile", "dev", "--"])
         .arg(format!("--minutes={}", options.minutes))
         .args(options.healthy.then_some("--healthy"));
     sh::run(&mut cargo).context("what is wrong is told above")
+}
+
+/// The binary that TRACER_BIN names, else a new build.
+fn binary(options: &Options) -> Result<PathBuf> {
+    if let Some(named) = env::var_os("TRACER_BIN") {
+        return Ok(named.into());
+    }
+    if options.debug {
+        build::build_for_tests(Arch::HOST)?;
+        return Ok(build::tested_binary(Arch::HOST));
+    }
+    build::build(Arch::HOST)?;
+    Ok(build::binary(Arch::HOST))
 }

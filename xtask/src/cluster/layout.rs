@@ -2,7 +2,7 @@
 
 use std::net::IpAddr;
 
-use clap::{Args, ValueEnum};
+use clap::{Args, Command, FromArgMatches as _, ValueEnum};
 
 /// The numbers of the nodes.
 pub const NODES: [usize; 3] = [1, 2, 3];
@@ -58,6 +58,12 @@ pub enum Policies {
 }
 
 impl Layout {
+    /// The layout without any option.
+    pub fn standard() -> Result<Self, clap::Error> {
+        let options = Self::augment_args(Command::new("layout"));
+        Self::from_arg_matches(&options.try_get_matches_from(["layout"])?)
+    }
+
     /// The address families, the primary one first.
     pub fn families(self) -> &'static [Family] {
         match self.ip_family {
