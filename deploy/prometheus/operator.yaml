@@ -533,6 +533,22 @@ spec:
         labels:
           scope: node
           severity: warning
+      - alert: TracerFailureLasts
+        annotations:
+          description: tracer why on {{ $labels.node }} shows who is hit, and prints the
+            next command.
+          runbook_url: https://tracer.example/docs/runbooks/TracerFailureLasts.md
+          summary: '{{ with printf "count by (headline) (pod:tracer_finding_headline:max{cluster=%q,node=%q,severity=''warning'',cause=%q})"
+            $labels.cluster $labels.node $labels.cause | query -}} {{ . | sortByLabel
+            "headline" | first | label "headline" }}. {{ end -}} Calls keep failing on
+            node {{ $labels.node }}: cause {{ $labels.cause }}'
+        expr: |
+          max by (cluster, node, cause) (pod:tracer_finding_headline:max{severity="warning", cause!="", rule!~"table-fills|conntrack-full"}) > 0
+          unless on (cluster, node) ALERTS{alertname=~"Tracer(DNS|DeadEndpoint|NeighbourTable|NodeOutlier|Finding).*"}
+        for: 15m
+        labels:
+          scope: pod
+          severity: warning
     - interval: 1m
       name: tracer-itself
       rules:

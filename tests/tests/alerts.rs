@@ -6,7 +6,7 @@
 
 use std::collections::BTreeSet;
 use std::fs;
-use std::net::SocketAddr;
+use std::net::{SocketAddr, TcpStream};
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
@@ -26,7 +26,11 @@ use tests::{Agent, Family, Prometheus, eventually};
 type Traffic = fn(&Pod, &Pod, u16);
 
 /// The pods of the healthy scene. The first one fails later.
-const CLIENTS: [(&str, Traffic); 2] = [("cart", call_server), ("scanner", scan_ports)];
+const CLIENTS: [(&str, Traffic); 3] = [
+    ("cart", call_server),
+    ("scanner", scan_ports),
+    ("web", fall_back),
+];
 
 /// A Service that the node has no route to.
 const SERVICE: &str = "10.96.0.7";
@@ -49,6 +53,16 @@ fn scan_ports(client: &Pod, server: &Pod, round: u16) {
     let ports = (1000 + 25 * round..).take(25);
     let address = server.address(Family::V4);
     connect(client, ports.map(|port| (address, port).into()));
+}
+
+/// The server listens on IPv4 only, so its IPv6 address is a dead endpoint.
+fn fall_back(client: &Pod, server: &Pod, _: u16) {
+    let addresses =
+        [Family::V6, Family::V4].map(|family| SocketAddr::new(server.address(family), OPEN));
+    for _ in 0..5 {
+        let connected = client.netns.run(|| TcpStream::connect(&addresses[..]));
+        connected.expect("the server listens on IPv4");
+    }
 }
 
 fn call_service(client: &Pod, _: &Pod, _: u16) {
@@ -163,7 +177,12 @@ fn alerts_agree_with_why() {
         monitor(&prometheus, &agent, folder.path());
         let outlier = "TracerNodeOutlier connect";
         let towards_server = format!("TracerManyNodesFailTowardsPeer {far}");
-        await_alerts(&prometheus, "older", &[outlier, &towards_server]);
+        let falls_back = format!("TracerDeadEndpointTraffic {}", clients[2].netns.name());
+        await_alerts(
+            &prometheus,
+            "older",
+            &[outlier, &towards_server, &falls_back],
+        );
         let why = agent.why(None);
         assert_eq!(why["health"], "fine", "{why:#}");
         assert_eq!(alerts(&prometheus, "current"), [Value::Null; 0]);

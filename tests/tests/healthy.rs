@@ -1,4 +1,4 @@
-//! `tracer why` finds nothing on a healthy node. `cargo xtask soak --healthy` runs the same for longer.
+//! `tracer why` finds nothing on a healthy node. `cargo xtask soak --healthy --one-node` runs the same for longer.
 
 use std::time::{Duration, Instant};
 

@@ -90,6 +90,8 @@ pub struct Evidence<'a> {
     only_losing_pod: Option<String>,
     /// By client and the address that it called.
     failed_connects: HashMap<(&'a str, SocketAddr), FailedConnects>,
+    /// Unanswered connections, likewise. Oldest first.
+    unanswered: HashMap<(&'a str, SocketAddr), Vec<&'a Failure>>,
     /// Clients that keep failing at a server to which others connect.
     singled_out: HashSet<&'a str>,
     /// Pods, and the servers at which their lookups over UDP fail.
@@ -139,6 +141,7 @@ impl<'a> Evidence<'a> {
             redirected: HashMap::new(),
             refusing: HashSet::new(),
             failed_connects: HashMap::new(),
+            unanswered: HashMap::new(),
             singled_out: HashSet::new(),
             failing_over_udp: HashSet::new(),
         };
@@ -196,6 +199,12 @@ impl<'a> Evidence<'a> {
             failed.all += 1;
             failed.followed += u64::from(failure.circumstances.fallback.is_some());
             failed.fallback = failure.circumstances.fallback.or(failed.fallback);
+        }
+        if let (Some(Outcome::Unanswered), Some(called)) = (failure.result, failure.destination) {
+            self.unanswered
+                .entry((&failure.pod, called))
+                .or_default()
+                .push(failure);
         }
         if failure.is_singled_out() {
             self.singled_out.insert(&failure.pod);
@@ -294,6 +303,13 @@ impl<'a> Evidence<'a> {
     pub fn failed_connects(&self, pod: &'a str, called: SocketAddr) -> FailedConnects {
         let failed = self.failed_connects.get(&(pod, called));
         failed.copied().unwrap_or_default()
+    }
+
+    /// The same for connections that it gave up without an answer. Oldest first.
+    pub fn unanswered(&self, pod: &'a str, called: SocketAddr) -> &[&'a Failure] {
+        self.unanswered
+            .get(&(pod, called))
+            .map_or(&[], Vec::as_slice)
     }
 
     /// True if this client keeps failing at a server to which others connect.

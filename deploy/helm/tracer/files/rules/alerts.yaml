@@ -435,6 +435,20 @@ groups:
             {{ .Labels.headline }} (cause {{ .Labels.cause }}). {{ end -}}
             tracer why on {{ $labels.node }} explains the finding and prints the next command.
           runbook_url: https://tracer.example/docs/runbooks/TracerFinding.md
+      - alert: TracerFailureLasts
+        # For what no other alert about the node or its pods covers.
+        expr: |
+          max by (cluster, node, cause) (pod:tracer_finding_headline:max{severity="warning", cause!="", rule!~"table-fills|conntrack-full"}) > 0
+          unless on (cluster, node) ALERTS{alertname=~"Tracer(DNS|DeadEndpoint|NeighbourTable|NodeOutlier|Finding).*"}
+        for: 15m
+        labels: {severity: warning, scope: pod}
+        annotations:
+          summary: >-
+            {{ with printf "count by (headline) (pod:tracer_finding_headline:max{cluster=%q,node=%q,severity='warning',cause=%q})" $labels.cluster $labels.node $labels.cause | query -}}
+            {{ . | sortByLabel "headline" | first | label "headline" }}. {{ end -}}
+            Calls keep failing on node {{ $labels.node }}: cause {{ $labels.cause }}
+          description: tracer why on {{ $labels.node }} shows who is hit, and prints the next command.
+          runbook_url: https://tracer.example/docs/runbooks/TracerFailureLasts.md
 
   - name: tracer-itself
     interval: 1m

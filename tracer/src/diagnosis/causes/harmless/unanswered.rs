@@ -4,7 +4,7 @@
 //! closes its end at once, it answers the client's other connections, or the client's process has ended.
 
 use crate::diagnosis::causes::prelude::*;
-use crate::diagnosis::evidence::failure::median_wait;
+use crate::diagnosis::thresholds::FEW;
 use crate::diagnosis::words::seconds_between;
 
 const ONE_WAY: &str = "one-way-client";
@@ -19,31 +19,38 @@ pub const CAUSE: Cause = Cause {
 const LONG_POLL: f64 = 8.0;
 /// Connections that end within so many seconds end together.
 const TOGETHER: f64 = 1.0;
-/// A server that has answered so many connections in a row is expected to go on.
-const RELIABLE: u64 = 20;
-/// So many answered connections for each unanswered one are a small share: of long waits, and of short ones.
+/// A server that has answered so many connections in a row is expected to go on: if the waits are long, and if they are
+/// short. A pool that closes its idle connections between two polls must stay below the first.
+const RELIABLE: [u64; 2] = [100, 20];
+/// So many answered connections for each unanswered one are a small share, likewise.
 const OTHERS: [u64; 2] = [3, 9];
+/// So many of the answers before the first failure count. There may have been hours of them.
+const EARLIER: u64 = 50;
 
-fn explain<'a>(_: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanation<'a>> {
+fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanation<'a>> {
     let events = &symptom.events[..];
     let (pod, first, last) = (symptom.pod?, *events.first()?, *events.last()?);
     if symptom.rule != Rule::ConnectionsUnanswered
         || symptom.dropped.is_some()
         || symptom.mostly(|of| of.circumstances.request_read == Some(false))
-        || has_stopped_answering(events)
     {
         return None;
     }
     let is_alive = symptom.mostly(|of| of.circumstances.server_closed);
     let has_exited = symptom.mostly(|of| of.circumstances.exited);
-    let is_long = median_wait(events.iter().copied()).is_some_and(|wait| wait >= LONG_POLL);
-    let is_once = seconds_between(first.time, last.time) < TOGETHER;
-    let answers_others = if is_once {
-        answered_before(last) > 0
-    } else {
-        is_small_share(events, OTHERS[usize::from(!is_long && !has_exited)])
-    };
-    let (id, headline, why) = if has_exited && is_once {
+    let is_poll = |of: &Failure| of.waited.is_some_and(|wait| wait >= LONG_POLL);
+    let is_long = symptom.mostly(is_poll);
+    // The kernel counts by the address that was called, whichever pods are behind it.
+    let all = evidence.unanswered(pod, symptom.called?);
+    if has_stopped_answering(all, RELIABLE[usize::from(!is_long)]) {
+        return None;
+    }
+    // A proxy passes on long polls, and ends others when their clients leave.
+    let doubtful = events.iter().filter(|of| !is_alive || !is_poll(of)).count() as u64;
+    let answered = answered(all);
+    let answers_others = answered >= doubtful * OTHERS[usize::from(!is_long && !has_exited)]
+        || answered >= doubtful && doubtful < FEW;
+    let (id, headline, why) = if has_exited && seconds_between(first.time, last.time) < TOGETHER {
         (
             EXITED,
             "ended while it waited for",
@@ -96,25 +103,24 @@ fn in_a_row(event: &Failure) -> usize {
         .map_or(0, |count| count.get().into())
 }
 
-/// True if the server used to answer this client, and has left it without any answer for longer than one batch of calls.
-fn has_stopped_answering(events: &[&Failure]) -> bool {
+/// True if the server had answered so many connections, and then none for as long as the client waits for one.
+fn has_stopped_answering(events: &[&Failure], reliable: u64) -> bool {
     let Some(last) = events.last() else {
         return false;
     };
     let run = &events[events.len().saturating_sub(in_a_row(last))..];
-    answered_before(last) >= RELIABLE
+    let wait = last.waited.unwrap_or_default().max(TOGETHER);
+    answered_before(last) >= reliable
         && run
             .first()
-            .is_some_and(|first| seconds_between(first.time, last.time) >= TOGETHER)
+            .is_some_and(|first| seconds_between(first.time, last.time) >= wait)
 }
 
-/// True if so many connections were answered for each of these. The answers before the first do not count, because they may
-/// be those of hours. Nor does the last batch, because the answers after it are not known.
-fn is_small_share(events: &[&Failure], others: u64) -> bool {
-    let batches = events.iter().enumerate().skip(1);
-    let batches = batches.filter(|(_, event)| in_a_row(event) == 1);
-    let (unanswered, answered) = batches.fold((0, 0), |(_, answered), (before, event)| {
-        (before as u64, answered + answered_before(event))
-    });
-    answered > 0 && answered >= others * unanswered.max(events.len() as u64 / 2)
+/// How many connections were answered between these, and just before them.
+fn answered(events: &[&Failure]) -> u64 {
+    let earlier = events
+        .first()
+        .map_or(0, |first| answered_before(first).min(EARLIER));
+    let later = events.iter().skip(1).filter(|event| in_a_row(event) == 1);
+    earlier + later.map(|event| answered_before(event)).sum::<u64>()
 }
