@@ -138,6 +138,14 @@ fn describe(case: &Case, reaction: Reaction) -> Description {
             ),
             "whether the application hangs, or its answers are lost on the way",
         ),
+        Reaction::Silence if !is_here && main.mostly(Failure::is_singled_out) => (
+            silence(case),
+            format!(
+                "other pods {} to it at the same time, as if a network policy or firewall blocked only this client; {no_drop}",
+                case.tense("connect", "connected")
+            ),
+            "which policy or rule it is: ask the server's node",
+        ),
         Reaction::Silence => (
             silence(case),
             format!("the client sent its packets, and {no_drop}"),

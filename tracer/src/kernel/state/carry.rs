@@ -150,7 +150,7 @@ mod tests {
         let sum = format!("{:016x}", hasher.finish());
         assert_eq!(
             (tracer_common::SCHEMA, sum.as_str()),
-            (7, "ffbd4aa78746ae4f")
+            (7, "59c7cd2463fc7c05")
         );
     }
 

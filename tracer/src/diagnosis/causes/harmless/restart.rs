@@ -3,10 +3,9 @@
 use crate::diagnosis::causes::prelude::*;
 use crate::diagnosis::evidence::refusals::{ROUTINE_REFUSALS, Routine};
 use crate::diagnosis::explanation::UNKNOWN;
-use crate::diagnosis::thresholds::{FEW, PATTERN, SKEW, ratio};
+use crate::diagnosis::thresholds::{PATTERN, SKEW, ratio};
 use crate::diagnosis::words::{parse_time, seconds_between};
 use crate::event::Signal;
-use crate::export::snapshot::Episode;
 use tracer_common::Hook;
 
 const ID: &str = "server-restart";
@@ -86,13 +85,10 @@ fn is_just_counted(evidence: &Evidence, symptom: &Symptom) -> bool {
         .counted()
         .and_then(|kind| counters.episode(None, kind));
     let episode = episode.filter(|_| !counters.has_gaps(hook));
-    let is_few = |of: &Episode| {
-        let events = evidence.events.len() + evidence.just_before.len();
-        symptom.failed < FEW && of.recent_failed < events as u64 + ROUTINE_REFUSALS
-    };
-    let time = episode.map(|of| if is_few(of) { &of.last } else { &of.since });
-    time.and_then(|time| parse_time(time))
-        .is_some_and(|time| counters.age(time) < EVENT_DELAY)
+    let events = (evidence.events.len() + evidence.just_before.len()) as u64;
+    let episode = episode.filter(|of| of.recent_failed < events + ROUTINE_REFUSALS);
+    let last = episode.and_then(|of| parse_time(&of.last));
+    symptom.failed < ROUTINE_REFUSALS && last.is_some_and(|last| counters.age(last) < EVENT_DELAY)
 }
 
 fn awaited<'a>() -> Explanation<'a> {
