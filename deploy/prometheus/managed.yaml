@@ -516,7 +516,7 @@ spec:
           unless on (cluster, node) ALERTS{alertname=~"Tracer(DNS|DeadEndpoint|NeighbourTable|NodeOutlier|Finding).*"}
         for: 15m
         labels:
-          scope: pod
+          scope: node
           severity: warning
     - interval: 1m
       name: tracer-itself

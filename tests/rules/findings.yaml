@@ -36,7 +36,7 @@ tests:
       - alertname: TracerFailureLasts
         eval_time: 17m
         exp_alerts:
-          - exp_labels: {node: n1, cause: network-policy, scope: pod, severity: warning}
+          - exp_labels: {node: n1, cause: network-policy, scope: node, severity: warning}
             exp_annotations:
               summary: "NetworkPolicy shop/deny blocks calls to shop/api. Calls keep failing on node n1: cause network-policy"
               description: "tracer why on n1 shows who is hit, and prints the next command."

@@ -97,6 +97,30 @@ fn a_list_of_servers_is_harmless_until_all_refuse() {
 }
 
 #[test]
+fn a_failover_is_harmless_and_the_loss_of_one_of_two_servers_is_not() {
+    replay(
+        ["app", "proxy", "first", "second"],
+        |case, [app, proxy, first, second]| {
+            let (server, _other) = (first.serve(80), second.serve(80));
+            let both = [first.at(80), second.at(80)];
+            let round = || {
+                app.netns.run(|| connect_to_any(&both, 1));
+                proxy
+                    .netns
+                    .run(|| both.map(|to| TcpStream::connect(to).is_ok()))
+            };
+            assert_eq!([round(), round()], [[true; 2]; 2]);
+            drop(server);
+            for _ in 0..25 {
+                assert_eq!(round(), [false, true]);
+            }
+            case.expect(proxy, &[CLOSED_PORT, &failed(25)]);
+            case.expect_harmless(app, FALLBACK);
+        },
+    );
+}
+
+#[test]
 fn calls_to_two_services_in_a_row_are_no_fallback() {
     replay(
         ["web", "prices", "catalog"],
@@ -167,6 +191,32 @@ fn probes_of_a_pod_that_starts_slowly_are_harmless() {
 }
 
 #[test]
+fn health_checks_of_a_new_pod_are_harmless_and_a_client_without_servers_is_not() {
+    replay_over(
+        &[Family::V4],
+        ["balancer", "app", "old"],
+        |case, [balancer, app, old]| {
+            let _server = old.serve(8080);
+            for _ in 0..3 {
+                balancer.call(1, old.at(8080), Seen::Answer);
+                sleep(PERIOD);
+            }
+            let new = case.add("new");
+            let began = Instant::now();
+            for round in 1..=8 {
+                sleep((round * PERIOD).saturating_sub(began.elapsed()));
+                balancer.call(1, new.at(8080), REFUSED);
+                app.call(1, new.at(8080), REFUSED);
+            }
+            case.expect(app, &[CLOSED_PORT, &failed(8)]);
+            let verdict = case.why(balancer);
+            assert_eq!(verdict["health"], "fine", "{verdict:#}");
+            assert_eq!(verdict["findings"][0]["cause"], "pod-starting");
+        },
+    );
+}
+
+#[test]
 fn a_pod_that_never_listens_is_found_after_a_minute() {
     replay(["broken"], |case, [broken]| {
         let probe = || {
@@ -230,7 +280,7 @@ fn a_rollout_that_loses_many_calls_is_found() {
         drop(rules);
         let (_server, _rules) = (new.serve(80), case.service(80, &[new]));
         case.repeat_until(web, "nobody listened", || {
-            web.call(1, service, Seen::Answer)
+            web.call(1, service, Seen::Answer);
         });
         case.expect(
             web,

@@ -14,6 +14,9 @@ pub const FALLBACK_NS: u64 = 250_000_000;
 /// How long a connection of another client shows that a destination can be reached. Nanoseconds.
 pub const REACHED_NS: u64 = 10_000_000_000;
 
+/// A client that has not connected to a destination for this long no longer uses it. Nanoseconds.
+pub const IDLE_NS: u64 = 300_000_000_000;
+
 /// A client's other calls to the destination of a failure.
 #[repr(C)]
 #[derive(Clone, Copy, Debug, Default, FromBytes, IntoBytes, Immutable, KnownLayout)]
@@ -46,7 +49,9 @@ pub struct Reached {
 pub struct Caller {
     /// Hash of the key.
     pub tag: u64,
-    /// When an attempt last succeeded, `CLOCK_MONOTONIC` nanoseconds; 0: never.
+    /// When the first attempt succeeded after a pause of [`IDLE_NS`], `CLOCK_MONOTONIC` nanoseconds.
+    pub used_since_ns: u64,
+    /// When an attempt last succeeded; 0: never.
     pub connected_ns: u64,
     /// When the first attempt began that has failed since.
     pub failing_ns: u64,
@@ -70,6 +75,8 @@ pub struct Tries {
     pub failed_ns: u64,
     /// The address of its `struct sock`.
     pub failed_socket: u64,
+    /// [`Caller::connected_ns`] of its destination.
+    pub worked_ns: u64,
     /// Failures that may still get a [`FollowUp`].
     pub open: u64,
     /// When the last successful attempt began.
@@ -86,8 +93,9 @@ pub struct Tries {
 pub enum Next {
     /// The process has connected to the same port, maybe of another address.
     Connected = 0,
-    /// The same, but it had not read the error of the failed attempt yet.
-    ConnectedUnaware = 1,
+    /// The same, but not because of the failure: the process had not read the error yet, or it has used both addresses
+    /// while both worked.
+    ConnectedAnyway = 1,
     /// The server's application closed an unanswered connection together with its acknowledgement of the client's FIN.
     /// Linux delays that acknowledgement by 40 ms or more.
     ServerClosed = 2,
@@ -101,7 +109,7 @@ impl Next {
     /// All, by number.
     pub const ALL: [Self; 5] = [
         Self::Connected,
-        Self::ConnectedUnaware,
+        Self::ConnectedAnyway,
         Self::ServerClosed,
         Self::RequestRead,
         Self::RequestUnread,

@@ -1,9 +1,9 @@
 //! Notes how connections end, so that a failure can be compared with the other calls to its destination.
 //!
-//! The functions are global: see [`crate::util`]. Those that return a word return a [`Context`].
+//! The functions are global: see [`crate::util`]. They return a [`Context`] as a word.
 
 use aya_ebpf::helpers::{bpf_get_current_task, bpf_ktime_get_ns};
-use tracer_common::tcp::{Caller, Context, Destination, Ends, Key, REACHED_NS, Reached};
+use tracer_common::tcp::{Caller, Context, Destination, Ends, IDLE_NS, Key, REACHED_NS, Reached};
 
 use super::{
     slots::{hash, mix, slot},
@@ -65,7 +65,7 @@ fn reached(tag: u64) -> u64 {
     reached.map_or(0, |reached| reached.ktime_ns)
 }
 
-/// An attempt has succeeded.
+/// An attempt has succeeded. Returns [`Caller::used_since_ns`].
 #[unsafe(no_mangle)]
 #[inline(never)]
 pub extern "C" fn tcp_note_connected(key: *const Key, ends: *const Ends, now_ns: u64) -> u64 {
@@ -75,10 +75,25 @@ pub extern "C" fn tcp_note_connected(key: *const Key, ends: *const Ends, now_ns:
     };
     let called = called(ends, key.net_cookie);
     note_reached(called, now_ns);
-    if let Some(caller) = caller(key, called) {
-        (caller.connected_ns, caller.failed) = (now_ns, 0);
+    let Some(caller) = caller(key, called) else {
+        return now_ns;
+    };
+    if caller.connected_ns == 0 || caller.connected_ns + IDLE_NS < now_ns {
+        caller.used_since_ns = now_ns;
     }
-    0
+    (caller.connected_ns, caller.failed) = (now_ns, 0);
+    caller.used_since_ns
+}
+
+/// [`Caller::connected_ns`].
+#[unsafe(no_mangle)]
+#[inline(never)]
+pub extern "C" fn tcp_last_connected(key: *const Key, ends: *const Ends) -> u64 {
+    // SAFETY: the caller passes valid pointers, or null.
+    let (Some(key), Some(ends)) = (unsafe { key.as_ref() }, unsafe { ends.as_ref() }) else {
+        return 0;
+    };
+    caller(key, called(ends, key.net_cookie)).map_or(0, |caller| caller.connected_ns)
 }
 
 /// A server on this node has accepted a connection. Its client may be on another node, or have called a Service.

@@ -67,8 +67,15 @@ fn try_ended(sk: u64, outcome: Outcome, connecting: &Connecting) -> Option<()> {
             answered(&ends, key.net_cookie);
             // SAFETY: the helper has no precondition.
             let now_ns = unsafe { bpf_ktime_get_ns() };
-            context::tcp_note_connected(&raw const key, &raw const ends, now_ns);
-            follow_up::tcp_note_fallback(key.net_cookie, &raw const ends, connecting, now_ns);
+            let used_since_ns =
+                context::tcp_note_connected(&raw const key, &raw const ends, now_ns);
+            follow_up::tcp_note_fallback(
+                key.net_cookie,
+                &raw const ends,
+                connecting,
+                now_ns,
+                used_since_ns,
+            );
         }
         // Without its beginning, nobody knows how long it took.
         if read_fast::<u32>(sk, OFF_TCP_SOCK_TOTAL_RETRANS.load())? > 0
@@ -109,7 +116,8 @@ fn try_ended(sk: u64, outcome: Outcome, connecting: &Connecting) -> Option<()> {
     let backend = (is_redirected != 0).then_some(&to);
     if send_record(&key, &ends, backend, &end, connecting) != 0 {
         let port = ends.destination_port as u64;
-        follow_up::tcp_await_fallback(sk, key.net_cookie, port, connecting);
+        let worked_ns = context::tcp_last_connected(&raw const key, &raw const ends);
+        follow_up::tcp_await_fallback(sk, key.net_cookie, port, connecting, worked_ns);
     }
     None
 }

@@ -32,7 +32,7 @@ fn tries(net_cookie: u64, pid: u32, port: u16) -> Option<&'static mut Tries> {
     Some(tries)
 }
 
-/// An attempt has failed, and has a record.
+/// An attempt has failed, and has a record. `worked_ns`: as in [`Tries`].
 #[unsafe(no_mangle)]
 #[inline(never)]
 pub extern "C" fn tcp_await_fallback(
@@ -40,6 +40,7 @@ pub extern "C" fn tcp_await_fallback(
     net_cookie: u64,
     port: u64,
     connecting: *const Connecting,
+    worked_ns: u64,
 ) -> u64 {
     // SAFETY: the caller passes a valid pointer, or null.
     let Some(connecting) = (unsafe { connecting.as_ref() }) else {
@@ -59,11 +60,11 @@ pub extern "C" fn tcp_await_fallback(
         tries.open = 0;
     }
     tries.open = MOST_OPEN.min(tries.open + 1);
-    (tries.failed_ns, tries.failed_socket) = (now_ns, sk);
+    (tries.failed_ns, tries.failed_socket, tries.worked_ns) = (now_ns, sk, worked_ns);
     0
 }
 
-/// An attempt has succeeded.
+/// An attempt has succeeded, at a destination that its client has used since `used_since_ns`.
 #[unsafe(no_mangle)]
 #[inline(never)]
 pub extern "C" fn tcp_note_fallback(
@@ -71,6 +72,7 @@ pub extern "C" fn tcp_note_fallback(
     ends: *const Ends,
     connecting: *const Connecting,
     now_ns: u64,
+    used_since_ns: u64,
 ) -> u64 {
     // SAFETY: the caller passes valid pointers, or null.
     let (Some(ends), Some(connecting)) = (unsafe { (ends.as_ref(), connecting.as_ref()) }) else {
@@ -83,7 +85,8 @@ pub extern "C" fn tcp_note_fallback(
         tries.open -= 1;
         // The application clears the error by reading it. If the socket is freed, its memory has none either.
         let next = match read::<u32>(tries.failed_socket, OFF_SOCK_ERR.load()) {
-            Some(1..) => Next::ConnectedUnaware,
+            Some(1..) => Next::ConnectedAnyway,
+            _ if used_since_ns < tries.worked_ns => Next::ConnectedAnyway,
             _ => Next::Connected,
         };
         let times = [connecting.started_ns, tries.started_ns];

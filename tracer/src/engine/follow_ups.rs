@@ -86,7 +86,7 @@ impl<T> FollowUps<T> {
             ends.destination_port,
         );
         match Next::ALL.get(usize::from(follow_up.next)) {
-            Some(Next::Connected | Next::ConnectedUnaware) => {
+            Some(Next::Connected | Next::ConnectedAnyway) => {
                 // One failure for each address of the client's list.
                 let mut tried = [None; MOST_TRIED];
                 for turn in 0..MOST_TRIED {
@@ -231,7 +231,7 @@ mod tests {
         let changes: [fn(&mut FollowUp); 6] = [
             |of| of.header.pid = 8,
             |of| of.header.net_cookie = 8,
-            |of| of.next = Next::ConnectedUnaware as u8,
+            |of| of.next = Next::ConnectedAnyway as u8,
             |of| of.started_ns = FAILED - 1,
             |of| of.started_ns = FAILED + FALLBACK_NS,
             // The process connects every 30 ms anyway.

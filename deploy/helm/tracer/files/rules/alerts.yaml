@@ -441,7 +441,7 @@ groups:
           max by (cluster, node, cause) (pod:tracer_finding_headline:max{severity="warning", cause!="", rule!~"table-fills|conntrack-full"}) > 0
           unless on (cluster, node) ALERTS{alertname=~"Tracer(DNS|DeadEndpoint|NeighbourTable|NodeOutlier|Finding).*"}
         for: 15m
-        labels: {severity: warning, scope: pod}
+        labels: {severity: warning, scope: node}
         annotations:
           summary: >-
             {{ with printf "count by (headline) (pod:tracer_finding_headline:max{cluster=%q,node=%q,severity='warning',cause=%q})" $labels.cluster $labels.node $labels.cause | query -}}

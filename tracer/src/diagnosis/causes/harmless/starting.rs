@@ -6,6 +6,7 @@ use crate::diagnosis::causes::prelude::*;
 use crate::diagnosis::evidence::{failure::median_pause, refusals::GRACE};
 use crate::diagnosis::thresholds::{FEW, PATTERN};
 use crate::diagnosis::words::{parse_time, seconds_between};
+use crate::event::Signal;
 
 const PROBED: &str = "pod-starting";
 const OWN_PORT: &str = "own-port-probe";
@@ -21,6 +22,9 @@ const STARTUP: f64 = 59.0;
 const NEW: f64 = 30.0;
 /// The agent learns of all existing pods within so many seconds of its start.
 const FIRST_LIST: f64 = 1.0;
+
+/// Three quarters of a monitor's probes come within this share of its period.
+const JITTER: f64 = 0.15;
 
 /// Who calls.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -113,6 +117,9 @@ fn refusals<'a>(
     if !is_single && pause.is_none_or(|pause| pause < prober.pause()) {
         return None;
     }
+    if prober == Prober::Other && !is_monitor(evidence, symptom, pause) {
+        return None;
+    }
     let is_over =
         symptom.dead.is_none() && counters.age(last) >= GRACE.max(2.0 * pause.unwrap_or_default());
     let declared = counters
@@ -132,6 +139,19 @@ fn refusals<'a>(
     } else {
         Blame::Undecided
     })
+}
+
+/// True if this client calls at a fixed period, and reaches other servers. An application that has lost its servers also
+/// calls seldom, but waits longer each time.
+fn is_monitor(evidence: &Evidence, symptom: &Symptom, period: Option<f64>) -> bool {
+    let (failed, attempts) = evidence.counters.totals(symptom.pod, Signal::Connect);
+    let is_on_time = |two: &[&Failure]| {
+        let pause = seconds_between(two[0].time, two[1].time);
+        period.is_some_and(|period| (pause - period).abs() <= JITTER * period)
+    };
+    let pauses = symptom.events.windows(2);
+    let late = pauses.clone().filter(|two| !is_on_time(two)).count();
+    failed < attempts && 4 * late <= pauses.len()
 }
 
 /// True if the pod had just been created at this time.
