@@ -12,6 +12,7 @@ use super::{
 use crate::{
     layout::*,
     maps::{CALLERS, REACHED},
+    node,
     util::{net_cookie, read, read_fast},
 };
 
@@ -105,7 +106,8 @@ pub extern "C" fn tcp_note_accepted(sk: u64) -> u64 {
         return 0;
     }
     (ends.destination, ends.destination_port) = (ends.source, ends.source_port);
-    if let Some(cookie) = read_fast(sk, OFF_SOCK_NET.load()).and_then(net_cookie) {
+    let net = read_fast(sk, OFF_SOCK_NET.load()).filter(|net| node::has_net(*net));
+    if let Some(cookie) = net.and_then(net_cookie) {
         // SAFETY: the helper has no precondition.
         note_reached(called(&ends, cookie), unsafe { bpf_ktime_get_ns() });
     }

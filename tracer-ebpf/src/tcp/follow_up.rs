@@ -16,6 +16,7 @@ use super::{
 use crate::{
     layout::*,
     maps::{GIVEN_UP, RING, TRIES},
+    node,
     util::read,
 };
 
@@ -112,7 +113,7 @@ pub fn await_reaction(ends: &Ends) {
 #[inline(never)]
 pub extern "C" fn tcp_note_reaction(sk: u64, next: u64) -> u64 {
     let mut ends = Ends::default();
-    if ends_of(sk, &mut ends) == 0 {
+    if !node::has_socket(sk) || ends_of(sk, &mut ends) == 0 {
         return 0;
     }
     let is_last = next == Next::ServerClosed as u64;

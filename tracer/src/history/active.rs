@@ -205,12 +205,12 @@ impl ActiveFinding {
     /// Adds the connects that failed after the attempts were last counted.
     pub fn add_uncounted(&mut self, now: Moment, clock: &Clock, of: &Observed) {
         self.count_events(of);
-        let Some(read) = self.read else {
-            return;
-        };
         let failed = of.times.iter().filter_map(|at| clock.moment(now, *at));
-        let uncounted = failed.clone().filter(|at| at.is_after(read)).count();
-        self.uncounted = self.uncounted.max(uncounted as u64);
+        // Without a reading, the finding is counted by its events alone.
+        if let Some(read) = self.read {
+            let uncounted = failed.clone().filter(|at| at.is_after(read)).count();
+            self.uncounted = self.uncounted.max(uncounted as u64);
+        }
         // A connect that failed just before the reading may be missing from it too.
         self.failed = failed.fold(self.failed, Moment::max);
     }
@@ -237,9 +237,6 @@ impl ActiveFinding {
             }
         }
         self.count(now, clock, &of);
-        // A later failure may be counted already that the rule now gives to another cause.
-        let counted = self.last_event.and_then(|at| clock.moment(now, at));
-        self.failed = counted.into_iter().fold(self.failed, Moment::max);
         // Alerts wait for a metric that stays, so one better look does not count.
         if of.severity >= self.worst.0 || now.since(self.worst.1) >= *CALM {
             self.worst = (of.severity, now);

@@ -542,6 +542,16 @@ fn the_total_of_a_dead_endpoint_is_not_below_its_events() {
 /// The same, but the fourth connect's event arrives when the endpoint is no longer dead.
 #[test]
 fn a_dead_endpoint_ends_with_its_last_event() {
+    ends_with_its_last_event(false);
+}
+
+/// The same, if its first failures shared their counter with another finding.
+#[test]
+fn a_dead_endpoint_that_is_counted_by_events_ends_with_the_last() {
+    ends_with_its_last_event(true);
+}
+
+fn ends_with_its_last_event(has_shared_counter: bool) {
     let mut node = Node::new();
     node.second = 4;
     let failures = |node: &Node, last: u64| Observed {
@@ -554,6 +564,14 @@ fn a_dead_endpoint_ends_with_its_last_event() {
             .collect(),
         ..refusals(node, "shop/a", "deleted-pod", "db", 0)
     };
+    if has_shared_counter {
+        node.looks(1, |node| {
+            vec![Observed {
+                total: None,
+                ..failures(node, 1)
+            }]
+        });
+    }
     node.looks(9, |node| {
         vec![Observed {
             rule: Rule::DeadEndpoint,
@@ -565,8 +583,6 @@ fn a_dead_endpoint_ends_with_its_last_event() {
         }]
     });
     node.looks(30, |node| vec![failures(node, 11)]);
-    // A new pod got the address during the fourth connect, so that event does not name the deleted one.
-    node.looks(5, |node| vec![failures(node, 2)]);
     node.looks(310, |_| Vec::new());
     let story = node.story();
     let end = story.lines().last().unwrap();

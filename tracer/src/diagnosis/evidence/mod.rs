@@ -40,7 +40,9 @@ pub struct FailedConnects {
     pub all: u64,
     /// How many were followed by a connection to another address.
     pub followed: u64,
-    /// The latest such address.
+    /// How many began while the pod with that address ended.
+    pub while_ending: u64,
+    /// The latest address that followed.
     pub fallback: Option<SocketAddr>,
 }
 
@@ -197,6 +199,7 @@ impl<'a> Evidence<'a> {
                 .entry((&failure.pod, called))
                 .or_default();
             failed.all += 1;
+            failed.while_ending += u64::from(refusals::was_ending(&self.counters, failure));
             failed.followed += u64::from(failure.circumstances.fallback.is_some());
             failed.fallback = failure.circumstances.fallback.or(failed.fallback);
         }

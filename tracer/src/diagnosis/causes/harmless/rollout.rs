@@ -1,7 +1,7 @@
 //! A client loses a few calls while a pod is replaced, and its other calls succeed.
 
 use crate::diagnosis::causes::prelude::*;
-use crate::diagnosis::evidence::refusals::{GRACE, was_ending};
+use crate::diagnosis::evidence::refusals::GRACE;
 use crate::diagnosis::thresholds::{FEW, PATTERN, SKEW, ratio};
 use crate::diagnosis::words::parse_time;
 
@@ -28,11 +28,11 @@ fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanat
     {
         return None;
     }
-    let has_ended = symptom.events.iter().all(|of| was_ending(counters, of));
+    let connects = evidence.failed_connects(pod, symptom.called?);
+    let (failed, has_ended) = (connects.all, connects.while_ending == connects.all);
     // The end of a pod on another node is not seen. It refuses first, and then its address is silent.
     let may_have_ended = result == Outcome::Refused
         || symptom.is_through_service(evidence) && !symptom.is_server_here(evidence);
-    let failed = evidence.failed_connects(pod, symptom.called?).all;
     let (all_failed, attempts) = counters.totals(Some(pod), crate::event::Signal::Connect);
     let is_few = failed < PATTERN as u64 || failed < FEW && ratio(failed, attempts) < SHARE;
     let is_complete =
