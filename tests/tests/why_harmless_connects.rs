@@ -5,10 +5,11 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, TcpStream};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use tests::Family;
 use tests::field::apps::{Call, LONG, SHORT, Seen};
-use tests::field::causes::{BRIEF, CLOSED_PORT, FALLBACK, OWN_PORT, STARTING, failed};
-use tests::field::{replay, replay_over};
+use tests::field::causes::{BRIEF, CLOSED_PORT, FALLBACK, OWN_PORT, STARTING, UNREAD, failed};
+use tests::field::{Host, replay, replay_over};
+use tests::wait::ensure;
+use tests::{Family, eventually};
 
 const REFUSED: Seen = Seen::NoConnection(ErrorKind::ConnectionRefused);
 /// The pace of a client.
@@ -214,6 +215,40 @@ fn health_checks_of_a_new_pod_are_harmless_and_a_client_without_servers_is_not()
             assert_eq!(verdict["findings"][0]["cause"], "pod-starting");
         },
     );
+}
+
+#[test]
+fn unanswered_probes_are_harmless_only_until_a_new_pod_has_answered() {
+    replay_over(&[Family::V4], ["old"], |case, [old]| {
+        let probe = |pod: &Host, timeout| case.node.run(|| Call::new(pod.at(8080), timeout).run());
+        let blocked =
+            |pod: &Host| assert_eq!([(); 4].map(|()| probe(pod, SHORT)), [Seen::NoAnswer; 4]);
+        let _blocked = old.listen(8080, 64);
+        blocked(old);
+        case.expect(old, &[UNREAD]);
+        sleep(PERIOD); // pods that appear with the agent have no known age
+
+        let new = case.add("new");
+        eventually(4 * LONG, || {
+            let known = case.agent.snapshot()["new_pods"].to_string();
+            ensure(known.contains(new.netns.name()), || known.clone())
+        });
+        let loading = new.listen(8080, 64);
+        blocked(&new);
+        case.expect_harmless(&new, STARTING);
+        drop(loading);
+        let server = new.serve(8080);
+        assert_eq!(probe(&new, LONG), Seen::Answer);
+        drop(server);
+        let _blocked = new.listen(8080, 64);
+        blocked(&new);
+        eventually(LONG, || {
+            let verdict = case.why(&new);
+            ensure(verdict["findings"][0]["cause"] == "requests-unread", || {
+                verdict.to_string()
+            })
+        });
+    });
 }
 
 #[test]

@@ -50,7 +50,9 @@ pub fn add(details: &mut Details, age: Duration, resolver: &Mutex<Resolver>) {
     };
     let lease = lease(asked, began, resolver);
     *last_owner = lease.owner.map(Into::into);
-    *owner_gone_since = lease.until.map(|until| time_of(until).into());
+    // The pod may have ended while the event waited.
+    let until = lease.until.filter(|until| until.elapsed() >= age);
+    *owner_gone_since = until.map(|until| time_of(until).into());
 }
 
 /// The same for a lookup. This allocates, so it is not for the ring's reader.

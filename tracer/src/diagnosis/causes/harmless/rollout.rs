@@ -29,7 +29,12 @@ fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanat
         return None;
     }
     let connects = evidence.failed_connects(pod, symptom.called?);
-    let (failed, has_ended) = (connects.all, connects.while_ending == connects.all);
+    // The last failures of an outage are not few because the others have left the window.
+    let run = last
+        .circumstances
+        .in_a_row
+        .map_or(0, |run| run.get().into());
+    let (failed, has_ended) = (connects.all.max(run), connects.while_ending == connects.all);
     // The end of a pod on another node is not seen. It refuses first, and then its address is silent.
     let may_have_ended = result == Outcome::Refused
         || symptom.is_through_service(evidence) && !symptom.is_server_here(evidence);

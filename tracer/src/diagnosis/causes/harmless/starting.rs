@@ -1,4 +1,4 @@
-//! A pod does not listen yet, and only probes call it: the kubelet's, a monitor's, or its own.
+//! A pod does not serve yet, and only probes call it: the kubelet's, a monitor's, or its own.
 
 use std::time::SystemTime;
 
@@ -75,7 +75,15 @@ fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanat
         (_, Some(dns::Cause::PortUnreachable)) if prober == Prober::Itself => {
             own_lookups(evidence, symptom)?
         }
+        _ if prober == Prober::Node && symptom.rule == Rule::ConnectionsUnanswered => {
+            unanswered(evidence, symptom, server)?
+        }
         _ => return None,
+    };
+    let (refuses, refused) = if symptom.rule == Rule::ConnectionsUnanswered {
+        ("does not answer", "did not answer")
+    } else {
+        ("refuses", "refused")
     };
     let (id, what, why) = match prober {
         Prober::Itself => (
@@ -86,13 +94,13 @@ fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanat
         _ => (
             PROBED,
             "probes",
-            "a pod that starts or ends does not listen for a while",
+            "a pod that starts or ends does not serve for a while",
         ),
     };
     let describe = move |_: &Case| Description {
         headline: match blame {
-            Blame::Undecided => format!("{server} refuses {what}, and may be starting"),
-            _ => format!("{server} refused {what} for a while"),
+            Blame::Undecided => format!("{server} {refuses} {what}, and may be starting"),
+            _ => format!("{server} {refused} {what} for a while"),
         },
         why: why.to_owned(),
         ..Description::default()
@@ -122,15 +130,11 @@ fn refusals<'a>(
     }
     let is_over =
         symptom.dead.is_none() && counters.age(last) >= GRACE.max(2.0 * pause.unwrap_or_default());
-    let declared = counters
-        .new_pods
-        .get(server)
-        .and_then(|of| of.startup_seconds);
-    let startup = STARTUP.max(declared.unwrap_or_default() as f64);
+    let startup = startup(evidence, server);
     let allowed = match prober {
         Prober::Node => startup,
         Prober::Itself if is_single || is_over => startup,
-        _ if !is_new(evidence, server, first) => return None,
+        _ if seconds_between(created(evidence, server)?, first) >= NEW => return None,
         Prober::Itself => NEW,
         Prober::Other => startup,
     };
@@ -139,6 +143,27 @@ fn refusals<'a>(
     } else {
         Blame::Undecided
     })
+}
+
+/// A server may open its port before it has loaded its application. `None` unless it is new and has never answered.
+fn unanswered(evidence: &Evidence, symptom: &Symptom, server: &str) -> Option<Blame> {
+    let last = symptom.events.last()?;
+    let is_starting = last.circumstances.answered_before.is_none()
+        && symptom.dropped.is_none()
+        && seconds_between(created(evidence, server)?, last.time) < startup(evidence, server);
+    let is_over = evidence.counters.age(last.time)
+        >= GRACE.max(2.0 * median_pause(&symptom.events).unwrap_or_default());
+    is_starting.then_some(if is_over {
+        Blame::Harmless
+    } else {
+        Blame::Undecided
+    })
+}
+
+/// The seconds that this pod may take to start.
+fn startup(evidence: &Evidence, pod: &str) -> f64 {
+    let new = evidence.counters.new_pods.get(pod);
+    STARTUP.max(new.and_then(|of| of.startup_seconds).unwrap_or_default() as f64)
 }
 
 /// True if this client calls at a fixed period, and reaches other servers. An application that has lost its servers also
@@ -154,18 +179,12 @@ fn is_monitor(evidence: &Evidence, symptom: &Symptom, period: Option<f64>) -> bo
     failed < attempts && 4 * late <= pauses.len()
 }
 
-/// True if the pod had just been created at this time.
-fn is_new(evidence: &Evidence, pod: &str, time: SystemTime) -> bool {
+/// When the pod was created. `None` if that was long ago, or is not known because the agent is younger.
+fn created(evidence: &Evidence, pod: &str) -> Option<SystemTime> {
     let counters = &evidence.counters;
-    let since = counters
-        .new_pods
-        .get(pod)
-        .and_then(|of| parse_time(&of.since));
-    let watched = parse_time(counters.snapshot.watched_since());
-    since.zip(watched).is_some_and(|(since, watched)| {
-        // These times have whole seconds.
-        seconds_between(watched, since).abs() > FIRST_LIST && seconds_between(since, time) < NEW
-    })
+    let since = parse_time(&counters.new_pods.get(pod)?.since)?;
+    let watched = parse_time(counters.snapshot.watched_since())?;
+    (seconds_between(watched, since).abs() > FIRST_LIST).then_some(since)
 }
 
 /// A DNS server may ask itself before it listens, as CoreDNS does to detect a loop.
