@@ -80,7 +80,7 @@ fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanat
         }
         _ => return None,
     };
-    let (refuses, refused) = if symptom.rule == Rule::ConnectionsUnanswered {
+    let (present, past) = if symptom.rule == Rule::ConnectionsUnanswered {
         ("does not answer", "did not answer")
     } else {
         ("refuses", "refused")
@@ -99,8 +99,8 @@ fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanat
     };
     let describe = move |_: &Case| Description {
         headline: match blame {
-            Blame::Undecided => format!("{server} {refuses} {what}, and may be starting"),
-            _ => format!("{server} {refused} {what} for a while"),
+            Blame::Undecided => format!("{server} {present} {what}, and may be starting"),
+            _ => format!("{server} {past} {what} for a while"),
         },
         why: why.to_owned(),
         ..Description::default()
