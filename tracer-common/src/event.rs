@@ -13,7 +13,7 @@ pub const KIND_DNS_FAILURE: u16 = 2;
 pub const KIND_DROP: u16 = 3;
 /// [`crate::tcp::Failure`] follows.
 pub const KIND_CONNECT_FAILURE: u16 = 4;
-/// [`crate::tcp::FollowUp`] follows.
+/// [`crate::follow_up::FollowUp`] follows.
 pub const KIND_CONNECT_FOLLOW_UP: u16 = 5;
 
 /// First bytes of every ring record.

@@ -9,6 +9,7 @@ pub mod dns;
 pub mod drops;
 pub mod event;
 pub mod fields;
+pub mod follow_up;
 pub mod maps;
 pub mod neigh;
 pub mod peers;

@@ -1,10 +1,7 @@
 //! Hook `tcp`: connection attempts and how they ended, and what became of established connections.
 
-mod follow_up;
-
 use zerocopy::{FromBytes, Immutable, IntoBytes, KnownLayout};
 
-pub use self::follow_up::*;
 use crate::{counters::Counters, event};
 
 /// Whose connections: the client's socket. All 0: the rest key, charged when the map is full.
@@ -340,6 +337,22 @@ pub struct Failure {
     pub mtu: u16,
     /// The client's other calls to this destination. The first released programs end the record before it.
     pub context: Context,
+}
+
+/// A client's other calls to the destination of a failure.
+#[repr(C)]
+#[derive(Clone, Copy, Debug, Default, FromBytes, IntoBytes, Immutable, KnownLayout)]
+pub struct Context {
+    /// Of an unanswered connection: [`crate::follow_up::Caller::answered`].
+    pub answered: u16,
+    /// Of an unanswered connection: [`crate::follow_up::Caller::unanswered`]. Of an attempt: [`crate::follow_up::Caller::failed`].
+    pub in_a_row: u16,
+    /// Not 0: others have connected to the destination since this client began to fail.
+    pub others_connect: u8,
+    /// Not 0: the connection was closed because its process ended.
+    pub exited: u8,
+    /// Keeps the layout free of padding.
+    pub _pad: u16,
 }
 
 /// What is missing on a connection, as its socket shows.

@@ -10,7 +10,7 @@ use aya_ebpf::{
     maps::{Array, HashMap, LruHashMap, PerCpuArray, RingBuf},
 };
 use tracer_common::{
-    ClientMap, FAMILIES, Hook, dns, drops, event, neigh, peers,
+    ClientMap, FAMILIES, Hook, dns, drops, event, follow_up, neigh, peers,
     quota::{self, Share},
     tcp,
 };
@@ -261,15 +261,15 @@ pub static DNAT_BACKENDS: LruHashMap<tcp::DnatKey, tcp::DnatBackend> =
 
 /// When servers last accepted a connection.
 #[map]
-pub static REACHED: Array<tcp::Reached> = Array::with_max_entries(SLOTS, 0);
+pub static REACHED: Array<follow_up::Reached> = Array::with_max_entries(SLOTS, 0);
 
 /// How the last calls ended, by client and destination.
 #[map]
-pub static CALLERS: Array<tcp::Caller> = Array::with_max_entries(SLOTS, 0);
+pub static CALLERS: Array<follow_up::Caller> = Array::with_max_entries(SLOTS, 0);
 
 /// The last attempts, by process and port.
 #[map]
-pub static TRIES: Array<tcp::Tries> = Array::with_max_entries(SLOTS, 0);
+pub static TRIES: Array<follow_up::Tries> = Array::with_max_entries(SLOTS, 0);
 
 /// Hashes of the client ends of connections that were just given up without an answer.
 #[map]

@@ -29,9 +29,10 @@ use aya_ebpf::{
 };
 use tracer_common::{
     ClientMap,
+    follow_up::Next,
     peers::{self, Kind},
     quota::{Share, place},
-    tcp::{Connecting, Ends, Next, Outcome, SILENT_RUN},
+    tcp::{Connecting, Ends, Outcome, SILENT_RUN},
 };
 
 use self::{

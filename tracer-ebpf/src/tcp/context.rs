@@ -3,7 +3,10 @@
 //! The functions are global: see [`crate::util`]. They return a [`Context`] as a word.
 
 use aya_ebpf::helpers::{bpf_get_current_task, bpf_ktime_get_ns};
-use tracer_common::tcp::{Caller, Context, Destination, Ends, IDLE_NS, Key, REACHED_NS, Reached};
+use tracer_common::{
+    follow_up::{Caller, IDLE_NS, REACHED_NS, Reached},
+    tcp::{Context, Destination, Ends, Key},
+};
 
 use super::{
     slots::{hash, mix, slot},

@@ -6,7 +6,8 @@
 use aya_ebpf::helpers::bpf_ktime_get_ns;
 use tracer_common::{
     event,
-    tcp::{Connecting, Ends, FALLBACK_NS, FollowUp, Next, Tries},
+    follow_up::{FALLBACK_NS, FollowUp, Next, Tries},
+    tcp::{Connecting, Ends},
 };
 
 use super::{

@@ -7,7 +7,10 @@ use std::{
     time::{Duration, Instant},
 };
 
-use tracer_common::tcp::{FALLBACK_NS, FollowUp, Next, Outcome};
+use tracer_common::{
+    follow_up::{FALLBACK_NS, FollowUp, Next},
+    tcp::Outcome,
+};
 
 use crate::{
     event::{Connection, Details},

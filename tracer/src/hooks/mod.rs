@@ -7,7 +7,7 @@ pub mod neigh;
 pub mod tcp;
 
 use anyhow::{Result, bail};
-use tracer_common::{Hook, drops::Dropped, event, tcp::FollowUp};
+use tracer_common::{Hook, drops::Dropped, event, follow_up::FollowUp};
 use zerocopy::{FromBytes, IntoBytes};
 
 use crate::{

@@ -132,6 +132,7 @@ mod tests {
             include_str!("../../../../tracer-common/src/event.rs"),
             include_str!("../../../../tracer-common/src/neigh.rs"),
             include_str!("../../../../tracer-common/src/peers.rs"),
+            include_str!("../../../../tracer-common/src/follow_up.rs"),
             include_str!("../../../../tracer-common/src/quota.rs"),
             include_str!("../../../../tracer-common/src/tcp.rs"),
         ];
@@ -150,7 +151,7 @@ mod tests {
         let sum = format!("{:016x}", hasher.finish());
         assert_eq!(
             (tracer_common::SCHEMA, sum.as_str()),
-            (7, "59c7cd2463fc7c05")
+            (7, "17e48553797e8fae")
         );
     }
 

@@ -5,8 +5,7 @@
 
 use zerocopy::{FromBytes, Immutable, IntoBytes, KnownLayout};
 
-use super::Ends;
-use crate::event;
+use crate::{event, tcp::Ends};
 
 /// A client that falls back begins its next attempt within this time. Nanoseconds.
 pub const FALLBACK_NS: u64 = 250_000_000;
@@ -16,22 +15,6 @@ pub const REACHED_NS: u64 = 10_000_000_000;
 
 /// A client that has not connected to a destination for this long no longer uses it. Nanoseconds.
 pub const IDLE_NS: u64 = 300_000_000_000;
-
-/// A client's other calls to the destination of a failure.
-#[repr(C)]
-#[derive(Clone, Copy, Debug, Default, FromBytes, IntoBytes, Immutable, KnownLayout)]
-pub struct Context {
-    /// Of an unanswered connection: [`Caller::answered`].
-    pub answered: u16,
-    /// Of an unanswered connection: [`Caller::unanswered`]. Of an attempt: [`Caller::failed`].
-    pub in_a_row: u16,
-    /// Not 0: others have connected to the destination since this client began to fail.
-    pub others_connect: u8,
-    /// Not 0: the connection was closed because its process ended.
-    pub exited: u8,
-    /// Keeps the layout free of padding.
-    pub _pad: u16,
-}
 
 /// The last connection to an address and port, from any client: value of the map `REACHED`.
 #[repr(C)]
@@ -116,7 +99,7 @@ impl Next {
     ];
 }
 
-/// Ring record: an addition to a [`super::Failure`] of the last moments. It is no event of its own.
+/// Ring record: an addition to a [`crate::tcp::Failure`] of the last moments. It is no event of its own.
 #[repr(C)]
 #[derive(Clone, Copy, Debug, FromBytes, IntoBytes, Immutable, KnownLayout)]
 pub struct FollowUp {
