@@ -3,7 +3,8 @@
 use std::time::SystemTime;
 
 use crate::diagnosis::causes::prelude::*;
-use crate::diagnosis::evidence::{failure::median_pause, refusals::GRACE};
+use crate::diagnosis::evidence::failure::median_pause;
+use crate::diagnosis::evidence::refusals::{GRACE, ROUTINE_REFUSALS};
 use crate::diagnosis::thresholds::{FEW, PATTERN};
 use crate::diagnosis::words::{parse_time, seconds_between};
 use crate::event::Signal;
@@ -121,7 +122,8 @@ fn refusals<'a>(
     let dead_since = symptom.dead.and_then(|dead| parse_time(&dead.since));
     let first = dead_since.map_or(first, |since| since.min(first));
     let pause = median_pause(&symptom.events);
-    let is_single = symptom.failed < PATTERN as u64;
+    // The counter may be ahead: the event of a failed connect waits for what follows it.
+    let is_single = symptom.events.len() < PATTERN && symptom.failed < ROUTINE_REFUSALS;
     if !is_single && pause.is_none_or(|pause| pause < prober.pause()) {
         return None;
     }
