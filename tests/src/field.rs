@@ -137,6 +137,16 @@ pub fn replay_over<const N: usize>(
     names: [&str; N],
     case: impl Fn(&Case, &mut [Host; N]) + Sync,
 ) {
+    replay_with(&[], families, names, case);
+}
+
+/// The same with more arguments for the agent.
+pub fn replay_with<const N: usize>(
+    arguments: &[&str],
+    families: &[Family],
+    names: [&str; N],
+    case: impl Fn(&Case, &mut [Host; N]) + Sync,
+) {
     let lab = Mutex::new(Lab::new());
     let unshared = lab.lock().expect("it is new");
     let node = Arc::clone(&unshared.hub);
@@ -156,7 +166,7 @@ pub fn replay_over<const N: usize>(
     let mut hosts: Vec<[Host; N]> = families.iter().map(hosts_of).collect();
     drop(unshared);
 
-    let agent = node.run(|| Agent::start(&["--dns-timeout", "1s"]));
+    let agent = node.run(|| Agent::start(&[&["--dns-timeout", "1s"], arguments].concat()));
     let results = Results::default();
     thread::scope(|scope| {
         for (&family, hosts) in families.iter().zip(&mut hosts) {

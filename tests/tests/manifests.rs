@@ -122,7 +122,7 @@ fn values_do_what_they_say() {
             {"apiGroups": [""], "resources": ["pods", "nodes"], "verbs": ["get", "list", "watch"]},
             {"apiGroups": [""], "resources": ["services", "namespaces"], "verbs": ["get", "list"]},
             {"apiGroups": ["discovery.k8s.io"], "resources": ["endpointslices"], "verbs": ["get", "list"]},
-            {"apiGroups": ["networking.k8s.io"], "resources": ["networkpolicies"], "verbs": ["get", "list"]},
+            {"apiGroups": ["networking.k8s.io"], "resources": ["networkpolicies", "servicecidrs"], "verbs": ["get", "list"]},
         ])
     );
     let pod = &only(&plain, "DaemonSet")["spec"]["template"]["spec"];

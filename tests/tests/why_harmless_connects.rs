@@ -6,7 +6,7 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use tests::field::apps::{Call, LONG, SHORT, Seen};
-use tests::field::causes::{BRIEF, CLOSED_PORT, FALLBACK, OWN_PORT, STARTING, UNREAD, failed};
+use tests::field::causes::{BRIEF, CLOSED_PORT, FALLBACK, NEW_AND_CLOSED, OWN_PORT, STARTING, STOPPED_LISTENING, UNREAD, failed};
 use tests::field::{Host, replay, replay_over};
 use tests::wait::ensure;
 use tests::{Family, eventually};
@@ -115,7 +115,7 @@ fn a_failover_is_harmless_and_the_loss_of_one_of_two_servers_is_not() {
             for _ in 0..25 {
                 assert_eq!(round(), [false, true]);
             }
-            case.expect(proxy, &[CLOSED_PORT, &failed(25)]);
+            case.expect(proxy, &[STOPPED_LISTENING, &failed(25)]);
             case.expect_harmless(app, FALLBACK);
         },
     );
@@ -130,7 +130,7 @@ fn calls_to_two_services_in_a_row_are_no_fallback() {
             let (_rules, service) = case.service(80, &[prices]);
             web.netns
                 .run(|| connect_to_any(&[service, catalog.at(80)], 25));
-            case.expect(web, &[CLOSED_PORT, &prices.name, &failed(25)]);
+            case.expect(web, &[NEW_AND_CLOSED, &prices.name, &failed(25)]);
         },
     );
 }
@@ -209,7 +209,7 @@ fn health_checks_of_a_new_pod_are_harmless_and_a_client_without_servers_is_not()
                 balancer.call(1, new.at(8080), REFUSED);
                 app.call(1, new.at(8080), REFUSED);
             }
-            case.expect(app, &[CLOSED_PORT, &failed(8)]);
+            case.expect(app, &[NEW_AND_CLOSED, &failed(8)]);
             let verdict = case.why(balancer);
             assert_eq!(verdict["health"], "fine", "{verdict:#}");
             assert_eq!(verdict["findings"][0]["cause"], "pod-starting");
@@ -265,8 +265,8 @@ fn a_pod_that_never_listens_is_found_after_a_minute() {
         while began.elapsed() < 55 * PERIOD {
             probe();
         }
-        case.repeat_until(broken, CLOSED_PORT, probe);
-        case.expect(broken, &[CLOSED_PORT, "port 8080"]);
+        case.repeat_until(broken, NEW_AND_CLOSED, probe);
+        case.expect(broken, &[NEW_AND_CLOSED, "port 8080"]);
     });
 }
 
@@ -319,7 +319,7 @@ fn a_rollout_that_loses_many_calls_is_found() {
         });
         case.expect(
             web,
-            &[CLOSED_PORT, "nobody listened", &old.name, &failed(30)],
+            &[STOPPED_LISTENING, "still got calls", &old.name, &failed(30)],
         );
     });
 }

@@ -8,7 +8,7 @@ use rustix::net::sockopt;
 use tests::Family;
 use tests::field::apps::{SHORT, Seen, TIMEOUT, await_answer, send_query};
 use tests::field::causes::{
-    BACKLOG, CHECKSUM, NOT_FORWARDED, QDISC, REVERSE_PATH, TC_POLICY, WRONG_MAC, failed,
+    BACKLOG, CHECKSUM, FORWARDING, NOT_FORWARDED, QDISC, REVERSE_PATH, TC_POLICY, WRONG_MAC, failed,
 };
 use tests::field::{Case, Host, replay, replay_over, shell};
 use tests::netns::DEVICE;
@@ -120,11 +120,11 @@ fn the_mac_address_of_another_pod_is_named() {
     });
 }
 
-/// IPv6 has another reason for this.
+/// Over IPv6 the kernel reports no drop.
 #[test]
 fn a_node_that_does_not_forward_is_named() {
     replay_over(&[Family::V4], PODS, |case, pods| {
-        fail_with(case, pods, &[NOT_FORWARDED], || {
+        fail_with(case, pods, &[FORWARDING, "net.ipv4.ip_forward is 0"], || {
             case.node.sysctl("ipv4/ip_forward", "0");
         });
     });

@@ -194,6 +194,22 @@ pub struct Dropped {
     pub dropped_in: u32,
     /// How many connections the accept queue holds that was full; 0 for other reasons.
     pub accept_queue: u32,
+    /// What is known of the destination's port. The first released programs end the record before it.
+    pub port: PortHistory,
+}
+
+/// What happened at the port of a dropped packet.
+#[repr(C)]
+#[derive(Clone, Copy, Debug, Default, FromBytes, IntoBytes, Immutable, KnownLayout)]
+pub struct PortHistory {
+    /// How long ago a TCP listener there was closed: milliseconds and 1; 0: none was seen.
+    pub closed_ms: u32,
+    /// How the process ended that closed it, as `wait()` reports that.
+    pub exit_status: u16,
+    /// Not 0: it did end.
+    pub exited: u8,
+    /// Not 0: the UDP socket there is full, and has never been read.
+    pub is_never_read: u8,
 }
 
 #[cfg(test)]

@@ -55,6 +55,7 @@ macro_rules! kernel_fields {
                 OFF_TASK_NSPROXY, "task_struct", "nsproxy", [Neigh, Drops];
                 OFF_TASK_TGID, "task_struct", "tgid", [Dns, Drops, Tcp];
                 OFF_TASK_FLAGS, "task_struct", "flags", [];
+                OFF_TASK_EXIT_CODE, "task_struct", "exit_code", [];
                 OFF_TASK_COMM, "task_struct", "comm", [Dns, Drops, Tcp];
                 OFF_NSPROXY_NET_NS, "nsproxy", "net_ns", [Neigh, Drops];
                 OFF_SK_BUFF_SK, "sk_buff", "sk", [Dns, Drops];
@@ -91,6 +92,7 @@ macro_rules! kernel_fields {
                 OFF_SOCK_MAX_ACK_BACKLOG, "sock", "sk_max_ack_backlog", [];
                 OFF_SOCK_ACK_BACKLOG, "sock", "sk_ack_backlog", [];
                 OFF_SOCK_SHUTDOWN, "sock", "sk_shutdown", [];
+                OFF_SOCK_STAMP, "sock", "sk_stamp", [];
                 OFF_DST_ENTRY_ERROR, "dst_entry", "error", [Drops];
                 OFF_WORK_STRUCT_FUNC, "work_struct", "func", [Gc];
                 OFF_SOCK_EXTERR_ERRNO, "sock_exterr_skb", "ee.ee_errno", [Tcp];
@@ -100,6 +102,9 @@ macro_rules! kernel_fields {
                 OFF_ICSK_PMTU, "inet_connection_sock", "icsk_pmtu_cookie", [];
                 OFF_ICSK_LAST_RECEIVED, "inet_connection_sock", "icsk_ack.lrcvtime", [];
                 OFF_TCP_SOCK_LAST_SENT, "tcp_sock", "lsndtime", [];
+                OFF_TCP_SOCK_LAST_ACKED, "tcp_sock", "rcv_tstamp", [];
+                OFF_TCP_SOCK_DUPLICATES, "tcp_sock", "dsack_dups", [];
+                OFF_TCP_SOCK_SHORTEST_RTT, "tcp_sock", "rtt_min", [];
                 OFF_TCP_SOCK_WRITE_SEQ, "tcp_sock", "write_seq", [];
                 OFF_TCP_SOCK_SND_UNA, "tcp_sock", "snd_una", [];
                 OFF_TCP_SOCK_RCV_NXT, "tcp_sock", "rcv_nxt", [];

@@ -15,6 +15,7 @@ pub mod neigh;
 pub mod peers;
 pub mod programs;
 pub mod quota;
+pub mod slots;
 pub mod tcp;
 #[cfg(feature = "user")]
 mod user;

@@ -129,6 +129,8 @@ pub const MAPS: &[MapInfo] = &[
     map("CALLERS", Discard),
     map("TRIES", Discard),
     map("GIVEN_UP", Discard),
+    map("NOTES", Discard),
+    map("PATHS", Discard),
     map(
         "DESTINATIONS",
         counters::<u64>(offset_of!(tcp::DestinationValue, answered)),

@@ -28,11 +28,13 @@ pub enum Outcome {
     Silent = 6,
     /// The client gave up an established connection after the other end never answered.
     Unanswered = 7,
+    /// A client gave up before this server had read its request. It has records, but no counter.
+    Unread = 8,
 }
 
 impl Outcome {
     /// All, by number.
-    pub const ALL: [Self; 8] = [
+    pub const ALL: [Self; 9] = [
         Self::Established,
         Self::Refused,
         Self::Timeout,
@@ -41,6 +43,7 @@ impl Outcome {
         Self::Reset,
         Self::Silent,
         Self::Unanswered,
+        Self::Unread,
     ];
 
     /// The ends of an attempt, by number.
@@ -63,6 +66,7 @@ impl Outcome {
             Self::Reset => "reset",
             Self::Silent => "silent",
             Self::Unanswered => "unanswered",
+            Self::Unread => "unread",
         }
     }
 }
@@ -76,6 +80,9 @@ pub const SILENT_RUN: u8 = 3;
 
 /// How long after its last data a client must close a connection to have given up waiting. Nanoseconds.
 pub const GIVEN_UP_NS: u64 = 150_000_000;
+
+/// How long a request must have waited in its server's socket when the client closes, to count as unread. Milliseconds.
+pub const UNREAD_MS: u32 = 300;
 
 /// Ports on which a request must be answered (`--silent-port`), at most.
 pub const MAX_SILENT_PORTS: usize = 8;
@@ -337,6 +344,39 @@ pub struct Failure {
     pub mtu: u16,
     /// The client's other calls to this destination. The first released programs end the record before it.
     pub context: Context,
+    /// Of an established connection.
+    pub pauses: Pauses,
+    /// Of an attempt.
+    pub icmp: Icmp,
+}
+
+/// What happened on a client's connection before its last request, which the other end has not acknowledged.
+#[repr(C)]
+#[derive(Clone, Copy, Debug, Default, FromBytes, IntoBytes, Immutable, KnownLayout)]
+pub struct Pauses {
+    /// For how long nothing had come from the other end before the request, or before that end closed. Milliseconds and 1;
+    /// 0: not known.
+    pub idle_ms: u32,
+    /// How long ago the other end closed: milliseconds and 1, at most 65,535; 0: it did not.
+    pub closed_ms: u16,
+    /// Not 0: the request was already on its way then.
+    pub crossed: u8,
+    /// Keeps the layout free of padding.
+    pub _pad: u8,
+}
+
+/// The ICMP error "destination unreachable" that an attempt got over IPv4. Linux keeps none for IPv6.
+#[repr(C)]
+#[derive(Clone, Copy, Debug, Default, FromBytes, IntoBytes, Immutable, KnownLayout)]
+pub struct Icmp {
+    /// Its sender, network byte order.
+    pub sender: u32,
+    /// Its code and 1; 0: there was none.
+    pub code: u8,
+    /// Not 0: the application got `EACCES`, which over IPv6 stands for "administratively prohibited".
+    pub is_prohibited: u8,
+    /// Keeps the layout free of padding.
+    pub _pad: u16,
 }
 
 /// A client's other calls to the destination of a failure.

@@ -69,3 +69,7 @@ unsafe impl Pod for tcp::DestinationValue {}
 unsafe impl Pod for tcp::Connection {}
 // SAFETY: see above.
 unsafe impl Pod for tcp::Value {}
+// SAFETY: see above.
+unsafe impl Pod for crate::follow_up::Reached {}
+// SAFETY: see above.
+unsafe impl Pod for crate::slots::Path {}

@@ -163,6 +163,9 @@ pub static BUILD: Global<u64> = Global::new(0);
 #[unsafe(no_mangle)]
 pub static SILENT_AFTER_NS: Global<u64> = Global::new(10_000_000_000);
 
+/// The length of a jiffy, nanoseconds.
+#[unsafe(no_mangle)]
+pub static JIFFY_NS: Global<u64> = Global::new(4_000_000);
 /// `--dns-timeout`, nanoseconds.
 #[unsafe(no_mangle)]
 pub static DNS_TIMEOUT_NS: Global<u64> = Global::new(5_000_000_000);

@@ -12,14 +12,12 @@ use aya_ebpf::{
 use tracer_common::{
     ClientMap, FAMILIES, Hook, dns, drops, event, follow_up, neigh, peers,
     quota::{self, Share},
+    slots::{self, PATH_SLOTS, SLOTS},
     tcp,
 };
 
 /// Clients (namespaces, or cgroup and namespace) with counters of their own.
 const CLIENTS: u32 = 8192;
-
-/// Length of the arrays that show what comes before and after a failed connection.
-pub const SLOTS: u32 = 8192;
 
 /// Values of an array begin where the kernel's `struct bpf_array` ends, anywhere in a line of the cache; on a page of
 /// their own where a process could map them (`array_map_alloc`, kernel/bpf/arraymap.c, 5.5). For what each DNS packet touches.
@@ -274,6 +272,14 @@ pub static TRIES: Array<follow_up::Tries> = Array::with_max_entries(SLOTS, 0);
 /// Hashes of the client ends of connections that were just given up without an answer.
 #[map]
 pub static GIVEN_UP: Array<u64> = Array::with_max_entries(SLOTS, 0);
+
+/// What happened at ports and sockets.
+#[map]
+pub static NOTES: Array<slots::Note> = Array::with_max_entries(SLOTS, 0);
+
+/// Losses and round-trip times by address.
+#[map]
+pub static PATHS: Array<slots::Path> = Array::with_max_entries(PATH_SLOTS, 0);
 
 /// What the kernel's drop reasons mean, by number.
 #[map]

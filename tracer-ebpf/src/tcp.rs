@@ -13,11 +13,13 @@
 mod context;
 mod count;
 mod counters;
+mod errors;
 mod follow_up;
+mod life;
+mod paths;
 mod report;
 mod reset;
 mod silence;
-mod slots;
 mod socket;
 
 use aya_ebpf::{
@@ -29,7 +31,6 @@ use aya_ebpf::{
 };
 use tracer_common::{
     ClientMap,
-    follow_up::Next,
     peers::{self, Kind},
     quota::{Share, place},
     tcp::{Connecting, Ends, Outcome, SILENT_RUN},
@@ -37,41 +38,28 @@ use tracer_common::{
 
 use self::{
     counters::{client, node},
+    errors::{ECONNREFUSED, ETIMEDOUT, SOFT, icmp_error, why},
     report::count_event,
     socket::{
-        CLOSE, CLOSE_WAIT, ESTABLISHED, FIN_WAIT1, LISTEN, SYN_RECV, SYN_SENT, ends_of, has_sent,
-        owner,
+        CLOSE, CLOSE_WAIT, ESTABLISHED, FIN_WAIT1, LISTEN, SYN_RECV, SYN_SENT, ends_of, owner,
     },
 };
 use crate::{
     dns,
     layout::*,
     maps::{ALREADY_COUNTED, CONNECTING},
-    peer, quota, ring,
+    peer, ports, quota, ring,
     util::{add, is_active, read, read_fast, task_name},
 };
 
 const IPPROTO_TCP: u16 = 6;
 const IPPROTO_UDP: u16 = 17;
 
-// include/uapi/asm-generic/errno.h
-const ENOPROTOOPT: u32 = 92;
-const EACCES: u32 = 13;
-const ENONET: u32 = 64;
-const ENETUNREACH: u32 = 101;
-const ETIMEDOUT: u32 = 110;
-const ECONNREFUSED: u32 = 111;
-const EHOSTDOWN: u32 = 112;
-const EHOSTUNREACH: u32 = 113;
-
 /// Of `sk_shutdown` (include/net/sock.h).
 const RCV_SHUTDOWN: u8 = 1;
 
 /// Of a map where there is no such key.
 const ENOENT: i32 = -2;
-
-/// Marks an error in [`Connecting::error`] that does not end the attempt.
-const SOFT: u32 = 1 << 31;
 
 /// Stand for what happens to a socket once, where [`Pass::must_count`] asks; not numbers of segments.
 const SILENT_KEY: u64 = u64::MAX;
@@ -180,13 +168,19 @@ fn try_state(ctx: &RawTracePointContext, pass: Pass) -> Option<()> {
             end(sk, new, connecting.unwrap_or_default())
         }
         (ESTABLISHED, FIN_WAIT1) if stopped_reading(sk) => give_up(sk, pass),
-        (ESTABLISHED, CLOSE_WAIT) if matches!(pass, Pass::First) => {
-            tcp_note_end(sk, old as u64, new as u64);
+        (LISTEN, CLOSE) => {
+            ports::ports_note_closed(sk);
             None
         }
-        (ESTABLISHED.., CLOSE) if old != LISTEN && old != CLOSE => {
+        (ESTABLISHED, CLOSE_WAIT) | (ESTABLISHED.., CLOSE) if old != CLOSE => {
             if matches!(pass, Pass::First) {
-                tcp_note_end(sk, old as u64, new as u64);
+                let unread_ns = life::tcp_note_end(sk, old as u64, new as u64);
+                if unread_ns != 0 {
+                    count_event(sk, Outcome::Unread, unread_ns);
+                }
+            }
+            if new != CLOSE {
+                return None;
             }
             if old == ESTABLISHED {
                 reset::tcp_note_unread(sk);
@@ -256,82 +250,6 @@ fn end(sk: u64, state: u32, connecting: Connecting) -> Option<()> {
     None
 }
 
-/// Why an attempt failed: by the error that the application gets.
-#[inline(always)]
-fn why(sk: u64, connecting: &Connecting) -> Outcome {
-    let error = match read::<u32>(sk, OFF_SOCK_ERR.load()) {
-        Some(error) if error != 0 => error,
-        _ => tcp_taken_error(sk, connecting.error) as u32,
-    };
-    match error {
-        ECONNREFUSED => Outcome::Refused,
-        ETIMEDOUT => Outcome::Timeout,
-        EHOSTUNREACH | ENETUNREACH | EHOSTDOWN | ENONET | ENOPROTOOPT | EACCES => {
-            Outcome::Unreachable
-        }
-        // The application gave up; or nothing was sent, because no port was free.
-        0 if has_sent(sk) => Outcome::Timeout,
-        _ => Outcome::Other,
-    }
-}
-
-/// The error that the application has already taken from the socket; 0 if there was none. `noted`:
-/// [`Connecting::error`].
-///
-/// `SO_ERROR` clears `sk_err` without the socket's lock, so it can do that on another CPU before any tracepoint is
-/// reached. The socket still shows what ended the attempt. Global: see [`crate::util`].
-#[unsafe(no_mangle)]
-#[inline(never)]
-extern "C" fn tcp_taken_error(sk: u64, noted: u32) -> u64 {
-    if noted != 0 && noted & SOFT == 0 {
-        return noted as u64;
-    }
-    let noted = noted & !SOFT;
-    let soft = read::<u32>(sk, OFF_SOCK_ERR_SOFT.load()).unwrap_or_default();
-    let error = match ended_by(sk) {
-        // An application that polls gets the soft error and gives up; one that blocks never gets it.
-        EndedBy::Application if soft == 0 => noted,
-        EndedBy::Application => 0,
-        // As tcp_write_err() of net/ipv4/tcp_timer.c.
-        EndedBy::Timer if soft == 0 => ETIMEDOUT,
-        EndedBy::Timer => soft,
-        EndedBy::Icmp if noted != 0 => noted,
-        // IPv6 queues no error without IPV6_RECVERR (net/ipv6/datagram.c, ipv6_icmp_error), so the code is lost. An
-        // earlier error of this attempt is the best evidence. Without one: all usual codes but one mean unreachable.
-        EndedBy::Icmp if soft != 0 => soft,
-        EndedBy::Icmp => EHOSTUNREACH,
-    };
-    error as u64
-}
-
-/// What ends an attempt that got no reset.
-enum EndedBy {
-    /// A system call such as `close()`. Also if the socket cannot be read.
-    Application,
-    /// The retransmission timer.
-    Timer,
-    /// An ICMP error.
-    Icmp,
-}
-
-/// Only valid during the change of state: the kernel stops the socket's timers right after it.
-#[inline(always)]
-fn ended_by(sk: u64) -> EndedBy {
-    // System calls own the socket. Timers and ICMP errors end an attempt only while no system call does.
-    if OFF_SOCK_OWNED.load() == ABSENT
-        || OFF_ICSK_PENDING.load() == ABSENT
-        || read::<u32>(sk, OFF_SOCK_OWNED.load()) != Some(0)
-    {
-        return EndedBy::Application;
-    }
-    // The timer clears this before it does its work (net/ipv4/tcp_timer.c, tcp_write_timer_handler).
-    match read::<u8>(sk, OFF_ICSK_PENDING.load()) {
-        Some(0) => EndedBy::Timer,
-        Some(_) => EndedBy::Icmp,
-        None => EndedBy::Application,
-    }
-}
-
 /// True if this end reads no more. After `shutdown(SHUT_WR)` alone it still waits for an answer.
 #[inline(always)]
 fn stopped_reading(sk: u64) -> bool {
@@ -345,50 +263,6 @@ fn give_up(sk: u64, pass: Pass) -> Option<()> {
     let waited_ns = silence::unanswered_for(sk)?;
     if pass.must_count(sk, UNANSWERED_KEY) {
         count_event(sk, Outcome::Unanswered, waited_ns);
-    }
-    None
-}
-
-/// The other end has closed a connection, or it is over. Notes whether it was answered, and if not, how its server reacts.
-/// Global: see [`crate::util`].
-#[unsafe(no_mangle)]
-#[inline(never)]
-extern "C" fn tcp_note_end(sk: u64, old: u64, new: u64) -> u64 {
-    let _ = try_note_end(sk, old as u32, new as u32); // events lack these hints then
-    0
-}
-
-#[inline(always)]
-fn try_note_end(sk: u64, old: u32, new: u32) -> Option<()> {
-    if OFF_SOCK_MAX_ACK_BACKLOG.load() == ABSENT
-        || OFF_TCP_SOCK_DATA_SEGS_OUT.load() == ABSENT
-        || OFF_TCP_SOCK_RCV_NXT.load() == ABSENT
-        || OFF_TCP_SOCK_COPIED_SEQ.load() == ABSENT
-    {
-        return None;
-    }
-    let has_sent = read_fast::<u32>(sk, OFF_TCP_SOCK_DATA_SEGS_OUT.load())? != 0;
-    // A FIN counts as one byte.
-    let received = read_fast::<u64>(sk, OFF_TCP_SOCK_BYTES_RECEIVED.load())?;
-    // A server's socket is a copy of the one that listens, this included.
-    if read_fast::<u32>(sk, OFF_SOCK_MAX_ACK_BACKLOG.load())? == 0 {
-        if new == CLOSE && received > 1 {
-            context::tcp_note_answered(sk);
-        } else if new == CLOSE && received == 1 && has_sent {
-            follow_up::tcp_note_reaction(sk, Next::ServerClosed as u64);
-        }
-        return None;
-    }
-    let fin = (new == CLOSE_WAIT) as u32;
-    if old == ESTABLISHED && !has_sent && received > fin as u64 {
-        let unread = read::<u32>(sk, OFF_TCP_SOCK_RCV_NXT.load())?
-            .wrapping_sub(read(sk, OFF_TCP_SOCK_COPIED_SEQ.load())?);
-        let next = if unread > fin {
-            Next::RequestUnread
-        } else {
-            Next::RequestRead
-        };
-        follow_up::tcp_note_reaction(sk, next as u64);
     }
     None
 }
@@ -450,19 +324,6 @@ fn try_error(ctx: &RawTracePointContext, _pass: Pass) -> Option<()> {
     None
 }
 
-/// An ICMP error that came while connect() held the socket. The kernel continues to try, but an application
-/// that polls gets the error and gives up (net/ipv4/ip_sockglue.c, ip_icmp_error).
-#[inline(always)]
-fn icmp_error(sk: u64) -> Option<u32> {
-    let queue = sk + OFF_SOCK_ERROR_QUEUE_TAIL.load() as u64; // its member `prev`
-    let tail = read::<u64>(queue, 0)?;
-    // An empty queue points at itself, by `next`, right before `prev`.
-    if tail == 0 || tail + 8 == queue {
-        return None;
-    }
-    read(tail, OFF_SK_BUFF_CB.load() + OFF_SOCK_EXTERR_ERRNO.load())
-}
-
 #[inline(always)]
 fn try_retransmit(ctx: &RawTracePointContext, pass: Pass) -> Option<()> {
     let sk: u64 = ctx.arg(0);
@@ -498,6 +359,7 @@ fn try_retransmit(ctx: &RawTracePointContext, pass: Pass) -> Option<()> {
     let (key, netns) = owner(sk)?;
     add(&mut client(&key, netns)?.counts.retransmits, segments);
     add(&mut node()?.retransmits, segments);
+    paths::tcp_note_path(sk, &raw const ends, paths::SAMPLE);
     peer::count(
         &peers::Key {
             address: ends.destination,

@@ -21,6 +21,7 @@ mod pressure;
 mod probes;
 pub mod reader;
 mod reports;
+mod service_state;
 
 use std::{
     net::IpAddr,
@@ -140,6 +141,9 @@ impl Engine {
             resolver.follow_cgroups(Names::of(names));
         }
         let ring = maps.take_ring().context("the eBPF ring is taken already")?;
+        let hints = maps
+            .take_hints()
+            .context("the eBPF arrays are taken already")?;
         let (watched_since, started) = (SystemTime::now(), Instant::now());
         let reasons = Arc::new(reasons);
         let resolver = Arc::new(Mutex::new(resolver));
@@ -184,6 +188,7 @@ impl Engine {
             reports: collector.reports(),
             hub: hub.clone(),
             resolver,
+            hints,
             facts,
         };
         watcher.start()?;

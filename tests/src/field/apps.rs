@@ -1,7 +1,7 @@
 //! Clients and servers of the cases. The clients report what an application sees.
 
 use std::io::{ErrorKind, Read, Write};
-use std::net::{SocketAddr, TcpListener, TcpStream, UdpSocket};
+use std::net::{IpAddr, SocketAddr, TcpListener, TcpStream, UdpSocket};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU16, Ordering};
 use std::thread::{self, JoinHandle};
@@ -90,8 +90,13 @@ impl Call {
 }
 
 /// Answers each [`Call`] until the connection ends.
-fn answer(mut stream: TcpStream) -> std::io::Result<()> {
-    stream.set_read_timeout(Some(patient(LONG)))?;
+fn answer(stream: TcpStream) -> std::io::Result<()> {
+    answer_until_idle(stream, patient(4 * LONG))
+}
+
+/// The same until no request has come for this time.
+pub fn answer_until_idle(mut stream: TcpStream, timeout: Duration) -> std::io::Result<()> {
+    stream.set_read_timeout(Some(timeout))?;
     loop {
         let mut sizes = [[0; 2]; 2];
         stream.read_exact(sizes.as_flattened_mut())?;
@@ -106,6 +111,19 @@ fn answer(mut stream: TcpStream) -> std::io::Result<()> {
 pub struct Server {
     listener: Arc<TcpListener>,
     thread: Option<JoinHandle<()>>,
+}
+
+impl Server {
+    fn start(listener: TcpListener, handle: fn(TcpStream)) -> Self {
+        let listener = Arc::new(listener);
+        let accepting = Arc::clone(&listener);
+        let thread = Some(thread::spawn(move || {
+            while let Ok((stream, _)) = accepting.accept() {
+                thread::spawn(move || handle(stream));
+            }
+        }));
+        Self { listener, thread }
+    }
 }
 
 impl Drop for Server {
@@ -160,14 +178,20 @@ impl Host {
 
     /// Handles each connection on its own thread.
     pub fn serve_with(&self, port: u16, handle: fn(TcpStream)) -> Server {
-        let listener = Arc::new(self.listen(port, 512));
-        let accepting = Arc::clone(&listener);
-        let thread = Some(thread::spawn(move || {
-            while let Ok((stream, _)) = accepting.accept() {
-                thread::spawn(move || handle(stream));
-            }
-        }));
-        Server { listener, thread }
+        Server::start(self.listen(port, 512), handle)
+    }
+
+    /// Answers each [`Call`] to any address that is routed to it.
+    pub fn serve_any(&self, port: u16) -> Server {
+        let any: IpAddr = if self.ip.is_ipv4() {
+            [0; 4].into()
+        } else {
+            [0; 16].into()
+        };
+        let listener = self
+            .netns
+            .run(|| TcpListener::bind((any, port)).expect("the port is free"));
+        Server::start(listener, |stream| drop(answer(stream)))
     }
 
     /// Answers DNS queries over UDP.

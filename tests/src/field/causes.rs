@@ -47,8 +47,34 @@ causes! {
     UNTRANSLATED = "untranslated-answers",
     UPSTREAM = "dns-upstream-silent",
     WRONG_MAC = "wrong-mac-address",
+    LOOPBACK = "listens-on-loopback",
+    OTHER_BINDING = "listens-on-other-address",
+    OTHER_PORT = "listens-on-other-port",
+    STOPPED_LISTENING = "stopped-listening",
+    NOT_YET = "not-listening-yet",
+    TARGET_PORT = "wrong-target-port",
+    PROCESS_STOPPED = "process-stopped",
+    OUT_OF_FILES = "out-of-file-descriptors",
+    SEND_ONLY = "send-only-socket",
+    RECEIVE_BUFFER = "receive-buffer-full",
+    IDLE_TIMEOUT = "server-idle-timeout",
+    FORGOTTEN = "idle-connections-forgotten",
+    REJECTED = "firewall-on-the-way",
+    TUNNEL = "tunnel-silent",
+    NEXT_NODE = "next-node-silent",
+    LOSSY_PATH = "path-loses-packets",
+    SLOW_PATH = "path-delays-packets",
+    ROUTE_MISSING = "route-missing",
+    NO_MASQUERADE = "masquerade-missing",
+    FORWARDING = "forwarding-off",
+    DEVICE_DOWN = "device-down",
+    POD_ROUTE = "pod-without-route",
+    HAIRPIN = "hairpin",
     UNKNOWN = "unknown",
 }
+
+/// A new pod that has no listener. Its cause gets more exact when the agent has read its sockets.
+pub const NEW_AND_CLOSED: &str = "[port-closed]|[not-listening-yet]";
 
 /// The words for a server that accepts connections and does not answer.
 pub const HANGS: &str =

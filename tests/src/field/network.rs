@@ -103,6 +103,20 @@ impl Case<'_> {
         )
     }
 
+    /// Makes a pod stand for the outside: it answers at an address that is no pod's. Returns that address.
+    pub fn outside(&self, router: &Host, number: u16) -> IpAddr {
+        let address: IpAddr = self.pick(
+            Ipv4Addr::new(203, 0, 113, number as u8).into(),
+            Ipv6Addr::new(0x2001, 0xdb8, 0, 0, 0, 0, 0, number).into(),
+        );
+        router
+            .netns
+            .ip(&format!("route add local {address} dev lo"));
+        self.node
+            .ip(&format!("route replace default via {}", router.ip));
+        address
+    }
+
     /// Deletes a pod, which must have no sockets. Its name and address stay readable.
     pub fn delete(&self, host: &mut Host) {
         self.node.ip(&format!("link del {}", host.link));

@@ -123,7 +123,7 @@ fn compare(verdict: &Value, expected: &[&[&str]]) -> Result<(), String> {
     let fault = |what: String| format!("{}: {what}: {found:#?}", verdict["pod"]);
     for words in expected {
         let has_all = |sentence: &String| {
-            sentence.starts_with(cause(words)) && words.iter().all(|words| has(sentence, words))
+            has(sentence, cause(words)) && words.iter().all(|words| has(sentence, words))
         };
         if !found.iter().any(has_all) {
             return Err(fault(format!(
@@ -226,6 +226,40 @@ impl Case<'_> {
             compare(&verdict, &[&[cause]])?;
             ensure(verdict["health"] == "warning", || verdict.to_string())
         });
+    }
+
+    /// Repeats `traffic` until the verdict on the node has a finding with all these words, and expects that within 25 s.
+    pub fn expect_on_node_after(&self, words: &[&str], mut traffic: impl FnMut()) {
+        eventually(Duration::from_secs(25), || {
+            traffic();
+            let found = sentences(&self.agent.why(None));
+            let has_all = |sentence: &String| words.iter().all(|words| has(sentence, words));
+            ensure(found.iter().any(has_all), || {
+                format!("no finding has {words:?}: {found:#?}")
+            })
+        });
+    }
+
+    /// Expects that no finding of the node has these words.
+    pub fn expect_not_on_node(&self, words: &str) {
+        let found = sentences(&self.agent.why(None)).concat();
+        self.results.check(|| {
+            ensure(!has(&found, words), || {
+                format!("{words:?} is wrong: {found}")
+            })
+        });
+    }
+
+    /// Repeats `traffic` until the pod's only finding has all these words.
+    pub fn expect_after(&self, host: &Host, words: &[&str], mut traffic: impl FnMut()) {
+        let end = Instant::now() + patient(Duration::from_secs(25));
+        loop {
+            traffic();
+            if compare(&self.why(host), &[words]).is_ok() || Instant::now() >= end {
+                return self.expect(host, words);
+            }
+            thread::sleep(INTERVAL);
+        }
     }
 
     /// Saves the evidence of this moment, if `TRACER_RECORD` is set.

@@ -7,7 +7,7 @@
 use aya_ebpf::{bindings::__sk_buff, helpers::bpf_ktime_get_ns};
 use tracer_common::{
     AF_INET, AF_INET6, Hook,
-    drops::{Dropped, Key},
+    drops::{Dropped, Key, PortHistory},
     event,
 };
 
@@ -112,6 +112,7 @@ fn try_unaccepted(skb: u64) -> Option<()> {
         (*record)._pad = [0; 3];
         (*record).dropped_in = netns;
         (*record).accept_queue = limit;
+        (*record).port = PortHistory::default();
     }
     entry.submit(0);
     Some(())

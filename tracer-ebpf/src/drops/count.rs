@@ -9,7 +9,7 @@ use aya_ebpf::{
 use tracer_common::{
     AF_INET, AF_INET6, Hook,
     dns::Cause,
-    drops::{Dropped, Key, MAX_REASONS, Value},
+    drops::{Dropped, Key, MAX_REASONS, PortHistory, Value},
     event,
     quota::ByAddress,
     tcp::{DnatBackend, DnatKey},
@@ -27,7 +27,7 @@ use crate::{
     maps::{DNAT_BACKENDS, DROPS, DROPS_NODE, POD_ADDRESSES, REASONS},
     node,
     packet::is_dns_port,
-    quota, ring,
+    ports, quota, ring,
     sender::sender_net,
     socket::{cgroup_id, is_datagram, is_whole},
     util::{add, is_active, net_cookie, read, read_fast},
@@ -410,9 +410,12 @@ fn try_report(skb: u64, key: &Key, packet: &Packet, netns: u32, value: &mut Valu
     };
     // SAFETY: the helper has no precondition.
     let now_ns = unsafe { bpf_ktime_get_ns() };
+    let net = net(skb).unwrap_or_default();
+    let is_tcp = packet.protocol == IPPROTO_TCP;
+    let port = ports::ports_history(net, packet.destination_port as u64, is_tcp as u64);
     let mut entry = ring::reserve::<Dropped>(Hook::Drops, now_ns, voice)?;
     let record = entry.as_mut_ptr();
-    let dropped_in = net(skb).and_then(|net| read(net, OFF_NET_NS_INUM.load()));
+    let dropped_in = read(net, OFF_NET_NS_INUM.load());
     let device = read::<u64>(skb, OFF_SK_BUFF_DEV.load())
         .and_then(|device| read(device, OFF_NET_DEVICE_NAME.load()));
     // SAFETY: the ring reserved this memory; every field is written before it is submitted.
@@ -446,6 +449,7 @@ fn try_report(skb: u64, key: &Key, packet: &Packet, netns: u32, value: &mut Valu
         (*record)._pad = [0; 3];
         (*record).dropped_in = dropped_in.unwrap_or_default();
         (*record).accept_queue = 0;
+        (*record).port = core::mem::transmute::<u64, PortHistory>(port);
     }
     entry.submit(0);
     Some(())

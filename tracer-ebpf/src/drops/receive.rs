@@ -11,7 +11,7 @@ use tracer_common::{
 use crate::{
     layout::*,
     maps::{RECEIVE_DROPS, RECEIVE_PORTS},
-    node, ring,
+    node, ports, ring,
     socket::cgroup_id,
     util::{add, is_active, net_cookie, read},
 };
@@ -41,6 +41,7 @@ fn try_unreceived(sk: u64) -> Option<()> {
     if !node::has_net(net) {
         return None;
     }
+    ports::ports_note_full(sk);
     let mut key = ReceiverKey {
         cgroup_id: cgroup_id(sk),
         net_cookie: net_cookie(net)?,

@@ -9,18 +9,17 @@ use tracer_common::{
 };
 
 use super::{
-    slots::{hash, mix, slot},
+    paths,
     socket::{ends_of, is_local, owner},
 };
 use crate::{
     layout::*,
     maps::{CALLERS, REACHED},
     node,
+    ports::PF_EXITING,
+    slots::{hash, mix, slot},
     util::{net_cookie, read, read_fast},
 };
-
-/// Of `task_struct.flags` (include/linux/sched.h). The files of a process are closed after it is set.
-const PF_EXITING: u32 = 4;
 
 /// The context in a word that a function of this file has returned.
 #[inline(always)]
@@ -175,6 +174,7 @@ pub extern "C" fn tcp_note_answered(sk: u64) -> u64 {
             (caller.answered, caller.unanswered) = (0, 0);
         }
         caller.answered = caller.answered.saturating_add(1);
+        paths::tcp_note_path(sk, &raw const ends, 0);
     }
     0
 }

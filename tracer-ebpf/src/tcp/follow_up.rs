@@ -10,14 +10,12 @@ use tracer_common::{
     tcp::{Connecting, Ends},
 };
 
-use super::{
-    slots::{hash, mix, slot},
-    socket::ends_of,
-};
+use super::socket::ends_of;
 use crate::{
     layout::*,
     maps::{GIVEN_UP, RING, TRIES},
     node,
+    slots::{hash, mix, slot},
     util::read,
 };
 
@@ -109,7 +107,7 @@ pub fn await_reaction(ends: &Ends) {
 }
 
 /// Reports `next` if the client has given up this connection. The socket is the client's for [`Next::ServerClosed`], else
-/// the server's.
+/// the server's. Returns 1 if it has reported it.
 #[unsafe(no_mangle)]
 #[inline(never)]
 pub extern "C" fn tcp_note_reaction(sk: u64, next: u64) -> u64 {
@@ -130,7 +128,7 @@ pub extern "C" fn tcp_note_reaction(sk: u64, next: u64) -> u64 {
         *given_up = 0;
     }
     send_number(next as u8, &ends, (0, 0), [0; 2]);
-    0
+    1
 }
 
 #[inline(always)]

@@ -5,13 +5,16 @@ use tracer_common::{
     Hook, event,
     peers::{self, Kind},
     quota::place,
-    tcp::{Connecting, Context, Destination, DnatKey, Ends, Failure, Gap, Key, Outcome},
+    tcp::{
+        Connecting, Context, Destination, DnatKey, Ends, Failure, Gap, Icmp, Key, Outcome, Pauses,
+        RESULTS,
+    },
 };
 
 use super::{
     context,
     counters::{client, node},
-    follow_up, reset,
+    errors, follow_up, life, reset,
     socket::{self, CLOSE, ESTABLISHED, FIN_WAIT1, SYN_SENT, ends_of, owner},
 };
 use crate::{
@@ -42,6 +45,7 @@ fn try_count_event(sk: u64, outcome: Outcome, waited_ns: u64) -> Option<()> {
             add(&mut value.counts.unanswered, 1);
             add(&mut node.unanswered, 1);
         }
+        Outcome::Unread => {}
         _ => {
             add(&mut value.counts.silent, 1);
             add(&mut node.silent, 1);
@@ -142,6 +146,8 @@ pub struct End {
     /// As [`Failure::mtu`].
     pub mtu: u16,
     pub context: Context,
+    /// [`Failure::pauses`] or [`Failure::icmp`], by the outcome.
+    pub detail: u64,
 }
 
 impl End {
@@ -165,6 +171,11 @@ impl End {
             },
             mtu: (shown >> 32) as u16,
             context: Context::default(),
+            detail: if outcome as usize >= RESULTS {
+                life::tcp_pauses(sk)
+            } else {
+                errors::tcp_icmp(sk, ends.family as u64)
+            },
         }
     }
 }
@@ -268,6 +279,14 @@ fn try_send_record(
         (*record).reset_reason = end.reset_reason;
         (*record).mtu = end.mtu;
         (*record).context = end.context;
+        let is_attempt = (end.outcome as usize) < RESULTS;
+        let [pauses, icmp] = if is_attempt {
+            [0, end.detail]
+        } else {
+            [end.detail, 0]
+        };
+        (*record).pauses = core::mem::transmute::<u64, Pauses>(pauses);
+        (*record).icmp = core::mem::transmute::<u64, Icmp>(icmp);
     }
     entry.submit(0);
     Some(())

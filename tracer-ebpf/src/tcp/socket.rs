@@ -19,6 +19,7 @@ pub const SYN_RECV: u32 = 3;
 pub const FIN_WAIT1: u32 = 4;
 pub const CLOSE: u32 = 7;
 pub const CLOSE_WAIT: u32 = 8;
+pub const LAST_ACK: u32 = 9;
 pub const LISTEN: u32 = 10;
 
 /// True if a SYN was sent. If not, the failure has nothing to do with the other end.

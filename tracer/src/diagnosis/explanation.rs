@@ -22,6 +22,9 @@ use crate::event::DropReason;
 /// The id of findings without a known cause.
 pub const UNKNOWN: &str = "unknown";
 
+/// The family of the causes for which packets reach a pod that has no socket for them.
+pub const PORT_CLOSED: &str = "port-closed";
+
 /// A cause that tracer can name.
 #[derive(Clone, Copy, Debug)]
 pub struct Cause {

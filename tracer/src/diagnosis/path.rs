@@ -4,7 +4,7 @@ use serde::Serialize;
 use tracer_common::{Hook, dns, tcp::Outcome};
 
 use super::evidence::Evidence;
-use super::explanation::{Explanation, UNKNOWN};
+use super::explanation::{Explanation, PORT_CLOSED, UNKNOWN};
 use super::hop::Hop;
 use super::symptoms::{Symptom, What};
 
@@ -95,6 +95,7 @@ fn state(
     let was_open = matches!(symptom.what, What::Established(_));
     match cause.hop {
         Some(broken) if broken == hop => return (State::Broken, ""),
+        _ if cause.family == PORT_CLOSED => return (State::Passed, "the packets reached the pod"),
         _ if has_answer && cause.hop.is_some_and(|broken| hop > broken) => {
             return (State::Passed, "the server answered");
         }

@@ -57,6 +57,8 @@ rules! {
     SilentPeer = "silent-peer",
     /// A server accepts connections and sends nothing.
     ConnectionsUnanswered = "connections-unanswered",
+    /// Clients give up requests that a server on this node has not read.
+    RequestsUnread = "requests-unread",
     /// A DNS server on this node leaves queries unanswered. Stands before what its clients see of it.
     ServerDoesNotAnswer = "server-does-not-answer",
     /// Lookups fail, and nothing on this node is seen to be the cause.
@@ -71,6 +73,10 @@ rules! {
     ConnectionsReset = "connections-reset",
     /// A failing pod has an IPv6 address that another host has too.
     DuplicateAddress = "duplicate-address",
+    /// A pod has no route for its connects or datagrams.
+    PodCannotSend = "pod-cannot-send",
+    /// Packets to an address are lost or delayed, and no call fails yet.
+    PathDegraded = "path-degraded",
     /// A neighbour table was full within the last hour.
     WasFull = "was-full",
 }

@@ -7,12 +7,12 @@ use tracer_common::tcp::Outcome;
 
 use super::causes::Explained;
 use super::drops::WithoutClient;
-use super::explanation::{Blame, Explanation, UNKNOWN};
+use super::explanation::{Blame, Explanation, PORT_CLOSED, UNKNOWN};
 use super::hop::Hop;
 use super::rule::Rule;
 use super::symptoms::{Symptom, What};
 use super::thresholds::FEW;
-use crate::event::FailureKind;
+use crate::event::{DropReason, FailureKind};
 
 /// A symptom as the node or one pod sees it.
 #[derive(Clone, Copy)]
@@ -153,8 +153,11 @@ impl<'a> Views<'a> {
                 seen.symptom.rule != Rule::PacketsDropped || are_packets_a_fault(seen.symptom)
             }
         };
-        let tables =
-            of(None).filter(|of| of.symptom.what == What::State && of.cause.blame != Blame::Past);
+        let tables = of(None).filter(|of| {
+            of.symptom.what == What::State
+                && of.cause.blame != Blame::Past
+                && of.symptom.rule != Rule::PathDegraded
+        });
         own.iter().copied().filter(matters).chain(tables).collect()
     }
 
@@ -167,7 +170,12 @@ impl<'a> Views<'a> {
 /// True if these packets of one client and one server are worth a finding, although no failed call is known.
 fn are_packets_a_fault(symptom: &Symptom) -> bool {
     let meaning = symptom.drop_meaning();
-    symptom.failed >= FEW && meaning.is_some_and(|of| of.without_client != WithoutClient::Ignored)
+    // Refused connects have passed a threshold of their own.
+    let is_refused =
+        symptom.is_dropped(&DropReason::NoSocket) && symptom.packet().is_some_and(|of| of.opens);
+    is_refused
+        || symptom.failed >= FEW
+            && meaning.is_some_and(|of| of.without_client != WithoutClient::Ignored)
 }
 
 /// False for failures of a client that say nothing about its server.
@@ -175,7 +183,9 @@ fn concerns_server(seen: &Seen) -> bool {
     let Seen { symptom, cause, .. } = seen;
     let is_vague = symptom.is_slow() || symptom.connect_result() == Some(Outcome::Other);
     let is_at_client = match cause.hop {
-        Some(Hop::Name | Hop::ClientPod | Hop::Service) => true,
+        // The pod behind a Service must know what it refuses.
+        Some(Hop::Service) => cause.family != PORT_CLOSED,
+        Some(Hop::Name | Hop::ClientPod) => true,
         Some(_) => false,
         None => cause.id == UNKNOWN && is_vague,
     };

@@ -3,6 +3,9 @@
 //! A thread of its own does that, so that the ring's reader waits neither for the table of connections nor for names. An
 //! event waits for a name no longer than it may wait for its pod's. If nothing can be learned soon, it does not wait.
 
+mod ends;
+mod naming;
+
 use std::{
     collections::VecDeque,
     net::{IpAddr, SocketAddr},
@@ -12,26 +15,23 @@ use std::{
         mpsc::{Receiver, RecvTimeoutError, Sender, channel},
     },
     thread::{self, JoinHandle},
-    time::{Duration, Instant, SystemTime},
+    time::{Duration, Instant},
 };
 
 use anyhow::{Context as _, Result};
 
-use super::{
-    blocked,
-    last_owner::{self, waited},
-    locks::lock,
-};
+use self::{ends::Ends, naming::Naming};
+use super::{blocked, last_owner, locks::lock};
 use crate::{
     event::{Details, Event, Peer},
-    export::{events::Hub, time_of_day::before},
+    export::events::Hub,
     kernel::conntrack::{
         self,
         entries::{self, Tuple},
     },
     pods::{
-        Owner, Resolver,
-        kubernetes::{Directory, Held, Holder, Name, Span},
+        Resolver,
+        kubernetes::{Directory, Span},
     },
 };
 
@@ -47,6 +47,9 @@ const MOST_SOURCES: usize = 2;
 /// Numbers of IP protocols.
 const TCP: u8 = 6;
 const UDP: u8 = 17;
+
+/// Most peers that are remembered.
+const SHARED: usize = 16;
 
 /// Most policies that an event names.
 const MOST_POLICIES: usize = 10;
@@ -72,6 +75,8 @@ struct Unnamed {
     /// When it is published at the latest.
     due: Instant,
     event: Event,
+    /// True if connection tracking has its call.
+    is_tracked: bool,
 }
 
 impl Publisher {
@@ -89,7 +94,12 @@ impl Publisher {
             return self.hub.publish(at, event);
         }
         passing.fetch_add(1, Ordering::Relaxed);
-        let message = Message::Event(Box::new(Unnamed { at, due, event }));
+        let message = Message::Event(Box::new(Unnamed {
+            at,
+            due,
+            event,
+            is_tracked: false,
+        }));
         // The thread has ended after a fault of its own.
         if let Err(lost) = names.send(message)
             && let Message::Event(lost) = lost.0
@@ -122,6 +132,7 @@ impl PeerNames {
             directory,
             passing: passing.clone(),
             waiting: VecDeque::new(),
+            peers: VecDeque::new(),
             seen: 0,
             second: Instant::now(),
             looked_up: 0,
@@ -148,40 +159,6 @@ impl PeerNames {
     }
 }
 
-/// The addresses of a failure.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Ends {
-    /// As it was called.
-    called: SocketAddr,
-    /// Behind it, after a translation.
-    reached: Option<SocketAddr>,
-}
-
-impl Ends {
-    /// `None` for events that have no other end.
-    fn of(event: &Event) -> Option<Self> {
-        let (called, reached) = match &event.details {
-            Details::DnsFailure(lookup) | Details::DnsSlow(lookup) => {
-                (&lookup.server, lookup.backend.as_deref())
-            }
-            Details::ConnectFailure(connection) | Details::ConnectSlow(connection) => {
-                (&connection.destination, connection.backend.as_ref())
-            }
-            Details::Drop {
-                destination, asked, ..
-            } => match asked {
-                Some(asked) => (asked, Some(destination)),
-                None => (destination, None),
-            },
-            _ => return None,
-        };
-        Some(Self {
-            called: *called.known()?,
-            reached: reached.and_then(|reached| reached.known().copied()),
-        })
-    }
-}
-
 struct Worker {
     /// The name of this node.
     node: Arc<str>,
@@ -191,6 +168,8 @@ struct Worker {
     /// Events that were sent to this thread and are not published yet.
     passing: Arc<AtomicUsize>,
     waiting: VecDeque<Box<Unnamed>>,
+    /// The last peers, the latest first. Events share them, to save memory.
+    peers: VecDeque<Arc<Peer>>,
     /// [`Directory::ended`] when the waiting events last looked for names.
     seen: u64,
     second: Instant,
@@ -210,7 +189,7 @@ impl Worker {
             };
             match message {
                 Ok(Message::Event(mut unnamed)) => {
-                    self.find_backend(&mut unnamed.event);
+                    unnamed.is_tracked = self.find_backend(&mut unnamed.event);
                     last_owner::add_to_lookup(&mut unnamed.event.details, &self.resolver);
                     self.name(unnamed);
                 }
@@ -245,7 +224,12 @@ impl Worker {
 
     /// Publishes the event with its names, or lets it wait for them.
     fn name(&mut self, mut unnamed: Box<Unnamed>) {
-        let (peer, is_peer_pending) = self.peer(&unnamed.event);
+        let naming = Naming {
+            node: &self.node,
+            resolver: &self.resolver,
+            directory: self.directory.as_deref(),
+        };
+        let (peer, is_peer_pending) = naming.peer(&unnamed.event, unnamed.is_tracked);
         let (policies, are_policies_pending) = self.policies(&unnamed.event);
         if (is_peer_pending || are_policies_pending) && unnamed.due > Instant::now() {
             self.waiting.push_back(unnamed);
@@ -278,108 +262,25 @@ impl Worker {
         (policies, is_pending)
     }
 
-    fn publish(&self, mut unnamed: Box<Unnamed>, peer: Peer) {
-        unnamed.event.peer = (!peer.is_empty()).then(|| Arc::new(peer));
+    fn publish(&mut self, mut unnamed: Box<Unnamed>, peer: Peer) {
+        if !peer.is_empty() {
+            let known = self.peers.iter().position(|known| **known == peer);
+            let peer = known
+                .and_then(|at| self.peers.remove(at))
+                .unwrap_or_else(|| Arc::new(peer));
+            self.peers.push_front(peer.clone());
+            self.peers.truncate(SHARED);
+            unnamed.event.peer = Some(peer);
+        }
         self.passing.fetch_sub(1, Ordering::Relaxed);
         self.hub.publish(unnamed.at, unnamed.event);
     }
 
-    /// What is known now, and whether more may be known soon.
-    fn peer(&self, event: &Event) -> (Peer, bool) {
-        let mut peer = Peer::default();
-        let (Some(ends), Some(time)) = (Ends::of(event), event.time.known()) else {
-            return (peer, false);
-        };
-        let span = Span {
-            from: (time.checked_sub(waited(&event.details))).unwrap_or(*time),
-            to: *time,
-        };
-        let reached = ends.reached.unwrap_or(ends.called);
-        let owner = lock(&self.resolver).lease(&reached.ip()).owner;
-        if owner.is_some_and(|owner| *owner == *event.pod) {
-            // A packet that the pod has received.
-            return (peer, false);
-        }
-        let find = |at: SocketAddr| self.find(at.ip(), span, &event.pod);
-        let called = find(ends.called);
-        if called == Name::Later {
-            // Usually the answer names what is behind it too.
-            return (peer, true);
-        }
-        let host = match (called, ends.reached) {
-            (Name::Held(held), reached) if matches!(held.holder, Holder::Service { .. }) => {
-                peer.is_gone = held.is_gone;
-                let Holder::Service { name, endpoints } = held.holder else {
-                    return (peer, false);
-                };
-                peer.service = Some(name);
-                let endpoints = endpoints.as_deref();
-                peer.no_ready_endpoints = endpoints.is_some_and(|of| of.lacked_ready(span.to));
-                let listed = |at: SocketAddr| {
-                    let endpoints = endpoints.filter(|of| of.since <= span.from)?;
-                    let mut pods = endpoints.pods.iter();
-                    let (_, holder) = pods.find(|(address, _)| *address == at.ip())?;
-                    Some(Name::Held(Held {
-                        holder: holder.clone(),
-                        is_gone: false,
-                    }))
-                };
-                reached.map(|at| listed(at).unwrap_or_else(|| find(at)))
-            }
-            (called, None) => Some(called),
-            (_, Some(reached)) => Some(find(reached)),
-        };
-        let is_pending = host == Some(Name::Later);
-        if let Some(Name::Held(Held { holder, is_gone })) = host {
-            match holder {
-                Holder::Pod { name, node } => {
-                    peer.is_gone |= is_gone && peer.service.is_none();
-                    // Of a Service, the flag says that the Service is gone.
-                    if !is_gone || peer.service.is_none() {
-                        (peer.pod, peer.node) = (Some(name), node);
-                    }
-                }
-                Holder::Node(name) => peer.node = Some(name),
-                Holder::Service { .. } => {}
-            }
-        }
-        (peer, is_pending)
-    }
-
-    /// Who had the address: a pod of this node, or what the API server knows.
-    fn find(&self, address: IpAddr, span: Span, asker: &Arc<Owner>) -> Name {
-        let lease = lock(&self.resolver).lease(&address);
-        let time = |at: Instant| before(SystemTime::now(), at.elapsed());
-        // It may have got the address during the attempt.
-        let was_there = lease.noticed.is_none_or(|at| time(at) <= span.from);
-        let owner = lease.owner.filter(|owner| owner.is_pod() && was_there);
-        let pod = owner.map(|owner| {
-            let is_gone = lease.until.is_some_and(|until| time(until) < span.to);
-            let holder = Holder::Pod {
-                name: owner.to_string(),
-                node: Some(self.node.to_string()),
-            };
-            Held { holder, is_gone }
-        });
-        match pod {
-            Some(pod) if !pod.is_gone => return Name::Held(pod),
-            _ => {}
-        }
-        let found = self
-            .directory
-            .as_ref()
-            .map(|of| of.find(address, span, asker));
-        match (found, pod) {
-            (None | Some(Name::Unknown), Some(pod)) if pod.is_gone => Name::Held(pod),
-            (found, _) => found.unwrap_or(Name::Unknown),
-        }
-    }
-
     /// Adds the address that netfilter sent the packets to, if the table of connections still shows it. It does not if the
-    /// other end has refused the connection.
-    fn find_backend(&mut self, event: &mut Event) {
+    /// other end has refused the connection. True if it has the connection.
+    fn find_backend(&mut self, event: &mut Event) -> bool {
         let Some((protocol, sources, called)) = self.connection(event) else {
-            return;
+            return false;
         };
         if self.second.elapsed() >= Duration::from_secs(1) {
             self.second = Instant::now();
@@ -388,7 +289,7 @@ impl Worker {
         for source in sources {
             self.looked_up += 1;
             if self.looked_up > MOST_LOOKUPS {
-                return;
+                return false;
             }
             let original = Tuple {
                 protocol,
@@ -410,9 +311,10 @@ impl Worker {
                         }
                         _ => {}
                     }
-                    return;
+                    return true;
                 }
-                Ok(_) => {}
+                Ok(Some(_)) => return true,
+                Ok(None) => {}
                 Err(why) => {
                     if !self.is_logged {
                         tracing::warn!(
@@ -420,10 +322,11 @@ impl Worker {
                         );
                         self.is_logged = true;
                     }
-                    return;
+                    return false;
                 }
             }
         }
+        false
     }
 
     /// Protocol, possible sources and destination of a failure that may have been translated. `None` if there is nothing to

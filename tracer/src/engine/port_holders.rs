@@ -286,6 +286,7 @@ mod tests {
     fn another_packet_of_the_same_connection_is_no_other_client() {
         let packet = dropped(&json!({})).unwrap();
         let of = |original| Entry {
+            is_answered: true,
             original,
             reply: packet.answer,
         };

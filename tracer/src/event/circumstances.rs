@@ -1,14 +1,19 @@
 //! What came before and after a failed connection. It shows whether an application was harmed.
 
-use std::{net::SocketAddr, num::NonZeroU16, ops::Not};
+use std::{
+    net::{IpAddr, SocketAddr},
+    num::NonZeroU16,
+    ops::Not,
+};
 
 use serde::{Deserialize, Serialize};
 
 use super::field::lenient;
 
 /// Fields of a connection's event. A missing one proves nothing: the agent may not have seen it.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
+#[expect(clippy::struct_excessive_bools, reason = "each is a field of an event")]
 pub struct Circumstances {
     /// Of an attempt: the other address, with the same port, to which the process then connected.
     #[serde(skip_serializing_if = "Option::is_none", deserialize_with = "lenient")]
@@ -31,4 +36,78 @@ pub struct Circumstances {
     /// Of an unanswered connection to a server on this node: whether that had read all data.
     #[serde(skip_serializing_if = "Option::is_none", deserialize_with = "lenient")]
     pub request_read: Option<bool>,
+    /// Of a request that was not acknowledged: for how long nothing had come from the server before it, or before the server
+    /// closed the connection.
+    #[serde(skip_serializing_if = "Option::is_none", deserialize_with = "lenient")]
+    pub idle_seconds: Option<f64>,
+    /// Of such a request: how long ago the server closed the connection.
+    #[serde(skip_serializing_if = "Option::is_none", deserialize_with = "lenient")]
+    pub closed_seconds: Option<f64>,
+    /// The request was already on its way then.
+    #[serde(skip_serializing_if = "Not::not", deserialize_with = "lenient")]
+    pub crossed: bool,
+    /// Of an attempt: the ICMP error that it got.
+    #[serde(skip_serializing_if = "Option::is_none", deserialize_with = "lenient")]
+    pub icmp: Option<IcmpError>,
+    /// The host that sent it.
+    #[serde(skip_serializing_if = "Option::is_none", deserialize_with = "lenient")]
+    pub icmp_from: Option<IpAddr>,
+}
+
+/// The codes of ICMP's "destination unreachable" (RFC 1812 5.2.7.1).
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum IcmpError {
+    /// A router has no route.
+    NetworkUnreachable,
+    /// The last router finds no host.
+    HostUnreachable,
+    /// A host refuses TCP with a reset, so this is a firewall.
+    PortUnreachable,
+    /// A firewall or a route forbids the packet.
+    Prohibited,
+    /// Any other code.
+    Other,
+}
+
+impl IcmpError {
+    /// Of a code of ICMP for IPv4.
+    pub const fn of(code: u8) -> Self {
+        match code {
+            0 | 6 => Self::NetworkUnreachable,
+            1 | 7 => Self::HostUnreachable,
+            3 => Self::PortUnreachable,
+            9 | 10 | 13 => Self::Prohibited,
+            _ => Self::Other,
+        }
+    }
+
+    /// For sentences.
+    pub const fn label(self) -> &'static str {
+        match self {
+            Self::NetworkUnreachable => "network unreachable",
+            Self::HostUnreachable => "host unreachable",
+            Self::PortUnreachable => "port unreachable",
+            Self::Prohibited => "administratively prohibited",
+            Self::Other => "unreachable",
+        }
+    }
+}
+
+/// Fields of a dropped packet's event: what happened at its destination's port.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct PortHistory {
+    /// Of a TCP packet without a socket: how long ago a listener at its port was closed.
+    #[serde(skip_serializing_if = "Option::is_none", deserialize_with = "lenient")]
+    pub closed_seconds: Option<f64>,
+    /// The listener was closed because its process exited with this code.
+    #[serde(skip_serializing_if = "Option::is_none", deserialize_with = "lenient")]
+    pub exit_code: Option<u8>,
+    /// The listener was closed because this signal ended its process.
+    #[serde(skip_serializing_if = "Option::is_none", deserialize_with = "lenient")]
+    pub exit_signal: Option<u8>,
+    /// Of a datagram at a full socket: that socket has never been read.
+    #[serde(skip_serializing_if = "Not::not", deserialize_with = "lenient")]
+    pub never_read: bool,
 }

@@ -27,12 +27,12 @@ use tracer_common::{dns, tcp};
 
 use self::field::lenient;
 pub use self::{
-    circumstances::Circumstances,
+    circumstances::{Circumstances, IcmpError, PortHistory},
     drop_reason::DropReason,
     field::{Field, Value as FieldValue},
     kernel_name::KernelName,
     names::{Family, Missing, PressureState, Protocol, ResetReason},
-    peer::Peer,
+    peer::{Backends, Peer, ServiceState},
     signal::{EpisodeCause, FailureKind, Signal},
 };
 pub use crate::config::Kind;
@@ -246,6 +246,9 @@ pub enum Details {
         /// forwards the packets of pods.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         dropped_in: Option<Field<Arc<Owner>>>,
+        /// What happened at the destination's port.
+        #[serde(flatten)]
+        port: PortHistory,
     },
     /// A TCP connection attempt or an established connection failed.
     ConnectFailure(Connection),
@@ -327,7 +330,7 @@ pub struct Connection {
     /// `ip:port` behind it, where netfilter redirected the connection.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub backend: Option<Field<SocketAddr>>,
-    /// `refused`, `timeout`, `unreachable`, `other`, `reset`, `silent` or `unanswered`; `established` for a slow one.
+    /// `refused`, `timeout`, `unreachable`, `other`, `reset`, `silent`, `unanswered` or `unread`; `established` for a slow one.
     #[serde(default)]
     pub result: Field<tcp::Outcome>,
     /// Why the other end sent a reset, if it is on this node.

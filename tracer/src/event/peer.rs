@@ -2,6 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::field::lenient;
+
 /// What the cluster calls the other end. Every part may be unknown. All names are as they were when it failed.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
@@ -22,6 +24,82 @@ pub struct Peer {
     /// The Service no longer exists, or without one the pod, and nothing else is known to have its address.
     #[serde(rename = "gone", skip_serializing_if = "std::ops::Not::not")]
     pub is_gone: bool,
+    /// What the API server showed of the Service that may explain the failure.
+    #[serde(skip_serializing_if = "Option::is_none", deserialize_with = "lenient")]
+    pub service_state: Option<ServiceState>,
+}
+
+/// What may be wrong with a Service. A pod is `NAMESPACE/NAME`, and a label `KEY=VALUE`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(tag = "kind", rename_all = "snake_case")]
+pub enum ServiceState {
+    /// The address is in the range of Services, and none has it.
+    Unallocated,
+    /// It lacks the port that was called, or has it for another protocol.
+    PortMissing {
+        /// Those that it has, such as `53/UDP`.
+        ports: Vec<String>,
+    },
+    /// No pod has the labels of its selector.
+    NoPod {
+        /// Those labels.
+        selector: Vec<String>,
+        /// True if it had pods with this selector.
+        had_pods: bool,
+        /// The pod with the most similar labels.
+        pod: Option<String>,
+        /// That pod's labels.
+        labels: Vec<String>,
+    },
+    /// None of its pods is ready.
+    NotReady {
+        /// How many it has.
+        pods: usize,
+        /// One of them.
+        pod: String,
+        /// Why that does not run, such as `CrashLoopBackOff`. `None` if it runs.
+        state: Option<String>,
+    },
+    /// Its `targetPort` is a name that no pod gives to a port.
+    UnknownTargetPort {
+        /// That name.
+        target: String,
+    },
+    /// Its traffic policy is `Local`, and this node has no ready pod of it.
+    NoLocalPod {
+        /// True for `externalTrafficPolicy`.
+        external: bool,
+        /// Ready pods on other nodes.
+        pods: usize,
+    },
+    /// It has ready pods, and this node sent the call to none.
+    NotTranslated {
+        /// How many.
+        pods: usize,
+    },
+    /// It has ready pods, and the call was refused.
+    Backends(Backends),
+}
+
+/// Where a Service sends calls.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Backends {
+    /// The port of its pods.
+    pub target_port: u16,
+    /// How many are ready.
+    pub pods: usize,
+    /// One of them.
+    pub pod: Option<String>,
+    /// The ports that they declare, if each declares some and none the target port.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub declared_ports: Vec<u16>,
+    /// Their Deployments or other controllers, if there are several.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub workloads: Vec<String>,
+    /// Pods of such a workload that do not declare the target port, while those of another do.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub odd_pods: Vec<String>,
 }
 
 impl Peer {

@@ -77,8 +77,13 @@ fn of(event: &Event) -> String {
             policies,
             last_owner,
             owner_gone_since,
+            port,
             ..
         } => {
+            let closed = port
+                .closed_seconds
+                .map(|ago| format!("{} ago", seconds(ago)));
+            let closed = part("port closed", closed.as_ref());
             let is_translated = asked.is_some();
             let name = if is_translated {
                 named(peer.host())
@@ -101,7 +106,7 @@ fn of(event: &Event) -> String {
             let policies = policies.join(", ");
             let policies = part("not allowed by the network policies", Some(&policies));
             format!(
-                "{protocol} {source} -> {destination}{name}{asked}{service}{owner}: dropped{on}, {reason}{holder}{pod}{policies}"
+                "{protocol} {source} -> {destination}{name}{asked}{service}{owner}: dropped{on}, {reason}{closed}{holder}{pod}{policies}"
             )
         }
         Details::ConnectFailure(connection) | Details::ConnectSlow(connection) => {
@@ -195,8 +200,23 @@ fn next(circumstances: &Circumstances) -> String {
     let fallback = circumstances
         .fallback
         .map(|to| format!("; then connected to {to}"));
+    let idle = circumstances.idle_seconds.filter(|idle| *idle >= 1.0);
+    let idle = idle.map(|idle| match circumstances.closed_seconds {
+        Some(_) => format!(
+            "; the server had closed it after {} without data",
+            seconds(idle)
+        ),
+        None => format!("; it had been idle for {}", seconds(idle)),
+    });
+    let icmp = circumstances.icmp.map(|icmp| {
+        let sender = circumstances
+            .icmp_from
+            .map(|sender| format!(" from {sender}"));
+        format!("; ICMP {}{}", icmp.label(), sender.unwrap_or_default())
+    });
     let notes = notes.into_iter().filter(|(applies, _)| *applies);
-    notes.fold(fallback.unwrap_or_default(), |all, (_, note)| all + note)
+    let first = [icmp, idle, fallback].into_iter().flatten().collect();
+    notes.fold(first, |all: String, (_, note)| all + note)
 }
 
 /// The pod of this node that has an address, if it has no name yet, or that had it last.

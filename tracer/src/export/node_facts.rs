@@ -1,9 +1,20 @@
 //! Facts about the node that may explain failures. Most are read only while something fails, and none is a failure by
 //! itself.
 
+mod network;
+mod servers;
+
 use std::net::IpAddr;
 
 use serde::{Deserialize, Serialize};
+
+pub use self::{
+    network::{
+        BadPath, BrokenRoute, FirewallMatch, FirewallRule, ForwardingOff, LastConnect, PodLink,
+        PodWithoutRoute, RouteFault, RuleKind, Silence, Tunnel,
+    },
+    servers::{AcceptQueue, ClosedPort, ProcessState, StalledServer, TroubledProcess},
+};
 
 /// All of them. What could not be read is missing.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -21,6 +32,33 @@ pub struct NodeFacts {
     /// IPv6 addresses of failing pods that another host has too.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub duplicate_addresses: Vec<DuplicateAddress>,
+    /// Ports at which packets found no socket.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub closed_ports: Vec<ClosedPort>,
+    /// Pods that leave clients waiting.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub stalled_servers: Vec<StalledServer>,
+    /// Servers that do not answer, and what is wrong on the way to them.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub broken_routes: Vec<BrokenRoute>,
+    /// Addresses at which established connections fail.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub last_connects: Vec<LastConnect>,
+    /// Devices of failing pods that cannot pass their packets.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub pod_links: Vec<PodLink>,
+    /// Devices that do not forward IPv4.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub forwarding_off: Vec<ForwardingOff>,
+    /// The rules that drop packets.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub firewall_matches: Vec<FirewallMatch>,
+    /// Pods that cannot send.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub pods_without_route: Vec<PodWithoutRoute>,
+    /// Addresses to which packets are lost or delayed.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub bad_paths: Vec<BadPath>,
     /// When the full table of connection tracking last dropped packets, if that was in the window. RFC 3339, UTC.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub conntrack_full_at: Option<String>,

@@ -32,6 +32,8 @@ pub struct Observed {
     pub share: f64,
     /// All pods that are affected.
     pub pods: Vec<String>,
+    /// Pods of this node that are at fault as servers, and are not among those.
+    pub servers: Vec<String>,
     /// The cause in a few words.
     pub headline: String,
     /// Who is hit most, and how often.

@@ -12,14 +12,16 @@ use super::{
 use crate::{
     diagnosis::{
         evidence::Evidence,
+        explanation::PORT_CLOSED,
         fault::{Fault, Scale, Weight, faults},
         finding::hop_name,
+        hop::Hop,
         render,
         rule::Rule,
         symptoms::Symptom,
         thresholds::ratio,
         verdict::MOST_FINDINGS,
-        view::Views,
+        view::{Seen, Views},
         words::parse_time,
     },
     event::FailureKind,
@@ -107,7 +109,22 @@ fn observed(evidence: &Evidence, views: &Views, fault: &Fault) -> Observed {
         .iter()
         .filter(|pod| finding.pods.len() > 1 && !pod.starts_with('('));
     let own_sentences = named.take(NAMED_PODS).filter_map(of_pod).collect();
+    let is_servers =
+        |of: &&Seen| of.cause.hop == Some(Hop::ServerPod) || of.cause.family == PORT_CLOSED;
+    let servers = fault
+        .seen
+        .iter()
+        .filter(is_servers)
+        .filter_map(|of| of.symptom.server_pod);
+    let servers: BTreeSet<&str> = servers
+        .filter(|pod| !finding.pods.iter().any(|of| of == pod))
+        .collect();
     Observed {
+        servers: servers
+            .into_iter()
+            .take(NAMED_PODS)
+            .map(str::to_owned)
+            .collect(),
         rule: finding.rule,
         rules: finding.rules,
         cause: finding.cause,

@@ -34,11 +34,12 @@ const fn topics(rule: Rule) -> &'static [Topic] {
         | Rule::LargePacketsLost
         | Rule::SilentPeer
         | Rule::ConnectionsUnanswered
+        | Rule::RequestsUnread
         | Rule::ConnectsFail
         | Rule::ConnectsSlow
         | Rule::ConnectionsReset => &[Topic::Connections],
         // What is over has no place in the history.
-        Rule::DuplicateAddress | Rule::WasFull => &[],
+        Rule::DuplicateAddress | Rule::PodCannotSend | Rule::PathDegraded | Rule::WasFull => &[],
     }
 }
 

@@ -115,6 +115,7 @@ fn pods(count: usize) -> Vec<String> {
 /// What this rule finds, without anything known of it.
 fn observed(rule: Rule) -> Observed {
     Observed {
+        servers: Vec::new(),
         rule,
         rules: Vec::new(),
         cause: "",

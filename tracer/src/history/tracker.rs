@@ -77,7 +77,7 @@ impl Tracker {
     }
 
     /// What is wrong now with those that still fail, so long after their first failure. Each pod that is named gets
-    /// a record of its own, so that it is not shown the failures of others.
+    /// a record of its own, so that it is not shown the failures of others. A server at fault is shown all of them.
     pub fn lasting(&self, now: Moment, long: Duration) -> impl Iterator<Item = Record> {
         let open = self.open.iter().filter(move |open| {
             let lasts = open.failed.since(open.started) >= long;
@@ -87,15 +87,23 @@ impl Tracker {
             Some((open.record(now, Change::Changed)?, open.observed.as_ref()?))
         });
         records.flat_map(|(record, observed)| {
-            if observed.own_sentences.is_empty() {
-                return vec![record];
+            let mut general = record.clone();
+            if !observed.own_sentences.is_empty() {
+                general.entry.pods.clear();
             }
+            general.entry.pods.extend(observed.servers.iter().cloned());
             let own = |(pod, sentence): &(String, String)| {
                 let mut own = record.clone();
                 (own.entry.pods, own.entry.sentence) = (vec![pod.clone()], sentence.clone());
                 own
             };
-            observed.own_sentences.iter().map(own).collect()
+            let is_needed = observed.own_sentences.is_empty() || !general.entry.pods.is_empty();
+            let all = observed
+                .own_sentences
+                .iter()
+                .map(own)
+                .chain(is_needed.then_some(general));
+            all.collect::<Vec<_>>()
         })
     }
 

@@ -3,12 +3,14 @@
 use std::{
     net::{IpAddr, SocketAddr},
     num::NonZeroU32,
+    os::unix::process::ExitStatusExt as _,
+    process::ExitStatus,
 };
 
 use tracer_common::drops::{Dropped, Key};
 
 use crate::{
-    event::{Details, Field, KernelName, Protocol},
+    event::{Details, DropReason, Field, KernelName, PortHistory, Protocol},
     kernel::{address::address, reasons::Reasons},
     pods::{Identity, NetworkNamespace},
 };
@@ -35,8 +37,10 @@ pub fn details(record: &Dropped, reasons: &Reasons) -> Details {
     ];
     let client = tracked(record.client, record.client_port, ends);
     let asked = tracked(record.asked, record.asked_port, ends);
+    let reason = reasons.name(record.key.reason.into()).into();
     Details::Drop {
-        reason: reasons.name(record.key.reason.into()).into(),
+        port: port(record, &reason),
+        reason,
         protocol: if has_address {
             Protocol::Ip(record.protocol).into()
         } else {
@@ -56,6 +60,21 @@ pub fn details(record: &Dropped, reasons: &Reasons) -> Details {
         owner_gone_since: None,
         accept_queue: NonZeroU32::new(record.accept_queue),
         dropped_in: None,
+    }
+}
+
+/// The part of the port's history that explains this reason.
+fn port(record: &Dropped, reason: &DropReason) -> PortHistory {
+    let port = &record.port;
+    let closed_ms = port.closed_ms.checked_sub(1);
+    let closed_ms = closed_ms.filter(|_| *reason == DropReason::NoSocket && record.is_request != 0);
+    let status = (closed_ms.is_some() && port.exited != 0)
+        .then(|| ExitStatus::from_raw(port.exit_status.into()));
+    PortHistory {
+        closed_seconds: closed_ms.map(|ms| f64::from(ms) / 1e3),
+        exit_code: status.and_then(|status| status.code()?.try_into().ok()),
+        exit_signal: status.and_then(|status| status.signal()?.try_into().ok()),
+        never_read: *reason == DropReason::SocketRcvbuff && port.is_never_read != 0,
     }
 }
 

@@ -5,7 +5,7 @@ use std::{net::SocketAddr, num::NonZeroU16};
 use tracer_common::tcp::{Failure, Gap, Outcome};
 
 use crate::{
-    event::{Circumstances, Connection, Details, Missing, ResetReason},
+    event::{Circumstances, Connection, Details, IcmpError, Missing, ResetReason},
     kernel::{address::address, reasons::Reasons},
 };
 
@@ -18,6 +18,9 @@ pub fn details(record: &Failure, reasons: &Reasons) -> Details {
     let reset_reason = u32::from(record.reset_reason).checked_sub(1);
     // Only there, it may explain the failure.
     let is_open = matches!(outcome, Outcome::Silent | Outcome::Unanswered);
+    let seconds = |ms: u32| Some(f64::from(ms.checked_sub(1)?) / 1e3);
+    let (pauses, icmp) = (&record.pauses, &record.icmp);
+    let code = icmp.code.checked_sub(1);
     let connection = Connection {
         source: at(ends.source, ends.source_port).into(),
         destination: at(ends.destination, ends.destination_port).into(),
@@ -25,13 +28,20 @@ pub fn details(record: &Failure, reasons: &Reasons) -> Details {
         result: outcome.into(),
         reset_reason: reset_reason.map(|reason| ResetReason(reasons.name_of_reset(reason)).into()),
         missing: missing(record.gap).map(Into::into),
-        interrupted: record.gap == Gap::Answer as u8,
+        interrupted: record.gap == Gap::Answer as u8
+            || outcome == Outcome::Reset && pauses.crossed != 0,
         mtu: is_open.then_some(NonZeroU16::new(record.mtu)).flatten(),
         circumstances: Circumstances {
             others_connect: record.context.others_connect != 0,
             in_a_row: NonZeroU16::new(record.context.in_a_row),
             answered_before: NonZeroU16::new(record.context.answered),
             exited: record.context.exited != 0,
+            idle_seconds: seconds(pauses.idle_ms),
+            closed_seconds: seconds(pauses.closed_ms.into()),
+            crossed: pauses.crossed != 0,
+            icmp: (code.map(IcmpError::of))
+                .or((icmp.is_prohibited != 0).then_some(IcmpError::Prohibited)),
+            icmp_from: code.map(|_| icmp.sender.to_ne_bytes().into()),
             ..Circumstances::default()
         },
         last_owner: None,

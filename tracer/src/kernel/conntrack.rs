@@ -5,13 +5,12 @@
 //! the same, but not where CONFIG_NF_CONNTRACK_PROCFS is off, as in Debian's kernels.
 
 pub mod entries;
-mod netlink;
 
 use std::{fs, io, ops::ControlFlow, path::Path};
 
 use anyhow::{Context as _, Result};
 
-use self::netlink::{Question, attributes};
+use super::netlink::{Question, attributes};
 
 /// The figures at one moment.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -83,13 +82,13 @@ impl Reader {
 
     fn counters(&mut self) -> Result<Option<Counters>> {
         let mut counters = Counters::default();
-        let question = Question {
-            message: IPCTNL_MSG_CT_GET_STATS_CPU,
-            is_dump: true,
-            family: 0,
-            attributes: Vec::new(),
-        };
-        let answer = question.ask(|of_cpu| {
+        let question = Question::netfilter(
+            entries::SUBSYSTEM,
+            IPCTNL_MSG_CT_GET_STATS_CPU,
+            0,
+            Vec::new(),
+        );
+        let answer = question.dump().ask(|_, of_cpu| {
             counters.add(of_cpu);
             ControlFlow::Continue(())
         })?;

@@ -2,6 +2,7 @@
 
 mod delete;
 mod filling;
+mod hints;
 mod pod_addresses;
 mod pod_namespaces;
 mod reading;
@@ -30,6 +31,7 @@ use super::reasons::Reasons;
 
 pub use delete::{DeleteKeys, Deletion};
 pub use filling::Filling;
+pub use hints::Hints;
 pub use reading::Reading;
 
 /// The ring of events, in the form that the reader takes.
@@ -81,6 +83,7 @@ pub struct Maps {
     full: PerCpuArray<MapData, u64>,
     ring: Option<RingBuf<MapData>>,
     cgroups: Option<RingBuf<MapData>>,
+    hints: Option<Hints>,
 }
 
 fn take<T: TryFrom<Map, Error = MapError>>(ebpf: &mut Ebpf, name: &str) -> Result<T> {
@@ -184,12 +187,21 @@ impl Maps {
             full: take(ebpf, "FULL")?,
             ring: Some(take(ebpf, "RING")?),
             cgroups: Some(take(ebpf, "CGROUPS")?),
+            hints: Some(Hints {
+                reached: take(ebpf, "REACHED")?,
+                paths: take(ebpf, "PATHS")?,
+            }),
         })
     }
 
     /// The ring, once.
     pub fn take_ring(&mut self) -> Option<RingBuf<MapData>> {
         self.ring.take()
+    }
+
+    /// The arrays that show what still works, once.
+    pub fn take_hints(&mut self) -> Option<Hints> {
+        self.hints.take()
     }
 
     /// The ring of new cgroups' names, once.

@@ -13,6 +13,7 @@ pub mod duplicate_addresses;
 mod elf;
 mod exchange;
 pub mod features;
+pub mod firewall;
 pub mod kallsyms;
 mod linkage;
 pub mod load;
@@ -20,17 +21,21 @@ pub mod maps;
 pub mod mechanisms;
 pub mod memlock;
 pub mod neighbour_tables;
+mod netlink;
 pub mod network_losses;
 mod object_maps;
 pub mod obstacle;
 pub mod offsets;
 pub mod platform;
+pub mod process_state;
 pub mod processes;
 pub mod reasons;
 pub mod refusal;
 pub mod route_changes;
+pub mod routing;
 mod run;
 pub mod shared;
+pub mod sockets;
 pub mod state;
 pub mod sys;
 pub mod test_settings;
@@ -43,6 +48,12 @@ pub fn release() -> String {
         .release()
         .to_string_lossy()
         .into_owned()
+}
+
+/// The CPU time that this thread has used.
+pub fn thread_time() -> Duration {
+    let used = rustix::time::clock_gettime(rustix::time::ClockId::ThreadCPUTime);
+    Duration::new(used.tv_sec as u64, used.tv_nsec as u32)
 }
 
 /// `CLOCK_MONOTONIC`, as `bpf_ktime_get_ns` has it.

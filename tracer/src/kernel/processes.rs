@@ -90,7 +90,8 @@ fn pids(text: &str) -> impl Iterator<Item = u32> {
         .filter(|pid| *pid != 0)
 }
 
-fn network_namespace(pid: u32) -> Option<u32> {
+/// The inode of a process's network namespace.
+pub fn network_namespace(pid: u32) -> Option<u32> {
     let link = fs::read_link(format!("/proc/{pid}/ns/net")).ok()?;
     inode(link.to_str()?)
 }

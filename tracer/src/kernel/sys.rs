@@ -41,6 +41,25 @@ pub fn netns_cookie(socket: impl AsFd) -> io::Result<u64> {
     }
 }
 
+/// `getsockopt()` for an option that both reads and writes its buffer.
+pub fn get_socket_option(
+    socket: impl AsFd,
+    level: i32,
+    option: i32,
+    buffer: &mut [u8],
+) -> io::Result<()> {
+    let mut len = libc::socklen_t::try_from(buffer.len()).map_err(io::Error::other)?;
+    let fd = socket.as_fd().as_raw_fd();
+    // SAFETY: `buffer` and `len` are valid for reads and writes, and `len` is the size of `buffer`.
+    let ret =
+        unsafe { libc::getsockopt(fd, level, option, buffer.as_mut_ptr().cast(), &raw mut len) };
+    if ret == 0 {
+        Ok(())
+    } else {
+        Err(io::Error::last_os_error())
+    }
+}
+
 /// Limits fragmentation in glibc's allocator. By default it has an arena for each thread, and after a large block was
 /// freed it takes the next one from an arena too: an agent that reads and writes hundreds of kilobytes each second while pods
 /// come and go grows by 1.6 MiB a minute, with 7 MiB in use.

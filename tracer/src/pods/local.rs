@@ -17,7 +17,8 @@ use super::{
     source::PodSource,
 };
 
-const DIRECTORY: &str = "/run/netns";
+/// Where `ip netns` keeps the names of network namespaces.
+pub const DIRECTORY: &str = "/run/netns";
 /// The source, with what is known of each namespace.
 pub struct Local {
     folder: Folder,

@@ -22,6 +22,10 @@ const TOOLS: &[Tool] = &[
         package: "nftables",
     },
     Tool {
+        program: "iptables-legacy",
+        package: "iptables",
+    },
+    Tool {
         program: "conntrack",
         package: "conntrack",
     },

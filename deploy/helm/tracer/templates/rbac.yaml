@@ -34,7 +34,7 @@ rules:
     resources: [endpointslices]
     verbs: [get, list]
   - apiGroups: [networking.k8s.io]
-    resources: [networkpolicies]
+    resources: [networkpolicies, servicecidrs]
     verbs: [get, list]
   {{- end }}
   {{- if .Values.kubernetesEvents }}

@@ -7,7 +7,7 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use crate::{aggregate::NodeFigures, export::events::Follower, pods::Owner};
+use crate::{aggregate::NodeFigures, event::Details, export::events::Follower, pods::Owner};
 
 /// A pod that still fails so long after its first failure gets events. A rollout makes shorter problems.
 pub const LONG: Duration = Duration::from_secs(30);
@@ -56,7 +56,9 @@ impl FailingPods {
             }
             for event in &batch {
                 if let Some(at) = event.time.known() {
-                    self.note(&event.pod, *at);
+                    for pod in server(&event.details).into_iter().chain([&event.pod]) {
+                        self.note(pod, *at);
+                    }
                 }
             }
         }
@@ -95,6 +97,16 @@ impl FailingPods {
         }
         let events = self.pods.get(&owner);
         events.is_some_and(|span| span.is_long() && span.goes_on(now))
+    }
+}
+
+/// The pod of this node that a failed call was meant for.
+fn server(details: &Details) -> Option<&Arc<Owner>> {
+    match details {
+        Details::ConnectFailure(connection) => connection.last_owner.as_ref()?.known(),
+        Details::DnsFailure(lookup) => lookup.server_pod.as_ref()?.last_owner.known(),
+        Details::Drop { last_owner, .. } => last_owner.as_ref()?.known(),
+        _ => None,
     }
 }
 

@@ -7,12 +7,14 @@
 mod client_pod {
     pub mod duplicate_address;
     pub mod local_ports;
+    pub mod no_route;
 }
 mod harmless {
     pub mod fallback;
     pub mod port_scan;
     pub mod restart;
     pub mod rollout;
+    pub mod send_only;
     pub mod starting;
     pub mod unanswered;
 }
@@ -21,16 +23,23 @@ mod name {
     pub mod silent_upstream;
 }
 mod network {
+    pub mod bad_path;
     pub mod card_losses;
+    pub mod idle;
     pub mod large_packets;
     pub mod next_hop;
+    pub mod next_node;
+    pub mod rejected;
 }
 mod node {
     pub mod conntrack_full;
+    pub mod device_down;
     pub mod firewall;
+    pub mod forwarding;
     pub mod kernel_drop;
     pub mod neighbour_table;
     pub mod network_policy;
+    pub mod route;
     pub mod routes_deleted;
     pub mod source_ports;
 }
@@ -40,13 +49,16 @@ mod server_pod {
     pub mod cpu;
     pub mod deleted_pod;
     pub mod port_closed;
+    pub mod process;
     pub mod receive_buffer;
     pub mod resets;
     pub mod unread;
 }
 mod service {
     pub mod deleted_backend;
+    pub mod hairpin;
     pub mod no_endpoints;
+    pub mod not_sent;
     pub mod other_address;
 }
 mod unknown;
@@ -67,25 +79,37 @@ const CAUSES: &[Cause] = &[
     harmless::restart::CAUSE,
     harmless::rollout::CAUSE,
     harmless::unanswered::CAUSE,
+    harmless::send_only::CAUSE,
+    client_pod::no_route::CAUSE,
     client_pod::local_ports::CAUSE,
     client_pod::duplicate_address::CAUSE,
     service::deleted_backend::CAUSE,
+    service::not_sent::CAUSE,
     service::no_endpoints::CAUSE,
     node::network_policy::CAUSE,
     node::source_ports::CAUSE,
     node::conntrack_full::CAUSE,
     node::firewall::CAUSE,
     server_pod::deleted_pod::CAUSE,
+    node::device_down::CAUSE,
+    node::forwarding::CAUSE,
     node::routes_deleted::CAUSE,
+    node::route::CAUSE,
     service::other_address::CAUSE,
+    server_pod::process::CAUSE,
     server_pod::cpu::CAUSE,
     server_pod::accept_queue::CAUSE,
     server_pod::unread::CAUSE,
     server_pod::receive_buffer::CAUSE,
     server_pod::port_closed::CAUSE,
+    service::hairpin::CAUSE,
+    network::rejected::CAUSE,
     network::next_hop::CAUSE,
     node::kernel_drop::CAUSE,
     network::large_packets::CAUSE,
+    network::idle::CAUSE,
+    network::next_node::CAUSE,
+    network::bad_path::CAUSE,
     server_pod::resets::CAUSE,
     name::silent_upstream::CAUSE,
     name::server_error::CAUSE,
@@ -111,6 +135,8 @@ pub fn explain<'a>(evidence: &'a Evidence, symptoms: Vec<Symptom<'a>>) -> Vec<Ex
     };
     let mut explained: Vec<Explained> = symptoms.into_iter().map(cause).collect();
     explain_nameless(&mut explained);
+    explained.extend(network::bad_path::states(evidence, &explained));
+    explained.extend(client_pod::no_route::states(evidence));
     explained.extend(node::neighbour_table::states(evidence));
     explained.extend(node::conntrack_full::state(evidence));
     explained.extend(client_pod::duplicate_address::states(evidence));

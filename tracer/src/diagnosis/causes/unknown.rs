@@ -3,7 +3,7 @@
 use crate::diagnosis::causes::prelude::*;
 use std::collections::BTreeSet;
 
-use super::network::{card_losses, large_packets::ping};
+use super::network::{card_losses, large_packets::ping, next_node::way};
 use crate::diagnosis::explanation::UNKNOWN;
 use crate::diagnosis::words::{argument, counted};
 
@@ -148,7 +148,10 @@ fn describe(case: &Case, reaction: Reaction) -> Description {
         ),
         Reaction::Silence => (
             silence(case),
-            format!("the client sent its packets, and {no_drop}"),
+            format!(
+                "the client sent its packets, and {no_drop}{}",
+                way(case).unwrap_or_default()
+            ),
             if is_here && !main.is_server_end {
                 "whether the node routes the packets to the server, and its answers back"
             } else {
@@ -169,8 +172,9 @@ fn describe(case: &Case, reaction: Reaction) -> Description {
                 case.tense("get", "got")
             ),
             format!(
-                "an ICMP error {} back, and {no_drop}",
-                case.tense("comes", "came")
+                "an ICMP error {} back{}, and {no_drop}",
+                case.tense("comes", "came"),
+                icmp(main).unwrap_or_default()
             ),
             "which router or firewall on the way reports it",
         ),
@@ -209,6 +213,16 @@ fn describe(case: &Case, reaction: Reaction) -> Description {
     } else {
         description
     }
+}
+
+/// ` from 10.0.0.1 ("host unreachable")`.
+fn icmp(symptom: &Symptom) -> Option<String> {
+    let last = &symptom.events.last()?.circumstances;
+    Some(format!(
+        " from {} (\"{}\")",
+        last.icmp_from?,
+        last.icmp?.label()
+    ))
 }
 
 /// The headline for calls without an answer. It names the smallest thing that all of them share.

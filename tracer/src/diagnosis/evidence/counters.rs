@@ -14,6 +14,12 @@ use crate::export::snapshot::{self, DeadEndpoint, Episode, Figures, NewPod, Pod,
 /// A connection attempt may go on for so many seconds after its first packets were dropped.
 pub const LONGEST_ATTEMPT: f64 = 150.0;
 
+/// Seconds for which a pod may refuse probes, unless its startup probes allow more. Just under a minute, so that the seventh
+/// of probes that come every 10 s exceeds it.
+const STARTUP: f64 = 59.0;
+/// The agent learns of all existing pods within so many seconds of its start.
+const FIRST_LIST: f64 = 1.0;
+
 /// The counters of one node at one moment.
 #[derive(Debug)]
 pub struct Counters<'a> {
@@ -118,6 +124,25 @@ impl<'a> Counters<'a> {
         let pod = self.pods.get(pod)?;
         let key = (&*pod.namespace, &*pod.pod, address);
         self.dead_of_pod.get(&key).copied()
+    }
+
+    /// When the pod was created. `None` if that was long ago, or is not known because the agent is younger.
+    pub fn created(&self, pod: &str) -> Option<SystemTime> {
+        let since = parse_time(&self.new_pods.get(pod)?.since)?;
+        let watched = parse_time(self.snapshot.watched_since())?;
+        (seconds_between(watched, since).abs() > FIRST_LIST).then_some(since)
+    }
+
+    /// The seconds that this pod may take to start.
+    pub fn startup(&self, pod: &str) -> f64 {
+        let new = self.new_pods.get(pod);
+        STARTUP.max(new.and_then(|of| of.startup_seconds).unwrap_or_default() as f64)
+    }
+
+    /// True if the pod was created so shortly before this time that it may not serve yet.
+    pub fn is_starting(&self, pod: &str, time: SystemTime) -> bool {
+        self.created(pod)
+            .is_some_and(|created| seconds_between(created, time) < self.startup(pod))
     }
 
     /// The neighbour table of this family.

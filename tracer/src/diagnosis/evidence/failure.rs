@@ -14,6 +14,7 @@ use crate::event::question::REDACTED;
 use crate::event::sentence::sentence;
 use crate::event::{
     Circumstances, Details, DropReason, Event, Family, Field, Kind, Line, Missing, Peer,
+    PortHistory, Protocol,
 };
 
 /// The port of DNS servers.
@@ -83,6 +84,10 @@ pub struct Failure {
     pub is_established: bool,
     /// True if the dropped packet opens a connection.
     pub opens: bool,
+    /// True if the dropped packet is a UDP datagram.
+    pub is_udp: bool,
+    /// What happened at the port of a dropped packet.
+    pub port: PortHistory,
     /// Why the other end reset the connection, if that end is on this node.
     pub reset_reason: Option<String>,
     /// True if the connection was reset after this client had sent the last data, which may need no answer.
@@ -132,6 +137,8 @@ impl Default for Failure {
             policies: Vec::new(),
             is_established: false,
             opens: false,
+            is_udp: false,
+            port: PortHistory::default(),
             reset_reason: None,
             is_interrupted: false,
             missing: None,
@@ -346,8 +353,12 @@ impl Failure {
                 owner_gone_since,
                 accept_queue,
                 dropped_in,
+                protocol,
+                port,
                 ..
             } => Self {
+                is_udp: *protocol == Protocol::Ip(libc::IPPROTO_UDP as u8),
+                port: *port,
                 drop_reason: Some(reason.clone()),
                 source: address(source),
                 destination: address(destination),

@@ -5,6 +5,7 @@ pub mod counters;
 pub mod dns_servers;
 pub mod drops;
 pub mod failure;
+pub mod idle;
 pub mod large_packets;
 pub mod refusals;
 pub mod scanners;
@@ -20,18 +21,22 @@ use self::{
     dns_servers::DnsServers,
     drops::Drops,
     failure::Connection,
+    idle::Idle,
     large_packets::Loss,
     refusals::Refusals,
 };
 use super::words::seconds_between;
 use crate::event::{DropReason, FailureKind, Kind};
-use crate::export::snapshot::Snapshot;
+use crate::export::{node_facts::NodeFacts, snapshot::Snapshot};
 
 /// Events are fetched after the snapshot, and some come in between. A later one was reported before the clock was set back.
 /// In seconds.
 const AFTER: f64 = 10.0;
 /// A refusal follows the packet that found no socket within so many seconds.
 const AT_ONCE: f64 = 2.0;
+
+/// Linux gives clients ports from here on.
+const CLIENT_PORTS: u16 = 32_768;
 
 /// The failed connects of one client to one address.
 #[derive(Clone, Copy, Debug, Default)]
@@ -61,6 +66,10 @@ pub struct Evidence<'a> {
     pub refusals: Refusals<'a>,
     /// Connections that lose large packets.
     pub large_packets: HashMap<Connection, Loss<'a>>,
+    /// Addresses at which idle connections fail.
+    pub idle: HashMap<SocketAddr, Idle>,
+    /// The sources of failed connects, also from before the window.
+    pub own_connects: HashSet<SocketAddr>,
     /// Pods that scan ports.
     pub scanners: HashSet<&'a str>,
     /// DNS servers of this node.
@@ -74,7 +83,7 @@ pub struct Evidence<'a> {
     /// The process of each pod that failed last. It most likely still runs.
     processes: HashMap<&'a str, u32>,
     /// Addresses at which this kernel found no listening socket.
-    closed_ports: HashSet<SocketAddr>,
+    closed_ports: HashMap<SocketAddr, &'a Failure>,
     /// The latest packet that opened a connection and found no socket, by its source.
     unheard: HashMap<SocketAddr, &'a Failure>,
     /// The source of the latest other packet that found no socket, by its destination.
@@ -88,6 +97,8 @@ pub struct Evidence<'a> {
     refusing: HashSet<SocketAddr>,
     /// Connections on which a server of this node sends its answer again and again.
     resending: HashSet<Connection>,
+    /// By pod: its latest datagram that met a full socket, and whether all such sockets only send.
+    full_sockets: HashMap<&'a str, (&'a Failure, bool)>,
     /// The pod that loses datagrams in full receive buffers, if there is only one.
     only_losing_pod: Option<String>,
     /// By client and the address that it called.
@@ -126,6 +137,13 @@ impl<'a> Evidence<'a> {
             just_before: just_before.collect(),
             refusals: Refusals::of(&counters, &held, &drops),
             large_packets: large_packets::find(events),
+            idle: idle::find(&counters, events),
+            own_connects: held
+                .iter()
+                .filter(|f| f.is_failed_connect())
+                .filter_map(|f| f.source)
+                .collect(),
+            full_sockets: HashMap::new(),
             scanners: scanners::find(events),
             dns_servers: DnsServers::of(&counters, events),
             resending: HashSet::new(),
@@ -136,7 +154,7 @@ impl<'a> Evidence<'a> {
             services: HashSet::new(),
             owners: HashMap::new(),
             processes: HashMap::new(),
-            closed_ports: HashSet::new(),
+            closed_ports: HashMap::new(),
             unheard: HashMap::new(),
             stray_senders: HashMap::new(),
             full_queues: HashMap::new(),
@@ -226,8 +244,17 @@ impl<'a> Evidence<'a> {
             (Some(DropReason::TcpListenOverflow), _) => {
                 self.full_queues.insert(to, failure);
             }
+            (Some(DropReason::SocketRcvbuff), _) => {
+                let is_for_server = to.port() < CLIENT_PORTS && !to.ip().is_multicast();
+                let only_sends = failure.port.never_read && !is_for_server;
+                let pod = failure.dropped_in.as_deref().unwrap_or(&failure.pod);
+                let known = self.full_sockets.entry(pod).or_insert((failure, true));
+                if known.1 || !only_sends {
+                    *known = (failure, only_sends);
+                }
+            }
             (Some(DropReason::NoSocket), from) => {
-                self.closed_ports.insert(to);
+                self.closed_ports.insert(to, failure);
                 if failure.opens {
                     self.unheard.extend(from.map(|from| (from, failure)));
                 } else {
@@ -236,6 +263,16 @@ impl<'a> Evidence<'a> {
             }
             _ => {}
         }
+    }
+
+    /// What the agent has read on the node.
+    pub fn facts(&self) -> &'a NodeFacts {
+        &self.counters.snapshot.node_facts
+    }
+
+    /// The latest datagram that met a full socket of this pod, and whether all such sockets only send.
+    pub fn full_socket(&self, pod: &str) -> Option<(&'a Failure, bool)> {
+        self.full_sockets.get(pod).copied()
     }
 
     /// What the cluster calls this address: `Service shop/payments`, `pod shop/pay-1 on n2` or `node n2`.
@@ -260,7 +297,12 @@ impl<'a> Evidence<'a> {
 
     /// True if this kernel found no listening socket at the address.
     pub fn is_closed(&self, address: SocketAddr) -> bool {
-        self.closed_ports.contains(&address)
+        self.closed_ports.contains_key(&address)
+    }
+
+    /// The latest packet that found none there.
+    pub fn closed(&self, address: SocketAddr) -> Option<&'a Failure> {
+        self.closed_ports.get(&address).copied()
     }
 
     /// The packet of this refused connect that found no socket. It shows the pod behind a Service, which connection

@@ -185,7 +185,7 @@ fn of_rule(evidence: &Evidence, rule: Rule, tally: &Tally) -> Map<String, Value>
             ])
         }
         Rule::LargePacketsLost => figures([("destination", destination), ("connections", failed)]),
-        Rule::SilentPeer | Rule::ConnectionsUnanswered => figures([
+        Rule::SilentPeer | Rule::ConnectionsUnanswered | Rule::RequestsUnread => figures([
             ("destination", destination),
             ("recorded", recorded),
             ("pods", json!(tally.pods)),
@@ -205,6 +205,8 @@ fn of_rule(evidence: &Evidence, rule: Rule, tally: &Tally) -> Map<String, Value>
         | Rule::TableFills
         | Rule::RoutesDeleted
         | Rule::DuplicateAddress
+        | Rule::PodCannotSend
+        | Rule::PathDegraded
         | Rule::WasFull => Map::new(),
     }
 }

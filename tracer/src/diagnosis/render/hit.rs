@@ -1,6 +1,6 @@
 //! Who is hit, how often, and where.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 
 use tracer_common::tcp::Outcome;
@@ -77,6 +77,19 @@ pub(super) fn hit(evidence: &Evidence, tally: &Tally, earlier: Option<&Tally>) -
         Unit::Connections(_, true) => {
             format!("{} got no acknowledgement{}", connections(), to("from"))
         }
+        Unit::Connections(Outcome::Unread, _) => format!(
+            "{}{} {were} given up by {}{typically}",
+            counted(tally.failed, "request", "requests"),
+            to("to"),
+            list(
+                tally
+                    .events()
+                    .iter()
+                    .filter_map(|of| Some(of.destination?.ip().to_string()))
+                    .collect::<BTreeSet<_>>()
+                    .iter()
+            ),
+        ),
         Unit::Connections(Outcome::Reset, _) => {
             format!("{}{} {were} reset", connections(), to("to"))
         }

@@ -190,6 +190,8 @@ fn subject(fault: &Fault) -> String {
         | Rule::TableThrashes
         | Rule::TableFills
         | Rule::WasFull
+        | Rule::PodCannotSend
+        | Rule::PathDegraded
         | Rule::DuplicateAddress => fault.cause().objects.first().map(ToString::to_string),
         Rule::DnsKilledHere | Rule::DnsKilledElsewhere | Rule::DnsSlow | Rule::ConnectsFail => {
             main.counted().map(|kind| kind.cause().name().to_owned())
@@ -200,6 +202,7 @@ fn subject(fault: &Fault) -> String {
         Rule::DnsOverTcpBlocked
         | Rule::SilentPeer
         | Rule::ConnectionsUnanswered
+        | Rule::RequestsUnread
         | Rule::ConnectionsReset => figures::destination(main),
         Rule::ConntrackFull
         | Rule::RoutesDeleted

@@ -4,6 +4,7 @@ mod counted;
 mod established;
 mod flows;
 mod packets;
+mod remote;
 pub mod symptom;
 
 pub use self::symptom::{Symptom, What};
@@ -13,6 +14,7 @@ use super::evidence::Evidence;
 pub fn group<'a>(evidence: &'a Evidence) -> Vec<Symptom<'a>> {
     let mut symptoms = counted::symptoms(evidence);
     symptoms.extend(established::symptoms(evidence));
+    symptoms.extend(remote::unread(evidence));
     let packets = packets::symptoms(evidence, &symptoms);
     symptoms.extend(packets);
     symptoms

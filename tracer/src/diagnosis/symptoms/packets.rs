@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, HashSet};
 use std::net::{IpAddr, SocketAddr};
 
 use super::flows::is_dns_over_tcp;
+use super::remote::are_refusals_a_fault;
 use super::symptom::{Symptom, What};
 use crate::diagnosis::drops::{WithoutClient, meaning, rank};
 use crate::diagnosis::evidence::{Evidence, Failure, drops::Dropped};
@@ -14,9 +15,26 @@ use crate::event::{DropReason, Kind};
 pub(super) fn symptoms<'a>(evidence: &'a Evidence, calls: &[Symptom]) -> Vec<Symptom<'a>> {
     let explained = Explained::by(calls);
     let mut flows: BTreeMap<_, Vec<&Failure>> = BTreeMap::new();
-    for &drop in evidence.events.iter().filter(|f| f.kind == Kind::Drop) {
+    let drops = evidence
+        .events
+        .iter()
+        .copied()
+        .filter(|f| f.kind == Kind::Drop);
+    let mut refused: BTreeMap<_, Vec<&Failure>> = BTreeMap::new();
+    for drop in drops.clone().filter(|drop| is_refused(evidence, drop)) {
+        refused
+            .entry((drop.destination, &drop.dropped_in))
+            .or_default()
+            .push(drop);
+    }
+    refused.retain(|_, packets| are_refusals_a_fault(evidence, packets));
+    for drop in drops {
+        let is_fault = || {
+            is_refused(evidence, drop)
+                && refused.contains_key(&(drop.destination, &drop.dropped_in))
+        };
         if let Some((reason, flow)) = drop.drop_reason.as_ref().zip(Flow::of(drop))
-            && may_matter(drop, reason)
+            && (may_matter(drop, reason) || is_fault())
             && !explained.includes(drop, flow)
         {
             let key = (reason.name(), flow, &drop.pod, &drop.dropped_in);
@@ -25,7 +43,11 @@ pub(super) fn symptoms<'a>(evidence: &'a Evidence, calls: &[Symptom]) -> Vec<Sym
     }
     let symptom = |((_, flow, pod, _), events): ((_, Flow, &'a String, _), Vec<&'a Failure>)| {
         let last = *events.last()?;
-        let receiver = last.receiver().filter(|_| !flow.is_answer);
+        let refusing = last
+            .dropped_in
+            .as_deref()
+            .filter(|_| is_refused(evidence, last));
+        let receiver = last.receiver().filter(|_| !flow.is_answer).or(refusing);
         let called = last.translated_from.filter(|_| !flow.is_answer);
         let mut symptom = Symptom {
             called: called.or(Some(flow.server)),
@@ -51,6 +73,17 @@ pub(super) fn symptoms<'a>(evidence: &'a Evidence, calls: &[Symptom]) -> Vec<Sym
     flows.into_iter().filter_map(symptom).collect()
 }
 
+/// True for a SYN of another node's client that found no socket in a pod.
+fn is_refused(evidence: &Evidence, drop: &Failure) -> bool {
+    drop.opens
+        && drop.drop_reason == Some(DropReason::NoSocket)
+        && drop.dropped_in.is_some()
+        && drop.dropped_in == drop.last_owner
+        && drop
+            .source
+            .is_some_and(|from| !evidence.own_connects.contains(&from))
+}
+
 /// False for drops that every node has.
 fn may_matter(drop: &Failure, reason: &DropReason) -> bool {
     let is_for_pod = drop.is_request() && drop.receiver().is_some();
@@ -59,7 +92,7 @@ fn may_matter(drop: &Failure, reason: &DropReason) -> bool {
             meaning.without_client != WithoutClient::Ignored
                 || is_for_pod && meaning.is_missing_host()
         }
-        // A DNS query. Connects to closed ports are those of every scanner and probe.
+        // A DNS query. Connects to closed ports are also those of every scanner and probe.
         None => *reason == DropReason::NoSocket && is_for_pod && !drop.opens,
     }
 }

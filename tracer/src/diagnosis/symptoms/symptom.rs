@@ -9,9 +9,14 @@ use crate::diagnosis::drops::Meaning;
 use crate::diagnosis::evidence::{Evidence, Failure, drops::Dropped};
 use crate::diagnosis::rule::Rule;
 use crate::diagnosis::thresholds::is_most;
-use crate::diagnosis::words::parse_time;
-use crate::event::{DropReason, FailureKind, Peer};
+use crate::diagnosis::words::{parse_time, seconds_between};
+use crate::event::{DropReason, FailureKind, Peer, ServiceState};
 use crate::export::snapshot::{DeadEndpoint, Episode};
+
+/// Most events that are searched for something that only some have.
+const SEARCHED: usize = 2000;
+/// The agent reads its facts again within so many seconds while something fails.
+const REREAD: f64 = 25.0;
 
 /// What fails.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -128,7 +133,7 @@ impl<'a> Symptom<'a> {
         self.is_answered_late()
             || matches!(
                 self.what,
-                What::Established(Outcome::Silent | Outcome::Unanswered)
+                What::Established(Outcome::Silent | Outcome::Unanswered | Outcome::Unread)
                     | What::Counted(
                         FailureKind::Dns(NoAnswer)
                             | FailureKind::Slow(NoAnswer | Server)
@@ -172,7 +177,62 @@ impl<'a> Symptom<'a> {
 
     /// The latest names of the other end.
     pub fn peer(&self) -> Option<&'a Peer> {
-        self.events.iter().rev().find_map(|f| f.peer.as_deref())
+        // The other end of such an event is a client.
+        let mut events = self
+            .events
+            .iter()
+            .rev()
+            .filter(|f| f.result != Some(Outcome::Unread));
+        events.find_map(|f| f.peer.as_deref())
+    }
+
+    /// The latest that is known of the Service, and its name. The agent may ask the API server only so often, so not every
+    /// event has it.
+    pub fn service_state(&self) -> Option<(&'a ServiceState, Option<&'a str>)> {
+        let dropped = self.dropped.as_ref().filter(|of| !of.is_answer);
+        let latest = |events: &[&'a Failure]| {
+            events.iter().rev().take(SEARCHED).find_map(|event| {
+                let peer = event.peer.as_deref()?;
+                Some((
+                    event.time,
+                    peer.service_state.as_ref()?,
+                    peer.service.as_deref(),
+                ))
+            })
+        };
+        let found = [
+            latest(&self.events),
+            dropped.and_then(|of| latest(of.packets)),
+        ];
+        // A connect does not show that the node has rejected it. Its packet does.
+        let found = found.into_iter().flatten();
+        let (_, state, service) = found.max_by_key(|(time, state, _)| {
+            (
+                !matches!(state, ServiceState::Backends(_)) || dropped.is_none(),
+                *time,
+            )
+        })?;
+        Some((state, service))
+    }
+
+    /// True if no packet comes from the server.
+    pub fn is_cut_off(&self) -> bool {
+        use dns::Cause::{Dropped, NeighbourUnresolved, NoAnswer, NoRoute};
+        !self.is_answered_late()
+            && matches!(
+                self.what,
+                What::Established(Outcome::Silent)
+                    | What::Counted(
+                        FailureKind::Connect(Outcome::Timeout | Outcome::Unreachable)
+                            | FailureKind::Dns(NoAnswer | Dropped | NeighbourUnresolved | NoRoute)
+                    )
+            )
+    }
+
+    /// True if a fact that was last seen at this time still held at the last failure.
+    pub fn goes_with(&self, time: &str) -> bool {
+        let times = parse_time(time).zip(self.last());
+        times.is_some_and(|(seen, last)| seconds_between(seen, last) < REREAD)
     }
 
     /// True if the calls went through a Service.
@@ -194,6 +254,9 @@ impl<'a> Symptom<'a> {
 
     /// True if the client is on this node.
     pub fn is_client_here(&self, evidence: &Evidence) -> bool {
+        if self.rule == Rule::RequestsUnread {
+            return self.mostly(|of| of.last_owner.is_some());
+        }
         if self.is_server_end {
             return self.called.and_then(|at| evidence.owner(at.ip())).is_some();
         }

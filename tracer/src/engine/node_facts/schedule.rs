@@ -9,9 +9,9 @@ pub const INTERVAL: Duration = Duration::from_secs(10);
 const SHORTEST: Duration = Duration::from_secs(2);
 /// The readings that follow the first one of a suspect, counted from that.
 const FOLLOW_UPS: [Duration; 3] = [SHORTEST, Duration::from_secs(5), INTERVAL];
-/// An early reading waits this many times as long as the last reading took. So early readings take at most 2 % of one CPU,
+/// A reading waits this many times as long as the CPU worked for the last one. So readings take at most 0.5 % of one CPU,
 /// however often the suspects change.
-const COST_FACTOR: u32 = 50;
+const COST_FACTOR: u32 = 200;
 
 /// The readings of one period of failures.
 #[derive(Default)]
@@ -30,7 +30,7 @@ impl Schedule {
         let Some(last) = &self.0 else {
             return true;
         };
-        let pause = (last.took * COST_FACTOR).clamp(SHORTEST, INTERVAL);
+        let pause = (last.took * COST_FACTOR).max(SHORTEST);
         let mut follow_ups = FOLLOW_UPS.iter().map(|after| last.news_at + *after);
         let next = follow_ups.find(|at| *at > last.at);
         now >= last.at + pause && (has_new_suspect || now >= next.unwrap_or(last.at + INTERVAL))
@@ -87,7 +87,7 @@ mod tests {
     fn suspects_that_change_all_the_time_have_a_bounded_cost() {
         let every = |seconds| (0..45).step_by(seconds).collect::<Vec<u64>>();
         assert_eq!(readings(1, |_| true), every(2));
-        assert_eq!(readings(100, |_| true), every(5));
-        assert_eq!(readings(900, |_| true), every(10));
+        assert_eq!(readings(25, |_| true), every(5));
+        assert_eq!(readings(100, |_| true), every(20));
     }
 }

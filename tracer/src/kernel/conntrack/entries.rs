@@ -3,18 +3,22 @@
 use std::{
     io,
     net::{IpAddr, SocketAddr},
-    ops::ControlFlow,
 };
 
-use netlink_packet_core::{DefaultNla, Emitable as _, NLA_F_NESTED};
+use netlink_packet_core::DefaultNla;
 use tracer_common::{AF_INET, AF_INET6};
 
-use super::netlink::{Question, attributes};
+use crate::kernel::netlink::{self, Question, nested, value};
+
+/// `NFNL_SUBSYS_CTNETLINK` of include/uapi/linux/netfilter/nfnetlink.h.
+pub(super) const SUBSYSTEM: u16 = 1;
 
 /// Numbers of include/uapi/linux/netfilter/nfnetlink_conntrack.h.
 const IPCTNL_MSG_CT_GET: u16 = 1;
 const CTA_TUPLE_ORIG: u16 = 1;
 const CTA_TUPLE_REPLY: u16 = 2;
+const CTA_STATUS: u16 = 3;
+const IPS_SEEN_REPLY: u32 = 2;
 const CTA_TUPLE_IP: u16 = 1;
 const CTA_TUPLE_PROTO: u16 = 2;
 /// Source and destination, which is the next number.
@@ -42,6 +46,8 @@ pub struct Entry {
     pub original: Tuple,
     /// What the server answers.
     pub reply: Tuple,
+    /// True if it has done so.
+    pub is_answered: bool,
 }
 
 /// The connection with these answers, if there is one.
@@ -58,47 +64,29 @@ pub fn with_original(original: Tuple) -> io::Result<Option<Entry>> {
 
 /// The connection that has such packets in either direction: the kernel compares the tuple with both.
 fn find(kind: u16, tuple: Tuple) -> io::Result<Option<Entry>> {
-    let mut found = None;
     let family = if tuple.source.is_ipv4() {
         AF_INET
     } else {
         AF_INET6
     };
-    let question = Question {
-        message: IPCTNL_MSG_CT_GET,
-        is_dump: false,
-        family: family as u8,
-        attributes: emit(&[tuple.attribute(kind)]),
-    };
-    let answer = question.ask(|entry| {
-        found = Entry::parse(entry);
-        ControlFlow::Break(())
-    })?;
-    match answer {
+    let asked = vec![tuple.attribute(kind)];
+    let question = Question::netfilter(SUBSYSTEM, IPCTNL_MSG_CT_GET, family as u8, asked);
+    match question.first(|_, entry| Entry::parse(entry)) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-        answer => answer.map(|()| found),
+        answer => answer,
     }
 }
 
-/// The clients' addresses of the table's first entries: a fair sample, because the table is in the order of a hash.
+/// The table's first entries: a fair sample, because the table is in the order of a hash.
+pub fn sample(size: usize) -> io::Result<Vec<Entry>> {
+    let question = Question::netfilter(SUBSYSTEM, IPCTNL_MSG_CT_GET, 0, Vec::new());
+    Ok(question.all(size, |_, entry| Entry::parse(entry))?.0)
+}
+
+/// The clients' addresses of such a sample.
 pub fn sample_clients(size: usize) -> io::Result<Vec<IpAddr>> {
-    let mut clients = Vec::with_capacity(size);
-    let question = Question {
-        message: IPCTNL_MSG_CT_GET,
-        is_dump: true,
-        family: 0,
-        attributes: Vec::new(),
-    };
-    let answer = question.ask(|entry| {
-        let entry = Entry::parse(entry);
-        clients.extend(entry.map(|entry| entry.original.source.ip()));
-        if clients.len() < size {
-            ControlFlow::Continue(())
-        } else {
-            ControlFlow::Break(())
-        }
-    })?;
-    answer.map(|()| clients)
+    let entries = sample(size)?.into_iter();
+    Ok(entries.map(|entry| entry.original.source.ip()).collect())
 }
 
 impl Entry {
@@ -107,6 +95,8 @@ impl Entry {
         Some(Self {
             original: tuple(CTA_TUPLE_ORIG)?,
             reply: tuple(CTA_TUPLE_REPLY)?,
+            is_answered: netlink::bytes(bytes, CTA_STATUS)
+                .is_some_and(|status| u32::from_be_bytes(status) & IPS_SEEN_REPLY != 0),
         })
     }
 }
@@ -154,21 +144,6 @@ impl Tuple {
     }
 }
 
-fn value(bytes: &[u8], kind: u16) -> Option<&[u8]> {
-    let mut attributes = attributes(bytes);
-    attributes.find_map(|(of, value)| (of == kind).then_some(value))
-}
-
-fn nested(kind: u16, parts: &[DefaultNla]) -> DefaultNla {
-    DefaultNla::new(NLA_F_NESTED | kind, emit(parts))
-}
-
-fn emit(attributes: &[DefaultNla]) -> Vec<u8> {
-    let mut bytes = vec![0; attributes.buffer_len()];
-    attributes.emit(&mut bytes);
-    bytes
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -205,16 +180,17 @@ mod tests {
         let entry = Entry {
             original: tuple("10.244.0.6:40130", "192.168.0.9:5432"),
             reply: tuple("192.168.0.9:5432", "192.168.0.1:40052"),
+            is_answered: true,
         };
         let bytes = recorded();
         assert_eq!(Entry::parse(&bytes), Some(entry));
         // The question has the same form as the answer.
-        let asked = emit(&[entry.reply.attribute(CTA_TUPLE_REPLY)]);
+        let asked = netlink::emit(&[entry.reply.attribute(CTA_TUPLE_REPLY)]);
         assert!(bytes.windows(asked.len()).any(|part| part == asked));
         // Whatever is cut off.
         for end in 0..bytes.len() {
             let cut = Entry::parse(&bytes[..end]);
-            assert!(cut.is_none_or(|cut| cut == entry), "{end}");
+            assert!(cut.is_none_or(|cut| cut.reply == entry.reply), "{end}");
         }
     }
 
@@ -224,7 +200,7 @@ mod tests {
             tuple("10.0.0.1:1", "10.0.0.2:65535"),
             tuple("[fd00::1]:5353", "[fd00::2]:53"),
         ] {
-            let bytes = emit(&[tuple.attribute(CTA_TUPLE_ORIG)]);
+            let bytes = netlink::emit(&[tuple.attribute(CTA_TUPLE_ORIG)]);
             let written = value(&bytes, CTA_TUPLE_ORIG).unwrap();
             assert_eq!(Tuple::parse(written), Some(tuple));
         }

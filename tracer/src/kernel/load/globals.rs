@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use anyhow::Result;
 use aya::EbpfLoader;
+use rustix::time::{ClockId, clock_getres};
 use tracer_common::{dns::MAX_PORTS, tcp::MAX_SILENT_PORTS};
 
 use crate::kernel::{
@@ -85,6 +86,7 @@ pub(super) struct Globals<'a> {
     dns_slow_ns: u64,
     silent_ports: [u16; MAX_SILENT_PORTS],
     silent_after_ns: u64,
+    jiffy_ns: u64,
     node_netns: u32,
     creators: Creators,
     stream_messages: u32,
@@ -126,6 +128,8 @@ impl<'a> Globals<'a> {
             dns_slow_ns: u64::try_from(deadline(parameters.dns_slow).as_nanos())?,
             silent_ports: filled(&silent_ports),
             silent_after_ns: u64::try_from(parameters.silent_after.as_nanos())?,
+            // This clock advances once in each jiffy.
+            jiffy_ns: u64::try_from(clock_getres(ClockId::MonotonicCoarse).tv_nsec)?,
             node_netns: parameters.node.map_or(0, |node| node.netns),
             creators: parameters
                 .node
@@ -146,6 +150,7 @@ impl<'a> Globals<'a> {
             .override_global("DNS_SLOW_NS", &self.dns_slow_ns, true)
             .override_global("SILENT_PORTS", &self.silent_ports, true)
             .override_global("SILENT_AFTER_NS", &self.silent_after_ns, true)
+            .override_global("JIFFY_NS", &self.jiffy_ns, true)
             .override_global("NODE_NETNS", &self.node_netns, true)
             .override_global("NODE_CGROUP", &self.creators.cgroup, true)
             .override_global("OFF_NET_RTNL", &self.creators.socket_offset, true)

@@ -134,6 +134,7 @@ mod tests {
             include_str!("../../../../tracer-common/src/peers.rs"),
             include_str!("../../../../tracer-common/src/follow_up.rs"),
             include_str!("../../../../tracer-common/src/quota.rs"),
+            include_str!("../../../../tracer-common/src/slots.rs"),
             include_str!("../../../../tracer-common/src/tcp.rs"),
         ];
         let mut hasher = DefaultHasher::new();

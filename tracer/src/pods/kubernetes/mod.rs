@@ -15,7 +15,10 @@ mod times;
 
 pub use self::{
     access::Access,
-    directory::{Direction, Directory, Endpoints, Held, Holder, Name, Span, Traffic},
+    directory::{
+        Direction, Directory, Endpoints, Held, Holder, Name, Port, SelectedPod, Selection, Span,
+        Spec, Traffic, pairs,
+    },
     failure::{describe, is_denied},
     nodes::Nodes,
     source::{Kubernetes, examine, is_named_so},

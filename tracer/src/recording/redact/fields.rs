@@ -23,11 +23,12 @@ const PLACEHOLDERS: [&str; 10] = [
 ];
 
 /// Fields with a word that tracer or the kernel defines.
-const WORDS: [&str; 15] = [
+const WORDS: [&str; 16] = [
     "cause",
     "counter",
     "drop_reason",
     "family",
+    "icmp",
     "kind",
     "missing",
     "outcome",
@@ -109,7 +110,7 @@ impl Redactor {
             (_, "device") => self.names.device(text),
             (_, "namespace") => self.name("ns", text),
             (_, "pod" | "name") if place.has_namespace => self.name("pod", text),
-            (_, "pod" | "last_owner" | "dropped_in" | "port_holder_pod") => {
+            (_, "pod" | "last_owner" | "dropped_in" | "port_holder_pod" | "odd_pods") => {
                 self.namespaced("pod", text)
             }
             (_, "service") => self.namespaced("service", text),

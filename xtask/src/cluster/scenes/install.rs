@@ -78,7 +78,7 @@ pub fn agent_runs_on_the_host(scene: &Scene) -> Result<()> {
         allow("", &["nodes", "pods"], &["get", "list", "watch"]),
         allow("", &["services", "namespaces"], &["get", "list"]),
         allow("discovery.k8s.io", &["endpointslices"], &["get", "list"]),
-        allow("networking.k8s.io", &["networkpolicies"], &["get", "list"]),
+        allow("networking.k8s.io", &["networkpolicies", "servicecidrs"], &["get", "list"]),
     ]});
     let binding = json!({
         "apiVersion": rbac, "kind": "ClusterRoleBinding", "metadata": {"name": name},

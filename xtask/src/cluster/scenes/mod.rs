@@ -3,12 +3,15 @@
 mod api_server;
 mod attribution;
 mod events;
+mod findings;
 pub mod healthy;
 mod install;
 mod network;
 mod own_node;
 mod peers;
 mod plugin;
+mod servers;
+mod services;
 mod verdicts;
 
 use anyhow::Result;
@@ -51,6 +54,9 @@ pub const ALL: &[Entry] = scenes![
     Quiet own_node::each_agent_counts_only_its_node,
     Shared events::lasting_failure_becomes_an_event,
     Shared verdicts::six_faults_are_told_apart,
+    Shared servers::servers_name_their_own_faults,
+    Shared services::services_without_a_pod_to_call_are_told_apart,
+    Shared services::wrong_ports_and_addresses_are_told_apart,
     Shared plugin::debug_pod_replaces_a_missing_agent,
     Shared plugin::developer_asks_the_agent,
     Shared install::agent_runs_on_the_host,

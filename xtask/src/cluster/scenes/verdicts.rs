@@ -2,10 +2,10 @@
 
 use std::{env, path::Path};
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Result, ensure};
 use serde_json::{Value, json};
 
-use super::peers::needs_policies;
+use super::{findings, peers::needs_policies};
 use crate::{
     cluster::{
         api::{elements, text},
@@ -21,12 +21,12 @@ const NODE: usize = 2;
 
 /// Each client, the cause of its failures, and what its headline names.
 const FAULTS: [(&str, &str, &str); 6] = [
-    ("cart", "service-without-endpoints", "/payments"),
-    ("front", "service-without-endpoints", "/catalog"),
-    ("report", "service-without-endpoints", "/archive"),
+    ("cart", "service-selects-no-pod", "/payments"),
+    ("front", "service-selects-no-pod", "/catalog"),
+    ("report", "service-selects-no-pod", "/archive"),
     ("batch", "network-policy", "/no-calls"),
     ("mailer", "network-policy", "/no-lookups"),
-    ("checkout", "port-closed", "port 8000"),
+    ("checkout", "wrong-target-port", "port 8000"),
 ];
 
 /// Six faults are six findings. Each pod is shown only its own, and one that is repaired is in the past tense.
@@ -83,10 +83,7 @@ pub fn six_faults_are_told_apart(scene: &Scene) -> Result<()> {
     wait::until("the repaired fault is in the past tense", || {
         let verdict = why(scene, &[&scene.qualified(&pods[0].name)])?;
         let headline = text(&verdict["findings"][0]["headline"]);
-        ensure!(
-            headline.ends_with("/payments had no ready endpoints"),
-            "{verdict}"
-        );
+        ensure!(headline.ends_with("/payments matched no pod"), "{verdict}");
         Ok(())
     })
 }
@@ -98,13 +95,7 @@ fn why(scene: &Scene, words: &[&str]) -> Result<Value> {
 
 /// The pod's Event has its cause, and neither that nor its timeline names another client.
 fn check_pod(scene: &Scene, pod: &str, cause: &str, named: &str) -> Result<()> {
-    let events = format!("/events?fieldSelector=involvedObject.name%3D{pod},source%3Dtracer");
-    let message = wait::until(&format!("{pod} has an Event with its cause"), || {
-        let events = scene.cluster.api.list(&scene.path(&events))?;
-        let mut messages = events.iter().map(|event| text(&event["message"]));
-        let message = messages.find(|message| message.contains(&format!("Cause: {cause}.")));
-        message.map(str::to_owned).context("it has none")
-    })?;
+    let message = findings::event(scene, pod, cause)?;
     let (headline, _) = message.split_once(": ").unwrap_or_default();
     ensure!(headline.contains(named), "{message}");
     let timeline = why(scene, &[&scene.qualified(pod), "--since", "10m"])?;

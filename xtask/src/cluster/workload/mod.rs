@@ -26,6 +26,14 @@ pub enum Role {
         #[arg(long, default_value_t = SocketAddr::from(([0; 16], TCP_PORT)))]
         tcp: SocketAddr,
     },
+    /// Listen, and never read
+    Stall {
+        /// Accept connections and keep them open
+        #[arg(long)]
+        accept: bool,
+    },
+    /// Send a request over a new connection every 200 ms, for ten minutes, and wait half a second for its answer
+    Call { server: SocketAddr },
     /// Send so many queries for a name, one packet each, and print a report
     Lookup {
         server: SocketAddr,
@@ -78,6 +86,11 @@ pub fn serve() -> String {
     "xtask cluster-workload serve".to_owned()
 }
 
+/// The shell command of a TCP client that keeps calling.
+pub fn calls(server: SocketAddr) -> String {
+    format!("xtask cluster-workload call '{server}'")
+}
+
 /// The shell command of a DNS client. Its results: `noerror`, `servfail`, `nxdomain`, `timeout`, `unreachable`, `other`.
 pub fn lookups(server: SocketAddr, name: &str, count: u64) -> String {
     format!("xtask cluster-workload lookup '{server}' {name} {count}")
@@ -96,6 +109,10 @@ pub fn run(role: &Role) -> Result<()> {
             thread::spawn(move || dns::serve(&socket));
             return tcp::serve(*tcp);
         }
+        Role::Stall { accept } => {
+            return tcp::stall(SocketAddr::from(([0; 16], TCP_PORT)), *accept);
+        }
+        Role::Call { server } => (0..3000).map(|_| tcp::call(*server)).collect(),
         Role::Lookup {
             server,
             name,

@@ -1,8 +1,9 @@
-//! A TCP server that closes each connection, and a client that opens one.
+//! TCP servers that close each connection or leave it waiting, and their clients.
 
 use std::{
-    io::ErrorKind,
+    io::{ErrorKind, Read as _, Write as _},
     net::{SocketAddr, TcpListener, TcpStream, ToSocketAddrs as _},
+    thread,
     time::Duration,
 };
 
@@ -15,6 +16,33 @@ pub fn serve(address: SocketAddr) -> Result<()> {
     println!("listening");
     listener.incoming().for_each(drop);
     Ok(())
+}
+
+/// Prints `listening` when it does, and reads nothing.
+pub fn stall(address: SocketAddr, accepts: bool) -> Result<()> {
+    let listener =
+        TcpListener::bind(address).with_context(|| format!("cannot listen on {address}"))?;
+    println!("listening");
+    let _open: Vec<TcpStream> = listener
+        .incoming()
+        .take(if accepts { 1000 } else { 0 })
+        .map_while(Result::ok)
+        .collect();
+    loop {
+        thread::park();
+    }
+}
+
+/// Sends one request, and pauses as a client does between two.
+pub fn call(server: SocketAddr) -> &'static str {
+    const PATIENCE: Duration = Duration::from_millis(500);
+    let answer = TcpStream::connect_timeout(&server, PATIENCE).and_then(|mut stream| {
+        stream.set_read_timeout(Some(PATIENCE))?;
+        stream.write_all(&[0; 100])?;
+        stream.read(&mut [0])
+    });
+    thread::sleep(Duration::from_millis(200));
+    answer.map_or("other", |_| "established")
 }
 
 /// Tries the server's first address once, and returns the result.

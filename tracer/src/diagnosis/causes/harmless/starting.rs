@@ -1,7 +1,5 @@
 //! A pod does not serve yet, and only probes call it: the kubelet's, a monitor's, or its own.
 
-use std::time::SystemTime;
-
 use crate::diagnosis::causes::prelude::*;
 use crate::diagnosis::evidence::failure::median_pause;
 use crate::diagnosis::evidence::refusals::{GRACE, ROUTINE_REFUSALS};
@@ -16,13 +14,8 @@ pub const CAUSE: Cause = Cause {
     explain,
 };
 
-/// Seconds for which a pod may refuse probes, unless its startup probes allow more. Just under a minute, so that the seventh
-/// of probes that come every 10 s exceeds it.
-const STARTUP: f64 = 59.0;
 /// A new pod is probed within so many seconds. It may wait for its own port for as long again before that is a failure.
 const NEW: f64 = 30.0;
-/// The agent learns of all existing pods within so many seconds of its start.
-const FIRST_LIST: f64 = 1.0;
 
 /// Three quarters of a monitor's probes come within this share of its period.
 const JITTER: f64 = 0.15;
@@ -132,11 +125,11 @@ fn refusals<'a>(
     }
     let is_over =
         symptom.dead.is_none() && counters.age(last) >= GRACE.max(2.0 * pause.unwrap_or_default());
-    let startup = startup(evidence, server);
+    let startup = counters.startup(server);
     let allowed = match prober {
         Prober::Node => startup,
         Prober::Itself if is_single || is_over => startup,
-        _ if seconds_between(created(evidence, server)?, first) >= NEW => return None,
+        _ if seconds_between(counters.created(server)?, first) >= NEW => return None,
         Prober::Itself => NEW,
         Prober::Other => startup,
     };
@@ -152,7 +145,7 @@ fn unanswered(evidence: &Evidence, symptom: &Symptom, server: &str) -> Option<Bl
     let last = symptom.events.last()?;
     let is_starting = last.circumstances.answered_before.is_none()
         && symptom.dropped.is_none()
-        && seconds_between(created(evidence, server)?, last.time) < startup(evidence, server);
+        && evidence.counters.is_starting(server, last.time);
     let is_over = evidence.counters.age(last.time)
         >= GRACE.max(2.0 * median_pause(&symptom.events).unwrap_or_default());
     is_starting.then_some(if is_over {
@@ -160,12 +153,6 @@ fn unanswered(evidence: &Evidence, symptom: &Symptom, server: &str) -> Option<Bl
     } else {
         Blame::Undecided
     })
-}
-
-/// The seconds that this pod may take to start.
-fn startup(evidence: &Evidence, pod: &str) -> f64 {
-    let new = evidence.counters.new_pods.get(pod);
-    STARTUP.max(new.and_then(|of| of.startup_seconds).unwrap_or_default() as f64)
 }
 
 /// True if this client calls at a fixed period, and reaches other servers. An application that has lost its servers also
@@ -179,14 +166,6 @@ fn is_monitor(evidence: &Evidence, symptom: &Symptom, period: Option<f64>) -> bo
     let pauses = symptom.events.windows(2);
     let late = pauses.clone().filter(|two| !is_on_time(two)).count();
     failed < attempts && 4 * late <= pauses.len()
-}
-
-/// When the pod was created. `None` if that was long ago, or is not known because the agent is younger.
-fn created(evidence: &Evidence, pod: &str) -> Option<SystemTime> {
-    let counters = &evidence.counters;
-    let since = parse_time(&counters.new_pods.get(pod)?.since)?;
-    let watched = parse_time(counters.snapshot.watched_since())?;
-    (seconds_between(watched, since).abs() > FIRST_LIST).then_some(since)
 }
 
 /// A DNS server may ask itself before it listens, as CoreDNS does to detect a loop.

@@ -1,6 +1,9 @@
-//! A netfilter rule drops or rejects the packets, and the rule is unknown.
+//! A netfilter rule drops or rejects the packets, and the ruleset may show which.
 
 use crate::diagnosis::causes::prelude::*;
+use crate::diagnosis::words::argument;
+use crate::export::node_facts::{FirewallRule, RuleKind};
+
 const ID: &str = "firewall-rule";
 pub const CAUSE: Cause = Cause {
     ids: &[ID],
@@ -25,6 +28,57 @@ fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanat
     };
     let describe = move |case: &Case| describe(case, is_rejected);
     Some(Explanation::new(ID, hop_of_drop(evidence, symptom), blame, describe).of_ends(symptom))
+}
+
+/// The rule that drops the packets, or the few that may. Empty if that is not known.
+pub fn rules<'a>(evidence: &Evidence<'a>, symptom: &Symptom) -> &'a [FirewallRule] {
+    let ends = symptom.packet().map(|of| (of.host(), of.destination));
+    let mut matches = evidence.facts().firewall_matches.iter();
+    let found = matches.find(|of| {
+        ends == Some((Some(of.source), Some(of.destination))) && symptom.goes_with(&of.time)
+    });
+    found.map_or(&[], |of| &of.rules)
+}
+
+/// `rule 3 of chain FORWARD in table filter (iptables)`, and the command that shows that chain.
+fn name(rule: &FirewallRule) -> (String, Command) {
+    let FirewallRule {
+        family,
+        table,
+        chain,
+        ..
+    } = rule;
+    let iptables = if family == "ip6" {
+        "ip6tables"
+    } else {
+        "iptables"
+    };
+    let program = match rule.kind {
+        RuleKind::Nftables => "nftables".to_owned(),
+        RuleKind::Iptables => iptables.to_owned(),
+        RuleKind::IptablesLegacy => format!("{iptables}-legacy"),
+    };
+    let what = rule.number.map_or_else(
+        || "the policy".to_owned(),
+        |number| format!("rule {number}"),
+    );
+    let command = match rule.kind {
+        RuleKind::Nftables => format!(
+            "nft -a list chain {} {} {}",
+            argument(family),
+            argument(table),
+            argument(chain)
+        ),
+        _ => format!(
+            "{program} -t {} -vnL {} --line-numbers",
+            argument(table),
+            argument(chain)
+        ),
+    };
+    (
+        format!("{what} of chain {chain} in table {table} ({program})"),
+        Command::check(command),
+    )
 }
 
 fn describe(case: &Case, is_rejected: bool) -> Description {
@@ -64,10 +118,21 @@ fn describe(case: &Case, is_rejected: bool) -> Description {
     let after = masquerade.map_or_else(String::new, |to| {
         format!(" after translating their source to {to}")
     });
-    let mut commands = Command::check("nft list ruleset").inside(
-        case.evidence,
-        packet.and_then(|of| of.dropped_in.as_deref()),
-    );
+    let mut all = case.symptoms.iter().map(|of| rules(case.evidence, of));
+    let rules = all.find(|rules| !rules.is_empty()).unwrap_or_default();
+    let (names, mut commands): (Vec<String>, Vec<Command>) = rules.iter().map(name).unzip();
+    commands.dedup();
+    if commands.is_empty() {
+        commands = Command::check("nft list ruleset").inside(
+            case.evidence,
+            packet.and_then(|of| of.dropped_in.as_deref()),
+        );
+    }
+    let by = if names.is_empty() {
+        String::new()
+    } else {
+        format!(", by {}", names.join(" or "))
+    };
     if masquerade.is_some() {
         let ports =
             "conntrack -S  # if insert_failed grows, masquerade with more ports or addresses";
@@ -78,13 +143,13 @@ fn describe(case: &Case, is_rejected: bool) -> Description {
             own if Some(&*own) == in_pod => format!("a firewall rule {place} {blocks} incoming calls"),
             servers => format!("a firewall rule {place} {blocks} calls to {servers}"),
         },
-        why: format!("netfilter {namespace} {drops} the {what}{after}"),
-        unknown: Some(match in_pod {
+        why: format!("netfilter {namespace} {drops} the {what}{after}{by}"),
+        figures: figures([("rules", json!((!rules.is_empty()).then_some(rules)))]),
+        unknown: rules.is_empty().then(|| match in_pod {
             // Neither kube-proxy nor a masquerade works there.
             Some(_) => "which rule it is: those inside a pod come from its containers, a service mesh or the network plugin".into(),
             None => "which rule it is: that of a network policy, of kube-proxy or of the node's own firewall".into(),
         }),
         commands,
-        ..Description::default()
     }
 }

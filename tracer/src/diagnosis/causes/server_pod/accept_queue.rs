@@ -14,7 +14,10 @@ fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanat
         symptom.packet()?
     } else {
         // The connections that did fit into the queue wait there.
-        let waits = matches!(symptom.rule, Rule::ConnectionsUnanswered | Rule::SilentPeer);
+        let waits = matches!(
+            symptom.rule,
+            Rule::ConnectionsUnanswered | Rule::RequestsUnread | Rule::SilentPeer
+        );
         evidence
             .full_queue(symptom.server?)
             .filter(|_| waits && symptom.dropped.is_none())?

@@ -21,6 +21,7 @@ fn explain<'a>(_: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanation<'a>
     if has_other_cause
         || symptom.is_slow()
         || symptom.is_server_end
+        || symptom.rule == Rule::RequestsUnread
         || symptom.lookup_cause() == Some(dns::Cause::Server)
     {
         return None;

@@ -56,8 +56,10 @@ fn describe(case: &Case, reader: Option<&str>) -> Description {
     let figures = reader.and_then(|pod| case.evidence.counters.figures(Some(pod)));
     let ports = figures.into_iter().flat_map(|of| &of.receive_drops_by_port);
     let ports = ports.filter_map(|(port, lost)| Some((lost, port.parse::<u16>().ok()?)));
+    let latest = || Some(case.evidence.full_socket(reader?)?.0);
     let of_packet = case
         .packet()
+        .or_else(latest)
         .and_then(|of| of.destination)
         .map(|to| to.port());
     let port = of_packet.or(ports.max().map(|(_, port)| port));

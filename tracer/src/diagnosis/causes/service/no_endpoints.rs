@@ -1,9 +1,15 @@
 //! A Service has no ready endpoints.
 
 use crate::diagnosis::causes::prelude::*;
+use crate::diagnosis::words::{argument, counted};
+use crate::event::ServiceState;
+
 const ID: &str = "service-without-endpoints";
+const NO_POD: &str = "service-selects-no-pod";
+const PODS_GONE: &str = "service-scaled-to-zero";
+const NOT_READY: &str = "service-pods-not-ready";
 pub const CAUSE: Cause = Cause {
-    ids: &[ID],
+    ids: &[ID, NO_POD, PODS_GONE, NOT_READY],
     explain,
 };
 
@@ -29,18 +35,97 @@ fn explain<'a>(_: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanation<'a>
             .filter(|_| event.translated_from.is_none())
     });
     let service = service.filter(|_| !had_endpoint)?;
-    let describe = move |case: &Case| Description {
-        headline: format!(
-            "the Service {service} {} no ready endpoints",
-            case.tense("has", "had")
-        ),
-        why: format!(
-            "the node {} no pod to send the calls to",
-            case.tense("has", "had")
-        ),
-        commands: Vec::from_iter(Command::of_object("describe service", service, "")),
-        figures: figures([("service", json!(service))]),
-        ..Description::default()
+    let state = symptom.service_state().map(|(state, _)| state);
+    let id = match state {
+        Some(ServiceState::NoPod { had_pods: true, .. }) => PODS_GONE,
+        Some(ServiceState::NoPod { .. }) => NO_POD,
+        Some(ServiceState::NotReady { .. }) => NOT_READY,
+        _ => ID,
     };
-    Some(Explanation::new(ID, Hop::Service, Blame::Involved, describe).of([Object::Name(service)]))
+    let explanation = Explanation::new(id, Hop::Service, Blame::Involved, move |case| {
+        describe(case, service, state)
+    });
+    Some(Explanation {
+        family: ID,
+        ..explanation.of([Object::Name(service)])
+    })
+}
+
+fn describe(case: &Case, service: &str, state: Option<&ServiceState>) -> Description {
+    let (has, is) = (case.tense("has", "had"), case.tense("is", "was"));
+    let namespace = argument(
+        service
+            .split_once('/')
+            .map_or("", |(namespace, _)| namespace),
+    );
+    let (headline, why, command) = match state {
+        Some(ServiceState::NoPod {
+            selector,
+            had_pods,
+            pod,
+            labels,
+        }) => {
+            let selector = selector.join(",");
+            let nearest = pod
+                .as_ref()
+                .map(|pod| format!("; the nearest labels are {}, of {pod}", labels.join(",")));
+            let why =
+                format!("it {has} no ready endpoints, because no pod {has} the labels {selector}");
+            if *had_pods {
+                (
+                    format!("the Service {service} {has} no pods any more"),
+                    format!(
+                        "{why}. It had some, so they were scaled to zero, deleted or given other labels{}",
+                        nearest.unwrap_or_default()
+                    ),
+                    Some(Command::kubectl(&format!(
+                        "get deployments,statefulsets -n {namespace} -o wide"
+                    ))),
+                )
+            } else {
+                (
+                    format!(
+                        "the selector of Service {service} {} no pod",
+                        case.tense("matches", "matched")
+                    ),
+                    format!(
+                        "{why}{}",
+                        nearest.as_deref().unwrap_or("; no pod has similar ones")
+                    ),
+                    Some(Command::kubectl(&format!(
+                        "get pods -n {namespace} --show-labels"
+                    ))),
+                )
+            }
+        }
+        Some(ServiceState::NotReady { pods, pod, state }) => {
+            let reason = state.as_ref().map_or_else(
+                || format!("runs but {is} not ready, as when its readiness probe fails"),
+                |state| format!("{is} in the state {state}"),
+            );
+            (
+                format!("no pod of the Service {service} {is} ready"),
+                format!(
+                    "it {has} {} and no ready endpoints: {pod} {reason}",
+                    counted(*pods as u64, "pod", "pods")
+                ),
+                Command::of_object("describe pod", pod, ""),
+            )
+        }
+        _ => (
+            format!("the Service {service} {has} no ready endpoints"),
+            format!("the node {has} no pod to send the calls to"),
+            None,
+        ),
+    };
+    Description {
+        headline,
+        why,
+        commands: command
+            .into_iter()
+            .chain(Command::of_object("describe service", service, ""))
+            .collect(),
+        figures: figures([("service", json!(service)), ("service_state", json!(state))]),
+        ..Description::default()
+    }
 }

@@ -1,10 +1,13 @@
 //! Who has an address of the cluster, and since when.
 
 use std::{
+    collections::BTreeSet,
     net::IpAddr,
     sync::Arc,
     time::{Duration, SystemTime},
 };
+
+use super::spec::Spec;
 
 /// Most owners of one address that are remembered.
 const MOST: usize = 4;
@@ -29,6 +32,8 @@ pub enum Holder {
         name: String,
         /// `None`: not known.
         endpoints: Option<Arc<Endpoints>>,
+        /// Its ports, selector and policies.
+        spec: Arc<Spec>,
     },
     /// A pod with a network of its own.
     Pod {
@@ -52,6 +57,16 @@ pub struct Endpoints {
     pub any_ready: bool,
     /// The pods behind the Service, ready or not. Empty if there are many.
     pub pods: Vec<(IpAddr, Holder)>,
+    /// How many there are, ready or not.
+    pub all: usize,
+    /// How many are ready.
+    pub ready: usize,
+    /// The nodes of those. `None` if one does not show its node.
+    pub nodes: Option<BTreeSet<String>>,
+    /// The names of the Service's ports that they serve, each with their own number for it.
+    pub ports: BTreeSet<(String, u16)>,
+    /// True if they have changed since they were first written.
+    pub was_updated: bool,
 }
 
 impl Endpoints {
@@ -83,6 +98,11 @@ pub struct Held {
 }
 
 impl Holder {
+    /// True for a Service that is known to have no ready endpoint.
+    pub(super) fn lacks_endpoints(&self) -> bool {
+        matches!(self, Self::Service { endpoints: Some(of), .. } if !of.any_ready)
+    }
+
     /// True if both are the same object, whatever has changed about it.
     fn is_same(&self, other: &Self) -> bool {
         match (self, other) {

@@ -4,7 +4,7 @@
 //! A task of its own asks, one question after another, within a budget that the questions share by
 //! [`turns`]. Nobody waits for it: whoever wants a name gets what is known, or learns that the answer may come soon.
 //!
-//! It needs the rights to get and list services, endpointslices, networkpolicies and namespaces, and those that the watches
+//! It needs the rights to get and list services, servicecidrs, endpointslices, networkpolicies and namespaces, and those that the watches
 //! have. Without them, and
 //! without an answer, addresses have no names.
 
@@ -14,13 +14,15 @@ mod objects;
 mod policy;
 mod recent;
 mod requests;
+mod selection;
+mod spec;
 mod traffic;
 mod turns;
 mod unseen;
 
 use std::{
     collections::HashMap,
-    net::IpAddr,
+    net::{IpAddr, SocketAddr},
     sync::{
         Arc, Mutex, MutexGuard, PoisonError,
         atomic::{AtomicU64, Ordering},
@@ -36,13 +38,16 @@ pub(super) use self::objects::fuzz;
 use self::{
     budget::{Budget, UNKNOWN_SIZE, random},
     lease::{Leases, NOT_READY},
-    requests::{Found, Requests},
+    policy::Labels,
+    requests::{Found, NODE_PORTS, Requests},
     traffic::Blocked,
     turns::{Need, Turn, Turns},
 };
 pub use self::{
     lease::{Endpoints, Held, Holder, Span},
     policy::Direction,
+    selection::{SelectedPod, Selection, pairs},
+    spec::{Port, Spec},
     traffic::Traffic,
 };
 use super::{access::Access, failure::describe, nodes::Nodes};
@@ -60,6 +65,8 @@ const SPREAD: Duration = Duration::from_millis(1);
 const SOON: Duration = Duration::from_secs(1);
 /// How long an answer about policies is valid.
 const POLICIES_AGE: Duration = Duration::from_secs(30);
+/// The same for the pods of a Service, as long as its endpoints stay the same.
+const PODS_AGE: Duration = Duration::from_mins(1);
 /// How long the name of a Service may be used for counts.
 const COUNTED: Duration = Duration::from_mins(10);
 
@@ -68,6 +75,8 @@ const COUNTED: Duration = Duration::from_mins(10);
 pub enum Name {
     /// Who had it at the time of the failure.
     Held(Held),
+    /// It is in the range of Services, and none has it.
+    Unallocated,
     /// Nobody that is known.
     Unknown,
     /// The API server is being asked.
@@ -101,6 +110,10 @@ struct Answers {
 enum Question {
     /// Who has this address?
     Address(IpAddr),
+    /// Which Service has this node port? True for IPv4.
+    NodePort(u16, bool),
+    /// Which pods of this namespace have these labels? The time is that of the last change of their endpoints.
+    Pods(String, Labels, SystemTime),
     /// Which policies do not allow this?
     Traffic(Traffic),
 }
@@ -108,7 +121,9 @@ enum Question {
 #[derive(Default)]
 struct Answer {
     leases: Leases,
+    is_unallocated: bool,
     blocked: Option<Blocked>,
+    selection: Option<Arc<Selection>>,
     /// When the server answered, and how long the answer is valid.
     at: Option<(Instant, Duration)>,
     is_pending: bool,
@@ -157,8 +172,67 @@ impl Directory {
                 Name::Unknown
             };
         }
-        let found = self.ask(&Question::Address(address), asker, |answer| {
-            answer.leases.at(span).map_or(Name::Unknown, Name::Held)
+        self.holder(&Question::Address(address), span, asker, false)
+    }
+
+    /// The same for the address that a client called, which may be a Service's node port. `is_untranslated`: the node has
+    /// passed the call on unchanged, which an answer from before cannot explain.
+    pub fn find_called(
+        &self,
+        called: SocketAddr,
+        span: Span,
+        asker: &Arc<Owner>,
+        is_untranslated: bool,
+    ) -> Name {
+        let is_node = self.nodes.with_address(called.ip()).is_some();
+        if is_node && NODE_PORTS.contains(&called.port()) {
+            match self.holder(
+                &Question::NodePort(called.port(), called.is_ipv4()),
+                span,
+                asker,
+                is_untranslated,
+            ) {
+                Name::Unknown => {}
+                service => return service,
+            }
+        } else if !is_node && is_in_cluster(called.ip()) {
+            return self.holder(
+                &Question::Address(called.ip()),
+                span,
+                asker,
+                is_untranslated,
+            );
+        }
+        self.find(called.ip(), span, asker)
+    }
+
+    /// The pods that a Service `NAMESPACE/NAME` selects. `Err(true)`: the API server is being asked. Never waits.
+    pub fn selection(
+        &self,
+        service: &str,
+        spec: &Spec,
+        endpoints: &Endpoints,
+        asker: &Arc<Owner>,
+    ) -> Result<Arc<Selection>, bool> {
+        let (namespace, _) = service.split_once('/').ok_or(false)?;
+        let question = Question::Pods(namespace.to_owned(), spec.selector.clone(), endpoints.since);
+        let answer = self.ask(&question, asker, false, |answer| answer.selection.clone());
+        answer.map_err(|IsAsked(is_asked)| is_asked)?.ok_or(false)
+    }
+
+    fn holder(
+        &self,
+        question: &Question,
+        span: Span,
+        asker: &Arc<Owner>,
+        is_doubted: bool,
+    ) -> Name {
+        let found = self.ask(question, asker, is_doubted, |answer| {
+            match answer.leases.at(span) {
+                Some(held) => Name::Held(held),
+                None if answer.is_unallocated => Name::Unallocated,
+                None => Name::Unknown,
+            }
         });
         match found {
             Ok(name) => name,
@@ -175,7 +249,7 @@ impl Directory {
         span: Span,
         asker: &Arc<Owner>,
     ) -> Option<Vec<String>> {
-        let answer = self.ask(&Question::Traffic(traffic), asker, |answer| {
+        let answer = self.ask(&Question::Traffic(traffic), asker, false, |answer| {
             let blocked = answer.blocked.as_ref();
             let blocked = blocked.filter(|blocked| blocked.since <= span.from);
             blocked.map_or_else(Vec::new, |blocked| blocked.policies.clone())
@@ -192,6 +266,7 @@ impl Directory {
         &self,
         question: &Question,
         asker: &Arc<Owner>,
+        is_doubted: bool,
         read: impl FnOnce(&Answer) -> T,
     ) -> Result<T, IsAsked> {
         let (nodes, now) = (self.nodes.count(), Instant::now());
@@ -201,7 +276,7 @@ impl Directory {
         let need = match answers.known.get(question) {
             Some(answer) if answer.is_pending => None,
             Some(answer) if answer.is_valid(now) => {
-                (is_soon && answer.may_change(now)).then_some(Need::Update)
+                (is_soon && answer.may_change(now, is_doubted)).then_some(Need::Update)
             }
             Some(answer) if answer.at.is_some() => Some(Need::Renewal),
             _ => Some(Need::First),
@@ -266,8 +341,8 @@ impl Answer {
         self.at.is_some_and(|(at, valid_for)| now < at + valid_for)
     }
 
-    /// True if a Service had no ready endpoints and may have some by now.
-    fn may_change(&self, now: Instant) -> bool {
+    /// True if a Service had no ready endpoints and may have some by now, or if a failure does not fit its endpoints.
+    fn may_change(&self, now: Instant, is_doubted: bool) -> bool {
         let Some(Holder::Service {
             endpoints: Some(endpoints),
             ..
@@ -275,7 +350,7 @@ impl Answer {
         else {
             return false;
         };
-        !endpoints.any_ready && self.at.is_some_and(|(at, _)| now >= at + NOT_READY)
+        (is_doubted || !endpoints.any_ready) && self.at.is_some_and(|(at, _)| now >= at + NOT_READY)
     }
 }
 
@@ -342,28 +417,27 @@ async fn answer(
         tokio::time::sleep(longest_spread(nodes.count()).mul_f64(random())).await;
         requests.begin(since);
         let found = timeout(PATIENCE, find(&mut requests, &question)).await;
-        let found = found.unwrap_or_else(|_| {
-            requests.give_up();
-            Err(anyhow!("no answer within {PATIENCE:?}"))
-        });
+        let found = found.unwrap_or_else(|_| Err(anyhow!("no answer within {PATIENCE:?}")));
         let now = Instant::now();
         let mut answers = shared.answers();
         answers.budget.settle(requests.sent);
         let answer = answers.known.entry(question).or_default();
         answer.is_pending = false;
         match found {
-            Ok((found, blocked)) => {
+            Ok((found, blocked, selection)) => {
                 match found.leases {
                     Some(leases) => answer.leases.update(leases, SystemTime::now()),
                     None => answer.leases = Leases::default(),
                 }
-                answer.blocked = blocked;
+                (answer.blocked, answer.selection) = (blocked, selection.map(Arc::new));
+                answer.is_unallocated = found.is_unallocated;
                 answer.at = Some((now, found.valid_for.saturating_sub(requests.age())));
                 if requests.sent > 0 {
                     answers.budget.resume();
                 }
             }
             Err(why) => {
+                requests.give_up();
                 answers.budget.pause(now);
                 // The others would wait for nothing.
                 while let Ok(Turn { question, .. }) = questions.try_recv() {
@@ -383,15 +457,21 @@ async fn answer(
     }
 }
 
-async fn find(requests: &mut Requests, question: &Question) -> Result<(Found, Option<Blocked>)> {
-    match question {
-        Question::Address(address) => Ok((requests.find(*address).await?, None)),
-        Question::Traffic(traffic) => {
-            let found = Found {
-                leases: None,
-                valid_for: POLICIES_AGE,
-            };
-            Ok((found, Some(requests.find_blocking(traffic).await?)))
+async fn find(
+    requests: &mut Requests,
+    question: &Question,
+) -> Result<(Found, Option<Blocked>, Option<Selection>)> {
+    let nobody = Found::new(None, POLICIES_AGE);
+    Ok(match question {
+        Question::Address(address) => (requests.find(*address).await?, None, None),
+        Question::NodePort(port, is_ipv4) => {
+            (requests.find_node_port(*port, *is_ipv4).await?, None, None)
         }
-    }
+        Question::Traffic(traffic) => (nobody, Some(requests.find_blocking(traffic).await?), None),
+        Question::Pods(namespace, selector, _) => (
+            Found::new(None, PODS_AGE),
+            None,
+            requests.find_pods(namespace, selector).await?,
+        ),
+    })
 }

@@ -10,29 +10,18 @@ use k8s_openapi::{
     api::discovery::v1::{Endpoint, EndpointSlice},
     apimachinery::pkg::apis::meta::v1::{ObjectMeta, Time},
 };
-use kube::core::{NotUsed, Object};
+use kube::core::Object;
 use serde::Deserialize;
 
 use super::{
     lease::{Endpoints, Holder, Lease},
     policy::{NamedPort, PodLabels},
+    spec::{ServiceObject, Spec},
 };
 use crate::pods::kubernetes::{names::is_plain, times::after};
 
 /// The pods behind a Service are kept if there are at most this many.
 const MOST_PODS: usize = 100;
-
-/// Part of Service v1.
-pub(super) type ServiceObject = Object<ServiceSpec, NotUsed>;
-
-/// Part of ServiceSpec v1.
-#[derive(Clone, Debug, Default, Deserialize)]
-pub(super) struct ServiceSpec {
-    #[serde(rename = "clusterIP")]
-    cluster_ip: Option<String>,
-    #[serde(rename = "clusterIPs")]
-    cluster_ips: Option<Vec<String>>,
-}
 
 /// Part of Pod v1.
 pub(super) type PodObject = Object<PodSpec, PodStatus>;
@@ -103,6 +92,12 @@ impl Container {
 struct ContainerState {
     running: Option<Run>,
     terminated: Option<Run>,
+    waiting: Option<Waiting>,
+}
+
+#[derive(Clone, Debug, Deserialize)]
+struct Waiting {
+    reason: Option<String>,
 }
 
 #[derive(Clone, Debug, Deserialize)]
@@ -113,7 +108,7 @@ struct Run {
 }
 
 /// `NAMESPACE/NAME`. `None` for names that no API server accepts.
-fn full_name(metadata: &ObjectMeta) -> Option<String> {
+pub(super) fn full_name(metadata: &ObjectMeta) -> Option<String> {
     let namespace = metadata.namespace.as_deref()?;
     let name = metadata.name.as_deref()?;
     joined(namespace, name)
@@ -123,20 +118,15 @@ fn joined(namespace: &str, name: &str) -> Option<String> {
     (is_plain(namespace, 63) && is_plain(name, 253)).then(|| format!("{namespace}/{name}"))
 }
 
-/// The addresses of a Service within the cluster.
-pub(super) fn addresses(service: &ServiceObject) -> impl Iterator<Item = IpAddr> {
-    let spec = &service.spec;
-    let all = spec.cluster_ips.iter().flatten().chain(&spec.cluster_ip);
-    all.filter_map(|address| address.parse().ok())
-}
-
 /// The lease of a Service on its addresses, which it has from its creation to its end.
 pub(super) fn service(service: &ServiceObject) -> Option<Lease> {
     let created = service.metadata.creation_timestamp.as_ref()?;
+    let edited = changed(&service.metadata, after(created));
     Some(Lease {
         holder: Holder::Service {
             name: full_name(&service.metadata)?,
             endpoints: None,
+            spec: Spec::of(service, edited, SystemTime::now()).into(),
         },
         since: after(created),
         not_before: not_before(Some(created)),
@@ -180,6 +170,40 @@ pub(super) fn address(pod: &PodObject) -> Option<IpAddr> {
     pod.status.as_ref()?.pod_ip.as_ref()?.parse().ok()
 }
 
+/// The ports that the pod's containers declare.
+pub(super) fn ports(pod: &PodObject) -> Vec<u16> {
+    let containers = [&pod.spec.containers, &pod.spec.init_containers]
+        .into_iter()
+        .flatten()
+        .flatten();
+    containers
+        .flat_map(|of| of.ports.iter().flatten())
+        .map(|port| port.number)
+        .collect()
+}
+
+/// Why a pod does not run: `CrashLoopBackOff`, `Pending`, `Terminating`. `None` if all its containers do.
+pub(super) fn waits_for(pod: &PodObject) -> Option<String> {
+    let status = pod.status.as_ref()?;
+    let containers = || status.container_statuses.iter().flatten();
+    let mut all = status
+        .init_container_statuses
+        .iter()
+        .flatten()
+        .chain(containers());
+    let reason = all.find_map(|of| of.state.waiting.as_ref()?.reason.as_deref());
+    let state = match reason
+        .filter(|reason| reason.len() < 64 && reason.bytes().all(|c| c.is_ascii_alphanumeric()))
+    {
+        _ if pod.metadata.deletion_timestamp.is_some() => "Terminating",
+        Some(reason) => reason,
+        None if status.phase.as_deref() == Some("Pending") => "Pending",
+        None if containers().any(|of| of.state.terminated.is_some()) => "Terminated",
+        None => return None,
+    };
+    Some(state.to_owned())
+}
+
 /// The name of the pod's node.
 pub(super) fn node(pod: &PodObject) -> Option<&str> {
     pod.spec.node_name.as_deref()
@@ -206,7 +230,7 @@ pub(super) fn endpoints(
     let changed = slices.iter().map(|slice| changed(&slice.metadata, now));
     let since = changed.max().unwrap_or(since);
     let slices = slices.iter().filter(|slice| slice.address_type == family);
-    let all: Vec<&Endpoint> = slices.flat_map(|slice| &slice.endpoints).collect();
+    let all: Vec<&Endpoint> = slices.clone().flat_map(|slice| &slice.endpoints).collect();
     // Not known means ready.
     let is_ready = |of: &&&Endpoint| {
         let conditions = of.conditions.as_ref();
@@ -220,7 +244,26 @@ pub(super) fn endpoints(
         let address = of.addresses.first()?.parse().ok()?;
         Some((address, Holder::Pod { name, node }))
     };
+    let ready = || all.iter().filter(is_ready);
+    let serving = slices
+        .clone()
+        .filter(|slice| slice.endpoints.iter().any(|of| is_ready(&&of)));
+    let ports = serving.flat_map(|slice| slice.ports.iter().flatten());
     Arc::new(Endpoints {
+        all: all.len(),
+        ready: ready().count(),
+        nodes: ready().map(|of| of.node_name.clone()).collect(),
+        ports: ports
+            .filter_map(|of| {
+                Some((
+                    of.name.clone().unwrap_or_default(),
+                    of.port?.try_into().ok()?,
+                ))
+            })
+            .collect(),
+        was_updated: slices
+            .into_iter()
+            .any(|slice| slice.metadata.generation > Some(1)),
         since,
         read: now,
         any_ready: all.iter().any(|of| is_ready(&of)),

@@ -15,7 +15,7 @@ use k8s_openapi::{
 use crate::pods::kubernetes::{names::is_plain, nodes::PodRange};
 
 /// Labels of an object.
-pub(super) type Labels = BTreeMap<String, String>;
+pub type Labels = BTreeMap<String, String>;
 
 /// The end of a connection that a policy is about.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]

@@ -1,5 +1,7 @@
 //! The requests for the objects that have an address. Each reads one object, or a few, from the API server's cache.
 
+mod services;
+
 use std::{
     collections::HashMap,
     fmt::Debug,
@@ -11,7 +13,7 @@ use std::{
 
 use anyhow::Result;
 use k8s_openapi::api::{
-    core::v1::{Namespace, Pod as PodResource, Service as ServiceResource},
+    core::v1::{Namespace, Pod as PodResource},
     discovery::v1::EndpointSlice,
     networking::v1::NetworkPolicy,
 };
@@ -22,10 +24,11 @@ use kube::{
 };
 use serde::de::DeserializeOwned;
 
+use self::services::Services;
 use super::{
     budget::{UNKNOWN_SIZE, random},
     lease::{Holder, Lease},
-    objects::{self, PodObject, ServiceObject},
+    objects::{self, PodObject},
     policy::{self, Connection, Direction, Labels, Peer},
     recent::Recent,
     traffic::{Blocked, Traffic},
@@ -41,23 +44,31 @@ const STABLE: Duration = Duration::from_mins(1);
 const CHANGING: Duration = Duration::from_secs(30);
 /// How long an address counts as one that nobody has.
 const NOBODY: Duration = Duration::from_mins(2);
-/// Before Kubernetes 1.31 a Service cannot be selected by its address. Then all are read, if there are not more than this.
-const MOST_SERVICES: usize = 2000;
-/// How long that list is valid: for this long for each Service, so that a long list is read less often.
-const LIST_AGE: Duration = Duration::from_millis(300);
 /// Pause before another request for something that the server denies.
 const DENIED: Duration = Duration::from_mins(10);
 /// The server looks at every pod of the cluster to find one by its address. Time between two such requests in a cluster of
 /// 100 nodes. It grows with the square of the cluster's size, because so do the pods and the agents that ask.
 const SEARCH_INTERVAL: Duration = Duration::from_secs(1);
 /// Ports of nodes that belong to Services, unless the API server is configured otherwise.
-const NODE_PORTS: RangeInclusive<u16> = 30_000..=32_767;
+pub(super) const NODE_PORTS: RangeInclusive<u16> = 30_000..=32_767;
 
 /// What a question found out.
 pub(super) struct Found {
     /// `None` if that is not known.
     pub leases: Option<Vec<Lease>>,
     pub valid_for: Duration,
+    /// True for an address in the range of Services that none has.
+    pub is_unallocated: bool,
+}
+
+impl Found {
+    pub const fn new(leases: Option<Vec<Lease>>, valid_for: Duration) -> Self {
+        Self {
+            leases,
+            valid_for,
+            is_unallocated: false,
+        }
+    }
 }
 
 /// The objects that are asked for.
@@ -66,6 +77,7 @@ enum Kind {
     Policies,
     Namespaces,
     Services,
+    ServiceRanges,
     EndpointSlices,
     Pods,
 }
@@ -76,18 +88,11 @@ impl Kind {
             Self::Policies => "networkpolicies",
             Self::Namespaces => "namespaces",
             Self::Services => "services",
+            Self::ServiceRanges => "servicecidrs",
             Self::EndpointSlices => "endpointslices",
             Self::Pods => "pods",
         }
     }
-}
-
-/// How Services are found.
-enum Services {
-    /// By a field selector.
-    Selected,
-    /// In a list of all, which is valid until then.
-    Listed(HashMap<IpAddr, Lease>, Option<Instant>),
 }
 
 /// The client of the API server, and what it has learned about the server.
@@ -110,7 +115,7 @@ impl Requests {
             access,
             nodes,
             client: None,
-            services: Services::Selected,
+            services: Services::default(),
             denied: HashMap::new(),
             next_search: None,
             recent: Recent::new(Instant::now()),
@@ -134,22 +139,13 @@ impl Requests {
         self.recent = Recent::new(Instant::now());
     }
 
-    /// Finds who has the address.
-    pub async fn find(&mut self, address: IpAddr) -> Result<Found> {
-        let found = self.find_with_client(address).await;
-        if found.is_err() {
-            // The address of the server or the credentials may have changed.
-            self.client = None;
-        }
-        found
-    }
-
-    /// After a question that took too long.
+    /// After a question that failed: the address of the server or the credentials may have changed.
     pub fn give_up(&mut self) {
         self.client = None;
     }
 
-    async fn find_with_client(&mut self, address: IpAddr) -> Result<Found> {
+    /// Finds who has the address.
+    pub async fn find(&mut self, address: IpAddr) -> Result<Found> {
         if let Some(service) = self.recent.service_with_slices(address) {
             let (found, has_slices) = self.with_endpoints(service, address.is_ipv4()).await?;
             // Otherwise the Service may have been deleted.
@@ -159,19 +155,31 @@ impl Requests {
         }
         if let Some(service) = self.service(address).await? {
             let (found, has_slices) = self.with_endpoints(service, address.is_ipv4()).await?;
-            if has_slices {
+            // Such a Service is asked for again within seconds.
+            if has_slices
+                && found
+                    .leases
+                    .iter()
+                    .flatten()
+                    .any(|of| of.holder.lacks_endpoints())
+            {
                 self.recent.note_slices(address);
             }
             return Ok(found);
         }
-        let Some(pods) = self.pods(address).await? else {
-            return Ok(Found {
-                leases: None,
-                valid_for: CHANGING,
-            });
+        let pods = self.pods(address).await?;
+        if pods.as_ref().is_none_or(|pods| pods.items.is_empty())
+            && self.nodes.of_pod(address).is_none()
+            && let Some(found) = self.by_other_address(address).await?
+        {
+            return Ok(found);
+        }
+        let Some(pods) = pods else {
+            return Ok(Found::new(None, CHANGING));
         };
         let leases = objects::pods(&pods.items, SystemTime::now());
         Ok(Found {
+            is_unallocated: false,
             valid_for: match leases.last() {
                 None => NOBODY,
                 Some(lease) if matches!(lease.holder, Holder::Node(_)) => STABLE,
@@ -182,74 +190,13 @@ impl Requests {
         })
     }
 
-    async fn service(&mut self, address: IpAddr) -> Result<Option<Lease>> {
-        if matches!(self.services, Services::Selected) {
-            let api = self.all::<ServiceObject, ServiceResource>().await?;
-            let selection = select(&format!("spec.clusterIP={address}"));
-            match self.list(Kind::Services, &api, &selection).await {
-                Ok(found) => {
-                    let mut services = found.into_iter().flat_map(|found| found.items);
-                    let found = services
-                        .find(|service| objects::addresses(service).any(|own| own == address));
-                    let found = found.as_ref().and_then(objects::service);
-                    self.recent.keep_service(address, found.clone());
-                    return Ok(found);
-                }
-                Err(kube::Error::Api(status)) if status.code == 400 => {
-                    self.services = Services::Listed(HashMap::new(), None);
-                }
-                Err(why) => return Err(why.into()),
-            }
-        }
-        self.read_services().await?;
-        match &self.services {
-            Services::Listed(all, _) => Ok(all.get(&address).cloned()),
-            Services::Selected => Ok(None),
-        }
-    }
-
-    /// Reads all Services, unless the last list is still valid.
-    async fn read_services(&mut self) -> Result<()> {
-        let last = match &self.services {
-            Services::Listed(_, last) => *last,
-            Services::Selected => None,
-        };
-        if last.is_some_and(|until| Instant::now() < until) {
-            return Ok(());
-        }
-        let api = self.all::<ServiceObject, ServiceResource>().await?;
-        // The server ignores the limit if the answer comes from its cache.
-        let first = ListParams::default().limit(1);
-        let first = self.list(Kind::Services, &api, &first).await?;
-        let more = first.and_then(|first| first.metadata.remaining_item_count);
-        let mut by_address = HashMap::new();
-        let mut valid_for = LIST_AGE * MOST_SERVICES as u32;
-        if more.is_none_or(|more| more < MOST_SERVICES as i64) {
-            let all = ListParams::default().match_any();
-            let all = self.list(Kind::Services, &api, &all).await?;
-            for service in all.iter().flat_map(|all| &all.items) {
-                let lease = objects::service(service);
-                let leases = lease.into_iter().flat_map(|lease| {
-                    objects::addresses(service).map(move |address| (address, lease.clone()))
-                });
-                by_address.extend(leases);
-            }
-            valid_for = LIST_AGE * by_address.len() as u32;
-        } else if last.is_none() {
-            tracing::info!(
-                "the cluster has more than {MOST_SERVICES} Services, and its API server cannot find one by address \
-                 (before Kubernetes 1.31): Services appear by address"
-            );
-        }
-        self.services = Services::Listed(by_address, Some(Instant::now() + valid_for));
-        Ok(())
-    }
-
     /// Adds the endpoints to a Service. Also returns whether it has any slices.
     async fn with_endpoints(&mut self, mut service: Lease, is_ipv4: bool) -> Result<(Found, bool)> {
         let mut valid_for = STABLE;
         let mut has_slices = false;
-        if let Holder::Service { name, endpoints } = &mut service.holder
+        if let Holder::Service {
+            name, endpoints, ..
+        } = &mut service.holder
             && let Some((namespace, name)) = name.split_once('/')
         {
             let api: Api<EndpointSlice> = Api::namespaced(self.client().await?, namespace);
@@ -266,7 +213,7 @@ impl Requests {
             }
         }
         let leases = Some(vec![service]);
-        Ok((Found { leases, valid_for }, has_slices))
+        Ok((Found::new(leases, valid_for), has_slices))
     }
 
     /// The pods with this address. `None` if they may not be asked for, or not now.
@@ -315,12 +262,7 @@ impl Requests {
             return Ok(Some(false));
         }
         let has_service = self.service(address).await?.is_some();
-        let is_known = match &self.services {
-            Services::Selected => !self.is_denied(Kind::Services),
-            // Each cluster has at least the Service of its API server.
-            Services::Listed(all, _) => !all.is_empty(),
-        };
-        Ok((has_service || is_known).then_some(has_service))
+        Ok((has_service || self.knows_services()).then_some(has_service))
     }
 
     /// Who has this address as policies see it, and since when if that is a pod. `own` is the address of the pod at the
@@ -362,14 +304,6 @@ impl Requests {
 
     /// Finds the policies that select the pod and do not allow this traffic.
     pub async fn find_blocking(&mut self, traffic: &Traffic) -> Result<Blocked> {
-        let found = self.find_blocking_with_client(traffic).await;
-        if found.is_err() {
-            self.client = None;
-        }
-        found
-    }
-
-    async fn find_blocking_with_client(&mut self, traffic: &Traffic) -> Result<Blocked> {
         let now = SystemTime::now();
         let nothing = Blocked {
             policies: Vec::new(),
@@ -540,7 +474,9 @@ impl Requests {
     fn allowed<T>(&mut self, kind: Kind, answer: kube::Result<T>) -> kube::Result<Option<T>> {
         match answer {
             Err(kube::Error::Api(status)) if status.is_forbidden() || status.code == 404 => {
-                if self.denied.insert(kind, Instant::now()).is_none() {
+                // Kubernetes has ServiceCIDRs since 1.33.
+                if self.denied.insert(kind, Instant::now()).is_none() && kind != Kind::ServiceRanges
+                {
                     tracing::warn!(
                         "the other ends of failures appear without some of their names: cannot read {}: {}",
                         kind.name(),

@@ -35,6 +35,10 @@ impl PodRange {
         }
     }
 
+    pub(in crate::pods::kubernetes) const fn is_ipv4(&self) -> bool {
+        self.address.is_ipv4()
+    }
+
     /// True if the address is in the range.
     pub(in crate::pods::kubernetes) fn contains(&self, address: IpAddr) -> bool {
         // Both addresses as numbers with the address in the highest bits.

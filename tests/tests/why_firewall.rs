@@ -1,0 +1,140 @@
+//! `tracer why` names the rule that drops a packet, and not the others that could.
+
+use std::net::SocketAddr;
+
+use tests::Family;
+use tests::field::apps::{Call, SHORT, Seen, TIMEOUT};
+use tests::field::causes::{FIREWALL, REJECTED};
+use tests::field::{replay, replay_with, shell};
+use tests::nft::Rules;
+
+#[test]
+fn a_rule_and_a_policy_of_nftables_are_named() {
+    replay(["cart", "web", "api"], |case, [cart, web, api]| {
+        let (ip, table) = (case.ip(), case.pick("four", "six"));
+        let other = case.pick("ipv6", "ipv4");
+        let _rules = Rules::named(case.node, table, &format!(
+            "set banned {{ type {family}_addr; flags interval; elements = {{ {cart} }}; }}
+             chain guests {{ tcp dport 22 drop; {ip} saddr @banned tcp dport {{ 80, 443 }} drop; }}
+             chain never {{ drop; }}
+             chain through {{
+                 type filter hook forward priority 0; policy drop;
+                 meta nfproto {other} accept; ct state invalid drop; ct state established,related accept;
+                 meta mark 7 counter drop; udp dport 80 jump never;
+                 oifname vmap {{ \"{link}\" : jump guests }}; tcp dport 1-100 accept;
+             }}",
+            family = case.family.label(), cart = cart.ip, link = api.link,
+        ));
+        let _server = api.serve(80);
+        web.call(1, api.at(80), Seen::Answer);
+        let calls = || {
+            cart.call(3, api.at(80), TIMEOUT);
+            web.call(3, api.at(8080), TIMEOUT);
+        };
+        let rule = format!("by rule 2 of chain guests in table {table} (nftables).");
+        case.expect_after(cart, &[FIREWALL, &rule], calls);
+        case.expect_after(
+            web,
+            &[
+                FIREWALL,
+                &format!("by the policy of chain through in table {table} (nftables)."),
+            ],
+            calls,
+        );
+        case.fix(cart, &format!("nft -a list chain inet {table} guests"));
+    });
+}
+
+/// A mark decides between two rules, so only their counters tell them apart.
+fn rules_of_iptables_are_named(back_end: &str, shown: &str) {
+    replay(["cart", "web", "api"], |case, [cart, web, api]| {
+        let name = case.pick("iptables", "ip6tables");
+        let rules = [
+            "-N GUESTS".to_owned(),
+            "-A FORWARD -m conntrack --ctstate RELATED,ESTABLISHED -j ACCEPT".to_owned(),
+            "-A FORWARD -p udp --dport 80 -j DROP".to_owned(),
+            format!(
+                "-A FORWARD -s {} -o {} -m comment --comment guests -j GUESTS",
+                cart.ip, api.link
+            ),
+            "-A FORWARD -p tcp -m multiport --dports 22,70:90 -j ACCEPT".to_owned(),
+            "-A GUESTS -m mark --mark 7 -j DROP".to_owned(),
+            "-A GUESTS -p tcp --syn -m mark --mark 0 -j DROP".to_owned(),
+            "-P FORWARD DROP".to_owned(),
+        ];
+        shell(
+            case.node,
+            &rules
+                .map(|rule| format!("{name}-{back_end} -w {rule}"))
+                .join("\n"),
+        );
+        let _server = api.serve(80);
+        web.call(1, api.at(80), Seen::Answer);
+        let calls = || {
+            cart.call(3, api.at(80), TIMEOUT);
+            web.call(3, api.at(8080), TIMEOUT);
+        };
+        case.expect_after(
+            cart,
+            &[
+                FIREWALL,
+                &format!("by rule 2 of chain guests in table filter ({name}{shown})."),
+            ],
+            calls,
+        );
+        case.expect_after(
+            web,
+            &[FIREWALL, "by the policy of chain forward in table filter"],
+            calls,
+        );
+        case.fix(
+            cart,
+            &format!("{name}{shown} -t filter -vnL GUESTS --line-numbers"),
+        );
+    });
+}
+
+#[test]
+fn a_rule_and_a_policy_of_iptables_are_named() {
+    rules_of_iptables_are_named("nft", "");
+}
+
+#[test]
+fn a_rule_and_a_policy_of_legacy_iptables_are_named() {
+    rules_of_iptables_are_named("legacy", "-legacy");
+}
+
+/// The agent does not count drops by netfilter, as it would not on another host. A router without a route is no firewall.
+#[test]
+fn a_firewall_on_another_host_is_named_by_its_icmp_code() {
+    let arguments = ["--drop-reasons=-netfilter_drop"];
+    replay_with(
+        &arguments,
+        &Family::ALL,
+        ["cart", "web", "far"],
+        |case, [cart, web, far]| {
+            let [guarded, lost] =
+                [1, 2].map(|number| SocketAddr::new(case.outside(far, number), 80));
+            far.netns
+                .sysctl(case.pick("ipv4/icmp_ratelimit", "ipv6/icmp/ratelimit"), "0");
+            let (ip, ips) = (case.ip(), [guarded.ip(), lost.ip()]);
+            let _rules = Rules::load(&far.netns, &format!(
+            "chain one {{ type filter hook input priority 0; {ip} daddr {} reject with icmpx admin-prohibited;
+                 {ip} daddr {} reject with icmpx no-route; }}",
+            ips[0], ips[1],
+        ));
+            let calls = || {
+                for (client, to) in [(&*cart, guarded), (web, lost)] {
+                    client.at_once(3, || Call::new(to, SHORT).run());
+                }
+            };
+            let sender = case.pick(format!("at {}", guarded.ip()), "on the way".to_owned());
+            case.repeat_until(cart, REJECTED, calls);
+            case.expect_on_node_after(
+                &[REJECTED, "administratively prohibited", &sender, &cart.name],
+                calls,
+            );
+            case.expect_not(web, REJECTED);
+        },
+    );
+}

@@ -1,0 +1,207 @@
+//! `tracer why` looks at the pod that refuses or leaves its clients waiting.
+
+use std::io::ErrorKind;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, UdpSocket};
+use std::os::fd::OwnedFd;
+use std::process::Command;
+
+use rustix::net::{AddressFamily, SocketType, sockopt};
+use rustix::process::{Pid, Resource, Rlimit, Signal, prlimit};
+use tests::field::apps::Seen;
+use tests::field::causes::{
+    CLOSED_PORT, LOOPBACK, NOT_YET, OTHER_BINDING, OTHER_PORT, OUT_OF_FILES, PROCESS_STOPPED,
+    RECEIVE_BUFFER, SEND_ONLY, STOPPED_LISTENING, TARGET_PORT, UNREAD,
+};
+use tests::field::{Case, Host, replay};
+use tests::process::Reaped;
+
+const REFUSED: Seen = Seen::NoConnection(ErrorKind::ConnectionRefused);
+
+fn listen_at(host: &Host, address: IpAddr, port: u16) -> OwnedFd {
+    let family = if address.is_ipv4() {
+        AddressFamily::INET
+    } else {
+        AddressFamily::INET6
+    };
+    let flags = rustix::net::SocketFlags::CLOEXEC;
+    let socket = host
+        .netns
+        .run(|| rustix::net::socket_with(family, SocketType::STREAM, flags, None))
+        .expect("there is a socket");
+    if address.is_ipv6() {
+        sockopt::set_ipv6_v6only(&socket, true).expect("it is not bound yet");
+    }
+    rustix::net::bind(&socket, &SocketAddr::new(address, port)).expect("the port is free");
+    rustix::net::listen(&socket, 64).expect("it can listen");
+    socket
+}
+
+fn loopback(case: &Case) -> IpAddr {
+    case.pick(Ipv4Addr::LOCALHOST.into(), Ipv6Addr::LOCALHOST.into())
+}
+
+/// A process of the pod that has nothing but this socket.
+fn holder(host: &Host, socket: Option<TcpListener>) -> Reaped {
+    let mut sleep = Command::new("sleep");
+    if let Some(socket) = socket {
+        sleep.stdin(OwnedFd::from(socket));
+    }
+    host.netns
+        .run(|| Reaped(sleep.arg("600").spawn().expect("sleep runs")))
+}
+
+/// Another port on loopback that nobody calls is no cause.
+#[test]
+fn a_listener_on_loopback_or_in_the_other_family_is_named() {
+    replay(
+        ["cart", "inward", "web", "single", "jobs", "empty"],
+        |case, [cart, inward, web, single, jobs, empty]| {
+            let other_family =
+                case.pick(Ipv6Addr::UNSPECIFIED.into(), Ipv4Addr::UNSPECIFIED.into());
+            let _listeners = [
+                listen_at(inward, loopback(case), 80),
+                listen_at(single, other_family, 80),
+                listen_at(empty, loopback(case), 9000),
+            ];
+            let (_rules, service) = case.service(80, &[inward]);
+            let calls = || {
+                cart.call(8, service, REFUSED);
+                web.call(8, single.at(80), REFUSED);
+                jobs.call(8, empty.at(80), REFUSED);
+            };
+            let bound = SocketAddr::new(loopback(case), 80).to_string();
+            case.expect_after(cart, &[LOOPBACK, &inward.name, &bound], calls);
+            case.expect_after(
+                web,
+                &[OTHER_BINDING, case.pick("over ipv6 only", "over ipv4 only")],
+                calls,
+            );
+            case.expect(jobs, &[CLOSED_PORT, "no tcp port that they could reach"]);
+            case.expect(inward, &[LOOPBACK]);
+        },
+    );
+}
+
+#[test]
+fn a_wrong_port_is_named_with_the_right_one() {
+    replay(
+        ["cart", "api", "web", "db", "jobs"],
+        |case, [cart, api, web, db, jobs]| {
+            let _listeners = (api.listen(8080, 8), db.listen(5432, 8));
+            let (_rules, service) = case.service(80, &[api]);
+            let new = case.add("new");
+            let calls = || {
+                cart.call(8, service, REFUSED);
+                web.call(8, db.at(5433), REFUSED);
+                jobs.call(8, new.at(80), REFUSED);
+            };
+            case.expect_after(
+                cart,
+                &[TARGET_PORT, "sends to port 80, but", "listens on 8080"],
+                calls,
+            );
+            case.expect_after(web, &[OTHER_PORT, "listens on 5432, not on 5433"], calls);
+            case.expect_after(jobs, &[NOT_YET, &new.name], calls);
+            case.expect(api, &[TARGET_PORT]);
+        },
+    );
+}
+
+#[test]
+fn a_shutdown_is_told_from_a_crash() {
+    replay(
+        ["cart", "old", "web", "killed"],
+        |case, [cart, old, web, killed]| {
+            let (_rules, service) = case.service(80, &[old]);
+            let (server, process) = (old.serve(80), holder(killed, Some(killed.listen(80, 8))));
+            cart.call(2, service, Seen::Answer);
+            web.call(1, killed.at(80), Seen::NoAnswer);
+            drop((server, process));
+            let calls = || {
+                cart.call(12, service, REFUSED);
+                web.call(12, killed.at(80), REFUSED);
+            };
+            case.expect_after(
+                cart,
+                &[
+                    STOPPED_LISTENING,
+                    &old.name,
+                    "closed the listener",
+                    "prestop",
+                ],
+                calls,
+            );
+            case.expect_after(web, &[STOPPED_LISTENING, "killed (sigkill)"], calls);
+            case.expect_not(web, "prestop");
+        },
+    );
+}
+
+/// A stopped process that does not have the socket is not blamed.
+#[test]
+fn a_stopped_process_and_one_without_file_descriptors_are_told_from_a_blocked_one() {
+    replay(
+        ["cart", "stopped", "web", "full", "jobs", "blocked"],
+        |case, [cart, stopped, web, full, jobs, blocked]| {
+            let [stopped_one, full_one, _blocked] =
+                [&*stopped, full, blocked].map(|pod| holder(pod, Some(pod.listen(80, 512))));
+            let bystander = holder(blocked, None);
+            stopped_one.signal(Signal::STOP);
+            bystander.signal(Signal::STOP);
+            let calls = || {
+                for (client, server) in [(&*cart, &*stopped), (web, full), (jobs, blocked)] {
+                    client.call(3, server.at(80), Seen::NoAnswer);
+                }
+            };
+            calls();
+            let limit = Rlimit {
+                current: Some(3),
+                maximum: Some(3),
+            };
+            prlimit(Some(Pid::from_child(&full_one.0)), Resource::Nofile, limit)
+                .expect("it can be lowered");
+            case.expect_after(
+                cart,
+                &[PROCESS_STOPPED, "\"sleep\"", "in the accept queue"],
+                calls,
+            );
+            case.expect_after(web, &[OUT_OF_FILES, "limit of 3 open files"], calls);
+            case.expect_after(jobs, &[UNREAD, "in the accept queue"], calls);
+            case.fix(cart, &format!("kill -CONT {}", stopped_one.0.id()));
+        },
+    );
+}
+
+/// A socket that has been read once is read too slowly, and a server that has never read is stuck.
+#[test]
+fn a_full_socket_that_only_sends_is_harmless() {
+    replay(
+        ["sender", "slow", "stuck", "peer"],
+        |case, [sender, slow, stuck, peer]| {
+            let fill = |host: &Host, port: u16, reads: bool| {
+                let socket = host
+                    .netns
+                    .run(|| UdpSocket::bind(host.at(port)).expect("the port is free"));
+                sockopt::set_socket_recv_buffer_size(&socket, 1).expect("it can be small");
+                let to = peer.socket(host.at(port));
+                let send = || to.send(b"pong").expect("it is sent");
+                if reads {
+                    send();
+                    socket.recv(&mut [0; 4]).expect("it arrives");
+                }
+                for _ in 0..30 {
+                    send();
+                }
+                socket
+            };
+            let _sockets = [
+                fill(sender, 40_000, false),
+                fill(slow, 40_000, true),
+                fill(stuck, 8125, false),
+            ];
+            case.expect(slow, &[RECEIVE_BUFFER, "port 40000"]);
+            case.expect(stuck, &[RECEIVE_BUFFER, "port 8125"]);
+            case.expect_harmless(sender, SEND_ONLY);
+        },
+    );
+}

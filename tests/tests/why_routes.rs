@@ -1,0 +1,228 @@
+//! `tracer why` reads the node's routes, devices and settings when servers do not answer.
+
+use std::io::ErrorKind;
+use std::net::SocketAddr;
+use std::thread;
+
+use tests::Family;
+use tests::field::apps::{Call, SHORT, Seen, TIMEOUT};
+use tests::field::causes::{
+    DEVICE_DOWN, FORWARDING, HAIRPIN, NEXT_NODE, NO_MASQUERADE, POD_ROUTE, ROUTE_MISSING, TUNNEL,
+};
+use tests::field::{Case, Host, replay, replay_over, shell};
+use tests::netns::DEVICE;
+
+/// The range of the pods on another node, and one address in it.
+fn remote(case: &Case, node: u8, pod: u8) -> (String, SocketAddr) {
+    let (range, address) = case.pick(
+        (
+            format!("10.244.{node}.0/24"),
+            format!("10.244.{node}.{pod}:80"),
+        ),
+        (
+            format!("fd44:0:0:{node}::/64"),
+            format!("[fd44:0:0:{node}::{pod}]:80"),
+        ),
+    );
+    (range, address.parse().expect("it is an address"))
+}
+
+fn time_out(calls: &[(&Host, SocketAddr)]) {
+    thread::scope(|scope| {
+        for (client, to) in calls {
+            scope.spawn(|| client.call(2, *to, TIMEOUT));
+        }
+    });
+}
+
+/// Packets that leave by this link are lost without a trace.
+fn swallow(case: &Case, link: &Host) {
+    let link = &link.link;
+    shell(
+        case.node,
+        &format!(
+            "ip link set {link} arp off; tc qdisc add dev {link} clsact; tc filter add dev {link} egress bpf da bytecode '1,6 0 0 4'"
+        ),
+    );
+}
+
+#[test]
+fn forwarding_that_is_off_is_named_with_its_setting() {
+    replay(["cart", "api"], |case, [cart, api]| {
+        let _server = api.serve(80);
+        cart.call(1, api.at(80), Seen::Answer);
+        let setting = case.pick(
+            format!("ipv4/conf/{}/forwarding", cart.link),
+            "ipv6/conf/all/forwarding".to_owned(),
+        );
+        case.node.sysctl(&setting, "0");
+        let setting = format!("net.{}", setting.replace('/', "."));
+        case.expect_after(cart, &[FORWARDING, &setting], || {
+            time_out(&[(cart, api.at(80))])
+        });
+        case.fix(cart, &format!("sysctl -w {setting}=1"));
+        cart.call(1, api.at(80), Seen::Answer);
+    });
+}
+
+#[test]
+fn a_link_that_is_down_is_named_at_either_end() {
+    replay(
+        ["cart", "api", "web", "db", "jobs", "far"],
+        |case, [cart, api, web, db, jobs, far]| {
+            let outside = SocketAddr::new(case.outside(far, 1), 80);
+            api.netns.ip(&format!("link set {DEVICE} down"));
+            far.netns.ip(&format!("link set {DEVICE} down"));
+            case.node.ip(&format!("link set {} down", web.link));
+            let calls = || {
+                thread::scope(|scope| {
+                    for (client, to) in [(&*cart, api.at(80)), (web, db.at(80)), (jobs, outside)] {
+                        scope.spawn(move || client.at_once(2, || Call::new(to, SHORT).run()));
+                    }
+                });
+            };
+            case.expect_after(cart, &[DEVICE_DOWN, &api.link, "no carrier"], calls);
+            case.expect_after(web, &[DEVICE_DOWN, &web.link, "switched off"], calls);
+            case.expect_after(jobs, &[DEVICE_DOWN, &far.link, "the route to"], calls);
+        },
+    );
+}
+
+/// A pod without a default route that calls only its own network is fine.
+#[test]
+fn a_pod_without_a_route_is_named() {
+    replay_over(
+        &[Family::V4],
+        ["cart", "isolated", "api"],
+        |case, [cart, isolated, api]| {
+            for pod in [&*cart, isolated] {
+                pod.netns.ip("route del default");
+            }
+            let unreachable = Seen::NoConnection(ErrorKind::NetworkUnreachable);
+            case.expect_on_node_after(&[POD_ROUTE, &cart.name], || {
+                cart.call(1, api.at(80), unreachable)
+            });
+            case.expect_not_on_node(&isolated.name);
+            assert_eq!(case.why(cart)["findings"][0]["cause"], "pod-without-route");
+        },
+    );
+}
+
+/// One silent pod behind a node that has a route says nothing about that node.
+#[test]
+fn a_missing_route_is_told_from_a_silent_node_and_from_a_dead_pod() {
+    replay(
+        ["cart", "web", "jobs", "wire"],
+        |case, [cart, web, jobs, wire]| {
+            swallow(case, wire);
+            case.node.ip_batch(&format!(
+                "route add default via {}\nroute add {} via {}\nroute add {} via {}",
+                wire.ip,
+                remote(case, 1, 0).0,
+                wire.spare,
+                remote(case, 2, 0).0,
+                wire.ip,
+            ));
+            let to = |node, pod| remote(case, node, pod).1;
+            let calls = || {
+                time_out(&[
+                    (cart, to(3, 5)),
+                    (web, to(1, 5)),
+                    (web, to(1, 6)),
+                    (jobs, to(2, 5)),
+                ])
+            };
+            case.expect_after(cart, &[ROUTE_MISSING, "2 ranges"], calls);
+            case.expect_after(web, &[NEXT_NODE, &format!("behind {}", wire.spare)], calls);
+            case.expect_after(
+                jobs,
+                &[&format!("through {} to {}", wire.link, wire.ip)],
+                calls,
+            );
+        },
+    );
+}
+
+#[test]
+fn a_tunnel_that_gets_nothing_back_is_named_with_its_port() {
+    replay(["cart", "wire"], |case, [cart, wire]| {
+        swallow(case, wire);
+        let (id, port) = case.pick((4, 8472), (6, 4789));
+        let mut setup = format!(
+            "ip link add vx{id} up type vxlan id {id} local {} dstport {port} nolearning",
+            wire.gateway
+        );
+        for (node, end) in [(1, wire.ip), (2, wire.spare)] {
+            let ((range, _), gateway) = (remote(case, node, 0), remote(case, node, 1).1.ip());
+            setup += &[
+                format!("\nip neigh add {gateway} lladdr 02:00:00:00:01:0{node} dev vx{id}"),
+                format!("\nbridge fdb add 02:00:00:00:01:0{node} dev vx{id} dst {end}"),
+                format!("\nip route add {range} via {gateway} dev vx{id} onlink"),
+            ]
+            .concat();
+        }
+        shell(case.node, &setup);
+        let calls = || time_out(&[(cart, remote(case, 1, 5).1), (cart, remote(case, 2, 5).1)]);
+        case.expect_after(
+            cart,
+            &[
+                TUNNEL,
+                &format!("udp port {port}"),
+                &wire.ip.to_string(),
+                &wire.spare.to_string(),
+            ],
+            calls,
+        );
+    });
+}
+
+/// Once the outside answers a pod's address, a silent server is not the fault of a masquerade.
+#[test]
+fn a_missing_masquerade_is_named_unless_pod_addresses_are_routed() {
+    replay(["cart", "web", "far"], |case, [cart, web, far]| {
+        let [strict, open, down] =
+            [1, 2, 3].map(|number| SocketAddr::new(case.outside(far, number), 80));
+        let _server = far.serve_any(80);
+        let _loss = case.lose(
+            far,
+            &format!("ct state new {} daddr != {}", case.ip(), open.ip()),
+        );
+        let of_node = |to| {
+            assert_eq!(
+                case.node.run(|| Call::new(to, 10 * SHORT).run()),
+                Seen::Answer
+            )
+        };
+        case.expect_after(
+            cart,
+            &[NO_MASQUERADE, &cart.ip.to_string(), "own connections do"],
+            || {
+                of_node(strict);
+                time_out(&[(cart, strict)]);
+            },
+        );
+        case.save_recording("masquerade-missing");
+        web.call(1, open, Seen::Answer);
+        for _ in 0..8 {
+            of_node(down);
+            time_out(&[(web, down)]);
+        }
+        case.expect(web, &["does not answer"]);
+    });
+}
+
+#[test]
+fn a_pod_that_cannot_reach_itself_through_its_service_is_named() {
+    replay(["api"], |case, [api]| {
+        let _server = api.serve(80);
+        let (_rules, service) = case.service(80, &[api]);
+        case.expect_after(api, &[HAIRPIN, "masquerades"], || {
+            time_out(&[(api, service)])
+        });
+        let _masquerade = case.rule(
+            "nat hook postrouting priority 100",
+            "ct status dnat masquerade",
+        );
+        api.call(1, service, Seen::Answer);
+    });
+}

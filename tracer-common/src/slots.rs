@@ -1,0 +1,60 @@
+//! Arrays that are used as lossy hash tables. They take no lock and allocate nothing, so successful connections can write to
+//! them. Another key may take a slot, and two CPUs may write at once: no counter depends on them.
+
+use zerocopy::{FromBytes, Immutable, IntoBytes, KnownLayout};
+
+/// Length of most of these arrays.
+pub const SLOTS: u32 = 8192;
+/// Length of the map `PATHS`, which user space reads completely.
+pub const PATH_SLOTS: u32 = 256;
+
+/// Adds a word to a hash.
+#[inline(always)]
+pub const fn mix(hash: u64, word: u64) -> u64 {
+    let hash = (hash ^ word).wrapping_mul(0x9e37_79b9_7f4a_7c15);
+    hash ^ hash >> 32
+}
+
+/// The hash of an address and a port. `scope`: what else belongs to the key.
+#[inline(always)]
+pub fn hash(address: &[u32; 4], port: u16, scope: u64) -> u64 {
+    let [a, b, c, d] = address.map(u64::from);
+    mix(
+        mix(mix(mix(1, scope), port as u64), a << 32 | b),
+        c << 32 | d,
+    )
+}
+
+/// Something about a socket or a port that may explain a later failure: value of the map `NOTES`.
+#[repr(C)]
+#[derive(Clone, Copy, Debug, Default, FromBytes, IntoBytes, Immutable, KnownLayout)]
+pub struct Note {
+    /// Hash of the key.
+    pub tag: u64,
+    /// When it was written, `CLOCK_MONOTONIC` nanoseconds.
+    pub ktime_ns: u64,
+    /// Depends on the key.
+    pub value: u64,
+}
+
+/// What the clients of this node have sent to one address: value of the map `PATHS`.
+#[repr(C)]
+#[derive(Clone, Copy, Debug, Default, FromBytes, IntoBytes, Immutable, KnownLayout)]
+pub struct Path {
+    /// Hash of the address.
+    pub tag: u64,
+    /// When something was last added, `CLOCK_MONOTONIC` nanoseconds.
+    pub ktime_ns: u64,
+    /// Network byte order; IPv4 in the first word.
+    pub address: [u32; 4],
+    /// `AF_INET` or `AF_INET6`.
+    pub family: u64,
+    /// Segments with data.
+    pub segments: u64,
+    /// Those that were sent again, unless the other end reported that it got them twice.
+    pub resent: u64,
+    /// How often a connection has added to these figures.
+    pub samples: u64,
+    /// The sum of those connections' shortest round-trip times, microseconds.
+    pub round_trips_us: u64,
+}

@@ -1,0 +1,153 @@
+//! What happened on a connection before it failed: how long it was idle, who closed it, and whether its request was read.
+//!
+//! The functions are global: see [`crate::util`].
+
+use aya_ebpf::helpers::{bpf_ktime_get_ns, generated::bpf_jiffies64};
+use tracer_common::{
+    follow_up::Next,
+    tcp::{Pauses, REQUEST, UNREAD_MS},
+};
+
+use super::{
+    context, follow_up,
+    socket::{CLOSE, CLOSE_WAIT, ESTABLISHED, LAST_ACK},
+};
+use crate::{
+    layout::*,
+    slots::Topic,
+    util::{read, read_fast},
+};
+
+/// A reset that answers a request comes within this time. An older note is that of another socket at the same address.
+const CROSSED_NS: u64 = 10_000_000_000;
+
+#[inline(always)]
+fn has_fields() -> bool {
+    OFF_SOCK_MAX_ACK_BACKLOG.load() != ABSENT
+        && OFF_TCP_SOCK_DATA_SEGS_OUT.load() != ABSENT
+        && OFF_TCP_SOCK_RCV_NXT.load() != ABSENT
+        && OFF_TCP_SOCK_COPIED_SEQ.load() != ABSENT
+        && OFF_TCP_SOCK_WRITE_SEQ.load() != ABSENT
+        && OFF_TCP_SOCK_SND_UNA.load() != ABSENT
+        && OFF_TCP_SOCK_LAST_SENT.load() != ABSENT
+        && OFF_ICSK_LAST_RECEIVED.load() != ABSENT
+}
+
+/// Milliseconds since the time in this field of a socket, which is in jiffies.
+#[inline(always)]
+fn age_ms(sk: u64, field: u32) -> Option<u32> {
+    // SAFETY: the helper has no precondition.
+    let jiffies = (unsafe { bpf_jiffies64() } as u32).wrapping_sub(read(sk, field)?);
+    Some((jiffies as u64 * JIFFY_NS.load() / 1_000_000) as u32)
+}
+
+/// Bytes that this end has written and the other has not acknowledged. A FIN counts as one.
+#[inline(always)]
+fn unacknowledged(sk: u64) -> Option<u32> {
+    let written = read_fast::<u32>(sk, OFF_TCP_SOCK_WRITE_SEQ.load())?;
+    Some(written.wrapping_sub(read_fast(sk, OFF_TCP_SOCK_SND_UNA.load())?))
+}
+
+/// The other end has closed a connection, or it is over. Notes whether it was answered, and if not, how its server reacts.
+/// Returns for how many nanoseconds a request has waited unread, if no event of its client reports that; else 0.
+#[unsafe(no_mangle)]
+#[inline(never)]
+pub extern "C" fn tcp_note_end(sk: u64, old: u64, new: u64) -> u64 {
+    if !has_fields() {
+        return 0;
+    }
+    // A server's socket is a copy of the one that listens, this included.
+    let waited_ms = match read_fast::<u32>(sk, OFF_SOCK_MAX_ACK_BACKLOG.load()) {
+        Some(0) => client_ends(sk, new as u32),
+        Some(_) if old as u32 == ESTABLISHED => server_is_left(sk, new as u32),
+        _ => None,
+    };
+    waited_ms.unwrap_or_default() as u64 * 1_000_000
+}
+
+#[inline(always)]
+fn client_ends(sk: u64, new: u32) -> Option<u32> {
+    if new != CLOSE {
+        if unacknowledged(sk)? != 0 {
+            Topic::Crossed.write(sk, read(sk, OFF_INET_SOCK_SPORT.load())?, 0);
+        }
+        return None;
+    }
+    // A FIN counts as one byte.
+    let received = read_fast::<u64>(sk, OFF_TCP_SOCK_BYTES_RECEIVED.load())?;
+    if received > 1 {
+        context::tcp_note_answered(sk);
+    } else if received == 1 && read_fast::<u32>(sk, OFF_TCP_SOCK_DATA_SEGS_OUT.load())? != 0 {
+        follow_up::tcp_note_reaction(sk, Next::ServerClosed as u64);
+    }
+    None
+}
+
+#[inline(always)]
+fn server_is_left(sk: u64, new: u32) -> Option<u32> {
+    let fin = (new == CLOSE_WAIT) as u32;
+    let unread = read_fast::<u32>(sk, OFF_TCP_SOCK_RCV_NXT.load())?
+        .wrapping_sub(read_fast(sk, OFF_TCP_SOCK_COPIED_SEQ.load())?);
+    if read_fast::<u32>(sk, OFF_TCP_SOCK_DATA_SEGS_OUT.load())? == 0 {
+        if read_fast::<u64>(sk, OFF_TCP_SOCK_BYTES_RECEIVED.load())? <= fin as u64 {
+            return None;
+        }
+        let next = if unread > fin {
+            Next::RequestUnread
+        } else {
+            Next::RequestRead
+        };
+        if follow_up::tcp_note_reaction(sk, next as u64) != 0 || unread <= fin {
+            return None;
+        }
+    } else if (unread as u64) < REQUEST
+        // A server that keeps sending is not blocked.
+        || age_ms(sk, OFF_TCP_SOCK_LAST_SENT.load())? < age_ms(sk, OFF_ICSK_LAST_RECEIVED.load())?
+    {
+        return None;
+    }
+    // The server may have closed the connection itself.
+    if new == CLOSE && read::<u32>(sk, OFF_SOCK_ERR.load())? == 0 {
+        return None;
+    }
+    age_ms(sk, OFF_ICSK_LAST_RECEIVED.load()).filter(|waited| *waited >= UNREAD_MS)
+}
+
+/// The [`Pauses`] of a connection that fails, as a word.
+#[unsafe(no_mangle)]
+#[inline(never)]
+pub extern "C" fn tcp_pauses(sk: u64) -> u64 {
+    // SAFETY: it has no padding.
+    unsafe { core::mem::transmute(pauses(sk).unwrap_or_default()) }
+}
+
+#[inline(always)]
+fn pauses(sk: u64) -> Option<Pauses> {
+    if !has_fields()
+        || OFF_TCP_SOCK_LAST_ACKED.load() == ABSENT
+        || OFF_TCP_SOCK_FIRST_SENT.load() == ABSENT
+        || read::<u32>(sk, OFF_SOCK_MAX_ACK_BACKLOG.load())? != 0
+        || unacknowledged(sk)? <= 1
+    {
+        return None;
+    }
+    // SAFETY: the helper has no precondition.
+    let now_ns = unsafe { bpf_ktime_get_ns() };
+    // Of the other end's last packet, and of its last data.
+    let heard_ms = age_ms(sk, OFF_TCP_SOCK_LAST_ACKED.load())?;
+    let data_ms = age_ms(sk, OFF_ICSK_LAST_RECEIVED.load())?;
+    let mut pauses = Pauses::default();
+    let state = read::<u8>(sk, OFF_SOCK_STATE.load())? as u32;
+    if matches!(state, CLOSE_WAIT | LAST_ACK) {
+        let note = Topic::Crossed.read(sk, read(sk, OFF_INET_SOCK_SPORT.load())?);
+        pauses.crossed = note.is_some_and(|note| now_ns < note.ktime_ns + CROSSED_NS) as u8;
+        pauses.closed_ms = heard_ms.min(u16::MAX as u32 - 1) as u16 + 1;
+        pauses.idle_ms = data_ms.saturating_sub(heard_ms) + 1;
+    } else {
+        // Microseconds: when the first data was sent that is still on its way (net/ipv4/tcp_rate.c).
+        let sent_us = read::<u64>(sk, OFF_TCP_SOCK_FIRST_SENT.load())?;
+        let request_ms = ((now_ns / 1000).saturating_sub(sent_us) / 1000) as u32;
+        pauses.idle_ms = heard_ms.min(data_ms).saturating_sub(request_ms) + 1;
+    }
+    Some(pauses)
+}

@@ -1,0 +1,127 @@
+//! The path to an address loses or delays packets. TCP hides that, so calls only take longer.
+
+use std::collections::HashSet;
+
+use crate::diagnosis::causes::prelude::*;
+use crate::diagnosis::words::{count, counted, parse_time, share};
+use crate::export::node_facts::BadPath;
+
+const LOSS: &str = "path-loses-packets";
+const DELAY: &str = "path-delays-packets";
+pub const CAUSE: Cause = Cause {
+    ids: &[LOSS, DELAY],
+    explain,
+};
+
+/// Some of the lost packets are those that open a connection.
+fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanation<'a>> {
+    let called = symptom
+        .called
+        .filter(|_| symptom.rule == Rule::ConnectsSlow && symptom.dropped.is_none())?;
+    let path = evidence
+        .facts()
+        .bad_paths
+        .iter()
+        .find(|of| of.to == called.ip() && of.loss.is_some())?;
+    Some(explanation(path))
+}
+
+/// Paths about which no other finding says more.
+pub fn states<'a>(
+    evidence: &'a Evidence,
+    explained: &[(Symptom, Explanation)],
+) -> Vec<(Symptom<'a>, Explanation<'a>)> {
+    let others = explained.iter().filter(|(of, cause)| {
+        cause.id != LOSS
+            && cause.blame > Blame::Undecided
+            && (of.dropped.is_some() || !of.is_slow())
+    });
+    let known: HashSet<_> = others
+        .flat_map(|(of, _)| [of.called, of.server])
+        .flatten()
+        .map(|at| at.ip())
+        .collect();
+    let paths = evidence
+        .facts()
+        .bad_paths
+        .iter()
+        .filter(|path| !known.contains(&path.to));
+    paths
+        .map(|path| {
+            (
+                Symptom::new(What::State, Rule::PathDegraded, None),
+                explanation(path),
+            )
+        })
+        .collect()
+}
+
+fn explanation(path: &BadPath) -> Explanation<'_> {
+    let id = if path.loss.is_some() { LOSS } else { DELAY };
+    let explanation = Explanation::new(id, Hop::Network, Blame::Warning, move |case| {
+        describe(case, path)
+    });
+    explanation
+        .of([Object::Host(path.to)])
+        .with_rule(Rule::PathDegraded)
+}
+
+fn describe(case: &Case, path: &BadPath) -> Description {
+    let to = path.to;
+    let loss = path.loss.map(|(sent, resent)| {
+        format!(
+            "{} of {} TCP segments ({}) were sent again",
+            count(resent),
+            count(sent),
+            share(resent, sent)
+        )
+    });
+    let delay = path.delay.map(|(now, usual)| {
+        format!(
+            "a round trip takes {:.0} ms instead of {:.1} ms",
+            1e3 * now,
+            1e3 * usual
+        )
+    });
+    let since = parse_time(&path.since)
+        .map_or_else(String::new, |since| format!(" since {}", case.clock(since)));
+    let others = match path.healthy_peers as u64 {
+        0 => "no other address was called without that".to_owned(),
+        others => format!(
+            "the connections to {} show neither loss nor delay",
+            counted(others, "other address", "other addresses")
+        ),
+    };
+    let evidence: Vec<String> = loss.into_iter().chain(delay).collect();
+    let is_service = case.evidence.is_service(to);
+    Description {
+        headline: format!(
+            "the path to {to} {} packets",
+            if path.loss.is_some() {
+                "loses"
+            } else {
+                "delays"
+            }
+        ),
+        why: format!("{}{since}; {others}", evidence.join(", and ")),
+        unknown: Some("where on the way that happens".into()),
+        commands: Vec::from_iter((!is_service).then(|| {
+            Command::check(format!(
+                "mtr -rnc 50 {to}  # for a Service, use the address of one of its pods"
+            ))
+        })),
+        figures: figures([
+            ("destination", json!(to)),
+            ("segments", json!(path.loss.map(|(sent, _)| sent))),
+            (
+                "segments_resent",
+                json!(path.loss.map(|(_, resent)| resent)),
+            ),
+            ("round_trip_seconds", json!(path.delay.map(|(now, _)| now))),
+            (
+                "usual_round_trip_seconds",
+                json!(path.delay.map(|(_, usual)| usual)),
+            ),
+        ]),
+    }
+}

@@ -1,0 +1,180 @@
+//! What stops packets on the node itself: its firewall, a switch for forwarding, or a pod's device.
+
+use std::{
+    net::{IpAddr, SocketAddr},
+    os::fd::AsFd as _,
+    sync::{Arc, Mutex},
+    time::Duration,
+};
+
+use super::{
+    inside::{self, Inside},
+    kept::{Kept, now},
+    suspects::{Filtered, Place, Suspects},
+};
+use crate::{
+    engine::locks::lock,
+    export::node_facts::{
+        FirewallMatch, FirewallRule, ForwardingOff, NodeFacts, PodLink, RuleKind,
+    },
+    kernel::{
+        firewall::{Culprit, Firewall, Packet, Tool, Way},
+        routing::{self, Device},
+    },
+    output::printable,
+    pods::{Owner, Resolver},
+};
+
+/// The tables of iptables.
+const IPTABLES: [&str; 4] = ["filter", "mangle", "raw", "security"];
+
+#[derive(Default)]
+pub struct Host {
+    firewall: Firewall,
+    matches: Kept<(IpAddr, SocketAddr), FirewallMatch>,
+    forwarding: Kept<String, ForwardingOff>,
+    links: Kept<Arc<Owner>, PodLink>,
+}
+
+impl Host {
+    pub fn read(&mut self, suspects: &Suspects, devices: &[Device], resolver: &Mutex<Resolver>) {
+        // The agent can read only its own network namespace.
+        let is_here = |place: &Place| {
+            let netns = |pod: &Arc<Owner>| lock(resolver).place(pod)?.netns;
+            place
+                .as_ref()
+                .is_none_or(|pod| netns(pod).is_some_and(inside::is_own))
+        };
+        let mut filtered = suspects.filtered.worst();
+        filtered.retain(|((place, from, to), failures)| {
+            let is_explained = self.matches.get(&(*from, *to)).is_some_and(|(at, _)| {
+                failures
+                    .last
+                    .elapsed()
+                    .is_ok_and(|last| last > at.elapsed())
+            });
+            !is_explained && is_here(place)
+        });
+        if !filtered.is_empty() {
+            self.firewall.read();
+        }
+        for ((_, source, destination), failures) in filtered {
+            let packet = packet(*source, *destination, failures.details, devices);
+            let rules: Vec<FirewallRule> = self
+                .firewall
+                .culprits(&packet)
+                .into_iter()
+                .map(rule)
+                .collect();
+            if !rules.is_empty() {
+                let (source, destination) = (*source, *destination);
+                self.matches.put(
+                    (source, destination),
+                    FirewallMatch {
+                        source,
+                        destination,
+                        rules,
+                        time: now(),
+                    },
+                );
+            }
+        }
+        self.firewall.forget_rules();
+        for ((place, device), _) in suspects.not_forwarding.worst() {
+            if is_here(place) && routing::forwards(false, device) == Some(false) {
+                let everywhere = routing::forwards(false, "all") == Some(false);
+                self.forwarding.put(
+                    device.clone(),
+                    ForwardingOff {
+                        device: device.clone(),
+                        everywhere,
+                        time: now(),
+                    },
+                );
+            }
+        }
+        let is_odd =
+            |of: &&Device| of.peer_namespace.is_some() && (!of.is_up || of.hairpin == Some(false));
+        if devices.iter().any(|device| is_odd(&device)) {
+            for (pod, _) in suspects.cut_off.worst() {
+                let namespace = Inside::of(pod, resolver).and_then(|inside| inside.open());
+                let id = namespace.and_then(|namespace| routing::namespace_id(namespace.as_fd()));
+                if let Some(device) = devices
+                    .iter()
+                    .filter(is_odd)
+                    .find(|of| of.peer_namespace == id)
+                {
+                    self.links.put(pod.clone(), link(pod, device));
+                }
+            }
+        }
+    }
+
+    pub fn facts(&self, window: Duration) -> NodeFacts {
+        NodeFacts {
+            firewall_matches: self.matches.within(window),
+            forwarding_off: self.forwarding.within(window),
+            pod_links: self.links.within(window),
+            ..NodeFacts::default()
+        }
+    }
+}
+
+fn link(pod: &Owner, device: &Device) -> PodLink {
+    PodLink {
+        pod: pod.to_string(),
+        device: device.name.clone(),
+        down: !device.is_up,
+        disabled: device.is_disabled,
+        hairpin_off: device.hairpin == Some(false),
+        time: now(),
+    }
+}
+
+fn packet(
+    source: IpAddr,
+    destination: SocketAddr,
+    dropped: Filtered,
+    devices: &[Device],
+) -> Packet {
+    let [back, onward] = [source, destination.ip()].map(routing::route);
+    let is_local = |route: Option<routing::Route>| route.is_some_and(|route| route.is_local);
+    let device = |route: Option<routing::Route>| {
+        let device = devices
+            .iter()
+            .find(|of| Some(of.index) == route.and_then(|route| route.device))?;
+        Some((device.index, device.name.clone()))
+    };
+    Packet {
+        source: (source, dropped.source_port).into(),
+        destination,
+        called: dropped.called,
+        protocol: dropped.protocol,
+        opens: dropped.opens,
+        is_established: dropped.is_established,
+        way: match (is_local(back), is_local(onward)) {
+            (_, true) => Way::In,
+            (true, false) => Way::Out,
+            (false, false) => Way::Through,
+        },
+        input: device(back),
+        output: device(onward),
+    }
+}
+
+fn rule(culprit: Culprit) -> FirewallRule {
+    let is_iptables = culprit.family != "inet"
+        && IPTABLES.contains(&&*culprit.table)
+        && !culprit.chain.starts_with(char::is_lowercase);
+    FirewallRule {
+        kind: match culprit.tool {
+            Tool::Legacy => RuleKind::IptablesLegacy,
+            Tool::Nftables if is_iptables => RuleKind::Iptables,
+            Tool::Nftables => RuleKind::Nftables,
+        },
+        family: culprit.family.to_owned(),
+        table: printable(&culprit.table).into_owned(),
+        chain: printable(&culprit.chain).into_owned(),
+        number: culprit.number,
+    }
+}

@@ -1,0 +1,75 @@
+//! Reads the `net` folder of a pod's network namespace.
+
+use std::{
+    fs::File,
+    path::{Path, PathBuf},
+    slice,
+    sync::Mutex,
+};
+
+use crate::{
+    engine::locks::lock,
+    kernel::processes,
+    pods::{Owner, Resolver, local, run_inside},
+};
+
+/// A way into a network namespace.
+#[derive(Clone, Debug)]
+pub enum Inside {
+    /// It is the agent's.
+    Own,
+    /// Through a process that is in the namespace with this inode.
+    Process(u32, u32),
+    /// Through its name. That works without a process, but needs `CAP_SYS_ADMIN`.
+    Named(PathBuf),
+}
+
+impl Inside {
+    /// `None` if the pod has no namespace of its own, or none that can be read.
+    pub fn of(owner: &Owner, resolver: &Mutex<Resolver>) -> Option<Self> {
+        let place = lock(resolver).place(owner)?;
+        let netns = place.netns?;
+        if is_own(netns) {
+            return Some(Self::Own);
+        }
+        if let Owner::NetworkNamespace(name) = owner {
+            let path = Path::new(local::DIRECTORY).join(name);
+            if run_inside(&path, || Ok(())).is_ok() {
+                return Some(Self::Named(path));
+            }
+        }
+        // A process of the pod may have made a namespace for itself.
+        let mut processes = processes::find(slice::from_ref(&place)).pop()?.into_iter();
+        let pid = processes.find(|pid| processes::network_namespace(*pid) == Some(netns))?;
+        Some(Self::Process(pid, netns))
+    }
+
+    /// `None` if the way is gone.
+    pub fn read<T: Send>(&self, read: impl FnOnce(&Path) -> Option<T> + Send) -> Option<T> {
+        match self {
+            Self::Own => read(Path::new("/proc/self/net")),
+            Self::Process(pid, netns) => {
+                let found = read(Path::new(&format!("/proc/{pid}/net")));
+                // Process IDs are reused.
+                found.filter(|_| processes::network_namespace(*pid) == Some(*netns))
+            }
+            Self::Named(path) => {
+                run_inside(path, || Ok(read(Path::new("/proc/thread-self/net")))).ok()?
+            }
+        }
+    }
+
+    /// The namespace of a pod as a file.
+    pub fn open(&self) -> Option<File> {
+        match self {
+            Self::Own => None,
+            Self::Process(pid, _) => File::open(format!("/proc/{pid}/ns/net")).ok(),
+            Self::Named(path) => File::open(path).ok(),
+        }
+    }
+}
+
+/// True if the agent is in the network namespace with this inode.
+pub fn is_own(netns: u32) -> bool {
+    processes::network_namespace(std::process::id()) == Some(netns)
+}

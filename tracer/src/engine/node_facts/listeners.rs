@@ -1,0 +1,94 @@
+//! Where the pods listen at which packets find no socket.
+
+use std::{
+    collections::HashMap,
+    net::{IpAddr, Ipv6Addr, SocketAddr},
+    sync::Mutex,
+    time::{Duration, SystemTime},
+};
+
+use super::{
+    inside::Inside,
+    kept::{Kept, now},
+    suspects::{Place, Suspects},
+};
+use crate::{
+    engine::locks::lock,
+    export::node_facts::ClosedPort,
+    kernel::{routing, sockets},
+    pods::Resolver,
+};
+
+/// Most listeners of one pod that are reported.
+const MOST: usize = 16;
+
+type Key = (Place, SocketAddr, bool);
+
+#[derive(Default)]
+pub struct Listeners {
+    facts: Kept<Key, ClosedPort>,
+    /// When each port was last read, and whether it had a listener for all IPv6 addresses then.
+    read: Kept<Key, (SystemTime, bool)>,
+}
+
+impl Listeners {
+    pub fn read(&mut self, suspects: &Suspects, resolver: &Mutex<Resolver>) {
+        let mut tables = HashMap::new();
+        for (key @ (place, address, is_udp), failures) in suspects.closed.worst() {
+            // What is there now says nothing about failures that are over.
+            let earlier = self.read.get(key).map(|(_, earlier)| *earlier);
+            if earlier.is_some_and(|(at, _)| failures.last < at) {
+                continue;
+            }
+            // Otherwise the namespace is that of a pod which has no name yet.
+            if place.is_none() && !routing::route(address.ip()).is_some_and(|route| route.is_local)
+            {
+                continue;
+            }
+            let table = tables.entry((place, is_udp)).or_insert_with(|| {
+                let inside = place
+                    .as_ref()
+                    .map_or(Some(Inside::Own), |pod| Inside::of(pod, resolver))?;
+                inside.read(|net| sockets::listeners(net, *is_udp))
+            });
+            let Some(mut listeners) = table.clone() else {
+                continue;
+            };
+            let has = |host: IpAddr| listeners.contains(&(host, address.port()).into());
+            let has_any_v6 = has(Ipv6Addr::UNSPECIFIED.into());
+            self.read.put(key.clone(), (SystemTime::now(), has_any_v6));
+            // The table does not show whether such a listener takes IPv4 too. It does not if a packet was refused since.
+            let is_open = has(address.ip())
+                || address.is_ipv4() && has([0; 4].into())
+                || has_any_v6 && (address.is_ipv6() || !earlier.is_some_and(|(_, had)| had));
+            if is_open {
+                continue;
+            }
+            listeners.sort_unstable_by_key(|at| {
+                (
+                    at.port() != address.port(),
+                    at.ip().is_loopback(),
+                    at.port(),
+                    at.ip(),
+                )
+            });
+            listeners.dedup();
+            listeners.truncate(MOST);
+            let own = place.as_ref().map(|pod| lock(resolver).addresses_of(pod));
+            let fact = ClosedPort {
+                pod: place.as_ref().map(ToString::to_string),
+                address: *address,
+                udp: *is_udp,
+                listeners,
+                dual_stack: own
+                    .is_none_or(|own| own.iter().any(|own| own.is_ipv4() != address.is_ipv4())),
+                time: now(),
+            };
+            self.facts.put(key.clone(), fact);
+        }
+    }
+
+    pub fn facts(&self, window: Duration) -> Vec<ClosedPort> {
+        self.facts.within(window)
+    }
+}

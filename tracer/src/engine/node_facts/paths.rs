@@ -1,0 +1,209 @@
+//! Finds the addresses to which packets are lost or delayed, from the kernel's figures of the clients' connections.
+
+use std::{
+    collections::{HashMap, VecDeque},
+    net::IpAddr,
+    time::{Duration, Instant},
+};
+
+use tracer_common::slots::Path;
+
+use super::kept::stamp_before;
+use crate::export::node_facts::BadPath;
+
+/// Time between two readings.
+const INTERVAL: Duration = Duration::from_secs(3);
+/// A path loses packets if at least so many segments and this share were sent again, in more than one interval.
+const RESENT: u64 = 10;
+const RESENT_SHARE: f64 = 0.03;
+/// Segments a second from which clients may fill the path themselves. TCP finds its rate by causing losses.
+const BULK: f64 = 2000.0;
+/// A path delays packets if its round-trip time is so many times the usual one, and so many seconds more.
+const SLOWER: f64 = 5.0;
+const LONGER: f64 = 0.02;
+/// That must hold in so many intervals in a row, with so many connections.
+const SLOW_INTERVALS: usize = 2;
+const SLOW_SAMPLES: u64 = 10;
+/// A longer round-trip time becomes the usual one after this time.
+const USUAL_AFTER: Duration = Duration::from_hours(1);
+
+#[derive(Default)]
+pub struct Paths {
+    read: Option<Instant>,
+    peers: HashMap<IpAddr, Peer>,
+}
+
+struct Peer {
+    total: Path,
+    /// What was added in each interval of the window that had a sample.
+    intervals: VecDeque<(Instant, Path)>,
+    /// The shortest round-trip time in seconds, and when it was last confirmed.
+    usual: Option<(f64, Instant)>,
+}
+
+fn round_trip(of: &Path) -> f64 {
+    of.round_trips_us as f64 / 1e6 / of.samples as f64
+}
+
+fn is_slow(round_trip: f64, usual: f64) -> bool {
+    round_trip >= SLOWER * usual + LONGER
+}
+
+impl Paths {
+    pub fn is_due(&self, now: Instant) -> bool {
+        self.read.is_none_or(|at| now >= at + INTERVAL)
+    }
+
+    /// Takes the kernel's totals.
+    pub fn note(
+        &mut self,
+        totals: impl Iterator<Item = (IpAddr, Path)>,
+        now: Instant,
+        window: Duration,
+    ) {
+        // An earlier agent may have left figures.
+        let is_first = self.read.replace(now).is_none();
+        let mut earlier = std::mem::take(&mut self.peers);
+        for (to, total) in totals {
+            let mut peer = earlier.remove(&to).unwrap_or_else(|| Peer {
+                total: if is_first { total } else { Path::default() },
+                intervals: VecDeque::new(),
+                usual: None,
+            });
+            peer.note(total, now);
+            peer.intervals.retain(|(at, _)| now < *at + window);
+            self.peers.insert(to, peer);
+        }
+    }
+
+    pub fn facts(&self) -> Vec<BadPath> {
+        let active = self
+            .peers
+            .iter()
+            .filter(|(_, peer)| !peer.intervals.is_empty());
+        let bad = |(to, peer): (&IpAddr, &Peer)| {
+            let (loss, delay) = (peer.loss(), peer.delay());
+            let [first, last] = loss.map(|(_, span)| span).or(delay.map(|(_, span)| span))?;
+            Some(BadPath {
+                to: *to,
+                loss: loss.map(|(figures, _)| figures),
+                delay: delay.map(|(figures, _)| figures),
+                healthy_peers: 0,
+                since: stamp_before(first.elapsed() + INTERVAL),
+                time: stamp_before(last.elapsed()),
+            })
+        };
+        let mut facts: Vec<BadPath> = active.clone().filter_map(bad).collect();
+        let healthy_peers = active.count() - facts.len();
+        for fact in &mut facts {
+            fact.healthy_peers = healthy_peers;
+        }
+        facts.sort_by_key(|fact| fact.to);
+        facts
+    }
+}
+
+impl Peer {
+    fn note(&mut self, total: Path, now: Instant) {
+        let before = std::mem::replace(&mut self.total, total);
+        // The figures begin anew if another address has had the slot.
+        let added = Path {
+            segments: total.segments.saturating_sub(before.segments),
+            resent: total.resent.saturating_sub(before.resent),
+            samples: total.samples.saturating_sub(before.samples),
+            round_trips_us: total.round_trips_us.saturating_sub(before.round_trips_us),
+            ..total
+        };
+        if added.samples == 0 {
+            return;
+        }
+        let current = round_trip(&added);
+        self.usual = Some(match self.usual {
+            Some((usual, at)) if is_slow(current, usual) && now < at + USUAL_AFTER => (usual, at),
+            // It follows the recent intervals, so that one lucky connection does not set it for good.
+            Some((usual, _)) if !is_slow(current, usual) => (usual + (current - usual) / 8.0, now),
+            _ => (current, now),
+        });
+        self.intervals.push_back((now, added));
+    }
+
+    /// Segments and resent ones since the first loss of the window, and the first and last interval with a loss.
+    fn loss(&self) -> Option<((u64, u64), [Instant; 2])> {
+        let since = self.intervals.iter().skip_while(|(_, of)| of.resent == 0);
+        let mut lossy = since.clone().filter(|(_, of)| of.resent > 0);
+        let span = [lossy.next()?.0, lossy.last()?.0];
+        let (segments, resent) = since.clone().fold((0, 0), |sum, (_, of)| {
+            (sum.0 + of.segments, sum.1 + of.resent)
+        });
+        let is_bulk = segments as f64 > BULK * INTERVAL.as_secs_f64() * since.count() as f64;
+        (resent >= RESENT && resent as f64 >= RESENT_SHARE * segments as f64 && !is_bulk)
+            .then_some(((segments, resent), span))
+    }
+
+    /// The round-trip time now and before, and the first and last interval in which it was long.
+    fn delay(&self) -> Option<((f64, f64), [Instant; 2])> {
+        let (usual, _) = self.usual?;
+        let slow = self
+            .intervals
+            .iter()
+            .rev()
+            .take_while(|(_, of)| is_slow(round_trip(of), usual));
+        let (last, first) = (slow.clone().next()?, slow.clone().last()?);
+        let samples: u64 = slow.clone().map(|(_, of)| of.samples).sum();
+        (slow.count() >= SLOW_INTERVALS && samples >= SLOW_SAMPLES)
+            .then(|| ((round_trip(&last.1), usual), [first.0, last.0]))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Whether a path is lossy and slow after these intervals: segments, resent ones, and the round-trip time in ms.
+    fn judged(intervals: &[(u64, u64, u64)]) -> (bool, bool) {
+        let (mut paths, mut total, mut now) = (Paths::default(), Path::default(), Instant::now());
+        paths.note(std::iter::empty(), now, Duration::MAX / 4);
+        for (segments, resent, ms) in intervals {
+            now += INTERVAL;
+            total.segments += segments;
+            total.resent += resent;
+            total.samples += 10;
+            total.round_trips_us += 10_000 * ms;
+            paths.note(
+                [([10, 0, 0, 1].into(), total)].into_iter(),
+                now,
+                Duration::from_mins(1),
+            );
+        }
+        let fact = paths.facts().pop();
+        fact.map_or((false, false), |of| (of.loss.is_some(), of.delay.is_some()))
+    }
+
+    #[test]
+    fn lasting_losses_are_reported() {
+        assert_eq!(
+            judged(&[(5000, 0, 1), (100, 6, 1), (100, 6, 1)]),
+            (true, false)
+        );
+    }
+
+    #[test]
+    fn one_burst_a_small_share_and_a_bulk_transfer_are_no_bad_path() {
+        assert_eq!(judged(&[(100, 50, 1), (100, 0, 1)]), (false, false));
+        assert_eq!(judged(&[(1000, 10, 1); 4]), (false, false));
+        assert_eq!(judged(&[(50_000, 2500, 1); 4]), (false, false));
+    }
+
+    #[test]
+    fn a_path_is_slow_only_if_it_was_faster() {
+        assert_eq!(
+            judged(&[(10, 0, 1), (10, 0, 80), (10, 0, 80)]),
+            (false, true)
+        );
+        assert_eq!(judged(&[(10, 0, 80); 5]), (false, false));
+        assert_eq!(
+            judged(&[(10, 0, 1), (10, 0, 80), (10, 0, 1), (10, 0, 80)]),
+            (false, false)
+        );
+    }
+}

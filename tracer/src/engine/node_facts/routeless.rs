@@ -1,0 +1,124 @@
+//! Pods without a route. Their connects fail before the kernel reaches any tracepoint, so only a counter of their network
+//! namespace shows them. A few pods are looked at in each second, and the counter is read for those without a default route.
+
+use std::{
+    collections::{HashMap, VecDeque},
+    net::IpAddr,
+    sync::{Arc, Mutex},
+    time::{Duration, Instant},
+};
+
+use super::{inside::Inside, kept::stamp_before};
+use crate::{
+    engine::locks::lock,
+    export::node_facts::PodWithoutRoute,
+    kernel::sockets,
+    pods::{Owner, Resolver},
+};
+
+/// Pods that are looked at in one step, and most whose counters are followed.
+const AT_ONCE: usize = 8;
+/// The least time between two looks at one pod.
+const ROUND: Duration = Duration::from_secs(5);
+
+#[derive(Default)]
+pub struct Routeless {
+    began: Option<Instant>,
+    /// Pods that are still to be looked at in this round.
+    next: Vec<Arc<Owner>>,
+    /// Finding a way into a pod takes longer than the look.
+    ways: HashMap<Arc<Owner>, Inside>,
+    followed: HashMap<Arc<Owner>, Followed>,
+}
+
+struct Followed {
+    is_ipv6: bool,
+    /// `None` once it has a route again.
+    count: Option<u64>,
+    /// When the counter has grown in the window, and by how much.
+    growth: VecDeque<(Instant, u64)>,
+}
+
+impl Routeless {
+    pub fn step(&mut self, resolver: &Mutex<Resolver>, now: Instant, window: Duration) {
+        if self.next.is_empty() && self.began.is_none_or(|at| now >= at + ROUND) {
+            let resolver = lock(resolver);
+            let owners = resolver.owners();
+            self.ways.retain(|pod, _| owners.contains(pod));
+            // Those that do not fail leave their places to others.
+            if self.followed.len() == AT_ONCE {
+                self.followed.retain(|_, of| !of.growth.is_empty());
+            }
+            self.next = owners.into_iter().cloned().collect();
+            self.began = Some(now);
+        }
+        for pod in self.next.split_off(self.next.len().saturating_sub(AT_ONCE)) {
+            self.look(pod, resolver);
+        }
+        for (pod, followed) in &mut self.followed {
+            let read = |way: &Inside| way.read(|net| sockets::without_route(net, followed.is_ipv6));
+            let count = followed.count.and_then(|_| read(self.ways.get(pod)?));
+            if let Some((before, count)) = followed
+                .count
+                .zip(count)
+                .filter(|(before, count)| count > before)
+            {
+                followed.growth.push_back((now, count - before));
+            }
+            followed.count = count;
+            followed.growth.retain(|(at, _)| now < *at + window);
+        }
+        self.followed
+            .retain(|_, of| of.count.is_some() || !of.growth.is_empty());
+    }
+
+    fn look(&mut self, pod: Arc<Owner>, resolver: &Mutex<Resolver>) -> Option<()> {
+        let addresses = lock(resolver).addresses_of(&pod);
+        addresses.first()?;
+        // With both families, clients try IPv6 and fall back.
+        let is_ipv6 = addresses.iter().all(IpAddr::is_ipv6);
+        let way = self
+            .ways
+            .remove(&pod)
+            .or_else(|| Inside::of(&pod, resolver))?;
+        let has_route = matches!(way, Inside::Own)
+            || way.read(|net| sockets::has_default_route(net, is_ipv6))?;
+        let count = (!has_route)
+            .then(|| way.read(|net| sockets::without_route(net, is_ipv6)))
+            .flatten();
+        self.ways.insert(pod.clone(), way);
+        let has_room = self.followed.len() < AT_ONCE;
+        match self.followed.get_mut(&pod) {
+            Some(followed) => followed.count = count.map(|count| followed.count.unwrap_or(count)),
+            // A pod that has never lacked a route takes no place.
+            None if has_room && count.is_some_and(|count| count > 0) => {
+                self.followed.insert(
+                    pod,
+                    Followed {
+                        is_ipv6,
+                        count,
+                        growth: VecDeque::new(),
+                    },
+                );
+            }
+            None => {}
+        }
+        Some(())
+    }
+
+    pub fn facts(&self) -> Vec<PodWithoutRoute> {
+        let fact = |(pod, followed): (&Arc<Owner>, &Followed)| {
+            let (first, last) = (followed.growth.front()?, followed.growth.back()?);
+            Some(PodWithoutRoute {
+                pod: pod.to_string(),
+                ipv6: followed.is_ipv6,
+                failed: followed.growth.iter().map(|(_, grown)| grown).sum(),
+                since: stamp_before(first.0.elapsed()),
+                time: stamp_before(last.0.elapsed()),
+            })
+        };
+        let mut facts: Vec<_> = self.followed.iter().filter_map(fact).collect();
+        facts.sort_by(|a, b| a.pod.cmp(&b.pod));
+        facts
+    }
+}

@@ -1,0 +1,259 @@
+//! What is wrong on the way to servers that do not answer: their routes, devices and next nodes.
+
+use std::{
+    cell::LazyCell,
+    collections::{BTreeSet, HashMap},
+    net::IpAddr,
+    time::{Duration, Instant},
+};
+
+use super::{
+    kept::{Kept, now},
+    masquerade,
+    suspects::{Call, Failures, Suspects},
+};
+use crate::{
+    export::node_facts::{BrokenRoute, RouteFault, Silence, Tunnel},
+    kernel::{
+        self,
+        maps::Hints,
+        routing::{self, Device, Route},
+    },
+};
+
+/// Most addresses that have answered whose routes are looked up.
+const MOST_ANSWERING: usize = 64;
+/// What was answered so shortly after the first failure may have been on its way before the fault.
+const MARGIN: Duration = Duration::from_secs(1);
+
+#[derive(Default)]
+pub struct Routes {
+    facts: Kept<IpAddr, BrokenRoute>,
+    /// By tunnel: when it had last received a packet, its counter of those, and that of sent ones then.
+    heard: HashMap<u32, (Instant, u64, u64)>,
+}
+
+/// Where the packets to an address go.
+#[derive(Clone, Copy)]
+struct Way<'a> {
+    to: IpAddr,
+    route: Route,
+    device: &'a Device,
+    /// The gateway, or the other end of the tunnel. `None` for the default route and on the same link.
+    next_node: Option<IpAddr>,
+}
+
+impl<'a> Way<'a> {
+    fn to(to: IpAddr, devices: &'a [Device]) -> Option<Self> {
+        let route = routing::route(to).filter(|route| !route.is_local)?;
+        let device = devices.iter().find(|of| Some(of.index) == route.device)?;
+        let next_node = match &device.tunnel {
+            Some(tunnel) if tunnel.port.is_some() => {
+                routing::tunnel_end(device.index, route.gateway.unwrap_or(to)).or(tunnel.remote)
+            }
+            _ => route.gateway.filter(|_| route.bits > 0),
+        };
+        Some(Self {
+            to,
+            route,
+            device,
+            next_node,
+        })
+    }
+}
+
+impl Routes {
+    pub fn read(&mut self, suspects: &Suspects, devices: &[Device], hints: &Hints) {
+        self.listen_to_tunnels(devices);
+        let age = |of: &Failures<Call>| {
+            of.first
+                .elapsed()
+                .unwrap_or_default()
+                .saturating_sub(MARGIN)
+        };
+        let suspects = suspects.unanswered.worst().into_iter();
+        let ways: Vec<(Way, &Failures<Call>)> = suspects
+            .filter_map(|(to, failures)| Some((Way::to(*to, devices)?, failures)))
+            .collect();
+        let is_reached = |of: &Failures<Call>| {
+            hints
+                .last_connect(of.details.called)
+                .is_some_and(|last| last < age(of))
+        };
+        let silent: Vec<Way> = ways
+            .iter()
+            .filter(|(_, of)| !is_reached(of))
+            .map(|(way, _)| *way)
+            .collect();
+        let others = LazyCell::new(|| routing::routes_through_gateways().unwrap_or_default());
+        let connections = LazyCell::new(masquerade::Connections::read);
+        let answering = LazyCell::new(|| answering(devices, hints));
+        for (way, failures) in &ways {
+            let call = &failures.details;
+            let fault = if !way.device.is_up {
+                Some(RouteFault::DeviceDown)
+            } else if is_not_forwarded(way, call) {
+                Some(RouteFault::NotForwarded)
+            } else if way.route.bits == 0 && way.device.tunnel.is_none() {
+                missing(way, call, &others, devices)
+                    .or_else(|| connections.fault(way.to, call, is_reached(failures)))
+            } else if is_reached(failures) {
+                None
+            } else {
+                self.silence(way, &silent, &answering, age(failures))
+                    .map(RouteFault::Silent)
+            };
+            let was_read = self.facts.get(&way.to).map(|(at, _)| at.elapsed());
+            if let Some(fault) = fault {
+                let device = way.device.name.clone();
+                self.facts.put(
+                    way.to,
+                    BrokenRoute {
+                        to: way.to,
+                        device,
+                        fault,
+                        time: now(),
+                    },
+                );
+            } else if was_read.is_some_and(|read| {
+                failures
+                    .last
+                    .elapsed()
+                    .is_ok_and(|last| last < read.min(MARGIN))
+            }) {
+                // The fault is gone, and the failures are not.
+                self.facts.remove(&way.to);
+            }
+        }
+    }
+
+    pub fn facts(&self, window: Duration) -> Vec<BrokenRoute> {
+        self.facts.within(window)
+    }
+
+    fn listen_to_tunnels(&mut self, devices: &[Device]) {
+        let heard = |device: &Device| {
+            let earlier = self
+                .heard
+                .get(&device.index)
+                .filter(|(_, received, _)| *received == device.received);
+            (
+                device.index,
+                earlier
+                    .copied()
+                    .unwrap_or((Instant::now(), device.received, device.sent)),
+            )
+        };
+        self.heard = devices
+            .iter()
+            .filter(|of| of.tunnel.is_some())
+            .map(heard)
+            .collect();
+    }
+
+    /// `None` if something has answered by the same way within `age`.
+    fn silence(
+        &self,
+        way: &Way,
+        silent: &[Way],
+        answering: &[(Way, Duration)],
+        age: Duration,
+    ) -> Option<Silence> {
+        let answering = answering
+            .iter()
+            .filter(|(_, last)| *last < age)
+            .map(|(way, _)| way);
+        let next_nodes: BTreeSet<IpAddr> =
+            answering.clone().filter_map(|of| of.next_node).collect();
+        if way.next_node.map_or(way.device.tunnel.is_none(), |node| {
+            next_nodes.contains(&node)
+        }) {
+            return None;
+        }
+        let same_device = silent
+            .iter()
+            .filter(|of| of.device.index == way.device.index);
+        let tunnel = way
+            .device
+            .tunnel
+            .as_ref()
+            .zip(self.heard.get(&way.device.index));
+        Some(Silence {
+            next_node: way.next_node,
+            servers: same_device
+                .clone()
+                .filter(|of| of.next_node == way.next_node)
+                .count(),
+            node_answers: answering.clone().any(|of| Some(of.to) == way.next_node),
+            others_answer: next_nodes.len(),
+            tunnel: tunnel.map(|(tunnel, (since, _, sent))| Tunnel {
+                kind: tunnel.kind.clone(),
+                port: tunnel.port,
+                sent: way.device.sent.saturating_sub(*sent),
+                seconds: since.elapsed().as_secs_f64().round(),
+                servers: same_device.clone().count(),
+                nodes: same_device
+                    .filter_map(|of| of.next_node)
+                    .collect::<BTreeSet<_>>()
+                    .len(),
+            }),
+        })
+    }
+}
+
+/// The addresses that have answered last, and how long ago.
+fn answering<'a>(devices: &'a [Device], hints: &Hints) -> Vec<(Way<'a>, Duration)> {
+    let now = kernel::monotonic();
+    let ages = hints
+        .paths()
+        .map(|(to, path)| (now.saturating_sub(Duration::from_nanos(path.ktime_ns)), to));
+    let latest = ages
+        .collect::<BTreeSet<_>>()
+        .into_iter()
+        .take(MOST_ANSWERING);
+    latest
+        .filter_map(|(age, to)| Some((Way::to(to, devices)?, age)))
+        .collect()
+}
+
+/// The kernel gives no reason when it drops such packets over IPv6.
+fn is_not_forwarded(way: &Way, call: &Call) -> bool {
+    let is_from_other_device =
+        |client: Route| !client.is_local && client.bits > 0 && client.device != way.route.device;
+    way.to.is_ipv6()
+        && routing::forwards(true, "all") == Some(false)
+        && call
+            .source
+            .and_then(routing::route)
+            .is_some_and(is_from_other_device)
+}
+
+/// Many networks take the packets for other nodes by the default route. One that has a route for each node does not.
+fn missing(way: &Way, call: &Call, others: &[Route], devices: &[Device]) -> Option<RouteFault> {
+    let is_similar = |route: &&Route| match (route.first, way.to) {
+        (Some(IpAddr::V4(first)), IpAddr::V4(to)) => {
+            (20..=28).contains(&route.bits)
+                && (first.to_bits() ^ to.to_bits()).leading_zeros() >= 16
+        }
+        (Some(IpAddr::V6(first)), IpAddr::V6(to)) => {
+            (64..=124).contains(&route.bits)
+                && (first.to_bits() ^ to.to_bits()).leading_zeros() >= 48
+        }
+        _ => false,
+    };
+    let similar = others.iter().filter(is_similar).count();
+    // The kernel creates some tunnels by itself, which never carry a packet.
+    let tunnel = devices
+        .iter()
+        .find(|of| of.tunnel.is_some() && of.sent + of.received > 0);
+    let disabled = tunnel.filter(|of| of.is_disabled);
+    let is_missing = if call.is_pod {
+        similar > 0 || tunnel.is_some()
+    } else {
+        similar > 0 && !call.is_in_cluster
+    };
+    is_missing.then(|| RouteFault::Missing {
+        similar,
+        device: disabled.map(|of| of.name.clone()),
+    })
+}

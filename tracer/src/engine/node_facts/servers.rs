@@ -1,0 +1,146 @@
+//! Why pods leave their clients waiting: what waits in their sockets, and whether their processes can run.
+
+use std::{
+    collections::HashMap,
+    net::IpAddr,
+    sync::{Arc, Mutex},
+    time::{Duration, Instant},
+};
+
+use super::{
+    inside::Inside,
+    kept::{self, Kept},
+    waits::Waits,
+};
+use crate::{
+    engine::locks::lock,
+    export::node_facts::{AcceptQueue, CpuWait, ProcessState, StalledServer, TroubledProcess},
+    kernel::{
+        cgroup::MountedCgroups,
+        cpu_wait::Reading,
+        process_state::{self, Trouble},
+        processes::Place,
+        sockets::{self, Socket},
+    },
+    output::printable,
+    pods::{Owner, Resolver},
+};
+
+/// Most ports of one pod that are reported.
+const MOST_PORTS: usize = 8;
+
+/// A pod, where its processes are, and their IDs.
+pub type Running = (Arc<Owner>, Place, Vec<u32>);
+
+#[derive(Default)]
+pub struct Servers {
+    measured: HashMap<Arc<Owner>, Measured>,
+    stalled: Kept<Arc<Owner>, StalledServer>,
+}
+
+/// How long a pod waits for a CPU.
+struct Measured {
+    addresses: Vec<IpAddr>,
+    /// The reading at which the current measurement began.
+    first: Reading,
+    waits: Waits,
+}
+
+impl Servers {
+    pub fn read(
+        &mut self,
+        servers: Vec<Running>,
+        resolver: &Mutex<Resolver>,
+        now: Instant,
+        window: Duration,
+    ) {
+        self.measured
+            .retain(|owner, _| servers.iter().any(|(of, ..)| of == owner));
+        if servers.is_empty() {
+            return;
+        }
+        // Without cgroups, no limit is known.
+        let mounted = MountedCgroups::find().unwrap_or_default();
+        for (owner, place, processes) in servers {
+            if let Some(stalled) = stalled(&owner, &processes, resolver) {
+                self.stalled.put(owner.clone(), stalled);
+            }
+            let reading = Reading::of(&place, &processes, &mounted);
+            let Some(server) = self.measured.get_mut(&owner) else {
+                let server = Measured {
+                    addresses: lock(resolver).addresses_of(&owner),
+                    first: reading,
+                    waits: Waits::new(now),
+                };
+                self.measured.insert(owner, server);
+                continue;
+            };
+            if server.waits.note(reading.since(&server.first), now, window) {
+                server.first = reading;
+            }
+        }
+    }
+
+    pub fn stalled(&self, window: Duration) -> Vec<StalledServer> {
+        self.stalled.within(window)
+    }
+
+    pub fn cpu_waits(&self) -> Vec<CpuWait> {
+        let longest = |(owner, server): (&Arc<Owner>, &Measured)| {
+            let (at, wait) = server.waits.longest()?;
+            Some(CpuWait {
+                namespace: owner.namespace().to_owned(),
+                pod: owner.pod().to_owned(),
+                addresses: server.addresses.clone(),
+                time: humantime::format_rfc3339_seconds(at).to_string(),
+                seconds: wait.span.as_secs_f64(),
+                share: wait.share,
+                periods: wait.periods.map(|periods| periods.all),
+                throttled_periods: wait.periods.map(|periods| periods.throttled),
+            })
+        };
+        let mut waits: Vec<CpuWait> = self.measured.iter().filter_map(longest).collect();
+        waits.sort_by(|a, b| (&a.namespace, &a.pod).cmp(&(&b.namespace, &b.pod)));
+        waits
+    }
+}
+
+/// `None` if nothing waits, and all processes can work.
+fn stalled(owner: &Owner, processes: &[u32], resolver: &Mutex<Resolver>) -> Option<StalledServer> {
+    let table = Inside::of(owner, resolver).and_then(|inside| inside.read(sockets::tcp));
+    let table = table.unwrap_or_default();
+    let queue = |listener: &Socket| {
+        let port = listener.address.port();
+        let unread = table
+            .iter()
+            .filter(|of| of.address.port() == port && of.has_unread_data());
+        let queue = AcceptQueue {
+            port,
+            waiting: listener.waiting,
+            unread: unread.count() as u32,
+        };
+        (queue.waiting + queue.unread > 0).then_some((queue, listener.inode))
+    };
+    let listeners = table.iter().filter(|of| of.listens());
+    let (queues, inodes): (Vec<_>, Vec<_>) = listeners.filter_map(queue).take(MOST_PORTS).unzip();
+    let process = processes.iter().find_map(|&pid| {
+        let (comm, trouble) = process_state::trouble(pid)?;
+        let (state, file_limit) = match trouble {
+            Trouble::Stopped => (ProcessState::Stopped, None),
+            Trouble::OutOfFiles(limit) => (ProcessState::OutOfFiles, Some(limit)),
+        };
+        let serves = inodes.is_empty() || process_state::has_socket(pid, &inodes) != Some(false);
+        serves.then(|| TroubledProcess {
+            comm: printable(&comm).into_owned(),
+            pid,
+            state,
+            file_limit,
+        })
+    });
+    (!queues.is_empty() || process.is_some()).then(|| StalledServer {
+        pod: owner.to_string(),
+        queues,
+        process,
+        time: kept::now(),
+    })
+}

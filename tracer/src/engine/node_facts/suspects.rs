@@ -1,0 +1,346 @@
+//! What is worth a look, according to the failures of the window. Finding that out needs no file.
+
+use std::{
+    collections::HashMap,
+    hash::Hash,
+    net::{IpAddr, SocketAddr},
+    sync::Arc,
+    time::SystemTime,
+};
+
+use tracer_common::{dns::Cause, tcp::Outcome};
+
+use crate::{
+    event::{Connection, Details, DropReason, Event, Field, Lookup, Protocol, Signal},
+    export::{events::Hub, report::NodeReport},
+    pods::Owner,
+};
+
+/// Most suspects of one kind that are looked at: those with most failures.
+const MOST: usize = 8;
+/// The same for servers without an answer, whose check is cheap.
+const MOST_SERVERS: usize = 32;
+pub const TCP: u8 = 6;
+pub const UDP: u8 = 17;
+
+/// The failures of one suspect.
+#[derive(Clone, Debug)]
+pub struct Failures<T = ()> {
+    pub count: u64,
+    pub first: SystemTime,
+    pub last: SystemTime,
+    /// Of the last one.
+    pub details: T,
+}
+
+/// Suspects of one kind.
+#[derive(Debug)]
+pub struct Tally<K, T = (), const N: usize = MOST>(HashMap<K, Failures<T>>);
+
+impl<K, T, const N: usize> Default for Tally<K, T, N> {
+    fn default() -> Self {
+        Self(HashMap::new())
+    }
+}
+
+impl<K: Ord + Hash, T, const N: usize> Tally<K, T, N> {
+    fn add(&mut self, key: K, count: u64, time: SystemTime, details: T) {
+        let (before, first) = self
+            .0
+            .get(&key)
+            .map_or((0, time), |of| (of.count, of.first));
+        let failures = Failures {
+            count: before + count,
+            first,
+            last: time,
+            details,
+        };
+        self.0.insert(key, failures);
+    }
+
+    /// Those with most failures.
+    pub fn worst(&self) -> Vec<(&K, &Failures<T>)> {
+        let mut all: Vec<_> = self.0.iter().collect();
+        all.sort_unstable_by(|(a, of_a), (b, of_b)| {
+            of_b.count.cmp(&of_a.count).then_with(|| a.cmp(b))
+        });
+        all.truncate(N);
+        all
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// A change of places among many suspects does not count.
+    fn has_new(&self, earlier: &Self) -> bool {
+        self.worst()
+            .iter()
+            .any(|(key, _)| !earlier.0.contains_key(key))
+    }
+}
+
+/// The network namespace in which a packet was dropped. `None` for the host's.
+pub type Place = Option<Arc<Owner>>;
+
+/// A call without an answer.
+#[derive(Clone, Debug)]
+pub struct Call {
+    pub source: Option<IpAddr>,
+    pub called: SocketAddr,
+    /// True if the API server knows the server's address, or that of the Service before it.
+    pub is_in_cluster: bool,
+    /// True if it knows a pod with the server's address.
+    pub is_pod: bool,
+}
+
+/// A packet that netfilter has dropped.
+#[derive(Clone, Copy, Debug)]
+pub struct Filtered {
+    pub source_port: u16,
+    pub called: SocketAddr,
+    pub protocol: u8,
+    pub opens: bool,
+    pub is_established: bool,
+}
+
+/// Where the cause of failures may be found.
+#[derive(Debug, Default)]
+pub struct Suspects {
+    /// Pods that leave requests unanswered or lose datagrams.
+    pub servers: Tally<Arc<Owner>>,
+    /// Failing pods that have addresses of their own.
+    pub failing: Tally<Arc<Owner>>,
+    /// Addresses without a socket. True for UDP.
+    pub closed: Tally<(Place, SocketAddr, bool)>,
+    /// Servers from which no packet comes.
+    pub unanswered: Tally<IpAddr, Call, MOST_SERVERS>,
+    /// The pods at both ends of such calls.
+    pub cut_off: Tally<Arc<Owner>>,
+    /// Addresses at which connections fail that were idle.
+    pub idle: Tally<SocketAddr, (), MOST_SERVERS>,
+    /// By source and destination.
+    pub filtered: Tally<(Place, IpAddr, SocketAddr), Filtered>,
+    /// Devices that got packets for another host.
+    pub not_forwarding: Tally<(Place, String)>,
+}
+
+impl Suspects {
+    pub fn of(report: &NodeReport, hub: &Hub) -> Self {
+        let (mut suspects, now) = (Self::default(), SystemTime::now());
+        for (owner, figures) in &report.figures.owners {
+            for episode in figures.episodes.iter().filter(|of| of.recent.failed > 0) {
+                let failed = episode.recent.failed;
+                if matches!(episode.kind.signal(), Signal::Served | Signal::Receive) {
+                    suspects.servers.add(owner.clone(), failed, now, ());
+                }
+                // The addresses of the host are not those of its services.
+                if matches!(**owner, Owner::Pod { .. } | Owner::NetworkNamespace(_)) {
+                    suspects.failing.add(owner.clone(), failed, now, ());
+                }
+            }
+        }
+        hub.look_back(report.agent.window, |event| {
+            let time = event.time.known().copied().unwrap_or(now);
+            match &event.details {
+                Details::ConnectFailure(connection) => {
+                    suspects.add_connection(event, time, connection)
+                }
+                Details::DnsFailure(lookup) | Details::DnsSlow(lookup) => {
+                    suspects.add_lookup(event, time, lookup)
+                }
+                details => suspects.add_drop(time, details),
+            };
+        });
+        suspects
+    }
+
+    /// True if something would be looked at that was no suspect earlier.
+    pub fn has_new(&self, earlier: &Self) -> bool {
+        self.servers.has_new(&earlier.servers)
+            || self.failing.has_new(&earlier.failing)
+            || self.closed.has_new(&earlier.closed)
+            || self.unanswered.has_new(&earlier.unanswered)
+            || self.idle.has_new(&earlier.idle)
+            || self.filtered.has_new(&earlier.filtered)
+            || self.not_forwarding.has_new(&earlier.not_forwarding)
+    }
+
+    /// True if there is nothing to look at.
+    pub fn is_empty(&self) -> bool {
+        !self.has_new(&Self::default())
+    }
+
+    /// A client's event shows a slow server seconds before the server's own counters do.
+    fn add_connection(
+        &mut self,
+        event: &Event,
+        time: SystemTime,
+        connection: &Connection,
+    ) -> Option<()> {
+        let (result, called) = (
+            *connection.result.known()?,
+            *connection.destination.known()?,
+        );
+        let owner = connection.last_owner.as_ref().and_then(Field::known);
+        let owner = owner.filter(|_| connection.owner_gone_since.is_none());
+        let waiting = match result {
+            Outcome::Timeout | Outcome::Silent | Outcome::Unanswered => owner,
+            Outcome::Unread => Some(&event.pod),
+            _ => None,
+        };
+        if let Some(owner) = waiting {
+            self.servers.add(owner.clone(), 1, time, ());
+        }
+        if connection
+            .circumstances
+            .idle_seconds
+            .is_some_and(|idle| idle >= 1.0)
+        {
+            self.idle.add(called, 1, time, ());
+        }
+        if matches!(
+            result,
+            Outcome::Timeout | Outcome::Unreachable | Outcome::Silent
+        ) {
+            let server = connection.backend.as_ref().and_then(Field::known);
+            let source = connection.source.known().map(SocketAddr::ip);
+            self.add_call(event, time, (source, called, server.copied()), owner);
+        }
+        Some(())
+    }
+
+    fn add_lookup(&mut self, event: &Event, time: SystemTime, lookup: &Lookup) -> Option<()> {
+        let (cause, is_slow) = (
+            *lookup.cause.known()?,
+            matches!(event.details, Details::DnsSlow(_)),
+        );
+        let server = lookup
+            .server_pod
+            .as_deref()
+            .filter(|of| of.owner_gone_since.is_none());
+        let owner = server.and_then(|of| of.last_owner.known());
+        if let Some(owner) =
+            owner.filter(|_| cause == Cause::NoAnswer || cause == Cause::Server && is_slow)
+        {
+            self.servers.add(owner.clone(), 1, time, ());
+        }
+        if !is_slow
+            && matches!(
+                cause,
+                Cause::NoAnswer | Cause::Dropped | Cause::NeighbourUnresolved | Cause::NoRoute
+            )
+        {
+            let server = lookup.backend.as_deref().and_then(Field::known);
+            self.add_call(
+                event,
+                time,
+                (None, *lookup.server.known()?, server.copied()),
+                owner,
+            );
+        }
+        Some(())
+    }
+
+    fn add_call(
+        &mut self,
+        event: &Event,
+        time: SystemTime,
+        (source, called, backend): (Option<IpAddr>, SocketAddr, Option<SocketAddr>),
+        server_pod: Option<&Arc<Owner>>,
+    ) {
+        let peer = event.peer.as_deref();
+        let call = Call {
+            source,
+            called,
+            is_in_cluster: peer.is_some(),
+            is_pod: peer.is_some_and(|peer| peer.pod.is_some() && !peer.is_gone),
+        };
+        self.unanswered
+            .add(backend.unwrap_or(called).ip(), 1, time, call);
+        for pod in server_pod.into_iter().chain([&event.pod]) {
+            self.cut_off.add(pod.clone(), 1, time, ());
+        }
+    }
+
+    fn add_drop(&mut self, time: SystemTime, details: &Details) -> Option<()> {
+        let Details::Drop {
+            reason,
+            protocol,
+            source,
+            destination,
+            device,
+            client,
+            asked,
+            established,
+            opens,
+            dropped_in,
+            ..
+        } = details
+        else {
+            return None;
+        };
+        let (from, to) = (*source.known()?, *destination.known()?);
+        let Protocol::Ip(protocol @ (TCP | UDP)) = *protocol.known()? else {
+            return None;
+        };
+        let place = dropped_in.as_ref().and_then(Field::known).cloned();
+        match reason {
+            // A late answer finds no socket either.
+            DropReason::NoSocket if *opens || protocol == UDP && to.port() < from.port() => {
+                self.closed.add((place, to, protocol == UDP), 1, time, ());
+            }
+            DropReason::TcpListenOverflow => self.servers.add(place?, 1, time, ()),
+            DropReason::IpInaddrerrors => {
+                self.not_forwarding
+                    .add((place, device.text()?), 1, time, ())
+            }
+            // The rules that filter come before a masquerade.
+            DropReason::NetfilterDrop if client.is_none() => {
+                let packet = Filtered {
+                    source_port: from.port(),
+                    called: asked.as_ref().and_then(Field::known).copied().unwrap_or(to),
+                    protocol,
+                    opens: *opens,
+                    is_established: *established,
+                };
+                self.filtered.add((place, from.ip(), to), 1, time, packet);
+            }
+            _ => {}
+        }
+        Some(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_suspect_is_new_once_in_each_role() {
+        let pods = |failures: &[u64]| {
+            let mut pods = Tally::default();
+            for (n, failed) in failures.iter().enumerate() {
+                pods.add(
+                    Owner::new("shop", &n.to_string()),
+                    *failed,
+                    SystemTime::UNIX_EPOCH,
+                    (),
+                );
+            }
+            pods
+        };
+        let suspects = |servers, failing| Suspects {
+            servers: pods(servers),
+            failing: pods(failing),
+            ..Suspects::default()
+        };
+        let client = suspects(&[], &[1]);
+        assert!(!client.is_empty());
+        assert!(!suspects(&[], &[7]).has_new(&client));
+        assert!(suspects(&[1], &[7]).has_new(&client));
+        // The last of many gets most failures.
+        let many = suspects(&[2, 2, 2, 2, 2, 2, 2, 2, 1], &[]);
+        assert!(!suspects(&[2, 2, 2, 2, 2, 2, 2, 2, 3], &[]).has_new(&many));
+    }
+}

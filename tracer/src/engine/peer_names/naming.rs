@@ -1,0 +1,182 @@
+//! What the resolver and the API server know of the other end of one failure.
+
+use std::{
+    net::{IpAddr, SocketAddr},
+    sync::Mutex,
+    time::{Instant, SystemTime},
+};
+
+use tracer_common::tcp::Outcome;
+
+use super::ends::Ends;
+use crate::{
+    engine::{
+        last_owner::waited,
+        locks::lock,
+        service_state::{self, Call},
+    },
+    event::{Details, DropReason, Event, Peer, Protocol, ServiceState},
+    export::time_of_day::before,
+    pods::{
+        Resolver,
+        kubernetes::{Directory, Endpoints, Held, Holder, Name, Span},
+    },
+};
+
+pub struct Naming<'a> {
+    /// The name of this node.
+    pub node: &'a str,
+    pub resolver: &'a Mutex<Resolver>,
+    pub directory: Option<&'a Directory>,
+}
+
+impl Naming<'_> {
+    /// What is known now, and whether more may be known soon. `is_tracked`: connection tracking has the call.
+    pub fn peer(&self, event: &Event, is_tracked: bool) -> (Peer, bool) {
+        let mut peer = Peer::default();
+        let (Some(ends), Some(time)) = (Ends::of(event), event.time.known()) else {
+            return (peer, false);
+        };
+        let span = Span {
+            from: (time.checked_sub(waited(&event.details))).unwrap_or(*time),
+            to: *time,
+        };
+        let reached = ends.reached.unwrap_or(ends.called);
+        let owner = lock(self.resolver).lease(&reached.ip()).owner;
+        let is_drop = matches!(event.details, Details::Drop { .. });
+        if owner.is_some_and(|owner| *owner == *event.pod) && (is_drop || ends.reached.is_none()) {
+            // A packet that the pod has received.
+            return (peer, false);
+        }
+        let call = self.call(event, ends, span, is_tracked);
+        let is_untranslated = call.is_some_and(|call| call.is_untranslated);
+        let find =
+            |at: SocketAddr| self.find(at.ip(), span, |of| of.find(at.ip(), span, &event.pod));
+        let called = self.find(ends.called.ip(), span, |of| {
+            of.find_called(ends.called, span, &event.pod, is_untranslated)
+        });
+        let mut is_pending = false;
+        let host = match (called, ends.reached) {
+            // Usually the answer names what is behind it too.
+            (Name::Later, _) => return (peer, true),
+            (Name::Unallocated, None) => {
+                peer.service_state = Some(ServiceState::Unallocated);
+                None
+            }
+            (
+                Name::Held(Held {
+                    holder:
+                        Holder::Service {
+                            name,
+                            endpoints,
+                            spec,
+                        },
+                    is_gone,
+                }),
+                reached,
+            ) => {
+                let endpoints = endpoints.as_deref();
+                let selection = |endpoints: &Endpoints| {
+                    let found = self
+                        .directory?
+                        .selection(&name, &spec, endpoints, &event.pod);
+                    found.inspect_err(|is_asked| is_pending = *is_asked).ok()
+                };
+                let call = call.filter(|_| !is_gone);
+                peer.service_state =
+                    call.and_then(|call| service_state::of(call, &spec, endpoints, selection));
+                peer.no_ready_endpoints = endpoints.is_some_and(|of| of.lacked_ready(span.to));
+                (peer.service, peer.is_gone) = (Some(name), is_gone);
+                let listed = |at: SocketAddr| {
+                    let endpoints = endpoints.filter(|of| of.since <= span.from)?;
+                    let mut pods = endpoints.pods.iter();
+                    let (_, holder) = pods.find(|(address, _)| *address == at.ip())?;
+                    Some(Name::Held(Held {
+                        holder: holder.clone(),
+                        is_gone: false,
+                    }))
+                };
+                reached.map(|at| listed(at).unwrap_or_else(|| find(at)))
+            }
+            (called, None) => Some(called),
+            (_, Some(reached)) => Some(find(reached)),
+        };
+        is_pending |= host == Some(Name::Later);
+        if let Some(Name::Held(Held { holder, is_gone })) = host {
+            match holder {
+                Holder::Pod { name, node } => {
+                    peer.is_gone |= is_gone && peer.service.is_none();
+                    // Of a Service, the flag says that the Service is gone.
+                    if !is_gone || peer.service.is_none() {
+                        (peer.pod, peer.node) = (Some(name), node);
+                    }
+                }
+                Holder::Node(name) => peer.node = Some(name),
+                Holder::Service { .. } => {}
+            }
+        }
+        (peer, is_pending)
+    }
+
+    /// `None` for failures that say nothing about a Service's settings: those of calls that had reached a pod.
+    fn call(&self, event: &Event, ends: Ends, span: Span, is_tracked: bool) -> Option<Call<'_>> {
+        let (is_tcp, is_refused, is_seen) = match &event.details {
+            Details::DnsFailure(lookup) => (lookup.over_tcp, false, is_tracked),
+            Details::ConnectFailure(of) => match of.result.known()? {
+                Outcome::Refused => (true, of.circumstances.icmp.is_none(), is_tracked),
+                Outcome::Timeout | Outcome::Unreachable => (true, false, is_tracked),
+                _ => return None,
+            },
+            Details::Drop {
+                reason,
+                protocol,
+                opens,
+                established: false,
+                ..
+            } => {
+                let is_udp = *protocol == Protocol::Ip(libc::IPPROTO_UDP as u8);
+                // Other drops may come before the translation.
+                let is_seen = matches!(reason, DropReason::NetfilterDrop | DropReason::NoSocket);
+                (*opens || is_udp).then_some((*opens, false, is_seen))?
+            }
+            _ => return None,
+        };
+        let of_address = self.directory?.node(ends.called.ip());
+        Some(Call {
+            called: ends.called,
+            protocol: if is_tcp { "TCP" } else { "UDP" },
+            span,
+            is_untranslated: is_seen && ends.reached.is_none(),
+            is_refused,
+            node: of_address
+                .is_none_or(|node| node == self.node)
+                .then_some(self.node),
+        })
+    }
+
+    /// Who had the address: a pod of this node, or what the API server knows.
+    fn find(&self, address: IpAddr, span: Span, ask: impl FnOnce(&Directory) -> Name) -> Name {
+        let lease = lock(self.resolver).lease(&address);
+        let time = |at: Instant| before(SystemTime::now(), at.elapsed());
+        // It may have got the address during the attempt.
+        let was_there = lease.noticed.is_none_or(|at| time(at) <= span.from);
+        let owner = lease.owner.filter(|owner| owner.is_pod() && was_there);
+        let pod = owner.map(|owner| {
+            let is_gone = lease.until.is_some_and(|until| time(until) < span.to);
+            let holder = Holder::Pod {
+                name: owner.to_string(),
+                node: Some(self.node.to_string()),
+            };
+            Held { holder, is_gone }
+        });
+        match pod {
+            Some(pod) if !pod.is_gone => return Name::Held(pod),
+            _ => {}
+        }
+        let found = self.directory.map(ask);
+        match (found, pod) {
+            (None | Some(Name::Unknown), Some(pod)) if pod.is_gone => Name::Held(pod),
+            (found, _) => found.unwrap_or(Name::Unknown),
+        }
+    }
+}

@@ -1,0 +1,167 @@
+//! Compares a failed call to a Service with what the API server shows of that Service.
+
+use std::{collections::BTreeSet, net::SocketAddr, sync::Arc, time::Duration};
+
+use crate::{
+    event::{Backends, ServiceState},
+    output::printable,
+    pods::kubernetes::{Endpoints, Port, SelectedPod, Selection, Span, Spec, pairs},
+};
+
+/// A node follows a change of a Service within this time.
+const NODE_FOLLOWS: Duration = Duration::from_secs(3);
+/// Most ports, labels, workloads or pods that an event names.
+const MOST: usize = 8;
+/// The pods of a larger Service are not read.
+const MOST_PODS: usize = 100;
+
+/// What happened to a call.
+#[derive(Clone, Copy, Debug)]
+pub struct Call<'a> {
+    /// The address that the client called.
+    pub called: SocketAddr,
+    /// `TCP` or `UDP`.
+    pub protocol: &'static str,
+    /// When.
+    pub span: Span,
+    /// True if the node is known to have left its destination unchanged.
+    pub is_untranslated: bool,
+    /// True if it was refused.
+    pub is_refused: bool,
+    /// This node's name, unless the call was meant for a port of another node.
+    pub node: Option<&'a str>,
+}
+
+/// `selection` finds the Service's pods, which takes a request.
+pub fn of(
+    call: Call,
+    spec: &Spec,
+    endpoints: Option<&Endpoints>,
+    selection: impl FnOnce(&Endpoints) -> Option<Arc<Selection>>,
+) -> Option<ServiceState> {
+    let is_node_port = !spec.has(call.called.ip());
+    let number = |port: &Port| {
+        if is_node_port {
+            port.node_port
+        } else {
+            Some(port.number)
+        }
+    };
+    let port = spec
+        .ports
+        .iter()
+        .find(|of| number(of) == Some(call.called.port()) && of.protocol == call.protocol);
+    let Some(port) = port else {
+        let ports = spec
+            .ports
+            .iter()
+            .filter_map(|of| Some(format!("{}/{}", number(of)?, of.protocol)));
+        return (spec.since <= call.span.to).then(|| ServiceState::PortMissing {
+            ports: plain(ports),
+        });
+    };
+    let endpoints = endpoints.filter(|of| of.since <= call.span.to)?;
+    let selection = || {
+        (!spec.selector.is_empty() && endpoints.all <= MOST_PODS).then(|| selection(endpoints))?
+    };
+    if !endpoints.any_ready {
+        endpoints.lacked_ready(call.span.to).then_some(())?;
+        return Some(without_endpoints(spec, endpoints, &*selection()?));
+    }
+    let target = endpoints.ports.iter().find(|(name, _)| *name == port.name);
+    let Some((_, target_port)) = target else {
+        let target = printable(port.target_name.as_ref()?).into_owned();
+        return Some(ServiceState::UnknownTargetPort { target });
+    };
+    let (pods, external) = (
+        endpoints.ready,
+        !spec.cluster_ips.contains(&call.called.ip()),
+    );
+    if call.is_untranslated {
+        let node = call.node?;
+        let is_local = if external {
+            spec.is_external_local
+        } else {
+            spec.is_internal_local
+        };
+        if is_local
+            && endpoints
+                .nodes
+                .as_ref()
+                .is_some_and(|nodes| !nodes.contains(node))
+        {
+            return Some(ServiceState::NoLocalPod { external, pods });
+        }
+        // The Service was as it is before and after the call began. A load balancer may be meant to get the call.
+        let from = call.span.from;
+        let is_proven = spec.since.max(endpoints.since) + NODE_FOLLOWS <= from
+            && from <= spec.read.min(endpoints.read);
+        return (is_proven && (!external || is_node_port))
+            .then_some(ServiceState::NotTranslated { pods });
+    }
+    call.is_refused.then(|| {
+        let selection = selection().unwrap_or_default();
+        ServiceState::Backends(backends(*target_port, pods, &selection.pods))
+    })
+}
+
+fn plain(texts: impl IntoIterator<Item = String>) -> Vec<String> {
+    texts
+        .into_iter()
+        .take(MOST)
+        .map(|text| printable(&text).into_owned())
+        .collect()
+}
+
+fn without_endpoints(spec: &Spec, endpoints: &Endpoints, selection: &Selection) -> ServiceState {
+    let mut pods = selection.pods.iter();
+    if let Some(pod) = pods
+        .find(|pod| pod.state.is_some())
+        .or(selection.pods.first())
+    {
+        return ServiceState::NotReady {
+            pods: selection.pods.len(),
+            pod: pod.name.clone(),
+            state: pod.state.clone(),
+        };
+    }
+    let (pod, labels) = selection.nearest.clone().unzip();
+    ServiceState::NoPod {
+        selector: plain(pairs(&spec.selector)),
+        // A change of the selector changes the endpoints at once. Times are whole seconds.
+        had_pods: endpoints.was_updated && endpoints.since > spec.since + Duration::from_secs(1),
+        pod,
+        labels: plain(labels.unwrap_or_default()),
+    }
+}
+
+fn backends(target_port: u16, ready: usize, pods: &[SelectedPod]) -> Backends {
+    let running = || pods.iter().filter(|pod| pod.state.is_none());
+    let (fitting, others): (Vec<_>, Vec<_>) =
+        running().partition(|pod| pod.ports.contains(&target_port));
+    let workloads: BTreeSet<String> = running().map(|pod| pod.workload.clone()).collect();
+    let is_declared = fitting.is_empty() && others.iter().all(|pod| !pod.ports.is_empty());
+    let declared: BTreeSet<u16> = others
+        .iter()
+        .filter(|_| is_declared)
+        .flat_map(|pod| pod.ports.clone())
+        .collect();
+    let odd = others
+        .iter()
+        .filter(|pod| !fitting.is_empty() && fitting.iter().all(|of| of.workload != pod.workload));
+    Backends {
+        target_port,
+        pods: ready,
+        pod: others
+            .first()
+            .or(fitting.first())
+            .map(|pod| pod.name.clone()),
+        declared_ports: declared.into_iter().take(MOST).collect(),
+        odd_pods: plain(odd.map(|pod| pod.name.clone())),
+        workloads: if workloads.len() > 1 {
+            plain(workloads)
+        } else {
+            Vec::new()
+        },
+    }
+}

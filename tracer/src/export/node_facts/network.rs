@@ -1,0 +1,194 @@
+//! Facts about routes, devices and the firewall. A pod is `NS/NAME`. Times are RFC 3339, UTC.
+
+use std::net::{IpAddr, SocketAddr};
+
+use serde::{Deserialize, Serialize};
+
+/// What is wrong on the way to a server that does not answer.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct BrokenRoute {
+    /// The server.
+    pub to: IpAddr,
+    /// The device by which the node sends packets there.
+    pub device: String,
+    /// What is wrong.
+    pub fault: RouteFault,
+    /// When it was last seen.
+    pub time: String,
+}
+
+/// What is wrong with a route.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(tag = "kind", rename_all = "snake_case")]
+pub enum RouteFault {
+    /// The node does not forward IPv6.
+    NotForwarded,
+    /// The device has no carrier.
+    DeviceDown,
+    /// Only the default route matches.
+    Missing {
+        /// Ranges next to the address that have a route through a gateway.
+        similar: usize,
+        /// A tunnel that is switched off, which removes its routes.
+        device: Option<String>,
+    },
+    /// Packets leave with a pod's private address, and no such packet is answered.
+    NoMasquerade {
+        /// That address.
+        source: IpAddr,
+        /// True if the node's own packets to that server are answered.
+        node_reaches: bool,
+    },
+    /// The route is there, and nothing comes back by it.
+    Silent(Silence),
+    /// One that a newer agent knows.
+    #[serde(other)]
+    Unknown,
+}
+
+/// The next node on the way to a server, through which nothing was answered lately.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Silence {
+    /// The gateway, or the other end of the tunnel.
+    pub next_node: Option<IpAddr>,
+    /// Addresses behind it that do not answer.
+    pub servers: usize,
+    /// True if that node itself answers.
+    pub node_answers: bool,
+    /// Other next nodes through which connections were answered.
+    pub others_answer: usize,
+    /// If the device is a tunnel.
+    pub tunnel: Option<Tunnel>,
+}
+
+/// A tunnel's figures since it last received a packet.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Tunnel {
+    /// As `ip link` names it.
+    pub kind: String,
+    /// Its UDP port.
+    pub port: Option<u16>,
+    /// Packets that it has sent since.
+    pub sent: u64,
+    /// In which time.
+    pub seconds: f64,
+    /// Addresses behind it that do not answer.
+    pub servers: usize,
+    /// Their nodes.
+    pub nodes: usize,
+}
+
+/// When a client of this node last connected to an address.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct LastConnect {
+    /// The address.
+    pub address: SocketAddr,
+    /// When.
+    pub time: String,
+}
+
+/// The node's end of a pod's link.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct PodLink {
+    /// The pod.
+    pub pod: String,
+    /// The device on the node.
+    pub device: String,
+    /// True if one of the two ends is switched off.
+    pub down: bool,
+    /// True if that is the node's.
+    pub disabled: bool,
+    /// True if it is a bridge's port that sends no packet back to the pod.
+    pub hairpin_off: bool,
+    /// When it was last seen.
+    pub time: String,
+}
+
+/// A device that does not forward IPv4.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ForwardingOff {
+    /// The device.
+    pub device: String,
+    /// True if `net.ipv4.ip_forward` is 0.
+    pub everywhere: bool,
+    /// When it was last seen.
+    pub time: String,
+}
+
+/// The rules that fit dropped packets.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct FirewallMatch {
+    /// The packets' source.
+    pub source: IpAddr,
+    /// Their destination.
+    pub destination: SocketAddr,
+    /// The rule that drops them, or the few that may.
+    pub rules: Vec<FirewallRule>,
+    /// When it was last seen.
+    pub time: String,
+}
+
+/// A rule, or the policy of a chain.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct FirewallRule {
+    /// Its program.
+    pub kind: RuleKind,
+    /// `ip`, `ip6` or `inet`.
+    pub family: String,
+    /// Its table.
+    pub table: String,
+    /// Its chain.
+    pub chain: String,
+    /// Its place in the chain, from 1. `None` for the policy.
+    pub number: Option<usize>,
+}
+
+/// The program that manages a rule.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum RuleKind {
+    /// `iptables-nft`.
+    Iptables,
+    /// `iptables-legacy`.
+    IptablesLegacy,
+    /// `nft`.
+    #[serde(other)]
+    Nftables,
+}
+
+/// A pod without a default route whose connects or sends find no route.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct PodWithoutRoute {
+    /// The pod.
+    pub pod: String,
+    /// True if it has only IPv6 addresses.
+    pub ipv6: bool,
+    /// How often in the window, since the agent noticed it.
+    pub failed: u64,
+    /// The first of these.
+    pub since: String,
+    /// The last.
+    pub time: String,
+}
+
+/// An address to which packets are lost, or take much longer than they did.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct BadPath {
+    /// The address that the clients call.
+    pub to: IpAddr,
+    /// Segments that were sent, and those that were sent again, if that is a large share.
+    pub loss: Option<(u64, u64)>,
+    /// The round-trip time now and before in seconds, if it has grown.
+    pub delay: Option<(f64, f64)>,
+    /// Other addresses that were called in the window, and have neither.
+    pub healthy_peers: usize,
+    /// When it began.
+    pub since: String,
+    /// When it was last seen.
+    pub time: String,
+}

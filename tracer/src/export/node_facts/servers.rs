@@ -1,0 +1,74 @@
+//! Facts about servers on this node. A pod is `NS/NAME`. A `time` is when the fact was last seen: RFC 3339, UTC.
+
+use std::net::SocketAddr;
+
+use serde::{Deserialize, Serialize};
+
+/// A port at which packets found no socket, and where their receiver does listen.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct ClosedPort {
+    /// The receiver. `None` for the node itself.
+    pub pod: Option<String>,
+    /// Where the packets were sent.
+    pub address: SocketAddr,
+    /// False for TCP.
+    pub udp: bool,
+    /// Listeners of that protocol: those with the same port first, then the lowest ports.
+    pub listeners: Vec<SocketAddr>,
+    /// True if the receiver has addresses in both families.
+    pub dual_stack: bool,
+    /// When it was last seen.
+    pub time: String,
+}
+
+/// What holds up a pod's clients.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct StalledServer {
+    /// The pod.
+    pub pod: String,
+    /// Its ports at which something waits.
+    pub queues: Vec<AcceptQueue>,
+    /// A process that cannot work.
+    pub process: Option<TroubledProcess>,
+    /// When it was last seen.
+    pub time: String,
+}
+
+/// What waits at a TCP port.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct AcceptQueue {
+    /// The port.
+    pub port: u16,
+    /// Connections that are not accepted.
+    pub waiting: u32,
+    /// Connections with unread data, among the pod's first 1,000.
+    pub unread: u32,
+}
+
+/// A process that cannot work.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TroubledProcess {
+    /// Its name, which the pod chooses.
+    pub comm: String,
+    /// Its ID on the host.
+    pub pid: u32,
+    /// Why.
+    pub state: ProcessState,
+    /// Its limit of open files, if it has reached that.
+    pub file_limit: Option<u64>,
+}
+
+/// Why a process cannot work.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum ProcessState {
+    /// By a signal or a debugger.
+    Stopped,
+    /// It cannot accept a connection.
+    OutOfFiles,
+    /// One that a newer agent knows.
+    #[serde(other)]
+    Unknown,
+}

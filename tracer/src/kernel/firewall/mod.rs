@@ -1,0 +1,70 @@
+//! Finds the rule that drops a packet: reads the rules of the agent's network namespace, and follows the packet through them.
+//! Nothing here changes a rule.
+
+mod legacy;
+mod nftables;
+mod packet;
+mod rules;
+mod walk;
+mod xtables;
+
+use std::collections::HashMap;
+
+use self::rules::Ruleset;
+pub use self::{
+    packet::{Packet, Way},
+    rules::{Culprit, Tool},
+};
+
+/// Most rules that are named for one packet. More say nothing.
+const MOST: usize = 3;
+
+/// The rules at one moment.
+#[derive(Default)]
+pub struct Firewall {
+    rulesets: Vec<Ruleset>,
+    /// The counters of the rules that drop, at the reading before.
+    earlier: HashMap<Culprit, u64>,
+}
+
+impl Firewall {
+    /// Reads the rules again. Those that cannot be read are missing.
+    pub fn read(&mut self) {
+        self.rulesets = nftables::read().unwrap_or_else(|error| {
+            tracing::debug!("cannot read the rules of nftables: {error}");
+            Vec::new()
+        });
+        self.rulesets.extend(legacy::read());
+    }
+
+    /// Frees the rules, and keeps their counters for the next reading.
+    pub fn forget_rules(&mut self) {
+        let rulesets = std::mem::take(&mut self.rulesets);
+        if !rulesets.is_empty() {
+            self.earlier = rulesets.iter().flat_map(Ruleset::counters).collect();
+        }
+    }
+
+    /// The rule that drops this packet, or the few that may. Empty if that is not known.
+    pub fn culprits(&self, packet: &Packet) -> Vec<Culprit> {
+        let mut found = walk::suspects(&self.rulesets, packet);
+        found.retain(|of| of.packets != Some(0));
+        // A counter that grows is better evidence than a rule that fits.
+        let grows = |of: &walk::Suspect| {
+            of.packets > Some(self.earlier.get(&of.culprit).copied().unwrap_or_default())
+        };
+        if found.iter().any(|of| of.is_certain && grows(of)) {
+            found.retain(grows);
+        } else if found.iter().any(grows) {
+            found.retain(|of| of.is_certain || grows(of));
+        } else {
+            found.retain(|of| of.is_certain || of.packets.is_none());
+        }
+        let culprits: Vec<Culprit> = found.into_iter().map(|of| of.culprit).collect();
+        if culprits.len() <= MOST {
+            culprits
+        } else {
+            Vec::new()
+        }
+    }
+}

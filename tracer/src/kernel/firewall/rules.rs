@@ -1,0 +1,197 @@
+//! Rules in one form for nftables and iptables. It is that of nftables: expressions that load registers and compare them.
+
+use std::{collections::HashMap, ops::RangeInclusive};
+
+/// The program that manages a rule.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum Tool {
+    /// `nft`, and `iptables` on top of nftables.
+    Nftables,
+    /// `iptables-legacy`.
+    Legacy,
+}
+
+/// A rule that drops or rejects packets.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct Culprit {
+    /// Its program.
+    pub tool: Tool,
+    /// `ip`, `ip6` or `inet`.
+    pub family: &'static str,
+    /// Its table.
+    pub table: String,
+    /// Its chain.
+    pub chain: String,
+    /// Its place in the chain, from 1. `None` for the chain's policy.
+    pub number: Option<usize>,
+}
+
+/// One table.
+pub(super) struct Ruleset {
+    pub tool: Tool,
+    /// `NFPROTO_…`
+    pub family: u8,
+    pub table: String,
+    pub chains: HashMap<String, Chain>,
+}
+
+#[derive(Default)]
+pub(super) struct Chain {
+    pub base: Option<Base>,
+    pub rules: Vec<Rule>,
+}
+
+/// Of a chain that a hook calls.
+pub(super) struct Base {
+    pub hook: u32,
+    pub priority: i32,
+    /// True if its policy is to drop.
+    pub drops: bool,
+    /// Those that met the policy, if they are counted.
+    pub packets: Option<u64>,
+}
+
+pub(super) struct Rule {
+    pub expressions: Vec<Expression>,
+    /// Those that matched, if they are counted.
+    pub packets: Option<u64>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Verdict {
+    Accept,
+    Drop,
+    Return,
+    Jump(String),
+    Goto(String),
+}
+
+/// What a register is loaded with.
+pub(super) enum Source {
+    /// Offset in the IP header.
+    Network(usize),
+    /// Offset in the TCP or UDP header.
+    Transport(usize),
+    Family,
+    Protocol,
+    InputIndex,
+    OutputIndex,
+    InputName,
+    OutputName,
+    State,
+    /// The address that the client called.
+    CalledAddress,
+    CalledPort,
+    Unknown,
+}
+
+/// Registers are offsets in bytes.
+pub(super) enum Expression {
+    /// Without a length, all of the value.
+    Load {
+        register: usize,
+        source: Source,
+        length: Option<usize>,
+    },
+    Bitwise {
+        from: usize,
+        to: usize,
+        mask: Vec<u8>,
+        xor: Vec<u8>,
+    },
+    /// Goes on if the register is in one of the ranges, or with `is_inverted` in none.
+    Compare {
+        register: usize,
+        ranges: Vec<RangeInclusive<Vec<u8>>>,
+        is_inverted: bool,
+    },
+    /// Goes on if a set has the key. `to`: what a map loads; `Some(None)` for the verdict.
+    #[expect(clippy::option_option, reason = "the verdict has no offset")]
+    Lookup {
+        register: usize,
+        set: String,
+        length: usize,
+        to: Option<Option<usize>>,
+        is_inverted: bool,
+    },
+    /// A condition that cannot be checked.
+    Unknown,
+    Verdict(Verdict),
+}
+
+impl Expression {
+    /// The expressions that compare a value with some ranges.
+    pub fn test(
+        source: Source,
+        ranges: Vec<RangeInclusive<Vec<u8>>>,
+        is_inverted: bool,
+    ) -> [Self; 2] {
+        [
+            Self::Load {
+                register: 0,
+                source,
+                length: None,
+            },
+            Self::Compare {
+                register: 0,
+                ranges,
+                is_inverted,
+            },
+        ]
+    }
+
+    /// The same for some bits of a value.
+    pub fn test_bits(source: Source, mask: &[u8], wanted: &[u8], is_inverted: bool) -> [Self; 3] {
+        let wanted: Vec<u8> = wanted
+            .iter()
+            .zip(mask)
+            .map(|(byte, mask)| byte & mask)
+            .collect();
+        let [load, compare] = Self::test(source, vec![wanted.clone()..=wanted], is_inverted);
+        let (mask, xor) = (mask.to_vec(), vec![0; mask.len()]);
+        [
+            load,
+            Self::Bitwise {
+                from: 0,
+                to: 0,
+                mask,
+                xor,
+            },
+            compare,
+        ]
+    }
+}
+
+impl Ruleset {
+    pub fn culprit(&self, chain: &str, number: Option<usize>) -> Culprit {
+        Culprit {
+            tool: self.tool,
+            family: match self.family {
+                2 => "ip",
+                10 => "ip6",
+                _ => "inet",
+            },
+            table: self.table.clone(),
+            chain: chain.to_owned(),
+            number,
+        }
+    }
+
+    /// The counters of the rules and policies that drop.
+    pub fn counters(&self) -> impl Iterator<Item = (Culprit, u64)> {
+        self.chains.iter().flat_map(move |(name, chain)| {
+            let drops = |rule: &Rule| {
+                matches!(
+                    rule.expressions.last(),
+                    Some(Expression::Verdict(Verdict::Drop))
+                )
+            };
+            let rules = (1..).zip(&chain.rules).filter(move |(_, rule)| drops(rule));
+            let rules = rules.map(|(number, rule)| (Some(number), rule.packets));
+            let policy = chain.base.iter().map(|base| (None, base.packets));
+            rules
+                .chain(policy)
+                .filter_map(move |(number, packets)| Some((self.culprit(name, number), packets?)))
+        })
+    }
+}

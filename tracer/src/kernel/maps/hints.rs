@@ -1,0 +1,39 @@
+//! The lossy arrays that show what still works. See [`tracer_common::slots`].
+
+use std::{
+    net::{IpAddr, SocketAddr},
+    time::Duration,
+};
+
+use aya::maps::{Array, MapData};
+use tracer_common::{
+    follow_up::Reached,
+    slots::{Path, SLOTS, hash},
+};
+
+use crate::kernel::{
+    address::{address, words},
+    monotonic,
+};
+
+/// The maps `REACHED` and `PATHS`.
+pub struct Hints {
+    pub(super) reached: Array<MapData, Reached>,
+    pub(super) paths: Array<MapData, Path>,
+}
+
+impl Hints {
+    /// How long ago a client of this node last connected to the address.
+    pub fn last_connect(&self, to: SocketAddr) -> Option<Duration> {
+        let tag = hash(&words(to.ip()), to.port(), 0);
+        let reached = self.reached.get(&(tag as u32 % SLOTS), 0).ok()?;
+        (reached.tag == tag && reached.ktime_ns != 0)
+            .then(|| monotonic().saturating_sub(Duration::from_nanos(reached.ktime_ns)))
+    }
+
+    /// The figures of the addresses that clients of this node call.
+    pub fn paths(&self) -> impl Iterator<Item = (IpAddr, Path)> {
+        let used = self.paths.iter().flatten().filter(|path| path.tag != 0);
+        used.map(|path| (address(path.family as u16, path.address), path))
+    }
+}

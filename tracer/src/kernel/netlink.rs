@@ -1,0 +1,222 @@
+//! Questions to the kernel by netlink, about the network namespace that the thread is in. Only the attributes that are
+//! needed are decoded, so that new ones of a newer kernel do not matter.
+
+use std::{io, net::IpAddr, ops::ControlFlow, time::Duration};
+
+use netlink_packet_core::{
+    DecodeError, DefaultNla, Emitable as _, NLA_F_NESTED, NLA_HEADER_SIZE, NLM_F_DUMP,
+    NLM_F_REQUEST, NetlinkDeserializable, NetlinkHeader, NetlinkMessage, NetlinkPayload,
+    NetlinkSerializable, NlasIterator,
+};
+use netlink_sys::{Socket, SocketAddr, protocols::NETLINK_NETFILTER};
+
+/// The kernel answers at once.
+const PATIENCE: Duration = Duration::from_secs(2);
+
+/// A question.
+#[derive(Debug)]
+pub struct Question {
+    /// `NETLINK_…`
+    pub protocol: isize,
+    /// The type of the message.
+    pub kind: u16,
+    /// Ask for everything there is, not for one thing.
+    pub is_dump: bool,
+    /// The structure that precedes the attributes. The answers have the same.
+    pub header: Vec<u8>,
+    /// What is asked for.
+    pub attributes: Vec<DefaultNla>,
+}
+
+impl Question {
+    /// A question for a subsystem of netfilter. Those need `CAP_NET_ADMIN`. `family`: 0 for all.
+    pub fn netfilter(
+        subsystem: u16,
+        message: u16,
+        family: u8,
+        attributes: Vec<DefaultNla>,
+    ) -> Self {
+        Self {
+            protocol: NETLINK_NETFILTER,
+            kind: subsystem << 8 | message,
+            is_dump: false,
+            // `struct nfgenmsg`: version 0 (`NFNETLINK_V0`) and no resource.
+            header: vec![family, 0, 0, 0],
+            attributes,
+        }
+    }
+
+    /// Asks for everything there is.
+    #[must_use]
+    pub fn dump(self) -> Self {
+        Self {
+            is_dump: true,
+            ..self
+        }
+    }
+
+    /// Gives the header and the attributes of each message of the answer to `each`, until that breaks. The outer error means
+    /// that the question failed, the inner one is the kernel's answer.
+    pub fn ask(
+        self,
+        mut each: impl FnMut(&[u8], &[u8]) -> ControlFlow<()>,
+    ) -> io::Result<io::Result<()>> {
+        let mut socket = Socket::new(self.protocol)?;
+        socket.bind_auto()?;
+        socket.connect(&SocketAddr::new(0, 0))?;
+        rustix::net::sockopt::set_socket_timeout(
+            &socket,
+            rustix::net::sockopt::Timeout::Recv,
+            Some(PATIENCE),
+        )?;
+        let header = self.header.len();
+        socket.send(&self.into_bytes(), 0)?;
+        loop {
+            let (datagram, _) = socket.recv_from_full()?;
+            let mut rest = &datagram[..];
+            while !rest.is_empty() {
+                let message =
+                    NetlinkMessage::<Answer>::deserialize(rest).map_err(io::Error::other)?;
+                let length = (message.header.length as usize).next_multiple_of(4);
+                let flow = match message.payload {
+                    NetlinkPayload::Done(_) => return Ok(Ok(())),
+                    NetlinkPayload::Error(error) => return Ok(Err(error.to_io())),
+                    NetlinkPayload::InnerMessage(Answer(bytes)) => {
+                        match bytes.split_at_checked(header) {
+                            Some((header, attributes)) => each(header, attributes),
+                            None => ControlFlow::Continue(()),
+                        }
+                    }
+                    _ => ControlFlow::Continue(()),
+                };
+                if flow.is_break() {
+                    return Ok(Ok(()));
+                }
+                rest = rest.get(length..).unwrap_or_default();
+            }
+        }
+    }
+
+    /// Reads the first message of the answer. The kernel's refusal is an error too.
+    pub fn first<T>(self, read: impl Fn(&[u8], &[u8]) -> Option<T>) -> io::Result<Option<T>> {
+        let mut found = None;
+        self.ask(|header, attributes| {
+            found = read(header, attributes);
+            ControlFlow::Break(())
+        })??;
+        Ok(found)
+    }
+
+    /// Reads at most so many messages of a dump. Also returns whether these were all.
+    pub fn all<T>(
+        self,
+        most: usize,
+        mut read: impl FnMut(&[u8], &[u8]) -> Option<T>,
+    ) -> io::Result<(Vec<T>, bool)> {
+        let (mut found, mut left) = (Vec::new(), most);
+        self.dump().ask(|header, attributes| {
+            found.extend(read(header, attributes));
+            left -= 1;
+            if left == 0 {
+                ControlFlow::Break(())
+            } else {
+                ControlFlow::Continue(())
+            }
+        })??;
+        Ok((found, left > 0))
+    }
+
+    fn into_bytes(self) -> Vec<u8> {
+        let mut header = NetlinkHeader::default();
+        header.flags = NLM_F_REQUEST | if self.is_dump { NLM_F_DUMP } else { 0 };
+        let mut message = NetlinkMessage::new(header, NetlinkPayload::InnerMessage(self));
+        message.finalize();
+        let mut bytes = vec![0; message.buffer_len()];
+        message.serialize(&mut bytes);
+        bytes
+    }
+}
+
+impl NetlinkSerializable for Question {
+    fn message_type(&self) -> u16 {
+        self.kind
+    }
+
+    fn buffer_len(&self) -> usize {
+        self.header.len() + self.attributes.as_slice().buffer_len()
+    }
+
+    fn serialize(&self, buffer: &mut [u8]) {
+        let (header, attributes) = buffer.split_at_mut(self.header.len());
+        header.copy_from_slice(&self.header);
+        self.attributes.as_slice().emit(attributes);
+    }
+}
+
+/// One message.
+struct Answer(Vec<u8>);
+
+impl NetlinkDeserializable for Answer {
+    type Error = DecodeError;
+
+    fn deserialize(_: &NetlinkHeader, payload: &[u8]) -> Result<Self, DecodeError> {
+        Ok(Self(payload.to_vec()))
+    }
+}
+
+/// Kinds and values of attributes, up to the first malformed one.
+pub fn attributes(bytes: &[u8]) -> impl Iterator<Item = (u16, &[u8])> {
+    let attributes = NlasIterator::new(bytes).map_while(Result::ok);
+    attributes.map(|attribute| {
+        let (kind, length) = (attribute.kind(), usize::from(attribute.length()));
+        (kind, &attribute.into_inner()[NLA_HEADER_SIZE..length])
+    })
+}
+
+/// The value of the first attribute of this kind.
+pub fn value(bytes: &[u8], kind: u16) -> Option<&[u8]> {
+    attributes(bytes).find_map(|(of, value)| (of == kind).then_some(value))
+}
+
+/// The first bytes of that value.
+pub fn bytes<const N: usize>(attributes: &[u8], kind: u16) -> Option<[u8; N]> {
+    value(attributes, kind)?.first_chunk().copied()
+}
+
+/// That value as a text.
+pub fn text(attributes: &[u8], kind: u16) -> Option<String> {
+    value(attributes, kind).map(c_text)
+}
+
+/// The text before the first NUL.
+pub fn c_text(bytes: &[u8]) -> String {
+    let text = bytes.split(|byte| *byte == 0).next().unwrap_or_default();
+    String::from_utf8_lossy(text).into_owned()
+}
+
+/// An address of either family.
+pub fn address(bytes: &[u8]) -> Option<IpAddr> {
+    let v4 = <[u8; 4]>::try_from(bytes).map(IpAddr::from);
+    v4.or_else(|_| <[u8; 16]>::try_from(bytes).map(IpAddr::from))
+        .ok()
+}
+
+/// The bytes of an address.
+pub fn octets(address: IpAddr) -> Vec<u8> {
+    match address {
+        IpAddr::V4(v4) => v4.octets().to_vec(),
+        IpAddr::V6(v6) => v6.octets().to_vec(),
+    }
+}
+
+/// An attribute that holds others.
+pub fn nested(kind: u16, parts: &[DefaultNla]) -> DefaultNla {
+    DefaultNla::new(NLA_F_NESTED | kind, emit(parts))
+}
+
+/// Attributes as they are sent.
+pub fn emit(attributes: &[DefaultNla]) -> Vec<u8> {
+    let mut bytes = vec![0; attributes.buffer_len()];
+    attributes.emit(&mut bytes);
+    bytes
+}

@@ -1,0 +1,278 @@
+//! Where the agent's network namespace sends packets: routes, devices, the other ends of tunnels, and whether it forwards.
+//! Numbers and structures are those of include/uapi/linux/{rtnetlink,if_link,neighbour,net_namespace}.h.
+
+use std::{
+    fs, io,
+    net::IpAddr,
+    os::fd::{AsRawFd as _, BorrowedFd},
+};
+
+use netlink_packet_core::DefaultNla;
+use netlink_sys::protocols::NETLINK_ROUTE;
+
+use super::netlink::{self, Question, bytes, octets, text, value};
+
+const RTM_GETNSID: u16 = 90;
+const NETNSA_NSID: u16 = 1;
+const NETNSA_FD: u16 = 3;
+const RTM_F_FIB_MATCH: u32 = 0x2000;
+const RTA_VIA: u16 = 18;
+const IFLA_VXLAN_GROUP: u16 = 2;
+const IFLA_VXLAN_PORT: u16 = 15;
+const IFLA_VXLAN_GROUP6: u16 = 16;
+const IFLA_GENEVE_PORT: u16 = 5;
+const IFLA_BRPORT_MODE: u16 = 4;
+/// Kinds of devices that wrap packets for other nodes.
+const TUNNELS: [&str; 7] = [
+    "vxlan",
+    "geneve",
+    "ipip",
+    "ip6tnl",
+    "gre",
+    "ip6gre",
+    "wireguard",
+];
+/// Most routes, and most devices, that are read.
+const MOST: usize = 10_000;
+
+fn question(kind: u16, header: Vec<u8>, attributes: Vec<DefaultNla>) -> Question {
+    Question {
+        protocol: NETLINK_ROUTE,
+        kind,
+        is_dump: false,
+        header,
+        attributes,
+    }
+}
+
+const fn family(address: IpAddr) -> u8 {
+    (if address.is_ipv4() {
+        libc::AF_INET
+    } else {
+        libc::AF_INET6
+    }) as u8
+}
+
+fn word(bytes: &[u8], at: usize) -> Option<u32> {
+    Some(u32::from_ne_bytes(*bytes.get(at..)?.first_chunk()?))
+}
+
+/// A route.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Route {
+    /// The first address of its range.
+    pub first: Option<IpAddr>,
+    /// Bits of the range's prefix: 0 for the default route.
+    pub bits: u8,
+    /// True for the node's own addresses.
+    pub is_local: bool,
+    /// Index of its device.
+    pub device: Option<u32>,
+    /// The next router.
+    pub gateway: Option<IpAddr>,
+}
+
+impl Route {
+    /// `header` is a `struct rtmsg`.
+    fn parse(header: &[u8], attributes: &[u8]) -> Option<Self> {
+        let address = |kind| netlink::address(value(attributes, kind)?);
+        let via = || netlink::address(value(attributes, RTA_VIA)?.get(2..)?);
+        Some(Self {
+            first: address(libc::RTA_DST),
+            bits: *header.get(1)?,
+            is_local: *header.get(7)? == libc::RTN_LOCAL,
+            device: bytes(attributes, libc::RTA_OIF).map(u32::from_ne_bytes),
+            gateway: address(libc::RTA_GATEWAY).or_else(via),
+        })
+    }
+}
+
+/// The route that packets to this address take. `None` if there is none, or one that forbids them.
+pub fn route(to: IpAddr) -> Option<Route> {
+    let ask = |flags: u32| {
+        let to_bytes = octets(to);
+        let mut header = vec![family(to), 8 * to_bytes.len() as u8, 0, 0, 0, 0, 0, 0];
+        header.extend(flags.to_ne_bytes());
+        let asked = vec![DefaultNla::new(libc::RTA_DST, to_bytes)];
+        question(libc::RTM_GETROUTE, header, asked)
+            .first(Route::parse)
+            .ok()?
+    };
+    // The first answer has the chosen one of several next hops, and the second the range.
+    let (taken, entry) = (ask(0)?, ask(RTM_F_FIB_MATCH)?);
+    Some(Route {
+        first: entry.first,
+        bits: entry.bits,
+        ..taken
+    })
+}
+
+/// The routes by which ranges of addresses go to other hosts.
+pub fn routes_through_gateways() -> io::Result<Vec<Route>> {
+    let read = |header: &[u8], attributes: &[u8]| {
+        Route::parse(header, attributes).filter(|of| of.gateway.is_some() && of.bits > 0)
+    };
+    Ok(question(libc::RTM_GETROUTE, vec![0; 12], Vec::new())
+        .all(MOST, read)?
+        .0)
+}
+
+/// A network device.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Device {
+    /// Its index.
+    pub index: u32,
+    /// Its name.
+    pub name: String,
+    /// True if it is not switched on.
+    pub is_disabled: bool,
+    /// True if it is, and has a carrier.
+    pub is_up: bool,
+    /// The [`namespace_id`] of its other end.
+    pub peer_namespace: Option<u32>,
+    /// Of a bridge's port: true if packets may leave where they came in.
+    pub hairpin: Option<bool>,
+    /// If it is a tunnel.
+    pub tunnel: Option<Tunnel>,
+    /// Packets.
+    pub received: u64,
+    /// Packets.
+    pub sent: u64,
+}
+
+/// What a tunnel wraps packets in.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Tunnel {
+    /// As `ip link` names it.
+    pub kind: String,
+    /// Its UDP port.
+    pub port: Option<u16>,
+    /// The other end, if it has only one.
+    pub remote: Option<IpAddr>,
+}
+
+impl Device {
+    /// `header` is a `struct ifinfomsg`.
+    fn parse(header: &[u8], attributes: &[u8]) -> Option<Self> {
+        let has = |flag: libc::c_int| word(header, 8).is_some_and(|flags| flags & flag as u32 != 0);
+        let info = value(attributes, libc::IFLA_LINKINFO).unwrap_or_default();
+        let is_port = text(info, libc::IFLA_INFO_SLAVE_KIND).is_some_and(|kind| kind == "bridge");
+        let port = value(info, libc::IFLA_INFO_SLAVE_DATA).filter(|_| is_port);
+        let packets = |at: usize| {
+            let counters = value(attributes, libc::IFLA_STATS64)?;
+            Some(u64::from_ne_bytes(*counters.get(at..)?.first_chunk()?))
+        };
+        Some(Self {
+            index: word(header, 4)?,
+            name: text(attributes, libc::IFLA_IFNAME)?,
+            is_disabled: !has(libc::IFF_UP),
+            is_up: has(libc::IFF_UP) && has(libc::IFF_LOWER_UP),
+            peer_namespace: bytes(attributes, libc::IFLA_LINK_NETNSID).map(u32::from_ne_bytes),
+            hairpin: port
+                .and_then(|port| bytes(port, IFLA_BRPORT_MODE))
+                .map(|[mode]| mode != 0),
+            tunnel: Tunnel::parse(info),
+            received: packets(0).unwrap_or_default(),
+            sent: packets(8).unwrap_or_default(),
+        })
+    }
+}
+
+impl Tunnel {
+    fn parse(info: &[u8]) -> Option<Self> {
+        let kind =
+            text(info, libc::IFLA_INFO_KIND).filter(|kind| TUNNELS.contains(&kind.as_str()))?;
+        let data = value(info, libc::IFLA_INFO_DATA).unwrap_or_default();
+        let (port, remote) = match kind.as_str() {
+            "vxlan" => (
+                bytes(data, IFLA_VXLAN_PORT),
+                value(data, IFLA_VXLAN_GROUP).or_else(|| value(data, IFLA_VXLAN_GROUP6)),
+            ),
+            "geneve" => (bytes(data, IFLA_GENEVE_PORT), None),
+            _ => (None, None),
+        };
+        Some(Self {
+            kind,
+            port: port.map(u16::from_be_bytes),
+            remote: remote
+                .and_then(netlink::address)
+                .filter(|to| !to.is_multicast()),
+        })
+    }
+}
+
+/// All devices.
+pub fn devices() -> io::Result<Vec<Device>> {
+    Ok(question(libc::RTM_GETLINK, vec![0; 16], Vec::new())
+        .all(MOST, Device::parse)?
+        .0)
+}
+
+/// The number by which devices name this other network namespace.
+pub fn namespace_id(namespace: BorrowedFd) -> Option<u32> {
+    let asked = vec![DefaultNla::new(
+        NETNSA_FD,
+        namespace.as_raw_fd().to_ne_bytes().to_vec(),
+    )];
+    let read = |_: &[u8], attributes: &[u8]| {
+        i32::from_ne_bytes(bytes(attributes, NETNSA_NSID)?)
+            .try_into()
+            .ok()
+    };
+    question(RTM_GETNSID, vec![0; 4], asked).first(read).ok()?
+}
+
+/// The host to which a VXLAN device sends what is meant for this gateway.
+pub fn tunnel_end(device: u32, gateway: IpAddr) -> Option<IpAddr> {
+    let ask = |family: u8, flags: u8, asked: DefaultNla, wanted: u16| {
+        // `struct ndmsg`
+        let mut header = vec![family, 0, 0, 0];
+        header.extend(device.to_ne_bytes());
+        header.extend([0, 0, flags, 0]);
+        let read = |_: &[u8], attributes: &[u8]| value(attributes, wanted).map(<[u8]>::to_vec);
+        question(libc::RTM_GETNEIGH, header, vec![asked])
+            .first(read)
+            .ok()?
+    };
+    let mac = ask(
+        family(gateway),
+        0,
+        DefaultNla::new(libc::NDA_DST, octets(gateway)),
+        libc::NDA_LLADDR,
+    )?;
+    let mac = DefaultNla::new(libc::NDA_LLADDR, mac);
+    netlink::address(&ask(
+        libc::AF_BRIDGE as u8,
+        libc::NTF_SELF,
+        mac,
+        libc::NDA_DST,
+    )?)
+}
+
+/// False if the kernel does not forward packets that arrive on this device. `all` stands for the main switch, which is the
+/// only one for IPv6.
+pub fn forwards(is_ipv6: bool, device: &str) -> Option<bool> {
+    let family = if is_ipv6 { "ipv6" } else { "ipv4" };
+    let setting = fs::read_to_string(format!("/proc/sys/net/{family}/conf/{device}/forwarding"));
+    Some(setting.ok()?.trim() != "0")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_loopback_address_has_a_local_route_and_a_device() {
+        let route = route([127, 0, 0, 1].into()).unwrap();
+        assert!(route.is_local && route.gateway.is_none(), "{route:?}");
+        let devices = devices().unwrap();
+        let device = devices
+            .iter()
+            .find(|of| Some(of.index) == route.device)
+            .unwrap();
+        assert_eq!(
+            (&*device.name, device.is_up, &device.tunnel),
+            ("lo", true, &None)
+        );
+    }
+}

@@ -1,0 +1,190 @@
+//! The sockets and routes of a network namespace, from the `net` folder of one of its processes. That needs no capability.
+//! A pod chooses how long these tables are, so only their beginning is read.
+
+use std::{
+    fs::File,
+    io::{BufRead as _, BufReader},
+    net::{IpAddr, SocketAddr},
+    path::Path,
+};
+
+/// Most rows of a table that are read. Each takes about 2 µs.
+const MOST_ROWS: usize = 1000;
+
+/// Of include/net/tcp_states.h. A UDP socket that is not connected has `CLOSE`.
+const ESTABLISHED: u8 = 1;
+const CLOSE: u8 = 7;
+const CLOSE_WAIT: u8 = 8;
+const LISTEN: u8 = 10;
+
+/// One row.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Socket {
+    /// Its own end.
+    pub address: SocketAddr,
+    /// Bytes that wait to be read. Of a listener: connections that wait to be accepted.
+    pub waiting: u32,
+    /// As in the links of `/proc/PID/fd`.
+    pub inode: u64,
+    state: u8,
+}
+
+impl Socket {
+    /// True for a TCP listener.
+    pub fn listens(&self) -> bool {
+        self.state == LISTEN
+    }
+
+    /// True for a connection with data that nobody has read. A FIN counts as one byte.
+    pub fn has_unread_data(&self) -> bool {
+        match self.state {
+            ESTABLISHED => self.waiting > 0,
+            CLOSE_WAIT => self.waiting > 1,
+            _ => false,
+        }
+    }
+
+    fn parse(row: &str) -> Option<Self> {
+        let mut columns = row.split_whitespace();
+        let (address, port) = columns.nth(1)?.split_once(':')?;
+        let state = u8::from_str_radix(columns.nth(1)?, 16).ok()?;
+        let (_, waiting) = columns.next()?.split_once(':')?;
+        Some(Self {
+            address: SocketAddr::new(parse_address(address)?, u16::from_str_radix(port, 16).ok()?),
+            waiting: u32::from_str_radix(waiting, 16).ok()?,
+            inode: columns.nth(4)?.parse().ok()?,
+            state,
+        })
+    }
+}
+
+/// The kernel prints each four bytes as a number in its own byte order.
+fn parse_address(text: &str) -> Option<IpAddr> {
+    let word = |at: usize| {
+        Some(
+            u32::from_str_radix(text.get(at..at + 8)?, 16)
+                .ok()?
+                .to_ne_bytes(),
+        )
+    };
+    let words: Option<Vec<[u8; 4]>> = (0..text.len()).step_by(8).map(word).collect();
+    Some(super::netlink::address(words?.as_flattened())?.to_canonical())
+}
+
+fn rows(file: &Path) -> Option<impl Iterator<Item = String> + use<>> {
+    // The kernel fills the buffer, and may search a large table for that.
+    let lines = BufReader::with_capacity(512, File::open(file).ok()?).lines();
+    Some(lines.map_while(Result::ok).take(MOST_ROWS))
+}
+
+/// The tables of both families, as far as `goes_on` holds. Also returns whether that is all. `None` if they cannot be read.
+fn tables(net: &Path, name: &str, goes_on: fn(&Socket) -> bool) -> Option<(Vec<Socket>, bool)> {
+    let (mut sockets, mut is_complete) = (Vec::new(), true);
+    let v6 = rows(&net.join(format!("{name}6")));
+    for table in [rows(&net.join(name))?].into_iter().chain(v6) {
+        let before = sockets.len();
+        sockets.extend(
+            table
+                .filter_map(|row| Socket::parse(&row))
+                .take_while(goes_on),
+        );
+        is_complete &= sockets.len() - before < MOST_ROWS - 1;
+    }
+    Some((sockets, is_complete))
+}
+
+/// The addresses at which packets of new clients find a socket. `None` if they cannot be read, or are too many.
+pub fn listeners(net: &Path, is_udp: bool) -> Option<Vec<SocketAddr>> {
+    let (sockets, is_complete) = if is_udp {
+        tables(net, "udp", |_| true)?
+    } else {
+        // Listeners stand first.
+        tables(net, "tcp", Socket::listens)?
+    };
+    let open = sockets
+        .iter()
+        .filter(|of| matches!(of.state, LISTEN | CLOSE));
+    is_complete.then(|| open.map(|socket| socket.address).collect())
+}
+
+/// The TCP listeners, and the first connections.
+pub fn tcp(net: &Path) -> Option<Vec<Socket>> {
+    Some(tables(net, "tcp", |_| true)?.0)
+}
+
+/// True if a route leads to all addresses of the family. `None` if that is not known.
+pub fn has_default_route(net: &Path, is_ipv6: bool) -> Option<bool> {
+    let is_default = |row: &String| {
+        let columns: Vec<&str> = row.split_whitespace().collect();
+        if is_ipv6 {
+            // The kernel's own last resort is on the loopback device.
+            columns.get(1) == Some(&"00") && columns.last() != Some(&"lo")
+        } else {
+            columns.get(7) == Some(&"00000000")
+        }
+    };
+    let mut read = 0;
+    let table = rows(&net.join(if is_ipv6 { "ipv6_route" } else { "route" }))?;
+    let found = table.inspect(|_| read += 1).any(|row| is_default(&row));
+    (found || read < MOST_ROWS).then_some(found)
+}
+
+/// How often a connect or a send has found no route.
+pub fn without_route(net: &Path, is_ipv6: bool) -> Option<u64> {
+    if is_ipv6 {
+        let count = |row: String| row.strip_prefix("Ip6OutNoRoutes")?.trim().parse().ok();
+        return rows(&net.join("snmp6"))?.find_map(count);
+    }
+    let mut rows = rows(&net.join("snmp"))?;
+    let (names, counts) = (rows.next()?, rows.next()?);
+    let mut pairs = names.split(' ').zip(counts.split(' '));
+    pairs
+        .find(|(name, _)| *name == "OutNoRoutes")?
+        .1
+        .parse()
+        .ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::{
+        fs,
+        net::{TcpListener, TcpStream, UdpSocket},
+    };
+
+    use super::*;
+
+    const OWN: &str = "/proc/self/net";
+
+    #[test]
+    fn listeners_and_their_queues_are_found() {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let at = listener.local_addr().unwrap();
+        let _waiting = [(); 2].map(|()| TcpStream::connect(at).unwrap());
+        assert!(listeners(OWN.as_ref(), false).unwrap().contains(&at));
+        let sockets = tcp(OWN.as_ref()).unwrap();
+        let own = sockets.iter().find(|of| of.listens() && of.address == at);
+        assert_eq!(own.unwrap().waiting, 2);
+    }
+
+    #[test]
+    fn a_connected_udp_socket_is_no_listener() {
+        let [server, client] = [(); 2].map(|()| UdpSocket::bind("127.0.0.1:0").unwrap());
+        client.connect(server.local_addr().unwrap()).unwrap();
+        let found = listeners(OWN.as_ref(), true).unwrap();
+        let is_found = [server, client].map(|of| found.contains(&of.local_addr().unwrap()));
+        assert_eq!(is_found, [true, false]);
+    }
+
+    #[test]
+    fn a_table_that_is_too_long_proves_nothing() {
+        let net = tempfile::tempdir().unwrap();
+        let row =
+            "0: 00000000:1F90 00000000:0000 0A 00000000:00000000 00:00000000 00000000 0 0 7 1\n";
+        for (rows, expected) in [(3, Some(3)), (MOST_ROWS, None)] {
+            fs::write(net.path().join("tcp"), format!("sl\n{}", row.repeat(rows))).unwrap();
+            assert_eq!(listeners(net.path(), false).map(|all| all.len()), expected);
+        }
+        assert_eq!(Socket::parse("0: ü0000000:1 0:0 0A 0:0 0 0 0 0 7"), None);
+    }
+}

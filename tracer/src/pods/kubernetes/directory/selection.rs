@@ -1,0 +1,156 @@
+//! The pods that a Service's selector matches, or nearly matches.
+
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+
+use super::{
+    objects::{self, PodObject},
+    policy::Labels,
+};
+
+/// From this likeness on, 0 to 1, a pod's labels are near a selector.
+const NEAR: f64 = 0.5;
+
+/// What a selector finds.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Selection {
+    /// The pods that it matches and that have not ended.
+    pub pods: Vec<SelectedPod>,
+    /// If there are none: `NAMESPACE/NAME` of the pod with the most similar labels, and those labels.
+    pub nearest: Option<(String, Vec<String>)>,
+}
+
+/// One pod of a Service.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SelectedPod {
+    /// `NAMESPACE/NAME`.
+    pub name: String,
+    /// The name of its Deployment or other controller. Without one, its own.
+    pub workload: String,
+    /// The ports that its containers declare.
+    pub ports: Vec<u16>,
+    /// Why it does not run, as `kubectl get pods` shows that.
+    pub state: Option<String>,
+}
+
+impl SelectedPod {
+    pub(super) fn of(pod: &PodObject) -> Option<Self> {
+        let metadata = &pod.metadata;
+        let own = metadata.name.as_deref()?;
+        let owner = metadata.owner_references.iter().flatten().next();
+        let hash = metadata
+            .labels
+            .as_ref()
+            .and_then(|labels| labels.get("pod-template-hash"));
+        let workload = owner.map_or(own, |owner| &owner.name);
+        let workload = hash
+            .and_then(|hash| workload.strip_suffix(hash)?.strip_suffix('-'))
+            .unwrap_or(workload);
+        Some(Self {
+            name: objects::full_name(metadata).filter(|_| !objects::is_over(pod))?,
+            workload: workload.to_owned(),
+            ports: objects::ports(pod),
+            state: objects::waits_for(pod),
+        })
+    }
+}
+
+/// `app=cart`, `tier=web`.
+pub fn pairs<'a>(labels: impl IntoIterator<Item = (&'a String, &'a String)>) -> Vec<String> {
+    labels
+        .into_iter()
+        .map(|(key, value)| format!("{key}={value}"))
+        .collect()
+}
+
+/// The pod whose labels are most like the selector, and those labels.
+pub(super) fn nearest<'a>(
+    selector: &Labels,
+    pods: impl Iterator<Item = &'a ObjectMeta>,
+) -> Option<(String, Vec<String>)> {
+    let compare = |pod: &ObjectMeta| {
+        let labels = pod.labels.as_ref()?;
+        // The key may be the one that differs: `app` and `app.kubernetes.io/name`.
+        let best = |(key, wanted): (&String, &String)| {
+            let score = |(own, value): (&String, &String)| {
+                likeness(wanted, value) * if own == key { 1.0 } else { 0.8 }
+            };
+            labels
+                .iter()
+                .map(|label| (score(label), label))
+                .max_by(|a, b| a.0.total_cmp(&b.0))
+        };
+        let matched: Vec<_> = selector.iter().filter_map(best).collect();
+        let score = matched.iter().map(|(score, _)| score).sum::<f64>() / selector.len() as f64;
+        let shown = labels.iter().filter(|label| {
+            selector.contains_key(label.0)
+                || matched
+                    .iter()
+                    .any(|(score, of)| of == label && *score >= NEAR)
+        });
+        Some((score, objects::full_name(pod)?, pairs(shown)))
+    };
+    let near = pods
+        .filter_map(compare)
+        .filter(|(score, ..)| *score >= NEAR);
+    near.max_by(|a, b| a.0.total_cmp(&b.0))
+        .map(|(_, name, labels)| (name, labels))
+}
+
+/// 1 for equal texts, 0 for those without anything in common.
+fn likeness(one: &str, other: &str) -> f64 {
+    strsim::normalized_damerau_levenshtein(&one.to_lowercase(), &other.to_lowercase())
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    fn found(selector: &Value) -> Option<(String, Vec<String>)> {
+        let pods = [
+            ("catalog", json!({"app": "catalog", "version": "v2"})),
+            ("cart", json!({"app.kubernetes.io/name": "cart"})),
+        ];
+        let pods = pods.map(|(name, labels)| {
+            serde_json::from_value(json!({"namespace": "shop", "name": name, "labels": labels}))
+                .unwrap()
+        });
+        nearest(
+            &serde_json::from_value(selector.clone()).unwrap(),
+            pods.iter(),
+        )
+    }
+
+    #[test]
+    fn a_wrong_value_or_key_is_near() {
+        for (selector, pod, labels) in [
+            (
+                json!({"app": "catalogue"}),
+                "shop/catalog",
+                &["app=catalog"][..],
+            ),
+            (
+                json!({"app": "catalog", "version": "v1"}),
+                "shop/catalog",
+                &["app=catalog", "version=v2"],
+            ),
+            (
+                json!({"app": "cart"}),
+                "shop/cart",
+                &["app.kubernetes.io/name=cart"],
+            ),
+        ] {
+            let (name, shown) = found(&selector).unwrap();
+            assert!(
+                name == pod && shown == labels,
+                "{selector}: {name} {shown:?}"
+            );
+        }
+    }
+
+    #[test]
+    fn another_application_is_not_near() {
+        assert_eq!(found(&json!({"app": "payments"})), None);
+    }
+}

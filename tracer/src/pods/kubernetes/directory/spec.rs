@@ -1,0 +1,140 @@
+//! What a Service is meant to do: its addresses, ports, selector and traffic policies.
+
+use std::{net::IpAddr, time::SystemTime};
+
+use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
+use kube::core::Object;
+use serde::Deserialize;
+
+use super::policy::Labels;
+
+/// Part of Service v1.
+pub(super) type ServiceObject = Object<ServiceSpec, ServiceStatus>;
+
+/// Part of ServiceSpec v1.
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct ServiceSpec {
+    #[serde(rename = "clusterIP")]
+    cluster_ip: Option<String>,
+    #[serde(rename = "clusterIPs")]
+    cluster_ips: Option<Vec<String>>,
+    #[serde(rename = "externalIPs")]
+    external_ips: Option<Vec<String>>,
+    ports: Option<Vec<Port>>,
+    selector: Option<Labels>,
+    internal_traffic_policy: Option<String>,
+    external_traffic_policy: Option<String>,
+}
+
+/// Part of ServiceStatus v1.
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct ServiceStatus {
+    load_balancer: Option<LoadBalancer>,
+}
+
+#[derive(Clone, Debug, Deserialize)]
+struct LoadBalancer {
+    ingress: Option<Vec<Ingress>>,
+}
+
+#[derive(Clone, Debug, Deserialize)]
+struct Ingress {
+    ip: Option<String>,
+}
+
+/// Part of ServicePort v1.
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Port {
+    /// Empty if it is the only one.
+    #[serde(default)]
+    pub name: String,
+    /// The one that clients call.
+    #[serde(rename = "port")]
+    pub number: u16,
+    /// `TCP`, `UDP` or `SCTP`.
+    #[serde(default = "tcp")]
+    pub protocol: String,
+    /// The same on each node's own addresses.
+    pub node_port: Option<u16>,
+    /// The name that the pods must give their port, unless the Service has its number.
+    #[serde(default, rename = "targetPort", deserialize_with = "name")]
+    pub target_name: Option<String>,
+}
+
+fn tcp() -> String {
+    "TCP".to_owned()
+}
+
+fn name<'de, D: serde::Deserializer<'de>>(target: D) -> Result<Option<String>, D::Error> {
+    Ok(match Option::deserialize(target)? {
+        Some(IntOrString::String(name)) => Some(name),
+        Some(IntOrString::Int(_)) | None => None,
+    })
+}
+
+/// A Service's settings.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Spec {
+    /// They have not changed since then.
+    pub since: SystemTime,
+    /// When the API server showed them.
+    pub read: SystemTime,
+    /// Its addresses in the cluster.
+    pub cluster_ips: Vec<IpAddr>,
+    /// Those of its load balancer, and its external ones.
+    pub external_ips: Vec<IpAddr>,
+    /// Its ports.
+    pub ports: Vec<Port>,
+    /// Empty if somebody else writes its endpoints.
+    pub selector: Labels,
+    /// True if calls to its addresses in the cluster go only to pods of the caller's node.
+    pub is_internal_local: bool,
+    /// The same for calls from outside.
+    pub is_external_local: bool,
+}
+
+impl Spec {
+    pub(super) fn of(service: &ServiceObject, since: SystemTime, read: SystemTime) -> Self {
+        let spec = &service.spec;
+        let balancer = service
+            .status
+            .iter()
+            .filter_map(|of| of.load_balancer.as_ref()?.ingress.as_ref());
+        let external = balancer
+            .flatten()
+            .filter_map(|of| of.ip.as_ref())
+            .chain(spec.external_ips.iter().flatten());
+        let internal = spec.cluster_ips.iter().flatten().chain(&spec.cluster_ip);
+        Self {
+            since,
+            read,
+            cluster_ips: internal
+                .filter_map(|address| address.parse().ok())
+                .collect(),
+            external_ips: external
+                .filter_map(|address| address.parse().ok())
+                .collect(),
+            ports: spec.ports.clone().unwrap_or_default(),
+            selector: spec.selector.clone().unwrap_or_default(),
+            is_internal_local: spec.internal_traffic_policy.as_deref() == Some("Local"),
+            is_external_local: spec.external_traffic_policy.as_deref() == Some("Local"),
+        }
+    }
+
+    /// True if this is one of its addresses.
+    pub fn has(&self, address: IpAddr) -> bool {
+        self.cluster_ips.contains(&address) || self.external_ips.contains(&address)
+    }
+}
+
+#[cfg(test)]
+impl Spec {
+    /// One without any settings.
+    pub fn empty() -> std::sync::Arc<Self> {
+        let service = serde_json::from_str(r#"{"metadata": {}, "spec": {}}"#).unwrap();
+        Self::of(&service, SystemTime::UNIX_EPOCH, SystemTime::UNIX_EPOCH).into()
+    }
+}

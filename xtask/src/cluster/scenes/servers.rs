@@ -1,0 +1,68 @@
+//! With the chart's default capabilities, the agent of a server's node names its fault, wherever the client runs.
+
+use anyhow::Result;
+use serde_json::json;
+
+use super::findings::{Expected, event, expect};
+use crate::cluster::{
+    objects::{job, pod},
+    scene::Scene,
+    workload::{TCP_PORT, calls, serve},
+};
+
+const NODE: usize = 2;
+const STALL: &str = "xtask cluster-workload stall";
+
+/// The processes that stall belong to a user whose files the agent may not list.
+pub fn servers_name_their_own_faults(scene: &Scene) -> Result<()> {
+    let as_user = |name, command: &str| {
+        let mut pod = job(name, NODE, command);
+        pod["spec"]["securityContext"] = json!({"runAsUser": 1000});
+        pod
+    };
+    let stopped = format!(
+        "mkfifo /dev/shm/log; {STALL} > /dev/shm/log & head -n 1 /dev/shm/log; kill -STOP $!; exec sleep 2147483647"
+    );
+    let servers = scene.start([
+        job(
+            "inward",
+            NODE,
+            &format!("{} --tcp 127.0.0.1:{TCP_PORT}", serve()),
+        ),
+        as_user("blocked", STALL),
+        as_user("leaking", &format!("ulimit -n 8; {STALL} --accept")),
+        as_user("stopped", &stopped),
+    ])?;
+    for (number, server) in servers.iter().enumerate() {
+        scene.wait_for_log(server, "listening")?;
+        // One client is on the server's node.
+        let node = if server.name == "leaking" { NODE } else { 3 };
+        scene.apply(&pod(
+            &format!("client-{number}"),
+            node,
+            &calls(server.addresses.tcp()),
+        ))?;
+    }
+    let expected: [Expected; 4] = [
+        (
+            "inward",
+            "listens-on-loopback",
+            &["bound to 127.0.0.1:8080"],
+        ),
+        (
+            "blocked",
+            "requests-unread",
+            &["in the accept queue of port 8080"],
+        ),
+        (
+            "leaking",
+            "out-of-file-descriptors",
+            &["limit of 8 open files"],
+        ),
+        ("stopped", "process-stopped", &["has stopped \"xtask\""]),
+    ];
+    expect(scene, NODE, &expected, "servers")?;
+    expected
+        .iter()
+        .try_for_each(|(pod, cause, _)| event(scene, pod, cause).map(drop))
+}
