@@ -46,7 +46,7 @@ rules:
     resources: [endpointslices]
     verbs: [get, list]
   - apiGroups: [networking.k8s.io]
-    resources: [networkpolicies]
+    resources: [networkpolicies, servicecidrs]
     verbs: [get, list]
 ---
 # Source: tracer/templates/rbac.yaml

@@ -6,7 +6,10 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use tests::field::apps::{Call, LONG, SHORT, Seen};
-use tests::field::causes::{BRIEF, CLOSED_PORT, FALLBACK, NEW_AND_CLOSED, OWN_PORT, STARTING, STOPPED_LISTENING, UNREAD, failed};
+use tests::field::causes::{
+    BRIEF, CLOSED_PORT, FALLBACK, NEW_AND_CLOSED, OWN_PORT, STARTING, STOPPED_LISTENING, UNREAD,
+    failed,
+};
 use tests::field::{Host, replay, replay_over};
 use tests::wait::ensure;
 use tests::{Family, eventually};

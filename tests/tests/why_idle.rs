@@ -111,7 +111,13 @@ fn something_that_forgets_idle_connections_is_named() {
             ];
             // The server's kernel forgets them, and the clients do not learn of it.
             let silence = case.lose(jobs, "");
-            shell(&far.netns, &format!("ss --kill --tcp dst [{}]", jobs.ip));
+            shell(
+                &far.netns,
+                &format!(
+                    "ss --kill --tcp dst {}",
+                    case.pick(jobs.ip.to_string(), format!("[{}]", jobs.ip))
+                ),
+            );
             drop(silence);
             sleep(REST);
             let busy = used(web, 2, dies);

@@ -124,9 +124,14 @@ fn the_mac_address_of_another_pod_is_named() {
 #[test]
 fn a_node_that_does_not_forward_is_named() {
     replay_over(&[Family::V4], PODS, |case, pods| {
-        fail_with(case, pods, &[FORWARDING, "net.ipv4.ip_forward is 0"], || {
-            case.node.sysctl("ipv4/ip_forward", "0");
-        });
+        fail_with(
+            case,
+            pods,
+            &[FORWARDING, "net.ipv4.ip_forward is 0"],
+            || {
+                case.node.sysctl("ipv4/ip_forward", "0");
+            },
+        );
     });
 }
 

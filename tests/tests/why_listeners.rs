@@ -78,6 +78,7 @@ fn a_listener_on_loopback_or_in_the_other_family_is_named() {
             );
             case.expect(jobs, &[CLOSED_PORT, "no tcp port that they could reach"]);
             case.expect(inward, &[LOOPBACK]);
+            case.save_recording("wrong-bindings");
         },
     );
 }
@@ -89,11 +90,9 @@ fn a_wrong_port_is_named_with_the_right_one() {
         |case, [cart, api, web, db, jobs]| {
             let _listeners = (api.listen(8080, 8), db.listen(5432, 8));
             let (_rules, service) = case.service(80, &[api]);
-            let new = case.add("new");
             let calls = || {
                 cart.call(8, service, REFUSED);
                 web.call(8, db.at(5433), REFUSED);
-                jobs.call(8, new.at(80), REFUSED);
             };
             case.expect_after(
                 cart,
@@ -101,8 +100,12 @@ fn a_wrong_port_is_named_with_the_right_one() {
                 calls,
             );
             case.expect_after(web, &[OTHER_PORT, "listens on 5432, not on 5433"], calls);
-            case.expect_after(jobs, &[NOT_YET, &new.name], calls);
+            let new = case.add("new");
+            case.expect_after(jobs, &[NOT_YET, &new.name], || {
+                jobs.call(8, new.at(80), REFUSED)
+            });
             case.expect(api, &[TARGET_PORT]);
+            case.save_recording("wrong-ports");
         },
     );
 }

@@ -71,6 +71,7 @@ fn a_link_that_is_down_is_named_at_either_end() {
         ["cart", "api", "web", "db", "jobs", "far"],
         |case, [cart, api, web, db, jobs, far]| {
             let outside = SocketAddr::new(case.outside(far, 1), 80);
+            api.netns.sysctl("ipv6/conf/all/keep_addr_on_down", "1");
             api.netns.ip(&format!("link set {DEVICE} down"));
             far.netns.ip(&format!("link set {DEVICE} down"));
             case.node.ip(&format!("link set {} down", web.link));

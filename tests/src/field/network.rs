@@ -112,6 +112,10 @@ impl Case<'_> {
         router
             .netns
             .ip(&format!("route add local {address} dev lo"));
+        // The source of its neighbour solicitations for answers from that address.
+        router
+            .netns
+            .ip(&format!("address replace fe80::2/64 dev {DEVICE} nodad"));
         self.node
             .ip(&format!("route replace default via {}", router.ip));
         address

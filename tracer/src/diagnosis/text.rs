@@ -23,7 +23,15 @@ pub(crate) fn text(verdict: &Verdict) -> String {
     let mut out = String::new();
     let health = match verdict.health {
         Health::Fine => "fine",
-        Health::FailsElsewhere if verdict.is_blameless => "fails; no cause seen here",
+        Health::FailsElsewhere
+            if verdict.is_blameless
+                && verdict
+                    .findings
+                    .iter()
+                    .all(|of| of.cause == super::explanation::UNKNOWN) =>
+        {
+            "fails; no cause seen here"
+        }
         Health::FailsElsewhere => "fails",
         Health::Warning => "warning",
         Health::Sick => "sick",

@@ -431,7 +431,7 @@ impl Collector {
             report.sources = resolver.sources();
             report.gone = resolver.gone_addresses();
             report.vacant = resolver.vacant_addresses(report.agent.window + ENDED_BEFORE);
-            report.new_pods = resolver.new_pods(NEW_POD);
+            report.new_pods = resolver.new_pods(NEW_POD, report.agent.started);
             report.node_addresses = resolver.node_addresses();
         }
         report.pod_ranges = self.peers.own_ranges();

@@ -92,12 +92,16 @@ pub fn of(
         {
             return Some(ServiceState::NoLocalPod { external, pods });
         }
-        // The Service was as it is before and after the call began. A load balancer may be meant to get the call.
-        let from = call.span.from;
-        let is_proven = spec.since.max(endpoints.since) + NODE_FOLLOWS <= from
-            && from <= spec.read.min(endpoints.read);
-        return (is_proven && (!external || is_node_port))
-            .then_some(ServiceState::NotTranslated { pods });
+        let since = spec.since.max(endpoints.since) + NODE_FOLLOWS;
+        let [since_text, read] = [since, spec.read.min(endpoints.read)]
+            .map(|at| humantime::format_rfc3339_millis(at).to_string());
+        // A load balancer may be meant to get the call.
+        let is_due = since <= call.span.from && (!external || is_node_port);
+        return is_due.then_some(ServiceState::NotTranslated {
+            pods,
+            since: since_text,
+            until: read,
+        });
     }
     call.is_refused.then(|| {
         let selection = selection().unwrap_or_default();

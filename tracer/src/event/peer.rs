@@ -72,10 +72,14 @@ pub enum ServiceState {
         /// Ready pods on other nodes.
         pods: usize,
     },
-    /// It has ready pods, and this node sent the call to none.
+    /// It had ready pods, and this node sent the call to none.
     NotTranslated {
         /// How many.
         pods: usize,
+        /// From then on, the node should have known them. RFC 3339, UTC.
+        since: String,
+        /// The API server last showed them then. It proves nothing for later calls.
+        until: String,
     },
     /// It has ready pods, and the call was refused.
     Backends(Backends),

@@ -370,11 +370,12 @@ impl Resolver {
         from.map_or_else(Vec::new, |from| self.leases.vacant_since(from))
     }
 
-    /// Pods whose addresses became known within this time.
-    pub fn new_pods(&self, within: Duration) -> Vec<NewPod> {
+    /// Pods whose addresses became known within this time. Those that were there when the agent `started`, and whose source
+    /// does not know since when, get that moment.
+    pub fn new_pods(&self, within: Duration, started: Instant) -> Vec<NewPod> {
         let new = |pod: &PodRecord| {
             let noticed = self.leases.last(pod.addresses.first()?).noticed?;
-            let since = pod.since.unwrap_or(noticed);
+            let since = pod.since.unwrap_or(noticed.max(started));
             (since.elapsed() <= within).then(|| NewPod {
                 owner: pod.owner.clone(),
                 since,

@@ -27,8 +27,8 @@ type Key = (Place, SocketAddr, bool);
 #[derive(Default)]
 pub struct Listeners {
     facts: Kept<Key, ClosedPort>,
-    /// When each port was last read, and whether it had a listener for all IPv6 addresses then.
-    read: Kept<Key, (SystemTime, bool)>,
+    /// When each port was last read, and the listeners then.
+    read: Kept<Key, (SystemTime, Vec<SocketAddr>)>,
 }
 
 impl Listeners {
@@ -36,8 +36,8 @@ impl Listeners {
         let mut tables = HashMap::new();
         for (key @ (place, address, is_udp), failures) in suspects.closed.worst() {
             // What is there now says nothing about failures that are over.
-            let earlier = self.read.get(key).map(|(_, earlier)| *earlier);
-            if earlier.is_some_and(|(at, _)| failures.last < at) {
+            let earlier = self.read.get(key).map(|(_, earlier)| earlier.clone());
+            if earlier.as_ref().is_some_and(|(at, _)| failures.last < *at) {
                 continue;
             }
             // Otherwise the namespace is that of a pod which has no name yet.
@@ -54,16 +54,6 @@ impl Listeners {
             let Some(mut listeners) = table.clone() else {
                 continue;
             };
-            let has = |host: IpAddr| listeners.contains(&(host, address.port()).into());
-            let has_any_v6 = has(Ipv6Addr::UNSPECIFIED.into());
-            self.read.put(key.clone(), (SystemTime::now(), has_any_v6));
-            // The table does not show whether such a listener takes IPv4 too. It does not if a packet was refused since.
-            let is_open = has(address.ip())
-                || address.is_ipv4() && has([0; 4].into())
-                || has_any_v6 && (address.is_ipv6() || !earlier.is_some_and(|(_, had)| had));
-            if is_open {
-                continue;
-            }
             listeners.sort_unstable_by_key(|at| {
                 (
                     at.port() != address.port(),
@@ -74,6 +64,18 @@ impl Listeners {
             });
             listeners.dedup();
             listeners.truncate(MOST);
+            self.read
+                .put(key.clone(), (SystemTime::now(), listeners.clone()));
+            // The pod may have changed since the last failure, unless that came between two equal readings.
+            let is_confirmed = earlier.is_some_and(|(_, earlier)| earlier == listeners);
+            let has = |host: IpAddr| listeners.contains(&(host, address.port()).into());
+            // The table does not show whether a listener for all IPv6 addresses takes IPv4 too.
+            let is_open = has(address.ip())
+                || address.is_ipv4() && has([0; 4].into())
+                || has(Ipv6Addr::UNSPECIFIED.into()) && (address.is_ipv6() || !is_confirmed);
+            if is_open || !is_confirmed && self.facts.get(key).is_some() {
+                continue;
+            }
             let own = place.as_ref().map(|pod| lock(resolver).addresses_of(pod));
             let fact = ClosedPort {
                 pod: place.as_ref().map(ToString::to_string),

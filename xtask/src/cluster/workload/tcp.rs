@@ -14,7 +14,12 @@ pub fn serve(address: SocketAddr) -> Result<()> {
     let listener =
         TcpListener::bind(address).with_context(|| format!("cannot listen on {address}"))?;
     println!("listening");
-    listener.incoming().for_each(drop);
+    for mut stream in listener.incoming().flatten() {
+        // Closing with an unread request would reset the connection.
+        let _ = stream
+            .set_read_timeout(Some(Duration::from_secs(1)))
+            .and_then(|()| stream.read(&mut [0; 128]));
+    }
     Ok(())
 }
 

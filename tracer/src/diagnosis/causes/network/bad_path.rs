@@ -78,7 +78,7 @@ fn describe(case: &Case, path: &BadPath) -> Description {
     });
     let delay = path.delay.map(|(now, usual)| {
         format!(
-            "a round trip takes {:.0} ms instead of {:.1} ms",
+            "a round trip takes {:.0} ms instead of {:.2} ms",
             1e3 * now,
             1e3 * usual
         )

@@ -10,6 +10,9 @@ pub const CAUSE: Cause = Cause {
     explain,
 };
 
+/// Most kinds of packets whose rules one finding names.
+const MOST_GROUPS: usize = 3;
+
 fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanation<'a>> {
     symptom
         .dropped
@@ -118,9 +121,23 @@ fn describe(case: &Case, is_rejected: bool) -> Description {
     let after = masquerade.map_or_else(String::new, |to| {
         format!(" after translating their source to {to}")
     });
-    let mut all = case.symptoms.iter().map(|of| rules(case.evidence, of));
-    let rules = all.find(|rules| !rules.is_empty()).unwrap_or_default();
-    let (names, mut commands): (Vec<String>, Vec<Command>) = rules.iter().map(name).unzip();
+    // Other packets may meet other rules.
+    let mut groups: Vec<&[FirewallRule]> = Vec::new();
+    for own in case.symptoms.iter().map(|of| rules(case.evidence, of)) {
+        if !own.is_empty() && !groups.contains(&own) && groups.len() < MOST_GROUPS {
+            groups.push(own);
+        }
+    }
+    let rules = groups.concat();
+    let either = |group: &&[FirewallRule]| {
+        group
+            .iter()
+            .map(|rule| name(rule).0)
+            .collect::<Vec<_>>()
+            .join(" or ")
+    };
+    let names: Vec<String> = groups.iter().map(either).collect();
+    let mut commands: Vec<Command> = rules.iter().map(|rule| name(rule).1).collect();
     commands.dedup();
     if commands.is_empty() {
         commands = Command::check("nft list ruleset").inside(
@@ -131,7 +148,7 @@ fn describe(case: &Case, is_rejected: bool) -> Description {
     let by = if names.is_empty() {
         String::new()
     } else {
-        format!(", by {}", names.join(" or "))
+        format!(", by {}", names.join(", and others by "))
     };
     if masquerade.is_some() {
         let ports =
@@ -144,7 +161,7 @@ fn describe(case: &Case, is_rejected: bool) -> Description {
             servers => format!("a firewall rule {place} {blocks} calls to {servers}"),
         },
         why: format!("netfilter {namespace} {drops} the {what}{after}{by}"),
-        figures: figures([("rules", json!((!rules.is_empty()).then_some(rules)))]),
+        figures: figures([("rules", json!((!rules.is_empty()).then_some(&rules)))]),
         unknown: rules.is_empty().then(|| match in_pod {
             // Neither kube-proxy nor a masquerade works there.
             Some(_) => "which rule it is: those inside a pod come from its containers, a service mesh or the network plugin".into(),

@@ -36,6 +36,11 @@ fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanat
         broken(evidence, symptom).filter(|of| of.fault == RouteFault::NotForwarded)?;
         "net.ipv6.conf.all.forwarding".to_owned()
     };
+    let family = if setting.contains("ipv6") {
+        "IPv6"
+    } else {
+        "IPv4"
+    };
     let describe = move |case: &Case| Description {
         headline: format!(
             "IP forwarding {} off on {}",
@@ -53,10 +58,8 @@ fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanat
         commands: vec![Command::set(case.evidence, &[(&setting, 1)])],
         figures: figures([("setting", json!(setting))]),
     };
-    Some(Explanation::new(
-        ID,
-        hop_of_drop(evidence, symptom),
-        Blame::Node,
-        describe,
-    ))
+    Some(
+        Explanation::new(ID, hop_of_drop(evidence, symptom), Blame::Node, describe)
+            .of([Object::Name(family)]),
+    )
 }

@@ -2,7 +2,7 @@
 
 use crate::diagnosis::causes::node::firewall::rules;
 use crate::diagnosis::causes::prelude::*;
-use crate::diagnosis::words::{argument, counted, list};
+use crate::diagnosis::words::{argument, counted, list, parse_time, seconds_between};
 use crate::event::ServiceState;
 
 const PORT: &str = "service-port-missing";
@@ -48,7 +48,11 @@ fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanat
         ServiceState::UnknownTargetPort { .. } => (TARGET, Blame::Involved),
         ServiceState::NoLocalPod { .. } => (LOCAL, Blame::Involved),
         ServiceState::Unallocated => (DELETED, Blame::Involved),
-        ServiceState::NotTranslated { .. } if !is_filtered => (NOT_TRANSLATED, Blame::Node),
+        ServiceState::NotTranslated { since, until, .. }
+            if !is_filtered && fails_between(symptom, since, until) =>
+        {
+            (NOT_TRANSLATED, Blame::Node)
+        }
         _ => return None,
     };
     // Nobody may wait for an answer to such datagrams.
@@ -62,6 +66,17 @@ fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanat
         NOT_TRANSLATED => explanation,
         PORT => explanation.of([Object::Socket(called)]),
         _ => explanation.of([service.map_or(Object::Host(called.ip()), Object::Name)]),
+    })
+}
+
+/// True if one of the calls began in this time.
+fn fails_between(symptom: &Symptom, since: &str, until: &str) -> bool {
+    let Some((since, until)) = parse_time(since).zip(parse_time(until)) else {
+        return false;
+    };
+    symptom.events.iter().chain(symptom.packets()).any(|of| {
+        let began = seconds_between(since, of.time) - of.waited.unwrap_or_default();
+        (0.0..=seconds_between(since, until)).contains(&began)
     })
 }
 
@@ -108,7 +123,7 @@ fn describe(case: &Case, state: &ServiceState, service: Option<&str>) -> Descrip
                 ready(*pods),
             ),
         ),
-        ServiceState::NotTranslated { pods } => {
+        ServiceState::NotTranslated { pods, .. } => {
             let selector = argument(&format!(
                 "spec.nodeName={}",
                 case.evidence.counters.snapshot.node

@@ -96,9 +96,11 @@ pub(super) fn nearest<'a>(
         .map(|(_, name, labels)| (name, labels))
 }
 
-/// 1 for equal texts, 0 for those without anything in common.
+/// 1 for equal texts. 0 for those that have as little in common as any two words.
 fn likeness(one: &str, other: &str) -> f64 {
-    strsim::normalized_damerau_levenshtein(&one.to_lowercase(), &other.to_lowercase())
+    let likeness =
+        strsim::normalized_damerau_levenshtein(&one.to_lowercase(), &other.to_lowercase());
+    if likeness > NEAR { likeness } else { 0.0 }
 }
 
 #[cfg(test)]
