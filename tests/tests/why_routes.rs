@@ -8,6 +8,7 @@ use tests::Family;
 use tests::field::apps::{Call, SHORT, Seen, TIMEOUT};
 use tests::field::causes::{
     DEVICE_DOWN, FORWARDING, HAIRPIN, NEXT_NODE, NO_MASQUERADE, POD_ROUTE, ROUTE_MISSING, TUNNEL,
+    TUNNEL_MAC,
 };
 use tests::field::{Case, Host, replay, replay_over, shell};
 use tests::netns::DEVICE;
@@ -174,6 +175,42 @@ fn a_tunnel_that_gets_nothing_back_is_named_with_its_port() {
             ],
             calls,
         );
+    });
+}
+
+/// The other end sends to the MAC address that the tunnel had before.
+#[test]
+fn a_tunnel_that_gets_packets_for_an_old_mac_address_is_named() {
+    replay_over(&[Family::V4], ["cart", "far"], |case, [cart, far]| {
+        let (own, other, server) = (far.gateway, far.ip, remote(case, 1, 5).1);
+        let tunnel = |local, remote, mac| {
+            format!(
+                "ip link add vx4 address 02:00:00:00:01:0{mac} up type vxlan id 4 local {local} remote {remote} dstport 8472 nolearning"
+            )
+        };
+        let route = |to: &str, mac| {
+            format!(
+                "ip neigh replace 10.244.9.9 lladdr 02:00:00:00:01:0{mac} dev vx4; ip route replace {to} via 10.244.9.9 dev vx4 onlink"
+            )
+        };
+        let back = format!("{}/32", cart.ip);
+        shell(
+            case.node,
+            &format!("{}; {}", tunnel(own, other, 1), route("10.244.1.0/24", 2)),
+        );
+        shell(
+            &far.netns,
+            &format!(
+                "{}; {}; ip addr add {} dev vx4",
+                tunnel(other, own, 2),
+                route(&back, 7),
+                server.ip()
+            ),
+        );
+        let _server = far.serve_any(80);
+        case.expect_after(cart, &[TUNNEL_MAC, "vx4"], || time_out(&[(cart, server)]));
+        shell(&far.netns, &route(&back, 1));
+        cart.call(1, server, Seen::Answer);
     });
 }
 

@@ -93,6 +93,8 @@ macro_rules! kernel_fields {
                 OFF_SOCK_ACK_BACKLOG, "sock", "sk_ack_backlog", [];
                 OFF_SOCK_SHUTDOWN, "sock", "sk_shutdown", [];
                 OFF_SOCK_STAMP, "sock", "sk_stamp", [];
+                OFF_SOCK_FLAGS, "sock", "__sk_common.skc_flags", [];
+                OFF_SOCK_STAMP_FLAGS, "sock", "sk_tsflags", [];
                 OFF_DST_ENTRY_ERROR, "dst_entry", "error", [Drops];
                 OFF_WORK_STRUCT_FUNC, "work_struct", "func", [Gc];
                 OFF_SOCK_EXTERR_ERRNO, "sock_exterr_skb", "ee.ee_errno", [Tcp];
@@ -114,6 +116,7 @@ macro_rules! kernel_fields {
                 OFF_TCP_SOCK_BYTES_RECEIVED, "tcp_sock", "bytes_received", [Tcp];
                 OFF_TCP_SOCK_BYTES_ACKED, "tcp_sock", "bytes_acked", [Tcp];
                 OFF_TCP_SOCK_DATA_SEGS_OUT, "tcp_sock", "data_segs_out", [];
+                OFF_TCP_SOCK_BYTES_RETRANS, "tcp_sock", "bytes_retrans", [];
                 OFF_TCP_SOCK_MSTAMP, "tcp_sock", "tcp_mstamp", [];
                 OFF_TCP_SOCK_FIRST_SENT, "tcp_sock", "first_tx_mstamp", [];
                 OFF_TCP_SOCK_MSS_CLAMP, "tcp_sock", "rx_opt.mss_clamp", [];

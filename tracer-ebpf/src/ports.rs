@@ -17,6 +17,8 @@ pub const PF_EXITING: u32 = 4;
 const EXITED: u64 = 1 << 16;
 /// `sk_stamp` until the first datagram is read (`SK_DEFAULT_STAMP` of include/net/sock.h).
 const NEVER_READ: i64 = -1_000_000_000;
+/// `SOCK_RCVTSTAMP`. With it, or with `SO_TIMESTAMPING`, the program gets the time and `sk_stamp` stays as it is.
+const WANTS_STAMPS: u64 = 1 << 11;
 
 #[inline(always)]
 fn write(topic: Topic, sk: u64, value: u64) -> Option<()> {
@@ -47,8 +49,12 @@ pub extern "C" fn ports_note_closed(sk: u64) -> u64 {
 #[unsafe(no_mangle)]
 #[inline(never)]
 pub extern "C" fn ports_note_full(sk: u64) -> u64 {
-    let is_never_read =
-        OFF_SOCK_STAMP.load() != ABSENT && read(sk, OFF_SOCK_STAMP.load()) == Some(NEVER_READ);
+    let is_never_read = OFF_SOCK_STAMP.load() != ABSENT
+        && OFF_SOCK_FLAGS.load() != ABSENT
+        && OFF_SOCK_STAMP_FLAGS.load() != ABSENT
+        && read(sk, OFF_SOCK_STAMP.load()) == Some(NEVER_READ)
+        && read::<u64>(sk, OFF_SOCK_FLAGS.load()).is_some_and(|flags| flags & WANTS_STAMPS == 0)
+        && read::<u16>(sk, OFF_SOCK_STAMP_FLAGS.load()) == Some(0);
     write(Topic::FullPort, sk, is_never_read as u64).is_some() as u64
 }
 

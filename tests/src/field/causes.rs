@@ -61,6 +61,7 @@ causes! {
     FORGOTTEN = "idle-connections-forgotten",
     REJECTED = "firewall-on-the-way",
     TUNNEL = "tunnel-silent",
+    TUNNEL_MAC = "tunnel-wrong-mac",
     NEXT_NODE = "next-node-silent",
     LOSSY_PATH = "path-loses-packets",
     SLOW_PATH = "path-delays-packets",

@@ -38,6 +38,7 @@ fn try_note(sk: u64, ends: &Ends, least: u32) -> Option<()> {
     if OFF_TCP_SOCK_DUPLICATES.load() == ABSENT
         || OFF_TCP_SOCK_SHORTEST_RTT.load() == ABSENT
         || OFF_TCP_SOCK_DATA_SEGS_OUT.load() == ABSENT
+        || OFF_TCP_SOCK_BYTES_RETRANS.load() == ABSENT
         || OFF_SOCK_MAX_ACK_BACKLOG.load() == ABSENT
         || is_local(ends)
     {
@@ -45,6 +46,10 @@ fn try_note(sk: u64, ends: &Ends, least: u32) -> Option<()> {
     }
     let mut segments = read_fast::<u32>(sk, OFF_TCP_SOCK_DATA_SEGS_OUT.load())?;
     let mut resent = read_fast::<u32>(sk, OFF_TCP_SOCK_TOTAL_RETRANS.load())?;
+    // It counts SYNs too, which a server with a full queue drops.
+    if resent != 0 && read_fast::<u64>(sk, OFF_TCP_SOCK_BYTES_RETRANS.load())? == 0 {
+        resent = 0;
+    }
     if resent != 0 {
         // Not a server's socket, and not one whose other end has fallen silent.
         if read_fast::<u32>(sk, OFF_SOCK_MAX_ACK_BACKLOG.load())? != 0

@@ -107,6 +107,7 @@ mod tests {
             device: Field::default(),
             client: None,
             asked: None,
+            port: crate::event::PortHistory::default(),
             established: false,
             opens,
             port_holder: None,

@@ -117,6 +117,7 @@ impl Watcher {
             }
             if paths.is_due(now) {
                 paths.note(self.hints.paths(), now, window);
+                paths.locate();
             }
             let facts = NodeFacts {
                 route_deletions: deletions.reported().map(route_deletion).collect(),
@@ -245,10 +246,9 @@ impl Failing {
         self.host.read(suspects, &devices, resolver);
 
         self.duplicates.clear();
-        for (owner, place, processes) in watcher.processes(&suspects.failing) {
-            // All processes of a pod have the same addresses. Without a network namespace of its own, these are the host's.
-            let process = processes.first().filter(|_| place.netns.is_some());
-            let addresses = process.map(|pid| duplicate_addresses::of(*pid));
+        for (owner, _) in suspects.failing.worst() {
+            let inside = inside::Inside::of(owner, resolver);
+            let addresses = inside.and_then(|inside| inside.read(duplicate_addresses::of));
             for address in addresses.unwrap_or_default() {
                 self.duplicates.push(DuplicateAddress {
                     namespace: owner.namespace().to_owned(),

@@ -28,6 +28,8 @@ pub struct Call<'a> {
     pub is_untranslated: bool,
     /// True if it was refused.
     pub is_refused: bool,
+    /// True for a dropped packet. The other calls are those of this node's clients.
+    pub is_dropped: bool,
     /// This node's name, unless the call was meant for a port of another node.
     pub node: Option<&'a str>,
 }
@@ -79,8 +81,9 @@ pub fn of(
     );
     if call.is_untranslated {
         let node = call.node?;
+        // The external policy does not apply to clients in the cluster.
         let is_local = if external {
-            spec.is_external_local
+            spec.is_external_local && call.is_dropped
         } else {
             spec.is_internal_local
         };
@@ -144,10 +147,10 @@ fn backends(target_port: u16, ready: usize, pods: &[SelectedPod]) -> Backends {
     let (fitting, others): (Vec<_>, Vec<_>) =
         running().partition(|pod| pod.ports.contains(&target_port));
     let workloads: BTreeSet<String> = running().map(|pod| pod.workload.clone()).collect();
-    let is_declared = fitting.is_empty() && others.iter().all(|pod| !pod.ports.is_empty());
+    let has_others = fitting.is_empty() && others.iter().all(|pod| !pod.ports.is_empty());
     let declared: BTreeSet<u16> = others
         .iter()
-        .filter(|_| is_declared)
+        .filter(|_| has_others)
         .flat_map(|pod| pod.ports.clone())
         .collect();
     let odd = others
@@ -156,6 +159,7 @@ fn backends(target_port: u16, ready: usize, pods: &[SelectedPod]) -> Backends {
     Backends {
         target_port,
         pods: ready,
+        is_declared: !fitting.is_empty(),
         pod: others
             .first()
             .or(fitting.first())

@@ -91,6 +91,9 @@ pub enum ServiceState {
 pub struct Backends {
     /// The port of its pods.
     pub target_port: u16,
+    /// True if one of them declares it.
+    #[serde(rename = "declared", skip_serializing_if = "std::ops::Not::not")]
+    pub is_declared: bool,
     /// How many are ready.
     pub pods: usize,
     /// One of them.

@@ -5,19 +5,20 @@ use std::{
     fs::File,
     io::{Read as _, Result},
     net::Ipv6Addr,
+    path::Path,
 };
 
 /// `IFA_F_DADFAILED` (include/uapi/linux/if_addr.h).
 const DAD_FAILED: u8 = 0x08;
 
-/// The duplicate addresses in the network namespace of a process. Empty if they cannot be read.
-pub fn of(process: u32) -> Vec<Ipv6Addr> {
-    duplicates(&read(process).unwrap_or_default())
+/// The duplicate addresses of a network namespace, from its `net` folder in `/proc`.
+pub fn of(net: &Path) -> Option<Vec<Ipv6Addr>> {
+    Some(duplicates(&read(net).ok()?))
 }
 
 /// A pod can give itself any number of addresses: only the first thousand are read, and the first few duplicates count.
-fn read(process: u32) -> Result<String> {
-    let file = File::open(format!("/proc/{process}/net/if_inet6"))?;
+fn read(net: &Path) -> Result<String> {
+    let file = File::open(net.join("if_inet6"))?;
     let mut text = String::new();
     file.take(1 << 16).read_to_string(&mut text)?;
     Ok(text)

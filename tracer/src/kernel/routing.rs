@@ -138,6 +138,8 @@ pub struct Device {
     pub received: u64,
     /// Packets.
     pub sent: u64,
+    /// Received packets that were dropped for their destination MAC address. 0 before Linux 5.19.
+    pub for_other_hosts: u64,
 }
 
 /// What a tunnel wraps packets in.
@@ -174,6 +176,7 @@ impl Device {
             tunnel: Tunnel::parse(info),
             received: packets(0).unwrap_or_default(),
             sent: packets(8).unwrap_or_default(),
+            for_other_hosts: packets(24 * 8).unwrap_or_default(),
         })
     }
 }

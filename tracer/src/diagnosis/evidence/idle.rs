@@ -37,12 +37,21 @@ pub fn met_close(failure: &Failure) -> bool {
             .is_some_and(|ago| circumstances.crossed || ago >= GOODBYE)
 }
 
+/// True for data of any size that was sent on an open connection after a pause, and got a reset.
+pub fn met_nothing(failure: &Failure) -> bool {
+    let circumstances = &failure.circumstances;
+    failure.result == Some(Outcome::Reset)
+        && circumstances.closed_seconds.is_none()
+        && (circumstances.idle_seconds).is_some_and(|idle| idle >= LEAST_FORGOTTEN)
+}
+
 /// By the address that was called.
 pub fn find(counters: &Counters, events: &[&Failure]) -> HashMap<SocketAddr, Idle> {
     let mut lost: HashMap<SocketAddr, Vec<&Failure>> = HashMap::new();
     let mut unreachable = HashSet::new();
     for &event in events {
-        let is_lost = event.is_interrupted || event.result == Some(Outcome::Silent);
+        let is_lost =
+            event.is_interrupted || met_nothing(event) || event.result == Some(Outcome::Silent);
         match event.destination {
             Some(called) if event.is_failed_connect() => drop(unreachable.insert(called)),
             Some(called) if is_lost && !event.is_of_server() => {

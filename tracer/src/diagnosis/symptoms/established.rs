@@ -7,7 +7,7 @@ use tracer_common::tcp::Outcome;
 
 use super::flows::by_server;
 use super::symptom::{Symptom, What};
-use crate::diagnosis::evidence::idle::{Idle, met_close};
+use crate::diagnosis::evidence::idle::{Idle, met_close, met_nothing};
 use crate::diagnosis::evidence::{Evidence, Failure, failure::Connection};
 use crate::diagnosis::rule::Rule;
 use crate::diagnosis::thresholds::FEW;
@@ -107,8 +107,10 @@ fn resets<'a>(evidence: &Evidence<'a>) -> (Vec<&'a Failure>, HashSet<Option<Sock
             .destination
             .and_then(|called| evidence.idle.get(&called))
         {
-            return reset.is_interrupted
-                && (matches!(idle, Idle::Forgotten(_)) || met_close(reset));
+            return match idle {
+                Idle::Forgotten(_) => reset.is_interrupted || met_nothing(reset),
+                Idle::Timeout(_) => met_close(reset),
+            };
         }
         if lasting.contains(&reset.destination) {
             return reset.is_interrupted;

@@ -62,8 +62,12 @@ pub(super) fn are_refusals_a_fault(evidence: &Evidence, packets: &[&Failure]) ->
     let is_harmful = failed >= ROUTINE_REFUSALS && !are_probes(packets, |of| of.source);
     let is_ending =
         last.port.closed_seconds.is_some_and(|ago| ago < ENDING) || was_ending(counters, last);
-    let is_starting = listeners.is_empty() && counters.is_starting(pod, last.time);
-    is_harmful || lasts && !is_ending && !is_starting
+    let has_port = listeners.iter().any(|at| at.port() == to.port());
+    let is_starting = !has_port && counters.is_starting(pod, last.time);
+    // A monitor, or a client with a list of servers, may try a port that a working pod never had.
+    let is_expected =
+        has_port || last.port.closed_seconds.is_some() || fact.is_some() && listeners.is_empty();
+    is_harmful || lasts && is_expected && !is_ending && !is_starting
 }
 
 /// Requests that servers of this node have not read when their clients gave up.

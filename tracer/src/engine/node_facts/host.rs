@@ -64,7 +64,7 @@ impl Host {
                 .firewall
                 .culprits(&packet)
                 .into_iter()
-                .map(rule)
+                .map(|culprit| rule(&culprit))
                 .collect();
             if !rules.is_empty() {
                 let (source, destination) = (*source, *destination);
@@ -162,7 +162,7 @@ fn packet(
     }
 }
 
-fn rule(culprit: Culprit) -> FirewallRule {
+fn rule(culprit: &Culprit) -> FirewallRule {
     let is_iptables = culprit.family != "inet"
         && IPTABLES.contains(&&*culprit.table)
         && !culprit.chain.starts_with(char::is_lowercase);
@@ -176,5 +176,6 @@ fn rule(culprit: Culprit) -> FirewallRule {
         table: printable(&culprit.table).into_owned(),
         chain: printable(&culprit.chain).into_owned(),
         number: culprit.number,
+        of_kube_proxy: culprit.table == "kube-proxy" || culprit.chain.starts_with("KUBE-"),
     }
 }

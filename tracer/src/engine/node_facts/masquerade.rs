@@ -1,7 +1,7 @@
 //! Finds calls that leave the node with a pod's private address. Some networks route such addresses, so that is a fault
 //! only if no such packet gets an answer from outside.
 
-use std::net::IpAddr;
+use std::{collections::BTreeSet, net::IpAddr};
 
 use super::suspects::Call;
 use crate::{
@@ -17,8 +17,9 @@ use crate::{
 
 /// Entries of connection tracking that are read.
 const SAMPLE: usize = 2000;
-/// Most answered connections whose source is looked up.
-const MOST_COMPARED: usize = 32;
+/// Most clients, and most servers, whose route is looked up for one comparison.
+const MOST_COMPARED: usize = 8;
+const MOST_SERVERS: usize = 32;
 
 /// A sample of the node's connections.
 pub struct Connections(Vec<Entry>);
@@ -36,11 +37,20 @@ fn is_private(address: IpAddr) -> bool {
     }
 }
 
-/// True if the server sees an address that the node only forwards.
-fn is_untranslated(entry: &Entry) -> bool {
-    let source = entry.original.source.ip();
-    entry.reply.destination.ip() == source
-        && routing::route(source).is_some_and(|route| !route.is_local)
+/// The clients that the servers of these entries see with their own address.
+fn untranslated<'a>(entries: impl Iterator<Item = &'a Entry>) -> BTreeSet<IpAddr> {
+    let kept = entries.filter(|of| of.reply.destination.ip() == of.original.source.ip());
+    kept.map(|of| of.original.source.ip()).collect()
+}
+
+/// One of these addresses that is the node's own, or one that it only forwards.
+fn find(clients: &BTreeSet<IpAddr>, is_local: bool) -> Option<IpAddr> {
+    let mut clients = clients.iter().copied().take(MOST_COMPARED);
+    clients.find(|of| routing::route(*of).is_some_and(|route| route.is_local == is_local))
+}
+
+fn server(entry: &Entry) -> IpAddr {
+    entry.reply.source.ip()
 }
 
 impl Connections {
@@ -49,44 +59,45 @@ impl Connections {
         Self(entries.flatten().unwrap_or_default())
     }
 
-    /// `is_reached`: a client of this node has connected to the server since the calls began to fail.
-    pub fn fault(&self, to: IpAddr, call: &Call, is_reached: bool) -> Option<RouteFault> {
-        let server = |entry: &Entry| entry.reply.source.ip();
-        let is_outside = |entry: &&Entry| {
-            server(entry) == to
-                || !is_private(server(entry)) && server(entry).is_ipv4() == to.is_ipv4()
-        };
-        let (answered, silent): (Vec<&Entry>, Vec<&Entry>) = self
-            .0
-            .iter()
-            .filter(is_outside)
-            .partition(|of| of.is_answered);
-        let silent: Vec<&Entry> = silent
+    /// The clients whose address gets answers, or none, from these servers.
+    fn clients(&self, is_answered: bool, servers: impl Fn(IpAddr) -> bool) -> BTreeSet<IpAddr> {
+        let entries = self.0.iter().filter(|of| of.is_answered == is_answered);
+        untranslated(entries.filter(|of| servers(server(of))))
+    }
+
+    /// True if the address of a pod gets answers from a private server by the default route.
+    fn routes_privately(&self) -> bool {
+        let answered = self.0.iter().filter(|of| of.is_answered);
+        let servers: BTreeSet<IpAddr> = answered.map(server).filter(|of| is_private(*of)).collect();
+        let is_far = |of: &IpAddr| routing::route(*of).is_some_and(|route| route.bits == 0);
+        let far: BTreeSet<IpAddr> = servers
             .into_iter()
-            .take(MOST_COMPARED)
-            .filter(|of| is_untranslated(of))
+            .take(MOST_SERVERS)
+            .filter(is_far)
             .collect();
-        let source = silent
-            .iter()
-            .find(|of| server(of) == to)?
-            .original
-            .source
-            .ip();
+        find(&self.clients(true, |of| far.contains(&of)), false).is_some()
+    }
+
+    pub fn fault(&self, to: IpAddr, call: &Call) -> Option<RouteFault> {
+        let is_public = |of: IpAddr| !is_private(of) && of.is_ipv4() == to.is_ipv4();
+        let source = find(&self.clients(false, |of| of == to), false)?;
+        let answered = self.clients(true, |of| of == to);
         if call.is_in_cluster
             || !is_private(source)
-            || answered
-                .iter()
-                .take(MOST_COMPARED)
-                .any(|of| is_untranslated(of))
+            || find(&answered, false).is_some()
+            || find(&self.clients(true, is_public), false).is_some()
+            || is_private(to) && self.routes_privately()
         {
             return None;
         }
-        let node_reaches = is_reached || answered.iter().any(|of| server(of) == to);
+        let node_reaches = find(&answered, true).is_some();
         // One server may just be down.
-        let is_general = !is_private(to) && silent.iter().any(|of| server(of) != to);
-        (node_reaches || is_general).then_some(RouteFault::NoMasquerade {
-            source,
-            node_reaches,
-        })
+        let others = || self.clients(false, |of| of != to && is_public(of));
+        (node_reaches || !is_private(to) && find(&others(), false).is_some()).then_some(
+            RouteFault::NoMasquerade {
+                source,
+                node_reaches,
+            },
+        )
     }
 }

@@ -1,6 +1,7 @@
 //! Finds the addresses to which packets are lost or delayed, from the kernel's figures of the clients' connections.
 
 use std::{
+    cell::LazyCell,
     collections::{HashMap, VecDeque},
     net::IpAddr,
     time::{Duration, Instant},
@@ -8,12 +9,12 @@ use std::{
 
 use tracer_common::slots::Path;
 
-use super::kept::stamp_before;
-use crate::export::node_facts::BadPath;
+use super::{kept::stamp_before, routes};
+use crate::{export::node_facts::BadPath, kernel::routing};
 
 /// Time between two readings.
 const INTERVAL: Duration = Duration::from_secs(3);
-/// A path loses packets if at least so many segments and this share were sent again, in more than one interval.
+/// A path loses packets if at least so many segments and this share were sent again, in three or more intervals.
 const RESENT: u64 = 10;
 const RESENT_SHARE: f64 = 0.03;
 /// Segments a second from which clients may fill the path themselves. TCP finds its rate by causing losses.
@@ -39,6 +40,8 @@ struct Peer {
     intervals: VecDeque<(Instant, Path)>,
     /// The shortest round-trip time in seconds, and when it was last confirmed.
     usual: Option<(f64, Instant)>,
+    /// Known only while the path is bad.
+    next_node: Option<IpAddr>,
 }
 
 fn round_trip(of: &Path) -> f64 {
@@ -69,10 +72,21 @@ impl Paths {
                 total: if is_first { total } else { Path::default() },
                 intervals: VecDeque::new(),
                 usual: None,
+                next_node: None,
             });
             peer.note(total, now);
             peer.intervals.retain(|(at, _)| now < *at + window);
             self.peers.insert(to, peer);
+        }
+    }
+
+    /// Looks up the next node of each bad path.
+    pub fn locate(&mut self) {
+        let devices = LazyCell::new(|| routing::devices().unwrap_or_default());
+        for (to, peer) in &mut self.peers {
+            if peer.loss().is_some() || peer.delay().is_some() {
+                peer.next_node = routes::next_node(*to, &devices);
+            }
         }
     }
 
@@ -86,6 +100,7 @@ impl Paths {
             let [first, last] = loss.map(|(_, span)| span).or(delay.map(|(_, span)| span))?;
             Some(BadPath {
                 to: *to,
+                next_node: peer.next_node,
                 loss: loss.map(|(figures, _)| figures),
                 delay: delay.map(|(figures, _)| figures),
                 healthy_peers: 0,
@@ -131,7 +146,7 @@ impl Peer {
     fn loss(&self) -> Option<((u64, u64), [Instant; 2])> {
         let since = self.intervals.iter().skip_while(|(_, of)| of.resent == 0);
         let mut lossy = since.clone().filter(|(_, of)| of.resent > 0);
-        let span = [lossy.next()?.0, lossy.last()?.0];
+        let span = [lossy.next()?.0, lossy.skip(1).last()?.0];
         let (segments, resent) = since.clone().fold((0, 0), |sum, (_, of)| {
             (sum.0 + of.segments, sum.1 + of.resent)
         });
@@ -182,14 +197,17 @@ mod tests {
     #[test]
     fn lasting_losses_are_reported() {
         assert_eq!(
-            judged(&[(5000, 0, 1), (100, 6, 1), (100, 6, 1)]),
+            judged(&[(5000, 0, 1), (100, 6, 1), (100, 6, 1), (100, 6, 1)]),
             (true, false)
         );
     }
 
     #[test]
     fn one_burst_a_small_share_and_a_bulk_transfer_are_no_bad_path() {
-        assert_eq!(judged(&[(100, 50, 1), (100, 0, 1)]), (false, false));
+        assert_eq!(
+            judged(&[(100, 50, 1), (100, 9, 1), (100, 0, 1)]),
+            (false, false)
+        );
         assert_eq!(judged(&[(1000, 10, 1); 4]), (false, false));
         assert_eq!(judged(&[(50_000, 2500, 1); 4]), (false, false));
     }

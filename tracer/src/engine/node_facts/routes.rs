@@ -31,6 +31,8 @@ pub struct Routes {
     facts: Kept<IpAddr, BrokenRoute>,
     /// By tunnel: when it had last received a packet, its counter of those, and that of sent ones then.
     heard: HashMap<u32, (Instant, u64, u64)>,
+    /// By tunnel: how many packets it has taken as its own, and its counter of those for other hosts at the last of them.
+    taken: HashMap<u32, (u64, u64)>,
 }
 
 /// Where the packets to an address go.
@@ -95,8 +97,12 @@ impl Routes {
             } else if is_not_forwarded(way, call) {
                 Some(RouteFault::NotForwarded)
             } else if way.route.bits == 0 && way.device.tunnel.is_none() {
+                let is_routed = |(other, last): &(Way, Duration)| {
+                    *last < age(failures) && other.route.bits == 0 && is_near(other.to, way.to)
+                };
                 missing(way, call, &others, devices)
-                    .or_else(|| connections.fault(way.to, call, is_reached(failures)))
+                    .filter(|_| !answering.iter().any(is_routed))
+                    .or_else(|| connections.fault(way.to, call))
             } else if is_reached(failures) {
                 None
             } else {
@@ -144,11 +150,20 @@ impl Routes {
                     .unwrap_or((Instant::now(), device.received, device.sent)),
             )
         };
-        self.heard = devices
-            .iter()
-            .filter(|of| of.tunnel.is_some())
-            .map(heard)
-            .collect();
+        let taken = |device: &Device| {
+            let own = device.received.saturating_sub(device.for_other_hosts);
+            let earlier = self.taken.get(&device.index).copied();
+            let earlier = earlier.filter(|(taken, _)| *taken == own);
+            (
+                device.index,
+                earlier.unwrap_or((own, device.for_other_hosts)),
+            )
+        };
+        let tunnels = devices.iter().filter(|of| of.tunnel.is_some());
+        (self.heard, self.taken) = (
+            tunnels.clone().map(heard).collect(),
+            tunnels.map(taken).collect(),
+        );
     }
 
     /// `None` if something has answered by the same way within `age`.
@@ -190,6 +205,9 @@ impl Routes {
                 kind: tunnel.kind.clone(),
                 port: tunnel.port,
                 sent: way.device.sent.saturating_sub(*sent),
+                for_other_hosts: (self.taken.get(&way.device.index)).map_or(0, |(_, before)| {
+                    way.device.for_other_hosts.saturating_sub(*before)
+                }),
                 seconds: since.elapsed().as_secs_f64().round(),
                 servers: same_device.clone().count(),
                 nodes: same_device
@@ -228,24 +246,32 @@ fn is_not_forwarded(way: &Way, call: &Call) -> bool {
             .is_some_and(is_from_other_device)
 }
 
+/// True if both may be in one cluster's range for pods.
+fn is_near(one: IpAddr, other: IpAddr) -> bool {
+    match (one, other) {
+        (IpAddr::V4(a), IpAddr::V4(b)) => (a.to_bits() ^ b.to_bits()).leading_zeros() >= 16,
+        (IpAddr::V6(a), IpAddr::V6(b)) => (a.to_bits() ^ b.to_bits()).leading_zeros() >= 48,
+        _ => false,
+    }
+}
+
+/// The gateway or the end of the tunnel towards this address, unless it takes the default route.
+pub fn next_node(to: IpAddr, devices: &[Device]) -> Option<IpAddr> {
+    Way::to(to, devices)?.next_node
+}
+
 /// Many networks take the packets for other nodes by the default route. One that has a route for each node does not.
 fn missing(way: &Way, call: &Call, others: &[Route], devices: &[Device]) -> Option<RouteFault> {
-    let is_similar = |route: &&Route| match (route.first, way.to) {
-        (Some(IpAddr::V4(first)), IpAddr::V4(to)) => {
-            (20..=28).contains(&route.bits)
-                && (first.to_bits() ^ to.to_bits()).leading_zeros() >= 16
-        }
-        (Some(IpAddr::V6(first)), IpAddr::V6(to)) => {
-            (64..=124).contains(&route.bits)
-                && (first.to_bits() ^ to.to_bits()).leading_zeros() >= 48
-        }
-        _ => false,
+    let of_a_node = if way.to.is_ipv4() { 20..=28 } else { 64..=124 };
+    let is_similar = |route: &&Route| {
+        of_a_node.contains(&route.bits) && route.first.is_some_and(|first| is_near(first, way.to))
     };
     let similar = others.iter().filter(is_similar).count();
-    // The kernel creates some tunnels by itself, which never carry a packet.
+    // The kernel creates some tunnels by itself, which never carry a packet. WireGuard is also used without an overlay.
+    let is_overlay = |of: &Device| of.tunnel.as_ref().is_some_and(|it| it.kind != "wireguard");
     let tunnel = devices
         .iter()
-        .find(|of| of.tunnel.is_some() && of.sent + of.received > 0);
+        .find(|of| is_overlay(of) && of.sent + of.received > 0);
     let disabled = tunnel.filter(|of| of.is_disabled);
     let is_missing = if call.is_pod {
         similar > 0 || tunnel.is_some()

@@ -23,6 +23,8 @@ use crate::{
     },
 };
 
+const DNS_PORT: u16 = 53;
+
 pub struct Naming<'a> {
     /// The name of this node.
     pub node: &'a str,
@@ -135,8 +137,9 @@ impl Naming<'_> {
                 ..
             } => {
                 let is_udp = *protocol == Protocol::Ip(libc::IPPROTO_UDP as u8);
-                // Other drops may come before the translation.
-                let is_seen = matches!(reason, DropReason::NetfilterDrop | DropReason::NoSocket);
+                // Other drops may come before the translation. A DNS cache on the node may listen at a Service's address.
+                let is_seen = *reason == DropReason::NetfilterDrop
+                    || *reason == DropReason::NoSocket && ends.called.port() != DNS_PORT;
                 (*opens || is_udp).then_some((*opens, false, is_seen))?
             }
             _ => return None,
@@ -148,6 +151,7 @@ impl Naming<'_> {
             span,
             is_untranslated: is_seen && ends.reached.is_none(),
             is_refused,
+            is_dropped: matches!(event.details, Details::Drop { .. }),
             node: of_address
                 .is_none_or(|node| node == self.node)
                 .then_some(self.node),

@@ -74,6 +74,8 @@ pub struct Tunnel {
     pub sent: u64,
     /// In which time.
     pub seconds: f64,
+    /// Packets that it has dropped for their destination MAC address since it last took one.
+    pub for_other_hosts: u64,
     /// Addresses behind it that do not answer.
     pub servers: usize,
     /// Their nodes.
@@ -145,6 +147,9 @@ pub struct FirewallRule {
     pub chain: String,
     /// Its place in the chain, from 1. `None` for the policy.
     pub number: Option<usize>,
+    /// True if its table or chain has a name of kube-proxy.
+    #[serde(default)]
+    pub of_kube_proxy: bool,
 }
 
 /// The program that manages a rule.
@@ -181,6 +186,8 @@ pub struct PodWithoutRoute {
 pub struct BadPath {
     /// The address that the clients call.
     pub to: IpAddr,
+    /// The gateway or the end of the tunnel on the way, unless that is the default route.
+    pub next_node: Option<IpAddr>,
     /// Segments that were sent, and those that were sent again, if that is a large share.
     pub loss: Option<(u64, u64)>,
     /// The round-trip time now and before in seconds, if it has grown.

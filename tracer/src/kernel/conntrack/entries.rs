@@ -218,7 +218,7 @@ mod tests {
             ),
             nested(CTA_TUPLE_PROTO, &[DefaultNla::new(CTA_PROTO_NUM, vec![1])]),
         ];
-        let parsed = Tuple::parse(&emit(&ping)).unwrap();
+        let parsed = Tuple::parse(&netlink::emit(&ping)).unwrap();
         assert_eq!(parsed.source, "10.0.0.1:0".parse().unwrap());
     }
 }

@@ -63,7 +63,9 @@ fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanat
         return None;
     }
     let blame = match (symptom.connect_result(), symptom.lookup_cause()) {
-        (Some(Outcome::Refused), _) if symptom.dropped.is_none() => {
+        (Some(Outcome::Refused), _)
+            if symptom.dropped.is_none() && !has_started(evidence, last, prober) =>
+        {
             refusals(evidence, symptom, prober, server)?
         }
         (_, Some(dns::Cause::PortUnreachable)) if prober == Prober::Itself => {
@@ -100,6 +102,26 @@ fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanat
         ..Description::default()
     };
     Some(Explanation::new(id, Hop::ServerPod, blame, describe).of([Object::Name(server)]))
+}
+
+/// True if the pod listens at this port, but on another address. A database may do that on loopback while it sets itself up.
+fn has_started(evidence: &Evidence, refused: &Failure, prober: Prober) -> bool {
+    let Some(packet) = evidence.unheard(refused) else {
+        return false;
+    };
+    let facts = evidence.facts().closed_ports.iter();
+    let mut own =
+        facts.filter(|of| Some(of.address) == packet.destination && of.pod == packet.dropped_in);
+    own.any(|of| {
+        let mut same = of
+            .listeners
+            .iter()
+            .filter(|at| at.port() == of.address.port());
+        match prober {
+            Prober::Itself => !of.address.ip().is_loopback() && same.next().is_some(),
+            _ => same.any(|at| !at.ip().is_loopback()),
+        }
+    })
 }
 
 /// `None` if these refusals are no probes, or have gone on for too long.

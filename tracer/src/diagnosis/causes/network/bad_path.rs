@@ -62,7 +62,7 @@ fn explanation(path: &BadPath) -> Explanation<'_> {
         describe(case, path)
     });
     explanation
-        .of([Object::Host(path.to)])
+        .of([Object::Host(path.next_node.unwrap_or(path.to))])
         .with_rule(Rule::PathDegraded)
 }
 
@@ -94,16 +94,27 @@ fn describe(case: &Case, path: &BadPath) -> Description {
     };
     let evidence: Vec<String> = loss.into_iter().chain(delay).collect();
     let is_service = case.evidence.is_service(to);
+    let alike =
+        case.evidence.facts().bad_paths.iter().filter(|of| {
+            of.next_node == path.next_node && of.loss.is_some() == path.loss.is_some()
+        });
+    let (way, example) = match (path.next_node, alike.count()) {
+        (Some(node), addresses @ 2..) => (
+            format!("through {node}"),
+            format!("that is so for {addresses} addresses behind it; to {to}, "),
+        ),
+        _ => (format!("to {to}"), String::new()),
+    };
     Description {
         headline: format!(
-            "the path to {to} {} packets",
+            "the path {way} {} packets",
             if path.loss.is_some() {
                 "loses"
             } else {
                 "delays"
             }
         ),
-        why: format!("{}{since}; {others}", evidence.join(", and ")),
+        why: format!("{example}{}{since}; {others}", evidence.join(", and ")),
         unknown: Some("where on the way that happens".into()),
         commands: Vec::from_iter((!is_service).then(|| {
             Command::check(format!(
@@ -112,6 +123,7 @@ fn describe(case: &Case, path: &BadPath) -> Description {
         })),
         figures: figures([
             ("destination", json!(to)),
+            ("next_node", json!(path.next_node)),
             ("segments", json!(path.loss.map(|(sent, _)| sent))),
             (
                 "segments_resent",

@@ -9,9 +9,10 @@ use crate::diagnosis::words::{argument, counted, list, span};
 use crate::export::node_facts::{RouteFault, Silence, Tunnel};
 
 const TUNNEL: &str = "tunnel-silent";
+const WRONG_MAC: &str = "tunnel-wrong-mac";
 const NODE: &str = "next-node-silent";
 pub const CAUSE: Cause = Cause {
-    ids: &[TUNNEL, NODE],
+    ids: &[TUNNEL, WRONG_MAC, NODE],
     explain,
 };
 
@@ -31,6 +32,13 @@ fn is_silent(tunnel: &Tunnel) -> bool {
 fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanation<'a>> {
     let (device, silence) =
         silence(evidence, symptom).filter(|_| !symptom.mostly(Failure::is_singled_out))?;
+    if let Some(tunnel) = &silence.tunnel
+        && tunnel.for_other_hosts >= PATTERN as u64
+    {
+        let describe = move |case: &Case| wrong_mac(case, device, tunnel);
+        let explanation = Explanation::new(WRONG_MAC, Hop::Network, Blame::Involved, describe);
+        return Some(explanation.of([Object::Name(device)]));
+    }
     // One pod may be dead, and one node may be down.
     let is_blocked = |of: &&Tunnel| {
         is_silent(of) && (of.nodes > 1 || of.servers > 1 && (of.nodes == 0 || silence.node_answers))
@@ -60,9 +68,9 @@ fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanat
             name.map(|name| Command::kubectl(&format!("tracer why --node {}", argument(name))));
         Description {
             headline: format!(
-                "nothing {} behind {}",
-                case.tense("answers", "answered"),
-                name.map_or_else(|| node.to_string(), |name| format!("node {name}"))
+                "several addresses behind {} {} not answer",
+                name.map_or_else(|| node.to_string(), |name| format!("node {name}")),
+                case.tense("do", "did")
             ),
             why: format!(
                 "{} addresses there {} no answer{}{others}",
@@ -71,9 +79,9 @@ fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanat
                 way(case).unwrap_or_default()
             ),
             unknown: Some(if silence.node_answers {
-                "why: the node itself answers, so it does not forward, or a firewall or policy blocks its pods".into()
+                "why: the node itself answers, so it does not forward, a firewall or policy blocks its pods, or only these are down".into()
             } else {
-                "whether that node is down, does not forward, or a firewall blocks the packets"
+                "whether that node is down or does not forward, a firewall blocks the packets, or only these pods are down"
                     .into()
             }),
             commands: ask
@@ -110,6 +118,30 @@ pub fn way(case: &Case) -> Option<String> {
         Some(tunnel) => format!("; the packets {go} through {device} ({}){to}", kind(tunnel)),
         None => format!("; the packets {go} through {device}{to}"),
     })
+}
+
+fn wrong_mac(case: &Case, device: &str, tunnel: &Tunnel) -> Description {
+    let shown = argument(device);
+    Description {
+        headline: format!(
+            "other nodes {} to a wrong MAC address of {device}",
+            case.tense("send", "sent")
+        ),
+        why: format!(
+            "the tunnel {device} ({}) dropped {} for another MAC address, and took none; that address changes when the device \
+             is created again, so restart the network plugin on the other nodes",
+            kind(tunnel),
+            counted(tunnel.for_other_hosts, "packet", "packets")
+        ),
+        unknown: Some("which address the other nodes use".into()),
+        commands: vec![Command::check(format!(
+            "ip link show {shown}  # compare with `ip neigh` and `bridge fdb` on another node"
+        ))],
+        figures: figures([
+            ("device", json!(device)),
+            ("packets_dropped", json!(tunnel.for_other_hosts)),
+        ]),
+    }
 }
 
 fn of_tunnel(case: &Case, device: &str, tunnel: &Tunnel) -> Description {

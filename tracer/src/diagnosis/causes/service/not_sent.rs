@@ -34,12 +34,8 @@ fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanat
         None => symptom.service_state()?,
     };
     // Another rule may drop the packets before kube-proxy's see them.
-    let rules = rules(evidence, symptom);
-    let is_kube_proxys = |name: &str| name.to_lowercase().starts_with("kube-");
-    let is_filtered = !rules.is_empty()
-        && !rules
-            .iter()
-            .any(|of| is_kube_proxys(&of.table) || is_kube_proxys(&of.chain))
+    let is_filtered = symptom.is_dropped(&DropReason::NetfilterDrop)
+        && !rules(evidence, symptom).iter().any(|of| of.of_kube_proxy)
         || symptom
             .packet()
             .is_some_and(|of| of.dropped_by_end().is_some());

@@ -243,6 +243,11 @@ mod tests {
             read: at(20),
             any_ready: false,
             pods: Vec::new(),
+            all: 0,
+            ready: 0,
+            nodes: None,
+            ports: BTreeSet::new(),
+            was_updated: false,
         };
         for (time, expected) in [(9, false), (10, true), (22, true), (40, false)] {
             assert_eq!(endpoints.lacked_ready(at(time)), expected, "{time}");

@@ -278,6 +278,8 @@ impl Directory {
             Some(answer) if answer.is_valid(now) => {
                 (is_soon && answer.may_change(now, is_doubted)).then_some(Need::Update)
             }
+            // Without these pods, a cause is only less exact.
+            _ if matches!(question, Question::Pods(..)) => Some(Need::Update),
             Some(answer) if answer.at.is_some() => Some(Need::Renewal),
             _ => Some(Need::First),
         };

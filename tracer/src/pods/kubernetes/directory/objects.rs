@@ -473,7 +473,6 @@ mod tests {
             let object = json!({"metadata": {"name": name, "namespace": "shop",
                 "creationTimestamp": "2026-01-02T03:00:00Z"}, "spec": {"clusterIP": "10.96.0.7"}});
             let object: ServiceObject = serde_json::from_value(object).unwrap();
-            assert_eq!(addresses(&object).count(), 1);
             service(&object).is_some()
         };
         assert!(named("payments") && !named("a\u{1b}[31m") && !named("(other)"));

@@ -9,6 +9,9 @@ use super::{
 
 /// From this likeness on, 0 to 1, a pod's labels are near a selector.
 const NEAR: f64 = 0.5;
+/// Most labels of a selector, and of a pod, that are compared.
+const MOST_SELECTED: usize = 6;
+const MOST_LABELS: usize = 24;
 
 /// What a selector finds.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -37,10 +40,9 @@ impl SelectedPod {
         let metadata = &pod.metadata;
         let own = metadata.name.as_deref()?;
         let owner = metadata.owner_references.iter().flatten().next();
-        let hash = metadata
-            .labels
-            .as_ref()
-            .and_then(|labels| labels.get("pod-template-hash"));
+        let hash = ["pod-template-hash", "rollouts-pod-template-hash"]
+            .iter()
+            .find_map(|label| metadata.labels.as_ref()?.get(*label));
         let workload = owner.map_or(own, |owner| &owner.name);
         let workload = hash
             .and_then(|hash| workload.strip_suffix(hash)?.strip_suffix('-'))
@@ -74,13 +76,16 @@ pub(super) fn nearest<'a>(
             let score = |(own, value): (&String, &String)| {
                 likeness(wanted, value) * if own == key { 1.0 } else { 0.8 }
             };
-            labels
-                .iter()
+            (labels.iter().take(MOST_LABELS))
                 .map(|label| (score(label), label))
                 .max_by(|a, b| a.0.total_cmp(&b.0))
         };
-        let matched: Vec<_> = selector.iter().filter_map(best).collect();
-        let score = matched.iter().map(|(score, _)| score).sum::<f64>() / selector.len() as f64;
+        let matched: Vec<_> = selector
+            .iter()
+            .take(MOST_SELECTED)
+            .filter_map(best)
+            .collect();
+        let score = matched.iter().map(|(score, _)| score).sum::<f64>() / matched.len() as f64;
         let shown = labels.iter().filter(|label| {
             selector.contains_key(label.0)
                 || matched

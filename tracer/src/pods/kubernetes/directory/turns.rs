@@ -27,7 +27,8 @@ pub(super) enum Need {
     First,
     /// Its answer has expired.
     Renewal,
-    /// Its answer is valid, but a part of it changes often. This leaves half of the saved requests to other questions.
+    /// Its answer is valid, but a part of it changes often, or it only adds to another answer. This leaves half of the saved
+    /// requests to other questions.
     Update,
 }
 

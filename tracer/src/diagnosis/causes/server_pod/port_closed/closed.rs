@@ -102,6 +102,12 @@ impl<'a> Closed<'a> {
         };
         let has_others = !self.other_ports().is_empty();
         let is_mixed = self.backends.is_some_and(|of| !of.workloads.is_empty());
+        let is_starting = self.listeners.is_some()
+            && (self.pod()).is_some_and(|pod| evidence.counters.is_starting(pod, packet.time));
+        // A sidecar may listen before the application does.
+        let is_meant = self.backends.is_some_and(|of| {
+            of.is_declared && !of.odd_pods.iter().any(|odd| Some(&**odd) == self.pod())
+        });
         if self.same_port().next().is_some() {
             let is_inside =
                 !address.ip().is_loopback() && self.same_port().all(|at| at.ip().is_loopback());
@@ -112,7 +118,14 @@ impl<'a> Closed<'a> {
             .is_some_and(|ago| ago < LATELY || !has_others)
         {
             STOPPED
-        } else if is_mixed && self.listeners.is_some() && !answers_none(evidence, symptom) {
+        } else if is_meant && is_starting {
+            NOT_YET
+        } else if is_mixed
+            && !is_meant
+            && (has_others || !is_starting)
+            && self.listeners.is_some()
+            && !answers_none(evidence, symptom)
+        {
             WRONG_POD
         } else if self.pod().is_none() || address.ip().is_loopback() {
             // A node has many servers, and a pod that calls itself has often mistaken `localhost`.
@@ -121,11 +134,7 @@ impl<'a> Closed<'a> {
             TARGET_PORT
         } else if has_others {
             OTHER_PORT
-        } else if self.listeners.is_some()
-            && self
-                .pod()
-                .is_some_and(|pod| evidence.counters.is_starting(pod, packet.time))
-        {
+        } else if is_starting {
             NOT_YET
         } else {
             PORT_CLOSED

@@ -313,6 +313,11 @@ fn of_service(
             ports(declared)
         );
     }
+    if id == TARGET_PORT {
+        description.unknown = Some(
+            "whether the other ports are a sidecar's, and the application does not run".into(),
+        );
+    }
     let edit = service.and_then(|service| {
         Command::of_object(
             "describe service",

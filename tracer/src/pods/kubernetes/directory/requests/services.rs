@@ -62,7 +62,9 @@ struct Ranges {
 
 fn find(services: &[Lease], fits: impl Fn(&Spec) -> bool) -> Option<Lease> {
     let fits = |lease: &&Lease| matches!(&lease.holder, Holder::Service { spec, .. } if fits(spec));
-    services.iter().find(fits).cloned()
+    // Services may share the address of a load balancer.
+    let mut found = services.iter().filter(fits);
+    found.next().filter(|_| found.next().is_none()).cloned()
 }
 
 impl Requests {
@@ -154,6 +156,7 @@ impl Requests {
         let api: Api<PodObject> = Api::namespaced_with(self.client().await?, namespace, &resource);
         let selected = ListParams::default()
             .labels(&selection::pairs(selector).join(","))
+            .fields("status.phase!=Failed,status.phase!=Succeeded")
             .match_any();
         let Some(pods) = self.list(Kind::Pods, &api, &selected).await? else {
             return Ok(None);
