@@ -747,7 +747,10 @@ spec:
       - expr: |
           (
             node_peer:tracer_failures:increase5m
-            * (1 - min by (cluster, node, peer, kind) (min_over_time(tracer_node_peer_harmless_ratio[5m])))
+            * (1 - min by (cluster, node, peer, kind) (
+              label_replace(min_over_time(tracer_node_peer_harmless_ratio[1m]), "range", "1m", "", "")
+              or quantile_over_time(0.25, tracer_node_peer_harmless_ratio[5m])
+            ))
             or node_peer:tracer_failures:increase5m
           ) > 0
         record: node_peer:tracer_relevant_failures:increase5m

@@ -147,6 +147,19 @@ tests:
       - expr: count(max_over_time(ALERTS{peer=~"n3|10.96.0.1"}[25m]) or max_over_time(ALERTS{node="n3"}[25m]))
         eval_time: 25m
         exp_samples: []
+  - name: one doubtful failure on each of two nodes, minutes apart, is no alert
+    interval: 30s
+    input_series:
+      - {series: 'tracer_build_info{node="n1"}', values: '1x40'}
+      - {series: 'tracer_build_info{node="n2"}', values: '1x40'}
+      - {series: 'tracer_node_peer_failures_total{node="n1",peer="10.96.0.1",kind="unanswered"}', values: '0+1x40'}
+      - {series: 'tracer_node_peer_harmless_ratio{node="n1",peer="10.96.0.1",kind="unanswered"}', values: '1x19 0 0.5 1x18'}
+      - {series: 'tracer_node_peer_failures_total{node="n2",peer="10.96.0.1",kind="unanswered"}', values: '0+1x40'}
+      - {series: 'tracer_node_peer_harmless_ratio{node="n2",peer="10.96.0.1",kind="unanswered"}', values: '1x25 0 0.5 1x12'}
+    promql_expr_test:
+      - expr: count(max_over_time(ALERTS{alertname="TracerManyNodesFailTowardsPeer"}[20m]))
+        eval_time: 20m
+        exp_samples: []
   - name: harmless failures that go on do not make a page of real ones that are over
     interval: 1m
     input_series:

@@ -43,7 +43,7 @@ fn requests_that_meet_the_servers_idle_timeout_are_named_with_it() {
         |case, [racing, late, polite, api]| {
             let serve = |port| {
                 api.serve_with(port, |stream| {
-                    drop(answer_until_idle(stream, IDLE_TIMEOUT_OF_SERVER))
+                    drop(answer_until_idle(stream, IDLE_TIMEOUT_OF_SERVER));
                 })
             };
             let _servers = [80, 81, 82].map(serve);
@@ -58,7 +58,7 @@ fn requests_that_meet_the_servers_idle_timeout_are_named_with_it() {
             let calls = || {
                 thread::scope(|scope| {
                     scope.spawn(|| {
-                        after(racing, 80, IDLE_TIMEOUT_OF_SERVER.mul_f32(0.9), send_late)
+                        after(racing, 80, IDLE_TIMEOUT_OF_SERVER.mul_f32(0.9), send_late);
                     });
                     scope.spawn(|| after(polite, 82, IDLE_TIMEOUT_OF_SERVER + SHORT, goodbye));
                     after(late, 81, IDLE_TIMEOUT_OF_SERVER + SHORT, send_late);

@@ -102,7 +102,7 @@ fn a_wrong_port_is_named_with_the_right_one() {
             case.expect_after(web, &[OTHER_PORT, "listens on 5432, not on 5433"], calls);
             let new = case.add("new");
             case.expect_after(jobs, &[NOT_YET, &new.name], || {
-                jobs.call(8, new.at(80), REFUSED)
+                jobs.call(8, new.at(80), REFUSED);
             });
             case.expect(api, &[TARGET_PORT]);
             case.save_recording("wrong-ports");

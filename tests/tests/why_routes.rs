@@ -4,7 +4,6 @@ use std::io::ErrorKind;
 use std::net::SocketAddr;
 use std::thread;
 
-use tests::Family;
 use tests::field::apps::{Call, SHORT, Seen, TIMEOUT};
 use tests::field::causes::{
     DEVICE_DOWN, FORWARDING, HAIRPIN, NEXT_NODE, NO_MASQUERADE, POD_ROUTE, ROUTE_MISSING, TUNNEL,
@@ -12,6 +11,8 @@ use tests::field::causes::{
 };
 use tests::field::{Case, Host, replay, replay_over, shell};
 use tests::netns::DEVICE;
+use tests::unseen::has_type_name;
+use tests::{Family, skip};
 
 /// The range of the pods on another node, and one address in it.
 fn remote(case: &Case, node: u8, pod: u8) -> (String, SocketAddr) {
@@ -59,7 +60,7 @@ fn forwarding_that_is_off_is_named_with_its_setting() {
         case.node.sysctl(&setting, "0");
         let setting = format!("net.{}", setting.replace('/', "."));
         case.expect_after(cart, &[FORWARDING, &setting], || {
-            time_out(&[(cart, api.at(80))])
+            time_out(&[(cart, api.at(80))]);
         });
         case.fix(cart, &format!("sysctl -w {setting}=1"));
         cart.call(1, api.at(80), Seen::Answer);
@@ -102,7 +103,7 @@ fn a_pod_without_a_route_is_named() {
             }
             let unreachable = Seen::NoConnection(ErrorKind::NetworkUnreachable);
             case.expect_on_node_after(&[POD_ROUTE, &cart.name], || {
-                cart.call(1, api.at(80), unreachable)
+                cart.call(1, api.at(80), unreachable);
             });
             case.expect_not_on_node(&isolated.name);
             assert_eq!(case.why(cart)["findings"][0]["cause"], "pod-without-route");
@@ -132,7 +133,7 @@ fn a_missing_route_is_told_from_a_silent_node_and_from_a_dead_pod() {
                     (web, to(1, 5)),
                     (web, to(1, 6)),
                     (jobs, to(2, 5)),
-                ])
+                ]);
             };
             case.expect_after(cart, &[ROUTE_MISSING, "2 ranges"], calls);
             case.expect_after(web, &[NEXT_NODE, &format!("behind {}", wire.spare)], calls);
@@ -181,6 +182,9 @@ fn a_tunnel_that_gets_nothing_back_is_named_with_its_port() {
 /// The other end sends to the MAC address that the tunnel had before.
 #[test]
 fn a_tunnel_that_gets_packets_for_an_old_mac_address_is_named() {
+    if !has_type_name("rx_otherhost_dropped") {
+        return skip("this kernel does not count the packets for other hosts");
+    }
     replay_over(&[Family::V4], ["cart", "far"], |case, [cart, far]| {
         let (own, other, server) = (far.gateway, far.ip, remote(case, 1, 5).1);
         let tunnel = |local, remote, mac| {
@@ -229,7 +233,7 @@ fn a_missing_masquerade_is_named_unless_pod_addresses_are_routed() {
             assert_eq!(
                 case.node.run(|| Call::new(to, 10 * SHORT).run()),
                 Seen::Answer
-            )
+            );
         };
         case.expect_after(
             cart,
@@ -255,7 +259,7 @@ fn a_pod_that_cannot_reach_itself_through_its_service_is_named() {
         let _server = api.serve(80);
         let (_rules, service) = case.service(80, &[api]);
         case.expect_after(api, &[HAIRPIN, "masquerades"], || {
-            time_out(&[(api, service)])
+            time_out(&[(api, service)]);
         });
         let _masquerade = case.rule(
             "nat hook postrouting priority 100",

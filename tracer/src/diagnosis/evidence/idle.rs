@@ -55,7 +55,7 @@ pub fn find(counters: &Counters, events: &[&Failure]) -> HashMap<SocketAddr, Idl
         match event.destination {
             Some(called) if event.is_failed_connect() => drop(unreachable.insert(called)),
             Some(called) if is_lost && !event.is_of_server() => {
-                lost.entry(called).or_default().push(event)
+                lost.entry(called).or_default().push(event);
             }
             _ => {}
         }

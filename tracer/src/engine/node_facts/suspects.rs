@@ -293,7 +293,7 @@ impl Suspects {
             DropReason::TcpListenOverflow => self.servers.add(place?, 1, time, ()),
             DropReason::IpInaddrerrors => {
                 self.not_forwarding
-                    .add((place, device.text()?), 1, time, ())
+                    .add((place, device.text()?), 1, time, ());
             }
             // The rules that filter come before a masquerade.
             DropReason::NetfilterDrop if client.is_none() => {

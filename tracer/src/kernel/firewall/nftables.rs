@@ -119,10 +119,11 @@ fn parse(expressions: &[u8], sets: &HashMap<String, usize>) -> Rule {
                     .map(Expression::Verdict),
             ),
             "reject" | "queue" => all.push(Expression::Verdict(Verdict::Drop)),
-            kind => match known(kind, data, sets) {
-                Some(expression) => all.push(expression),
-                // It may be a condition, and may load any register.
-                None => {
+            kind => {
+                if let Some(expression) = known(kind, data, sets) {
+                    all.push(expression);
+                } else {
+                    // It may be a condition, and may load any register.
                     let forget = |register| Expression::Load {
                         register,
                         source: Source::Unknown,
@@ -131,7 +132,7 @@ fn parse(expressions: &[u8], sets: &HashMap<String, usize>) -> Rule {
                     all.extend([0, 16, 32, 48].map(forget));
                     all.push(Expression::Unknown);
                 }
-            },
+            }
         }
     }
     rule

@@ -42,6 +42,11 @@ const WORDS: [&str; 16] = [
     "state",
 ];
 
+/// True for `80` and `TCP`.
+fn is_port((number, protocol): (&str, &str)) -> bool {
+    number.parse::<u16>().is_ok() && ["TCP", "UDP", "SCTP"].contains(&protocol)
+}
+
 /// Where a text is.
 #[derive(Clone, Copy, Default)]
 struct Place<'a> {
@@ -116,6 +121,11 @@ impl Redactor {
             (_, "service") => self.namespaced("service", text),
             (_, "policies") => self.namespaced("policy", text),
             (_, "comm" | "by") => self.name("process", text),
+            (_, "table" | "chain") => self.name("rules", text),
+            (_, "selector" | "labels") => self.name("label", text),
+            (_, "workloads") => self.name("workload", text),
+            (_, "target") => self.name("port", text),
+            (_, "ports") if text.split_once('/').is_some_and(is_port) => text.to_owned(),
             (_, "uid") => self.name("uid", text),
             (_, "node" | "peer") => self.address_or_name("node", text),
             _ if humantime::parse_rfc3339(text).is_ok() => text.to_owned(),

@@ -91,7 +91,9 @@ fn address(text: &str) -> Option<IpAddr> {
 fn is_same_everywhere(address: IpAddr) -> bool {
     let text = address.to_string();
     let prefixes = ["169.254.", "224.0.0.", "255.255.255.255", "ff02::"];
-    address.is_loopback()
+    // Many routers have this address, and it is also the first pseudonym of its class.
+    text == "fe80::1"
+        || address.is_loopback()
         || address.is_unspecified()
         || prefixes.iter().any(|p| text.starts_with(p))
 }

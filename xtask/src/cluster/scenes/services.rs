@@ -77,7 +77,7 @@ pub fn services_without_a_pod_to_call_are_told_apart(scene: &Scene) -> Result<()
     let local = |of: &mut Value| of["spec"]["internalTrafficPolicy"] = "Local".into();
     // This label makes kube-proxy ignore the Service, as one that has stopped would.
     let ignored = |of: &mut Value| {
-        of["metadata"]["labels"] = json!({"service.kubernetes.io/service-proxy-name": "nobody"})
+        of["metadata"]["labels"] = json!({"service.kubernetes.io/service-proxy-name": "nobody"});
     };
     let servers = [
         create(scene, "typo", "catalogue", |_| {})?.0.tcp(),
@@ -137,26 +137,26 @@ pub fn wrong_ports_and_addresses_are_told_apart(scene: &Scene) -> Result<()> {
     let [prices, _] = scene.start([prices, worker])?;
     scene.wait_for_log(&prices, "listening")?;
     let (wrong, wrong_object) = create(scene, "wrong", "prices", |of| {
-        of["spec"]["ports"][0]["targetPort"] = 8000.into()
+        of["spec"]["ports"][0]["targetPort"] = 8000.into();
     })?;
     let (wide, wide_object) = create(scene, "wide", "prices", |of| {
-        of["spec"]["selector"] = json!({"team": "sales"})
+        of["spec"]["selector"] = json!({"team": "sales"});
     })?;
     let (good, _) = create(scene, "good", "prices", |_| {})?;
     let (_, balanced) = create(scene, "balanced", "nobody", |of| {
-        of["spec"]["type"] = "LoadBalancer".into()
+        of["spec"]["type"] = "LoadBalancer".into();
     })?;
     let (deleted, _) = create(scene, "deleted", "prices", |_| {})?;
     let api = &scene.cluster.api;
     api.delete(&scene.path("/services/deleted"))?;
-    let balancer = if good.tcp().is_ipv4() {
+    let ingress = if good.tcp().is_ipv4() {
         "203.0.113.7"
     } else {
         "2001:db8::7"
     };
     api.patch(
         &scene.path("/services/balanced/status"),
-        &json!({"status": {"loadBalancer": {"ingress": [{"ip": balancer}]}}}),
+        &json!({"status": {"loadBalancer": {"ingress": [{"ip": ingress}]}}}),
     )?;
     let node_port = balanced["spec"]["ports"][0]["nodePort"]
         .as_u64()
@@ -171,7 +171,7 @@ pub fn wrong_ports_and_addresses_are_told_apart(scene: &Scene) -> Result<()> {
         // In the second address family, if there is one.
         good.each(81).last().context("it has no address")?,
         deleted.tcp(),
-        SocketAddr::new(balancer.parse()?, TCP_PORT),
+        SocketAddr::new(ingress.parse()?, TCP_PORT),
         SocketAddr::new(node, node_port.try_into()?),
     ];
     let expected: [Expected; 6] = [

@@ -105,11 +105,16 @@ groups:
           or node:tracer_failures:increase5m{signal!="retransmit"}
       - record: node:tracer_relevant_attempts:increase5m
         expr: node:tracer_attempts:increase5m - (node:tracer_failures:increase5m - node:tracer_relevant_failures:increase5m)
+      # A peer has so few failures that a single doubtful one lowers the share for a minute. That must not count
+      # for five.
       - record: node_peer:tracer_relevant_failures:increase5m
         expr: |
           (
             node_peer:tracer_failures:increase5m
-            * (1 - min by (cluster, node, peer, kind) (min_over_time(tracer_node_peer_harmless_ratio[5m])))
+            * (1 - min by (cluster, node, peer, kind) (
+              label_replace(min_over_time(tracer_node_peer_harmless_ratio[1m]), "range", "1m", "", "")
+              or quantile_over_time(0.25, tracer_node_peer_harmless_ratio[5m])
+            ))
             or node_peer:tracer_failures:increase5m
           ) > 0
       # The share covers the agent's window of a minute, so one more minute covers both.

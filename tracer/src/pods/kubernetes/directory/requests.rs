@@ -24,7 +24,6 @@ use kube::{
 };
 use serde::de::DeserializeOwned;
 
-use self::services::Services;
 use super::{
     budget::{UNKNOWN_SIZE, random},
     lease::{Holder, Lease},
@@ -36,7 +35,10 @@ use super::{
 };
 use crate::{
     output::printable,
-    pods::kubernetes::{access::Access, nodes::Nodes},
+    pods::kubernetes::{
+        access::Access,
+        nodes::{Nodes, PodRange},
+    },
 };
 
 /// How long the names of Services and nodes are valid, and those of pods and endpoints, which change more often.
@@ -107,6 +109,16 @@ pub(super) struct Requests {
     recent: Recent,
     /// Requests for the current question.
     pub sent: u32,
+}
+
+/// What is known of the cluster's Services.
+#[derive(Default)]
+struct Services {
+    /// True if the server has refused a field selector.
+    cannot_select: bool,
+    /// By their selector, each valid until then.
+    lists: HashMap<&'static str, (Instant, Arc<[Lease]>)>,
+    ranges: Option<(Instant, Vec<PodRange>)>,
 }
 
 impl Requests {

@@ -1,7 +1,6 @@
 //! Finds a Service by one of its addresses or node ports, and the pods that it selects.
 
 use std::{
-    collections::HashMap,
     net::IpAddr,
     sync::Arc,
     time::{Duration, Instant},
@@ -43,16 +42,6 @@ const MOST_COMPARED: u32 = 200;
 const ALL: &str = "";
 const LOAD_BALANCERS: &str = "spec.type=LoadBalancer";
 const NODE_PORTS: &str = "spec.type=NodePort";
-
-/// What is known of the cluster's Services.
-#[derive(Default)]
-pub(super) struct Services {
-    /// True if the server has refused a field selector.
-    cannot_select: bool,
-    /// By their selector, each valid until then.
-    lists: HashMap<&'static str, (Instant, Arc<[Lease]>)>,
-    ranges: Option<(Instant, Vec<PodRange>)>,
-}
 
 /// Part of ServiceCIDRSpec v1.
 #[derive(Clone, Debug, Deserialize)]
@@ -96,7 +85,7 @@ impl Requests {
                     return Ok(found);
                 }
                 Err(kube::Error::Api(status)) if status.code == 400 => {
-                    self.services.cannot_select = true
+                    self.services.cannot_select = true;
                 }
                 Err(why) => return Err(why.into()),
             }
