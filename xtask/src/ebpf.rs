@@ -202,6 +202,8 @@ fn cargo(toolchain: &Toolchain) -> Result<Command> {
         // Opens -Z on a stable compiler. For this one command only: build scripts of common
         // crates would take it for a nightly.
         .env("RUSTC_BOOTSTRAP", "1")
+        // Incremental builds need more stack, which Linux 6.1 and 6.12 refuse.
+        .env("CARGO_INCREMENTAL", "0")
         .env("CARGO_ENCODED_RUSTFLAGS", flags.join("\x1f"));
     Ok(command)
 }

@@ -203,7 +203,6 @@ fn try_end(key: &LookupKey, lookup: &Lookup, outcome: u8, now_ns: u64) -> Option
     }
     let facts = hide_from_verifier(facts, now_ns);
     let value = client(lookup.key, lookup.netns)?;
-    let node = node()?;
     let server = lookup.decisive_server();
     let peer = peers::Key {
         address: server.address,
@@ -240,6 +239,8 @@ fn try_end(key: &LookupKey, lookup: &Lookup, outcome: u8, now_ns: u64) -> Option
         return None;
     }
 
+    // Only now, to save stack: with `dns_egress` above it, this function may use 128 bytes.
+    let node = node()?;
     // black_box: LLVM checks one register and indexes with another, which the verifier does not
     // follow.
     let outcome = black_box(facts as u8 as usize);
