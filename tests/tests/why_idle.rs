@@ -133,8 +133,12 @@ fn something_that_forgets_idle_connections_is_named() {
                 far,
                 &format!("{} saddr . tcp sport {{ {} }}", case.ip(), ends.join(", ")),
             );
-            for mut stream in lost().chain(&pools[1]) {
+            for mut stream in lost() {
                 stream.write_all(&[0; 100]).expect("it is open");
+            }
+            // As small as a command of Redis.
+            for mut stream in &pools[1] {
+                stream.write_all(&[0; 14]).expect("it is open");
             }
             let calls = || {
                 for (client, to) in [(&*cart, drops), (jobs, resets), (web, dies)] {

@@ -4,10 +4,13 @@ use std::io::ErrorKind;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, UdpSocket};
 use std::os::fd::OwnedFd;
 use std::process::Command;
+use std::thread::sleep;
+use std::time::Duration;
 
+use nix::sys::socket::{setsockopt, sockopt::ReceiveTimestamp};
 use rustix::net::{AddressFamily, SocketType, sockopt};
 use rustix::process::{Pid, Resource, Rlimit, Signal, prlimit};
-use tests::field::apps::Seen;
+use tests::field::apps::{Call, LONG, Seen};
 use tests::field::causes::{
     CLOSED_PORT, LOOPBACK, NOT_YET, OTHER_BINDING, OTHER_PORT, OUT_OF_FILES, PROCESS_STOPPED,
     RECEIVE_BUFFER, SEND_ONLY, STOPPED_LISTENING, TARGET_PORT, UNREAD,
@@ -179,13 +182,17 @@ fn a_stopped_process_and_one_without_file_descriptors_are_told_from_a_blocked_on
 #[test]
 fn a_full_socket_that_only_sends_is_harmless() {
     replay(
-        ["sender", "slow", "stuck", "peer"],
-        |case, [sender, slow, stuck, peer]| {
+        ["sender", "slow", "stuck", "timed", "peer"],
+        |case, [sender, slow, stuck, timed, peer]| {
             let fill = |host: &Host, port: u16, reads: bool| {
                 let socket = host
                     .netns
                     .run(|| UdpSocket::bind(host.at(port)).expect("the port is free"));
                 sockopt::set_socket_recv_buffer_size(&socket, 1).expect("it can be small");
+                if host.name == timed.name {
+                    // The kernel then keeps no time of the last read.
+                    setsockopt(&socket, ReceiveTimestamp, &true).expect("any socket can");
+                }
                 let to = peer.socket(host.at(port));
                 let send = || to.send(b"pong").expect("it is sent");
                 if reads {
@@ -201,10 +208,33 @@ fn a_full_socket_that_only_sends_is_harmless() {
                 fill(sender, 40_000, false),
                 fill(slow, 40_000, true),
                 fill(stuck, 8125, false),
+                fill(timed, 40_000, true),
             ];
             case.expect(slow, &[RECEIVE_BUFFER, "port 40000"]);
             case.expect(stuck, &[RECEIVE_BUFFER, "port 8125"]);
+            case.expect(timed, &[RECEIVE_BUFFER, "port 40000"]);
             case.expect_harmless(sender, SEND_ONLY);
         },
     );
+}
+
+/// Both are new and are called as seldom as by probes: one by its node, the other by its own sidecar.
+#[test]
+fn a_new_pod_that_listens_at_the_wrong_address_is_not_starting() {
+    replay([], |case, []| {
+        let (single, inward) = (case.add("single"), case.add("inward"));
+        let other_family = case.pick(Ipv6Addr::UNSPECIFIED.into(), Ipv4Addr::UNSPECIFIED.into());
+        let _listeners = [
+            listen_at(&single, other_family, 80),
+            listen_at(&inward, loopback(case), 80),
+        ];
+        let probes = || {
+            let seen = case.node.run(|| Call::new(single.at(80), LONG).run());
+            assert_eq!(seen, REFUSED, "the lab failed");
+            inward.call(1, inward.at(80), REFUSED);
+            sleep(Duration::from_millis(300));
+        };
+        case.expect_after(&inward, &[LOOPBACK], probes);
+        case.expect_after(&single, &[OTHER_BINDING], probes);
+    });
 }

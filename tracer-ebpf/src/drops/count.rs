@@ -123,6 +123,12 @@ fn try_count(ctx: &RawTracePointContext) -> Option<()> {
     if packet.is_redirected != 0 && packet.protocol == IPPROTO_TCP {
         drops_remember(skb, &packet);
     }
+    // Here, because the stack is full where the event is written.
+    packet.port = ports::ports_history(
+        net(skb).unwrap_or_default(),
+        packet.destination_port as u64,
+        (packet.protocol == IPPROTO_TCP) as u64,
+    );
     let is_reported = meaning.ends_refusal != 0 && meaning.cause == Cause::NeighbourTableFull as u8;
     drops_count(skb, &key, &packet, netns, is_reported as u32);
     Some(())
@@ -132,6 +138,8 @@ fn try_count(ctx: &RawTracePointContext) -> Option<()> {
 #[repr(C)]
 #[derive(Default)]
 pub struct Packet {
+    /// The [`PortHistory`] of its destination, as a word.
+    port: u64,
     source: [u32; 4],
     destination: [u32; 4],
     /// Who began the connection, where conntrack knows it, as long as `client_port` is not 0.
@@ -410,12 +418,9 @@ fn try_report(skb: u64, key: &Key, packet: &Packet, netns: u32, value: &mut Valu
     };
     // SAFETY: the helper has no precondition.
     let now_ns = unsafe { bpf_ktime_get_ns() };
-    let net = net(skb).unwrap_or_default();
-    let is_tcp = packet.protocol == IPPROTO_TCP;
-    let port = ports::ports_history(net, packet.destination_port as u64, is_tcp as u64);
     let mut entry = ring::reserve::<Dropped>(Hook::Drops, now_ns, voice)?;
     let record = entry.as_mut_ptr();
-    let dropped_in = read(net, OFF_NET_NS_INUM.load());
+    let dropped_in = net(skb).and_then(|net| read(net, OFF_NET_NS_INUM.load()));
     let device = read::<u64>(skb, OFF_SK_BUFF_DEV.load())
         .and_then(|device| read(device, OFF_NET_DEVICE_NAME.load()));
     // SAFETY: the ring reserved this memory; every field is written before it is submitted.
@@ -449,7 +454,7 @@ fn try_report(skb: u64, key: &Key, packet: &Packet, netns: u32, value: &mut Valu
         (*record)._pad = [0; 3];
         (*record).dropped_in = dropped_in.unwrap_or_default();
         (*record).accept_queue = 0;
-        (*record).port = core::mem::transmute::<u64, PortHistory>(port);
+        (*record).port = core::mem::transmute::<u64, PortHistory>(packet.port);
     }
     entry.submit(0);
     Some(())

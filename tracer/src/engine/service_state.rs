@@ -173,3 +173,56 @@ fn backends(target_port: u16, ready: usize, pods: &[SelectedPod]) -> Backends {
         },
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::time::SystemTime;
+
+    use super::*;
+
+    /// The state of a load balancer with the policy `Local` whose only pod is on another node.
+    fn of_load_balancer(is_dropped: bool) -> Option<ServiceState> {
+        let called: SocketAddr = "192.0.2.1:80".parse().unwrap();
+        let mut spec = Arc::into_inner(Spec::empty()).unwrap();
+        (spec.external_ips, spec.is_external_local) = (vec![called.ip()], true);
+        spec.ports = vec![Port {
+            name: String::new(),
+            number: 80,
+            protocol: "TCP".into(),
+            node_port: None,
+            target_name: None,
+        }];
+        let now = SystemTime::now();
+        let endpoints = Endpoints {
+            since: SystemTime::UNIX_EPOCH,
+            read: now,
+            any_ready: true,
+            pods: Vec::new(),
+            all: 1,
+            ready: 1,
+            nodes: Some(["other".to_owned()].into()),
+            ports: [(String::new(), 8080)].into(),
+            was_updated: false,
+        };
+        let call = Call {
+            called,
+            protocol: "TCP",
+            span: Span { from: now, to: now },
+            is_untranslated: true,
+            is_refused: false,
+            is_dropped,
+            node: Some("own"),
+        };
+        of(call, &spec, Some(&endpoints), |_| None)
+    }
+
+    #[test]
+    fn the_external_traffic_policy_does_not_apply_to_clients_of_the_node() {
+        let expected = ServiceState::NoLocalPod {
+            external: true,
+            pods: 1,
+        };
+        assert_eq!(of_load_balancer(true), Some(expected));
+        assert_eq!(of_load_balancer(false), None);
+    }
+}
