@@ -39,7 +39,7 @@ pub const NEEDS: &[Need] = &[
     },
     Need {
         name: "CAP_NET_ADMIN",
-        purpose: "attaching to the root of cgroup2, for lookups",
+        purpose: "attaching to the root of cgroup2, for lookups; reading the firewall's rules",
         without: "lookups cannot be followed: the agent exits with an error",
         required: true,
         set: CapabilitySet::NET_ADMIN,
@@ -58,7 +58,7 @@ pub const NEEDS: &[Need] = &[
         name: "CAP_SYS_PTRACE",
         purpose: "network namespaces of pods' processes",
         without: "what a pod's devices do (neighbour entries, overflow) is nobody's; lookups and \
-                  connections keep their names by cgroup",
+                  connections keep their names by cgroup; `tracer why` does not see the sockets of pods",
         required: false,
         set: CapabilitySet::SYS_PTRACE,
     },
