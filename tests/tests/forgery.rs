@@ -129,13 +129,14 @@ fn no_name_forges_output() {
                 .is_some_and(|name| name.contains("forged"))
     });
 
-    let response = agent.http("GET", "/metrics");
-    assert_tame("metrics", &response.body);
-    let metrics = Metrics::parse(&response.body);
-    assert_eq!(
-        metrics.count("tracer_pod_dns_failures_total", &[("cause", "no_answer")]),
-        1
-    );
+    // The counter may follow its event.
+    tests::eventually(SOON, || {
+        let response = agent.http("GET", "/metrics");
+        assert_tame("metrics", &response.body);
+        let metrics = Metrics::parse(&response.body);
+        let failed = metrics.count("tracer_pod_dns_failures_total", &[("cause", "no_answer")]);
+        tests::wait::ensure(failed == 1, || format!("{failed} lookups have failed"))
+    });
     let api = agent.api("GET", "/api/v1/snapshot");
     assert_tame("snapshot", &api.body);
     serde_json::from_str::<Value>(&api.body).expect("the snapshot is JSON");

@@ -82,7 +82,9 @@ impl Tally {
 pub fn play(cluster: &Cluster, entries: &[&Entry], keep: bool, tally: &mut Tally) {
     let mut entries = entries.to_vec();
     entries.sort_by_key(|entry| entry.stage);
-    let together = |a: &&Entry, b: &&Entry| a.stage == Stage::Shared && b.stage == Stage::Shared;
+    let together = |a: &&Entry, b: &&Entry| {
+        a.stage == b.stage && matches!(a.stage, Stage::Shared | Stage::Faulty)
+    };
     for group in entries.chunk_by(together) {
         if lifeline::check().is_err() {
             return;

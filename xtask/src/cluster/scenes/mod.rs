@@ -25,6 +25,8 @@ pub enum Stage {
     Quiet,
     /// Side by side with the others of this stage.
     Shared,
+    /// Side by side, after those: its many faults use up the requests that the agents of its nodes may send to the API server.
+    Faulty,
     /// Alone, after the others: it disturbs the whole cluster.
     Disruptive,
 }
@@ -54,9 +56,6 @@ pub const ALL: &[Entry] = scenes![
     Quiet own_node::each_agent_counts_only_its_node,
     Shared events::lasting_failure_becomes_an_event,
     Shared verdicts::six_faults_are_told_apart,
-    Shared servers::servers_name_their_own_faults,
-    Shared services::services_without_a_pod_to_call_are_told_apart,
-    Shared services::wrong_ports_and_addresses_are_told_apart,
     Shared plugin::debug_pod_replaces_a_missing_agent,
     Shared plugin::developer_asks_the_agent,
     Shared install::agent_runs_on_the_host,
@@ -70,6 +69,9 @@ pub const ALL: &[Entry] = scenes![
     Shared peers::service_without_endpoints_is_named,
     Shared network::nodes_are_separate_containers,
     Shared install::helm_test_passes,
+    Faulty servers::servers_name_their_own_faults,
+    Faulty services::services_without_a_pod_to_call_are_told_apart,
+    Faulty services::wrong_ports_and_addresses_are_told_apart,
     Disruptive api_server::watch_survives_a_cut_connection,
     Disruptive api_server::watch_survives_an_api_server_crash,
     Disruptive install::manifests_replace_the_helm_release,

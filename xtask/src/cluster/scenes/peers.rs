@@ -66,7 +66,7 @@ pub fn service_without_endpoints_is_named(scene: &Scene) -> Result<()> {
         let report = scene.run(&client, &connects(empty.tcp(), 6))?;
         report.expect("refused", 6)?;
         let why = scene.why(&client)?;
-        ensure!(why.contains("[service-without-endpoints]"), "{why}");
+        ensure!(why.contains("[service-selects-no-pod]"), "{why}");
         Ok(())
     })
 }

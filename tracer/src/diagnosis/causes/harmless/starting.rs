@@ -47,7 +47,13 @@ fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanat
     let (client, last) = (symptom.pod?, *symptom.events.last()?);
     // The kubelet's first probe may come before it has reported the pod's address.
     let refusing = || evidence.unheard(last)?.dropped_in.as_deref();
-    let server = symptom.server_pod.or_else(refusing)?;
+    // The event of the dropped packet may still wait for its names.
+    let named = || {
+        let own = Some(&*evidence.counters.snapshot.node);
+        let peer = symptom.peer().filter(|peer| peer.node.as_deref() == own)?;
+        peer.pod.as_deref()
+    };
+    let server = symptom.server_pod.or_else(refusing).or_else(named)?;
     if symptom.is_through_service(evidence) {
         return None;
     }
