@@ -218,14 +218,14 @@ fn a_full_socket_that_only_sends_is_harmless() {
     );
 }
 
-/// Both are new and are called as seldom as by probes: one by its node, the other by its own sidecar.
+/// Both are called as seldom as by probes: one by its node, the other by its own sidecar.
 #[test]
-fn a_new_pod_that_listens_at_the_wrong_address_is_not_starting() {
-    replay([], |case, []| {
-        let (single, inward) = (case.add("single"), case.add("inward"));
+fn a_probed_pod_that_listens_at_the_wrong_address_is_not_starting() {
+    replay(["single"], |case, [single]| {
+        let inward = case.add("inward");
         let other_family = case.pick(Ipv6Addr::UNSPECIFIED.into(), Ipv4Addr::UNSPECIFIED.into());
         let _listeners = [
-            listen_at(&single, other_family, 80),
+            listen_at(single, other_family, 80),
             listen_at(&inward, loopback(case), 80),
         ];
         let probes = || {
@@ -235,6 +235,6 @@ fn a_new_pod_that_listens_at_the_wrong_address_is_not_starting() {
             sleep(Duration::from_millis(300));
         };
         case.expect_after(&inward, &[LOOPBACK], probes);
-        case.expect_after(&single, &[OTHER_BINDING], probes);
+        case.expect_after(single, &[OTHER_BINDING], probes);
     });
 }

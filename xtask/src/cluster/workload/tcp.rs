@@ -27,6 +27,10 @@ pub fn serve(address: SocketAddr) -> Result<()> {
 pub fn stall(address: SocketAddr, accepts: bool) -> Result<()> {
     let listener =
         TcpListener::bind(address).with_context(|| format!("cannot listen on {address}"))?;
+    // A full queue would be another fault.
+    // SAFETY: the descriptor is open.
+    let result = unsafe { libc::listen(std::os::fd::AsRawFd::as_raw_fd(&listener), 4096) };
+    anyhow::ensure!(result == 0, "cannot lengthen the accept queue");
     println!("listening");
     let _open: Vec<TcpStream> = listener
         .incoming()
