@@ -67,6 +67,8 @@ pub fn watch_survives_an_api_server_crash(scene: &Scene) -> Result<()> {
                 .iter()
                 .any(|of| pod["metadata"]["namespace"] == *of)
         });
+        // An agent forgets a pod that has ended, such as that of `helm test`.
+        pods.retain(|pod| pod["status"]["phase"] == "Running");
         agents.push((cluster.agent(node)?, pods.len() as u64));
     }
     cluster.control_plane.kill_daemon("kube-apiserver")?;
