@@ -114,7 +114,7 @@ fn a_wrong_port_is_named_with_the_right_one() {
 }
 
 #[test]
-fn a_shutdown_is_told_from_a_crash() {
+fn a_shutdown_and_a_crash_get_different_words() {
     replay(
         ["cart", "old", "web", "killed"],
         |case, [cart, old, web, killed]| {
@@ -145,7 +145,7 @@ fn a_shutdown_is_told_from_a_crash() {
 
 /// A stopped process that does not have the socket is not blamed.
 #[test]
-fn a_stopped_process_and_one_without_file_descriptors_are_told_from_a_blocked_one() {
+fn a_stopped_process_a_blocked_one_and_one_without_file_descriptors_get_different_causes() {
     replay(
         ["cart", "stopped", "web", "full", "jobs", "blocked"],
         |case, [cart, stopped, web, full, jobs, blocked]| {

@@ -113,7 +113,7 @@ fn a_pod_without_a_route_is_named() {
 
 /// One silent pod behind a node that has a route says nothing about that node.
 #[test]
-fn a_missing_route_is_told_from_a_silent_node_and_from_a_dead_pod() {
+fn a_missing_route_a_silent_node_and_a_dead_pod_get_different_causes() {
     replay(
         ["cart", "web", "jobs", "wire"],
         |case, [cart, web, jobs, wire]| {

@@ -1,4 +1,4 @@
-//! Decides when a server on this node fails clients of other nodes. Their own events are not here, so it must be told from
+//! Decides when a server on this node fails clients of other nodes. Their own events are not here, so a fault must be distinguished from
 //! what scanners, monitors and rollouts do all the time.
 
 use std::collections::BTreeMap;

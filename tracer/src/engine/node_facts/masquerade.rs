@@ -17,7 +17,7 @@ use crate::{
 
 /// Entries of connection tracking that are read.
 const SAMPLE: usize = 2000;
-/// Most clients, and most servers, whose route is looked up for one comparison.
+/// One comparison looks up the routes of at most this many clients and servers.
 const MOST_COMPARED: usize = 8;
 const MOST_SERVERS: usize = 32;
 

@@ -10,7 +10,7 @@ pub const CAUSE: Cause = Cause {
     explain,
 };
 
-/// Most kinds of packets whose rules one finding names.
+/// One finding names the rules for at most this many kinds of packets.
 const MOST_GROUPS: usize = 3;
 
 fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanation<'a>> {
