@@ -228,6 +228,23 @@ spec:
         labels:
           scope: pod
           severity: warning
+      - alert: TracerDNSNameNotFound
+        annotations:
+          description: The DNS server answers, but has no address for the name. tracer
+            why on {{ $labels.node }} shows the name, and the one that works if it is
+            known.
+          runbook_url: https://tracer.example/docs/runbooks/TracerDNSNameNotFound.md
+          summary: '{{ with printf "count by (headline) (pod:tracer_finding_headline:max{cluster=%q,node=%q,namespace=%q,pod=%q,cause=%q,headline!=''''})"
+            $labels.cluster $labels.node $labels.namespace $labels.pod $labels.cause |
+            query -}} {{ . | sortByLabel "headline" | first | label "headline" }}. {{
+            end -}} A name does not resolve on node {{ $labels.node }}: cause {{ $labels.cause
+            }}'
+        expr: max by (cluster, node, namespace, pod, cause) (pod:tracer_finding_headline:max{rule="name-unresolved",
+          severity="warning"}) > 0
+        for: 10m
+        labels:
+          scope: pod
+          severity: warning
       - alert: TracerDNSSlow
         annotations:
           description: These lookups succeed, but only after --dns-slow (1 s) or after
@@ -543,8 +560,8 @@ spec:
             "headline" | first | label "headline" }}. {{ end -}} Calls keep failing on
             node {{ $labels.node }}: cause {{ $labels.cause }}'
         expr: |
-          max by (cluster, node, cause) (pod:tracer_finding_headline:max{severity="warning", cause!="", rule!~"table-fills|conntrack-full"}) > 0
-          unless on (cluster, node) ALERTS{alertname=~"Tracer(DNS|DeadEndpoint|NeighbourTable|NodeOutlier|Finding).*"}
+          max by (cluster, node, cause) (pod:tracer_finding_headline:max{severity="warning", cause!="", rule!~"table-fills|conntrack-full|name-unresolved"}) > 0
+          unless on (cluster, node) ALERTS{alertname=~"Tracer(DNSFailing|DNSSlow|DeadEndpoint|NeighbourTable|NodeOutlier|Finding).*"}
         for: 15m
         labels:
           scope: node

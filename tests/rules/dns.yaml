@@ -111,6 +111,29 @@ tests:
               summary: "DNS fails for pod shop/cart: 35.71% of its lookups, mostly by server"
               description: "It is no trouble of the whole node n1: look at what this pod asks, whom it asks, and what is in its way. Causes, in 3 minutes: server 60;"
               runbook_url: "https://tracer.example/docs/runbooks/TracerDNSFailingForPod.md"
+  - name: a name that does not resolve, one that failed for a moment, and a rare one
+    interval: 30s
+    input_series:
+      - series: tracer_finding_cause{node="n1",namespace="shop",pod="cart",severity="warning",rule="name-unresolved",cause="service-in-other-namespace",hop="name",headline="shop/cart asks for a Service in the wrong namespace"}
+        values: 1x60
+      - series: tracer_finding_cause{node="n1",namespace="shop",pod="web",severity="warning",rule="name-unresolved",cause="name-not-found",hop="name",headline="shop/web gets no address for a name"}
+        values: 1x12 stale
+      - series: tracer_finding_cause{node="n1",namespace="shop",pod="job",severity="info",rule="name-unresolved",cause="name-not-found",hop="name",headline="shop/job gets no address for a name"}
+        values: 1x60
+    promql_expr_test:
+      - expr: count by (alertname, pod) (max_over_time(ALERTS{alertstate="firing",alertname!="TracerAbsent"}[25m]))
+        eval_time: 25m
+        exp_samples:
+          - {labels: '{alertname="TracerDNSNameNotFound",pod="cart"}', value: 1}
+    alert_rule_test:
+      - alertname: TracerDNSNameNotFound
+        eval_time: 12m
+        exp_alerts:
+          - exp_labels: {cause: service-in-other-namespace, namespace: shop, node: n1, pod: cart, scope: pod, severity: warning}
+            exp_annotations:
+              summary: "shop/cart asks for a Service in the wrong namespace. A name does not resolve on node n1: cause service-in-other-namespace"
+              description: "The DNS server answers, but has no address for the name. tracer why on n1 shows the name, and the one that works if it is known."
+              runbook_url: "https://tracer.example/docs/runbooks/TracerDNSNameNotFound.md"
   - name: everywhere, with Google's labels
     interval: 30s
     input_series:

@@ -148,6 +148,7 @@ fn values_do_what_they_say() {
     let arguments = |values: &str| container(&rendered(values))["args"].to_string();
     assert!(!arguments("").contains("redact"));
     assert!(arguments("redactNames=true").contains("--redact-names"));
+    assert!(arguments("ignoreNames={*.tracing}").contains("--ignore-name=*.tracing"));
     assert!(arguments("kubernetesEvents=true").contains("--kubernetes-events"));
     assert!(arguments("extraArgs={--dns-port=5353}").contains("--dns-port=5353"));
     assert!(!arguments("").contains("history") && !arguments("").contains("log-events"));

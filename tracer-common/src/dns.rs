@@ -6,6 +6,7 @@ mod drops;
 mod failure;
 mod hash;
 mod lookup;
+mod names;
 mod packets;
 mod places;
 mod seen;
@@ -14,8 +15,8 @@ mod server;
 mod socket;
 
 pub use self::{
-    answers::*, counters::*, drops::*, failure::*, lookup::*, packets::*, places::*, seen::*,
-    served::*, server::*, socket::*,
+    answers::*, counters::*, drops::*, failure::*, lookup::*, names::*, packets::*, places::*,
+    seen::*, served::*, server::*, socket::*,
 };
 
 #[cfg(test)]

@@ -98,6 +98,8 @@ pub const MAPS: &[MapInfo] = &[
     map("SENT", Discard),
     map("SENDS_WATCHED", Discard),
     map("SOCKET_ERRORS", Discard),
+    map("NAMES", Discard),
+    map("NAMES_MISSED", ALL),
     // Dropped packets.
     map("DROPS", counters::<u64>(offset_of!(drops::Value, dropped))),
     map("DROPS_NODE", ALL),

@@ -11,6 +11,7 @@ mod end;
 pub mod endpoints;
 mod lookups;
 mod message;
+mod names;
 pub mod packets;
 pub mod places;
 mod question;

@@ -184,6 +184,14 @@ pub static COUNTED_SENDS: Array<dns::CountedSend> =
 pub static SOCKET_ERRORS: Array<dns::SocketError> =
     Array::with_max_entries(dns::SOCKET_ERRORS_LEN, 0);
 
+/// Answers to questions for an address, for user space.
+#[map]
+pub static NAMES: RingBuf = RingBuf::with_byte_size(dns::NAMES_BYTES, 0);
+
+/// Answers that are missing in `NAMES`: [`dns::SKIPPED`] and [`dns::LOST`].
+#[map]
+pub static NAMES_MISSED: PerCpuArray<u64> = PerCpuArray::with_max_entries(2, 0);
+
 /// Resets that this node sent, by receiver.
 #[map]
 pub static RESETS_SENT: LruHashMap<tcp::ResetKey, tcp::ResetSent> =

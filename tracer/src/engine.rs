@@ -3,10 +3,12 @@
 //!
 //! Two workers share the resolver, which knows the pods. The [`collector`] reads the counters and publishes reports. The
 //! [`reader`] turns the ring's records into events; some of them pass through the thread of [`port_holders`], and most through
-//! that of [`peer_names`]. Another thread collects what may explain failures ([`node_facts`]). [`locks`] lists all locks and
+//! that of [`peer_names`]. Another thread collects what may explain failures ([`node_facts`]), and one follows [`names`] through
+//! their search lists. [`locks`] lists all locks and
 //! their order.
 
 mod blocked;
+mod clues;
 mod collector;
 mod conntrack_full;
 mod conntrack_holders;
@@ -14,6 +16,7 @@ mod follow_ups;
 mod last_owner;
 mod locks;
 pub(crate) mod memory;
+mod names;
 mod node_facts;
 mod peer_names;
 mod port_holders;
@@ -144,12 +147,16 @@ impl Engine {
         let hints = maps
             .take_hints()
             .context("the eBPF arrays are taken already")?;
+        let answers = maps
+            .take_answers()
+            .context("the eBPF ring of answers is taken already")?;
         let (watched_since, started) = (SystemTime::now(), Instant::now());
         let reasons = Arc::new(reasons);
         let resolver = Arc::new(Mutex::new(resolver));
         let hub = Arc::<Hub>::default();
         let undecodable = Arc::<AtomicU64>::default();
         let (facts, node_facts) = watch::channel(Arc::default());
+        let (name_report, names) = watch::channel(Arc::default());
         let (findings, shown) = watch::channel(Arc::default());
         let mut reader = Reader::new(config, reasons.clone(), resolver.clone(), hub.clone());
         let peers = Peers::start(&config.pods, &config.node)?;
@@ -175,6 +182,7 @@ impl Engine {
             aggregate: Aggregate::new(config.window, config.max_pods),
             hub: hub.clone(),
             node_facts,
+            names,
             findings: shown,
             undecodable: undecodable.clone(),
             state,
@@ -184,6 +192,16 @@ impl Engine {
         }
         collector.collect();
 
+        let follower = names::Parts {
+            answers,
+            clues: reader.clues(),
+            reports: collector.reports(),
+            hub: hub.clone(),
+            resolver: resolver.clone(),
+            directory: directory.clone(),
+            report: name_report,
+        };
+        follower.start(config)?;
         let watcher = Watcher {
             reports: collector.reports(),
             hub: hub.clone(),

@@ -56,6 +56,8 @@ apiFolder: ""
 
 # Leaves the DNS names that pods look up out of events, API and logs.
 redactNames: false
+# DNS names that may fail to resolve without a count or finding, such as "*.tracing". * stands for any text.
+ignoreNames: []
 # Shows problems that last in `kubectl describe pod`. The agents may then create events in all namespaces.
 kubernetesEvents: false
 

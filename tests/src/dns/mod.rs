@@ -11,6 +11,7 @@ pub mod scene;
 pub mod server;
 pub mod stream;
 pub mod truth;
+pub mod zone;
 
 pub use client::{Client, Lookup, Tally};
 pub use scene::Scene;

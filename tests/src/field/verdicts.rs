@@ -262,6 +262,17 @@ impl Case<'_> {
         }
     }
 
+    /// Waits up to 25 s until the pod has these findings and is not fine. Names that do not resolve take more than 10 s.
+    pub fn expect_after_all(&self, host: &Host, findings: &[&[&str]]) {
+        eventually(Duration::from_secs(25), || {
+            let verdict = self.why(host);
+            compare(&verdict, findings)?;
+            let mut all = verdict["findings"].as_array().into_iter().flatten();
+            ensure(all.all(|of| of["weight"] != "few"), || verdict.to_string())
+        });
+        self.expect_each(host, findings);
+    }
+
     /// Saves the evidence of this moment, if `TRACER_RECORD` is set.
     pub fn save_recording(&self, moment: &str) {
         self.agent.save_recording(Some(moment));

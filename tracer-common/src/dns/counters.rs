@@ -262,8 +262,8 @@ pub struct Value {
     pub netns: u32,
     /// Keeps the layout free of padding.
     pub _pad: u32,
-    /// Up to the next line: the kernel puts 72 bytes before a value with a key like this one.
-    pub _line: [u64; 5],
+    /// Fills the line: the kernel puts 72 bytes before a value with a key like this one. Seldom written.
+    pub reporting: super::Reporting,
     /// The counters.
     pub counts: Counts,
 }

@@ -7,6 +7,7 @@ use super::{
     counters::{client, node},
     end::{count_arrived, dns_remember, end_answered},
     message::Header,
+    names::dns_report,
     packets,
     places::WAITING,
     socket::Socket,
@@ -26,19 +27,21 @@ pub struct Answer {
     /// Hash of the question that it repeats; the caller of [`Self::read`] sets it.
     pub question: u64,
     /// Who sent it.
-    server: Server,
-    id: u16,
+    pub server: Server,
+    pub id: u16,
     /// The client's, host byte order.
-    port: u16,
+    pub port: u16,
     /// Not 0: it repeats the question.
     pub has_question: u8,
-    outcome: u8,
+    pub outcome: u8,
     /// Not 0: the client has to ask again over TCP.
-    is_truncated: u8,
+    pub is_truncated: u8,
     /// Not 0: it came over TCP.
     pub over_tcp: u8,
     /// Where the message begins in the packet.
     pub start: u32,
+    /// How many records answer the question.
+    pub records: u64,
 }
 
 impl Answer {
@@ -54,6 +57,7 @@ impl Answer {
         self.is_truncated = header.is_truncated() as u8;
         self.over_tcp = carrier.over_tcp as u8;
         self.start = carrier.message;
+        self.records = header.answers as u64;
         Some(())
     }
 
@@ -101,9 +105,10 @@ fn try_take(ctx: &SkBuffContext, answer: &Answer) -> Option<()> {
             let lookup = unsafe { &mut *lookup };
             // What came before a lookup began is no answer to it, but this CPU may have been held up since it read the
             // time.
-            let fits = (1..=now_ns).contains(&lookup.started_ns)
-                && answer.fits(lookup.question_hash)
-                && (lookup.was_asked(server) || conntrack::may_be_translated(packet));
+            let is_same =
+                (1..=now_ns).contains(&lookup.started_ns) && answer.fits(lookup.question_hash);
+            let fits =
+                is_same && (lookup.was_asked(server) || conntrack::may_be_translated(packet));
             let waits = fits && !lookup.expired(now_ns, DNS_TIMEOUT_NS.load());
             if lookup.answered_ns != 0 && !(waits && Outcome::is_error(lookup.outcome)) {
                 // Answered before; this one is to nothing asked, unless it fits the other slot.
@@ -117,6 +122,7 @@ fn try_take(ctx: &SkBuffContext, answer: &Answer) -> Option<()> {
                 if !Outcome::is_error(answer.outcome) {
                     dns_remember(&raw const key, lookup);
                 }
+                dns_report(ctx.skb.skb, answer, lookup, now_ns, 0);
                 // SAFETY: a per-CPU array's value; answers come in softirqs, which do not
                 // interrupt each other.
                 let answered = unsafe { &mut *LAST_ANSWER.get_ptr_mut(0)? };
@@ -125,6 +131,8 @@ fn try_take(ctx: &SkBuffContext, answer: &Answer) -> Option<()> {
                 return Some(());
             } else if fits && lookup.late == 0 {
                 over = Some(lookup);
+            } else if is_same && !fits {
+                dns_report(ctx.skb.skb, answer, lookup, now_ns, 1);
             }
         }
         slot += 1;

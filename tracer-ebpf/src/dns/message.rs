@@ -13,7 +13,7 @@ pub struct Header {
     pub id: u16,
     flags: u16,
     pub questions: u16,
-    answers: u16,
+    pub answers: u16,
     /// Records of the sections behind the answers.
     authorities: u16,
     additional: u16,

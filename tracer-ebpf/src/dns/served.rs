@@ -9,7 +9,7 @@ use tracer_common::{
 use super::{
     counters::{client, node},
     message::Header,
-    packets,
+    names, packets,
     places::{Claim, SERVING, WAITING, publish},
     socket::Socket,
 };
@@ -165,6 +165,12 @@ fn try_answered(ctx: &SkBuffContext, carrier: &Carrier, header: &Header) -> Opti
     }
     let value = client(served.key, socket.netns)?;
     let node = node()?;
+    names::note_server(
+        &mut value.reporting,
+        &served.key,
+        &client_end,
+        served.received_ns,
+    );
     // One answer ends all copies of the query: some servers answer a repeated one only once. A second answer is to nothing.
     let copies = served.waiting;
     if !SERVING.fast().remove(&key, taken_ns) {

@@ -12,6 +12,7 @@ pub mod pressure;
 mod properties;
 pub mod retire;
 pub mod route_deletions;
+pub mod searches;
 pub mod shares;
 #[cfg(test)]
 mod tests;

@@ -178,6 +178,14 @@ pub struct TraceArgs {
         allow_hyphen_values = true
     )]
     pub drop_reasons: Option<DropReasons>,
+    /// DNS name that may fail to resolve without a count, event or finding; * stands for any text (repeatable)
+    #[arg(
+        long,
+        value_name = "PATTERN",
+        env = "TRACER_IGNORE_NAME",
+        value_delimiter = ','
+    )]
+    pub ignore_name: Vec<super::NamePattern>,
     /// Time range of the failure ratios, in whole seconds up to 1h [default: 60s]
     #[arg(long, value_name = "DURATION", env = "TRACER_WINDOW")]
     pub window: Option<Window>,

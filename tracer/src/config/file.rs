@@ -45,6 +45,8 @@ pub struct File {
     pub(super) silent_after: Option<SilentAfter>,
     #[serde(deserialize_with = "text")]
     pub(super) drop_reasons: Option<DropReasons>,
+    #[serde(deserialize_with = "patterns")]
+    pub(super) ignore_name: Vec<super::NamePattern>,
     pub(super) redact: Option<bool>,
     pub(super) redact_names: Option<bool>,
     #[serde(deserialize_with = "text")]
@@ -169,6 +171,14 @@ fn one_or_more_texts<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<S
         Texts::One(text) => vec![Secret(text)],
         Texts::More(texts) => texts.into_iter().map(Secret).collect(),
     })
+}
+
+fn patterns<'de, D: Deserializer<'de>>(
+    deserializer: D,
+) -> Result<Vec<super::NamePattern>, D::Error> {
+    let texts = one_or_more_texts(deserializer)?;
+    let parse = |text: &Secret| text.0.parse().map_err(serde::de::Error::custom);
+    texts.iter().map(parse).collect()
 }
 
 /// `53` or `[53, 5353]`.

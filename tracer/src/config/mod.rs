@@ -6,6 +6,7 @@ pub mod args;
 mod at;
 mod columns;
 mod file;
+mod name_pattern;
 mod prometheus;
 mod record;
 mod values;
@@ -21,6 +22,7 @@ pub use agent_addr::AgentAddr;
 pub use at::At;
 pub use columns::{Column, NodeColumn, Sort};
 pub use file::File;
+pub use name_pattern::NamePattern;
 pub(crate) use prometheus::read_token;
 pub use prometheus::{Access, ClusterConfig, Range, Secret, Timeout};
 pub use record::RecordConfig;
@@ -92,6 +94,8 @@ pub struct Config {
     pub silent_after: Duration,
     /// Changes to the drop reasons that count as failures.
     pub drop_reasons: DropReasons,
+    /// Names that may fail to resolve.
+    pub ignored_names: Vec<NamePattern>,
     /// Hide the DNS names that pods look up. They are not hashed, because all likely names can be tried.
     pub redact_names: bool,
     /// Time range of the failure ratios, in whole seconds.
@@ -160,6 +164,12 @@ impl Config {
                 .clone()
                 .or(file.drop_reasons.clone())
                 .unwrap_or_default(),
+            ignored_names: if args.ignore_name.is_empty() {
+                &file.ignore_name
+            } else {
+                &args.ignore_name
+            }
+            .clone(),
             redact_names: args.redact_names.or(file.redact_names).unwrap_or_default(),
             dns_timeout: args
                 .dns_timeout

@@ -53,12 +53,13 @@ fn the_last_of_a_flag_counts_and_lists_grow() {
 fn a_flag_beats_the_file_and_the_file_beats_the_default() {
     let text = "dns-timeout = \"2s\"\nwindow = \"30s\"\ndns-port = [5353, 53]\napi = \"none\"\n\
                 state-dir = \"/a\"\nnode = \"filed\"\nmax-pods = 5\nevent-rate = 0\n\
-                pods = \"local\"\nredact-names = true\nlisten = \"127.0.0.1:1\"\n";
+                ignore-name = \"c\"\npods = \"local\"\nredact-names = true\nlisten = \"127.0.0.1:1\"\n";
     let config = agent(&[], text).unwrap();
     assert_eq!(config.dns_timeout, Duration::from_secs(2));
     assert_eq!(config.dns_ports, [5353, 53]);
     assert_eq!((config.event_rate, config.max_pods), (0, 5));
     assert_eq!(config.node, "filed");
+    assert!(config.ignored_names[0].matches("c"));
     assert!(config.redact_names && !agent(&[], "").unwrap().redact_names);
     assert!(agent(&["--redact-names"], "").unwrap().redact_names);
 
@@ -67,6 +68,7 @@ fn a_flag_beats_the_file_and_the_file_beats_the_default() {
         "--dns-slow=2s",
         "--dns-port=54",
         "--drop-reasons=-no_socket",
+        "--ignore-name=a,*.b",
         "--api=unix:/b",
         "--state-dir=none",
         "--history-file=/h",
@@ -92,6 +94,7 @@ fn a_flag_beats_the_file_and_the_file_beats_the_default() {
         silent_ports: vec![6443, 2379],
         silent_after: Duration::from_secs(10),
         drop_reasons: DropReasons(vec![("no_socket".to_owned(), false)]),
+        ignored_names: ["a", "*.b"].map(|of| of.parse().unwrap()).into(),
         redact_names: true,
         window: Duration::from_secs(30),
         state_dir: None,

@@ -236,6 +236,8 @@ pub enum Kind {
     DnsFailure,
     /// A lookup succeeded, but slowly.
     DnsSlow,
+    /// An application got no address for a name.
+    DnsUnresolved,
     /// A packet was dropped for a reason that means failure.
     Drop,
     /// A TCP connection attempt or an established connection failed.
@@ -246,11 +248,12 @@ pub enum Kind {
 
 impl Kind {
     /// All kinds.
-    pub const ALL: [Self; 7] = [
+    pub const ALL: [Self; 8] = [
         Self::NeighbourOverflow,
         Self::NeighbourPressure,
         Self::DnsFailure,
         Self::DnsSlow,
+        Self::DnsUnresolved,
         Self::Drop,
         Self::ConnectFailure,
         Self::ConnectSlow,
@@ -263,6 +266,7 @@ impl Kind {
             Self::NeighbourPressure => "neighbour_pressure",
             Self::DnsFailure => "dns_failure",
             Self::DnsSlow => "dns_slow",
+            Self::DnsUnresolved => "dns_unresolved",
             Self::Drop => "drop",
             Self::ConnectFailure => "connect_failure",
             Self::ConnectSlow => "connect_slow",

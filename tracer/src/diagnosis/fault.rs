@@ -226,6 +226,11 @@ impl<'a> Fault<'a> {
 
     /// True if the failures have stopped for longer than their pace explains, and calls of the same pods have succeeded since.
     pub fn is_over(&self, counters: &Counters) -> bool {
+        if self.main().period.is_some() {
+            return self
+                .symptoms()
+                .all(|of| of.period.is_none_or(|period| period.is_over));
+        }
         let Some(quiet) = self.last().map(|last| counters.age(last)) else {
             return false;
         };

@@ -54,7 +54,7 @@ fn importance(seen: &Seen) -> impl Ord + use<> {
         _ if symptom.is_server_end => 3,
         _ if symptom.is_slow() => 2,
         What::Counted(FailureKind::TableFull(_) | FailureKind::Recreated(_)) | What::Packets => 4,
-        What::Counted(_) => 0,
+        What::Counted(_) | What::Unresolved => 0,
         What::Established(_) => 1,
         What::State => 5,
     };

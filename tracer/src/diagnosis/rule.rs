@@ -63,6 +63,8 @@ rules! {
     ServerDoesNotAnswer = "server-does-not-answer",
     /// Lookups fail, and nothing on this node is seen to be the cause.
     DnsKilledElsewhere = "dns-killed-elsewhere",
+    /// Applications get no address for a name.
+    NameUnresolved = "name-unresolved",
     /// TCP connects fail.
     ConnectsFail = "connects-fail",
     /// Lookups succeed slowly.
@@ -77,6 +79,8 @@ rules! {
     PodCannotSend = "pod-cannot-send",
     /// Packets to an address are lost or delayed, and no call fails yet.
     PathDegraded = "path-degraded",
+    /// A pod's search list sends its calls to the wrong host, or wastes its queries.
+    SearchList = "search-list",
     /// A neighbour table was full within the last hour.
     WasFull = "was-full",
 }

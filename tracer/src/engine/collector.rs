@@ -29,7 +29,7 @@ use crate::{
         events::Hub,
         findings::OpenFinding,
         node_facts::NodeFacts,
-        report::{AgentInfo, NodeReport},
+        report::{AgentInfo, NameReport, NodeReport},
     },
     kernel::{self, address, conntrack, load::Loaded, neighbour_tables, state::StateDir},
     pods::{AddressOwners, Ask, Host, Resolver},
@@ -64,6 +64,8 @@ pub struct Parts {
     pub hub: Arc<Hub>,
     /// What may explain failures.
     pub node_facts: watch::Receiver<Arc<NodeFacts>>,
+    /// Names that do not resolve.
+    pub names: watch::Receiver<Arc<NameReport>>,
     /// The findings that last.
     pub findings: watch::Receiver<Arc<Vec<OpenFinding>>>,
     /// Ring records that could not be decoded.
@@ -80,6 +82,7 @@ pub struct Collector {
     aggregate: Aggregate,
     hub: Arc<Hub>,
     node_facts: watch::Receiver<Arc<NodeFacts>>,
+    names: watch::Receiver<Arc<NameReport>>,
     findings: watch::Receiver<Arc<Vec<OpenFinding>>>,
     undecodable: Arc<AtomicU64>,
     state: Option<StateDir>,
@@ -120,6 +123,7 @@ impl Collector {
             aggregate: parts.aggregate,
             hub: parts.hub,
             node_facts: parts.node_facts,
+            names: parts.names,
             findings: parts.findings,
             undecodable: parts.undecodable,
             state: parts.state,
@@ -438,6 +442,7 @@ impl Collector {
         report.peers = self.peers.failures();
         report.services = self.peers.services();
         report.node_facts = self.node_facts.borrow().clone();
+        report.names = self.names.borrow().clone();
         report.findings = self.findings.borrow().clone();
         report.history = self.history.samples().copied().collect();
         report.read_errors = self.probes.errors;

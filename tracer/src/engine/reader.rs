@@ -15,6 +15,7 @@ use anyhow::{Context as _, Result};
 use tokio_util::sync::CancellationToken;
 
 use super::{
+    clues::Clues,
     follow_ups::{self, FollowUps, Held},
     last_owner,
     locks::lock,
@@ -53,6 +54,7 @@ pub struct Reader {
     follow_ups: FollowUps<Option<Arc<Owner>>>,
     port_holders: PortHolders,
     peer_names: Option<PeerNames>,
+    clues: Arc<Mutex<Clues>>,
 }
 
 /// The reader's task: reads the ring until `stop` is cancelled, then what is still in it.
@@ -126,7 +128,13 @@ impl Reader {
             waiting: VecDeque::new(),
             follow_ups: FollowUps::default(),
             peer_names: None,
+            clues: Arc::default(),
         }
+    }
+
+    /// What it shares with the thread that follows names.
+    pub(super) fn clues(&self) -> Arc<Mutex<Clues>> {
+        self.clues.clone()
     }
 
     /// From now on, events get the names of the other end. The directory knows those of other nodes.
@@ -148,7 +156,10 @@ impl Reader {
             return Ok(());
         }
         let mut record = hooks::decode(record, &self.reasons)?;
-        // Here, before the record is kept anywhere.
+        if matches!(record.details, Details::DnsFailure(_)) {
+            lock(&self.clues).exchange(&mut record);
+        }
+        // Here, before the record becomes an event.
         if self.redact_names {
             record.details.redact();
         }

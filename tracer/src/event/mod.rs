@@ -12,6 +12,7 @@ pub mod sentence;
 mod signal;
 #[cfg(test)]
 pub(crate) mod tests;
+mod unresolved;
 
 use std::{
     net::{IpAddr, SocketAddr},
@@ -34,6 +35,7 @@ pub use self::{
     names::{Family, Missing, PressureState, Protocol, ResetReason},
     peer::{Backends, Peer, ServiceState},
     signal::{EpisodeCause, FailureKind, Signal},
+    unresolved::{NoAddress, Unresolved},
 };
 pub use crate::config::Kind;
 use crate::pods::Owner;
@@ -178,6 +180,8 @@ pub enum Details {
     DnsFailure(Lookup),
     /// A lookup succeeded, but slowly: only after the client had asked again, or later than the threshold.
     DnsSlow(Lookup),
+    /// An application got no address for a name.
+    DnsUnresolved(Unresolved),
     /// A packet was dropped for a reason that means failure.
     Drop {
         /// The kernel's reason.
@@ -277,6 +281,16 @@ pub struct Lookup {
     /// The pod that was asked. Boxed, because lookups are the largest events.
     #[serde(flatten)]
     pub server_pod: Option<Box<ServerPod>>,
+    /// `ip:port` from which an answer reached the client's socket, although the client had not asked there. Boxed too.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub answered_from: Option<Box<Field<SocketAddr>>>,
+    /// The process that asked is the one that answers at the server's loopback address.
+    #[serde(
+        default,
+        skip_serializing_if = "std::ops::Not::not",
+        deserialize_with = "lenient"
+    )]
+    pub asks_itself: bool,
     /// The client's own port.
     #[serde(
         default,
@@ -379,6 +393,7 @@ impl Details {
             Self::NeighbourPressure { .. } => Kind::NeighbourPressure,
             Self::DnsFailure(_) => Kind::DnsFailure,
             Self::DnsSlow(_) => Kind::DnsSlow,
+            Self::DnsUnresolved(_) => Kind::DnsUnresolved,
             Self::Drop { .. } => Kind::Drop,
             Self::ConnectFailure(_) => Kind::ConnectFailure,
             Self::ConnectSlow(_) => Kind::ConnectSlow,
@@ -392,8 +407,11 @@ impl Details {
 
     /// Takes out what pods asked for.
     pub fn redact(&mut self) {
-        if let Self::DnsFailure(lookup) | Self::DnsSlow(lookup) = self {
-            lookup.qname = question::Name::REDACTED.into();
+        if let Self::DnsFailure(Lookup { qname, .. })
+        | Self::DnsSlow(Lookup { qname, .. })
+        | Self::DnsUnresolved(Unresolved { qname, .. }) = self
+        {
+            *qname = question::Name::REDACTED.into();
         }
     }
 }

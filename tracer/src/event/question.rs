@@ -37,7 +37,7 @@ pub fn decode(bytes: &[u8]) -> (Name, Kind) {
 
 /// Length of the name at the beginning; `None` where no name is there. Compression pointers are invalid, because nothing
 /// before a question could be their target.
-fn end(bytes: &[u8]) -> Option<usize> {
+pub fn end(bytes: &[u8]) -> Option<usize> {
     let mut at = 0;
     loop {
         let length = usize::from(*bytes.get(at)?);
@@ -56,6 +56,11 @@ impl Name {
         length: None,
         bytes: [0; QUESTION_LEN],
     };
+
+    /// The name as on the wire. Empty if it must not be shown.
+    pub fn wire(&self) -> &[u8] {
+        &self.bytes[..self.length.unwrap_or_default().into()]
+    }
 
     fn of(name: &[u8]) -> Self {
         let mut bytes = [0; QUESTION_LEN];

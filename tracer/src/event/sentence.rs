@@ -59,11 +59,25 @@ fn of(event: &Event) -> String {
             format!("{family} table {state} ({table}{forecast})")
         }
         Details::DnsFailure(lookup) => {
-            format!("{}, because of {}", ended(lookup, peer), why(lookup, peer))
+            let stray = part("an answer came from", lookup.answered_from.as_deref());
+            format!(
+                "{}, because of {}{stray}",
+                ended(lookup, peer),
+                why(lookup, peer)
+            )
         }
         Details::DnsSlow(lookup) => {
             let (ended, why) = (ended(lookup, peer), why(lookup, peer));
             format!("{ended}, slow because of {why}")
+        }
+        Details::DnsUnresolved(of) => {
+            let answer = of.answer.map_or("?", super::NoAddress::label);
+            let lookups = of.lookups.filter(|lookups| *lookups > 1);
+            let lookups = lookups.map_or_else(String::new, |n| format!(" ({n} lookups)"));
+            format!(
+                "{} at {}: no address, because {answer}{lookups}",
+                of.qname, of.server
+            )
         }
         Details::Drop {
             reason,

@@ -80,7 +80,7 @@ fn decisions_get_values_back() {
 }
 
 /// One of each kind, with all that it may have.
-fn complete() -> [Details; 7] {
+fn complete() -> [Details; 8] {
     let address = SocketAddr::from(([10, 0, 0, 1], 53));
     let device = KernelName(*b"eth0\0\0\0\0\0\0\0\0\0\0\0\0");
     let (qname, qtype) = question::decode(&[]);
@@ -113,6 +113,8 @@ fn complete() -> [Details; 7] {
         waited_seconds: Some(5.0),
     };
     let lookup = Lookup {
+        answered_from: Some(Box::new(address.into())),
+        asks_itself: true,
         qname: qname.into(),
         qtype: qtype.into(),
         server: address.into(),
@@ -147,7 +149,17 @@ fn complete() -> [Details; 7] {
             state: PressureState::Critical.into(),
         },
         Details::DnsFailure(lookup.clone()),
-        Details::DnsSlow(lookup),
+        Details::DnsSlow(Lookup {
+            answered_from: None,
+            asks_itself: false,
+            ..lookup
+        }),
+        Details::DnsUnresolved(Unresolved {
+            qname: qname.into(),
+            answer: Some(NoAddress::Empty),
+            server: address.into(),
+            lookups: Some(2),
+        }),
         Details::Drop {
             reason: DropReason::NeighFailed,
             protocol: Protocol::Ip(17).into(),

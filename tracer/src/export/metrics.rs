@@ -39,7 +39,14 @@ pub fn render(report: &NodeReport, assessment: &Assessment, format: Format) -> R
     let mut families = Families::new(&report.agent.node, format);
     node(&mut families, report);
     for (owner, figures) in &report.figures.owners {
-        pod::add(&mut families, owner, figures, &report.agent);
+        let unresolved = report.names.by_owner.get(owner).copied();
+        pod::add(
+            &mut families,
+            owner,
+            figures,
+            unresolved.unwrap_or_default(),
+            &report.agent,
+        );
     }
     findings::add(&mut families, &report.findings);
     assessment::add(&mut families, assessment, &report.peers);
@@ -144,6 +151,7 @@ fn node(out: &mut Families, report: &NodeReport) {
     }
     if attached(Hook::Dns) {
         dns::node(out, &figures.dns, report.figures.dns_pending());
+        dns::names(out, &report.names);
     }
     if attached(Hook::Tcp) {
         tcp::node(out, &report.figures);

@@ -1,6 +1,7 @@
 //! Facts about the node that may explain failures. Most are read only while something fails, and none is a failure by
 //! itself.
 
+mod names;
 mod network;
 mod servers;
 
@@ -9,6 +10,10 @@ use std::net::IpAddr;
 use serde::{Deserialize, Serialize};
 
 pub use self::{
+    names::{
+        AnsweringBackend, Capture, ClusterDns, Detours, FoundService, MissingName, NameFacts,
+        NameForm, Relation, WrongDnsAddress,
+    },
     network::{
         BadPath, BrokenRoute, FirewallMatch, FirewallRule, ForwardingOff, LastConnect, PodLink,
         PodWithoutRoute, RouteFault, RuleKind, Silence, Tunnel,
@@ -59,6 +64,9 @@ pub struct NodeFacts {
     /// Addresses to which packets are lost or delayed.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub bad_paths: Vec<BadPath>,
+    /// Names that do not resolve, and what the answers show of the DNS servers.
+    #[serde(skip_serializing_if = "NameFacts::is_empty")]
+    pub names: NameFacts,
     /// When the full table of connection tracking last dropped packets, if that was in the window. RFC 3339, UTC.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub conntrack_full_at: Option<String>,

@@ -9,7 +9,10 @@ use std::{
 
 use tracer_common::{Hook, peers::Kind};
 
-use super::{findings::OpenFinding, node_facts::NodeFacts};
+use super::{
+    findings::OpenFinding,
+    node_facts::{NameFacts, NodeFacts},
+};
 use crate::{
     aggregate::{NodeFigures, history::Sample, pressure::PressureState},
     kernel::{
@@ -124,6 +127,8 @@ pub struct NodeReport {
     pub services: Vec<(Kind, String, u64)>,
     /// What may explain the failures.
     pub node_facts: Arc<NodeFacts>,
+    /// Names that do not resolve.
+    pub names: Arc<NameReport>,
     /// When the full table of connection tracking last dropped packets, if that was in the window.
     pub conntrack_full_at: Option<Instant>,
     /// The findings that last.
@@ -159,6 +164,7 @@ impl NodeReport {
             peers: Vec::new(),
             services: Vec::new(),
             node_facts: Arc::default(),
+            names: Arc::default(),
             conntrack_full_at: None,
             findings: Arc::default(),
             read_errors: 0,
@@ -170,4 +176,17 @@ impl NodeReport {
     pub fn read_age(&self) -> Duration {
         self.read_at.unwrap_or(self.agent.started).elapsed()
     }
+}
+
+/// What the answers to lookups show.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct NameReport {
+    /// Of the window.
+    pub facts: NameFacts,
+    /// Lookups of applications that got no address since this agent began.
+    pub unresolved: u64,
+    /// The same by owner.
+    pub by_owner: std::collections::BTreeMap<Arc<Owner>, u64>,
+    /// Answers that were not followed.
+    pub skipped: u64,
 }

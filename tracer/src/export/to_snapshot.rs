@@ -86,6 +86,7 @@ pub fn snapshot(report: &NodeReport) -> Snapshot {
         peers: peers(&report.peers),
         node_facts: NodeFacts {
             conntrack_full_at: report.conntrack_full_at.map(|at| time_of(at).to_string()),
+            names: report.names.facts.clone(),
             ..(*report.node_facts).clone()
         },
         unattributed_pending: Hook::ALL

@@ -13,6 +13,7 @@ use crate::{
 enum Topic {
     Table,
     Lookups,
+    Names,
     Connections,
 }
 
@@ -38,8 +39,13 @@ const fn topics(rule: Rule) -> &'static [Topic] {
         | Rule::ConnectsFail
         | Rule::ConnectsSlow
         | Rule::ConnectionsReset => &[Topic::Connections],
+        Rule::NameUnresolved => &[Topic::Names],
         // What is over has no place in the history.
-        Rule::DuplicateAddress | Rule::PodCannotSend | Rule::PathDegraded | Rule::WasFull => &[],
+        Rule::DuplicateAddress
+        | Rule::PodCannotSend
+        | Rule::PathDegraded
+        | Rule::SearchList
+        | Rule::WasFull => &[],
     }
 }
 

@@ -22,6 +22,8 @@ pub fn details(record: &Failure, reasons: &Reasons) -> Details {
         server: SocketAddr::new(address(server.family, server.address), server.port).into(),
         backend: None,
         server_pod: None,
+        answered_from: None,
+        asks_itself: false,
         client_port: Some(record.client_port).filter(|port| *port != 0),
         over_tcp: record.seen.is_over_tcp(),
         id: Some(record.id),

@@ -1,5 +1,6 @@
 //! User space's access to the maps that `tracer-ebpf/src/maps.rs` declares.
 
+mod answers;
 mod delete;
 mod filling;
 mod hints;
@@ -29,6 +30,7 @@ use tracer_common::{
 
 use super::reasons::Reasons;
 
+pub use answers::Answers;
 pub use delete::{DeleteKeys, Deletion};
 pub use filling::Filling;
 pub use hints::Hints;
@@ -84,6 +86,7 @@ pub struct Maps {
     ring: Option<RingBuf<MapData>>,
     cgroups: Option<RingBuf<MapData>>,
     hints: Option<Hints>,
+    answers: Option<Answers>,
 }
 
 fn take<T: TryFrom<Map, Error = MapError>>(ebpf: &mut Ebpf, name: &str) -> Result<T> {
@@ -187,6 +190,10 @@ impl Maps {
             full: take(ebpf, "FULL")?,
             ring: Some(take(ebpf, "RING")?),
             cgroups: Some(take(ebpf, "CGROUPS")?),
+            answers: Some(Answers {
+                ring: take(ebpf, "NAMES")?,
+                missed: take(ebpf, "NAMES_MISSED")?,
+            }),
             hints: Some(Hints {
                 reached: take(ebpf, "REACHED")?,
                 paths: take(ebpf, "PATHS")?,
@@ -202,6 +209,11 @@ impl Maps {
     /// The arrays that show what still works, once.
     pub fn take_hints(&mut self) -> Option<Hints> {
         self.hints.take()
+    }
+
+    /// The ring of answers, once.
+    pub fn take_answers(&mut self) -> Option<Answers> {
+        self.answers.take()
     }
 
     /// The ring of new cgroups' names, once.

@@ -31,6 +31,7 @@ pub mod process_state;
 pub mod processes;
 pub mod reasons;
 pub mod refusal;
+pub mod resolv_conf;
 pub mod route_changes;
 pub mod routing;
 mod run;

@@ -47,6 +47,9 @@ spec:
             {{- if .Values.redactNames }}
             - --redact-names
             {{- end }}
+            {{- range .Values.ignoreNames }}
+            - {{ printf "--ignore-name=%s" . | quote }}
+            {{- end }}
             {{- if .Values.kubernetesEvents }}
             - --kubernetes-events
             {{- end }}

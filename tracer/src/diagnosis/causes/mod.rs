@@ -19,8 +19,12 @@ mod harmless {
     pub mod unanswered;
 }
 mod name {
+    pub mod forwarding_loop;
+    pub mod search_list;
     pub mod server_error;
     pub mod silent_upstream;
+    pub mod unresolved;
+    pub mod wrong_address;
 }
 mod network {
     pub mod bad_path;
@@ -56,6 +60,7 @@ mod server_pod {
 }
 mod service {
     pub mod deleted_backend;
+    pub mod dns_backend;
     pub mod hairpin;
     pub mod no_endpoints;
     pub mod not_sent;
@@ -73,6 +78,7 @@ use super::symptoms::Symptom;
 /// The most specific first: the first cause that explains a symptom takes it.
 const CAUSES: &[Cause] = &[
     node::neighbour_table::CAUSE,
+    name::forwarding_loop::CAUSE,
     harmless::port_scan::CAUSE,
     harmless::fallback::CAUSE,
     harmless::starting::CAUSE,
@@ -84,6 +90,8 @@ const CAUSES: &[Cause] = &[
     client_pod::local_ports::CAUSE,
     client_pod::duplicate_address::CAUSE,
     service::deleted_backend::CAUSE,
+    service::dns_backend::STALE_ENTRY,
+    name::wrong_address::CAUSE,
     service::not_sent::CAUSE,
     service::no_endpoints::CAUSE,
     node::network_policy::CAUSE,
@@ -112,7 +120,10 @@ const CAUSES: &[Cause] = &[
     network::bad_path::CAUSE,
     server_pod::resets::CAUSE,
     name::silent_upstream::CAUSE,
+    name::unresolved::CAUSE,
+    service::dns_backend::ONE_REPLICA,
     name::server_error::CAUSE,
+    name::search_list::CAUSE,
 ];
 
 /// A symptom and its cause.
@@ -136,6 +147,8 @@ pub fn explain<'a>(evidence: &'a Evidence, symptoms: Vec<Symptom<'a>>) -> Vec<Ex
     let mut explained: Vec<Explained> = symptoms.into_iter().map(cause).collect();
     explain_nameless(&mut explained);
     explained.extend(network::bad_path::states(evidence, &explained));
+    explained.extend(name::unresolved::symptoms(evidence));
+    explained.extend(name::search_list::states(evidence));
     explained.extend(client_pod::no_route::states(evidence));
     explained.extend(node::neighbour_table::states(evidence));
     explained.extend(node::conntrack_full::state(evidence));

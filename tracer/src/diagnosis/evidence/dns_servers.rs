@@ -27,6 +27,8 @@ pub struct DnsServers<'a> {
     forwarders: BTreeMap<&'a str, Forwarder<'a>>,
     /// By the address at which clients get errors for the names that the forwarder fails to look up.
     forwarder_at: HashMap<SocketAddr, &'a str>,
+    /// The lookups that failed behind a Service, by its address and the backend's. Oldest first.
+    pub failing_backends: BTreeMap<(SocketAddr, SocketAddr), Vec<&'a Failure>>,
     /// The only server here that leaves queries unanswered, and the only address without a known server at which about as
     /// many lookups get no answer.
     silent: Option<(SocketAddr, String)>,
@@ -72,6 +74,15 @@ impl<'a> DnsServers<'a> {
             if let Some((forwarder, at)) = forwarder.zip(error.server()) {
                 servers.forwarders.insert(forwarder.pod, *forwarder);
                 servers.forwarder_at.insert(at, forwarder.pod);
+            }
+        }
+        for &lookup in events.iter().filter(|of| of.kind == Kind::DnsFailure) {
+            if let Some(ends) = lookup.destination.zip(lookup.backend) {
+                servers
+                    .failing_backends
+                    .entry(ends)
+                    .or_default()
+                    .push(lookup);
             }
         }
         servers.silent = silent(counters, failed(Cause::NoAnswer));

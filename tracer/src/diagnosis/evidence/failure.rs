@@ -58,6 +58,10 @@ pub struct Failure {
     pub source_port: Option<u16>,
     /// True for a lookup over TCP.
     pub over_tcp: bool,
+    /// The source of an answer to a lookup that had not asked there.
+    pub answered_from: Option<SocketAddr>,
+    /// True for a lookup at a loopback address at which the same process answers.
+    pub asks_itself: bool,
     /// The address that was called, or the destination of a dropped packet.
     pub destination: Option<SocketAddr>,
     /// The address behind a Service that got the call.
@@ -124,6 +128,8 @@ impl Default for Failure {
             outcome: None,
             source_port: None,
             over_tcp: false,
+            answered_from: None,
+            asks_itself: false,
             destination: None,
             backend: None,
             last_owner: None,
@@ -330,6 +336,8 @@ impl Failure {
                     outcome: lookup.outcome.known().copied(),
                     source_port: lookup.client_port,
                     over_tcp: lookup.over_tcp,
+                    answered_from: lookup.answered_from.as_deref().and_then(address),
+                    asks_itself: lookup.asks_itself,
                     destination: address(&lookup.server),
                     last_owner: pod.and_then(|pod| pod.last_owner.text()),
                     gone_since: pod.and_then(|pod| time(&pod.owner_gone_since)),
@@ -394,6 +402,11 @@ impl Failure {
             Details::NeighbourOverflow { family, .. }
             | Details::NeighbourPressure { family, .. } => Self {
                 table: family.known().copied(),
+                ..failure
+            },
+            // The facts have these, and their exact number.
+            Details::DnsUnresolved(of) => Self {
+                name: of.qname.text().filter(|name| name != REDACTED),
                 ..failure
             },
             Details::Unknown(_) => failure,

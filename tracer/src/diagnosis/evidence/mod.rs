@@ -2,6 +2,7 @@
 //! once, so that judging stays linear in the number of pods and events.
 
 pub mod counters;
+mod dns_loops;
 pub mod dns_servers;
 pub mod drops;
 pub mod failure;
@@ -74,6 +75,8 @@ pub struct Evidence<'a> {
     pub scanners: HashSet<&'a str>,
     /// DNS servers of this node.
     pub dns_servers: DnsServers<'a>,
+    /// Those that forward queries to themselves, with the address.
+    pub dns_loops: std::collections::BTreeMap<&'a str, SocketAddr>,
     /// The latest name of each address that was called, or is behind a Service.
     names: HashMap<SocketAddr, String>,
     /// Addresses that are translated to others, or belong to a Service.
@@ -146,6 +149,7 @@ impl<'a> Evidence<'a> {
             full_sockets: HashMap::new(),
             scanners: scanners::find(events),
             dns_servers: DnsServers::of(&counters, events),
+            dns_loops: dns_loops::find(&counters, events),
             resending: HashSet::new(),
             only_losing_pod,
             drops,

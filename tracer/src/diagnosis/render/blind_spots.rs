@@ -3,7 +3,7 @@
 use tracer_common::Hook;
 
 use crate::diagnosis::evidence::{Evidence, counters::Counters, refusals::GRACE};
-use crate::diagnosis::words::{count, later, moment, span};
+use crate::diagnosis::words::{count, counted, later, moment, span};
 use crate::event::Signal;
 
 /// Figures older than so many seconds do not show the present state.
@@ -36,8 +36,23 @@ pub fn all_clear(counters: &Counters, pod: Option<&str>) -> String {
         ratio => Some(format!("{:.1} % of the {what}s", 100.0 * ratio)),
     });
     let failed: Vec<String> = failed.collect();
-    let made: Vec<&str> = made.map(|(_, what)| *what).collect();
-    let what = if made.is_empty() {
+    let mut made: Vec<&str> = made.map(|(_, what)| *what).collect();
+    // The ratio leaves NXDOMAIN out.
+    let nxdomain = counters
+        .figures(pod)
+        .and_then(|of| of.dns.outcomes.get("nxdomain"));
+    if made.is_empty() && nxdomain > Some(&0) {
+        made = vec!["lookup", "TCP connect"];
+    }
+    let names = snapshot.node_facts.names.missing.iter();
+    let names = names.filter(|of| pod.is_none_or(|pod| pod == of.pod));
+    let unresolved = names.fold(0, |sum: u64, of| sum.saturating_add(of.failed));
+    let what = if unresolved > 0 && failed.is_empty() {
+        format!(
+            "nothing needs action so far: {} got no address",
+            counted(unresolved, "lookup", "lookups")
+        )
+    } else if made.is_empty() {
         "there were no lookups and no TCP connects".to_owned()
     } else if failed.is_empty() {
         format!("no {} failed", made.join(" or "))

@@ -87,6 +87,7 @@ fn of_rule(evidence: &Evidence, rule: Rule, tally: &Tally) -> Map<String, Value>
             ("pods", pods),
             ("destination", destination),
         ]),
+        Rule::NameUnresolved => figures([("lookups_failed", failed), ("pods", pods)]),
         Rule::DeadEndpoint => figures([
             ("pod", json!(main.pod)),
             (
@@ -207,6 +208,7 @@ fn of_rule(evidence: &Evidence, rule: Rule, tally: &Tally) -> Map<String, Value>
         | Rule::DuplicateAddress
         | Rule::PodCannotSend
         | Rule::PathDegraded
+        | Rule::SearchList
         | Rule::WasFull => Map::new(),
     }
 }

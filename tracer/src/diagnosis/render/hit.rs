@@ -56,6 +56,14 @@ pub(super) fn hit(evidence: &Evidence, tally: &Tally, earlier: Option<&Tally>) -
     let clause = match tally.unit {
         Unit::FailedLookups => format!("{} failed{}{}", lookups(), to("at"), names(tally)),
         Unit::DnsErrors => format!("{} got an error{}{}", lookups(), to("from"), names(tally)),
+        Unit::Unresolved => {
+            let is_incomplete = tally.symptoms().any(|of| of.is_sampled);
+            format!(
+                "{}{} got no address",
+                if is_incomplete { "at least " } else { "" },
+                lookups()
+            )
+        }
         Unit::SlowLookups => format!(
             "{} {were} answered slowly{}{typically}",
             lookups(),

@@ -208,6 +208,8 @@ fn subject(fault: &Fault) -> String {
         | Rule::RoutesDeleted
         | Rule::ReceiveBufferFull
         | Rule::ClientsFail
+        | Rule::NameUnresolved
+        | Rule::SearchList
         | Rule::ServerDoesNotAnswer
         | Rule::ConnectsSlow => None,
     };

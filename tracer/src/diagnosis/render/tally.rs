@@ -16,6 +16,8 @@ pub(super) enum Unit {
     FailedLookups,
     /// Lookups that were answered with an error.
     DnsErrors,
+    /// Lookups of applications that got no address.
+    Unresolved,
     SlowLookups,
     Connects(Outcome),
     SlowConnects,
@@ -48,6 +50,7 @@ impl Unit {
             }
             What::Established(result) => Self::Connections(result, symptom.is_server_end),
             What::Packets => Self::Packets,
+            What::Unresolved => Self::Unresolved,
             What::State => Self::Nothing,
         }
     }

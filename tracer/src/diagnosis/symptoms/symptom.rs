@@ -27,8 +27,21 @@ pub enum What {
     Established(Outcome),
     /// Packets are dropped, and no failed call is known: the client is on another node, or still trying.
     Packets,
+    /// Applications get no address for a name, although the DNS server answers.
+    Unresolved,
     /// Nothing that can be counted: a table or an address is in a bad state.
     State,
+}
+
+/// The times of a symptom that rests on a fact, and not on events.
+#[derive(Clone, Copy, Debug)]
+pub struct Period {
+    /// The first failure.
+    pub first: SystemTime,
+    /// The last one.
+    pub last: SystemTime,
+    /// True if it has stopped.
+    pub is_over: bool,
 }
 
 /// Failures of one kind between one client and one server. Each failure is in one symptom.
@@ -62,6 +75,8 @@ pub struct Symptom<'a> {
     pub dead: Option<&'a DeadEndpoint>,
     /// Why this node dropped the packets, if it did.
     pub dropped: Option<Dropped<'a>>,
+    /// When it happened, if a fact shows that.
+    pub period: Option<Period>,
 }
 
 impl<'a> Symptom<'a> {
@@ -82,6 +97,7 @@ impl<'a> Symptom<'a> {
             is_sampled: false,
             dead: None,
             dropped: None,
+            period: None,
         }
     }
 
@@ -277,7 +293,11 @@ impl<'a> Symptom<'a> {
         let counted = self.dead.map(|dead| &dead.since).or(of_counter);
         let counted = counted.and_then(|since| parse_time(since));
         let recorded = self.events.first().map(|f| f.time);
-        counted.into_iter().chain(recorded).min()
+        counted
+            .into_iter()
+            .chain(recorded)
+            .chain(self.period.map(|of| of.first))
+            .min()
     }
 
     /// The last failure or dropped packet that is known.
@@ -290,6 +310,7 @@ impl<'a> Symptom<'a> {
             .flatten()
             .map(|f| f.time)
             .chain(counted)
+            .chain(self.period.map(|of| of.last))
             .max()
     }
 }

@@ -81,8 +81,12 @@ impl Routeless {
             .ways
             .remove(&pod)
             .or_else(|| Inside::of(&pod, resolver))?;
-        let has_route = matches!(way, Inside::Own)
-            || way.read(|net| sockets::has_default_route(net, is_ipv6))?;
+        // glibc tries a route to each address of a name, so a pod that works over one family counts failures in the other.
+        let has_default = |net: &std::path::Path| {
+            let has_other = sockets::has_default_route(net, !is_ipv6) == Some(true);
+            Some(sockets::has_default_route(net, is_ipv6)? || has_other)
+        };
+        let has_route = matches!(way, Inside::Own) || way.read(has_default)?;
         let count = (!has_route)
             .then(|| way.read(|net| sockets::without_route(net, is_ipv6)))
             .flatten();

@@ -4,6 +4,7 @@ use prometheus::proto::{Bucket, Histogram, MetricType};
 use tracer_common::dns::{BUCKETS_NS, Cause, Counts, Outcome};
 
 use super::{families::Families, zeros::Kind};
+use crate::export::report::NameReport;
 
 /// The node's.
 pub fn node(out: &mut Families, counts: &Counts, pending: u64) {
@@ -73,6 +74,22 @@ pub fn node(out: &mut Families, counts: &Counts, pending: u64) {
         "Lookups of the node that wait for an answer.",
         &[],
         pending as f64,
+    );
+}
+
+/// The node's names that did not resolve.
+pub fn names(out: &mut Families, names: &NameReport) {
+    out.counter(
+        "node_dns_unresolved_total",
+        "Lookups of the node's applications for which no name of the search list had an address.",
+        &[],
+        names.unresolved,
+    );
+    out.counter(
+        "node_dns_skipped_answers_total",
+        "Answers that came too fast to be followed through their search list.",
+        &[],
+        names.skipped,
     );
 }
 

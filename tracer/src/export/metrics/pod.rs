@@ -1,6 +1,9 @@
 //! A pod's figures. [`zeros`](super::zeros) decides which of them are shown with 0.
 
-use tracer_common::neigh::{self, Gc};
+use tracer_common::{
+    dns::Outcome,
+    neigh::{self, Gc},
+};
 
 use super::{
     dns,
@@ -13,10 +16,27 @@ use crate::{
     aggregate::Figures, export::report::AgentInfo, kernel::address::FAMILY_NAMES, pods::Owner,
 };
 
-/// Adds them.
-pub(super) fn add(out: &mut Families, owner: &Owner, figures: &Figures, agent: &AgentInfo) {
+/// Adds them. `unresolved`: its lookups that got no address.
+pub(super) fn add(
+    out: &mut Families,
+    owner: &Owner,
+    figures: &Figures,
+    unresolved: u64,
+    agent: &AgentInfo,
+) {
     let pod = [("namespace", owner.namespace()), ("pod", owner.pod())];
-    out.with_labels(&pod, |out| samples(out, figures, agent));
+    out.with_labels(&pod, |out| {
+        samples(out, figures, agent);
+        // With 0 after NXDOMAIN, which most search lists cause.
+        if unresolved + figures.dns.outcomes[Outcome::NxDomain as usize] > 0 {
+            out.counter(
+                "pod_dns_unresolved_total",
+                "Lookups of the pod's applications for which no name of the search list had an address.",
+                &[],
+                unresolved,
+            );
+        }
+    });
 }
 
 fn samples(out: &mut Families, figures: &Figures, agent: &AgentInfo) {

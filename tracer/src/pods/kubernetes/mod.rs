@@ -16,8 +16,8 @@ mod times;
 pub use self::{
     access::Access,
     directory::{
-        Direction, Directory, Endpoints, Held, Holder, Name, Port, SelectedPod, Selection, Span,
-        Spec, Traffic, pairs,
+        Direction, Directory, Endpoints, Held, Holder, Name, Named, Port, SelectedPod, Selection,
+        Span, Spec, Traffic, pairs,
     },
     failure::{describe, is_denied},
     nodes::Nodes,

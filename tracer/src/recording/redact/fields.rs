@@ -23,11 +23,13 @@ const PLACEHOLDERS: [&str; 10] = [
 ];
 
 /// Fields with a word that tracer or the kernel defines.
-const WORDS: [&str; 16] = [
+const WORDS: [&str; 19] = [
+    "answer",
     "cause",
     "counter",
     "drop_reason",
     "family",
+    "form",
     "icmp",
     "kind",
     "missing",
@@ -36,6 +38,7 @@ const WORDS: [&str; 16] = [
     "pressure",
     "protocol",
     "qtype",
+    "relation",
     "reset_reason",
     "result",
     "signal",
@@ -111,7 +114,9 @@ impl Redactor {
             (_, field) if WORDS.contains(&field) && is_word(text) => text.to_owned(),
             // Error messages can quote anything: paths, URLs, names of users.
             ("hooks" | "sources", "reason" | "detail" | "mechanism") => REDACTED.to_owned(),
-            (_, "qname") => self.names.dns_name(text),
+            (_, "qname" | "examples" | "suggestion" | "domain" | "stopped_at") => {
+                self.names.dns_name(text)
+            }
             (_, "device") => self.names.device(text),
             (_, "namespace") => self.name("ns", text),
             (_, "pod" | "name") if place.has_namespace => self.name("pod", text),

@@ -11,7 +11,7 @@ use self::fields::Redactor;
 use super::Raw;
 use crate::{
     event::{Details, Event, question::REDACTED},
-    export::snapshot::Snapshot,
+    export::{node_facts::NameFacts, snapshot::Snapshot},
 };
 
 /// Replaces all names and addresses by pseudonyms, and removes free texts.
@@ -38,6 +38,13 @@ pub fn all(raw: &mut Raw) -> Result<()> {
 
 /// Replaces only the DNS names that pods looked up, as an agent with `--redact-names` does.
 pub fn dns_names(raw: &mut Raw) -> Result<()> {
+    let mut snapshot: Value = serde_json::from_str(&raw.snapshot)?;
+    if let Some(names) = snapshot.pointer_mut("/node_facts/names") {
+        let mut facts: NameFacts = serde_json::from_value(names.take())?;
+        facts.redact();
+        *names = serde_json::to_value(facts)?;
+        raw.snapshot = snapshot.to_string();
+    }
     for line in &mut raw.events {
         let mut event: Value = serde_json::from_str(line)?;
         if let Some(name) = event.get_mut("qname") {

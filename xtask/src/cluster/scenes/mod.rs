@@ -6,6 +6,7 @@ mod events;
 mod findings;
 pub mod healthy;
 mod install;
+mod names;
 mod network;
 mod own_node;
 mod peers;
@@ -64,11 +65,13 @@ pub const ALL: &[Entry] = scenes![
     Shared peers::events_name_the_service_and_its_pod,
     Shared peers::egress_policy_is_named,
     Shared peers::ingress_policy_drops_on_the_servers_node,
+    Shared names::go_and_java_fail_as_often_as_counted,
     Shared network::services_work_from_every_node,
     Shared network::pod_traffic_takes_the_chosen_path,
     Shared peers::service_without_endpoints_is_named,
     Shared network::nodes_are_separate_containers,
     Shared install::helm_test_passes,
+    Faulty names::names_that_do_not_resolve_are_explained,
     Faulty servers::servers_name_their_own_faults,
     Faulty services::services_without_a_pod_to_call_are_told_apart,
     Faulty services::wrong_ports_and_addresses_are_told_apart,
@@ -79,7 +82,10 @@ pub const ALL: &[Entry] = scenes![
 
 /// Downloads what these scenes need besides the cluster.
 pub fn prepare(chosen: &[&Entry]) -> Result<()> {
-    if chosen.iter().any(|entry| entry.name == healthy::NAME) {
+    if chosen
+        .iter()
+        .any(|entry| [healthy::NAME, names::REAL_PROGRAMS].contains(&entry.name))
+    {
         healthy::programs::ensure()?;
     }
     Ok(())

@@ -158,6 +158,19 @@ groups:
             It is no trouble of the whole node {{ $labels.node }}: look at what this pod asks, whom it asks, and what is in its way.
             Causes, in 3 minutes:{{ range printf "sort_desc(180 * pod:tracer_dns_failures:rate3m{cluster='%s',node='%s',namespace='%s',pod='%s'})" $labels.cluster $labels.node $labels.namespace $labels.pod | query }} {{ .Labels.cause }} {{ .Value | printf "%.0f" }};{{ end }}
           runbook_url: https://tracer.example/docs/runbooks/TracerDNSFailingForPod.md
+      - alert: TracerDNSNameNotFound
+        # A finding stays for 5 minutes after its last failure, so a name that failed for a moment does not fire this.
+        expr: max by (cluster, node, namespace, pod, cause) (pod:tracer_finding_headline:max{rule="name-unresolved", severity="warning"}) > 0
+        for: 10m
+        labels: {severity: warning, scope: pod}
+        annotations:
+          summary: >-
+            {{ with printf "count by (headline) (pod:tracer_finding_headline:max{cluster=%q,node=%q,namespace=%q,pod=%q,cause=%q,headline!=''})" $labels.cluster $labels.node $labels.namespace $labels.pod $labels.cause | query -}}
+            {{ . | sortByLabel "headline" | first | label "headline" }}. {{ end -}}
+            A name does not resolve on node {{ $labels.node }}: cause {{ $labels.cause }}
+          description: >-
+            The DNS server answers, but has no address for the name. tracer why on {{ $labels.node }} shows the name, and the one that works if it is known.
+          runbook_url: https://tracer.example/docs/runbooks/TracerDNSNameNotFound.md
       - alert: TracerDNSSlow
         expr: node:tracer_dns_slow:ratio
         for: 5m
@@ -438,8 +451,8 @@ groups:
       - alert: TracerFailureLasts
         # For what no other alert about the node or its pods covers.
         expr: |
-          max by (cluster, node, cause) (pod:tracer_finding_headline:max{severity="warning", cause!="", rule!~"table-fills|conntrack-full"}) > 0
-          unless on (cluster, node) ALERTS{alertname=~"Tracer(DNS|DeadEndpoint|NeighbourTable|NodeOutlier|Finding).*"}
+          max by (cluster, node, cause) (pod:tracer_finding_headline:max{severity="warning", cause!="", rule!~"table-fills|conntrack-full|name-unresolved"}) > 0
+          unless on (cluster, node) ALERTS{alertname=~"Tracer(DNSFailing|DNSSlow|DeadEndpoint|NeighbourTable|NodeOutlier|Finding).*"}
         for: 15m
         labels: {severity: warning, scope: node}
         annotations:

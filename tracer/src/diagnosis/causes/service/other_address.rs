@@ -17,6 +17,13 @@ fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanat
     let called = symptom.called?;
     let from = if symptom.is_answered_late() {
         symptom.packet()?.source?
+    } else if symptom.mostly(|of| of.answered_from.is_some()) {
+        // A socket that is not connected gets such answers, and its resolver ignores them.
+        symptom
+            .events
+            .iter()
+            .rev()
+            .find_map(|of| of.answered_from)?
     } else {
         answerer(evidence, symptom)?
     };
@@ -42,6 +49,14 @@ fn has_second_address<'a>(called: SocketAddr, from: SocketAddr) -> Explanation<'
 
 /// An answer from another address does not match its query, so the server also counts as not answering.
 fn of_server<'a>(evidence: &Evidence, pod: &str) -> Option<Explanation<'a>> {
+    let mut ignored = evidence
+        .events
+        .iter()
+        .rev()
+        .filter(|of| of.backend.is_none() && of.owner() == Some(pod));
+    if let Some((called, from)) = ignored.find_map(|of| of.destination.zip(of.answered_from)) {
+        return Some(has_second_address(called, from));
+    }
     let lookup = evidence.events.iter().rfind(|of| {
         of.lookup_cause == Some(dns::Cause::Dropped)
             && of.backend.is_none()
@@ -72,7 +87,11 @@ fn why(case: &Case, called: SocketAddr, from: SocketAddr) -> String {
     format!(
         "the answers {} from {from}, not {called}, so the clients {} them",
         case.tense("come", "came"),
-        case.tense("refuse", "refused"),
+        if case.main().mostly(|of| of.answered_from.is_some()) {
+            case.tense("ignore", "ignored")
+        } else {
+            case.tense("refuse", "refused")
+        },
     )
 }
 

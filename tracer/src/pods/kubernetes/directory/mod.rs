@@ -46,6 +46,7 @@ use self::{
 pub use self::{
     lease::{Endpoints, Held, Holder, Span},
     policy::Direction,
+    requests::named::Named,
     selection::{SelectedPod, Selection, pairs},
     spec::{Port, Spec},
     traffic::Traffic,
@@ -67,6 +68,8 @@ const SOON: Duration = Duration::from_secs(1);
 const POLICIES_AGE: Duration = Duration::from_secs(30);
 /// The same for the pods of a Service, as long as its endpoints stay the same.
 const PODS_AGE: Duration = Duration::from_mins(1);
+/// The same for Services that are found by their name.
+const NAMED_AGE: Duration = Duration::from_secs(20);
 /// How long the name of a Service may be used for counts.
 const COUNTED: Duration = Duration::from_mins(10);
 
@@ -114,6 +117,8 @@ enum Question {
     NodePort(u16, bool),
     /// Which pods of this namespace have these labels? The time is that of the last change of their endpoints.
     Pods(String, Labels, SystemTime),
+    /// Which Services may this namespace and name stand for?
+    Named(String, String),
     /// Which policies do not allow this?
     Traffic(Traffic),
 }
@@ -124,6 +129,7 @@ struct Answer {
     is_unallocated: bool,
     blocked: Option<Blocked>,
     selection: Option<Arc<Selection>>,
+    named: Option<Arc<Named>>,
     /// When the server answered, and how long the answer is valid.
     at: Option<(Instant, Duration)>,
     is_pending: bool,
@@ -220,6 +226,13 @@ impl Directory {
         answer.map_err(|IsAsked(is_asked)| is_asked)?.ok_or(false)
     }
 
+    /// The Services that this name may stand for. `None` if that is not known now. Never waits.
+    pub fn named(&self, namespace: &str, name: &str, asker: &Arc<Owner>) -> Option<Arc<Named>> {
+        let question = Question::Named(namespace.to_owned(), name.to_owned());
+        self.ask(&question, asker, false, |answer| answer.named.clone())
+            .ok()?
+    }
+
     fn holder(
         &self,
         question: &Question,
@@ -278,8 +291,8 @@ impl Directory {
             Some(answer) if answer.is_valid(now) => {
                 (is_soon && answer.may_change(now, is_doubted)).then_some(Need::Update)
             }
-            // Without these pods, a cause is only less exact.
-            _ if matches!(question, Question::Pods(..)) => Some(Need::Update),
+            // Without these, a cause is only less exact.
+            _ if matches!(question, Question::Pods(..) | Question::Named(..)) => Some(Need::Update),
             Some(answer) if answer.at.is_some() => Some(Need::Renewal),
             _ => Some(Need::First),
         };
@@ -426,12 +439,18 @@ async fn answer(
         let answer = answers.known.entry(question).or_default();
         answer.is_pending = false;
         match found {
-            Ok((found, blocked, selection)) => {
+            Ok(Objects {
+                found,
+                blocked,
+                selection,
+                named,
+            }) => {
                 match found.leases {
                     Some(leases) => answer.leases.update(leases, SystemTime::now()),
                     None => answer.leases = Leases::default(),
                 }
                 (answer.blocked, answer.selection) = (blocked, selection.map(Arc::new));
+                answer.named = named.map(Arc::new);
                 answer.is_unallocated = found.is_unallocated;
                 answer.at = Some((now, found.valid_for.saturating_sub(requests.age())));
                 if requests.sent > 0 {
@@ -459,21 +478,35 @@ async fn answer(
     }
 }
 
-async fn find(
-    requests: &mut Requests,
-    question: &Question,
-) -> Result<(Found, Option<Blocked>, Option<Selection>)> {
-    let nobody = Found::new(None, POLICIES_AGE);
+/// What the API server has answered to one question.
+struct Objects {
+    found: Found,
+    blocked: Option<Blocked>,
+    selection: Option<Selection>,
+    named: Option<Named>,
+}
+
+async fn find(requests: &mut Requests, question: &Question) -> Result<Objects> {
+    let of = |found| Objects {
+        found,
+        blocked: None,
+        selection: None,
+        named: None,
+    };
     Ok(match question {
-        Question::Address(address) => (requests.find(*address).await?, None, None),
-        Question::NodePort(port, is_ipv4) => {
-            (requests.find_node_port(*port, *is_ipv4).await?, None, None)
-        }
-        Question::Traffic(traffic) => (nobody, Some(requests.find_blocking(traffic).await?), None),
-        Question::Pods(namespace, selector, _) => (
-            Found::new(None, PODS_AGE),
-            None,
-            requests.find_pods(namespace, selector).await?,
-        ),
+        Question::Address(address) => of(requests.find(*address).await?),
+        Question::NodePort(port, is_ipv4) => of(requests.find_node_port(*port, *is_ipv4).await?),
+        Question::Traffic(traffic) => Objects {
+            blocked: Some(requests.find_blocking(traffic).await?),
+            ..of(Found::new(None, POLICIES_AGE))
+        },
+        Question::Pods(namespace, selector, _) => Objects {
+            selection: requests.find_pods(namespace, selector).await?,
+            ..of(Found::new(None, PODS_AGE))
+        },
+        Question::Named(namespace, name) => Objects {
+            named: requests.find_named(namespace, name).await?,
+            ..of(Found::new(None, NAMED_AGE))
+        },
     })
 }

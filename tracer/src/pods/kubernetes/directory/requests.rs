@@ -1,5 +1,6 @@
 //! The requests for the objects that have an address. Each reads one object, or a few, from the API server's cache.
 
+pub(super) mod named;
 mod services;
 
 use std::{

@@ -4,7 +4,7 @@ mod alarms;
 mod calls;
 mod changes;
 mod clients;
-mod pods;
+pub mod pods;
 pub mod programs;
 mod prometheus;
 mod servers;

@@ -1,4 +1,4 @@
-// The client in Java. calls.rs describes its output.
+// The client in Java. calls.rs describes its output. With arguments, it only looks up these names.
 
 import java.io.IOException;
 import java.net.ConnectException;
@@ -63,7 +63,23 @@ public class Client {
         socket.send(new DatagramPacket(text.getBytes(), text.length(), new InetSocketAddress(host, port)));
     }
 
+    static void lookUp(String[] names) {
+        int failed = 0;
+        for (String name : names) {
+            try {
+                java.net.InetAddress.getAllByName(name);
+            } catch (java.net.UnknownHostException error) {
+                failed++;
+            }
+        }
+        System.out.println("failed " + failed + ".");
+    }
+
     public static void main(String[] arguments) throws IOException {
+        if (arguments.length > 0) {
+            lookUp(arguments);
+            return;
+        }
         var http = HttpClient.newHttpClient();
         var syslog = new Socket("rsyslog", 514).getOutputStream();
         var statsd = new DatagramSocket();

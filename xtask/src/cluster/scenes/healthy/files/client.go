@@ -1,4 +1,4 @@
-// The client in Go. calls.rs describes its output.
+// The client in Go. calls.rs describes its output. With arguments, it only looks up these names.
 package main
 
 import (
@@ -90,7 +90,21 @@ func statsd() func() error {
 	}
 }
 
+func lookUp(names []string) {
+	failed := 0
+	for _, name := range names {
+		if _, err := net.LookupHost(name); err != nil {
+			failed++
+		}
+	}
+	fmt.Printf("failed %d.\n", failed)
+}
+
 func main() {
+	if len(os.Args) > 1 {
+		lookUp(os.Args[1:])
+		return
+	}
 	go repeat("web", time.Second/2, get("http://web:8080/"))
 	go repeat("web-long-poll", time.Second/10, poll)
 	go repeat("prometheus", 2*time.Second, get("http://prometheus:9090/api/v1/query?query=up"))

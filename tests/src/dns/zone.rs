@@ -1,0 +1,88 @@
+//! A DNS server whose answers a test decides by name.
+
+use std::net::{SocketAddr, UdpSocket};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread::{self, JoinHandle};
+use std::time::Duration;
+
+use super::{A, packet};
+use crate::netns::Netns;
+
+/// What a name has.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Entry {
+    /// The IPv4 address 1.1.1.1, and no IPv6 address.
+    Address,
+    /// An IPv6 address only.
+    Ipv6Only,
+    /// It exists without records.
+    Empty,
+    /// It does not exist.
+    Missing,
+    /// The answer is truncated and empty.
+    Truncated,
+    /// The server refuses to answer.
+    Refused,
+}
+
+/// The answer to a query.
+pub fn answer(query: &[u8], zone: impl Fn(&str) -> Entry) -> Option<Vec<u8>> {
+    let message = packet::parse(query)?;
+    let is_ipv4 = message.qtype == A;
+    Some(match zone(&message.name) {
+        Entry::Address => packet::answer(query, 0, false, is_ipv4),
+        Entry::Ipv6Only => packet::answer(query, 0, false, !is_ipv4),
+        Entry::Empty => packet::answer(query, 0, false, false),
+        Entry::Missing => packet::answer(query, 3, false, false),
+        Entry::Truncated => packet::answer(query, 0, true, false),
+        Entry::Refused => packet::answer(query, 5, false, false),
+    })
+}
+
+/// Answers over UDP until it is dropped.
+#[derive(Debug)]
+pub struct Zone {
+    stop: Arc<AtomicBool>,
+    thread: Option<JoinHandle<()>>,
+}
+
+impl Zone {
+    /// Listens at this address.
+    pub fn serve(
+        netns: &Netns,
+        at: SocketAddr,
+        zone: impl Fn(&str) -> Entry + Send + 'static,
+    ) -> Self {
+        let socket = netns.run(|| UdpSocket::bind(at).expect("the port is free"));
+        socket
+            .set_read_timeout(Some(Duration::from_millis(100)))
+            .expect("the timeout is not 0");
+        let stop = Arc::<AtomicBool>::default();
+        let is_stopped = stop.clone();
+        let thread = thread::spawn(move || {
+            let mut query = [0; 512];
+            while !is_stopped.load(Ordering::Relaxed) {
+                if let Ok((length, client)) = socket.recv_from(&mut query)
+                    && let Some(answer) = answer(&query[..length], &zone)
+                {
+                    // The client notices an answer that is lost.
+                    let _ = socket.send_to(&answer, client);
+                }
+            }
+        });
+        Self {
+            stop,
+            thread: Some(thread),
+        }
+    }
+}
+
+impl Drop for Zone {
+    fn drop(&mut self) {
+        self.stop.store(true, Ordering::Relaxed);
+        if let Some(Err(_)) = self.thread.take().map(JoinHandle::join) {
+            eprintln!("the DNS server has panicked");
+        }
+    }
+}

@@ -1,0 +1,109 @@
+//! Answers to questions for an address. User space follows each name through its search list with them.
+//!
+//! They have a ring of their own, `NAMES`, because healthy clients cause many of them.
+
+use zerocopy::{FromBytes, Immutable, IntoBytes, KnownLayout};
+
+use super::{counters::Key, server::Server};
+
+/// Size of the ring: about 3,000 records.
+pub const NAMES_BYTES: u32 = 1 << 19;
+/// Words of a question in most records.
+pub const SHORT_QUESTION: usize = 10;
+/// Words of a question in the others.
+pub const LONG_QUESTION: usize = 33;
+
+/// Type of a question for an IPv4 address.
+pub const TYPE_A: u16 = 1;
+/// Type of a question for an IPv6 address.
+pub const TYPE_AAAA: u16 = 28;
+
+/// What a record reports.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[repr(u8)]
+pub enum Reply {
+    /// The client got an address.
+    Address = 0,
+    /// The name does not exist.
+    NxDomain = 1,
+    /// The name exists, but has no address of that family.
+    Empty = 2,
+    /// The answer is only an alias (CNAME).
+    Alias = 3,
+    /// The answer is truncated and has no records.
+    Truncated = 4,
+    /// The server answered with an error.
+    Error = 5,
+    /// The answer came from an address that was not asked.
+    Stray = 6,
+    /// No answer to a client: this process has answered a query from its own network namespace.
+    Served = 7,
+    /// No answer: the next ones of this client are skipped, because the ring is nearly full.
+    Gap = 8,
+}
+
+impl Reply {
+    /// All, by number.
+    pub const ALL: [Self; 9] = [
+        Self::Address,
+        Self::NxDomain,
+        Self::Empty,
+        Self::Alias,
+        Self::Truncated,
+        Self::Error,
+        Self::Stray,
+        Self::Served,
+        Self::Gap,
+    ];
+}
+
+/// The first part of each record. The question follows.
+#[repr(C)]
+#[derive(Clone, Copy, Debug, Default, FromBytes, IntoBytes, Immutable, KnownLayout)]
+pub struct AnswerHead {
+    /// When it arrived, `CLOCK_MONOTONIC` nanoseconds.
+    pub ktime_ns: u64,
+    /// The client.
+    pub key: Key,
+    /// Name of its process, NUL-padded.
+    pub comm: [u64; 2],
+    /// Inode of its network namespace.
+    pub netns: u32,
+    /// Its process.
+    pub pid: u32,
+    /// The answer's source, as the client sees it.
+    pub server: Server,
+    /// The first record if it is an IPv4 address, network byte order; else 0.
+    pub address: u32,
+    /// The client's port, host byte order.
+    pub client_port: u16,
+    /// Transaction id.
+    pub id: u16,
+    /// Bytes of the question.
+    pub question_len: u16,
+    /// [`Reply`].
+    pub reply: u8,
+    /// Not 0: the client's previous answer had a record too.
+    pub is_continued: u8,
+}
+
+/// Decides which of a client's answers are reported. CPUs may overwrite each other's updates.
+#[repr(C)]
+#[derive(Clone, Copy, Debug, Default, FromBytes, IntoBytes, Immutable, KnownLayout)]
+pub struct Reporting {
+    /// Until this second, all answers are reported, because one had no address.
+    pub all_until: u64,
+    /// The second in which an answer was last reported.
+    pub second: u64,
+    /// The same for [`Reply::Served`].
+    pub served_second: u64,
+    /// Records in `second` while the ring was nearly full.
+    pub used: u64,
+    /// Not 0: the last answer was skipped.
+    pub is_skipping: u64,
+}
+
+/// Index in the map `NAMES_MISSED`: answers that were skipped because the ring was nearly full.
+pub const SKIPPED: u32 = 0;
+/// The same for records that did not fit into the ring.
+pub const LOST: u32 = 1;

@@ -1,0 +1,261 @@
+//! Reports answers to user space, which follows each name through its search list.
+//!
+//! A client whose lookups all get an address costs one record a second. After an answer without an address, all its answers are
+//! reported for a minute, because the next name of the search list may have one.
+
+use core::hint::black_box;
+
+use aya_ebpf::{
+    bindings::{__sk_buff, BPF_RB_AVAIL_DATA, BPF_RB_FORCE_WAKEUP, BPF_RB_NO_WAKEUP},
+    helpers::bpf_get_current_task,
+    programs::SkBuffContext,
+};
+use tracer_common::dns::{
+    AnswerHead, Endpoint, Key, LONG_QUESTION, LOST, Lookup, NAMES_BYTES, Outcome, QUESTION_LEN,
+    Reply, Reporting, SHORT_QUESTION, SKIPPED, Server, TYPE_A, TYPE_AAAA,
+};
+
+use super::{answers::Answer, message::HEADER};
+use crate::{
+    layout::{OFF_TASK_TGID, STREAM_MESSAGES},
+    maps::{DNS, NAMES, NAMES_MISSED},
+    packet,
+    util::{add, hide_from_verifier, read_fast},
+};
+
+/// Nanoseconds become seconds, near enough.
+const SECOND_SHIFT: u32 = 30;
+/// For so many seconds after an answer without an address, all are reported.
+const ALL_FOR: u64 = 60;
+/// With so many bytes in the ring, user space is woken. A wakeup costs as much as the rest of a lookup.
+const WAKE_AT: u64 = NAMES_BYTES as u64 / 16;
+/// With so many, the rest of the ring is kept for clients with few answers.
+const NEARLY_FULL: u64 = NAMES_BYTES as u64 / 4 * 3;
+/// Records a second that a client may then send.
+const FEW: u64 = 100;
+const TYPE_CNAME: u16 = 5;
+
+#[repr(C)]
+struct Record<const WORDS: usize> {
+    head: AnswerHead,
+    question: [u64; WORDS],
+}
+
+/// Flags beside the reply, whose address is in the upper half of the same word.
+const WAKES: u64 = 1 << 8;
+const CONTINUED: u64 = 1 << 16;
+
+/// Reports the answer to a lookup. `is_stray`: it came from an address that was not asked. Global: see [`crate::util`].
+#[unsafe(no_mangle)]
+#[inline(never)]
+pub extern "C" fn dns_report(
+    skb: *mut __sk_buff,
+    answer: *const Answer,
+    lookup: *const Lookup,
+    now_ns: u64,
+    is_stray: u64,
+) -> u64 {
+    // SAFETY: the caller passes valid pointers, or null.
+    if let (Some(answer), Some(lookup)) = (unsafe { answer.as_ref() }, unsafe { lookup.as_ref() }) {
+        let ctx = &SkBuffContext::new(skb);
+        let _ = try_report(ctx, answer, lookup, now_ns, is_stray != 0); // not to be reported
+    }
+    0
+}
+
+#[inline(always)]
+fn try_report(
+    ctx: &SkBuffContext,
+    answer: &Answer,
+    lookup: &Lookup,
+    now_ns: u64,
+    is_stray: bool,
+) -> Option<()> {
+    // SAFETY: entries are removed only long after the end of their client.
+    let client = unsafe { &mut *DNS.get_ptr_mut(lookup.key)? };
+    let server = &answer.server;
+    // A DNS server forwards the single names of its clients' searches.
+    let forwards =
+        client.counts.received != 0 && !Endpoint::is_loopback(server.family, &server.address);
+    let kind = question_type(lookup)?;
+    if !is_stray && (forwards || kind != TYPE_A && kind != TYPE_AAAA) {
+        return None;
+    }
+    let state = &mut client.reporting;
+    let second = now_ns >> SECOND_SHIFT;
+    let was_all = second < state.all_until;
+    // The usual answers. An IPv6 address is reported, because an empty answer for IPv4 may follow.
+    let usual = if kind == TYPE_A {
+        Outcome::NoError
+    } else {
+        Outcome::NoData
+    };
+    let is_usual = answer.outcome == usual as u8 && answer.is_truncated == 0;
+    if !was_all && !is_stray && is_usual && second == state.second {
+        return None;
+    }
+    let (reply, address) = if is_stray {
+        (Reply::Stray, 0)
+    } else {
+        reply(ctx, answer, lookup.question_len as u32)
+    };
+    let lacks_address = reply == Reply::NxDomain || kind == TYPE_A && reply != Reply::Address;
+    let mut wakes = is_stray;
+    if lacks_address && state.all_until != second + ALL_FOR {
+        state.all_until = second + ALL_FOR;
+        // User space reads the process's resolv.conf while it still runs.
+        wakes |= !was_all;
+    }
+    // In one word. All ways to here are one from here on.
+    let facts = reply as u64
+        | (wakes as u64 * WAKES)
+        | (was_all as u64 * CONTINUED)
+        | (address as u64) << 32;
+    let facts = hide_from_verifier(facts, now_ns);
+    send(state, answer, lookup, now_ns, facts);
+    Some(())
+}
+
+#[inline(always)]
+fn question_type(lookup: &Lookup) -> Option<u16> {
+    // black_box: LLVM checks one register and indexes with another.
+    let at = black_box((lookup.question_len as usize).wrapping_sub(4));
+    if at >= QUESTION_LEN - 4 {
+        return None;
+    }
+    Some((lookup.question[at] as u16) << 8 | lookup.question[at + 1] as u16)
+}
+
+/// What the answer is to its client, and its first record if that is an IPv4 address.
+#[inline(always)]
+fn reply(ctx: &SkBuffContext, answer: &Answer, question_len: u32) -> (Reply, u32) {
+    const NO_ERROR: u8 = Outcome::NoError as u8;
+    const NO_DATA: u8 = Outcome::NoData as u8;
+    const NX_DOMAIN: u8 = Outcome::NxDomain as u8;
+    match answer.outcome {
+        NO_ERROR => {}
+        NO_DATA => return (Reply::Empty, 0),
+        NX_DOMAIN => return (Reply::NxDomain, 0),
+        _ => return (Reply::Error, 0),
+    }
+    if answer.records == 0 {
+        // If lookups over TCP are not seen, the client may have got an address there.
+        let is_seen = STREAM_MESSAGES.load() != 0;
+        return (
+            if is_seen {
+                Reply::Truncated
+            } else {
+                Reply::Address
+            },
+            0,
+        );
+    }
+    // The record begins with a pointer to the question's name, or with that name.
+    let mut at = answer.start + HEADER + question_len;
+    let first: u8 = packet::load(ctx, at).unwrap_or_default();
+    at += if first >= 0xc0 { 2 } else { question_len - 4 };
+    // From the name's last two bytes on, so that the address is one word.
+    let Some([kind, _, _, last]) = packet::load::<[u32; 4]>(ctx, at - 2) else {
+        return (Reply::Address, 0);
+    };
+    match u32::from_be(kind) as u16 {
+        TYPE_A => (Reply::Address, last),
+        TYPE_CNAME if answer.records == 1 => (Reply::Alias, 0),
+        _ => (Reply::Address, 0),
+    }
+}
+
+#[inline(always)]
+fn send(state: &mut Reporting, answer: &Answer, lookup: &Lookup, now_ns: u64, mut facts: u64) {
+    if state.second != now_ns >> SECOND_SHIFT {
+        state.second = now_ns >> SECOND_SHIFT;
+        state.used = 0;
+    }
+    let waiting = NAMES.query(BPF_RB_AVAIL_DATA as u64);
+    let is_skipped = waiting >= NEARLY_FULL && {
+        state.used += 1;
+        state.used > FEW
+    };
+    if is_skipped {
+        count(SKIPPED);
+        if state.is_skipping != 0 {
+            return;
+        }
+        state.is_skipping = 1;
+        facts = Reply::Gap as u64;
+    } else if state.is_skipping != 0 {
+        state.is_skipping = 0;
+        facts &= !CONTINUED;
+    }
+    if (WAKE_AT..WAKE_AT + 1024).contains(&waiting) {
+        facts |= WAKES;
+    }
+    let facts = hide_from_verifier(facts, now_ns);
+    if lookup.question_len as usize <= 8 * SHORT_QUESTION {
+        write::<SHORT_QUESTION>(answer, lookup, now_ns, facts);
+    } else {
+        write::<LONG_QUESTION>(answer, lookup, now_ns, facts);
+    }
+}
+
+#[inline(always)]
+fn write<const WORDS: usize>(answer: &Answer, lookup: &Lookup, now_ns: u64, facts: u64) {
+    let Some(mut entry) = NAMES.reserve::<Record<WORDS>>(0) else {
+        return count(LOST);
+    };
+    let record = entry.as_mut_ptr();
+    // SAFETY: the ring reserved this memory, and every field is written. The name and the question are aligned in a
+    // lookup, and the question's last word ends within it.
+    unsafe {
+        let head = &raw mut (*record).head;
+        (*head).ktime_ns = now_ns;
+        (*head).key = lookup.key;
+        (*head).comm = (&raw const lookup.comm).cast::<[u64; 2]>().read();
+        (*head).netns = lookup.netns;
+        (*head).pid = lookup.pid;
+        (*head).server = answer.server;
+        (*head).address = (facts >> 32) as u32;
+        (*head).client_port = answer.port;
+        (*head).id = answer.id;
+        (*head).question_len = lookup.question_len;
+        (*head).reply = facts as u8;
+        (*head).is_continued = (facts >> 16) as u8;
+        let question = (&raw const lookup.question).cast::<[u64; WORDS]>();
+        (&raw mut (*record).question).copy_from_nonoverlapping(question, 1);
+    }
+    let wakes = facts & WAKES != 0;
+    entry.submit(if wakes {
+        BPF_RB_FORCE_WAKEUP
+    } else {
+        BPF_RB_NO_WAKEUP
+    } as u64);
+}
+
+/// Reports the current process if it answers a query from its own network namespace, at most once a second.
+#[inline(always)]
+pub fn note_server(state: &mut Reporting, key: &Key, client: &Server, received_ns: u64) {
+    let second = received_ns >> SECOND_SHIFT;
+    if state.served_second == second || !Endpoint::is_loopback(client.family, &client.address) {
+        return;
+    }
+    state.served_second = second;
+    let Some(mut entry) = NAMES.reserve::<AnswerHead>(0) else {
+        return count(LOST);
+    };
+    // SAFETY: the helper has no precondition.
+    let task = unsafe { bpf_get_current_task() };
+    let head = entry.write(AnswerHead::default());
+    head.ktime_ns = received_ns;
+    head.key = *key;
+    head.pid = read_fast(task, OFF_TASK_TGID.load()).unwrap_or_default();
+    head.reply = Reply::Served as u8;
+    entry.submit(BPF_RB_FORCE_WAKEUP as u64);
+}
+
+#[inline(always)]
+fn count(index: u32) {
+    if let Some(missed) = NAMES_MISSED.get_ptr_mut(index) {
+        // SAFETY: a per-CPU array's value, added to atomically.
+        add(unsafe { &mut *missed }, 1);
+    }
+}

@@ -1,0 +1,318 @@
+//! Follows names through their search lists. An application asks for `db`; its resolver tries `db.shop.svc.cluster.local`,
+//! `db.svc.cluster.local` and so on. The application's lookup has failed only if none of them gets an address.
+//!
+//! Resolvers differ in the order, and in when they stop. So answers belong together if one name with the client's search
+//! domains explains them, in any order.
+
+mod name;
+mod search;
+#[cfg(test)]
+mod tests;
+
+use std::{collections::VecDeque, sync::Arc};
+
+use foldhash::HashMap;
+use tracer_common::dns::{Key, Reply};
+
+use self::search::{Search, Stems};
+pub use self::{name::DnsName, search::Miss};
+use crate::{hooks::answers::Answer, kernel::resolv_conf::ResolvConf};
+
+const SECOND_NS: u64 = 1_000_000_000;
+/// The answers for both address families come within this time. Nanoseconds.
+const TWINS_NS: u64 = SECOND_NS / 2;
+/// Nearly all searches take less than this. Nanoseconds.
+const QUICK_NS: u64 = SECOND_NS / 20;
+/// A client that had no answer for this long is forgotten. Nanoseconds.
+const IDLE_NS: u64 = 600 * SECOND_NS;
+/// With so many names in progress, those of a client are decided early.
+const MOST_NAMES: usize = 512;
+/// The same for all clients.
+const MOST_ON_NODE: usize = 8192;
+/// Most names with the same first label, which are searched one by one.
+const MOST_ALIKE: usize = 128;
+/// Failed names of a client that are watched for an address.
+const WATCHED: usize = 16;
+
+/// What an answer or the time has decided.
+#[derive(Clone, Debug)]
+pub enum Decided {
+    /// Lookups have failed.
+    Miss(Box<Miss>),
+    /// A name that had failed has an address now.
+    Found(DnsName),
+    /// So many queries were answered NXDOMAIN for a name that then got an address.
+    Detour(u64),
+}
+
+/// A name whose search has just ended without a miss.
+struct Ended {
+    name: DnsName,
+    stems: Stems,
+    at_ns: u64,
+    /// False if it got an IPv4 address: then a later answer without one belongs to another lookup.
+    covers_ipv4: bool,
+}
+
+/// The names of a client with the same first label.
+#[derive(Default)]
+struct Alike {
+    searches: Vec<Search>,
+    ended: Vec<Ended>,
+}
+
+#[derive(Default)]
+struct Client {
+    names: HashMap<DnsName, Alike>,
+    /// At least the number of searches and ended names.
+    size: usize,
+    failed: VecDeque<DnsName>,
+    /// False for a client that asks for IPv6 addresses only.
+    asks_ipv4: bool,
+    last_ns: u64,
+}
+
+/// The searches of all clients.
+pub struct Searches {
+    clients: HashMap<Key, Client>,
+    size: usize,
+    /// How long the next answer of a search may take. Nanoseconds.
+    patience_ns: u64,
+    decided: Vec<(Key, Decided)>,
+}
+
+impl Searches {
+    /// `timeout_ns`: when a query without an answer fails.
+    pub fn new(timeout_ns: u64) -> Self {
+        Self {
+            clients: HashMap::default(),
+            size: 0,
+            patience_ns: timeout_ns + SECOND_NS,
+            decided: Vec::new(),
+        }
+    }
+
+    /// True if no name is in progress.
+    pub const fn is_empty(&self) -> bool {
+        self.size == 0
+    }
+
+    /// What was decided since the last call.
+    pub fn take(&mut self) -> Vec<(Key, Decided)> {
+        std::mem::take(&mut self.decided)
+    }
+
+    /// Adds an answer for this name. `conf`: the client's settings.
+    pub fn add(&mut self, answer: &Answer, name: &DnsName, conf: Option<&Arc<ResolvConf>>) {
+        let (key, now_ns) = (answer.head.key, answer.head.ktime_ns);
+        let client = self.clients.entry(key).or_default();
+        let before = client.size;
+        let mut decide = |decided| self.decided.push((key, decided));
+        if client.add(answer, name, conf, &mut decide) {
+            client.shrink(now_ns, &mut decide);
+        }
+        self.size = self.size + client.size - before;
+        if self.size > MOST_ON_NODE {
+            self.give_up(None);
+        }
+    }
+
+    /// A query for this name got no answer. That failure is counted already, and explains why its search ends.
+    pub fn cancel(&mut self, key: Key, name: &DnsName) {
+        let client = self.clients.get_mut(&key);
+        if let Some(alike) = client.and_then(|client| client.names.get_mut(&name.first(1))) {
+            let any = Stems::of(name, None);
+            alike.searches.retain(|of| of.shared(name, any).is_none());
+        }
+    }
+
+    /// Answers of this client are missing, or of any. Only lookups that have tried every name count as failed.
+    pub fn give_up(&mut self, only: Option<Key>) {
+        let mut give_up = |key: Key, client: &mut Client| {
+            self.size -= client.size;
+            client.decide(0, u64::MAX, &mut |decided| {
+                self.decided.push((key, decided));
+            });
+            client.clear();
+        };
+        match only {
+            Some(key) => self
+                .clients
+                .get_mut(&key)
+                .into_iter()
+                .for_each(|of| give_up(key, of)),
+            None => self
+                .clients
+                .iter_mut()
+                .for_each(|(key, of)| give_up(*key, of)),
+        }
+    }
+
+    /// Decides the lookups that have waited long enough. All answers until now must have been added.
+    pub fn expire(&mut self, now_ns: u64) {
+        let ago = |time_ns| now_ns.saturating_sub(time_ns);
+        self.size = 0;
+        self.clients.retain(|key, client| {
+            let mut decide = |decided| self.decided.push((*key, decided));
+            client.decide(ago(self.patience_ns), ago(TWINS_NS), &mut decide);
+            client.size = 0;
+            client.names.retain(|_, alike| {
+                alike.searches.retain(|of| !of.is_idle(ago(TWINS_NS)));
+                alike.ended.retain(|of| of.at_ns >= ago(self.patience_ns));
+                let size = alike.searches.len() + alike.ended.len();
+                client.size += size;
+                size > 0
+            });
+            if client.size == 0 {
+                client.clear();
+            }
+            self.size += client.size;
+            client.last_ns >= ago(IDLE_NS)
+        });
+    }
+}
+
+impl Client {
+    /// True if it has too many names now.
+    fn add(
+        &mut self,
+        answer: &Answer,
+        name: &DnsName,
+        conf: Option<&Arc<ResolvConf>>,
+        decide: &mut impl FnMut(Decided),
+    ) -> bool {
+        self.last_ns = answer.head.ktime_ns;
+        self.asks_ipv4 |= !answer.is_ipv6;
+        let stems = Stems::of(name, conf.map(|conf| &**conf));
+        let alike = self.names.entry(name.first(1)).or_default();
+        let before = alike.searches.len() + alike.ended.len();
+        match answer.reply {
+            Reply::Address => {
+                alike.end(answer, name, stems, decide);
+                self.failed.retain(|failed| {
+                    let labels = failed.count();
+                    let is_found = failed.common(name) == labels && stems.has(labels);
+                    if is_found {
+                        decide(Decided::Found(failed.clone()));
+                    }
+                    !is_found
+                });
+            }
+            // Many servers refuse names without a dot. Any other error is a failure of its own.
+            Reply::Error if name.count() > 1 || alike.searches.is_empty() => {
+                alike.end(answer, name, stems, decide);
+            }
+            // Most names have no IPv6 address.
+            Reply::Empty | Reply::Alias if answer.is_ipv6 && self.asks_ipv4 => {}
+            Reply::Empty | Reply::Alias if answer.is_ipv6 => alike.end(answer, name, stems, decide),
+            _ => alike.miss(answer, name, stems, conf, decide),
+        }
+        let size = alike.searches.len() + alike.ended.len();
+        // An entry without names takes memory too.
+        self.size += size.saturating_sub(before).max(usize::from(size == 0));
+        size > MOST_ALIKE || self.size > MOST_NAMES
+    }
+
+    fn decide(&mut self, until_ns: u64, certain_ns: u64, decide: &mut impl FnMut(Decided)) {
+        for search in self.names.values_mut().flat_map(|of| &mut of.searches) {
+            search.decide(until_ns, certain_ns, self.asks_ipv4, |miss| {
+                if !self.failed.contains(&miss.name) {
+                    self.failed.truncate(WATCHED - 1);
+                    self.failed.push_front(miss.name.clone());
+                }
+                decide(Decided::Miss(miss.into()));
+            });
+        }
+    }
+
+    /// Forgets the names that got an address. If too many others are left, decides them early.
+    fn shrink(&mut self, now_ns: u64, decide: &mut impl FnMut(Decided)) {
+        self.names.retain(|_, alike| {
+            alike.ended.drain(..alike.ended.len().saturating_sub(1));
+            alike.ended.retain(|of| now_ns < of.at_ns + QUICK_NS);
+            !alike.searches.is_empty() || !alike.ended.is_empty()
+        });
+        let sizes = self
+            .names
+            .values()
+            .map(|of| of.searches.len() + of.ended.len());
+        self.size = sizes.clone().sum();
+        if self.size > MOST_NAMES / 2 || sizes.max() > Some(MOST_ALIKE / 2) {
+            self.decide(now_ns.saturating_sub(QUICK_NS), u64::MAX, decide);
+            self.clear();
+        }
+    }
+
+    fn clear(&mut self) {
+        self.names = HashMap::default();
+        self.size = 0;
+    }
+}
+
+impl Alike {
+    /// Ends the searches that this answer belongs to.
+    fn end(
+        &mut self,
+        answer: &Answer,
+        name: &DnsName,
+        stems: Stems,
+        decide: &mut impl FnMut(Decided),
+    ) {
+        let is_address = answer.reply == Reply::Address;
+        let covers_ipv4 = answer.is_ipv6 || !is_address;
+        let mut ended = Ended {
+            name: name.clone(),
+            stems,
+            at_ns: answer.head.ktime_ns,
+            covers_ipv4,
+        };
+        for mut search in self
+            .searches
+            .extract_if(.., |of| of.is_ended_by(name, stems))
+        {
+            ended.stems = search.shared(name, stems).unwrap_or(stems);
+            let mut has_failed = false;
+            if !covers_ipv4 {
+                // Earlier lookups of the name may have failed.
+                search.decide(0, u64::MAX, true, |miss| {
+                    let name = miss.name.clone();
+                    decide(Decided::Miss(miss.into()));
+                    decide(Decided::Found(name));
+                    has_failed = true;
+                });
+            }
+            if is_address && !has_failed {
+                decide(Decided::Detour(search.nxdomains));
+            }
+        }
+        self.ended
+            .retain(|of| of.name != *name || of.covers_ipv4 != covers_ipv4);
+        self.ended.push(ended);
+    }
+
+    /// Adds an answer without an address to its search, or begins one.
+    fn miss(
+        &mut self,
+        answer: &Answer,
+        name: &DnsName,
+        stems: Stems,
+        conf: Option<&Arc<ResolvConf>>,
+        decide: &mut impl FnMut(Decided),
+    ) {
+        let has_ended = self.ended.iter().any(|of| {
+            (answer.is_ipv6 || of.covers_ipv4)
+                && of.stems.shared(stems, of.name.common(name)).is_some()
+        });
+        if has_ended {
+            return decide(Decided::Detour(u64::from(answer.reply == Reply::NxDomain)));
+        }
+        let mut searches = self.searches.iter_mut();
+        if let Some((shared, search)) = searches.find_map(|of| Some((of.shared(name, stems)?, of)))
+        {
+            return search.add(answer, name, shared);
+        }
+        let mut search = Search::new(answer, stems, conf.cloned());
+        search.add(answer, name, stems);
+        self.searches.push(search);
+    }
+}

@@ -1,0 +1,276 @@
+//! The lookups of one name by one client, while it is not known whether they get an address.
+
+use std::{collections::VecDeque, net::SocketAddr, sync::Arc};
+
+use tracer_common::dns::{AnswerHead, Reply};
+
+use super::name::DnsName;
+use crate::{event::NoAddress, hooks::answers::Answer, kernel::resolv_conf::ResolvConf};
+
+/// Lookups within this time are kept together. Nanoseconds.
+const TOGETHER_NS: u64 = 100_000_000;
+/// A search list and the name itself are at most so many.
+const MOST_CANDIDATES: usize = 33;
+
+/// What the application may have written, if its resolver asks for a name: a bit for each number of first labels.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Stems(u128);
+
+impl Stems {
+    /// The name itself, or the name without a search domain. Without a search list, any of its beginnings.
+    pub fn of(name: &DnsName, conf: Option<&ResolvConf>) -> Self {
+        let all = name.count();
+        let Some(conf) = conf else {
+            return Self::up_to(all);
+        };
+        let shorter = conf.search.iter().filter_map(|domain| name.before(domain));
+        Self(shorter.fold(1 << all, |bits, labels| bits | 1 << labels))
+    }
+
+    const fn up_to(labels: usize) -> Self {
+        Self(u128::MAX >> (127 - labels) & !1)
+    }
+
+    /// The stems that two names share, if they have so many first labels in common.
+    pub fn shared(self, other: Self, common: usize) -> Option<Self> {
+        Some(Self(self.0 & other.0 & Self::up_to(common).0)).filter(|shared| shared.0 != 0)
+    }
+
+    /// True if the first so many labels are one.
+    pub const fn has(self, labels: usize) -> bool {
+        self.0 >> labels & 1 == 1
+    }
+
+    const fn longest(self) -> usize {
+        self.0.ilog2() as usize
+    }
+}
+
+/// A name that the resolver has tried, and the answers without an address.
+struct Candidate {
+    name: DnsName,
+    ipv4: u64,
+    ipv6: u64,
+    /// A whole answer may follow each of these.
+    truncated: u64,
+    answer: NoAddress,
+}
+
+/// Lookups that got no address.
+#[derive(Clone, Debug)]
+pub struct Miss {
+    /// As the application wrote it.
+    pub name: DnsName,
+    /// The last answer, with the time of these lookups.
+    pub head: AnswerHead,
+    /// The server that gave it.
+    pub server: SocketAddr,
+    /// How many.
+    pub lookups: u64,
+    /// Why there is no address.
+    pub answer: NoAddress,
+    /// True if search domains were tried.
+    pub searched: bool,
+    /// The search domain at which an empty answer ended the search.
+    pub stopped_at: Option<String>,
+    /// The client's settings, if they are known.
+    pub conf: Option<Arc<ResolvConf>>,
+}
+
+/// See the module.
+pub struct Search {
+    /// Not empty.
+    candidates: Vec<Candidate>,
+    stems: Stems,
+    conf: Option<Arc<ResolvConf>>,
+    last: (AnswerHead, SocketAddr),
+    /// The lookups that are not decided yet: when, and how many.
+    waiting: VecDeque<(u64, u64)>,
+    /// All lookups, decided or not.
+    begun: u64,
+    /// Answers that were NXDOMAIN.
+    pub nxdomains: u64,
+    /// False if an answer just before its first one may have been missed.
+    is_whole: bool,
+}
+
+impl Search {
+    /// [`Self::add`] must follow.
+    pub fn new(answer: &Answer, stems: Stems, conf: Option<Arc<ResolvConf>>) -> Self {
+        Self {
+            candidates: Vec::new(),
+            stems,
+            conf,
+            last: (answer.head, answer.server()),
+            waiting: VecDeque::new(),
+            begun: 0,
+            nxdomains: 0,
+            is_whole: answer.head.is_continued != 0,
+        }
+    }
+
+    /// The stems that are left if this name belongs to the search.
+    pub fn shared(&self, name: &DnsName, stems: Stems) -> Option<Stems> {
+        self.stems
+            .shared(stems, self.candidates[0].name.common(name))
+    }
+
+    /// True if an answer for this name ends the search. The resolver may use another search list than the file shows.
+    pub fn is_ended_by(&self, name: &DnsName, stems: Stems) -> bool {
+        self.conf.is_none()
+            || self.shared(name, stems).is_some()
+            || self.candidates[0].name.common(name) == name.count()
+    }
+
+    /// Adds an answer without an address.
+    pub fn add(&mut self, answer: &Answer, name: &DnsName, stems: Stems) {
+        self.stems = stems;
+        self.last = (answer.head, answer.server());
+        let known = self.candidates.iter().position(|of| of.name == *name);
+        if known.is_none() && self.candidates.len() < MOST_CANDIDATES {
+            self.candidates.push(Candidate {
+                name: name.clone(),
+                ipv4: 0,
+                ipv6: 0,
+                truncated: 0,
+                answer: NoAddress::Nxdomain,
+            });
+        }
+        let place = known.unwrap_or(self.candidates.len() - 1);
+        let candidate = &mut self.candidates[place];
+        let kind = match answer.reply {
+            Reply::Empty => NoAddress::Empty,
+            Reply::Alias => NoAddress::Alias,
+            Reply::Truncated => NoAddress::Truncated,
+            _ => NoAddress::Nxdomain,
+        };
+        self.nxdomains += u64::from(answer.reply == Reply::NxDomain);
+        if !answer.is_ipv6 {
+            candidate.answer = kind;
+        }
+        let count = match (answer.reply, answer.is_ipv6) {
+            // Resolvers repeat such queries.
+            (Reply::Error, _) | (Reply::Truncated, true) => return,
+            (Reply::Truncated, false) => &mut candidate.truncated,
+            (_, false) => &mut candidate.ipv4,
+            (_, true) => &mut candidate.ipv6,
+        };
+        *count += 1;
+        // Each lookup asks for a candidate once.
+        if *count > self.begun {
+            self.begun += 1;
+            let now_ns = answer.head.ktime_ns;
+            match self.waiting.back_mut() {
+                Some((at, lookups)) if now_ns < *at + TOGETHER_NS => *lookups += 1,
+                _ => self.waiting.push_back((now_ns, 1)),
+            }
+        }
+    }
+
+    /// True if a question for an IPv4 address got no address.
+    pub fn lacks_ipv4(&self) -> bool {
+        self.candidates.iter().any(|of| of.ipv4 + of.truncated > 0)
+    }
+
+    /// The name without a search domain, if it was tried.
+    fn itself(&self) -> Option<&Candidate> {
+        let mut candidates = self.candidates.iter();
+        candidates.find(|of| of.name.count() == self.stems.longest())
+    }
+
+    /// How many lookups are known to have tried every name. The others may still get an address.
+    fn exhausted(&self) -> u64 {
+        let (Some(conf), Some(_)) = (&self.conf, self.itself()) else {
+            return 0;
+        };
+        let labels = self.stems.longest();
+        // With fewer dots than `ndots`, the name itself is the last or the only one.
+        let is_only = self.candidates.len() == 1
+            && self.stems.0.is_power_of_two()
+            && labels <= usize::from(conf.ndots);
+        if !is_only && self.candidates.len() <= conf.search.len() {
+            return 0;
+        }
+        // After an empty answer, the other family may have an address.
+        let tried = self.candidates.iter().map(|of| {
+            if of.answer == NoAddress::Nxdomain {
+                of.ipv4
+            } else {
+                0
+            }
+        });
+        tried.min().unwrap_or_default()
+    }
+
+    /// True if the resolver has no reason to go on. A search that breaks off in the middle has met another failure.
+    fn has_failed(&self, asks_ipv4: bool) -> bool {
+        let is_stopped = |of: &Candidate| of.answer != NoAddress::Nxdomain;
+        let has_tried_all =
+            |conf: &Arc<ResolvConf>| self.candidates.len() >= conf.search.len().max(2);
+        (self.lacks_ipv4() || !asks_ipv4 && self.is_whole)
+            && (self.itself().is_some()
+                || self.candidates.last().is_some_and(is_stopped)
+                || self.conf.as_ref().is_some_and(has_tried_all))
+    }
+
+    /// Decides the lookups that began before `until_ns`, and those before `certain_ns` that have tried every name.
+    pub fn decide(
+        &mut self,
+        until_ns: u64,
+        certain_ns: u64,
+        asks_ipv4: bool,
+        mut miss: impl FnMut(Miss),
+    ) {
+        let decided = self.begun - self.waiting.iter().map(|(_, lookups)| lookups).sum::<u64>();
+        let mut certain = self.exhausted().saturating_sub(decided);
+        let has_failed = self.has_failed(asks_ipv4);
+        while let Some((at, waiting)) = self.waiting.front().copied() {
+            let lookups = match at {
+                _ if at < until_ns => waiting,
+                _ if at < certain_ns => waiting.min(certain),
+                _ => 0,
+            };
+            if lookups > 0 && has_failed {
+                miss(self.miss(at, lookups));
+            }
+            certain = certain.saturating_sub(lookups);
+            if lookups < waiting {
+                self.waiting[0].1 -= lookups;
+                break;
+            }
+            self.waiting.pop_front();
+        }
+    }
+
+    /// True if all its lookups are decided, and it has had no answer since then.
+    pub fn is_idle(&self, since_ns: u64) -> bool {
+        self.waiting.is_empty() && self.last.0.ktime_ns < since_ns
+    }
+
+    fn miss(&self, ktime_ns: u64, lookups: u64) -> Miss {
+        let labels = self.stems.longest();
+        let last = self.candidates.last().filter(|_| self.itself().is_none());
+        let stopped_at = last.filter(|of| of.answer == NoAddress::Empty).map(|of| {
+            let (whole, own) = (of.name.to_string(), of.name.first(labels).to_string());
+            whole[own.len()..].trim_start_matches('.').to_owned()
+        });
+        Miss {
+            name: self.candidates[0].name.first(labels),
+            head: AnswerHead {
+                ktime_ns,
+                ..self.last.0
+            },
+            server: self.last.1,
+            lookups,
+            answer: self
+                .candidates
+                .iter()
+                .map(|of| of.answer)
+                .max()
+                .unwrap_or_default(),
+            searched: self.candidates.len() > 1,
+            stopped_at,
+            conf: self.conf.clone(),
+        }
+    }
+}

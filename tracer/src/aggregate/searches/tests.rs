@@ -1,0 +1,228 @@
+use proptest::{collection::vec, prelude::*};
+use tracer_common::dns::AnswerHead;
+
+use super::*;
+use crate::event::NoAddress;
+
+const POD: &str = "search shop.svc.k8s svc.k8s k8s corp.example\noptions ndots:5";
+const DOMAINS: [&str; 4] = ["shop.svc.k8s", "svc.k8s", "k8s", "corp.example"];
+
+fn name(text: &str) -> DnsName {
+    let label = |label: &str| [&[label.len() as u8], label.as_bytes()].concat();
+    DnsName::new(&text.split('.').flat_map(label).collect::<Vec<u8>>()).unwrap()
+}
+
+struct Lab {
+    searches: Searches,
+    conf: Option<Arc<ResolvConf>>,
+    key: Key,
+    now_ns: u64,
+}
+
+impl Lab {
+    fn new(conf: Option<&str>) -> Self {
+        Self {
+            searches: Searches::new(5 * SECOND_NS),
+            conf: conf.map(|text| ResolvConf::parse(text).into()),
+            key: Key::default(),
+            now_ns: 100 * SECOND_NS,
+        }
+    }
+
+    fn answer(&mut self, text: &str, is_ipv6: bool, reply: Reply) {
+        self.now_ns += 10_000;
+        let head = AnswerHead {
+            ktime_ns: self.now_ns,
+            key: self.key,
+            is_continued: 1,
+            ..AnswerHead::default()
+        };
+        let answer = Answer {
+            head,
+            reply,
+            name: &[],
+            is_ipv6,
+        };
+        self.searches.add(&answer, &name(text), self.conf.as_ref());
+    }
+
+    fn both(&mut self, text: &str, reply: Reply) {
+        self.answer(text, false, reply);
+        self.answer(
+            text,
+            true,
+            if reply == Reply::Address {
+                Reply::Empty
+            } else {
+                reply
+            },
+        );
+    }
+
+    /// NXDOMAIN for the first so many search domains.
+    fn search(&mut self, text: &str, domains: usize) {
+        for domain in &DOMAINS[..domains] {
+            self.both(&format!("{text}.{domain}"), Reply::NxDomain);
+        }
+    }
+
+    fn fail(&mut self, text: &str) {
+        self.search(text, 4);
+        self.both(text, Reply::NxDomain);
+    }
+
+    fn misses_after(&mut self, seconds: u64) -> Vec<Miss> {
+        self.now_ns += seconds * SECOND_NS;
+        self.searches.expire(self.now_ns);
+        let miss = |(_, decided)| match decided {
+            Decided::Miss(miss) => Some(*miss),
+            _ => None,
+        };
+        self.searches.take().into_iter().filter_map(miss).collect()
+    }
+
+    fn failed(&mut self) -> Vec<String> {
+        let misses = self.misses_after(10).into_iter();
+        let mut failed: Vec<String> = misses
+            .map(|of| format!("{} {}", of.lookups, of.name))
+            .collect();
+        failed.sort();
+        failed
+    }
+}
+
+#[test]
+fn a_name_fails_only_if_no_candidate_has_an_address() {
+    for conf in [Some(POD), None] {
+        let mut lab = Lab::new(conf);
+        for _ in 0..3 {
+            lab.fail("Kafka.default");
+            lab.search("api.example", 4);
+            lab.both("api.example", Reply::Address);
+        }
+        assert_eq!(lab.failed(), ["3 kafka.default"]);
+    }
+}
+
+#[test]
+fn a_name_that_works_hides_no_other_with_the_same_first_label() {
+    let mut lab = Lab::new(Some(POD));
+    for _ in 0..2 {
+        lab.fail("kafka");
+        lab.search("kafka.data", 1);
+        lab.both("kafka.data.svc.k8s", Reply::Address);
+        lab.fail("kafka.default.svc.k8s");
+    }
+    assert_eq!(lab.failed(), ["2 kafka", "2 kafka.default.svc.k8s"]);
+}
+
+#[test]
+fn a_slow_answer_is_waited_for() {
+    let mut lab = Lab::new(Some("search k8s"));
+    lab.both("db.shop", Reply::NxDomain);
+    assert!(lab.misses_after(4).is_empty());
+    lab.both("db.shop.k8s", Reply::Address);
+    assert!(lab.failed().is_empty());
+}
+
+#[test]
+fn a_search_that_meets_another_failure_is_no_miss() {
+    let mut lab = Lab::new(Some(POD));
+    lab.search("lost.example", 1);
+    lab.searches.cancel(lab.key, &name("lost.example.svc.k8s"));
+    lab.search("broken.example", 4);
+    lab.both("broken.example", Reply::Error);
+    lab.search("skipped.example", 1);
+    lab.searches.give_up(Some(lab.key));
+    lab.search("killed.example", 2);
+    lab.search("short", 4);
+    lab.both("short", Reply::Error);
+    assert_eq!(lab.failed(), ["1 short"]);
+}
+
+#[test]
+fn an_address_of_either_family_is_enough_in_any_order() {
+    for is_ipv6 in [false, true] {
+        for other in [
+            Reply::Empty,
+            Reply::NxDomain,
+            Reply::Alias,
+            Reply::Truncated,
+        ] {
+            let mut lab = Lab::new(Some(POD));
+            lab.answer("a.example", is_ipv6, Reply::Address);
+            lab.answer("a.example", !is_ipv6, other);
+            lab.answer("b.example", !is_ipv6, other);
+            lab.answer("b.example", is_ipv6, Reply::Address);
+            assert!(lab.failed().is_empty(), "{is_ipv6} {other:?}");
+        }
+    }
+}
+
+#[test]
+fn a_client_that_asks_for_ipv6_only_is_followed() {
+    let mut lab = Lab::new(Some(POD));
+    lab.answer("gone.example", true, Reply::NxDomain);
+    lab.answer("old.example", true, Reply::Empty);
+    assert_eq!(lab.failed(), ["1 gone.example"]);
+}
+
+#[test]
+fn an_empty_answer_that_ends_the_search_shows_its_domain() {
+    let mut lab = Lab::new(Some(POD));
+    lab.search("api.example", 3);
+    lab.both("api.example.corp.example", Reply::Empty);
+    let [miss] = &lab.misses_after(10)[..] else {
+        panic!()
+    };
+    assert_eq!(
+        (miss.name.to_string(), miss.answer),
+        ("api.example".into(), NoAddress::Empty)
+    );
+    assert_eq!(miss.stopped_at.as_deref(), Some("corp.example"));
+}
+
+#[test]
+fn a_name_that_fails_every_second_time_is_counted() {
+    let mut lab = Lab::new(Some(POD));
+    for _ in 0..3 {
+        lab.fail("db");
+        lab.both("db.shop.svc.k8s", Reply::Address);
+    }
+    assert_eq!(lab.failed(), ["1 db"; 3]);
+}
+
+#[test]
+fn a_flood_is_counted_in_bounded_memory_and_hides_no_other_client() {
+    let mut lab = Lab::new(Some(POD));
+    lab.search("db", 4);
+    lab.key.cgroup_id = 1;
+    for n in 0..5_000 {
+        lab.both(&format!("r{n}.example"), Reply::NxDomain);
+        lab.both(&format!("www.r{n}.example"), Reply::NxDomain);
+        assert!(lab.searches.size <= MOST_NAMES + 1);
+    }
+    lab.key.cgroup_id = 0;
+    lab.both("db", Reply::NxDomain);
+    let failed = lab.failed();
+    assert_eq!(failed.len(), 10_001);
+    assert!(failed.contains(&"1 db".into()));
+}
+
+proptest! {
+    #[test]
+    fn any_record_is_taken_without_a_panic(
+        records in vec((vec(0..4_u8, 0..260), 0..6_usize, any::<bool>()), 0..50),
+    ) {
+        let mut searches = Searches::new(SECOND_NS);
+        for (bytes, reply, is_ipv6) in records {
+            let head = AnswerHead::default();
+            let answer = Answer { head, reply: Reply::ALL[reply], name: &[], is_ipv6 };
+            if let Some(name) = DnsName::new(&bytes) {
+                searches.add(&answer, &name, None);
+            }
+        }
+        searches.expire(100 * SECOND_NS);
+        prop_assert!(searches.is_empty());
+    }
+}

@@ -1,0 +1,96 @@
+//! What the ring's reader and the thread that follows names tell each other about failed lookups.
+
+use std::{collections::VecDeque, net::SocketAddr};
+
+use foldhash::HashMap;
+use tracer_common::dns::{Key, Outcome, Reply};
+
+use crate::{
+    event::{Details, question},
+    hooks::{Record, answers::Answer},
+};
+
+/// Most entries of each kind.
+const MOST: usize = 1024;
+
+/// A lookup that failed.
+#[derive(Clone, Copy, Debug)]
+pub struct FailedLookup {
+    /// Its client.
+    pub key: Key,
+    /// The name in its query.
+    pub name: Option<question::Name>,
+    /// The server, as it was asked.
+    pub server: SocketAddr,
+    /// False if the server answered with an error.
+    pub is_unanswered: bool,
+}
+
+/// See the module. Its memory is taken at once, because the reader must not allocate.
+#[derive(Debug)]
+pub struct Clues {
+    /// The sources of answers that were not asked, by the client's namespace, port and id.
+    strays: HashMap<(u64, u16, u16), SocketAddr>,
+    /// Processes that answer queries from their own network namespace, with its cookie.
+    servers: VecDeque<(u64, u32)>,
+    /// Those that the thread has not taken yet.
+    pub failed: Vec<FailedLookup>,
+}
+
+impl Default for Clues {
+    fn default() -> Self {
+        Self {
+            strays: HashMap::default(),
+            servers: VecDeque::new(),
+            failed: Vec::with_capacity(MOST),
+        }
+    }
+}
+
+impl Clues {
+    /// Keeps a [`Reply::Stray`] or a [`Reply::Served`].
+    pub fn note(&mut self, answer: &Answer) {
+        let head = &answer.head;
+        if answer.reply == Reply::Stray {
+            if self.strays.len() >= MOST {
+                self.strays.clear();
+            }
+            let lookup = (head.key.net_cookie, head.client_port, head.id);
+            self.strays.insert(lookup, answer.server());
+        } else if !self.servers.contains(&(head.key.net_cookie, head.pid)) {
+            self.servers.truncate(MOST - 1);
+            self.servers.push_front((head.key.net_cookie, head.pid));
+        }
+    }
+
+    /// Adds what is known to a failed lookup, and keeps that for the thread.
+    pub fn exchange(&mut self, record: &mut Record) {
+        let Details::DnsFailure(lookup) = &mut record.details else {
+            return;
+        };
+        let Some(&server) = lookup.server.known() else {
+            return;
+        };
+        let net_cookie = record.identity.net_cookie;
+        if let Some((port, id)) = lookup.client_port.zip(lookup.id) {
+            let source = self.strays.remove(&(net_cookie, port, id));
+            lookup.answered_from = source.map(|source| Box::new(source.into()));
+        }
+        lookup.asks_itself = server.ip().to_canonical().is_loopback()
+            && self.servers.contains(&(net_cookie, record.pid));
+        if self.failed.len() < MOST {
+            self.failed.push(FailedLookup {
+                key: Key {
+                    cgroup_id: record.identity.cgroup_id.unwrap_or_default(),
+                    net_cookie,
+                },
+                name: lookup.qname.known().copied(),
+                server,
+                is_unanswered: lookup
+                    .outcome
+                    .known()
+                    .is_none_or(|of| !Outcome::is_error(*of as u8)),
+            });
+        }
+    }
+}

@@ -1,0 +1,271 @@
+//! A thread that reads the answers to lookups, and finds the names that do not resolve ([`crate::aggregate::searches`]).
+//! [`pods`] counts them, [`services`] looks for what was meant, and [`servers`] notes which DNS servers work.
+
+mod clients;
+mod pods;
+mod recent;
+mod servers;
+mod services;
+mod wildcards;
+
+use std::{
+    sync::{Arc, Mutex},
+    thread,
+    time::{Duration, Instant, SystemTime},
+};
+
+use anyhow::{Context as _, Result};
+use tokio::sync::watch;
+use tracer_common::dns::{LOST, Reply, SKIPPED};
+
+use self::{clients::Clients, pods::Pods, servers::Servers};
+use super::{clues::Clues, locks::lock};
+use crate::{
+    aggregate::searches::{Decided, DnsName, Miss, Searches},
+    config::{Config, NamePattern},
+    event::{Details, Event, KernelName, Unresolved},
+    export::{
+        events::Hub,
+        report::{NameReport, NodeReport},
+        time_of_day::before,
+    },
+    hooks::answers::Answer,
+    kernel::{self, maps::Answers},
+    pods::{Owner, Resolver, kubernetes::Directory},
+};
+
+/// How often lookups are decided and the report is renewed.
+const STEP: Duration = Duration::from_millis(250);
+/// The same while no name is in progress.
+const IDLE_STEP: Duration = Duration::from_secs(1);
+/// Shortest pause between two readings of the ring.
+const PAUSE: Duration = Duration::from_millis(2);
+/// A pause is this many times as long as the work before it, so the thread takes at most a fifth of a CPU.
+const COST_FACTOR: u32 = 4;
+/// Most records that are read without a pause.
+const BATCH: usize = 4096;
+
+/// What the thread works with.
+pub struct Parts {
+    /// The ring.
+    pub answers: Answers,
+    /// Shared with the ring's reader.
+    pub clues: Arc<Mutex<Clues>>,
+    /// Show which owners have figures. The thread ends with their sender.
+    pub reports: watch::Receiver<Arc<NodeReport>>,
+    /// Where events go.
+    pub hub: Arc<Hub>,
+    /// Knows the pods.
+    pub resolver: Arc<Mutex<Resolver>>,
+    /// Knows the Services.
+    pub directory: Option<Arc<Directory>>,
+    /// Where the results go.
+    pub report: watch::Sender<Arc<NameReport>>,
+}
+
+impl Parts {
+    /// Starts the thread.
+    pub fn start(self, config: &Config) -> Result<()> {
+        let worker = Worker {
+            node: config.node.as_str().into(),
+            redact_names: config.redact_names,
+            ignored: config.ignored_names.clone(),
+            searches: Searches::new(config.dns_timeout.as_nanos() as u64),
+            clients: Clients::new(self.resolver.clone()),
+            pods: Pods::new(config.window),
+            servers: Servers::new(config.window),
+            lost: self.answers.missed(LOST),
+            started_ns: now_ns(),
+            parts: self,
+        };
+        thread::Builder::new()
+            .name("tracer-answers".to_owned())
+            .spawn(move || worker.run())
+            .context("cannot start a thread")?;
+        Ok(())
+    }
+}
+
+struct Worker {
+    parts: Parts,
+    node: Arc<str>,
+    redact_names: bool,
+    ignored: Vec<NamePattern>,
+    searches: Searches,
+    clients: Clients,
+    pods: Pods,
+    servers: Servers,
+    /// Records that did not fit into the ring.
+    lost: u64,
+    /// Older records came while no agent ran, and some of them may be missing.
+    started_ns: u64,
+}
+
+fn now_ns() -> u64 {
+    kernel::monotonic().as_nanos() as u64
+}
+
+/// The time of day of a moment on the kernel's clock.
+fn time_of(ktime_ns: u64) -> SystemTime {
+    let age = now_ns().saturating_sub(ktime_ns);
+    before(SystemTime::now(), Duration::from_nanos(age))
+}
+
+fn stamp(ktime_ns: u64) -> String {
+    humantime::format_rfc3339_millis(time_of(ktime_ns)).to_string()
+}
+
+impl Worker {
+    fn run(mut self) {
+        let mut stepped = Instant::now();
+        let mut is_behind = false;
+        while self.parts.reports.has_changed().is_ok() {
+            let step = if self.searches.is_empty() {
+                IDLE_STEP
+            } else {
+                STEP
+            };
+            self.parts
+                .answers
+                .wait(step.saturating_sub(stepped.elapsed()));
+            let began = kernel::thread_time();
+            let read_until_ns = self.read();
+            // A lost record is newer than those that were in the ring.
+            let lost = self.parts.answers.missed(LOST);
+            let has_lost = std::mem::replace(&mut self.lost, lost) != lost;
+            if has_lost || is_behind {
+                self.searches.give_up(None);
+            }
+            is_behind = has_lost;
+            if stepped.elapsed() >= step {
+                stepped = Instant::now();
+                self.step(read_until_ns);
+            }
+            self.count();
+            let worked = kernel::thread_time().saturating_sub(began);
+            thread::sleep((worked * COST_FACTOR).clamp(PAUSE, IDLE_STEP));
+        }
+    }
+
+    /// Reads a batch. Returns the time until which all records have been read.
+    fn read(&mut self) -> u64 {
+        let began_ns = now_ns();
+        let mut last_ns = 0;
+        let mut record = Vec::new();
+        for _ in 0..BATCH {
+            if !self
+                .parts
+                .answers
+                .next(|bytes| bytes.clone_into(&mut record))
+            {
+                return began_ns;
+            }
+            if let Some(answer) = Answer::decode(&record) {
+                last_ns = answer.head.ktime_ns;
+                self.add(&answer);
+            }
+        }
+        last_ns
+    }
+
+    fn add(&mut self, answer: &Answer) {
+        if matches!(answer.reply, Reply::Stray | Reply::Served) {
+            return lock(&self.parts.clues).note(answer);
+        }
+        if answer.head.ktime_ns < self.started_ns {
+            return;
+        }
+        let client = self.clients.of(answer);
+        if answer.reply == Reply::Gap {
+            client.gap_ns = answer.head.ktime_ns;
+            return self.searches.give_up(Some(answer.head.key));
+        }
+        let Some(name) = DnsName::new(answer.name) else {
+            return;
+        };
+        client.answers += 1;
+        self.servers.note_answer(answer, &name, client);
+        client.captures.note(answer, &name, client.conf.as_deref());
+        self.searches.add(answer, &name, client.conf.as_ref());
+    }
+
+    /// Takes what the searches have decided.
+    fn count(&mut self) {
+        for (key, decided) in self.searches.take() {
+            match decided {
+                Decided::Detour(queries) => self.clients.add_detour(key, queries),
+                Decided::Found(name) => self.pods.found(&self.clients.owner(key), &name, now_ns()),
+                Decided::Miss(miss) if self.is_ignored(&miss.name) => {}
+                Decided::Miss(miss) => {
+                    let owner = self.clients.owner(key);
+                    let report = self.parts.reports.borrow().clone();
+                    if self.pods.add(&owner, &miss, &report) {
+                        self.publish(owner, &miss);
+                    }
+                }
+            }
+        }
+    }
+
+    fn is_ignored(&self, name: &DnsName) -> bool {
+        !self.ignored.is_empty() && {
+            let name = name.to_string();
+            self.ignored.iter().any(|pattern| pattern.matches(&name))
+        }
+    }
+
+    fn publish(&self, pod: Arc<Owner>, miss: &Miss) {
+        let mut details = Details::DnsUnresolved(Unresolved {
+            qname: miss.name.question().into(),
+            answer: Some(miss.answer),
+            server: miss.server.into(),
+            lookups: Some(miss.lookups),
+        });
+        if self.redact_names {
+            details.redact();
+        }
+        let (head, pid) = (&miss.head, std::num::NonZeroU32::new(miss.head.pid));
+        let event = Event {
+            time: time_of(head.ktime_ns).into(),
+            node: self.node.clone(),
+            pod,
+            netns: head.netns,
+            comm: pid.map(|_| KernelName(zerocopy::transmute!(head.comm)).into()),
+            pid,
+            peer: None,
+            details,
+        };
+        let age = Duration::from_nanos(now_ns().saturating_sub(head.ktime_ns));
+        let now = Instant::now();
+        self.parts
+            .hub
+            .publish(now.checked_sub(age).unwrap_or(now), event);
+    }
+
+    fn step(&mut self, read_until_ns: u64) {
+        let failed: Vec<_> = lock(&self.parts.clues).failed.drain(..).collect();
+        let now_ns = now_ns();
+        for lookup in failed {
+            let name = lookup.name.and_then(|name| DnsName::new(name.wire()));
+            if let Some(name) = name.as_ref().filter(|_| lookup.is_unanswered) {
+                self.searches.cancel(lookup.key, name);
+            }
+            self.servers.note_failure(&lookup, name.as_ref(), now_ns);
+        }
+        self.searches.expire(read_until_ns);
+        self.count();
+        let report = self.parts.reports.borrow().clone();
+        let directory = self.parts.directory.as_deref();
+        self.clients.hand_over(&mut self.pods, now_ns);
+        self.servers.step(&mut self.clients, directory, now_ns);
+        let mut names = self
+            .pods
+            .report(&report, &mut self.servers, directory, now_ns);
+        self.servers.add_facts(&mut names.facts, now_ns);
+        names.skipped = self.parts.answers.missed(SKIPPED) + self.lost;
+        if self.redact_names {
+            names.facts.redact();
+        }
+        self.parts.report.send_replace(names.into());
+    }
+}

@@ -1,0 +1,191 @@
+//! The clients whose answers are followed: their pods and their resolvers' settings.
+
+use std::{
+    path::PathBuf,
+    slice,
+    sync::{Arc, Mutex, mpsc},
+    thread,
+    time::{Duration, Instant},
+};
+
+use foldhash::HashMap;
+use tracer_common::dns::{Key, Reply};
+
+use super::{pods::Pods, recent::SECOND_NS, wildcards::Captures};
+use crate::{
+    engine::locks::lock,
+    hooks::answers::Answer,
+    kernel::{processes, resolv_conf::ResolvConf},
+    pods::{Ask, Identity, Owner, Resolver, When},
+};
+
+/// A client that had no answer for this long is forgotten.
+const IDLE_NS: u64 = 120 * SECOND_NS;
+/// The settings of a client are read again after this time.
+const SETTINGS_NS: u64 = 60 * SECOND_NS;
+/// The same for another process of that client, or if they could not be read.
+const RETRY_NS: u64 = SECOND_NS;
+/// How long the thread waits for a file.
+const PATIENCE: Duration = Duration::from_secs(1);
+/// Most threads that wait for a file at once.
+const MOST_STUCK: usize = 4;
+/// Most processes of a pod whose file is tried.
+const MOST_TRIED: usize = 4;
+
+/// A cgroup in a network namespace.
+#[derive(Default)]
+pub struct Client {
+    /// Inode of the namespace.
+    pub netns: u32,
+    /// Its settings. They are read after its first answer without an address.
+    pub conf: Option<Arc<ResolvConf>>,
+    /// Answers since the last step.
+    pub answers: u64,
+    /// Those that were detours.
+    pub detours: u64,
+    /// When some were last skipped.
+    pub gap_ns: u64,
+    /// When one last became a sample of what works.
+    pub sampled_ns: u64,
+    /// Outside names that got an address below a search domain.
+    pub captures: Captures,
+    owner: Option<Arc<Owner>>,
+    /// When the settings were read, and for which process.
+    read: Option<(u64, u32)>,
+    /// True if reading its file did not end.
+    is_stuck: bool,
+    last_ns: u64,
+}
+
+/// See the module.
+pub struct Clients {
+    known: HashMap<Key, Client>,
+    resolver: Arc<Mutex<Resolver>>,
+    /// Each thread that reads a file holds a reference.
+    readers: Arc<()>,
+}
+
+impl Clients {
+    pub fn new(resolver: Arc<Mutex<Resolver>>) -> Self {
+        Self {
+            known: HashMap::default(),
+            resolver,
+            readers: Arc::default(),
+        }
+    }
+
+    /// The client that got this answer.
+    pub fn of(&mut self, answer: &Answer) -> &mut Client {
+        let head = &answer.head;
+        let client = self.known.entry(head.key).or_default();
+        (client.netns, client.last_ns) = (head.netns, head.ktime_ns);
+        let is_usual =
+            answer.reply == Reply::Address || answer.is_ipv6 && answer.reply != Reply::NxDomain;
+        let is_due = client.read.is_none_or(|(at_ns, pid)| {
+            let is_valid = pid == head.pid && client.conf.is_some();
+            head.ktime_ns >= at_ns + if is_valid { SETTINGS_NS } else { RETRY_NS }
+        });
+        if !is_usual && is_due && !client.is_stuck && Arc::strong_count(&self.readers) <= MOST_STUCK
+        {
+            client.read = Some((head.ktime_ns, head.pid));
+            client.read_settings(answer, &self.resolver, &self.readers);
+        }
+        client
+    }
+
+    /// Its pod.
+    pub fn owner(&mut self, key: Key) -> Arc<Owner> {
+        let client = self.known.get_mut(&key);
+        let owner = client.and_then(|client| client.owner(key, &self.resolver));
+        owner.unwrap_or_else(Owner::unknown)
+    }
+
+    /// The addresses from which it may ask.
+    pub fn addresses(&mut self, key: Key) -> Vec<std::net::IpAddr> {
+        let owner = self.owner(key);
+        let resolver = lock(&self.resolver);
+        let own = Some(resolver.addresses_of(&owner)).filter(|own| !own.is_empty());
+        own.or_else(|| resolver.node_addresses())
+            .unwrap_or_default()
+    }
+
+    pub fn add_detour(&mut self, key: Key, queries: u64) {
+        if let Some(client) = self.known.get_mut(&key) {
+            client.detours += queries;
+        }
+    }
+
+    /// Adds what the clients have counted to their pods, and forgets the idle ones.
+    pub fn hand_over(&mut self, pods: &mut Pods, now_ns: u64) {
+        self.known.retain(|key, client| {
+            if client.answers > 0
+                && client.read.is_some()
+                && let Some(owner) = client.owner(*key, &self.resolver)
+            {
+                pods.take_from(&owner, client, now_ns);
+            }
+            (client.answers, client.detours) = (0, 0);
+            now_ns < client.last_ns + IDLE_NS
+        });
+    }
+}
+
+impl Client {
+    fn owner(&mut self, key: Key, resolver: &Mutex<Resolver>) -> Option<Arc<Owner>> {
+        if self.owner.is_none() {
+            let identity = Identity {
+                cgroup_id: Some(key.cgroup_id),
+                net_cookie: key.net_cookie,
+                netns: self.netns,
+                source: None,
+                is_forwarded: false,
+                sender: None,
+            };
+            let age = Duration::from_nanos(super::now_ns().saturating_sub(self.last_ns));
+            let now = Instant::now();
+            let when = When::at(now.checked_sub(age).unwrap_or(now));
+            let mut resolver = lock(resolver);
+            self.owner = resolver.resolve(&identity, when).or_else(|| {
+                // A new pod: the sources may know it by now.
+                resolver.refresh(Ask::Unknown);
+                resolver.resolve(&identity, when)
+            });
+        }
+        self.owner.clone()
+    }
+
+    /// From the process that asked. If that has ended, or has another ID for the agent, from another one of its pod.
+    fn read_settings(&mut self, answer: &Answer, resolver: &Mutex<Resolver>, readers: &Arc<()>) {
+        let server = answer.server().ip().to_canonical();
+        let read = |client: &mut Self, pid: u32| {
+            if client.is_stuck || processes::network_namespace(pid) != Some(client.netns) {
+                return None;
+            }
+            let (sender, result) = mpsc::channel();
+            let (root, reader) = (PathBuf::from(format!("/proc/{pid}/root")), readers.clone());
+            let work = move || {
+                // Nobody may wait any more.
+                let _ = sender.send(ResolvConf::read(&root));
+                drop(reader);
+            };
+            thread::Builder::new().spawn(work).ok()?;
+            let conf = result.recv_timeout(PATIENCE);
+            client.is_stuck = conf.is_err();
+            // An application that asks another server has settings of its own.
+            conf.ok()?.filter(|conf| conf.servers.contains(&server))
+        };
+        if let Some(conf) = read(self, answer.head.pid) {
+            self.conf = Some(conf.into());
+        } else if self
+            .conf
+            .as_ref()
+            .is_none_or(|conf| !conf.servers.contains(&server))
+        {
+            let owner = self.owner(answer.head.key, resolver);
+            let place = owner.and_then(|owner| lock(resolver).place(&owner));
+            let others = place.and_then(|place| processes::find(slice::from_ref(&place)).pop());
+            let mut others = others.into_iter().flatten().take(MOST_TRIED);
+            self.conf = others.find_map(|pid| read(self, pid)).map(Arc::new);
+        }
+    }
+}

@@ -1,0 +1,360 @@
+//! Counts the names that do not resolve by pod, in bounded memory.
+
+use std::{collections::BTreeMap, net::Ipv4Addr, sync::Arc, time::Duration};
+
+use super::{
+    clients::Client,
+    recent::{Recent, SECOND_NS},
+    servers::Servers,
+    services::{Meant, USUAL_DOMAIN},
+    stamp,
+};
+use crate::{
+    aggregate::searches::{DnsName, Miss},
+    export::{
+        node_facts::{Capture, Detours, MissingName, NameFacts},
+        report::{NameReport, NodeReport},
+    },
+    kernel::processes,
+    pods::{
+        Owner,
+        kubernetes::{Directory, Named},
+    },
+};
+
+/// Names of a pod with a count of their own.
+const MOST_NAMES: usize = 16;
+/// So many of them are reported. The others are added up.
+const REPORTED: usize = 5;
+/// Examples of those.
+const EXAMPLES: usize = 3;
+/// A name is remembered for this long after its last failure, because a pod that crashes asks only once in five minutes.
+const REMEMBERED_NS: u64 = 600 * SECOND_NS;
+/// The API server is asked about a name for this long after its last failure.
+const ASKED_NS: u64 = 10 * SECOND_NS;
+/// Events a second for each pod.
+const EVENTS_OF_POD: u32 = 20;
+/// The same for the node. A pod's first event in a second always passes.
+const EVENTS_OF_NODE: u32 = 100;
+/// With fewer wasted queries in the window, `ndots` is not worth a hint.
+const MANY_DETOURS: u64 = 100;
+
+/// Events in one second.
+#[derive(Default)]
+struct Rate(u64, u32);
+
+impl Rate {
+    /// Counts one more, and returns their number.
+    fn add(&mut self, second: u64) -> u32 {
+        *self = Self(second, if self.0 == second { self.1 + 1 } else { 1 });
+        self.1
+    }
+}
+
+struct Missing {
+    last: Miss,
+    failed: Recent,
+    resolved_ns: Option<u64>,
+    named: Option<Arc<Named>>,
+}
+
+#[derive(Default)]
+struct Pod {
+    names: Vec<Missing>,
+    /// The failures of names that had to make room.
+    others: Recent,
+    events: Rate,
+    answers: Recent,
+    detours: Recent,
+    ndots: u8,
+    gap_ns: u64,
+    captured: Recent,
+    wildcard: (String, Option<Ipv4Addr>),
+}
+
+/// See the module.
+pub struct Pods {
+    window_ns: u64,
+    known: BTreeMap<Arc<Owner>, Pod>,
+    unresolved: u64,
+    /// With the time of the last count.
+    by_owner: BTreeMap<Arc<Owner>, (u64, u64)>,
+    events: Rate,
+}
+
+impl Pods {
+    pub fn new(window: Duration) -> Self {
+        Self {
+            window_ns: window.as_nanos() as u64,
+            known: BTreeMap::new(),
+            unresolved: 0,
+            by_owner: BTreeMap::new(),
+            events: Rate::default(),
+        }
+    }
+
+    /// Counts failed lookups. True if they may have an event.
+    pub fn add(&mut self, owner: &Arc<Owner>, miss: &Miss, report: &NodeReport) -> bool {
+        let at_ns = miss.head.ktime_ns;
+        let owners = &report.figures.owners;
+        let is_above_limit = !owners.contains_key(owner) && owners.contains_key(&Owner::other());
+        let counted = if is_above_limit {
+            Owner::other()
+        } else {
+            owner.clone()
+        };
+        let total = self.by_owner.entry(counted).or_default();
+        *total = (total.0 + miss.lookups, at_ns);
+        self.unresolved += miss.lookups;
+
+        let pod = self.known.entry(owner.clone()).or_default();
+        let known = pod.names.iter().position(|of| of.last.name == miss.name);
+        let place = known.unwrap_or_else(|| {
+            // Names that fail again and again stay in a flood of others.
+            let worth = |of: &Missing| (of.failed.total.min(3), of.failed.last_ns);
+            let least = (0..pod.names.len()).min_by_key(|place| worth(&pod.names[*place]));
+            if let Some(least) = least.filter(|_| pod.names.len() == MOST_NAMES) {
+                pod.others.absorb(&pod.names.swap_remove(least).failed);
+            }
+            pod.names.push(Missing {
+                last: miss.clone(),
+                failed: Recent::default(),
+                resolved_ns: None,
+                named: None,
+            });
+            pod.names.len() - 1
+        });
+        let name = &mut pod.names[place];
+        // It has worked in between, so this is another failure.
+        if name
+            .resolved_ns
+            .is_some_and(|resolved_ns| resolved_ns > name.failed.last_ns)
+            && at_ns > name.failed.last_ns + self.window_ns
+        {
+            (name.failed, name.resolved_ns) = (Recent::default(), None);
+        }
+        name.failed.add(at_ns, miss.lookups);
+        name.last.clone_from(miss);
+        let second = super::now_ns() / SECOND_NS;
+        let events = pod.events.add(second);
+        events == 1 || events <= EVENTS_OF_POD && self.events.add(second) <= EVENTS_OF_NODE
+    }
+
+    /// A name that had failed got an address.
+    pub fn found(&mut self, owner: &Owner, name: &DnsName, now_ns: u64) {
+        let names = self
+            .known
+            .get_mut(owner)
+            .into_iter()
+            .flat_map(|pod| &mut pod.names);
+        for missing in names.filter(|of| of.last.name == *name) {
+            missing.resolved_ns = Some(now_ns);
+        }
+    }
+
+    /// Takes what one of its clients has counted.
+    pub fn take_from(&mut self, owner: &Arc<Owner>, client: &mut Client, now_ns: u64) {
+        let pod = self.known.entry(owner.clone()).or_default();
+        pod.answers.add(now_ns, client.answers);
+        pod.detours.add(now_ns, client.detours);
+        pod.ndots = client.conf.as_ref().map_or(pod.ndots, |conf| conf.ndots);
+        pod.gap_ns = pod.gap_ns.max(client.gap_ns);
+        if let Some((domain, address, answers)) = client.captures.found.take() {
+            pod.captured.add(now_ns, answers);
+            pod.wildcard = (domain, address.or(pod.wildcard.1));
+        }
+    }
+
+    /// The counts, and the facts of the window. Forgets what is old.
+    pub fn report(
+        &mut self,
+        report: &NodeReport,
+        servers: &mut Servers,
+        directory: Option<&Directory>,
+        now_ns: u64,
+    ) -> NameReport {
+        let mut facts = NameFacts::default();
+        let mut look = Look {
+            servers,
+            directory,
+            now_ns,
+            from_ns: now_ns.saturating_sub(self.window_ns),
+        };
+        self.known
+            .retain(|owner, pod| pod.add_facts(owner, &mut look, &mut facts));
+        self.by_owner.retain(|owner, (_, at_ns)| {
+            report.figures.owners.contains_key(owner) || now_ns < *at_ns + REMEMBERED_NS
+        });
+        NameReport {
+            facts,
+            unresolved: self.unresolved,
+            by_owner: self
+                .by_owner
+                .iter()
+                .map(|(owner, (total, _))| (owner.clone(), *total))
+                .collect(),
+            skipped: 0,
+        }
+    }
+}
+
+/// What one report is made with.
+struct Look<'a> {
+    servers: &'a mut Servers,
+    directory: Option<&'a Directory>,
+    now_ns: u64,
+    /// The beginning of the window.
+    from_ns: u64,
+}
+
+impl Pod {
+    /// False if it has nothing to remember.
+    fn add_facts(&mut self, owner: &Arc<Owner>, look: &mut Look, facts: &mut NameFacts) -> bool {
+        let from_ns = look.from_ns;
+        let (queries, wasted) = (self.answers.since(from_ns), self.detours.since(from_ns));
+        if wasted >= MANY_DETOURS && 2 * wasted > queries && self.ndots > 1 {
+            facts.detours.push(Detours {
+                pod: owner.to_string(),
+                queries: queries.max(wasted),
+                wasted,
+                ndots: self.ndots,
+            });
+        }
+        match self.captured.since(from_ns) {
+            0 => self.captured = Recent::default(),
+            answers => facts.captures.push(Capture {
+                pod: owner.to_string(),
+                domain: self.wildcard.0.clone(),
+                address: self.wildcard.1.map(Into::into),
+                answers,
+                since: stamp(self.captured.first_ns),
+                time: stamp(self.captured.last_ns),
+            }),
+        }
+        self.add_missing(owner, look, facts);
+        queries > 0 || !self.names.is_empty()
+    }
+
+    fn add_missing(&mut self, owner: &Arc<Owner>, look: &mut Look, facts: &mut NameFacts) {
+        let from_ns = look.from_ns;
+        self.names
+            .retain(|of| of.failed.last_ns + REMEMBERED_NS >= from_ns);
+        let mut others = self.others.since(from_ns);
+        if others == 0 {
+            self.others = Recent::default();
+        }
+        let counted = self
+            .names
+            .iter_mut()
+            .map(|of| (of.failed.since(from_ns), of));
+        let mut names: Vec<_> = counted.filter(|(failed, _)| *failed > 0).collect();
+        names.sort_by_key(|(failed, _)| std::cmp::Reverse(*failed));
+        // Among many names, one that failed once is only an example.
+        let is_few = names.len() <= REPORTED && others == 0;
+        let own = names
+            .iter()
+            .take(REPORTED)
+            .take_while(|(_, of)| is_few || of.failed.total > 1)
+            .count();
+        let (own, rest) = names.split_at_mut(own);
+        let is_incomplete = self.gap_ns > from_ns;
+        for (failed, name) in own {
+            facts.missing.push(MissingName {
+                failed: *failed,
+                is_incomplete,
+                ..name.fact(owner, look)
+            });
+        }
+        let Some((_, example)) = rest.first() else {
+            return;
+        };
+        others += rest.iter().map(|(failed, _)| failed).sum::<u64>();
+        let counts = rest
+            .iter()
+            .map(|(_, of)| &of.failed)
+            .chain([&self.others])
+            .filter(|of| of.total > 0);
+        facts.missing.push(MissingName {
+            pod: owner.to_string(),
+            examples: rest
+                .iter()
+                .take(EXAMPLES)
+                .map(|(_, of)| of.last.name.to_string())
+                .collect(),
+            answer: example.last.answer,
+            server: Some(example.last.server),
+            failed: others,
+            total: others,
+            is_incomplete,
+            since: stamp(
+                counts
+                    .clone()
+                    .map(|of| of.first_ns)
+                    .min()
+                    .unwrap_or_default(),
+            ),
+            time: stamp(counts.map(|of| of.last_ns).max().unwrap_or_default()),
+            ..MissingName::default()
+        });
+    }
+}
+
+impl Missing {
+    fn fact(&mut self, owner: &Arc<Owner>, look: &mut Look) -> MissingName {
+        let miss = &self.last;
+        let (server, conf) = (miss.server.ip(), miss.conf.as_deref());
+        let searched_in = conf.and_then(|conf| conf.cluster_domain());
+        // The server knows better than the kubelet.
+        let known = look
+            .servers
+            .domain(server)
+            .or(searched_in)
+            .map(str::to_owned);
+        let domain = known.as_deref().unwrap_or(USUAL_DOMAIN);
+        let meant = Meant::of(&miss.name, owner.namespace(), domain);
+        let is_in_cluster = matches!(**owner, Owner::Pod { .. });
+        if let Some(service) = meant.service.as_deref().filter(|_| is_in_cluster)
+            && (self.named.is_none() || look.now_ns < self.failed.last_ns + ASKED_NS)
+        {
+            let named = look
+                .directory
+                .and_then(|of| of.named(&meant.namespace, service, owner));
+            self.named = named.or(self.named.take());
+            if searched_in.is_none() {
+                look.servers
+                    .ask_for_kube_dns(look.directory, owner, look.now_ns);
+            }
+        }
+        let compared = self
+            .named
+            .as_ref()
+            .map(|named| meant.compare(named, domain));
+        let (found, suggestion) = compared.unzip();
+        let used = meant
+            .domain
+            .as_deref()
+            .or(searched_in.filter(|_| meant.service.is_some()));
+        MissingName {
+            pod: owner.to_string(),
+            qname: miss.name.to_string(),
+            form: meant.form,
+            answer: miss.answer,
+            server: Some(miss.server),
+            total: self.failed.total,
+            since: stamp(self.failed.first_ns),
+            time: stamp(self.failed.last_ns),
+            resolved: self.resolved_ns.map(stamp),
+            searched: miss.searched,
+            stopped_at: miss.stopped_at.clone(),
+            has_cluster_search: conf.map(|_| searched_in.is_some()),
+            host_network: is_in_cluster && processes::network_namespace(1) == Some(miss.head.netns),
+            is_cluster_dns: look.servers.is_cluster_dns(server),
+            domain: known
+                .clone()
+                .filter(|known| used.is_some_and(|used| used != known)),
+            found,
+            suggestion: suggestion.flatten(),
+            ..MissingName::default()
+        }
+    }
+}

@@ -1,0 +1,252 @@
+//! What the answers show of the DNS servers: which one knows the cluster's names, and which pods behind a Service answer.
+
+use std::{
+    collections::{BTreeMap, VecDeque},
+    net::{IpAddr, SocketAddr},
+    time::Duration,
+};
+
+use tracer_common::dns::{Key, Reply};
+
+use super::{
+    clients::{Client, Clients},
+    recent::SECOND_NS,
+    services::cluster_domain,
+    stamp,
+};
+use crate::{
+    aggregate::searches::DnsName,
+    engine::clues::FailedLookup,
+    export::node_facts::{AnsweringBackend, ClusterDns, NameFacts, WrongDnsAddress},
+    hooks::answers::Answer,
+    kernel::conntrack::{
+        self,
+        entries::{self, Tuple},
+    },
+    pods::{Owner, kubernetes::Directory},
+};
+
+/// Most entries of each kind.
+const MOST: usize = 64;
+/// A client gives a sample at most this often.
+const SAMPLE_NS: u64 = SECOND_NS / 2;
+/// Connection tracking forgets a lookup after this time.
+const TRACKED_NS: u64 = 30 * SECOND_NS;
+/// Most samples that are looked up in one step.
+const LOOKED_UP: usize = 16;
+/// Samples that are kept of each backend.
+const KEPT: usize = 10;
+
+/// A lookup that got an answer.
+struct Sample {
+    key: Key,
+    port: u16,
+    server: SocketAddr,
+    at_ns: u64,
+}
+
+/// The latest entries of a map that hostile pods can fill.
+fn put<K: Ord + Copy, V>(map: &mut BTreeMap<K, (u64, V)>, key: K, at_ns: u64, value: V) {
+    map.insert(key, (at_ns, value));
+    if map.len() > MOST {
+        let oldest = map
+            .iter()
+            .min_by_key(|(_, (at_ns, _))| *at_ns)
+            .map(|(key, _)| *key);
+        oldest.and_then(|key| map.remove(&key));
+    }
+}
+
+/// See the module.
+pub struct Servers {
+    window_ns: u64,
+    /// Servers that gave an address for a cluster name, with the cluster's domain.
+    cluster: BTreeMap<IpAddr, (u64, String)>,
+    /// The addresses of the Service `kube-dns`, and when the API server showed them.
+    kube_dns: Option<(u64, Vec<IpAddr>)>,
+    /// Servers at which lookups fail.
+    failing: BTreeMap<SocketAddr, (u64, ())>,
+    /// Those that leave queries for cluster names unanswered, with a client.
+    silent: BTreeMap<IpAddr, (u64, Key)>,
+    samples: VecDeque<Sample>,
+    /// By server and backend: client ports and times.
+    answering: BTreeMap<(SocketAddr, SocketAddr), (u64, Ports)>,
+}
+
+type Ports = VecDeque<(u16, u64)>;
+
+impl Servers {
+    pub fn new(window: Duration) -> Self {
+        Self {
+            window_ns: window.as_nanos() as u64,
+            cluster: BTreeMap::new(),
+            kube_dns: None,
+            failing: BTreeMap::new(),
+            silent: BTreeMap::new(),
+            samples: VecDeque::new(),
+            answering: BTreeMap::new(),
+        }
+    }
+
+    pub fn note_answer(&mut self, answer: &Answer, name: &DnsName, client: &mut Client) {
+        let (at_ns, server) = (answer.head.ktime_ns, answer.server());
+        let address = server.ip().to_canonical();
+        if address.is_loopback() || answer.reply == Reply::Error {
+            return;
+        }
+        let is_known = |(since_ns, _): &(u64, String)| at_ns < since_ns + SECOND_NS;
+        if answer.reply == Reply::Address
+            && !self.cluster.get(&address).is_some_and(is_known)
+            && let Some(domain) = cluster_domain(name)
+            // A wildcard record may answer a cluster name with a search domain behind it.
+            && client.conf.as_ref().is_none_or(|conf| conf.cluster_domain() == Some(&domain))
+        {
+            put(&mut self.cluster, address, at_ns, domain);
+        }
+        if at_ns >= client.sampled_ns + SAMPLE_NS {
+            client.sampled_ns = at_ns;
+            self.samples.truncate(MOST - 1);
+            self.samples.push_front(Sample {
+                key: answer.head.key,
+                port: answer.head.client_port,
+                server,
+                at_ns,
+            });
+        }
+    }
+
+    pub fn note_failure(&mut self, lookup: &FailedLookup, name: Option<&DnsName>, now_ns: u64) {
+        let address = lookup.server.ip().to_canonical();
+        if address.is_loopback() {
+            return;
+        }
+        put(&mut self.failing, lookup.server, now_ns, ());
+        if lookup.is_unanswered && name.and_then(cluster_domain).is_some() {
+            put(&mut self.silent, address, now_ns, lookup.key);
+        }
+    }
+
+    /// Finds the backends of samples, while lookups fail at their server.
+    pub fn step(&mut self, clients: &mut Clients, directory: Option<&Directory>, now_ns: u64) {
+        let from_ns = now_ns.saturating_sub(self.window_ns);
+        self.failing.retain(|_, (at_ns, ())| *at_ns >= from_ns);
+        self.silent.retain(|_, (at_ns, _)| *at_ns >= from_ns);
+        self.answering
+            .retain(|(server, _), _| self.failing.contains_key(server));
+        self.samples.retain(|of| now_ns < of.at_ns + TRACKED_NS);
+        let mut unknown = self
+            .silent
+            .iter()
+            .filter(|(at, _)| !self.cluster.contains_key(at));
+        if let Some(key) = unknown.next().map(|(_, (_, key))| *key) {
+            self.ask_for_kube_dns(directory, &clients.owner(key), now_ns);
+        }
+        if self.failing.is_empty() || !conntrack::is_active() {
+            return;
+        }
+        for _ in 0..LOOKED_UP {
+            let oldest = self
+                .samples
+                .iter()
+                .rposition(|of| self.failing.contains_key(&of.server));
+            let Some(sample) = oldest.and_then(|place| self.samples.remove(place)) else {
+                break;
+            };
+            if let Some(backend) = backend(&sample, clients) {
+                let key = (sample.server, backend);
+                let (_, mut ports) = self.answering.remove(&key).unwrap_or_default();
+                ports.retain(|(port, _)| *port != sample.port);
+                ports.truncate(KEPT - 1);
+                ports.push_front((sample.port, sample.at_ns));
+                put(&mut self.answering, key, sample.at_ns, ports);
+            }
+        }
+    }
+
+    /// Renews the addresses of the Service `kube-dns`.
+    pub fn ask_for_kube_dns(
+        &mut self,
+        directory: Option<&Directory>,
+        asker: &std::sync::Arc<Owner>,
+        now_ns: u64,
+    ) {
+        if self
+            .kube_dns
+            .as_ref()
+            .is_none_or(|(at_ns, _)| now_ns >= at_ns + 300 * SECOND_NS)
+            && let Some(named) = directory.and_then(|of| of.named("kube-system", "kube-dns", asker))
+        {
+            let own = named
+                .service
+                .as_ref()
+                .map(|service| service.addresses.clone());
+            self.kube_dns = Some((now_ns, own.unwrap_or_default()));
+        }
+    }
+
+    fn kube_dns(&self) -> &[IpAddr] {
+        self.kube_dns
+            .as_ref()
+            .map_or(&[], |(_, addresses)| addresses)
+    }
+
+    /// Whether this server is the cluster's DNS. `None` if no server is known to be.
+    pub fn is_cluster_dns(&self, server: IpAddr) -> Option<bool> {
+        let server = server.to_canonical();
+        let is_one = self.cluster.contains_key(&server) || self.kube_dns().contains(&server);
+        (!self.cluster.is_empty() || !self.kube_dns().is_empty()).then_some(is_one)
+    }
+
+    /// The cluster domain in which this server last gave an address.
+    pub fn domain(&self, server: IpAddr) -> Option<&str> {
+        self.cluster
+            .get(&server.to_canonical())
+            .map(|(_, domain)| domain.as_str())
+    }
+
+    pub fn add_facts(&self, facts: &mut NameFacts, now_ns: u64) {
+        let backend =
+            |((server, backend), (_, ports)): (&(SocketAddr, SocketAddr), &(u64, Ports))| {
+                AnsweringBackend {
+                    server: *server,
+                    backend: *backend,
+                    times: ports.iter().rev().map(|(_, at_ns)| stamp(*at_ns)).collect(),
+                }
+            };
+        facts.answering = self.answering.iter().map(backend).collect();
+        let wrong = |address: &IpAddr| {
+            let is_alike = |other: &&IpAddr| other.is_ipv4() == address.is_ipv4();
+            let answering = self
+                .cluster
+                .iter()
+                .filter(|(_, (at_ns, _))| now_ns < at_ns + self.window_ns);
+            let of_service = self.kube_dns().iter().find(is_alike);
+            let other = of_service.or_else(|| answering.map(|(at, _)| at).find(is_alike))?;
+            (self.is_cluster_dns(*address) == Some(false)).then_some(WrongDnsAddress {
+                address: *address,
+                cluster_dns: ClusterDns {
+                    address: *other,
+                    is_kube_dns: of_service.is_some(),
+                },
+            })
+        };
+        facts.wrong_addresses = self.silent.keys().filter_map(wrong).collect();
+    }
+}
+
+/// The address to which connection tracking sent the lookup in place of its server.
+fn backend(sample: &Sample, clients: &mut Clients) -> Option<SocketAddr> {
+    let sources = clients.addresses(sample.key).into_iter();
+    let mut sources = sources
+        .filter(|own| own.is_ipv4() == sample.server.is_ipv4())
+        .take(2);
+    let entry = sources.find_map(|own| {
+        let original = Tuple {
+            protocol: libc::IPPROTO_UDP as u8,
+            source: (own, sample.port).into(),
+            destination: sample.server,
+        };
+        entries::with_original(original).ok()?
+    })?;
+    Some(entry.reply.source).filter(|backend| *backend != sample.server)
+}

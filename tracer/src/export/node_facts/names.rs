@@ -1,0 +1,217 @@
+//! What the answers to lookups show.
+
+use std::net::{IpAddr, SocketAddr};
+
+use serde::{Deserialize, Serialize};
+
+use crate::event::{NoAddress, question::REDACTED};
+
+/// The facts of the window.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct NameFacts {
+    /// Names for which applications got no address.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub missing: Vec<MissingName>,
+    /// Search domains that have an address for names outside them.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub captures: Vec<Capture>,
+    /// Pods that spend most of their queries on the search list.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub detours: Vec<Detours>,
+    /// Pods that answer behind a Service at which other lookups fail.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub answering: Vec<AnsweringBackend>,
+    /// Addresses that are asked for cluster names in vain, while the cluster's DNS has another.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub wrong_addresses: Vec<WrongDnsAddress>,
+}
+
+impl NameFacts {
+    /// True if there are none.
+    pub fn is_empty(&self) -> bool {
+        *self == Self::default()
+    }
+
+    /// Takes out what pods asked for, and all that shows a part of it.
+    pub fn redact(&mut self) {
+        for name in &mut self.missing {
+            let service = name.found.iter_mut().flat_map(|of| &mut of.service);
+            let texts = [&mut name.suggestion, &mut name.stopped_at, &mut name.domain];
+            for text in texts
+                .into_iter()
+                .flatten()
+                .chain(service)
+                .chain([&mut name.qname])
+            {
+                REDACTED.clone_into(text);
+            }
+            name.examples.clear();
+        }
+        for capture in &mut self.captures {
+            REDACTED.clone_into(&mut capture.domain);
+        }
+    }
+}
+
+/// The failed lookups of one name by one pod, or of all its other names together.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct MissingName {
+    /// `NS/NAME`.
+    pub pod: String,
+    /// As the application wrote it. Empty for the other names.
+    pub qname: String,
+    /// Some of the other names.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub examples: Vec<String>,
+    /// What it looks like.
+    pub form: NameForm,
+    /// Why there was no address.
+    pub answer: NoAddress,
+    /// The server that answered.
+    pub server: Option<SocketAddr>,
+    /// Failed lookups in the window.
+    pub failed: u64,
+    /// All since `since`.
+    pub total: u64,
+    /// True if there were more, whose answers the agent skipped.
+    pub is_incomplete: bool,
+    /// The first one, RFC 3339, UTC.
+    pub since: String,
+    /// The last one.
+    pub time: String,
+    /// When the pod last got an address for it after a failure.
+    pub resolved: Option<String>,
+    /// True if the resolver tried search domains.
+    pub searched: bool,
+    /// The search domain at which an empty answer ended the search.
+    pub stopped_at: Option<String>,
+    /// Whether the pod's search list has the cluster's domain. `None`: not known.
+    pub has_cluster_search: Option<bool>,
+    /// True if the pod uses the node's network.
+    pub host_network: bool,
+    /// Whether the server is the cluster's DNS. `None`: not known.
+    pub is_cluster_dns: Option<bool>,
+    /// The cluster's domain, if the name or the search list has another.
+    pub domain: Option<String>,
+    /// What the API server knows of a Service with that name. `None` if it was not asked.
+    pub found: Option<FoundService>,
+    /// The whole name of that Service.
+    pub suggestion: Option<String>,
+}
+
+/// What a name looks like.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum NameForm {
+    /// `db.shop.svc.cluster.local`.
+    Full,
+    /// `db` or `db.shop`, which need the search list.
+    Short,
+    /// `db.shop.cluster.local` or `db.svc.cluster.local`: a part is missing.
+    Malformed,
+    /// Programs ask for it to learn where they run, such as `metadata.google.internal`.
+    Probe,
+    /// Not a name of the cluster.
+    #[default]
+    #[serde(other)]
+    Outside,
+}
+
+/// The Service that fits a name best.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct FoundService {
+    /// How it fits.
+    pub relation: Relation,
+    /// `NS/NAME`.
+    pub service: Option<String>,
+    /// In how many more namespaces a Service has that name.
+    pub others: usize,
+    /// When it, or the endpoints of a headless one, last changed. RFC 3339, UTC.
+    pub since: Option<String>,
+}
+
+/// How a Service fits a name.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Relation {
+    /// It has that name, and the cluster's DNS should have an address for it.
+    Same,
+    /// It has that name, is headless and has no ready pod.
+    NotReady,
+    /// It has that name, but no ready pod with the host name before it.
+    NoSuchHost,
+    /// It has that name, and is an alias (`ExternalName`).
+    Alias,
+    /// It has that name in another namespace.
+    OtherNamespace,
+    /// It has nearly that name.
+    Similar,
+    /// No Service fits.
+    #[default]
+    #[serde(other)]
+    Nothing,
+}
+
+/// Outside names of one pod that got an address below a search domain. The names are not kept, because their lookups succeed.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Capture {
+    /// `NS/NAME`.
+    pub pod: String,
+    /// The search domain.
+    pub domain: String,
+    /// The last IPv4 address.
+    pub address: Option<IpAddr>,
+    /// Answers in the window.
+    pub answers: u64,
+    /// The first one, RFC 3339, UTC.
+    pub since: String,
+    /// The last one.
+    pub time: String,
+}
+
+/// The queries of one pod in the window.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Detours {
+    /// `NS/NAME`.
+    pub pod: String,
+    /// Answered queries for an address.
+    pub queries: u64,
+    /// Those that got NXDOMAIN before another name of the search list got an address.
+    pub wasted: u64,
+    /// Its setting.
+    pub ndots: u8,
+}
+
+/// A sample of the lookups that got an answer through a Service.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct AnsweringBackend {
+    /// The address that was asked.
+    pub server: SocketAddr,
+    /// The one behind it.
+    pub backend: SocketAddr,
+    /// When the last few came, each from another client port. RFC 3339, UTC.
+    pub times: Vec<String>,
+}
+
+/// An address that has never answered for a cluster name.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct WrongDnsAddress {
+    /// That address.
+    pub address: IpAddr,
+    /// The one that does.
+    pub cluster_dns: ClusterDns,
+}
+
+/// An address of the cluster's DNS.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ClusterDns {
+    /// The address.
+    pub address: IpAddr,
+    /// True if it is that of the Service `kube-system/kube-dns`. Else it answers for cluster names.
+    pub is_kube_dns: bool,
+}

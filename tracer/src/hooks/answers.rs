@@ -1,0 +1,42 @@
+//! Hook `dns`: decodes the records of the ring `NAMES`.
+
+use std::net::SocketAddr;
+
+use tracer_common::dns::{AnswerHead, Reply, TYPE_AAAA};
+use zerocopy::FromBytes as _;
+
+use crate::{event::question, kernel::address::address};
+
+/// An answer to a question for an address.
+#[derive(Clone, Copy, Debug)]
+pub struct Answer<'a> {
+    /// Who got it, and when.
+    pub head: AnswerHead,
+    /// What it is.
+    pub reply: Reply,
+    /// The name as on the wire, without its final 0. Empty if the record has no valid one.
+    pub name: &'a [u8],
+    /// True if an IPv6 address was asked for.
+    pub is_ipv6: bool,
+}
+
+impl<'a> Answer<'a> {
+    /// Never panics.
+    pub fn decode(bytes: &'a [u8]) -> Option<Self> {
+        let (head, rest) = AnswerHead::read_from_prefix(bytes).ok()?;
+        let question = rest.get(..head.question_len.into()).unwrap_or_default();
+        let (name, kind) = question.split_at(question::end(question).unwrap_or_default());
+        Some(Self {
+            head,
+            reply: *Reply::ALL.get(usize::from(head.reply))?,
+            name: name.split_last().map_or(&[], |(_, labels)| labels),
+            is_ipv6: kind.starts_with(&TYPE_AAAA.to_be_bytes()),
+        })
+    }
+
+    /// Its source.
+    pub fn server(&self) -> SocketAddr {
+        let server = self.head.server;
+        SocketAddr::new(address(server.family, server.address), server.port)
+    }
+}

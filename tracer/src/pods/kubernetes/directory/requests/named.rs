@@ -1,0 +1,148 @@
+//! Finds a Service by its name, for a lookup that got no address.
+
+use std::{collections::BTreeSet, net::IpAddr, time::SystemTime};
+
+use anyhow::Result;
+use k8s_openapi::api::{core::v1::Service, discovery::v1::EndpointSlice};
+use kube::{Api, api::ListParams};
+
+use super::{Kind, Requests, select};
+use crate::pods::kubernetes::{directory::objects::changed, names::is_plain};
+
+/// Most Services of a namespace among which a similar name is searched.
+const MOST_COMPARED: u32 = 500;
+/// From this similarity on, 0 to 1, another name may be what was meant.
+const SIMILAR: f64 = 0.75;
+
+/// The Services that a name may stand for.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Named {
+    /// The one with that name in that namespace.
+    pub service: Option<NamedService>,
+    /// Without one: the namespaces in which a Service has that name.
+    pub elsewhere: Vec<String>,
+    /// Without those: the most similar name in that namespace.
+    pub similar: Option<String>,
+}
+
+/// What the cluster's DNS should answer for a Service.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct NamedService {
+    /// Its addresses in the cluster.
+    pub addresses: Vec<IpAddr>,
+    /// True for the type `ExternalName`.
+    pub is_alias: bool,
+    /// Of a headless one: the host names of its ready pods. A pod without one has an empty name.
+    pub ready_hosts: Option<BTreeSet<String>>,
+    /// Nothing of this has changed since then.
+    pub since: SystemTime,
+}
+
+impl Requests {
+    /// `None` if the objects may not be read.
+    pub async fn find_named(&mut self, namespace: &str, name: &str) -> Result<Option<Named>> {
+        let (client, now) = (self.client().await?, SystemTime::now());
+        let all: Api<Service> = Api::all(client.clone());
+        let selection = select(&format!("metadata.name={name}"));
+        let Some(services) = self.list(Kind::Services, &all, &selection).await? else {
+            return Ok(None);
+        };
+        let services = services
+            .items
+            .iter()
+            .filter(|of| of.metadata.name.as_deref() == Some(name));
+        let mut own = services.clone();
+        let Some(own) = own.find(|of| of.metadata.namespace.as_deref() == Some(namespace)) else {
+            let elsewhere = services.filter_map(|of| of.metadata.namespace.clone());
+            let mut elsewhere: Vec<String> = elsewhere.filter(|of| is_plain(of, 63)).collect();
+            elsewhere.sort_by_key(|of| strsim::damerau_levenshtein(of, namespace));
+            let similar = if elsewhere.is_empty() {
+                self.similar(namespace, name).await?
+            } else {
+                None
+            };
+            return Ok(Some(Named {
+                service: None,
+                elsewhere,
+                similar,
+            }));
+        };
+        let spec = own.spec.clone().unwrap_or_default();
+        let addresses = spec.cluster_ips.iter().flatten().chain(&spec.cluster_ip);
+        let mut service = NamedService {
+            addresses: addresses.filter_map(|of| of.parse().ok()).collect(),
+            is_alias: spec.type_.as_deref() == Some("ExternalName"),
+            ready_hosts: None,
+            since: changed(&own.metadata, now),
+        };
+        if spec.cluster_ip.as_deref() == Some("None") {
+            let api: Api<EndpointSlice> = Api::namespaced(client, namespace);
+            let selection = ListParams::default()
+                .labels(&format!("kubernetes.io/service-name={name}"))
+                .match_any();
+            let Some(slices) = self.list(Kind::EndpointSlices, &api, &selection).await? else {
+                return Ok(None);
+            };
+            // Not known means ready.
+            let endpoints = slices.iter().flat_map(|slice| &slice.endpoints);
+            let ready = endpoints
+                .filter(|of| of.conditions.as_ref().and_then(|of| of.ready) != Some(false));
+            service.ready_hosts = Some(
+                ready
+                    .map(|of| of.hostname.clone().unwrap_or_default())
+                    .collect(),
+            );
+            let changes = slices.iter().map(|slice| changed(&slice.metadata, now));
+            service.since = changes.fold(service.since, SystemTime::max);
+        }
+        Ok(Some(Named {
+            service: Some(service),
+            ..Named::default()
+        }))
+    }
+
+    async fn similar(&mut self, namespace: &str, name: &str) -> Result<Option<String>> {
+        let api: Api<Service> = Api::namespaced(self.client().await?, namespace);
+        self.sent += 1;
+        let others = api
+            .list_metadata(&ListParams::default().limit(MOST_COMPARED))
+            .await;
+        let others = self.allowed(Kind::Services, others)?;
+        let names = others
+            .iter()
+            .flatten()
+            .filter_map(|of| of.metadata.name.as_deref());
+        Ok(most_similar(name, names.filter(|of| is_plain(of, 63))).map(str::to_owned))
+    }
+}
+
+/// A name with a typing error, or with one word more or less, such as the name of a Helm release.
+fn most_similar<'a>(name: &str, others: impl Iterator<Item = &'a str>) -> Option<&'a str> {
+    let is_within = |part: &str, whole: &str| format!("-{whole}-").contains(&format!("-{part}-"));
+    let rate = |other: &'a str| {
+        let similarity = strsim::normalized_damerau_levenshtein(name, other);
+        (similarity >= SIMILAR || is_within(name, other) || is_within(other, name))
+            .then_some((similarity, other))
+    };
+    let best = others.filter_map(rate).max_by(|a, b| a.0.total_cmp(&b.0));
+    best.map(|(_, other)| other)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_near_name_is_suggested() {
+        let others = ["orders", "shop-redis", "shop-redis-headless", "db"];
+        for (name, similar) in [
+            ("oders", Some("orders")),
+            ("redis", Some("shop-redis")),
+            ("orders-service", Some("orders")),
+            ("mq", None),
+            ("payments", None),
+        ] {
+            assert_eq!(most_similar(name, others.into_iter()), similar, "{name}");
+        }
+    }
+}
