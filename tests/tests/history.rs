@@ -54,6 +54,7 @@ fn a_finding_is_one_story_although_the_agent_is_killed() {
         state.to_str().expect("path is text"),
         "--history-file",
         file.to_str().expect("path is text"),
+        "--dns-timeout=1s",
     ];
     let lab = Lab::new();
     let pod = lab.pod("caller", 1, 1);
@@ -101,14 +102,15 @@ fn a_finding_is_one_story_although_the_agent_is_killed() {
     drop(agent.kill());
     let agent = Agent::start(&flags);
     assert_eq!(refused(&pod, to, CLOSED..=CLOSED), 1, "the lab failed");
-    // A lookup that fails later at another server, so that the agent has judged both when the second is in the history.
+    // Lookups that fail later at another server, so that the agent has judged both when the second is in the history.
+    // Fewer than five may be a process that probes its own port, which gets a finding only after a grace period.
     let client = Client {
         timeout: Duration::from_millis(100),
         linger: Duration::ZERO,
     };
     client.run(
         &pod,
-        vec![Lookup::new("a.example", A, [127, 0, 0, 2].into())],
+        vec![Lookup::new("a.example", A, [127, 0, 0, 2].into()); 5],
     );
     let both = of_pod(&agent, &name, 2);
     let starts: Vec<_> = both

@@ -148,7 +148,7 @@ fn untranslated_answers_are_named_at_a_socket_that_takes_them() {
     });
 }
 
-/// Forwards one query to `upstream`, and that one again, so many times. Then all get an error.
+/// Forwards one query to `upstream`, and that one again, this many times. Then all get an error.
 fn circle(host: &Host, server: &UdpSocket, upstream: SocketAddr, rounds: usize) {
     let mut query = [0; 512];
     let (length, client) = server.recv_from(&mut query).expect("a query comes");

@@ -11,7 +11,8 @@ use tests::dns::resolvers::{Library, Resolvers};
 use tests::dns::zone::{Entry, Zone};
 use tests::field::apps::{LONG, Seen, await_answer, send_query};
 use tests::field::causes::{
-    LATE_NAME, MANY_NAMES, NDOTS, NO_NAME, OPTIONAL_NAME, SEARCH_ENDS, TRUNCATED, WILDCARD,
+    LATE_NAME, MANY_NAMES, NDOTS, NO_NAME, OPTIONAL_NAME, SEARCH_ENDS, SOMETIMES, TRUNCATED,
+    WILDCARD,
 };
 use tests::field::{Case, Host, replay, replay_over, replay_with};
 use tests::process::Reaped;
@@ -66,7 +67,7 @@ impl<'a> App<'a> {
         }
     }
 
-    /// Looks the names up so many times. Returns how many lookups failed.
+    /// Looks the names up this many times. Returns how many lookups failed.
     fn fails(
         &self,
         (resolvers, library): (&Resolvers, Library),
@@ -266,6 +267,34 @@ fn optional_late_and_ignored_names_raise_no_alarm() {
     );
 }
 
+/// As if the server forwarded to a private and a public server in turn.
+#[test]
+fn a_name_that_resolves_every_second_time_is_not_called_missing() {
+    let resolvers = Resolvers::build(&[Library::Glibc]);
+    replay_over(&[Family::V4], ["cart", "dns"], |case, [cart, dns]| {
+        let exists = Arc::<AtomicBool>::default();
+        let is_known = exists.clone();
+        let _zone = Zone::serve(&dns.netns, dns.at(53), move |name| match name {
+            "ldap.example" if is_known.load(Ordering::Relaxed) => Entry::Address,
+            _ => Entry::Missing,
+        });
+        let cart = App::new(cart, dns, "", 5);
+        let mut failed = 0;
+        eventually(5 * SOON, || {
+            for is_known in [true, false] {
+                exists.store(is_known, Ordering::Relaxed);
+                failed += cart.fails((&resolvers, Library::Glibc), &["ldap.example"], 1);
+            }
+            let verdict = case.why(cart.host);
+            ensure(verdict["health"] == "fails_elsewhere", || {
+                verdict.to_string()
+            })
+        });
+        expect_count(case, cart.host, failed);
+        case.expect(cart.host, &[SOMETIMES, "\"ldap.example\""]);
+    });
+}
+
 #[test]
 fn a_wildcard_that_captures_outside_names_is_a_warning() {
     let resolvers = Resolvers::build(&[Library::Glibc]);
@@ -274,7 +303,11 @@ fn a_wildcard_that_captures_outside_names_is_a_warning() {
         let _zone = Zone::serve(&dns.netns, dns.at(53), zone);
         let [cart, web] = [&*cart, web].map(|host| App::new(host, dns, "wild.example", 5));
         assert_eq!(
-            web.fails(glibc, &["wiki", "db.prod", "db.eu", "api.example."], 3),
+            web.fails(
+                glibc,
+                &["wiki", "db.prod", "db.eu", "gw.net", "api.example."],
+                3
+            ),
             0
         );
         assert_eq!(cart.fails(glibc, &["api.secret.com"], 3), 0);

@@ -44,6 +44,7 @@ causes! {
     NOT_FORWARDED = "not-forwarded",
     NOT_YET = "not-listening-yet",
     NO_MASQUERADE = "masquerade-missing",
+    SOMETIMES = "name-resolves-sometimes",
     NO_NAME = "name-not-found",
     ONE_WAY = "one-way-client",
     OPTIONAL_NAME = "optional-name",

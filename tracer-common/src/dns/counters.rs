@@ -262,7 +262,7 @@ pub struct Value {
     pub netns: u32,
     /// Keeps the layout free of padding.
     pub _pad: u32,
-    /// Fills the line: the kernel puts 72 bytes before a value with a key like this one. Seldom written.
+    /// Fills the cache line: with this key size, the value starts 72 bytes into the kernel's entry. Rarely written.
     pub reporting: super::Reporting,
     /// The counters.
     pub counts: Counts,

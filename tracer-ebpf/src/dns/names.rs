@@ -23,13 +23,13 @@ use crate::{
     util::{add, hide_from_verifier, read_fast},
 };
 
-/// Nanoseconds become seconds, near enough.
+/// Converts nanoseconds to approximate seconds (1.07 s).
 const SECOND_SHIFT: u32 = 30;
-/// For so many seconds after an answer without an address, all are reported.
+/// For this many seconds after an answer without an address, all are reported.
 const ALL_FOR: u64 = 60;
-/// With so many bytes in the ring, user space is woken. A wakeup costs as much as the rest of a lookup.
+/// With this many bytes in the ring, user space is woken. A wakeup costs as much as the rest of a lookup.
 const WAKE_AT: u64 = NAMES_BYTES as u64 / 16;
-/// With so many, the rest of the ring is kept for clients with few answers.
+/// With this many, the rest of the ring is kept for clients with few answers.
 const NEARLY_FULL: u64 = NAMES_BYTES as u64 / 4 * 3;
 /// Records a second that a client may then send.
 const FEW: u64 = 100;
@@ -106,7 +106,7 @@ fn try_report(
         // User space reads the process's resolv.conf while it still runs.
         wakes |= !was_all;
     }
-    // In one word. All ways to here are one from here on.
+    // Packed into one word. The verifier's paths merge here.
     let facts = reply as u64
         | (wakes as u64 * WAKES)
         | (was_all as u64 * CONTINUED)

@@ -25,7 +25,7 @@ const TWINS_NS: u64 = SECOND_NS / 2;
 const QUICK_NS: u64 = SECOND_NS / 20;
 /// A client that had no answer for this long is forgotten. Nanoseconds.
 const IDLE_NS: u64 = 600 * SECOND_NS;
-/// With so many names in progress, those of a client are decided early.
+/// With this many names in progress, those of a client are decided early.
 const MOST_NAMES: usize = 512;
 /// The same for all clients.
 const MOST_ON_NODE: usize = 8192;
@@ -41,8 +41,10 @@ pub enum Decided {
     Miss(Box<Miss>),
     /// A name that had failed has an address now.
     Found(DnsName),
-    /// So many queries were answered NXDOMAIN for a name that then got an address.
+    /// This many queries were answered NXDOMAIN for a name that then got an address.
     Detour(u64),
+    /// Searches were forgotten, because there were too many.
+    Incomplete,
 }
 
 /// A name whose search has just ended without a miss.
@@ -105,6 +107,25 @@ impl Searches {
     /// Adds an answer for this name. `conf`: the client's settings.
     pub fn add(&mut self, answer: &Answer, name: &DnsName, conf: Option<&Arc<ResolvConf>>) {
         let (key, now_ns) = (answer.head.key, answer.head.ktime_ns);
+        if !self.clients.contains_key(&key) {
+            // A container that restarts has another cgroup.
+            let earlier = self
+                .clients
+                .iter()
+                .filter(|(of, _)| of.net_cookie == key.net_cookie);
+            let failed = earlier
+                .flat_map(|(_, of)| &of.failed)
+                .take(WATCHED)
+                .cloned()
+                .collect();
+            self.clients.insert(
+                key,
+                Client {
+                    failed,
+                    ..Client::default()
+                },
+            );
+        }
         let client = self.clients.entry(key).or_default();
         let before = client.size;
         let mut decide = |decided| self.decided.push((key, decided));
@@ -112,8 +133,11 @@ impl Searches {
             client.shrink(now_ns, &mut decide);
         }
         self.size = self.size + client.size - before;
-        if self.size > MOST_ON_NODE {
-            self.give_up(None);
+        if self.size > MOST_ON_NODE
+            && let Some((key, largest)) = self.clients.iter_mut().max_by_key(|(_, of)| of.size)
+        {
+            self.size -= largest.size;
+            largest.decide_early(&mut |decided| self.decided.push((*key, decided)));
         }
     }
 
@@ -191,7 +215,9 @@ impl Client {
                 alike.end(answer, name, stems, decide);
                 self.failed.retain(|failed| {
                     let labels = failed.count();
-                    let is_found = failed.common(name) == labels && stems.has(labels);
+                    let is_found = failed.common(name) == labels
+                        && stems.has(labels)
+                        && (conf.is_some() || name.count() == labels || name.is_of_cluster());
                     if is_found {
                         decide(Decided::Found(failed.clone()));
                     }
@@ -238,9 +264,25 @@ impl Client {
             .map(|of| of.searches.len() + of.ended.len());
         self.size = sizes.clone().sum();
         if self.size > MOST_NAMES / 2 || sizes.max() > Some(MOST_ALIKE / 2) {
-            self.decide(now_ns.saturating_sub(QUICK_NS), u64::MAX, decide);
-            self.clear();
+            self.decide_early(decide);
         }
+    }
+
+    /// Counts the lookups whose name itself has no address, and forgets those that may still get one.
+    fn decide_early(&mut self, decide: &mut impl FnMut(Decided)) {
+        let mut forgotten = 0;
+        for alike in self.names.values_mut() {
+            forgotten += alike
+                .searches
+                .extract_if(.., |of| !of.has_tried_itself())
+                .count();
+        }
+        // One is always in progress.
+        if forgotten > 1 {
+            decide(Decided::Incomplete);
+        }
+        self.decide(u64::MAX, u64::MAX, decide);
+        self.clear();
     }
 
     fn clear(&mut self) {
@@ -272,7 +314,7 @@ impl Alike {
         {
             ended.stems = search.shared(name, stems).unwrap_or(stems);
             let mut has_failed = false;
-            if !covers_ipv4 {
+            if !covers_ipv4 && !search.may_go_on_with(name) {
                 // Earlier lookups of the name may have failed.
                 search.decide(0, u64::MAX, true, |miss| {
                     let name = miss.name.clone();

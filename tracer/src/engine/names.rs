@@ -51,7 +51,7 @@ pub struct Parts {
     pub answers: Answers,
     /// Shared with the ring's reader.
     pub clues: Arc<Mutex<Clues>>,
-    /// Show which owners have figures. The thread ends with their sender.
+    /// They list the owners that have counters. The thread exits when their sender is dropped.
     pub reports: watch::Receiver<Arc<NodeReport>>,
     /// Where events go.
     pub hub: Arc<Hub>,
@@ -194,6 +194,7 @@ impl Worker {
         for (key, decided) in self.searches.take() {
             match decided {
                 Decided::Detour(queries) => self.clients.add_detour(key, queries),
+                Decided::Incomplete => self.clients.note_gap(key, now_ns()),
                 Decided::Found(name) => self.pods.found(&self.clients.owner(key), &name, now_ns()),
                 Decided::Miss(miss) if self.is_ignored(&miss.name) => {}
                 Decided::Miss(miss) => {

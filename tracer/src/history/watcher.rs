@@ -120,12 +120,13 @@ fn watch(engine: &Engine, history: &History, mut store: Store, stopped: &Receive
     }
 }
 
-/// True if something has failed in the window, or a table warns.
+/// True if something has failed in the window, or a table or a name warns.
 fn is_wrong(report: &NodeReport) -> bool {
     let fails = |figures: &Figures| figures.episodes.iter().any(|e| e.recent.failed > 0);
     let mut tables = report.tables.iter();
     fails(&report.figures.total)
         || report.figures.owners.values().any(fails)
+        || !report.names.facts.is_empty()
         || tables.any(|table| table.pressure != PressureState::Normal)
         || (report.conntrack)
             .is_some_and(|of| ratio(of.entries.into(), of.limit.into()) >= CONNTRACK_NEARLY_FULL)

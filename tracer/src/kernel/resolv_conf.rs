@@ -6,7 +6,7 @@ use rustix::fs::{FileType, Mode, OFlags, ResolveFlags, fstat, open, openat2};
 
 /// Larger files are not read.
 const MOST_BYTES: i64 = 16 * 1024;
-/// Kubernetes allows so many search domains.
+/// Kubernetes allows this many search domains.
 const MOST_DOMAINS: usize = 32;
 /// Most servers that are kept.
 const MOST_SERVERS: usize = 8;

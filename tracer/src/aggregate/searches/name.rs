@@ -63,6 +63,12 @@ impl DnsName {
         (own > 0 && suffix.eq(domain.split('.').map(str::as_bytes))).then_some(own)
     }
 
+    /// True if it has the label `svc` or `cluster`, as names below the search domains of a pod do.
+    pub fn is_of_cluster(&self) -> bool {
+        self.labels()
+            .any(|label| label == b"svc" || label == b"cluster")
+    }
+
     /// As events have it.
     pub fn question(&self) -> question::Name {
         question::decode(&[&self.0[..], &[0]].concat()).0

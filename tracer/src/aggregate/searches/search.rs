@@ -9,7 +9,7 @@ use crate::{event::NoAddress, hooks::answers::Answer, kernel::resolv_conf::Resol
 
 /// Lookups within this time are kept together. Nanoseconds.
 const TOGETHER_NS: u64 = 100_000_000;
-/// A search list and the name itself are at most so many.
+/// A search list and the name itself are at most this many.
 const MOST_CANDIDATES: usize = 33;
 
 /// What the application may have written, if its resolver asks for a name: a bit for each number of first labels.
@@ -31,12 +31,12 @@ impl Stems {
         Self(u128::MAX >> (127 - labels) & !1)
     }
 
-    /// The stems that two names share, if they have so many first labels in common.
+    /// The stems that two names share, if they have this many first labels in common.
     pub fn shared(self, other: Self, common: usize) -> Option<Self> {
         Some(Self(self.0 & other.0 & Self::up_to(common).0)).filter(|shared| shared.0 != 0)
     }
 
-    /// True if the first so many labels are one.
+    /// True if the first this many labels are one.
     pub const fn has(self, labels: usize) -> bool {
         self.0 >> labels & 1 == 1
     }
@@ -176,6 +176,20 @@ impl Search {
     fn itself(&self) -> Option<&Candidate> {
         let mut candidates = self.candidates.iter();
         candidates.find(|of| of.name.count() == self.stems.longest())
+    }
+
+    /// True if the name itself was tried, and is not just the first name of a search that goes on.
+    pub fn has_tried_itself(&self) -> bool {
+        self.itself().is_some_and(|itself| match &self.conf {
+            _ if self.candidates.len() > 1 => true,
+            Some(_) => self.stems.0.is_power_of_two(),
+            None => !itself.name.is_of_cluster(),
+        })
+    }
+
+    /// True if this may be its second name. Some resolvers try the name itself first, whatever `ndots` is.
+    pub fn may_go_on_with(&self, name: &DnsName) -> bool {
+        matches!(&self.candidates[..], [only] if only.name != *name)
     }
 
     /// How many lookups are known to have tried every name. The others may still get an address.

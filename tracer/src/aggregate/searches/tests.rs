@@ -59,7 +59,7 @@ impl Lab {
         );
     }
 
-    /// NXDOMAIN for the first so many search domains.
+    /// NXDOMAIN for the first this many search domains.
     fn search(&mut self, text: &str, domains: usize) {
         for domain in &DOMAINS[..domains] {
             self.both(&format!("{text}.{domain}"), Reply::NxDomain);
@@ -225,4 +225,51 @@ proptest! {
         searches.expire(100 * SECOND_NS);
         prop_assert!(searches.is_empty());
     }
+}
+
+#[test]
+fn a_resolver_may_try_the_name_itself_first_whatever_ndots_is() {
+    let mut lab = Lab::new(Some(POD));
+    lab.both("rabbit-0.rabbit", Reply::NxDomain);
+    lab.both("rabbit-0.rabbit.shop.svc.k8s", Reply::Address);
+    assert!(lab.failed().is_empty());
+}
+
+#[test]
+fn many_searches_that_wait_for_their_last_name_are_no_misses() {
+    let mut lab = Lab::new(Some(POD));
+    for n in 0..1_000 {
+        lab.now_ns += SECOND_NS / 1000;
+        lab.search(&format!("www.site{n}.example"), 4);
+    }
+    for n in 0..1_000 {
+        lab.both(&format!("www.site{n}.example"), Reply::Address);
+    }
+    assert!(lab.failed().is_empty());
+}
+
+#[test]
+fn floods_of_many_clients_leave_the_search_of_another_alone() {
+    let mut lab = Lab::new(Some(POD));
+    lab.both("large.example", Reply::Truncated);
+    for n in 0..10_000 {
+        lab.key.cgroup_id = 1 + n % 20;
+        lab.answer(&format!("r{n}.example"), false, Reply::NxDomain);
+        assert!(lab.searches.size <= MOST_ON_NODE);
+    }
+    assert!(lab.failed().contains(&"1 large.example".into()));
+}
+
+#[test]
+fn a_name_is_found_by_the_next_container_of_its_pod() {
+    let mut lab = Lab::new(Some(POD));
+    lab.fail("db");
+    assert_eq!(lab.failed(), ["1 db"]);
+    lab.key.cgroup_id = 1;
+    lab.both("db.shop.svc.k8s", Reply::Address);
+    let decided = lab.searches.take();
+    assert!(
+        matches!(&decided[..], [(_, Decided::Found(found))] if *found == name("db")),
+        "{decided:?}"
+    );
 }

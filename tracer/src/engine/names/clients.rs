@@ -109,6 +109,12 @@ impl Clients {
             .unwrap_or_default()
     }
 
+    pub fn note_gap(&mut self, key: Key, now_ns: u64) {
+        if let Some(client) = self.known.get_mut(&key) {
+            client.gap_ns = now_ns;
+        }
+    }
+
     pub fn add_detour(&mut self, key: Key, queries: u64) {
         if let Some(client) = self.known.get_mut(&key) {
             client.detours += queries;
@@ -164,7 +170,7 @@ impl Client {
             let (sender, result) = mpsc::channel();
             let (root, reader) = (PathBuf::from(format!("/proc/{pid}/root")), readers.clone());
             let work = move || {
-                // Nobody may wait any more.
+                // The receiver may have timed out.
                 let _ = sender.send(ResolvConf::read(&root));
                 drop(reader);
             };

@@ -24,7 +24,7 @@ use crate::{
 
 /// Names of a pod with a count of their own.
 const MOST_NAMES: usize = 16;
-/// So many of them are reported. The others are added up.
+/// This many of them are reported. The others are added up.
 const REPORTED: usize = 5;
 /// Examples of those.
 const EXAMPLES: usize = 3;
@@ -55,13 +55,14 @@ struct Missing {
     last: Miss,
     failed: Recent,
     resolved_ns: Option<u64>,
+    recoveries: u64,
     named: Option<Arc<Named>>,
 }
 
 #[derive(Default)]
 struct Pod {
     names: Vec<Missing>,
-    /// The failures of names that had to make room.
+    /// Failures of evicted names.
     others: Recent,
     events: Rate,
     answers: Recent,
@@ -120,6 +121,7 @@ impl Pods {
                 last: miss.clone(),
                 failed: Recent::default(),
                 resolved_ns: None,
+                recoveries: 0,
                 named: None,
             });
             pod.names.len() - 1
@@ -131,7 +133,7 @@ impl Pods {
             .is_some_and(|resolved_ns| resolved_ns > name.failed.last_ns)
             && at_ns > name.failed.last_ns + self.window_ns
         {
-            (name.failed, name.resolved_ns) = (Recent::default(), None);
+            (name.failed, name.resolved_ns, name.recoveries) = (Recent::default(), None, 0);
         }
         name.failed.add(at_ns, miss.lookups);
         name.last.clone_from(miss);
@@ -148,6 +150,7 @@ impl Pods {
             .into_iter()
             .flat_map(|pod| &mut pod.names);
         for missing in names.filter(|of| of.last.name == *name) {
+            missing.recoveries += u64::from(missing.resolved_ns < Some(missing.failed.last_ns));
             missing.resolved_ns = Some(now_ns);
         }
     }
@@ -304,13 +307,13 @@ impl Missing {
         let miss = &self.last;
         let (server, conf) = (miss.server.ip(), miss.conf.as_deref());
         let searched_in = conf.and_then(|conf| conf.cluster_domain());
-        // The server knows better than the kubelet.
-        let known = look
-            .servers
-            .domain(server)
-            .or(searched_in)
-            .map(str::to_owned);
-        let domain = known.as_deref().unwrap_or(USUAL_DOMAIN);
+        let served = look.servers.domains(server).to_vec();
+        let known = match &served[..] {
+            // The server knows better than the kubelet. Multi-cluster Services have a domain of their own.
+            [only] if !only.starts_with("clusterset.") => Some(only.as_str()),
+            _ => searched_in,
+        };
+        let domain = known.unwrap_or(USUAL_DOMAIN);
         let meant = Meant::of(&miss.name, owner.namespace(), domain);
         let is_in_cluster = matches!(**owner, Owner::Pod { .. });
         if let Some(service) = meant.service.as_deref().filter(|_| is_in_cluster)
@@ -344,14 +347,17 @@ impl Missing {
             since: stamp(self.failed.first_ns),
             time: stamp(self.failed.last_ns),
             resolved: self.resolved_ns.map(stamp),
+            recoveries: self.recoveries,
             searched: miss.searched,
             stopped_at: miss.stopped_at.clone(),
             has_cluster_search: conf.map(|_| searched_in.is_some()),
             host_network: is_in_cluster && processes::network_namespace(1) == Some(miss.head.netns),
             is_cluster_dns: look.servers.is_cluster_dns(server),
             domain: known
-                .clone()
-                .filter(|known| used.is_some_and(|used| used != known)),
+                .filter(|known| {
+                    used.is_some_and(|used| used != *known && !served.iter().any(|of| of == used))
+                })
+                .map(str::to_owned),
             found,
             suggestion: suggestion.flatten(),
             ..MissingName::default()

@@ -34,8 +34,10 @@ const SAMPLE_NS: u64 = SECOND_NS / 2;
 const TRACKED_NS: u64 = 30 * SECOND_NS;
 /// Most samples that are looked up in one step.
 const LOOKED_UP: usize = 16;
+/// Domains that are kept of each server.
+const DOMAINS: usize = 4;
 /// Samples that are kept of each backend.
-const KEPT: usize = 10;
+const KEPT: usize = 32;
 
 /// A lookup that got an answer.
 struct Sample {
@@ -60,8 +62,8 @@ fn put<K: Ord + Copy, V>(map: &mut BTreeMap<K, (u64, V)>, key: K, at_ns: u64, va
 /// See the module.
 pub struct Servers {
     window_ns: u64,
-    /// Servers that gave an address for a cluster name, with the cluster's domain.
-    cluster: BTreeMap<IpAddr, (u64, String)>,
+    /// Servers that gave an address for a cluster name, with the domains of such names.
+    cluster: BTreeMap<IpAddr, (u64, Vec<String>)>,
     /// The addresses of the Service `kube-dns`, and when the API server showed them.
     kube_dns: Option<(u64, Vec<IpAddr>)>,
     /// Servers at which lookups fail.
@@ -94,14 +96,20 @@ impl Servers {
         if address.is_loopback() || answer.reply == Reply::Error {
             return;
         }
-        let is_known = |(since_ns, _): &(u64, String)| at_ns < since_ns + SECOND_NS;
+        // A wildcard record may answer a cluster name with a search domain behind it.
         if answer.reply == Reply::Address
-            && !self.cluster.get(&address).is_some_and(is_known)
             && let Some(domain) = cluster_domain(name)
-            // A wildcard record may answer a cluster name with a search domain behind it.
-            && client.conf.as_ref().is_none_or(|conf| conf.cluster_domain() == Some(&domain))
+            && !domain.contains(".svc.")
+            && client
+                .conf
+                .as_ref()
+                .is_none_or(|conf| conf.cluster_domain() == Some(&domain))
         {
-            put(&mut self.cluster, address, at_ns, domain);
+            let (_, mut domains) = self.cluster.remove(&address).unwrap_or_default();
+            if domains.len() < DOMAINS && !domains.contains(&domain) {
+                domains.push(domain);
+            }
+            put(&mut self.cluster, address, at_ns, domains);
         }
         if at_ns >= client.sampled_ns + SAMPLE_NS {
             client.sampled_ns = at_ns;
@@ -197,11 +205,10 @@ impl Servers {
         (!self.cluster.is_empty() || !self.kube_dns().is_empty()).then_some(is_one)
     }
 
-    /// The cluster domain in which this server last gave an address.
-    pub fn domain(&self, server: IpAddr) -> Option<&str> {
-        self.cluster
-            .get(&server.to_canonical())
-            .map(|(_, domain)| domain.as_str())
+    /// The cluster domains in which this server has given an address.
+    pub fn domains(&self, server: IpAddr) -> &[String] {
+        let known = self.cluster.get(&server.to_canonical());
+        known.map_or(&[], |(_, domains)| domains)
     }
 
     pub fn add_facts(&self, facts: &mut NameFacts, now_ns: u64) {

@@ -31,6 +31,8 @@ pub struct Meant {
     pub namespace: String,
     /// What follows `svc`.
     pub domain: Option<String>,
+    /// True if it has a namespace and no `svc`, so that it also looks like an outside name.
+    pub may_be_outside: bool,
 }
 
 impl Meant {
@@ -69,7 +71,7 @@ impl Meant {
                 .bytes()
                 .all(|c| c.is_ascii_alphanumeric() || c == b'-')
         };
-        let is_outside = svc.is_none()
+        let is_outside = name.before(domain).is_none()
             && labels.len() > 1
             && labels.last().is_some_and(|last| is_public(last.as_bytes()));
         let (host, service, namespace) = match *parts {
@@ -88,6 +90,7 @@ impl Meant {
             service: Some(service.to_owned()),
             namespace: namespace.to_owned(),
             domain: rest,
+            may_be_outside: form == NameForm::Short && svc.is_none() && namespace != own,
         }
     }
 
@@ -106,6 +109,9 @@ impl Meant {
                         _ => Relation::Same,
                     };
                     (relation, &*self.namespace, own)
+                }
+                (None, Some(namespace), _) if self.may_be_outside && !named.is_namespace => {
+                    (Relation::Namesake, &**namespace, own)
                 }
                 (None, Some(namespace), _) => (Relation::OtherNamespace, &**namespace, own),
                 (None, None, Some(name)) => (Relation::Similar, &*self.namespace, &**name),
@@ -158,6 +164,7 @@ mod tests {
             ("db.svc.cluster.local", "Malformed - db shop"),
             ("db.data.cluster.local", "Malformed - db data"),
             ("db.com", "Outside - - "),
+            ("index.svc.region.vendor.io", "Outside - - "),
             ("api.example.de", "Outside - - "),
             ("a,b=c", "Outside - - "),
             ("metadata.google.internal", "Probe - - "),

@@ -194,7 +194,18 @@ fn documented() -> BTreeMap<String, (String, BTreeSet<String>)> {
 
 #[test]
 fn the_page_and_the_program_name_the_same_metrics() {
-    let report = report();
+    let mut report = report();
+    let by_owner = report
+        .figures
+        .owners
+        .keys()
+        .map(|owner| (owner.clone(), 1))
+        .collect();
+    report.names = crate::export::report::NameReport {
+        by_owner,
+        ..Default::default()
+    }
+    .into();
     let mut exposed = BTreeMap::new();
     let text = render(&report, Format::Text).unwrap();
     let mut kind = "";

@@ -42,7 +42,7 @@ impl NameFacts {
                 .into_iter()
                 .flatten()
                 .chain(service)
-                .chain([&mut name.qname])
+                .chain(Some(&mut name.qname).filter(|name| !name.is_empty()))
             {
                 REDACTED.clone_into(text);
             }
@@ -83,6 +83,8 @@ pub struct MissingName {
     pub time: String,
     /// When the pod last got an address for it after a failure.
     pub resolved: Option<String>,
+    /// How often an address has followed a failure.
+    pub recoveries: u64,
     /// True if the resolver tried search domains.
     pub searched: bool,
     /// The search domain at which an empty answer ended the search.
@@ -147,6 +149,8 @@ pub enum Relation {
     Alias,
     /// It has that name in another namespace.
     OtherNamespace,
+    /// The same, but the name may be an outside one, such as `vault.internal`.
+    Namesake,
     /// It has nearly that name.
     Similar,
     /// No Service fits.

@@ -137,7 +137,10 @@ fn no_name_or_address_of_a_recording_is_left() {
         ];
         for (field, text) in before.intersection(&after) {
             let name = text.rsplit('/').next().unwrap();
-            let is_own = name.starts_with('(') || own.contains(&name) || address(name).is_some();
+            let is_own = name.is_empty()
+                || name.starts_with('(')
+                || own.contains(&name)
+                || address(name).is_some();
             assert!(
                 is_own || !names.contains(&&**field),
                 "{sample}: {field} {text}"
@@ -223,7 +226,8 @@ fn only_dns_names_get_the_pseudonym_of_an_unknown_field() {
     for (sample, raw) in samples() {
         for (field, text) in texts(&redacted(raw)) {
             assert!(
-                field == "qname" || !text.starts_with("anon-name-"),
+                ["qname", "examples", "suggestion", "domain", "stopped_at"].contains(&&*field)
+                    || !text.starts_with("anon-name-"),
                 "{sample}: {field}"
             );
         }

@@ -66,12 +66,12 @@ fn wildcard(fact: &Capture) -> Explained<'_> {
 fn detours(fact: &Detours) -> Explained<'_> {
     let describe = move |_: &Case| Description {
         headline: format!(
-            "ndots:{} wastes {} of the queries: lower it in dnsConfig, or end names with a dot",
+            "ndots:{} wastes {} of queries: lower it, or use trailing dots",
             fact.ndots,
             share(fact.wasted, fact.queries)
         ),
         why: format!(
-            "{} of {} queries tried a search domain in vain before their name got an address",
+            "{} of {} queries failed under a search domain before the name resolved",
             count(fact.wasted),
             count(fact.queries)
         ),

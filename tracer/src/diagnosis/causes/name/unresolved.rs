@@ -26,6 +26,7 @@ macro_rules! reasons {
 
 reasons! {
     NotFound = "name-not-found",
+    Sometimes = "name-resolves-sometimes",
     ManyNames = "many-names-not-found",
     OtherNamespace = "service-in-other-namespace",
     Misspelled = "service-name-misspelled",
@@ -45,13 +46,13 @@ pub const CAUSE: Cause = Cause {
     explain,
 };
 
-/// A name that gets an address within so many seconds was only late.
+/// A name that gets an address within this many seconds was only late.
 const LATE: f64 = 10.0;
 /// The same for a Service that exists: its pods may be starting, and CoreDNS remembers NXDOMAIN for up to 30 s.
 const CACHED: f64 = 45.0;
-/// A pod fails if it asks for so many different names in vain.
+/// A pod fails if it asks for this many different names in vain.
 const MANY: u64 = 100;
-/// Lookups have stopped after so many seconds without one, and after three times their usual pause.
+/// Lookups have stopped after this many seconds without one, and after three times their usual pause.
 const QUIET: f64 = 20.0;
 
 /// Many servers answer a name without a dot with an error. That ends a search which has failed already.
@@ -111,6 +112,7 @@ fn of_fact<'a>(evidence: &'a Evidence, fact: &'a MissingName) -> Option<Explaine
     // Programs probe optional names now and then. A name with evidence of a mistake is needed.
     let is_needed = match reason {
         Reason::ManyNames => fact.failed >= MANY,
+        Reason::Sometimes => fact.failed >= FEW,
         Reason::NotFound if matches!(fact.form, NameForm::Outside | NameForm::Short) => {
             fact.failed >= FEW
         }
@@ -173,25 +175,34 @@ fn reason(fact: &MissingName, last: std::time::SystemTime) -> Reason {
     );
     let is_of_cluster = fact.form == NameForm::Full || exists;
     let is_outside = fact.has_cluster_search == Some(false) && fact.is_cluster_dns != Some(true);
+    let is_lone_label = found.is_none()
+        && fact.has_cluster_search == Some(true)
+        && !fact.qname.contains('.')
+        && fact.qname != REDACTED;
     let changed = found.and_then(|found| parse_time(found.since.as_deref()?));
     let is_settled = changed.is_some_and(|at| seconds_between(at, last) >= CACHED);
     match relation {
         _ if fact.form == NameForm::Probe => Reason::Probe,
         _ if fact.answer == NoAddress::Truncated => Reason::Truncated,
         _ if fact.qname.is_empty() => Reason::ManyNames,
+        _ if fact.recoveries >= 2 && relation != Some(Relation::NotReady) => Reason::Sometimes,
         _ if is_of_cluster
             && is_outside
             && (exists || fact.is_cluster_dns.is_some() || fact.host_network) =>
         {
             Reason::OutsideResolver
         }
-        _ if fact.domain.is_some() => Reason::WrongDomain,
+        _ if fact.domain.is_some()
+            && (exists || found.is_none() && fact.form == NameForm::Full) =>
+        {
+            Reason::WrongDomain
+        }
         Some(Relation::OtherNamespace) => Reason::OtherNamespace,
         Some(Relation::Similar) => Reason::Misspelled,
         _ if exists && fact.form == NameForm::Malformed => Reason::Misspelled,
         Some(Relation::NotReady | Relation::NoSuchHost) => Reason::NotReady,
         _ if fact.stopped_at.is_some() && !is_of_cluster => Reason::SearchStopped,
-        _ if exists
+        _ if (exists || is_lone_label)
             && fact.form == NameForm::Short
             && !fact.searched
             && fact.answer == NoAddress::Nxdomain =>

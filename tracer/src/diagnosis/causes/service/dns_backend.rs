@@ -20,7 +20,7 @@ pub const STALE_ENTRY: Cause = Cause {
     explain: stale_entry,
 };
 
-/// If the failing pod were one of two that new lookups reach, so many would all miss it in 2 % of the cases.
+/// If new lookups reach the failing backend too, the chance that this many for each other backend all miss it is below 2 %.
 const NEW_LOOKUPS: usize = 6;
 
 /// The failures at one backend, and the answers since the first of them.
@@ -117,14 +117,16 @@ fn stale_entry<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Expl
     let times = answering
         .flat_map(|of| &of.times)
         .filter_map(|time| parse_time(time));
-    let since_then = times
-        .filter(|time| last_new.is_none_or(|last| *time > last))
-        .count();
-    let ((_, port), _) = backend.flows.iter().find(|((pod, _), failures)| {
+    let ((_, port), failures) = backend.flows.iter().find(|((pod, _), failures)| {
         Some(*pod) == symptom.pod && is_lasting(failures) && last(failures) > last_new
     })?;
     let port = (*port)?;
-    if since_then.min(backend.answered) < NEW_LOOKUPS {
+    // Later lookups that went to the failing pod have not timed out yet.
+    let known_until = last(failures);
+    let since_then = times
+        .filter(|time| Some(*time) > last_new && Some(*time) <= known_until)
+        .count();
+    if since_then.min(backend.answered) < NEW_LOOKUPS * backend.others.len() {
         return None;
     }
     let objects = [Object::Socket(backend.address)];

@@ -53,7 +53,7 @@ pub(super) fn describe(case: &Case, reason: Reason, fact: &MissingName) -> Descr
         .of_service(reason)
         .unwrap_or_else(|| words.of_resolver(reason));
     let resolved = fact.resolved.as_deref().and_then(parse_time);
-    if let Some(time) = resolved.filter(|_| reason != Reason::Late) {
+    if let Some(time) = resolved.filter(|_| !matches!(reason, Reason::Late | Reason::Sometimes)) {
         why = format!(
             "{why}. Another lookup of it got an address at {}",
             case.clock(time)
@@ -150,6 +150,13 @@ impl Words<'_> {
                     )
                 },
             ),
+            Reason::NotSearched if self.relation.is_none() => (
+                format!("{asks} for a short name without the search list"),
+                format!(
+                    "the resolver tried {name} only as it is written, which does not exist (NXDOMAIN). nginx does that: use the \
+                     full name of the Service, with its namespace and the cluster's domain"
+                ),
+            ),
             Reason::NotSearched => (
                 format!("{asks} for a short name without the search list"),
                 format!(
@@ -196,7 +203,7 @@ impl Words<'_> {
                     if fact.host_network {
                         "The pod has hostNetwork: set its dnsPolicy to ClusterFirstWithHostNet"
                     } else {
-                        "Its resolv.conf lacks the cluster's search domains, as with dnsPolicy Default or None: use ClusterFirst"
+                        "Its resolv.conf lacks the cluster's search domains, as with dnsPolicy Default or None: use ClusterFirst, or with hostNetwork ClusterFirstWithHostNet"
                     }
                 ),
             ),
@@ -215,8 +222,8 @@ impl Words<'_> {
             Reason::SearchStopped => (
                 format!("{gets} an empty answer that ends the search too early"),
                 format!(
-                    "the search domain {} answers {name} with no address instead of NXDOMAIN, and the resolver then does not try the \
-                     name itself, as musl does. Remove that domain from the node's resolv.conf, or set ndots to 1 in the pod's dnsConfig",
+                    "the search domain {} answers {name} with no address instead of NXDOMAIN, so the resolver stops before it tries the \
+                     name itself (musl behaves this way). Remove that domain from the node's resolv.conf, or set ndots to 1 in the pod's dnsConfig",
                     fact.stopped_at.as_deref().unwrap_or_default()
                 ),
             ),
@@ -224,7 +231,16 @@ impl Words<'_> {
                 format!("{gets} truncated answers, with no retry over TCP"),
                 format!(
                     "the answer of {server} for {names} is too large for UDP and has no records, and the resolver does not ask again \
-                     over TCP. musl does so from 1.2.4 on (Alpine 3.18)"
+                     over TCP. musl retries over TCP since 1.2.4 (Alpine 3.18)"
+                ),
+            ),
+            Reason::Sometimes => (
+                format!("{gets} an address for a name only sometimes"),
+                format!(
+                    "{server} answered {name} without an address and then with one, {} times. Either the record comes and goes, or the \
+                     server's replicas or upstream servers disagree. CoreDNS picks an upstream server at random, so forward a \
+                     private domain only to servers that know it",
+                    fact.recoveries
                 ),
             ),
             Reason::ManyNames => (
@@ -262,6 +278,9 @@ impl Words<'_> {
                 if fact.form != NameForm::Short || !fact.qname.contains('.') =>
             {
                 ". No namespace has a Service with that name".to_owned()
+            }
+            Some(Relation::Namesake) => {
+                format!(". If Service {service} was meant, use {}", self.suggestion)
             }
             Some(Relation::Alias) => {
                 format!(". Service {service} is an alias: check its externalName")

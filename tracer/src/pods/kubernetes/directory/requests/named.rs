@@ -21,8 +21,10 @@ pub struct Named {
     pub service: Option<NamedService>,
     /// Without one: the namespaces in which a Service has that name.
     pub elsewhere: Vec<String>,
-    /// Without those: the most similar name in that namespace.
+    /// Without one: the most similar name in that namespace.
     pub similar: Option<String>,
+    /// Without one: true if the namespace has other Services, or nearly the name of one in `elsewhere`.
+    pub is_namespace: bool,
 }
 
 /// What the cluster's DNS should answer for a Service.
@@ -56,15 +58,16 @@ impl Requests {
             let elsewhere = services.filter_map(|of| of.metadata.namespace.clone());
             let mut elsewhere: Vec<String> = elsewhere.filter(|of| is_plain(of, 63)).collect();
             elsewhere.sort_by_key(|of| strsim::damerau_levenshtein(of, namespace));
-            let similar = if elsewhere.is_empty() {
-                self.similar(namespace, name).await?
-            } else {
-                None
+            let neighbours = self.names_in(namespace).await?;
+            let is_near = |other: &String| {
+                strsim::normalized_damerau_levenshtein(other, namespace) >= SIMILAR
             };
+            let similar = most_similar(name, neighbours.iter().map(String::as_str));
             return Ok(Some(Named {
                 service: None,
+                is_namespace: !neighbours.is_empty() || elsewhere.iter().any(is_near),
+                similar: similar.map(str::to_owned),
                 elsewhere,
-                similar,
             }));
         };
         let spec = own.spec.clone().unwrap_or_default();
@@ -101,7 +104,8 @@ impl Requests {
         }))
     }
 
-    async fn similar(&mut self, namespace: &str, name: &str) -> Result<Option<String>> {
+    /// The names of the Services in a namespace.
+    async fn names_in(&mut self, namespace: &str) -> Result<Vec<String>> {
         let api: Api<Service> = Api::namespaced(self.client().await?, namespace);
         self.sent += 1;
         let others = api
@@ -112,7 +116,10 @@ impl Requests {
             .iter()
             .flatten()
             .filter_map(|of| of.metadata.name.as_deref());
-        Ok(most_similar(name, names.filter(|of| is_plain(of, 63))).map(str::to_owned))
+        Ok(names
+            .filter(|of| is_plain(of, 63))
+            .map(str::to_owned)
+            .collect())
     }
 }
 
