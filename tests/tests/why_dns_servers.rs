@@ -52,7 +52,7 @@ fn errors_of_all_replicas_are_blamed_on_none_of_them() {
         let (_rules, service) = case.service(53, &[one, two]);
         cart.look_up(16, service, "broken.example", Seen::ServerError);
         case.expect_after(cart, &[DNS_ERROR, "16 of"], || {
-            cart.look_up(2, service, NAME, Seen::Answer)
+            cart.look_up(2, service, NAME, Seen::Answer);
         });
     });
 }

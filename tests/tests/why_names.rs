@@ -267,6 +267,38 @@ fn optional_late_and_ignored_names_raise_no_alarm() {
     );
 }
 
+/// The kernel does not report the search domains of a name that has just resolved.
+#[test]
+fn a_name_that_stops_resolving_is_counted_from_its_first_failure() {
+    let resolvers = Resolvers::build(&[Library::Glibc]);
+    let glibc = (&resolvers, Library::Glibc);
+    replay(["cart", "dns"], |case, [cart, dns]| {
+        let deleted = Arc::<AtomicBool>::default();
+        let is_gone = deleted.clone();
+        let entry = move |name: &str| {
+            if is_gone.load(Ordering::Relaxed) {
+                Entry::Missing
+            } else {
+                zone(name)
+            }
+        };
+        let _zone = Zone::serve(&dns.netns, dns.at(53), entry);
+        let cart = App::new(cart, dns, "", case.pick(5, 1));
+        let names = ["api.example", "kafka.data", "orders"];
+        for _ in 0..10 {
+            assert_eq!(cart.fails(glibc, &names, 5), 0);
+        }
+        deleted.store(true, Ordering::Relaxed);
+        assert_eq!(cart.fails(glibc, &names, 6), 18);
+        expect_count(case, cart.host, 18);
+        let findings = names.map(|name| format!("\"{name}\""));
+        let findings = findings
+            .each_ref()
+            .map(|name| [NO_NAME, name, " 6 lookups"]);
+        case.expect_after_all(cart.host, &findings.each_ref().map(|words| &words[..]));
+    });
+}
+
 /// As if the server forwarded to a private and a public server in turn.
 #[test]
 fn a_name_that_resolves_every_second_time_is_not_called_missing() {

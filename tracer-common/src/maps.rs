@@ -100,6 +100,7 @@ pub const MAPS: &[MapInfo] = &[
     map("SOCKET_ERRORS", Discard),
     map("NAMES", Discard),
     map("NAMES_MISSED", ALL),
+    map("MUTED", Discard),
     // Dropped packets.
     map("DROPS", counters::<u64>(offset_of!(drops::Value, dropped))),
     map("DROPS_NODE", ALL),

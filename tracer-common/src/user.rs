@@ -14,6 +14,8 @@ unsafe impl Pod for dns::Lookup {}
 // SAFETY: see above.
 unsafe impl Pod for dns::CountedSend {}
 // SAFETY: see above.
+unsafe impl Pod for dns::Muted {}
+// SAFETY: see above.
 unsafe impl Pod for dns::Served {}
 // SAFETY: see above.
 unsafe impl Pod for dns::Value {}

@@ -192,6 +192,10 @@ pub static NAMES: RingBuf = RingBuf::with_byte_size(dns::NAMES_BYTES, 0);
 #[map]
 pub static NAMES_MISSED: PerCpuArray<u64> = PerCpuArray::with_max_entries(2, 0);
 
+/// Questions whose NXDOMAIN is left out of `NAMES`.
+#[map]
+pub static MUTED: Array<dns::Muted> = Array::with_max_entries(dns::MUTED_LEN, 0);
+
 /// Resets that this node sent, by receiver.
 #[map]
 pub static RESETS_SENT: LruHashMap<tcp::ResetKey, tcp::ResetSent> =

@@ -263,9 +263,27 @@ pub struct Value {
     /// Keeps the layout free of padding.
     pub _pad: u32,
     /// Fills the cache line: with this key size, the value starts 72 bytes into the kernel's entry. Rarely written.
-    pub reporting: super::Reporting,
+    pub reporting: Reporting,
     /// The counters.
     pub counts: Counts,
+}
+
+/// Decides which of a client's answers are reported. CPUs may overwrite each other's updates.
+#[repr(C)]
+#[derive(Clone, Copy, Debug, Default, FromBytes, IntoBytes, Immutable, KnownLayout)]
+pub struct Reporting {
+    /// Until this second, all answers are reported, because one had no address.
+    pub all_until: u64,
+    /// The second in which an answer was last reported.
+    pub second: u64,
+    /// The same for [`Reply::Served`](super::Reply::Served).
+    pub served_second: u64,
+    /// Records in `second` while the ring was nearly full.
+    pub used: u32,
+    /// Not 0: the last answer was skipped.
+    pub is_skipping: u32,
+    /// As [`AnswerHead::muted`](super::AnswerHead::muted).
+    pub muted: u64,
 }
 
 /// Server ports followed, at most.

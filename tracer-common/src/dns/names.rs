@@ -6,7 +6,7 @@ use zerocopy::{FromBytes, Immutable, IntoBytes, KnownLayout};
 
 use super::{counters::Key, server::Server};
 
-/// Size of the ring: about 3,000 records.
+/// Size of the ring: about 2,800 records.
 pub const NAMES_BYTES: u32 = 1 << 19;
 /// Words of a question in most records.
 pub const SHORT_QUESTION: usize = 10;
@@ -65,6 +65,10 @@ pub struct AnswerHead {
     pub ktime_ns: u64,
     /// The client.
     pub key: Key,
+    /// Identifies the question of this client in the map `MUTED`.
+    pub tag: u64,
+    /// The client's answers that were muted since its last record.
+    pub muted: u64,
     /// Name of its process, NUL-padded.
     pub comm: [u64; 2],
     /// Inode of its network namespace.
@@ -87,20 +91,26 @@ pub struct AnswerHead {
     pub is_continued: u8,
 }
 
-/// Decides which of a client's answers are reported. CPUs may overwrite each other's updates.
+/// Places in the map `MUTED`.
+pub const MUTED_LEN: u32 = 4096;
+
+/// A question whose NXDOMAIN is not reported, because a later name of the same search had an address. Value of the map
+/// `MUTED`, which user space writes.
 #[repr(C)]
 #[derive(Clone, Copy, Debug, Default, FromBytes, IntoBytes, Immutable, KnownLayout)]
-pub struct Reporting {
-    /// Until this second, all answers are reported, because one had no address.
-    pub all_until: u64,
-    /// The second in which an answer was last reported.
-    pub second: u64,
-    /// The same for [`Reply::Served`].
-    pub served_second: u64,
-    /// Records in `second` while the ring was nearly full.
-    pub used: u64,
-    /// Not 0: the last answer was skipped.
-    pub is_skipping: u64,
+pub struct Muted {
+    /// [`AnswerHead::tag`].
+    pub tag: u64,
+    /// Until when, `CLOCK_MONOTONIC` nanoseconds.
+    pub until_ns: u64,
+}
+
+impl Muted {
+    /// Its place in the map.
+    #[inline(always)]
+    pub const fn place(tag: u64) -> u32 {
+        (tag.wrapping_mul(super::hash::MIX) >> 48) as u32 % MUTED_LEN
+    }
 }
 
 /// Index in the map `NAMES_MISSED`: answers that were skipped because the ring was nearly full.

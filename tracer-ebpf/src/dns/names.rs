@@ -1,24 +1,27 @@
 //! Reports answers to user space, which follows each name through its search list.
 //!
 //! A client whose lookups all get an address costs one record a second. After an answer without an address, all its answers are
-//! reported for a minute, because the next name of the search list may have one.
+//! reported for a minute, because the next name of the search list may have one. User space then mutes the names that a
+//! successful search passes on its way, because a record adds a sixth to the cost of a lookup.
 
 use core::hint::black_box;
 
 use aya_ebpf::{
-    bindings::{__sk_buff, BPF_RB_AVAIL_DATA, BPF_RB_FORCE_WAKEUP, BPF_RB_NO_WAKEUP},
+    bindings::{
+        __sk_buff, BPF_RB_AVAIL_DATA, BPF_RB_FORCE_WAKEUP, BPF_RB_NO_WAKEUP, BPF_RINGBUF_HDR_SZ,
+    },
     helpers::bpf_get_current_task,
     programs::SkBuffContext,
 };
 use tracer_common::dns::{
-    AnswerHead, Endpoint, Key, LONG_QUESTION, LOST, Lookup, NAMES_BYTES, Outcome, QUESTION_LEN,
-    Reply, Reporting, SHORT_QUESTION, SKIPPED, Server, TYPE_A, TYPE_AAAA,
+    AnswerHead, AnsweredLookup, Endpoint, Key, LONG_QUESTION, LOST, Lookup, Muted, NAMES_BYTES,
+    Outcome, QUESTION_LEN, Reply, Reporting, SHORT_QUESTION, SKIPPED, Server, TYPE_A, TYPE_AAAA,
 };
 
 use super::{answers::Answer, message::HEADER};
 use crate::{
     layout::{OFF_TASK_TGID, STREAM_MESSAGES},
-    maps::{DNS, NAMES, NAMES_MISSED},
+    maps::{DNS, MUTED, NAMES, NAMES_MISSED},
     packet,
     util::{add, hide_from_verifier, read_fast},
 };
@@ -27,12 +30,12 @@ use crate::{
 const SECOND_SHIFT: u32 = 30;
 /// For this many seconds after an answer without an address, all are reported.
 const ALL_FOR: u64 = 60;
-/// With this many bytes in the ring, user space is woken. A wakeup costs as much as the rest of a lookup.
-const WAKE_AT: u64 = NAMES_BYTES as u64 / 16;
+/// User space is woken each time that this many more bytes wait in the ring. A wakeup costs more than a whole lookup.
+const WAKE_AT: u64 = NAMES_BYTES as u64 / 8;
 /// With this many, the rest of the ring is kept for clients with few answers.
 const NEARLY_FULL: u64 = NAMES_BYTES as u64 / 4 * 3;
 /// Records a second that a client may then send.
-const FEW: u64 = 100;
+const FEW: u32 = 100;
 const TYPE_CNAME: u16 = 5;
 
 #[repr(C)]
@@ -106,6 +109,10 @@ fn try_report(
         // User space reads the process's resolv.conf while it still runs.
         wakes |= !was_all;
     }
+    if reply == Reply::NxDomain && was_all && is_muted(lookup, now_ns) {
+        state.muted += 1;
+        return None;
+    }
     // Packed into one word. The verifier's paths merge here.
     let facts = reply as u64
         | (wakes as u64 * WAKES)
@@ -114,6 +121,18 @@ fn try_report(
     let facts = hide_from_verifier(facts, now_ns);
     send(state, answer, lookup, now_ns, facts);
     Some(())
+}
+
+#[inline(always)]
+fn tag(lookup: &Lookup) -> u64 {
+    AnsweredLookup::question(lookup.question_hash, &lookup.key)
+}
+
+#[inline(always)]
+fn is_muted(lookup: &Lookup, now_ns: u64) -> bool {
+    let tag = tag(lookup);
+    let muted = MUTED.get(Muted::place(tag));
+    muted.is_some_and(|muted| muted.tag == tag && now_ns < muted.until_ns)
 }
 
 #[inline(always)]
@@ -187,19 +206,31 @@ fn send(state: &mut Reporting, answer: &Answer, lookup: &Lookup, now_ns: u64, mu
         state.is_skipping = 0;
         facts &= !CONTINUED;
     }
-    if (WAKE_AT..WAKE_AT + 1024).contains(&waiting) {
+    let is_short = lookup.question_len as usize <= 8 * SHORT_QUESTION;
+    let size = if is_short {
+        size_of::<Record<SHORT_QUESTION>>()
+    } else {
+        size_of::<Record<LONG_QUESTION>>()
+    };
+    if waiting % WAKE_AT + (size as u64 + BPF_RINGBUF_HDR_SZ as u64) >= WAKE_AT {
         facts |= WAKES;
     }
     let facts = hide_from_verifier(facts, now_ns);
-    if lookup.question_len as usize <= 8 * SHORT_QUESTION {
-        write::<SHORT_QUESTION>(answer, lookup, now_ns, facts);
+    if is_short {
+        write::<SHORT_QUESTION>(state, answer, lookup, now_ns, facts);
     } else {
-        write::<LONG_QUESTION>(answer, lookup, now_ns, facts);
+        write::<LONG_QUESTION>(state, answer, lookup, now_ns, facts);
     }
 }
 
 #[inline(always)]
-fn write<const WORDS: usize>(answer: &Answer, lookup: &Lookup, now_ns: u64, facts: u64) {
+fn write<const WORDS: usize>(
+    state: &mut Reporting,
+    answer: &Answer,
+    lookup: &Lookup,
+    now_ns: u64,
+    facts: u64,
+) {
     let Some(mut entry) = NAMES.reserve::<Record<WORDS>>(0) else {
         return count(LOST);
     };
@@ -211,6 +242,8 @@ fn write<const WORDS: usize>(answer: &Answer, lookup: &Lookup, now_ns: u64, fact
         (*head).ktime_ns = now_ns;
         (*head).key = lookup.key;
         (*head).comm = (&raw const lookup.comm).cast::<[u64; 2]>().read();
+        (*head).tag = tag(lookup);
+        (*head).muted = core::mem::take(&mut state.muted);
         (*head).netns = lookup.netns;
         (*head).pid = lookup.pid;
         (*head).server = answer.server;

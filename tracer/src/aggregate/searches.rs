@@ -43,6 +43,8 @@ pub enum Decided {
     Found(DnsName),
     /// This many queries were answered NXDOMAIN for a name that then got an address.
     Detour(u64),
+    /// The question with this tag is on the way of a search that succeeds.
+    Passed(u64),
     /// Searches were forgotten, because there were too many.
     Incomplete,
 }
@@ -325,6 +327,11 @@ impl Alike {
             }
             if is_address && !has_failed {
                 decide(Decided::Detour(search.nxdomains));
+                if let Some(stems) = search.shared(name, stems).filter(|_| search.has_settings()) {
+                    search
+                        .detours(stems)
+                        .for_each(|tag| decide(Decided::Passed(tag)));
+                }
             }
         }
         self.ended
@@ -341,12 +348,18 @@ impl Alike {
         conf: Option<&Arc<ResolvConf>>,
         decide: &mut impl FnMut(Decided),
     ) {
-        let has_ended = self.ended.iter().any(|of| {
-            (answer.is_ipv6 || of.covers_ipv4)
-                && of.stems.shared(stems, of.name.common(name)).is_some()
-        });
-        if has_ended {
-            return decide(Decided::Detour(u64::from(answer.reply == Reply::NxDomain)));
+        let mut ended = self
+            .ended
+            .iter()
+            .filter(|of| answer.is_ipv6 || of.covers_ipv4);
+        if let Some(shared) = ended.find_map(|of| of.stems.shared(stems, of.name.common(name))) {
+            if answer.reply == Reply::NxDomain {
+                decide(Decided::Detour(1));
+                if answer.is_ipv6 && conf.is_some() && !shared.has(name.count()) {
+                    decide(Decided::Passed(answer.head.tag));
+                }
+            }
+            return;
         }
         let mut searches = self.searches.iter_mut();
         if let Some((shared, search)) = searches.find_map(|of| Some((of.shared(name, stems)?, of)))

@@ -12,6 +12,8 @@ use crate::{
 
 /// Most entries of each kind.
 const MOST: usize = 1024;
+/// Most failed lookups between two steps of the thread.
+const MOST_FAILED: usize = 256;
 
 /// A lookup that failed.
 #[derive(Clone, Copy, Debug)]
@@ -42,7 +44,7 @@ impl Default for Clues {
         Self {
             strays: HashMap::default(),
             servers: VecDeque::new(),
-            failed: Vec::with_capacity(MOST),
+            failed: Vec::with_capacity(MOST_FAILED),
         }
     }
 }
@@ -78,7 +80,7 @@ impl Clues {
         }
         lookup.asks_itself = server.ip().to_canonical().is_loopback()
             && self.servers.contains(&(net_cookie, record.pid));
-        if self.failed.len() < MOST {
+        if self.failed.len() < MOST_FAILED {
             self.failed.push(FailedLookup {
                 key: Key {
                     cgroup_id: record.identity.cgroup_id.unwrap_or_default(),

@@ -2,6 +2,7 @@
 //! [`pods`] counts them, [`services`] looks for what was meant, and [`servers`] notes which DNS servers work.
 
 mod clients;
+mod clock;
 mod pods;
 mod recent;
 mod servers;
@@ -11,14 +12,19 @@ mod wildcards;
 use std::{
     sync::{Arc, Mutex},
     thread,
-    time::{Duration, Instant, SystemTime},
+    time::{Duration, Instant},
 };
 
 use anyhow::{Context as _, Result};
 use tokio::sync::watch;
 use tracer_common::dns::{LOST, Reply, SKIPPED};
 
-use self::{clients::Clients, pods::Pods, servers::Servers};
+use self::{
+    clients::Clients,
+    clock::{now_ns, time_of},
+    pods::Pods,
+    servers::Servers,
+};
 use super::{clues::Clues, locks::lock};
 use crate::{
     aggregate::searches::{Decided, DnsName, Miss, Searches},
@@ -27,7 +33,6 @@ use crate::{
     export::{
         events::Hub,
         report::{NameReport, NodeReport},
-        time_of_day::before,
     },
     hooks::answers::Answer,
     kernel::{self, maps::Answers},
@@ -44,6 +49,11 @@ const PAUSE: Duration = Duration::from_millis(2);
 const COST_FACTOR: u32 = 4;
 /// Most records that are read without a pause.
 const BATCH: usize = 4096;
+/// How long the kernel leaves out a name that a successful search passes. If the search then fails, it is still counted, but
+/// it is not known to have tried that name.
+const MUTED_NS: u64 = 5_000_000_000;
+/// Most questions that are muted in one step. A crawler never asks one again.
+const MUTES: u32 = 256;
 
 /// What the thread works with.
 pub struct Parts {
@@ -75,6 +85,7 @@ impl Parts {
             pods: Pods::new(config.window),
             servers: Servers::new(config.window),
             lost: self.answers.missed(LOST),
+            mutes_left: MUTES,
             started_ns: now_ns(),
             parts: self,
         };
@@ -97,22 +108,10 @@ struct Worker {
     servers: Servers,
     /// Records that did not fit into the ring.
     lost: u64,
+    /// Questions that may still be muted in this step.
+    mutes_left: u32,
     /// Older records came while no agent ran, and some of them may be missing.
     started_ns: u64,
-}
-
-fn now_ns() -> u64 {
-    kernel::monotonic().as_nanos() as u64
-}
-
-/// The time of day of a moment on the kernel's clock.
-fn time_of(ktime_ns: u64) -> SystemTime {
-    let age = now_ns().saturating_sub(ktime_ns);
-    before(SystemTime::now(), Duration::from_nanos(age))
-}
-
-fn stamp(ktime_ns: u64) -> String {
-    humantime::format_rfc3339_millis(time_of(ktime_ns)).to_string()
 }
 
 impl Worker {
@@ -183,7 +182,8 @@ impl Worker {
         let Some(name) = DnsName::new(answer.name) else {
             return;
         };
-        client.answers += 1;
+        client.answers += 1 + answer.head.muted;
+        client.detours += answer.head.muted;
         self.servers.note_answer(answer, &name, client);
         client.captures.note(answer, &name, client.conf.as_deref());
         self.searches.add(answer, &name, client.conf.as_ref());
@@ -194,6 +194,11 @@ impl Worker {
         for (key, decided) in self.searches.take() {
             match decided {
                 Decided::Detour(queries) => self.clients.add_detour(key, queries),
+                Decided::Passed(tag) if self.mutes_left > 0 => {
+                    self.mutes_left -= 1;
+                    self.parts.answers.mute(tag, now_ns() + MUTED_NS);
+                }
+                Decided::Passed(_) => {}
                 Decided::Incomplete => self.clients.note_gap(key, now_ns()),
                 Decided::Found(name) => self.pods.found(&self.clients.owner(key), &name, now_ns()),
                 Decided::Miss(miss) if self.is_ignored(&miss.name) => {}
@@ -244,6 +249,7 @@ impl Worker {
     }
 
     fn step(&mut self, read_until_ns: u64) {
+        self.mutes_left = MUTES;
         let failed: Vec<_> = lock(&self.parts.clues).failed.drain(..).collect();
         let now_ns = now_ns();
         for lookup in failed {
@@ -257,7 +263,9 @@ impl Worker {
         self.count();
         let report = self.parts.reports.borrow().clone();
         let directory = self.parts.directory.as_deref();
-        self.clients.hand_over(&mut self.pods, now_ns);
+        self.clients.hand_over(now_ns, |owner, client| {
+            self.pods.take_from(owner, client, now_ns);
+        });
         self.servers.step(&mut self.clients, directory, now_ns);
         let mut names = self
             .pods

@@ -193,6 +193,7 @@ impl Maps {
             answers: Some(Answers {
                 ring: take(ebpf, "NAMES")?,
                 missed: take(ebpf, "NAMES_MISSED")?,
+                muted: take(ebpf, "MUTED")?,
             }),
             hints: Some(Hints {
                 reached: take(ebpf, "REACHED")?,

@@ -54,6 +54,8 @@ struct Candidate {
     /// A whole answer may follow each of these.
     truncated: u64,
     answer: NoAddress,
+    /// The kernel's tags of its questions that got NXDOMAIN, by family.
+    tags: [Option<u64>; 2],
 }
 
 /// Lookups that got no address.
@@ -133,6 +135,7 @@ impl Search {
                 ipv4: 0,
                 ipv6: 0,
                 truncated: 0,
+                tags: [None; 2],
                 answer: NoAddress::Nxdomain,
             });
         }
@@ -145,6 +148,8 @@ impl Search {
             _ => NoAddress::Nxdomain,
         };
         self.nxdomains += u64::from(answer.reply == Reply::NxDomain);
+        candidate.tags[usize::from(answer.is_ipv6)] =
+            (answer.reply == Reply::NxDomain).then_some(answer.head.tag);
         if !answer.is_ipv6 {
             candidate.answer = kind;
         }
@@ -165,6 +170,21 @@ impl Search {
                 _ => self.waiting.push_back((now_ns, 1)),
             }
         }
+    }
+
+    /// True if the client's search list is known.
+    pub const fn has_settings(&self) -> bool {
+        self.conf.is_some()
+    }
+
+    /// The tags of the names with a search domain, once the name is known to have one of these stems. If the name fails later,
+    /// the others still show that.
+    pub fn detours(&self, stems: Stems) -> impl Iterator<Item = u64> {
+        let longer = self
+            .candidates
+            .iter()
+            .filter(move |of| of.name.count() > stems.longest());
+        longer.flat_map(|of| of.tags).flatten()
     }
 
     /// True if a question for an IPv4 address got no address.

@@ -11,7 +11,7 @@ use std::{
 use foldhash::HashMap;
 use tracer_common::dns::{Key, Reply};
 
-use super::{pods::Pods, recent::SECOND_NS, wildcards::Captures};
+use super::{recent::SECOND_NS, wildcards::Captures};
 use crate::{
     engine::locks::lock,
     hooks::answers::Answer,
@@ -121,14 +121,14 @@ impl Clients {
         }
     }
 
-    /// Adds what the clients have counted to their pods, and forgets the idle ones.
-    pub fn hand_over(&mut self, pods: &mut Pods, now_ns: u64) {
+    /// Calls back with each client that has counted something and with its pod. Forgets the idle ones.
+    pub fn hand_over(&mut self, now_ns: u64, mut take: impl FnMut(&Arc<Owner>, &mut Client)) {
         self.known.retain(|key, client| {
             if client.answers > 0
                 && client.read.is_some()
                 && let Some(owner) = client.owner(*key, &self.resolver)
             {
-                pods.take_from(&owner, client, now_ns);
+                take(&owner, client);
             }
             (client.answers, client.detours) = (0, 0);
             now_ns < client.last_ns + IDLE_NS
@@ -147,7 +147,7 @@ impl Client {
                 is_forwarded: false,
                 sender: None,
             };
-            let age = Duration::from_nanos(super::now_ns().saturating_sub(self.last_ns));
+            let age = Duration::from_nanos(super::clock::now_ns().saturating_sub(self.last_ns));
             let now = Instant::now();
             let when = When::at(now.checked_sub(age).unwrap_or(now));
             let mut resolver = lock(resolver);

@@ -4,10 +4,10 @@ use std::{collections::BTreeMap, net::Ipv4Addr, sync::Arc, time::Duration};
 
 use super::{
     clients::Client,
+    clock::stamp,
     recent::{Recent, SECOND_NS},
     servers::Servers,
     services::{Meant, USUAL_DOMAIN},
-    stamp,
 };
 use crate::{
     aggregate::searches::{DnsName, Miss},
@@ -137,7 +137,7 @@ impl Pods {
         }
         name.failed.add(at_ns, miss.lookups);
         name.last.clone_from(miss);
-        let second = super::now_ns() / SECOND_NS;
+        let second = super::clock::now_ns() / SECOND_NS;
         let events = pod.events.add(second);
         events == 1 || events <= EVENTS_OF_POD && self.events.add(second) <= EVENTS_OF_NODE
     }
@@ -307,8 +307,8 @@ impl Missing {
         let miss = &self.last;
         let (server, conf) = (miss.server.ip(), miss.conf.as_deref());
         let searched_in = conf.and_then(|conf| conf.cluster_domain());
-        let served = look.servers.domains(server).to_vec();
-        let known = match &served[..] {
+        let domains = look.servers.domains(server).to_vec();
+        let known = match &domains[..] {
             // The server knows better than the kubelet. Multi-cluster Services have a domain of their own.
             [only] if !only.starts_with("clusterset.") => Some(only.as_str()),
             _ => searched_in,
@@ -355,7 +355,7 @@ impl Missing {
             is_cluster_dns: look.servers.is_cluster_dns(server),
             domain: known
                 .filter(|known| {
-                    used.is_some_and(|used| used != *known && !served.iter().any(|of| of == used))
+                    used.is_some_and(|used| used != *known && !domains.iter().any(|of| of == used))
                 })
                 .map(str::to_owned),
             found,

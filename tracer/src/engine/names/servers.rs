@@ -10,9 +10,9 @@ use tracer_common::dns::{Key, Reply};
 
 use super::{
     clients::{Client, Clients},
+    clock::stamp,
     recent::SECOND_NS,
     services::cluster_domain,
-    stamp,
 };
 use crate::{
     aggregate::searches::DnsName,

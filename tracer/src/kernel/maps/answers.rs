@@ -2,13 +2,15 @@
 
 use std::{os::fd::AsFd as _, time::Duration};
 
-use aya::maps::{MapData, PerCpuArray, RingBuf};
+use aya::maps::{Array, MapData, PerCpuArray, RingBuf};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
+use tracer_common::dns::Muted;
 
-/// The maps `NAMES` and `NAMES_MISSED`.
+/// The maps `NAMES`, `NAMES_MISSED` and `MUTED`.
 pub struct Answers {
     pub(super) ring: RingBuf<MapData>,
     pub(super) missed: PerCpuArray<MapData, u64>,
+    pub(super) muted: Array<MapData, Muted>,
 }
 
 impl Answers {
@@ -23,6 +25,14 @@ impl Answers {
     /// Calls back with the next record. False if there is none.
     pub fn next(&mut self, read: impl FnOnce(&[u8])) -> bool {
         self.ring.next().map(|record| read(&record)).is_some()
+    }
+
+    /// Leaves the NXDOMAIN for a question out of the ring until then.
+    pub fn mute(&mut self, tag: u64, until_ns: u64) {
+        // After an error, it is only reported as before.
+        let _ = self
+            .muted
+            .set(Muted::place(tag), Muted { tag, until_ns }, 0);
     }
 
     /// One counter of `NAMES_MISSED`.

@@ -152,7 +152,7 @@ mod tests {
         let sum = format!("{:016x}", hasher.finish());
         assert_eq!(
             (tracer_common::SCHEMA, sum.as_str()),
-            (7, "22c14b2fc3d45e66")
+            (7, "9cfd96b12d12043e")
         );
     }
 

@@ -1,0 +1,21 @@
+//! The kernel's clock, on which records are stamped.
+
+use std::time::{Duration, SystemTime};
+
+use crate::{export::time_of_day::before, kernel};
+
+/// `CLOCK_MONOTONIC`, nanoseconds.
+pub fn now_ns() -> u64 {
+    kernel::monotonic().as_nanos() as u64
+}
+
+/// The time of day of a moment on the kernel's clock.
+pub fn time_of(ktime_ns: u64) -> SystemTime {
+    let age = now_ns().saturating_sub(ktime_ns);
+    before(SystemTime::now(), Duration::from_nanos(age))
+}
+
+/// The same as facts have it.
+pub fn stamp(ktime_ns: u64) -> String {
+    humantime::format_rfc3339_millis(time_of(ktime_ns)).to_string()
+}
