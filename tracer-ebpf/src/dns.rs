@@ -27,9 +27,9 @@ use aya_ebpf::{EbpfContext as _, macros::cgroup_skb, programs::SkBuffContext};
 use tracer_common::dns::Server;
 
 use self::{
-    answers::{Answer, dns_take},
+    answers::dns_take,
     lookups::{Query, dns_ask},
-    message::Header,
+    message::{Answer, Header},
     question::question,
 };
 pub use self::{

@@ -1,12 +1,12 @@
 //! How an answer finds the lookup that waits for it.
 
 use aya_ebpf::{bindings::__sk_buff, helpers::bpf_ktime_get_ns, programs::SkBuffContext};
-use tracer_common::dns::{LATE_NS, LastAnswer, LookupKey, Outcome, Server};
+use tracer_common::dns::{LATE_NS, LastAnswer, LookupKey, Outcome};
 
 use super::{
     counters::{client, node},
     end::{count_arrived, dns_remember, end_answered},
-    message::Header,
+    message::Answer,
     names::dns_report,
     packets,
     places::WAITING,
@@ -16,57 +16,8 @@ use crate::{
     conntrack,
     layout::DNS_TIMEOUT_NS,
     maps::{EXPIRED, LAST_ANSWER},
-    packet::Carrier,
     util::add,
 };
-
-/// An answer, as read from its packet.
-#[repr(C)]
-#[derive(Default)]
-pub struct Answer {
-    /// Hash of the question that it repeats; the caller of [`Self::read`] sets it.
-    pub question: u64,
-    /// Who sent it.
-    pub server: Server,
-    pub id: u16,
-    /// The client's, host byte order.
-    pub port: u16,
-    /// Not 0: it repeats the question.
-    pub has_question: u8,
-    pub outcome: u8,
-    /// Not 0: the client has to ask again over TCP.
-    pub is_truncated: u8,
-    /// Not 0: it came over TCP.
-    pub over_tcp: u8,
-    /// Where the message begins in the packet.
-    pub start: u32,
-    /// How many records answer the question.
-    pub records: u64,
-}
-
-impl Answer {
-    #[inline(always)]
-    pub fn read(&mut self, ctx: &SkBuffContext, carrier: &Carrier, header: &Header) -> Option<()> {
-        self.server.address = carrier.address(ctx, false)?;
-        self.server.port = carrier.source_port;
-        self.server.family = carrier.family;
-        self.id = header.id;
-        self.port = carrier.destination_port;
-        self.has_question = (header.questions != 0) as u8;
-        self.outcome = header.outcome() as u8;
-        self.is_truncated = header.is_truncated() as u8;
-        self.over_tcp = carrier.over_tcp as u8;
-        self.start = carrier.message;
-        self.records = header.answers as u64;
-        Some(())
-    }
-
-    /// True if it can be the answer to this question. Some servers answer FORMERR without the question.
-    #[inline(always)]
-    fn fits(&self, question: u64) -> bool {
-        self.has_question == 0 || self.question == question
-    }
-}
 
 /// An answer reaches a socket. Global: see [`crate::util`].
 #[unsafe(no_mangle)]

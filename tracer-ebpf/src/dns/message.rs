@@ -1,7 +1,7 @@
-//! Reads the header of a DNS message.
+//! Reads the header of a DNS message, and what else is needed of an answer.
 
 use aya_ebpf::programs::SkBuffContext;
-use tracer_common::dns::Outcome;
+use tracer_common::dns::{Outcome, Server};
 
 use crate::packet::{self, Carrier};
 
@@ -91,4 +91,52 @@ pub fn is_query([flags, questions, answers, authorities, additional]: [u16; 5]) 
         && additional <= 3
         // Without a question, a query asks for a cookie (RFC 7873 5.4), which is an additional record.
         && (questions == 1 || questions == 0 && additional > 0)
+}
+
+/// An answer, as read from its packet.
+#[repr(C)]
+#[derive(Default)]
+pub struct Answer {
+    /// Hash of the question that it repeats; the caller of [`Self::read`] sets it.
+    pub question: u64,
+    /// Who sent it.
+    pub server: Server,
+    pub id: u16,
+    /// The client's, host byte order.
+    pub port: u16,
+    /// Not 0: it repeats the question.
+    pub has_question: u8,
+    pub outcome: u8,
+    /// Not 0: the client has to ask again over TCP.
+    pub is_truncated: u8,
+    /// Not 0: it came over TCP.
+    pub over_tcp: u8,
+    /// Where the message begins in the packet.
+    pub start: u32,
+    /// How many records answer the question.
+    pub records: u64,
+}
+
+impl Answer {
+    #[inline(always)]
+    pub fn read(&mut self, ctx: &SkBuffContext, carrier: &Carrier, header: &Header) -> Option<()> {
+        self.server.address = carrier.address(ctx, false)?;
+        self.server.port = carrier.source_port;
+        self.server.family = carrier.family;
+        self.id = header.id;
+        self.port = carrier.destination_port;
+        self.has_question = (header.questions != 0) as u8;
+        self.outcome = header.outcome() as u8;
+        self.is_truncated = header.is_truncated() as u8;
+        self.over_tcp = carrier.over_tcp as u8;
+        self.start = carrier.message;
+        self.records = header.answers as u64;
+        Some(())
+    }
+
+    /// True if it can be the answer to this question. Some servers answer FORMERR without the question.
+    #[inline(always)]
+    pub fn fits(&self, question: u64) -> bool {
+        self.has_question == 0 || self.question == question
+    }
 }

@@ -18,7 +18,7 @@ use tracer_common::dns::{
     Outcome, QUESTION_LEN, Reply, Reporting, SHORT_QUESTION, SKIPPED, Server, TYPE_A, TYPE_AAAA,
 };
 
-use super::{answers::Answer, message::HEADER};
+use super::message::{Answer, HEADER};
 use crate::{
     layout::{OFF_TASK_TGID, STREAM_MESSAGES},
     maps::{DNS, MUTED, NAMES, NAMES_MISSED},

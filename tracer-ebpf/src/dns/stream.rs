@@ -4,9 +4,9 @@
 use aya_ebpf::{bindings::__sk_buff, programs::SkBuffContext};
 
 use super::{
-    answers::{Answer, dns_take},
+    answers::dns_take,
     lookups::{Query, dns_ask},
-    message::{HEADER, Header},
+    message::{Answer, HEADER, Header},
     question::question,
 };
 use crate::{
