@@ -156,8 +156,10 @@ fn call_others(lab: &Lab, pod: &Pod, family: Family) {
     let web_server = server::Server::start(&lab.hub, &[web], Manner::Hold);
 
     // A search path: three names that do not exist before the one that does.
-    let searched = ["nx-a", "nx-b", "nx-c", "ok"].repeat(10).into_iter();
-    let lookups = searched.map(|name| Lookup::new(format!("{name}.test"), A, hub));
+    let searched = ["ok.test.a.nx", "ok.test.b.nx", "ok.test.c.nx", "ok.test"]
+        .repeat(10)
+        .into_iter();
+    let lookups = searched.map(|name| Lookup::new(name, A, hub));
     let tally = CLIENT.run(pod, lookups.collect());
     assert_eq!(tally.answered(), 40, "the lab failed: {tally:?}");
     // Clients that need the answer no more when it comes.

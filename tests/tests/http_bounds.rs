@@ -31,14 +31,18 @@ fn at_rest(agent: &Agent) -> usize {
 fn assert_usable(agent: &Agent, what: &str) {
     for _ in 0..5 {
         let begun = Instant::now();
-        let metrics = agent.http("GET", "/metrics");
+        // If this thread gets no CPU between its connect and its request, a flood makes it the longest idle connection.
+        let metrics = tests::http::tcp(agent.listen(), "GET", "/metrics");
+        let metrics = metrics.unwrap_or_else(|_| agent.http("GET", "/metrics"));
         let took = begun.elapsed();
         assert_eq!(metrics.status, 200, "{what}: {metrics:?}");
         assert!(
             took < Duration::from_secs(1),
             "{what}: a scrape took {took:?}"
         );
-        assert_eq!(agent.api("GET", "/api/v1/snapshot").status, 200, "{what}");
+        let snapshot = tests::http::unix(&agent.socket(), "GET", "/api/v1/snapshot");
+        let snapshot = snapshot.unwrap_or_else(|_| agent.api("GET", "/api/v1/snapshot"));
+        assert_eq!(snapshot.status, 200, "{what}");
     }
 }
 

@@ -1,5 +1,7 @@
 //! `tracer why` warns of a path that loses or delays packets while all calls succeed, and not of the paths beside it.
 
+use std::time::{Duration, Instant};
+
 use tests::field::apps::{Call, LONG, Seen};
 use tests::field::causes::{LOSSY_PATH, SLOW_PATH};
 use tests::field::{replay, shell};
@@ -51,8 +53,9 @@ fn a_path_that_has_become_slow_is_a_warning() {
             }
         };
         slow_down(&far.link);
-        // The agent reads the figures every 3 s.
-        for _ in 0..10 {
+        // The agent reads the figures every 3 s, and discards its first reading. One whole interval must be fast.
+        let end = Instant::now() + Duration::from_secs(9);
+        while Instant::now() < end {
             calls(near);
             calls(far);
         }

@@ -156,7 +156,7 @@ impl Engine {
         let hub = Arc::<Hub>::default();
         let undecodable = Arc::<AtomicU64>::default();
         let (facts, node_facts) = watch::channel(Arc::default());
-        let (name_report, names) = watch::channel(Arc::default());
+        let (name_report, names) = watch::channel(names::first_report(memory.as_ref()));
         let (findings, shown) = watch::channel(Arc::default());
         let mut reader = Reader::new(config, reasons.clone(), resolver.clone(), hub.clone());
         let peers = Peers::start(&config.pods, &config.node)?;

@@ -263,6 +263,7 @@ impl Collector {
             }
             Err(error) => self.probes.note(&error),
         }
+        self.report.names = self.names.borrow().clone();
         match self.read() {
             Ok(()) => {
                 self.report.read_at = self.aggregate.reading().at;
@@ -406,7 +407,9 @@ impl Collector {
         let Some(state) = &self.state else {
             return;
         };
-        let decisions = self.aggregate.decisions() + self.peers.decisions();
+        let decisions = self.aggregate.decisions()
+            + self.peers.decisions()
+            + self.report.names.counts.unresolved;
         if !self.writer.is_due(decisions, age) {
             return;
         }
@@ -421,6 +424,7 @@ impl Collector {
                 aggregate: &self.aggregate,
                 peers: self.peers.counts(),
                 gone: resolver.gone(),
+                names: &self.report.names.counts,
             };
             written.to_bytes()
         });
@@ -442,7 +446,6 @@ impl Collector {
         report.peers = self.peers.failures();
         report.services = self.peers.services();
         report.node_facts = self.node_facts.borrow().clone();
-        report.names = self.names.borrow().clone();
         report.findings = self.findings.borrow().clone();
         report.history = self.history.samples().copied().collect();
         report.read_errors = self.probes.errors;

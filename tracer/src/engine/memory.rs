@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     aggregate::{Aggregate, peers::PeerCounts, pressure::PressureState},
+    export::report::NameCounts,
     kernel::state::StateDir,
     moment,
     pods::GoneAddresses,
@@ -42,6 +43,9 @@ pub struct Memory {
     pub peers: PeerCounts,
     /// Addresses that pods have and had.
     pub gone: GoneAddresses,
+    /// Names that did not resolve.
+    #[serde(default)]
+    pub names: NameCounts,
 }
 
 /// The same to be written.
@@ -56,6 +60,7 @@ pub struct Written<'a> {
     #[serde(rename = "tally")]
     pub peers: &'a PeerCounts,
     pub gone: &'a GoneAddresses,
+    pub names: &'a NameCounts,
 }
 
 impl Memory {
@@ -170,6 +175,7 @@ mod tests {
             aggregate: &aggregate,
             peers: &peers,
             gone: &gone,
+            names: &NameCounts::default(),
         };
         let mut bytes = written.to_bytes().unwrap();
         let memory = Memory::of(&bytes).unwrap();

@@ -25,7 +25,7 @@ use self::{
     pods::Pods,
     servers::Servers,
 };
-use super::{clues::Clues, locks::lock};
+use super::{clues::Clues, locks::lock, memory::Memory};
 use crate::{
     aggregate::searches::{Decided, DnsName, Miss, Searches},
     config::{Config, NamePattern},
@@ -73,16 +73,25 @@ pub struct Parts {
     pub report: watch::Sender<Arc<NameReport>>,
 }
 
+/// The report before the thread has run: the counts that an earlier agent has left.
+pub fn first_report(memory: Option<&Memory>) -> Arc<NameReport> {
+    Arc::new(NameReport {
+        counts: memory.map(|of| of.names.clone()).unwrap_or_default(),
+        ..NameReport::default()
+    })
+}
+
 impl Parts {
     /// Starts the thread.
     pub fn start(self, config: &Config) -> Result<()> {
+        let earlier = self.report.borrow().clone();
         let worker = Worker {
             node: config.node.as_str().into(),
             redact_names: config.redact_names,
             ignored: config.ignored_names.clone(),
             searches: Searches::new(config.dns_timeout.as_nanos() as u64),
             clients: Clients::new(self.resolver.clone()),
-            pods: Pods::new(config.window),
+            pods: Pods::new(config.window, &earlier.counts),
             servers: Servers::new(config.window),
             lost: self.answers.missed(LOST),
             mutes_left: MUTES,

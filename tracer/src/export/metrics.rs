@@ -39,7 +39,7 @@ pub fn render(report: &NodeReport, assessment: &Assessment, format: Format) -> R
     let mut families = Families::new(&report.agent.node, format);
     node(&mut families, report);
     for (owner, figures) in &report.figures.owners {
-        let unresolved = report.names.by_owner.get(owner).copied();
+        let unresolved = report.names.counts.by_owner.get(owner).copied();
         pod::add(
             &mut families,
             owner,

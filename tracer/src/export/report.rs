@@ -183,10 +183,17 @@ impl NodeReport {
 pub struct NameReport {
     /// Of the window.
     pub facts: NameFacts,
-    /// Lookups of applications that got no address since this agent began.
+    /// Since counting began.
+    pub counts: NameCounts,
+    /// Answers that were not followed.
+    pub skipped: u64,
+}
+
+/// Lookups of applications that got no address. The kernel does not have these counts, so they are saved for the next agent.
+#[derive(Clone, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+pub struct NameCounts {
+    /// Of the node.
     pub unresolved: u64,
     /// The same by owner.
     pub by_owner: std::collections::BTreeMap<Arc<Owner>, u64>,
-    /// Answers that were not followed.
-    pub skipped: u64,
 }

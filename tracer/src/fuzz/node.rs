@@ -71,6 +71,7 @@ pub(super) fn memory(bytes: &[u8]) -> bool {
         aggregate,
         peers,
         gone,
+        names,
     } = memory;
     let aggregate = aggregate.restored(Duration::from_mins(1), 1_000);
     let written = Written {
@@ -81,6 +82,7 @@ pub(super) fn memory(bytes: &[u8]) -> bool {
         aggregate: &aggregate,
         peers: &peers,
         gone: &gone,
+        names: &names,
     };
     // A time before 1970 is no time to serde.
     let Ok(bytes) = written.to_bytes() else {

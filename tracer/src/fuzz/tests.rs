@@ -78,6 +78,7 @@ fn memory() -> Vec<u8> {
     aggregate.update(reading.clone(), &resolver, now, 1);
     aggregate.update(reading, &resolver, now + crate::aggregate::ledger::HOLD, 31);
     let written = Written {
+        names: &crate::export::report::NameCounts::default(),
         since: SystemTime::UNIX_EPOCH + Duration::from_hours(1),
         epoch: now,
         highest: [5, 7],

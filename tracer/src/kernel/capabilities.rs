@@ -58,7 +58,7 @@ pub const NEEDS: &[Need] = &[
         name: "CAP_SYS_PTRACE",
         purpose: "network namespaces of pods' processes",
         without: "what a pod's devices do (neighbour entries, overflow) is nobody's; lookups and \
-                  connections keep their names by cgroup; `tracer why` does not see the sockets of pods",
+                  connections keep their names by cgroup; `tracer why` does not see the sockets and search lists of pods",
         required: false,
         set: CapabilitySet::SYS_PTRACE,
     },

@@ -13,7 +13,7 @@ use crate::{
     aggregate::searches::{DnsName, Miss},
     export::{
         node_facts::{Capture, Detours, MissingName, NameFacts},
-        report::{NameReport, NodeReport},
+        report::{NameCounts, NameReport, NodeReport},
     },
     kernel::processes,
     pods::{
@@ -84,12 +84,17 @@ pub struct Pods {
 }
 
 impl Pods {
-    pub fn new(window: Duration) -> Self {
+    /// Continues the counts of an earlier agent.
+    pub fn new(window: Duration, earlier: &NameCounts) -> Self {
+        let now_ns = super::clock::now_ns();
+        let by_owner = earlier.by_owner.iter();
         Self {
             window_ns: window.as_nanos() as u64,
             known: BTreeMap::new(),
-            unresolved: 0,
-            by_owner: BTreeMap::new(),
+            unresolved: earlier.unresolved,
+            by_owner: by_owner
+                .map(|(owner, total)| (owner.clone(), (*total, now_ns)))
+                .collect(),
             events: Rate::default(),
         }
     }
@@ -190,12 +195,14 @@ impl Pods {
         });
         NameReport {
             facts,
-            unresolved: self.unresolved,
-            by_owner: self
-                .by_owner
-                .iter()
-                .map(|(owner, (total, _))| (owner.clone(), *total))
-                .collect(),
+            counts: NameCounts {
+                unresolved: self.unresolved,
+                by_owner: self
+                    .by_owner
+                    .iter()
+                    .map(|(owner, (total, _))| (owner.clone(), *total))
+                    .collect(),
+            },
             skipped: 0,
         }
     }

@@ -83,7 +83,7 @@ pub fn names(out: &mut Families, names: &NameReport) {
         "node_dns_unresolved_total",
         "Lookups of the node's applications for which no name of the search list had an address.",
         &[],
-        names.unresolved,
+        names.counts.unresolved,
     );
     out.counter(
         "node_dns_skipped_answers_total",

@@ -201,11 +201,7 @@ fn the_page_and_the_program_name_the_same_metrics() {
         .keys()
         .map(|owner| (owner.clone(), 1))
         .collect();
-    report.names = crate::export::report::NameReport {
-        by_owner,
-        ..Default::default()
-    }
-    .into();
+    std::sync::Arc::make_mut(&mut report.names).counts.by_owner = by_owner;
     let mut exposed = BTreeMap::new();
     let text = render(&report, Format::Text).unwrap();
     let mut kind = "";
