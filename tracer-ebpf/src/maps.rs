@@ -192,7 +192,7 @@ pub static NAMES: RingBuf = RingBuf::with_byte_size(dns::NAMES_BYTES, 0);
 #[map]
 pub static NAMES_MISSED: PerCpuArray<u64> = PerCpuArray::with_max_entries(2, 0);
 
-/// Questions whose NXDOMAIN is left out of `NAMES`.
+/// NXDOMAIN answers to these questions are left out of `NAMES`.
 #[map]
 pub static MUTED: Array<dns::Muted> = Array::with_max_entries(dns::MUTED_LEN, 0);
 

@@ -1,4 +1,4 @@
-//! A DNS server whose answers a test decides by name.
+//! A DNS server for tests. A function of the test gives the answer for each name.
 
 use std::net::{SocketAddr, UdpSocket};
 use std::sync::Arc;

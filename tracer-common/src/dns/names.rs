@@ -94,7 +94,7 @@ pub struct AnswerHead {
 /// Places in the map `MUTED`.
 pub const MUTED_LEN: u32 = 4096;
 
-/// A question whose NXDOMAIN is not reported, because a later name of the same search had an address. Value of the map
+/// NXDOMAIN is not reported for this question, because a later name of the same search had an address. Value of the map
 /// `MUTED`, which user space writes.
 #[repr(C)]
 #[derive(Clone, Copy, Debug, Default, FromBytes, IntoBytes, Immutable, KnownLayout)]

@@ -1,6 +1,6 @@
 //! Reports answers to user space, which follows each name through its search list.
 //!
-//! A client whose lookups all get an address costs one record a second. After an answer without an address, all its answers are
+//! While its lookups succeed, a client costs one record a second. After an answer without an address, all its answers are
 //! reported for a minute, because the next name of the search list may have one. User space then mutes the names that a
 //! successful search passes on its way, because a record adds a sixth to the cost of a lookup.
 
@@ -44,7 +44,7 @@ struct Record<const WORDS: usize> {
     question: [u64; WORDS],
 }
 
-/// Flags beside the reply, whose address is in the upper half of the same word.
+/// Flags in the word that also holds the reply and, in its upper half, the address.
 const WAKES: u64 = 1 << 8;
 const CONTINUED: u64 = 1 << 16;
 

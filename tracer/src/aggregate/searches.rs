@@ -49,7 +49,7 @@ pub enum Decided {
     Incomplete,
 }
 
-/// A name whose search has just ended without a miss.
+/// A search that has just ended with an address or a server error.
 struct Ended {
     name: DnsName,
     stems: Stems,
@@ -270,7 +270,7 @@ impl Client {
         }
     }
 
-    /// Counts the lookups whose name itself has no address, and forgets those that may still get one.
+    /// Counts the searches that have tried the plain name, and forgets those that may still get an address.
     fn decide_early(&mut self, decide: &mut impl FnMut(Decided)) {
         let mut forgotten = 0;
         for alike in self.names.values_mut() {

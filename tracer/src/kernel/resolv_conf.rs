@@ -29,7 +29,7 @@ impl ResolvConf {
         let root = open(root, path_only | OFlags::DIRECTORY, Mode::empty()).ok()?;
         let inside = ResolveFlags::IN_ROOT | ResolveFlags::NO_MAGICLINKS;
         let path = openat2(&root, "/etc/resolv.conf", path_only, Mode::empty(), inside).ok()?;
-        // Opening a device has effects, and so has reading some files of /proc, whose size is 0.
+        // Opening a device has side effects. So does reading some files in /proc, which report size 0.
         let status = fstat(&path).ok()?;
         if FileType::from_raw_mode(status.st_mode) != FileType::RegularFile
             || !(1..=MOST_BYTES).contains(&status.st_size)

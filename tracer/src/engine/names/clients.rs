@@ -1,4 +1,4 @@
-//! The clients whose answers are followed: their pods and their resolvers' settings.
+//! The pod and the resolver settings of each DNS client.
 
 use std::{
     path::PathBuf,
@@ -29,7 +29,7 @@ const RETRY_NS: u64 = SECOND_NS;
 const PATIENCE: Duration = Duration::from_secs(1);
 /// Most threads that wait for a file at once.
 const MOST_STUCK: usize = 4;
-/// Most processes of a pod whose file is tried.
+/// The file is looked for in at most this many processes of a pod.
 const MOST_TRIED: usize = 4;
 
 /// A cgroup in a network namespace.

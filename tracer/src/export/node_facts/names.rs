@@ -75,7 +75,7 @@ pub struct MissingName {
     pub failed: u64,
     /// All since `since`.
     pub total: u64,
-    /// True if there were more, whose answers the agent skipped.
+    /// True if the agent skipped answers, so that more lookups may have failed.
     pub is_incomplete: bool,
     /// The first one, RFC 3339, UTC.
     pub since: String,
