@@ -450,7 +450,7 @@ spec:
             that is called first. Else take the node out of service first, find out why
             later.'
           runbook_url: https://tracer.example/docs/runbooks/TracerManyNodesFailTowardsPeer.md
-          summary: '{{ $value }} nodes fail towards node {{ $labels.peer }}'
+          summary: '{{ $value }} nodes fail to reach node {{ $labels.peer }}'
         expr: |
           label_replace(
             (
@@ -487,7 +487,7 @@ spec:
             $labels.cluster $labels.peer | query }} {{ .Labels.kind }} {{ .Value | printf
             "%.0f" }};{{ end }}'
           runbook_url: https://tracer.example/docs/runbooks/TracerManyNodesFailTowardsPeer.md
-          summary: '{{ $value }} nodes fail towards {{ $labels.peer }}'
+          summary: '{{ $value }} nodes fail to reach {{ $labels.peer }}'
         expr: |
           (
             peer:tracer_failing_nodes:count
@@ -506,8 +506,8 @@ spec:
             | humanize }}{{ end }} on {{ $labels.node }} {{- with printf "cluster:tracer_outlier:median{cluster=''%s'',signal=''%s''}"
             $labels.cluster $labels.signal | query }}, the median of all nodes is {{ .
             | first | value | humanize }}{{ end }} (dns and connect in per cent that fail;
-            neighbour: entries refused; towards: failures of other nodes towards it; all
-            in 5 minutes).'
+            neighbour: entries refused; towards: failures of other nodes to reach it;
+            all in 5 minutes).'
           runbook_url: https://tracer.example/docs/runbooks/TracerNodeOutlier.md
           summary: '{{ $rules := "none" -}} {{ if eq $labels.signal "dns" }}{{ $rules
             = "dns-killed-here|dns-killed-elsewhere|table-full" }}{{ end -}} {{ if eq
@@ -575,7 +575,7 @@ spec:
             has an agent. Its network may be what is broken: a full neighbour table does
             this {{- with printf "peer:tracer_failing_nodes:count{cluster=''%s'',peer=''%s''}"
             $labels.cluster $labels.node | query }}; {{ . | first | value }} other nodes
-            fail towards it{{ end }}. Ask the node itself: tracer why.'
+            fail to reach it{{ end }}. Ask the node itself: tracer why.'
           runbook_url: https://tracer.example/docs/runbooks/TracerNodeNotScraped.md
           summary: Node {{ $labels.node }} cannot be scraped
         expr: |
@@ -627,9 +627,10 @@ spec:
           severity: warning
       - alert: TracerRestarting
         annotations:
-          description: With a state folder, as the chart has it, the kernel of {{ $labels.node
-            }} goes on counting meanwhile, and details of what fails are lost; without
-            one that is not counted either. Its last words are in the log.
+          description: With a state directory (the chart's default), the kernel of {{
+            $labels.node }} keeps counting failures while the agent is down, but their
+            details are lost. Without one, they are not counted. See the agent's log for
+            why it stopped.
           runbook_url: https://tracer.example/docs/runbooks/TracerRestarting.md
           summary: 'Node {{ $labels.node }}: the agent restarted {{ $value }} times in
             half an hour'

@@ -56,10 +56,10 @@ tests:
           - exp_labels: {node: n1, scope: node, severity: warning, signal: neighbour}
             exp_annotations:
               summary: "The IPv4 neighbour table is full. Node n1 is unlike the others: neighbour, score 9"
-              description: " on n1 (dns and connect in per cent that fail; neighbour: entries refused; towards: failures of other nodes towards it; all in 5 minutes)."
+              description: " on n1 (dns and connect in per cent that fail; neighbour: entries refused; towards: failures of other nodes to reach it; all in 5 minutes)."
               runbook_url: "https://tracer.example/docs/runbooks/TracerNodeOutlier.md"
           - exp_labels: {node: n1, scope: node, severity: warning, signal: connect}
             exp_annotations:
               summary: "Node n1 is unlike the others: connect, score 9"
-              description: " on n1 (dns and connect in per cent that fail; neighbour: entries refused; towards: failures of other nodes towards it; all in 5 minutes)."
+              description: " on n1 (dns and connect in per cent that fail; neighbour: entries refused; towards: failures of other nodes to reach it; all in 5 minutes)."
               runbook_url: "https://tracer.example/docs/runbooks/TracerNodeOutlier.md"

@@ -159,7 +159,7 @@ tests:
           - exp_labels: {node: n1, scope: node, severity: warning}
             exp_annotations:
               summary: "Node n1: the agent restarted 3 times in half an hour"
-              description: "With a state folder, as the chart has it, the kernel of n1 goes on counting meanwhile, and details of what fails are lost; without one that is not counted either. Its last words are in the log."
+              description: "With a state directory (the chart's default), the kernel of n1 keeps counting failures while the agent is down, but their details are lost. Without one, they are not counted. See the agent's log for why it stopped."
               runbook_url: "https://tracer.example/docs/runbooks/TracerRestarting.md"
       - alertname: TracerPodSourceSilent
         eval_time: 20m

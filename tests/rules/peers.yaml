@@ -61,7 +61,7 @@ tests:
         exp_alerts:
           - exp_labels: {node: n3, peer: n3, scope: node, severity: critical}
             exp_annotations:
-              summary: "4 nodes fail towards node n3"
+              summary: "4 nodes fail to reach node n3"
               description: "Lookups or connects to n3 fail from many nodes, and to others they do not: something on n3 is sick, whatever its own figures say. By kind, in 5 minutes: connect 400; if they are connects that are refused (tracer events on a node that fails says so), its kernel and network answer: look at the pod that is called first. Else take the node out of service first, find out why later."
               runbook_url: "https://tracer.example/docs/runbooks/TracerManyNodesFailTowardsPeer.md"
       - alertname: TracerNodeOutlier
@@ -70,7 +70,7 @@ tests:
           - exp_labels: {node: n3, scope: node, severity: warning, signal: towards}
             exp_annotations:
               summary: "Node n3 is unlike the others: towards, score 150"
-              description: "300 on n3, the median of all nodes is 0 (dns and connect in per cent that fail; neighbour: entries refused; towards: failures of other nodes towards it; all in 5 minutes)."
+              description: "300 on n3, the median of all nodes is 0 (dns and connect in per cent that fail; neighbour: entries refused; towards: failures of other nodes to reach it; all in 5 minutes)."
               runbook_url: "https://tracer.example/docs/runbooks/TracerNodeOutlier.md"
   - name: in a large cluster agents call a node by its addresses, and the alert by its name
     interval: 30s
@@ -134,7 +134,7 @@ tests:
         exp_alerts:
           - exp_labels: {node: n3, peer: n3, scope: node, severity: critical}
             exp_annotations:
-              summary: "4 nodes fail towards node n3"
+              summary: "4 nodes fail to reach node n3"
               description: "Lookups or connects to n3 fail from many nodes, and to others they do not: something on n3 is sick, whatever its own figures say. By kind, in 5 minutes: connect 600; if they are connects that are refused (tracer events on a node that fails says so), its kernel and network answer: look at the pod that is called first. Else take the node out of service first, find out why later."
               runbook_url: "https://tracer.example/docs/runbooks/TracerManyNodesFailTowardsPeer.md"
   - name: a service that fails for many is a ticket, and no node is odd for it
@@ -189,7 +189,7 @@ tests:
         exp_alerts:
           - exp_labels: {peer: "10.96.0.10", scope: cluster, severity: warning}
             exp_annotations:
-              summary: "6 nodes fail towards 10.96.0.10"
+              summary: "6 nodes fail to reach 10.96.0.10"
               description: "10.96.0.10 is no node: a service, a pod or something outside the cluster. By kind, in 5 minutes: dns 150;"
               runbook_url: "https://tracer.example/docs/runbooks/TracerManyNodesFailTowardsPeer.md"
   - name: nodes whose own table is full accuse nobody
@@ -298,7 +298,7 @@ tests:
       - {series: 'tracer_node_peer_failures_total{node="n6",peer="169.254.20.10",kind="dns"}', values: '0+10x40'}
       - {series: 'tracer_node_peer_failures_total{node="n1",peer="n6",kind="connect"}', values: '0+2x40'}
       - {series: 'tracer_node_peer_failures_total{node="n2",peer="n6",kind="connect"}', values: '0+2x40'}
-      # What three nodes fail towards, outside of the cluster.
+      # What three nodes fail to reach, outside of the cluster.
       - {series: 'tracer_node_peer_failures_total{node="n1",peer="10.9.9.9",kind="connect"}', values: '0+2x40'}
       - {series: 'tracer_node_peer_failures_total{node="n2",peer="10.9.9.9",kind="connect"}', values: '0+2x40'}
       - {series: 'tracer_node_peer_failures_total{node="n3",peer="10.9.9.9",kind="connect"}', values: '0+2x40'}

@@ -156,7 +156,7 @@ const SCENES: [Scene; 8] = [
             "n3" => Vec::new(),
             _ => failed_towards("n3", 15.0).to_vec(),
         },
-        Some(("n3", &["3 other nodes fail towards it", "connects in 8s"])),
+        Some(("n3", &["3 other nodes fail to reach it", "connects in 8s"])),
     ),
     (
         // Agents of a large cluster know its address.
@@ -165,7 +165,7 @@ const SCENES: [Scene; 8] = [
             "n3" => vec![grows(ADDRESS, 1.0)],
             _ => failed_towards("172.30.0.3", 15.0).to_vec(),
         },
-        Some(("n3", &["3 other nodes fail towards it"])),
+        Some(("n3", &["3 other nodes fail to reach it"])),
     ),
     (
         // Who fails towards all others accuses none of them.

@@ -23,6 +23,7 @@ use self::columns::sorted;
 use self::source::Source;
 use super::screen::terminal::is_interactive;
 use crate::config::{ClusterConfig, OutputFormat, TopConfig};
+use crate::diagnosis::words::counted;
 use crate::output::{Output, Signals, plain_json};
 
 /// Shows the live view on a terminal, else prints tables.
@@ -85,8 +86,8 @@ async fn one(config: &ClusterConfig, source: &Source) -> Result<String> {
             .map(|node| node.name.as_str())
             .collect();
         anyhow::bail!(
-            "{base} knows no node {name:?}; it knows {} nodes, such as {}",
-            cluster.nodes.len(),
+            "{base} knows no node {name:?}; it knows {}, such as {}",
+            counted(cluster.nodes.len() as u64, "node", "nodes"),
             crate::output::printable(&known.join(", "))
         );
     }

@@ -99,7 +99,7 @@ fn of_finding(node: &Node, finding: &Finding, over: &str) -> String {
                 .collect();
             let nodes = node.towards.nodes as u64;
             format!(
-                "{} {} towards it: {} in {over}; {}",
+                "{} {} to reach it: {} in {over}; {}",
                 counted(nodes, "other node", "other nodes"),
                 if nodes == 1 { "fails" } else { "fail" },
                 kinds.join(", "),
@@ -114,7 +114,7 @@ fn of_kind(kind: &str) -> String {
         "dns" => "lookups".into(),
         "connect" => "connects".into(),
         "retransmit" => "segments sent again".into(),
-        "unanswered" => "connections that it never answered".into(),
+        "unanswered" => "unanswered connections".into(),
         other => printable(other).into_owned(),
     }
 }
@@ -150,7 +150,7 @@ fn not_odd(node: &Node, over: &str) -> Vec<String> {
             continue;
         };
         let excuse = if attempts.excused >= NAMED_PEER * attempts.failed {
-            ", towards a node that others fail towards too"
+            ", towards a node that others also fail to reach"
         } else if attempts.harmless >= NAMED_PEER * attempts.failed {
             ", mostly harmless"
         } else {

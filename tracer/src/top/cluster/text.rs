@@ -10,6 +10,7 @@ use super::pods::{NodePods, Pod};
 use super::ranking::Cluster;
 use super::reason::{self, percent};
 use crate::config::NodeColumn;
+use crate::diagnosis::words::counted;
 use crate::output::printable;
 use crate::top::grid::table;
 
@@ -17,9 +18,9 @@ use crate::top::grid::table;
 pub(super) fn nodes(base: &str, range: Duration, cluster: &Cluster, rows: &[&Node]) -> String {
     let odd = rows.iter().filter(|node| node.is_odd()).count();
     let mut out = format!(
-        "{}  {} nodes, {odd} odd  over {}\n",
+        "{}  {}, {odd} odd  over {}\n",
         printable(base),
-        rows.len(),
+        counted(rows.len() as u64, "node", "nodes"),
         humantime::format_duration(range)
     );
     for line in reason::alike(cluster, range) {

@@ -345,8 +345,8 @@ groups:
   - name: tracer-peers
     interval: 30s
     rules:
-      # Not where most nodes are accused: then it is the network between them. Nor where nobody fails
-      # any more: whoever had connections to a node that is gone has failed once.
+      # Does not fire when most nodes are unreachable: then the network between them is at fault. Nor does it
+      # fire once the failures have stopped: every connection to a removed node fails once.
       - alert: TracerManyNodesFailTowardsPeer
         expr: |
           label_replace(
@@ -376,7 +376,7 @@ groups:
         for: 3m
         labels: {severity: critical, scope: node}
         annotations:
-          summary: '{{ $value }} nodes fail towards node {{ $labels.peer }}'
+          summary: '{{ $value }} nodes fail to reach node {{ $labels.peer }}'
           description: >-
             Lookups or connects to {{ $labels.peer }} fail from many nodes, and to others they do not: something on {{ $labels.peer }} is sick, whatever its own figures say.
             By kind, in 5 minutes:{{ range printf "sum by (kind) (node_peer:tracer_named_relevant_failures:increase5m{cluster='%s',peer='%s'})" $labels.cluster $labels.peer | query }} {{ .Labels.kind }} {{ .Value | printf "%.0f" }};{{ end }}
@@ -394,7 +394,7 @@ groups:
         for: 3m
         labels: {severity: warning, scope: cluster}
         annotations:
-          summary: '{{ $value }} nodes fail towards {{ $labels.peer }}'
+          summary: '{{ $value }} nodes fail to reach {{ $labels.peer }}'
           description: >-
             {{ $labels.peer }} is no node: a service, a pod or something outside the cluster.
             By kind, in 5 minutes:{{ range printf "sum by (kind) (node_peer:tracer_named_relevant_failures:increase5m{cluster='%s',peer='%s'})" $labels.cluster $labels.peer | query }} {{ .Labels.kind }} {{ .Value | printf "%.0f" }};{{ end }}
@@ -425,7 +425,7 @@ groups:
           description: >-
             {{ with printf "node:tracer_outlier:figure{cluster='%s',node='%s',signal='%s'}" $labels.cluster $labels.node $labels.signal | query }}{{ . | first | value | humanize }}{{ end }} on {{ $labels.node }}
             {{- with printf "cluster:tracer_outlier:median{cluster='%s',signal='%s'}" $labels.cluster $labels.signal | query }}, the median of all nodes is {{ . | first | value | humanize }}{{ end }}
-            (dns and connect in per cent that fail; neighbour: entries refused; towards: failures of other nodes towards it; all in 5 minutes).
+            (dns and connect in per cent that fail; neighbour: entries refused; towards: failures of other nodes to reach it; all in 5 minutes).
           runbook_url: https://tracer.example/docs/runbooks/TracerNodeOutlier.md
 
   - name: tracer-findings
@@ -489,7 +489,7 @@ groups:
           summary: 'Node {{ $labels.node }} cannot be scraped'
           description: >-
             No figures come from {{ $labels.node }}, though it is Ready or has an agent. Its network may be what is broken: a full neighbour table does this
-            {{- with printf "peer:tracer_failing_nodes:count{cluster='%s',peer='%s'}" $labels.cluster $labels.node | query }}; {{ . | first | value }} other nodes fail towards it{{ end }}.
+            {{- with printf "peer:tracer_failing_nodes:count{cluster='%s',peer='%s'}" $labels.cluster $labels.node | query }}; {{ . | first | value }} other nodes fail to reach it{{ end }}.
             Ask the node itself: tracer why.
           runbook_url: https://tracer.example/docs/runbooks/TracerNodeNotScraped.md
       - alert: TracerAbsent
@@ -525,7 +525,7 @@ groups:
         labels: {severity: warning, scope: node}
         annotations:
           summary: 'Node {{ $labels.node }}: the agent restarted {{ $value }} times in half an hour'
-          description: With a state folder, as the chart has it, the kernel of {{ $labels.node }} goes on counting meanwhile, and details of what fails are lost; without one that is not counted either. Its last words are in the log.
+          description: With a state directory (the chart's default), the kernel of {{ $labels.node }} keeps counting failures while the agent is down, but their details are lost. Without one, they are not counted. See the agent's log for why it stopped.
           runbook_url: https://tracer.example/docs/runbooks/TracerRestarting.md
       - alert: TracerPodSourceSilent
         expr: max by (cluster, node, source) (tracer_source_age_seconds) > 300

@@ -7,6 +7,7 @@ use ratatui::widgets::{Paragraph, Wrap};
 
 use super::state::ClusterView;
 use crate::config::NodeColumn;
+use crate::diagnosis::words::{count, counted};
 use crate::output::printable;
 use crate::top::cluster::node::{Node, NodeState, Signal};
 use crate::top::cluster::pods::NodePods;
@@ -209,10 +210,11 @@ fn title<'a>(state: &ClusterView, rows: &[&Node], theme: Theme) -> Vec<Span<'a>>
     let all = state.cluster.as_ref().map_or(&[][..], |c| &c.nodes);
     let odd = all.iter().filter(|node| node.is_odd()).count();
     let tone = if odd > 0 { Tone::Bad } else { Tone::Good };
+    let total = counted(all.len() as u64, "node", "nodes");
     let nodes = if rows.len() == all.len() {
-        format!("{} nodes", all.len())
+        total
     } else {
-        format!("{} of {} nodes", rows.len(), all.len())
+        format!("{} of {total}", count(rows.len() as u64))
     };
     let reverse = if state.reverse { " reversed" } else { "" };
     let order = match state.sort {

@@ -140,7 +140,7 @@ fn outlier_nodes_are_shown_with_their_reasons() {
     for words in [
         "52 nodes, 2 odd, the oddest first",
         "cannot be scraped, though Kubernetes calls the node Ready",
-        "3 other nodes fail towards it: 435 connects in 5m; the rest 0",
+        "3 other nodes fail to reach it: 435 connects in 5m; the rest 0",
         "warning: one store did not answer",
         "✖ down\\u{1b}[31m",
     ] {
