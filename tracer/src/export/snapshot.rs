@@ -321,7 +321,7 @@ pub struct Figures {
     /// Times that the other end of an established connection fell silent.
     #[serde(default)]
     pub silent: u64,
-    /// Connections whose other end never answered until this one gave up.
+    /// Connections that the client gave up because no answer came, or part of an answer was lost.
     #[serde(default)]
     pub unanswered: u64,
     /// Packets dropped for a reason that means failure, by the kernel's name; those above 0.

@@ -88,7 +88,7 @@ pub fn pod(out: &mut dyn Samples, figures: &Figures) {
         ),
         (
             "pod_unanswered_connections_total",
-            "Connections of the pod whose other end never answered until the pod gave up.",
+            "Connections that the pod gave up because no answer came, or part of an answer was lost.",
             counts.unanswered,
         ),
     ] {
