@@ -16,6 +16,9 @@ use super::{
 };
 use crate::output::printable;
 
+/// The expected value of a port setting, for error messages.
+const PORTS: &str = "a port or a list of ports";
+
 /// The values of the file.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields, default)]
@@ -137,7 +140,11 @@ impl File {
         });
         file.map_err(|e| {
             let place = e.span().map(|span| place(text, span.start));
-            let message = printable(e.message()).into_owned();
+            let message = e
+                .span()
+                .and_then(|span| explain_space(line_at(text, span.start)))
+                .or_else(|| explain_string(e.message()))
+                .unwrap_or_else(|| printable(e.message()).into_owned());
             UsageError(format!(
                 "{}{}: {message}",
                 path.display(),
@@ -147,16 +154,63 @@ impl File {
     }
 }
 
+/// The line that contains this byte.
+fn line_at(text: &str, at: usize) -> &str {
+    let before = &text[..text.floor_char_boundary(at)];
+    let start = before.rfind('\n').map_or(0, |i| i + 1);
+    text[start..].lines().next().unwrap_or_default()
+}
+
+/// The message for a non-ASCII space outside strings and comments. Text copied from a web page often has one.
+fn explain_space(line: &str) -> Option<String> {
+    let mut quote: Option<char> = None;
+    let mut chars = line.chars().zip(1_usize..);
+    while let Some((c, column)) = chars.next() {
+        match (quote, c) {
+            (None, '#') => break,
+            (None, '"' | '\'') => quote = Some(c),
+            (None, _) if c.is_whitespace() && !c.is_ascii() => {
+                let kind = if c == '\u{a0}' {
+                    "no-break"
+                } else {
+                    "non-ASCII"
+                };
+                return Some(format!(
+                    "column {column} has a {kind} space (U+{:04X}): replace it with a normal space",
+                    u32::from(c)
+                ));
+            }
+            (Some('"'), '\\') => {
+                chars.next();
+            }
+            (Some(open), _) if open == c => quote = None,
+            _ => {}
+        }
+    }
+    None
+}
+
+/// Rewrites serde's message for a string in place of a number or a boolean, which names Rust's types.
+fn explain_string(message: &str) -> Option<String> {
+    let rest = message.strip_prefix("invalid type: string ")?;
+    let expected = match rest.rsplit_once(", expected ")?.1 {
+        "u16" | "u64" | "usize" => "a whole number",
+        "a boolean" => "true or false",
+        PORTS => PORTS,
+        _ => return None,
+    };
+    Some(format!("expected {expected}, without quotes"))
+}
+
 /// Describes the line at this byte: its number and its text, because toml's message does not name the key.
 fn place(text: &str, at: usize) -> String {
     let at = text.floor_char_boundary(at);
     let before = &text[..at];
     let number = before.matches('\n').count() + 1;
-    let start = before.rfind('\n').map_or(0, |i| i + 1);
-    let line = text[start..].lines().next().unwrap_or_default().trim();
+    let line = line_at(text, at).trim_ascii();
     let secret = ["bearer-token", "header", "prometheus"];
     if secret.iter().any(|key| line.contains(key)) || is_in_list_of_headers(before) {
-        return format!(" line {number} (not shown, for it may hold a secret)");
+        return format!(" line {number} (not shown, because it may hold a secret)");
     }
     let cut: String = line.chars().take(60).collect();
     format!(" line {number} (`{}`)", printable(&cut))
@@ -214,7 +268,7 @@ fn one_or_more<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<u16>, D
         type Value = Vec<u16>;
 
         fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-            f.write_str("a port or a list of ports")
+            f.write_str(PORTS)
         }
 
         fn visit_i64<E: serde::de::Error>(self, port: i64) -> Result<Vec<u16>, E> {
@@ -265,6 +319,45 @@ mod tests {
         assert_eq!(file.r#for, Some(Span(Duration::from_mins(1))));
         assert_eq!(parse("dns-port = 5353").unwrap().dns_port, [5353]);
         assert_eq!(parse("").unwrap().listen, None);
+    }
+
+    #[test]
+    fn quoted_number_or_boolean_is_explained() {
+        for (bad, expected) in [
+            ("max-pods = \"300\"", "a whole number"),
+            ("event-rate = '5'", "a whole number"),
+            ("dns-port = [\"53\"]", "a whole number"),
+            ("dns-port = \"53\"", "a port or a list of ports"),
+            ("redact = \"true\"", "true or false"),
+        ] {
+            assert_eq!(
+                parse(bad).unwrap_err(),
+                format!("/etc/tracer.toml line 1 (`{bad}`): expected {expected}, without quotes")
+            );
+        }
+    }
+
+    #[test]
+    fn no_break_space_is_reported_with_its_column() {
+        for (bad, column) in [
+            ("\u{a0}max-pods = 300", 1),
+            ("max-pods\u{a0}= 300", 9),
+            ("max-pods =\u{a0}300", 11),
+            ("once = true\nmax-pods = 300\u{a0}", 15),
+            ("node = \"a\"\u{a0}", 11),
+        ] {
+            let error = parse(bad).unwrap_err();
+            let expected = format!("column {column} has a no-break space (U+00A0)");
+            assert!(error.contains(&expected), "{error}");
+        }
+    }
+
+    #[test]
+    fn no_break_space_in_a_string_or_comment_is_not_reported() {
+        for bad in ["max-pods = -1 #\u{a0}", "unknown = \"\\\"\u{a0}\""] {
+            let error = parse(bad).unwrap_err();
+            assert!(!error.contains("no-break"), "{error}");
+        }
     }
 
     #[test]
