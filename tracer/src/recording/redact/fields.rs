@@ -119,12 +119,14 @@ impl Redactor {
                 self.names.dns_name(text)
             }
             (_, "device" | "disabled_bridge") => self.names.device(text),
+            ("addresses", "pods") => self.address_or_name("name", text),
+            ("takeovers", "from" | "to") => self.name("mac", text),
             (_, "namespace") => self.name("ns", text),
             (_, "pod" | "name") if place.has_namespace => self.name("pod", text),
             (
                 _,
                 "pod" | "pods" | "last_owner" | "dropped_in" | "port_holder_pod" | "odd_pods"
-                | "sandboxes",
+                | "sandboxes" | "prompt_dns_servers",
             ) => self.namespaced("pod", text),
             (_, "service") => self.namespaced("service", text),
             (_, "policies" | "would_deny") => self.namespaced("policy", text),

@@ -4,7 +4,7 @@ mod addresses;
 mod fields;
 mod names;
 
-use anyhow::Result;
+use anyhow::{Context as _, Result};
 use serde_json::Value;
 
 use self::fields::Redactor;
@@ -21,6 +21,9 @@ pub fn all(raw: &mut Raw) -> Result<()> {
     let mut redactor = Redactor::default();
     let snapshot: Snapshot = serde_json::from_str(&raw.snapshot)?;
     raw.snapshot = redactor.redact(serde_json::to_value(snapshot)?).to_string();
+    // Better now than when the evidence is gone.
+    serde_json::from_str::<Snapshot>(&raw.snapshot)
+        .context("the redacted recording would be unreadable; please report this bug")?;
     for line in &mut raw.events {
         let mut event: Event = serde_json::from_str(line)?;
         if let Details::Unknown(fields) = &mut event.details {

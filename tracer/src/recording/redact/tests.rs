@@ -38,7 +38,37 @@ fn samples() -> Vec<(String, Raw)> {
         }
     }
     assert!(samples.len() > 20, "the recordings have moved");
+    samples.extend(samples_of_clusters());
     samples
+}
+
+/// The first node of each fault of `cargo xtask score`, with its last events. Only these have the fields of a real cluster.
+fn samples_of_clusters() -> impl Iterator<Item = (String, Raw)> {
+    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/why/saved/score");
+    fs::read_dir(folder).unwrap().map(|entry| {
+        let path = entry.unwrap().path();
+        let text =
+            std::io::read_to_string(flate2::read::GzDecoder::new(fs::File::open(&path).unwrap()))
+                .unwrap();
+        let lines = text
+            .lines()
+            .skip_while(|line| !line.starts_with(r#"{"tracer_recording":1"#))
+            .skip(1);
+        let mut lines = lines
+            .take_while(|line| line.starts_with('{'))
+            .map(str::to_owned);
+        let snapshot = lines.next().unwrap();
+        let mut events: Vec<String> = lines.collect();
+        events.drain(..events.len().saturating_sub(10));
+        (
+            path.display().to_string(),
+            Raw {
+                snapshot,
+                events,
+                ..Raw::default()
+            },
+        )
+    })
 }
 
 fn redacted(mut raw: Raw) -> Raw {
