@@ -20,6 +20,10 @@ use crate::{
 
 /// How long a failure waits: the client's next attempt begins within [`FALLBACK_NS`], and takes a round trip.
 const HOLD: Duration = Duration::from_millis(500);
+/// A client that has waited so many seconds for an answer may be polling.
+const LONG_POLL: f64 = 8.0;
+/// Its failure waits this much longer. A server on a busy node may close its end late, and would then look hung.
+const POLL_HOLD: Duration = Duration::from_secs(2);
 /// Most failures that wait. After that, the oldest is published as it is.
 const MOST: usize = 1_000;
 /// A client that waits longer than so many seconds before it tries another address is harmed by the delay.
@@ -29,7 +33,8 @@ const AT_ONCE_NS: u64 = 1_000_000;
 /// Most addresses that a client tries in vain before one works.
 const MOST_TRIED: usize = 8;
 
-/// Failures that wait, oldest first, each with its time of arrival and something that the caller keeps with it.
+/// Failures that wait, in the order in which they are due. Each has the time from which [`HOLD`] counts, and
+/// something that the caller keeps with it.
 pub struct FollowUps<T>(VecDeque<Held<T>>);
 
 /// A failure that waits.
@@ -69,7 +74,13 @@ impl<T> FollowUps<T> {
     pub fn hold(&mut self, record: Record, kept: T) -> Option<Held<T>> {
         let oldest = self.0.len() == MOST;
         let oldest = oldest.then(|| self.0.pop_front()).flatten();
-        self.0.push_back((Instant::now(), record, kept));
+        let mut since = Instant::now();
+        if matches!(&record.details, Details::ConnectFailure(of) if of.waited_seconds >= Some(LONG_POLL))
+        {
+            since += POLL_HOLD;
+        }
+        let place = self.0.partition_point(|(other, ..)| *other <= since);
+        self.0.insert(place, (since, record, kept));
         oldest
     }
 
@@ -249,6 +260,24 @@ mod tests {
         for (number, change) in changes.into_iter().enumerate() {
             assert_eq!(fallbacks(&tried, "10.0.0.2:80", change), 0, "{number}");
         }
+    }
+
+    #[test]
+    fn a_long_poll_waits_longer_and_delays_no_other_failure() {
+        let mut poll = refused("10.0.0.1:80");
+        if let Details::ConnectFailure(of) = &mut poll.details {
+            (of.result, of.waited_seconds) = (Outcome::Unanswered.into(), Some(9.9));
+        }
+        let (mut held, start) = (FollowUps::default(), Instant::now());
+        held.hold(poll, "poll");
+        held.hold(refused("10.0.0.2:80"), "connect");
+        let moments = [
+            Instant::now() + HOLD,
+            start + POLL_HOLD,
+            Instant::now() + POLL_HOLD + HOLD,
+        ];
+        let due = moments.map(|at| held.due(Some(at)).map(|(.., name)| name));
+        assert_eq!(due, [Some("connect"), None, Some("poll")]);
     }
 
     #[test]

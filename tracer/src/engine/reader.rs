@@ -199,6 +199,8 @@ impl Reader {
     }
 
     fn take(&mut self, (since, record, owner): Held<Option<Arc<Owner>>>) {
+        // That of a long poll may lie ahead.
+        let since = since.min(Instant::now());
         if let Some(owner) = owner {
             self.publish(owner, record, since);
             return;
