@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use tests::clock::{Stepped, second_of_day};
 use tests::dns::scene::{CLIENT, lookups};
-use tests::dns::{A, Lookup, Server, truth as dns};
+use tests::dns::{A, Client, Lookup, Server, truth as dns};
 use tests::entries::{add, entries, know, mac};
 use tests::neigh::{FIRST_SILENT, burst, table_fulls};
 use tests::netns::{DEVICE, Pod};
@@ -18,7 +18,7 @@ use tests::tcp::scene::prepare;
 use tests::tcp::{Scene, Tally, every_way, truth as tcp};
 use tests::unseen::{has_drop_reasons, has_tracepoint};
 use tests::verified;
-use tests::wait::{ensure, is_emulated, is_guest};
+use tests::wait::{ensure, is_emulated, is_guest, patient};
 use tests::{Agent, Family, Metrics, Point, Thresholds, eventually, skip};
 
 const SOON: Duration = Duration::from_secs(5);
@@ -69,9 +69,22 @@ fn all_hooks_attribute_failures_to_the_right_pod() {
     let made = Instant::now();
     let servers = Family::ALL.map(|family| node.far.address(family));
     let _server = Server::start(&node.far.netns, &servers);
+    // An emulated machine runs in the host's idle time, and may stand still for seconds.
+    let client = Client {
+        timeout: patient(CLIENT.timeout).min(Duration::from_secs(10)),
+        ..CLIENT
+    };
+    let timeout = format!("{}s", client.timeout.as_secs());
     let mut before = None;
     let mut scene = Scene::around(node, || {
-        let (agent, point) = Point::begin(&["--dns-timeout", "1s", "--log-level", "debug"]);
+        let (agent, point) = Point::begin(&[
+            "--dns-timeout",
+            &timeout,
+            "--dns-slow",
+            &timeout,
+            "--log-level",
+            "debug",
+        ]);
         before = Some(point);
         agent
     });
@@ -90,7 +103,7 @@ fn all_hooks_attribute_failures_to_the_right_pod() {
     let clock = is_guest().then(|| Stepped::by(3_600));
 
     // Lookups that end in every way, of a server behind the node.
-    let mut seen = CLIENT.run(&asker, lookups(&SCRIPTS, &servers));
+    let mut seen = client.run(&asker, lookups(&SCRIPTS, &servers));
     let unanswered = seen.outcome("timeout");
     assert_eq!(
         (seen.errors(), unanswered),

@@ -140,7 +140,11 @@ fn hung_server_and_dead_host_are_not_reported_as_mtu_problems() {
             let _down = case.lose(dead, "");
             thread::scope(|scope| {
                 for stream in open {
-                    let call = upload(dead.at(443));
+                    // A slow handshake makes the kernel wait longer before each retransmission.
+                    let call = Call {
+                        request: 3300,
+                        ..Call::new(dead.at(443), 3 * TIMEOUT_OF_CALLS)
+                    };
                     scope.spawn(move || assert_eq!(call.over(&stream), Seen::NoAnswer));
                 }
                 cart.send(5, upload(hung.at(443)), Seen::NoAnswer);
