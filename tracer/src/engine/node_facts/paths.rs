@@ -189,6 +189,10 @@ mod tests {
 
     /// Whether a path is lossy and slow after these intervals: segments, resent ones, and the round-trip time in ms.
     fn judged(intervals: &[(u64, u64, u64)]) -> (bool, bool) {
+        judged_with_lost_syns(intervals, 0)
+    }
+
+    fn judged_with_lost_syns(intervals: &[(u64, u64, u64)], lost_syns: u64) -> (bool, bool) {
         let (mut paths, mut total, mut now) = (Paths::default(), Path::default(), Instant::now());
         paths.note(std::iter::empty(), now, Duration::MAX / 4);
         for (segments, resent, ms) in intervals {
@@ -203,6 +207,9 @@ mod tests {
                 Duration::from_mins(1),
             );
         }
+        for peer in paths.peers.values_mut() {
+            peer.lost_syns = lost_syns;
+        }
         let fact = paths.facts().pop();
         fact.map_or((false, false), |of| (of.loss.is_some(), of.delay.is_some()))
     }
@@ -213,6 +220,13 @@ mod tests {
             judged(&[(5000, 0, 1), (100, 6, 1), (100, 6, 1), (100, 6, 1)]),
             (true, false)
         );
+    }
+
+    #[test]
+    fn lost_syns_count_only_beside_lost_data() {
+        assert!(!judged_with_lost_syns(&[(20, 2, 1); 3], 3).0);
+        assert!(judged_with_lost_syns(&[(20, 2, 1); 3], 4).0);
+        assert!(!judged_with_lost_syns(&[(20, 0, 1); 3], 50).0);
     }
 
     #[test]

@@ -1,6 +1,10 @@
 //! Addresses on the node's links that another host has taken, although the first one had not stopped answering.
 
-use std::{collections::HashMap, net::IpAddr, time::Duration};
+use std::{
+    collections::HashMap,
+    net::IpAddr,
+    time::{Duration, Instant},
+};
 
 use super::kept::{Kept, now};
 use crate::{
@@ -12,6 +16,10 @@ use crate::{
 const MOST: usize = 4096;
 /// For so long after it, a change may explain failures.
 const KEPT: Duration = Duration::from_hours(1);
+
+/// Changes that are further apart are separate failovers. Two hosts with one address compete whenever the entry is renewed,
+/// which takes less than a minute.
+const APART: Duration = Duration::from_mins(2);
 
 #[derive(Default)]
 pub struct Takeovers {
@@ -31,7 +39,7 @@ impl Takeovers {
             ..Self::default()
         };
         for neighbour in neighbour_changes::present(MOST).unwrap_or_default() {
-            takeovers.note(neighbour, |_| false);
+            takeovers.note(neighbour, Instant::now(), |_| false);
         }
         takeovers
     }
@@ -43,7 +51,7 @@ impl Takeovers {
             return self.macs.clear();
         };
         for neighbour in changed {
-            self.note(neighbour, &is_pod);
+            self.note(neighbour, Instant::now(), &is_pod);
         }
     }
 
@@ -54,6 +62,7 @@ impl Takeovers {
             address,
             mac,
         }: Neighbour,
+        noticed: Instant,
         is_pod: impl Fn(IpAddr) -> bool,
     ) {
         let before = self.macs.remove(&(device, address));
@@ -68,7 +77,7 @@ impl Takeovers {
         let earlier = self
             .facts
             .get(&address)
-            .filter(|(at, of)| at.elapsed() < KEPT && of.from == to);
+            .filter(|(at, of)| noticed < *at + APART && of.from == to);
         let changes = earlier.map_or(1, |(_, of)| of.changes.saturating_add(1));
         self.facts.put(
             address,
@@ -93,6 +102,10 @@ mod tests {
 
     /// The changes that are reported if one address has these MAC addresses in turn. 0 stands for none.
     fn changes(macs: &[u8], is_pod: bool) -> u32 {
+        changes_apart(macs, is_pod, Duration::ZERO)
+    }
+
+    fn changes_apart(macs: &[u8], is_pod: bool, pause: Duration) -> u32 {
         let mut takeovers = Takeovers::default();
         for &mac in macs {
             let neighbour = Neighbour {
@@ -100,7 +113,7 @@ mod tests {
                 address: [10, 0, 0, 1].into(),
                 mac: (mac != 0).then_some([mac; 6]),
             };
-            takeovers.note(neighbour, |_| is_pod);
+            takeovers.note(neighbour, Instant::now() + pause, |_| is_pod);
         }
         takeovers.facts().iter().map(|of| of.changes).sum()
     }
@@ -109,6 +122,14 @@ mod tests {
     fn changes_between_the_same_two_hosts_add_up() {
         assert_eq!(changes(&[1, 1, 2, 2, 1, 2], false), 3);
         assert_eq!(changes(&[1, 2, 3], false), 1);
+    }
+
+    #[test]
+    fn failovers_minutes_apart_do_not_add_up() {
+        assert_eq!(
+            changes_apart(&[1, 2, 1, 2], false, Duration::from_mins(5)),
+            1
+        );
     }
 
     #[test]
