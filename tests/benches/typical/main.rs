@@ -1,6 +1,7 @@
 //! What users pay: on a typical node, at rest, and in an outage. `cargo xtask bench typical` runs it. With `TRACER_BASELINE`,
 //! that binary is measured in the same run. All traffic stays in network namespaces.
 
+mod calls;
 mod load;
 mod table;
 
@@ -28,9 +29,16 @@ const MIB: f64 = (1 << 20) as f64;
 /// A binary of tracer: its column, and its path.
 type Build = (&'static str, String);
 
-fn start((_, path): &Build, arguments: &[&str]) -> Agent {
+/// Measures some figures of all builds.
+type Part = fn(&[Build], &mut Table, &Interrupt) -> Result<()>;
+
+fn launch((_, path): &Build, arguments: &[&str]) -> Agent {
     let instead = ["sh", "-c", "shift; exec \"$0\" \"$@\"", path];
-    let mut agent = Agent::launch(&instead, arguments);
+    Agent::launch(&instead, arguments)
+}
+
+fn start(build: &Build, arguments: &[&str]) -> Agent {
+    let mut agent = launch(build, arguments);
     agent.wait_ready();
     agent
 }
@@ -59,6 +67,13 @@ fn cpu(pids: &[u32], work: impl FnOnce() -> Result<()>) -> Result<Vec<f64>> {
     Ok(used
         .map(|used| used * 1e3 / begun.elapsed().as_secs_f64())
         .collect())
+}
+
+/// True for the programs that the agent runs itself, so that they are part of its time.
+fn is_run_by_agent(program: &str) -> bool {
+    ["dns_age", "tcp_age", "walk", "tables"]
+        .iter()
+        .any(|own| program.starts_with(own))
 }
 
 /// One after the other, because the programs of one build would warm the caches for those of the other.
@@ -90,11 +105,7 @@ fn typical(builds: &[Build], table: &mut Table, interrupt: &Interrupt) -> Result
                     used,
                 );
             }
-            // The agent runs these itself, so they are part of its time.
-            if !["dns_age", "tcp_age", "walk", "tables"]
-                .iter()
-                .any(|own| name.starts_with(own))
-            {
+            if !is_run_by_agent(name) {
                 all += used;
             }
         }
@@ -128,8 +139,13 @@ fn full(builds: &[Build], table: &mut Table, interrupt: &Interrupt) -> Result<()
     let (crowd, _names, _server) = node(&lab, FULL_NODE);
     let agents = builds
         .iter()
-        .map(|build| start(build, &["--event-rate", "100000"]));
-    let agents: Vec<Agent> = agents.collect();
+        .map(|build| launch(build, &["--event-rate", "100000"]));
+    let mut agents: Vec<Agent> = agents.collect();
+    // Asking too early causes refused connects. An agent that saw them would not be at rest.
+    sleep(SETTLE);
+    for agent in &mut agents {
+        agent.wait_ready();
+    }
     let pids: Vec<u32> = agents.iter().map(Agent::pid).collect();
     let mut add = |figure: &str, values: Vec<f64>| {
         for (build, value) in builds.iter().zip(values) {
@@ -149,7 +165,7 @@ fn full(builds: &[Build], table: &mut Table, interrupt: &Interrupt) -> Result<()
         interrupt.check()
     };
     crowd.go_about();
-    // The first agent has seen the refused connects of the wait for the second. They must leave its window.
+    // Until the agents' windows are full.
     sleep(Duration::from_mins(1) + SETTLE);
     for _ in 0..ROUNDS {
         add("250 pods at rest: CPU, ms/s", cpu(&pids, wait)?);
@@ -203,8 +219,20 @@ fn run() -> Result<()> {
     let mut builds = vec![("tracer", tracer_path().display().to_string())];
     builds.extend(std::env::var("TRACER_BASELINE").map(|path| ("baseline", path)));
     let mut table = Table::default();
-    full(&builds, &mut table, &interrupt)?;
-    typical(&builds, &mut table, &interrupt)?;
+    let only = std::env::var("TRACER_BENCH_PART").ok();
+    let parts: [(&str, Part); 3] = [
+        ("calls", calls::measure),
+        ("full", full),
+        ("typical", typical),
+    ];
+    let is_wanted = |(name, _): &(&str, Part)| only.as_deref().is_none_or(|only| only == *name);
+    ensure!(
+        parts.iter().any(is_wanted),
+        "TRACER_BENCH_PART is calls, full or typical"
+    );
+    for (_, part) in parts.into_iter().filter(is_wanted) {
+        part(&builds, &mut table, &interrupt)?;
+    }
     table.print(std::env::args().any(|argument| argument == "--output=json"));
     Ok(())
 }

@@ -29,6 +29,11 @@ impl Table {
                     );
                 }
             }
+            if let Some((own, baseline)) = row.get("tracer").zip(row.get("baseline"))
+                && let Some(of) = Spread::of(own.iter().zip(baseline).map(|(own, of)| own / of))
+            {
+                print!("  ratio {:.2}", of.median);
+            }
             println!();
         }
     }

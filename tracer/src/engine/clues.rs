@@ -16,7 +16,7 @@ const MOST: usize = 1024;
 const MOST_FAILED: usize = 256;
 
 /// A lookup that failed.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub struct FailedLookup {
     /// Its client.
     pub key: Key,
@@ -89,7 +89,7 @@ impl Clues {
                     net_cookie,
                 },
                 netns: record.identity.netns,
-                name: lookup.qname.known().copied(),
+                name: lookup.qname.known().cloned(),
                 server,
                 is_unanswered: lookup
                     .outcome

@@ -52,7 +52,7 @@ pub fn add(details: &mut Details, age: Duration, resolver: &Mutex<Resolver>) {
     *last_owner = lease.owner.map(Into::into);
     // The pod may have ended while the event waited.
     let until = lease.until.filter(|until| until.elapsed() >= age);
-    *owner_gone_since = until.map(|until| time_of(until).into());
+    *owner_gone_since = until.map(|until| Box::new(time_of(until).into()));
 }
 
 /// The same for a lookup. This allocates, so it is not for the ring's reader.
@@ -65,7 +65,7 @@ pub fn add_to_lookup(details: &mut Details, resolver: &Mutex<Resolver>) {
         lookup.server_pod = lease.owner.map(|owner| {
             Box::new(ServerPod {
                 last_owner: owner.into(),
-                owner_gone_since: lease.until.map(|until| time_of(until).into()),
+                owner_gone_since: lease.until.map(|until| Box::new(time_of(until).into())),
             })
         });
     }

@@ -262,7 +262,10 @@ impl Worker {
         let failed: Vec<_> = lock(&self.parts.clues).failed.drain(..).collect();
         let now_ns = now_ns();
         for lookup in failed {
-            let name = lookup.name.and_then(|name| DnsName::new(name.wire()));
+            let name = lookup
+                .name
+                .as_ref()
+                .and_then(|name| DnsName::new(name.wire()));
             if let Some(name) = name.as_ref().filter(|_| lookup.is_unanswered) {
                 self.searches.cancel(lookup.key, name);
             }

@@ -176,8 +176,8 @@ fn complete(details: &mut Details, holder: Option<SocketAddr>, resolver: &Mutex<
     ) = (holder, details)
     {
         let lease = lock(resolver).lease(&holder.ip());
-        *port_holder = Some(holder.into());
-        *port_holder_pod = lease.owner.map(Into::into);
+        *port_holder = Some(Box::new(holder.into()));
+        *port_holder_pod = lease.owner.map(|owner| Box::new(owner.into()));
     }
 }
 

@@ -40,8 +40,8 @@ pub use self::{
 pub use crate::config::Kind;
 use crate::pods::Owner;
 
-/// One event. The agent makes it without an allocation, unless a drop reason has no name; it takes the place of the oldest.
-/// Of an event that was read, each field may be missing or hold any text.
+/// One event. The agent makes it without an allocation, unless it has a rare field or a very long name; it takes the place of
+/// the oldest. Of an event that was read, each field may be missing or hold any text.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Event {
     /// RFC 3339, UTC.
@@ -222,10 +222,10 @@ pub enum Details {
         /// `ip:port` of the client with the connection that has the source port which a masquerade gave to this packet.
         /// The same as `client` if another packet of the same connection was faster.
         #[serde(default, skip_serializing_if = "Option::is_none")]
-        port_holder: Option<Field<SocketAddr>>,
+        port_holder: Option<Box<Field<SocketAddr>>>,
         /// `NS/NAME` of the pod of this node that has this address, or had it last.
         #[serde(default, skip_serializing_if = "Option::is_none")]
-        port_holder_pod: Option<Field<Arc<Owner>>>,
+        port_holder_pod: Option<Box<Field<Arc<Owner>>>>,
         /// `NS/NAME` of the NetworkPolicies that select the pod and do not allow the packet.
         #[serde(
             default,
@@ -238,7 +238,7 @@ pub enum Details {
         last_owner: Option<Field<Arc<Owner>>>,
         /// Since when it is gone, RFC 3339, UTC.
         #[serde(default, skip_serializing_if = "Option::is_none")]
-        owner_gone_since: Option<Field<Rfc3339Timestamp>>,
+        owner_gone_since: Option<Box<Field<Rfc3339Timestamp>>>,
         /// How many connections the accept queue holds that was full.
         #[serde(
             default,
@@ -336,7 +336,7 @@ pub struct ServerPod {
     pub last_owner: Field<Arc<Owner>>,
     /// Since when it is gone, RFC 3339, UTC.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub owner_gone_since: Option<Field<Rfc3339Timestamp>>,
+    pub owner_gone_since: Option<Box<Field<Rfc3339Timestamp>>>,
 }
 
 /// A TCP connection, or an attempt to make one.
@@ -382,7 +382,7 @@ pub struct Connection {
     pub last_owner: Option<Field<Arc<Owner>>>,
     /// Since when it is gone, RFC 3339, UTC.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub owner_gone_since: Option<Field<Rfc3339Timestamp>>,
+    pub owner_gone_since: Option<Box<Field<Rfc3339Timestamp>>>,
     /// From the first SYN to the end; from the request to now for a server that does not answer.
     #[serde(
         default,

@@ -4,6 +4,7 @@
 use std::fmt::{self, Write as _};
 
 use hickory_proto::rr::RecordType;
+use smallvec::SmallVec;
 use tracer_common::dns::QUESTION_LEN;
 
 /// Longest label and longest name (RFC 1035, section 2.3.4).
@@ -16,11 +17,10 @@ pub const REDACTED: &str = "(redacted)";
 /// The name asked for. Shown without a trailing dot, but `.` for the root, in presentation format (RFC 1035, section
 /// 5.1) as `dig` writes it. Bytes that are no name are shown one by one, with the same escapes. The result is always
 /// printable ASCII without a space, with at most four characters for each byte.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub struct Name {
-    /// `None` where the name must not be shown.
-    length: Option<u16>,
-    bytes: [u8; QUESTION_LEN],
+    /// `None` where the name must not be shown. Longer names are rare, and room for them would enlarge every event.
+    bytes: Option<SmallVec<[u8; 96]>>,
 }
 
 /// The type asked for; nothing where the question has none.
@@ -52,32 +52,25 @@ pub fn end(bytes: &[u8]) -> Option<usize> {
 
 impl Name {
     /// A name that must not be shown.
-    pub const REDACTED: Self = Self {
-        length: None,
-        bytes: [0; QUESTION_LEN],
-    };
+    pub const REDACTED: Self = Self { bytes: None };
 
     /// The name as on the wire. Empty if it must not be shown.
     pub fn wire(&self) -> &[u8] {
-        &self.bytes[..self.length.unwrap_or_default().into()]
+        self.bytes.as_deref().unwrap_or_default()
     }
 
     fn of(name: &[u8]) -> Self {
-        let mut bytes = [0; QUESTION_LEN];
-        bytes[..name.len()].copy_from_slice(name);
         Self {
-            length: Some(name.len() as u16),
-            bytes,
+            bytes: Some(name.into()),
         }
     }
 }
 
 impl fmt::Display for Name {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Some(length) = self.length else {
+        let Some(mut rest) = self.bytes.as_deref() else {
             return f.write_str(REDACTED);
         };
-        let mut rest = &self.bytes[..length.into()];
         if end(rest).is_none() {
             return escape(rest, f);
         }

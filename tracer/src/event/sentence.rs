@@ -110,9 +110,9 @@ fn of(event: &Event) -> String {
                 String::new()
             };
             let asked = part("in place of", asked.as_ref());
-            let owner = owner(peer, last_owner.as_ref(), owner_gone_since.as_ref());
-            let holder = part("source port in use by", port_holder.as_ref());
-            let pod = part("which is of", port_holder_pod.as_ref());
+            let owner = owner(peer, last_owner.as_ref(), owner_gone_since.as_deref());
+            let holder = part("source port in use by", port_holder.as_deref());
+            let pod = part("which is of", port_holder_pod.as_deref());
             // A packet that is not yet on its way out has no device.
             let on = device
                 .text()
@@ -201,7 +201,7 @@ fn connected(connection: &Connection, peer: &Peer) -> String {
     let owner = owner(
         peer,
         connection.last_owner.as_ref(),
-        connection.owner_gone_since.as_ref(),
+        connection.owner_gone_since.as_deref(),
     );
     let next = next(&connection.circumstances) + &would_deny(peer);
     format!(

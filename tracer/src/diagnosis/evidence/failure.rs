@@ -342,7 +342,7 @@ impl Failure {
             ..Self::default()
         };
         let address = |field: &Field<SocketAddr>| field.known().copied();
-        let time = |field: &Option<Field<_>>| parse_time(&field.as_ref()?.text()?);
+        let time = |field: &Option<Box<Field<_>>>| parse_time(&field.as_ref()?.text()?);
         match &event.details {
             Details::DnsFailure(lookup) | Details::DnsSlow(lookup) => {
                 let pod = lookup.server_pod.as_ref();
@@ -398,8 +398,8 @@ impl Failure {
                 translated_from: asked.as_ref().and_then(address),
                 is_established: *established,
                 opens: *opens,
-                port_holder: port_holder.as_ref().and_then(address),
-                port_holder_pod: port_holder_pod.as_ref().and_then(Field::text),
+                port_holder: port_holder.as_deref().and_then(address),
+                port_holder_pod: port_holder_pod.as_deref().and_then(Field::text),
                 policies: policies.clone(),
                 last_owner: last_owner.as_ref().and_then(Field::text),
                 gone_since: time(owner_gone_since),
