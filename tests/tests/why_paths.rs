@@ -3,9 +3,10 @@
 use std::net::{SocketAddr, UdpSocket};
 use std::time::{Duration, Instant};
 
+use tests::entries::{know, mac};
 use tests::field::apps::{Call, LONG, Seen, TIMEOUT};
 use tests::field::causes::{DUPLICATE, LOSSY_PATH, SLOW_PATH};
-use tests::field::{Host, replay, replay_over, shell};
+use tests::field::{Host, replay, replay_over, replay_with, shell};
 use tests::{Family, netns::DEVICE};
 
 #[test]
@@ -77,6 +78,36 @@ fn a_path_that_has_become_slow_is_a_warning() {
         );
         case.expect_not_on_node(&format!("to {} ", far.ip));
     });
+}
+
+#[test]
+fn delayed_lookups_are_distinguished_from_a_slow_dns_server() {
+    replay_with(
+        &["--dns-timeout", "5s", "--dns-slow", "500ms"],
+        &Family::ALL,
+        ["cart", "prompt", "web", "slow"],
+        |case, [cart, prompt, web, slow]| {
+            let _servers = (prompt.serve_dns(), slow.serve_dns());
+            cart.look_up(1, prompt.at(53), "ok.test", Seen::Answer);
+            // Neighbour discovery would have to share the limit with the queries.
+            let (link, rate) = (&prompt.link, case.pick(560, 720));
+            know(case.node, link, prompt.ip, &mac(&prompt.netns, DEVICE));
+            shell(
+                case.node,
+                &format!("tc qdisc add dev {link} root tbf rate {rate}bit burst 130 limit 10000"),
+            );
+            let lookups = || {
+                std::thread::scope(|scope| {
+                    scope.spawn(|| web.look_up(3, slow.at(53), "late-700-a.test", Seen::Answer));
+                    for _ in 0..2 {
+                        cart.look_up(1, prompt.at(53), "ok.test", Seen::Answer);
+                    }
+                });
+            };
+            case.expect_after(cart, &[SLOW_PATH, &prompt.name, "delays lookups"], lookups);
+            case.expect(web, &["answers lookups slowly"]);
+        },
+    );
 }
 
 #[test]

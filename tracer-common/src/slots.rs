@@ -37,6 +37,15 @@ pub struct Note {
     pub value: u64,
 }
 
+/// A DNS server that takes longer for an answer gets a note. Nanoseconds.
+pub const PROMPT_NS: u64 = 250_000_000;
+
+/// The tag of that note. `netns`: the inode of the server's network namespace.
+#[inline(always)]
+pub const fn slow_dns_server(netns: u32) -> u64 {
+    mix(mix(53, netns as u64), 0)
+}
+
 /// The address that a pod last called when another BPF program connected its socket to a backend: value of the map
 /// `TRANSLATIONS`.
 #[repr(C)]

@@ -76,6 +76,8 @@ unsafe impl Pod for crate::follow_up::Reached {}
 // SAFETY: see above.
 unsafe impl Pod for crate::slots::Path {}
 // SAFETY: see above.
+unsafe impl Pod for crate::slots::Note {}
+// SAFETY: see above.
 unsafe impl Pod for crate::slots::Translation {}
 // SAFETY: see above.
 unsafe impl Pod for drops::Place {}

@@ -117,8 +117,8 @@ pub static LOOKUP_ZERO: Array<dns::Lookup> = Array::with_max_entries(1, 0);
 pub static EXPIRED: LruHashMap<dns::LookupKey, dns::Ended> =
     LruHashMap::with_max_entries(16_384, 0);
 
-/// Lookups that were answered, to recognise the same question when it is asked again. Each has one place, which costs a
-/// tenth of an entry in an LRU map.
+/// Lookups that were answered, to recognise the same question when it is asked again. An array costs a tenth of the
+/// time of an LRU map.
 #[map(name = "ANSWERS")]
 pub static ANSWERED_LOOKUPS: Array<dns::AnsweredLookup> =
     Array::with_max_entries(dns::ANSWERS_LEN, IN_LINE);

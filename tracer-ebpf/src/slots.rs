@@ -18,6 +18,20 @@ pub fn slot<T>(map: &Array<T>, hash: u64) -> Option<&mut T> {
         .map(|value| unsafe { &mut *value })
 }
 
+/// Writes a note with the current time.
+#[inline(always)]
+pub fn write_note(tag: u64, value: u64) {
+    if let Some(note) = slot(&NOTES, tag) {
+        // SAFETY: the helper has no precondition.
+        let ktime_ns = unsafe { bpf_ktime_get_ns() };
+        *note = Note {
+            tag,
+            ktime_ns,
+            value,
+        };
+    }
+}
+
 /// What a note is about.
 #[derive(Clone, Copy)]
 pub enum Topic {
@@ -40,16 +54,7 @@ impl Topic {
     /// `owner`: the cookie of a network namespace, or the address of a socket.
     #[inline(always)]
     pub fn write(self, owner: u64, port: u16, value: u64) {
-        let tag = self.tag(owner, port);
-        if let Some(note) = slot(&NOTES, tag) {
-            // SAFETY: the helper has no precondition.
-            let ktime_ns = unsafe { bpf_ktime_get_ns() };
-            *note = Note {
-                tag,
-                ktime_ns,
-                value,
-            };
-        }
+        write_note(self.tag(owner, port), value);
     }
 
     /// The latest note, unless another has taken its slot.

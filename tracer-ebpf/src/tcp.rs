@@ -153,6 +153,13 @@ fn try_state(ctx: &RawTracePointContext, pass: Pass) -> Option<()> {
         }
         // Both ends connected at the same moment (RFC 9293 3.5): not over yet.
         (SYN_SENT, SYN_RECV) => None,
+        // Saves a search in `CONNECTING`.
+        (SYN_RECV, ESTABLISHED) if socket::is_accepted(sk) => {
+            if matches!(pass, Pass::First) {
+                context::tcp_note_accepted(sk);
+            }
+            None
+        }
         (SYN_SENT | SYN_RECV, _) => {
             // SAFETY: a map's value; entries outlive the program's RCU section.
             let connecting = CONNECTING.get_ptr(sk).map(|c| unsafe { *c });

@@ -17,8 +17,8 @@ pub struct Ended {
 /// Places in the map `ANSWERS`.
 pub const ANSWERS_LEN: u32 = 1 << 14;
 
-/// A lookup that was answered without an error: value of the map `ANSWERS`, where each question and id has one place, which
-/// the latest takes.
+/// A lookup that was answered without an error: value of the map `ANSWERS`, where each question and id has two slots in one
+/// cache line. It replaces the older of their answers.
 #[repr(C)]
 #[derive(Clone, Copy, Debug, FromBytes, IntoBytes, Immutable, KnownLayout)]
 pub struct AnsweredLookup {
@@ -45,10 +45,24 @@ impl AnsweredLookup {
         question_hash ^ (client.net_cookie ^ client.cgroup_id << 32).wrapping_mul(MIX)
     }
 
-    /// Place of a question with this id in the map `ANSWERS`. Resolvers keep the id when they ask another server.
+    /// One slot of a question with this id in the map `ANSWERS`; the other differs in the lowest bit. Resolvers keep the id when
+    /// they ask another server.
     #[inline(always)]
     pub const fn place(question: u64, id: u16) -> u32 {
         ((question ^ (id as u64) << 48).wrapping_mul(MIX) >> 48) as u32 % ANSWERS_LEN
+    }
+
+    /// True if this slot, and not the other, holds the answer to this question, or should take it.
+    #[inline(always)]
+    pub const fn is_slot_for(&self, other: &Self, question: u64, id: u16) -> bool {
+        self.difference(question, id) == 0
+            || other.difference(question, id) != 0 && self.answered_ns <= other.answered_ns
+    }
+
+    /// 0 if this is the answer to that question.
+    #[inline(always)]
+    pub const fn difference(&self, question: u64, id: u16) -> u64 {
+        (self.question ^ question) | (self.id as u16 ^ id) as u64
     }
 
     /// True if this question was answered on that socket, less than the timeout ago.
@@ -116,6 +130,22 @@ mod tests {
         port: 40_000,
         _pad: 0,
     };
+
+    #[test]
+    fn an_answer_survives_the_next_one_with_the_same_slots() {
+        let answer = |question, answered_ns| AnsweredLookup {
+            socket: 5,
+            answered_ns,
+            question,
+            id: AnsweredLookup::id(7, 99),
+        };
+        let (old, new) = (answer(1, 10), answer(2, 20));
+        for (question, takes_old) in [(1, true), (2, false), (3, true)] {
+            assert_eq!(old.is_slot_for(&new, question, 7), takes_old);
+            assert_eq!(new.is_slot_for(&old, question, 7), !takes_old);
+        }
+        assert!(old.is_slot_for(&new, 2, 8), "another id is another lookup");
+    }
 
     #[test]
     fn a_question_is_asked_again_until_the_timeout() {

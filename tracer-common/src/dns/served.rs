@@ -34,6 +34,8 @@ pub struct Served {
     pub waiting: u64,
     /// The client's lookup, if the client is on this node; else all 0.
     pub lookup: LookupKey,
+    /// When the first copy came, in jiffies, which are cheaper to read than the clock. 0 if an earlier release wrote it.
+    pub received_jiffies: u64,
     /// Up to the next line of the cache.
-    pub _line: [u64; 3],
+    pub _line: [u64; 2],
 }

@@ -54,6 +54,27 @@ pub fn end_answered(key: &LookupKey, lookup: &Lookup) {
     dns_end(key, lookup, lookup.outcome as u32, lookup.answered_ns);
 }
 
+/// The slot that holds the answer to this question, or else the one that should take it.
+#[inline(always)]
+fn answered_slot(question: u64, id: u16) -> Option<*mut AnsweredLookup> {
+    let place = AnsweredLookup::place(question, id);
+    let first = ANSWERED_LOOKUPS.get_ptr_mut(place)?;
+    let second = ANSWERED_LOOKUPS.get_ptr_mut(place ^ 1)?;
+    // SAFETY: an array's values.
+    let is_first = unsafe { (*first).is_slot_for(&*second, question, id) };
+    Some(if is_first { first } else { second })
+}
+
+/// The only slot that may hold the answer to this question. It is chosen without a branch, to save the verifier steps.
+#[inline(always)]
+pub fn find_answered(question: u64, id: u16) -> Option<*const AnsweredLookup> {
+    let place = AnsweredLookup::place(question, id);
+    // SAFETY: an array's value.
+    let difference = unsafe { (*ANSWERED_LOOKUPS.get_ptr(place)?).difference(question, id) };
+    let is_other = hide_from_verifier(difference | difference.wrapping_neg(), question) >> 63;
+    ANSWERED_LOOKUPS.get_ptr(place ^ is_other as u32)
+}
+
 /// Remembers a lookup that was answered without an error. At once, because the lookup on another socket that it replaces may
 /// end before this one. Global: see [`crate::util`].
 #[unsafe(no_mangle)]
@@ -64,7 +85,7 @@ pub extern "C" fn dns_remember(key: *const LookupKey, lookup: *const Lookup) -> 
         return 0;
     };
     let question = AnsweredLookup::question(lookup.question_hash, &lookup.key);
-    if let Some(place) = ANSWERED_LOOKUPS.get_ptr_mut(AnsweredLookup::place(question, key.id)) {
+    if let Some(place) = answered_slot(question, key.id) {
         // This may overwrite another lookup: if its question is asked again, that counts as a new lookup.
         // SAFETY: an array's value.
         unsafe {
@@ -82,8 +103,7 @@ pub extern "C" fn dns_remember(key: *const LookupKey, lookup: *const Lookup) -> 
 /// LLVM has changed.
 #[inline(never)]
 fn replaced_ns(socket: u64, id: u64, question: u64, started_ns: u64) -> u64 {
-    let Some(answered) = ANSWERED_LOOKUPS.get_ptr(AnsweredLookup::place(question, id as u16))
-    else {
+    let Some(answered) = find_answered(question, id as u16) else {
         return 0;
     };
     // SAFETY: an array's value.
@@ -202,6 +222,7 @@ fn try_end(key: &LookupKey, lookup: &Lookup, outcome: u8, now_ns: u64) -> Option
         facts |= TRUNCATED;
     }
     let facts = hide_from_verifier(facts, now_ns);
+    let waited_ns = hide_from_verifier(waited_ns, now_ns);
     let value = client(lookup.key, lookup.netns)?;
     let server = lookup.decisive_server();
     let peer = peers::Key {

@@ -17,7 +17,7 @@ use tracer_common::{
 
 use super::{
     counters::{client, node},
-    end::dns_end,
+    end::{dns_end, find_answered},
     endpoints,
     message::HEADER,
     packets,
@@ -298,11 +298,9 @@ fn untracked(value: &mut Value) -> Option<LookupKey> {
 fn asked_again(key: &LookupKey, question: u64, client: &Key, now_ns: u64) -> bool {
     let question = AnsweredLookup::question(question, client);
     // SAFETY: an array's value; torn reads, as a place that another has taken, make one lookup too many.
-    ANSWERED_LOOKUPS
-        .get_ptr(AnsweredLookup::place(question, key.id))
-        .is_some_and(|answered| unsafe {
-            (*answered).matches(key, question, now_ns, DNS_TIMEOUT_NS.load())
-        })
+    find_answered(question, key.id).is_some_and(|answered| unsafe {
+        (*answered).matches(key, question, now_ns, DNS_TIMEOUT_NS.load())
+    })
 }
 
 /// True if this question was asked on the same connection, and got no answer in time: the kernel sends the segment again,

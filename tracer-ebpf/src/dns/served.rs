@@ -1,9 +1,14 @@
 //! The server's side: queries that reach a socket on a DNS port, and how the server answers them.
 
-use aya_ebpf::{EbpfContext as _, helpers::bpf_ktime_get_ns, programs::SkBuffContext};
+use aya_ebpf::{
+    EbpfContext as _,
+    helpers::{bpf_ktime_get_ns, generated::bpf_jiffies64},
+    programs::SkBuffContext,
+};
 use tracer_common::{
     ClientMap,
     dns::{AGE_MARGIN_NS, Key, LookupKey, Outcome, Served, ServedKey, Server, SlotKey as _},
+    slots::{PROMPT_NS, slow_dns_server},
 };
 
 use super::{
@@ -13,7 +18,14 @@ use super::{
     slots::{Claim, SERVING, WAITING, publish},
     socket::Socket,
 };
-use crate::{conntrack, layout::DNS_TIMEOUT_NS, packet::Carrier, ring, util::add};
+use crate::{
+    conntrack,
+    layout::{DNS_TIMEOUT_NS, JIFFY_NS},
+    packet::Carrier,
+    ring,
+    slots::write_note,
+    util::add,
+};
 
 const EEXIST: i32 = -17;
 
@@ -96,7 +108,9 @@ fn first_copy(key: &ServedKey, cgroup_id: u64, packet: u64, now_ns: u64) -> Serv
         received_ns: now_ns,
         waiting: 1,
         lookup: packets::lookup(packet, key.id, false).unwrap_or(NOT_LOCAL),
-        _line: [0; 3],
+        // SAFETY: the helper has no precondition.
+        received_jiffies: unsafe { bpf_jiffies64() },
+        _line: [0; 2],
     }
 }
 
@@ -171,6 +185,7 @@ fn try_answered(ctx: &SkBuffContext, carrier: &Carrier, header: &Header) -> Opti
         &client_end,
         served.received_ns,
     );
+    dns_note_duration(socket.netns, served.received_jiffies);
     // One answer ends all copies of the query: some servers answer a repeated one only once. A second answer is to nothing.
     let copies = served.waiting;
     if !SERVING.fast().remove(&key, taken_ns) {
@@ -183,6 +198,19 @@ fn try_answered(ctx: &SkBuffContext, carrier: &Carrier, header: &Header) -> Opti
         add(&mut node.served[outcome], copies);
     }
     Some(())
+}
+
+/// Notes a server that has taken long for an answer. Global: see [`crate::util`].
+#[unsafe(no_mangle)]
+#[inline(never)]
+extern "C" fn dns_note_duration(netns: u32, received_jiffies: u64) -> u64 {
+    // SAFETY: the helper has no precondition.
+    let jiffies = unsafe { bpf_jiffies64() }.wrapping_sub(received_jiffies);
+    let is_slow = (jiffies + 1).wrapping_mul(JIFFY_NS.load()) > PROMPT_NS;
+    if is_slow {
+        write_note(slow_dns_server(netns), 0);
+    }
+    is_slow as u64
 }
 
 /// Ends a query that the server did not answer in time, if it took its place at `taken_ns`. For the program `dns_age`.

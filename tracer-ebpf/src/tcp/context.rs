@@ -10,7 +10,7 @@ use tracer_common::{
 
 use super::{
     paths,
-    socket::{ends_of, is_local, owner},
+    socket::{ends_of, is_local, last_packet_ns, owner},
 };
 use crate::{
     layout::*,
@@ -110,8 +110,7 @@ pub extern "C" fn tcp_note_accepted(sk: u64) -> u64 {
     (ends.destination, ends.destination_port) = (ends.source, ends.source_port);
     let net = read_fast(sk, OFF_SOCK_NET.load()).filter(|net| node::has_net(*net));
     if let Some(cookie) = net.and_then(net_cookie) {
-        // SAFETY: the helper has no precondition.
-        note_reached(called(&ends, cookie), unsafe { bpf_ktime_get_ns() });
+        note_reached(called(&ends, cookie), last_packet_ns(sk));
     }
     0
 }

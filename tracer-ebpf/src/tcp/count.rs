@@ -18,7 +18,7 @@ use super::{
     proxy::is_proxied,
     report::{End, redirected, send_record},
     silence,
-    socket::{ends_of, has_sent, is_local, owner},
+    socket::{ends_of, has_sent, is_local, last_packet_ns, owner},
 };
 use crate::{
     layout::*,
@@ -62,8 +62,7 @@ fn try_ended(sk: u64, outcome: Outcome, connecting: &Connecting) -> Option<()> {
             add(&mut node.proxied, 1);
         } else {
             answered(&ends, key.net_cookie);
-            // SAFETY: the helper has no precondition.
-            let now_ns = unsafe { bpf_ktime_get_ns() };
+            let now_ns = last_packet_ns(sk);
             let used_since_ns =
                 context::tcp_note_connected(&raw const key, &raw const ends, now_ns);
             follow_up::tcp_note_fallback(

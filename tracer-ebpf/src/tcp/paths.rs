@@ -1,13 +1,12 @@
 //! Losses and round-trip times by the address that clients call. A connection adds its figures at its end. One that lasts
 //! also adds them when it sends something again.
 
-use aya_ebpf::helpers::bpf_ktime_get_ns;
 use tracer_common::{
     slots::{PATH_SLOTS, Path},
     tcp::Ends,
 };
 
-use super::socket::is_local;
+use super::socket::{is_local, last_packet_ns};
 use crate::{
     layout::*,
     maps::PATHS,
@@ -75,13 +74,9 @@ fn try_note(sk: u64, ends: &Ends, least: u32) -> Option<()> {
         return None;
     }
     let tag = hash(&ends.destination, 0, 0);
-    // SAFETY: an array's value, in which all bit patterns are valid; the helper has no precondition.
-    let (path, now_ns) = unsafe {
-        (
-            &mut *PATHS.get_ptr_mut(tag as u32 % PATH_SLOTS)?,
-            bpf_ktime_get_ns(),
-        )
-    };
+    // SAFETY: an array's value, in which all bit patterns are valid.
+    let path = unsafe { &mut *PATHS.get_ptr_mut(tag as u32 % PATH_SLOTS)? };
+    let now_ns = last_packet_ns(sk).max(path.ktime_ns);
     if path.tag != tag {
         if path.tag != 0 && now_ns < path.ktime_ns + IDLE_NS {
             return None;

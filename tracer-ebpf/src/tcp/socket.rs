@@ -1,5 +1,6 @@
 //! State, ends and owner of a TCP socket.
 
+use aya_ebpf::helpers::bpf_ktime_get_ns;
 use tracer_common::{
     AF_INET, AF_INET6,
     tcp::{Ends, Key, REQUEST},
@@ -27,6 +28,24 @@ pub const LISTEN: u32 = 10;
 #[inline(always)]
 pub fn has_sent(sk: u64) -> bool {
     read::<u32>(sk, OFF_TCP_SOCK_SEGS_OUT.load()).unwrap_or(1) > 0
+}
+
+/// When the socket last sent or got a packet, `CLOCK_MONOTONIC` nanoseconds. While the kernel handles a packet, that is the
+/// current time (`tcp_mstamp_refresh`), and cheaper to read than the clock.
+#[inline(always)]
+pub fn last_packet_ns(sk: u64) -> u64 {
+    if OFF_TCP_SOCK_MSTAMP.load() == ABSENT {
+        // SAFETY: the helper has no precondition.
+        return unsafe { bpf_ktime_get_ns() };
+    }
+    read_fast::<u64>(sk, OFF_TCP_SOCK_MSTAMP.load()).unwrap_or_default() * 1000
+}
+
+/// True for a server's socket. It is a copy of the one that listens, with the length of the accept queue.
+#[inline(always)]
+pub fn is_accepted(sk: u64) -> bool {
+    OFF_SOCK_MAX_ACK_BACKLOG.load() != ABSENT
+        && read_fast::<u32>(sk, OFF_SOCK_MAX_ACK_BACKLOG.load()).is_some_and(|length| length != 0)
 }
 
 /// Both ends of a socket's connection; 0 where they cannot be read. Not inlined: it needs its own stack frame.

@@ -1,8 +1,9 @@
 //! A thread that collects facts about the node that may explain failures. It looks at [`suspects`] only while something
 //! fails, by a [`schedule`]. Apart from that, it receives deleted routes and [`takeovers`] from the kernel, and follows the
-//! counters of [`paths`], of [`tunnels`] and of [`routeless`] pods.
+//! counters of [`paths`], of [`tunnels`], of [`dns_servers`] and of [`routeless`] pods.
 
 mod data_path;
+mod dns_servers;
 mod host;
 mod inside;
 mod kept;
@@ -33,6 +34,7 @@ use tokio::sync::watch;
 pub use self::transfers::nodes_with_unfinished_transfers;
 use self::{
     data_path::Detection,
+    dns_servers::DnsServers,
     host::Host,
     kept::stamp_before,
     listeners::Listeners,
@@ -103,6 +105,7 @@ impl Watcher {
         let (mut paths, mut routeless) = (Paths::default(), Routeless::default());
         let mut data_path = Detection::default();
         let mut tunnels = TunnelCounters::default();
+        let mut dns_servers = DnsServers::default();
         let mut takeovers = Takeovers::follow();
         let mut looked_at: Option<Instant> = None;
         while self.reports.has_changed().is_ok() {
@@ -143,7 +146,14 @@ impl Watcher {
                 paths.note(self.hints.paths(), now, window);
                 paths.locate();
             }
+            let pods = report.figures.owners.iter().map(|(pod, of)| (pod, &of.dns));
             let facts = NodeFacts {
+                prompt_dns_servers: dns_servers.prompt(pods, now, window, |pod, within| {
+                    let netns = lock(&self.resolver)
+                        .place(pod)
+                        .and_then(|place| place.netns);
+                    netns.is_none_or(|netns| self.hints.may_have_answered_slowly(netns, within))
+                }),
                 route_deletions: deletions.reported().map(route_deletion).collect(),
                 pods_without_route: routeless.facts(),
                 tunnels: tunnels.fact(),

@@ -85,6 +85,10 @@ pub struct NodeFacts {
     /// Addresses to which packets are lost or delayed.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub bad_paths: Vec<BadPath>,
+    /// `NS/NAME` of the pods that got DNS queries over UDP in the window, and answered each within 0.25 s. They are always
+    /// read, because they explain slow lookups on other nodes.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub prompt_dns_servers: Vec<String>,
     /// Names that do not resolve, and what the answers show of the DNS servers.
     #[serde(skip_serializing_if = "NameFacts::is_empty")]
     pub names: NameFacts,

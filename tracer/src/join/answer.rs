@@ -9,6 +9,7 @@ use super::{
     Report, Scope,
     clues::Clues,
     combine::{self, Placed},
+    delayed,
     report::Item,
     silent_node, tunnel, unready, vacant,
 };
@@ -152,6 +153,7 @@ impl Answers {
                     let mut item = tunnel::broken_end(node, part, &clues)
                         .or_else(|| clues.explain(node, part))
                         .or_else(|| unready::explain(part, &clues))
+                        .or_else(|| delayed::explain(part, &clues))
                         .or_else(|| vacant::explain(&node.name, part, |name| clues.node(name)))
                         .unwrap_or_else(|| Item {
                             keys: whole.keys.clone(),

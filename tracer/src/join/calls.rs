@@ -10,7 +10,7 @@ use tracer_common::{dns, tcp::Outcome};
 
 use crate::{
     diagnosis::{
-        causes::{answers_none, silent_route},
+        causes::{answers_none, are_answers_late, silent_route},
         drops::Meaning,
         evidence::{Evidence, Failure},
         symptoms::{Symptom, What},
@@ -61,6 +61,9 @@ pub struct Calls {
     pub range_node: Option<String>,
     pub reaction: Reaction,
     pub is_lookup: bool,
+    /// True for lookups that were answered late, without a lost packet.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_late: bool,
     /// How many calls or packets.
     pub failed: u64,
     /// Seconds from the first and the last failure to the report. Unlike times, they do not depend on the node's clock.
@@ -126,6 +129,7 @@ impl Calls {
             service,
             reaction: reaction(symptom),
             is_lookup: symptom.lookup_cause().is_some(),
+            is_late: are_answers_late(evidence, symptom),
             failed: symptom.failed,
             ages: [age(symptom.first()), age(symptom.last())],
             tunnel: Tunnelled::of(evidence, symptom),

@@ -118,6 +118,8 @@ pub struct Report {
     pub(super) tunnels: Option<Tunnels>,
     #[serde(default)]
     pub(super) closed_ports: Vec<ClosedPort>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) prompt_dns_servers: Vec<String>,
     pub(super) findings: Vec<Item>,
     pub(super) findings_omitted: usize,
     pub(super) clues: Vec<Item>,
@@ -167,6 +169,7 @@ impl Report {
             addresses: snapshot.addresses.clone(),
             tunnels: snapshot.node_facts.tunnels.clone(),
             closed_ports: snapshot.node_facts.closed_ports.clone(),
+            prompt_dns_servers: snapshot.node_facts.prompt_dns_servers.clone(),
             findings_omitted: faults.len().saturating_sub(MOST),
             clues: clues(evidence),
         };

@@ -212,6 +212,7 @@ impl Maps {
             hints: Some(Hints {
                 reached: take(ebpf, "REACHED")?,
                 paths: take(ebpf, "PATHS")?,
+                notes: take(ebpf, "NOTES")?,
             }),
         })
     }

@@ -25,12 +25,14 @@ mod name {
     pub mod search_list;
     pub mod server_error;
     pub mod silent_upstream;
+    pub mod slow_upstream;
     pub mod unresolved;
     pub mod wrong_address;
 }
 mod network {
     pub mod bad_path;
     pub mod card_losses;
+    pub mod delayed_lookups;
     pub mod idle;
     pub mod large_packets;
     pub mod lost_flows;
@@ -78,6 +80,10 @@ use std::collections::{BTreeSet, HashMap};
 
 pub use self::client_pod::mesh_proxy::note as mesh_note;
 pub use self::network::next_node::silence as silent_route;
+pub use self::network::{
+    bad_path::DELAY,
+    delayed_lookups::{are_answers_late, delayed_lookups},
+};
 pub use self::server_pod::port_closed::closed::answers_none;
 use super::drops::MEANINGS;
 use super::evidence::Evidence;
@@ -137,8 +143,10 @@ const CAUSES: &[Cause] = &[
     network::next_node::CAUSE,
     network::bad_path::CAUSE,
     network::lost_flows::CAUSE,
+    network::delayed_lookups::CAUSE,
     server_pod::resets::CAUSE,
     name::silent_upstream::CAUSE,
+    name::slow_upstream::CAUSE,
     name::unresolved::CAUSE,
     service::dns_backend::ONE_REPLICA,
     name::server_error::CAUSE,

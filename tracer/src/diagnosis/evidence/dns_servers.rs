@@ -2,12 +2,13 @@
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::net::SocketAddr;
+use std::time::UNIX_EPOCH;
 
 use tracer_common::dns::Cause;
 
 use super::counters::Counters;
 use super::failure::{DNS_PORT, Failure, most_common};
-use crate::diagnosis::thresholds::FEW;
+use crate::diagnosis::thresholds::{FEW, PATTERN};
 use crate::event::{FailureKind, Kind};
 use crate::export::snapshot::Episode;
 
@@ -42,6 +43,8 @@ pub struct DnsServers<'a> {
     forwarder_at: HashMap<SocketAddr, &'a str>,
     /// The lookups that failed behind a Service, by its address and the backend's. Oldest first.
     pub failing_backends: BTreeMap<(SocketAddr, SocketAddr), Vec<&'a Failure>>,
+    /// For each forwarder that is slow because its own server is: that server.
+    pub slow_upstreams: HashMap<&'a str, SocketAddr>,
     /// The only server here that leaves queries unanswered, and the only address without a known server at which about as
     /// many lookups get no answer.
     silent: Option<(SocketAddr, String)>,
@@ -97,7 +100,8 @@ impl<'a> DnsServers<'a> {
             } else {
                 // A forwarder may wait longer than its clients. But silence has many causes, so it needs more evidence.
                 let all = same_name.chain(&over_tcp);
-                all.filter(by_address).find(|of| of.is_cut_off())
+                all.filter(by_address)
+                    .find(|of| of.is_cut_off() || explains_silence(counters, of))
             };
             if let Some((forwarder, at)) = forwarder.zip(error.server()) {
                 servers.forwarders.insert(forwarder.pod, *forwarder);
@@ -113,6 +117,7 @@ impl<'a> DnsServers<'a> {
                     .push(lookup);
             }
         }
+        servers.slow_upstreams = slow_upstreams(events);
         servers.silent = silent(counters, failed(Cause::NoAnswer));
         servers
     }
@@ -132,6 +137,50 @@ impl<'a> DnsServers<'a> {
         let silent = self.silent.as_ref().filter(|(at, _)| *at == address);
         (self.forwarder_at.get(&address).copied()).or(silent.map(|(_, pod)| pod.as_str()))
     }
+}
+
+/// True if about as many of its own lookups fail as it leaves queries unanswered. Its server may ignore one type or zone.
+fn explains_silence(counters: &Counters, forwarder: &Forwarder) -> bool {
+    let own = forwarder.episode.recent_failed;
+    let left = counters.active(Some(forwarder.pod), FailureKind::Unanswered);
+    own >= FEW && left.is_some_and(|left| own.abs_diff(left.recent_failed) <= own / 4)
+}
+
+/// The upstream server of each pod that answers slowly, mostly just when it gets a slow answer for the same name itself.
+fn slow_upstreams<'a>(events: &[&'a Failure]) -> HashMap<&'a str, SocketAddr> {
+    let slow = events
+        .iter()
+        .copied()
+        .filter(|of| of.kind == Kind::DnsSlow && of.lookup_cause == Some(Cause::Server));
+    let second = |of: &Failure| {
+        of.time
+            .duration_since(UNIX_EPOCH)
+            .unwrap_or_default()
+            .as_secs()
+    };
+    let mut own = HashMap::new();
+    let mut of_clients: HashMap<&str, Vec<&Failure>> = HashMap::new();
+    for lookup in slow {
+        if let Some((name, server)) = lookup.name.as_deref().zip(lookup.destination) {
+            own.insert((&*lookup.pod, name, second(lookup)), server);
+        }
+        if let Some(pod) = lookup.owner().filter(|pod| *pod != lookup.pod) {
+            of_clients.entry(pod).or_default().push(lookup);
+        }
+    }
+    let upstream = |(pod, lookups): (&'a str, Vec<&'a Failure>)| {
+        let forwarded: Vec<SocketAddr> = lookups
+            .iter()
+            .filter_map(|of| {
+                let (name, second) = (of.name.as_deref()?, second(of));
+                (second.saturating_sub(1)..=second)
+                    .find_map(|at| own.get(&(pod, name, at)).copied())
+            })
+            .collect();
+        let is_pattern = forwarded.len() >= PATTERN && 2 * forwarded.len() > lookups.len();
+        is_pattern.then_some((pod, *forwarded.last()?))
+    };
+    of_clients.into_iter().filter_map(upstream).collect()
 }
 
 /// True if this pod has answered queries with SERVFAIL, or leaves them unanswered.

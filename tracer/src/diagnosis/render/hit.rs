@@ -65,6 +65,18 @@ pub(super) fn hit(evidence: &Evidence, tally: &Tally, earlier: Option<&Tally>) -
                 lookups()
             )
         }
+        // The answer came to another socket, and perhaps from another server.
+        Unit::SlowLookups
+            if tally.symptoms().all(|of| {
+                of.mostly(|of| of.outcome == Some(tracer_common::dns::Outcome::Abandoned))
+            }) =>
+        {
+            format!(
+                "{} {were} answered slowly after a failed try{}{typically}",
+                lookups(),
+                to("at")
+            )
+        }
         Unit::SlowLookups => format!(
             "{} {were} answered slowly{}{typically}",
             lookups(),

@@ -8,7 +8,7 @@ use std::{
 use aya::maps::{Array, MapData};
 use tracer_common::{
     follow_up::Reached,
-    slots::{Path, SLOTS, hash},
+    slots::{Note, Path, SLOTS, hash, slow_dns_server},
 };
 
 use crate::kernel::{
@@ -16,10 +16,11 @@ use crate::kernel::{
     monotonic, sys,
 };
 
-/// The maps `REACHED` and `PATHS`.
+/// The maps `REACHED`, `PATHS` and `NOTES`.
 pub struct Hints {
     pub(super) reached: Array<MapData, Reached>,
     pub(super) paths: Array<MapData, Path>,
+    pub(super) notes: Array<MapData, Note>,
 }
 
 impl Hints {
@@ -29,6 +30,18 @@ impl Hints {
         let reached = self.reached.get(&(tag as u32 % SLOTS), 0).ok()?;
         (reached.tag == tag && reached.ktime_ns != 0)
             .then(|| monotonic().saturating_sub(Duration::from_nanos(reached.ktime_ns)))
+    }
+
+    /// False if no DNS server in this network namespace has given a slow answer within this time. Any note in its slot counts,
+    /// because it may have replaced the server's.
+    pub fn may_have_answered_slowly(&self, netns: u32, within: Duration) -> bool {
+        let note = self
+            .notes
+            .get(&(slow_dns_server(netns) as u32 % SLOTS), 0)
+            .ok();
+        note.is_none_or(|note| {
+            note.ktime_ns != 0 && monotonic() < Duration::from_nanos(note.ktime_ns) + within
+        })
     }
 
     /// The figures of the addresses that clients of this node call.

@@ -159,7 +159,7 @@ mod tests {
         let sum = format!("{:016x}", hasher.finish());
         assert_eq!(
             (tracer_common::SCHEMA, sum.as_str()),
-            (7, "5b82c2b2426d54cc")
+            (7, "b304e158bd124cad")
         );
     }
 

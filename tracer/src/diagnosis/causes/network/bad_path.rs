@@ -7,7 +7,8 @@ use crate::diagnosis::words::{count, counted, parse_time, share};
 use crate::export::node_facts::BadPath;
 
 pub const LOSS: &str = "path-loses-packets";
-const DELAY: &str = "path-delays-packets";
+/// The id of a path that delays packets.
+pub const DELAY: &str = "path-delays-packets";
 pub const CAUSE: Cause = Cause {
     ids: &[LOSS, DELAY],
     explain,
