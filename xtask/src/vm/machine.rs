@@ -64,6 +64,13 @@ pub fn qemu(
     for folder in layers.host.firmware(Path::new(qemu.get_program())) {
         qemu.arg("-L").arg(folder);
     }
+    let has_hosts_tsc = accel == Accel::Tcg
+        && layers.arch == crate::arch::Arch::AMD64
+        && cfg!(target_arch = "x86_64");
+    let cpus = fs::read_to_string("/proc/cpuinfo").unwrap_or_default();
+    let clock = tsc_parameter(&cpus)
+        .filter(|_| has_hosts_tsc)
+        .unwrap_or_default();
     qemu.args(["-machine", board.machine])
         .args(accel.arguments(board.processor))
         .args(["-smp", &layers.cpus.to_string(), "-m", MEMORY])
@@ -80,10 +87,18 @@ pub fn qemu(
         // stand still would find them. Clearing each allocation slows the verifier.
         .arg(format!(
             "{} panic=-1 nokaslr nowatchdog rcupdate.rcu_cpu_stall_suppress=1 \
-             sysrq_always_enabled=1 loglevel=5 init_on_alloc=0 {more}",
+             sysrq_always_enabled=1 loglevel=5 init_on_alloc=0 {clock} {more}",
             board.parameters
         ));
     Ok(qemu)
+}
+
+/// Tells the guest the frequency of the host's time stamp counter, which is half its BogoMIPS. A guest that waits for a CPU while
+/// it measures that itself can get a clock that runs twenty times too fast.
+fn tsc_parameter(cpuinfo: &str) -> Option<String> {
+    let line = cpuinfo.lines().find(|line| line.starts_with("bogomips"))?;
+    let bogomips: f64 = line.split_once(':')?.1.trim().parse().ok()?;
+    Some(format!("tsc_early_khz={:.0}", bogomips * 500.0))
 }
 
 /// Its serial lines: the kernel's console into a file, and one for the tests to QEMU's stdout.
@@ -219,6 +234,13 @@ impl Drop for Machine {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_guest_gets_the_frequency_of_the_hosts_clock() {
+        let parameter = tsc_parameter("cpu MHz\t: 800.0\nbogomips\t: 5192.28\n");
+        assert_eq!(parameter.as_deref(), Some("tsc_early_khz=2596140"));
+        assert_eq!(tsc_parameter("BogoMIPS\t: 50.00\n"), None);
+    }
 
     #[test]
     fn qemu_failure_includes_its_stderr() {
