@@ -137,6 +137,12 @@ fn typical(builds: &[Build], table: &mut Table, interrupt: &Interrupt) -> Result
 fn full(builds: &[Build], table: &mut Table, interrupt: &Interrupt) -> Result<()> {
     let lab = Lab::new();
     let (crowd, _names, _server) = node(&lab, FULL_NODE);
+    // How much of a binary is resident depends on how it got into the page cache. So all are read from the disk.
+    for (_, path) in builds {
+        let file = std::fs::File::open(path)?;
+        file.sync_all()?;
+        rustix::fs::fadvise(&file, 0, None, rustix::fs::Advice::DontNeed)?;
+    }
     let agents = builds
         .iter()
         .map(|build| launch(build, &["--event-rate", "100000"]));

@@ -393,8 +393,12 @@ fn scored_faults_have_the_causes_in_the_manual() {
         // A recording is made a moment after the verdict that was graded.
         let expected = match name {
             "sregym/target_port" => "listens-on-other-port",
-            "kubeskoop/no_listen_port" => "not-listening-yet",
             "kubeskoop/pod_to_service_no_endpoint" => "service-selects-no-pod",
+            // These are from runs in which the node had more evidence.
+            "nika/k8s_readiness_probe_misconfig" | "report/server_out_of_memory" => {
+                "service-pods-not-ready"
+            }
+            "nika/link_packet_corruption" => "path-loses-packets",
             _ => cells[3],
         };
         let file = folder.join(format!("{}.recording.gz", name.replace('/', "-")));
