@@ -311,7 +311,10 @@ impl Engine {
         let report = selection.as_ref().map_or(report, |of| of.report.clone());
         let assessment = lock(&self.assessment).clone();
         let render = || metrics::render(&report, &assessment, selection.as_deref(), format);
-        self.exposition.of(report.at, format, render)
+        let exposition = self.exposition.of(report.at, format, render);
+        // The text was built from pieces, whose memory the allocator would keep.
+        kernel::sys::trim_memory();
+        exposition
     }
 
     /// The latest report, however old it is. Never waits for the collector.
