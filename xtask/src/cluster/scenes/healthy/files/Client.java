@@ -82,8 +82,9 @@ public class Client {
         }
         var http = HttpClient.newHttpClient();
         var syslog = new Socket("rsyslog", 514).getOutputStream();
+        // Below the ephemeral ports, which another socket may get.
+        var discovery = new MulticastSocket(24327);
         var statsd = new DatagramSocket();
-        var discovery = new MulticastSocket(54327);
         discovery.joinGroup(new InetSocketAddress("224.2.2.3", 0), null);
         String postgres = System.getenv("POSTGRES_POD"), redis = System.getenv("REDIS_POD");
 
@@ -91,6 +92,6 @@ public class Client {
         repeat("server-list", 1000, () -> pingFirstThatListens(postgres, redis));
         repeat("syslog", 2000, () -> syslog.write("<14>java: still running\n".getBytes()));
         repeat("statsd", 500, () -> send(statsd, "requests:1|c", redis, 8125));
-        repeat("multicast", 1000, () -> send(discovery, "join", "224.2.2.3", 54327));
+        repeat("multicast", 1000, () -> send(discovery, "join", "224.2.2.3", 24327));
     }
 }
