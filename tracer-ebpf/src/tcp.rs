@@ -148,7 +148,10 @@ fn try_state(ctx: &RawTracePointContext, pass: Pass) -> Option<()> {
     }
     match (old, new) {
         (_, SYN_SENT) => {
-            begin(sk, pass);
+            // Else the first of the pair has made the entry.
+            if matches!(pass, Pass::First) || CONNECTING.get_ptr(sk).is_none() {
+                begin(sk, pass);
+            }
             None
         }
         // Both ends connected at the same moment (RFC 9293 3.5): not over yet.
@@ -179,13 +182,13 @@ fn try_state(ctx: &RawTracePointContext, pass: Pass) -> Option<()> {
             end(sk, new, connecting.unwrap_or_default())
         }
         (ESTABLISHED, FIN_WAIT1) if stopped_reading(sk) => give_up(sk, pass),
-        (FIN_WAIT1, FIN_WAIT2) => fin_acknowledged(sk, pass),
+        (FIN_WAIT1, FIN_WAIT2) if lost_answer::lacks_data(sk)? => fin_acknowledged(sk, pass),
         (LISTEN, CLOSE) => {
             ports::ports_note_closed(sk);
             None
         }
         (ESTABLISHED, CLOSE_WAIT) | (ESTABLISHED.., CLOSE) if old != CLOSE => {
-            if matches!(pass, Pass::First) {
+            if matches!(pass, Pass::First) && (old == ESTABLISHED || !socket::is_accepted(sk)) {
                 let unread_ns = life::tcp_note_end(sk, old as u64, new as u64);
                 if unread_ns != 0 {
                     count_event(sk, Outcome::Unread, unread_ns);
@@ -217,9 +220,6 @@ fn try_begin(sk: u64, pass: Pass) -> Option<()> {
     let there = CONNECTING
         .get_ptr(sk)
         .map(|there| unsafe { (*there).quota });
-    if there.is_some() && matches!(pass, Pass::Second) {
-        return None; // the first of the pair has made it
-    }
     let (key, _) = owner(sk)?;
     let mine = place(&key);
     // SAFETY: the helpers have no precondition.
@@ -233,7 +233,7 @@ fn try_begin(sk: u64, pass: Pass) -> Option<()> {
         quota: mine,
         _pad: 0,
     };
-    let may = there.is_some() || quota::may_acquire(mine, Share::Connecting);
+    let may = there.is_some() || quota::may_acquire_fast(mine, Share::Connecting);
     // An existing entry belongs to an attempt whose end was not seen: it is overwritten.
     if !may || CONNECTING.insert(sk, connecting, BPF_ANY as u64).is_err() {
         // The end is counted nevertheless, without the process and the duration.

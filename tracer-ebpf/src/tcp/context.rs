@@ -10,7 +10,7 @@ use tracer_common::{
 
 use super::{
     paths,
-    socket::{ends_of, is_local, last_packet_ns, owner},
+    socket::{is_local, last_packet_ns, owner, try_ends},
 };
 use crate::{
     layout::*,
@@ -104,7 +104,7 @@ pub extern "C" fn tcp_last_connected(key: *const Key, ends: *const Ends) -> u64 
 #[inline(never)]
 pub extern "C" fn tcp_note_accepted(sk: u64) -> u64 {
     let mut ends = Ends::default();
-    if ends_of(sk, &mut ends) == 0 {
+    if try_ends(sk, &mut ends).is_none() {
         return 0;
     }
     (ends.destination, ends.destination_port) = (ends.source, ends.source_port);
@@ -166,14 +166,14 @@ pub extern "C" fn tcp_note_failed(
 pub extern "C" fn tcp_note_answered(sk: u64) -> u64 {
     let mut ends = Ends::default();
     if let Some((key, _)) = owner(sk)
-        && ends_of(sk, &mut ends) != 0
+        && try_ends(sk, &mut ends).is_some()
         && let Some(caller) = caller(&key, called(&ends, key.net_cookie))
     {
         if caller.unanswered != 0 {
             (caller.answered, caller.unanswered) = (0, 0);
         }
         caller.answered = caller.answered.saturating_add(1);
-        paths::tcp_note_path(sk, &raw const ends, 0);
+        paths::try_note(sk, &ends, 0);
     }
     0
 }

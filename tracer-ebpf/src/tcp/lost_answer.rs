@@ -16,23 +16,28 @@ const LARGE: i32 = 1200;
 /// TCP repairs a single loss within so many milliseconds.
 const STALLED_MS: u32 = 500;
 
-/// For how many nanoseconds a client that has closed its connection had waited for such data; else 0. Global: see
-/// [`crate::util`].
+/// For how many nanoseconds a client that has closed its connection and [`lacks_data`] had waited for it; else 0.
+/// Global: see [`crate::util`].
 #[unsafe(no_mangle)]
 #[inline(never)]
 pub extern "C" fn tcp_lost_answer(sk: u64) -> u64 {
     waited_ms(sk).unwrap_or_default() as u64 * 1_000_000
 }
 
+/// True if more than a small packet is missing. Inlined, so that a healthy connection needs no call.
 #[inline(always)]
-fn waited_ms(sk: u64) -> Option<u32> {
+pub fn lacks_data(sk: u64) -> Option<bool> {
     if !has_fields() || OFF_TCP_SOCK_SND_WL1.load() == ABSENT {
         return None;
     }
     let sent = read_fast::<u32>(sk, OFF_TCP_SOCK_SND_WL1.load())?;
     let missing = sent.wrapping_sub(read_fast(sk, OFF_TCP_SOCK_RCV_NXT.load())?) as i32;
-    if missing < LARGE
-        || read::<u8>(sk, OFF_SOCK_STATE.load())? as u32 != FIN_WAIT1
+    Some(missing >= LARGE)
+}
+
+#[inline(always)]
+fn waited_ms(sk: u64) -> Option<u32> {
+    if read::<u8>(sk, OFF_SOCK_STATE.load())? as u32 != FIN_WAIT1
         // A server's socket is a copy of the one that listens, this included.
         || read::<u32>(sk, OFF_SOCK_MAX_ACK_BACKLOG.load())? != 0
         // The request may be repeated once, because its acknowledgement was lost with the answer. More than that

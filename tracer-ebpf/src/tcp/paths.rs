@@ -32,8 +32,9 @@ pub extern "C" fn tcp_note_path(sk: u64, ends: *const Ends, least: u64) -> u64 {
         .is_some() as u64
 }
 
+/// The same without a call.
 #[inline(always)]
-fn try_note(sk: u64, ends: &Ends, least: u32) -> Option<()> {
+pub fn try_note(sk: u64, ends: &Ends, least: u32) -> Option<()> {
     if OFF_TCP_SOCK_DUPLICATES.load() == ABSENT
         || OFF_TCP_SOCK_SHORTEST_RTT.load() == ABSENT
         || OFF_TCP_SOCK_DATA_SEGS_OUT.load() == ABSENT

@@ -54,8 +54,9 @@ pub fn ends_of(sk: u64, ends: &mut Ends) -> u64 {
     try_ends(sk, ends).map_or(0, |()| 1)
 }
 
+/// The same without a call, which is slow on CPUs that guard each return against speculation.
 #[inline(always)]
-fn try_ends(sk: u64, ends: &mut Ends) -> Option<()> {
+pub fn try_ends(sk: u64, ends: &mut Ends) -> Option<()> {
     ends.source_port = u16::from_be(read_fast(sk, OFF_INET_SOCK_SPORT.load())?);
     ends.destination_port = u16::from_be(read_fast(sk, OFF_SOCK_DPORT.load())?);
     ends.family = read_fast(sk, OFF_SOCK_FAMILY.load())?;
