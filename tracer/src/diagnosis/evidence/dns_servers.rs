@@ -169,16 +169,11 @@ fn slow_upstreams<'a>(events: &[&'a Failure]) -> HashMap<&'a str, SocketAddr> {
         }
     }
     let upstream = |(pod, lookups): (&'a str, Vec<&'a Failure>)| {
-        let forwarded: Vec<SocketAddr> = lookups
-            .iter()
-            .filter_map(|of| {
-                let (name, second) = (of.name.as_deref()?, second(of));
-                (second.saturating_sub(1)..=second)
-                    .find_map(|at| own.get(&(pod, name, at)).copied())
-            })
-            .collect();
-        let is_pattern = forwarded.len() >= PATTERN && 2 * forwarded.len() > lookups.len();
-        is_pattern.then_some((pod, *forwarded.last()?))
+        let (upstream, count) = most_common(&lookups, |of| {
+            let (name, second) = (of.name.as_deref()?, second(of));
+            (second.saturating_sub(1)..=second).find_map(|at| own.get(&(pod, name, at)).copied())
+        })?;
+        (count >= PATTERN).then_some((pod, upstream))
     };
     of_clients.into_iter().filter_map(upstream).collect()
 }
