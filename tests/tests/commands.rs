@@ -310,3 +310,25 @@ fn top_traces_by_itself_where_no_agent_answers() {
     assert!(ended.stdout.contains(pod.netns.name()), "{ended:#?}");
     before.assert_none_new();
 }
+
+#[test]
+fn a_short_duration_cuts_off_no_past_event() {
+    let scene = Scene::new();
+    (0..4).for_each(|_| scene.fail(50));
+    let address = scene.agent.address();
+    let mut events = tracer();
+    events.args([
+        "events",
+        "--since=10m",
+        "--for=1ms",
+        "--kind=dns_failure",
+        "--agent",
+        &address,
+    ]);
+    eventually(LIMIT, || {
+        let ended = run(&mut events, LIMIT);
+        assert!(ended.status.success(), "{ended:#?}");
+        let count = ended.stdout.lines().count();
+        ensure(count == 203, || format!("{count} events"))
+    });
+}

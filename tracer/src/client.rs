@@ -18,7 +18,9 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 use tokio_util::codec::{Decoder as _, LinesCodec, LinesCodecError};
 
-use crate::{config::AgentAddr, keep_alive::keep_alive, output::printable};
+use crate::{
+    config::AgentAddr, export::events::PAST_EVENTS, keep_alive::keep_alive, output::printable,
+};
 
 /// A healthy agent answers within milliseconds.
 const PATIENCE: Duration = Duration::from_secs(10);
@@ -130,7 +132,11 @@ impl Client {
     /// Requests a path and returns the lines of its endless answer.
     pub async fn stream_lines(&self, path: &str) -> Result<Lines, Error> {
         let (response, connection) = self.in_time(path, self.get(path)).await?;
+        let past = response.headers().get(PAST_EVENTS);
         Ok(Lines {
+            past: past
+                .and_then(|value| value.to_str().ok()?.parse().ok())
+                .unwrap_or(0),
             addr: self.addr.clone(),
             body: response.into_body(),
             buffer: BytesMut::new(),
@@ -211,6 +217,8 @@ impl Client {
 
 /// The lines of an endless answer.
 pub struct Lines {
+    /// Events from before the request that are still to come. An older agent announces none.
+    past: u64,
     addr: AgentAddr,
     body: Incoming,
     buffer: BytesMut,
@@ -219,6 +227,22 @@ pub struct Lines {
 }
 
 impl Lines {
+    /// The next of the lines from before the request; `None` after the last. Unlike for new events, a long pause is an error.
+    pub async fn next_past(&mut self) -> Result<Option<String>, Error> {
+        if self.past == 0 {
+            return Ok(None);
+        }
+        // An event is missed only if a new one replaces it, so enough lines come in any case.
+        self.past -= 1;
+        timeout(PATIENCE, self.next()).await.unwrap_or_else(|_| {
+            let what = format!(
+                "has stopped sending past events for {} s",
+                PATIENCE.as_secs()
+            );
+            Err(Error::Answer(self.addr.clone(), what))
+        })
+    }
+
     /// Returns the next line without its line end; `None` once the agent has closed the stream. A last line without a
     /// line end was cut off and is left out. Cancelling this loses nothing.
     pub async fn next(&mut self) -> Result<Option<String>, Error> {

@@ -30,7 +30,6 @@ async fn stream(
 ) -> anyhow::Result<()> {
     let end = tokio::select! {
         () = signals.recv() => Ok(End::Signal),
-        () = pause(config.duration) => Ok(End::Duration),
         end = copy(config, &output) => end,
     };
     let signalled = matches!(end, Ok(End::Signal));
@@ -49,7 +48,24 @@ async fn pause(duration: Option<Duration>) {
 async fn copy(config: &EventsConfig, output: &Output) -> anyhow::Result<End> {
     let client = Client::new(config.agent.clone());
     let mut lines = client.stream_lines(&path(config.since)).await?;
-    copy_lines(config, &mut lines, output).await
+    // `--for` must not cut these off: on a busy node they take seconds, and the latest come last.
+    while let Some(line) = lines.next_past().await? {
+        if !print(config, line, output).await {
+            return Ok(End::ReaderGone);
+        }
+    }
+    tokio::select! {
+        () = pause(config.duration) => Ok(End::Duration),
+        end = copy_lines(config, &mut lines, output) => end,
+    }
+}
+
+/// Prints a line if it is wanted. False if the reader has gone.
+async fn print(config: &EventsConfig, line: String, output: &Output) -> bool {
+    match render(config, line) {
+        Some(text) => output.write(text + "\n").await,
+        None => true,
+    }
 }
 
 async fn copy_lines(
@@ -65,11 +81,7 @@ async fn copy_lines(
         let Some(line) = line else {
             break;
         };
-        let Some(mut text) = render(config, line) else {
-            continue;
-        };
-        text.push('\n');
-        if !output.write(text).await {
+        if !print(config, line, output).await {
             return Ok(End::ReaderGone);
         }
     }

@@ -31,7 +31,7 @@ use crate::{
     config::{Api, PodName},
     engine::Engine,
     export::{
-        events::Batch,
+        events::{Batch, PAST_EVENTS},
         negotiate::{self, Format},
     },
     history::History,
@@ -357,6 +357,7 @@ async fn events(
         return (StatusCode::SERVICE_UNAVAILABLE, text).into_response();
     }
     let follower = engine.follow(since);
+    let past = [(PAST_EVENTS, follower.past())];
     let stream = futures_util::stream::unfold(
         (follower, engine),
         move |(mut follower, engine)| async move {
@@ -377,7 +378,12 @@ async fn events(
             ))
         },
     );
-    ([(header::CONTENT_TYPE, NDJSON)], Body::from_stream(stream)).into_response()
+    (
+        [(header::CONTENT_TYPE, NDJSON)],
+        past,
+        Body::from_stream(stream),
+    )
+        .into_response()
 }
 
 /// One line for each event, after one with the number of events that a slow reader missed.

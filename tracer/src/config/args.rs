@@ -419,7 +419,7 @@ pub struct EventsArgs {
     /// Show only events of this kind, such as dns_failure
     #[arg(long, value_name = "KIND", env = "TRACER_KIND")]
     pub kind: Option<Kind>,
-    /// Stop after this time, such as 10s [default: never]
+    /// Follow new events for this time, such as 10s, and then stop [default: never]
     #[arg(long = "for", value_name = "DURATION", env = "TRACER_FOR")]
     pub duration: Option<Span>,
 }

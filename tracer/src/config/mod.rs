@@ -373,7 +373,7 @@ pub struct EventsConfig {
     pub pod: Option<PodName>,
     /// Show only events of this kind.
     pub kind: Option<Kind>,
-    /// Stop after this time.
+    /// How long new events are followed.
     pub duration: Option<Duration>,
 }
 

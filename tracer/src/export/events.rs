@@ -16,6 +16,9 @@ const HELD: usize = 10_000;
 /// Events that a reader takes at once: about 50 kB.
 const BATCH: usize = 128;
 
+/// The HTTP header with [`Follower::past`].
+pub const PAST_EVENTS: &str = "tracer-past-events";
+
 /// Holds the latest events. Readers have no queue of their own: each reads the held events at its own pace. A reader that is
 /// too slow misses events, and costs no memory.
 pub struct Hub {
@@ -165,6 +168,15 @@ impl Follower {
     #[must_use]
     pub fn again(&self, since: Duration) -> Self {
         self.hub.follow(Some(since))
+    }
+
+    /// How many events from before it connected it has still to read.
+    pub fn past(&self) -> usize {
+        let held = self.hub.held();
+        let [start, end] = [self.next.min(self.now), self.now]
+            .map(|number| number.saturating_sub(held.first) as usize);
+        let is_young = |(at, _): &&(Instant, Event)| self.from.is_none_or(|from| *at >= from);
+        held.events.range(start..end).filter(is_young).count()
     }
 
     /// True once it has read all events from before it connected.
