@@ -76,6 +76,7 @@ impl Job {
                     tally.failures.push(self.name.clone());
                 }
                 tally.failed = tally.failed.max(1);
+                tally.read_reasons(&output);
             }
         }
         Ended { tally, took }
@@ -194,6 +195,7 @@ impl Results {
             }
             if tally.failed == 0 {
                 tally.flaky = first.failures;
+                tally.reasons = first.reasons;
                 totals.tally += tally;
             } else {
                 totals.failed.push((job, tally));

@@ -1,6 +1,13 @@
 //! Results of tests, as libtest prints them.
 
-use std::{collections::BTreeSet, fmt, ops::AddAssign};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt,
+    ops::AddAssign,
+};
+
+/// So many characters of a failure's message are repeated at the end of a run.
+const REASON_LENGTH: usize = 700;
 
 /// Results of tests, from the lines that each test binary prints.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -12,6 +19,8 @@ pub struct Tally {
     pub failures: Vec<String>,
     /// Names of those that failed at first, and passed when they were run again.
     pub flaky: Vec<String>,
+    /// The start of each failure's message, by the test's name. CI systems often keep only the end of a log.
+    pub reasons: BTreeMap<String, String>,
     /// Tests that could not check all that they are for, each as `NAME: REASON`.
     pub skipped: BTreeSet<String>,
     /// Test binaries that began, less those that reported results: one that crashed reports none.
@@ -58,6 +67,36 @@ impl Tally {
             self.listing = line == "failures:";
         }
     }
+
+    /// Finds the message of each failure in the whole output: a panic, or the error of a cluster's scene.
+    pub fn read_reasons(&mut self, output: &str) {
+        for name in &self.failures {
+            let starts = [format!("thread '{name}' "), format!("xtask: {name}: ")];
+            let Some((_, rest)) = starts.iter().find_map(|start| output.split_once(start)) else {
+                continue;
+            };
+            let ends = [
+                "stack backtrace:",
+                "note: run with",
+                "failures:",
+                "test ",
+                "---- ",
+            ];
+            let lines = rest
+                .lines()
+                .take_while(|line| !ends.iter().any(|end| line.starts_with(end)));
+            let words: Vec<&str> = lines.flat_map(str::split_whitespace).collect();
+            self.reasons.insert(
+                name.clone(),
+                words.join(" ").chars().take(REASON_LENGTH).collect(),
+            );
+        }
+    }
+
+    fn write_reason(&self, f: &mut fmt::Formatter<'_>, name: &str) -> fmt::Result {
+        let reason = self.reasons.get(name);
+        reason.map_or(Ok(()), |reason| writeln!(f, "          {reason}"))
+    }
 }
 
 /// A path of Rust, and not a line of a message or of a backtrace.
@@ -73,6 +112,7 @@ impl AddAssign for Tally {
         self.ignored += other.ignored;
         self.failures.extend(other.failures);
         self.flaky.extend(other.flaky);
+        self.reasons.extend(other.reasons);
         self.skipped.extend(other.skipped);
         self.open += other.open;
     }
@@ -85,9 +125,11 @@ impl fmt::Display for Tally {
         }
         for name in &self.flaky {
             writeln!(f, "  FLAKY   {name}: failed, and passed when run again")?;
+            self.write_reason(f, name)?;
         }
         for name in &self.failures {
             writeln!(f, "  FAILED  {name}")?;
+            self.write_reason(f, name)?;
         }
         if self.ignored > 0 {
             writeln!(f, "  {} ignored: they run by hand only", self.ignored)?;
@@ -142,6 +184,26 @@ test result: FAILED. 2 passed; 2 failed; 0 ignored; 0 measured; 0 filtered out; 
         assert_eq!((tally.passed, tally.failed, tally.ignored), (5, 2, 1));
         assert_eq!(tally.failures, ["a::b", "c"]);
         assert_eq!(tally.open, 0);
+    }
+
+    #[test]
+    fn the_summary_repeats_why_each_test_failed() {
+        let output = format!(
+            "{TWO_FILES}xtask: cluster::e: timed out: [\n  1\n]\ntest cluster::e ... FAILED\n"
+        );
+        let mut tally = tally(&output);
+        tally.read_reasons(&output);
+        let shown = tally.to_string();
+        assert_eq!(
+            Vec::from_iter(shown.lines().map(str::trim).take(5)),
+            [
+                "FAILED  a::b",
+                "panicked at tests/tests/x.rs:1:1: after 5s: node 117, peers 117",
+                "FAILED  c",
+                "FAILED  cluster::e",
+                "timed out: [ 1 ]",
+            ]
+        );
     }
 
     #[test]
