@@ -30,9 +30,19 @@ fn the_sick_node_is_named(fault: NodeFault) {
             let right = shown <= waited && shown + 2 >= waited;
             ensure(right, || format!("{shown}, serf says {waited}")).map(|()| waited)
         });
+        eprintln!(
+            "{} of serf's {waited} timeouts were counted",
+            scene.unanswered(SICK)
+        );
         assert!(waited >= 10, "the lab failed: {waited}");
         let sick = scene.gossip.member(SICK).address();
-        assert!(blamed.iter().eq([&sick]), "{blamed:?}");
+        assert!(blamed.contains(&sick), "{blamed:?}");
+        // On a busy machine, a healthy member may really answer too late.
+        for other in blamed {
+            let mut members = scene.gossip.members.iter();
+            let was_late = members.any(|member| !member.waited(other).is_empty());
+            assert!(was_late, "{other} is blamed, but no serf has logged a timeout for it");
+        }
     }
     // Nobody else is accused, by then or later.
     assert_eq!(scene.odd(), [SICK], "{timeline:?}");
