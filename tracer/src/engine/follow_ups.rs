@@ -13,16 +13,14 @@ use tracer_common::{
 };
 
 use crate::{
-    event::{Connection, Details, Missing},
+    event::{Connection, Details, LONG_POLL, Missing},
     hooks::Record,
     kernel::address::address,
 };
 
 /// How long a failure waits: the client's next attempt begins within [`FALLBACK_NS`], and takes a round trip.
 const HOLD: Duration = Duration::from_millis(500);
-/// A client that has waited so many seconds for an answer may be polling.
-const LONG_POLL: f64 = 8.0;
-/// Its failure waits this much longer. A server on a busy node may close its end late, and would then look hung.
+/// A possible long poll waits this much longer. A server on a busy node may close its end late, and would then look hung.
 const POLL_HOLD: Duration = Duration::from_secs(2);
 /// Most failures that wait. After that, the oldest is published as it is.
 const MOST: usize = 1_000;

@@ -10,6 +10,9 @@ use serde::{Deserialize, Serialize};
 
 use super::field::lenient;
 
+/// A client that waits at least so many seconds may be polling. Most timeouts of other requests are shorter.
+pub const LONG_POLL: f64 = 8.0;
+
 /// Fields of a connection's event. A missing one proves nothing: the agent may not have seen it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]

@@ -28,7 +28,7 @@ use tracer_common::{dns, tcp};
 
 use self::field::lenient;
 pub use self::{
-    circumstances::{Circumstances, IcmpError, PortHistory},
+    circumstances::{Circumstances, IcmpError, LONG_POLL, PortHistory},
     drop_reason::DropReason,
     field::{Field, Value as FieldValue},
     kernel_name::KernelName,

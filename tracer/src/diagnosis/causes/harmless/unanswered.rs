@@ -6,6 +6,7 @@
 use crate::diagnosis::causes::prelude::*;
 use crate::diagnosis::thresholds::FEW;
 use crate::diagnosis::words::seconds_between;
+use crate::event::LONG_POLL;
 
 const ONE_WAY: &str = "one-way-client";
 const CANCELLED: &str = "cancelled-requests";
@@ -15,8 +16,6 @@ pub const CAUSE: Cause = Cause {
     explain,
 };
 
-/// A client that waits at least so many seconds may be polling. Most timeouts of other requests are shorter.
-const LONG_POLL: f64 = 8.0;
 /// Connections that end within so many seconds end together.
 const TOGETHER: f64 = 1.0;
 /// A server that has answered so many connections in a row is expected to go on: if the waits are long, and if they are
