@@ -4,13 +4,14 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 use std::thread;
 
 use tests::Family;
+use tests::dns::programs::Dnsmasq;
 use tests::dns::zone::{self, Entry, Zone};
 use tests::dns::{A, packet};
 use tests::field::apps::{DNS_TIMEOUT, LONG, SHORT, Seen, await_answer, send_query};
 use tests::field::causes::{
-    DNS_ERROR, DNS_LOOP, DNS_REPLICA, STALE_ENTRY, UNTRANSLATED, WRONG_DNS,
+    DNS_ERROR, DNS_LOOP, DNS_REPLICA, SLOW_UPSTREAM, STALE_ENTRY, UNTRANSLATED, WRONG_DNS,
 };
-use tests::field::{Host, replay, replay_over};
+use tests::field::{Host, replay, replay_over, replay_with};
 
 const NAME: &str = "orders.shop.svc.cluster.local";
 
@@ -148,6 +149,35 @@ fn untranslated_answers_are_named_at_a_socket_that_takes_them() {
     });
 }
 
+/// The forwarder has a second upstream server, which answers at once. The other lookalike is slow by itself.
+#[test]
+fn a_slow_upstream_server_is_named() {
+    replay_with(
+        &["--dns-timeout", "5s", "--dns-slow", "500ms"],
+        &Family::ALL,
+        ["cart", "dns", "slow", "quick", "web"],
+        |case, [cart, dns, slow, quick, web]| {
+            let _servers = (slow.serve_dns(), quick.serve_dns());
+            let zones = [("test", slow.ip), ("example", quick.ip)]
+                .map(|(zone, to)| format!("--server=/{zone}/{to}"));
+            let _forwarder = Dnsmasq::start(&dns.netns, &[dns.ip], &[&zones[0], &zones[1]]);
+            for number in 0..5 {
+                cart.look_up(1, dns.at(53), &format!("ok-{number}.example"), Seen::Answer);
+                cart.look_up(
+                    1,
+                    dns.at(53),
+                    &format!("late-700-{number}.test"),
+                    Seen::Answer,
+                );
+            }
+            case.expect(cart, &[SLOW_UPSTREAM, &dns.name, &slow.at(53).to_string()]);
+            web.look_up(5, quick.at(53), "late-700-a.example", Seen::Answer);
+            case.expect(web, &["answers lookups slowly"]);
+            case.expect_not(web, "upstream");
+        },
+    );
+}
+
 /// Forwards one query to `upstream`, and that one again, this many times. Then all get an error.
 fn circle(host: &Host, server: &UdpSocket, upstream: SocketAddr, rounds: usize) {
     let mut query = [0; 512];
@@ -191,7 +221,7 @@ fn a_server_that_forwards_to_itself_is_named() {
                 case.expect(cart, &[DNS_LOOP, &dns.name, &upstream.to_string()]);
 
                 // Without an upstream server, dnsmasq refuses other names than its own.
-                let _cache = tests::dns::programs::Dnsmasq::start(&web.netns, &[loopback], &[]);
+                let _cache = Dnsmasq::start(&web.netns, &[loopback], &[]);
                 let seen = web.at_once(8, || {
                     let socket = web
                         .netns

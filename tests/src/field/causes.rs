@@ -88,6 +88,7 @@ causes! {
     UNKNOWN_CONNECTION = "connection-unknown-to-server",
     UNREAD = "requests-unread",
     UNTRANSLATED = "untranslated-answers",
+    SLOW_UPSTREAM = "dns-upstream-slow",
     UPSTREAM = "dns-upstream-silent",
     WILDCARD = "wildcard-search-domain",
     WRONG_DNS = "wrong-dns-address",

@@ -3,6 +3,7 @@
 use crate::diagnosis::causes::network::card_losses;
 use crate::diagnosis::causes::prelude::*;
 use crate::diagnosis::evidence::dns_servers::Forwarder;
+use crate::diagnosis::thresholds::FEW;
 use crate::diagnosis::words::share;
 
 const ID: &str = "dns-upstream-silent";
@@ -49,9 +50,17 @@ fn describe(case: &Case, forwarder: Forwarder) -> Description {
             "dns_failure",
         )
     };
+    let mut events = case.symptoms.iter().flat_map(|of| &of.events);
+    let is_only_ipv6 = events.clone().count() as u64 >= FEW
+        && events.all(|of| of.name_type.as_deref() == Some("AAAA"));
+    let answers = if is_only_ipv6 {
+        "AAAA answers"
+    } else {
+        "answers"
+    };
     let mut description = Description {
         headline: format!(
-            "{pod} {} no answers from its upstream DNS server {upstream}",
+            "{pod} {} no {answers} from its upstream DNS server {upstream}",
             case.tense("gets", "got")
         ),
         why: format!(

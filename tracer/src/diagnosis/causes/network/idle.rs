@@ -74,16 +74,32 @@ fn timeout(case: &Case, idle: f64) -> Description {
 fn forgotten(case: &Case, idle: f64) -> Description {
     let is_reset = case.main().rule == Rule::ConnectionsReset;
     let half = (idle / 2.0).clamp(1.0, 60.0).round();
+    // Its goodbye in TLS looks like a request after a pause.
+    let stalled = if is_reset {
+        ""
+    } else {
+        ". If the client's timeout equals that pause, it may have waited for an answer that was cut off"
+    };
     Description {
-        headline: format!("something on the way to {} {} idle connections", case.servers(), case.tense("forgets", "forgot")),
+        headline: format!(
+            "something on the way to {} {} idle connections",
+            case.servers(),
+            case.tense("forgets", "forgot")
+        ),
         why: format!(
             "only connections that had been idle for {} or more {}, and new ones {}, as with a NAT, load balancer or firewall; \
              let the client send TCP keepalives every {half} s, or close idle connections sooner",
             span(idle),
-            if is_reset { case.tense("are reset", "were reset") } else { case.tense("get no answer", "got no answer") },
+            if is_reset {
+                case.tense("are reset", "were reset")
+            } else {
+                case.tense("get no answer", "got no answer")
+            },
             case.tense("work", "worked"),
         ),
-        unknown: Some("which device it is, and its timeout, which may be shorter; if this happens only once, the server's host or a load balancer may have been replaced".into()),
+        unknown: Some(format!(
+            "which device it is, and its timeout, which may be shorter; if this happens only once, the server's host or a load balancer may have been replaced{stalled}"
+        )),
         commands: vec![case.events()],
         figures: figures([("idle_seconds", json!(idle))]),
     }
