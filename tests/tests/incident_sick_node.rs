@@ -41,7 +41,10 @@ fn the_sick_node_is_named(fault: NodeFault) {
         for other in blamed {
             let mut members = scene.gossip.members.iter();
             let was_late = members.any(|member| !member.waited(other).is_empty());
-            assert!(was_late, "{other} is blamed, but no serf has logged a timeout for it");
+            assert!(
+                was_late,
+                "{other} is blamed, but no serf has logged a timeout for it"
+            );
         }
     }
     // Nobody else is accused, by then or later.

@@ -10,6 +10,15 @@ use super::words::{counted, list};
 const REASONS: usize = 5;
 /// A node that can be reached answers within so many seconds.
 const PATIENCE: u32 = 5;
+/// How the API server reports that its call to a kubelet has failed: if kubectl uses SPDY, and if it uses a WebSocket.
+const KUBELET_CALLS: [&str; 2] = ["error dialing backend", "error sending request"];
+/// The errors of a node that is silent. One that refuses the call, or has a bad certificate, does answer.
+const NO_ANSWER: [&str; 4] = [
+    "no route to host",
+    "timeout",
+    "timed out",
+    "deadline exceeded",
+];
 
 /// The nodes that were asked, and those that gave no evidence.
 #[derive(Clone, Debug, Default, Serialize)]
@@ -38,7 +47,8 @@ impl Nodes {
         let is_unreachable = |reason: &str| {
             let waited = reason.strip_prefix("it did not answer within ");
             let seconds = waited.and_then(|rest| rest.strip_suffix(" s")?.parse::<u32>().ok());
-            seconds >= Some(PATIENCE) || reason.contains("error dialing backend")
+            let has = |phrases: &[&str]| phrases.iter().any(|phrase| reason.contains(phrase));
+            seconds >= Some(PATIENCE) || has(&KUBELET_CALLS) && has(&NO_ANSWER)
         };
         let unanswered = self
             .unanswered

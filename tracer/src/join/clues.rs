@@ -6,7 +6,7 @@ use std::net::IpAddr;
 use super::{
     NodeReport,
     calls::{Calls, Reaction},
-    report::{Item, Reach},
+    report::{Item, NO_NEXT_HOP, Reach},
 };
 use crate::diagnosis::{
     command::Command,
@@ -118,6 +118,9 @@ impl<'a> Clues<'a> {
 
     /// The item with the cause that fits most of its calls, if there is one.
     pub fn explain(&self, from: &NodeReport, item: &Item) -> Option<Item> {
+        if item.finding.cause == NO_NEXT_HOP {
+            return None;
+        }
         let mut fitting: Vec<(Fit, &NodeReport, &Item, &Calls)> = Vec::new();
         let calls = item.calls.iter();
         // Behind a Service, the server of some calls is not known. They say nothing against a clue.

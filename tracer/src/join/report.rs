@@ -43,6 +43,9 @@ const MOST_ENDS: usize = 8;
 
 pub const NOT_READY: &str = "service-pods-not-ready";
 
+/// The client's node has not sent the packets, so no other node has seen them. But the missing host may be the server's node.
+pub const NO_NEXT_HOP: &str = "next-hop-unreachable";
+
 /// Causes that only say where the calls went. The other end may know better.
 const VAGUE: [&str; 9] = [
     UNKNOWN,
@@ -291,7 +294,10 @@ fn finding(evidence: &Evidence, fault: &Fault, pod: Option<&str>) -> Item {
     // The node of a server may know why it is not ready.
     let is_unready =
         main.unready_pod().is_some() && (main.lookup_cause().is_some() || cause.id == NOT_READY);
-    let is_vague = VAGUE.contains(&cause.id) || cause.family == PORT_CLOSED || is_unready;
+    let is_vague = VAGUE.contains(&cause.id)
+        || cause.family == PORT_CLOSED
+        || is_unready
+        || cause.id == NO_NEXT_HOP && whole.finding.hop == Some(Hop::Network);
     let is_elsewhere = |of: &&Seen| !of.symptom.is_server_here(evidence) && !of.is_incoming;
     if !is_vague || !main.is_client_here(evidence) || !fault.seen.iter().any(|of| is_elsewhere(&of))
     {

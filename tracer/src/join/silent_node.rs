@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::net::{IpAddr, SocketAddr};
 
-use super::{Answers, NodeReport, calls::Reaction, combine::Placed};
+use super::{Answers, NodeReport, calls::Reaction, combine::Placed, report::NO_NEXT_HOP};
 use crate::diagnosis::{
     command::Command,
     explanation::UNKNOWN,
@@ -45,7 +45,8 @@ struct Suspect {
 
 /// Gives the items about such a node one cause.
 pub fn name(items: &mut [Placed], answers: &Answers) {
-    let suspects = suspects(&edges(items), &answers.nodes.unreachable());
+    let unreachable = answers.nodes.unreachable();
+    let suspects = suspects(&edges(items, &unreachable), &unreachable);
     for (number, suspect) in suspects.iter().enumerate() {
         let report = (answers.reports.iter()).find(|of| suspect.nodes.contains(&of.name));
         for place in &suspect.places {
@@ -84,7 +85,7 @@ pub fn name_hosts(items: &mut [Placed]) {
     }
 }
 
-fn edges(items: &[Placed]) -> Vec<Edge<'_>> {
+fn edges<'a>(items: &'a [Placed], unreachable: &HashSet<&str>) -> Vec<Edge<'a>> {
     // Pairs of nodes between which packets arrive, and servers that are silent for their own node too.
     let (mut passing, mut local) = (HashSet::new(), HashSet::new());
     for Placed { node, item } in items.iter().filter(|of| !of.item.finding.is_over) {
@@ -105,10 +106,12 @@ fn edges(items: &[Placed]) -> Vec<Edge<'_>> {
         let is_cut_off = [UNKNOWN, ID, TUNNEL].contains(&&*finding.cause)
             && finding.rule != Rule::ConnectionsUnanswered
             && !finding.is_over;
+        // That is how calls fail once the ARP entry of a dead node has expired.
+        let lacks_next_hop = finding.cause == NO_NEXT_HOP && !finding.is_over;
         let silent = item
             .calls
             .iter()
-            .filter(|of| is_cut_off && of.reaction == Reaction::Silence);
+            .filter(|of| lacks_next_hop || is_cut_off && of.reaction == Reaction::Silence);
         edges.extend(silent.filter_map(|calls| {
             let to = calls
                 .server_node
@@ -116,7 +119,8 @@ fn edges(items: &[Placed]) -> Vec<Edge<'_>> {
                 .or(calls.range_node.as_deref())?;
             let address = calls.server?.ip();
             let is_pods_fault = passing.contains(&(&**node, to)) || local.contains(&(to, address));
-            (to != node && !is_pods_fault).then(|| Edge {
+            let may_be_router = lacks_next_hop && !unreachable.contains(to);
+            (to != node && !is_pods_fault && !may_be_router).then(|| Edge {
                 place,
                 from: node,
                 to,
@@ -231,6 +235,9 @@ fn describe(
         // The most exact account, so it leads.
         finding.cause_node = Some(from.clone());
         return;
+    }
+    if finding.cause == NO_NEXT_HOP {
+        seen = format!("{seen}, and {from} learns no MAC address for the next host on the way");
     }
     finding.cause = ID.into();
     finding.hop = finding.hop.and(Some(Hop::Network));

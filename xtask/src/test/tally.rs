@@ -195,7 +195,7 @@ test result: FAILED. 2 passed; 2 failed; 0 ignored; 0 measured; 0 filtered out; 
         tally.read_reasons(&output);
         let shown = tally.to_string();
         assert_eq!(
-            Vec::from_iter(shown.lines().map(str::trim).take(5)),
+            shown.lines().map(str::trim).take(5).collect::<Vec<_>>(),
             [
                 "FAILED  a::b",
                 "panicked at tests/tests/x.rs:1:1: after 5s: node 117, peers 117",

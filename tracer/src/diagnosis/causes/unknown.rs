@@ -285,7 +285,7 @@ fn silence(case: &Case) -> String {
 }
 
 /// The node of all servers, if it is known.
-fn only_node<'a>(case: &Case<'a>) -> Option<&'a str> {
+pub fn only_node<'a>(case: &Case<'a>) -> Option<&'a str> {
     let node = |symptom: &Symptom<'a>| symptom.peer()?.node.as_deref();
     node(case.main()).filter(|first| case.symptoms.iter().all(|of| node(of) == Some(first)))
 }

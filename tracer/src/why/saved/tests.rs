@@ -141,7 +141,7 @@ fn shift(value: &mut Value, seconds: u64) {
 /// If this fails for a file, fix the reader: every later release reads format 2.
 #[test]
 fn verdicts_are_as_reviewed() {
-    for name in ["ten-faults", "blocked-tunnel", "paused-node"] {
+    for name in ["ten-faults", "blocked-tunnel", "paused-node", "dead-node"] {
         let verdict = text(&Cluster::load(name).ask("namespace=shop"));
         insta::with_settings!({ omit_expression => true, prepend_module_to_snapshot => false }, {
             insta::assert_snapshot!(name, verdict);
@@ -251,6 +251,18 @@ fn only_a_node_that_the_api_server_cannot_reach_counts_as_silent() {
             "Error from server: error dialing backend: no route to host",
             true,
         ),
+        (
+            "error: Internal error occurred: error sending request: Post \"https://n:10250\": dial tcp: i/o timeout",
+            true,
+        ),
+        (
+            "Error from server: error dialing backend: connect: connection refused",
+            false,
+        ),
+        (
+            "Error from server: error dialing backend: remote error: tls: internal error",
+            false,
+        ),
         ("it did not answer within 2 s", false),
         (
             "Unable to connect to the server: dial tcp: i/o timeout",
@@ -268,6 +280,22 @@ fn only_a_node_that_the_api_server_cannot_reach_counts_as_silent() {
             "{reason}: {why}"
         );
     }
+}
+
+#[test]
+fn missing_arp_answers_blame_a_node_only_if_it_is_unreachable() {
+    let cluster = Cluster::load("dead-node");
+    assert_eq!(
+        cluster.finding("client-1-a").headline,
+        "Node node3 does not answer other nodes"
+    );
+    let reachable = cluster
+        .without("node3", "its agent is of an older release")
+        .finding("client-1-a");
+    assert_eq!(
+        reachable.headline,
+        "The next host towards shop/a on node node3 does not answer ARP"
+    );
 }
 
 #[test]

@@ -315,9 +315,16 @@ pub fn a_blocked_tunnel_and_a_paused_node_are_named(scene: &Scene) -> Result<()>
             .cluster
             .control_plane
             .shell("nft add rule netdev cut ingress_ drop; nft add rule netdev cut egress_ drop")?;
-        expect_one(scene, "paused-node", |verdict, finding| {
+        let is_silent = |verdict: &Value, finding: &Value| {
             finding["headline"] == "Node node3 does not answer other nodes"
                 && verdict["nodes"]["unanswered"][0]["node"] == "node3"
+        };
+        expect_one(scene, "paused-node", is_silent)?;
+        // Within a minute its neighbour entries expire, and both the calls and kubectl fail in another way.
+        expect_one(scene, "dead-node", |verdict, finding| {
+            is_silent(verdict, finding)
+                && names_node(finding, "learns no MAC address")
+                && text(&verdict["nodes"]["unanswered"][0]["reason"]).contains("no route to host")
         })
     })?;
     wait::until("node3 answers again", || {

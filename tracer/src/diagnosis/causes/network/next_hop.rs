@@ -1,6 +1,7 @@
 //! The next host on the way does not answer ARP or neighbour discovery.
 
 use crate::diagnosis::causes::prelude::*;
+use crate::diagnosis::causes::unknown::only_node;
 use crate::event::Family;
 
 const ID: &str = "next-hop-unreachable";
@@ -64,11 +65,14 @@ fn describe(case: &Case) -> Description {
     let dropped_in = case
         .packet()
         .map_or(case.only_pod(), |of| of.dropped_in.as_deref());
+    let node = only_node(case)
+        .filter(|_| dropped_in.is_none() && !case.main().is_server_here(case.evidence));
+    let mut servers = case.servers();
+    if let Some(node) = node.filter(|node| !servers.contains(node)) {
+        servers = format!("{servers} on node {node}");
+    }
     Description {
-        headline: format!(
-            "the next host towards {} {does} not answer {protocol}",
-            case.servers()
-        ),
+        headline: format!("the next host towards {servers} {does} not answer {protocol}"),
         why: format!(
             "{} learned no MAC address for that gateway or server, so the packets were not sent{full}",
             case.place()
