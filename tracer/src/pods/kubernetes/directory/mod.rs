@@ -183,13 +183,9 @@ impl Directory {
     ) -> Result<Arc<Selection>, bool> {
         let (namespace, _) = service.split_once('/').ok_or(false)?;
         let question = Question::Pods(namespace.to_owned(), spec.selector.clone(), endpoints.since);
-        // Without ready endpoints, the pods are the cause. They must not wait behind the frequent updates of those endpoints.
-        let why = if endpoints.any_ready {
-            Why::Detail
-        } else {
-            Why::Failure
-        };
-        let answer = self.ask(&question, asker, why, |answer| answer.selection.clone());
+        let answer = self.ask(&question, asker, Why::Detail, |answer| {
+            answer.selection.clone()
+        });
         answer.map_err(|IsAsked(is_asked)| is_asked)?.ok_or(false)
     }
 
