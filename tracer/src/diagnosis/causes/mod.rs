@@ -169,6 +169,7 @@ pub fn explain<'a>(evidence: &'a Evidence, symptoms: Vec<Symptom<'a>>) -> Vec<Ex
         (symptom, explanation)
     };
     let mut explained: Vec<Explained> = symptoms.into_iter().map(cause).collect();
+    network::rejected::explain_timeouts(&mut explained);
     explain_nameless(&mut explained);
     client_pod::mesh_proxy::count_once(&mut explained);
     client_pod::mesh_proxy::join_captured_lookups(&mut explained);

@@ -298,6 +298,35 @@ fn missing_arp_answers_blame_a_node_only_if_it_is_unreachable() {
     );
 }
 
+/// Its firewall rejects the API server too. The lookalike stopped sending errors half a minute ago.
+#[test]
+fn a_node_that_rejects_some_calls_is_not_called_silent() {
+    let cluster = Cluster::load("rejecting-node");
+    let headlines = |cluster: &Cluster| -> Vec<String> {
+        let findings = cluster.ask("namespace=shop").findings;
+        let mut all: Vec<String> = findings.into_iter().map(|of| of.headline).collect();
+        all.sort();
+        all
+    };
+    assert_eq!(
+        headlines(&cluster),
+        [
+            "A firewall at 172.30.0.12 rejects calls to shop/s2",
+            "A firewall on the way rejects calls to Service shop/s2"
+        ]
+    );
+    let time = |of: &Value| parse_time(of["time"].as_str().unwrap()).unwrap();
+    let end = time(&cluster.nodes[0].2[1]) - std::time::Duration::from_secs(30);
+    let dead = cluster.events("node1", |of| of["result"] == "timeout" || time(of) < end);
+    let shown = headlines(&dead);
+    assert!(
+        shown
+            .iter()
+            .any(|of| of == "Node node2 does not answer other nodes"),
+        "{shown:?}"
+    );
+}
+
 #[test]
 fn a_node_that_packets_reach_is_not_called_silent() {
     let mut cluster =

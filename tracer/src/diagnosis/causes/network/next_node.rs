@@ -10,7 +10,7 @@ use crate::export::node_facts::{RouteFault, Silence, Tunnel};
 
 const TUNNEL: &str = "tunnel-silent";
 const WRONG_MAC: &str = "tunnel-wrong-mac";
-const NODE: &str = "next-node-silent";
+pub const NODE: &str = "next-node-silent";
 pub const CAUSE: Cause = Cause {
     ids: &[TUNNEL, WRONG_MAC, NODE],
     explain,

@@ -1,7 +1,12 @@
 //! A firewall on another host answers the connects with an ICMP error.
 
+use std::collections::HashMap;
+
+use super::next_node::NODE;
 use crate::diagnosis::causes::prelude::*;
 use crate::diagnosis::evidence::failure::most_common;
+use crate::diagnosis::explanation::{Explained, UNKNOWN};
+use crate::diagnosis::words::seconds_between;
 use crate::event::IcmpError;
 
 const ID: &str = "firewall-on-the-way";
@@ -10,7 +15,35 @@ pub const CAUSE: Cause = Cause {
     explain,
 };
 
-fn explain<'a>(_: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanation<'a>> {
+/// A firewall that still rejects a client's calls sends it an error at least once in so many seconds.
+const PAUSE: f64 = 10.0;
+
+/// A host sends only one error a second, so the client's other connects to that server time out. They have the same cause.
+pub fn explain_timeouts(explained: &mut [Explained]) {
+    let rejected = explained.iter().filter(|(_, cause)| cause.id == ID);
+    let rejected: HashMap<_, _> = rejected
+        .map(|(of, cause)| {
+            (
+                (of.pod, of.called, of.server),
+                (of.events.last().copied(), cause.clone()),
+            )
+        })
+        .collect();
+    for (symptom, cause) in explained {
+        if [UNKNOWN, NODE].contains(&cause.id)
+            && symptom.connect_result() == Some(Outcome::Timeout)
+            && let Some((Some(last), firewall)) =
+                rejected.get(&(symptom.pod, symptom.called, symptom.server))
+            && symptom
+                .last()
+                .is_some_and(|own| seconds_between(last.time, own).abs() <= PAUSE)
+        {
+            *cause = firewall.clone();
+        }
+    }
+}
+
+fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanation<'a>> {
     symptom
         .connect_result()
         .filter(|_| symptom.dropped.is_none())?;
@@ -22,8 +55,11 @@ fn explain<'a>(_: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanation<'a>
             of.circumstances.icmp_from,
         ))
     };
-    // A host sends only one such error a second, so other attempts time out.
     let ((error, sender), _) = most_common(&symptom.events, rejection)?;
+    // The node translates the sender of an error to the Service's address.
+    let is_translated =
+        sender == symptom.called.map(|at| at.ip()) && symptom.is_through_service(evidence);
+    let sender = sender.filter(|_| !is_translated);
     let hop = if sender.is_some() && sender == symptom.server.map(|at| at.ip()) {
         Hop::ServerNode
     } else {

@@ -111,7 +111,7 @@ fn describe(case: &Case, service: &str, state: Option<&ServiceState>) -> Descrip
                 ""
             };
             let reason = state.as_ref().map_or_else(
-                || format!("runs but {is} not ready, as when its readiness probe fails"),
+                || format!("runs but {is} not ready, as when its readiness probe fails or its node is NotReady"),
                 |state| format!("{is} in the state {state}"),
             );
             (
