@@ -18,10 +18,10 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 use tokio_util::codec::{Decoder as _, LinesCodec, LinesCodecError};
 
-use crate::{
-    config::AgentAddr, export::events::PAST_EVENTS, keep_alive::keep_alive, output::printable,
-};
+use crate::{config::AgentAddr, keep_alive::keep_alive, output::printable};
 
+/// The HTTP header with the number of past events at the start of a stream.
+pub const PAST_EVENTS: &str = "tracer-past-events";
 /// A healthy agent answers within milliseconds.
 const PATIENCE: Duration = Duration::from_secs(10);
 /// 1,000 pods make about 2 MB.

@@ -28,10 +28,11 @@ use tokio::{
 
 use super::serve::{self, Client, Socket, Source};
 use crate::{
+    client::PAST_EVENTS,
     config::{Api, PodName},
     engine::Engine,
     export::{
-        events::{Batch, PAST_EVENTS},
+        events::Batch,
         negotiate::{self, Format},
     },
     history::History,

@@ -16,9 +16,6 @@ const HELD: usize = 10_000;
 /// Events that a reader takes at once: about 50 kB.
 const BATCH: usize = 128;
 
-/// The HTTP header with [`Follower::past`].
-pub const PAST_EVENTS: &str = "tracer-past-events";
-
 /// Holds the latest events. Readers have no queue of their own: each reads the held events at its own pace. A reader that is
 /// too slow misses events, and costs no memory.
 pub struct Hub {
