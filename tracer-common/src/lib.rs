@@ -7,6 +7,7 @@ pub mod cgroups;
 pub mod counters;
 pub mod dns;
 pub mod drops;
+pub mod ending;
 pub mod event;
 pub mod fields;
 pub mod follow_up;

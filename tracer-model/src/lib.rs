@@ -6,6 +6,7 @@
 pub mod data_path;
 pub mod event;
 pub mod facts;
+pub mod flow;
 pub mod history;
 pub mod hook;
 pub mod neighbour_limits;

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use crate::facts::NodeFacts;
 use crate::{
     event::{EpisodeCause, FailureKind, Family, Field, PressureState, Signal},
+    flow::Flow,
     hook::State,
     platform::Platform,
 };
@@ -76,6 +77,9 @@ pub struct Snapshot {
     /// What may explain the failures. An older agent does not report it.
     #[serde(default, skip_serializing_if = "NodeFacts::is_empty")]
     pub node_facts: NodeFacts,
+    /// The established connections of the window. `None` if they are not known, as with an older agent.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub flows: Option<Vec<Flow>>,
     /// What is not attributed yet, by hook.
     pub unattributed_pending: BTreeMap<String, u64>,
     /// One for each pod, and for what is no pod.

@@ -40,7 +40,7 @@ const CRATES: &[(&str, &[&str])] = &[
             "snapshot rule",
             "facts",
             "event",
-            "owner data_path hook neighbour_limits nodes platform",
+            "owner data_path flow hook neighbour_limits nodes platform",
             "text",
         ],
     ),

@@ -112,6 +112,7 @@ pub fn snapshot(report: &NodeReport) -> Snapshot {
             sandboxes: report.sandboxes.iter().map(ToString::to_string).collect(),
             ..(*report.node_facts).clone()
         },
+        flows: None,
         unattributed_pending: Hook::ALL
             .iter()
             .map(|hook| (hook.name().to_owned(), figures.pending[*hook as usize]))
