@@ -11,7 +11,7 @@ use crate::render;
 use crate::verdict::Verdict;
 use crate::words::name;
 
-/// Those of these pods that [`judge`] reports, because something fails for them or towards them.
+/// Those of these pods for which, or towards which, something fails. Nobody has asked about them, so the usual thresholds apply.
 pub fn reported<'a, 's>(
     snapshot: &'s Snapshot,
     failures: impl IntoIterator<Item = &'a Failure>,

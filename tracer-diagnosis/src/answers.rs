@@ -6,12 +6,13 @@ use std::net::IpAddr;
 use anyhow::{Result, bail};
 use tracer_model::{nodes::Nodes, observation::Observation, question::Scope, text::printable};
 
+use crate::bar::Bar;
 use crate::chain::Chain;
 use crate::cluster::{Cluster, Node};
 use crate::evidence::{Evidence, Failure};
 use crate::fault::Weight;
 use crate::incident::Incident;
-use crate::judge::{Judgement, Question, explain, judge};
+use crate::judge::{Judgement, Question, explain_at, judge};
 use crate::locate::calls::Calls;
 use crate::nodes::missing;
 use crate::render;
@@ -164,7 +165,10 @@ impl Answers {
         };
         // A server that no packet reaches has no figures, nor has a pod above `--max-pods`. Events still name them.
         let has_events = |node: &Node| {
-            node.evidence.has_failures() && explain(node.evidence).pods().any(|of| of == pod)
+            node.evidence.has_failures()
+                && explain_at(node.evidence, Bar::Low)
+                    .pods()
+                    .any(|of| of == pod)
         };
         nodes()
             .find(has_figures)

@@ -158,7 +158,7 @@ impl<'a> Fault<'a> {
             // The table is not known to have harmed this pod.
             (Blame::Table, What::State, Scale::Pod(_)) => Blame::Warning,
             // A filter may block a client on purpose, but its server must know.
-            (Blame::Minor, ..) if seen.is_incoming => Blame::Involved,
+            (Blame::Minor, ..) if seen.is_incoming || seen.passes_low_bar => Blame::Involved,
             // Its server is healthy.
             (Blame::Node | Blame::Table, ..)
                 if seen.is_incoming && seen.cause.hop != Some(Hop::ServerPod) =>
@@ -174,8 +174,9 @@ impl<'a> Fault<'a> {
             failed >= FEW && cause.id != UNKNOWN && cause.certainty == Certainty::Observed
         };
         let is_usual_delay = failed < 2 || is_small_share && !is_explained;
+        let passes_low_bar = seen.iter().any(|of| of.passes_low_bar);
         // One connection may have been cancelled, and one packet lost.
-        if seen.iter().all(|of| of.is_incoming) && failed < 2
+        if seen.iter().all(|of| of.is_incoming) && failed < 2 && !passes_low_bar
             || seen.iter().all(|of| of.symptom.is_slow()) && is_usual_delay
         {
             return None;
@@ -190,7 +191,11 @@ impl<'a> Fault<'a> {
             _ => blame != Blame::Node,
         };
         let is_small = failed < FEW && is_small_share && !seen.iter().any(is_proven);
+        let is_small = is_small || seen.iter().all(|of| of.symptom.is_below_threshold);
         let weight = match blame {
+            // So few failures do not make a node sick.
+            Blame::Node if passes_low_bar && is_small => Weight::Elsewhere,
+            blame if passes_low_bar => weight_of(blame),
             Blame::Elsewhere if failed == 1 && seen[0].rule() == Rule::ConnectionsUnanswered => {
                 Weight::Harmless
             }

@@ -4,6 +4,7 @@ use std::collections::HashSet;
 
 use tracer_model::question::Scope;
 
+use crate::bar::Bar;
 use crate::causes;
 use crate::chain::{self, Chain};
 use crate::cluster::{Cluster, Node};
@@ -41,28 +42,35 @@ pub struct Judgement<'a> {
 
 /// Groups the failures of a node into symptoms, and explains them with the evidence of that node.
 pub fn explain<'a>(evidence: &'a Evidence) -> Views<'a> {
-    views(
-        evidence,
-        causes::explain(evidence, symptoms::group(evidence)),
-    )
+    explain_at(evidence, Bar::Usual)
 }
 
-fn views<'a>(evidence: &Evidence, explained: Vec<Explained<'a>>) -> Views<'a> {
+/// The same for a question with this bar.
+pub fn explain_at<'a>(evidence: &'a Evidence, bar: Bar) -> Views<'a> {
+    let explained = causes::explain(evidence, symptoms::group(evidence), bar);
+    views(evidence, explained, bar)
+}
+
+fn views<'a>(evidence: &Evidence, explained: Vec<Explained<'a>>, bar: Bar) -> Views<'a> {
     let mut views = Views::of(explained);
     let faults = merge(evidence, views.node()).into_iter();
     let places: Vec<Vec<usize>> = faults
         .map(|fault| fault.iter().map(|seen| seen.place).collect())
         .collect();
     views.link(&places);
+    if bar == Bar::Low {
+        views.lower_bar(evidence);
+    }
     views
 }
 
 /// Judges, and passes the result to `then`, because it borrows from each step.
 pub fn judge<T>(cluster: &Cluster, question: &Question, then: impl FnOnce(&Judgement) -> T) -> T {
+    let bar = Bar::of(question.scope);
     let own: Vec<Views> = cluster
         .nodes
         .iter()
-        .map(|node| explain(node.evidence))
+        .map(|node| explain_at(node.evidence, bar))
         .collect();
     // Drops that are routine for their node matter if a client on another one fails.
     let others = cluster
@@ -76,6 +84,7 @@ pub fn judge<T>(cluster: &Cluster, question: &Question, then: impl FnOnce(&Judge
                 Views::of(causes::explain(
                     node.evidence,
                     symptoms::with_all_requests(node.evidence),
+                    bar,
                 )),
             )
         })
@@ -90,7 +99,13 @@ pub fn judge<T>(cluster: &Cluster, question: &Question, then: impl FnOnce(&Judge
         causes::remote::explain(cluster, &own, &witnesses)
     };
     let improved: Vec<Option<Views>> = (cluster.nodes.iter().zip(&own))
-        .map(|(node, own)| Some(views(node.evidence, own.with(better.remove(node.name)?))))
+        .map(|(node, own)| {
+            Some(views(
+                node.evidence,
+                own.with(better.remove(node.name)?),
+                bar,
+            ))
+        })
         .collect();
     let (mut asked, mut others, mut is_blameless) = (Vec::new(), Vec::new(), false);
     for ((node, own), improved) in cluster.nodes.iter().zip(&own).zip(&improved) {
@@ -123,7 +138,7 @@ fn parts<'a>(node: Node<'a>, views: &'a Views<'a>, question: &Question<'a>) -> [
     };
     let places: HashSet<usize> = seen.iter().map(|of| of.place).collect();
     let mut rest = views.node();
-    rest.retain(|of| !places.contains(&of.place));
+    rest.retain(|of| !places.contains(&of.place) && !of.symptom.is_below_threshold);
     [(seen, scale, true), (rest, Scale::EachPod, false)].map(|(seen, scale, is_asked)| {
         let faults = faults(node.evidence, seen, scale).into_iter();
         let parts = faults.map(|mut fault| {

@@ -12,6 +12,7 @@
 
 mod alone;
 mod answers;
+pub mod bar;
 pub mod causes;
 pub mod chain;
 mod choose;

@@ -1,11 +1,12 @@
 //! Selects the symptoms that a verdict is about: those of the node, or those of one pod.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::net::SocketAddr;
 
 use tracer_common::tcp::Outcome;
 use tracer_model::question::Scope;
 
+use crate::bar::passes_low_bar;
 use crate::evidence::Evidence;
 use crate::explanation::Certainty;
 use tracer_model::{
@@ -28,6 +29,8 @@ pub struct Seen<'a> {
     pub cause: &'a Explanation<'a>,
     /// True if the pod that was asked for is the server.
     pub is_incoming: bool,
+    /// True if it counts however little fails, because the question has a [low bar](crate::bar).
+    pub passes_low_bar: bool,
     /// Its place among all symptoms of the node.
     pub place: usize,
 }
@@ -65,6 +68,8 @@ pub struct Views<'a> {
     all: Vec<Explained<'a>>,
     /// Places in `all`: of symptoms in which the pod is client or server, and under `None` those of no pod.
     by_pod: HashMap<Option<&'a str>, Vec<usize>>,
+    /// Places of the symptoms that pass the low bar, if the question has it.
+    passing: HashSet<usize>,
     /// By signal and cause.
     counts: HashMap<(&'static str, &'static str), usize>,
 }
@@ -88,8 +93,17 @@ impl<'a> Views<'a> {
         Self {
             all,
             by_pod,
+            passing: HashSet::new(),
             counts,
         }
+    }
+
+    /// Applies the low bar to the views of pods and Services.
+    pub fn lower_bar(&mut self, evidence: &Evidence) {
+        let passing = self
+            .all()
+            .filter(|of| passes_low_bar(evidence, of.symptom, of.cause));
+        self.passing = passing.map(|of| of.place).collect();
     }
 
     /// All symptoms, with better explanations for those at these places.
@@ -116,7 +130,16 @@ impl<'a> Views<'a> {
             symptom,
             cause,
             is_incoming: false,
+            passes_low_bar: false,
             place,
+        }
+    }
+
+    /// A symptom that the question is about.
+    fn asked(&self, place: usize) -> Seen<'_> {
+        Seen {
+            passes_low_bar: self.passing.contains(&place),
+            ..self.seen(place)
         }
     }
 
@@ -148,7 +171,7 @@ impl<'a> Views<'a> {
                 .get(&pod)
                 .into_iter()
                 .flatten()
-                .map(|place| self.seen(*place))
+                .map(|place| self.asked(*place))
         };
         let own = of(Some(pod)).map(|seen| Seen {
             is_incoming: seen.symptom.server_pod == Some(pod)
@@ -174,7 +197,9 @@ impl<'a> Views<'a> {
                 .or_default() += seen.symptom.failed;
         }
         let matters = |seen: &Seen| {
-            if is_request(seen) {
+            if seen.passes_low_bar {
+                true
+            } else if is_request(seen) {
                 requests[&(seen.symptom.server, seen.cause.id)] >= FEW
             } else {
                 seen.symptom.rule != Rule::PacketsDropped || are_packets_a_fault(seen.symptom)
@@ -206,7 +231,11 @@ impl<'a> Views<'a> {
             let is_served = seen.is_incoming || seen.symptom.is_server_end;
             seen.cause.blame > Blame::Past && (scope.service().is_none() || is_served)
         });
-        for seen in self.node().into_iter().filter(is_caller).chain(own) {
+        let shown = self.node().into_iter().map(|of| of.place);
+        let shown = shown
+            .chain(self.passing.iter().copied())
+            .map(|place| self.asked(place));
+        for seen in shown.filter(is_caller).chain(own) {
             let known = selected.entry(seen.place).or_insert(seen);
             known.is_incoming &= seen.is_incoming;
         }

@@ -78,6 +78,7 @@ const DIAGNOSIS: &[&str] = &[
     "fault",
     "merge",
     "view",
+    "bar",
     "explanation plugin",
     "symptoms command cluster",
     "evidence",

@@ -82,6 +82,7 @@ use std::collections::{BTreeSet, HashMap};
 use tracer_model::rule::Rule;
 
 pub use self::node::routes_deleted::context;
+use crate::bar::{Bar, passes_low_bar};
 use crate::choose::choose;
 use crate::drops::MEANINGS;
 use crate::evidence::Evidence;
@@ -170,15 +171,24 @@ pub fn describe(explanation: &Explanation, case: &Case) -> Description {
 }
 
 /// Finds the cause of each symptom, and adds the bad states that no failure shows.
-pub fn explain<'a>(evidence: &'a Evidence, symptoms: Vec<Symptom<'a>>) -> Vec<Explained<'a>> {
+pub fn explain<'a>(
+    evidence: &'a Evidence,
+    symptoms: Vec<Symptom<'a>>,
+    bar: Bar,
+) -> Vec<Explained<'a>> {
     let cause = |symptom: Symptom<'a>| {
         let candidates = CAUSES
             .iter()
-            .filter_map(|cause| (cause.explain)(evidence, &symptom));
+            .filter_map(|cause| (cause.explain)(evidence, &symptom))
+            .filter(|of| {
+                bar == Bar::Usual || !harmless::rollout::is_refuted(evidence, &symptom, of)
+            });
         let known = choose(candidates, |of| is_possible(evidence, &symptom, of));
         let explanation = known.unwrap_or_else(|| unknown::explain(evidence, &symptom));
         (symptom, explanation)
     };
+    let (small, symptoms): (Vec<_>, Vec<_>) =
+        symptoms.into_iter().partition(|of| of.is_below_threshold);
     let mut explained: Vec<Explained> = symptoms.into_iter().map(cause).collect();
     network::rejected::explain_timeouts(&mut explained);
     explain_nameless(&mut explained);
@@ -192,6 +202,11 @@ pub fn explain<'a>(evidence: &'a Evidence, symptoms: Vec<Symptom<'a>>) -> Vec<Ex
     explained.extend(node::neighbour_table::states(evidence));
     explained.extend(node::conntrack_full::state(evidence));
     explained.extend(client_pod::duplicate_address::states(evidence));
+    // They come last, so that they change no other explanation.
+    explained.extend(small.into_iter().filter(|_| bar == Bar::Low).map(cause));
+    explained.retain(|(symptom, cause)| {
+        !symptom.is_below_threshold || bar == Bar::Low && passes_low_bar(evidence, symptom, cause)
+    });
     explained
 }
 

@@ -1,6 +1,7 @@
 //! All that a verdict may rest on: a snapshot, the events that the agent holds, and indexes over both. Each index is built
 //! once, so that judging stays linear in the number of pods and events.
 
+pub mod callers;
 pub mod counters;
 mod dns_loops;
 pub mod dns_servers;
@@ -72,6 +73,8 @@ pub struct Evidence<'a> {
     pub own_connects: HashSet<SocketAddr>,
     /// Pods that scan ports.
     pub scanners: HashSet<&'a str>,
+    /// The senders of dropped SYNs.
+    pub callers: callers::Callers,
     /// DNS servers of this node.
     pub dns_servers: DnsServers<'a>,
     /// Those that forward queries to themselves, with the address.
@@ -156,6 +159,7 @@ impl<'a> Evidence<'a> {
                 .collect(),
             full_sockets: HashMap::new(),
             scanners: scanners::find(events),
+            callers: callers::Callers::of(&held),
             dns_servers: DnsServers::of(&counters, events),
             dns_loops: dns_loops::find(&counters, events),
             resending: HashSet::new(),

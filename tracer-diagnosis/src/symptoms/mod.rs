@@ -8,6 +8,7 @@ mod remote;
 pub mod symptom;
 
 use self::packets::Requests;
+pub use self::remote::stays_closed;
 pub use self::symptom::{Symptom, What};
 use super::evidence::Evidence;
 

@@ -9,7 +9,7 @@ use tracer_model::{
 };
 
 use super::flows::is_dns_over_tcp;
-use super::remote::are_refusals_a_fault;
+use super::remote::{are_refusals_a_fault, stays_closed};
 use super::symptom::{Symptom, What};
 use crate::drops::{WithoutClient, meaning, rank};
 use crate::evidence::{Evidence, Failure, drops::Dropped, failure::total};
@@ -17,7 +17,7 @@ use crate::evidence::{Evidence, Failure, drops::Dropped, failure::total};
 /// Which dropped requests are symptoms.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Requests {
-    /// Those that show a fault by themselves.
+    /// Those that show a fault by themselves, and refusals below the threshold.
     Faults,
     /// All with a known reason.
     All,
@@ -45,14 +45,14 @@ pub(super) fn symptoms<'a>(
     }
     refused
         .retain(|_, packets| requests == Requests::All || are_refusals_a_fault(evidence, packets));
+    let is_fault = |drop: &'a Failure| {
+        is_refused(evidence, drop) && refused.contains_key(&(drop.destination, &drop.dropped_in))
+    };
     for drop in drops {
-        let is_fault = || {
-            is_refused(evidence, drop)
-                && refused.contains_key(&(drop.destination, &drop.dropped_in))
-        };
         if let Some((reason, flow)) = drop.drop_reason.as_ref().zip(Flow::of(drop))
             && (may_matter(drop, reason)
-                || is_fault()
+                || is_fault(drop)
+                || is_refused(evidence, drop) && stays_closed(evidence, drop)
                 || requests == Requests::All && drop.is_request() && meaning(reason).is_some())
             && !explained.includes(drop, flow)
         {
@@ -73,6 +73,7 @@ pub(super) fn symptoms<'a>(
             server: Some(flow.server),
             server_pod: receiver.or_else(|| evidence.owner(flow.server.ip())),
             failed: total(&events),
+            is_below_threshold: is_refused(evidence, last) && !is_fault(last),
             dropped: Some(Dropped {
                 reason: last.drop_reason.clone()?,
                 packets: &[],
@@ -130,7 +131,7 @@ struct Explained<'a> {
 impl<'a> Explained<'a> {
     fn by(calls: &[Symptom<'a>]) -> Self {
         let mut explained = Self::default();
-        for symptom in calls {
+        for symptom in calls.iter().filter(|of| !of.is_below_threshold) {
             let ends = symptom.events.iter().filter_map(|f| f.connection().0);
             // A call that is refused at the socket has no source.
             explained.clients.extend(ends.filter(|end| end.port() != 0));

@@ -5,13 +5,15 @@ use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 
 use tracer_common::tcp::Outcome;
-use tracer_model::rule::Rule;
+use tracer_model::{facts::ClosedPort, rule::Rule};
 
 use super::symptom::{Symptom, What};
 use crate::evidence::failure::{median_pause, total};
 use crate::evidence::refusals::was_ending;
 use crate::evidence::{Evidence, Failure};
-use crate::thresholds::{FEW, MONITOR_PAUSE, RESTART_GRACE, ROUTINE_REFUSALS, TERMINATION_GRACE};
+use crate::thresholds::{
+    FEW, MONITOR_PAUSE, NODE_FOLLOWS_ENDPOINTS, RESTART_GRACE, ROUTINE_REFUSALS, TERMINATION_GRACE,
+};
 use crate::words::seconds_between;
 
 /// True if no client calls faster than a monitor does.
@@ -42,16 +44,9 @@ pub(super) fn are_refusals_a_fault(evidence: &Evidence, packets: &[&Failure]) ->
         total(packets),
         seconds_between(first.time, last.time) >= RESTART_GRACE,
     );
-    let mut facts = evidence.facts().closed_ports.iter();
-    let fact = facts.find(|of| of.address == to && !of.udp && of.pod.as_deref() == Some(pod));
+    let fact = closed_port(evidence, last);
     let listeners = fact.map_or(&[][..], |of| &of.listeners);
-    // Clients fall back to the other family.
-    let has_other_family = |at: &SocketAddr| {
-        at.port() == to.port() && at.is_ipv4() != to.is_ipv4() && !at.ip().is_loopback()
-    };
-    if failed < FEW
-        || fact.is_some_and(|of| of.dual_stack) && listeners.iter().any(has_other_family)
-    {
+    if failed < FEW || fact.is_some_and(has_other_family) {
         return false;
     }
     let is_harmful = failed >= ROUTINE_REFUSALS && !are_probes(packets, |of| of.source);
@@ -66,6 +61,48 @@ pub(super) fn are_refusals_a_fault(evidence: &Evidence, packets: &[&Failure]) ->
     let is_expected =
         has_port || last.port.closed_seconds.is_some() || fact.is_some() && listeners.is_empty();
     is_harmful || lasts && is_expected && !is_ending && !is_starting
+}
+
+/// True if this SYN found no socket in a pod, and the next one would not either. So even one shows a failing client.
+pub fn stays_closed(evidence: &Evidence, packet: &Failure) -> bool {
+    let counters = &evidence.counters;
+    let fact = closed_port(evidence, packet).filter(|of| of.still_closed && !has_other_family(of));
+    let Some((fact, pod)) = fact.zip(packet.dropped_in.as_deref()) else {
+        return false;
+    };
+    if evidence.callers.is_scan(packet) || was_ending(counters, packet) {
+        return false;
+    }
+    let has_port = fact
+        .listeners
+        .iter()
+        .any(|at| at.port() == fact.address.port());
+    match packet.port.closed_seconds {
+        _ if has_port => true,
+        // A pod that shuts down gets calls until all nodes know that.
+        Some(ago) => {
+            ago >= NODE_FOLLOWS_ENDPOINTS && !evidence.callers.is_monitor(packet)
+                || ago + counters.age(packet.time) >= TERMINATION_GRACE
+        }
+        None if fact.listeners.is_empty() => !counters.is_starting(pod, counters.now),
+        None => !evidence.callers.is_monitor(packet),
+    }
+}
+
+/// What the agent has read of the port at which this SYN found no socket.
+fn closed_port<'a>(evidence: &Evidence<'a>, packet: &Failure) -> Option<&'a ClosedPort> {
+    let mut facts = evidence.facts().closed_ports.iter();
+    facts
+        .find(|of| Some(of.address) == packet.destination && !of.udp && of.pod == packet.dropped_in)
+}
+
+/// True if clients can fall back to the other address family.
+fn has_other_family(closed: &ClosedPort) -> bool {
+    let to = closed.address;
+    let is_other = |at: &SocketAddr| {
+        at.port() == to.port() && at.is_ipv4() != to.is_ipv4() && !at.ip().is_loopback()
+    };
+    closed.dual_stack && closed.listeners.iter().any(is_other)
 }
 
 /// Requests that servers of this node have not read when their clients gave up.
@@ -85,13 +122,14 @@ pub(super) fn unread<'a>(evidence: &'a Evidence) -> Vec<Symptom<'a>> {
         let is_starting = events
             .last()
             .is_some_and(|last| evidence.counters.is_starting(pod, last.time));
-        total(events) >= FEW && !(is_starting && are_probes(events, |of| of.destination))
+        !(is_starting && are_probes(events, |of| of.destination))
     });
     let symptom = |((pod, server), events): ((&'a str, _), Vec<&'a Failure>)| Symptom {
         called: server,
         server,
         server_pod: Some(pod),
         failed: total(&events),
+        is_below_threshold: total(&events) < FEW,
         events,
         ..Symptom::new(
             What::Established(Outcome::Unread),

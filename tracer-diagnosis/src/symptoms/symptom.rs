@@ -1,5 +1,6 @@
 //! Failures of one kind between one client and one server.
 
+use std::collections::HashSet;
 use std::net::SocketAddr;
 use std::time::SystemTime;
 
@@ -43,6 +44,7 @@ pub struct Period {
 
 /// Failures of one kind between one client and one server. Each failure is in one symptom.
 #[derive(Clone, Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent")]
 pub struct Symptom<'a> {
     /// What fails.
     pub what: What,
@@ -60,6 +62,8 @@ pub struct Symptom<'a> {
     pub is_server_end: bool,
     /// True for resets after the client's last data that go on for longer than a restart takes.
     pub are_lasting_resets: bool,
+    /// True if so little fails that only a question with a [low bar](crate::bar) sees it.
+    pub is_below_threshold: bool,
     /// The events, oldest first. Some or all may be missing.
     pub events: Vec<&'a Failure>,
     /// How many failed in the window.
@@ -88,6 +92,7 @@ impl<'a> Symptom<'a> {
             server_pod: None,
             is_server_end: false,
             are_lasting_resets: false,
+            is_below_threshold: false,
             events: Vec::new(),
             failed: 0,
             episode: None,
@@ -168,6 +173,20 @@ impl<'a> Symptom<'a> {
         use DropReason::{NfqueueDrop, OvsDrop, TcIngress};
         let reasons = [TcIngress, NfqueueDrop, OvsDrop];
         reasons.iter().any(|reason| self.is_dropped(reason))
+    }
+
+    /// True if these dropped packets show failed calls: they are requests, and sending them again does not help.
+    pub fn are_requests_stopped(&self) -> bool {
+        let is_certain = self
+            .dropped
+            .as_ref()
+            .is_some_and(|of| of.reason.may_be_policy() || of.reason == DropReason::NoSocket);
+        let mut sources = HashSet::new();
+        let mut requests = self
+            .events
+            .iter()
+            .filter(|of| of.is_request() && (of.opens || of.is_udp));
+        requests.any(|of| is_certain || of.opens && !sources.insert(of.source))
     }
 
     /// True if a proxy in the client's pod had accepted the connections.

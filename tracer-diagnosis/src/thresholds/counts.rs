@@ -17,6 +17,9 @@ pub const ROLLOUT_SHARE: f64 = 0.1;
 pub const CONFIDENCE_Z: f64 = 1.96;
 /// A client that fails at so many ports of one host looks for open ones. An application calls a few.
 pub const SCANNED_PORTS: usize = 20;
+/// The same for a client of which only dropped packets are known. A person tries fewer ports, and a scan that gets no answers
+/// is slow.
+pub const BLOCKED_SCAN_PORTS: usize = 4;
 /// A scanner tries a port at most so often. An application keeps trying.
 pub const SCANNER_TRIES: usize = 2;
 

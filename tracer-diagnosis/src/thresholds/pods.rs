@@ -24,6 +24,8 @@ pub const STARTUP_REFUSALS: f64 = 59.0;
 pub const NEW_POD_PROBED: f64 = 30.0;
 /// A monitor calls at most once in so many seconds: once a second, with some jitter. Faster calls are an application's work.
 pub const MONITOR_PAUSE: f64 = 0.9;
+/// A few calls at a fixed period of so many seconds or more are a monitor's: 10 s, with some jitter. A person retries sooner.
+pub const SCRAPE_PAUSE: f64 = 9.0;
 /// The fewest seconds between two probes of the kubelet: it has up to three probes, each once a second.
 pub const KUBELET_PROBE_PAUSE: f64 = 0.2;
 /// The fewest seconds between two calls of a pod that waits for its own port. A start script polls faster than a probe.

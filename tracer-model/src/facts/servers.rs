@@ -17,6 +17,9 @@ pub struct ClosedPort {
     pub listeners: Vec<SocketAddr>,
     /// True if the receiver has addresses in both families.
     pub dual_stack: bool,
+    /// True if the receiver still had these listeners at the latest reading, which may be long after the last packet.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub still_closed: bool,
     /// When it was last seen.
     pub time: String,
 }

@@ -37,6 +37,11 @@ impl Scope {
         self.is_all || self.node() == Some(node)
     }
 
+    /// True if it is about a pod, a workload or a Service.
+    pub fn is_specific(&self) -> bool {
+        !self.is_all && self.node.is_none() && self.namespace.is_none()
+    }
+
     /// True if the question goes to every node.
     pub fn asks_all_nodes(&self) -> bool {
         self.is_all || self.service.is_some()

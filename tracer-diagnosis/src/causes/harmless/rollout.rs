@@ -1,6 +1,9 @@
 //! A client loses a few calls while a pod is replaced, and its other calls succeed.
 
+use crate::bar::is_every_try;
 use crate::causes::prelude::*;
+use crate::evidence::refusals::was_ending;
+use crate::symptoms::stays_closed;
 use crate::thresholds::{FEW, PATTERN, RESTART_GRACE, ROLLOUT_SHARE, SKEW, ratio};
 use crate::words::parse_time;
 
@@ -60,4 +63,17 @@ fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanat
     };
     let explanation = Explanation::observed(ID, Hop::ServerPod, blame, describe);
     Some(explanation.of(symptom.called.map(Object::Socket)))
+}
+
+/// True if this excuse rests only on the small number of failures, and the next call would fail too. A pod's other calls succeed
+/// while somebody tries a broken server from it by hand.
+pub fn is_refuted(evidence: &Evidence, symptom: &Symptom, excuse: &Explanation) -> bool {
+    let is_by_number = excuse.id == ID || super::restart::CAUSE.ids.contains(&excuse.id);
+    let Some(last) = symptom.events.last().filter(|_| is_by_number) else {
+        return false;
+    };
+    match evidence.unheard(last) {
+        Some(packet) => stays_closed(evidence, packet),
+        None => !was_ending(&evidence.counters, last) && is_every_try(evidence, symptom),
+    }
 }

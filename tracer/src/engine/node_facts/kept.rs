@@ -34,6 +34,11 @@ impl<K: Ord + Clone, V: Clone> Kept<K, V> {
         self.0.get(key)
     }
 
+    /// The fact, for a change that does not make it stay longer.
+    pub fn get_mut(&mut self, key: &K) -> Option<&mut V> {
+        self.0.get_mut(key).map(|(_, fact)| fact)
+    }
+
     /// Takes a fact back.
     pub fn remove(&mut self, key: &K) {
         self.0.remove(key);

@@ -36,9 +36,11 @@ impl Listeners {
     pub fn read(&mut self, suspects: &Suspects, resolver: &Mutex<Resolver>) {
         let mut tables = HashMap::new();
         for (key @ (place, address, is_udp), failures) in suspects.closed.worst() {
-            // What is there now says nothing about failures that are over.
             let earlier = self.read.get(key).map(|(_, earlier)| earlier.clone());
-            if earlier.as_ref().is_some_and(|(at, _)| failures.last < *at) {
+            let is_over = earlier.as_ref().is_some_and(|(at, _)| failures.last < *at);
+            let fact = self.facts.get_mut(key);
+            let was_closed = fact.is_some_and(|of| std::mem::take(&mut of.still_closed));
+            if is_over && !was_closed {
                 continue;
             }
             // Otherwise the namespace is that of a pod which has no name yet.
@@ -65,6 +67,13 @@ impl Listeners {
             });
             listeners.dedup();
             listeners.truncate(MOST);
+            if let Some(fact) = self.facts.get_mut(key) {
+                fact.still_closed = fact.listeners == listeners;
+            }
+            // What is there now does not explain failures that are over.
+            if is_over {
+                continue;
+            }
             self.read
                 .put(key.clone(), (SystemTime::now(), listeners.clone()));
             // The pod may have changed since the last failure, unless that came between two equal readings.
@@ -85,6 +94,7 @@ impl Listeners {
                 listeners,
                 dual_stack: own
                     .is_none_or(|own| own.iter().any(|own| own.is_ipv4() != address.is_ipv4())),
+                still_closed: true,
                 time: now(),
             };
             self.facts.put(key.clone(), fact);

@@ -1,0 +1,146 @@
+//! How much must fail to be a finding. Somebody who asks about a pod, a workload or a Service has usually just seen it fail,
+//! perhaps only once and by hand. So such a question lowers the bar. Nothing that raises an alarm by itself does.
+
+use tracer_model::event::{DropReason, Signal};
+use tracer_model::flow::Flow;
+use tracer_model::question::Scope;
+
+use crate::evidence::{Evidence, refusals::was_ending};
+use crate::explanation::{Blame, Certainty, Explanation};
+use crate::symptoms::{Symptom, What};
+use crate::thresholds::{RESTART_GRACE, SMALL_SHARE, ratio};
+use crate::words::seconds_between;
+
+/// How much must fail.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Bar {
+    /// For alerts, the timeline, and questions about a node, a namespace or the cluster.
+    Usual,
+    /// Failures count if they [pass the low bar](passes_low_bar).
+    Low,
+}
+
+impl Bar {
+    /// The bar of a question.
+    pub fn of(scope: &Scope) -> Self {
+        if scope.is_specific() {
+            Self::Low
+        } else {
+            Self::Usual
+        }
+    }
+}
+
+/// True for failed calls that are not harmless, and have an observed cause, are 1 % of the client's calls to this server, or
+/// are all of them.
+pub fn passes_low_bar(evidence: &Evidence, symptom: &Symptom, cause: &Explanation) -> bool {
+    if cause.blame <= Blame::Undecided || symptom.is_slow() || symptom.failed == 0 {
+        return false;
+    }
+    let is_observed = cause.certainty == Certainty::Observed;
+    // A hedged request or a late probe is also seen to be unread or reset.
+    let has_reason = is_observed && !cause.is_partial && cause.waits_for.is_none();
+    let is_large_share = || {
+        Tries::of(evidence, symptom)
+            .is_some_and(|of| ratio(symptom.failed, of.calls) >= SMALL_SHARE)
+    };
+    match symptom.what {
+        What::Packets => {
+            let is_scan = symptom
+                .packet()
+                .is_some_and(|of| evidence.callers.is_scan(of));
+            symptom.are_requests_stopped() && !is_scan && !is_rollout(evidence, symptom)
+        }
+        // One connection may have been cancelled.
+        What::Established(_) if symptom.failed == 1 => {
+            has_reason || is_large_share() && is_every_try(evidence, symptom)
+        }
+        What::Established(_) => has_reason || is_large_share(),
+        What::Counted(_) if symptom.is_call() => is_observed || is_large_share(),
+        // A lost datagram is no failed call.
+        What::Counted(_) | What::Unresolved | What::State => false,
+    }
+}
+
+/// True if these packets were on their way to a pod that was ending, or that the network plugin had not set up yet.
+fn is_rollout(evidence: &Evidence, symptom: &Symptom) -> bool {
+    let counters = &evidence.counters;
+    symptom.packet().is_some_and(|last| {
+        let pods = [symptom.pod, symptom.server_pod].into_iter().flatten();
+        let created = pods.filter_map(|pod| counters.created(pod)).max();
+        let is_new = created.is_some_and(|at| seconds_between(at, last.time) < RESTART_GRACE);
+        was_ending(counters, last)
+            || is_new && last.policies.is_empty() && !symptom.is_dropped(&DropReason::NoSocket)
+    })
+}
+
+/// True if no call of this client to this server has worked in the window.
+pub fn is_every_try(evidence: &Evidence, symptom: &Symptom) -> bool {
+    Tries::of(evidence, symptom).is_some_and(|of| of.connections <= symptom.failed)
+}
+
+/// All that a client has tried at a server in the window, failures included.
+struct Tries {
+    connections: u64,
+    /// More if connections carry several requests.
+    calls: u64,
+}
+
+impl Tries {
+    fn of(evidence: &Evidence, symptom: &Symptom) -> Option<Self> {
+        Self::of_flows(evidence, symptom).or_else(|| Self::of_pod(evidence, symptom))
+    }
+
+    fn of_flows(evidence: &Evidence, symptom: &Symptom) -> Option<Self> {
+        let flows = evidence.counters.snapshot.flows.as_ref()?;
+        let called = symptom
+            .called
+            .filter(|_| symptom.lookup_cause().is_none())?;
+        let is_between_ends = |flow: &&Flow| match flow.called() {
+            Some(to) => to == called && !symptom.is_server_end,
+            None if symptom.is_server_end => flow.address == called.ip(),
+            None => {
+                symptom.pod == symptom.server_pod
+                    && flow.port == called.port()
+                    && symptom
+                        .events
+                        .iter()
+                        .any(|of| of.destination.is_some_and(|at| at.ip() == flow.address))
+            }
+        };
+        let own = flows.iter().filter(|of| Some(&*of.pod) == symptom.pod);
+        // A failed connect has no flow.
+        let mut connections = if symptom.is_call() { symptom.failed } else { 0 };
+        let mut answers: u64 = 0;
+        for Flow { traffic, .. } in own.filter(is_between_ends) {
+            connections = connections
+                .saturating_add(traffic.ended())
+                .saturating_add(traffic.open);
+            answers = answers.saturating_add(traffic.answers);
+        }
+        (connections > 0).then_some(Self {
+            connections,
+            calls: connections.max(answers),
+        })
+    }
+
+    /// An upper limit: the client's calls to all servers.
+    fn of_pod(evidence: &Evidence, symptom: &Symptom) -> Option<Self> {
+        let is_client =
+            !symptom.is_server_end && (symptom.is_call() || symptom.pod != symptom.server_pod);
+        let signal = symptom
+            .lookup_cause()
+            .map_or(Signal::Connect, |_| Signal::Dns);
+        let figures = evidence
+            .counters
+            .figures(Some(symptom.pod.filter(|_| is_client)?))?;
+        let counted = figures.recent_attempts.get(signal.name()).copied();
+        let calls = counted
+            .max(symptom.episode.map(|of| of.recent_attempts))
+            .filter(|calls| *calls > 0)?;
+        Some(Self {
+            connections: calls,
+            calls,
+        })
+    }
+}
