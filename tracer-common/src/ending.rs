@@ -60,6 +60,22 @@ impl Ending {
         }
     }
 
+    /// The counts above 0, each with its name.
+    pub fn named(counts: [u64; ENDINGS]) -> impl Iterator<Item = (&'static str, u64)> {
+        let all = Self::ALL.into_iter().map(Self::name).zip(counts);
+        all.filter(|(_, count)| *count > 0)
+    }
+
+    /// The one with this name.
+    pub fn parse(name: &str) -> Option<Self> {
+        Self::ALL.into_iter().find(|of| of.name() == name)
+    }
+
+    /// True if the server has ended the connection before its answer was complete.
+    pub const fn is_ended_by_server(self) -> bool {
+        matches!(self, Self::Closed | Self::Reset | Self::CutOff)
+    }
+
     /// True if the client may lack an answer.
     pub const fn is_failure(self) -> bool {
         self as u8 >= Self::Unaccepted as u8

@@ -125,6 +125,12 @@ macro_rules! kernel_fields {
                 OFF_TCP_SOCK_MSS_CLAMP, "tcp_sock", "rx_opt.mss_clamp", [];
                 OFF_TCP_SOCK_OUT_OF_ORDER, "tcp_sock", "out_of_order_queue", [];
                 OFF_TCP_SOCK_SACKED_OUT, "tcp_sock", "sacked_out", [];
+                OFF_TCP_SOCK_MSS, "tcp_sock", "mss_cache", [];
+                OFF_TCP_SOCK_BYTES_SENT, "tcp_sock", "bytes_sent", [];
+                OFF_SOCK_WAIT_QUEUE, "sock", "sk_wq", [];
+                OFF_SOCKET_WQ_HEAD, "socket_wq", "wait.head", [];
+                OFF_WAIT_ENTRY_LIST, "wait_queue_entry", "entry", [];
+                OFF_WAIT_ENTRY_PRIVATE, "wait_queue_entry", "private", [];
                 OFF_TCP_SKB_CB_GSO_SEGS, "tcp_skb_cb", "tcp_gso_segs", [Tcp];
                 OFF_CGROUP_ROOT, "cgroup", "root", [Cgroups];
                 OFF_CGROUP_KN, "cgroup", "kn", [Cgroups];

@@ -135,6 +135,11 @@ pub const MAPS: &[MapInfo] = &[
     map("GIVEN_UP", Discard),
     map("NOTES", Discard),
     map("PATHS", Discard),
+    map("TCP_ZERO", Discard),
+    map("EXCHANGE_SETS", Discard),
+    map("EXCHANGES", Discard),
+    map("FLOW_SETS", Discard),
+    map("FLOWS", Discard),
     map("TRANSLATIONS", Discard),
     map(
         "DESTINATIONS",

@@ -132,6 +132,8 @@ pub const PROGRAMS: &[ProgramInfo] = &[
     ),
     needs("tcp_age", Hook::Tcp, Nothing, &["bpf_for_each_map_elem"]),
     program("tcp_age_one", Hook::Tcp, Nothing),
+    needs("tcp_watch", Hook::Tcp, Nothing, &["bpf_for_each_map_elem"]),
+    program("tcp_watch_one", Hook::Tcp, Nothing),
     socket_call("call_connect4", "connect4"),
     socket_call("call_connect6", "connect6"),
     socket_call("call_sendmsg4", "sendmsg4"),

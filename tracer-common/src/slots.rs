@@ -8,6 +8,11 @@ pub const SLOTS: u32 = 8192;
 /// Length of the map `PATHS`, which user space reads completely.
 pub const PATH_SLOTS: u32 = 256;
 
+/// Places that a key may have in the caches of connections and flows.
+pub const WAYS: u32 = 4;
+/// The tags at those places; 0: free.
+pub type Set = [u64; WAYS as usize];
+
 /// Adds a word to a hash.
 #[inline(always)]
 pub const fn mix(hash: u64, word: u64) -> u64 {

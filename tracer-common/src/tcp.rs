@@ -2,7 +2,11 @@
 
 use zerocopy::{FromBytes, Immutable, IntoBytes, KnownLayout};
 
-use crate::{counters::Counters, event};
+use crate::{
+    counters::Counters,
+    ending::{ENDINGS, Ending},
+    event,
+};
 
 /// Whose connections: the client's socket. All 0: the rest key, charged when the map is full.
 pub use crate::dns::Key;
@@ -26,15 +30,19 @@ pub enum Outcome {
     Reset = 5,
     /// The other end of an established connection has fallen silent.
     Silent = 6,
-    /// The client gave up an established connection after the other end never answered.
+    /// The client gave up an established connection while it waited for an answer.
     Unanswered = 7,
     /// A client gave up before this server had read its request. It has records, but no counter.
     Unread = 8,
+    /// The server closed an established connection before its answer.
+    Closed = 9,
+    /// An open connection has stalled. It has a record every 15 s, and no counter.
+    Stalled = 10,
 }
 
 impl Outcome {
     /// All, by number.
-    pub const ALL: [Self; 9] = [
+    pub const ALL: [Self; 11] = [
         Self::Established,
         Self::Refused,
         Self::Timeout,
@@ -44,6 +52,8 @@ impl Outcome {
         Self::Silent,
         Self::Unanswered,
         Self::Unread,
+        Self::Closed,
+        Self::Stalled,
     ];
 
     /// The ends of an attempt, by number.
@@ -67,6 +77,8 @@ impl Outcome {
             Self::Silent => "silent",
             Self::Unanswered => "unanswered",
             Self::Unread => "unread",
+            Self::Closed => "closed",
+            Self::Stalled => "stalled",
         }
     }
 }
@@ -117,7 +129,7 @@ pub struct Counts {
     pub resets: u64,
     /// Times that the other end of an established connection fell silent.
     pub silent: u64,
-    /// Connections given up by their client, this one, before the other end ever answered.
+    /// Connections given up by their client, this one, while it waited for an answer.
     pub unanswered: u64,
     /// Failed attempts whose destination is not followed, because the map is full.
     pub untracked: u64,
@@ -129,6 +141,8 @@ pub struct Counts {
     pub slow: u64,
     /// Established attempts that a proxy in the client's own pod accepted in place of the server.
     pub proxied: u64,
+    /// Established connections that have ended: as a client and as a server, by [`crate::ending::Ending`].
+    pub endings: [[u64; ENDINGS]; 2],
 }
 
 impl Counters for Counts {}
@@ -142,6 +156,15 @@ impl Counts {
     /// Attempts ended.
     pub fn ended(&self) -> u64 {
         self.results.iter().sum()
+    }
+
+    /// Ends of established connections whose outcome is a failure.
+    pub fn failed_endings(&self) -> u64 {
+        let all = self
+            .endings
+            .iter()
+            .flat_map(|of| of.iter().zip(Ending::ALL));
+        all.filter_map(|(n, of)| of.is_failure().then_some(n)).sum()
     }
 
     /// Attempts that count in a share of failures. A proxy's own attempt stands for those that it has accepted.
@@ -355,6 +378,28 @@ pub struct Failure {
     pub pauses: Pauses,
     /// Of an attempt.
     pub icmp: Icmp,
+    /// Of an established connection.
+    pub dialogue: Dialogue,
+}
+
+/// The requests and answers of a connection so far.
+#[repr(C)]
+#[derive(Clone, Copy, Debug, Default, FromBytes, IntoBytes, Immutable, KnownLayout)]
+pub struct Dialogue {
+    /// Bytes that this end has sent.
+    pub sent: u64,
+    /// Bytes that it has received.
+    pub received: u64,
+    /// See [`crate::exchange::flag`].
+    pub flags: u32,
+    /// For how long it had been idle before the request without an answer, milliseconds; 0 for its first request.
+    pub reused_ms: u32,
+    /// [`crate::flow::Flow::idle_close_ms`].
+    pub idle_close_ms: u32,
+    /// [`crate::ending::Ending`], if it has ended.
+    pub ending: u16,
+    /// Its answers and 1; 0: nothing is known.
+    pub turns: u16,
 }
 
 /// What happened on a client's connection before its last request, which the other end has not acknowledged.

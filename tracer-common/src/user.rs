@@ -81,3 +81,5 @@ unsafe impl Pod for crate::slots::Note {}
 unsafe impl Pod for crate::slots::Translation {}
 // SAFETY: see above.
 unsafe impl Pod for drops::Place {}
+// SAFETY: as above.
+unsafe impl Pod for crate::flow::Flow {}

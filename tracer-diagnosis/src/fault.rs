@@ -196,7 +196,11 @@ impl<'a> Fault<'a> {
             // So few failures do not make a node sick.
             Blame::Node if passes_low_bar && is_small => Weight::Elsewhere,
             blame if passes_low_bar => weight_of(blame),
-            Blame::Elsewhere if failed == 1 && seen[0].rule() == Rule::ConnectionsUnanswered => {
+            Blame::Elsewhere
+                if failed == 1
+                    && seen[0].rule() == Rule::ConnectionsUnanswered
+                    && seen[0].symptom.what != What::Established(Outcome::Stalled) =>
+            {
                 Weight::Harmless
             }
             Blame::Elsewhere | Blame::Involved | Blame::Node if is_small => Weight::Few,

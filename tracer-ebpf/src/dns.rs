@@ -43,12 +43,16 @@ use crate::{
     drops::accept_queue::drops_unaccepted,
     log::log,
     packet::{self, Carrier},
+    tcp::exchanges,
     util::{hide_from_verifier, is_active},
 };
 
 #[cgroup_skb(egress)]
 pub fn dns_egress(ctx: SkBuffContext) -> i32 {
-    if let Some(carrier) = packet::carrier::<true>(&ctx, || ()) {
+    let on_segment = |segment| {
+        exchanges::note::<true>(ctx.as_ptr() as u64, segment);
+    };
+    if let Some(carrier) = packet::carrier::<true>(&ctx, || (), on_segment) {
         let mut query = Query::default();
         if carrier.over_tcp {
             stream::on_egress(&ctx, &carrier, &mut query);
@@ -64,7 +68,10 @@ pub fn dns_ingress(ctx: SkBuffContext) -> i32 {
     let on_syn = || {
         drops_unaccepted(ctx.skb.skb);
     };
-    if let Some(carrier) = packet::carrier::<false>(&ctx, on_syn) {
+    let on_segment = |segment| {
+        exchanges::note::<false>(ctx.as_ptr() as u64, segment);
+    };
+    if let Some(carrier) = packet::carrier::<false>(&ctx, on_syn, on_segment) {
         let mut answer = Answer::default();
         if carrier.over_tcp {
             stream::on_ingress(&ctx, &carrier, &mut answer);

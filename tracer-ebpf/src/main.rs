@@ -28,6 +28,7 @@ mod ports;
 mod quota;
 mod ring;
 mod sender;
+mod sets;
 mod slots;
 mod socket;
 mod tables;

@@ -10,9 +10,9 @@ use aya_ebpf::{
     maps::{Array, HashMap, LruHashMap, PerCpuArray, RingBuf},
 };
 use tracer_common::{
-    ClientMap, FAMILIES, Hook, dns, drops, event, follow_up, neigh, peers,
+    ClientMap, FAMILIES, Hook, dns, drops, event, exchange, flow, follow_up, neigh, peers,
     quota::{self, Share},
-    slots::{self, PATH_SLOTS, SLOTS},
+    slots::{self, PATH_SLOTS, SLOTS, Set, WAYS},
     tcp,
 };
 
@@ -292,6 +292,27 @@ pub static NOTES: Array<slots::Note> = Array::with_max_entries(SLOTS, 0);
 /// Losses and round-trip times by address.
 #[map]
 pub static PATHS: Array<slots::Path> = Array::with_max_entries(PATH_SLOTS, 0);
+
+/// A new value of `TCP`, which is too large for the stack.
+#[map]
+pub static TCP_ZERO: Array<tcp::Value> = Array::with_max_entries(1, 0);
+
+/// The addresses of the sockets in `EXCHANGES`: see [`crate::sets`].
+#[map]
+pub static EXCHANGE_SETS: Array<Set> = Array::with_max_entries(exchange::EXCHANGES / WAYS, IN_LINE);
+
+/// The requests and answers of connections.
+#[map]
+pub static EXCHANGES: Array<exchange::Exchange> =
+    Array::with_max_entries(exchange::EXCHANGES, IN_LINE);
+
+/// The tags of the flows in `FLOWS`.
+#[map]
+pub static FLOW_SETS: Array<Set> = Array::with_max_entries(flow::FLOWS / WAYS, IN_LINE);
+
+/// Connections by pod and peer.
+#[map]
+pub static FLOWS: Array<flow::Flow> = Array::with_max_entries(flow::FLOWS, IN_LINE);
 
 /// The Services behind calls that another BPF program has translated at the socket.
 #[map]

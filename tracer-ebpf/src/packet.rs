@@ -15,11 +15,22 @@ const IPPROTO_UDP: u8 = 17;
 /// Flags of a TCP header: the first is set, and the others are not, where a client asks for a connection.
 const SYN: u8 = 0x02;
 const SYN_ACK_RST: u8 = 0x16;
+const PSH_FIN: u8 = 0x09;
 const UDP_HEADER: u32 = 8;
 /// Without options.
 const TCP_HEADER: usize = 20;
 /// What stands before each DNS message on a TCP connection: its length.
 pub const LENGTH_PREFIX: u32 = 2;
+
+/// The data of a TCP segment.
+#[derive(Clone, Copy)]
+pub struct Segment {
+    /// The sequence number behind it.
+    pub end: u32,
+    pub len: u32,
+    /// True if the sender has no more to send, or wants it delivered.
+    pub is_pushed: bool,
+}
 
 /// A packet that may carry a DNS message: any UDP datagram, or a TCP segment from or to a DNS port.
 pub struct Carrier {
@@ -115,11 +126,13 @@ pub fn is_dns_port(port: u16) -> bool {
 }
 
 /// The packet's ports and what follows its headers, if it may carry a DNS message. Other packets, TCP above all, leave here
-/// as soon as possible. `TO_SERVER`: the packet leaves its socket; else it arrives. `on_syn` is called if it asks for a connection.
+/// as soon as possible. `TO_SERVER`: the packet leaves its socket; else it arrives. `on_syn` is called if it asks for a
+/// connection, and `on_segment` for any other of TCP.
 #[inline(always)]
 pub fn carrier<const TO_SERVER: bool>(
     ctx: &SkBuffContext,
     on_syn: impl FnOnce(),
+    on_segment: impl FnOnce(Segment),
 ) -> Option<Carrier> {
     let skb: *mut __sk_buff = ctx.skb.skb;
     // SAFETY: the verifier knows the context's fields; data begins with the IP header.
@@ -136,7 +149,7 @@ pub fn carrier<const TO_SERVER: bool>(
             // SAFETY: bounds checked above.
             let protocol = unsafe { *((start + 9) as *const u8) };
             if protocol == IPPROTO_TCP && first & 0xf == 5 {
-                return segment::<TO_SERVER>(on_syn, AF_INET, start, 20, end);
+                return segment::<TO_SERVER>(ctx, (on_syn, on_segment), AF_INET, start, 20, end);
             }
             if protocol != IPPROTO_UDP {
                 return None;
@@ -164,7 +177,7 @@ pub fn carrier<const TO_SERVER: bool>(
             // SAFETY: bounds checked above.
             let protocol = unsafe { *((start + 6) as *const u8) };
             if protocol == IPPROTO_TCP {
-                return segment::<TO_SERVER>(on_syn, AF_INET6, start, 40, end);
+                return segment::<TO_SERVER>(ctx, (on_syn, on_segment), AF_INET6, start, 40, end);
             }
             if protocol != IPPROTO_UDP {
                 return None;
@@ -189,7 +202,8 @@ pub fn carrier<const TO_SERVER: bool>(
 /// A segment between a client and a DNS port. The kernel keeps its headers in the linear part.
 #[inline(always)]
 fn segment<const TO_SERVER: bool>(
-    on_syn: impl FnOnce(),
+    ctx: &SkBuffContext,
+    (on_syn, on_segment): (impl FnOnce(), impl FnOnce(Segment)),
     family: u16,
     start: usize,
     ip_header: usize,
@@ -202,8 +216,19 @@ fn segment<const TO_SERVER: bool>(
     // SAFETY: bounds checked above.
     let [source, destination] = unsafe { *(at as *const [u16; 2]) };
     // SAFETY: as above.
-    if unsafe { *((at + 13) as *const u8) } & SYN_ACK_RST == SYN {
+    let [header, flags] = unsafe { *((at + 12) as *const [u8; 2]) };
+    let message = ip_header as u32 + (header >> 4) as u32 * 4;
+    if flags & SYN_ACK_RST == SYN {
         on_syn();
+    } else {
+        let len = ctx.len().saturating_sub(message);
+        // SAFETY: as above.
+        let first = u32::from_be(unsafe { *((at + 4) as *const u32) });
+        on_segment(Segment {
+            end: first.wrapping_add(len),
+            len,
+            is_pushed: flags & PSH_FIN != 0,
+        });
     }
     let (source_port, destination_port) = (u16::from_be(source), u16::from_be(destination));
     if !is_dns_port(if TO_SERVER {
@@ -213,14 +238,12 @@ fn segment<const TO_SERVER: bool>(
     }) {
         return None;
     }
-    // SAFETY: bounds checked above.
-    let header = unsafe { *((at + 12) as *const u8) } >> 4;
     Some(Carrier {
         family,
         source_port,
         destination_port,
         over_tcp: true,
-        message: ip_header as u32 + header as u32 * 4,
+        message,
     })
 }
 

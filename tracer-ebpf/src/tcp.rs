@@ -1,6 +1,7 @@
 //! Hook `tcp`: connection attempts and how they ended, what was sent again, resets, silence.
 //!
-//! Raw tracepoints on changes only, never on a packet that goes well. All are attributed by the
+//! Raw tracepoints on changes only. The programs of the hook `dns` pass the sizes of segments to [`exchanges`].
+//! All are attributed by the
 //! socket: most run in softirqs, where the current task is unrelated.
 //!
 //! - `inet_sock_set_state(const struct sock *sk, const int oldstate, const int newstate)`
@@ -14,15 +15,20 @@ mod context;
 mod count;
 pub mod counters;
 mod errors;
+pub mod exchanges;
+mod flows;
 mod follow_up;
+mod inspect;
 mod life;
 mod lost_answer;
+mod outcome;
 mod paths;
 mod proxy;
 pub mod report;
 mod reset;
 mod silence;
 pub mod socket;
+mod watch;
 
 use aya_ebpf::{
     EbpfContext as _,
@@ -33,6 +39,10 @@ use aya_ebpf::{
 };
 use tracer_common::{
     ClientMap,
+    exchange::{
+        flag,
+        socket::{RESET, TIMED_OUT},
+    },
     follow_up::Next,
     peers::{self, Kind},
     quota::{Share, place},
@@ -42,6 +52,7 @@ use tracer_common::{
 use self::{
     counters::{client, node},
     errors::{ECONNREFUSED, ETIMEDOUT, SOFT, icmp_error, why},
+    outcome::{conclude, how},
     report::count_event,
     socket::{
         CLOSE, CLOSE_WAIT, ESTABLISHED, FIN_WAIT1, FIN_WAIT2, LISTEN, SYN_RECV, SYN_SENT, ends_of,
@@ -121,6 +132,15 @@ enum Pass {
 }
 
 impl Pass {
+    /// Its bit of [`how`].
+    #[inline(always)]
+    fn bit(self) -> u32 {
+        match self {
+            Self::First => how::FIRST,
+            Self::Second => 0,
+        }
+    }
+
     /// True if this program has to count the event with this key: the first always, the second if the first did not run.
     #[inline(always)]
     fn must_count(self, a: u64, b: u64) -> bool {
@@ -145,6 +165,9 @@ fn try_state(ctx: &RawTracePointContext, pass: Pass) -> Option<()> {
         || matches!(new, SYN_SENT | FIN_WAIT1 | FIN_WAIT2 | CLOSE_WAIT | CLOSE);
     if !matters || read_fast::<u16>(sk, OFF_SOCK_PROTOCOL.load())? != IPPROTO_TCP {
         return None;
+    }
+    if new == ESTABLISHED && matches!(pass, Pass::First) {
+        exchanges::tcp_follow(sk);
     }
     match (old, new) {
         (_, SYN_SENT) => {
@@ -181,27 +204,13 @@ fn try_state(ctx: &RawTracePointContext, pass: Pass) -> Option<()> {
             // None: begun before the hook was, or the map was full.
             end(sk, new, connecting.unwrap_or_default())
         }
-        (ESTABLISHED, FIN_WAIT1) if stopped_reading(sk) => give_up(sk, pass),
         (FIN_WAIT1, FIN_WAIT2) if lost_answer::lacks_data(sk)? => fin_acknowledged(sk, pass),
         (LISTEN, CLOSE) => {
             ports::ports_note_closed(sk);
             None
         }
-        (ESTABLISHED, CLOSE_WAIT) | (ESTABLISHED.., CLOSE) if old != CLOSE => {
-            if matches!(pass, Pass::First) && (old == ESTABLISHED || !socket::is_accepted(sk)) {
-                let unread_ns = life::tcp_note_end(sk, old as u64, new as u64);
-                if unread_ns != 0 {
-                    count_event(sk, Outcome::Unread, unread_ns);
-                }
-            }
-            if new != CLOSE {
-                return None;
-            }
-            if old == ESTABLISHED {
-                reset::tcp_note_unread(sk);
-                give_up(sk, pass);
-            }
-            close(sk, pass)
+        (ESTABLISHED, FIN_WAIT1 | CLOSE_WAIT) | (ESTABLISHED.., CLOSE) if old != CLOSE => {
+            leave(sk, (old, new), pass)
         }
         _ => None,
     }
@@ -269,24 +278,57 @@ fn stopped_reading(sk: u64) -> bool {
         || read_fast::<u8>(sk, OFF_SOCK_SHUTDOWN.load()).is_none_or(|how| how & RCV_SHUTDOWN != 0)
 }
 
-/// This end closes or aborts an established connection. Counted if it waited for an answer that never came.
+/// One end closes an established connection, or it is over.
 #[inline(always)]
-fn give_up(sk: u64, pass: Pass) -> Option<()> {
-    let waited_ns = silence::unanswered_for(sk)?;
-    if pass.must_count(sk, UNANSWERED_KEY) {
-        count_event(sk, Outcome::Unanswered, waited_ns);
+fn leave(sk: u64, (old, new): (u32, u32), pass: Pass) -> Option<()> {
+    let how = match (old, new) {
+        (_, CLOSE_WAIT) => pass.bit() | how::BY_PEER | how::HALF,
+        (_, FIN_WAIT1) if stopped_reading(sk) => pass.bit(),
+        (_, FIN_WAIT1) => pass.bit() | how::HALF,
+        // A reset of the other end is counted before this.
+        (ESTABLISHED, _) if read::<u32>(sk, OFF_SOCK_ERR.load())? == 0 => pass.bit() | RESET,
+        (ESTABLISHED, _) => pass.bit() | TIMED_OUT,
+        _ => 0,
+    };
+    let mut event = outcome::event(conclude(sk, how));
+    if old == ESTABLISHED
+        && how & how::HALF == 0
+        && let Some(waited_ns) = silence::unanswered_for(sk)
+    {
+        // The socket has a more exact time for the first request, and needs no history.
+        event = (pass.must_count(sk, UNANSWERED_KEY)).then_some((Outcome::Unanswered, waited_ns));
+    }
+    if matches!(pass, Pass::First)
+        && new != FIN_WAIT1
+        && (old == ESTABLISHED || !socket::is_accepted(sk))
+        && let unread_ns @ 1.. = life::tcp_note_end(sk, old as u64, new as u64)
+    {
+        event = Some((Outcome::Unread, unread_ns));
+    }
+    if (old, new) == (ESTABLISHED, CLOSE) {
+        reset::tcp_note_unread(sk);
+    }
+    if let Some((outcome, waited_ns)) = event {
+        count_event(sk, outcome, waited_ns);
+    }
+    if new == CLOSE {
+        close(sk, pass);
+        let mut places = exchanges::places(sk)?;
+        places.free(places.find()?);
     }
     None
 }
 
-/// The other end has acknowledged the close. Counted if that shows a lost answer, unless [`give_up`] has counted it.
+/// The other end has acknowledged the close. Counted if that shows a lost answer, unless [`leave`] has counted it.
 #[inline(always)]
 fn fin_acknowledged(sk: u64, pass: Pass) -> Option<()> {
     let waited_ns = lost_answer::tcp_lost_answer(sk);
     if waited_ns == 0 || !stopped_reading(sk) {
         return None;
     }
-    if read::<u64>(sk, OFF_TCP_SOCK_BYTES_RECEIVED.load())? == 0 {
+    if read::<u64>(sk, OFF_TCP_SOCK_BYTES_RECEIVED.load())? == 0
+        || exchanges::of(sk).is_some_and(|of| of.has(flag::REPORTED))
+    {
         follow_up::tcp_note_reaction(sk, Next::AnswerLost as u64);
     } else if pass.must_count(sk, UNANSWERED_KEY) {
         count_event(sk, Outcome::Unanswered, waited_ns);
@@ -323,8 +365,10 @@ fn try_reset(ctx: &RawTracePointContext, pass: Pass) -> Option<()> {
             None
         }
         CLOSE | LISTEN => None,
-        _ => {
+        state => {
             if pass.must_count(sk, RESET_KEY) {
+                let first = if state == ESTABLISHED { how::FIRST } else { 0 };
+                conclude(sk, first | how::BY_PEER | RESET);
                 count_event(sk, Outcome::Reset, 0);
             }
             None

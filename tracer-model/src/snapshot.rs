@@ -313,6 +313,9 @@ pub struct Figures {
     /// TCP connection attempts that ended, by result; empty without any.
     #[serde(default)]
     pub connects: BTreeMap<String, u64>,
+    /// Established connections that have ended, by side and outcome; those above 0.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub connections: BTreeMap<String, BTreeMap<String, u64>>,
     /// Established connections that the peer reset.
     #[serde(default)]
     pub resets: u64,

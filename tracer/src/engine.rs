@@ -12,6 +12,7 @@ mod clues;
 mod collector;
 mod conntrack_full;
 mod conntrack_holders;
+mod flows;
 mod follow_ups;
 mod last_owner;
 mod locks;
@@ -39,10 +40,11 @@ use anyhow::{Context as _, Result, bail};
 use tokio::{sync::watch, task::JoinHandle};
 use tokio_util::sync::CancellationToken;
 use tracer_common::Hook;
-use tracer_model::snapshot::Snapshot;
+use tracer_model::{hook::State, snapshot::Snapshot};
 
 use self::{
     collector::{Collector, Parts},
+    flows::Flows,
     locks::lock,
     node_facts::Watcher,
     probes::Probes,
@@ -84,6 +86,7 @@ const READ_AGE: Duration = Duration::from_secs(30);
 pub struct Engine {
     agent: Arc<AgentInfo>,
     reports: Reports,
+    flows: Arc<Mutex<Flows>>,
     exposition: Latest,
     /// `None` if all pods have series.
     failing_pods: Option<Mutex<FailingPods>>,
@@ -158,6 +161,12 @@ impl Engine {
         let (watched_since, started) = (SystemTime::now(), Instant::now());
         let reasons = Arc::new(reasons);
         let resolver = Arc::new(Mutex::new(resolver));
+        let flows = maps.take_flows().context("the flows are taken already")?;
+        let flows = Arc::new(Mutex::new(Flows::new(
+            flows,
+            resolver.clone(),
+            config.window,
+        )));
         let hub = Arc::<Hub>::default();
         let undecodable = Arc::<AtomicU64>::default();
         let (facts, node_facts) = watch::channel(Arc::default());
@@ -185,6 +194,7 @@ impl Engine {
             probes: Probes::new(programs, maps),
             resolver: resolver.clone(),
             peers,
+            flows: flows.clone(),
             aggregate: Aggregate::new(config.window, config.max_pods),
             hub: hub.clone(),
             node_facts,
@@ -240,6 +250,7 @@ impl Engine {
             failing_pods: (config.pod_series == PodSeries::Failing)
                 .then(|| FailingPods::new(reports.latest()).into()),
             reports,
+            flows,
             exposition: Latest::default(),
             hub,
             findings,
@@ -326,7 +337,17 @@ impl Engine {
     /// What `top`, `why` and `doctor` read. Blocks while the counters are read.
     pub fn snapshot_now(&self) -> Result<Snapshot> {
         let report = self.reports.fresh()?;
-        Ok(to_snapshot::snapshot(&report))
+        // The programs of both hooks follow connections.
+        let runs = |hook: Hook| {
+            matches!(
+                self.agent.hooks[hook as usize].state,
+                State::Attached | State::Degraded
+            )
+        };
+        Ok(Snapshot {
+            flows: (runs(Hook::Tcp) && runs(Hook::Dns)).then(|| lock(&self.flows).now()),
+            ..to_snapshot::snapshot(&report)
+        })
     }
 
     /// The findings that last, for the metrics. Whoever judges the reports gives them.

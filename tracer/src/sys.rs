@@ -572,7 +572,7 @@ pub fn hash_entries<K: Pod, V: Pod>(map: &HashMap<MapData, K, V>) -> io::Result<
 
 /// Calls back with each value of an array, with few system calls.
 pub fn each_of_array<V: Pod>(
-    map: &aya::maps::Array<MapData, V>,
+    map: &aya::maps::Array<impl std::borrow::Borrow<MapData>, V>,
     mut see: impl FnMut(V),
 ) -> io::Result<()> {
     // SAFETY: the library has compared the type with the map's size.

@@ -39,6 +39,7 @@ mod network {
     pub mod next_hop;
     pub mod next_node;
     pub mod rejected;
+    pub mod stalled_answers;
     pub mod takeover;
 }
 mod node {
@@ -57,6 +58,7 @@ mod prelude;
 pub mod remote;
 mod server_pod {
     pub mod accept_queue;
+    pub mod closes;
     pub mod cpu;
     pub mod deleted_pod;
     pub mod port_closed;
@@ -143,6 +145,8 @@ const CAUSES: &[Cause] = &[
     network::bad_path::CAUSE,
     network::lost_flows::CAUSE,
     network::delayed_lookups::CAUSE,
+    network::stalled_answers::CAUSE,
+    server_pod::closes::CAUSE,
     server_pod::resets::CAUSE,
     name::silent_upstream::CAUSE,
     name::slow_upstream::CAUSE,

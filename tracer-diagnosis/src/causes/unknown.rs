@@ -143,7 +143,11 @@ fn describe(case: &Case, reaction: Reaction) -> Description {
                 "connects {}, so the host can be reached",
                 case.tense("succeed", "succeeded")
             ),
-            "whether the application hangs, or its answers are lost on the way",
+            if main.mostly(Failure::may_poll) {
+                "whether this is a long poll, the application hangs, or its answer is lost on the way"
+            } else {
+                "whether the application hangs, or its answers are lost on the way"
+            },
         ),
         Reaction::Silence if !is_here && main.mostly(Failure::is_singled_out) => (
             silence(case),
@@ -346,7 +350,7 @@ fn advice(case: &Case, is_here: bool) -> Vec<Command> {
     // Only the network between two nodes loses large packets silently.
     let has_stalled = matches!(
         main.what,
-        What::Established(Outcome::Silent | Outcome::Unanswered)
+        What::Established(Outcome::Silent | Outcome::Unanswered | Outcome::Stalled)
     );
     let end = main
         .events

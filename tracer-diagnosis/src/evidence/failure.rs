@@ -8,9 +8,10 @@ use std::time::{Duration, SystemTime};
 
 use tracer_common::{dns, tcp};
 use tracer_model::event::{
-    Circumstances, Details, DropReason, Event, Family, Field, Kind, Line, Missing, Peer,
+    Circumstances, Details, Dialogue, DropReason, Event, Family, Field, Kind, Line, Missing, Peer,
     PortHistory, Protocol, question::REDACTED, sentence::sentence,
 };
+use tracer_model::flow::Side;
 
 use crate::thresholds::{CALL_TO_PACKET, PATTERN, is_most};
 use crate::words::{parse_time, seconds_between};
@@ -107,6 +108,8 @@ pub struct Failure {
     pub mtu: Option<u16>,
     /// What came before and after a failed connection.
     pub circumstances: Circumstances,
+    /// The requests and answers of an established connection.
+    pub dialogue: Dialogue,
     /// Names of the other end.
     pub peer: Option<Arc<Peer>>,
     /// The whole event as a sentence, for people only.
@@ -157,6 +160,7 @@ impl Default for Failure {
             missing: None,
             mtu: None,
             circumstances: Circumstances::default(),
+            dialogue: Dialogue::default(),
             peer: None,
             sentence: String::new(),
         }
@@ -267,6 +271,19 @@ impl Failure {
         (-CALL_TO_PACKET..call.waited.unwrap_or_default() + CALL_TO_PACKET).contains(&before_end)
     }
 
+    /// True for an established connection on which nothing comes back.
+    pub fn is_stalled(&self) -> bool {
+        use tcp::Outcome::{Silent, Stalled, Unanswered};
+        matches!(self.result, Some(Silent | Stalled | Unanswered))
+    }
+
+    /// True if a new connection waits, and nothing shows whether that is a long poll.
+    pub fn may_poll(&self) -> bool {
+        self.result == Some(tcp::Outcome::Stalled)
+            && !self.dialogue.expected
+            && !self.dialogue.halfway
+    }
+
     /// True for a call that succeeded in the end.
     pub fn is_slow(&self) -> bool {
         self.kind == Kind::DnsSlow || self.kind == Kind::ConnectSlow
@@ -284,8 +301,11 @@ impl Failure {
         called.into_iter().chain(reached)
     }
 
-    /// True if this end is the server of an established connection: clients have the higher port.
+    /// True if this end is the server of an established connection. If the event lacks that, clients have the higher port.
     pub fn is_of_server(&self) -> bool {
+        if let Some(side) = self.dialogue.side {
+            return side == Side::Server;
+        }
         let ports = self.source.zip(self.destination);
         !self.is_failed_connect()
             && !self.is_slow()
@@ -422,6 +442,7 @@ impl Failure {
                 missing: connection.missing.as_ref().and_then(|m| m.known().copied()),
                 waited: connection.waited_seconds,
                 circumstances: connection.circumstances,
+                dialogue: connection.dialogue,
                 drop_reason: (connection.circumstances.refused_at_socket)
                     .then_some(DropReason::RefusedAtSocket),
                 ..failure

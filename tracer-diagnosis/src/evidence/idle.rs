@@ -3,7 +3,7 @@
 use std::collections::{HashMap, HashSet};
 use std::net::SocketAddr;
 
-use tracer_common::tcp::Outcome;
+use tracer_common::{ending::Ending, tcp::Outcome};
 
 use super::{counters::Counters, failure::Failure};
 use crate::thresholds::{
@@ -22,12 +22,32 @@ pub enum Idle {
 }
 
 /// True for a request that was lost because its server had closed the connection.
-pub fn met_close(failure: &Failure) -> bool {
+fn met_close(failure: &Failure) -> bool {
     let circumstances = &failure.circumstances;
     failure.is_interrupted
         && circumstances
             .closed_seconds
             .is_some_and(|ago| circumstances.crossed || ago >= GOODBYE_WITHIN)
+}
+
+fn is_same(idle: f64, usual: f64) -> bool {
+    (idle - usual).abs() <= IDLE_TOLERANCE.0 * usual + IDLE_TOLERANCE.1
+}
+
+/// The server's idle time, if it has closed another connection after the same pause at which it ended this request.
+fn confirmed(failure: &Failure) -> Option<f64> {
+    let dialogue = &failure.dialogue;
+    let usual = f64::from(dialogue.idle_close_seconds?);
+    let idle = f64::from(dialogue.reused_seconds?) + failure.waited.unwrap_or_default();
+    (dialogue.ending?.is_ended_by_server() && is_same(idle, usual)).then_some(usual)
+}
+
+/// For how long a connection had been idle when its server closed it, if that has lost a request.
+pub fn idle_at_close(failure: &Failure) -> Option<f64> {
+    let measured = failure.circumstances.idle_seconds;
+    measured
+        .filter(|_| met_close(failure))
+        .or_else(|| confirmed(failure))
 }
 
 /// True for data of any size that was sent on an open connection after a pause, and got a reset.
@@ -38,22 +58,35 @@ pub fn met_nothing(failure: &Failure) -> bool {
         && (circumstances.idle_seconds).is_some_and(|idle| idle >= SHORTEST_FORGOTTEN)
 }
 
-/// By the address that was called.
-pub fn find(counters: &Counters, events: &[&Failure]) -> HashMap<SocketAddr, Idle> {
+/// By the address that was called. `ended`: those of the events that are closes and resets.
+pub fn find(
+    counters: &Counters,
+    events: &[&Failure],
+    ended: &[&Failure],
+) -> HashMap<SocketAddr, Idle> {
+    let failed = events.iter().filter(|of| of.is_failed_connect());
+    let unreachable: HashSet<SocketAddr> = failed.filter_map(|of| of.destination).collect();
+    // What a client sends when it closes after an answer, or half of one, is no request.
+    let silent = events.iter().filter(|of| {
+        let ending = of.dialogue.ending;
+        let is_goodbye = matches!(
+            ending,
+            Some(Ending::Answered | Ending::Cancelled | Ending::Stalled)
+        );
+        of.result == Some(Outcome::Silent) && !of.is_of_server() && !is_goodbye
+    });
+    let ended = ended.iter().filter(|of| {
+        of.is_interrupted
+            || met_nothing(of)
+            || of.result == Some(Outcome::Closed)
+            || confirmed(of).is_some()
+    });
     let mut lost: HashMap<SocketAddr, Vec<&Failure>> = HashMap::new();
-    let mut unreachable = HashSet::new();
-    for &event in events {
-        let is_lost =
-            event.is_interrupted || met_nothing(event) || event.result == Some(Outcome::Silent);
-        match event.destination {
-            Some(called) if event.is_failed_connect() => drop(unreachable.insert(called)),
-            Some(called) if is_lost && !event.is_of_server() => {
-                lost.entry(called).or_default().push(event);
-            }
-            _ => {}
+    for &event in silent.chain(ended) {
+        if let Some(called) = event.destination {
+            lost.entry(called).or_default().push(event);
         }
     }
-    lost.retain(|_, requests| requests.len() >= PATTERN);
     let judge = |(called, requests): (SocketAddr, Vec<&Failure>)| {
         let forgotten =
             || forgotten(counters, called, &requests).filter(|_| !unreachable.contains(&called));
@@ -64,20 +97,21 @@ pub fn find(counters: &Counters, events: &[&Failure]) -> HashMap<SocketAddr, Idl
 
 fn timeout(counters: &Counters, requests: &[&Failure]) -> Option<Idle> {
     // The idle time of each connection, and how long ago it was closed.
-    let closed = requests.iter().filter(|of| met_close(of)).filter_map(|of| {
+    let closed = requests.iter().filter_map(|of| {
         Some((
-            of.circumstances.idle_seconds?,
-            counters.age(of.time) + of.circumstances.closed_seconds?,
+            idle_at_close(of)?,
+            counters.age(of.time) + of.circumstances.closed_seconds.unwrap_or_default(),
         ))
     });
     let mut closed: Vec<(f64, f64)> = closed.collect();
     closed.sort_by(|a, b| a.0.total_cmp(&b.0));
     let (usual, _) = *closed.get(closed.len() / 2)?;
-    closed.retain(|(idle, _)| (idle - usual).abs() <= IDLE_TOLERANCE.0 * usual + IDLE_TOLERANCE.1);
+    closed.retain(|(idle, _)| is_same(*idle, usual));
     let ages = closed.iter().map(|(_, age)| *age);
     let spread = ages.clone().reduce(f64::max)? - ages.reduce(f64::min)?;
-    let is_regular = closed.len() >= PATTERN && is_most(closed.len(), requests.len());
-    (is_regular && usual >= SHORTEST_IDLE_TIMEOUT && spread >= SERVER_CLOSES_ALL)
+    let is_regular = closed.len() >= PATTERN && spread >= SERVER_CLOSES_ALL
+        || requests.iter().any(|of| confirmed(of).is_some());
+    (is_regular && is_most(closed.len(), requests.len()) && usual >= SHORTEST_IDLE_TIMEOUT)
         .then_some(Idle::Timeout(usual))
 }
 
@@ -93,7 +127,9 @@ fn forgotten(counters: &Counters, called: SocketAddr, requests: &[&Failure]) -> 
     let idle = idle.filter(|idle| *idle >= SHORTEST_FORGOTTEN);
     let mut connects = counters.snapshot.node_facts.last_connects.iter();
     let connected = parse_time(&connects.find(|of| of.address == called)?.time)?;
-    let takes_new = seconds_between(requests.first()?.time, connected) > -IDLE_TOLERANCE.1;
+    let takes_new =
+        seconds_between(requests.iter().map(|of| of.time).min()?, connected) > -IDLE_TOLERANCE.1;
     let is_only_idle = 10 * idle.clone().count() >= 9 * requests.len();
-    (takes_new && is_only_idle).then_some(Idle::Forgotten(idle.reduce(f64::min)?))
+    (requests.len() >= PATTERN && takes_new && is_only_idle)
+        .then_some(Idle::Forgotten(idle.reduce(f64::min)?))
 }

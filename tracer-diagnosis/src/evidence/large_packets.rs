@@ -10,7 +10,7 @@ use tracer_model::{
 };
 
 use super::failure::{Connection, Failure};
-use crate::thresholds::PATTERN;
+use crate::thresholds::{FIRST_ANSWER, FULL_PACKETS, PATTERN};
 use crate::words::seconds_between;
 
 /// What shows the loss on one connection.
@@ -27,8 +27,7 @@ pub struct Loss<'a> {
 /// The connections among these events that lose large packets.
 pub fn find<'a>(events: &[&'a Failure], facts: &NodeFacts) -> HashMap<Connection, Loss<'a>> {
     let stalled = events.iter().copied();
-    let stalled =
-        stalled.filter(|f| matches!(f.result, Some(Outcome::Silent | Outcome::Unanswered)));
+    let stalled = stalled.filter(|f| f.is_stalled());
     let stalled: Vec<&Failure> = stalled.collect();
     let mut found: HashMap<Connection, Loss> = lost_answers(&stalled).collect();
     for &event in stalled.iter().filter(|f| f.result == Some(Outcome::Silent)) {
@@ -46,6 +45,7 @@ pub fn find<'a>(events: &[&'a Failure], facts: &NodeFacts) -> HashMap<Connection
             found.insert(event.connection(), loss);
         }
     }
+    found.extend(only_headers(&stalled));
     // A full queue that counts bytes also has room for small packets only. It shows as a longer round trip.
     let is_congested = |loss: &Loss| {
         let to = loss.event.destination.map(|to| to.ip());
@@ -58,13 +58,35 @@ pub fn find<'a>(events: &[&'a Failure], facts: &NodeFacts) -> HashMap<Connection
     found
 }
 
+/// A thread waits on a connection that has received a small packet and no large one, as the header of a download.
+fn only_headers<'a>(stalled: &[&'a Failure]) -> impl Iterator<Item = (Connection, Loss<'a>)> {
+    let waiting = stalled
+        .iter()
+        .filter(|of| of.may_poll() && of.dialogue.is_later());
+    waiting.map(|&event| {
+        let loss = Loss {
+            event,
+            is_sent: false,
+            is_certain: false,
+        };
+        (event.connection(), loss)
+    })
+}
+
+/// True if large packets have arrived on this new connection before its answer stopped.
+fn was_cut_off(event: &Failure) -> bool {
+    event.missing == Some(Missing::Received)
+        && event.dialogue.bytes_received >= Some(FULL_PACKETS)
+        && event.dialogue.turns <= Some(FIRST_ANSWER)
+}
+
 /// The end of a message or an acknowledgement is a small packet, and the data before it consists of large ones.
 fn holes<'a>(
     stalled: &[&'a Failure],
     events: &[&Failure],
 ) -> impl Iterator<Item = (Connection, Loss<'a>)> {
     let mut peers: BTreeMap<(IpAddr, bool), Vec<(Connection, Loss)>> = BTreeMap::new();
-    for &event in stalled {
+    for &event in stalled.iter().filter(|of| !was_cut_off(of)) {
         if let Some((missing, peer)) = event.missing.zip(event.destination) {
             let is_sent = missing == Missing::Sent;
             let loss = Loss {
@@ -86,7 +108,12 @@ fn holes<'a>(
     }
     peers.retain(|(peer, _), losses| {
         let connections: HashSet<_> = losses.iter().map(|(connection, _)| connection).collect();
-        connections.len() >= PATTERN.max(lost_syns.get(peer).map_or(0, |lost| 2 * lost))
+        // A gap that lasts for seconds has lost the same packet several times.
+        let lasts = losses
+            .iter()
+            .any(|(_, of)| of.event.result == Some(Outcome::Stalled));
+        let least = if lasts { 1 } else { PATTERN };
+        connections.len() >= least.max(lost_syns.get(peer).map_or(0, |lost| 2 * lost))
     });
     peers.into_values().flatten()
 }

@@ -67,6 +67,8 @@ pub struct Evidence<'a> {
     pub refusals: Refusals<'a>,
     /// Connections that lose large packets.
     pub large_packets: HashMap<Connection, Loss<'a>>,
+    /// Connections of clients that the other end has closed or reset, one event for each. Oldest first.
+    pub ended: Vec<&'a Failure>,
     /// Addresses at which idle connections fail.
     pub idle: HashMap<SocketAddr, Idle>,
     /// The sources of failed connects, also from before the window.
@@ -146,12 +148,14 @@ impl<'a> Evidence<'a> {
             .failing_pods(FailureKind::ReceiveBufferFull)
             .collect();
         let only_losing_pod = (losing.len() == 1).then(|| losing[0].0.to_owned());
+        let ended = ended(events);
         let mut evidence = Self {
             events: events.to_vec(),
             just_before: just_before.collect(),
             refusals: Refusals::of(&counters, &held, &drops),
             large_packets: large_packets::find(events, &snapshot.node_facts),
-            idle: idle::find(&counters, events),
+            idle: idle::find(&counters, events, &ended),
+            ended,
             own_connects: held
                 .iter()
                 .filter(|f| f.is_failed_connect())
@@ -439,4 +443,19 @@ impl<'a> Evidence<'a> {
     pub fn is_refusing(&self, address: SocketAddr) -> bool {
         self.refusing.contains(&address)
     }
+}
+
+/// A request that crosses a close gets a reset too, whose event has more details.
+fn ended<'a>(events: &[&'a Failure]) -> Vec<&'a Failure> {
+    let ends = |of: &Failure| (of.source, of.destination);
+    let clients = events.iter().copied().filter(|of| !of.is_of_server());
+    let resets = clients
+        .clone()
+        .filter(|of| of.result == Some(Outcome::Reset));
+    let reset: HashSet<_> = resets.map(ends).collect();
+    let ended = clients.filter(|of| match of.result {
+        Some(Outcome::Closed) => !reset.contains(&ends(of)),
+        result => result == Some(Outcome::Reset),
+    });
+    ended.collect()
 }

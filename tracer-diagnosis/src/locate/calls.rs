@@ -134,7 +134,13 @@ fn reaction(symptom: &Symptom) -> Reaction {
     match (symptom.connect_result(), symptom.lookup_cause()) {
         _ if symptom.lacks_answer() => Reaction::Silence,
         _ if symptom.is_dropped(&DropReason::NoSocket) => Reaction::Refusal,
-        _ if symptom.what == What::Established(Outcome::Reset) => Reaction::Reset,
+        _ if matches!(
+            symptom.what,
+            What::Established(Outcome::Reset | Outcome::Closed)
+        ) =>
+        {
+            Reaction::Reset
+        }
         (Some(Outcome::Refused), _) | (_, Some(dns::Cause::PortUnreachable)) => Reaction::Refusal,
         (_, Some(dns::Cause::Server)) => Reaction::DnsError,
         // Only a filter may answer with a refusal.

@@ -94,13 +94,28 @@ pub(super) fn hit(evidence: &Evidence, tally: &Tally, earlier: Option<&Tally>) -
             connects(),
             to("to reach")
         ),
+        Unit::Connections(Outcome::Closed, is_server_end) => format!(
+            "{}{} {were} closed before an answer",
+            connections(),
+            to(if is_server_end { "from" } else { "to" })
+        ),
+        Unit::Connections(Outcome::Stalled, _) => format!(
+            "{} {were} still waiting{}{typically}",
+            connections(),
+            to("for")
+        ),
         Unit::Connections(_, true) => {
             format!("{} got no acknowledgement{}", connections(), to("from"))
         }
         Unit::Connections(Outcome::Unread, _) => format!(
-            "{}{} {were} given up by {}{typically}",
+            "{}{} {were} {} {}{typically}",
             counted(tally.failed, "request", "requests"),
             to("to"),
+            if main.mostly(|of| of.dialogue.is_open()) {
+                "still open from"
+            } else {
+                "given up by"
+            },
             list(
                 tally
                     .events()

@@ -1,30 +1,32 @@
 //! Symptoms of established connections. The agent has no counters by window for them, so the events give the numbers.
 
-use std::collections::{BTreeMap, HashMap, HashSet};
-use std::net::SocketAddr;
+use std::collections::{BTreeMap, HashMap};
 
-use tracer_common::tcp::Outcome;
-use tracer_model::{event::DropReason, rule::Rule};
+use tracer_common::{ending::Ending, tcp::Outcome};
+use tracer_model::{
+    event::{DropReason, Peer},
+    rule::Rule,
+};
 
+use super::ended::Ended;
 use super::flows::by_server;
 use super::symptom::{Symptom, What};
-use crate::evidence::idle::{Idle, met_close, met_nothing};
-use crate::evidence::{
-    Evidence, Failure,
-    failure::{Connection, total},
-};
-use crate::thresholds::{FEW, RESTART_GRACE};
-use crate::words::seconds_between;
+use crate::evidence::{Evidence, Failure, failure::Connection};
 
 pub(super) fn symptoms<'a>(evidence: &'a Evidence) -> Vec<Symptom<'a>> {
     let mut groups: BTreeMap<(Rule, &str, &str), (Outcome, Vec<&Failure>)> = BTreeMap::new();
-    let (resets, lasting) = resets(evidence);
-    for event in stalled(evidence).into_iter().chain(resets) {
-        let Some(result) = event.result else {
-            continue;
+    let ended = Ended::of(evidence);
+    for event in stalled(evidence).into_iter().chain(ended.events) {
+        let result = match event.result {
+            // The reset has only followed the close.
+            Some(Outcome::Reset) if event.dialogue.ending == Some(Ending::Closed) => {
+                Outcome::Closed
+            }
+            Some(result) => result,
+            None => continue,
         };
         let rule = match result {
-            Outcome::Reset => Rule::ConnectionsReset,
+            Outcome::Reset | Outcome::Closed => Rule::ConnectionsReset,
             _ if evidence.large_packets.contains_key(&event.connection()) => Rule::LargePacketsLost,
             Outcome::Silent => Rule::SilentPeer,
             _ => Rule::ConnectionsUnanswered,
@@ -47,8 +49,16 @@ pub(super) fn symptoms<'a>(evidence: &'a Evidence) -> Vec<Symptom<'a>> {
             (symptom.called, symptom.server, symptom.is_server_end) =
                 (last.source, last.source, false);
         }
+        // One request may just be slow.
+        let is_one_request =
+            |of: &Failure| of.dialogue.reused_seconds.is_some() && !of.dialogue.halfway;
+        symptom.is_below_threshold = symptom.mostly(Failure::may_poll)
+            || symptom.what == What::Established(Outcome::Stalled)
+                && symptom.failed == 1
+                && symptom.mostly(is_one_request);
         if symptom.rule == Rule::ConnectionsReset {
-            symptom.are_lasting_resets = lasting.contains(&symptom.called);
+            symptom.are_lasting_resets = ended.lasting.contains(&symptom.called);
+            symptom.is_below_threshold = ended.rare.contains(&symptom.called);
             // Only a firewall answers a dropped packet with a reset, in the server's name.
             symptom
                 .dropped
@@ -64,7 +74,7 @@ fn stalled<'a>(evidence: &Evidence<'a>) -> Vec<&'a Failure> {
     let rank = |event: &Failure| (event.is_of_server(), event.result != Some(Outcome::Silent));
     let mut best: HashMap<Connection, usize> = HashMap::new();
     for (place, event) in evidence.events.iter().enumerate() {
-        if matches!(event.result, Some(Outcome::Silent | Outcome::Unanswered)) {
+        if event.is_stalled() && !is_poll(evidence, event) {
             let known = best.entry(event.connection()).or_insert(place);
             if rank(event) <= rank(evidence.events[*known]) {
                 *known = place;
@@ -76,46 +86,12 @@ fn stalled<'a>(evidence: &Evidence<'a>) -> Vec<&'a Failure> {
     places.into_iter().map(|at| evidence.events[at]).collect()
 }
 
-/// Resets that are more than chance. TCP does not show whether the client's last data was a request, or a message that
-/// needs no answer, so a few prove nothing. Also returns the servers that go on resetting such connections.
-fn resets<'a>(evidence: &Evidence<'a>) -> (Vec<&'a Failure>, HashSet<Option<SocketAddr>>) {
-    let all = evidence.events.iter().copied();
-    let all = all.filter(|f| f.result == Some(Outcome::Reset) && !f.is_of_server());
-    let mut interrupted: HashMap<Option<SocketAddr>, Vec<&Failure>> = HashMap::new();
-    let mut reasons: HashMap<_, u64> = HashMap::new();
-    for reset in all.clone() {
-        if reset.is_interrupted {
-            interrupted
-                .entry(reset.destination)
-                .or_default()
-                .push(reset);
-        }
-        if let Some(reason) = &reset.reset_reason {
-            *reasons.entry((reset.destination, reason)).or_default() += reset.count;
-        }
-    }
-    interrupted.retain(|_, resets| match &resets[..] {
-        [first, .., last] => {
-            total(resets) >= FEW && seconds_between(first.time, last.time) >= RESTART_GRACE
-        }
-        _ => false,
-    });
-    let lasting: HashSet<Option<SocketAddr>> = interrupted.into_keys().collect();
-    let resets = all.filter(|reset| {
-        if let Some(idle) = reset
-            .destination
-            .and_then(|called| evidence.idle.get(&called))
-        {
-            return match idle {
-                Idle::Forgotten(_) => reset.is_interrupted || met_nothing(reset),
-                Idle::Timeout(_) => met_close(reset),
-            };
-        }
-        if lasting.contains(&reset.destination) {
-            return reset.is_interrupted;
-        }
-        let reason = reset.reset_reason.as_ref();
-        reason.is_some_and(|reason| reasons[&(reset.destination, reason)] >= FEW)
-    });
-    (resets.collect(), lasting)
+/// A server in the cluster shows on its own node if it does not read, or if its answer is lost. Without that, a wait for it
+/// is taken for a long poll.
+fn is_poll(evidence: &Evidence, event: &Failure) -> bool {
+    let is_inside = event.last_owner.is_some()
+        || event.circumstances.via_proxy
+        || event.peer.as_deref().is_some_and(Peer::is_in_cluster)
+        || event.destination.is_some_and(|to| to.ip().is_loopback());
+    event.may_poll() && is_inside && !evidence.is_answer_resent(Some(event))
 }

@@ -1,6 +1,7 @@
 //! Groups the failures of a node into symptoms. Nothing here looks for a cause.
 
 mod counted;
+mod ended;
 mod established;
 mod flows;
 mod packets;
@@ -25,6 +26,7 @@ pub fn with_all_requests<'a>(evidence: &'a Evidence) -> Vec<Symptom<'a>> {
 fn collect<'a>(evidence: &'a Evidence, requests: Requests) -> Vec<Symptom<'a>> {
     let mut symptoms = counted::symptoms(evidence);
     symptoms.extend(established::symptoms(evidence));
+    symptoms.extend(ended::at_servers(evidence));
     symptoms.extend(remote::unread(evidence));
     let packets = packets::symptoms(evidence, &symptoms, requests);
     symptoms.extend(packets);

@@ -1,7 +1,7 @@
 //! Decides when a server on this node fails clients of other nodes. Their own events are not here, so a fault must be
 //! distinguished from what scanners, monitors and rollouts do all the time.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 
 use tracer_common::tcp::Outcome;
@@ -118,18 +118,24 @@ pub(super) fn unread<'a>(evidence: &'a Evidence) -> Vec<Symptom<'a>> {
             .or_default()
             .push(event);
     }
+    let is_open = |events: &[&Failure]| events.iter().any(|of| of.dialogue.is_open());
     servers.retain(|(pod, _), events| {
+        // An open connection is reported again and again.
+        let mut open = BTreeSet::new();
+        events.reverse();
+        events.retain(|of| open.insert(of.destination) || !of.dialogue.is_open());
+        events.reverse();
         let is_starting = events
             .last()
             .is_some_and(|last| evidence.counters.is_starting(pod, last.time));
-        !(is_starting && are_probes(events, |of| of.destination))
+        is_open(events) || !(is_starting && are_probes(events, |of| of.destination))
     });
     let symptom = |((pod, server), events): ((&'a str, _), Vec<&'a Failure>)| Symptom {
         called: server,
         server,
         server_pod: Some(pod),
         failed: total(&events),
-        is_below_threshold: total(&events) < FEW,
+        is_below_threshold: total(&events) < FEW && !is_open(&events),
         events,
         ..Symptom::new(
             What::Established(Outcome::Unread),

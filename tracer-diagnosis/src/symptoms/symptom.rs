@@ -151,14 +151,15 @@ impl<'a> Symptom<'a> {
         self.is_answered_late()
             || matches!(
                 self.what,
-                What::Established(Outcome::Silent | Outcome::Unanswered | Outcome::Unread)
-                    | What::Counted(
-                        FailureKind::Dns(NoAnswer)
-                            | FailureKind::Slow(NoAnswer | Server)
-                            | FailureKind::Connect(Outcome::Timeout)
-                            | FailureKind::SynLost
-                            | FailureKind::Unanswered
-                    )
+                What::Established(
+                    Outcome::Silent | Outcome::Unanswered | Outcome::Unread | Outcome::Stalled
+                ) | What::Counted(
+                    FailureKind::Dns(NoAnswer)
+                        | FailureKind::Slow(NoAnswer | Server)
+                        | FailureKind::Connect(Outcome::Timeout)
+                        | FailureKind::SynLost
+                        | FailureKind::Unanswered
+                )
             )
     }
 

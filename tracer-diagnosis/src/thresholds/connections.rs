@@ -31,3 +31,7 @@ pub const SYN_REPEATED: f64 = 1.5;
 /// So many times, a client must have gone from a success to a connect that repeats its SYN. Fewer may be short outages of the
 /// whole path.
 pub const FLOW_RELAPSES: u64 = 4;
+/// So many bytes of a first answer have come in full packets.
+pub const FULL_PACKETS: u64 = 4_000;
+/// The server speaks at most so often until the end of its first answer, with TLS and HTTP/2.
+pub const FIRST_ANSWER: u16 = 4;

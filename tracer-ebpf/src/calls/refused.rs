@@ -123,7 +123,7 @@ fn connect(key: &Key, netns: u32, to: &Server, error: u64) -> u64 {
             refused_at_socket: 1,
             ..Context::default()
         },
-        detail: 0,
+        sk: 0,
     };
     let (pid, comm) = caller();
     let connecting = Connecting {

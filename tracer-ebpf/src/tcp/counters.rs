@@ -7,7 +7,7 @@ use tracer_common::{
 };
 
 use crate::{
-    maps::{TCP, TCP_NODE},
+    maps::{TCP, TCP_NODE, TCP_ZERO},
     ring,
 };
 
@@ -27,14 +27,16 @@ pub fn client(key: &Key, netns: u32) -> Option<&'static mut Value> {
 /// Not inlined: it needs its own stack frame.
 #[inline(never)]
 fn new_client(key: &Key, netns: u32) -> Option<&'static mut Value> {
-    let fresh = Value {
-        netns,
-        ..Value::default()
-    };
+    let zero = TCP_ZERO.get_ptr(0)?;
     // EEXIST: another CPU was faster, which is as good.
-    let _ = TCP.insert(key, fresh, NEW);
+    // SAFETY: an array's value that nobody writes.
+    let _ = TCP.insert(key, unsafe { &*zero }, NEW);
     let value = match TCP.get_ptr_mut(key) {
-        Some(value) => value,
+        Some(value) => {
+            // SAFETY: as above.
+            unsafe { (*value).netns = netns };
+            value
+        }
         None => {
             ring::count_full(ClientMap::Tcp);
             TCP.get_ptr_mut(Key::default())?

@@ -2,15 +2,17 @@
 //!
 //! The functions are global: see [`crate::util`].
 
-use aya_ebpf::helpers::{bpf_ktime_get_ns, generated::bpf_jiffies64};
+use aya_ebpf::helpers::bpf_ktime_get_ns;
 use tracer_common::{
+    ending::Ending,
+    exchange::flag,
     follow_up::Next,
     tcp::{Pauses, REQUEST, UNREAD_MS},
 };
 
 use super::{
-    context, follow_up,
-    socket::{CLOSE, CLOSE_WAIT, ESTABLISHED, LAST_ACK},
+    context, exchanges, follow_up,
+    socket::{CLOSE, CLOSE_WAIT, ESTABLISHED, LAST_ACK, age_ms, has_fields, has_fin},
 };
 use crate::{
     layout::*,
@@ -20,26 +22,6 @@ use crate::{
 
 /// A reset that answers a request comes within this time. An older note is that of another socket at the same address.
 const CROSSED_NS: u64 = 10_000_000_000;
-
-#[inline(always)]
-pub fn has_fields() -> bool {
-    OFF_SOCK_MAX_ACK_BACKLOG.load() != ABSENT
-        && OFF_TCP_SOCK_DATA_SEGS_OUT.load() != ABSENT
-        && OFF_TCP_SOCK_RCV_NXT.load() != ABSENT
-        && OFF_TCP_SOCK_COPIED_SEQ.load() != ABSENT
-        && OFF_TCP_SOCK_WRITE_SEQ.load() != ABSENT
-        && OFF_TCP_SOCK_SND_UNA.load() != ABSENT
-        && OFF_TCP_SOCK_LAST_SENT.load() != ABSENT
-        && OFF_ICSK_LAST_RECEIVED.load() != ABSENT
-}
-
-/// Milliseconds since the time in this field of a socket, which is in jiffies.
-#[inline(always)]
-pub fn age_ms(sk: u64, field: u32) -> Option<u32> {
-    // SAFETY: the helper has no precondition.
-    let jiffies = (unsafe { bpf_jiffies64() } as u32).wrapping_sub(read(sk, field)?);
-    Some((jiffies as u64 * JIFFY_NS.load() / 1_000_000) as u32)
-}
 
 /// Bytes that this end has written and the other has not acknowledged. A FIN counts as one.
 #[inline(always)]
@@ -75,7 +57,13 @@ fn client_ends(sk: u64, new: u32) -> Option<u32> {
     }
     // A FIN counts as one byte.
     let received = read_fast::<u64>(sk, OFF_TCP_SOCK_BYTES_RECEIVED.load())?;
-    if received > 1 {
+    let flags = exchanges::of(sk).map_or(0, |of| of.flags);
+    if flags & flag::REPORTED != 0 {
+        // With TLS, the server's goodbye comes before its FIN, and makes the kernel abort the connection.
+        if has_fin(sk) == Some(true) || flags & flag::REACTED != 0 {
+            follow_up::tcp_note_reaction(sk, Next::ServerClosed as u64);
+        }
+    } else if received > 1 {
         context::tcp_note_answered(sk);
     } else if received == 1 && read_fast::<u32>(sk, OFF_TCP_SOCK_DATA_SEGS_OUT.load())? != 0 {
         follow_up::tcp_note_reaction(sk, Next::ServerClosed as u64);
@@ -88,16 +76,19 @@ fn server_is_left(sk: u64, new: u32) -> Option<u32> {
     let fin = (new == CLOSE_WAIT) as u32;
     let unread = read_fast::<u32>(sk, OFF_TCP_SOCK_RCV_NXT.load())?
         .wrapping_sub(read_fast(sk, OFF_TCP_SOCK_COPIED_SEQ.load())?);
+    if let Some(exchange) = exchanges::of(sk)
+        && (exchange.ending == Ending::Unaccepted as u16
+            || exchange.ending == Ending::GivenUp as u16 && exchange.turns != 0)
+    {
+        // A goodbye may still be unread behind a request that was read.
+        let is_unread = exchange.has(flag::UNACCEPTED) || unread >= exchange.request + fin;
+        let waited_ms = exchange.waited(exchanges::now());
+        return (note_read(sk, is_unread) && waited_ms >= UNREAD_MS).then_some(waited_ms);
+    }
     if read_fast::<u32>(sk, OFF_TCP_SOCK_DATA_SEGS_OUT.load())? == 0 {
-        if read_fast::<u64>(sk, OFF_TCP_SOCK_BYTES_RECEIVED.load())? <= fin as u64 {
-            return None;
-        }
-        let next = if unread > fin {
-            Next::RequestUnread
-        } else {
-            Next::RequestRead
-        };
-        if follow_up::tcp_note_reaction(sk, next as u64) != 0 || unread <= fin {
+        if read_fast::<u64>(sk, OFF_TCP_SOCK_BYTES_RECEIVED.load())? <= fin as u64
+            || !note_read(sk, unread > fin)
+        {
             return None;
         }
     } else if (unread as u64) < REQUEST
@@ -111,6 +102,17 @@ fn server_is_left(sk: u64, new: u32) -> Option<u32> {
         return None;
     }
     age_ms(sk, OFF_ICSK_LAST_RECEIVED.load()).filter(|waited| *waited >= UNREAD_MS)
+}
+
+/// Adds to the client's event whether its request was read. True if it was not, and this node has no such event.
+#[inline(always)]
+fn note_read(sk: u64, is_unread: bool) -> bool {
+    let next = if is_unread {
+        Next::RequestUnread
+    } else {
+        Next::RequestRead
+    };
+    follow_up::tcp_note_reaction(sk, next as u64) == 0 && is_unread
 }
 
 /// The [`Pauses`] of a connection that fails, as a word.

@@ -2,10 +2,7 @@
 //! number of its next byte, and the kernel keeps that in `snd_wl1` (net/ipv4/tcp_input.c, `tcp_ack_update_window`). So the
 //! client's socket alone shows the loss.
 
-use super::{
-    life::{age_ms, has_fields},
-    socket::FIN_WAIT1,
-};
+use super::socket::{FIN_WAIT1, age_ms, has_fields};
 use crate::{
     layout::*,
     util::{read, read_fast},

@@ -20,7 +20,7 @@ pub const SAMPLE: u64 = 200;
 /// An address loses its slot to another after this time without a sample. Nanoseconds.
 const IDLE_NS: u64 = 60_000_000_000;
 /// Where the value is in the first sample of `struct minmax` (include/linux/win_minmax.h).
-const MINMAX_VALUE: u32 = 4;
+pub const MINMAX_VALUE: u32 = 4;
 
 /// Adds what this socket has sent since it last did, if that is at least so many segments. Global: see [`crate::util`].
 #[unsafe(no_mangle)]

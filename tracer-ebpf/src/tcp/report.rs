@@ -6,15 +6,15 @@ use tracer_common::{
     peers::{self, Kind},
     quota::place,
     tcp::{
-        Connecting, Context, Destination, DnatKey, Ends, Failure, Gap, Icmp, Key, Outcome, Pauses,
-        RESULTS,
+        Connecting, Context, Destination, Dialogue, DnatKey, Ends, Failure, Gap, Icmp, Key,
+        Outcome, Pauses, RESULTS,
     },
 };
 
 use super::{
     context,
     counters::{client, node},
-    errors, follow_up, life, lost_answer, proxy, reset,
+    errors, follow_up, inspect, life, lost_answer, proxy, reset,
     socket::{self, CLOSE, ESTABLISHED, FIN_WAIT1, SYN_SENT, ends_of, owner},
 };
 use crate::{
@@ -24,11 +24,19 @@ use crate::{
     util::{add, read},
 };
 
-/// Something happened to an established connection. Not inlined: it needs its own stack frame.
-#[inline(never)]
+/// Something happened to an established connection.
+#[inline(always)]
 pub fn count_event(sk: u64, outcome: Outcome, waited_ns: u64) -> u64 {
-    let _ = try_count_event(sk, outcome, waited_ns); // the socket cannot be read
-    0
+    tcp_count_event(sk, outcome as u64, waited_ns)
+}
+
+/// Global: see [`crate::util`].
+#[unsafe(no_mangle)]
+#[inline(never)]
+extern "C" fn tcp_count_event(sk: u64, outcome: u64, waited_ns: u64) -> u64 {
+    // SAFETY: `count_event` passes the number of an `Outcome`.
+    let outcome = unsafe { core::mem::transmute::<u8, Outcome>(outcome as u8) };
+    try_count_event(sk, outcome, waited_ns).is_some() as u64
 }
 
 #[inline(always)]
@@ -45,7 +53,7 @@ fn try_count_event(sk: u64, outcome: Outcome, waited_ns: u64) -> Option<()> {
             add(&mut value.counts.unanswered, 1);
             add(&mut node.unanswered, 1);
         }
-        Outcome::Unread => {}
+        Outcome::Unread | Outcome::Closed | Outcome::Stalled => {}
         _ => {
             add(&mut value.counts.silent, 1);
             add(&mut node.silent, 1);
@@ -157,8 +165,8 @@ pub struct End {
     /// As [`Failure::mtu`].
     pub mtu: u16,
     pub context: Context,
-    /// [`Failure::pauses`] or [`Failure::icmp`], by the outcome.
-    pub detail: u64,
+    /// The socket; 0 if a BPF program has refused the attempt.
+    pub sk: u64,
 }
 
 impl End {
@@ -184,11 +192,7 @@ impl End {
             },
             mtu: (shown >> 32) as u16,
             context: Context::default(),
-            detail: if outcome as usize >= RESULTS {
-                life::tcp_pauses(sk)
-            } else {
-                errors::tcp_icmp(sk, ends.family as u64)
-            },
+            sk,
         }
     }
 }
@@ -292,14 +296,16 @@ fn try_send_record(
         (*record).reset_reason = end.reset_reason;
         (*record).mtu = end.mtu;
         (*record).context = end.context;
-        let is_attempt = (end.outcome as usize) < RESULTS;
-        let [pauses, icmp] = if is_attempt {
-            [0, end.detail]
-        } else {
-            [end.detail, 0]
-        };
-        (*record).pauses = core::mem::transmute::<u64, Pauses>(pauses);
-        (*record).icmp = core::mem::transmute::<u64, Icmp>(icmp);
+        (*record).pauses = Pauses::default();
+        (*record).icmp = Icmp::default();
+        (*record).dialogue = Dialogue::default();
+        if end.outcome as usize >= RESULTS {
+            (*record).pauses = core::mem::transmute::<u64, Pauses>(life::tcp_pauses(end.sk));
+            inspect::describe(end.sk, &mut (*record).dialogue);
+        } else if end.sk != 0 {
+            let icmp = errors::tcp_icmp(end.sk, ends.family as u64);
+            (*record).icmp = core::mem::transmute::<u64, Icmp>(icmp);
+        }
     }
     entry.submit(0);
     Some(())

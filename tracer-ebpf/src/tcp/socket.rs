@@ -1,6 +1,6 @@
 //! State, ends and owner of a TCP socket.
 
-use aya_ebpf::helpers::bpf_ktime_get_ns;
+use aya_ebpf::helpers::{bpf_ktime_get_ns, generated::bpf_jiffies64};
 use tracer_common::{
     AF_INET, AF_INET6,
     tcp::{Ends, Key, REQUEST},
@@ -46,6 +46,14 @@ pub fn last_packet_ns(sk: u64) -> u64 {
 pub fn is_accepted(sk: u64) -> bool {
     OFF_SOCK_MAX_ACK_BACKLOG.load() != ABSENT
         && read_fast::<u32>(sk, OFF_SOCK_MAX_ACK_BACKLOG.load()).is_some_and(|length| length != 0)
+}
+
+/// True if the other end's FIN has arrived.
+#[inline(always)]
+pub fn has_fin(sk: u64) -> Option<bool> {
+    /// `SOCK_DONE` (include/net/sock.h).
+    const DONE: u64 = 1 << 1;
+    Some(read::<u64>(sk, OFF_SOCK_FLAGS.load())? & DONE != 0)
 }
 
 /// Both ends of a socket's connection; 0 where they cannot be read. Not inlined: it needs its own stack frame.
@@ -134,4 +142,25 @@ pub fn awaits_answer(sk: u64) -> Option<bool> {
     let sent = read::<u32>(sk, OFF_TCP_SOCK_LAST_SENT.load())?; // jiffies
     let received = read::<u32>(sk, OFF_ICSK_LAST_RECEIVED.load())?;
     Some(sent.wrapping_sub(received) as i32 > 0)
+}
+
+/// True if the kernel has the fields that show what happens on an established connection.
+#[inline(always)]
+pub fn has_fields() -> bool {
+    OFF_SOCK_MAX_ACK_BACKLOG.load() != ABSENT
+        && OFF_TCP_SOCK_DATA_SEGS_OUT.load() != ABSENT
+        && OFF_TCP_SOCK_RCV_NXT.load() != ABSENT
+        && OFF_TCP_SOCK_COPIED_SEQ.load() != ABSENT
+        && OFF_TCP_SOCK_WRITE_SEQ.load() != ABSENT
+        && OFF_TCP_SOCK_SND_UNA.load() != ABSENT
+        && OFF_TCP_SOCK_LAST_SENT.load() != ABSENT
+        && OFF_ICSK_LAST_RECEIVED.load() != ABSENT
+}
+
+/// Milliseconds since the time in this field of a socket, which is in jiffies.
+#[inline(always)]
+pub fn age_ms(sk: u64, field: u32) -> Option<u32> {
+    // SAFETY: the helper has no precondition.
+    let jiffies = (unsafe { bpf_jiffies64() } as u32).wrapping_sub(read(sk, field)?);
+    Some((jiffies as u64 * JIFFY_NS.load() / 1_000_000) as u32)
 }

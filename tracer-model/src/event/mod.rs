@@ -2,6 +2,7 @@
 //! read them: one type for both, so that both agree on every name.
 
 mod circumstances;
+mod dialogue;
 mod drop_reason;
 mod field;
 pub mod kernel_name;
@@ -30,6 +31,7 @@ use tracer_common::{dns, tcp};
 use self::field::lenient;
 pub use self::{
     circumstances::{Circumstances, IcmpError, LONG_POLL, PortHistory},
+    dialogue::Dialogue,
     drop_reason::DropReason,
     field::{Field, Value as FieldValue},
     kernel_name::KernelName,
@@ -363,7 +365,8 @@ pub struct Connection {
     /// `ip:port` behind it, where the node redirected the connection.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub backend: Option<Field<SocketAddr>>,
-    /// `refused`, `timeout`, `unreachable`, `other`, `reset`, `silent`, `unanswered` or `unread`; `established` for a slow one.
+    /// `refused`, `timeout`, `unreachable`, `other`, `reset`, `silent`, `unanswered`, `unread`, `closed` or `stalled`;
+    /// `established` for a slow one.
     #[serde(default)]
     pub result: Field<tcp::Outcome>,
     /// Why the other end sent a reset, if it is on this node.
@@ -389,6 +392,9 @@ pub struct Connection {
     /// What came before and after.
     #[serde(flatten)]
     pub circumstances: Circumstances,
+    /// Its requests and answers.
+    #[serde(flatten)]
+    pub dialogue: Dialogue,
     /// `NS/NAME` of the pod of this node that had the address last, or has it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_owner: Option<Field<Arc<Owner>>>,

@@ -203,7 +203,9 @@ fn connected(connection: &Connection, peer: &Peer) -> String {
         connection.last_owner.as_ref(),
         connection.owner_gone_since.as_deref(),
     );
-    let next = next(&connection.circumstances) + &would_deny(peer);
+    let next = next(&connection.circumstances)
+        + &would_deny(peer)
+        + &connection.dialogue.clause().unwrap_or_default();
     format!(
         "{source} -> {destination}{name}: {result}{interrupted}{reason}{waited}{missing}{backend}{owner}{next}"
     )

@@ -5,6 +5,7 @@ use std::net::{IpAddr, SocketAddr};
 use tracer_common::tcp::Outcome;
 
 use crate::event::{Connection, Details, Event, Field, Lookup};
+use crate::flow::Side;
 
 /// What events are grouped by.
 #[derive(Default)]
@@ -111,15 +112,12 @@ impl Ends {
     }
 
     fn of_connection(of: &Connection) -> Self {
-        use Outcome::{Reset, Silent, Unanswered, Unread};
-        let was_established = matches!(
-            of.result.known(),
-            Some(Reset | Silent | Unanswered | Unread)
-        );
+        let result = of.result.known();
+        let was_established = result.is_some_and(|result| !Outcome::RESULTS.contains(result));
         let ends = Self::between(
             address(&of.source),
             address(&of.destination),
-            was_established,
+            was_established && of.dialogue.side != Some(Side::Client),
         );
         let backend = of
             .backend
@@ -129,6 +127,7 @@ impl Ends {
         let seen = &of.circumstances;
         let details = (
             of.interrupted,
+            of.dialogue.ending,
             seen.icmp,
             seen.refused_at_socket,
             seen.fallback.is_some(),

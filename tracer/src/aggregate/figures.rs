@@ -172,7 +172,11 @@ impl Figures {
         let errors = served.filter_map(|(outcome, n)| outcome.is_failure().then_some(n));
         let evicted =
             (self.neigh.iter()).map(|of| of.forced_gc + of.evictions[neigh::Gc::Forced as usize]);
-        let others = [self.tcp.silent, self.tcp.unanswered];
+        let others = [
+            self.tcp.silent,
+            self.tcp.unanswered,
+            self.tcp.failed_endings(),
+        ];
         let all = of_episodes.chain(errors).chain(evicted).chain(others);
         all.chain(self.drops.values().copied()).sum()
     }

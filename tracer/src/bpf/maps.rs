@@ -3,6 +3,7 @@
 mod answers;
 mod delete;
 mod filling;
+mod flows;
 mod hints;
 mod pod_addresses;
 mod pod_namespaces;
@@ -38,6 +39,7 @@ use super::reasons::Reasons;
 pub use answers::Answers;
 pub use delete::{DeleteKeys, Deletion};
 pub use filling::Filling;
+pub use flows::FlowMap;
 pub use hints::Hints;
 pub use reading::Reading;
 pub use translations::Translations;
@@ -92,6 +94,7 @@ pub struct Maps {
     ring: Option<RingBuf<MapData>>,
     cgroups: Option<RingBuf<MapData>>,
     hints: Option<Hints>,
+    flows: Option<FlowMap>,
     answers: Option<Answers>,
     translations: Option<Translations>,
     are_translations_used: Arc<AtomicBool>,
@@ -209,6 +212,7 @@ impl Maps {
                 take(ebpf, "NAMES_MISSED")?,
                 take(ebpf, "MUTED")?,
             )?),
+            flows: Some(FlowMap(take(ebpf, "FLOWS")?)),
             hints: Some(Hints {
                 reached: take(ebpf, "REACHED")?,
                 paths: take(ebpf, "PATHS")?,
@@ -225,6 +229,11 @@ impl Maps {
     /// The arrays that show what still works, once.
     pub fn take_hints(&mut self) -> Option<Hints> {
         self.hints.take()
+    }
+
+    /// The flows, once.
+    pub fn take_flows(&mut self) -> Option<FlowMap> {
+        self.flows.take()
     }
 
     /// The translations at the socket, once.

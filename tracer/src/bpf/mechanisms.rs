@@ -94,7 +94,8 @@ pub fn is_periodic_work(program: &str) -> bool {
 }
 
 /// Programs and their replacements, which are as exact, but which user space runs more often.
-const INSTEAD: [(&str, &str); 3] = [
+const INSTEAD: [(&str, &str); 4] = [
+    ("tcp_watch", "tcp_watch_one"),
     ("walk", "walk_round"),
     ("dns_age", "dns_age_one"),
     ("tcp_age", "tcp_age_one"),

@@ -11,10 +11,12 @@ use tracer_common::{
     FAMILIES,
     dns::{Lookup, Served},
     neigh::Walk,
+    slots::Set,
     tcp::Connection,
 };
 
 use super::load::Loaded;
+use crate::{host::clock::monotonic, sys};
 
 /// Rounds that one walk may take: a table of a million entries.
 const MAX_ROUNDS: u32 = 1 << 16;
@@ -69,6 +71,23 @@ impl Loaded {
             return self.run("tcp_age");
         }
         self.age_each::<[u64; 1], Connection>("TALKING", "tcp_age_one", &[])
+    }
+
+    /// Looks at the open connections.
+    pub fn watch_connections(&self) -> Result<()> {
+        let mut arguments = Arguments::default();
+        arguments[0] = monotonic().as_millis() as u64;
+        if self.has("tcp_watch") {
+            return self.run_with("tcp_watch", None, arguments);
+        }
+        let sets: Array<_, Set> = Array::try_from(self.read_map("EXCHANGE_SETS")?)?;
+        let mut sockets = Vec::new();
+        sys::each_of_array(&sets, |set| sockets.extend(set))?;
+        for (place, socket) in (0..).zip(sockets).filter(|(_, socket)| *socket != 0) {
+            (arguments[1], arguments[2]) = (socket, place);
+            self.run_with("tcp_watch_one", None, arguments)?;
+        }
+        Ok(())
     }
 
     /// Runs a program for every key of a map; its words come behind the first arguments.

@@ -18,6 +18,7 @@ use tracer_model::facts::NodeFacts;
 use super::{
     conntrack_full::FullConntrack,
     conntrack_holders::ConntrackHolders,
+    flows::Flows,
     locks::lock,
     memory::{self, Memory, Writer, Written},
     pressure::{self, Trend},
@@ -65,6 +66,8 @@ pub struct Parts {
     pub resolver: Arc<Mutex<Resolver>>,
     /// Failures by peer.
     pub peers: Peers,
+    /// Shared with the readers of snapshots.
+    pub flows: Arc<Mutex<Flows>>,
     /// Empty.
     pub aggregate: Aggregate,
     /// Where events go.
@@ -86,6 +89,7 @@ pub struct Collector {
     probes: Probes,
     resolver: Arc<Mutex<Resolver>>,
     peers: Peers,
+    flows: Arc<Mutex<Flows>>,
     aggregate: Aggregate,
     hub: Arc<Hub>,
     node_facts: watch::Receiver<Arc<NodeFacts>>,
@@ -132,6 +136,7 @@ impl Collector {
             probes: parts.probes,
             resolver: parts.resolver,
             peers: parts.peers,
+            flows: parts.flows,
             aggregate: parts.aggregate,
             hub: parts.hub,
             node_facts: parts.node_facts,
@@ -270,6 +275,7 @@ impl Collector {
         if (self.connections_aged).is_none_or(|at| at.elapsed() >= COLLECT_INTERVAL) {
             self.connections_aged = Some(self.aged);
             self.probes.age_connections();
+            lock(&self.flows).step();
         }
         if self.checked.elapsed() >= COLLECT_INTERVAL && !self.check_totals() {
             self.collect();

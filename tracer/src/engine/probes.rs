@@ -69,8 +69,9 @@ impl Probes {
         }
     }
 
-    /// Looks for requests without an answer, if any connection is watched.
+    /// Looks for requests without an answer.
     pub fn age_connections(&mut self) {
+        self.run(Hook::Tcp, Loaded::watch_connections);
         match self.maps.connections() {
             Ok(0) => {}
             Ok(_) => self.run(Hook::Tcp, Loaded::age_connections),

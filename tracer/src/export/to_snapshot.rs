@@ -2,11 +2,12 @@
 
 use std::{collections::BTreeMap, time::SystemTime};
 
-use tracer_common::{Hook, dns, neigh, peers::Kind, tcp};
+use tracer_common::{Hook, dns, ending::Ending, neigh, peers::Kind, tcp};
 use tracer_model::{
     data_path::DataPath,
     event::Family,
     facts::NodeFacts,
+    flow::Side,
     snapshot::{self, Snapshot},
 };
 
@@ -399,6 +400,7 @@ fn figures_of(
         proxied_connects: of.tcp.proxied,
         silent: of.tcp.silent,
         unanswered: of.tcp.unanswered,
+        connections: connections(&of.tcp),
         drops: of
             .drops
             .iter()
@@ -418,4 +420,15 @@ fn figures_of(
             .map(|(signal, attempts)| (signal.to_owned(), attempts))
             .collect(),
     }
+}
+
+fn connections(counts: &tcp::Counts) -> BTreeMap<String, BTreeMap<String, u64>> {
+    let mut sides: BTreeMap<String, BTreeMap<String, u64>> = BTreeMap::new();
+    for (side, endings) in Side::ALL.into_iter().zip(counts.endings) {
+        for (ending, n) in Ending::named(endings) {
+            let own = sides.entry(side.name().to_owned()).or_default();
+            own.insert(ending.to_owned(), n);
+        }
+    }
+    sides
 }

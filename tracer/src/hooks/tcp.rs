@@ -2,8 +2,15 @@
 
 use std::{net::SocketAddr, num::NonZeroU16};
 
-use tracer_common::tcp::{Failure, Gap, Outcome};
-use tracer_model::event::{Circumstances, Connection, Details, IcmpError, Missing, ResetReason};
+use tracer_common::{
+    ending::Ending,
+    exchange::flag,
+    tcp::{self, Failure, Gap, Outcome},
+};
+use tracer_model::{
+    event::{Circumstances, Connection, Details, Dialogue, IcmpError, Missing, ResetReason},
+    flow::Side,
+};
 
 use crate::bpf::{address::address, reasons::Reasons};
 
@@ -15,7 +22,11 @@ pub fn details(record: &Failure, reasons: &Reasons) -> Details {
     let outcome = outcome.unwrap_or(Outcome::Other);
     let reset_reason = u32::from(record.reset_reason).checked_sub(1);
     // Only there, it may explain the failure.
-    let is_open = matches!(outcome, Outcome::Silent | Outcome::Unanswered);
+    let is_open = matches!(
+        outcome,
+        Outcome::Silent | Outcome::Unanswered | Outcome::Stalled
+    );
+    let has_hole = outcome == Outcome::Stalled && record.dialogue.flags & flag::HOLE != 0;
     let seconds = |ms: u32| Some(f64::from(ms.checked_sub(1)?) / 1e3);
     let (pauses, icmp) = (&record.pauses, &record.icmp);
     let code = icmp.code.checked_sub(1);
@@ -25,7 +36,9 @@ pub fn details(record: &Failure, reasons: &Reasons) -> Details {
         backend: (record.backend_port != 0).then(|| at(record.backend, record.backend_port).into()),
         result: outcome.into(),
         reset_reason: reset_reason.map(|reason| ResetReason(reasons.name_of_reset(reason)).into()),
-        missing: missing(record.gap).map(Into::into),
+        missing: missing(record.gap)
+            .or(has_hole.then_some(Missing::Received))
+            .map(Into::into),
         interrupted: record.gap == Gap::Answer as u8
             || outcome == Outcome::Reset && pauses.crossed != 0,
         mtu: is_open.then_some(NonZeroU16::new(record.mtu)).flatten(),
@@ -44,6 +57,7 @@ pub fn details(record: &Failure, reasons: &Reasons) -> Details {
             icmp_from: code.map(|_| icmp.sender.to_ne_bytes().into()),
             ..Circumstances::default()
         },
+        dialogue: dialogue(&record.dialogue).unwrap_or_default(),
         last_owner: None,
         owner_gone_since: None,
         waited_seconds: (record.waited_ns != 0).then_some(record.waited_ns as f64 / 1e9),
@@ -53,6 +67,27 @@ pub fn details(record: &Failure, reasons: &Reasons) -> Details {
     } else {
         Details::ConnectFailure(connection)
     }
+}
+
+fn dialogue(of: &tcp::Dialogue) -> Option<Dialogue> {
+    let has = |flag: u32| of.flags & flag != 0;
+    let side = |flag: u32| Side::ALL[usize::from(has(flag))];
+    let seconds = |ms: u32| (ms != 0).then_some(ms as f32 / 1e3);
+    let ending = Ending::ALL.get(usize::from(of.ending)).copied();
+    Some(Dialogue {
+        turns: Some(of.turns.checked_sub(1)?),
+        side: Some(side(flag::SERVER)),
+        ending: ending.filter(|_| has(flag::ENDED)),
+        ended_by: has(flag::ENDED).then(|| side(flag::BY_SERVER)),
+        bytes_sent: Some(of.sent),
+        bytes_received: Some(of.received),
+        blocked: has(flag::BLOCKED),
+        expected: has(flag::EXPECTED),
+        halfway: has(flag::HALFWAY),
+        unaccepted: has(flag::UNACCEPTED),
+        reused_seconds: seconds(of.reused_ms),
+        idle_close_seconds: seconds(of.idle_close_ms).filter(|_| of.reused_ms != 0),
+    })
 }
 
 fn missing(gap: u8) -> Option<Missing> {

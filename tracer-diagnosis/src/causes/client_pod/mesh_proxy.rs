@@ -135,7 +135,11 @@ fn down<'a>(pod: &'a str, proxy: SocketAddr, packet: &'a Failure, hop: Hop) -> E
 
 fn accepted<'a>(_: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanation<'a>> {
     let pod = symptom.pod.filter(|_| symptom.is_via_proxy())?;
-    let is_reset = symptom.what == What::Established(Outcome::Reset);
+    let is_reset = symptom.rule == Rule::ConnectionsReset;
+    let (ends, ended) = match symptom.what {
+        What::Established(Outcome::Closed) => ("closes", "closed"),
+        _ => ("resets", "reset"),
+    };
     let describe = move |case: &Case| {
         let servers = case.servers();
         let log = Command::of_object("logs", pod, " --all-containers --tail=50");
@@ -143,7 +147,7 @@ fn accepted<'a>(_: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanation<'a
             headline: if is_reset {
                 format!(
                     "the mesh proxy of {pod} {} calls to {servers}",
-                    case.tense("resets", "reset")
+                    case.tense(ends, ended)
                 )
             } else {
                 format!(

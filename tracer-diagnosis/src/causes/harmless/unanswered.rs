@@ -3,6 +3,7 @@
 //! TCP does not show whether data is a request. Three things tell such clients from those of a server that hangs: the server
 //! closes its end at once, it answers the client's other connections, or the client's process has ended.
 
+use tracer_common::tcp::REQUEST;
 use tracer_model::event::LONG_POLL;
 
 use crate::causes::prelude::*;
@@ -24,6 +25,7 @@ fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanat
     let (pod, first, last) = (symptom.pod?, *events.first()?, *events.last()?);
     if symptom.rule != Rule::ConnectionsUnanswered
         || symptom.dropped.is_some()
+        || symptom.mostly(|of| of.dialogue.is_open() || of.dialogue.halfway)
         || symptom.mostly(|of| of.circumstances.request_read == Some(false))
     {
         return None;
@@ -34,6 +36,14 @@ fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanat
     let is_long = symptom.mostly(is_poll);
     // The kernel counts by the address that was called, whichever pods are behind it.
     let all = evidence.unanswered(pod, symptom.called?);
+    // After an answer, the client's last data may be a message that needs none.
+    let may_send = symptom.mostly(|of| of.dialogue.is_later() && !of.dialogue.waits());
+    let is_together = seconds_between(first.time, last.time) < CLOSED_TOGETHER;
+    // A tool such as nc also waits after its short message.
+    let wants_answer = !is_long
+        && symptom.mostly(|of| {
+            of.dialogue.expected || of.dialogue.blocked && of.dialogue.bytes_sent >= Some(REQUEST)
+        });
     if has_stopped_answering(all, RELIABLE_ANSWERS[usize::from(!is_long)]) {
         return None;
     }
@@ -43,34 +53,39 @@ fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanat
     let answers_others = answered
         >= doubtful * ANSWERS_PER_UNANSWERED[usize::from(!is_long && !has_exited)]
         || answered >= doubtful && doubtful < FEW;
-    let (id, headline, why) =
-        if has_exited && seconds_between(first.time, last.time) < CLOSED_TOGETHER {
-            (
-                EXITED,
-                "ended while it waited for",
-                "its process closed the connections by exiting",
-            )
-        } else if is_alive && answered_before(last) == 0 {
-            (
-                ONE_WAY,
-                "only sends to, or polls,",
-                "the server never answers it, and closes its end as soon as the client does",
-            )
-        } else if is_alive && is_long {
-            (
-                CANCELLED,
-                "ends long polls at",
-                "it waits long, and the server closes its end as soon as the client does",
-            )
-        } else if answers_others && (is_alive || is_long || has_exited) {
-            (
-                CANCELLED,
-                "cancels some requests to",
-                "the server answers its other requests",
-            )
-        } else {
-            return None;
-        };
+    let (id, headline, why) = if has_exited && is_together {
+        (
+            EXITED,
+            "ended while it waited for",
+            "its process closed the connections by exiting",
+        )
+    } else if may_send && (is_alive || is_long && is_together) {
+        (
+            ONE_WAY,
+            "only sends to, or polls,",
+            "the server has answered before, and nothing shows that the last data was a request",
+        )
+    } else if is_alive && answered_before(last) == 0 && !wants_answer {
+        (
+            ONE_WAY,
+            "only sends to, or polls,",
+            "the server never answers it, and closes its end as soon as the client does",
+        )
+    } else if is_alive && is_long {
+        (
+            CANCELLED,
+            "ends long polls at",
+            "it waits long, and the server closes its end as soon as the client does",
+        )
+    } else if answers_others && (is_alive || is_long || has_exited) {
+        (
+            CANCELLED,
+            "cancels some requests to",
+            "the server answers its other requests",
+        )
+    } else {
+        return None;
+    };
     let describe = move |case: &Case| Description {
         headline: format!("{pod} {headline} {}", case.servers()),
         why: why.to_owned(),

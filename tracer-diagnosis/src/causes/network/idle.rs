@@ -3,6 +3,7 @@
 use crate::causes::prelude::*;
 use crate::causes::server_pod::resets::UNKNOWN_CONNECTION;
 use crate::evidence::idle::Idle;
+use crate::thresholds::GOODBYE_WITHIN;
 use crate::words::{seconds, span};
 
 const TIMEOUT: &str = "server-idle-timeout";
@@ -46,7 +47,9 @@ fn timeout(case: &Case, idle: f64) -> Description {
         },
         case.tense("are", "were"),
     );
-    let requests = if main.mostly(|of| of.circumstances.crossed) {
+    let requests = if main.mostly(|of| {
+        of.circumstances.crossed || of.circumstances.closed_seconds < Some(GOODBYE_WITHIN)
+    }) {
         format!(
             "requests that {were} sent at that moment {} the close",
             case.tense("cross", "crossed")
@@ -77,13 +80,6 @@ fn timeout(case: &Case, idle: f64) -> Description {
 fn forgotten(case: &Case, idle: f64) -> Description {
     let is_reset = case.main().rule == Rule::ConnectionsReset;
     let half = (idle / 2.0).clamp(1.0, 60.0).round();
-    // Its goodbye in TLS looks like a request after a pause.
-    let stalled = if is_reset {
-        ""
-    } else {
-        ". If the client's timeout equals that pause, it may have waited for an answer that was \
-         cut off"
-    };
     Description {
         headline: format!(
             "something on the way to {} {} idle connections",
@@ -102,9 +98,9 @@ fn forgotten(case: &Case, idle: f64) -> Description {
             },
             case.tense("work", "worked"),
         ),
-        unknown: Some(format!(
+        unknown: Some(String::from(
             "which device it is, and its timeout, which may be shorter; if this happens only \
-             once, the server's host or a load balancer may have been replaced{stalled}"
+             once, the server's host or a load balancer may have been replaced",
         )),
         commands: vec![case.events()],
         figures: figures([("idle_seconds", json!(idle))]),

@@ -60,6 +60,13 @@ fn describe(case: &Case) -> Description {
     let (are, arrive) = (case.tense("are", "were"), case.tense("arrive", "arrived"));
     let why = if loss.is_certain {
         format!("small packets {arrive}, but not the large ones that were sent before them")
+    } else if end.may_poll() {
+        format!(
+            "the client {} after the first {} bytes of an answer; unless that is a stream without \
+             news, only small packets {arrive}",
+            case.tense("still waits", "waited"),
+            end.dialogue.bytes_received.unwrap_or_default()
+        )
     } else {
         format!(
             "{} again and again and none {}, while the small packets of new connections {arrive}",

@@ -1,6 +1,8 @@
 //! A server on this node resets established connections, and its kernel reports why (all reasons since Linux 6.11).
 
+use crate::bar::is_every_try;
 use crate::causes::prelude::*;
+
 pub const UNKNOWN_CONNECTION: &str = "connection-unknown-to-server";
 pub const OTHER: &str = "reset-by-server";
 pub const CAUSE: Cause = Cause {
@@ -37,7 +39,7 @@ const REASONS: [(&str, &str, bool); 5] = [
     ),
 ];
 
-fn explain<'a>(_: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanation<'a>> {
+fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanation<'a>> {
     // A refusal is a reset too.
     let last = symptom
         .events
@@ -56,7 +58,9 @@ fn explain<'a>(_: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanation<'a>
         return Some(explanation.of(servers));
     }
     let known = REASONS.into_iter().find(|(name, ..)| *name == reason);
-    let is_fault = known.is_some_and(|(.., is_fault)| is_fault) || symptom.are_lasting_resets;
+    let is_fault = known.is_some_and(|(.., is_fault)| is_fault)
+        || symptom.are_lasting_resets
+        || symptom.is_below_threshold && is_every_try(evidence, symptom);
     let describe = move |case: &Case| Description {
         headline: format!(
             "{} {} established connections",

@@ -9,8 +9,12 @@ pub const CAUSE: Cause = Cause {
     explain,
 };
 
-fn explain<'a>(_: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanation<'a>> {
+fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanation<'a>> {
+    let has_backlog = || stalled(evidence, symptom).is_some_and(|(_, queue)| queue.is_some());
     let is_unread = symptom.rule == Rule::RequestsUnread
+        || symptom.what == What::Established(Outcome::Stalled)
+            && symptom.mostly(|of| of.dialogue.expected)
+            && has_backlog()
         || symptom.rule == Rule::ConnectionsUnanswered
             && symptom.mostly(|of| of.circumstances.request_read == Some(false));
     let servers = symptom.called.map(Object::Socket).into_iter();
@@ -25,6 +29,11 @@ fn describe(case: &Case) -> Description {
     let sockets = Command::check("ss -tanp").inside(case.evidence, pod);
     let queue = stalled(case.evidence, case.main()).and_then(|(_, queue)| queue);
     let waiting = waiting(case, queue);
+    let when = if case.main().mostly(|of| of.dialogue.is_open()) {
+        "after 10 s or more".to_owned()
+    } else {
+        format!("when their clients {} up", case.tense("give", "gave"))
+    };
     Description {
         figures: figures([("accept_queue", json!(queue.map(|of| of.waiting)))]),
         headline: format!(
@@ -33,13 +42,12 @@ fn describe(case: &Case) -> Description {
             case.tense("does", "did")
         ),
         why: format!(
-            "it {} answer: the requests {} still unread when their clients {} up{waiting}",
+            "it {} answer: the requests {} still unread {when}{waiting}",
             case.tense(
                 "accepts connections but does not",
                 "accepted connections but did not"
             ),
             case.tense("are", "were"),
-            case.tense("give", "gave"),
         ),
         unknown: Some(match queue {
             Some(_) => {

@@ -30,12 +30,17 @@ type Convert = fn(Entry) -> Entry;
 /// Layouts that maps had in earlier versions: the map, the sizes of its keys and values then, and what makes an entry
 /// of the present layout. Who changes a layout adds a line here, unless fields are only added behind the others of a
 /// value: these begin at 0. As a layout is known by its sizes, these must change with it.
-const EARLIER: &[(&str, Sizes, Convert)] = &[("TCP", (16, 120), with_proxied)];
+const EARLIER: &[(&str, Sizes, Convert)] = &[
+    ("TCP", (16, 120), with_more_counters),
+    ("TCP", (16, 128), with_more_counters),
+];
 
-/// `tcp::Counts` has got one more counter at its end, where other fields of the value follow.
-fn with_proxied((key, mut value): Entry) -> Entry {
-    let at = std::mem::offset_of!(tracer_common::tcp::Counts, proxied);
-    value.splice(at..at, [0; 8]);
+/// `tcp::Counts` has got more counters at its end, where other fields of the value follow.
+fn with_more_counters((key, mut value): Entry) -> Entry {
+    use tracer_common::tcp::{Counts, Value};
+    let others = value.split_off(value.len() - (size_of::<Value>() - size_of::<Counts>()));
+    value.resize(size_of::<Counts>(), 0);
+    value.extend(others);
     (key, value)
 }
 

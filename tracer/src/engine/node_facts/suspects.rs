@@ -203,7 +203,7 @@ impl Suspects {
         let owner = connection.last_owner.as_ref().and_then(Field::known);
         let owner = owner.filter(|_| connection.owner_gone_since.is_none());
         let waiting = match result {
-            Outcome::Timeout | Outcome::Silent | Outcome::Unanswered => owner,
+            Outcome::Timeout | Outcome::Silent | Outcome::Unanswered | Outcome::Stalled => owner,
             Outcome::Unread => Some(&event.pod),
             _ => None,
         };

@@ -1,6 +1,10 @@
 //! Connections, and destinations that answer nobody.
 
-use tracer_common::tcp::Outcome;
+use tracer_common::{
+    ending::Ending,
+    tcp::{Counts, Outcome},
+};
+use tracer_model::flow::Side;
 
 use super::{
     families::{Families, Samples},
@@ -12,6 +16,18 @@ use crate::aggregate::{Figures, NodeFigures};
 /// Two metrics that also grow for healthy pods.
 pub const RETRANSMITS: &str = "pod_retransmits_total";
 pub const RESETS: &str = "pod_resets_total";
+
+/// The outcomes of established connections, once one has failed. So healthy pods and nodes have no such series.
+fn endings(counts: &Counts) -> impl Iterator<Item = ([(&'static str, &'static str); 2], u64)> {
+    let has_failed = counts.failed_endings() > 0;
+    let sides = Side::ALL.into_iter().zip(counts.endings);
+    sides
+        .filter(move |_| has_failed)
+        .flat_map(|(side, counts)| {
+            Ending::named(counts)
+                .map(move |(name, n)| ([("outcome", name), ("side", side.name())], n))
+        })
+}
 
 /// The node's.
 pub fn node(out: &mut Families, node: &NodeFigures) {
@@ -36,6 +52,14 @@ pub fn node(out: &mut Families, node: &NodeFigures) {
         &[],
         counts.untracked,
     );
+    for (labels, n) in endings(counts) {
+        out.counter(
+            "node_connections_total",
+            "Established TCP connections of the node that ended, by outcome and side. Shown once one has failed.",
+            &labels,
+            n,
+        );
+    }
     for dead in &node.dead_endpoints {
         let owner = dead.lease.owner.as_ref().map(ToString::to_string);
         out.gauge(
@@ -95,6 +119,14 @@ pub fn pod(out: &mut dyn Samples, figures: &Figures) {
         if kind.shows(n) {
             out.counter(name, help, &[], n);
         }
+    }
+    for (labels, n) in endings(counts) {
+        out.counter(
+            "pod_connections_total",
+            "Established TCP connections of the pod that ended, by outcome and side. Shown once one has failed.",
+            &labels,
+            n,
+        );
     }
     for (destination, n) in &figures.dead_attempts {
         let destination = destination.as_deref().unwrap_or(OTHER);

@@ -7,6 +7,7 @@ use ratatui::Frame;
 use ratatui::layout::{Constraint, Layout, Rect};
 use ratatui::text::{Line, Span};
 use tracer_common::dns::BUCKETS_NS;
+use tracer_common::ending::Ending;
 use tracer_common::tcp::Outcome;
 use tracer_diagnosis::{
     evidence::{Failure, failure::ranked},
@@ -140,6 +141,20 @@ fn columns<'a>(
                 Tone::Bad
             }
         }));
+    }
+    for (side, outcomes) in &pod.figures.connections {
+        let title = format!("TCP connections as {}", printable(side));
+        left.extend(bars(
+            &title,
+            outcomes,
+            width,
+            theme,
+            |name| match Ending::parse(name) {
+                Some(Ending::Answered) => Tone::Good,
+                Some(ending) if ending.is_failure() => Tone::Bad,
+                _ => Tone::Faint,
+            },
+        ));
     }
     let latency = latency(pod, state, width, theme);
     let listed = if roomy { 2 * LISTED } else { LISTED };

@@ -1,0 +1,265 @@
+//! Decides how a connection has ended, and whether an open one has stalled.
+
+use super::{
+    EARLY, Exchange,
+    flag::{
+        BLOCKED, BY_SERVER, CANCELLED, CLOSING, GOODBYE, HOLE, MORE, POLLS, UNACCEPTED, UNASKED,
+        WAITING,
+    },
+    since, sizes,
+};
+use crate::{
+    ending::Ending,
+    tcp::{self, GIVEN_UP_NS, UNREAD_MS},
+};
+
+const GIVEN_UP_MS: u32 = (GIVEN_UP_NS / 1_000_000) as u32;
+const REQUEST: u32 = tcp::REQUEST as u32;
+/// TCP repairs a single loss within this time.
+const STOPPED_MS: u32 = 500;
+/// An open connection has stalled if half an answer has had no more data for so long: three retransmission timeouts.
+const HALFWAY_MS: u32 = 3_000;
+/// The same if its request has had no answer for so long.
+const STALLED_MS: u32 = 10_000;
+/// A first request that waits longer is taken for a subscription.
+const SUBSCRIBED_MS: u32 = 600_000;
+/// A client that sends so many bursts without an answer streams data, unless it usually gets answers.
+const STREAM: u32 = 3;
+
+/// Bits of [`Socket::flags`].
+pub mod socket {
+    /// The connection ends with a reset.
+    pub const RESET: u32 = 1;
+    /// It ends because acknowledgements have stopped, or with an ICMP error.
+    pub const TIMED_OUT: u32 = 1 << 1;
+    /// The server has spoken first on the client's last connection.
+    pub const GREETS: u32 = 1 << 2;
+    /// The server has answered other connections of the client since this request.
+    pub const ANSWERS_OTHERS: u32 = 1 << 3;
+    /// The server has taken as long as a long poll for another connection of the client.
+    pub const POLLED: u32 = 1 << 4;
+    /// The server's last segment ends where a full packet does.
+    pub const FULL: u32 = 1 << 5;
+    /// Data of the server is on its way: the client has not read it, or not acknowledged it.
+    pub const ARRIVING: u32 = 1 << 6;
+    /// The server has read nothing of the request.
+    pub const UNREAD: u32 = 1 << 7;
+}
+use socket::{ANSWERS_OTHERS, ARRIVING, FULL, GREETS, POLLED, RESET, TIMED_OUT, UNREAD};
+
+/// What the socket and the client's other connections show.
+#[derive(Clone, Copy, Debug)]
+pub struct Socket {
+    /// See [`socket`].
+    pub flags: u32,
+    /// The time.
+    pub now: u32,
+}
+
+impl Socket {
+    #[inline(always)]
+    const fn has(self, flags: u32) -> bool {
+        self.flags & flags != 0
+    }
+}
+
+/// Why an open connection is reported.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Stall {
+    /// The answer has stopped halfway.
+    Halfway,
+    /// No answer comes, although one usually does.
+    Overdue,
+    /// A thread waits on a new connection that has never received a large packet. It may be a long poll.
+    Doubtful,
+}
+
+impl Exchange {
+    /// For how long the client has waited. What it sends just before it closes does not end the wait.
+    #[inline(always)]
+    pub const fn waited(&self, now: u32) -> u32 {
+        let waited = since(now, self.active_at);
+        if waited < GIVEN_UP_MS && self.is_goodbye() {
+            since(now, self.before_at)
+        } else {
+            waited
+        }
+    }
+
+    #[inline(always)]
+    const fn is_goodbye(&self) -> bool {
+        self.has(WAITING) && self.turns != 0 && self.burst <= sizes::LONGEST_GOODBYE
+    }
+
+    #[inline(always)]
+    const fn streams(&self) -> bool {
+        self.bursts >= STREAM && !self.expects_answer()
+    }
+
+    /// True if the last segment of the server fills a packet of this size, or a TLS record.
+    #[inline(always)]
+    pub const fn is_full(&self, mss: u32) -> bool {
+        self.last_reply >= sizes::LARGE
+            && (self.last_reply.is_multiple_of(mss)
+                || self.reply.is_multiple_of(sizes::RECORD + sizes::TLS_13)
+                || self.last_reply == sizes::RECORD + sizes::TLS_13
+                || self.last_reply == sizes::RECORD + sizes::TLS_12)
+    }
+
+    /// True if the server had more to send. A whole answer may end with a full packet, but then no thread waits.
+    #[inline(always)]
+    pub const fn is_halfway(&self, socket: Socket) -> bool {
+        self.has(HOLE | MORE) || socket.has(FULL) && (self.has(BLOCKED) || socket.has(RESET))
+    }
+
+    /// True if a thread waits for more of the first answer.
+    #[inline(always)]
+    const fn awaits_rest(&self) -> bool {
+        self.flags & (BLOCKED | UNASKED) == BLOCKED && self.turns <= EARLY && self.reply >= REQUEST
+    }
+
+    /// True if it is worth asking whether a thread sleeps on the socket.
+    #[inline(always)]
+    pub const fn may_block(&self) -> bool {
+        self.has(WAITING) || self.turns <= EARLY || self.last_reply >= sizes::LARGE
+    }
+
+    /// The outcome of a connection that ends.
+    #[inline(always)]
+    pub const fn outcome(&self, socket: Socket) -> Ending {
+        if socket.has(TIMED_OUT) {
+            Ending::Stalled
+        } else if self.has(BY_SERVER) {
+            self.server_ends(socket)
+        } else if self.has(CLOSING) && self.has(WAITING) && !self.is_goodbye() {
+            Ending::OneWay
+        } else if self.has(CLOSING) {
+            self.success()
+        } else {
+            self.client_ends(socket)
+        }
+    }
+
+    #[inline(always)]
+    const fn success(&self) -> Ending {
+        if self.turns == 0 || self.overhead != 0 && self.request == 0 && self.reply < sizes::LARGE {
+            Ending::Unused
+        } else {
+            Ending::Answered
+        }
+    }
+
+    #[inline(always)]
+    const fn client_ends(&self, socket: Socket) -> Ending {
+        let waited = self.waited(socket.now);
+        let is_fresh = since(socket.now, self.active_at) < GIVEN_UP_MS;
+        if self.has(UNACCEPTED) && waited >= UNREAD_MS {
+            return Ending::Unaccepted;
+        }
+        if self.has(WAITING) && !(is_fresh && self.bursts == 1 && self.is_goodbye()) {
+            return if waited < GIVEN_UP_MS || self.streams() {
+                Ending::OneWay
+            } else {
+                Ending::GivenUp
+            };
+        }
+        if self.turns == 0 && !is_fresh && socket.has(GREETS) {
+            Ending::GivenUp
+        } else if socket.has(ARRIVING) || waited < STOPPED_MS && self.has(HOLE | MORE) {
+            Ending::Cancelled
+        } else if waited >= STOPPED_MS && (self.has(HOLE | MORE) || self.awaits_rest()) {
+            Ending::Stalled
+        } else {
+            self.success()
+        }
+    }
+
+    #[inline(always)]
+    const fn server_ends(&self, socket: Socket) -> Ending {
+        let is_reset = socket.has(RESET) && !self.has(CLOSING);
+        let lacks_answer = if self.has(WAITING) {
+            self.is_request(socket.now)
+        } else {
+            self.turns == 0 && socket.has(GREETS)
+        };
+        if lacks_answer {
+            return if is_reset {
+                Ending::Reset
+            } else {
+                Ending::Closed
+            };
+        }
+        if is_reset && (self.is_halfway(socket) || self.awaits_rest()) {
+            Ending::CutOff
+        } else if self.has(WAITING) && !self.is_goodbye() {
+            Ending::OneWay
+        } else {
+            self.success()
+        }
+    }
+
+    /// False if the server may close because of the client's last data.
+    #[inline(always)]
+    const fn is_request(&self, now: u32) -> bool {
+        if self.has(GOODBYE) || self.streams() {
+            return false;
+        }
+        let is_alert = self.burst == sizes::ALERT + sizes::TLS_13
+            || self.burst == sizes::ALERT + sizes::TLS_12;
+        let has_waited = since(now, self.spoke_at) >= GIVEN_UP_MS;
+        !self.is_goodbye()
+            || !is_alert && (self.has(BLOCKED) || has_waited && self.expects_answer())
+    }
+
+    /// Whether the client's end of an open connection has stalled.
+    #[inline(always)]
+    pub const fn stall(&self, socket: Socket) -> Option<Stall> {
+        let quiet = since(socket.now, self.active_at);
+        if socket.has(ARRIVING) {
+            return None;
+        }
+        if quiet >= HALFWAY_MS
+            && since(socket.now, self.heard_at) >= HALFWAY_MS
+            && (self.has(HOLE) || !self.has(WAITING) && self.is_halfway(socket))
+        {
+            return Some(Stall::Halfway);
+        }
+        // One slow request is normal while the server answers others. A short one may be a blocking command, as in Redis.
+        let is_overdue = self.has(CANCELLED) && self.bursts > 1
+            || self.bursts >= STREAM
+            || self.request >= REQUEST && !socket.has(ANSWERS_OTHERS | POLLED);
+        let lacks_greeting = !self.has(WAITING);
+        if self.has_waited_long(socket) && (lacks_greeting || is_overdue && self.expects_answer()) {
+            return Some(Stall::Overdue);
+        }
+        let is_first = self.turns + self.has(WAITING) as u32 == 1 && self.bursts == 1;
+        if is_first
+            && quiet >= STALLED_MS
+            && quiet < SUBSCRIBED_MS
+            && self.flags & (BLOCKED | UNASKED | POLLS) == BLOCKED
+            && self.request >= REQUEST
+            && self.reply < sizes::LARGE
+            && !socket.has(POLLED)
+        {
+            return Some(Stall::Doubtful);
+        }
+        None
+    }
+
+    /// True if the server's end of an open connection is neither accepted nor read.
+    #[inline(always)]
+    pub const fn is_neglected(&self, socket: Socket) -> bool {
+        (self.has(UNACCEPTED) || socket.has(UNREAD)) && self.has_waited_long(socket)
+    }
+
+    /// True if a request that is no upload, or the wait for a greeting, has lasted long.
+    #[inline(always)]
+    const fn has_waited_long(&self, socket: Socket) -> bool {
+        if self.has(WAITING) {
+            since(socket.now, self.asked_at) >= STALLED_MS
+                && (self.request <= tcp::UPLOAD as u32 || self.has(CANCELLED))
+        } else {
+            self.turns == 0 && socket.has(GREETS) && since(socket.now, self.active_at) >= STALLED_MS
+        }
+    }
+}

@@ -1,0 +1,87 @@
+//! What the connections of one pod to one peer have in common. It is evidence for verdicts: an entry may be evicted, so no
+//! counter depends on it.
+
+use zerocopy::{FromBytes, Immutable, IntoBytes, KnownLayout};
+
+use crate::{counters::Counters, ending::ENDINGS, tcp::Key};
+
+/// Length of the map `FLOWS`.
+pub const FLOWS: u32 = 8192;
+
+/// The counters of a flow.
+#[repr(C)]
+#[derive(
+    Clone, Copy, Debug, Default, PartialEq, Eq, FromBytes, IntoBytes, Immutable, KnownLayout,
+)]
+pub struct Counts {
+    /// Bytes that the pod has sent.
+    pub sent: u64,
+    /// Bytes that it has received.
+    pub received: u64,
+    /// Its packets with new data.
+    pub packets: u64,
+    /// Requests that got an answer.
+    pub answers: u64,
+    /// The sum of their waits, milliseconds.
+    pub answer_ms: u64,
+    /// Connections that the server has ended first.
+    pub ended_by_server: u64,
+    /// Connections that have ended, by [`crate::ending::Ending`].
+    pub endings: [u64; ENDINGS],
+    /// Packets that the pod has sent again.
+    pub resent: u64,
+}
+
+impl Counters for Counts {}
+
+/// The open connections of a flow, at the last look.
+#[repr(C)]
+#[derive(Clone, Copy, Debug, Default, FromBytes, IntoBytes, Immutable, KnownLayout)]
+pub struct Open {
+    /// When that was: `CLOCK_MONOTONIC` milliseconds, which wrap around.
+    pub looked_at: u32,
+    /// Those that wait, or were used in the last minute.
+    pub all: u32,
+    /// Those that have waited for a second or more.
+    pub waiting: u32,
+    /// The longest wait, milliseconds.
+    pub longest_ms: u32,
+}
+
+/// Value of the map `FLOWS`.
+#[repr(C)]
+#[derive(Clone, Copy, Debug, Default, FromBytes, IntoBytes, Immutable, KnownLayout)]
+pub struct Flow {
+    /// The owner of the sockets.
+    pub owner: Key,
+    /// The other end, network byte order; IPv4 in the first word.
+    pub address: [u32; 4],
+    /// When the entry was made, `CLOCK_MONOTONIC` nanoseconds; 0: it is free.
+    pub created_ns: u64,
+    /// Inode of the owner's network namespace.
+    pub netns: u32,
+    /// `AF_INET` or `AF_INET6`.
+    pub family: u16,
+    /// The server's port, host byte order.
+    pub port: u16,
+    /// See there.
+    pub open: Open,
+    /// When something was last added, as the times of [`crate::exchange`].
+    pub used_at: u32,
+    /// When an answer last came, likewise.
+    pub answered_at: u32,
+    /// For how long the last connection had been idle that the server closed after a pause; 0: none. Milliseconds.
+    pub idle_close_ms: u32,
+    /// A moving mean of the connections' shortest round-trip times, microseconds; 0: not known.
+    pub round_trip_us: u32,
+    /// The last connections in a row on which the server spoke first.
+    pub greetings: u32,
+    /// Not 0: the pod is the server.
+    pub is_server: u8,
+    /// Not 0: a proxy in the client's own pod has accepted the connections.
+    pub via_proxy: u8,
+    /// Not 0: an answer has taken as long as that of a long poll.
+    pub polls: u16,
+    /// See there.
+    pub counts: Counts,
+}

@@ -1,0 +1,165 @@
+//! Keeps an [`Exchange`] for each end of the connections in use, and feeds it their segments.
+//!
+//! The functions with C linkage are global: see [`crate::util`].
+
+use aya_ebpf::helpers::generated::bpf_jiffies64;
+use tracer_common::{
+    exchange::{EXCHANGES as LEN, Exchange, advance, flag, since},
+    tcp::REQUEST,
+};
+
+use super::socket::{ESTABLISHED, age_ms, has_fields, is_accepted};
+use crate::{
+    layout::*,
+    maps::{EXCHANGE_SETS, EXCHANGES},
+    node,
+    packet::Segment,
+    sets::{Places, clear},
+    util::{is_active, read, read_fast},
+};
+
+/// No entry has this place.
+pub const NOWHERE: u64 = u32::MAX as u64;
+
+/// The time of [`tracer_common::exchange`]. The verifier replaces this call by one read.
+#[inline(always)]
+pub fn now() -> u32 {
+    // SAFETY: the helper has no precondition.
+    (unsafe { bpf_jiffies64() }.wrapping_mul(JIFFY_NS.load()) / 1_000_000) as u32
+}
+
+#[inline(always)]
+pub fn places(sk: u64) -> Option<Places> {
+    Places::of(&EXCHANGE_SETS, LEN, sk)
+}
+
+#[inline(always)]
+pub fn at(place: u32) -> Option<&'static mut Exchange> {
+    // SAFETY: an array's value, in which all bit patterns are valid.
+    EXCHANGES.get_ptr_mut(place).map(|of| unsafe { &mut *of })
+}
+
+#[inline(always)]
+pub fn of(sk: u64) -> Option<&'static mut Exchange> {
+    at(places(sk)?.find()?)
+}
+
+/// Starts to follow a connection, and returns its place.
+#[unsafe(no_mangle)]
+#[inline(never)]
+pub extern "C" fn tcp_follow(sk: u64) -> u64 {
+    follow(sk).map_or(NOWHERE, u64::from)
+}
+
+#[inline(always)]
+fn follow(sk: u64) -> Option<u32> {
+    if !has_fields() || !node::has_socket(sk) {
+        return None;
+    }
+    let now = now();
+    let place = places(sk)?.claim(|place| at(place).map_or(0, |of| since(now, of.active_at)));
+    let exchange = at(place)?;
+    clear(exchange);
+    (exchange.flags, exchange.active_at) = (is_accepted(sk) as u32 * flag::SERVER, now);
+    Some(place)
+}
+
+/// Takes what the socket knows of segments that were not seen: the connection is older than the agent or was evicted, or the
+/// programs for packets do not run.
+#[unsafe(no_mangle)]
+#[inline(never)]
+pub extern "C" fn tcp_adopt(sk: u64, place: u64, fin: u64) -> u64 {
+    adopt(sk, place as u32, fin).is_some() as u64
+}
+
+#[inline(always)]
+fn adopt(sk: u64, place: u32, fin: u64) -> Option<()> {
+    let exchange = at(place)?;
+    // A FIN counts as one byte, and so does a client's SYN.
+    let received = read::<u64>(sk, OFF_TCP_SOCK_BYTES_RECEIVED.load())?.saturating_sub(fin);
+    let acked = read::<u64>(sk, OFF_TCP_SOCK_BYTES_ACKED.load())?;
+    let received_ms = age_ms(sk, OFF_ICSK_LAST_RECEIVED.load())?;
+    let quiet = received_ms.min(age_ms(sk, OFF_TCP_SOCK_LAST_SENT.load())?);
+    exchange.active_at = now().wrapping_sub(quiet);
+    if exchange.has(flag::SERVER) {
+        exchange.adopt(received, acked);
+    } else {
+        exchange.adopt(acked.saturating_sub(1), received);
+    }
+    Some(())
+}
+
+/// Notes a segment with data. `SENT`: it leaves its socket; else it arrives.
+#[inline(always)]
+pub fn note<const SENT: bool>(skb: u64, segment: Segment) -> Option<()> {
+    if segment.len == 0 || !has_fields() || !is_active() {
+        return None;
+    }
+    let sk = read_fast::<u64>(skb, OFF_SK_BUFF_SK.load())?;
+    let (end, len) = (segment.end as u64, segment.len as u64);
+    tcp_note_segment(sk, end, len, SENT as u64, segment.is_pushed as u64);
+    Some(())
+}
+
+#[unsafe(no_mangle)]
+#[inline(never)]
+extern "C" fn tcp_note_segment(sk: u64, end: u64, len: u64, is_sent: u64, is_pushed: u64) -> u64 {
+    let segment = Segment {
+        end: end as u32,
+        len: len as u32,
+        is_pushed: is_pushed != 0,
+    };
+    note_segment(sk, segment, is_sent != 0).is_some() as u64
+}
+
+#[inline(always)]
+fn note_segment(sk: u64, segment: Segment, is_sent: bool) -> Option<()> {
+    let place = match places(sk)?.find() {
+        Some(place) => place,
+        None => follow_late(sk)?,
+    };
+    let exchange = at(place)?;
+    let is_of_server = exchange.has(flag::SERVER) == is_sent;
+    if exchange.has(flag::ENDED) {
+        // More is a late answer, and no goodbye.
+        let is_goodbye = is_of_server && exchange.turns != 0 && (segment.len as u64) < REQUEST;
+        exchange.flags |= is_goodbye as u32 * flag::REACTED;
+        return None;
+    }
+    let unsaved = &mut exchange.unsaved;
+    if is_sent {
+        if !advance(&mut exchange.next_sent, segment.end) {
+            unsaved.resent += 1;
+            return None;
+        }
+        unsaved.packets += 1;
+        unsaved.sent += segment.len as u64;
+        // Data that completes the handshake passes the hook with the listener as its socket.
+        if is_of_server && exchange.turns == 0 && !exchange.has(flag::WAITING) {
+            tcp_adopt(sk, place as u64, 0);
+        }
+    } else if advance(&mut exchange.next_received, segment.end) {
+        unsaved.received += segment.len as u64;
+    } else {
+        return None;
+    }
+    if is_of_server {
+        exchange.server_sends(segment.len, segment.is_pushed, now());
+    } else {
+        exchange.client_sends(segment.len, now());
+    }
+    Some(())
+}
+
+#[inline(always)]
+fn follow_late(sk: u64) -> Option<u32> {
+    // A raw socket may carry TCP too.
+    if read_fast::<u8>(sk, OFF_SOCK_STATE.load())? as u32 != ESTABLISHED
+        || read_fast::<u16>(sk, OFF_SOCK_TYPE.load())? != crate::socket::SOCK_STREAM
+    {
+        return None;
+    }
+    let place = tcp_follow(sk);
+    tcp_adopt(sk, place, 0);
+    Some(place as u32)
+}

@@ -1,0 +1,106 @@
+//! Reads what a socket shows of a connection that may have failed.
+
+use tracer_common::{
+    exchange::{Exchange, flag, since, socket},
+    flow::Flow,
+    tcp::Dialogue,
+};
+
+use super::{exchanges, flows, lost_answer, socket::has_fin};
+use crate::{
+    layout::*,
+    util::{read, read_fast},
+};
+
+/// Fewer bytes that a client leaves unread may be session tickets or a goodbye.
+const LEFTOVER: u32 = 1200;
+/// A server that has spoken first on so many connections in a row is expected to.
+const GREETINGS: u32 = 2;
+/// Answers to other connections within so many milliseconds of a request may have been on their way already.
+const IN_FLIGHT_MS: u32 = 1000;
+
+/// True for a server's socket that is still in the accept queue: `accept()` gives it a wait queue (`sock_graft`).
+#[inline(always)]
+pub fn is_unaccepted(sk: u64) -> bool {
+    OFF_SOCK_WAIT_QUEUE.load() != ABSENT && read_fast(sk, OFF_SOCK_WAIT_QUEUE.load()) == Some(0_u64)
+}
+
+/// True if a thread sleeps on this socket, in `read()`, `poll()` or `select()`. An entry of epoll shows nothing, because it
+/// stays while the connection is idle. It has no `private` (`ep_ptable_queue_proc` in fs/eventpoll.c).
+#[inline(always)]
+fn has_sleeper(sk: u64) -> Option<bool> {
+    if OFF_SOCK_WAIT_QUEUE.load() == ABSENT
+        || OFF_SOCKET_WQ_HEAD.load() == ABSENT
+        || OFF_WAIT_ENTRY_LIST.load() == ABSENT
+        || OFF_WAIT_ENTRY_PRIVATE.load() == ABSENT
+    {
+        return None;
+    }
+    let queue = read::<u64>(sk, OFF_SOCK_WAIT_QUEUE.load())?;
+    let first = read::<u64>(queue, OFF_SOCKET_WQ_HEAD.load())?;
+    let entry = first.wrapping_sub(OFF_WAIT_ENTRY_LIST.load() as u64);
+    let is_empty = first == queue + OFF_SOCKET_WQ_HEAD.load() as u64;
+    Some(!is_empty && read::<u64>(entry, OFF_WAIT_ENTRY_PRIVATE.load())? != 0)
+}
+
+/// The bits of [`socket`] for the exchange and the flow at these places. It also sets the flags of the exchange that only the
+/// socket shows. `fin`: 1 if a FIN has just arrived. Global: see [`crate::util`].
+#[unsafe(no_mangle)]
+#[inline(never)]
+pub extern "C" fn tcp_inspect(sk: u64, place: u64, flow: u64, fin: u64) -> u64 {
+    let Some((exchange, flow)) = exchanges::at(place as u32).zip(flows::at(flow as u32)) else {
+        return 0;
+    };
+    (of_socket(sk, exchange, fin as u32).unwrap_or_default() | of_flow(exchange, flow)) as u64
+}
+
+#[inline(always)]
+fn of_socket(sk: u64, exchange: &mut Exchange, fin: u32) -> Option<u32> {
+    let unread = read::<u32>(sk, OFF_TCP_SOCK_RCV_NXT.load())?
+        .wrapping_sub(read(sk, OFF_TCP_SOCK_COPIED_SEQ.load())?);
+    exchange.flags &= !(flag::HOLE | flag::UNACCEPTED);
+    if exchange.has(flag::SERVER) {
+        exchange.flags |= is_unaccepted(sk) as u32 * flag::UNACCEPTED;
+        let unacknowledged = read::<u32>(sk, OFF_TCP_SOCK_WRITE_SEQ.load())?
+            .wrapping_sub(read(sk, OFF_TCP_SOCK_SND_UNA.load())?);
+        let is_unread = unread > fin && unread >= exchange.request;
+        let unsent = (unacknowledged >= LEFTOVER) as u32 * (socket::ARRIVING | socket::FULL);
+        return Some(unsent | (is_unread as u32 * socket::UNREAD));
+    }
+    if unread <= fin && has_sleeper(sk) == Some(true) {
+        exchange.flags |= flag::BLOCKED;
+    }
+    let is_out_of_order = OFF_TCP_SOCK_OUT_OF_ORDER.load() != ABSENT
+        && read::<u64>(sk, OFF_TCP_SOCK_OUT_OF_ORDER.load())? != 0;
+    if is_out_of_order || lost_answer::lacks_data(sk) == Some(true) {
+        exchange.flags |= flag::HOLE;
+    }
+    let is_full =
+        OFF_TCP_SOCK_MSS.load() != ABSENT && exchange.is_full(read(sk, OFF_TCP_SOCK_MSS.load())?);
+    Some((is_full as u32 * socket::FULL) | ((unread >= LEFTOVER) as u32 * socket::ARRIVING))
+}
+
+#[inline(always)]
+fn of_flow(exchange: &Exchange, flow: &Flow) -> u32 {
+    let answers = since(flow.answered_at, exchange.asked_at) > IN_FLIGHT_MS;
+    ((flow.greetings >= GREETINGS) as u32 * socket::GREETS)
+        | (answers as u32 * socket::ANSWERS_OTHERS)
+        | ((flow.polls != 0) as u32 * socket::POLLED)
+}
+
+/// Fills in the record of an established connection.
+#[inline(always)]
+pub fn describe(sk: u64, dialogue: &mut Dialogue) -> Option<()> {
+    let exchange = exchanges::of(sk)?;
+    (dialogue.flags, dialogue.ending) = (exchange.flags, exchange.ending);
+    dialogue.turns = exchange.turns.min(u16::MAX as u32 - 1) as u16 + 1;
+    if exchange.has(flag::WAITING) && exchange.turns != 0 && exchange.bursts == 1 {
+        dialogue.reused_ms = since(exchange.asked_at, exchange.before_at);
+    }
+    dialogue.received =
+        read::<u64>(sk, OFF_TCP_SOCK_BYTES_RECEIVED.load())?.saturating_sub(has_fin(sk)? as u64);
+    dialogue.sent = read::<u64>(sk, OFF_TCP_SOCK_BYTES_SENT.load())?
+        .saturating_sub(read(sk, OFF_TCP_SOCK_BYTES_RETRANS.load())?);
+    dialogue.idle_close_ms = flows::at(flows::known(exchange)?)?.idle_close_ms;
+    Some(())
+}

@@ -1,0 +1,199 @@
+//! Counts the outcome of each end of a connection, once: when it leaves ESTABLISHED, or at its very end if one side has only
+//! closed its half.
+//!
+//! The functions with C linkage are global: see [`crate::util`].
+
+use tracer_common::{
+    ending::{ENDINGS, Ending},
+    exchange::{Exchange, Socket, flag, since, socket},
+    tcp::Outcome,
+};
+
+use super::{
+    counters::{client, node},
+    exchanges::{self, tcp_adopt, tcp_follow},
+    flows::{self, tcp_save},
+    inspect::tcp_inspect,
+};
+use crate::{
+    layout::*,
+    util::{add, read_fast},
+};
+
+/// Bits that say how a connection ends, beside [`socket::RESET`] and [`socket::TIMED_OUT`].
+pub mod how {
+    /// The other end has ended it.
+    pub const BY_PEER: u32 = 1 << 16;
+    /// That end has only closed its half, or may have.
+    pub const HALF: u32 = 1 << 17;
+    /// No other program has counted it, so a missing entry is made.
+    pub const FIRST: u32 = 1 << 18;
+}
+
+/// A connection that ends within so many milliseconds of its last data was not idle.
+const AT_ONCE_MS: u32 = 100;
+
+/// The event that a connection needs, and the nanoseconds that its client has waited.
+#[inline(always)]
+pub fn event(word: u64) -> Option<(Outcome, u64)> {
+    const CLOSED: u8 = Outcome::Closed as u8;
+    const STALLED: u8 = Outcome::Stalled as u8;
+    const UNREAD: u8 = Outcome::Unread as u8;
+    let outcome = match word as u8 {
+        0 => return None,
+        CLOSED => Outcome::Closed,
+        STALLED => Outcome::Stalled,
+        UNREAD => Outcome::Unread,
+        _ => Outcome::Unanswered,
+    };
+    Some((outcome, (word >> 32) * 1_000_000))
+}
+
+/// The word for [`event`].
+#[inline(always)]
+pub fn word(outcome: Outcome, waited_ms: u32) -> u64 {
+    (waited_ms as u64) << 32 | outcome as u64
+}
+
+/// Counts the outcome, unless that is done or must wait. Returns a word for [`event`].
+#[inline(always)]
+pub fn conclude(sk: u64, how: u32) -> u64 {
+    let is_due = exchanges::of(sk).map_or(how & how::FIRST != 0, |of| {
+        !of.has(flag::ENDED) && (how & how::HALF == 0 || !of.has(flag::CLOSING))
+    });
+    if is_due {
+        tcp_conclude(sk, how as u64)
+    } else {
+        0
+    }
+}
+
+#[unsafe(no_mangle)]
+#[inline(never)]
+extern "C" fn tcp_conclude(sk: u64, how: u64) -> u64 {
+    try_conclude(sk, how as u32).unwrap_or_default()
+}
+
+#[inline(always)]
+fn try_conclude(sk: u64, how: u32) -> Option<u64> {
+    let place = exchanges::places(sk)?.find();
+    let place = place.map_or_else(|| tcp_follow(sk), u64::from);
+    let exchange = exchanges::at(place as u32)?;
+    let fin = (how & (how::BY_PEER | how::HALF) == how::BY_PEER | how::HALF) as u64;
+    if !exchange.has(flag::CLOSING) {
+        if exchange.turns | exchange.request == 0 && has_carried_data(sk, fin) == Some(true) {
+            tcp_adopt(sk, place, fin);
+        }
+        if exchange.has(flag::SERVER) != (how & how::BY_PEER != 0) {
+            exchange.flags |= flag::BY_SERVER;
+        }
+    }
+    let flow_place = tcp_save(sk, place);
+    let flow = flows::at(flow_place as u32)?;
+    // Most connections end right after their answer, and need no look at the socket.
+    let is_plain = !exchange.has(flag::WAITING | flag::MORE | flag::BLOCKED)
+        && how & (socket::RESET | socket::TIMED_OUT) == 0
+        && exchange.overhead == 0
+        && (exchange.turns != 0 || flow.greetings == 0)
+        && since(flow.used_at, exchange.active_at) < AT_ONCE_MS;
+    let mut word = 0;
+    if is_plain {
+        exchange.ending = if exchange.turns == 0 {
+            Ending::Unused
+        } else {
+            Ending::Answered
+        } as u16;
+    } else {
+        let shown = tcp_inspect(sk, place, flow_place, fin);
+        word = tcp_judge(place, flow_place, shown | how as u64);
+    }
+    if how & how::HALF != 0 && may_change(exchange) {
+        exchange.flags |= flag::CLOSING;
+        return None;
+    }
+    exchange.flags |= flag::ENDED;
+    if exchange.listed != 0 {
+        let open = &mut flow.open;
+        open.all = open.all.saturating_sub(1);
+        open.waiting = open.waiting.saturating_sub(exchange.listed as u32 - 1);
+    }
+    let key = flow.owner;
+    let (counts, node) = (&mut client(&key, flow.netns)?.counts, node()?);
+    let (side, ending) = (
+        (exchange.flags & flag::SERVER) as usize,
+        exchange.ending as usize,
+    );
+    if ending < ENDINGS {
+        add(&mut counts.endings[side][ending], 1);
+        add(&mut node.endings[side][ending], 1);
+        add(&mut flow.counts.endings[ending], 1);
+    }
+    if exchange.has(flag::BY_SERVER) {
+        add(&mut flow.counts.ended_by_server, 1);
+    }
+    Some(word)
+}
+
+#[inline(always)]
+fn has_carried_data(sk: u64, fin: u64) -> Option<bool> {
+    Some(
+        read_fast::<u64>(sk, OFF_TCP_SOCK_BYTES_RECEIVED.load())? > fin
+            || read_fast::<u32>(sk, OFF_TCP_SOCK_DATA_SEGS_OUT.load())? != 0,
+    )
+}
+
+/// True if an answer may still follow the client's FIN, or a request the server's.
+#[inline(always)]
+fn may_change(exchange: &Exchange) -> bool {
+    if exchange.has(flag::BY_SERVER) {
+        let was_idle = since(exchanges::now(), exchange.active_at) >= AT_ONCE_MS;
+        !exchange.has(flag::SERVER | flag::WAITING)
+            && exchange.ending <= Ending::Unused as u16
+            && (exchange.turns == 0 || was_idle)
+    } else {
+        exchange.ending == Ending::OneWay as u16
+    }
+}
+
+/// Sets [`Exchange::ending`], and returns a word for [`event`].
+#[unsafe(no_mangle)]
+#[inline(never)]
+extern "C" fn tcp_judge(place: u64, flow: u64, flags: u64) -> u64 {
+    judge(place as u32, flow as u32, flags as u32).unwrap_or_default()
+}
+
+#[inline(always)]
+fn judge(place: u32, flow: u32, flags: u32) -> Option<u64> {
+    let (exchange, now) = (exchanges::at(place)?, exchanges::now());
+    let socket = Socket { flags, now };
+    let ending = exchange.outcome(socket);
+    exchange.ending = ending as u16;
+    let quiet = since(now, exchange.active_at);
+    if !ending.is_failure() {
+        if exchange.flags & (flag::BY_SERVER | flag::CLOSING) == flag::BY_SERVER
+            && ending == Ending::Answered
+            && quiet >= AT_ONCE_MS
+        {
+            flows::at(flow)?.idle_close_ms = quiet;
+        }
+        return None;
+    }
+    if exchange.expects_answer() || flags & socket::GREETS != 0 && exchange.turns == 0 {
+        exchange.flags |= flag::EXPECTED;
+    }
+    if matches!(ending, Ending::Stalled | Ending::CutOff) && exchange.is_halfway(socket) {
+        exchange.flags |= flag::HALFWAY;
+    }
+    // Resets and timeouts have events of their own.
+    if exchange.has(flag::SERVER | flag::CLOSING) || flags & socket::TIMED_OUT != 0 {
+        return None;
+    }
+    if exchange.has(flag::BY_SERVER) {
+        return (ending == Ending::Closed).then(|| word(Outcome::Closed, quiet));
+    }
+    if flags & how::HALF != 0 && !exchange.has(flag::BLOCKED | flag::EXPECTED) {
+        return None;
+    }
+    exchange.flags |= flag::REPORTED;
+    Some(word(Outcome::Unanswered, exchange.waited(now)))
+}

@@ -1,0 +1,159 @@
+//! Looks at the open connections once a second: adds their figures to their flows, and reports those that have stalled.
+
+use core::ffi::c_void;
+
+use aya_ebpf::{
+    helpers::generated::bpf_for_each_map_elem, macros::raw_tracepoint,
+    programs::RawTracePointContext,
+};
+use tracer_common::{
+    exchange::{Socket, Stall, flag, since},
+    flow::Open,
+    slots::{Set, WAYS},
+    tcp::Outcome,
+};
+
+use super::{
+    exchanges,
+    flows::{self, tcp_save},
+    inspect::tcp_inspect,
+    outcome::{event, word},
+    report::count_event,
+    silence::is_silent_port,
+    socket::{ESTABLISHED, FIN_WAIT2},
+};
+use crate::{layout::*, maps::EXCHANGE_SETS, util::read};
+
+/// A connection without data for so many milliseconds is idle, unless it waits.
+const IDLE_MS: u32 = 60_000;
+/// One that waits is looked at for so long.
+const WATCHED_MS: u32 = 3_600_000;
+/// Its socket is read in this span after its last data. Later, only if that has shown something.
+const PAUSE_MS: core::ops::Range<u32> = 50..5_000;
+/// It counts as waiting from this time on.
+const WAITING_MS: u32 = 1_000;
+/// A stall is reported again after this time, so that a verdict has it for as long as it lasts.
+const AGAIN_MS: u32 = 15_000;
+
+/// Not attached: user space runs it. Its argument is [`Open::looked_at`].
+#[raw_tracepoint(tracepoint = "inet_sock_set_state")]
+pub fn tcp_watch(ctx: RawTracePointContext) -> i32 {
+    let mut round: u64 = ctx.arg(0);
+    let map: *const c_void = (&raw const EXCHANGE_SETS).cast();
+    let callback: unsafe extern "C" fn(*mut c_void, *const u32, *const Set, *const u64) -> i64 =
+        watch_set;
+    // SAFETY: the helper (5.13) calls back with pointers to a key and a value of that map, and to `round`.
+    unsafe {
+        let round = (&raw mut round).cast();
+        bpf_for_each_map_elem(map.cast_mut(), callback as *mut c_void, round, 0)
+    };
+    0
+}
+
+/// The same for one connection, where the kernel has no bpf_for_each_map_elem. Its further arguments are the address of the
+/// `struct sock`, and its place.
+#[raw_tracepoint(tracepoint = "inet_sock_set_state")]
+pub fn tcp_watch_one(ctx: RawTracePointContext) -> i32 {
+    tcp_watch_socket(ctx.arg(0), ctx.arg(1), ctx.arg(2));
+    0
+}
+
+unsafe extern "C" fn watch_set(
+    _map: *mut c_void,
+    set: *const u32,
+    sockets: *const Set,
+    round: *const u64,
+) -> i64 {
+    for way in 0..WAYS {
+        // SAFETY: the kernel calls with valid pointers.
+        let (set, sk, round) = unsafe { (*set, (*sockets)[way as usize], *round) };
+        if sk != 0 {
+            tcp_watch_socket(round, sk, (set * WAYS + way) as u64);
+        }
+    }
+    0
+}
+
+/// Global, as the next one: see [`crate::util`].
+#[unsafe(no_mangle)]
+#[inline(never)]
+extern "C" fn tcp_watch_socket(round: u64, sk: u64, place: u64) -> u64 {
+    let stall = look(round as u32, sk, place).and_then(event);
+    stall.map_or(0, |(outcome, waited_ns)| {
+        count_event(sk, outcome, waited_ns)
+    })
+}
+
+#[inline(always)]
+fn look(round: u32, sk: u64, place: u64) -> Option<u64> {
+    const SUSPECT: u32 = flag::WAITING | flag::BLOCKED | flag::HOLE | flag::MORE | flag::UNACCEPTED;
+    let (exchange, now) = (exchanges::at(place as u32)?, exchanges::now());
+    let quiet = since(now, exchange.active_at);
+    let is_suspect = exchange.has(SUSPECT);
+    if exchange.has(flag::ENDED) || quiet >= if is_suspect { WATCHED_MS } else { IDLE_MS } {
+        return None;
+    }
+    let flow_place = tcp_save(sk, place);
+    let flow = flows::at(flow_place as u32)?;
+    if flow.open.looked_at != round {
+        flow.open = Open {
+            looked_at: round,
+            ..Open::default()
+        };
+    }
+    flow.open.all += 1;
+    exchange.listed = 1;
+    if exchange.has(flag::WAITING) && quiet >= WAITING_MS {
+        flow.open.waiting += 1;
+        exchange.listed = 2;
+        flow.open.longest_ms = flow.open.longest_ms.max(quiet);
+    }
+    let is_due = is_suspect
+        || exchange.turns == 0 && flow.greetings != 0
+        || PAUSE_MS.contains(&quiet) && !exchange.has(flag::SERVER) && exchange.may_block();
+    is_due.then(|| tcp_stall(sk, place, flow_place))
+}
+
+/// A word for [`event`].
+#[unsafe(no_mangle)]
+#[inline(never)]
+extern "C" fn tcp_stall(sk: u64, place: u64, flow: u64) -> u64 {
+    stall(sk, place, flow).unwrap_or_default()
+}
+
+#[inline(always)]
+fn stall(sk: u64, place: u64, flow: u64) -> Option<u64> {
+    let exchange = exchanges::at(place as u32)?;
+    // Retransmissions have their own event.
+    let state = read::<u8>(sk, OFF_SOCK_STATE.load())? as u32;
+    if !matches!(state, ESTABLISHED | FIN_WAIT2)
+        || read(sk, OFF_ICSK_RETRANSMITS.load()) != Some(0_u8)
+    {
+        return None;
+    }
+    let (flags, now) = (tcp_inspect(sk, place, flow, 0) as u32, exchanges::now());
+    if exchange.reported_at != 0 && since(now, exchange.reported_at) < AGAIN_MS {
+        return None;
+    }
+    let socket = Socket { flags, now };
+    exchange.flags &= !(flag::HALFWAY | flag::EXPECTED);
+    let outcome = if exchange.has(flag::SERVER) {
+        exchange.is_neglected(socket).then_some(Outcome::Unread)?
+    } else {
+        exchange.flags |= match exchange.stall(socket)? {
+            Stall::Halfway => flag::HALFWAY,
+            // So have requests to these ports.
+            _ if is_silent_port(flows::at(flow as u32)?.port) => return None,
+            Stall::Overdue => flag::EXPECTED,
+            Stall::Doubtful => 0,
+        };
+        Outcome::Stalled
+    };
+    exchange.reported_at = now;
+    let began = if exchange.has(flag::WAITING) {
+        exchange.asked_at
+    } else {
+        exchange.active_at
+    };
+    Some(word(outcome, since(now, began)))
+}

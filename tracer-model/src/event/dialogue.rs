@@ -1,0 +1,101 @@
+//! The requests and answers of an established connection that fails.
+
+use std::ops::Not;
+
+use serde::{Deserialize, Serialize};
+use tracer_common::ending::Ending;
+
+use super::field::lenient;
+use crate::flow::Side;
+
+/// Fields of a connection's event. All are missing if the connection was not followed.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+#[expect(clippy::struct_excessive_bools, reason = "each is a field of an event")]
+pub struct Dialogue {
+    /// The end that reports it.
+    #[serde(skip_serializing_if = "Option::is_none", deserialize_with = "lenient")]
+    pub side: Option<Side>,
+    /// Its outcome, unless it is still open.
+    #[serde(skip_serializing_if = "Option::is_none", with = "by_name")]
+    pub ending: Option<Ending>,
+    /// The end that ended it first.
+    #[serde(skip_serializing_if = "Option::is_none", deserialize_with = "lenient")]
+    pub ended_by: Option<Side>,
+    /// By this end.
+    #[serde(skip_serializing_if = "Option::is_none", deserialize_with = "lenient")]
+    pub bytes_sent: Option<u64>,
+    /// By this end.
+    #[serde(skip_serializing_if = "Option::is_none", deserialize_with = "lenient")]
+    pub bytes_received: Option<u64>,
+    /// How often the server has spoken on it, handshakes included.
+    #[serde(skip_serializing_if = "Option::is_none", deserialize_with = "lenient")]
+    pub turns: Option<u16>,
+    /// A thread of the client slept on the socket.
+    #[serde(skip_serializing_if = "Not::not", deserialize_with = "lenient")]
+    pub blocked: bool,
+    /// The server had answered each request, or greeted each connection, at once; or the client has cancelled a call.
+    #[serde(skip_serializing_if = "Not::not", deserialize_with = "lenient")]
+    pub expected: bool,
+    /// The answer has stopped halfway.
+    #[serde(skip_serializing_if = "Not::not", deserialize_with = "lenient")]
+    pub halfway: bool,
+    /// The server's application had not accepted it.
+    #[serde(skip_serializing_if = "Not::not", deserialize_with = "lenient")]
+    pub unaccepted: bool,
+    /// For how long it had been idle before its only request without an answer.
+    #[serde(skip_serializing_if = "Option::is_none", deserialize_with = "lenient")]
+    pub reused_seconds: Option<f32>,
+    /// The idle time after which the server last closed another connection of this client.
+    #[serde(skip_serializing_if = "Option::is_none", deserialize_with = "lenient")]
+    pub idle_close_seconds: Option<f32>,
+}
+
+mod by_name {
+    use serde::{Deserializer, Serialize as _, Serializer};
+
+    use super::{Ending, lenient};
+
+    #[expect(
+        clippy::ref_option,
+        clippy::trivially_copy_pass_by_ref,
+        reason = "serde passes a reference"
+    )]
+    pub fn serialize<S: Serializer>(of: &Option<Ending>, to: S) -> Result<S::Ok, S::Error> {
+        of.map(Ending::name).serialize(to)
+    }
+
+    pub fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Option<Ending>, D::Error> {
+        let name: Option<String> = lenient(from)?;
+        Ok(name.as_deref().and_then(Ending::parse))
+    }
+}
+
+impl Dialogue {
+    /// True if the connection is known to be still open.
+    pub const fn is_open(&self) -> bool {
+        self.side.is_some() && self.ended_by.is_none()
+    }
+
+    /// True if the server had spoken on it before.
+    pub fn is_later(&self) -> bool {
+        self.turns > Some(0)
+    }
+
+    /// True if more than its last data shows that the client wanted an answer.
+    pub const fn waits(&self) -> bool {
+        self.blocked || self.expected || self.halfway
+    }
+
+    /// `; the client ended it (given_up), 78 bytes sent and 0 received`.
+    pub(super) fn clause(&self) -> Option<String> {
+        let state = match self.ending.zip(self.ended_by) {
+            Some((ending, by)) => format!("the {} ended it ({})", by.name(), ending.name()),
+            None => "still open".to_owned(),
+        };
+        let (sent, received) = (self.bytes_sent?, self.bytes_received?);
+        Some(format!(
+            "; {state}, {sent} bytes sent and {received} received"
+        ))
+    }
+}

@@ -1,0 +1,261 @@
+//! Turns the kernel's totals of each flow into those of the window, by pod and peer.
+
+use std::{
+    cmp::Reverse,
+    collections::{BTreeMap, HashMap, VecDeque},
+    net::IpAddr,
+    sync::{Arc, Mutex},
+    time::{Duration, Instant},
+};
+
+use tracer_common::{
+    counters::Counters as _,
+    ending::Ending,
+    exchange::since,
+    flow::{self, Counts, Open},
+};
+use tracer_model::{
+    flow::{Flow, Side, Traffic},
+    owner::Owner,
+};
+
+use super::locks::lock;
+use crate::{
+    bpf::{address::address, maps::FlowMap},
+    host::clock::monotonic,
+    pods::{Identity, Resolver, When},
+};
+
+/// The window moves in so many steps.
+const STEPS: u32 = 12;
+/// The longest time between two readings. A pod that has ended must still be known at the next one.
+const INTERVAL: Duration = Duration::from_secs(5);
+/// Open connections are counted once a second. An older count is of connections that have ended.
+const OPEN_MS: u32 = 2_500;
+/// Most flows of a snapshot.
+const MOST: usize = 2_000;
+
+/// See the module.
+pub struct Flows {
+    map: FlowMap,
+    resolver: Arc<Mutex<Resolver>>,
+    window: Duration,
+    read_at: Option<Instant>,
+    /// By place and time of creation.
+    entries: HashMap<(u32, u64), Entry>,
+}
+
+struct Entry {
+    owner: Option<Arc<Owner>>,
+    latest: flow::Flow,
+    /// The time of the last reading that had it.
+    seen: Instant,
+    /// For each step with traffic: its start, and the totals before it.
+    steps: VecDeque<(Instant, Counts)>,
+    changed: Instant,
+}
+
+/// The flows of all containers of a pod to one peer.
+#[derive(Default)]
+struct Sum {
+    counts: Counts,
+    open: Open,
+    round_trip_us: u32,
+    changed: Option<Instant>,
+}
+
+type Key = (Arc<Owner>, Side, IpAddr, u16, bool);
+
+impl Flows {
+    /// What an earlier agent has left is not of the window.
+    pub fn new(map: FlowMap, resolver: Arc<Mutex<Resolver>>, window: Duration) -> Self {
+        let mut flows = Self {
+            map,
+            resolver,
+            window,
+            read_at: None,
+            entries: HashMap::new(),
+        };
+        flows.read();
+        for entry in flows.entries.values_mut() {
+            entry.steps = VecDeque::new();
+        }
+        flows
+    }
+
+    /// Reads the map if that is due.
+    pub fn step(&mut self) {
+        let interval = INTERVAL.min(self.window / STEPS);
+        if self.read_at.is_none_or(|at| at.elapsed() >= interval) {
+            self.read();
+        }
+    }
+
+    fn read(&mut self) {
+        let (now, step) = (Instant::now(), self.window / STEPS);
+        self.read_at = Some(now);
+        self.map.each(|place, flow| {
+            let entry = self.entries.entry((place, flow.created_ns));
+            let entry = entry.or_insert_with(|| Entry {
+                owner: None,
+                latest: flow::Flow::default(),
+                seen: now,
+                steps: VecDeque::new(),
+                changed: now,
+            });
+            if flow.counts != entry.latest.counts {
+                if entry.steps.back().is_none_or(|(at, _)| now >= *at + step) {
+                    entry.steps.reserve_exact(1);
+                    entry.steps.push_back((now, entry.latest.counts));
+                }
+                entry.changed = now;
+            }
+            (entry.latest, entry.seen) = (flow, now);
+        });
+        let resolver = lock(&self.resolver);
+        self.entries.retain(|_, entry| {
+            entry.steps.retain(|(at, _)| now < *at + self.window);
+            if entry.steps.is_empty() {
+                entry.steps.shrink_to_fit();
+            }
+            if entry.owner.is_none() && entry.is_current() {
+                entry.owner = resolver.resolve(&entry.identity(), When::at(now));
+            }
+            entry.seen == now
+        });
+    }
+
+    /// The flows of the window. If there are too many, each pod keeps those with most failures, then its busiest.
+    pub fn now(&mut self) -> Vec<Flow> {
+        self.read();
+        let mut sums: BTreeMap<Key, Sum> = BTreeMap::new();
+        for entry in self.entries.values().filter(|of| of.is_current()) {
+            if let Some(key) = entry.key() {
+                sums.entry(key).or_default().add(entry);
+            }
+        }
+        let resolver = lock(&self.resolver);
+        let flow = |((owner, side, address, port, via_proxy), sum): (Key, Sum)| {
+            let lease = resolver.lease(&address);
+            let other = lease.owner.filter(|_| lease.until.is_none());
+            Flow {
+                pod: owner.to_string(),
+                side,
+                address,
+                port,
+                last_owner: other.map(|of| of.to_string()),
+                via_proxy,
+                traffic: sum.traffic(),
+            }
+        };
+        most_important(sums.into_iter().map(flow).collect(), MOST)
+    }
+}
+
+/// `flows`: sorted by pod and side.
+fn most_important(mut flows: Vec<Flow>, most: usize) -> Vec<Flow> {
+    let mut ranks = Vec::new();
+    for own in flows.chunk_by_mut(|a, b| (&a.pod, a.side) == (&b.pod, b.side)) {
+        own.sort_by_key(|of| Reverse((of.traffic.failed(), of.traffic.answers)));
+        ranks.extend(0..own.len());
+    }
+    let mut ranked: Vec<(usize, Flow)> = ranks.into_iter().zip(flows).collect();
+    ranked.sort_by_key(|(rank, _)| *rank);
+    ranked.into_iter().take(most).map(|(_, of)| of).collect()
+}
+
+impl Entry {
+    fn open(&self) -> Open {
+        let age = since(monotonic().as_millis() as u32, self.latest.open.looked_at);
+        if age < OPEN_MS {
+            self.latest.open
+        } else {
+            Open::default()
+        }
+    }
+
+    fn is_current(&self) -> bool {
+        !self.steps.is_empty() || self.open().all > 0
+    }
+
+    const fn identity(&self) -> Identity {
+        Identity {
+            cgroup_id: Some(self.latest.owner.cgroup_id),
+            net_cookie: self.latest.owner.net_cookie,
+            netns: self.latest.netns,
+            source: None,
+            is_forwarded: false,
+            sender: None,
+        }
+    }
+
+    fn key(&self) -> Option<Key> {
+        let of = &self.latest;
+        let side = Side::ALL[usize::from(of.is_server != 0)];
+        let peer = address(of.family, of.address);
+        Some((self.owner.clone()?, side, peer, of.port, of.via_proxy != 0))
+    }
+}
+
+impl Sum {
+    fn add(&mut self, entry: &Entry) {
+        if let Some((_, before)) = entry.steps.front() {
+            self.counts.add(&entry.latest.counts.since(before));
+        }
+        let open = entry.open();
+        self.open.all += open.all;
+        self.open.waiting += open.waiting;
+        self.open.longest_ms = self.open.longest_ms.max(open.longest_ms);
+        if Some(entry.changed) > self.changed {
+            (self.changed, self.round_trip_us) = (Some(entry.changed), entry.latest.round_trip_us);
+        }
+    }
+
+    fn traffic(&self) -> Traffic {
+        let counts = &self.counts;
+        let answer_us = (counts.answer_ms.saturating_mul(1000)).checked_div(counts.answers);
+        Traffic {
+            outcomes: Ending::named(counts.endings)
+                .map(|(name, n)| (name.to_owned(), n))
+                .collect(),
+            ended_by_server: counts.ended_by_server,
+            open: self.open.all.into(),
+            waiting: self.open.waiting.into(),
+            longest_wait_seconds: f64::from(self.open.longest_ms) / 1e3,
+            answers: counts.answers,
+            answer_seconds: answer_us.map(|us| us as f64 / 1e6),
+            round_trip_seconds: (self.round_trip_us != 0)
+                .then(|| f64::from(self.round_trip_us) / 1e6),
+            bytes_sent: counts.sent,
+            bytes_received: counts.received,
+            packets: counts.packets,
+            resent: counts.resent,
+            idle_seconds: self.changed.map_or(0, |at| at.elapsed().as_secs()) as f64,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_pod_with_many_peers_does_not_displace_the_flows_of_others() {
+        let flow = |pod: &str, port: u16| Flow {
+            pod: pod.to_owned(),
+            side: Side::Client,
+            address: [10, 0, 0, 1].into(),
+            port,
+            last_owner: None,
+            via_proxy: false,
+            traffic: Traffic {
+                answers: port.into(),
+                ..Traffic::default()
+            },
+        };
+        let all = (10..100).map(|port| flow("a/crawler", port));
+        let kept = most_important(all.chain([flow("b/cart", 1)]).collect(), 3);
+        let ports: Vec<u16> = kept.iter().map(|of| of.port).collect();
+        assert_eq!(ports, [99, 1, 98]);
+    }
+}
