@@ -44,7 +44,7 @@ pub mod flag {
     pub const FRAMED: u32 = 1 << 5;
     /// The client has cancelled a stream since the last answer.
     pub const CANCELLED: u32 = 1 << 6;
-    /// The client's last segment was too short for a request.
+    /// The client's last segment was too short for a request, or has cancelled one.
     pub const GOODBYE: u32 = 1 << 7;
     /// An answer has taken as long as that of a long poll.
     pub const POLLS: u32 = 1 << 8;
@@ -222,19 +222,21 @@ impl Exchange {
         let is_reaction = since(now, self.heard_at) < BURST_MS;
         if !self.has(FRAMED | UNFRAMED)
             && (self.turns <= EARLY || self.has(ADOPTED))
-            && sizes::is_acknowledgement(len)
+            && sizes::is_acknowledgement(len, self.last_reply.wrapping_sub(self.overhead))
         {
             self.flags |= FRAMED;
             // What it acknowledges was no answer.
-            if self.reply.wrapping_sub(self.overhead) <= sizes::SETTINGS
+            if !self.has(WAITING)
+                && self.reply.wrapping_sub(self.overhead) <= sizes::SETTINGS
                 && self.request > sizes::PREFACE + self.overhead
             {
                 self.flags |= WAITING;
+                self.take_back_answer();
             }
         }
         if self.has(FRAMED) && sizes::is_control(len) {
             if len == sizes::RST_STREAM && self.has(WAITING) && !is_reaction {
-                self.flags |= CANCELLED;
+                self.flags |= CANCELLED | GOODBYE;
             }
             return true;
         }
@@ -275,6 +277,11 @@ impl Exchange {
     /// True for session tickets, control frames and the goodbye of TLS.
     #[inline(always)]
     const fn is_no_answer(&mut self, len: u32) -> bool {
+        // The status of a call whose deadline has passed at both ends.
+        if self.flags & (CANCELLED | GOODBYE) == CANCELLED | GOODBYE {
+            self.flags &= !GOODBYE;
+            return true;
+        }
         if self.has(TICKETS) {
             let is_second = self.last_reply != 0;
             let are_both = !is_second && sizes::are_two_tickets(len);

@@ -52,10 +52,10 @@ pub const fn are_two_tickets(len: u32) -> bool {
     len % 32 == 30 && len >= 478 && len <= 606
 }
 
-/// The HTTP/2 frames that acknowledge SETTINGS and PING (RFC 9113 6.5, 6.7), or both.
+/// The HTTP/2 frames that acknowledge SETTINGS and PING (RFC 9113 6.5, 6.7). `before`: the server's last segment.
 #[inline(always)]
-pub const fn is_acknowledgement(len: u32) -> bool {
-    matches!(len, 9 | 17 | 26)
+pub const fn is_acknowledgement(len: u32, before: u32) -> bool {
+    len == 9 || len == 17 && is_control(before)
 }
 
 /// Sums of those, and of WINDOW_UPDATE and RST_STREAM.

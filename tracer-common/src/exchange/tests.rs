@@ -148,3 +148,26 @@ fn a_segment_that_is_sent_again_is_not_new() {
         [true, true, false, false, true]
     );
 }
+
+/// As tcpdump has shown them.
+#[test]
+fn sequences_of_real_programs_get_their_outcome() {
+    let psql_tls = ">8 <1 >293 <99 >332 <680 >74 >61 <436";
+    let curl_h2 = ">517 <756 >80 >86 >62 <271 <271 <71 >31";
+    let grpc = "<46 >91 <9 >281 <17 >17";
+    for (start, answer, goodbye) in [
+        ([">39 <414", ">26"], "<66", ">5"),
+        ([psql_tls, ">48"], "<88", ">27 >24"),
+        ([">169 <606 >158 <51", ">105"], "<200", ">31"),
+        ([">169 <606 >158 <51 <69", ">93 >69 >38 <38"], "<200", ""),
+        ([curl_h2, ""], "<181 <31", ""),
+        ([grpc, ""], "<238 >17 <17", ">13 <126"),
+    ] {
+        let outcome = |answer| client_closes(&[start[0], start[1], answer, "2000", goodbye]);
+        assert_eq!(
+            [outcome(answer), outcome("")],
+            [Answered, GivenUp],
+            "{start:?}"
+        );
+    }
+}
