@@ -187,9 +187,10 @@ fn try_state(ctx: &RawTracePointContext, pass: Pass) -> Option<()> {
             None
         }
         (SYN_SENT | SYN_RECV, _) => {
-            // SAFETY: a map's value; entries outlive the program's RCU section.
-            let connecting = CONNECTING.get_ptr(sk).map(|c| unsafe { *c });
-            if let Some(connecting) = &connecting {
+            let mut connecting = Connecting::default();
+            if let Some(entry) = CONNECTING.get_ptr(sk) {
+                // SAFETY: a map's value; entries outlive the program's RCU section.
+                connecting = unsafe { *entry };
                 // Only the program that removes it counts it.
                 CONNECTING.remove(sk).ok()?;
                 quota::release(connecting.quota, Share::Connecting);
@@ -201,8 +202,8 @@ fn try_state(ctx: &RawTracePointContext, pass: Pass) -> Option<()> {
                 }
                 return None;
             }
-            // None: begun before the hook was, or the map was full.
-            end(sk, new, connecting.unwrap_or_default())
+            // Without an entry: begun before the hook was, or the map was full.
+            end(sk, new, &connecting)
         }
         (FIN_WAIT1, FIN_WAIT2) if lost_answer::lacks_data(sk)? => fin_acknowledged(sk, pass),
         (LISTEN, CLOSE) => {
@@ -261,13 +262,13 @@ fn try_begin(sk: u64, pass: Pass) -> Option<()> {
 
 /// An attempt is over.
 #[inline(always)]
-fn end(sk: u64, state: u32, connecting: Connecting) -> Option<()> {
+fn end(sk: u64, state: u32, connecting: &Connecting) -> Option<()> {
     let outcome = if state == ESTABLISHED {
         Outcome::Established
     } else {
-        why(sk, &connecting)
+        why(sk, connecting)
     };
-    count::ended(sk, outcome, &connecting);
+    count::ended(sk, outcome, connecting);
     None
 }
 

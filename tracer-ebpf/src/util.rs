@@ -5,9 +5,9 @@
 //! only once, with arguments of which it knows no more than their types; its result is one state to the
 //! caller. What it is given by address is as large as its type, has been written to the last byte, and
 //! may be null: hence the checks that no caller needs. It is no key of a map either, before 6.2. Kernels before 5.12 take no such addresses;
-//! user space makes the functions static there (`tracer/src/bpf/linkage.rs`).
+//! user space makes those functions static there (`tracer/src/bpf/linkage.rs`).
 
-use core::ffi::c_void;
+use core::{ffi::c_void, mem::MaybeUninit};
 
 use aya_ebpf::helpers::{
     bpf_probe_read_kernel, generated::bpf_probe_read_kernel as probe_read_kernel,
@@ -128,7 +128,11 @@ pub fn read_fast<T>(base: u64, offset: u32) -> Option<T> {
     if base == 0 {
         None
     } else if CAST_TYPE.load() == 0 {
-        read(base, offset)
+        // Without a branch for errors, which would add to the verifier's work.
+        let mut value = MaybeUninit::uninit();
+        read_into(base, offset, &mut value);
+        // SAFETY: the helper writes all bytes, and any are valid for a field.
+        Some(unsafe { value.assume_init() })
     } else {
         Some(read_direct(base, offset))
     }

@@ -23,6 +23,8 @@ const HALFWAY_MS: u32 = 3_000;
 const STALLED_MS: u32 = 10_000;
 /// A first request that waits longer is taken for a subscription.
 const SUBSCRIBED_MS: u32 = 600_000;
+/// A reset right after so many bytes of an answer cuts it off. A server may end a short, whole answer with a reset.
+const DOWNLOAD: u32 = 65_536;
 /// A client that sends so many bursts without an answer streams data, unless it usually gets answers.
 const STREAM: u32 = 3;
 
@@ -189,7 +191,8 @@ impl Exchange {
                 Ending::Closed
             };
         }
-        if is_reset && (self.is_halfway(socket) || self.awaits_rest()) {
+        let is_download = self.reply >= DOWNLOAD && since(socket.now, self.active_at) < STOPPED_MS;
+        if is_reset && (is_download || self.is_halfway(socket) || self.awaits_rest()) {
             Ending::CutOff
         } else if self.has(WAITING) && !self.is_goodbye() {
             Ending::OneWay
@@ -207,8 +210,7 @@ impl Exchange {
         let is_alert = self.burst == sizes::ALERT + sizes::TLS_13
             || self.burst == sizes::ALERT + sizes::TLS_12;
         let has_waited = since(now, self.spoke_at) >= GIVEN_UP_MS;
-        !self.is_goodbye()
-            || !is_alert && (self.has(BLOCKED) || has_waited && self.expects_answer())
+        !self.is_goodbye() || !is_alert && (self.has(BLOCKED) || has_waited)
     }
 
     /// Whether the client's end of an open connection has stalled.

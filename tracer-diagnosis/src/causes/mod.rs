@@ -14,6 +14,7 @@ mod harmless {
     pub mod fallback;
     pub mod port_scan;
     pub mod restart;
+    pub mod retried;
     pub mod rollout;
     pub mod send_only;
     pub mod starting;
@@ -103,6 +104,7 @@ const CAUSES: &[Cause] = &[
     harmless::restart::CAUSE,
     harmless::rollout::CAUSE,
     harmless::unanswered::CAUSE,
+    harmless::retried::CAUSE,
     harmless::send_only::CAUSE,
     client_pod::mesh_proxy::ACCEPTED,
     client_pod::no_route::CAUSE,

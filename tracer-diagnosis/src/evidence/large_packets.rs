@@ -10,7 +10,7 @@ use tracer_model::{
 };
 
 use super::failure::{Connection, Failure};
-use crate::thresholds::{FIRST_ANSWER, FULL_PACKETS, PATTERN};
+use crate::thresholds::{FIRST_ANSWER, FIRST_WINDOW, FULL_PACKETS, PATTERN};
 use crate::words::seconds_between;
 
 /// What shows the loss on one connection.
@@ -27,7 +27,7 @@ pub struct Loss<'a> {
 /// The connections among these events that lose large packets.
 pub fn find<'a>(events: &[&'a Failure], facts: &NodeFacts) -> HashMap<Connection, Loss<'a>> {
     let stalled = events.iter().copied();
-    let stalled = stalled.filter(|f| f.is_stalled());
+    let stalled = stalled.filter(|f| f.is_stalled() && !was_cut_off(f));
     let stalled: Vec<&Failure> = stalled.collect();
     let mut found: HashMap<Connection, Loss> = lost_answers(&stalled).collect();
     for &event in stalled.iter().filter(|f| f.result == Some(Outcome::Silent)) {
@@ -58,11 +58,16 @@ pub fn find<'a>(events: &[&'a Failure], facts: &NodeFacts) -> HashMap<Connection
     found
 }
 
-/// A thread waits on a connection that has received a small packet and no large one, as the header of a download.
+/// A thread waits on a connection that has received no large packet. The header of a download has arrived, or a server on
+/// this node sends its answer again and again.
 fn only_headers<'a>(stalled: &[&'a Failure]) -> impl Iterator<Item = (Connection, Loss<'a>)> {
-    let waiting = stalled
+    let servers = stalled
         .iter()
-        .filter(|of| of.may_poll() && of.dialogue.is_later());
+        .filter(|of| of.is_of_server() && of.dialogue.bytes_sent >= Some(FULL_PACKETS));
+    let resent: HashSet<Connection> = servers.map(|of| of.connection()).collect();
+    let waiting = stalled.iter().filter(move |of| {
+        of.may_poll() && (of.dialogue.is_later() || resent.contains(&of.connection()))
+    });
     waiting.map(|&event| {
         let loss = Loss {
             event,
@@ -75,9 +80,14 @@ fn only_headers<'a>(stalled: &[&'a Failure]) -> impl Iterator<Item = (Connection
 
 /// True if large packets have arrived on this new connection before its answer stopped.
 fn was_cut_off(event: &Failure) -> bool {
-    event.missing == Some(Missing::Received)
-        && event.dialogue.bytes_received >= Some(FULL_PACKETS)
-        && event.dialogue.turns <= Some(FIRST_ANSWER)
+    let dialogue = &event.dialogue;
+    let have_arrived = if event.is_of_server() {
+        let unacknowledged = event.mtu.map(|mtu| FIRST_WINDOW * u64::from(mtu));
+        unacknowledged.is_some() && dialogue.bytes_sent > unacknowledged
+    } else {
+        event.missing == Some(Missing::Received) && dialogue.bytes_received >= Some(FULL_PACKETS)
+    };
+    have_arrived && dialogue.turns <= Some(FIRST_ANSWER)
 }
 
 /// The end of a message or an acknowledgement is a small packet, and the data before it consists of large ones.
@@ -86,7 +96,7 @@ fn holes<'a>(
     events: &[&Failure],
 ) -> impl Iterator<Item = (Connection, Loss<'a>)> {
     let mut peers: BTreeMap<(IpAddr, bool), Vec<(Connection, Loss)>> = BTreeMap::new();
-    for &event in stalled.iter().filter(|of| !was_cut_off(of)) {
+    for &event in stalled {
         if let Some((missing, peer)) = event.missing.zip(event.destination) {
             let is_sent = missing == Missing::Sent;
             let loss = Loss {

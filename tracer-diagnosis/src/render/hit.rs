@@ -120,7 +120,10 @@ pub(super) fn hit(evidence: &Evidence, tally: &Tally, earlier: Option<&Tally>) -
                 tally
                     .events()
                     .iter()
-                    .filter_map(|of| Some(of.destination?.ip().to_string()))
+                    .filter_map(|of| of
+                        .owner()
+                        .map(str::to_owned)
+                        .or(Some(of.destination?.ip().to_string())))
                     .collect::<BTreeSet<_>>()
                     .iter()
             ),

@@ -35,3 +35,5 @@ pub const FLOW_RELAPSES: u64 = 4;
 pub const FULL_PACKETS: u64 = 4_000;
 /// The server speaks at most so often until the end of its first answer, with TLS and HTTP/2.
 pub const FIRST_ANSWER: u16 = 4;
+/// A server sends fewer packets than this on a new connection unless some of them arrive. Linux begins with 10.
+pub const FIRST_WINDOW: u64 = 16;

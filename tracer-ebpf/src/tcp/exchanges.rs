@@ -15,7 +15,7 @@ use crate::{
     node,
     packet::Segment,
     sets::{Places, clear},
-    util::{is_active, read, read_fast},
+    util::{is_active, read_fast},
 };
 
 /// No entry has this place.
@@ -53,7 +53,7 @@ pub extern "C" fn tcp_follow(sk: u64) -> u64 {
 
 #[inline(always)]
 fn follow(sk: u64) -> Option<u32> {
-    if !has_fields() || !node::has_socket(sk) {
+    if sk == 0 || !has_fields() || !node::has_socket(sk) {
         return None;
     }
     let now = now();
@@ -76,8 +76,8 @@ pub extern "C" fn tcp_adopt(sk: u64, place: u64, fin: u64) -> u64 {
 fn adopt(sk: u64, place: u32, fin: u64) -> Option<()> {
     let exchange = at(place)?;
     // A FIN counts as one byte, and so does a client's SYN.
-    let received = read::<u64>(sk, OFF_TCP_SOCK_BYTES_RECEIVED.load())?.saturating_sub(fin);
-    let acked = read::<u64>(sk, OFF_TCP_SOCK_BYTES_ACKED.load())?;
+    let received = read_fast::<u64>(sk, OFF_TCP_SOCK_BYTES_RECEIVED.load())?.saturating_sub(fin);
+    let acked = read_fast::<u64>(sk, OFF_TCP_SOCK_BYTES_ACKED.load())?;
     let received_ms = age_ms(sk, OFF_ICSK_LAST_RECEIVED.load())?;
     let quiet = received_ms.min(age_ms(sk, OFF_TCP_SOCK_LAST_SENT.load())?);
     exchange.active_at = now().wrapping_sub(quiet);

@@ -7,10 +7,7 @@ use tracer_common::{
 };
 
 use super::{exchanges, flows, lost_answer, socket::has_fin};
-use crate::{
-    layout::*,
-    util::{read, read_fast},
-};
+use crate::{layout::*, util::read_fast};
 
 /// Fewer bytes that a client leaves unread may be session tickets or a goodbye.
 const LEFTOVER: u32 = 1200;
@@ -25,7 +22,7 @@ pub fn is_unaccepted(sk: u64) -> bool {
     OFF_SOCK_WAIT_QUEUE.load() != ABSENT && read_fast(sk, OFF_SOCK_WAIT_QUEUE.load()) == Some(0_u64)
 }
 
-/// True if a thread sleeps on this socket, in `read()`, `poll()` or `select()`. An entry of epoll shows nothing, because it
+/// True if a thread sleeps on this socket, in `read_fast()`, `poll()` or `select()`. An entry of epoll shows nothing, because it
 /// stays while the connection is idle. It has no `private` (`ep_ptable_queue_proc` in fs/eventpoll.c).
 #[inline(always)]
 fn has_sleeper(sk: u64) -> Option<bool> {
@@ -36,11 +33,11 @@ fn has_sleeper(sk: u64) -> Option<bool> {
     {
         return None;
     }
-    let queue = read::<u64>(sk, OFF_SOCK_WAIT_QUEUE.load())?;
-    let first = read::<u64>(queue, OFF_SOCKET_WQ_HEAD.load())?;
+    let queue = read_fast::<u64>(sk, OFF_SOCK_WAIT_QUEUE.load())?;
+    let first = read_fast::<u64>(queue, OFF_SOCKET_WQ_HEAD.load())?;
     let entry = first.wrapping_sub(OFF_WAIT_ENTRY_LIST.load() as u64);
     let is_empty = first == queue + OFF_SOCKET_WQ_HEAD.load() as u64;
-    Some(!is_empty && read::<u64>(entry, OFF_WAIT_ENTRY_PRIVATE.load())? != 0)
+    Some(!is_empty && read_fast::<u64>(entry, OFF_WAIT_ENTRY_PRIVATE.load())? != 0)
 }
 
 /// The bits of [`socket`] for the exchange and the flow at these places. It also sets the flags of the exchange that only the
@@ -56,13 +53,13 @@ pub extern "C" fn tcp_inspect(sk: u64, place: u64, flow: u64, fin: u64) -> u64 {
 
 #[inline(always)]
 fn of_socket(sk: u64, exchange: &mut Exchange, fin: u32) -> Option<u32> {
-    let unread = read::<u32>(sk, OFF_TCP_SOCK_RCV_NXT.load())?
-        .wrapping_sub(read(sk, OFF_TCP_SOCK_COPIED_SEQ.load())?);
+    let unread = read_fast::<u32>(sk, OFF_TCP_SOCK_RCV_NXT.load())?
+        .wrapping_sub(read_fast(sk, OFF_TCP_SOCK_COPIED_SEQ.load())?);
     exchange.flags &= !(flag::HOLE | flag::UNACCEPTED);
     if exchange.has(flag::SERVER) {
         exchange.flags |= is_unaccepted(sk) as u32 * flag::UNACCEPTED;
-        let unacknowledged = read::<u32>(sk, OFF_TCP_SOCK_WRITE_SEQ.load())?
-            .wrapping_sub(read(sk, OFF_TCP_SOCK_SND_UNA.load())?);
+        let unacknowledged = read_fast::<u32>(sk, OFF_TCP_SOCK_WRITE_SEQ.load())?
+            .wrapping_sub(read_fast(sk, OFF_TCP_SOCK_SND_UNA.load())?);
         let is_unread = unread > fin && unread >= exchange.request;
         let unsent = (unacknowledged >= LEFTOVER) as u32 * (socket::ARRIVING | socket::FULL);
         return Some(unsent | (is_unread as u32 * socket::UNREAD));
@@ -71,12 +68,12 @@ fn of_socket(sk: u64, exchange: &mut Exchange, fin: u32) -> Option<u32> {
         exchange.flags |= flag::BLOCKED;
     }
     let is_out_of_order = OFF_TCP_SOCK_OUT_OF_ORDER.load() != ABSENT
-        && read::<u64>(sk, OFF_TCP_SOCK_OUT_OF_ORDER.load())? != 0;
+        && read_fast::<u64>(sk, OFF_TCP_SOCK_OUT_OF_ORDER.load())? != 0;
     if is_out_of_order || lost_answer::lacks_data(sk) == Some(true) {
         exchange.flags |= flag::HOLE;
     }
-    let is_full =
-        OFF_TCP_SOCK_MSS.load() != ABSENT && exchange.is_full(read(sk, OFF_TCP_SOCK_MSS.load())?);
+    let is_full = OFF_TCP_SOCK_MSS.load() != ABSENT
+        && exchange.is_full(read_fast(sk, OFF_TCP_SOCK_MSS.load())?);
     Some((is_full as u32 * socket::FULL) | ((unread >= LEFTOVER) as u32 * socket::ARRIVING))
 }
 
@@ -97,10 +94,10 @@ pub fn describe(sk: u64, dialogue: &mut Dialogue) -> Option<()> {
     if exchange.has(flag::WAITING) && exchange.turns != 0 && exchange.bursts == 1 {
         dialogue.reused_ms = since(exchange.asked_at, exchange.before_at);
     }
-    dialogue.received =
-        read::<u64>(sk, OFF_TCP_SOCK_BYTES_RECEIVED.load())?.saturating_sub(has_fin(sk)? as u64);
-    dialogue.sent = read::<u64>(sk, OFF_TCP_SOCK_BYTES_SENT.load())?
-        .saturating_sub(read(sk, OFF_TCP_SOCK_BYTES_RETRANS.load())?);
+    dialogue.received = read_fast::<u64>(sk, OFF_TCP_SOCK_BYTES_RECEIVED.load())?
+        .saturating_sub(has_fin(sk)? as u64);
+    dialogue.sent = read_fast::<u64>(sk, OFF_TCP_SOCK_BYTES_SENT.load())?
+        .saturating_sub(read_fast(sk, OFF_TCP_SOCK_BYTES_RETRANS.load())?);
     dialogue.idle_close_ms = flows::at(flows::known(exchange)?)?.idle_close_ms;
     Some(())
 }

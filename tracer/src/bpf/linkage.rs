@@ -2,7 +2,8 @@
 //!
 //! The verifier walks through a global function once, whoever calls it, with arguments of which it knows
 //! the types only. Kernels before 5.12 take no addresses among these (`btf_prepare_func_args`,
-//! kernel/bpf/btf.c): there all functions are made static, and walked through for each call.
+//! kernel/bpf/btf.c): there such functions are made static, and walked through for each call. Those that take only numbers
+//! stay global, which works since 5.6.
 
 use anyhow::{Context as _, Result, bail, ensure};
 use zerocopy::{
@@ -32,7 +33,8 @@ struct Type {
     _name: U32,
     /// Kind, number of members, and for functions their linkage instead.
     info: U32,
-    _size: U32,
+    /// Its size, or the type that it refers to.
+    target: U32,
 }
 
 /// `BTF_KIND_FUNC`, and the other kinds that are longer than [`Type`].
@@ -54,8 +56,8 @@ pub fn takes_globals(features: &Features) -> bool {
     features.has_helper("bpf_for_each_map_elem")
 }
 
-/// The object, all of its functions static.
-pub fn all_static(object: &[u8]) -> Result<Vec<u8>> {
+/// The object, with all functions static that take or return anything but integers.
+pub fn without_pointer_globals(object: &[u8]) -> Result<Vec<u8>> {
     let btf = section(object, ".BTF")?;
     let mut object = object.to_vec();
     let btf = &mut object[btf];
@@ -65,13 +67,11 @@ pub fn all_static(object: &[u8]) -> Result<Vec<u8>> {
         [header.len, header.types, header.types_len].map(|field| field.get() as usize);
     let start = len + types;
     let mut types = btf.get_mut(start..start + types_len).context(CUT)?;
+    // Each with what follows it. The first has the id 1.
+    let mut all: Vec<(&mut Type, &[u8])> = Vec::new();
     while !types.is_empty() {
         let (of_type, rest) = Type::mut_from_prefix(types).ok().context(CUT)?;
-        let info = of_type.info.get();
-        let (kind, members) = ((info >> 24) & 0x1f, (info & 0xffff) as usize);
-        if kind == FUNC {
-            of_type.info.set(info & !0xffff); // BTF_FUNC_STATIC
-        }
+        let (kind, members) = (of_type.kind(), (of_type.info.get() & 0xffff) as usize);
         let more = match kind {
             INT | VAR | DECL_TAG => 4,
             ARRAY => 12,
@@ -80,9 +80,34 @@ pub fn all_static(object: &[u8]) -> Result<Vec<u8>> {
             0 | 20.. => bail!("unknown kind {kind} of BTF"),
             _ => 0,
         };
-        types = rest.get_mut(more..).context(CUT)?;
+        let (own, rest) = rest.split_at_mut_checked(more).context(CUT)?;
+        all.push((of_type, own));
+        types = rest;
+    }
+    for place in 0..all.len() {
+        if all[place].0.kind() == FUNC && !has_only_integers(&all, all[place].0.target.get()) {
+            let info = &mut all[place].0.info;
+            info.set(info.get() & !0xffff); // BTF_FUNC_STATIC
+        }
     }
     Ok(object)
+}
+
+/// `prototype`: the id of a function's type. Each of its parameters is a name and a type.
+fn has_only_integers(all: &[(&mut Type, &[u8])], prototype: u32) -> bool {
+    let by_id = |id: u32| all.get((id as usize).checked_sub(1)?);
+    let is_integer = |id: U32| by_id(id.get()).is_some_and(|(of, _)| of.kind() == INT);
+    by_id(prototype).is_some_and(|(of, parameters)| {
+        let parameters = <[[U32; 2]]>::ref_from_bytes(parameters);
+        is_integer(of.target)
+            && parameters.is_ok_and(|all| all.iter().all(|[_, id]| is_integer(*id)))
+    })
+}
+
+impl Type {
+    fn kind(&self) -> u32 {
+        (self.info.get() >> 24) & 0x1f
+    }
 }
 
 const CUT: &str = "the BTF is cut off";
@@ -94,7 +119,7 @@ mod tests {
 
     #[test]
     fn global_functions_become_static_and_nothing_else_changes() {
-        let fixed = all_static(OBJECT).unwrap();
+        let fixed = without_pointer_globals(OBJECT).unwrap();
         assert_eq!(fixed.len(), OBJECT.len());
         let changed: Vec<(u8, u8)> = OBJECT
             .iter()
@@ -109,14 +134,14 @@ mod tests {
             changed.iter().all(|change| *change == (1, 0)),
             "{changed:?}"
         );
-        assert_eq!(all_static(&fixed).unwrap(), fixed);
+        assert_eq!(without_pointer_globals(&fixed).unwrap(), fixed);
         aya_obj::Object::parse(&fixed).unwrap();
     }
 
     #[test]
     fn invalid_object_file_is_an_error() {
         for bytes in [&b""[..], &[0; 64], &OBJECT[..OBJECT.len() / 2]] {
-            all_static(bytes).unwrap_err();
+            without_pointer_globals(bytes).unwrap_err();
         }
     }
 }

@@ -405,7 +405,7 @@ fn loader<'a>() -> EbpfLoader<'a> {
 fn object(offsets: &Offsets, cast: Option<Cast>) -> Result<Cow<'static, [u8]>> {
     let mut object = Cow::Borrowed(OBJECT);
     if !linkage::takes_globals(&offsets.features) {
-        object = linkage::all_static(&object)?.into();
+        object = linkage::without_pointer_globals(&object)?.into();
     }
     if !exchange::has_exchange(&offsets.features) {
         object = exchange::removed(&object)?.into();

@@ -62,7 +62,7 @@ fn describe(case: &Case) -> Description {
         format!("small packets {arrive}, but not the large ones that were sent before them")
     } else if end.may_poll() {
         format!(
-            "the client {} after the first {} bytes of an answer; unless that is a stream without \
+            "the client {} after {} bytes of an answer; unless that is a stream without \
              news, only small packets {arrive}",
             case.tense("still waits", "waited"),
             end.dialogue.bytes_received.unwrap_or_default()
