@@ -144,6 +144,8 @@ pub struct Exchange {
     pub ending: u16,
     /// 1 if the last look has counted it as open, 2 if as waiting too.
     pub listed: u16,
+    /// Makes it two cache lines.
+    pub _pad: [u64; 2],
 }
 
 /// True if a segment that ends at this sequence number has new data. Notes it then.

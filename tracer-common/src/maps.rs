@@ -135,6 +135,7 @@ pub const MAPS: &[MapInfo] = &[
     map("GIVEN_UP", Discard),
     map("NOTES", Discard),
     map("PATHS", Discard),
+    map("STATE_HANDLED", Discard),
     map("TCP_ZERO", Discard),
     map("EXCHANGE_SETS", Discard),
     map("EXCHANGES", Discard),

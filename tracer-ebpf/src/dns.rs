@@ -42,23 +42,23 @@ use crate::{
     conntrack,
     drops::accept_queue::drops_unaccepted,
     log::log,
-    packet::{self, Carrier},
+    packet::{self, Carrier, Segment},
     tcp::exchanges,
     util::{hide_from_verifier, is_active},
 };
 
 #[cgroup_skb(egress)]
 pub fn dns_egress(ctx: SkBuffContext) -> i32 {
-    let on_segment = |segment| {
-        exchanges::note::<true>(ctx.as_ptr() as u64, segment);
-    };
-    if let Some(carrier) = packet::carrier::<true>(&ctx, || (), on_segment) {
+    let mut segment = Segment::default();
+    if let Some(carrier) = packet::carrier::<true>(&ctx, || (), |of| segment = of) {
         let mut query = Query::default();
         if carrier.over_tcp {
             stream::on_egress(&ctx, &carrier, &mut query);
         } else {
             let _ = on_egress(&ctx, &carrier, &mut query); // what cannot be read is no DNS
         }
+    } else {
+        exchanges::note::<true>(ctx.as_ptr() as u64, segment);
     }
     1 // pass, always
 }
@@ -68,16 +68,16 @@ pub fn dns_ingress(ctx: SkBuffContext) -> i32 {
     let on_syn = || {
         drops_unaccepted(ctx.skb.skb);
     };
-    let on_segment = |segment| {
-        exchanges::note::<false>(ctx.as_ptr() as u64, segment);
-    };
-    if let Some(carrier) = packet::carrier::<false>(&ctx, on_syn, on_segment) {
+    let mut segment = Segment::default();
+    if let Some(carrier) = packet::carrier::<false>(&ctx, on_syn, |of| segment = of) {
         let mut answer = Answer::default();
         if carrier.over_tcp {
             stream::on_ingress(&ctx, &carrier, &mut answer);
         } else {
             let _ = on_ingress(&ctx, &carrier, &mut answer); // what cannot be read is no DNS
         }
+    } else {
+        exchanges::note::<false>(ctx.as_ptr() as u64, segment);
     }
     1 // pass, always
 }

@@ -293,6 +293,10 @@ pub static NOTES: Array<slots::Note> = Array::with_max_entries(SLOTS, 0);
 #[map]
 pub static PATHS: Array<slots::Path> = Array::with_max_entries(PATH_SLOTS, 0);
 
+/// The last change of a socket's state that needs no second program, on each CPU.
+#[map]
+pub static STATE_HANDLED: PerCpuArray<u64> = PerCpuArray::with_max_entries(1, 0);
+
 /// A new value of `TCP`, which is too large for the stack.
 #[map]
 pub static TCP_ZERO: Array<tcp::Value> = Array::with_max_entries(1, 0);

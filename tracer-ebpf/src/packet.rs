@@ -23,7 +23,7 @@ const TCP_HEADER: usize = 20;
 pub const LENGTH_PREFIX: u32 = 2;
 
 /// The data of a TCP segment.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, Default)]
 pub struct Segment {
     /// The sequence number behind it.
     pub end: u32,
@@ -127,7 +127,7 @@ pub fn is_dns_port(port: u16) -> bool {
 
 /// The packet's ports and what follows its headers, if it may carry a DNS message. Other packets, TCP above all, leave here
 /// as soon as possible. `TO_SERVER`: the packet leaves its socket; else it arrives. `on_syn` is called if it asks for a
-/// connection, and `on_segment` for any other of TCP.
+/// connection, and `on_segment` for a TCP segment that is no carrier.
 #[inline(always)]
 pub fn carrier<const TO_SERVER: bool>(
     ctx: &SkBuffContext,
@@ -218,17 +218,10 @@ fn segment<const TO_SERVER: bool>(
     // SAFETY: as above.
     let [header, flags] = unsafe { *((at + 12) as *const [u8; 2]) };
     let message = ip_header as u32 + (header >> 4) as u32 * 4;
+    // SAFETY: as above.
+    let first = u32::from_be(unsafe { *((at + 4) as *const u32) });
     if flags & SYN_ACK_RST == SYN {
         on_syn();
-    } else {
-        let len = ctx.len().saturating_sub(message);
-        // SAFETY: as above.
-        let first = u32::from_be(unsafe { *((at + 4) as *const u32) });
-        on_segment(Segment {
-            end: first.wrapping_add(len),
-            len,
-            is_pushed: flags & PSH_FIN != 0,
-        });
     }
     let (source_port, destination_port) = (u16::from_be(source), u16::from_be(destination));
     if !is_dns_port(if TO_SERVER {
@@ -236,6 +229,12 @@ fn segment<const TO_SERVER: bool>(
     } else {
         source_port
     }) {
+        let len = ctx.len().saturating_sub(message);
+        on_segment(Segment {
+            end: first.wrapping_add(len),
+            len,
+            is_pushed: flags & PSH_FIN != 0,
+        });
         return None;
     }
     Some(Carrier {

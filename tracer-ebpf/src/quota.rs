@@ -43,6 +43,12 @@ fn held(place: u32, share: u32) -> u64 {
     }
 }
 
+/// True if the map has no entries.
+#[inline(always)]
+pub fn is_empty(share: Share) -> bool {
+    held(ALL, share.map() as u32) == 0
+}
+
 /// True if the clients of a place may have one more entry.
 #[inline(always)]
 pub fn may_acquire(place: u32, share: Share) -> bool {

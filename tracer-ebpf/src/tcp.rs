@@ -32,7 +32,7 @@ mod watch;
 
 use aya_ebpf::{
     EbpfContext as _,
-    bindings::BPF_ANY,
+    bindings::{BPF_ANY, BPF_NOEXIST},
     helpers::{bpf_get_current_task, bpf_ktime_get_ns},
     macros::raw_tracepoint,
     programs::RawTracePointContext,
@@ -62,7 +62,7 @@ use self::{
 use crate::{
     dns,
     layout::*,
-    maps::{ALREADY_COUNTED, CONNECTING},
+    maps::{ALREADY_COUNTED, CONNECTING, STATE_HANDLED},
     peer, ports, quota, ring,
     util::{add, is_active, read, read_fast, task_name},
 };
@@ -149,6 +149,8 @@ impl Pass {
             Self::First => {
                 // When full, the least recently used entry is removed: its second program ran long ago.
                 let _ = ALREADY_COUNTED.insert(key, 1, BPF_ANY as u64);
+                // The second must remove it.
+                swap_handled(0);
                 true
             }
             // A map that was at work on this CPU refuses too (`-EBUSY`, 5.11 to 6.6): the first has counted then.
@@ -157,17 +159,32 @@ impl Pass {
     }
 }
 
+/// Saves the second program of a pair its searches in maps. If another change comes in between, it does search.
+#[inline(always)]
+fn swap_handled(change: u64) -> Option<u64> {
+    // SAFETY: a per-CPU array's value.
+    Some(unsafe { STATE_HANDLED.get_ptr_mut(0)?.replace(change) })
+}
+
 #[inline(always)]
 fn try_state(ctx: &RawTracePointContext, pass: Pass) -> Option<()> {
     let (sk, old, new): (u64, u32, u32) = (ctx.arg(0), ctx.arg(1), ctx.arg(2));
     // Two of the ten changes of a connection decide nothing.
     let matters = matches!(old, SYN_SENT | SYN_RECV)
         || matches!(new, SYN_SENT | FIN_WAIT1 | FIN_WAIT2 | CLOSE_WAIT | CLOSE);
-    if !matters || read_fast::<u16>(sk, OFF_SOCK_PROTOCOL.load())? != IPPROTO_TCP {
+    if !matters {
+        return None;
+    }
+    let change = sk ^ new as u64;
+    let is_handled = match pass {
+        Pass::First => swap_handled(change).is_none(),
+        Pass::Second => swap_handled(0) == Some(change),
+    };
+    if is_handled || read_fast::<u16>(sk, OFF_SOCK_PROTOCOL.load())? != IPPROTO_TCP {
         return None;
     }
     if new == ESTABLISHED && matches!(pass, Pass::First) {
-        exchanges::tcp_follow(sk);
+        exchanges::follow(sk);
     }
     match (old, new) {
         (_, SYN_SENT) => {
@@ -226,10 +243,6 @@ fn begin(sk: u64, pass: Pass) -> u64 {
 
 #[inline(always)]
 fn try_begin(sk: u64, pass: Pass) -> Option<()> {
-    // SAFETY: a map's value.
-    let there = CONNECTING
-        .get_ptr(sk)
-        .map(|there| unsafe { (*there).quota });
     let (key, _) = owner(sk)?;
     let mine = place(&key);
     // SAFETY: the helpers have no precondition.
@@ -243,9 +256,20 @@ fn try_begin(sk: u64, pass: Pass) -> Option<()> {
         quota: mine,
         _pad: 0,
     };
-    let may = there.is_some() || quota::may_acquire_fast(mine, Share::Connecting);
-    // An existing entry belongs to an attempt whose end was not seen: it is overwritten.
-    if !may || CONNECTING.insert(sk, connecting, BPF_ANY as u64).is_err() {
+    if quota::may_acquire_fast(mine, Share::Connecting)
+        && CONNECTING
+            .insert(sk, connecting, BPF_NOEXIST as u64)
+            .is_ok()
+    {
+        add(&mut node()?.begun, 1);
+    } else if let Some(there) = CONNECTING.get_ptr_mut(sk) {
+        // It belongs to an attempt whose end was not seen.
+        // SAFETY: a map's value that only this socket's programs write.
+        quota::release(
+            unsafe { there.replace(connecting) }.quota,
+            Share::Connecting,
+        );
+    } else {
         // The end is counted nevertheless, without the process and the duration.
         if pass.must_count(sk, FULL_KEY) {
             ring::count_full(ClientMap::Connecting);
@@ -253,10 +277,6 @@ fn try_begin(sk: u64, pass: Pass) -> Option<()> {
         return None;
     }
     quota::acquire(mine, Share::Connecting);
-    match there {
-        Some(old) => quota::release(old, Share::Connecting),
-        None => add(&mut node()?.begun, 1),
-    }
     None
 }
 
@@ -302,7 +322,7 @@ fn leave(sk: u64, (old, new): (u32, u32), pass: Pass) -> Option<()> {
     if matches!(pass, Pass::First)
         && new != FIN_WAIT1
         && (old == ESTABLISHED || !socket::is_accepted(sk))
-        && let unread_ns @ 1.. = life::tcp_note_end(sk, old as u64, new as u64)
+        && let unread_ns @ 1.. = life::note_end(sk, old, new)
     {
         event = Some((Outcome::Unread, unread_ns));
     }

@@ -210,7 +210,9 @@ impl Exchange {
         let is_alert = self.burst == sizes::ALERT + sizes::TLS_13
             || self.burst == sizes::ALERT + sizes::TLS_12;
         let has_waited = since(now, self.spoke_at) >= GIVEN_UP_MS;
-        !self.is_goodbye() || !is_alert && (self.has(BLOCKED) || has_waited)
+        // With a known overhead, single goodbyes never count as data. Two in one segment are longer than this.
+        let is_message = self.burst < 2 * self.overhead + 2 * sizes::ALERT + 1;
+        !self.is_goodbye() || !is_alert && (is_message || self.has(BLOCKED) || has_waited)
     }
 
     /// Whether the client's end of an open connection has stalled.

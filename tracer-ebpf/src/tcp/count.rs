@@ -18,7 +18,7 @@ use super::{
     proxy::is_proxied,
     report::{End, redirected, send_record},
     silence,
-    socket::{ends_of, has_sent, is_local, last_packet_ns, owner},
+    socket::{has_sent, is_local, last_packet_ns, owner, try_ends},
 };
 use crate::{
     layout::*,
@@ -50,9 +50,7 @@ fn try_ended(sk: u64, outcome: Outcome, connecting: &Connecting) -> Option<()> {
         add(&mut node.results[index], 1);
     }
     let mut ends = Ends::default();
-    if ends_of(sk, &mut ends) == 0 {
-        return None;
-    }
+    try_ends(sk, &mut ends)?;
     if matches!(outcome, Outcome::Established) {
         if silence::is_silent_port(ends.destination_port) {
             silence::watch(sk, place(&key));
@@ -61,7 +59,9 @@ fn try_ended(sk: u64, outcome: Outcome, connecting: &Connecting) -> Option<()> {
             add(&mut value.counts.proxied, 1);
             add(&mut node.proxied, 1);
         } else {
-            answered(&ends, key.net_cookie);
+            if !quota::is_empty(Share::Destinations) {
+                answered(&ends, key.net_cookie);
+            }
             let now_ns = last_packet_ns(sk);
             let used_since_ns =
                 context::tcp_note_connected(&raw const key, &raw const ends, now_ns);

@@ -15,7 +15,7 @@ use crate::{
     node,
     packet::Segment,
     sets::{Places, clear},
-    util::{is_active, read_fast},
+    util::{is_active, prefetch, read_fast},
 };
 
 /// No entry has this place.
@@ -24,8 +24,10 @@ pub const NOWHERE: u64 = u32::MAX as u64;
 /// The time of [`tracer_common::exchange`]. The verifier replaces this call by one read.
 #[inline(always)]
 pub fn now() -> u32 {
+    // In 65,536ths of a millisecond, without a division.
+    let jiffy = (JIFFY_NS.load() * 4295) >> 16;
     // SAFETY: the helper has no precondition.
-    (unsafe { bpf_jiffies64() }.wrapping_mul(JIFFY_NS.load()) / 1_000_000) as u32
+    (unsafe { bpf_jiffies64() }.wrapping_mul(jiffy) >> 16) as u32
 }
 
 #[inline(always)]
@@ -51,8 +53,9 @@ pub extern "C" fn tcp_follow(sk: u64) -> u64 {
     follow(sk).map_or(NOWHERE, u64::from)
 }
 
+/// The same without a call.
 #[inline(always)]
-fn follow(sk: u64) -> Option<u32> {
+pub fn follow(sk: u64) -> Option<u32> {
     if sk == 0 || !has_fields() || !node::has_socket(sk) {
         return None;
     }
@@ -89,37 +92,20 @@ fn adopt(sk: u64, place: u32, fin: u64) -> Option<()> {
     Some(())
 }
 
-/// Notes a segment with data. `SENT`: it leaves its socket; else it arrives.
+/// Notes a segment. `SENT`: it leaves its socket; else it arrives. Inlined, because a call would take as long as all of it.
 #[inline(always)]
 pub fn note<const SENT: bool>(skb: u64, segment: Segment) -> Option<()> {
     if segment.len == 0 || !has_fields() || !is_active() {
         return None;
     }
     let sk = read_fast::<u64>(skb, OFF_SK_BUFF_SK.load())?;
-    let (end, len) = (segment.end as u64, segment.len as u64);
-    tcp_note_segment(sk, end, len, SENT as u64, segment.is_pushed as u64);
-    Some(())
-}
-
-#[unsafe(no_mangle)]
-#[inline(never)]
-extern "C" fn tcp_note_segment(sk: u64, end: u64, len: u64, is_sent: u64, is_pushed: u64) -> u64 {
-    let segment = Segment {
-        end: end as u32,
-        len: len as u32,
-        is_pushed: is_pushed != 0,
-    };
-    note_segment(sk, segment, is_sent != 0).is_some() as u64
-}
-
-#[inline(always)]
-fn note_segment(sk: u64, segment: Segment, is_sent: bool) -> Option<()> {
     let place = match places(sk)?.find() {
         Some(place) => place,
         None => follow_late(sk)?,
     };
     let exchange = at(place)?;
-    let is_of_server = exchange.has(flag::SERVER) == is_sent;
+    prefetch(exchange, 64);
+    let is_of_server = exchange.has(flag::SERVER) == SENT;
     if exchange.has(flag::ENDED) {
         // More is a late answer, and no goodbye.
         let is_goodbye = is_of_server && exchange.turns != 0 && (segment.len as u64) < REQUEST;
@@ -127,7 +113,7 @@ fn note_segment(sk: u64, segment: Segment, is_sent: bool) -> Option<()> {
         return None;
     }
     let unsaved = &mut exchange.unsaved;
-    if is_sent {
+    if SENT {
         if !advance(&mut exchange.next_sent, segment.end) {
             unsaved.resent += 1;
             return None;

@@ -18,7 +18,7 @@ use crate::{
     maps::{FLOW_SETS, FLOWS},
     sets::{Places, clear},
     slots::{hash, mix},
-    util::{add, read_fast},
+    util::{add, prefetch, read_fast},
 };
 
 /// A full set evicts a flow of the same network namespace, unless another has been idle for this much longer. So a pod with
@@ -46,8 +46,9 @@ pub extern "C" fn tcp_save(sk: u64, place: u64) -> u64 {
     save(sk, place as u32).map_or(NOWHERE, u64::from)
 }
 
+/// The same without a call.
 #[inline(always)]
-fn save(sk: u64, place: u32) -> Option<u32> {
+pub fn save(sk: u64, place: u32) -> Option<u32> {
     let exchange = exchanges::at(place)?;
     let is_new = exchange.flow == 0;
     if is_new {
@@ -57,6 +58,8 @@ fn save(sk: u64, place: u32) -> Option<u32> {
     }
     let place = known(exchange).unwrap_or_else(|| tcp_new_flow(sk, exchange.flow) as u32);
     let flow = at(place)?;
+    prefetch(flow, 0);
+    prefetch(flow, 128);
     flow.used_at = exchanges::now();
     if is_new {
         note_connection(sk, exchange, flow);
@@ -64,18 +67,15 @@ fn save(sk: u64, place: u32) -> Option<u32> {
     let (unsaved, counts) = (&exchange.unsaved, &mut flow.counts);
     if unsaved.answers != 0 {
         add(&mut counts.answers, unsaved.answers as u64);
-        add(&mut counts.answer_ms, unsaved.answer_ms as u64);
         flow.answered_at = exchange.heard_at;
         flow.polls |= (exchange.flags & flag::POLLS) as u16;
     }
-    if unsaved.sent | unsaved.received != 0 {
-        add(&mut counts.sent, unsaved.sent);
-        add(&mut counts.received, unsaved.received);
-        add(&mut counts.packets, unsaved.packets as u64);
-    }
-    if unsaved.resent != 0 {
-        add(&mut counts.resent, unsaved.resent as u64);
-    }
+    // Not atomically: these need not be exact.
+    counts.answer_ms += unsaved.answer_ms as u64;
+    counts.sent += unsaved.sent;
+    counts.received += unsaved.received;
+    counts.packets += unsaved.packets as u64;
+    counts.resent += unsaved.resent as u64;
     clear(&mut exchange.unsaved);
     Some(place)
 }

@@ -12,7 +12,7 @@ use tracer_common::{
 use super::{
     counters::{client, node},
     exchanges::{self, tcp_adopt, tcp_follow},
-    flows::{self, tcp_save},
+    flows,
     inspect::tcp_inspect,
 };
 use crate::{
@@ -88,7 +88,7 @@ fn try_conclude(sk: u64, how: u32) -> Option<u64> {
             exchange.flags |= flag::BY_SERVER;
         }
     }
-    let flow_place = tcp_save(sk, place);
+    let flow_place = flows::save(sk, place as u32)? as u64;
     let flow = flows::at(flow_place as u32)?;
     // Most connections end right after their answer, and need no look at the socket.
     let is_plain = !exchange.has(flag::WAITING | flag::MORE | flag::BLOCKED)
