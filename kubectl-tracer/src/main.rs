@@ -5,6 +5,7 @@ mod api;
 mod args;
 mod ask;
 mod commands;
+mod directory;
 mod error;
 mod flags;
 mod interrupt;

@@ -3,13 +3,14 @@
 use std::collections::HashSet;
 
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
-use tracer_model::question::Scope;
+use tracer_model::{directory::Directory, question::Scope};
 
 use crate::{
     api::{
         Api, ApiError, Resource,
         objects::{EndpointSlice, Pod, Service, Workload},
     },
+    directory,
     error::refuse,
     output::say,
     subject::Subject,
@@ -31,21 +32,27 @@ pub struct Placed {
 pub struct Question {
     pub subject: Subject,
     pub pods: Vec<Placed>,
+    /// What the judge needs to know of these pods.
+    pub directory: Directory,
 }
 
 impl Question {
     /// Looks up the pods of the subject.
     pub async fn about(subject: Subject, api: &Api) -> Result<Self> {
-        let selected = async |namespace, selector| {
+        let mut directory = Directory::default();
+        let mut selected = async |namespace, selector| {
             let pods = list_pods(api, namespace, selector)
                 .await
                 .with_context(|| format!("cannot list the pods for {subject}"))?;
             ensure!(!pods.is_empty(), "found no pod for: {subject}");
             ensure!(
-                pods.iter().any(|pod| pod.node.is_some()),
+                pods.iter().any(|pod| pod.spec.node_name.is_some()),
                 "no pod has a node yet for: {subject}"
             );
-            Ok(pods)
+            if !matches!(subject, Subject::Namespace(_)) {
+                directory = directory::of_pods(&pods);
+            }
+            Ok(placed(&pods))
         };
         let selector;
         let pods = match &subject {
@@ -59,9 +66,12 @@ impl Question {
                 name,
                 node,
             } => {
-                let node = match node {
-                    Some(node) => node.clone(),
-                    None => find_node(api, namespace, name).await?,
+                let node = if let Some(node) = node {
+                    node.clone()
+                } else {
+                    let (node, pod) = find_pod(api, namespace, name).await?;
+                    directory = directory::of_pods(&[pod]);
+                    node
                 };
                 vec![Placed {
                     node: Some(node),
@@ -72,7 +82,8 @@ impl Question {
                 let service = api
                     .get::<Service>(&Resource::SERVICES.one(Some(namespace), name))
                     .await;
-                service.with_context(|| format!("cannot get the Service {name}"))?;
+                let service = service.with_context(|| format!("cannot get the Service {name}"))?;
+                directory = directory::of_service(api, &service).await;
                 service_pods(api, namespace, name)
                     .await
                     .unwrap_or_else(|error| {
@@ -109,7 +120,11 @@ impl Question {
                 selected(Some(namespace), &selector).await?
             }
         };
-        Ok(Self { subject, pods })
+        Ok(Self {
+            subject,
+            pods,
+            directory,
+        })
     }
 
     /// For the commands that look at one node: replaces a workload or a Service by its only pod.
@@ -198,7 +213,8 @@ pub fn unique<T: Clone + Eq + std::hash::Hash>(items: impl IntoIterator<Item = T
         .collect()
 }
 
-async fn find_node(api: &Api, namespace: &str, name: &str) -> Result<String> {
+/// The node of a pod, and the pod.
+async fn find_pod(api: &Api, namespace: &str, name: &str) -> Result<(String, Pod)> {
     let pod = match api
         .get::<Pod>(&Resource::PODS.one(Some(namespace), name))
         .await
@@ -210,7 +226,7 @@ async fn find_node(api: &Api, namespace: &str, name: &str) -> Result<String> {
         }
         pod => pod.with_context(|| format!("cannot find the node of pod {name}"))?,
     };
-    pod.spec.node_name.ok_or_else(|| {
+    pod.spec.node_name.clone().zip(Some(pod)).ok_or_else(|| {
         anyhow!(
             "pod {namespace}/{name} has no node yet. The reason is at the end of: kubectl describe pod {name} \
              --namespace={namespace}"
@@ -222,18 +238,20 @@ async fn list_pods(
     api: &Api,
     namespace: Option<&str>,
     selector: &str,
-) -> Result<Vec<Placed>, ApiError> {
-    let pods: Vec<Pod> = api
-        .list(
-            &Resource::PODS.all(namespace),
-            &[("labelSelector", selector)],
-        )
-        .await?;
-    let placed = |pod: Pod| Placed {
-        node: pod.spec.node_name,
-        pod: Some(format!("{}/{}", pod.metadata.namespace, pod.metadata.name)),
+) -> Result<Vec<Pod>, ApiError> {
+    api.list(
+        &Resource::PODS.all(namespace),
+        &[("labelSelector", selector)],
+    )
+    .await
+}
+
+fn placed(pods: &[Pod]) -> Vec<Placed> {
+    let placed = |pod: &Pod| Placed {
+        node: pod.spec.node_name.clone(),
+        pod: Some(pod.metadata.full_name()),
     };
-    Ok(pods.into_iter().map(placed).collect())
+    pods.iter().map(placed).collect()
 }
 
 /// The pods of a Service, first those that are not ready. Without EndpointSlices, its selector finds them.
@@ -260,17 +278,12 @@ pub async fn service_pods(api: &Api, namespace: &str, name: &str) -> Result<Vec<
         return if selector.is_empty() {
             Ok(Vec::new())
         } else {
-            list_pods(api, Some(namespace), &selector).await
+            Ok(placed(&list_pods(api, Some(namespace), &selector).await?))
         };
     }
     endpoints.sort_by_key(|endpoint| endpoint.conditions.ready != Some(false));
-    Ok(unique(endpoints.into_iter().map(|endpoint| {
-        Placed {
-            node: endpoint.node_name,
-            pod: endpoint
-                .target_ref
-                .filter(|to| to.kind == "Pod")
-                .map(|pod| format!("{}/{}", pod.namespace, pod.name)),
-        }
+    Ok(unique(endpoints.into_iter().map(|endpoint| Placed {
+        pod: endpoint.pod(),
+        node: endpoint.node_name,
     })))
 }

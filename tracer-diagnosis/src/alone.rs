@@ -1,5 +1,6 @@
 //! Questions to the evidence of one node alone.
 
+use tracer_model::directory::Directory;
 use tracer_model::question::{Scope, Subject};
 use tracer_model::snapshot::{Pod, Snapshot};
 
@@ -49,7 +50,8 @@ pub fn judge<'a>(
         scope: &Scope::from_iter([subject]),
         home: Some(node),
     };
-    let cluster = Cluster::of(vec![node], None, true);
+    let directory = Directory::default();
+    let cluster = Cluster::of(vec![node], None, true, (question.scope, &directory));
     crate::judge::judge(&cluster, &question, |of| {
         render::verdict::verdict(&cluster, &question, of, (None, Vec::new()))
     })

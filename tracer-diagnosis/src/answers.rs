@@ -4,7 +4,10 @@ use std::collections::HashSet;
 use std::net::IpAddr;
 
 use anyhow::{Result, bail};
-use tracer_model::{nodes::Nodes, observation::Observation, question::Scope, text::printable};
+use tracer_model::{
+    directory::Directory, flow::Side, nodes::Nodes, observation::Observation, question::Scope,
+    text::printable,
+};
 
 use crate::bar::Bar;
 use crate::chain::Chain;
@@ -17,6 +20,7 @@ use crate::locate::calls::Calls;
 use crate::nodes::missing;
 use crate::render;
 use crate::thresholds::OBSERVED_TOGETHER;
+use crate::traffic::Connections;
 use crate::verdict::Verdict;
 use crate::view::Seen;
 use crate::words::{list, parse_time, seconds_between, span};
@@ -34,6 +38,8 @@ pub struct Answers {
     pub nodes: Nodes,
     /// True if all were asked at once. Different times are then those of different clocks.
     pub were_asked_at_once: bool,
+    /// What the plugin has read in the API server.
+    pub directory: Directory,
 }
 
 /// The answer of one node.
@@ -122,6 +128,35 @@ impl Answers {
         leads.unwrap_or_default()
     }
 
+    /// The addresses of the main peers that the directory lacks, each with the end that the pod which talks to it is.
+    pub fn unnamed(&self) -> Vec<(Side, IpAddr)> {
+        self.connections().unnamed()
+    }
+
+    /// The nodes of the subject's main servers, the most important first. Behind a proxy, only they see a failure.
+    pub fn nodes_of_servers(&self) -> Vec<String> {
+        let connections = self.connections();
+        let servers = connections.servers().into_iter().map(|of| of.pod);
+        // Replicas that get no calls are compared with those that do.
+        let replicas = self
+            .directory
+            .services
+            .iter()
+            .flat_map(|of| connections.backends(of));
+        let pods = servers.chain(replicas.map(|(pod, _)| pod));
+        pods.filter_map(|pod| connections.node_of(pod))
+            .map(str::to_owned)
+            .collect()
+    }
+
+    fn connections(&self) -> Connections<'_> {
+        let nodes = self
+            .observations
+            .iter()
+            .map(|of| (&*of.name, &*of.addresses, &of.observation.snapshot));
+        Connections::of(&nodes.collect::<Vec<_>>(), &self.scope, &self.directory)
+    }
+
     /// `None` if no node has answered.
     fn judge<T>(&self, then: impl FnOnce(&Cluster, &Question, &Judgement) -> T) -> Option<T> {
         let all = &self.observations;
@@ -141,7 +176,12 @@ impl Answers {
             evidence,
         });
         let is_simultaneous = self.were_asked_at_once || self.clocks().is_none();
-        let cluster = Cluster::of(nodes.collect(), Some(&self.nodes), is_simultaneous);
+        let cluster = Cluster::of(
+            nodes.collect(),
+            Some(&self.nodes),
+            is_simultaneous,
+            (&self.scope, &self.directory),
+        );
         let question = Question {
             scope: &self.scope,
             home: self.home(&cluster),
@@ -173,6 +213,7 @@ impl Answers {
         nodes()
             .find(has_figures)
             .or_else(|| nodes().find(has_events))
+            .or_else(|| cluster.node(cluster.connections.node_of(pod)?))
     }
 
     /// Names the nodes that had to leave out whole flows or facts. Events from the middle of a flow change no count.

@@ -15,10 +15,11 @@ use crate::evidence::failure::{DNS_PORT, Failure, median_pause};
 use crate::explanation::{Blame, Certainty, Object, PORT_CLOSED};
 use crate::fault::Weight;
 use crate::incident::Incident;
-use crate::symptoms::{Symptom, What};
+use crate::symptoms::Symptom;
 use crate::thresholds::{
     CAUSE_LAGS, CHAIN_CANDIDATES, EFFECT_FOLLOWS, FIRST_READING, SKEW, UPSTREAM_SILENT_SHARE, ratio,
 };
+use crate::upstream::Upstream;
 use crate::view::Seen;
 use crate::words::parse_time;
 
@@ -49,6 +50,8 @@ pub struct Chain<'a> {
     pub effects: Vec<Effect<'a>>,
     /// Failing calls of the root's server that did not begin with it, and that pod.
     pub unrelated: Option<(&'a str, &'a Incident<'a>)>,
+    /// How it reaches the subject, if none of its incidents was asked for.
+    pub upstream: Option<Upstream<'a>>,
 }
 
 impl<'a> Chain<'a> {
@@ -200,10 +203,7 @@ impl<'a> Index<'a> {
                         .addresses
                         .extend(own.and_then(|of| Some(((pod, of.address?), place))));
                 }
-                let is_own_call = symptom.is_call()
-                    || matches!(symptom.what, What::Established(_) | What::Unresolved);
-                let is_served = symptom.is_server_end || symptom.rule == Rule::RequestsUnread;
-                if is_own_call && !is_served || symptom.rule == Rule::PodCannotSend {
+                if symptom.is_own_call() {
                     let known = index.calls.entry(pod).or_default();
                     if known.last().is_none_or(|last| last.incident != place) {
                         known.push(Calls {
@@ -302,8 +302,8 @@ fn has_worked(node: Node, symptom: &Symptom, since: f64) -> bool {
     established > Some(&0) && counters.age_of(pod).is_none_or(|age| age > since + SKEW)
 }
 
-/// The chains of the incidents that were asked for, in the order of those.
-pub fn follow<'a>(incidents: &'a [Incident<'a>]) -> Vec<Chain<'a>> {
+/// The chains of the incidents that were asked for, in the order of those, and of the ones at the subject's servers.
+pub fn follow<'a>(incidents: &'a [Incident<'a>], upstreams: &[Upstream<'a>]) -> Vec<Chain<'a>> {
     let index = Index::of(incidents);
     let found: Vec<_> = (0..incidents.len())
         .map(|place| index.cause(incidents, place))
@@ -314,7 +314,12 @@ pub fn follow<'a>(incidents: &'a [Incident<'a>]) -> Vec<Chain<'a>> {
     let mut chains: Vec<Chain> = Vec::new();
     // For each incident that is in a chain: the place of that, and its depth.
     let mut placed: HashMap<usize, (usize, usize)> = HashMap::new();
-    for start in (0..incidents.len()).filter(|place| incidents[*place].is_asked()) {
+    let asked = (0..incidents.len()).filter(|place| incidents[*place].is_asked());
+    let harmful = upstreams.iter().filter(|of| of.doubt.is_none());
+    for (start, upstream) in asked
+        .map(|place| (place, None))
+        .chain(harmful.map(|of| (of.place, Some(of))))
+    {
         let (mut way, mut at) = (Vec::new(), start);
         while let Some((cause, link)) = causes[at].filter(|_| !placed.contains_key(&at)) {
             way.push((at, link));
@@ -328,6 +333,7 @@ pub fn follow<'a>(incidents: &'a [Incident<'a>]) -> Vec<Chain<'a>> {
                 root: &incidents[at],
                 effects: Vec::new(),
                 unrelated,
+                upstream: upstream.cloned(),
             });
             (chains.len() - 1, 0)
         });
@@ -339,6 +345,9 @@ pub fn follow<'a>(incidents: &'a [Incident<'a>]) -> Vec<Chain<'a>> {
                 depth,
             });
         }
+    }
+    if chains.iter().any(|of| of.upstream.is_some()) {
+        chains.sort_by_key(|of| of.weight() <= Weight::Few);
     }
     chains
 }

@@ -3,9 +3,10 @@
 use std::collections::HashMap;
 use std::net::IpAddr;
 
-use tracer_model::nodes::Nodes;
+use tracer_model::{directory::Directory, nodes::Nodes, question::Scope};
 
 use crate::evidence::Evidence;
+use crate::traffic::Connections;
 
 /// A node that answered.
 #[derive(Clone, Copy)]
@@ -26,6 +27,8 @@ pub struct Cluster<'a> {
     pub asked: Option<&'a Nodes>,
     /// False if the evidence may be from different times.
     pub is_simultaneous: bool,
+    /// The flows of all nodes.
+    pub connections: Connections<'a>,
     by_name: HashMap<&'a str, Node<'a>>,
     /// For each node without an answer: true if it is known to be down.
     missing: HashMap<&'a str, bool>,
@@ -33,10 +36,19 @@ pub struct Cluster<'a> {
 
 impl<'a> Cluster<'a> {
     /// Builds the indexes.
-    pub fn of(mut nodes: Vec<Node<'a>>, asked: Option<&'a Nodes>, is_simultaneous: bool) -> Self {
+    pub fn of(
+        mut nodes: Vec<Node<'a>>,
+        asked: Option<&'a Nodes>,
+        is_simultaneous: bool,
+        (scope, directory): (&'a Scope, &'a Directory),
+    ) -> Self {
         nodes.sort_by_key(|node| node.name);
         let unanswered = asked.into_iter().flat_map(|of| &of.unanswered);
+        let snapshots = nodes
+            .iter()
+            .map(|of| (of.name, of.addresses, of.evidence.counters.snapshot));
         Self {
+            connections: Connections::of(&snapshots.collect::<Vec<_>>(), scope, directory),
             by_name: nodes.iter().map(|node| (node.name, *node)).collect(),
             missing: unanswered.map(|of| (&*of.node, of.is_down())).collect(),
             nodes,

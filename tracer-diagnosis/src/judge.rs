@@ -15,6 +15,7 @@ use crate::incident::{Incident, Part};
 use crate::locate::witness::Witnesses;
 use crate::merge::merge;
 use crate::symptoms;
+use crate::upstream::{self, Upstream};
 use crate::view::Views;
 
 /// A question, in the terms of the nodes that answered.
@@ -36,6 +37,8 @@ impl Question<'_> {
 pub struct Judgement<'a> {
     /// The worst first.
     pub chains: Vec<Chain<'a>>,
+    /// The incidents at the subject's servers. Those without a doubt are in the chains.
+    pub upstreams: Vec<Upstream<'a>>,
     /// True if no fault involves the node that the question is about.
     pub is_blameless: bool,
 }
@@ -121,8 +124,10 @@ pub fn judge<T>(cluster: &Cluster, question: &Question, then: impl FnOnce(&Judge
     }
     asked.append(&mut others);
     let incidents = Incident::all(asked);
+    let upstreams = upstream::find(cluster, &incidents);
     then(&Judgement {
-        chains: chain::follow(&incidents),
+        chains: chain::follow(&incidents, &upstreams),
+        upstreams,
         is_blameless,
     })
 }

@@ -7,7 +7,8 @@
 //! 3. [`causes`] explain each symptom, and `choose` prefers an observation to an inference.
 //! 4. [`merge`] joins the symptoms of a node into faults, and [`fault`] weighs them. [`incident`] joins the faults of all
 //!    nodes.
-//! 5. [`chain`] follows incidents to their root.
+//! 5. [`chain`] follows incidents to their root. [`upstream`] adds those at the servers that the [`traffic`] of a subject
+//!    leads to.
 //! 6. [`render`] and [`text`] put the result into words. No decision reads those.
 
 mod alone;
@@ -32,6 +33,7 @@ pub mod merge;
 pub mod nodes;
 pub mod now;
 mod plugin;
+pub mod proof;
 pub mod recordings;
 pub mod render;
 pub mod saved;
@@ -41,6 +43,8 @@ mod tests;
 pub mod text;
 pub mod thresholds;
 pub mod timeline;
+pub mod traffic;
+pub mod upstream;
 pub mod verdict;
 pub mod view;
 pub mod words;

@@ -29,7 +29,14 @@ pub fn verdict(recording: &Recording, pod: Option<&PodName>) -> anyhow::Result<V
             let verdict = judge(snapshot, &failures, Some(&bare));
             let name = words::name(&bare);
             let is_named = verdict.findings.iter().any(|f| f.pods.contains(&name));
-            (is_named && verdict.health != Health::Fine
+            let has_flows = snapshot.flows.iter().flatten().any(|of| of.pod == name);
+            let is_new = snapshot
+                .new_pods
+                .iter()
+                .any(|of| of.namespace == asked.namespace && of.pod == asked.name);
+            (has_flows
+                || is_new && verdict.proof.is_some()
+                || is_named && verdict.health != Health::Fine
                 || snapshot.node_facts.sandboxes.contains(&name))
             .then_some(verdict)
             .ok_or(unknown)

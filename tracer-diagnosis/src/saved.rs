@@ -90,6 +90,7 @@ pub fn of_bundle(bundle: &Bundle, question: Option<Answers>) -> Result<Evidence>
     let answered = bundle.answers.iter().map(|of| of.node);
     let asked = answered.chain(bundle.unanswered.iter().map(|of| &*of.node));
     answers.were_asked_at_once = true;
+    answers.directory.clone_from(&bundle.directory);
     answers.nodes = Nodes {
         asked: asked.map(str::to_owned).collect(),
         unanswered: bundle.unanswered.clone(),

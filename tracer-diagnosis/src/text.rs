@@ -46,8 +46,11 @@ pub fn text(verdict: &Verdict) -> String {
         .as_ref()
         .map_or_else(String::new, |gaps| format!(" (incomplete: {gaps})"));
     wrap(&mut out, "", "  ", &format!("{of}: {health}{gaps}"));
-    if let (Health::Fine, Some(all_clear)) = (verdict.health, verdict.sentences.first()) {
-        wrap(&mut out, "  ", "    ", all_clear);
+    for line in &verdict.all_clear {
+        wrap(&mut out, "  ", "    ", line);
+    }
+    if let Some(log) = verdict.proof.as_ref().and_then(|of| of.log.as_ref()) {
+        writeln!(out, "  check   {log}").expect("a String takes every text");
     }
     for (place, finding) in verdict.findings.iter().take(SHOWN).enumerate() {
         block(

@@ -5,6 +5,7 @@ use tracer_model::nodes::Nodes;
 
 use crate::fault::Weight;
 use crate::finding::Finding;
+use crate::proof::Proof;
 
 /// Most findings of a verdict, and most that the history follows.
 pub const MOST_FINDINGS: usize = 200;
@@ -58,6 +59,9 @@ pub struct Verdict {
     pub sentences: Vec<String>,
     /// The command to run next.
     pub next: String,
+    /// What was seen of a pod, a workload or a Service that is fine.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub proof: Option<Proof>,
     /// The worst first.
     pub findings: Vec<Finding>,
     /// How many more there are.
@@ -67,6 +71,9 @@ pub struct Verdict {
     /// Who was asked, in a verdict from several nodes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub nodes: Option<Nodes>,
+    /// If the state is fine, the first of `sentences` as lines.
+    #[serde(skip)]
+    pub all_clear: Vec<String>,
     /// The nodes that keep it from being complete, in words.
     #[serde(skip)]
     pub gaps: Option<String>,

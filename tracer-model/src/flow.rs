@@ -55,6 +55,11 @@ pub struct Flow {
 }
 
 impl Flow {
+    /// True if both ends are in the same pod.
+    pub fn is_inside_pod(&self) -> bool {
+        self.address.to_canonical().is_loopback() || self.last_owner.as_ref() == Some(&self.pod)
+    }
+
     /// The address that the pod called. `None` if it is the server.
     pub fn called(&self) -> Option<SocketAddr> {
         (self.side == Side::Client).then_some((self.address, self.port).into())
@@ -104,11 +109,62 @@ impl Traffic {
         self.outcomes.values().copied().fold(0, u64::saturating_add)
     }
 
+    /// Connections that have ended or are open.
+    pub fn connections(&self) -> u64 {
+        self.ended().saturating_add(self.open)
+    }
+
+    /// An estimate of the requests: at least one for each connection.
+    pub fn calls(&self) -> u64 {
+        self.answers.max(self.connections())
+    }
+
     /// Those that have ended without a whole answer. Some may be harmless, such as long polls.
     pub fn failed(&self) -> u64 {
         let failures = Ending::ALL.into_iter().filter(|of| of.is_failure());
         failures
             .map(|of| self.count(of))
             .fold(0, u64::saturating_add)
+    }
+}
+
+impl<'a> std::iter::Sum<&'a Self> for Traffic {
+    fn sum<I: Iterator<Item = &'a Self>>(mut all: I) -> Self {
+        let mean = |one: (Option<f64>, u64), other: (Option<f64>, u64)| {
+            let weights = [one.1, other.1].map(|of| of.max(1) as f64);
+            let part = weights[1] / (weights[0] + weights[1]);
+            let both = one.0.zip(other.0).map(|(a, b)| a + part * (b - a));
+            both.or(one.0).or(other.0)
+        };
+        let mut sum = all.next().cloned().unwrap_or_default();
+        for of in all {
+            sum.answer_seconds = mean(
+                (sum.answer_seconds, sum.answers),
+                (of.answer_seconds, of.answers),
+            );
+            sum.round_trip_seconds = mean(
+                (sum.round_trip_seconds, sum.connections()),
+                (of.round_trip_seconds, of.connections()),
+            );
+            sum.longest_wait_seconds = sum.longest_wait_seconds.max(of.longest_wait_seconds);
+            sum.idle_seconds = sum.idle_seconds.min(of.idle_seconds);
+            for (ending, more) in &of.outcomes {
+                let count = sum.outcomes.entry(ending.clone()).or_default();
+                *count = count.saturating_add(*more);
+            }
+            for (count, more) in [
+                (&mut sum.ended_by_server, of.ended_by_server),
+                (&mut sum.open, of.open),
+                (&mut sum.waiting, of.waiting),
+                (&mut sum.answers, of.answers),
+                (&mut sum.bytes_sent, of.bytes_sent),
+                (&mut sum.bytes_received, of.bytes_received),
+                (&mut sum.packets, of.packets),
+                (&mut sum.resent, of.resent),
+            ] {
+                *count = count.saturating_add(more);
+            }
+        }
+        sum
     }
 }

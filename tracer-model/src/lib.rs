@@ -4,6 +4,7 @@
 //! operating system.
 
 pub mod data_path;
+pub mod directory;
 pub mod event;
 pub mod facts;
 pub mod flow;

@@ -119,6 +119,16 @@ impl Api {
         }
     }
 
+    /// The start of a list, for lookups that must stay cheap.
+    pub async fn first_page<T: DeserializeOwned>(
+        &self,
+        path: &str,
+        query: &[(&str, &str)],
+    ) -> Result<Vec<T>, ApiError> {
+        let path = with_query(path, &[query, &[("limit", &*PAGE.to_string())]].concat());
+        Ok(self.get::<List<T>>(&path).await?.items.unwrap_or_default())
+    }
+
     /// Returns the body of the answer.
     pub async fn request(
         &self,

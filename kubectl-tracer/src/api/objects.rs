@@ -1,6 +1,6 @@
 //! The fields of Kubernetes objects that the plugin reads. Whole pods would take ten times the memory.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, net::IpAddr};
 
 use serde::Deserialize;
 use serde_json::Value;
@@ -41,6 +41,7 @@ objects! {
 
     pub struct PodSpec {
         pub node_name: Option<String>,
+        pub host_network: bool,
         pub containers: Vec<Container>,
         pub image_pull_secrets: Vec<Metadata>,
     }
@@ -56,11 +57,14 @@ objects! {
         #[serde(rename = "hostIP")]
         pub host_ip: String,
         #[serde(rename = "hostIPs")]
-        pub host_ips: Vec<HostIp>,
+        pub host_ips: Vec<Address>,
+        #[serde(rename = "podIPs")]
+        pub pod_ips: Vec<Address>,
+        pub init_container_statuses: Vec<ContainerStatus>,
         pub container_statuses: Vec<ContainerStatus>,
     }
 
-    pub struct HostIp {
+    pub struct Address {
         pub ip: String,
     }
 
@@ -70,6 +74,8 @@ objects! {
         pub image_id: String,
         pub ready: bool,
         pub state: ContainerState,
+        pub last_state: ContainerState,
+        pub restart_count: u32,
     }
 
     pub struct ContainerState {
@@ -82,6 +88,7 @@ objects! {
         pub reason: String,
         pub message: String,
         pub exit_code: i32,
+        pub finished_at: Option<String>,
     }
 
     pub struct Workload {
@@ -106,18 +113,31 @@ objects! {
     }
 
     pub struct Service {
+        pub metadata: Metadata,
         pub spec: ServiceSpec,
     }
 
     pub struct ServiceSpec {
         selector: BTreeMap<String, String>,
+        #[serde(rename = "clusterIPs")]
+        cluster_ips: Vec<String>,
+        pub ports: Vec<Port>,
+    }
+
+    pub struct Port {
+        pub name: String,
+        #[serde(rename = "port")]
+        pub number: u16,
+        pub protocol: String,
     }
 
     pub struct EndpointSlice {
         pub endpoints: Option<Vec<Endpoint>>,
+        pub ports: Option<Vec<Port>>,
     }
 
     pub struct Endpoint {
+        pub addresses: Vec<String>,
         pub node_name: Option<String>,
         pub target_ref: Option<Reference>,
         pub conditions: EndpointConditions,
@@ -149,6 +169,27 @@ objects! {
 
     pub struct Event {
         pub reporting_instance: String,
+    }
+}
+
+impl Metadata {
+    /// `NAMESPACE/NAME`.
+    pub fn full_name(&self) -> String {
+        format!("{}/{}", self.namespace, self.name)
+    }
+}
+
+impl PodStatus {
+    pub fn has_ended(&self) -> bool {
+        matches!(&*self.phase, "Succeeded" | "Failed")
+    }
+}
+
+impl Endpoint {
+    /// `NAMESPACE/NAME`, if it is a pod.
+    pub fn pod(&self) -> Option<String> {
+        let pod = self.target_ref.as_ref().filter(|to| to.kind == "Pod")?;
+        Some(format!("{}/{}", pod.namespace, pod.name))
     }
 }
 
@@ -185,6 +226,14 @@ impl LabelSelector {
 }
 
 impl ServiceSpec {
+    /// Empty for a headless Service.
+    pub fn addresses(&self) -> Vec<IpAddr> {
+        self.cluster_ips
+            .iter()
+            .filter_map(|of| of.parse().ok())
+            .collect()
+    }
+
     /// As for `kubectl --selector`.
     pub fn selector(&self) -> String {
         labels(&self.selector).collect::<Vec<_>>().join(",")

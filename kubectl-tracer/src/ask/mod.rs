@@ -1,6 +1,8 @@
-//! Chooses the nodes for a question, and asks them: first those of the subject, then along the chain of failures.
+//! Chooses the nodes for a question, and asks them: first those of the subject, then along the chain of failures, and
+//! those of its main servers.
 
 mod leads;
+mod names;
 mod pace;
 mod patience;
 mod readiness;
@@ -16,6 +18,7 @@ use tracer_diagnosis::{Answer, Answers, Lead};
 use tracer_model::{nodes::NoAnswer, observation::Observation};
 
 use self::{
+    names::Names,
     requests::Observe,
     survey::{Collector, Limit, Survey},
 };
@@ -24,7 +27,7 @@ use crate::{
     api::Api,
     args::Args,
     question::{Question, unique},
-    subject::Subject,
+    subject::{Subject, is_name},
 };
 
 /// Above this, there may be no time to ask all nodes.
@@ -33,6 +36,8 @@ const MANY_NODES: usize = 200;
 const MOST_ROUNDS: usize = 6;
 /// Most nodes that leads add to a question. Twice as many leads are looked up in a round.
 pub const FURTHER_NODES: usize = 32;
+/// Most nodes that are asked only because the subject has working connections to their pods.
+const SERVER_NODES: usize = 8;
 /// Most bytes of all observations or timelines.
 const MAX_BYTES: usize = 48 << 20;
 const NODE_TIMEOUT: Duration = Duration::from_secs(15);
@@ -139,6 +144,7 @@ impl<'a> Inquiry<'a> {
             subject: question.subject.to_string(),
             scope: question.scope(),
             were_asked_at_once: true,
+            directory: question.directory.clone(),
             ..Answers::default()
         };
         let mut observed = Observed {
@@ -193,6 +199,7 @@ impl<'a> Inquiry<'a> {
         observed: &mut Observed,
     ) -> Result<()> {
         let (mut followed, mut capacity) = (Vec::new(), FURTHER_NODES);
+        let (mut names, mut for_servers) = (Names::new(self.api, self.question), SERVER_NODES);
         // The last round only notes which nodes are left out.
         for round in 0..=MOST_ROUNDS {
             let mut all = observed.hints.clone();
@@ -221,10 +228,25 @@ impl<'a> Inquiry<'a> {
             nodes.retain(|node| !survey.was_asked(node));
             survey.want(&nodes);
             nodes.truncate(if round < MOST_ROUNDS { capacity } else { 0 });
+            capacity -= nodes.len();
+            let answers = &mut observed.answers;
+            if answers.scope.is_specific()
+                && round < MOST_ROUNDS
+                && self.limit().time > Some(Instant::now())
+            {
+                // A name may lead to a server on a node that has answered, and so to more addresses.
+                while names.add(answers.unnamed(), &mut answers.directory).await {}
+                let mut servers = unique(answers.nodes_of_servers());
+                servers.retain(|node| {
+                    is_name(node) && !survey.was_asked(node) && !nodes.contains(node)
+                });
+                servers.truncate(for_servers);
+                for_servers -= servers.len();
+                nodes.extend(servers);
+            }
             if nodes.is_empty() {
                 break;
             }
-            capacity -= nodes.len();
             if let Err(error) = self.agents.find(&nodes).await {
                 crate::output::say(format!(
                     "the other ends of the failures are left out: {error:#}"

@@ -3,6 +3,7 @@
 use std::{mem, time::Duration};
 
 use anyhow::{Context as _, Result, ensure};
+use tracer_diagnosis::Answers;
 use tracer_model::{
     nodes::NoAnswer,
     recording::{BundleWriter, redact::Redactor},
@@ -63,16 +64,22 @@ impl Collector<String> for Recorder {
 
 pub async fn run(mut inquiry: Inquiry<'_>) -> Result<()> {
     let (args, question) = (inquiry.args, inquiry.question);
-    let (wanted, left_out) = if question.subject.is_on_all_nodes() {
-        (inquiry.first_nodes().await?, Vec::new())
+    let (wanted, left_out, mut directory) = if question.subject.is_on_all_nodes() {
+        (
+            inquiry.first_nodes().await?,
+            Vec::new(),
+            question.directory.clone(),
+        )
     } else {
-        let nodes = inquiry
+        let Answers {
+            nodes, directory, ..
+        } = inquiry
             .observe(&mut inquiry.survey(), FURTHER_NODES)
-            .await?
-            .nodes;
+            .await?;
         (
             unique(question.nodes().into_iter().chain(nodes.asked)),
             nodes.left_out,
+            directory,
         )
     };
     let mut redactor = args.is_on("--redact").then(Redactor::default);
@@ -110,7 +117,7 @@ pub async fn run(mut inquiry: Inquiry<'_>) -> Result<()> {
         )
         .await?;
     survey.want(&left_out);
-    let Some(bundle) = recorder.bundle else {
+    let Some(mut bundle) = recorder.bundle else {
         let reason = survey.reason(&wanted[0]).cloned();
         return reason
             .map_or(Ok(()), Err)
@@ -119,7 +126,9 @@ pub async fn run(mut inquiry: Inquiry<'_>) -> Result<()> {
     let mut nodes = survey.nodes().await;
     if let Some(redactor) = &mut recorder.redactor {
         redact::nodes(redactor, &mut nodes);
+        directory = redactor.directory(&directory)?;
     }
+    bundle.directory(&directory)?;
     print(String::from_utf8(bundle.finish(&nodes)?)?).await?;
     let (answered, all) = (
         nodes.asked.len() - nodes.unanswered.len(),

@@ -2,6 +2,7 @@
 
 use anyhow::Result;
 use tracer_model::{
+    directory::Directory,
     event::question::REDACTED,
     nodes::{NoAnswer, Nodes},
     recording::{Raw, redact::Redactor},
@@ -70,6 +71,7 @@ pub fn question(redactor: &mut Redactor, question: &Question) -> (String, Vec<St
     let redacted = Question {
         subject,
         pods: question.pods.iter().map(pod).collect(),
+        directory: Directory::default(),
     };
     (redacted.subject.to_string(), redacted.words())
 }

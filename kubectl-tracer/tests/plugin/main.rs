@@ -9,6 +9,7 @@ mod late;
 mod local;
 mod names;
 mod one_node;
+mod peers;
 mod record;
 mod several_nodes;
 mod standin;

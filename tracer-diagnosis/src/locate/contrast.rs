@@ -1,12 +1,13 @@
 //! Finds the smallest group that has the failures of a fault, while comparable calls work.
 //!
-//! Successes are counted only by client pod. For servers, the failures themselves show successes: each event has the length of
-//! its client's run of failures, so a new run follows a success. Exact counts by server would be one more source of [`Tally`].
+//! The servers' flows count the successes of each backend. Without them, as for lookups, the failures themselves show successes:
+//! each event has the length of its client's run of failures, so a new run follows a success.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::net::SocketAddr;
 
 use tracer_common::tcp::Outcome;
+use tracer_model::directory::ServicePort;
 use tracer_model::event::Signal;
 use tracer_model::question::Scope;
 
@@ -16,6 +17,7 @@ use crate::symptoms::{Symptom, What};
 use crate::thresholds::{
     COMPARED_SERVERS, CONFIDENCE_Z, FEW, OLD_CONNECTION_IDLE, PATTERN, SAME_POD_AGE, ratio,
 };
+use crate::traffic::Connections;
 
 /// The letters of the suffixes that Kubernetes generates for names.
 const GENERATED: &str = "bcdfghjklmnpqrstvwxz2456789";
@@ -34,11 +36,22 @@ pub enum Group<'a> {
     /// The packets that are dropped use this device of this node.
     Device(&'a str, &'a str),
     /// The failed calls to a Service were sent to this pod.
-    Backend(&'a str),
+    Backend(&'a str, Option<Backends>),
     /// They were sent to so many pods on this node.
-    BackendNode(&'a str, usize),
+    BackendNode(&'a str, usize, Option<Backends>),
     /// Connections fail that had worked, and new ones work.
     OldConnections,
+}
+
+/// The counts of a Service's pods, if their nodes have sent their flows.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Backends {
+    /// The calls that failed at the bad pods.
+    pub failed: u64,
+    /// The answers of those pods.
+    pub answers: u64,
+    /// The number of other pods that answer, and their answers.
+    pub others: (usize, u64),
 }
 
 /// Calls of one side of a comparison.
@@ -70,15 +83,17 @@ pub struct Population<'a> {
     workloads: HashMap<&'a str, Vec<(Node<'a>, &'a str)>>,
     failing: HashSet<(&'a str, SocketAddr)>,
     scope: &'a Scope,
+    connections: &'a Connections<'a>,
 }
 
 impl<'a> Population<'a> {
     /// Builds the indexes, if there are faults to compare.
-    pub fn of(cluster: &Cluster<'a>, scope: &'a Scope, has_faults: bool) -> Self {
+    pub fn of(cluster: &'a Cluster<'a>, scope: &'a Scope, has_faults: bool) -> Self {
         let mut all = Self {
             workloads: HashMap::new(),
             failing: HashSet::new(),
             scope,
+            connections: &cluster.connections,
         };
         for node in cluster.nodes.iter().filter(|_| has_faults) {
             for pod in node.evidence.counters.pods.keys() {
@@ -134,7 +149,7 @@ impl<'a> Population<'a> {
             .clients(&calls, signal)
             .unwrap_or_else(|| Vec::from_iter(singled_out(&calls)));
         groups.extend(device(&calls).filter(|_| !groups.is_empty()));
-        groups.extend(backends(&calls));
+        groups.extend(backends(self.connections, &calls));
         groups.extend(are_old_connections(&calls).then_some(Group::OldConnections));
         groups
     }
@@ -263,10 +278,21 @@ fn device<'a>(calls: &[(Node<'a>, &'a Symptom<'a>)]) -> Option<Group<'a>> {
 }
 
 /// The pod or the node to which all failed calls to a Service were sent, if other calls to that Service succeed.
-fn backends<'a>(calls: &[(Node<'a>, &'a Symptom<'a>)]) -> Option<Group<'a>> {
+fn backends<'a>(
+    connections: &Connections,
+    calls: &[(Node<'a>, &'a Symptom<'a>)],
+) -> Option<Group<'a>> {
+    // A proxy calls the endpoints itself.
+    let service = |of: &Symptom| {
+        connections
+            .service(of.called?)
+            .filter(|_| of.lookup_cause().is_none())
+    };
+    let is_endpoint =
+        |of: &Symptom| service(of).is_some_and(|service| service.address != of.called);
     let sent = calls
         .iter()
-        .filter(|(_, of)| of.called != of.server && !of.is_slow());
+        .filter(|(_, of)| (of.called != of.server || is_endpoint(of)) && !of.is_slow());
     let failed = |all: &mut dyn Iterator<Item = &(Node, &Symptom)>| {
         all.map(|(_, of)| flows(of)).fold(0, u64::saturating_add)
     };
@@ -284,21 +310,72 @@ fn backends<'a>(calls: &[(Node<'a>, &'a Symptom<'a>)]) -> Option<Group<'a>> {
     });
     // With two backends that fail alike, each would have half of the failures.
     let is_clear = Tally { failed: known, all }.interval()[0] > 0.5 && known >= FEW;
-    if !is_clear || successes.sum::<usize>() < PATTERN && !others_answer {
-        return None;
-    }
+
     let pods: BTreeSet<&str> = sent
         .clone()
         .map(|(_, of)| of.called_pod())
         .collect::<Option<_>>()?;
+    let counts = sent
+        .clone()
+        .find_map(|(_, of)| count_backends(connections, service(of)?, &pods, known));
+    let others_work = match counts {
+        Some(Backends {
+            failed,
+            answers,
+            others: (_, all),
+        }) => Tally {
+            failed,
+            all: failed.saturating_add(answers),
+        }
+        .fails_more_than(Tally { failed: 0, all }),
+        None => {
+            sent.clone().all(|(_, of)| of.called != of.server)
+                && (successes.sum::<usize>() >= PATTERN || others_answer)
+        }
+    };
+    if !is_clear || !others_work {
+        return None;
+    }
     let nodes: BTreeSet<_> = sent
         .map(|(_, of)| of.peer().and_then(|peer| peer.node.as_deref()))
         .collect();
     match (pods.len(), nodes.len()) {
-        (1, _) => pods.first().copied().map(Group::Backend),
-        (pods, 1) => Some(Group::BackendNode(nodes.first().copied().flatten()?, pods)),
+        (1, _) => pods.first().map(|pod| Group::Backend(pod, counts)),
+        (pods, 1) => Some(Group::BackendNode(
+            nodes.first().copied().flatten()?,
+            pods,
+            counts,
+        )),
         _ => None,
     }
+}
+
+/// `None` if no other pod of the Service is known to answer.
+fn count_backends(
+    connections: &Connections,
+    service: &ServicePort,
+    bad: &BTreeSet<&str>,
+    failed: u64,
+) -> Option<Backends> {
+    let answers = |pod: &&str| connections.served(pod).answers;
+    let all: BTreeSet<&str> = connections
+        .backends(service)
+        .into_iter()
+        .map(|(pod, _)| pod)
+        .collect();
+    let others: Vec<u64> = all
+        .difference(bad)
+        .map(answers)
+        .filter(|of| *of > 0)
+        .collect();
+    (!others.is_empty() && bad.iter().all(|pod| connections.is_watched(pod))).then(|| Backends {
+        failed,
+        answers: bad.iter().map(answers).fold(0, u64::saturating_add),
+        others: (
+            others.len(),
+            others.into_iter().fold(0, u64::saturating_add),
+        ),
+    })
 }
 
 /// True if only connections fail that had carried an answer, while the same pods open new ones.

@@ -237,6 +237,11 @@ fn fit(
     }
 }
 
+/// True if the server of this symptom is on this node, and fails any client.
+pub fn fails_all_clients(node: Node, seen: &Seen) -> bool {
+    victims(node, seen) == Some(Victims::Server)
+}
+
 /// `None` if the symptom says nothing about clients on other nodes.
 fn victims(node: Node, Seen { symptom, cause, .. }: &Seen) -> Option<Victims> {
     let is_closed = cause.family == PORT_CLOSED;

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet, HashSet};
 use tracer_model::question::Scope;
 
 use super::tally::Tally;
-use super::{hits, of_case, only, pods, sentence, when};
+use super::{hits, of_case, only, pods, sentence, traffic, upstream, when};
 use crate::chain::{Chain, Effect, Link};
 use crate::cluster::Cluster;
 use crate::explanation::{Blame, Case, Certainty};
@@ -17,6 +17,8 @@ use crate::judge::Question;
 use crate::locate::calls::Calls;
 use crate::locate::contrast::Population;
 use crate::symptoms::Symptom;
+use crate::traffic::replicas::Outlier;
+use crate::upstream::Failing;
 use crate::view::Seen;
 use crate::words::{count, counted, list};
 
@@ -32,6 +34,7 @@ pub struct Context<'a> {
     pub cluster: &'a Cluster<'a>,
     pub question: &'a Question<'a>,
     pub population: &'a Population<'a>,
+    pub outliers: &'a [Outlier<'a>],
 }
 
 pub fn finding<'a>(chain: &Chain<'a>, context: &Context<'a>) -> Finding {
@@ -39,6 +42,9 @@ pub fn finding<'a>(chain: &Chain<'a>, context: &Context<'a>) -> Finding {
     let effects = chain.effects.iter().take(EFFECTS);
     finding.effects = effects.map(|of| effect(of, context)).collect();
     finding.effects.sort_by_key(|of| of.is_over);
+    finding
+        .effects
+        .splice(..0, chain.upstream.iter().map(upstream::effect));
     finding.chain = line(chain);
     finding.weight = chain.weight();
     // The counters of an effect may remember longer than the events of its cause.
@@ -66,9 +72,19 @@ pub fn finding<'a>(chain: &Chain<'a>, context: &Context<'a>) -> Finding {
         }
     }
     let hit: Vec<&Part> = chain.incidents().flat_map(Incident::counted).collect();
-    finding.pods = affected(&hit).into_iter().take(PODS).collect();
+    let callers = chain.upstream.iter().flat_map(|of| &of.server.clients);
+    let pods = callers
+        .clone()
+        .map(|pod| (*pod).to_owned())
+        .chain(affected(&hit));
+    finding.pods = pods.take(PODS).collect();
     if context.cluster.asked.is_some() {
-        let nodes: BTreeSet<&str> = hit.iter().map(|of| of.node.name).collect();
+        let of_callers = callers.filter_map(|pod| context.cluster.connections.node_of(pod));
+        let nodes: BTreeSet<&str> = hit
+            .iter()
+            .map(|of| of.node.name)
+            .chain(of_callers)
+            .collect();
         finding.nodes = nodes.into_iter().map(str::to_owned).collect();
     }
     finding.context.extend(chain.unrelated.map(|(pod, other)| {
@@ -78,6 +94,19 @@ pub fn finding<'a>(chain: &Chain<'a>, context: &Context<'a>) -> Finding {
              unrelated. {headline}"
         )
     }));
+    let is_server = |of: &&Outlier| {
+        chain
+            .root
+            .seen()
+            .any(|(_, seen)| seen.symptom.called_pod() == Some(of.pod))
+    };
+    finding.context.extend(
+        context
+            .outliers
+            .iter()
+            .filter(is_server)
+            .map(traffic::outlier),
+    );
     finding.unchecked = unchecked(chain.root, context.cluster);
     finding.sentence = sentence(
         &finding,
@@ -94,7 +123,7 @@ pub fn finding<'a>(chain: &Chain<'a>, context: &Context<'a>) -> Finding {
 }
 
 /// Without its effects and its sentence.
-fn of_incident<'a>(incident: &Incident<'a>, context: &Context<'a>) -> Finding {
+pub(super) fn of_incident<'a>(incident: &Incident<'a>, context: &Context<'a>) -> Finding {
     let (lead, counted) = (incident.lead(), incident.counted());
     let is_normal = lead.fault.cause().blame <= Blame::Undecided;
     let symptoms: Vec<_> = incident
@@ -255,8 +284,27 @@ fn line(chain: &Chain) -> Option<String> {
     let hops = std::iter::once(&clients)
         .chain(servers.values().rev())
         .filter(|of| !of.is_empty());
-    let hops: Vec<String> = hops.map(|of| list(of.iter())).chain(end).collect();
-    (!servers.is_empty()).then(|| hops.join(" > "))
+    let mut hops: Vec<String> = hops.map(|of| list(of.iter())).chain(end).collect();
+    let Some(upstream) = &chain.upstream else {
+        return (!servers.is_empty()).then(|| hops.join(" > "));
+    };
+    if servers.is_empty() && upstream.failing != Failing::OwnCalls {
+        hops.clear();
+    }
+    let server = &upstream.server;
+    let first = (!server.clients.is_empty()).then(|| list(server.clients.iter()));
+    let way = server
+        .through
+        .iter()
+        .chain([&server.pod])
+        .map(|pod| (*pod).to_owned());
+    // The way from the subject replaces the clients of the last effect.
+    hops.splice(
+        ..usize::from(!clients.is_empty()),
+        first.into_iter().chain(way),
+    );
+    hops.dedup();
+    (hops.len() > 1).then(|| hops.join(" > "))
 }
 
 /// What might have shown a better cause, and could not be read.

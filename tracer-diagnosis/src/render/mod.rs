@@ -5,7 +5,10 @@ mod chain;
 mod figures;
 mod hit;
 mod only;
+mod proof;
 mod tally;
+mod traffic;
+mod upstream;
 pub(crate) mod verdict;
 mod works;
 

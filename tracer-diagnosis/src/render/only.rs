@@ -1,7 +1,7 @@
 //! The group that a fault hits, in words.
 
 use crate::finding::Only;
-use crate::locate::contrast::Group;
+use crate::locate::contrast::{Backends, Group};
 use crate::words::{counted, list, span};
 
 /// Most names that the JSON has of one group.
@@ -9,6 +9,24 @@ const NAMES: usize = 100;
 
 pub(super) fn of(groups: &[Group]) -> Vec<Only> {
     groups.iter().map(only).collect()
+}
+
+fn successes(counts: Option<Backends>) -> String {
+    let Some(Backends {
+        failed,
+        answers,
+        others,
+    }) = counts
+    else {
+        return "some of its calls succeed".into();
+    };
+    format!(
+        "{} and {} there; {} gave {}",
+        counted(failed, "failure", "failures"),
+        counted(answers, "answer", "answers"),
+        counted(others.0 as u64, "other pod", "other pods"),
+        counted(others.1, "answer", "answers")
+    )
 }
 
 fn only(group: &Group) -> Only {
@@ -54,19 +72,21 @@ fn only(group: &Group) -> Only {
             vec![device],
             format!("packets that {node} sends through {device}"),
         ),
-        Group::Backend(pod) => (
+        Group::Backend(pod, counts) => (
             "backend",
             vec![pod],
             format!(
-                "calls that the Service sends to {pod}: some of its calls succeed, and none failed at another pod"
+                "calls that the Service sends to {pod}: {}, and none failed at another pod",
+                successes(*counts)
             ),
         ),
-        Group::BackendNode(node, backends) => (
+        Group::BackendNode(node, backends, counts) => (
             "backend_node",
             vec![node],
             format!(
-                "calls that the Service sends to {} on {node}: some of its calls succeed, and none failed on another node",
-                pods(*backends)
+                "calls that the Service sends to {} on {node}: {}, and none failed on another node",
+                pods(*backends),
+                successes(*counts)
             ),
         ),
         Group::OldConnections => (

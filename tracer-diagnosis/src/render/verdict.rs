@@ -7,14 +7,16 @@ use tracer_model::text::printable;
 
 use super::blind_spots;
 use super::chain::{Context, finding};
+use super::proof::{self, sentence};
 use crate::cluster::{Cluster, Node};
 use crate::command::Command;
 use crate::fault::Weight;
 use crate::finding::Finding;
 use crate::judge::{Judgement, Question};
 use crate::locate::contrast::Population;
+use crate::proof::Proof;
 use crate::verdict::{Health, MOST_FINDINGS, Verdict};
-use crate::words::{argument, capital, counted, list};
+use crate::words::{argument, counted, list};
 
 /// Most lines on what agents cannot know.
 const BLIND_SPOTS: usize = 10;
@@ -32,6 +34,7 @@ pub fn verdict(
         cluster,
         question,
         population: &population,
+        outliers: &cluster.connections.outliers(),
     };
     let findings: Vec<Finding> = chains
         .iter()
@@ -39,10 +42,18 @@ pub fn verdict(
         .map(|chain| finding(chain, &context))
         .collect();
     let health = Health::of(&findings);
-    let all_clear = (health == Health::Fine).then(|| all_clear(cluster, question));
-    let sentences = all_clear
-        .iter()
-        .chain(findings.iter().map(|of| &of.sentence));
+    let all_clear = (health == Health::Fine).then(|| sentence(&all_clear(cluster, question)));
+    let proof = all_clear
+        .as_ref()
+        .and_then(|_| proof::of(judgement, &context));
+    let all_clear: Vec<String> = all_clear
+        .into_iter()
+        .chain(proof.iter().flat_map(Proof::sentences))
+        .collect();
+    let first = (!all_clear.is_empty()).then(|| all_clear.join(" "));
+    let sentences = first
+        .into_iter()
+        .chain(findings.iter().map(|of| sentence(&of.sentence)));
     let has_failures = findings.iter().any(|of| of.weight != Weight::Harmless);
     let mut blind_spots = cluster.asked.map(crate::nodes::missing).unwrap_or_default();
     blind_spots.extend(limits);
@@ -77,12 +88,12 @@ pub fn verdict(
         time: snapshot.time.clone(),
         health,
         is_complete: gaps.is_none(),
-        sentences: sentences
-            .map(|of| printable(&format!("{}.", capital(of))).into_owned())
-            .collect(),
-        next: findings
-            .first()
-            .map_or_else(|| next(home, scope.only_pod()), |first| first.next.clone()),
+        sentences: sentences.collect(),
+        next: (proof.as_ref().and_then(|of| of.log.clone()))
+            .or_else(|| Some(findings.first()?.next.clone()))
+            .unwrap_or_else(|| next(home, scope.only_pod())),
+        proof,
+        all_clear,
         findings_omitted: chains.len() - findings.len(),
         findings,
         unknown: unknown

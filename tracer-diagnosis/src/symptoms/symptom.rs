@@ -132,6 +132,14 @@ impl<'a> Symptom<'a> {
         self.lookup_cause().is_some() || self.connect_result().is_some() || self.is_slow()
     }
 
+    /// True if `pod` is the client of calls that fail.
+    pub fn is_own_call(&self) -> bool {
+        let is_call =
+            self.is_call() || matches!(self.what, What::Established(_) | What::Unresolved);
+        let is_served = self.is_server_end || self.rule == Rule::RequestsUnread;
+        is_call && !is_served || self.rule == Rule::PodCannotSend
+    }
+
     /// True if the calls succeed in the end.
     pub fn is_slow(&self) -> bool {
         matches!(

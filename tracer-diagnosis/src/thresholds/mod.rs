@@ -8,6 +8,7 @@ mod names;
 mod node;
 mod pods;
 mod timing;
+mod traffic;
 mod work;
 
 pub use connections::*;
@@ -16,4 +17,5 @@ pub use names::*;
 pub use node::*;
 pub use pods::*;
 pub use timing::*;
+pub use traffic::*;
 pub use work::*;

@@ -51,8 +51,11 @@ fn an_observation_gives_the_same_verdict() {
     let first = |verdict: &Value| verdict["findings"][0]["cause"].clone();
     let differs = |(answers, whole): (Answers, Value)| {
         let small = sent(&answers, SMALL);
-        let is_complete =
-            |of: &Answer| of.observation.events_omitted + of.observation.facts_omitted == 0;
+        let is_complete = |of: &Answer| {
+            let mut flows = of.observation.snapshot.flows.iter().flatten();
+            of.observation.events_omitted + of.observation.facts_omitted == 0
+                && !flows.any(|of| of.address.is_unspecified())
+        };
         // A larger limit then gives the same lines.
         if small.observations.iter().all(is_complete) {
             return difference(&whole, &verdict(&small));

@@ -27,6 +27,7 @@ pub(super) fn remove_unread(observation: &mut Observation, scope: &Scope) {
     }
     let duplicates = snapshot.node_facts.duplicate_addresses.iter();
     named.extend(duplicates.map(|of| format!("{}/{}", of.namespace, of.pod)));
+    super::flows::keep(snapshot, scope, &named);
     let holders = holders(snapshot);
     // Pods that work are compared with those that fail.
     let has_failures =

@@ -3,6 +3,7 @@
 
 mod ends;
 mod figures;
+mod flows;
 mod line;
 mod shorten;
 #[cfg(test)]
@@ -11,6 +12,7 @@ mod thin;
 
 use std::time::SystemTime;
 
+pub use flows::compared_flows;
 use thin::Ranking;
 
 use crate::{
@@ -27,6 +29,8 @@ pub const LEAST_LIMIT: usize = 4 << 10;
 /// An observation has at most one event for so many bytes of its limit. Events compress well, so the length of the line
 /// alone would not limit the judge's memory and time.
 const BYTES_PER_EVENT: usize = 128;
+/// The same for the flows of its snapshot.
+const BYTES_PER_FLOW: usize = 256;
 /// A connection attempt may go on for so many seconds after its first packets were dropped.
 pub const LONGEST_ATTEMPT: f64 = 150.0;
 
@@ -62,7 +66,13 @@ impl Observation {
         thin::remove_unread(&mut observation);
         figures::remove_unread(&mut observation, scope);
         observation.thin(scope, limit / BYTES_PER_EVENT);
-        let size = line::size(&observation);
+        flows::shorten(&mut observation.snapshot, scope, limit / BYTES_PER_FLOW);
+        let mut size = line::size(&observation);
+        // Failures matter more than what works.
+        if size > limit && observation.snapshot.flows.is_some() {
+            flows::shorten(&mut observation.snapshot, scope, limit / BYTES_PER_FLOW / 4);
+            size = line::size(&observation);
+        }
         if size > limit {
             observation.shrink(scope, size, limit);
         }
@@ -83,6 +93,7 @@ impl Observation {
         let mut most = shorten::LONGEST_LIST;
         while line::size(self) > limit - of_events.min(limit / 2) && most > 0 {
             most = most * 3 / 4;
+            flows::shorten(&mut self.snapshot, scope, most);
             self.facts_omitted += shorten::shorten(&mut self.snapshot, scope, most);
         }
         self.events = events;

@@ -124,3 +124,46 @@ fn too_many_facts_are_cut_and_those_of_the_question_stay() {
     assert!(kept.len() < 1000 && kept[0].pod == "shop/0");
     assert_eq!(kept.len() as u64 + read.facts_omitted, 1000);
 }
+
+/// The observation of a healthy node on which `shop/api` has 2,000 clients, and `shop/cart` has one.
+fn of_busy_node(subject: &str, limit: usize) -> Observation {
+    let flow = |pod, client: u32| {
+        let address = std::net::Ipv4Addr::from(0x0a00_0000 + client);
+        json!({"pod": pod, "side": "server", "address": address, "port": 80, "answers": client})
+    };
+    let mut snapshot = snapshot();
+    let flows = (1..=2000).map(|client| flow("shop/api", client));
+    snapshot["flows"] = flows.chain([flow("shop/cart", 1)]).collect();
+    let recording = Recording {
+        snapshot: serde_json::from_value(snapshot).unwrap(),
+        events: Vec::new(),
+        is_redacted: false,
+    };
+    let scope = Scope::from_iter(subject.parse());
+    let line = Observation::of(recording, &scope, limit).to_line();
+    Observation::read_within(&line, limit).unwrap()
+}
+
+#[test]
+fn a_healthy_node_sends_no_flows_unless_the_question_may_need_them() {
+    for subject in ["all", "node=n1", "namespace=other", "service=other/db"] {
+        assert_eq!(
+            of_busy_node(subject, LIMIT).snapshot.flows,
+            Some(Vec::new())
+        );
+    }
+}
+
+#[test]
+fn flows_of_the_subject_stay_and_the_others_keep_their_sum() {
+    for limit in [LEAST_LIMIT, LIMIT] {
+        let observation = of_busy_node("pod=shop/cart", limit);
+        let flows = observation.snapshot.flows.unwrap();
+        assert_eq!(
+            (&*flows[0].pod, flows[0].address),
+            ("shop/cart", [10, 0, 0, 1].into())
+        );
+        let answers: u64 = flows[1..].iter().map(|of| of.traffic.answers).sum();
+        assert_eq!((answers, observation.facts_omitted), (2_001_000, 0));
+    }
+}

@@ -11,8 +11,9 @@ use std::{
 use anyhow::{Result, anyhow, bail};
 
 use crate::{
+    directory::Directory,
     nodes::{NoAnswer, Nodes, Unanswered},
-    text::printable,
+    text::{plain_json, printable},
 };
 
 /// Largest file, after decompression.
@@ -33,6 +34,8 @@ pub struct Bundle<'a> {
     pub unanswered: Vec<Unanswered>,
     /// Nodes that were not asked.
     pub left_out: Vec<&'a str>,
+    /// What the plugin has read in the API server.
+    pub directory: Directory,
 }
 
 /// What a node has answered. It may be anything.
@@ -60,6 +63,8 @@ impl<'a> Bundle<'a> {
                 "subject" => bundle.subject = value,
                 "about" => bundle.about.push(value),
                 "since" => bundle.since = Some(value),
+                // Without it, a verdict has addresses in place of names.
+                "directory" => bundle.directory = serde_json::from_str(value).unwrap_or_default(),
                 "left-out" => bundle.left_out.push(value),
                 "unanswered" => sentences.push(
                     value
@@ -183,6 +188,18 @@ impl<W: Write> BundleWriter<W> {
             .try_for_each(|address| write!(self.0, " {address}"))?;
         writeln!(self.0)?;
         text.lines().try_for_each(|line| writeln!(self.0, "{line}"))
+    }
+
+    /// Writes what the plugin has read in the API server, unless that is nothing.
+    pub fn directory(&mut self, directory: &Directory) -> io::Result<()> {
+        if *directory == Directory::default() {
+            return Ok(());
+        }
+        writeln!(
+            self.0,
+            "directory {}",
+            plain_json(serde_json::to_string(directory)?)
+        )
     }
 
     /// What it writes to.

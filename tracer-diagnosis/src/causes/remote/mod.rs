@@ -1,6 +1,8 @@
 //! Causes that need the evidence of a second node. They compete with what the client's own node has found.
 
 mod delayed;
+mod lossy_link;
+mod replied;
 mod silent_node;
 mod tunnel;
 mod unready;
@@ -66,12 +68,15 @@ impl<'a> Flow<'a> {
     }
 }
 
-/// The explanations that are better than those in `views`: for each node of the cluster, by the place of the symptom.
+/// Explanations for each node, by the place of the symptom. Of two for one place, the later counts.
+type Better<'a> = HashMap<&'a str, Vec<(usize, Explanation<'a>)>>;
+
+/// The explanations that are better than those in `views`.
 pub fn explain<'a>(
     cluster: &'a Cluster<'a>,
     views: &'a [Views<'a>],
     witnesses: &'a Witnesses<'a>,
-) -> HashMap<&'a str, Vec<(usize, Explanation<'a>)>> {
+) -> Better<'a> {
     let mut flows: Vec<Flow> = cluster
         .nodes
         .iter()
@@ -107,7 +112,10 @@ pub fn explain<'a>(
         silent_node::explain(cluster, &mut flows);
     }
     share(cluster, &mut flows);
-    let mut better: HashMap<&str, Vec<_>> = HashMap::new();
+    for flow in flows.iter_mut().filter(|flow| flow.is_open()) {
+        flow.compete(replied::explain(cluster, flow));
+    }
+    let mut better = Better::new();
     for Flow {
         node, seen, cause, ..
     } in flows
@@ -118,6 +126,9 @@ pub fn explain<'a>(
                 .or_default()
                 .push((seen.place, cause));
         }
+    }
+    if cluster.is_simultaneous {
+        lossy_link::explain(cluster, views, &mut better);
     }
     better
 }

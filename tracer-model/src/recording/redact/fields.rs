@@ -23,11 +23,13 @@ const PLACEHOLDERS: [&str; 10] = [
 ];
 
 /// Fields with a word that tracer or the kernel defines.
-const WORDS: [&str; 20] = [
+const WORDS: [&str; 23] = [
     "answer",
     "cause",
     "counter",
     "drop_reason",
+    "ended_by",
+    "ending",
     "family",
     "form",
     "icmp",
@@ -42,6 +44,7 @@ const WORDS: [&str; 20] = [
     "relation",
     "reset_reason",
     "result",
+    "side",
     "signal",
     "state",
 ];
@@ -136,6 +139,7 @@ impl Redactor {
             (_, "workloads") => self.name("workload", text),
             (_, "target") => self.name("port", text),
             (_, "ports") if text.split_once('/').is_some_and(is_port) => text.to_owned(),
+            (_, "container") => self.name("container", text),
             (_, "uid") => self.name("uid", text),
             (_, "node" | "peer" | "range_node") => self.address_or_name("node", text),
             _ if humantime::parse_rfc3339(text).is_ok() => text.to_owned(),

@@ -10,6 +10,7 @@ use serde_json::Value;
 pub use self::fields::Redactor;
 use super::Raw;
 use crate::{
+    directory::Directory,
     event::{Details, Event, question::REDACTED},
     facts::NameFacts,
     snapshot::Snapshot,
@@ -43,6 +44,13 @@ impl Redactor {
         }
         raw.is_redacted = true;
         Ok(())
+    }
+
+    /// The same for what the plugin has read in the API server.
+    pub fn directory(&mut self, directory: &Directory) -> Result<Directory> {
+        Ok(serde_json::from_value(
+            self.redact(serde_json::to_value(directory)?),
+        )?)
     }
 }
 

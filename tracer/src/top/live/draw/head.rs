@@ -180,7 +180,7 @@ fn verdict<'a>(state: &NodeView, theme: Theme, width: usize, most: usize) -> Vec
         printable(&format!("{}{when}: {detail}.", finding.headline)).into_owned()
     });
     let text = match lines.collect::<Vec<_>>() {
-        lines if lines.is_empty() => verdict.sentences.join(" "),
+        lines if lines.is_empty() => verdict.all_clear.first().cloned().unwrap_or_default(),
         lines => lines.join(" "),
     };
     let indent = word.len() + 2;

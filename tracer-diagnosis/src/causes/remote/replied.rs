@@ -1,0 +1,93 @@
+//! Requests get no answer, and no cause is known. The server's end of the connections shows on which side they fail.
+
+use tracer_common::ending::Ending;
+use tracer_model::flow::{Side, Traffic};
+
+use super::Flow;
+use crate::causes::prelude::*;
+use crate::cluster::Cluster;
+use crate::evidence::failure::median_wait;
+use crate::explanation::UNKNOWN;
+use crate::thresholds::{SAME_COUNT, SHORTEST_REQUEST_TIMEOUT, ratio};
+use crate::words::counted;
+
+pub(super) fn explain<'a>(cluster: &Cluster<'a>, flow: &Flow<'a>) -> Option<Explanation<'a>> {
+    let (own, symptom, calls) = (flow.cause(), flow.seen.symptom, &flow.calls);
+    let is_request = matches!(symptom.rule, Rule::ConnectionsUnanswered | Rule::SilentPeer);
+    if own.id != UNKNOWN || own.hop.is_some() || !is_request {
+        return None;
+    }
+    let (pod, port) = (calls.server_pod?, calls.server?.port());
+    let node = cluster.node(calls.server_node?)?.name;
+    let flows = cluster.connections.of_pod(pod, Side::Server);
+    let flows = flows.filter(|of| of.port == port && Some(of.address) == calls.client);
+    let seen: Traffic = flows.map(|of| &of.traffic).sum();
+    let unanswered = [Ending::GivenUp, Ending::Unaccepted].map(|of| seen.count(of));
+    let unanswered = unanswered
+        .into_iter()
+        .fold(seen.waiting, u64::saturating_add);
+    let covers = |count: u64| count >= calls.failed.div_ceil(2).max(1);
+    let sent = cluster
+        .connections
+        .of_pod(symptom.pod?, Side::Client)
+        .filter(|of| of.called() == symptom.called);
+    let received = sent
+        .map(|of| of.traffic.answers)
+        .reduce(u64::saturating_add);
+    let lost = received.map_or(0, |received| seen.answers.saturating_sub(received));
+    // An answer that leaves after the client has given up does not arrive either.
+    let waited = median_wait(symptom.events.iter().copied()).unwrap_or(SHORTEST_REQUEST_TIMEOUT);
+    let is_in_time = seen
+        .answer_seconds
+        .is_some_and(|mean| mean < ratio(lost, seen.answers) * waited / 2.0);
+    let are_lost = is_in_time && covers(lost) && ratio(lost, seen.answers) > 1.0 - SAME_COUNT;
+    let (hop, how, why, unknown) = match (covers(unanswered), are_lost) {
+        (true, false) if symptom.rule == Rule::ConnectionsUnanswered => (
+            Some(Hop::ServerPod),
+            "the requests reached the pod",
+            format!(
+                "node {node} has seen {} of this client arrive at {pod}, and no answer leave in time",
+                counted(unanswered, "request", "requests")
+            ),
+            "why the application does not answer: read its log",
+        ),
+        (false, true) => (
+            None,
+            "the server answered",
+            format!(
+                "node {node} has seen {pod} answer this client {}, and the client has received {}",
+                counted(seen.answers, "time", "times"),
+                counted(seen.answers - lost, "answer", "answers")
+            ),
+            "where on the way back the answers are lost",
+        ),
+        _ => return None,
+    };
+    let general = own.describe.clone();
+    let describe = move |case: &Case| {
+        let mut description = general(case);
+        if hop.is_some() {
+            description.commands = Vec::from_iter(Command::of_object("logs", pod, " --tail=50"));
+        } else {
+            description.headline = format!(
+                "answers of {pod} {} not reach the client",
+                case.tense("do", "did")
+            );
+        }
+        Description {
+            why: why.clone(),
+            unknown: Some(unknown.to_owned()),
+            ..description
+        }
+    };
+    let explanation = Explanation {
+        hop,
+        reached: Some((Hop::ServerPod, how)),
+        waits_for: own.waits_for.filter(|_| hop.is_some()),
+        ..own.described(describe)
+    };
+    // The server's end reports the same connections, because its answers get no acknowledgement.
+    let explanation = explanation.of([Object::Name(pod)]);
+    // The commands for a lost answer run at the client.
+    Some(explanation.seen_on(if hop.is_some() { node } else { flow.node.name }))
+}

@@ -1,0 +1,70 @@
+//! What a `fine` rests on. `docs/dev/why.md` describes the fields of the JSON.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+
+use serde::Serialize;
+use tracer_model::flow::Side;
+
+/// What was seen of a pod, a workload or a Service for which nothing fails.
+#[derive(Clone, Debug, Serialize)]
+pub struct Proof {
+    /// Its main servers, then its main clients.
+    pub peers: Vec<Peer>,
+    /// How many more there are.
+    pub peers_omitted: usize,
+    /// Other facts, in whole sentences.
+    pub notes: Vec<String>,
+    /// What the figures do not show.
+    pub not_watched: Vec<String>,
+    /// The command that shows the log of a container that has exited.
+    #[serde(skip)]
+    pub log: Option<String>,
+}
+
+/// The connections with one other end.
+#[derive(Clone, Debug, Serialize)]
+pub struct Peer {
+    /// The end that the subject is.
+    pub side: Side,
+    /// `service`, `pod`, `node`, `address`, `own_node` or `others`.
+    pub kind: &'static str,
+    /// That of the Service, pod or node.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub name: Option<String>,
+    /// If it has only one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub address: Option<IpAddr>,
+    /// The server's port.
+    pub port: u16,
+    /// True if a proxy in the subject's pod has answered.
+    pub via_proxy: bool,
+    /// Those that have ended or are open.
+    pub connections: u64,
+    /// Those that have ended, by outcome.
+    pub outcomes: BTreeMap<String, u64>,
+    /// Those that are open.
+    pub open: u64,
+    /// Of those, the ones that wait for an answer.
+    pub waiting: u64,
+    /// How often data of the server followed data of the client.
+    pub answers: u64,
+    /// The mean time until then.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub answer_seconds: Option<f64>,
+    /// The mean of the connections' shortest round trips.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub round_trip_seconds: Option<f64>,
+    /// The same in a sentence.
+    pub text: String,
+}
+
+impl Proof {
+    /// All of it for people.
+    pub fn sentences(&self) -> impl Iterator<Item = String> {
+        let facts = self.peers.iter().map(|of| &of.text).chain(&self.notes);
+        facts
+            .cloned()
+            .chain([format!("Not watched: {}.", self.not_watched.join("; "))])
+    }
+}

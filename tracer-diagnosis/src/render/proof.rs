@@ -1,0 +1,199 @@
+//! The proof of a `fine`: what was seen of the subject's connections, and what was not watched.
+
+use tracer_model::{
+    directory::Exit,
+    flow::{Side, Traffic},
+    text::printable,
+};
+
+use super::chain::{Context, of_incident};
+use super::{traffic, upstream};
+use crate::chain::Chain;
+use crate::cluster::Cluster;
+use crate::command::Command;
+use crate::evidence::counters::Counters;
+use crate::incident::Incident;
+use crate::judge::Judgement;
+use crate::proof::{self, Proof};
+use crate::thresholds::{MAIN_PEERS, RECENT_EXIT};
+use crate::traffic::Connections;
+use crate::traffic::peers::{Name, Peer};
+use crate::words::{argument, capital, counted, list, moment, parse_time};
+
+/// Most notes of one kind.
+const NOTES: usize = 3;
+
+/// `None` unless the question is about pods or a Service, and agents report their flows.
+pub(super) fn of<'a>(judgement: &Judgement<'a>, context: &Context<'a>) -> Option<Proof> {
+    let connections = &context.cluster.connections;
+    let (scope, subject) = (connections.scope, connections.subject());
+    let is_watched = subject.is_empty() || subject.iter().any(|pod| connections.is_watched(pod));
+    if !scope.is_specific() || !connections.are_known() || !is_watched {
+        return None;
+    }
+    let (mut peers, mut notes, mut peers_omitted) = (Vec::new(), Vec::new(), 0);
+    // What the pods of a Service call themselves is not asked for.
+    let is_asked = |side: &Side| *side == Side::Server || scope.service().is_none();
+    for side in Side::ALL.into_iter().filter(is_asked) {
+        let mut main = connections.peers(&subject, side);
+        let rest = main.split_off(MAIN_PEERS.min(main.len()));
+        peers.extend(main.iter().map(peer));
+        peers_omitted += rest.len();
+        if !rest.is_empty() {
+            let sum: Traffic = rest.iter().map(|of| &of.traffic).sum();
+            let end = if side == Side::Client {
+                "to other servers"
+            } else {
+                "from other clients"
+            };
+            notes.push(traffic::outcomes(&sum, end));
+        }
+    }
+    let fails_connects = |chain: &Chain| {
+        chain
+            .incidents()
+            .flat_map(Incident::seen)
+            .any(|(_, of)| of.symptom.connect_result().is_some())
+    };
+    if !peers.is_empty() && judgement.chains.iter().any(fails_connects) {
+        notes.push("these are the established connections; some connects failed".to_owned());
+    }
+    let counters = &context
+        .question
+        .home
+        .unwrap_or(context.cluster.nodes[0])
+        .evidence
+        .counters;
+    if peers.iter().all(|of| of.kind == "own_node") {
+        notes.push(format!(
+            "nothing {}was seen: no TCP connection {} was used in the last {:.0} s. Repeat the call, and ask again",
+            if peers.is_empty() { "" } else { "else " },
+            if scope.service().is_some() { "to its pods" } else { "with another pod or host" },
+            counters.snapshot.window_seconds
+        ));
+    }
+    if peers.iter().any(|of| of.via_proxy) {
+        notes.push(
+            "the mesh proxy (sidecar) answers in the server's place, also with errors of its own such as HTTP 503: read its log".to_owned(),
+        );
+    }
+    notes.extend(context.outliers.iter().take(NOTES).map(traffic::outlier));
+    notes.extend(connections.lossy_link().map(|link| link.evidence()));
+    let doubtful = judgement.upstreams.iter().filter(|of| of.doubt.is_some());
+    notes.extend(
+        doubtful
+            .take(NOTES)
+            .filter_map(|of| upstream::note(of, &of_incident(of.incident, context).headline)),
+    );
+    let exits = exits(connections, counters);
+    notes.extend(exits.iter().take(NOTES).map(|of| exit(of, counters)));
+    Some(Proof {
+        peers,
+        peers_omitted,
+        notes: notes.iter().map(|of| sentence(of)).collect(),
+        not_watched: not_watched(context.cluster),
+        log: exits.first().and_then(|of| log(of)),
+    })
+}
+
+/// Printable, with a capital letter and a full stop.
+pub(super) fn sentence(text: &str) -> String {
+    printable(&format!("{}.", capital(text))).into_owned()
+}
+
+fn peer(peer: &Peer) -> proof::Peer {
+    let (flow, sum) = (peer.flows[0], &peer.traffic);
+    let (kind, name) = match peer.name {
+        Name::Service(name) => ("service", Some(name)),
+        Name::Pod(name) => ("pod", Some(name)),
+        Name::Node(name) => ("node", Some(name)),
+        Name::Address(_) => ("address", None),
+        Name::Probes => ("own_node", None),
+        Name::Others => ("others", None),
+    };
+    let to_microseconds = |seconds: f64| (seconds * 1e6).round() / 1e6;
+    proof::Peer {
+        side: flow.side,
+        kind,
+        name: name.map(str::to_owned),
+        address: Some(flow.address)
+            .filter(|at| !at.is_unspecified() && peer.flows.iter().all(|of| of.address == *at)),
+        port: flow.port,
+        via_proxy: flow.via_proxy,
+        connections: sum.connections(),
+        outcomes: sum.outcomes.clone(),
+        open: sum.open,
+        waiting: sum.waiting,
+        answers: sum.answers,
+        answer_seconds: sum.answer_seconds.map(to_microseconds),
+        round_trip_seconds: sum.round_trip_seconds.map(to_microseconds),
+        text: sentence(&traffic::peer(peer)),
+    }
+}
+
+fn not_watched(cluster: &Cluster) -> Vec<String> {
+    let connections = &cluster.connections;
+    let mut lines = vec![
+        "what the answers said (an error is an answer too)".to_owned(),
+        "UDP other than DNS".to_owned(),
+    ];
+    let mut pods = connections.subject();
+    pods.extend(connections.servers().iter().map(|of| of.pod));
+    pods.retain(|pod| !connections.is_watched(pod));
+    if !pods.is_empty() {
+        let nodes = if pods.len() == 1 { "node" } else { "nodes" };
+        let line = format!("connections on the {nodes} of {}", list(pods.iter()));
+        lines.push(printable(&line).into_owned());
+    }
+    if connections
+        .unnamed()
+        .iter()
+        .any(|(side, _)| *side == Side::Client)
+    {
+        lines.push("servers that are known only by their address".to_owned());
+    }
+    lines
+}
+
+/// Those that are recent or final: first the failures, and of those the latest.
+fn exits<'a>(connections: &Connections<'a>, counters: &Counters) -> Vec<&'a Exit> {
+    let is_recent =
+        |of: &Exit| parse_time(&of.time).is_some_and(|at| counters.age(at) < RECENT_EXIT);
+    let mut exits = Vec::from_iter(&connections.directory.exits);
+    exits.retain(|of| connections.scope.has_pod(&of.pod) && (!of.runs || is_recent(of)));
+    exits.sort_by_key(|of| (has_completed(of), std::cmp::Reverse(&of.time)));
+    exits
+}
+
+/// True for a container that has done its work, as in a Job.
+const fn has_completed(exit: &Exit) -> bool {
+    exit.code == 0 && exit.restarts == 0 && !exit.oom_killed
+}
+
+fn exit(exit: &Exit, counters: &Counters) -> String {
+    let container = format!("container {} of {}", exit.container, exit.pod);
+    let time = moment(&exit.time, &counters.snapshot.time);
+    if has_completed(exit) {
+        return format!("{container} completed at {time}");
+    }
+    let how = if exit.oom_killed {
+        "was killed for lack of memory".to_owned()
+    } else {
+        format!("exited with code {}", exit.code)
+    };
+    let restarts = match exit.restarts {
+        0 => String::new(),
+        times => format!(
+            ", and has restarted {}",
+            counted(times.into(), "time", "times")
+        ),
+    };
+    format!("{container} {how} at {time}{restarts}: read its log")
+}
+
+fn log(exit: &Exit) -> Option<String> {
+    let previous = if exit.runs { " --previous" } else { "" };
+    let flags = format!(" -c {}{previous} --tail=50", argument(&exit.container));
+    let command = Command::of_object("logs", &exit.pod, &flags).filter(|_| !has_completed(exit))?;
+    Some(printable(&command.text).into_owned())
+}

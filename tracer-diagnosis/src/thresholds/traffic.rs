@@ -1,0 +1,33 @@
+//! What the counts of working connections show.
+
+/// The servers of a subject, and its clients, that are named and followed. A proxy may have hundreds.
+pub const MAIN_PEERS: usize = 5;
+/// Working calls are followed through so many servers, such as an ingress, a frontend and its backend.
+pub const FOLLOWED_SERVERS: usize = 3;
+/// Most server pods that are followed at each of these steps.
+pub const FOLLOWED_PODS: usize = 100;
+/// A server needs a call for its answers if it makes at least so many of them for each answer. A metrics exporter makes fewer.
+/// It is below 1, because the steps of a TLS handshake count as answers too.
+pub const CALLS_PER_ANSWER: f64 = 0.25;
+/// With more failures than this for each answer, a loop in the background makes the calls. Retries and search lists make fewer.
+pub const MOST_CALLS_PER_ANSWER: f64 = 10.0;
+/// A request that needs a call which times out waits as long as that, or at least so many seconds.
+pub const SHORTEST_REQUEST_TIMEOUT: f64 = 1.0;
+/// Failures that go on for so many seconds have a rate. A shorter burst may be one run of a periodic job.
+pub const STEADY_FAILURES: f64 = 5.0;
+/// Two counts are of the same calls if the smaller is this share of the larger. Their windows differ by a few seconds.
+pub const SAME_COUNT: f64 = 0.9;
+/// Replicas are compared from so many answers on.
+pub const COMPARED_ANSWERS: u64 = 20;
+/// A replica gets all the load if it gives this share of the answers. Random choice between two seldom does that.
+pub const ALL_THE_LOAD: f64 = 0.9;
+/// A replica is slow if it takes so many times as long as the others, and so many seconds longer: times are rounded to 10 ms.
+pub const SLOW_REPLICA: (f64, f64) = (5.0, 0.05);
+/// The loss between two nodes is judged from so many packets on.
+pub const COMPARED_LINK_PACKETS: u64 = 100;
+/// A path loses packets if this share of them is sent again.
+pub const LOSSY_SHARE: f64 = 0.02;
+/// It is clean below this share. TCP also resends a packet whose acknowledgement is only late.
+pub const CLEAN_SHARE: f64 = 0.005;
+/// A container that runs again is mentioned for so many seconds after its exit. Kubernetes resets its back-off after that time.
+pub const RECENT_EXIT: f64 = 600.0;

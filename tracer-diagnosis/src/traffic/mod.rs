@@ -1,0 +1,201 @@
+//! The flows of all nodes, with the names of their addresses. They show what works.
+//!
+//! - [`peers`] sums them by the other end.
+//! - [`servers`] finds the pods that serve a subject.
+//! - [`replicas`] compares the pods of a Service or workload.
+//! - [`links`] compares the pairs of nodes.
+
+pub mod links;
+pub mod peers;
+pub mod replicas;
+pub mod servers;
+
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+use std::net::{IpAddr, SocketAddr};
+
+use tracer_model::{
+    directory::{Directory, ServicePort},
+    flow::{Flow, Side, Traffic},
+    observation::compared_flows,
+    question::Scope,
+    snapshot::Snapshot,
+};
+
+use crate::thresholds::{SAME_COUNT, ratio};
+
+/// The established connections that a question may need. Pods are `NS/NAME`.
+pub struct Connections<'a> {
+    /// The question.
+    pub scope: &'a Scope,
+    /// What the API server has shown.
+    pub directory: &'a Directory,
+    /// By pod, each with its node. Without those inside a pod.
+    flows: BTreeMap<&'a str, Vec<(&'a str, &'a Flow)>>,
+    /// The flows of servers, by the pod that is their client.
+    by_client: HashMap<&'a str, Vec<&'a Flow>>,
+    /// How many calls a pod's own node has made to each of its ports.
+    probes: HashMap<(&'a str, u16), u64>,
+    pods: HashMap<IpAddr, &'a str>,
+    /// The nodes' own addresses.
+    nodes: HashMap<IpAddr, &'a str>,
+    /// The node that each address of a pod is on.
+    places: HashMap<IpAddr, &'a str>,
+    /// The node of each pod.
+    homes: HashMap<&'a str, &'a str>,
+    /// By their own addresses, and by those of their endpoints.
+    services: HashMap<SocketAddr, &'a ServicePort>,
+    /// The nodes that have answered with their flows.
+    watched: HashSet<&'a str>,
+}
+
+impl<'a> Connections<'a> {
+    /// Builds the indexes. Each node has its name and its own addresses.
+    pub fn of(
+        nodes: &[(&'a str, &'a [IpAddr], &'a Snapshot)],
+        scope: &'a Scope,
+        directory: &'a Directory,
+    ) -> Self {
+        let mut all = Self {
+            scope,
+            directory,
+            flows: BTreeMap::new(),
+            by_client: HashMap::new(),
+            probes: HashMap::new(),
+            pods: HashMap::new(),
+            nodes: HashMap::new(),
+            places: HashMap::new(),
+            homes: HashMap::new(),
+            services: HashMap::new(),
+            watched: HashSet::new(),
+        };
+        for &(node, _, snapshot) in nodes {
+            all.watched.extend(snapshot.flows.is_some().then_some(node));
+            let flows = snapshot.flows.iter().flatten();
+            let is_compared = compared_flows(snapshot, scope);
+            for flow in flows.filter(|of| is_compared(of)) {
+                all.add(node, flow);
+            }
+        }
+        for flows in all.flows.values_mut() {
+            flows.sort_by_key(|(node, of)| (*node, of.side, of.address, of.port, of.via_proxy));
+        }
+        for &(node, own, snapshot) in nodes.iter().filter(|_| !all.flows.is_empty()) {
+            let own = own.iter().chain(&snapshot.addresses.node);
+            all.nodes.extend(own.map(|at| (*at, node)));
+            let of_pods = snapshot.addresses.pods.iter().flatten();
+            all.places.extend(of_pods.map(|at| (*at, node)));
+        }
+        for host in &directory.hosts {
+            let named = |name: &'a str| host.addresses.iter().map(move |at| (*at, name));
+            if let Some(pod) = &host.pod {
+                all.homes.insert(pod, &host.node);
+                all.pods.extend(named(pod));
+                all.places.extend(named(&host.node));
+            } else {
+                all.nodes.extend(named(&host.node));
+            }
+        }
+        for service in &directory.services {
+            for address in service.address.iter().chain(&service.backends) {
+                all.services.entry(*address).or_insert(service);
+            }
+        }
+        for (_, flow) in all.flows.values().flatten() {
+            if let Some(client) = all.pods.get(&flow.address)
+                && flow.side == Side::Server
+                && !is_host(&flow.pod)
+            {
+                all.by_client.entry(client).or_default().push(flow);
+            }
+        }
+        all
+    }
+
+    fn add(&mut self, node: &'a str, flow: &'a Flow) {
+        self.homes.insert(&flow.pod, node);
+        if flow.is_inside_pod() {
+            return;
+        }
+        self.flows.entry(&flow.pod).or_default().push((node, flow));
+        if let Some(owner) = flow.last_owner.as_deref().filter(|of| !is_host(of)) {
+            self.pods.insert(flow.address, owner);
+            self.homes.insert(owner, node);
+            if is_host(&flow.pod) && flow.side == Side::Client {
+                let probes = self.probes.entry((owner, flow.port)).or_default();
+                *probes = probes.saturating_add(flow.traffic.calls());
+            }
+        }
+    }
+
+    /// The flows in which a pod is this end.
+    pub fn of_pod(&self, pod: &str, side: Side) -> impl Iterator<Item = &'a Flow> + use<'a, '_> {
+        let all = self.flows.get(pod).into_iter().flatten();
+        all.map(|(_, flow)| *flow).filter(move |of| of.side == side)
+    }
+
+    /// What a pod has served, without its node's probes.
+    pub fn served(&self, pod: &str) -> Traffic {
+        let flows = self.of_pod(pod, Side::Server);
+        flows
+            .filter(|of| !self.is_probe(of))
+            .map(|of| &of.traffic)
+            .sum()
+    }
+
+    /// True if a server's own node has made these connections. The address does not show that: it may be that of a bridge, and
+    /// masqueraded clients have it too.
+    fn is_probe(&self, flow: &Flow) -> bool {
+        let calls = flow.traffic.calls();
+        let probes = self.probes.get(&(&*flow.pod, flow.port));
+        flow.side == Side::Server
+            && !self.pods.contains_key(&flow.address)
+            && (self.node_at(flow.address)).is_none_or(|at| Some(at) == self.node_of(&flow.pod))
+            && probes.is_some_and(|made| ratio(calls.min(*made), calls.max(*made)) >= SAME_COUNT)
+    }
+
+    /// The pods that are asked for and known to exist. Empty unless the question is about pods or a Service.
+    pub fn subject(&self) -> BTreeSet<&'a str> {
+        let pods = self.homes.keys().copied();
+        pods.filter(|pod| self.scope.is_specific() && self.scope.has_pod(pod))
+            .collect()
+    }
+
+    /// The node of a pod.
+    pub fn node_of(&self, pod: &str) -> Option<&'a str> {
+        self.homes.get(pod).copied()
+    }
+
+    /// The node that has an address, or its pod.
+    fn node_at(&self, address: IpAddr) -> Option<&'a str> {
+        self.nodes
+            .get(&address)
+            .or(self.places.get(&address))
+            .copied()
+    }
+
+    /// True if the flows of this pod's node are known.
+    pub fn is_watched(&self, pod: &str) -> bool {
+        self.node_of(pod)
+            .is_some_and(|node| self.watched.contains(node))
+    }
+
+    /// False if no agent has reported flows.
+    pub fn are_known(&self) -> bool {
+        !self.watched.is_empty()
+    }
+
+    /// The Service that has this address, or has it as an endpoint.
+    pub fn service(&self, address: SocketAddr) -> Option<&'a ServicePort> {
+        self.services.get(&address).copied()
+    }
+
+    /// The ready pods of a Service, each with its port.
+    pub fn backends(&self, service: &ServicePort) -> Vec<(&'a str, u16)> {
+        let named = |at: &SocketAddr| Some((*self.pods.get(&at.ip())?, at.port()));
+        service.backends.iter().filter_map(named).collect()
+    }
+}
+
+fn is_host(pod: &str) -> bool {
+    pod.starts_with("(host)/")
+}

@@ -1,0 +1,87 @@
+//! Chooses the flows of an observation. A healthy node sends none for a question about a node or the cluster.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, HashSet};
+use std::net::Ipv4Addr;
+
+use crate::{
+    flow::{Flow, Side},
+    question::Scope,
+    snapshot::Snapshot,
+};
+
+/// A test for the flows that an observation has even if their pods have no event. The judge compares only those across nodes,
+/// so that a whole recording gives the same verdict.
+///
+/// The node of a server does not know the addresses of the pods that are asked for, so any flow may be theirs. A question about
+/// a Service goes to all nodes, so only those with failures send them all. A node that loses packets needs its other flows to
+/// show which paths are clean.
+pub fn compared_flows<'a>(
+    snapshot: &Snapshot,
+    scope: &'a Scope,
+) -> impl Fn(&Flow) -> bool + use<'a> {
+    let has_failures = snapshot
+        .total
+        .episodes
+        .iter()
+        .any(|of| of.recent_failed > 0)
+        || snapshot
+            .flows
+            .iter()
+            .flatten()
+            .any(|of| of.traffic.failed() > 0);
+    let needs_all = scope.is_specific() && (has_failures || !scope.asks_all_nodes())
+        || (snapshot.node_facts.bad_paths.iter()).any(|of| of.loss.is_some());
+    move |flow| needs_all || is_of_subject(flow, scope)
+}
+
+fn is_of_subject(flow: &Flow, scope: &Scope) -> bool {
+    scope.has_pod(&flow.pod) || flow.last_owner.as_ref().is_some_and(|of| scope.has_pod(of))
+}
+
+/// `named`: the pods that events name.
+pub(super) fn keep(snapshot: &mut Snapshot, scope: &Scope, named: &HashSet<String>) {
+    let is_compared = compared_flows(snapshot, scope);
+    if let Some(flows) = &mut snapshot.flows {
+        flows.retain(|of| named.contains(&of.pod) || is_compared(of));
+        flows.shrink_to_fit();
+    }
+}
+
+/// Keeps at most so many. The least important ones become sums without an address, so that their pods' totals stay right.
+pub(super) fn shorten(snapshot: &mut Snapshot, scope: &Scope, most: usize) {
+    let Some(flows) = snapshot.flows.as_mut().filter(|all| all.len() > most) else {
+        return;
+    };
+    let rank = |of: &Flow| {
+        Reverse((
+            is_of_subject(of, scope),
+            of.traffic.failed() > 0 || of.traffic.waiting > 0,
+            of.side == Side::Server && !of.address.is_loopback(),
+            of.traffic.calls(),
+        ))
+    };
+    flows.sort_by_cached_key(|of| (of.address.is_unspecified(), rank(of)));
+    let rest = flows.split_off(most * 3 / 4);
+    let mut groups: BTreeMap<_, Vec<&Flow>> = BTreeMap::new();
+    for flow in rest.iter().filter(|of| !of.is_inside_pod()) {
+        let port = if flow.side == Side::Server {
+            flow.port
+        } else {
+            0
+        };
+        let key = (&flow.pod, flow.side, port, flow.via_proxy);
+        groups.entry(key).or_default().push(flow);
+    }
+    let sums = groups.into_iter().map(|((_, _, port, _), all)| Flow {
+        address: Ipv4Addr::UNSPECIFIED.into(),
+        port,
+        last_owner: None,
+        traffic: all.iter().map(|of| &of.traffic).sum(),
+        ..all[0].clone()
+    });
+    let mut sums: Vec<Flow> = sums.collect();
+    sums.sort_by_cached_key(rank);
+    flows.extend(sums);
+    flows.truncate(most);
+}
