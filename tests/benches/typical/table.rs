@@ -32,7 +32,8 @@ impl Table {
             if let Some((own, baseline)) = row.get("tracer").zip(row.get("baseline"))
                 && let Some(of) = Spread::of(own.iter().zip(baseline).map(|(own, of)| own / of))
             {
-                print!("  ratio {:.2}", of.median);
+                let [low, high] = of.confidence;
+                print!("  ratio {:.3} (95 %: {low:.3}–{high:.3})", of.median);
             }
             println!();
         }
