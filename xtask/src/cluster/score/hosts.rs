@@ -21,7 +21,7 @@ use crate::{
 const NEAR: &str = "172.30.0.50";
 
 /// The server's address behind the router. Each trial has its own, so that the failures of the last one are no evidence.
-fn far(trial: &Trial) -> String {
+pub fn far(trial: &Trial) -> String {
     format!("198.18.0.{}", trial.number + 2)
 }
 
@@ -65,7 +65,7 @@ fn download(trial: &Trial, from: &str) -> Result<()> {
         .map(drop)
 }
 
-fn behind_router(trial: &Trial) -> Result<()> {
+pub fn behind_router(trial: &Trial) -> Result<()> {
     let forward = |value| format!("echo {value} > /proc/sys/net/ipv4/ip_forward");
     trial.change(CONTROL_PLANE, &forward(1), &forward(0))?;
     host(
@@ -82,12 +82,12 @@ fn behind_router(trial: &Trial) -> Result<()> {
     serve(trial, "far")
 }
 
-fn start(trial: &Trial) -> Result<()> {
+pub fn start(trial: &Trial) -> Result<()> {
     behind_router(trial)?;
     download(trial, &far(trial))
 }
 
-fn on_the_way(trial: &Trial, causes: &'static [&'static str]) -> Truth {
+pub fn on_the_way(trial: &Trial, causes: &'static [&'static str]) -> Truth {
     Truth {
         causes,
         hops: &["network"],
@@ -95,7 +95,7 @@ fn on_the_way(trial: &Trial, causes: &'static [&'static str]) -> Truth {
     }
 }
 
-fn forwarded(rule: &str) -> String {
+pub fn forwarded(rule: &str) -> String {
     format!("chain passed {{ type filter hook forward priority 0; {rule}; }}")
 }
 

@@ -26,11 +26,12 @@ use crate::{sh, tests_lock};
 const TOGETHER: usize = 3;
 
 /// Each set has a score of its own.
-const SETS: [(&str, &[Fault]); 4] = [
+const SETS: [(&str, &[Fault]); 5] = [
     ("Benchmarks", faults::ALL),
     ("First public reports", reports::first::ALL),
     ("Reports between nodes", reports::between::ALL),
     ("Second public reports", reports::second::ALL),
+    ("Reports outside the cluster", reports::outside::ALL),
 ];
 
 #[derive(Args)]

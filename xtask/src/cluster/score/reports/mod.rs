@@ -2,4 +2,5 @@
 
 pub mod between;
 pub mod first;
+pub mod outside;
 pub mod second;
