@@ -41,7 +41,8 @@ pub struct Host {
 }
 
 impl Host {
-    fn new(lab: &Lab, pod: Pod, family: Family) -> Self {
+    /// Routes the pod through the hub.
+    pub fn new(lab: &Lab, pod: Pod, family: Family) -> Self {
         let (gateway, link) = (pod.hub(family), pod.link());
         // Without segmentation offload, packets have the size that they would have on a wire.
         pod.netns.ip_batch(&format!(

@@ -40,6 +40,7 @@ pub mod overflow;
 pub mod point;
 pub mod process;
 pub mod prometheus;
+pub mod real;
 mod recordings;
 pub mod replay;
 pub mod rights;

@@ -29,13 +29,17 @@ fn installed() -> Vec<PathBuf> {
     env::split_paths(&path).collect()
 }
 
-/// Where a package's programs are in the cache.
-fn cached(package: &str) -> Vec<PathBuf> {
+/// A package's folder in the cache.
+pub fn folder(package: &str) -> Option<PathBuf> {
     let cache = env::var_os("XDG_CACHE_HOME")
         .map(PathBuf::from)
         .or_else(|| Some(env::home_dir()?.join(".cache")));
-    let package = cache.map(|cache| cache.join("tracer/packages").join(package));
-    package
+    cache.map(|cache| cache.join("tracer/packages").join(package))
+}
+
+/// Where a package's programs are in the cache.
+fn cached(package: &str) -> Vec<PathBuf> {
+    folder(package)
         .into_iter()
         .flat_map(|package| ["usr/bin", "bin"].map(|part| package.join(part)))
         .collect()

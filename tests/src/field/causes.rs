@@ -8,6 +8,7 @@ macro_rules! causes {
 
 causes! {
     ACCEPT_QUEUE = "accept-queue-full",
+    ANSWERS_STALL = "answers-stall",
     BACKLOG = "cpu-backlog-full",
     BOUND_PORT = "local-port-in-use",
     BRIEF = "brief-failure",

@@ -14,6 +14,7 @@ mod llvm;
 mod packaged_std;
 pub mod root_folder;
 mod rustc;
+pub mod servers;
 pub mod unpacked;
 pub mod zig;
 

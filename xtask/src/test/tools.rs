@@ -66,6 +66,10 @@ const TOOLS: &[Tool] = &[
         package: "bpftool",
     },
     Tool {
+        program: "curl",
+        package: "curl",
+    },
+    Tool {
         program: "openssl",
         package: "openssl",
     },
@@ -112,6 +116,7 @@ pub fn for_host() -> Result<()> {
     setup::unpacked::ensure(UNPACKED)?;
     setup::unpacked::ensure(ETCD)?;
     setup::unpacked::busybox()?;
+    setup::servers::ensure()?;
     let tools = [TOOLS, setup::kubernetes::TOOLS, dist::TOOLS].concat();
     setup::ensure_tools(&tools)?;
     setup::kubernetes::Kubernetes::ensure().map(drop)

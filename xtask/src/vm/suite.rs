@@ -85,12 +85,15 @@ impl Tests<'_> {
 }
 
 /// What needs programs or services that have nothing to do with the kernel, and so runs on the host
-/// only, unless its file is named: Prometheus, containerd, the chart, the image.
+/// only, unless its file is named: Prometheus, containerd, real servers, the chart, the image.
 const HOST_ONLY: &[&str] = &[
     "dashboard",
     "image",
     "manifests",
     "node_problem_detector",
+    "outcomes",
+    "outcomes_hangs",
+    "outcomes_healthy",
     "pods_runtime",
     "prometheus",
     "release",

@@ -1,0 +1,71 @@
+//! Compares the agent's outcomes and verdicts with what the programs have seen. Each check reports all pods that differ.
+
+use std::collections::BTreeMap;
+use std::thread::sleep;
+use std::time::{Duration, Instant};
+
+use serde_json::{Value, json};
+
+use super::PATIENCE;
+use crate::Agent;
+use crate::field::Host;
+use crate::wait::{ensure, eventually};
+
+/// Each look at a verdict starts a process.
+const INTERVAL: Duration = Duration::from_secs(2);
+
+/// A pod, its side, and all its outcomes.
+pub type Counts<'a> = (&'a Host, &'a str, &'a [(&'a str, u64)]);
+
+fn await_no_faults(faults: impl Fn() -> Vec<String>) {
+    eventually(PATIENCE, || {
+        let faults = faults();
+        ensure(faults.is_empty(), || {
+            sleep(INTERVAL);
+            format!("\n{}", faults.join("\n"))
+        })
+    });
+}
+
+/// Waits until the snapshot has exactly these counters.
+pub fn counts(agent: &Agent, expected: &[Counts]) {
+    await_no_faults(|| {
+        let snapshot = agent.snapshot();
+        let fault = |(host, side, outcomes): &Counts| {
+            let mut pods = snapshot["pods"].as_array().into_iter().flatten();
+            let pod = pods.find(|pod| pod["pod"] == host.netns.name());
+            let shown = &pod.unwrap_or(&Value::Null)["connections"][side];
+            let own = json!(outcomes.iter().copied().collect::<BTreeMap<_, _>>());
+            (*shown != own).then(|| format!("{} as {side}: {shown}, not {own}", host.name))
+        };
+        expected.iter().filter_map(fault).collect()
+    });
+}
+
+/// Waits until no client is fine, and the first finding of each names its server.
+pub fn found(agent: &Agent, pairs: &[(&Host, &Host)]) {
+    let fault = |(client, server): &(&Host, &Host)| {
+        let verdict = agent.why(Some(&client.name));
+        let first = verdict["findings"][0]["sentence"].to_string();
+        (verdict["health"] == "fine" || !first.contains(&server.name))
+            .then(|| format!("{}: {}", client.name, verdict["sentences"]))
+    };
+    await_no_faults(|| pairs.iter().filter_map(fault).collect());
+}
+
+/// Keeps asking about these pods for some seconds, and expects `fine` each time.
+#[track_caller]
+pub fn stay_fine(agent: &Agent, hosts: &[Host], seconds: u64) {
+    let end = Instant::now() + Duration::from_secs(seconds);
+    let mut faults = BTreeMap::new();
+    while Instant::now() < end {
+        sleep(INTERVAL);
+        for host in hosts {
+            let verdict = agent.why(Some(&host.name));
+            if verdict["health"] != "fine" {
+                faults.insert(&host.name, verdict["sentences"].to_string());
+            }
+        }
+    }
+    assert!(faults.is_empty(), "{faults:#?}");
+}

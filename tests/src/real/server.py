@@ -1,0 +1,45 @@
+"""The servers that Debian has only as libraries. The argument is the protocol."""
+
+import resource
+import socket
+import sys
+import time
+
+
+def serve_grpc():
+    from concurrent.futures import ThreadPoolExecutor
+
+    import grpc
+
+    def call(request, _context):
+        if request.startswith(b"hang"):
+            print("hanging")
+            time.sleep(300)
+        return b"x" * 100
+
+    methods = {"Call": grpc.unary_unary_rpc_method_handler(call)}
+    server = grpc.server(ThreadPoolExecutor(100), [grpc.method_handlers_generic_handler("Shop", methods)])
+    server.add_insecure_port("[::]:50051")
+    server.start()
+    print("listening")
+    server.wait_for_termination(300)
+
+
+def serve_smtp():
+    """Greets first. It never closes a connection, and has files for four."""
+    listener = socket.create_server(("::", 25), family=socket.AF_INET6, dualstack_ipv6=True)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (listener.fileno() + 5,) * 2)
+    print("listening")
+    leaked = []
+    for _ in range(600):
+        try:
+            leaked.append(listener.accept()[0])
+            leaked[-1].sendall(b"220 mail.test ESMTP\r\n")
+            leaked[-1].recv(100)
+            leaked[-1].sendall(b"250 2.0.0 OK\r\n")
+        except OSError as error:
+            print(error)
+            time.sleep(0.5)
+
+
+{"grpc": serve_grpc, "smtp": serve_smtp}[sys.argv[1]]()

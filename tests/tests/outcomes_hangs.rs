@@ -1,0 +1,169 @@
+//! `tracer why` finds servers and downloads that hang behind pools, TLS and HTTP/2.
+
+use std::net::SocketAddr;
+
+use rustix::process::Signal;
+use tests::Family::{V4, V6};
+use tests::bpffs::BpfFs;
+use tests::field::Host;
+use tests::field::causes::{ANSWERS_STALL, FORGOTTEN, LARGE_PACKETS};
+use tests::real::clients::{Client, curl, start_curl};
+use tests::real::expect::{counts, found};
+use tests::real::{PATIENCE, backend, is_available, replay, servers};
+use tests::{Agent, Lab};
+
+/// Three connections, each of which has had answers.
+fn used_pool(host: &Host, protocol: &str, to: SocketAddr, request: &str) -> Client {
+    let client = Client::start(host, protocol, to);
+    client.open(3);
+    for _ in 0..3 {
+        client.ask(3, request, "answered");
+    }
+    client
+}
+
+#[test]
+fn stopped_servers_are_found_behind_pools_that_never_close() {
+    let names = [
+        "api", "web", "cache", "db", "rpc", "tls12", "tls13", "redis", "sql", "grpc",
+    ];
+    replay(V4, names, |case, hosts| {
+        let [api, web, cache, db, rpc, tls12, tls13, redis, sql, grpc] = hosts;
+        let _api = backend::start(api);
+        let programs = [
+            servers::nginx(web, api),
+            servers::redis(cache),
+            servers::postgres(db),
+            servers::python(rpc, "grpc"),
+        ];
+        let calls = [
+            (tls12, web, "TLSv1_2", 443, "/ok"),
+            (tls13, web, "TLSv1_3", 443, "/ok"),
+            (redis, cache, "redis", 6379, "GET cart"),
+            (sql, db, "postgres-tls", 5432, "select 1"),
+            (grpc, rpc, "grpc", 50051, "get"),
+        ];
+        let pools = calls.map(|(from, to, protocol, port, request)| {
+            (used_pool(from, protocol, to.at(port), request), request)
+        });
+        for program in &programs {
+            program.signal(Signal::STOP);
+        }
+        for (pool, request) in &pools {
+            pool.send(request);
+        }
+        found(case.agent, &calls.map(|(from, to, ..)| (from, to)));
+    });
+}
+
+#[test]
+fn a_handler_that_hangs_is_found_behind_tls_and_http2() {
+    let names = ["web", "api", "tls12", "tls13", "h2"];
+    replay(V6, names, |case, [web, api, tls12, tls13, h2]| {
+        let _servers = (backend::start(api), servers::nginx(web, api));
+        let _pools = [(tls12, "TLSv1_2"), (tls13, "TLSv1_3")].map(|(host, protocol)| {
+            let pool = used_pool(host, protocol, web.at(443), "/ok");
+            pool.ask(3, "/wait", "given_up");
+            pool.close();
+            pool.call(3, "/wait", "given_up");
+            pool
+        });
+        let get = format!("--http2 https://{}/wait", web.at(443));
+        for _ in 0..3 {
+            curl(h2, 1, &get, "given_up");
+        }
+        found(
+            case.agent,
+            &[(tls12, web), (tls13, web), (h2, web), (web, api)],
+        );
+    });
+}
+
+/// The server's library still reads and sends control frames, and the channels stay open after each deadline.
+#[test]
+fn a_grpc_handler_that_hangs_is_found_on_open_channels() {
+    replay(V4, ["cart", "api"], |case, [cart, api]| {
+        let _server = servers::python(api, "grpc");
+        let pool = used_pool(cart, "grpc", api.at(50051), "get");
+        for _ in 0..7 {
+            pool.ask(3, "hang", "given_up");
+        }
+        found(case.agent, &[(cart, api)]);
+    });
+}
+
+#[test]
+fn a_pool_older_than_the_agent_is_watched_and_counts_survive_a_kill() {
+    if !is_available() {
+        return;
+    }
+    let (lab, mounted) = (Lab::new(), BpfFs::mount());
+    lab.hub.sysctl("ipv4/ip_forward", "1");
+    let [old, cart, cache] = &[("old", 1), ("cart", 2), ("cache", 3)]
+        .map(|(name, index)| Host::new(&lab, lab.pod(name, index, 1), V4));
+    let state = mounted.join("tracer").display().to_string();
+    let start = || lab.hub.run(|| Agent::start(&["--state-dir", &state]));
+    let redis = servers::redis(cache);
+    let pool = used_pool(old, "redis", cache.at(6379), "GET cart");
+
+    let agent = start();
+    redis.signal(Signal::STOP);
+    pool.send("GET cart");
+    found(&agent, &[(old, cache)]);
+    redis.signal(Signal::CONT);
+    pool.expect(3, "answered");
+
+    let client = Client::start(cart, "redis", cache.at(6379));
+    let call = || {
+        client.call(3, "GET cart", "answered");
+        client.call(2, "BLPOP jobs 0", "given_up");
+    };
+    let expect = |agent: &Agent, rounds: u64| {
+        let own = [("answered", 3 * rounds), ("given_up", 2 * rounds)];
+        counts(agent, &[(cart, "client", &own), (cache, "server", &own)]);
+    };
+    call();
+    expect(&agent, 1);
+    drop(agent.kill());
+    call();
+    let agent = start();
+    call();
+    expect(&agent, 3);
+    agent.stop_cleanly();
+}
+
+#[test]
+fn a_download_that_loses_its_full_size_packets_is_named_while_it_hangs() {
+    replay(V4, ["plain", "tls", "far"], |case, [plain, tls, far]| {
+        let (_nginx, address) = (servers::nginx(far, far), case.outside(far, 7));
+        let downloads = [(plain, "http"), (tls, "https")].map(|(host, scheme)| {
+            let lost = case.lose(host, "meta length > 1400");
+            let get = format!("--max-time 120 {scheme}://{address}/file");
+            (host, start_curl(host, &get), lost)
+        });
+        for (host, mut download, _lost) in downloads {
+            case.expect_after(host, &[LARGE_PACKETS, &address.to_string()], || ());
+            assert!(matches!(download.0.try_wait(), Ok(None)), "it has ended");
+        }
+    });
+}
+
+/// When curl gives up, its `close_notify` follows a pause and is not acknowledged, as on a forgotten idle connection.
+#[test]
+fn tls_downloads_that_a_firewall_cuts_off_are_not_taken_for_idle_connections() {
+    replay(V4, ["cart", "far"], |case, [cart, far]| {
+        let (_nginx, address) = (servers::nginx(far, far), case.outside(far, 7));
+        let get = format!("--http1.1 https://{address}/file");
+        curl(cart, 1, &get, "answered");
+        let _firewall = [cart, far].map(|to| case.lose(to, "ct bytes > 100000"));
+        for _ in 0..2 {
+            let downloads = [(); 3].map(|()| start_curl(cart, &format!("--max-time 8 {get}")));
+            for mut download in downloads {
+                assert_eq!(download.wait(PATIENCE).code(), Some(28), "the lab failed");
+            }
+            case.expect_not(cart, FORGOTTEN);
+        }
+        case.expect_after(cart, &[ANSWERS_STALL, &address.to_string()], || ());
+        case.expect_not_on_node(FORGOTTEN);
+    });
+}
