@@ -179,7 +179,12 @@ pub fn replay_with<const N: usize>(
                 results: &results,
             };
             let case = &case;
-            scope.spawn(move || case(&of_family, hosts));
+            // Recordings get their names from the thread.
+            let test = thread::current().name().unwrap_or("case").to_owned();
+            thread::Builder::new()
+                .name(test)
+                .spawn_scoped(scope, move || case(&of_family, hosts))
+                .expect("threads can be started");
         }
     });
     results.finish(&agent, hosts.as_flattened());

@@ -234,11 +234,11 @@ fn counts_match_postgresql_when_queries_hang_and_it_is_killed() {
 }
 
 #[test]
-fn counts_match_the_status_codes_of_a_grpc_client() {
-    let names = ["api", "ok", "deadline", "killed"];
-    replay(V6, names, |case, [api, ok, deadline, killed]| {
+fn counts_match_the_errors_of_a_grpc_client() {
+    let names = ["api", "ok", "timeout", "killed"];
+    replay(V6, names, |case, [api, ok, timeout, killed]| {
         let server = servers::python(api, "grpc");
-        let clients = [ok, deadline, killed].map(|of| Client::start(of, "grpc", api.at(50051)));
+        let clients = [ok, timeout, killed].map(|of| Client::start(of, "grpc", api.at(50051)));
         clients[0].call(4, "get", "answered");
         clients[2].open(2);
         clients[2].send("hang");
@@ -253,7 +253,7 @@ fn counts_match_the_status_codes_of_a_grpc_client() {
             case.agent,
             &[
                 (ok, "client", &own[..1]),
-                (deadline, "client", &own[1..2]),
+                (timeout, "client", &own[1..2]),
                 (killed, "client", &own[2..]),
                 (api, "server", &own),
             ],

@@ -84,7 +84,7 @@ fn a_handler_that_hangs_is_found_behind_tls_and_http2() {
 fn a_grpc_handler_that_hangs_is_found_on_open_channels() {
     replay(V4, ["cart", "api"], |case, [cart, api]| {
         let _server = servers::python(api, "grpc");
-        let pool = used_pool(cart, "grpc", api.at(50051), "get");
+        let pool = used_pool(cart, "grpc-deadline", api.at(50051), "get");
         for _ in 0..7 {
             pool.ask(3, "hang", "given_up");
         }

@@ -115,7 +115,16 @@ class Grpc(Tcp):
         grpc.channel_ready_future(self.link).result(60)
 
     def ask(self, request, timeout):
-        self.link.unary_unary("/Shop/Call")(request.encode(), timeout)
+        method = self.link.unary_unary("/Shop/Call")
+        if PROTOCOL == "grpc-deadline":
+            # The server learns the deadline. If its timer fires first, it answers with an error.
+            method(request.encode(), timeout)
+            return
+        answer = method.future(request.encode())
+        try:
+            answer.result(timeout)
+        finally:
+            answer.cancel()
 
 
 Connection = {"tcp": Tcp, "smtp": Smtp, "redis": Redis, "postgres": Postgres, "grpc": Grpc}.get(PROTOCOL.split("-")[0], Http)

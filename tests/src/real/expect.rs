@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use super::PATIENCE;
 use crate::Agent;
 use crate::field::Host;
-use crate::wait::{ensure, eventually};
+use crate::wait::patient;
 
 /// Each look at a verdict starts a process.
 const INTERVAL: Duration = Duration::from_secs(2);
@@ -17,19 +17,26 @@ const INTERVAL: Duration = Duration::from_secs(2);
 /// A pod, its side, and all its outcomes.
 pub type Counts<'a> = (&'a Host, &'a str, &'a [(&'a str, u64)]);
 
-fn await_no_faults(faults: impl Fn() -> Vec<String>) {
-    eventually(PATIENCE, || {
-        let faults = faults();
-        ensure(faults.is_empty(), || {
-            sleep(INTERVAL);
-            format!("\n{}", faults.join("\n"))
-        })
-    });
+/// A test that fails does not stop its agent, so the recording is saved here.
+fn report(agent: &Agent, faults: &[String]) {
+    if !faults.is_empty() {
+        agent.save_recording(None);
+        panic!("{}", faults.join("\n"));
+    }
+}
+
+fn await_no_faults(agent: &Agent, look: impl Fn() -> Vec<String>) {
+    let (end, mut faults) = (Instant::now() + patient(PATIENCE), look());
+    while !faults.is_empty() && Instant::now() < end {
+        sleep(INTERVAL);
+        faults = look();
+    }
+    report(agent, &faults);
 }
 
 /// Waits until the snapshot has exactly these counters.
 pub fn counts(agent: &Agent, expected: &[Counts]) {
-    await_no_faults(|| {
+    await_no_faults(agent, || {
         let snapshot = agent.snapshot();
         let fault = |(host, side, outcomes): &Counts| {
             let mut pods = snapshot["pods"].as_array().into_iter().flatten();
@@ -50,11 +57,10 @@ pub fn found(agent: &Agent, pairs: &[(&Host, &Host)]) {
         (verdict["health"] == "fine" || !first.contains(&server.name))
             .then(|| format!("{}: {}", client.name, verdict["sentences"]))
     };
-    await_no_faults(|| pairs.iter().filter_map(fault).collect());
+    await_no_faults(agent, || pairs.iter().filter_map(fault).collect());
 }
 
 /// Keeps asking about these pods for some seconds, and expects `fine` each time.
-#[track_caller]
 pub fn stay_fine(agent: &Agent, hosts: &[Host], seconds: u64) {
     let end = Instant::now() + Duration::from_secs(seconds);
     let mut faults = BTreeMap::new();
@@ -63,9 +69,12 @@ pub fn stay_fine(agent: &Agent, hosts: &[Host], seconds: u64) {
         for host in hosts {
             let verdict = agent.why(Some(&host.name));
             if verdict["health"] != "fine" {
-                faults.insert(&host.name, verdict["sentences"].to_string());
+                faults.insert(
+                    &host.name,
+                    format!("{}: {}", host.name, verdict["sentences"]),
+                );
             }
         }
     }
-    assert!(faults.is_empty(), "{faults:#?}");
+    report(agent, &faults.into_values().collect::<Vec<_>>());
 }
