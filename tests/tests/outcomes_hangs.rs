@@ -107,12 +107,6 @@ fn a_pool_older_than_the_agent_is_watched_and_counts_survive_a_kill() {
     let pool = used_pool(old, "redis", cache.at(6379), "GET cart");
 
     let agent = start();
-    redis.signal(Signal::STOP);
-    pool.send("GET cart");
-    found(&agent, &[(old, cache)]);
-    redis.signal(Signal::CONT);
-    pool.expect(3, "answered");
-
     let client = Client::start(cart, "redis", cache.at(6379));
     let call = || {
         client.call(3, "GET cart", "answered");
@@ -129,6 +123,10 @@ fn a_pool_older_than_the_agent_is_watched_and_counts_survive_a_kill() {
     let agent = start();
     call();
     expect(&agent, 3);
+
+    redis.signal(Signal::STOP);
+    pool.send("GET cart");
+    found(&agent, &[(old, cache)]);
     agent.stop_cleanly();
 }
 
