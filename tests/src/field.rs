@@ -41,7 +41,8 @@ pub struct Host {
 }
 
 impl Host {
-    fn new(lab: &Lab, pod: Pod, family: Family) -> Self {
+    /// Routes the pod through the hub.
+    pub fn new(lab: &Lab, pod: Pod, family: Family) -> Self {
         let (gateway, link) = (pod.hub(family), pod.link());
         // Without segmentation offload, packets have the size that they would have on a wire.
         pod.netns.ip_batch(&format!(
@@ -178,7 +179,12 @@ pub fn replay_with<const N: usize>(
                 results: &results,
             };
             let case = &case;
-            scope.spawn(move || case(&of_family, hosts));
+            // Recordings get their names from the thread.
+            let test = thread::current().name().unwrap_or("case").to_owned();
+            thread::Builder::new()
+                .name(test)
+                .spawn_scoped(scope, move || case(&of_family, hosts))
+                .expect("threads can be started");
         }
     });
     results.finish(&agent, hosts.as_flattened());
