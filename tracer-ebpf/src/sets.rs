@@ -36,14 +36,13 @@ impl Places {
         self.with(self.tag)
     }
 
-    /// Gives the tag a place: its own, a free one, or that with the highest age.
+    /// Gives the tag a place: its own, a free one, or the one that `evict` chooses from the set that begins at a place.
     #[inline(always)]
-    pub fn claim(&mut self, age: impl Fn(u32) -> u32) -> u32 {
-        let place = self.find().or_else(|| self.with(0)).unwrap_or_else(|| {
-            let places = self.first..self.first + WAYS;
-            let ranked = places.map(|place| (age(place) as u64) << 32 | place as u64);
-            ranked.fold(0, |most, of| hide_from_verifier(most.max(of), self.tag)) as u32
-        });
+    pub fn claim(&mut self, evict: impl FnOnce(u32) -> u32) -> u32 {
+        let place = self
+            .find()
+            .or_else(|| self.with(0))
+            .unwrap_or_else(|| evict(self.first));
         self.set(place, self.tag);
         place
     }
@@ -58,6 +57,13 @@ impl Places {
     fn set(&mut self, place: u32, tag: u64) {
         self.tags[(place % WAYS) as usize] = tag;
     }
+}
+
+/// The place with the highest age in the set that begins at `first`.
+#[inline(always)]
+pub fn oldest(first: u32, age: impl Fn(u32) -> u32) -> u32 {
+    let ranked = (0..WAYS).map(|way| (age(first + way) as u64) << 32 | (first + way) as u64);
+    ranked.fold(0, |most, of| hide_from_verifier(most.max(of), of)) as u32
 }
 
 /// Fills a map's value with zeros. Word by word, because `memset` would be a call that writes single bytes.

@@ -14,7 +14,7 @@ use crate::{
     maps::{EXCHANGE_SETS, EXCHANGES},
     node,
     packet::Segment,
-    sets::{Places, clear},
+    sets::{Places, clear, oldest},
     util::{is_active, prefetch, read_fast},
 };
 
@@ -59,12 +59,20 @@ pub fn follow(sk: u64) -> Option<u32> {
     if sk == 0 || !has_fields() || !node::has_socket(sk) {
         return None;
     }
-    let now = now();
-    let place = places(sk)?.claim(|place| at(place).map_or(0, |of| since(now, of.active_at)));
+    let place = places(sk)?.claim(|first| tcp_longest_idle(first as u64) as u32);
     let exchange = at(place)?;
     clear(exchange);
-    (exchange.flags, exchange.active_at) = (is_accepted(sk) as u32 * flag::SERVER, now);
+    (exchange.flags, exchange.active_at) = (is_accepted(sk) as u32 * flag::SERVER, now());
     Some(place)
+}
+
+#[unsafe(no_mangle)]
+#[inline(never)]
+extern "C" fn tcp_longest_idle(first: u64) -> u64 {
+    let now = now();
+    oldest(first as u32, |place| {
+        at(place).map_or(0, |of| since(now, of.active_at))
+    }) as u64
 }
 
 /// Takes what the socket knows of segments that were not seen: the connection is older than the agent or was evicted, or the

@@ -16,7 +16,7 @@ use super::{
 use crate::{
     layout::*,
     maps::{FLOW_SETS, FLOWS},
-    sets::{Places, clear},
+    sets::{Places, clear, oldest},
     slots::{hash, mix},
     util::{add, prefetch, read_fast},
 };
@@ -128,7 +128,8 @@ fn new_flow(sk: u64, tag: u64) -> Option<u32> {
     let (key, netns) = owner(sk)?;
     let now = exchanges::now();
     let age = |of: &mut Flow| since(now, of.used_at) + (of.netns == netns) as u32 * OWN_FIRST_MS;
-    let place = Places::of(&FLOW_SETS, LEN, tag)?.claim(|place| at(place).map_or(0, age));
+    let place = Places::of(&FLOW_SETS, LEN, tag)?
+        .claim(|first| oldest(first, |place| at(place).map_or(0, age)));
     let flow = at(place)?;
     clear(flow);
     (flow.owner, flow.netns) = (key, netns);
