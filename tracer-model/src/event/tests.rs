@@ -88,6 +88,7 @@ fn complete() -> [Details; 8] {
     let (qname, qtype) = question::decode(&[]);
     let gone_since = humantime::format_rfc3339_millis(SystemTime::UNIX_EPOCH);
     let connection = Connection {
+        dialogue: Dialogue::default(),
         circumstances: Circumstances {
             fallback: "10.0.0.3:80".parse().ok(),
             others_connect: true,
