@@ -52,7 +52,9 @@ pub fn passes_low_bar(evidence: &Evidence, symptom: &Symptom, cause: &Explanatio
             symptom.are_requests_stopped() && !is_scan && !is_rollout(evidence, symptom)
         }
         // One connection may have been cancelled.
-        What::Established(_) if symptom.failed == 1 => {
+        What::Established(_)
+            if symptom.failed == 1 && !symptom.mostly(|of| of.dialogue.is_open()) =>
+        {
             has_reason || is_large_share() && is_every_try(evidence, symptom)
         }
         What::Established(_) => has_reason || is_large_share(),

@@ -56,6 +56,12 @@ fn of_socket(sk: u64, exchange: &mut Exchange, fin: u32) -> Option<u32> {
     let unread = read_fast::<u32>(sk, OFF_TCP_SOCK_RCV_NXT.load())?
         .wrapping_sub(read_fast(sk, OFF_TCP_SOCK_COPIED_SEQ.load())?);
     exchange.flags &= !(flag::HOLE | flag::UNACCEPTED);
+    let is_full = OFF_TCP_SOCK_MSS.load() != ABSENT
+        && exchange.is_full(read_fast(sk, OFF_TCP_SOCK_MSS.load())?);
+    // `sendfile()` may end a whole answer without PSH.
+    if !is_full {
+        exchange.flags &= !flag::MORE;
+    }
     if exchange.has(flag::SERVER) {
         exchange.flags |= is_unaccepted(sk) as u32 * flag::UNACCEPTED;
         let unacknowledged = read_fast::<u32>(sk, OFF_TCP_SOCK_WRITE_SEQ.load())?
@@ -72,8 +78,6 @@ fn of_socket(sk: u64, exchange: &mut Exchange, fin: u32) -> Option<u32> {
     if is_out_of_order || lost_answer::lacks_data(sk) == Some(true) {
         exchange.flags |= flag::HOLE;
     }
-    let is_full = OFF_TCP_SOCK_MSS.load() != ABSENT
-        && exchange.is_full(read_fast(sk, OFF_TCP_SOCK_MSS.load())?);
     Some((is_full as u32 * socket::FULL) | ((unread >= LEFTOVER) as u32 * socket::ARRIVING))
 }
 
