@@ -74,6 +74,8 @@ pub mod flag {
     pub const UNFRAMED: u32 = 1 << 20;
     /// Its beginning was not seen.
     pub const ADOPTED: u32 = 1 << 21;
+    /// It has ended right after its answer, and nothing is left to note.
+    pub const SETTLED: u32 = 1 << 22;
 }
 use flag::{
     ADOPTED, BLOCKED, CANCELLED, FRAMED, GOODBYE, GREETED, MORE, POLLS, TICKETS, UNASKED, UNFRAMED,

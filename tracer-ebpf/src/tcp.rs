@@ -199,7 +199,7 @@ fn try_state(ctx: &RawTracePointContext, pass: Pass) -> Option<()> {
         // Saves a search in `CONNECTING`.
         (SYN_RECV, ESTABLISHED) if socket::is_accepted(sk) => {
             if matches!(pass, Pass::First) {
-                context::tcp_note_accepted(sk);
+                context::note_accepted(sk);
             }
             None
         }
@@ -215,7 +215,7 @@ fn try_state(ctx: &RawTracePointContext, pass: Pass) -> Option<()> {
             } else if old == SYN_RECV || matches!(pass, Pass::Second) {
                 // A server's side; or the first of the pair has counted it.
                 if new == ESTABLISHED && matches!(pass, Pass::First) {
-                    context::tcp_note_accepted(sk);
+                    context::note_accepted(sk);
                 }
                 return None;
             }

@@ -5,11 +5,11 @@
 use aya_ebpf::helpers::{bpf_get_current_task, bpf_ktime_get_ns};
 use tracer_common::{
     follow_up::{Caller, IDLE_NS, REACHED_NS, Reached},
-    tcp::{Context, Destination, Ends, Key},
+    tcp::{Connecting, Context, Destination, Ends, Key},
 };
 
 use super::{
-    paths,
+    follow_up, paths,
     socket::{is_local, last_packet_ns, owner, try_ends},
 };
 use crate::{
@@ -68,14 +68,28 @@ fn reached(tag: u64) -> u64 {
     reached.map_or(0, |reached| reached.ktime_ns)
 }
 
-/// An attempt has succeeded. Returns [`Caller::used_since_ns`].
+/// An attempt has succeeded.
 #[unsafe(no_mangle)]
 #[inline(never)]
-pub extern "C" fn tcp_note_connected(key: *const Key, ends: *const Ends, now_ns: u64) -> u64 {
+pub extern "C" fn tcp_note_connected(
+    key: *const Key,
+    ends: *const Ends,
+    connecting: *const Connecting,
+    now_ns: u64,
+) -> u64 {
     // SAFETY: the caller passes valid pointers, or null.
-    let (Some(key), Some(ends)) = (unsafe { key.as_ref() }, unsafe { ends.as_ref() }) else {
+    let (Some(key), Some(ends), Some(connecting)) =
+        (unsafe { (key.as_ref(), ends.as_ref(), connecting.as_ref()) })
+    else {
         return 0;
     };
+    let used_since_ns = note_caller(key, ends, now_ns);
+    follow_up::note_fallback(key.net_cookie, ends, connecting, now_ns, used_since_ns)
+}
+
+/// Returns [`Caller::used_since_ns`].
+#[inline(always)]
+fn note_caller(key: &Key, ends: &Ends, now_ns: u64) -> u64 {
     let called = called(ends, key.net_cookie);
     note_reached(called, now_ns);
     let Some(caller) = caller(key, called) else {
@@ -100,9 +114,8 @@ pub extern "C" fn tcp_last_connected(key: *const Key, ends: *const Ends) -> u64 
 }
 
 /// A server on this node has accepted a connection. Its client may be on another node, or have called a Service.
-#[unsafe(no_mangle)]
-#[inline(never)]
-pub extern "C" fn tcp_note_accepted(sk: u64) -> u64 {
+#[inline(always)]
+pub fn note_accepted(sk: u64) -> u64 {
     let mut ends = Ends::default();
     if try_ends(sk, &mut ends).is_none() {
         return 0;
@@ -167,15 +180,21 @@ pub extern "C" fn tcp_note_answered(sk: u64) -> u64 {
     let mut ends = Ends::default();
     if let Some((key, _)) = owner(sk)
         && try_ends(sk, &mut ends).is_some()
-        && let Some(caller) = caller(&key, called(&ends, key.net_cookie))
     {
-        if caller.unanswered != 0 {
-            (caller.answered, caller.unanswered) = (0, 0);
-        }
-        caller.answered = caller.answered.saturating_add(1);
-        paths::try_note(sk, &ends, 0);
+        note_answered(sk, &key, &ends);
     }
     0
+}
+
+/// The same without a call.
+#[inline(always)]
+pub fn note_answered(sk: u64, key: &Key, ends: &Ends) -> Option<()> {
+    let caller = caller(key, called(ends, key.net_cookie))?;
+    if caller.unanswered != 0 {
+        (caller.answered, caller.unanswered) = (0, 0);
+    }
+    caller.answered = caller.answered.saturating_add(1);
+    paths::try_note(sk, ends, 0)
 }
 
 /// The current process gives up a connection without an answer.

@@ -63,15 +63,7 @@ fn try_ended(sk: u64, outcome: Outcome, connecting: &Connecting) -> Option<()> {
                 answered(&ends, key.net_cookie);
             }
             let now_ns = last_packet_ns(sk);
-            let used_since_ns =
-                context::tcp_note_connected(&raw const key, &raw const ends, now_ns);
-            follow_up::tcp_note_fallback(
-                key.net_cookie,
-                &raw const ends,
-                connecting,
-                now_ns,
-                used_since_ns,
-            );
+            context::tcp_note_connected(&raw const key, &raw const ends, connecting, now_ns);
         }
         // Without its beginning, nobody knows how long it took.
         if read_fast::<u32>(sk, OFF_TCP_SOCK_TOTAL_RETRANS.load())? > 0

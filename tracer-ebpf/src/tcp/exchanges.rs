@@ -103,7 +103,7 @@ fn adopt(sk: u64, place: u32, fin: u64) -> Option<()> {
 /// Notes a segment. `SENT`: it leaves its socket; else it arrives. Inlined, because a call would take as long as all of it.
 #[inline(always)]
 pub fn note<const SENT: bool>(skb: u64, segment: Segment) -> Option<()> {
-    if segment.len == 0 || !has_fields() || !is_active() {
+    if segment.len == 0 || !is_active() {
         return None;
     }
     let sk = read_fast::<u64>(skb, OFF_SK_BUFF_SK.load())?;

@@ -65,19 +65,14 @@ pub extern "C" fn tcp_await_fallback(
 }
 
 /// An attempt has succeeded, at a destination that its client has used since `used_since_ns`.
-#[unsafe(no_mangle)]
-#[inline(never)]
-pub extern "C" fn tcp_note_fallback(
+#[inline(always)]
+pub fn note_fallback(
     net_cookie: u64,
-    ends: *const Ends,
-    connecting: *const Connecting,
+    ends: &Ends,
+    connecting: &Connecting,
     now_ns: u64,
     used_since_ns: u64,
 ) -> u64 {
-    // SAFETY: the caller passes valid pointers, or null.
-    let (Some(ends), Some(connecting)) = (unsafe { (ends.as_ref(), connecting.as_ref()) }) else {
-        return 0;
-    };
     let Some(tries) = tries(net_cookie, connecting.pid, ends.destination_port) else {
         return 0;
     };

@@ -34,14 +34,7 @@ fn unacknowledged(sk: u64) -> Option<u32> {
 /// Returns for how many nanoseconds a request has waited unread, if no event of its client reports that; else 0.
 #[inline(always)]
 pub fn note_end(sk: u64, old: u32, new: u32) -> u64 {
-    // Most connections need no call, or only one.
-    if let Some(exchange) = exchanges::of(sk)
-        && exchange.flags & (flag::ENDED | flag::WAITING | flag::ADOPTED) == flag::ENDED
-        && exchange.ending <= Ending::Unused as u16
-    {
-        if new == CLOSE && exchange.turns != 0 && !exchange.has(flag::SERVER) {
-            context::tcp_note_answered(sk);
-        }
+    if exchanges::of(sk).is_some_and(|of| of.has(flag::SETTLED)) {
         return 0;
     }
     tcp_note_end(sk, old as u64, new as u64)

@@ -6,10 +6,12 @@
 use tracer_common::{
     ending::{ENDINGS, Ending},
     exchange::{Exchange, Socket, flag, since, socket},
-    tcp::Outcome,
+    flow::Flow,
+    tcp::{Ends, Outcome},
 };
 
 use super::{
+    context,
     counters::{client, node},
     exchanges::{self, tcp_adopt, tcp_follow},
     flows,
@@ -131,7 +133,31 @@ fn try_conclude(sk: u64, how: u32) -> Option<u64> {
     if exchange.has(flag::BY_SERVER) {
         add(&mut flow.counts.ended_by_server, 1);
     }
+    if is_plain && !exchange.has(flag::ADOPTED) {
+        settle(sk, exchange, flow);
+    }
     Some(word)
+}
+
+/// Notes an answered connection now, while its flow is at hand. That saves two calls at its very end.
+#[inline(always)]
+fn settle(sk: u64, exchange: &mut Exchange, flow: &Flow) -> Option<()> {
+    // After a loss, the close may lose packets too, which count for the path.
+    if read_fast::<u32>(sk, OFF_TCP_SOCK_TOTAL_RETRANS.load())? != 0 {
+        return None;
+    }
+    exchange.flags |= flag::SETTLED;
+    if exchange.turns == 0 || exchange.has(flag::SERVER) {
+        return None;
+    }
+    let ends = Ends {
+        destination: flow.address,
+        family: flow.family,
+        destination_port: flow.port,
+        source_port: u16::from_be(read_fast(sk, OFF_INET_SOCK_SPORT.load())?),
+        ..Ends::default()
+    };
+    context::note_answered(sk, &flow.owner, &ends)
 }
 
 #[inline(always)]

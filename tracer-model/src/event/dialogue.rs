@@ -54,7 +54,9 @@ pub struct Dialogue {
 mod by_name {
     use serde::{Deserializer, Serialize as _, Serializer};
 
-    use super::{Ending, lenient};
+    use tracer_common::ending::Ending;
+
+    use crate::event::field::lenient;
 
     #[expect(
         clippy::ref_option,

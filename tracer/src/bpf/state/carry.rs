@@ -164,7 +164,7 @@ mod tests {
         let sum = format!("{:016x}", hasher.finish());
         assert_eq!(
             (tracer_common::SCHEMA, sum.as_str()),
-            (7, "b304e158bd124cad")
+            (7, "ba584d136470c3c2")
         );
     }
 
