@@ -147,3 +147,49 @@ impl Container {
         }
     }
 }
+
+/// A CPU limit. It is lifted on drop, so that the processes can end.
+#[derive(Debug)]
+pub struct CpuLimit {
+    file: PathBuf,
+    unlimited: &'static str,
+}
+
+impl CpuLimit {
+    /// A cgroup in the hierarchy that has the CPU controller.
+    pub fn cgroup() -> Cgroup {
+        let version_1 = Path::new("/sys/fs/cgroup/cpu");
+        if version_1.join("cpu.cfs_quota_us").exists() {
+            return Cgroup::make_in(version_1, "pod");
+        }
+        let cgroup = Cgroup::make("pod");
+        fs::write(
+            cgroup.path().with_file_name("cgroup.subtree_control"),
+            "+cpu",
+        )
+        .expect("the CPU controller is enabled");
+        cgroup
+    }
+
+    /// Allows so many milliseconds in each period.
+    pub fn set(cgroup: &Cgroup, quota_ms: u32, period_ms: u32) -> Self {
+        let period = cgroup.path().join("cpu.cfs_period_us");
+        let (file, limit, unlimited) = if period.exists() {
+            fs::write(period, format!("{period_ms}000")).expect("the period can be set");
+            ("cpu.cfs_quota_us", format!("{quota_ms}000"), "-1")
+        } else {
+            ("cpu.max", format!("{quota_ms}000 {period_ms}000"), "max")
+        };
+        let file = cgroup.path().join(file);
+        fs::write(&file, limit).expect("the limit can be set");
+        Self { file, unlimited }
+    }
+}
+
+impl Drop for CpuLimit {
+    fn drop(&mut self) {
+        if let Err(error) = fs::write(&self.file, self.unlimited) {
+            eprintln!("cannot write {}: {error}", self.file.display());
+        }
+    }
+}

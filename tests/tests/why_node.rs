@@ -1,10 +1,9 @@
 //! `tracer why` on causes that no packet shows: CPU limits, deleted routes and duplicate addresses.
 
 use std::fs;
-use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use tests::cgroup::Cgroup;
+use tests::cgroup::CpuLimit;
 use tests::dns::programs::Dnsmasq;
 use tests::field::apps::{Call, DNS_TIMEOUT, LONG, SHORT, Seen, TIMEOUT};
 use tests::field::causes::{CPU_LIMIT, CPU_STARVED, DELETED_ROUTE, DUPLICATE, FIREWALL, failed};
@@ -13,50 +12,6 @@ use tests::netns::DEVICE;
 use tests::process::Reaped;
 use tests::wait::ensure;
 use tests::{Family, eventually};
-
-/// A CPU limit of 1 ms in 200 ms. It is lifted on drop, so that the processes can end.
-struct CpuLimit {
-    file: PathBuf,
-    unlimited: &'static str,
-}
-
-impl CpuLimit {
-    /// A cgroup in the hierarchy that has the CPU controller.
-    fn cgroup() -> Cgroup {
-        let version_1 = Path::new("/sys/fs/cgroup/cpu");
-        if version_1.join("cpu.cfs_quota_us").exists() {
-            return Cgroup::make_in(version_1, "pod");
-        }
-        let cgroup = Cgroup::make("pod");
-        fs::write(
-            cgroup.path().with_file_name("cgroup.subtree_control"),
-            "+cpu",
-        )
-        .expect("the CPU controller is enabled");
-        cgroup
-    }
-
-    fn set(cgroup: &Cgroup) -> Self {
-        let period = cgroup.path().join("cpu.cfs_period_us");
-        let (file, limit, unlimited) = if period.exists() {
-            fs::write(period, "200000").expect("the period can be set");
-            ("cpu.cfs_quota_us", "1000", "-1")
-        } else {
-            ("cpu.max", "1000 200000", "max")
-        };
-        let file = cgroup.path().join(file);
-        fs::write(&file, limit).expect("the limit can be set");
-        Self { file, unlimited }
-    }
-}
-
-impl Drop for CpuLimit {
-    fn drop(&mut self) {
-        if let Err(error) = fs::write(&self.file, self.unlimited) {
-            eprintln!("cannot write {}: {error}", self.file.display());
-        }
-    }
-}
 
 /// The limit does not explain what a policy drops on the way to the same pod.
 #[test]
@@ -77,7 +32,7 @@ fn a_throttled_server_is_named_with_its_numbers() {
         for pid in shell(case.node, &format!("ip netns pids {}", dns.netns.name())).lines() {
             cgroup.take_in(pid.parse().expect("it is a process ID"));
         }
-        let _limit = CpuLimit::set(&cgroup);
+        let _limit = CpuLimit::set(&cgroup, 1, 200);
         let _policy = case.deny(dns, "tcp dport 9153");
         denied.call(6, dns.at(9153), TIMEOUT);
 

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use tests::entries::{know, mac};
 use tests::field::apps::{Call, LONG, Seen, TIMEOUT};
-use tests::field::causes::{DUPLICATE, LOSSY_PATH, SLOW_PATH};
+use tests::field::causes::{DUPLICATE, LOSSY_PATH, SLOW_PATH, SOME_CONNECTS};
 use tests::field::{Host, replay, replay_over, replay_with, shell};
 use tests::{Family, netns::DEVICE};
 
@@ -130,13 +130,13 @@ fn lost_connections_are_distinguished_from_a_dead_server() {
         case.expect(
             cart,
             &[
-                LOSSY_PATH,
-                "all packets of some connections",
+                SOME_CONNECTS,
+                "some new connections",
                 &flaky.ip().to_string(),
             ],
         );
         case.expect(web, &[&dead.to_string()]);
-        case.expect_not(web, "some connections");
+        case.expect_not(web, "some new connections");
     });
 }
 

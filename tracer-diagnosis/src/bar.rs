@@ -8,7 +8,7 @@ use tracer_model::question::Scope;
 use crate::evidence::{Evidence, refusals::was_ending};
 use crate::explanation::{Blame, Certainty, Explanation};
 use crate::symptoms::{Symptom, What};
-use crate::thresholds::{RESTART_GRACE, SMALL_SHARE, ratio};
+use crate::thresholds::{EVENT_DELAY, FEW, RESTART_GRACE, SMALL_SHARE, ratio};
 use crate::words::seconds_between;
 
 /// How much must fail.
@@ -49,7 +49,17 @@ pub fn passes_low_bar(evidence: &Evidence, symptom: &Symptom, cause: &Explanatio
             let is_scan = symptom
                 .packet()
                 .is_some_and(|of| evidence.callers.is_scan(of));
-            symptom.are_requests_stopped() && !is_scan && !is_rollout(evidence, symptom)
+            // The event of a local client's connect follows that of its packet, and may show a probe or a fallback.
+            let is_early = symptom
+                .pod
+                .is_some_and(|pod| !pod.starts_with("(unknown)/"))
+                && symptom
+                    .first()
+                    .is_some_and(|first| evidence.counters.age(first) < EVENT_DELAY);
+            symptom.are_requests_stopped()
+                && !is_scan
+                && !is_early
+                && !is_rollout(evidence, symptom)
         }
         // One connection may have been cancelled.
         What::Established(_)
@@ -79,6 +89,22 @@ fn is_rollout(evidence: &Evidence, symptom: &Symptom) -> bool {
 /// True if no call of this client to this server has worked in the window.
 pub fn is_every_try(evidence: &Evidence, symptom: &Symptom) -> bool {
     Tries::of(evidence, symptom).is_some_and(|of| of.connections <= symptom.failed)
+}
+
+/// True for a few tries, none of which has worked since. That somebody stops trying by hand does not show a repair.
+pub fn was_given_up(evidence: &Evidence, symptom: &Symptom) -> bool {
+    let Some(last) = symptom.packet().filter(|_| symptom.what == What::Packets) else {
+        return symptom.failed < FEW && is_every_try(evidence, symptom);
+    };
+    let mut flows = evidence.counters.snapshot.flows.iter().flatten();
+    let has_worked = flows.any(|flow| {
+        let is_same = match flow.called() {
+            None => Some(&*flow.pod) == symptom.server_pod && Some(flow.address) == last.host(),
+            called => Some(&*flow.pod) == symptom.pod && called == symptom.called,
+        };
+        is_same && flow.traffic.idle_seconds < evidence.counters.age(last.time)
+    });
+    last.opens && !has_worked && !evidence.callers.is_monitor(last)
 }
 
 /// All that a client has tried at a server in the window, failures included.

@@ -4,7 +4,7 @@ use std::collections::HashSet;
 
 use tracer_model::question::Scope;
 
-use crate::bar::Bar;
+use crate::bar::{Bar, was_given_up};
 use crate::causes;
 use crate::chain::{self, Chain};
 use crate::cluster::{Cluster, Node};
@@ -16,7 +16,7 @@ use crate::locate::witness::Witnesses;
 use crate::merge::merge;
 use crate::symptoms;
 use crate::upstream::{self, Upstream};
-use crate::view::Views;
+use crate::view::{Seen, Views};
 
 /// A question, in the terms of the nodes that answered.
 pub struct Question<'a> {
@@ -151,7 +151,10 @@ fn parts<'a>(node: Node<'a>, views: &'a Views<'a>, question: &Question<'a>) -> [
             if !is_asked || question.home.is_some() && !is_home {
                 fault.weight = fault.weight.min(Weight::Elsewhere);
             }
-            let is_over = fault.is_over(&node.evidence.counters);
+            let is_untested =
+                |of: &Seen| of.passes_low_bar && was_given_up(node.evidence, of.symptom);
+            let is_over =
+                fault.is_over(&node.evidence.counters) && !fault.seen.iter().all(is_untested);
             Part {
                 node,
                 fault,

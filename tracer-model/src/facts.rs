@@ -17,11 +17,13 @@ pub use self::{
         NameForm, Relation, WrongDnsAddress,
     },
     network::{
-        BadPath, BrokenRoute, FirewallMatch, FirewallRule, ForwardingOff, LastConnect, PodLink,
-        PodWithoutRoute, RouteFault, RuleKind, Silence, StuckTransfers, Takeover, Tunnel,
-        TunnelDevice, Tunnels,
+        BadPath, BrokenRoute, FirewallMatch, FirewallRule, ForwardingOff, InvalidPackets,
+        LastConnect, PodLink, PodWithoutRoute, RouteFault, RuleKind, Silence, StuckTransfers,
+        Takeover, Tunnel, TunnelDevice, Tunnels,
     },
-    servers::{AcceptQueue, ClosedPort, ProcessState, StalledServer, TroubledProcess},
+    servers::{
+        AcceptQueue, Burst, ClosedPort, ProcessState, StalledServer, Throttling, TroubledProcess,
+    },
 };
 
 /// All of them. What could not be read is missing.
@@ -40,6 +42,12 @@ pub struct NodeFacts {
     /// Pods that leave requests unanswered or lose datagrams, and how long they waited for a CPU.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub cpu_waits: Vec<CpuWait>,
+    /// Pods that their CPU limit has stopped: those at either end of calls that time out, and those that it stops most.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub throttling: Vec<Throttling>,
+    /// Packets that conntrack held invalid, if established connections have failed too.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub invalid_packets: Option<InvalidPackets>,
     /// Packets that the network card or the kernel's receive queues lost.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub network_losses: Vec<NetworkLoss>,

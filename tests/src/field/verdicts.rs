@@ -162,6 +162,15 @@ impl Case<'_> {
         reported.push(host.name.clone());
     }
 
+    /// Expects that the pod is not fine and has these findings, which may be too small for the verdict on the node.
+    pub fn expect_if_asked(&self, host: &Host, findings: &[&[&str]]) {
+        self.results.check(|| {
+            let verdict = self.why(host);
+            compare(&verdict, findings)?;
+            ensure(verdict["health"] != "fine", || verdict.to_string())
+        });
+    }
+
     /// Expects that the verdict on the node names this cause.
     fn expect_on_node(&self, cause: &str) {
         self.results.check(|| {

@@ -45,6 +45,7 @@ mod network {
 }
 mod node {
     pub mod conntrack_full;
+    pub mod conntrack_invalid;
     pub mod device_down;
     pub mod firewall;
     pub mod forwarding;
@@ -61,6 +62,7 @@ mod server_pod {
     pub mod accept_queue;
     pub mod closes;
     pub mod cpu;
+    pub mod cpu_bursts;
     pub mod deleted_pod;
     pub mod port_closed;
     pub mod process;
@@ -85,6 +87,7 @@ use std::collections::{BTreeSet, HashMap};
 use tracer_model::rule::Rule;
 
 pub use self::node::routes_deleted::context;
+pub use self::server_pod::cpu_bursts::throttling_note;
 use crate::bar::{Bar, passes_low_bar};
 use crate::choose::choose;
 use crate::drops::MEANINGS;
@@ -97,6 +100,8 @@ use crate::symptoms::Symptom;
 const CAUSES: &[Cause] = &[
     node::neighbour_table::CAUSE,
     name::forwarding_loop::CAUSE,
+    node::conntrack_invalid::CAUSE,
+    server_pod::cpu_bursts::CAUSE,
     harmless::port_scan::CAUSE,
     harmless::fallback::CAUSE,
     client_pod::mesh_proxy::OUTGOING,
@@ -197,6 +202,7 @@ pub fn explain<'a>(
         symptoms.into_iter().partition(|of| of.is_below_threshold);
     let mut explained: Vec<Explained> = symptoms.into_iter().map(cause).collect();
     network::rejected::explain_timeouts(&mut explained);
+    node::network_policy::explain_same_rule(evidence, &mut explained);
     explain_nameless(&mut explained);
     client_pod::mesh_proxy::count_once(&mut explained);
     client_pod::mesh_proxy::join_captured_lookups(&mut explained);

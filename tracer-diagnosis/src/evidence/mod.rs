@@ -8,6 +8,7 @@ pub mod dns_servers;
 pub mod drops;
 pub mod failure;
 pub mod idle;
+pub mod invalid;
 pub mod large_packets;
 pub mod refusals;
 pub mod scanners;
@@ -75,6 +76,8 @@ pub struct Evidence<'a> {
     pub own_connects: HashSet<SocketAddr>,
     /// Pods that scan ports.
     pub scanners: HashSet<&'a str>,
+    /// Segments that conntrack held invalid.
+    pub invalid: invalid::Invalid<'a>,
     /// The senders of dropped SYNs.
     pub callers: callers::Callers,
     /// DNS servers of this node.
@@ -163,6 +166,7 @@ impl<'a> Evidence<'a> {
                 .collect(),
             full_sockets: HashMap::new(),
             scanners: scanners::find(events),
+            invalid: invalid::Invalid::of(&held, &snapshot.node_facts),
             callers: callers::Callers::of(&held),
             dns_servers: DnsServers::of(&counters, events),
             dns_loops: dns_loops::find(&counters, events),

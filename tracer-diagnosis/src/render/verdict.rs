@@ -8,6 +8,7 @@ use tracer_model::text::printable;
 use super::blind_spots;
 use super::chain::{Context, finding};
 use super::proof::{self, sentence};
+use crate::causes::throttling_note;
 use crate::cluster::{Cluster, Node};
 use crate::command::Command;
 use crate::fault::Weight;
@@ -46,9 +47,13 @@ pub fn verdict(
     let proof = all_clear
         .as_ref()
         .and_then(|_| proof::of(judgement, &context));
+    let throttling = all_clear
+        .as_ref()
+        .and_then(|_| throttling_note(cluster, scope));
     let all_clear: Vec<String> = all_clear
         .into_iter()
         .chain(proof.iter().flat_map(Proof::sentences))
+        .chain(throttling.map(|note| sentence(&note)))
         .collect();
     let first = (!all_clear.is_empty()).then(|| all_clear.join(" "));
     let sentences = first

@@ -3,6 +3,7 @@
 mod both_ends;
 mod chains;
 mod contrast;
+mod few_failures;
 mod traffic;
 
 use std::fs::File;

@@ -4,6 +4,7 @@ mod counted;
 mod ended;
 mod established;
 mod flows;
+mod invalid;
 mod packets;
 mod remote;
 pub mod symptom;
@@ -28,6 +29,7 @@ fn collect<'a>(evidence: &'a Evidence, requests: Requests) -> Vec<Symptom<'a>> {
     symptoms.extend(established::symptoms(evidence));
     symptoms.extend(ended::at_servers(evidence));
     symptoms.extend(remote::unread(evidence));
+    symptoms.extend(invalid::symptoms(evidence, &symptoms));
     let packets = packets::symptoms(evidence, &symptoms, requests);
     symptoms.extend(packets);
     symptoms

@@ -1,6 +1,7 @@
 //! The diagnosis on real recordings, and on made-up evidence for what a lab cannot produce at will.
 
 mod advice;
+mod bar;
 mod cluster;
 mod connects;
 mod dns_cache;

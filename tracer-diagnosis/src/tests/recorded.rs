@@ -60,7 +60,12 @@ fn outside_faults_are_distinguished_from_lookalikes() {
         ("outside-small-mtu", "large-packets-lost", true),
         ("outside-congested-link", "large-packets-lost", false),
         ("outside-congested-link", "path-delays-packets", true),
-        ("outside-dead-link-of-two", "path-loses-packets", true),
+        ("outside-dead-link-of-two", "some-connects-unanswered", true),
+        (
+            "outside-full-accept-queue",
+            "some-connects-unanswered",
+            false,
+        ),
         ("outside-full-accept-queue", "path-loses-packets", false),
     ] {
         let (snapshot, events) = recordings::load(name);

@@ -39,3 +39,16 @@ pub const PORT_CLOSED_LATELY: f64 = 600.0;
 pub const CPU_STARVED_SHARE: f64 = 0.5;
 /// A measurement is of "the last 10 s" for so many seconds, which allows for the time until the next one.
 pub const CPU_WAIT_FRESH: f64 = 15.0;
+/// A call counts as having waited at least so many seconds when it is compared with the stops of a CPU limit: one period.
+/// Applications allow for shorter stops.
+pub const SHORTEST_CPU_STOP: f64 = 0.1;
+/// A client's timeout may have been running for so many seconds when it sends its request.
+pub const CLIENT_PREPARES: f64 = 0.5;
+/// Bursts of throttling explain timeouts if they cover this share of them, and less than this share of the time.
+pub const BURST_COVERS: f64 = 0.75;
+/// The probability that so many timeouts meet a burst by chance must not be higher than this.
+pub const BURST_CHANCE: f64 = 0.05;
+/// A CPU limit is worth a sentence without any failure if it has stopped a pod for so many seconds of the window.
+pub const NOTABLE_CPU_STOPS: f64 = 1.0;
+/// A limit is read once a second. For a call that waited so many seconds, that shows how much of it the server was stopped.
+pub const BURST_RESOLUTION: f64 = 0.95;

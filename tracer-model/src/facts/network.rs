@@ -276,3 +276,13 @@ pub struct BadPath {
     /// When it was last seen.
     pub time: String,
 }
+
+/// Packets that conntrack held invalid. It does not translate their addresses.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct InvalidPackets {
+    /// By how much its counter has grown in the window and the two minutes before it.
+    pub grown: u64,
+    /// `nf_conntrack_tcp_be_liberal`. If it is set, segments outside the TCP window are valid.
+    pub be_liberal: Option<bool>,
+}

@@ -75,3 +75,36 @@ pub enum ProcessState {
     #[serde(other)]
     Unknown,
 }
+
+/// When a CPU limit has stopped a pod, which may be a client too.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Throttling {
+    /// The pod.
+    pub pod: String,
+    /// The last reading.
+    pub time: String,
+    /// For how long it was watched before that.
+    pub seconds: f64,
+    /// Oldest first.
+    pub bursts: Vec<Burst>,
+}
+
+impl Throttling {
+    /// The seconds for which it could not run.
+    pub fn stopped(&self) -> f64 {
+        self.bursts.iter().map(|of| of.stopped).sum()
+    }
+}
+
+/// The time between two readings, about a second, in which a pod used up its CPU limit.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Burst {
+    /// Its start, in seconds before the last reading.
+    pub from: f64,
+    /// Its end, likewise.
+    pub to: f64,
+    /// The seconds of it for which the pod could not run.
+    pub stopped: f64,
+}

@@ -1,11 +1,14 @@
 //! A thread that collects facts about the node that may explain failures. It looks at [`suspects`] only while something
 //! fails, by a [`schedule`]. Apart from that, it receives deleted routes and [`takeovers`] from the kernel, and follows the
-//! counters of [`paths`], of [`tunnels`], of [`dns_servers`] and of [`routeless`] pods.
+//! counters of [`paths`], of [`tunnels`], of [`dns_servers`], of CPU limits ([`bursts`]), of [`invalid`] packets and of
+//! [`routeless`] pods.
 
+mod bursts;
 mod data_path;
 mod dns_servers;
 mod host;
 mod inside;
+mod invalid;
 mod kept;
 mod links;
 mod listeners;
@@ -37,9 +40,11 @@ use tracer_model::{
 
 pub use self::transfers::nodes_with_unfinished_transfers;
 use self::{
+    bursts::Bursts,
     data_path::Detection,
     dns_servers::DnsServers,
     host::Host,
+    invalid::Invalid,
     kept::stamp_before,
     listeners::Listeners,
     paths::Paths,
@@ -108,6 +113,8 @@ impl Watcher {
         let mut tunnels = TunnelCounters::default();
         let mut dns_servers = DnsServers::default();
         let mut takeovers = Takeovers::follow();
+        let (mut invalid, mut invalid_packets) = (Invalid::default(), None);
+        let mut bursts = Bursts::default();
         let mut looked_at: Option<Instant> = None;
         while self.reports.has_changed().is_ok() {
             follow(&mut changes, &mut deletions);
@@ -130,12 +137,24 @@ impl Watcher {
             if looked_at.is_none_or(|at| now >= at + PAUSE / 2) {
                 looked_at = Some(now);
                 let suspects = Suspects::of(&report, &self.hub);
+                let counters = report.conntrack.and_then(|of| of.counters);
+                invalid.note(counters.map(|of| of.invalid), now, window);
+                invalid_packets = suspects
+                    .has_broken_connections
+                    .then(|| invalid.fact())
+                    .flatten();
+                bursts.step(now, window);
+                bursts.survey(report.figures.owners.keys(), &self.resolver, now);
                 paths.note_retries(&suspects.retried);
                 takeovers.step(|address| lock(&self.resolver).lease(&address).owner.is_some());
                 if fails(&report) || !suspects.is_empty() {
-                    failing
-                        .get_or_insert_default()
-                        .look(&self, &report, suspects, now);
+                    failing.get_or_insert_default().look(
+                        &self,
+                        &report,
+                        suspects,
+                        &mut bursts,
+                        now,
+                    );
                 } else {
                     failing = None;
                 }
@@ -163,6 +182,8 @@ impl Watcher {
                 } else {
                     Vec::new()
                 },
+                invalid_packets: invalid_packets.clone(),
+                throttling: bursts.facts(window),
                 bad_paths: paths.facts(),
                 data_path: data_path.path(),
                 ..(failing.as_ref()).map_or_else(NodeFacts::default, |of| of.facts(window))
@@ -243,7 +264,14 @@ struct Failing {
 
 impl Failing {
     /// Reads the files if that is due.
-    fn look(&mut self, watcher: &Watcher, report: &NodeReport, suspects: Suspects, now: Instant) {
+    fn look(
+        &mut self,
+        watcher: &Watcher,
+        report: &NodeReport,
+        suspects: Suspects,
+        bursts: &mut Bursts,
+        now: Instant,
+    ) {
         let last_connect = |address| {
             Some(LastConnect {
                 address,
@@ -260,13 +288,13 @@ impl Failing {
         if self.schedule.is_due(now, has_new) {
             self.suspects = suspects;
             let began = thread_time();
-            self.read(watcher, report, now);
+            self.read(watcher, report, bursts, now);
             self.schedule
                 .note(now, thread_time().saturating_sub(began), has_new);
         }
     }
 
-    fn read(&mut self, watcher: &Watcher, report: &NodeReport, now: Instant) {
+    fn read(&mut self, watcher: &Watcher, report: &NodeReport, bursts: &mut Bursts, now: Instant) {
         let (window, suspects, resolver) = (report.agent.window, &self.suspects, &watcher.resolver);
         let is_old = |at: &Instant| now.duration_since(*at) > window;
 
@@ -277,8 +305,12 @@ impl Failing {
             self.losses.pop_front();
         }
 
-        self.servers
-            .read(watcher.processes(&suspects.servers), resolver, now, window);
+        let mut servers = watcher.processes(&suspects.servers);
+        let count = servers.len();
+        servers.extend(watcher.processes(&suspects.timing_out));
+        bursts.suspect(&servers, now);
+        servers.truncate(count);
+        self.servers.read(servers, resolver, now, window);
         self.listeners.read(suspects, resolver);
         self.transfers.read(suspects, resolver);
         let needs_devices = !suspects.cut_off.is_empty() || !suspects.filtered.is_empty();

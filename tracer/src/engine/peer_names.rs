@@ -38,6 +38,9 @@ use crate::{
 
 /// How often waiting events look for new names.
 const RETRY: Duration = Duration::from_millis(50);
+/// A dropped SYN may wait so long for names in any case. One from outside the node has used up its time waiting for a pod, and
+/// may be the only event of its call.
+const SYN_WAIT: Duration = Duration::from_millis(500);
 /// Most events on their way through the thread. Others are published without names.
 const MOST: usize = 5_000;
 /// Most questions to the table of connections in a second. Each takes about 12 µs.
@@ -85,7 +88,7 @@ impl Publisher {
         Self { hub, names: None }
     }
 
-    /// Publishes an event that happened `at` this moment, before `due`.
+    /// Publishes an event that happened `at` this moment, before `due` or, for a dropped SYN, soon after.
     pub fn publish(&self, at: Instant, due: Instant, event: Event) {
         let Some((names, passing)) = &self.names else {
             return self.hub.publish(at, event);
@@ -93,6 +96,10 @@ impl Publisher {
         if Ends::of(&event).is_none() || passing.load(Ordering::Relaxed) >= MOST {
             return self.hub.publish(at, event);
         }
+        let due = match event.details {
+            Details::Drop { opens: true, .. } => due.max(Instant::now() + SYN_WAIT),
+            _ => due,
+        };
         passing.fetch_add(1, Ordering::Relaxed);
         let message = Message::Event(Box::new(Unnamed {
             at,

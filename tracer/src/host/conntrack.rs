@@ -37,6 +37,8 @@ pub struct Counters {
     /// Other entries removed from a full table to add a new one. No packet is dropped for it, so
     /// it is not among `drops`.
     pub early_drops: u64,
+    /// Packets that fit no connection, such as segments outside the TCP window.
+    pub invalid: u64,
 }
 
 const ENTRIES: &str = "/proc/sys/net/netfilter/nf_conntrack_count";
@@ -47,8 +49,15 @@ pub fn is_active() -> bool {
     Path::new(ENTRIES).exists()
 }
 
+/// True if segments outside the TCP window count as valid. `None` if that cannot be read.
+pub fn is_liberal() -> Option<bool> {
+    let value = sysctl("/proc/sys/net/netfilter/nf_conntrack_tcp_be_liberal");
+    Some(value.ok()?? != 0)
+}
+
 /// Numbers of include/uapi/linux/netfilter/nfnetlink_conntrack.h.
 const IPCTNL_MSG_CT_GET_STATS_CPU: u16 = 4;
+const CTA_STATS_INVALID: u16 = 4;
 const CTA_STATS_INSERT_FAILED: u16 = 9;
 const CTA_STATS_DROP: u16 = 10;
 const CTA_STATS_EARLY_DROP: u16 = 11;
@@ -109,6 +118,7 @@ impl Counters {
         for (kind, value) in attributes(of_cpu) {
             let counter = match kind {
                 CTA_STATS_INSERT_FAILED => &mut self.insert_failed,
+                CTA_STATS_INVALID => &mut self.invalid,
                 CTA_STATS_DROP => &mut self.drops,
                 CTA_STATS_EARLY_DROP => &mut self.early_drops,
                 _ => continue,
@@ -148,12 +158,13 @@ mod tests {
             attributes.emit(&mut bytes);
             counters.add(&bytes);
         };
-        add(&[of(9, 1), of(10, u32::MAX), of(11, 3), of(99, 7)]);
+        add(&[of(9, 1), of(10, u32::MAX), of(11, 3), of(4, 2), of(99, 7)]);
         add(&[of(10, 1), DefaultNla::new(9, vec![1]), of(11, 4)]);
         let wanted = Counters {
             insert_failed: 1,
             drops: 1 << 32,
             early_drops: 7,
+            invalid: 2,
         };
         assert_eq!(counters, wanted);
     }

@@ -16,6 +16,10 @@ use super::{
 
 /// Most threads of one pod that are read. Each takes about 10 µs.
 const MOST_THREADS: usize = 512;
+/// Most limits of one pod that are followed.
+const MOST_LIMITS: usize = 8;
+/// The period of a limit, unless the kubelet is given another.
+const PERIOD: Duration = Duration::from_millis(100);
 
 /// Periods in which the kernel compares the CPU time of a cgroup with its limit.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -50,14 +54,19 @@ pub struct MeasuredWait {
 impl Reading {
     /// Reads the counters of the processes of a place.
     pub fn of(place: &Place, processes: &[u32], mounted: &MountedCgroups) -> Self {
+        let mut reading = Self::of_cgroups(place, processes, mounted);
+        for pid in processes {
+            reading.add_threads(*pid);
+        }
+        reading
+    }
+
+    fn of_cgroups(place: &Place, processes: &[u32], mounted: &MountedCgroups) -> Self {
         let mut reading = Self {
             at: Instant::now(),
             threads: HashMap::new(),
             periods: BTreeMap::new(),
         };
-        for pid in processes {
-            reading.add_threads(*pid);
-        }
         if let Some(cgroup) = &place.cgroup {
             for cgroup in processes::cgroups_from(cgroup) {
                 if let Some((mount, path)) = in_cpu_hierarchy(&cgroup, mounted) {
@@ -127,21 +136,64 @@ impl Reading {
     }
 }
 
+/// The `cpu.stat` files of a pod's cgroups that have a limit, each with its last [`throttled`].
+#[derive(Clone, Debug)]
+pub struct Limits(Vec<(PathBuf, Option<(u64, Duration)>)>);
+
+impl Limits {
+    /// `None` if these processes have no limit.
+    pub fn of(place: &Place, processes: &[u32], mounted: &MountedCgroups) -> Option<Self> {
+        let cgroups = Reading::of_cgroups(place, processes, mounted).periods;
+        let limited = cgroups.iter().filter(|(_, periods)| periods.all > 0);
+        let files = limited.map(|(cgroup, _)| (cgroup.join("cpu.stat"), None));
+        let mut limits = Self(files.take(MOST_LIMITS).collect());
+        limits.stopped();
+        (!limits.0.is_empty()).then_some(limits)
+    }
+
+    /// The longest time for which one of them has stopped its processes since the last call.
+    pub fn stopped(&mut self) -> Duration {
+        let stops = self.0.iter_mut().filter_map(|(file, last)| {
+            let now = fs::read_to_string(file)
+                .ok()
+                .and_then(|text| throttled(&text));
+            let (before, now) = std::mem::replace(last, now).zip(now)?;
+            let periods = u32::try_from(now.0.checked_sub(before.0)?).ok()?;
+            // The kernel adds up the times of all CPUs.
+            Some(now.1.checked_sub(before.1)?.min(PERIOD * periods))
+        });
+        stops.max().unwrap_or_default()
+    }
+
+    /// True if a cgroup was removed, as when a container restarts.
+    pub fn is_gone(&self) -> bool {
+        self.0.iter().any(|(_, last)| last.is_none())
+    }
+}
+
+/// In how many periods a cgroup was throttled, and for how long.
+fn throttled(cpu_stat: &str) -> Option<(u64, Duration)> {
+    let version_1 = || value(cpu_stat, "throttled_time").map(Duration::from_nanos);
+    let time = value(cpu_stat, "throttled_usec").map(Duration::from_micros);
+    value(cpu_stat, "nr_throttled").zip(time.or_else(version_1))
+}
+
 /// The second number of `schedstat`: the nanoseconds for which the thread could run and had no CPU.
 fn waited(schedstat: &str) -> Option<u64> {
     schedstat.split_whitespace().nth(1)?.parse().ok()
 }
 
+fn value(cpu_stat: &str, name: &str) -> Option<u64> {
+    let mut lines = cpu_stat.lines().filter_map(|line| line.split_once(' '));
+    let (_, value) = lines.find(|(field, _)| *field == name)?;
+    value.trim().parse().ok()
+}
+
 fn periods(cpu_stat: &str) -> Periods {
-    let value = |name: &str| {
-        let mut lines = cpu_stat.lines().filter_map(|line| line.split_once(' '));
-        let (_, value) = lines.find(|(field, _)| *field == name)?;
-        value.trim().parse().ok()
-    };
     // cgroup2 leaves the lines out if the CPU controller is off. Then there is no limit.
     Periods {
-        all: value("nr_periods").unwrap_or_default(),
-        throttled: value("nr_throttled").unwrap_or_default(),
+        all: value(cpu_stat, "nr_periods").unwrap_or_default(),
+        throttled: value(cpu_stat, "nr_throttled").unwrap_or_default(),
     }
 }
 
@@ -206,6 +258,8 @@ mod tests {
         // Version 1, and cgroup2 without the controller.
         let v1 = "nr_periods 270\nnr_throttled 267\nthrottled_time 26112033000\n";
         assert_eq!(periods(v1), throttled);
+        let time = Some((267, Duration::from_micros(26_112_033)));
+        assert_eq!([THROTTLED, v1].map(super::throttled), [time; 2]);
         assert_eq!(periods("usage_usec 5\nuser_usec 5\n"), Periods::default());
     }
 

@@ -1,15 +1,15 @@
-//! Some connections to a server outside the cluster lose all their packets, and the others lose none. Routers, bonded links and
-//! load balancers choose one way for each connection, so one of those ways is dead.
+//! Some connects to a server outside the cluster get no answer to any try, and the others succeed at once. A limit on new
+//! connections and one dead way of several look the same from here, so no hop is blamed.
 
 use tracer_model::event::Peer;
 
-use super::bad_path::LOSS;
 use crate::causes::prelude::*;
 use crate::thresholds::{FLOW_RELAPSES, SYN_REPEATED};
 use crate::words::seconds_between;
 
+const ID: &str = "some-connects-unanswered";
 pub const CAUSE: Cause = Cause {
-    ids: &[LOSS],
+    ids: &[ID],
     explain,
 };
 
@@ -38,11 +38,10 @@ fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanat
     if !lasts || (relapses.len() as u64) < FLOW_RELAPSES.max(4 * retried) {
         return None;
     }
-    let describe = move |case: &Case| Description {
+    let describe = move |case: &Case| {
+        Description {
         headline: format!(
-            "the path to {} {} all packets of some connections",
-            called.ip(),
-            case.tense("loses", "lost")
+"{called}, or something before it, {} some new connections", case.tense("ignores", "ignored")
         ),
         why: format!(
             "these connects {} no answer to any try, while those between them {} at the first, \
@@ -52,8 +51,8 @@ fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanat
             case.here(),
         ),
         unknown: Some(
-            "whether one of several links, routers or load balancer targets is dead, or a NAT, a \
-             firewall or the server is at its limit"
+            "whether the server, a firewall or a NAT limits new connections, or one of several links, \
+             routers or load balancer targets is dead: with a limit, fewer connects a second all succeed"
                 .into(),
         ),
         commands: vec![Command::check(format!(
@@ -62,9 +61,9 @@ fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanat
             called.ip()
         ))],
         figures: figures([("destination", json!(called.ip()))]),
+    }
     };
     Some(
-        Explanation::inferred(LOSS, Hop::Network, Blame::Elsewhere, describe)
-            .of([Object::Host(called.ip())]),
+        Explanation::inferred(ID, None, Blame::Elsewhere, describe).of([Object::Host(called.ip())]),
     )
 }

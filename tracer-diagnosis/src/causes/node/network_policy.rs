@@ -1,10 +1,10 @@
 //! NetworkPolicies do not allow the packets. Either this node is seen to drop them, or the calls only get no answer.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashMap};
 
 use tracer_model::data_path::Plugin;
 
-use super::firewall::rules;
+use super::firewall::{self, rules};
 use crate::causes::prelude::*;
 use crate::thresholds::SEARCHED_EVENTS;
 use crate::words::{argument, list};
@@ -27,8 +27,40 @@ fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanat
         return None;
     }
     let (policies, hop) = (policies(symptom), hop_of_drop(evidence, symptom));
-    let explanation = Explanation::observed(ID, hop, Blame::Involved, describe);
+    // Any host outside may try a port, so its packets weigh no more than those that any other rule drops.
+    let blame = if symptom.what == What::Packets
+        && symptom.packet().is_some_and(|of| of.opens)
+        && !symptom.is_client_here(evidence)
+    {
+        blame_of_filter(evidence, symptom)
+    } else {
+        Blame::Involved
+    };
+    let explanation = Explanation::observed(ID, hop, blame, move |case| describe(case, policies));
     (!policies.is_empty()).then(|| explanation.of(policies.iter().map(|name| Object::Name(name))))
+}
+
+/// Policies cannot be compared with every client, such as one that another node has masqueraded. Its packets have the cause of
+/// others that the same rule drops on their way to the same server.
+pub fn explain_same_rule(evidence: &Evidence, explained: &mut [Explained]) {
+    let named = explained.iter().filter(|(_, cause)| cause.id == ID);
+    let named: HashMap<_, _> = named
+        .map(|(of, cause)| (of.server, (rules(evidence, of), cause.clone())))
+        .collect();
+    for (symptom, cause) in explained {
+        if firewall::CAUSE.ids.contains(&cause.id)
+            && symptom.what == What::Packets
+            && let Some((known @ [_], policy)) = named.get(&symptom.server)
+            && *known == rules(evidence, symptom)
+        {
+            let policy = policy.clone();
+            *cause = Explanation {
+                blame: cause.blame,
+                hop: cause.hop,
+                ..policy
+            };
+        }
+    }
 }
 
 /// True if the packets may be for an address of a Service that the agent cannot find, such as an external one. kube-proxy
@@ -61,7 +93,9 @@ fn without_drop<'a>(_: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanatio
         run.is_none_or(|run| 2 * usize::from(run.get()) >= symptom.events.len())
     });
     let policies = policies(symptom);
-    let explanation = Explanation::inferred(UNSEEN, None, Blame::Elsewhere, describe);
+    let explanation = Explanation::inferred(UNSEEN, None, Blame::Elsewhere, move |case| {
+        describe(case, policies)
+    });
     (is_unanswered && is_constant && symptom.dropped.is_none() && !policies.is_empty())
         .then(|| explanation.of(policies.iter().map(|name| Object::Name(name))))
 }
@@ -82,10 +116,10 @@ fn policies<'a>(symptom: &Symptom<'a>) -> &'a [String] {
         .map_or(&[], |names| names)
 }
 
-fn describe(case: &Case) -> Description {
+fn describe(case: &Case, known: &[String]) -> Description {
     let main = case.main();
     let all = case.symptoms.iter().flat_map(|symptom| policies(symptom));
-    let all: BTreeSet<&String> = all.collect();
+    let all: BTreeSet<&String> = all.chain(known).collect();
     let first = all.first().map_or("", |name| name.as_str());
     let (subject, blocks) = match all.len() {
         1 => (format!("NetworkPolicy {first}"), "blocks"),

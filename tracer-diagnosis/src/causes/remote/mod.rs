@@ -4,6 +4,7 @@ mod delayed;
 mod lossy_link;
 mod replied;
 mod silent_node;
+mod throttled;
 mod tunnel;
 mod unready;
 mod vacant;
@@ -99,6 +100,7 @@ pub fn explain<'a>(
         let end = tunnel::compare(cluster, flow, &starts);
         let candidates = [
             end.filter(|of| of.is_broken()).map(tunnel::explain),
+            throttled::explain(cluster, flow),
             sighting.and_then(|of| witnessed::explain(flow, of)),
             unready::explain(flow, &closed_ports),
             delayed::explain(cluster, flow),

@@ -7,7 +7,7 @@ use crate::causes::prelude::*;
 use crate::thresholds::{CPU_STARVED_SHARE, CPU_WAIT_FRESH};
 use crate::words::{count, parse_time, span};
 
-const THROTTLED: &str = "cpu-throttled";
+pub const THROTTLED: &str = "cpu-throttled";
 const WAITING: &str = "cpu-starved";
 pub const CAUSE: Cause = Cause {
     ids: &[THROTTLED, WAITING],

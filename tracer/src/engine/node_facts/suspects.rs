@@ -113,6 +113,10 @@ pub struct Filtered {
 pub struct Suspects {
     /// Pods that leave requests unanswered or lose datagrams.
     pub servers: Tally<Arc<Owner>>,
+    /// Pods on whose connections a request was given up.
+    pub timing_out: Tally<Arc<Owner>>,
+    /// True if an established connection has failed.
+    pub has_broken_connections: bool,
     /// Failing pods that have addresses of their own.
     pub failing: Tally<Arc<Owner>>,
     /// Addresses without a socket. True for UDP.
@@ -169,6 +173,7 @@ impl Suspects {
     /// True if something would be looked at that was no suspect earlier.
     pub fn has_new(&self, earlier: &Self) -> bool {
         self.servers.has_new(&earlier.servers)
+            || self.timing_out.has_new(&earlier.timing_out)
             || self.failing.has_new(&earlier.failing)
             || self.closed.has_new(&earlier.closed)
             || self.unanswered.has_new(&earlier.unanswered)
@@ -210,6 +215,13 @@ impl Suspects {
         if let Some(owner) = waiting {
             self.servers.add(owner.clone(), 1, time, ());
         }
+        if result == Outcome::Unanswered {
+            self.timing_out.add(event.pod.clone(), 1, time, ());
+        }
+        self.has_broken_connections |= !matches!(
+            result,
+            Outcome::Refused | Outcome::Timeout | Outcome::Unreachable | Outcome::Other
+        );
         if result == Outcome::Silent {
             self.resending.add(event.pod.clone(), 1, time, ());
         }

@@ -168,5 +168,5 @@ pub fn lost_flows(trial: &Trial) -> Result<Truth> {
         CONTROL_PLANE,
         &forwarded("oifname far meta l4proto tcp jhash tcp sport mod 4 == 0 drop"),
     )?;
-    Ok(on_the_way(trial, &["path-loses-packets"]))
+    Ok(on_the_way(trial, &["some-connects-unanswered"]))
 }

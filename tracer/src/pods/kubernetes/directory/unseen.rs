@@ -2,6 +2,8 @@
 
 use std::net::IpAddr;
 
+use super::policy::Peer;
+
 /// True if a pod of the cluster may have the address. `pod` is the address of one that exists: many networks give pods
 /// public addresses, which then begin alike.
 pub(super) fn may_be_pods(address: IpAddr, pod: IpAddr) -> bool {
@@ -20,9 +22,52 @@ pub(super) fn may_be_pods(address: IpAddr, pod: IpAddr) -> bool {
     }
 }
 
+/// What the nodes' ranges show of a client that is no known pod. `pod` is the address that it called, and `node_of` returns the
+/// node whose range has an address.
+pub(super) fn by_range(
+    client: IpAddr,
+    pod: IpAddr,
+    node_of: impl Fn(IpAddr) -> Option<String>,
+) -> Peer {
+    let Some(own) = node_of(pod).filter(|_| client.is_ipv4() == pod.is_ipv4()) else {
+        return Peer::Unknown;
+    };
+    let (two_before, is_link_local) = match client {
+        IpAddr::V4(at) => (
+            IpAddr::V4(at.to_bits().wrapping_sub(2).into()),
+            at.is_link_local(),
+        ),
+        IpAddr::V6(at) => (
+            IpAddr::V6(at.to_bits().wrapping_sub(2).into()),
+            at.is_unicast_link_local(),
+        ),
+    };
+    match node_of(client) {
+        None if !is_link_local => Peer::Other,
+        // A node's tunnel and bridge have the first two addresses. Calls through its node ports come from there.
+        Some(node) if node != own && node_of(two_before).as_ref() != Some(&node) => Peer::Node,
+        _ => Peer::Unknown,
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn ranges_show_clients_outside_and_tunnels_of_other_nodes() {
+        let node_of = |at: IpAddr| Some(at.to_string().strip_prefix("10.244.")?[..1].to_owned());
+        let peer = |client: &str, pod: &str| {
+            by_range(client.parse().unwrap(), pod.parse().unwrap(), node_of)
+        };
+        assert!(matches!(peer("172.30.0.10", "10.244.2.8"), Peer::Other));
+        assert!(matches!(peer("10.244.1.0", "10.244.2.8"), Peer::Node));
+        for client in ["10.244.1.2", "10.244.2.1", "169.254.1.1", "fd00::1"] {
+            assert!(matches!(peer(client, "10.244.2.8"), Peer::Unknown));
+        }
+        // The network plugin ignores the ranges.
+        assert!(matches!(peer("172.30.0.10", "172.30.5.8"), Peer::Unknown));
+    }
 
     #[test]
     fn only_addresses_far_from_all_pods_are_outside_of_the_cluster() {

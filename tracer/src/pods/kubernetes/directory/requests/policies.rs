@@ -15,7 +15,7 @@ use crate::pods::kubernetes::{
         objects::{self, PodObject},
         policy::{self, Connection, Direction, Labels, Peer},
         traffic::{Blocked, Traffic},
-        unseen::may_be_pods,
+        unseen::{by_range, may_be_pods},
     },
     names::is_plain,
 };
@@ -158,6 +158,12 @@ impl Requests {
             (Peer::Other, None)
         } else {
             self.peer(traffic.peer, objects::address(&object)).await?
+        };
+        let peer = match (peer, traffic.direction, objects::address(&object)) {
+            (Peer::Unknown, Direction::Ingress, Some(own)) => {
+                by_range(traffic.peer, own, |address| self.nodes.of_pod(address))
+            }
+            (peer, ..) => peer,
         };
         // A host calls its pods from a bridge's address, for example to probe them, and policies do not apply to that.
         let is_elsewhere = || {

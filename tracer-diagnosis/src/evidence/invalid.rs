@@ -1,0 +1,79 @@
+//! Finds the segments of a failed connection that conntrack held invalid. Such a segment gets no address translation.
+
+use std::collections::HashMap;
+use std::net::SocketAddr;
+
+use tracer_model::{
+    event::{DropReason, Kind},
+    facts::NodeFacts,
+};
+
+use super::failure::{Failure, total};
+use crate::thresholds::{PATTERN, SEARCHED_EVENTS};
+
+/// Dropped TCP segments that had no conntrack entry, by source and destination port. Empty unless the counter has grown.
+#[derive(Debug, Default)]
+pub struct Invalid<'a> {
+    segments: HashMap<(SocketAddr, u16), Vec<&'a Failure>>,
+    counted: u64,
+}
+
+impl<'a> Invalid<'a> {
+    /// Takes all events, oldest first.
+    pub fn of(events: &[&'a Failure], facts: &NodeFacts) -> Self {
+        let mut invalid = Self::default();
+        let Some(fact) = &facts.invalid_packets else {
+            return invalid;
+        };
+        invalid.counted = fact.grown;
+        for &drop in events {
+            if drop.kind == Kind::Drop
+                && !(drop.opens || drop.is_udp || drop.is_established)
+                && matches!(
+                    drop.drop_reason,
+                    Some(DropReason::NoSocket | DropReason::NetfilterDrop)
+                )
+                && let Some((from, to)) = drop.source.zip(drop.destination)
+            {
+                invalid
+                    .segments
+                    .entry((from, to.port()))
+                    .or_default()
+                    .push(drop);
+            }
+        }
+        invalid
+    }
+
+    /// An untranslated segment of the server that came before this established connection failed. Those that follow a cancelled
+    /// download come later, or are translated.
+    pub fn segment(&self, call: &Failure) -> Option<&'a Failure> {
+        let (client, server) = call.source.zip(call.server())?;
+        let all = self.segments.get(&(server, client.port()))?;
+        if call.kind != Kind::ConnectFailure || call.is_failed_connect() {
+            return None;
+        }
+        let is_untranslated = |of: &&Failure| {
+            if of.destination == Some(client) {
+                call.destination != Some(server)
+            } else {
+                // It still has the node's address, from a masquerade.
+                of.owner().is_none_or(|owner| owner.starts_with('('))
+            }
+        };
+        let earlier = all
+            .iter()
+            .copied()
+            .take(SEARCHED_EVENTS)
+            .filter(|of| of.time <= call.time);
+        let (strays, filtered): (Vec<_>, Vec<_>) = earlier
+            .filter(is_untranslated)
+            .partition(|of| of.drop_reason == Some(DropReason::NoSocket));
+        // TCP repairs a single loss. A rule that comes before conntrack leaves the counter as it is.
+        let is_blocked = (PATTERN as u64..=self.counted).contains(&total(&filtered));
+        strays
+            .last()
+            .or(filtered.last().filter(|_| is_blocked))
+            .copied()
+    }
+}
