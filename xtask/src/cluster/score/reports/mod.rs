@@ -1,4 +1,4 @@
-//! Replays of public bug reports. They were chosen and written without a look at what tracer can do.
+//! Replays of public bug reports. Except for `outside`, they were chosen and written without a look at what tracer can do.
 
 pub mod between;
 pub mod first;
