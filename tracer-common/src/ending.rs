@@ -18,7 +18,7 @@ pub enum Ending {
     Closed = 5,
     /// The server reset it before an answer.
     Reset = 6,
-    /// The server reset it in the middle of an answer.
+    /// The server ended it in the middle of an answer.
     CutOff = 7,
     /// The client left while it waited for an answer.
     GivenUp = 8,

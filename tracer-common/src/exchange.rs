@@ -76,6 +76,8 @@ pub mod flag {
     pub const ADOPTED: u32 = 1 << 21;
     /// It has ended right after its answer, and nothing is left to note.
     pub const SETTLED: u32 = 1 << 22;
+    /// The request is sent again and again.
+    pub const UNACKNOWLEDGED: u32 = 1 << 23;
 }
 use flag::{
     ADOPTED, BLOCKED, CANCELLED, FRAMED, GOODBYE, GREETED, MORE, POLLS, TICKETS, UNASKED, UNFRAMED,

@@ -74,8 +74,10 @@ pub struct Flow {
     pub idle_close_ms: u32,
     /// A moving mean of the connections' shortest round-trip times, microseconds; 0: not known.
     pub round_trip_us: u32,
-    /// The last connections in a row on which the server spoke first.
-    pub greetings: u32,
+    /// One bit for each of the last connections in a row on which the server spoke first.
+    pub greetings: u16,
+    /// How long the last client had waited that gave up, milliseconds.
+    pub gave_up_ms: u16,
     /// Not 0: the pod is the server.
     pub is_server: u8,
     /// Not 0: a proxy in the client's own pod has accepted the connections.

@@ -143,7 +143,10 @@ impl Answers {
             .services
             .iter()
             .flat_map(|of| connections.backends(of));
-        let pods = servers.chain(replicas.map(|(pod, _)| pod));
+        let pods = connections
+            .failing_clients()
+            .chain(servers)
+            .chain(replicas.map(|(pod, _)| pod));
         pods.filter_map(|pod| connections.node_of(pod))
             .map(str::to_owned)
             .collect()

@@ -40,10 +40,7 @@ pub fn passes_low_bar(evidence: &Evidence, symptom: &Symptom, cause: &Explanatio
     let is_observed = cause.certainty == Certainty::Observed;
     // A hedged request or a late probe is also seen to be unread or reset.
     let has_reason = is_observed && !cause.is_partial && cause.waits_for.is_none();
-    let is_large_share = || {
-        Tries::of(evidence, symptom)
-            .is_some_and(|of| ratio(symptom.failed, of.calls) >= SMALL_SHARE)
-    };
+    let is_large_share = || is_large_share(evidence, symptom);
     match symptom.what {
         What::Packets => {
             let is_scan = symptom
@@ -84,6 +81,11 @@ fn is_rollout(evidence: &Evidence, symptom: &Symptom) -> bool {
         was_ending(counters, last)
             || is_new && last.policies.is_empty() && !symptom.is_dropped(&DropReason::NoSocket)
     })
+}
+
+/// True if the failures are 1 % of the client's calls to this server.
+pub fn is_large_share(evidence: &Evidence, symptom: &Symptom) -> bool {
+    Tries::of(evidence, symptom).is_some_and(|of| ratio(symptom.failed, of.calls) >= SMALL_SHARE)
 }
 
 /// True if no call of this client to this server has worked in the window.

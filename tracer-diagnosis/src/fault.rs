@@ -274,7 +274,9 @@ impl<'a> Fault<'a> {
             .map(|two| seconds_between(two[0], two[1]));
         let pace = (2.0 * gaps.fold(0.0, f64::max)).max(OVER_AFTER);
         // A call that is waiting now fails only at its timeout. If none waits, the last failed one began that long before.
-        let waits = median_wait(events).unwrap_or_default();
+        // An open connection is reported again, however long it has waited.
+        let has_open = events.clone().any(|of| of.dialogue.is_open());
+        let waits = median_wait(events.filter(|of| !of.dialogue.is_open())).unwrap_or_default();
         let has_none_waiting = |of: &Symptom| {
             of.lookup_cause().is_none()
                 || counters
@@ -304,6 +306,7 @@ impl<'a> Fault<'a> {
         let has_counts = self.symptoms().any(Symptom::is_call);
         // But a steady flow of failed connections shows its end by its pace. A silent one is reported only once.
         let is_steady = matches!(self.main().what, What::Established(of) if of != Outcome::Silent)
+            && !has_open
             && times.len() >= PATTERN
             && seconds_between(times[0], times[times.len() - 1]) >= waits.max(1.0);
         quiet >= needed.max(1.0) + counters.snapshot.read_age_seconds.min(1.0)

@@ -113,7 +113,7 @@ pub fn judge<T>(cluster: &Cluster, question: &Question, then: impl FnOnce(&Judge
     let (mut asked, mut others, mut is_blameless) = (Vec::new(), Vec::new(), false);
     for ((node, own), improved) in cluster.nodes.iter().zip(&own).zip(&improved) {
         let views = improved.as_ref().unwrap_or(own);
-        let [own, rest] = parts(*node, views, question);
+        let [own, rest] = parts(cluster, *node, views, question);
         if question.is_home(*node) {
             let of_node = faults(node.evidence, views.node(), Scale::Node);
             let mut all = own.iter().map(|part| &part.fault).chain(&of_node);
@@ -133,14 +133,26 @@ pub fn judge<T>(cluster: &Cluster, question: &Question, then: impl FnOnce(&Judge
 }
 
 /// The faults of a node that the question is about, the worst first, and its others.
-fn parts<'a>(node: Node<'a>, views: &'a Views<'a>, question: &Question<'a>) -> [Vec<Part<'a>>; 2] {
+fn parts<'a>(
+    cluster: &Cluster,
+    node: Node<'a>,
+    views: &'a Views<'a>,
+    question: &Question<'a>,
+) -> [Vec<Part<'a>>; 2] {
     let (scope, is_home) = (question.scope, question.is_home(node));
     let pod = scope.only_pod().filter(|_| is_home);
-    let (seen, scale) = match pod {
+    let (mut seen, scale) = match pod {
         Some(pod) => (views.pod(pod), Scale::Pod(pod)),
         None if is_home || scope.has_node(node.name) => (views.node(), Scale::Node),
         None => (views.scope(scope), Scale::EachPod),
     };
+    // A server's counts stand in for the client's events only if the client's node has not answered.
+    seen.retain(|Seen { symptom, .. }| {
+        let client = symptom
+            .called
+            .filter(|_| symptom.is_server_end && symptom.events.is_empty());
+        client.is_none_or(|at| !cluster.connections.has_watched_pod(at.ip()))
+    });
     let places: HashSet<usize> = seen.iter().map(|of| of.place).collect();
     let mut rest = views.node();
     rest.retain(|of| !places.contains(&of.place) && !of.symptom.is_below_threshold);

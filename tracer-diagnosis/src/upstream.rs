@@ -174,6 +174,16 @@ fn doubt(
                 calls.waiting > 0 || calls.failed() > 0 || calls.count(Ending::OneWay) > 0;
             (!lacks_answers && calls.answers > 0).then_some(Doubt::Answered)
         }
+        // A proxy gives up a call when its client does. That client's own kernel shows it.
+        Failing::OwnCalls
+            if symptoms
+                .iter()
+                .all(|of| of.rule == Rule::ConnectionsUnanswered)
+                && ratio(served.count(Ending::GivenUp), *failed) >= SAME_COUNT
+                && calls.failed() == 0 =>
+        {
+            Some(Doubt::Answered)
+        }
         Failing::OwnCalls => {
             // The requests from before the first failure do not count.
             let watched = parse_time(counters.snapshot.watched_since()).map(|at| counters.age(at));

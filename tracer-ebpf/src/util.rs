@@ -126,27 +126,34 @@ pub fn read<T>(base: u64, offset: u32) -> Option<T> {
 #[inline(always)]
 pub fn read_fast<T>(base: u64, offset: u32) -> Option<T> {
     if base == 0 {
-        None
-    } else if CAST_TYPE.load() == 0 {
+        return None;
+    }
+    let cast_type = CAST_TYPE.load();
+    if cast_type == 0 {
         // Without a branch for errors, which would add to the verifier's work.
         let mut value = MaybeUninit::uninit();
         read_into(base, offset, &mut value);
         // SAFETY: the helper writes all bytes, and any are valid for a field.
         Some(unsafe { value.assume_init() })
     } else {
-        Some(read_direct(base, offset))
+        Some(read_as(base, offset, cast_type))
     }
 }
 
 /// The same without the helper to fall back on: only for code that has checked that `CAST_TYPE` is not 0.
 #[inline(always)]
 pub fn read_direct<T>(base: u64, offset: u32) -> T {
+    read_as(base, offset, CAST_TYPE.load())
+}
+
+#[inline(always)]
+fn read_as<T>(base: u64, offset: u32, cast_type: u32) -> T {
     const { assert!(size_of::<T>() <= 16, "the size of `CAST_TYPE`") };
     // SAFETY: the loader has made this a call of `bpf_rdonly_cast`, and the kernel catches a fault of the read.
     unsafe {
         let cast: extern "C" fn(u64, u64) -> *const T =
             core::mem::transmute(CAST_PLACEHOLDER as usize);
-        cast(base + offset as u64, CAST_TYPE.load() as u64).read()
+        cast(base + offset as u64, cast_type as u64).read()
     }
 }
 

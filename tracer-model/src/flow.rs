@@ -80,6 +80,9 @@ pub struct Traffic {
     pub waiting: u64,
     /// The longest of these waits.
     pub longest_wait_seconds: f64,
+    /// How long the last client had waited that gave up.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub gave_up_seconds: Option<f64>,
     /// How often data of the server followed data of the client, on open connections too. Steps of a login count.
     pub answers: u64,
     /// The mean time from the request's last byte to the answer's first. Each time is rounded to the kernel's tick, 1 to 10 ms.
@@ -147,6 +150,7 @@ impl<'a> std::iter::Sum<&'a Self> for Traffic {
                 (of.round_trip_seconds, of.connections()),
             );
             sum.longest_wait_seconds = sum.longest_wait_seconds.max(of.longest_wait_seconds);
+            sum.gave_up_seconds = sum.gave_up_seconds.or(of.gave_up_seconds);
             sum.idle_seconds = sum.idle_seconds.min(of.idle_seconds);
             for (ending, more) in &of.outcomes {
                 let count = sum.outcomes.entry(ending.clone()).or_default();

@@ -192,7 +192,7 @@ fn an_event_of_a_known_pod_takes_nothing_from_the_allocator() {
     }
     let held = BYTES.load(Relaxed) - before;
     assert!(
-        held < 4_600_000,
+        held < 5_200_000,
         "{held} bytes for the events that are held"
     );
     eprintln!("{held} bytes are held");

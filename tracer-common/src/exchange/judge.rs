@@ -3,8 +3,8 @@
 use super::{
     EARLY, Exchange,
     flag::{
-        BLOCKED, BY_SERVER, CANCELLED, CLOSING, GOODBYE, HOLE, MORE, POLLS, UNACCEPTED, UNASKED,
-        WAITING,
+        BLOCKED, BY_SERVER, CANCELLED, CLOSING, FRAMED, GOODBYE, GREETED, HOLE, MORE, POLLS,
+        UNACCEPTED, UNASKED, WAITING,
     },
     since, sizes,
 };
@@ -192,13 +192,25 @@ impl Exchange {
             };
         }
         let is_download = self.reply >= DOWNLOAD && since(socket.now, self.active_at) < STOPPED_MS;
-        if is_reset && (is_download || self.is_halfway(socket) || self.awaits_rest()) {
+        if is_reset && (is_download || self.is_halfway(socket) || self.awaits_rest())
+            || self.is_quiet_stream(socket.now)
+        {
             Ending::CutOff
         } else if self.has(WAITING) && !self.is_goodbye() {
             Ending::OneWay
         } else {
             self.success()
         }
+    }
+
+    /// True if a thread has waited a while for more of the first answer. A stream that ends in order sends its end first.
+    #[inline(always)]
+    const fn is_quiet_stream(&self, now: u32) -> bool {
+        self.flags & (BLOCKED | WAITING | CLOSING | FRAMED | GREETED) == BLOCKED
+            && self.turns <= EARLY
+            && self.request >= REQUEST
+            && self.reply >= REQUEST
+            && since(now, self.active_at) >= 2 * STOPPED_MS
     }
 
     /// False if the server may close because of the client's last data.

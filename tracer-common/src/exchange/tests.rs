@@ -133,6 +133,9 @@ fn half_an_answer_is_cancelled_stalled_or_cut_off() {
     assert_eq!(client_closes(&[half, "2000"]), Stalled);
     assert_eq!(ends(&[half], flag::BY_SERVER, socket::RESET), CutOff);
     assert_eq!(stall(&[half, "4000"], 0), Some(Stall::Halfway));
+    assert_eq!(server_closes(&[">78 <200 500 <20 5000 sleeps"]), CutOff);
+    assert_eq!(server_closes(&[">78 <200 5000 <5 sleeps"]), Answered);
+    assert_eq!(server_closes(&[">78 <200 5000"]), Answered);
     // The client reads slowly.
     assert_eq!(stall(&[half, "4000"], socket::ARRIVING), None);
     // A whole answer may fill its last packet.

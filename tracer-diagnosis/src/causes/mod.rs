@@ -192,7 +192,9 @@ pub fn explain<'a>(
             .iter()
             .filter_map(|cause| (cause.explain)(evidence, &symptom))
             .filter(|of| {
-                bar == Bar::Usual || !harmless::rollout::is_refuted(evidence, &symptom, of)
+                bar == Bar::Usual
+                    || !harmless::rollout::is_refuted(evidence, &symptom, of)
+                        && !harmless::unanswered::may_be_timeouts(evidence, &symptom, of)
             });
         let known = choose(candidates, |of| is_possible(evidence, &symptom, of));
         let explanation = known.unwrap_or_else(|| unknown::explain(evidence, &symptom));

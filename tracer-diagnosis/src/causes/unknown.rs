@@ -89,6 +89,9 @@ pub fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Explanation
 
 /// True if a server on this node has received the request, and has not answered in time.
 fn has_reached_server(evidence: &Evidence, symptom: &Symptom) -> bool {
+    if symptom.is_server_end && symptom.rule == Rule::ConnectionsUnanswered {
+        return true;
+    }
     let counters = &evidence.counters;
     let leaves_queries = |pod| {
         counters
@@ -251,6 +254,11 @@ fn silence(case: &Case) -> String {
     let hosts: BTreeSet<_> = alike().filter_map(|of| Some(of.called?.ip())).collect();
     let is_one_pod =
         main.server_pod.is_some() && alike().all(|of| of.server_pod == main.server_pod);
+    if let (true, Rule::ConnectionsUnanswered, Some(pod)) =
+        (main.is_server_end, main.rule, main.pod)
+    {
+        return format!("{pod} {does} not answer before its clients give up");
+    }
     if main.is_server_end {
         let clients = if hosts.len() > 1 {
             format!("{} clients", hosts.len())
@@ -316,7 +324,10 @@ fn advice(case: &Case, is_here: bool) -> Vec<Command> {
     let (evidence, main) = (case.evidence, case.main());
     let mut commands = Vec::new();
     let peer = main.peer();
-    if let Some(pod) = main.server_pod {
+    let own = main
+        .pod
+        .filter(|_| main.is_server_end && has_reached_server(evidence, main));
+    if let Some(pod) = main.server_pod.or(own) {
         commands.extend(Command::of_object("logs", pod, " --tail=50"));
         let is_tcp = main.lookup_cause().is_none() && main.rule != Rule::ServerDoesNotAnswer;
         commands.extend(

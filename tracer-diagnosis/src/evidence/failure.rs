@@ -271,6 +271,16 @@ impl Failure {
         (-CALL_TO_PACKET..call.waited.unwrap_or_default() + CALL_TO_PACKET).contains(&before_end)
     }
 
+    /// The time of the event, or for a connection that still waits, the start of the wait.
+    pub fn began(&self) -> SystemTime {
+        let waited = self.waited.filter(|_| self.dialogue.is_open());
+        let waited = waited.and_then(|seconds| Duration::try_from_secs_f64(seconds).ok());
+        let began = waited.and_then(|waited| self.time.checked_sub(waited));
+        began
+            .filter(|at| *at > SystemTime::UNIX_EPOCH)
+            .unwrap_or(self.time)
+    }
+
     /// True for an established connection on which nothing comes back.
     pub fn is_stalled(&self) -> bool {
         use tcp::Outcome::{Silent, Stalled, Unanswered};
@@ -430,7 +440,7 @@ impl Failure {
                 ..failure
             },
             Details::ConnectFailure(connection) | Details::ConnectSlow(connection) => Self {
-                result: connection.result.known().copied(),
+                result: connection.failure(),
                 source: address(&connection.source),
                 destination: address(&connection.destination),
                 backend: connection.backend.as_ref().and_then(address),

@@ -95,7 +95,7 @@ pub(super) fn hit(evidence: &Evidence, tally: &Tally, earlier: Option<&Tally>) -
             to("to reach")
         ),
         Unit::Connections(Outcome::Closed, is_server_end) => format!(
-            "{}{} {were} closed before an answer",
+            "{}{} {were} closed without a whole answer",
             connections(),
             to(if is_server_end { "from" } else { "to" })
         ),
@@ -104,6 +104,9 @@ pub(super) fn hit(evidence: &Evidence, tally: &Tally, earlier: Option<&Tally>) -
             connections(),
             to("for")
         ),
+        Unit::Connections(Outcome::Unanswered, true) => {
+            format!("{} {were} given up{}", connections(), to("by"))
+        }
         Unit::Connections(_, true) => {
             format!("{} got no acknowledgement{}", connections(), to("from"))
         }

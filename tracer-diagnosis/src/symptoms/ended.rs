@@ -3,21 +3,20 @@
 
 use std::collections::{HashMap, HashSet};
 use std::net::SocketAddr;
-use std::time::Duration;
 
-use tracer_common::{ending::Ending, tcp::Outcome};
-use tracer_model::{
-    event::LONG_POLL,
-    flow::{Flow, Side},
-    rule::Rule,
+use tracer_common::{
+    ending::Ending,
+    tcp::{Outcome, REQUEST},
 };
+use tracer_model::event::LONG_POLL;
 
-use super::symptom::{Period, Symptom, What};
 use crate::evidence::idle::{Idle, idle_at_close, met_nothing};
 use crate::evidence::refusals::was_ending;
 use crate::evidence::{Evidence, Failure, failure::total};
-use crate::thresholds::{CLIENTS_STOPPED, CLOSED_TOGETHER, FEW, PATTERN, RESTART_GRACE};
-use crate::words::{parse_time, seconds_between};
+use crate::thresholds::{
+    CLOSED_TOGETHER, FAILED_WITHOUT_WAITING, FEW, GOODBYE_WITHIN, PATTERN, RESTART_GRACE,
+};
+use crate::words::seconds_between;
 
 /// The clients' events, one for each connection.
 #[derive(Default)]
@@ -30,11 +29,21 @@ pub(super) struct Ended<'a> {
     pub rare: HashSet<Option<SocketAddr>>,
 }
 
-/// True if the client lacks an answer. A subscriber's or publisher's last message may be long before the close.
+/// True if the client lacks an answer.
 fn is_interrupted(event: &Failure) -> bool {
     let dialogue = &event.dialogue;
-    let is_old = event.waited >= Some(LONG_POLL) && dialogue.is_later() && !dialogue.expected;
-    event.is_interrupted || dialogue.ending.is_some_and(Ending::is_ended_by_server) && !is_old
+    let may_send = if dialogue.is_later() {
+        // A publisher's last message may be long before the close.
+        event.waited >= Some(LONG_POLL) && dialogue.ending != Some(Ending::CutOff)
+    } else {
+        // A server that never answers may confirm a short message by closing.
+        event.result == Some(Outcome::Closed)
+            && event.waited < Some(GOODBYE_WITHIN)
+            && dialogue.bytes_sent < Some(REQUEST)
+    };
+    event.is_interrupted
+        || dialogue.ending.is_some_and(Ending::is_ended_by_server)
+            && (dialogue.expected || !may_send)
 }
 
 fn duration(events: &[&Failure]) -> f64 {
@@ -95,7 +104,10 @@ impl<'a> Ended<'a> {
                 && !was_ending(&evidence.counters, of)
         });
         // A server that shuts down ends its connections together, after it has answered others.
-        if duration(&few) < CLOSED_TOGETHER && has_answered(evidence, called) {
+        let overlap = few.last().and_then(|of| of.waited).unwrap_or_default();
+        if duration(&few) < overlap.clamp(FAILED_WITHOUT_WAITING, CLOSED_TOGETHER)
+            && has_answered(evidence, called)
+        {
             return Vec::new();
         }
         self.rare.insert(called);
@@ -103,42 +115,7 @@ impl<'a> Ended<'a> {
     }
 }
 
-fn flows<'a>(evidence: &Evidence<'a>) -> impl Iterator<Item = &'a Flow> {
-    evidence.counters.snapshot.flows.iter().flatten()
-}
-
 fn has_answered(evidence: &Evidence, called: Option<SocketAddr>) -> bool {
-    flows(evidence).any(|of| of.called() == called && of.traffic.count(Ending::Answered) > 0)
-}
-
-/// Clients that are not on this node, and all of whose connections a server of this node has ended without an answer. They
-/// may be outside the cluster, where nobody else sees that.
-pub(super) fn at_servers<'a>(evidence: &'a Evidence) -> Vec<Symptom<'a>> {
-    let snapshot = evidence.counters.snapshot;
-    let symptom = |flow: &'a Flow| {
-        let traffic = &flow.traffic;
-        let failed = (traffic.count(Ending::Closed)).saturating_add(traffic.count(Ending::Reset));
-        let is_here = flow.last_owner.is_some() || flow.address.is_loopback();
-        // One may be a scanner that speaks another protocol.
-        if flow.side != Side::Server || is_here || failed < 2 || traffic.answers > 0 {
-            return None;
-        }
-        let idle = Duration::try_from_secs_f64(traffic.idle_seconds).ok()?;
-        let last = parse_time(&snapshot.time)?.checked_sub(idle)?;
-        let (client, what) = ((flow.address, 0).into(), What::Established(Outcome::Closed));
-        Some(Symptom {
-            called: Some(client),
-            server: Some(client),
-            is_server_end: true,
-            is_below_threshold: true,
-            failed,
-            period: Some(Period {
-                first: last,
-                last,
-                is_over: traffic.idle_seconds >= CLIENTS_STOPPED,
-            }),
-            ..Symptom::new(what, Rule::ConnectionsReset, Some(&flow.pod))
-        })
-    };
-    flows(evidence).filter_map(symptom).collect()
+    let mut flows = evidence.counters.snapshot.flows.iter().flatten();
+    flows.any(|of| of.called() == called && of.traffic.count(Ending::Answered) > 0)
 }

@@ -7,6 +7,7 @@ mod flows;
 mod invalid;
 mod packets;
 mod remote;
+mod served;
 pub mod symptom;
 
 use self::packets::Requests;
@@ -27,9 +28,9 @@ pub fn with_all_requests<'a>(evidence: &'a Evidence) -> Vec<Symptom<'a>> {
 fn collect<'a>(evidence: &'a Evidence, requests: Requests) -> Vec<Symptom<'a>> {
     let mut symptoms = counted::symptoms(evidence);
     symptoms.extend(established::symptoms(evidence));
-    symptoms.extend(ended::at_servers(evidence));
     symptoms.extend(remote::unread(evidence));
     symptoms.extend(invalid::symptoms(evidence, &symptoms));
+    symptoms.extend(served::symptoms(evidence, &symptoms));
     let packets = packets::symptoms(evidence, &symptoms, requests);
     symptoms.extend(packets);
     symptoms

@@ -356,7 +356,7 @@ impl<'a> Symptom<'a> {
         let of_counter = self.episode.filter(|_| self.is_whole()).map(|of| &of.since);
         let counted = self.dead.map(|dead| &dead.since).or(of_counter);
         let counted = counted.and_then(|since| parse_time(since));
-        let recorded = self.events.first().map(|f| f.time);
+        let recorded = self.events.first().map(|f| f.began());
         counted
             .into_iter()
             .chain(recorded)

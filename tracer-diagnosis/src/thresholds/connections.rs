@@ -37,3 +37,5 @@ pub const FULL_PACKETS: u64 = 4_000;
 pub const FIRST_ANSWER: u16 = 4;
 /// A server sends fewer packets than this on a new connection unless some of them arrive. Linux begins with 10.
 pub const FIRST_WINDOW: u64 = 16;
+/// A client that leaves within so many seconds may have hedged its request. Timeouts of 1 s include the connect.
+pub const SHORTEST_TIMEOUT: f64 = 0.9;

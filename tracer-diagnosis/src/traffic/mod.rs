@@ -160,6 +160,23 @@ impl<'a> Connections<'a> {
             .collect()
     }
 
+    /// The pods whose connections to the subject fail. Their own nodes know whether they needed an answer.
+    pub fn failing_clients(&self) -> impl Iterator<Item = &'a str> {
+        let flows = self
+            .subject()
+            .into_iter()
+            .flat_map(|pod| self.of_pod(pod, Side::Server));
+        let failing = flows.filter(|of| of.traffic.failed() > 0);
+        failing.filter_map(|of| self.pods.get(&of.address).copied())
+    }
+
+    /// True if a pod has this address, and the flows of its node are known.
+    pub fn has_watched_pod(&self, address: IpAddr) -> bool {
+        self.places
+            .get(&address)
+            .is_some_and(|node| self.watched.contains(node))
+    }
+
     /// The node of a pod.
     pub fn node_of(&self, pod: &str) -> Option<&'a str> {
         self.homes.get(pod).copied()

@@ -1,4 +1,5 @@
-//! Adds the figures of connections to those of their [`Flow`].
+//! Adds the figures of connections to those of their [`Flow`]. Not atomically, which would cost more than the rest: two CPUs
+//! that add in the same instant lose one count.
 
 use aya_ebpf::helpers::bpf_ktime_get_ns;
 use tracer_common::{
@@ -18,7 +19,7 @@ use crate::{
     maps::{FLOW_SETS, FLOWS},
     sets::{Places, clear, oldest},
     slots::{hash, mix},
-    util::{add, prefetch, read_fast},
+    util::{prefetch, read_fast},
 };
 
 /// A full set evicts a flow of the same network namespace, unless another has been idle for this much longer. So a pod with
@@ -66,11 +67,10 @@ pub fn save(sk: u64, place: u32) -> Option<u32> {
     }
     let (unsaved, counts) = (&exchange.unsaved, &mut flow.counts);
     if unsaved.answers != 0 {
-        add(&mut counts.answers, unsaved.answers as u64);
+        counts.answers += unsaved.answers as u64;
         flow.answered_at = exchange.heard_at;
         flow.polls |= (exchange.flags & flag::POLLS) as u16;
     }
-    // Not atomically: these need not be exact.
     counts.answer_ms += unsaved.answer_ms as u64;
     counts.sent += unsaved.sent;
     counts.received += unsaved.received;
@@ -83,7 +83,7 @@ pub fn save(sk: u64, place: u32) -> Option<u32> {
 #[inline(always)]
 fn note_connection(sk: u64, exchange: &Exchange, flow: &mut Flow) {
     if exchange.has(flag::GREETED) {
-        flow.greetings += 1;
+        flow.greetings = flow.greetings << 1 | 1;
     } else if exchange.request != 0 && !exchange.has(flag::ADOPTED) {
         flow.greetings = 0;
     }

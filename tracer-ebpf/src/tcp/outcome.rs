@@ -94,8 +94,9 @@ fn try_conclude(sk: u64, how: u32) -> Option<u64> {
     let flow = flows::at(flow_place as u32)?;
     // Most connections end right after their answer, and need no look at the socket.
     let is_plain = !exchange.has(flag::WAITING | flag::MORE | flag::BLOCKED)
-        && how & (socket::RESET | socket::TIMED_OUT) == 0
-        && exchange.overhead == 0
+        && how & socket::TIMED_OUT == 0
+        && (how & socket::RESET == 0 || exchange.turns == 0)
+        && (exchange.overhead == 0 || exchange.request != 0)
         && (exchange.turns != 0 || flow.greetings == 0)
         && since(flow.used_at, exchange.active_at) < AT_ONCE_MS;
     let mut word = 0;
@@ -128,11 +129,9 @@ fn try_conclude(sk: u64, how: u32) -> Option<u64> {
     if ending < ENDINGS {
         add(&mut counts.endings[side][ending], 1);
         add(&mut node.endings[side][ending], 1);
-        add(&mut flow.counts.endings[ending], 1);
+        flow.counts.endings[ending] += 1;
     }
-    if exchange.has(flag::BY_SERVER) {
-        add(&mut flow.counts.ended_by_server, 1);
-    }
+    flow.counts.ended_by_server += exchange.has(flag::BY_SERVER) as u64;
     if is_plain && !exchange.has(flag::ADOPTED) {
         settle(sk, exchange, flow);
     }
@@ -204,7 +203,13 @@ fn judge(place: u32, flow: u32, flags: u32) -> Option<u64> {
         }
         return None;
     }
-    if exchange.expects_answer() || flags & socket::GREETS != 0 && exchange.turns == 0 {
+    let (flow, waited) = (flows::at(flow)?, exchange.waited(now));
+    if ending == Ending::GivenUp {
+        flow.gave_up_ms = waited.min(u16::MAX as u32) as u16;
+    }
+    let is_unusual =
+        flags & socket::GREETS != 0 || exchange.has(flag::BY_SERVER) && flow.counts.answers != 0;
+    if exchange.expects_answer() || is_unusual && exchange.turns == 0 {
         exchange.flags |= flag::EXPECTED;
     }
     if matches!(ending, Ending::Stalled | Ending::CutOff) && exchange.is_halfway(socket) {
@@ -215,11 +220,11 @@ fn judge(place: u32, flow: u32, flags: u32) -> Option<u64> {
         return None;
     }
     if exchange.has(flag::BY_SERVER) {
-        return (ending == Ending::Closed).then(|| word(Outcome::Closed, quiet));
+        return (flags & socket::RESET == 0).then(|| word(Outcome::Closed, quiet));
     }
     if flags & how::HALF != 0 && !exchange.has(flag::BLOCKED | flag::EXPECTED) {
         return None;
     }
     exchange.flags |= flag::REPORTED;
-    Some(word(Outcome::Unanswered, exchange.waited(now)))
+    Some(word(Outcome::Unanswered, waited))
 }

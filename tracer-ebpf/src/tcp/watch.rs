@@ -10,7 +10,7 @@ use tracer_common::{
     exchange::{Socket, Stall, flag, since},
     flow::Open,
     slots::{Set, WAYS},
-    tcp::Outcome,
+    tcp::{Outcome, SILENT_RUN},
 };
 
 use super::{
@@ -124,11 +124,9 @@ extern "C" fn tcp_stall(sk: u64, place: u64, flow: u64) -> u64 {
 #[inline(always)]
 fn stall(sk: u64, place: u64, flow: u64) -> Option<u64> {
     let exchange = exchanges::at(place as u32)?;
-    // Retransmissions have their own event.
     let state = read::<u8>(sk, OFF_SOCK_STATE.load())? as u32;
-    if !matches!(state, ESTABLISHED | FIN_WAIT2)
-        || read(sk, OFF_ICSK_RETRANSMITS.load()) != Some(0_u8)
-    {
+    let timeouts = read::<u8>(sk, OFF_ICSK_RETRANSMITS.load())?;
+    if !matches!(state, ESTABLISHED | FIN_WAIT2) {
         return None;
     }
     let (flags, now) = (tcp_inspect(sk, place, flow, 0) as u32, exchanges::now());
@@ -136,13 +134,21 @@ fn stall(sk: u64, place: u64, flow: u64) -> Option<u64> {
         return None;
     }
     let socket = Socket { flags, now };
-    exchange.flags &= !(flag::HALFWAY | flag::EXPECTED);
-    let outcome = if exchange.has(flag::SERVER) {
+    exchange.flags &= !(flag::HALFWAY | flag::EXPECTED | flag::UNACKNOWLEDGED);
+    let outcome = if timeouts != 0 {
+        // Its start has had an event of its own.
+        let is_request = exchange.flags & (flag::SERVER | flag::WAITING) == flag::WAITING;
+        if !is_request || timeouts <= SILENT_RUN || since(now, exchange.asked_at) < AGAIN_MS {
+            return None;
+        }
+        exchange.flags |= flag::UNACKNOWLEDGED;
+        Outcome::Stalled
+    } else if exchange.has(flag::SERVER) {
         exchange.is_neglected(socket).then_some(Outcome::Unread)?
     } else {
         exchange.flags |= match exchange.stall(socket)? {
             Stall::Halfway => flag::HALFWAY,
-            // So have requests to these ports.
+            // Requests to these ports have an event of their own.
             _ if is_silent_port(flows::at(flow as u32)?.port) => return None,
             Stall::Overdue => flag::EXPECTED,
             Stall::Doubtful => 0,

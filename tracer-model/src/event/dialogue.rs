@@ -40,6 +40,9 @@ pub struct Dialogue {
     /// The answer has stopped halfway.
     #[serde(skip_serializing_if = "Not::not", deserialize_with = "lenient")]
     pub halfway: bool,
+    /// The request is sent again and again, since an earlier event with the result `silent`.
+    #[serde(skip_serializing_if = "Not::not", deserialize_with = "lenient")]
+    pub unacknowledged: bool,
     /// The server's application had not accepted it.
     #[serde(skip_serializing_if = "Not::not", deserialize_with = "lenient")]
     pub unaccepted: bool,

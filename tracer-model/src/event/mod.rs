@@ -410,6 +410,16 @@ pub struct Connection {
     pub waited_seconds: Option<f64>,
 }
 
+impl Connection {
+    /// How it fails. A connection that stays silent is reported as stalled, so that each silence has one event.
+    pub fn failure(&self) -> Option<tcp::Outcome> {
+        match *self.result.known()? {
+            tcp::Outcome::Stalled if self.dialogue.unacknowledged => Some(tcp::Outcome::Silent),
+            result => Some(result),
+        }
+    }
+}
+
 impl Details {
     /// The kind's name; `?` where the event has none.
     pub fn kind(&self) -> Field<Kind> {

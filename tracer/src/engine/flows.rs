@@ -61,6 +61,7 @@ struct Sum {
     counts: Counts,
     open: Open,
     round_trip_us: u32,
+    gave_up_ms: u16,
     changed: Option<Instant>,
 }
 
@@ -202,6 +203,7 @@ impl Sum {
         if let Some((_, before)) = entry.steps.front() {
             self.counts.add(&entry.latest.counts.since(before));
         }
+        self.gave_up_ms = self.gave_up_ms.max(entry.latest.gave_up_ms);
         let open = entry.open();
         self.open.all += open.all;
         self.open.waiting += open.waiting;
@@ -222,6 +224,8 @@ impl Sum {
             open: self.open.all.into(),
             waiting: self.open.waiting.into(),
             longest_wait_seconds: f64::from(self.open.longest_ms) / 1e3,
+            gave_up_seconds: (counts.endings[Ending::GivenUp as usize] > 0)
+                .then(|| f64::from(self.gave_up_ms) / 1e3),
             answers: counts.answers,
             answer_seconds: answer_us.map(|us| us as f64 / 1e6),
             round_trip_seconds: (self.round_trip_us != 0)

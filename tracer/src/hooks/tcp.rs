@@ -84,6 +84,7 @@ fn dialogue(of: &tcp::Dialogue) -> Option<Dialogue> {
         blocked: has(flag::BLOCKED),
         expected: has(flag::EXPECTED),
         halfway: has(flag::HALFWAY),
+        unacknowledged: has(flag::UNACKNOWLEDGED),
         unaccepted: has(flag::UNACCEPTED),
         reused_seconds: seconds(of.reused_ms),
         idle_close_seconds: seconds(of.idle_close_ms).filter(|_| of.reused_ms != 0),

@@ -6,9 +6,11 @@
 use tracer_common::tcp::REQUEST;
 use tracer_model::event::LONG_POLL;
 
+use crate::bar::is_large_share;
 use crate::causes::prelude::*;
 use crate::thresholds::{
     ANSWERS_PER_UNANSWERED, CLOSED_TOGETHER, EARLIER_ANSWERS, FEW, RELIABLE_ANSWERS,
+    SHORTEST_TIMEOUT,
 };
 use crate::words::seconds_between;
 
@@ -39,11 +41,6 @@ fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanat
     // After an answer, the client's last data may be a message that needs none.
     let may_send = symptom.mostly(|of| of.dialogue.is_later() && !of.dialogue.waits());
     let is_together = seconds_between(first.time, last.time) < CLOSED_TOGETHER;
-    // A tool such as nc also waits after its short message.
-    let wants_answer = !is_long
-        && symptom.mostly(|of| {
-            of.dialogue.expected || of.dialogue.blocked && of.dialogue.bytes_sent >= Some(REQUEST)
-        });
     if has_stopped_answering(all, RELIABLE_ANSWERS[usize::from(!is_long)]) {
         return None;
     }
@@ -65,7 +62,7 @@ fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanat
             "only sends to, or polls,",
             "the server has answered before, and nothing shows that the last data was a request",
         )
-    } else if is_alive && answered_before(last) == 0 && !wants_answer {
+    } else if is_alive && answered_before(last) == 0 {
         (
             ONE_WAY,
             "only sends to, or polls,",
@@ -96,6 +93,22 @@ fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanat
         ..Explanation::observed(id, Hop::ClientPod, Blame::Harmless, describe)
     };
     Some(explanation.of(symptom.called.map(Object::Socket)))
+}
+
+/// True if connections with this harmless cause may also be timeouts: their client wanted an answer, and waited longer than
+/// for a hedged request, but not as long as for a long poll. That is too little for an alarm, and enough for a question.
+pub fn may_be_timeouts(evidence: &Evidence, symptom: &Symptom, cause: &Explanation) -> bool {
+    let wants_answer = |of: &Failure| {
+        let dialogue = &of.dialogue;
+        // A tool such as nc also waits after its short message.
+        dialogue.expected
+            || dialogue.blocked && dialogue.bytes_sent >= Some(REQUEST)
+            || dialogue.turns == Some(0) && answered_before(of) > 0 && !of.circumstances.exited
+    };
+    let is_timeout = |wait: f64| (SHORTEST_TIMEOUT..LONG_POLL).contains(&wait);
+    matches!(cause.id, ONE_WAY | CANCELLED)
+        && symptom.mostly(|of| wants_answer(of) && of.waited.is_some_and(is_timeout))
+        && is_large_share(evidence, symptom)
 }
 
 fn answered_before(event: &Failure) -> u64 {

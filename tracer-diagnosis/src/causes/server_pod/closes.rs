@@ -1,5 +1,7 @@
 //! A server accepts connections, and ends them before its answer.
 
+use tracer_common::ending::Ending;
+
 use crate::causes::prelude::*;
 use crate::evidence::failure::median_wait;
 use crate::words::seconds;
@@ -25,12 +27,19 @@ fn explain<'a>(_: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanation<'a>
     };
     let explanation = Explanation::observed(ID, Hop::ServerPod, blame, describe);
     let called = symptom.called.filter(|_| !symptom.is_server_end);
-    let explanation = explanation.partial().may_wait(symptom);
+    let explanation = explanation
+        .inferred_if(is_cut_off(symptom))
+        .partial()
+        .may_wait(symptom);
     Some(
         explanation
             .of(called.map(Object::Socket))
             .of(server(symptom).map(Object::Name)),
     )
+}
+
+fn is_cut_off(symptom: &Symptom) -> bool {
+    symptom.mostly(|of| of.dialogue.ending == Some(Ending::CutOff))
 }
 
 fn server<'a>(symptom: &Symptom<'a>) -> Option<&'a str> {
@@ -43,6 +52,13 @@ fn describe(case: &Case) -> Description {
     let own = main.pod.filter(|_| main.is_server_end);
     let waited = median_wait(main.events.iter().copied()).filter(|wait| *wait >= AT_ONCE);
     let (when, reasons) = match waited {
+        Some(wait) if is_cut_off(main) => (
+            format!(
+                ", after {} without data, while the client waits for more",
+                seconds(wait)
+            ),
+            "an idle timeout of that length",
+        ),
         Some(wait) => (
             format!(" {} after the request", seconds(wait)),
             "a timeout or a crash",
@@ -56,9 +72,14 @@ fn describe(case: &Case) -> Description {
         server(main).and_then(|pod| Command::of_object("logs", pod, " --all-containers --tail=50"));
     Description {
         headline: format!(
-            "{} {} connections without an answer",
+            "{} {} connections {}",
             own.map_or_else(|| case.servers(), str::to_owned),
-            case.tense("closes", "closed")
+            case.tense("closes", "closed"),
+            if is_cut_off(main) {
+                "in the middle of an answer"
+            } else {
+                "without an answer"
+            }
         ),
         why: format!(
             "the connects {}, and the server's side {} each of these connections first{when}",

@@ -197,10 +197,7 @@ impl Suspects {
         time: SystemTime,
         connection: &Connection,
     ) -> Option<()> {
-        let (result, called) = (
-            *connection.result.known()?,
-            *connection.destination.known()?,
-        );
+        let (result, called) = (connection.failure()?, *connection.destination.known()?);
         // No packet has left the pod.
         if connection.circumstances.refused_at_socket || connection.circumstances.via_proxy {
             return None;
