@@ -128,7 +128,10 @@ pub(super) fn unread<'a>(evidence: &'a Evidence) -> Vec<Symptom<'a>> {
         let is_starting = events
             .last()
             .is_some_and(|last| evidence.counters.is_starting(pod, last.time));
-        is_open(events) || !(is_starting && are_probes(events, |of| of.destination))
+        // A process that cannot work is not just starting.
+        let mut stalled = evidence.facts().stalled_servers.iter();
+        let cannot_work = stalled.any(|of| of.pod == *pod && of.process.is_some());
+        cannot_work || is_open(events) || !(is_starting && are_probes(events, |of| of.destination))
     });
     let symptom = |((pod, server), events): ((&'a str, _), Vec<&'a Failure>)| Symptom {
         called: server,
