@@ -121,7 +121,7 @@ fn a_shutdown_and_a_crash_get_different_words() {
             let (_rules, service) = case.service(80, &[old]);
             let (server, process) = (old.serve(80), holder(killed, Some(killed.listen(80, 8))));
             cart.call(2, service, Seen::Answer);
-            web.call(1, killed.at(80), Seen::NoAnswer);
+            drop(web.hold(1, killed.at(80)));
             drop((server, process));
             let calls = || {
                 cart.call(12, service, REFUSED);

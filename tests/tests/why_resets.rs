@@ -26,7 +26,7 @@ fn a_server_that_closes_without_reading_is_named() {
                 assert_eq!(Call::new(web.at(80), LONG).over(&stream), Seen::Answer);
                 tests::tcp::server::reset(stream);
             }
-            case.repeat_until(cart, "reset", || cart.call(1, api.at(80), RESET));
+            case.repeat_until_alarm(cart, || cart.call(1, api.at(80), RESET));
             assert!(extended(&api.netns, "TCPAbortOnClose") >= 5);
             if has_reason {
                 case.expect(cart, &[RESET_BY_SERVER, &api.name, "before it had read"]);
@@ -47,7 +47,7 @@ fn resets_of_a_firewall_are_not_blamed_on_the_server() {
             "filter hook forward priority 0",
             "tcp dport 80 tcp flags & psh == psh reject with tcp reset",
         );
-        case.repeat_until(cart, "reset", || cart.call(1, api.at(80), RESET));
+        case.repeat_until_alarm(cart, || cart.call(1, api.at(80), RESET));
         case.expect(cart, &["reset", FIREWALL]);
     });
 }
@@ -68,7 +68,7 @@ fn a_backend_that_does_not_know_the_connection_is_named() {
             let _rules = case.service(80, &[second]);
             drop(rules);
             shell(case.node, &format!("conntrack -D -s {}", cart.ip));
-            case.repeat_until(cart, "reset", || {
+            case.repeat_until_alarm(cart, || {
                 if let Some(stream) = idle.pop() {
                     assert_eq!(Call::new(service, LONG).over(&stream), RESET);
                 }

@@ -3,14 +3,12 @@
 //! Data of the client is a request, and the server's next data is its answer. The exceptions are in [`sizes`]. Both ends
 //! apply the same rules. Times are milliseconds of the kernel's tick, and wrap around.
 
-mod judge;
+pub mod judge;
 mod sizes;
 #[cfg(test)]
 mod tests;
 
 use zerocopy::{FromBytes, Immutable, IntoBytes, KnownLayout};
-
-pub use self::judge::{Socket, Stall, socket};
 
 /// Connections that are followed at a time. Above that, those that have been idle longest lose their history.
 pub const EXCHANGES: u32 = 16_384;

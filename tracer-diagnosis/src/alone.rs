@@ -4,22 +4,23 @@ use tracer_model::directory::Directory;
 use tracer_model::question::{Scope, Subject};
 use tracer_model::snapshot::{Pod, Snapshot};
 
+use crate::bar::Bar;
 use crate::cluster::{Cluster, Node};
 use crate::evidence::{Evidence, Failure};
 use crate::fault::{Scale, Weight, faults};
-use crate::judge::{Question, explain};
+use crate::judge::{Question, explain_at};
 use crate::render;
 use crate::verdict::Verdict;
 use crate::words::name;
 
-/// Those of these pods for which, or towards which, something fails. Nobody has asked about them, so the usual thresholds apply.
+/// Those of these pods for which, or towards which, something fails. The bar is that of a question about each.
 pub fn reported<'a, 's>(
     snapshot: &'s Snapshot,
     failures: impl IntoIterator<Item = &'a Failure>,
     pods: impl IntoIterator<Item = &'s Pod>,
 ) -> Vec<&'s Pod> {
     let evidence = Evidence::of(snapshot, Vec::from_iter(failures));
-    let views = explain(&evidence);
+    let views = explain_at(&evidence, Bar::Low);
     let fails = |pod: &&Pod| {
         let pod = name(pod);
         let faults = faults(&evidence, views.pod(&pod), Scale::Pod(&pod));

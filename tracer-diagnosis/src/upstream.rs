@@ -14,7 +14,7 @@ use crate::evidence::failure::median_wait;
 use crate::fault::Weight;
 use crate::incident::Incident;
 use crate::locate::witness::fails_all_clients;
-use crate::symptoms::Symptom;
+use crate::symptoms::{Symptom, What};
 use crate::thresholds::{
     CALLS_PER_ANSWER, FAILED_WITHOUT_WAITING, MOST_CALLS_PER_ANSWER, PATTERN, SAME_COUNT,
     SHORTEST_REQUEST_TIMEOUT, SKEW, SMALL_SHARE, STEADY_FAILURES, ratio,
@@ -172,7 +172,11 @@ fn doubt(
         Failing::Port => {
             let lacks_answers =
                 calls.waiting > 0 || calls.failed() > 0 || calls.count(Ending::OneWay) > 0;
-            (!lacks_answers && calls.answers > 0).then_some(Doubt::Answered)
+            // The subject's own kernel shows whether its connects fail.
+            let are_connects = symptoms
+                .iter()
+                .all(|of| !matches!(of.what, What::Established(_)));
+            (!lacks_answers && (calls.answers > 0 || are_connects)).then_some(Doubt::Answered)
         }
         // A proxy gives up a call when its client does. That client's own kernel shows it.
         Failing::OwnCalls

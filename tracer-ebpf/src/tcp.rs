@@ -41,7 +41,7 @@ use tracer_common::{
     ClientMap,
     exchange::{
         flag,
-        socket::{RESET, TIMED_OUT},
+        judge::socket::{RESET, TIMED_OUT},
     },
     follow_up::Next,
     peers::{self, Kind},

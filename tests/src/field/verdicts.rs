@@ -342,14 +342,23 @@ impl Case<'_> {
 
     /// Repeats `traffic` until the verdict on the pod has these words, for evidence that takes the agent some seconds. Ends
     /// after 25 s without them.
-    pub fn repeat_until(&self, host: &Host, words: &str, mut traffic: impl FnMut()) {
-        let end = Instant::now() + patient(Duration::from_secs(25));
-        loop {
-            traffic();
-            if has(&sentences(&self.why(host)).concat(), words) || Instant::now() >= end {
-                return;
-            }
-            thread::sleep(INTERVAL);
+    pub fn repeat_until(&self, host: &Host, words: &str, traffic: impl FnMut()) {
+        repeat(|| self.why(host), words, traffic);
+    }
+
+    /// The same until the verdict on the node names the pod. That takes more failures than a question about the pod.
+    pub fn repeat_until_alarm(&self, host: &Host, traffic: impl FnMut()) {
+        repeat(|| self.agent.why(None), &host.name, traffic);
+    }
+}
+
+fn repeat(verdict: impl Fn() -> Value, words: &str, mut traffic: impl FnMut()) {
+    let end = Instant::now() + patient(Duration::from_secs(25));
+    loop {
+        traffic();
+        if has(&sentences(&verdict()).concat(), words) || Instant::now() >= end {
+            return;
         }
+        thread::sleep(INTERVAL);
     }
 }

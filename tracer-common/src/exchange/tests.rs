@@ -1,7 +1,7 @@
 //! Connections as scripts: `>78` is a segment of the client, `<200` one of the server, `<1448…` one without PSH, `2000` a pause
 //! in milliseconds, and `sleeps` a look at which a thread of the client waits.
 
-use super::*;
+use super::{judge::*, *};
 use crate::ending::Ending::{self, *};
 
 /// The handshake of TLS 1.3 up to the client's Finished.

@@ -125,11 +125,10 @@ fn state(
     match (cause.hop.filter(|_| is_observed), cause.reached) {
         (Some(broken), _) if broken == hop => return (State::Broken, ""),
         // The server has answered, so the calls may fail at any hop on the way back.
-        (_, Some((Hop::ServerPod, how))) if cause.hop.is_none() => {
-            if hop == Hop::ServerPod {
-                return (State::Passed, how);
-            }
+        (_, Some((Hop::ServerPod, how))) if cause.hop.is_none() && hop == Hop::ServerPod => {
+            return (State::Passed, how);
         }
+        (_, Some((Hop::ServerPod, _))) if cause.hop.is_none() => {}
         (_, Some((reached, how))) if hop < reached => return (State::Passed, how),
         _ if cause.family == PORT_CLOSED && is_observed => {
             return (State::Passed, "the packets reached the pod");

@@ -4,6 +4,7 @@ mod both_ends;
 mod chains;
 mod contrast;
 mod few_failures;
+mod outcomes;
 mod traffic;
 
 use std::fs::File;

@@ -15,6 +15,7 @@ use crate::evidence::refusals::was_ending;
 use crate::evidence::{Evidence, Failure, failure::total};
 use crate::thresholds::{
     CLOSED_TOGETHER, FAILED_WITHOUT_WAITING, FEW, GOODBYE_WITHIN, PATTERN, RESTART_GRACE,
+    SERVER_CLOSES_ALL,
 };
 use crate::words::seconds_between;
 
@@ -107,6 +108,7 @@ impl<'a> Ended<'a> {
         let overlap = few.last().and_then(|of| of.waited).unwrap_or_default();
         if duration(&few) < overlap.clamp(FAILED_WITHOUT_WAITING, CLOSED_TOGETHER)
             && has_answered(evidence, called)
+            || were_closed_together(evidence, &few)
         {
             return Vec::new();
         }
@@ -118,4 +120,20 @@ impl<'a> Ended<'a> {
 fn has_answered(evidence: &Evidence, called: Option<SocketAddr>) -> bool {
     let mut flows = evidence.counters.snapshot.flows.iter().flatten();
     flows.any(|of| of.called() == called && of.traffic.count(Ending::Answered) > 0)
+}
+
+/// True for a pool that a restart has closed. Its client notices that at the next requests, and usually repeats them.
+fn were_closed_together(evidence: &Evidence, events: &[&Failure]) -> bool {
+    let age = |of: &&Failure| {
+        let before = of
+            .circumstances
+            .closed_seconds
+            .filter(|ago| *ago >= GOODBYE_WITHIN)?;
+        Some(evidence.counters.age(of.time) + before)
+    };
+    let ages: Option<Vec<f64>> = events.iter().map(age).collect();
+    ages.is_some_and(|ages| {
+        ages.iter()
+            .all(|age| (age - ages[0]).abs() < SERVER_CLOSES_ALL)
+    })
 }

@@ -37,8 +37,8 @@ pub(super) fn symptoms<'a>(evidence: &'a Evidence, known: &[Symptom]) -> Vec<Sym
         let (failed, result, rule) = failures(&flow.traffic);
         let is_here = flow.last_owner.is_some() || flow.address.is_loopback();
         // At a port that works, one may be a scanner that speaks another protocol.
-        let least = 1 + u64::from(answering.contains(&(&*flow.pod, flow.port)));
-        if is_here || failed < least || known.contains(&*flow.pod) || flow.address.is_unspecified()
+        let fewest = 1 + u64::from(answering.contains(&(&*flow.pod, flow.port)));
+        if is_here || failed < fewest || known.contains(&*flow.pod) || flow.address.is_unspecified()
         {
             return None;
         }

@@ -47,7 +47,7 @@ impl<'a> Connections<'a> {
         let subject = self.subject();
         let main =
             |pods: &BTreeSet<&str>, side| self.peers(pods, side).into_iter().take(MAIN_PEERS);
-        let mut peers = Vec::from_iter(main(&subject, Side::Server));
+        let mut peers: Vec<_> = main(&subject, Side::Server).collect();
         if self.scope.service().is_none() {
             peers.splice(..0, main(&subject, Side::Client));
             for server in self

@@ -1,7 +1,7 @@
 //! Reads what a socket shows of a connection that may have failed.
 
 use tracer_common::{
-    exchange::{Exchange, flag, since, socket},
+    exchange::{Exchange, flag, judge::socket, since},
     flow::Flow,
     tcp::Dialogue,
 };

@@ -5,7 +5,11 @@
 
 use tracer_common::{
     ending::{ENDINGS, Ending},
-    exchange::{Exchange, Socket, flag, since, socket},
+    exchange::{
+        Exchange, flag,
+        judge::{Socket, socket},
+        since,
+    },
     flow::Flow,
     tcp::{Ends, Outcome},
 };

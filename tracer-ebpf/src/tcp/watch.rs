@@ -7,7 +7,11 @@ use aya_ebpf::{
     programs::RawTracePointContext,
 };
 use tracer_common::{
-    exchange::{Socket, Stall, flag, since},
+    exchange::{
+        flag,
+        judge::{Socket, Stall},
+        since,
+    },
     flow::Open,
     slots::{Set, WAYS},
     tcp::{Outcome, SILENT_RUN},

@@ -5,7 +5,7 @@ use tracer_model::flow::{Flow, Side};
 use super::*;
 use crate::{Health, hop::Hop};
 
-fn load(name: &str) -> Answers {
+pub(super) fn load(name: &str) -> Answers {
     let file = recordings::cluster_folder().join(format!("{name}.recording.gz"));
     answers(&[&std::fs::read(file).unwrap()]).unwrap()
 }
@@ -101,7 +101,7 @@ fn one_node_gives_the_proof_with_addresses() {
 #[test]
 fn a_fault_that_began_after_the_last_call_is_only_a_note() {
     let answers = with(load("envoy-app-on-loopback"), "/api-", Side::Server, |of| {
-        of.traffic.idle_seconds = 58.0
+        of.traffic.idle_seconds = 58.0;
     });
     assert!(proof(&answers).contains("after the last call"));
 }
@@ -185,7 +185,7 @@ fn a_server_that_fails_others_is_a_finding_if_the_subject_waits_at_that_port() {
 #[test]
 fn replicas_that_are_alike_or_not_watched_get_no_note() {
     let alike = with(load("uneven-replicas"), "/slow-", Side::Server, |of| {
-        of.traffic.answer_seconds = Some(0.4)
+        of.traffic.answer_seconds = Some(0.4);
     });
     assert!(!proof(&alike).contains("slower"));
     let mut unwatched = load("uneven-replicas");
@@ -197,7 +197,7 @@ fn replicas_that_are_alike_or_not_watched_get_no_note() {
 fn requests_of_another_client_are_no_witness() {
     assert_eq!(first(&load("hung-replica")).hop, Some(Hop::ServerPod));
     let other = with(load("hung-replica"), "/hung-", Side::Server, |of| {
-        of.address = [10, 244, 1, 250].into()
+        of.address = [10, 244, 1, 250].into();
     });
     assert_eq!(first(&other).hop, None);
 }
@@ -205,7 +205,7 @@ fn requests_of_another_client_are_no_witness() {
 #[test]
 fn a_late_answer_is_not_called_lost() {
     let late = with(load("answers-lost"), "/api-", Side::Server, |of| {
-        of.traffic.answer_seconds = Some(3.0)
+        of.traffic.answer_seconds = Some(3.0);
     });
     let shown = text(&late.verdict().unwrap());
     assert!(
@@ -217,7 +217,7 @@ fn a_late_answer_is_not_called_lost() {
 #[test]
 fn no_link_is_blamed_if_all_pairs_of_nodes_lose_packets() {
     let everywhere = with(load("lossy-link"), "/", Side::Server, |of| {
-        of.traffic.resent = of.traffic.packets / 10
+        of.traffic.resent = of.traffic.packets / 10;
     });
     let shown = text(&everywhere.verdict().unwrap());
     assert!(

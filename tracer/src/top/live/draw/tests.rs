@@ -222,7 +222,15 @@ fn a_pod_that_has_a_verdict_does_not_look_healthy() {
         let shown = state.shown.as_ref().unwrap();
         for pod in &shown.snapshot.pods {
             let findings = judge(&shown.snapshot, state.log.iter(), Some(pod)).findings;
-            let fails = |f: &&Finding| matches!(f.weight, Weight::Node | Weight::Elsewhere);
+            // If the fault is only inferred to reach a client, its server has the mark.
+            let is_inferred = |f: &Finding| {
+                f.effects
+                    .iter()
+                    .any(|of| of.why.contains("only its node sees"))
+            };
+            let fails = |f: &&Finding| {
+                matches!(f.weight, Weight::Node | Weight::Elsewhere) && !is_inferred(f)
+            };
             let Some(finding) = findings.iter().find(fails) else {
                 continue;
             };
