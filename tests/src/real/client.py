@@ -51,6 +51,9 @@ class Http(Tcp):
         self.link.request("GET", path)
         answer = self.link.getresponse()
         answer.read(200_000)
+        if not answer.isclosed():
+            # Only unread data shows that the answer is not whole.
+            self.link.sock.recv(1, socket.MSG_PEEK)
         assert answer.status == 200, answer.status
 
 

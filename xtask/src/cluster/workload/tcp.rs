@@ -15,10 +15,11 @@ pub fn serve(address: SocketAddr) -> Result<()> {
         TcpListener::bind(address).with_context(|| format!("cannot listen on {address}"))?;
     println!("listening");
     for mut stream in listener.incoming().flatten() {
-        // Closing with an unread request would reset the connection.
+        // A request gets one byte as its answer.
         let _ = stream
             .set_read_timeout(Some(Duration::from_secs(1)))
-            .and_then(|()| stream.read(&mut [0; 128]));
+            .and_then(|()| stream.read(&mut [0; 128]))
+            .and_then(|read| stream.write_all(&[0][..read.min(1)]));
     }
     Ok(())
 }
