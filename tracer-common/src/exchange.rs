@@ -225,7 +225,7 @@ impl Exchange {
         let len = len.wrapping_sub(self.overhead);
         let is_reaction = since(now, self.heard_at) < BURST_MS;
         if !self.has(FRAMED | UNFRAMED)
-            && (self.turns <= EARLY || self.has(ADOPTED))
+            && (self.turns <= EARLY || self.has(ADOPTED) && len >= sizes::SHORTEST_REQUEST)
             && sizes::is_acknowledgement(len, self.last_reply.wrapping_sub(self.overhead))
         {
             self.flags |= FRAMED;

@@ -82,7 +82,7 @@ pub struct Flow {
     pub is_server: u8,
     /// Not 0: a proxy in the client's own pod has accepted the connections.
     pub via_proxy: u8,
-    /// Not 0: an answer has taken as long as that of a long poll.
+    /// Not 0: one of the last nine connections with answers has had one that took as long as a long poll.
     pub polls: u16,
     /// See there.
     pub counts: Counts,

@@ -135,6 +135,10 @@ pub fn note<const SENT: bool>(skb: u64, segment: Segment) -> Option<()> {
     } else if advance(&mut exchange.next_received, segment.end) {
         unsaved.received += segment.len as u64;
     } else {
+        // It may fill a gap, so the answer has not stopped.
+        if is_of_server {
+            exchange.heard_at = now();
+        }
         return None;
     }
     if is_of_server {

@@ -69,7 +69,7 @@ pub fn save(sk: u64, place: u32) -> Option<u32> {
     if unsaved.answers != 0 {
         counts.answers += unsaved.answers as u64;
         flow.answered_at = exchange.heard_at;
-        flow.polls |= (exchange.flags & flag::POLLS) as u16;
+        flow.polls = flow.polls >> 1 | (exchange.flags & flag::POLLS) as u16;
     }
     counts.answer_ms += unsaved.answer_ms as u64;
     counts.sent += unsaved.sent;
