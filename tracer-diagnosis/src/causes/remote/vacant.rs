@@ -14,7 +14,7 @@ use crate::thresholds::NODE_FOLLOWS_ENDPOINTS;
 
 pub(super) fn explain<'a>(cluster: &Cluster<'a>, flow: &Flow<'a>) -> Option<Explanation<'a>> {
     let calls = &flow.calls;
-    let (address, node) = (calls.server?.ip(), cluster.node(calls.range_node?)?);
+    let (address, node) = (calls.server?.ip(), cluster.node(calls.node()?)?);
     let known = &node.evidence.counters.snapshot.addresses;
     let former = known
         .former
@@ -22,7 +22,17 @@ pub(super) fn explain<'a>(cluster: &Cluster<'a>, flow: &Flow<'a>) -> Option<Expl
         .find(|of| of.address == address)
         .map(|of| &*of.last_owner);
     let is_vacant = !known.pods.as_ref()?.contains(&address) && !known.node.contains(&address);
-    let is_lost = matches!(calls.reaction, Reaction::Silence | Reaction::Other);
+    let is_lost = match calls.range_node {
+        Some(_) => matches!(calls.reaction, Reaction::Silence | Reaction::Other),
+        // The client's node has learned the name while the pod ended, and does not know yet that it is gone. What the pod
+        // refused then is the start of the same fault.
+        None => {
+            former.is_some()
+                && former == calls.server_pod
+                && calls.service.is_none()
+                && (calls.reaction == Reaction::Silence || calls.reaction == Reaction::Refusal)
+        }
+    };
     if !is_lost || !is_vacant || former.is_none() && may_be_gateway(address) {
         return None;
     }

@@ -25,6 +25,17 @@ fn failures_after_the_handshake_have_one_finding_that_is_not_over() {
 }
 
 #[test]
+fn a_deleted_pod_is_named_although_the_clients_node_still_has_its_name() {
+    let verdict = load("deleted-pod-still-named").verdict().unwrap();
+    let causes: Vec<String> = verdict
+        .findings
+        .iter()
+        .map(|of| of.cause.to_string())
+        .collect();
+    assert_eq!(causes, ["deleted-pod"], "{}", text(&verdict));
+}
+
+#[test]
 fn cancellations_of_other_clients_and_closes_that_confirm_a_message_are_fine() {
     for name in ["poll-beside-hedging", "close-confirms-message"] {
         let verdict = load(name).verdict().unwrap();
