@@ -6,7 +6,7 @@ use std::num::{NonZeroU16, NonZeroU32};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use tracer_common::{dns, tcp};
+use tracer_common::{dns, ending::Ending, tcp};
 use tracer_model::event::{
     Circumstances, Details, Dialogue, DropReason, Event, Family, Field, Kind, Line, Missing, Peer,
     PortHistory, Protocol, question::REDACTED, sentence::sentence,
@@ -285,6 +285,12 @@ impl Failure {
     pub fn is_stalled(&self) -> bool {
         use tcp::Outcome::{Silent, Stalled, Unanswered};
         matches!(self.result, Some(Silent | Stalled | Unanswered))
+    }
+
+    /// True if the server has closed a connection after an answer, while a thread waited on it. That is a stream that is cut, or
+    /// a pool that watches its idle connections.
+    pub fn may_be_idle_close(&self) -> bool {
+        self.result == Some(tcp::Outcome::Closed) && self.dialogue.ending == Some(Ending::CutOff)
     }
 
     /// True if a new connection waits, and nothing shows whether that is a long poll.

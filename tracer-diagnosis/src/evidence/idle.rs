@@ -78,7 +78,7 @@ pub fn find(
     let ended = ended.iter().filter(|of| {
         of.is_interrupted
             || met_nothing(of)
-            || of.result == Some(Outcome::Closed)
+            || of.result == Some(Outcome::Closed) && !of.may_be_idle_close()
             || confirmed(of).is_some()
     });
     let mut lost: HashMap<SocketAddr, Vec<&Failure>> = HashMap::new();

@@ -14,8 +14,8 @@ use crate::evidence::idle::{Idle, idle_at_close, met_nothing};
 use crate::evidence::refusals::was_ending;
 use crate::evidence::{Evidence, Failure, failure::total};
 use crate::thresholds::{
-    CLOSED_TOGETHER, FAILED_WITHOUT_WAITING, FEW, GOODBYE_WITHIN, PATTERN, RESTART_GRACE,
-    SERVER_CLOSES_ALL,
+    CLOSED_TOGETHER, FAILED_WITHOUT_WAITING, FEW, FIRST_ANSWER, GOODBYE_WITHIN, PATTERN,
+    RESTART_GRACE, SERVER_CLOSES_ALL,
 };
 use crate::words::seconds_between;
 
@@ -76,7 +76,7 @@ impl<'a> Ended<'a> {
         let only = |holds: &dyn Fn(&Failure) -> bool| -> Vec<&'a Failure> {
             events.iter().copied().filter(|of| holds(of)).collect()
         };
-        let interrupted = only(&is_interrupted);
+        let interrupted = only(&|of| is_interrupted(of) && !of.may_be_idle_close());
         if total(&interrupted) >= FEW && duration(&interrupted) >= RESTART_GRACE {
             self.lasting.insert(called);
         }
@@ -99,8 +99,10 @@ impl<'a> Ended<'a> {
         if !explained.is_empty() {
             return explained;
         }
+        let is_pool = is_pool(evidence, called);
         let few = only(&|of| {
-            of.dialogue.ending.is_some_and(Ending::is_ended_by_server)
+            !(is_pool && of.may_be_idle_close())
+                && of.dialogue.ending.is_some_and(Ending::is_ended_by_server)
                 && is_interrupted(of)
                 && !was_ending(&evidence.counters, of)
         });
@@ -115,6 +117,13 @@ impl<'a> Ended<'a> {
         self.rare.insert(called);
         few
     }
+}
+
+/// True if connections to this server carry more answers than one call with its handshakes has.
+fn is_pool(evidence: &Evidence, called: Option<SocketAddr>) -> bool {
+    let flows = evidence.counters.snapshot.flows.iter().flatten();
+    let mut own = flows.filter(|of| of.called() == called);
+    own.any(|of| of.traffic.answers / u64::from(FIRST_ANSWER) > of.traffic.connections())
 }
 
 fn has_answered(evidence: &Evidence, called: Option<SocketAddr>) -> bool {
