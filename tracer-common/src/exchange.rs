@@ -146,8 +146,10 @@ pub struct Exchange {
     pub ending: u16,
     /// 1 if the last look has counted it as open, 2 if as waiting too.
     pub listed: u16,
+    /// Bytes of all requests since the handshake of TLS.
+    pub requested: u32,
     /// Makes it two cache lines.
-    pub _pad: [u64; 2],
+    pub _pad: [u32; 3],
 }
 
 /// True if a segment that ends at this sequence number has new data. Notes it then.
@@ -202,6 +204,7 @@ impl Exchange {
         }
         self.flags = self.flags & !GOODBYE | WAITING;
         self.request = self.request.wrapping_add(len);
+        self.requested = self.requested.wrapping_add(len);
         self.burst = self.burst.wrapping_add(len);
         (self.spoke_at, self.active_at) = (now, now);
     }
@@ -215,7 +218,11 @@ impl Exchange {
             && self.request >= sizes::SHORTEST_HELLO
         {
             self.overhead = sizes::tls_overhead(len);
-            if self.overhead == sizes::TLS_13 {
+            if self.overhead == sizes::TLS_12 {
+                // This segment gets an answer, and is added like a request.
+                self.requested = len.wrapping_neg();
+            } else if self.overhead == sizes::TLS_13 {
+                self.requested = 0;
                 self.flags |= TICKETS;
                 (self.request, self.reply, self.last_reply) = (0, 0, 0);
                 self.take_back_answer();
@@ -232,7 +239,7 @@ impl Exchange {
             // What it acknowledges was no answer.
             if !self.has(WAITING)
                 && self.reply.wrapping_sub(self.overhead) <= sizes::SETTINGS
-                && self.request > sizes::PREFACE + self.overhead
+                && self.requested > sizes::PREFACE + self.overhead
             {
                 self.flags |= WAITING;
                 self.take_back_answer();

@@ -174,3 +174,31 @@ fn sequences_of_real_programs_get_their_outcome() {
         );
     }
 }
+
+#[test]
+fn the_order_of_tickets_settings_and_the_first_request_does_not_matter() {
+    let client = [">86", ">62"];
+    for server in [
+        &["<271", "<271", "<71"][..],
+        &["<271", "<271", "<62", "<31"],
+    ] {
+        // The last frame acknowledges the client's first.
+        for first in 0..server.len() {
+            for second in first..=server.len() {
+                let (start, middle, end) =
+                    (&server[..first], &server[first..second], &server[second..]);
+                let parts = [
+                    &[TLS],
+                    start,
+                    &client[..1],
+                    middle,
+                    &client[1..],
+                    end,
+                    &[">31 2000"],
+                ]
+                .concat();
+                assert_eq!(client_closes(&parts), GivenUp, "{parts:?}");
+            }
+        }
+    }
+}

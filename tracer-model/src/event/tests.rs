@@ -46,7 +46,7 @@ fn every_kind_is_written_and_read_to_the_byte() {
         r#""kind":"dns_slow","qname":"","qtype":"","server":"10.0.0.1:53","backend":"10.0.0.1:53","last_owner":"shop/cart","owner_gone_since":"1970-01-01T00:00:00.000Z","translated_seconds":0.5,"client_port":33000,"over_tcp":true,"id":7,"outcome":"timeout","cause":"dropped","drop_reason":"neigh_failed","waited_seconds":5.0}"#,
         r#""kind":"dns_unresolved","qname":"","answer":"empty","server":"10.0.0.1:53","lookups":2}"#,
         r#""kind":"drop","reason":"neigh_failed","protocol":"udp","source":"","destination":"","device":"eth0","client":"10.0.0.1:53","asked":"10.0.0.1:53","established":true,"opens":true,"port_holder":"10.0.0.1:53","port_holder_pod":"shop/cart","policies":["shop/deny"],"last_owner":"shop/cart","owner_gone_since":"1970-01-01T00:00:00.000Z","accept_queue":128,"dropped_in":"shop/cart","closed_seconds":2.0,"exit_code":1,"exit_signal":9,"never_read":true}"#,
-        r#""kind":"connect_failure","source":"10.0.0.1:53","destination":"10.0.0.1:53","backend":"10.0.0.1:53","result":"refused","reset_reason":"no_socket","missing":"received","interrupted":true,"mtu":1450,"fallback":"10.0.0.3:80","others_connect":true,"in_a_row":3,"answered_before":20,"exited":true,"server_closed":true,"request_read":false,"idle_seconds":60.0,"closed_seconds":0.001,"crossed":true,"icmp":"prohibited","icmp_from":"10.0.0.1","refused_at_socket":true,"via_proxy":true,"translated_seconds":0.5,"last_owner":"shop/cart","owner_gone_since":"1970-01-01T00:00:00.000Z","waited_seconds":5.0}"#,
+        r#""kind":"connect_failure","source":"10.0.0.1:53","destination":"10.0.0.1:53","backend":"10.0.0.1:53","result":"refused","reset_reason":"no_socket","missing":"received","interrupted":true,"mtu":1450,"fallback":"10.0.0.3:80","others_connect":true,"in_a_row":3,"answered_before":20,"exited":true,"server_closed":true,"request_read":false,"idle_seconds":60.0,"closed_seconds":0.001,"crossed":true,"icmp":"prohibited","icmp_from":"10.0.0.1","refused_at_socket":true,"via_proxy":true,"translated_seconds":0.5,"side":"client","ending":"given_up","ended_by":"client","bytes_sent":78,"bytes_received":0,"turns":0,"blocked":true,"expected":true,"halfway":true,"unacknowledged":true,"unaccepted":true,"reused_seconds":1.0,"idle_close_seconds":1.0,"last_owner":"shop/cart","owner_gone_since":"1970-01-01T00:00:00.000Z","waited_seconds":5.0}"#,
         r#""kind":"connect_slow","source":"10.0.0.1:53","destination":"10.0.0.1:53","backend":"10.0.0.1:53","result":"refused","reset_reason":"no_socket","missing":"received","interrupted":true,"mtu":1450,"fallback":"10.0.0.3:80","others_connect":true,"in_a_row":3,"answered_before":20,"exited":true,"server_closed":true,"request_read":false,"idle_seconds":60.0,"closed_seconds":0.001,"crossed":true,"icmp":"prohibited","icmp_from":"10.0.0.1","refused_at_socket":true,"via_proxy":true,"translated_seconds":0.5,"last_owner":"shop/cart","owner_gone_since":"1970-01-01T00:00:00.000Z","waited_seconds":5.0}"#,
     ];
     for (details, own) in complete().into_iter().zip(own) {
@@ -191,7 +191,24 @@ fn complete() -> [Details; 8] {
             accept_queue: NonZeroU32::new(128),
             dropped_in: Some(Owner::new("shop", "cart").into()),
         },
-        Details::ConnectFailure(connection.clone()),
+        Details::ConnectFailure(Connection {
+            dialogue: Dialogue {
+                side: Some(crate::flow::Side::Client),
+                ending: Some(tracer_common::ending::Ending::GivenUp),
+                ended_by: Some(crate::flow::Side::Client),
+                bytes_sent: Some(78),
+                bytes_received: Some(0),
+                turns: Some(0),
+                blocked: true,
+                expected: true,
+                halfway: true,
+                unacknowledged: true,
+                unaccepted: true,
+                reused_seconds: Some(1.0),
+                idle_close_seconds: Some(1.0),
+            },
+            ..connection.clone()
+        }),
         Details::ConnectSlow(connection),
     ]
 }
