@@ -245,7 +245,7 @@ impl Exchange {
                 self.take_back_answer();
             }
         }
-        if self.has(FRAMED) && sizes::is_control(len) {
+        if self.has(FRAMED) && (sizes::is_control(len) || sizes::has_two_pings(len)) {
             if len == sizes::RST_STREAM && self.has(WAITING) && !is_reaction {
                 self.flags |= CANCELLED | GOODBYE;
             }
@@ -312,6 +312,14 @@ impl Exchange {
             }
         }
         let len = len.wrapping_sub(self.overhead);
+        if len == sizes::SETTINGS_ACK
+            && self.turns == 1
+            && self.flags & (GREETED | UNFRAMED) == GREETED
+        {
+            self.flags |= FRAMED;
+            // It answers the preface, but no request.
+            return self.requested > sizes::PREFACE;
+        }
         self.overhead != 0 && len == sizes::ALERT || self.has(FRAMED) && sizes::is_control(len)
     }
 

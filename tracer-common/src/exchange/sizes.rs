@@ -23,6 +23,8 @@ pub const PREFACE: u32 = 91;
 pub const SETTINGS_ALONE: u32 = 64;
 /// The same with the control frames that follow them.
 pub const SETTINGS: u32 = 100;
+/// The HTTP/2 frame that acknowledges SETTINGS.
+pub const SETTINGS_ACK: u32 = 9;
 /// The HTTP/2 frame that cancels a call.
 pub const RST_STREAM: u32 = 13;
 /// A full segment has at least so many bytes.
@@ -55,7 +57,7 @@ pub const fn are_two_tickets(len: u32) -> bool {
 /// The HTTP/2 frames that acknowledge SETTINGS and PING (RFC 9113 6.5, 6.7). `before`: the server's last segment.
 #[inline(always)]
 pub const fn is_acknowledgement(len: u32, before: u32) -> bool {
-    len == 9 || len == 17 && is_control(before)
+    len == SETTINGS_ACK || len == 17 && is_control(before)
 }
 
 /// Sums of those, and of WINDOW_UPDATE and RST_STREAM.
@@ -63,4 +65,10 @@ pub const fn is_acknowledgement(len: u32, before: u32) -> bool {
 pub const fn is_control(len: u32) -> bool {
     const SUMS: u64 = 1 << 9 | 1 << 13 | 1 << 17 | 1 << 22 | 1 << 26 | 1 << 30 | 1 << 39;
     len < 64 && SUMS >> len & 1 != 0
+}
+
+/// A client's own PING together with its reply to the server's, with or without WINDOW_UPDATE.
+#[inline(always)]
+pub const fn has_two_pings(len: u32) -> bool {
+    len == 34 || len == 47
 }

@@ -202,3 +202,22 @@ fn the_order_of_tickets_settings_and_the_first_request_does_not_matter() {
         }
     }
 }
+
+#[test]
+fn pings_after_an_answer_of_grpc_are_no_request() {
+    for start in ["<46 >91 <9", GRPC] {
+        for rest in [
+            "<17 <238 >47 <17",
+            "<17 <238 >34 <17 >13",
+            "<255 >17 <17 >30",
+        ] {
+            assert_eq!(
+                client_closes(&[start, ">260", rest, "200"]),
+                Answered,
+                "{start} {rest}"
+            );
+        }
+        assert_eq!(client_closes(&[start, "30000"]), Answered);
+    }
+    assert_eq!(client_closes(&["<46 >91 >260 <9 <17 >17 2000"]), GivenUp);
+}
