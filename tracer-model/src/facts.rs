@@ -5,6 +5,7 @@ mod daemons;
 mod lifecycle;
 mod names;
 mod network;
+mod onset;
 mod servers;
 
 use std::net::IpAddr;
@@ -25,6 +26,7 @@ pub use self::{
         LastConnect, PodLink, PodWithoutRoute, RouteFault, RuleKind, Silence, StuckTransfers,
         Takeover, Tunnel, TunnelDevice, Tunnels,
     },
+    onset::{FailingCalls, Onset},
     servers::{
         AcceptQueue, Burst, ClosedPort, ProcessState, StalledServer, Throttling, TroubledProcess,
     },
@@ -46,6 +48,9 @@ pub struct NodeFacts {
     /// Pods that start or end.
     #[serde(skip_serializing_if = "Lifecycle::is_empty")]
     pub lifecycle: Lifecycle,
+    /// When the faults began that the history follows.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub onsets: Vec<Onset>,
     /// Devices on which the reverse path filter drops packets.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub path_filters: Vec<PathFilter>,

@@ -41,7 +41,7 @@ use anyhow::{Context as _, Result, bail};
 use tokio::{sync::watch, task::JoinHandle};
 use tokio_util::sync::CancellationToken;
 use tracer_common::Hook;
-use tracer_model::{hook::State, snapshot::Snapshot};
+use tracer_model::{facts::Onset, hook::State, snapshot::Snapshot};
 
 use self::{
     collector::{Collector, Parts},
@@ -96,6 +96,7 @@ pub struct Engine {
     hub: Arc<Hub>,
     findings: watch::Sender<Arc<Vec<OpenFinding>>>,
     assessment: Mutex<Arc<Assessment>>,
+    onsets: Mutex<Vec<Onset>>,
     directory: Option<Arc<Directory>>,
     stop: CancellationToken,
     /// Cancelled once a worker has ended: after `stop`, or because it panicked.
@@ -260,6 +261,7 @@ impl Engine {
             hub,
             findings,
             assessment: Mutex::default(),
+            onsets: Mutex::default(),
             directory,
             stop,
             worker_ended,
@@ -349,7 +351,7 @@ impl Engine {
         if self.directory.is_some() {
             self.whole_snapshot(report)
         } else {
-            to_snapshot::snapshot(report)
+            self.snapshot_without_flows(report)
         }
     }
 
@@ -361,13 +363,24 @@ impl Engine {
                 State::Attached | State::Degraded
             )
         };
-        let mut snapshot = to_snapshot::snapshot(report);
+        let mut snapshot = self.snapshot_without_flows(report);
         snapshot.flows = (runs(Hook::Tcp) && runs(Hook::Dns)).then(|| lock(&self.flows).now());
         if let Some(directory) = &self.directory {
             snapshot.node_facts.lifecycle =
                 lock(&self.lifecycles).now(&snapshot, directory, self.agent.window);
         }
         snapshot
+    }
+
+    fn snapshot_without_flows(&self, report: &NodeReport) -> Snapshot {
+        let mut snapshot = to_snapshot::snapshot(report);
+        snapshot.node_facts.onsets.clone_from(&lock(&self.onsets));
+        snapshot
+    }
+
+    /// When the faults began, for the snapshots.
+    pub fn show_onsets(&self, onsets: Vec<Onset>) {
+        *lock(&self.onsets) = onsets;
     }
 
     /// The findings that last, for the metrics. Whoever judges the reports gives them.
