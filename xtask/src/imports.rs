@@ -41,7 +41,8 @@ const CRATES: &[(&str, &[&str])] = &[
             "facts",
             "event",
             "owner data_path directory flow hook neighbour_limits nodes platform",
-            "text",
+            "change",
+            "range setting text",
         ],
     ),
     (
@@ -68,6 +69,7 @@ const DIAGNOSIS: &[&str] = &[
     "answers alone",
     "text",
     "render",
+    "changes",
     "verdict",
     "finding proof",
     "judge",

@@ -10,6 +10,7 @@
 
 mod answers;
 mod budget;
+mod changes;
 mod lease;
 mod objects;
 mod occupant;
@@ -30,13 +31,14 @@ use std::{
         Arc, Mutex,
         atomic::{AtomicU64, Ordering},
     },
-    time::{Duration, Instant},
+    time::{Duration, Instant, SystemTime},
 };
 
 use tokio::{sync::mpsc, task::JoinHandle};
 use tracer_common::tcp::Outcome;
 use tracer_model::{
     facts::{Lifecycle, Vacancy},
+    change::{Action, Object},
     owner::Owner,
 };
 
@@ -200,6 +202,11 @@ impl Directory {
         let question = Question::Named(namespace.to_owned(), name.to_owned());
         self.ask(&question, asker, Why::Detail, |answer| answer.named.clone())
             .ok()?
+    }
+
+    /// The last changes of the Services that it knows. Never asks.
+    pub fn changes(&self) -> Vec<(SystemTime, Object, Action)> {
+        changes::all(&self.shared.answers())
     }
 
     fn holder(
