@@ -49,7 +49,7 @@ const CRATES: &[(&str, &[&str])] = &[
         "kubectl-tracer/src",
         &[
             "commands",
-            "ask",
+            "ask mcp notices",
             "agents question",
             "subject directory",
             "api",
@@ -66,7 +66,7 @@ const CRATES: &[(&str, &[&str])] = &[
 const DIAGNOSIS: &[&str] = &[
     "saved",
     "timeline now explain recordings",
-    "answers alone",
+    "answers alone notice",
     "text",
     "render",
     "changes",

@@ -55,7 +55,7 @@ pub async fn run(mut inquiry: Inquiry<'_>) -> Result<()> {
     .await
 }
 
-fn shown(
+pub(super) fn shown(
     format: Format,
     data: &impl Serialize,
     text: impl Fn() -> String,

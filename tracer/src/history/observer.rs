@@ -7,15 +7,13 @@ use std::{
 
 use tracer_diagnosis::{
     evidence::Evidence,
-    explanation::PORT_CLOSED,
     fault::{Fault, Scale, Weight, failing_calls, faults},
     finding::hop_name,
-    hop::Hop,
-    render,
+    notice, render,
     symptoms::Symptom,
     thresholds::{CLIENTS_STOPPED, ratio},
     verdict::MOST_FINDINGS,
-    view::{Seen, Views},
+    view::Views,
     words::parse_time,
 };
 use tracer_model::{
@@ -107,29 +105,7 @@ fn observed(evidence: &Evidence, views: &Views, fault: &Fault) -> Observed {
     let counted = fault
         .symptoms()
         .filter(|of| of.counted() == kind || is_connect(kind) && is_connect(of.counted()));
-    let of_pod = |pod: &String| Some((pod.clone(), render::statement_for(evidence, fault, pod)?));
-    // What is not a pod has a word in parentheses, and gets no Event.
-    let named = finding
-        .pods
-        .iter()
-        .filter(|pod| finding.pods.len() > 1 && !pod.starts_with('('));
-    let own_sentences = named.take(NAMED_PODS).filter_map(of_pod).collect();
-    let is_servers =
-        |of: &&Seen| of.cause.hop == Some(Hop::ServerPod) || of.cause.family == PORT_CLOSED;
-    let servers = fault
-        .seen
-        .iter()
-        .filter(is_servers)
-        .filter_map(|of| of.symptom.server_pod);
-    let servers: BTreeSet<&str> = servers
-        .filter(|pod| !finding.pods.iter().any(|of| of == pod))
-        .collect();
     Observed {
-        servers: servers
-            .into_iter()
-            .take(NAMED_PODS)
-            .map(str::to_owned)
-            .collect(),
         rule: finding.rule,
         rules: finding.rules,
         cause: fault.cause().id,
@@ -144,7 +120,7 @@ fn observed(evidence: &Evidence, views: &Views, fault: &Fault) -> Observed {
             Weight::Node => Severity::Critical,
         },
         share: fault.share.max(fill(evidence, fault)),
-        own_sentences,
+        notices: notice::of_fault(evidence, fault, &finding.pods),
         pods: finding.pods,
         headline: finding.headline,
         hit: finding.hit.into_iter().next().unwrap_or_default(),
