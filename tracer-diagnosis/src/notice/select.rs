@@ -295,17 +295,16 @@ impl Team<'_> {
     }
 }
 
-/// True for a DNS name that has an address in it, or the name of a pod in another namespace.
+/// True for a DNS name that has an address in it, or may be `POD.SERVICE.NAMESPACE` of another namespace, with or without
+/// a search domain. The agent does not know all namespaces, so only a common public ending rules that out.
 fn names_foreign_pod(name: &str, own: &str) -> bool {
     let name = name.to_ascii_lowercase();
-    let labels: Vec<&str> = name.split('.').collect();
-    let is_host = |at: usize| at > 2 && labels[at - 1] != own;
+    let labels: Vec<&str> = name.trim_end_matches('.').split('.').collect();
+    let is_public =
+        matches!(labels.last(), Some(&("com" | "net" | "org" | "io"))) && !labels.contains(&"svc");
     labels.contains(&"arpa")
         || labels.contains(&"pod")
-        || labels
-            .iter()
-            .position(|of| *of == "svc")
-            .is_some_and(is_host)
+        || (!is_public && labels.get(2).is_some_and(|of| ![own, "svc"].contains(of)))
 }
 
 /// Any other address may be that of a pod which the agent cannot name. With IPv6, pods have global addresses.
@@ -358,6 +357,8 @@ mod tests {
         for name in [
             "db",
             "example.com",
+            "api.example.com.",
+            "db-0.db.shop",
             "db.bank.svc.cluster.local",
             "db-0.db.shop.svc",
         ] {
@@ -365,6 +366,9 @@ mod tests {
         }
         for name in [
             "db-0.db.bank.SVC",
+            "db-0.db.bank",
+            "db-0.db.bank.shop.svc.cluster.local",
+            "db-0.db.bank.ec2.internal",
             "10-0-0-1.bank.pod.cluster.local",
             "1.0.0.10.in-addr.arpa",
         ] {

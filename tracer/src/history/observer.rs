@@ -18,7 +18,7 @@ use tracer_diagnosis::{
 };
 use tracer_model::{
     event::FailureKind,
-    history::{NAMED_PODS, PathChange, Severity},
+    history::{PathChange, Severity},
     rule::Rule,
     snapshot::Snapshot,
 };

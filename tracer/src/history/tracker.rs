@@ -9,7 +9,7 @@ use std::{
 use tracer_diagnosis::notice::PodNotice;
 use tracer_model::{
     facts::Onset,
-    history::{Change, Entry, Severity},
+    history::{Entry, Severity},
     rule::Rule,
 };
 

@@ -37,8 +37,8 @@ use std::{
 use tokio::{sync::mpsc, task::JoinHandle};
 use tracer_common::tcp::Outcome;
 use tracer_model::{
-    facts::{Lifecycle, Vacancy},
     change::{Action, Object},
+    facts::{Lifecycle, Vacancy},
     owner::Owner,
 };
 
