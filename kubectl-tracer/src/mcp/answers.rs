@@ -78,7 +78,7 @@ pub fn events(printed: &Printed, limit: usize) -> Result<Value> {
             events.push(event.into());
         }
     }
-    let mut groups = Vec::from_iter(groups.into_values());
+    let mut groups = groups.into_values().collect::<Vec<_>>();
     groups.sort_by_key(|(_, count)| Reverse(*count));
     let numbers = [
         ("total", total),

@@ -69,9 +69,11 @@ const FIRST: [&str; 21] = [
 /// Compact JSON in ASCII.
 pub fn text(value: &Value) -> String {
     match value {
-        Value::Array(items) => format!("[{}]", Vec::from_iter(items.iter().map(text)).join(",")),
+        Value::Array(items) => {
+            format!("[{}]", items.iter().map(text).collect::<Vec<_>>().join(","))
+        }
         Value::Object(fields) => {
-            let mut fields = Vec::from_iter(fields);
+            let mut fields = fields.iter().collect::<Vec<_>>();
             fields.sort_by_key(|(key, _)| {
                 FIRST
                     .iter()
@@ -81,7 +83,7 @@ pub fn text(value: &Value) -> String {
             let fields = fields
                 .iter()
                 .map(|(key, value)| format!("{}:{}", text(&json!(key)), text(value)));
-            format!("{{{}}}", Vec::from_iter(fields).join(","))
+            format!("{{{}}}", fields.collect::<Vec<_>>().join(","))
         }
         other => plain_json(other.to_string()),
     }

@@ -105,15 +105,15 @@ impl ServerHandler for Server {
         };
         let answer = self.answer(tool, request.arguments.unwrap_or_default());
         let answer = context.ct.run_until_cancelled(answer).await;
-        let content = |value: &Value| vec![ContentBlock::text(budget::text(value))];
+        let blocks = |value: &Value| vec![ContentBlock::text(budget::text(value))];
         let result = match answer.unwrap_or_else(|| Err(anyhow!("the call was cancelled"))) {
             Ok(value) => {
-                let mut result = CallToolResult::success(content(&value));
+                let mut result = CallToolResult::success(blocks(&value));
                 result.structured_content = Some(value);
                 result
             }
             // In a field too, because it may quote a node or the API server.
-            Err(error) => CallToolResult::error(content(
+            Err(error) => CallToolResult::error(blocks(
                 &json!({"error": budget::message(&format!("{error:#}"))}),
             )),
         };

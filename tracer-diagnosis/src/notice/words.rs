@@ -45,7 +45,11 @@ impl Notice {
 
     /// The evidence. It may be empty.
     pub fn why(&self) -> String {
-        Vec::from_iter(self.details.iter().filter_map(Detail::text)).join("; ")
+        self.details
+            .iter()
+            .filter_map(Detail::text)
+            .collect::<Vec<_>>()
+            .join("; ")
     }
 
     /// What failed, and how often. It may be empty.
@@ -53,7 +57,12 @@ impl Notice {
         if self.hits.is_empty() {
             return String::new();
         }
-        let hits = Vec::from_iter(self.hits.iter().map(Hit::text)).join("; ");
+        let hits = self
+            .hits
+            .iter()
+            .map(Hit::text)
+            .collect::<Vec<_>>()
+            .join("; ");
         format!("in {} s, {hits}", self.window_seconds)
     }
 
@@ -142,6 +151,6 @@ fn some(items: &[impl ToString]) -> String {
     if items.len() < MOST {
         list(named)
     } else {
-        Vec::from_iter(named).join(", ") + " and more"
+        named.collect::<Vec<_>>().join(", ") + " and more"
     }
 }

@@ -104,7 +104,7 @@ fn the_largest_answers_fit_and_count_what_they_leave_out() {
 #[test]
 fn events_are_counted_and_the_newest_are_shown() {
     let line = |id| json!({"kind": "dns_failure", "id": id, "qname": "x".repeat(250)}).to_string();
-    let stdout = Vec::from_iter((1..=10_000).map(line)).join("\n");
+    let stdout = (1..=10_000).map(line).collect::<Vec<_>>().join("\n");
     let answer = checked(
         Tool::Events,
         events(

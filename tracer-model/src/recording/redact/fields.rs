@@ -120,14 +120,20 @@ impl Redactor {
             ("", "version") | (_, "policy_kinds") | ("object" | "settings", "setting") => {
                 text.to_owned()
             }
-            ("", "reason") | ("hooks" | "sources", "name") if is_word(text) => text.to_owned(),
-            ("service_state", "unready") if is_word(text) => text.to_owned(),
+            ("", "reason")
+            | ("hooks" | "sources", "name")
+            | ("service_state", "unready")
+            | (_, "awaited_probe" | "memory_limit")
+                if is_word(text) =>
+            {
+                text.to_owned()
+            }
             (_, field) if WORDS.contains(&field) && is_word(text) => text.to_owned(),
             ("daemons", "program") if crate::facts::DAEMONS.contains(&text) => text.to_owned(),
-            (_, "awaited_probe" | "memory_limit") if is_word(text) => text.to_owned(),
-            (_, "message") => REDACTED.to_owned(),
             // Error messages can quote anything: paths, URLs, names of users.
-            ("hooks" | "sources", "reason" | "detail" | "mechanism") => REDACTED.to_owned(),
+            ("hooks" | "sources", "reason" | "detail" | "mechanism") | (_, "message") => {
+                REDACTED.to_owned()
+            }
             (_, "qname" | "examples" | "suggestion" | "domain" | "stopped_at") => {
                 self.names.dns_name(text)
             }

@@ -100,7 +100,7 @@ impl KubernetesEvents {
             let mut notices = history.notices(LONG);
             let report = engine.report();
             let now = SystemTime::now();
-            let current = Vec::from_iter(notices.iter().map(|(notice, _)| notice));
+            let current = notices.iter().map(|(notice, _)| notice).collect::<Vec<_>>();
             let ended = self.open.ended(&current, |pod| history.affects(pod), now);
             notices.retain(|(of, lasts)| {
                 *lasts && failing.fails_for_long(&report.figures, &of.pod, now)

@@ -81,7 +81,7 @@ impl Outline {
                 }
                 Expression::Verdict(Verdict::Drop) => self.effect = Effect::Drop,
                 Expression::Verdict(Verdict::Accept | Verdict::Return) => {
-                    self.effect = Effect::Accept
+                    self.effect = Effect::Accept;
                 }
                 Expression::Verdict(Verdict::Jump(to) | Verdict::Goto(to)) => {
                     self.jump = Some(to.clone());

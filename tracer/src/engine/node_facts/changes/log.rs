@@ -206,7 +206,9 @@ mod tests {
     fn churn_evicts_neither_other_kinds_nor_other_namespaces() {
         let mut log = Log::default();
         let rare = [route(1, "10.1.0.0/16"), pod(2, "shop/db")];
-        rare.iter().for_each(|of| log.note(of.clone()));
+        for of in &rare {
+            log.note(of.clone());
+        }
         (3..500).for_each(|n| log.note(pod(n, &format!("jobs/job-{n}"))));
         let kept = log.changes();
         assert_eq!(kept.len(), MOST + 1);

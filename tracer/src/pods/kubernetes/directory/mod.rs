@@ -331,7 +331,7 @@ impl Directory {
                     found.vacant.push(Vacancy {
                         address,
                         since: text(*since),
-                    })
+                    });
                 }
                 (_, Occupant::Pod(life, _)) => found.pods.push((**life).clone()),
                 _ => {}
