@@ -133,12 +133,12 @@ fn a_shutdown_and_a_crash_get_different_words() {
                     STOPPED_LISTENING,
                     &old.name,
                     "closed the listener",
-                    "prestop",
+                    "went on sending calls there",
                 ],
                 calls,
             );
             case.expect_after(web, &[STOPPED_LISTENING, "killed (sigkill)"], calls);
-            case.expect_not(web, "prestop");
+            case.expect_not(web, "went on sending calls there");
         },
     );
 }

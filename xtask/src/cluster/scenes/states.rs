@@ -66,7 +66,8 @@ pub fn probes_changes_and_a_dead_kube_proxy_are_named(scene: &Scene) -> Result<(
             "stale-service-rule",
             &["kube-proxy does not run on node node3"],
         )?;
-        let change = format!("after Service {} was changed", scene.qualified("edited"));
+        // The calls may fail within the same second, so the verdict need not say "after".
+        let change = format!("Service {} was changed", scene.qualified("edited"));
         expect(scene, "caller", "service-selects-no-pod", &[&change])
     })();
     node.revive_daemon("kube-proxy")?;
