@@ -1,5 +1,6 @@
 //! Hook `dns` counts lookups as applications experience them: their resolvers retry, ask several servers, and give up.
 
+use std::io::ErrorKind;
 use std::net::{IpAddr, SocketAddr, UdpSocket};
 use std::sync::Arc;
 use std::thread::spawn;
@@ -7,6 +8,7 @@ use std::time::Duration;
 
 use tests::Family;
 use tests::dns::experience::{At, Counted, Stage};
+use tests::dns::packet::{QUERY, query};
 use tests::dns::programs::Dnsmasq;
 use tests::dns::resolvers::{Library, Resolvers};
 use tests::dns::truth::compare_served;
@@ -380,6 +382,33 @@ fn a_client_that_asks_again_has_no_failure_while_many_lookups_wait() {
 fn an_icmp_error_ends_all_lookups_of_its_socket() {
     let mut stage = Stage::new();
     many(&mut stage, "unreachable-0", false, BOTH_UNREACHABLE);
+    stage.agent.stop_cleanly();
+}
+
+/// When a DNS server is gone, all its clients get an error at the same time.
+#[test]
+fn icmp_errors_of_many_sockets_do_not_displace_each_other() {
+    const SOCKETS: u16 = 2000;
+    let mut stage = Stage::new();
+    let pod = stage.pod("many");
+    // The node has no DNS server, and must refuse every query.
+    stage.router.sysctl("ipv4/icmp_ratemask", "0");
+    pod.netns.run(|| {
+        for id in 0..SOCKETS {
+            let socket = UdpSocket::bind("0.0.0.0:0").unwrap();
+            socket.connect((pod.hub(Family::V4), 53)).unwrap();
+            socket
+                .set_read_timeout(Some(Duration::from_secs(5)))
+                .unwrap();
+            socket
+                .send(&query(id, QUERY, &format!("{id}.test"), A))
+                .unwrap();
+            let error = socket.recv(&mut [0; 512]).unwrap_err();
+            assert_eq!(error.kind(), ErrorKind::ConnectionRefused, "the lab failed");
+        }
+    });
+    let counted = Counted::lookups(&[("unreachable", 1)]).failed(&[("port_unreachable", 1)]);
+    stage.settle(SOCKETS.into(), &[(&pod, counted)]);
     stage.agent.stop_cleanly();
 }
 

@@ -25,7 +25,7 @@ mod user;
 
 pub use maps::ClientMap;
 
-/// Names the state folder of all versions that continue each other's maps. It stays when a layout changes: the
+/// Names the state directory of all versions that continue each other's maps. It stays when a layout changes: the
 /// counters are carried over then (`tracer/src/bpf/state/carry.rs`).
 pub const SCHEMA: u32 = 7;
 

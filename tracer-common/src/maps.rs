@@ -1,4 +1,4 @@
-//! The maps of the eBPF object, by the names that they have in the kernel and in the state folder: one list for the
+//! The maps of the eBPF object, by the names that they have in the kernel and in the state directory: one list for the
 //! loader, which pins them, and for `cargo xtask build`, which compares the object with it. The programs declare them in
 //! `tracer-ebpf/src/maps.rs`.
 

@@ -1,7 +1,7 @@
 //! All maps. User space finds them by name (`tracer-common/src/maps.rs`), keeps them over a restart and reports how full
 //! they are.
 //!
-//! Some have an older name in the kernel and in the state folder than in this code: `#[map(name = "…")]`. It must stay,
+//! Some have an older name in the kernel and in the state directory than in this code: `#[map(name = "…")]`. It must stay,
 //! because an upgraded agent finds the counters of its predecessor by that name.
 
 use aya_ebpf::{
@@ -179,10 +179,11 @@ pub static SENDS_WATCHED: Array<u32> = Array::with_max_entries(1, 0);
 pub static COUNTED_SENDS: Array<dns::CountedSend> =
     Array::with_max_entries(dns::COUNTED_SENDS_LEN, IN_LINE);
 
-/// Sockets that got an ICMP error instead of an answer.
+/// Sockets that got an ICMP error instead of an answer. Not an array with a place for each hash: when a DNS server is gone,
+/// all sockets get an error, and would overwrite each other's.
 #[map]
-pub static SOCKET_ERRORS: Array<dns::SocketError> =
-    Array::with_max_entries(dns::SOCKET_ERRORS_LEN, 0);
+pub static SOCKET_ERRORS: LruHashMap<u64, dns::SocketError> =
+    LruHashMap::with_max_entries(dns::SOCKET_ERRORS_LEN, 0);
 
 /// Answers to questions for an address, for user space.
 #[map]

@@ -95,27 +95,17 @@ impl CountedSend {
     }
 }
 
-/// Places in the map `SOCKET_ERRORS`.
-pub const SOCKET_ERRORS_LEN: u32 = 1024;
+/// Entries of the map `SOCKET_ERRORS`. Each is needed until its lookups have ended, half a second after the error.
+pub const SOCKET_ERRORS_LEN: u32 = 8192;
 
-/// A socket connected to a DNS port got an ICMP error: value of the map `SOCKET_ERRORS`, where each socket has one place.
+/// A socket connected to a DNS port got an ICMP error: value of the map `SOCKET_ERRORS`, by [`LookupKey::socket`].
 #[repr(C)]
 #[derive(Clone, Copy, Debug, FromBytes, IntoBytes, Immutable, KnownLayout)]
 pub struct SocketError {
-    /// As [`LookupKey::socket`].
-    pub socket: u64,
     /// When, `CLOCK_MONOTONIC` nanoseconds.
     pub ktime_ns: u64,
     /// The error that the application gets.
     pub error: u64,
-}
-
-impl SocketError {
-    /// Place of a socket.
-    #[inline(always)]
-    pub const fn place(socket: u64) -> u32 {
-        (socket.wrapping_mul(MIX) >> 48) as u32 % SOCKET_ERRORS_LEN
-    }
 }
 
 #[cfg(test)]

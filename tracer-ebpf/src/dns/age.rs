@@ -193,13 +193,10 @@ const SAME_CALL_NS: u64 = 10_000_000;
 /// The ICMP error that the lookup's socket got.
 #[inline(always)]
 fn socket_error(key: &LookupKey, lookup: &Lookup) -> Option<SocketError> {
-    // SAFETY: an array's value.
-    let error = unsafe { *SOCKET_ERRORS.get_ptr(SocketError::place(key.socket))? };
+    // SAFETY: a map's value.
+    let error = unsafe { *SOCKET_ERRORS.get_ptr(key.socket)? };
     // A resolver that gets the error for one query gives up the other too, which it may have sent just after the error came.
-    (error.socket == key.socket
-        && lookup.started_ns != 0
-        && error.ktime_ns + SAME_CALL_NS > lookup.started_ns)
-        .then_some(error)
+    (lookup.started_ns != 0 && error.ktime_ns + SAME_CALL_NS > lookup.started_ns).then_some(error)
 }
 
 /// What an ICMP error means (include/uapi/asm-generic/errno.h).

@@ -19,14 +19,9 @@ pub fn note(sk: u64) -> Option<()> {
     let error = read::<u32>(sk, OFF_SOCK_ERR.load())? as u64;
     // SAFETY: the helper has no precondition.
     let ktime_ns = unsafe { bpf_ktime_get_ns() };
-    // SAFETY: an array's value; what two CPUs write at once fits neither's socket.
-    unsafe {
-        *SOCKET_ERRORS.get_ptr_mut(SocketError::place(socket))? = SocketError {
-            socket,
-            ktime_ns,
-            // The application may have taken it already. Nothing else is common.
-            error: if error == 0 { PORT_UNREACHABLE } else { error },
-        };
-    }
-    Some(())
+    // The application may have taken it already. Nothing else is common.
+    let error = if error == 0 { PORT_UNREACHABLE } else { error };
+    SOCKET_ERRORS
+        .insert(socket, SocketError { ktime_ns, error }, 0)
+        .ok()
 }

@@ -13,7 +13,7 @@ use super::{elf::OBJECT, test_settings};
 /// 128 free ones for itself (`LOCAL_FREE_TARGET`, kernel/bpf/bpf_lru_list.c): a map with fewer for all of them drops
 /// what was entered a moment ago.
 const LRU_ENTRIES_PER_CPU: u32 = 256;
-/// Enough for 512 CPUs. All LRU maps together take 155 KB for each CPU, and the agent's memory is limited.
+/// Enough for 512 CPUs. All LRU maps together take 178 KB for each CPU, and the agent's memory is limited.
 const MAX_LRU_ENTRIES: u32 = 131_072;
 
 /// All of [`MAPS`], by name. The object also has maps that belong to one build: sections of globals, and aya-log's.
