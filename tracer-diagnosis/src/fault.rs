@@ -36,7 +36,7 @@ pub enum Weight {
     Few,
     /// Something fails, and this node works as it should.
     Elsewhere,
-    /// Nothing fails yet.
+    /// Calls are slow, or may fail soon.
     #[serde(rename = "omen")]
     Warning,
     /// This node drops packets.
@@ -128,7 +128,7 @@ pub fn faults<'a>(evidence: &Evidence, seen: Vec<Seen<'a>>, scale: Scale) -> Vec
 
 /// True if a large share of all attempts fails. One job that calls a dead address each minute does not hide a table that
 /// fills.
-fn is_outage(counters: &Counters, scale: Scale) -> bool {
+pub fn is_outage(counters: &Counters, scale: Scale) -> bool {
     let pod = if let Scale::Pod(pod) = scale {
         Some(pod)
     } else {

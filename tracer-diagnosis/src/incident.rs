@@ -5,7 +5,7 @@ use std::collections::HashMap;
 
 use crate::cluster::Node;
 use crate::explanation::{Certainty, Explanation};
-use crate::fault::{Fault, Weight};
+use crate::fault::{Fault, Scale, Weight, is_outage};
 use crate::merge::Sets;
 use crate::view::Seen;
 
@@ -63,6 +63,12 @@ impl<'a> Incident<'a> {
             incidents.sort_by_cached_key(|of| {
                 Reverse((of.is_asked(), of.weight(), !of.is_over(), of.failed()))
             });
+            // As on one node, a warning does not hide an outage.
+            if incidents[0].weight() == Weight::Warning
+                && let Some(outage) = incidents.iter().position(Self::is_outage)
+            {
+                incidents[..=outage].rotate_right(1);
+            }
         }
         incidents
     }
@@ -131,6 +137,15 @@ impl<'a> Incident<'a> {
     /// True if the failures have stopped on all nodes.
     pub fn is_over(&self) -> bool {
         self.parts.iter().all(|of| of.is_over)
+    }
+
+    /// True if calls fail because of it, on a node where a large share of all calls fails.
+    fn is_outage(&self) -> bool {
+        let fails_much = |part: &Part| {
+            let scale = part.pod.map_or(Scale::Node, Scale::Pod);
+            is_outage(&part.node.evidence.counters, scale)
+        };
+        self.is_asked() && self.weight() == Weight::Elsewhere && self.parts.iter().any(fails_much)
     }
 
     fn failed(&self) -> u64 {

@@ -19,7 +19,7 @@ pub enum Health {
     Fine,
     /// Something fails, and this node works as it should.
     FailsElsewhere,
-    /// Nothing fails yet.
+    /// Calls are slow, or may fail soon. A later finding may show failed calls, if they are fewer than 5 or under 5 % of all.
     Warning,
     /// This node drops packets.
     Sick,

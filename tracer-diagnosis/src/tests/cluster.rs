@@ -5,7 +5,7 @@ use tracer_model::{question::Subject, recording::Recording};
 
 use tracer_model::observation::{LIMIT, Observation};
 
-use crate::{Answer, Answers, Verdict, evidence::Failure, judge, recordings, text::text};
+use crate::{Answer, Answers, Health, Verdict, evidence::Failure, judge, recordings, text::text};
 
 fn load(name: &str) -> Recording {
     let (snapshot, events) = recordings::text(name);
@@ -71,6 +71,23 @@ fn each_incident_comes_first_among_healthy_nodes() {
             (cause, Some("b"))
         );
     }
+}
+
+#[test]
+fn a_warning_on_one_node_does_not_hide_an_outage_on_another() {
+    let (fills, mut fails) = (load("table-fills"), load("deleted-pod"));
+    let verdict = ask(Subject::All, &[("a", &fills), ("b", &fails)]);
+    assert_eq!(verdict.health, Health::FailsElsewhere);
+    assert_eq!(verdict.findings[0].cause, "deleted-pod");
+
+    // Among many calls that succeed, the same failures are no outage.
+    for episode in &mut fails.snapshot.total.episodes {
+        episode.attempts += 1_000_000;
+        episode.recent_attempts += 1_000_000;
+    }
+    let verdict = ask(Subject::All, &[("a", &fills), ("b", &fails)]);
+    assert_eq!(verdict.health, Health::Warning);
+    assert_eq!(verdict.findings[1].cause, "deleted-pod");
 }
 
 #[test]
