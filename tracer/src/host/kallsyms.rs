@@ -40,7 +40,7 @@ impl Reading {
 /// The same in a text of lines of address, kind, name, and for modules their name, with blanks between.
 pub(crate) fn ranges_in(mut text: impl BufRead, names: &[&'static str]) -> Result<Ranges> {
     let mut starts = BTreeMap::new();
-    // All: the symbols of a module come in no order. Kept as text, because only a few are ever
+    // All that may end a function: the symbols of a module come in no order. Kept as text, because only a few are ever
     // needed as numbers: there are two hundred thousand, and each start waits for them.
     let mut addresses: Vec<Address> = Vec::new();
     let mut line = Vec::new();
@@ -49,13 +49,19 @@ pub(crate) fn ranges_in(mut text: impl BufRead, names: &[&'static str]) -> Resul
         .with_context(|| format!("cannot read {PATH}"))?
         > 0
     {
+        // BPF programs come after all modules. The kernel needs time in the square of their number to list them.
+        if line.ends_with(b"[bpf]\n") {
+            break;
+        }
         if let Some((address, name)) = symbol(&line) {
             if let Some(wanted) = names.iter().find(|wanted| wanted.as_bytes() == name) {
                 starts.entry(*wanted).or_insert(address);
             }
-            addresses.push(address);
             // The kernel's own symbols come first, sorted by address: once the last function has ended, the rest is of no use.
             let is_own = !line.ends_with(b"]\n");
+            if !is_own || !starts.is_empty() {
+                addresses.push(address);
+            }
             if is_own && starts.len() == names.len() && starts.values().all(|at| *at < address) {
                 break;
             }
@@ -109,6 +115,14 @@ ffffffff81000400 t neigh_periodic_work
 ffffffff81000300 t other
 ffffffff81000900 T last	[module]
 ";
+
+    #[test]
+    fn the_symbols_of_bpf_programs_are_not_read() {
+        let text = format!("{LINES}ffffffffc0000000 t bpf_prog_1\t[bpf]\nunread");
+        let mut rest = text.as_bytes();
+        assert_eq!(ranges_in(&mut rest, &["none", "last"]).unwrap().len(), 1);
+        assert_eq!(rest, b"unread");
+    }
 
     #[test]
     fn a_function_ends_where_the_next_begins() {
