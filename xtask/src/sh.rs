@@ -12,6 +12,9 @@ use std::{
 
 use anyhow::{Context as _, Result, bail, ensure};
 
+/// Makes the tests' Go programs use less CPU time: they collect garbage less often, and no second thread looks for work.
+pub const FRUGAL_GO: [(&str, &str); 2] = [("GOGC", "400"), ("GOMAXPROCS", "1")];
+
 /// Says on stderr what is being done; stdout is for data.
 pub fn step(text: impl AsRef<str>) {
     eprintln!("xtask: {}", text.as_ref());

@@ -1,13 +1,16 @@
 //! Questions to the agent of one node.
 
 use std::{
+    fs,
     io::{BufRead as _, BufReader},
     net::TcpStream,
     path::PathBuf,
+    process::Command,
     time::Instant,
 };
 
 use anyhow::{Context as _, Result, ensure};
+use rustix::net::sockopt::socket_peercred;
 use serde_json::Value;
 
 use super::{
@@ -55,6 +58,27 @@ impl<'a> Agent<'a> {
             agent.is_watching().with_context(|| status.to_string())?;
             Ok(agent)
         })
+    }
+
+    /// The command `tracer` in the namespaces and with the environment of its container. `kubectl exec` would take several times
+    /// the CPU time, and the plugin's scenes cover it.
+    pub fn command(&self) -> Result<Command> {
+        let pid = socket_peercred(http::connect(&self.socket)?)?
+            .pid
+            .as_raw_nonzero();
+        let variables = fs::read_to_string(format!("/proc/{pid}/environ"))?;
+        let mut command = Command::new("nsenter");
+        command
+            .args([
+                &format!("--target={pid}"),
+                "--all",
+                "--root",
+                "--wd",
+                "tracer",
+            ])
+            .env_clear()
+            .envs(variables.split('\0').filter_map(|of| of.split_once('=')));
+        Ok(command)
     }
 
     pub fn snapshot(&self) -> Result<Value> {

@@ -26,10 +26,10 @@ pub fn make(folder: &Path, programs: &Programs, tracer: &Path) -> Result<[PathBu
     Ok([workload(&folder.join("workload"), programs)?, tracer])
 }
 
-/// Debug information is most of a debug binary, and would be packed once and unpacked three times.
+/// Symbols and debug information are most of a debug binary, and would be packed once and unpacked three times.
 fn copy_stripped(from: &Path, to: &Path) -> Result<()> {
     let mut strip = Command::new("strip");
-    sh::quietly(strip.args(["--strip-debug", "-o"]).args([to, from]))
+    sh::quietly(strip.args(["--strip-all", "-o"]).args([to, from]))
 }
 
 fn workload(folder: &Path, programs: &Programs) -> Result<PathBuf> {

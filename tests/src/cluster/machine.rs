@@ -91,6 +91,7 @@ impl Machine {
             .arg(program)
             // The user's proxies, kubeconfig and settings of tracer must have no effect.
             .env_clear()
+            .envs(sh::FRUGAL_GO)
             .env("PATH", &self.path)
             .env("HOME", &self.folder)
             .env("KUBECONFIG", self.folder.join("admin.kubeconfig"));

@@ -3,6 +3,7 @@
 
 mod agent;
 mod api;
+mod ask;
 mod cgroups;
 mod chart;
 mod control_plane;

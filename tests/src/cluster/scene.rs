@@ -3,7 +3,6 @@
 use std::{
     env, fmt,
     net::{IpAddr, SocketAddr},
-    process::Command,
     sync::{Mutex, PoisonError},
 };
 
@@ -12,9 +11,8 @@ use serde_json::{Value, json};
 
 use super::{
     api::{elements, text},
-    chart,
     lab::Cluster,
-    layout::{NODES, node_name},
+    layout::{NODES, Policies, node_name},
     lifeline, objects,
     turns::Turn,
     wait,
@@ -258,25 +256,14 @@ impl<'a> Scene<'a> {
         })
     }
 
-    /// Runs tracer in the pod of a node's agent, and returns its output.
-    pub fn tracer(&self, node: usize, words: &[&str]) -> Result<String> {
-        let pod = self.cluster.agent(node)?.pod;
-        let exec = ["exec", "-n", chart::RELEASE, &pod, "--", "tracer"];
-        self.cluster.kubectl(&[&exec, words].concat())
-    }
-
-    /// The answer of `tracer why` for a pod, on its node.
-    pub fn why(&self, pod: &Pod) -> Result<String> {
-        self.tracer(pod.node, &["why", &self.qualified(&pod.name)])
-    }
-
-    /// The command `kubectl tracer WORDS`, as the administrator.
-    pub fn plugin(&self, words: &[&str]) -> Command {
-        let mut command = self.cluster.control_plane.command("sh");
-        command
-            .args(["-c", r#"PATH=$0:$PATH exec kubectl tracer "$@""#])
-            .arg(self.cluster.plugins())
-            .args(words);
-        command
+    /// Creates a NetworkPolicy for the pods with the label `app=APP`, and returns when the nodes enforce it. Skips the scene if
+    /// they cannot.
+    pub fn policy(&self, name: &str, app: &str, spec: Value) -> Result<()> {
+        ensure!(
+            self.cluster.layout.policies != Policies::None,
+            Skipped("this cluster does not enforce policies")
+        );
+        self.apply(&objects::policy(name, app, spec))?;
+        self.cluster.enforce_policies()
     }
 }

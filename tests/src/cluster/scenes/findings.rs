@@ -1,17 +1,12 @@
 //! Waits for the findings of pods, and for their Events.
 
-use std::{env, path::Path};
-
 use anyhow::{Context as _, Result, ensure};
 use serde_json::Value;
 
-use crate::{
-    cluster::{
-        api::{elements, text},
-        scene::Scene,
-        wait,
-    },
-    disk,
+use crate::cluster::{
+    api::{elements, text},
+    scene::Scene,
+    wait,
 };
 
 /// A pod, the cause of its only finding, and words of that finding's sentence.
@@ -20,8 +15,7 @@ pub type Expected<'a> = (&'a str, &'a str, &'a [&'a str]);
 /// Waits until these pods of a node all have their finding at the same time. With `TRACER_RECORD`, saves that moment.
 pub fn expect(scene: &Scene, node: usize, all: &[Expected], recording: &str) -> Result<()> {
     let check = |(pod, cause, words): &Expected| {
-        let verdict = scene.tracer(node, &["why", "--output", "json", &scene.qualified(pod)])?;
-        let verdict: Value = serde_json::from_str(&verdict)?;
+        let verdict = scene.verdict_on(node, &[&scene.qualified(pod)])?;
         let findings = elements(&verdict["findings"]).iter();
         let own: Vec<&Value> = findings
             .filter(|of| of["weight"] != "past" && of["over"] != true)
@@ -48,11 +42,7 @@ pub fn expect(scene: &Scene, node: usize, all: &[Expected], recording: &str) -> 
     wait::until("all pods have their findings at once", || {
         all.iter().try_for_each(check)
     })?;
-    if let Some(folder) = env::var_os("TRACER_RECORD") {
-        let file = Path::new(&folder).join(format!("cluster-{recording}.recording"));
-        disk::write(&file, scene.tracer(node, &["record"])?)?;
-    }
-    Ok(())
+    scene.save_node(recording, node)
 }
 
 /// Waits for an Event of the pod with this cause, and returns its message.

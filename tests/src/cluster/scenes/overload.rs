@@ -10,7 +10,6 @@ use std::{
 use anyhow::{Result, ensure};
 use serde_json::json;
 
-use super::questions::why;
 use crate::cluster::{
     api::text,
     objects::{idle, pod, service},
@@ -82,7 +81,7 @@ fn play(scene: &Scene, file: &Path) -> Result<()> {
         refused += scene
             .run(&client, &connects(prices, FLOOD))?
             .count("refused");
-        let verdict = why(scene, &[&scene.qualified("client")])?;
+        let verdict = scene.verdict(&[&scene.qualified("client")])?;
         let finding = &verdict["findings"][0];
         // The load cannot make a port wrong.
         let is_right = finding["cause"] == "wrong-target-port"
@@ -101,7 +100,7 @@ fn play(scene: &Scene, file: &Path) -> Result<()> {
     })?;
     let agent = scene.cluster.agent(NODE)?;
     agent.wait_for_figure(&scene.namespace, "client", "/connects/refused", refused)?;
-    let verdict = why(scene, &[&scene.qualified("batch")])?;
+    let verdict = scene.verdict(&[&scene.qualified("batch")])?;
     ensure!(verdict["health"] == "fine", "{verdict:#}");
     Ok(())
 }

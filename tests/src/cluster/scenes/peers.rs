@@ -1,18 +1,14 @@
 //! Events name the other end of a failure: the Service, the pod behind it, and the policy in the way.
 
-use std::{env, path::Path};
-
-use anyhow::{Context as _, Result, bail, ensure};
+use anyhow::{Context as _, Result, ensure};
 use serde_json::{Value, json};
 
 use crate::cluster::{
-    layout::Policies,
-    objects::{idle, policy, service},
-    scene::{Pod, Scene, Skipped},
+    objects::{idle, pod, service},
+    scene::{Pod, Scene},
     wait,
-    workload::{DNS_PORT, TCP_PORT, connects, lookups},
+    workload::{DNS_PORT, TCP_PORT, calls, connects, lookups},
 };
-use crate::disk;
 
 /// Runs a client in a pod until the pod's last event of this kind is as wanted. An agent asks the API server for names
 /// only after the first failure, so the first events may lack them.
@@ -32,13 +28,6 @@ fn fail_until(
             Ok(())
         },
     )
-}
-
-pub(super) fn needs_policies(scene: &Scene) -> Result<()> {
-    if scene.cluster.layout.policies == Policies::None {
-        bail!(Skipped("this cluster does not enforce policies"));
-    }
-    Ok(())
 }
 
 /// For a client on another node, one on the host's network, and a Service without endpoints.
@@ -63,25 +52,19 @@ pub fn events_name_the_service_and_its_pod(scene: &Scene) -> Result<()> {
 
 /// `docs/dev/cluster.md` shows this scene as its example.
 pub fn service_without_endpoints_is_named(scene: &Scene) -> Result<()> {
-    let [client] = scene.start([idle("client", 2)])?;
-    let empty = scene.service(&service("empty", "nobody"), 0)?;
-    wait::until("the verdict names the Service", || {
-        let report = scene.run(&client, &connects(empty.tcp(), 6))?;
-        report.expect("refused", 6)?;
-        let why = scene.why(&client)?;
-        ensure!(why.contains("[service-selects-no-pod]"), "{why}");
-        Ok(())
-    })
+    let empty = scene.service(&service("empty", "nobody"), 0)?.tcp();
+    let [client] = scene.start([pod("client", 2, &calls(empty))])?;
+    let report = scene.run(&client, &connects(empty, 6))?;
+    report.expect("refused", 6)?;
+    scene.expect("client", "service-selects-no-pod", &["app=nobody"])
 }
 
 /// A policy allows a pod one TCP port, and no lookups.
 pub fn egress_policy_is_named(scene: &Scene) -> Result<()> {
-    needs_policies(scene)?;
     let [client] = scene.start([idle("client", 3)])?;
     let (_, service) = scene.server(1)?;
     let only_tcp = json!({"policyTypes": ["Egress"], "egress": [{"ports": [{"port": TCP_PORT}]}]});
-    scene.apply(&policy("no-lookups", "client", only_tcp))?;
-    scene.cluster.enforce_policies()?;
+    scene.policy("no-lookups", "client", only_tcp)?;
 
     scene
         .run(&client, &connects(service.tcp(), 3))?
@@ -100,16 +83,10 @@ pub fn egress_policy_is_named(scene: &Scene) -> Result<()> {
 
 /// A policy admits one of two clients of another node, in each address family.
 pub fn ingress_policy_drops_on_the_servers_node(scene: &Scene) -> Result<()> {
-    needs_policies(scene)?;
     let [allowed, denied] = scene.start([idle("allowed", 1), idle("denied", 1)])?;
     let (server, service) = scene.server(3)?;
     let from = json!([{"podSelector": {"matchLabels": {"app": "allowed"}}}]);
-    scene.apply(&policy(
-        "one-client",
-        "server",
-        json!({"ingress": [{"from": from}]}),
-    ))?;
-    scene.cluster.enforce_policies()?;
+    scene.policy("one-client", "server", json!({"ingress": [{"from": from}]}))?;
 
     for address in service.each(DNS_PORT) {
         let client = lookups(address, "ok.test", 5);
@@ -142,10 +119,7 @@ pub fn ingress_policy_drops_on_the_servers_node(scene: &Scene) -> Result<()> {
         ensure!(is_named, "{why}");
         Ok(())
     })?;
-    if let Some(folder) = env::var_os("TRACER_RECORD") {
-        let file = Path::new(&folder).join("cluster-would-deny.recording");
-        disk::write(&file, scene.tracer(denied.node, &["record"])?)?;
-    }
+    scene.save_node("would-deny", denied.node)?;
     let seen = drops(denied.node)?.pop();
     ensure!(seen.is_none(), "the client's node has seen {}", json!(seen));
     Ok(())

@@ -1,22 +1,19 @@
 //! `kubectl tracer why` joins the evidence of the nodes. Clients and servers are on different ones.
 
-use std::{env, net::SocketAddr, path::Path, process::Stdio};
-
 use anyhow::{Context as _, Result, bail, ensure};
 use serde_json::{Value, json};
 
-use super::peers::needs_policies;
 use crate::{
     cluster::{
         api::{elements, text},
         layout::{Network, node_name},
         network::TUNNEL_PORT,
-        objects::{daemonset, job, pod, policy, server, service},
+        objects::{daemonset, job, pod, server, service},
         scene::{Scene, Skipped},
         wait,
-        workload::{TCP_PORT, calls, connects, lookups, serve},
+        workload::{TCP_PORT, calls, connects, keeps_connecting, lookups, serve},
     },
-    disk, sh,
+    disk,
 };
 
 const STALL: &str = "xtask cluster-workload stall";
@@ -45,18 +42,6 @@ const FAULTS: [(&str, &str, &str, &str); 10] = [
     ("to-empty", "service-selects-no-pod", "node1", "/empty"),
 ];
 
-fn plugin(scene: &Scene, words: &[&str]) -> Result<String> {
-    // Other tests may keep all processors busy. A later flag wins.
-    let patience = ["--node-timeout", "60", "--time-limit", "120"];
-    let words = [&words[..1], &patience, &words[1..]].concat();
-    sh::output(scene.plugin(&words).stdin(Stdio::null()))
-}
-
-pub fn why(scene: &Scene, words: &[&str]) -> Result<Value> {
-    let answer = plugin(scene, &[&["why", "-o", "json"], words].concat())?;
-    Ok(serde_json::from_str(&answer)?)
-}
-
 /// The findings that go on for pods of the scene whose names start so.
 fn findings<'a>(scene: &Scene, verdict: &'a Value, pod: &str) -> Vec<&'a Value> {
     let name = scene.qualified(pod);
@@ -79,19 +64,6 @@ fn only<'a>(scene: &Scene, verdict: &'a Value, pod: &str) -> Result<&'a Value> {
             all.iter().map(|of| &of["sentence"]).collect::<Vec<_>>()
         ),
     }
-}
-
-pub fn keeps_connecting(to: SocketAddr) -> String {
-    format!("{} --timeout 1", connects(to, 600))
-}
-
-/// With `TRACER_RECORD`, saves the evidence for a question.
-fn save(scene: &Scene, name: &str, words: &[&str]) -> Result<()> {
-    let Some(folder) = env::var_os("TRACER_RECORD") else {
-        return Ok(());
-    };
-    let file = Path::new(&folder).join(format!("{name}.recording"));
-    disk::write(&file, plugin(scene, &[&["record"], words].concat())?)
 }
 
 /// Starts the servers of [`FAULTS`] and their clients, and a DaemonSet whose pods call a server that is guarded.
@@ -120,12 +92,7 @@ fn start_faults(scene: &Scene) -> Result<()> {
     let mut wrong_port = service("search", "search");
     wrong_port["spec"]["ports"] = json!([{"port": TCP_PORT, "targetPort": 8000}]);
     let guarded = behind("guarded")?;
-    scene.apply(&policy(
-        "nobody",
-        "guarded",
-        json!({"policyTypes": ["Ingress"]}),
-    ))?;
-    scene.cluster.enforce_policies()?;
+    scene.policy("nobody", "guarded", json!({"policyTypes": ["Ingress"]}))?;
     let clients = [
         calls(behind("inward")?.tcp()),
         calls(behind("prices")?.tcp()),
@@ -168,11 +135,10 @@ fn check(
 
 /// Ten clients fail at once, and each kind of question names their causes.
 pub fn causes_on_other_nodes_are_named(scene: &Scene) -> Result<()> {
-    needs_policies(scene)?;
     start_faults(scene)?;
     let namespace = &*scene.namespace;
     let named = wait::until("the cluster's verdict has all causes", || {
-        let verdict = why(scene, &["-A"])?;
+        let verdict = scene.verdict(&["-A"])?;
         ensure!(
             verdict["nodes"]["asked"].as_array().map(Vec::len) == Some(3),
             "{verdict}"
@@ -181,17 +147,17 @@ pub fn causes_on_other_nodes_are_named(scene: &Scene) -> Result<()> {
             .into_iter()
             .try_for_each(|fault| check(scene, &verdict, fault))
     });
-    save(scene, "ten-faults", &["-n", namespace])?;
+    scene.save("ten-faults", &["-n", namespace])?;
     named?;
     // Each learns the other node in another way: by the Service, the pod, or the range of the address.
     for fault in [FAULTS[1], FAULTS[7], FAULTS[8]] {
         wait::until("a pod's verdict has its cause", || {
-            check(scene, &why(scene, &[&scene.qualified(fault.0)])?, fault)
+            check(scene, &scene.verdict(&[&scene.qualified(fault.0)])?, fault)
         })?;
     }
     for words in [&["ds/everywhere"][..], &["-l", "app=everywhere"]] {
         wait::until("a workload has one finding", || {
-            let verdict = why(scene, &[words, &["-n", namespace]].concat())?;
+            let verdict = scene.verdict(&[words, &["-n", namespace]].concat())?;
             let finding = only(scene, &verdict, "everywhere")?;
             let is_right = finding["cause"] == "network-policy"
                 && finding["hit"][0] == "3 of 3 pods, on node1, node2 and node3"
@@ -201,17 +167,17 @@ pub fn causes_on_other_nodes_are_named(scene: &Scene) -> Result<()> {
         })?;
     }
     wait::until("a Service has one finding", || {
-        let verdict = why(scene, &["svc/prices", "-n", namespace])?;
+        let verdict = scene.verdict(&["svc/prices", "-n", namespace])?;
         ensure!(elements(&verdict["findings"]).len() == 1, "{verdict:#}");
         check(scene, &verdict, FAULTS[1])
     })?;
-    let of_others = why(scene, &["deployment", "coredns", "-n", "kube-system"])?;
+    let of_others = scene.verdict(&["deployment", "coredns", "-n", "kube-system"])?;
     ensure!(
         findings(scene, &of_others, "to-").is_empty(),
         "{of_others:#}"
     );
     wait::until("the timeline has both nodes", || {
-        let timeline = plugin(scene, &["why", "-n", namespace, "--since", "10m"])?;
+        let timeline = scene.ask(&["why", "-n", namespace, "--since", "10m"])?;
         let nodes = ["node1: ", "node2: "];
         ensure!(
             nodes.iter().all(|node| timeline.contains(node)),
@@ -223,7 +189,7 @@ pub fn causes_on_other_nodes_are_named(scene: &Scene) -> Result<()> {
     let file = scene.cluster.folder().join("cluster.recording");
     let agent = scene.cluster.agent(2)?.pod;
     wait::until("a recording has the cause", || {
-        disk::write(&file, plugin(scene, &["record", "-A"])?)?;
+        disk::write(&file, scene.ask(&["record", "-A"])?)?;
         let judged = scene.cluster.control_plane.shell(&format!(
             "kubectl exec -i -n tracer {agent} -- tracer why --from - --output json < {}",
             file.display()
@@ -283,7 +249,7 @@ fn while_switch_drops(
 /// Waits until the cluster has one finding for the clients of node 3, as `check` wants it.
 fn expect_one(scene: &Scene, name: &str, check: impl Fn(&Value, &Value) -> bool) -> Result<()> {
     let named = wait::until("the cluster has one finding for node3", || {
-        let verdict = why(scene, &["-A", "--node-timeout", "15"])?;
+        let verdict = scene.verdict(&["-A", "--node-timeout", "5"])?;
         let finding = only(scene, &verdict, "client-")?;
         let pods = elements(&finding["pods"]);
         let is_hit = |pod| pods.contains(&json!(scene.qualified(pod)));
@@ -292,11 +258,7 @@ fn expect_one(scene: &Scene, name: &str, check: impl Fn(&Value, &Value) -> bool)
         ensure!(has_pods && check(&verdict, finding), "{finding:#}");
         Ok(())
     });
-    save(
-        scene,
-        name,
-        &["-n", &scene.namespace, "--node-timeout", "5"],
-    )?;
+    scene.save(name, &["-n", &scene.namespace, "--node-timeout", "5"])?;
     named
 }
 
@@ -328,7 +290,7 @@ pub fn a_blocked_tunnel_and_a_paused_node_are_named(scene: &Scene) -> Result<()>
         })
     })?;
     wait::until("node3 answers again", || {
-        let verdict = why(scene, &["node/node3"])?;
+        let verdict = scene.verdict(&["node/node3"])?;
         let unanswered = verdict["nodes"]["unanswered"]
             .as_array()
             .context("no list")?;

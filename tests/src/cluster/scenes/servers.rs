@@ -3,10 +3,7 @@
 use anyhow::{Context as _, Result, ensure};
 use serde_json::json;
 
-use super::{
-    findings::{Expected, expect},
-    questions::why,
-};
+use super::findings::{Expected, expect};
 use crate::cluster::{
     api::{elements, text},
     objects::{job, pod},
@@ -16,7 +13,8 @@ use crate::cluster::{
     workload::{TCP_PORT, calls, serve},
 };
 
-const NODE: usize = 2;
+/// Its agent has just been replaced, so it may create Events at once.
+const NODE: usize = 3;
 const STALL: &str = "xtask cluster-workload stall";
 
 /// The processes that stall belong to a user whose files the agent may not list.
@@ -42,7 +40,7 @@ pub fn servers_name_their_own_faults(scene: &Scene) -> Result<()> {
     for (number, server) in servers.iter().enumerate() {
         scene.wait_for_log(server, "listening")?;
         // One client is on the server's node.
-        let node = if server.name == "leaking" { NODE } else { 3 };
+        let node = if server.name == "leaking" { NODE } else { 2 };
         scene.apply(&pod(
             &format!("client-{number}"),
             node,
@@ -69,7 +67,7 @@ pub fn servers_name_their_own_faults(scene: &Scene) -> Result<()> {
     ];
     expect(scene, NODE, &expected, "servers")?;
     commands_work(scene)?;
-    // Earlier scenes have used up the agent's Events, and it may create only one more each minute.
+    // The agent's Events are not enough for the pods of all scenes.
     wait::until("a server has an Event with its cause", || {
         let path = scene.path("/events?fieldSelector=source%3Dtracer");
         let events = scene.cluster.api.list(&path)?;
@@ -88,7 +86,7 @@ pub fn servers_name_their_own_faults(scene: &Scene) -> Result<()> {
 fn commands_work(scene: &Scene) -> Result<()> {
     let finding = |pod: &str, words: &str| {
         wait::until(&format!("{pod} has a command with {words}"), || {
-            let verdict = why(scene, &[&scene.qualified(pod)])?;
+            let verdict = scene.verdict(&[&scene.qualified(pod)])?;
             let finding = &verdict["findings"][0];
             let mut commands = elements(&finding["commands"]).iter();
             let command = commands.find(|of| text(&of["command"]).contains(words));

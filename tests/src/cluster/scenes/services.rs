@@ -226,11 +226,7 @@ pub fn first_start_is_a_wait_until_the_server_crashes(scene: &Scene) -> Result<(
         json!({"exec": {"command": ["sh", "-c", "exit 1"]}, "failureThreshold": 60});
     let [db, _] = scene.start([db, pod("client", NODE, &calls(address.tcp()))])?;
     wait::until("the client waits for the first start", || {
-        let verdict = scene.tracer(
-            NODE,
-            &["why", "--output", "json", &scene.qualified("client")],
-        )?;
-        let verdict: Value = serde_json::from_str(&verdict)?;
+        let verdict = scene.verdict_on(NODE, &[&scene.qualified("client")])?;
         ensure!(
             verdict["health"] == "fine" && verdict["findings"][0]["cause"] == "first-start",
             "{:#}",

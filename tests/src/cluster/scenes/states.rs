@@ -1,31 +1,14 @@
 //! The plugin reads what the kubelet and the controllers say about the objects on a failing path.
 
-use anyhow::{Result, ensure};
+use anyhow::Result;
 use serde_json::json;
 
-use super::questions::{keeps_connecting, why};
 use crate::cluster::{
-    api::{elements, text},
     objects::{idle, pod, server, service},
     scene::Scene,
     wait,
-    workload::{calls, connects},
+    workload::{calls, connects, keeps_connecting},
 };
-
-/// Waits until a pod has a finding with this cause, and these words in its sentence.
-fn expect(scene: &Scene, pod: &str, cause: &str, words: &[&str]) -> Result<()> {
-    wait::until(&format!("{pod} has the cause {cause}"), || {
-        let verdict = why(scene, &[&scene.qualified(pod)])?;
-        let is_named = elements(&verdict["findings"]).iter().any(|of| {
-            of["cause"] == cause
-                && words
-                    .iter()
-                    .all(|word| text(&of["sentence"]).contains(word))
-        });
-        ensure!(is_named, "{:#}", verdict["sentences"]);
-        Ok(())
-    })
-}
 
 pub fn probes_changes_and_a_dead_kube_proxy_are_named(scene: &Scene) -> Result<()> {
     let [_, _, client] = scene.start([server("old", 3), server("new", 3), idle("client", 3)])?;
@@ -52,23 +35,21 @@ pub fn probes_changes_and_a_dead_kube_proxy_are_named(scene: &Scene) -> Result<(
     let played = (|| {
         scene.apply(&service("stale", "new"))?;
         scene.cluster.api.delete(&scene.path("/pods/old"))?;
-        expect(
-            scene,
+        scene.expect(
             "killed",
             "probe-kills-container",
             &["liveness probe", "(\"no database\")"],
         )?;
         scene.start([pod("misled", 3, &keeps_connecting(stale))])?;
         scene.apply(&service("edited", "nobody"))?;
-        expect(
-            scene,
+        scene.expect(
             "misled",
             "stale-service-rule",
             &["kube-proxy does not run on node node3"],
         )?;
         // The calls may fail within the same second, so the verdict need not say "after".
         let change = format!("Service {} was changed", scene.qualified("edited"));
-        expect(scene, "caller", "service-selects-no-pod", &[&change])
+        scene.expect("caller", "service-selects-no-pod", &[&change])
     })();
     node.revive_daemon("kube-proxy")?;
     played

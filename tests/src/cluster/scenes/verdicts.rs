@@ -1,20 +1,15 @@
 //! Verdicts, Events and timelines while several things fail at once on one node.
 
-use std::{env, path::Path};
-
 use anyhow::{Result, ensure};
 use serde_json::{Value, json};
 
-use super::{findings, peers::needs_policies};
-use crate::{
-    cluster::{
-        api::{elements, text},
-        objects::{pod, policy, service},
-        scene::{Pod, Scene},
-        wait,
-        workload::{TCP_PORT, connects, lookups},
-    },
-    disk,
+use super::findings;
+use crate::cluster::{
+    api::{elements, text},
+    objects::{pod, service},
+    scene::{Pod, Scene},
+    wait,
+    workload::{TCP_PORT, connects, lookups},
 };
 
 const NODE: usize = 2;
@@ -31,7 +26,6 @@ const FAULTS: [(&str, &str, &str); 6] = [
 
 /// Six faults are six findings. Each pod is shown only its own, and one that is repaired is in the past tense.
 pub fn six_faults_are_told_apart(scene: &Scene) -> Result<()> {
-    needs_policies(scene)?;
     let (_, server) = scene.server(NODE)?;
     let empty = |name| scene.service(&service(name, "nobody"), 0);
     let mut wrong_port = service("prices", "server");
@@ -51,12 +45,11 @@ pub fn six_faults_are_told_apart(scene: &Scene) -> Result<()> {
     }))?;
     // The policies are younger than their pods.
     for (name, app) in [("no-calls", "batch"), ("no-lookups", "mailer")] {
-        scene.apply(&policy(name, app, json!({"policyTypes": ["Egress"]})))?;
+        scene.policy(name, app, json!({"policyTypes": ["Egress"]}))?;
     }
-    scene.cluster.enforce_policies()?;
 
     wait::until("the node has one finding for each pod", || {
-        let verdict = why(scene, &[])?;
+        let verdict = scene.verdict_on(NODE, &[])?;
         FAULTS.iter().try_for_each(|(pod, cause, named)| {
             let pod = json!(scene.qualified(pod));
             let findings = elements(&verdict["findings"]).iter();
@@ -70,10 +63,7 @@ pub fn six_faults_are_told_apart(scene: &Scene) -> Result<()> {
             Ok(())
         })
     })?;
-    if let Some(folder) = env::var_os("TRACER_RECORD") {
-        let file = Path::new(&folder).join("cluster-six-faults.recording");
-        disk::write(&file, scene.tracer(NODE, &["record"])?)?;
-    }
+    scene.save_node("six-faults", NODE)?;
     for (pod, cause, named) in FAULTS {
         check_pod(scene, pod, cause, named)?;
     }
@@ -81,16 +71,11 @@ pub fn six_faults_are_told_apart(scene: &Scene) -> Result<()> {
     scene.service(&service("payments", "server"), 1)?;
     scene.wait_for_log(&pods[0], "established")?;
     wait::until("the repaired fault is in the past tense", || {
-        let verdict = why(scene, &[&scene.qualified(&pods[0].name)])?;
+        let verdict = scene.verdict_on(NODE, &[&scene.qualified(&pods[0].name)])?;
         let headline = text(&verdict["findings"][0]["headline"]);
         ensure!(headline.ends_with("/payments matched no pod"), "{verdict}");
         Ok(())
     })
-}
-
-fn why(scene: &Scene, words: &[&str]) -> Result<Value> {
-    let text = scene.tracer(NODE, &[&["why", "--output", "json"], words].concat())?;
-    Ok(serde_json::from_str(&text)?)
 }
 
 /// The pod's Event has its cause, and neither that nor its timeline names another client.
@@ -98,7 +83,7 @@ fn check_pod(scene: &Scene, pod: &str, cause: &str, named: &str) -> Result<()> {
     let message = findings::event(scene, pod, cause)?;
     let (headline, _) = message.split_once(": ").unwrap_or_default();
     ensure!(headline.contains(named), "{message}");
-    let timeline = why(scene, &[&scene.qualified(pod), "--since", "10m"])?;
+    let timeline = scene.verdict_on(NODE, &[&scene.qualified(pod), "--since", "10m"])?;
     let entries = elements(&timeline["entries"]);
     ensure!(
         entries.iter().any(|entry| entry["cause"] == cause),

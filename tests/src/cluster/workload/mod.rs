@@ -101,6 +101,11 @@ pub fn connects(server: impl std::fmt::Display, count: u64) -> String {
     format!("xtask cluster-workload connect '{server}' {count}")
 }
 
+/// The shell command of a TCP client that keeps connecting, and gives each attempt one second.
+pub fn keeps_connecting(server: SocketAddr) -> String {
+    format!("{} --timeout 1", connects(server, 600))
+}
+
 pub fn run(role: &Role) -> Result<()> {
     let started = SystemTime::now();
     let all = match role {

@@ -50,7 +50,7 @@ impl<'a, 'cluster> Alarms<'a, 'cluster> {
     /// Asks `tracer why` on each node, and saves a recording if it has a new alarm.
     pub fn check_verdicts(&self) -> Result<()> {
         for node in NODES {
-            let verdict = self.why(node, &[])?;
+            let verdict = self.scene.verdict_on(node, &[])?;
             let mut is_new = false;
             for (kind, sentence) in wrong_in(&verdict) {
                 is_new |= self.note(format!("why on {}: {kind}", node_name(node)), sentence);
@@ -65,7 +65,7 @@ impl<'a, 'cluster> Alarms<'a, 'cluster> {
     /// Looks at the timelines, the Events and the alerts since the scene began.
     pub fn check_history(&self, prometheus: &Prometheus) -> Result<()> {
         for node in NODES {
-            let timeline = self.why(node, &["--since=24h"])?;
+            let timeline = self.scene.verdict_on(node, &["--since=24h"])?;
             let entries = timeline["entries"].as_array();
             for entry in entries.with_context(|| format!("{timeline} is no timeline"))? {
                 if entry["severity"] != "info" && text(&entry["time"]) >= self.began.as_str() {
@@ -94,11 +94,6 @@ impl<'a, 'cluster> Alarms<'a, 'cluster> {
     /// One description of each distinct alarm so far.
     pub fn all(&self) -> Vec<String> {
         self.seen().iter().cloned().collect()
-    }
-
-    fn why(&self, node: usize, flags: &[&str]) -> Result<Value> {
-        let words = [&["why", "--output=json"], flags].concat();
-        Ok(serde_json::from_str(&self.scene.tracer(node, &words)?)?)
     }
 
     /// Prints an alarm unless it is known. True if it is new.
