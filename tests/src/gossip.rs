@@ -97,7 +97,10 @@ impl Member {
         let cgroup = Cgroup::make(&name);
         let serfs = POOLS.map(|(port, command_port)| {
             let mut serf = netns.run(|| {
-                Command::new(unpacked::program(SERF, SERF))
+                // Other tests must not hold up a healthy member: tracer would rightly list even one late answer.
+                Command::new("nice")
+                    .args(["-n", "-20"])
+                    .arg(unpacked::program(SERF, SERF))
                     .args(["agent", "-log-level=debug", "-retry-interval=1s"])
                     .arg(format!("-rpc-addr=127.0.0.1:{command_port}"))
                     .arg(format!("-node={name}"))

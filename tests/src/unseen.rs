@@ -8,6 +8,7 @@
 
 use std::fs;
 use std::net::IpAddr;
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::path::{Path, PathBuf};
 use std::process;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -45,6 +46,24 @@ impl Traced {
             |(field, value): &(&str, &str)| words.windows(2).any(|two| two == [*field, *value]);
         fields.iter().all(has)
     }
+}
+
+/// Runs a test that needs every drop of a neighbour's timer. If it fails, and the kernel's trace shows that such a drop was
+/// hidden from eBPF programs, the lab has failed and the test runs once more. Any other failure is final.
+///
+/// On such a machine, 43 of 10,000 lookups at absent hosts had no cause, and exactly 43 drops were hidden.
+pub fn with_visible_drops(test: impl Fn()) {
+    let trace = Unseen::watch(&[("skb/kfree_skb", "0")]);
+    let Err(panic) = catch_unwind(AssertUnwindSafe(&test)) else {
+        return;
+    };
+    let places = ["arp_error_report", "ndisc_error_report"];
+    let is_hidden = |drop: &Traced| drop.unseen && places.iter().any(|of| drop.line.contains(of));
+    if !trace.all().iter().any(is_hidden) {
+        resume_unwind(panic);
+    }
+    crate::skip("its first run: the kernel hid a drop from eBPF programs");
+    test();
 }
 
 fn mount_tracefs() {

@@ -15,7 +15,7 @@ use tests::neigh::{FIRST_SILENT, burst, table_fulls};
 use tests::netns::{DEVICE, Netns, await_ipv6};
 use tests::nft::Rules;
 use tests::router::Wiring;
-use tests::unseen::Unseen;
+use tests::unseen::with_visible_drops;
 use tests::{Family, Lab, Thresholds, on_one_cpu};
 
 /// What the kernel says when it frees what waited for a neighbour; IPv6 gives no reason.
@@ -88,27 +88,29 @@ fn forwarded_dns_lost_to_a_full_ipv6_table_reports_table_full() {
 
 #[test]
 fn answers_to_an_unresolved_client_report_neighbour_unresolved() {
-    let (_lab, mut scene) = Scene::new(Wiring::Routed);
-    hurry(&scene.router, &scene.client.link());
-    for family in Family::ALL {
-        forget_client(&scene, family);
-    }
-    // The client is there, and silent when asked who it is.
-    scene.client.netns.sysctl("ipv4/conf/eth0/arp_ignore", "8");
-    let deaf = Rules::drop(
-        &scene.client.netns,
-        "input",
-        "icmpv6 type nd-neighbor-solicit",
-    );
-    let answered = scene.server.answered();
-    let asked = lookups(&["ok-unresolved"], &Family::ALL.map(|f| scene.address(f)));
-    scene.fail("no neighbour", &asked, "neighbour_unresolved", &UNRESOLVED);
-    let sent = scene.server.answered() - answered;
-    assert!(
-        sent == 4 && deaf.hits() >= 3,
-        "the lab failed: {sent} answers sent"
-    );
-    scene.settle();
+    with_visible_drops(|| {
+        let (_lab, mut scene) = Scene::new(Wiring::Routed);
+        hurry(&scene.router, &scene.client.link());
+        for family in Family::ALL {
+            forget_client(&scene, family);
+        }
+        // The client is there, and silent when asked who it is.
+        scene.client.netns.sysctl("ipv4/conf/eth0/arp_ignore", "8");
+        let deaf = Rules::drop(
+            &scene.client.netns,
+            "input",
+            "icmpv6 type nd-neighbor-solicit",
+        );
+        let answered = scene.server.answered();
+        let asked = lookups(&["ok-unresolved"], &Family::ALL.map(|f| scene.address(f)));
+        scene.fail("no neighbour", &asked, "neighbour_unresolved", &UNRESOLVED);
+        let sent = scene.server.answered() - answered;
+        assert!(
+            sent == 4 && deaf.hits() >= 3,
+            "the lab failed: {sent} answers sent"
+        );
+        scene.settle();
+    });
 }
 
 /// All on one CPU: it hears of the answer, and of its end.
@@ -144,57 +146,51 @@ fn unread_answers_at_socket_close_count_as_answered() {
 
 #[test]
 fn queries_to_an_absent_host_report_neighbour_unresolved() {
-    let (_lab, mut scene) = Scene::new(Wiring::Bridged);
-    hurry(&scene.router, &scene.far.link());
-    let nobody = Family::ALL.map(|family| scene.far.neighbour(family, FIRST_SILENT));
-    let asked = lookups(&["ok-nobody"], &nobody);
-    let trace = Unseen::watch(&[("skb/kfree_skb", "0")]);
-    scene.fail("no neighbour", &asked, "neighbour_unresolved", &UNRESOLVED);
-    // After a failure, this shows whether the kernel's drops were late, hidden from eBPF programs, or missed by tracer.
-    for drop in trace.all() {
-        if ["_error_report", "neigh_invalidate"]
-            .iter()
-            .any(|place| drop.line.contains(place))
-        {
-            eprintln!("{drop:?}");
-        }
-    }
-    scene.settle();
+    with_visible_drops(|| {
+        let (_lab, mut scene) = Scene::new(Wiring::Bridged);
+        hurry(&scene.router, &scene.far.link());
+        let nobody = Family::ALL.map(|family| scene.far.neighbour(family, FIRST_SILENT));
+        let asked = lookups(&["ok-nobody"], &nobody);
+        scene.fail("no neighbour", &asked, "neighbour_unresolved", &UNRESOLVED);
+        scene.settle();
+    });
 }
 
 #[test]
 fn a_full_queue_of_the_nodes_neighbour_is_named() {
-    let (_lab, mut scene) = Scene::new(Wiring::Routed);
-    let link = scene.far.link();
-    hurry(&scene.router, &link);
-    for family in Family::ALL {
-        let key = format!("{}/neigh/{link}/unres_qlen_bytes", family.label());
-        scene.router.sysctl(&key, "1");
-    }
-    // Room for one packet: each pushes out the one before, and the last dies with the neighbour.
-    for family in Family::ALL {
-        let nobody = scene.far.neighbour(family, FIRST_SILENT);
-        let asked: Vec<Lookup> = (0..4)
-            .map(|n| Lookup::new(format!("ok-{n}.test"), A, nobody))
-            .collect();
-        let tally = scene.ask(&asked);
-        assert_eq!(tally.outcome("timeout"), 4, "the lab failed: {tally:?}");
-        *scene.causes.entry("neighbour_queue_full").or_default() += 3;
-        *scene.causes.entry("neighbour_unresolved").or_default() += 1;
-        scene.expect(
-            "queue",
-            &asked[..3],
-            "neighbour_queue_full",
-            &["neigh_queuefull"],
-        );
-        scene.expect(
-            "last in the queue",
-            &asked[3..],
-            "neighbour_unresolved",
-            &UNRESOLVED,
-        );
-    }
-    scene.settle();
+    with_visible_drops(|| {
+        let (_lab, mut scene) = Scene::new(Wiring::Routed);
+        let link = scene.far.link();
+        hurry(&scene.router, &link);
+        for family in Family::ALL {
+            let key = format!("{}/neigh/{link}/unres_qlen_bytes", family.label());
+            scene.router.sysctl(&key, "1");
+        }
+        // Room for one packet: each pushes out the one before, and the last dies with the neighbour.
+        for family in Family::ALL {
+            let nobody = scene.far.neighbour(family, FIRST_SILENT);
+            let asked: Vec<Lookup> = (0..4)
+                .map(|n| Lookup::new(format!("ok-{n}.test"), A, nobody))
+                .collect();
+            let tally = scene.ask(&asked);
+            assert_eq!(tally.outcome("timeout"), 4, "the lab failed: {tally:?}");
+            *scene.causes.entry("neighbour_queue_full").or_default() += 3;
+            *scene.causes.entry("neighbour_unresolved").or_default() += 1;
+            scene.expect(
+                "queue",
+                &asked[..3],
+                "neighbour_queue_full",
+                &["neigh_queuefull"],
+            );
+            scene.expect(
+                "last in the queue",
+                &asked[3..],
+                "neighbour_unresolved",
+                &UNRESOLVED,
+            );
+        }
+        scene.settle();
+    });
 }
 
 /// Server addresses in a namespace, in the /64 of `like`, no two of which share a multicast group to
@@ -261,25 +257,29 @@ fn solicitations_meet_a_full_table(
 
 #[test]
 fn queries_behind_a_refused_solicitation_report_table_full() {
-    let (mut lab, mut scene) = Scene::new(Wiring::Routed);
-    let (hub, pod) = (Arc::clone(&scene.router), scene.client.clone());
-    let all = servers(&hub, &pod.link(), pod.hub(Family::V6));
-    let _server = Server::start(&hub, &all);
-    solicitations_meet_a_full_table(&mut scene, &mut lab, (&pod.netns, DEVICE), &all);
-    scene.settle();
+    with_visible_drops(|| {
+        let (mut lab, mut scene) = Scene::new(Wiring::Routed);
+        let (hub, pod) = (Arc::clone(&scene.router), scene.client.clone());
+        let all = servers(&hub, &pod.link(), pod.hub(Family::V6));
+        let _server = Server::start(&hub, &all);
+        solicitations_meet_a_full_table(&mut scene, &mut lab, (&pod.netns, DEVICE), &all);
+        scene.settle();
+    });
 }
 
 #[test]
 fn forwarded_queries_behind_a_refused_solicitation_report_table_full() {
-    let (mut lab, mut scene) = Scene::new(Wiring::Routed);
-    let (node, far) = (Arc::clone(&scene.router), scene.far.clone());
-    let all = servers(&far.netns, DEVICE, far.address(Family::V6));
-    let _server = Server::start(&far.netns, &all);
-    // Only the node's needs count.
-    forget_client(&scene, Family::V6);
-    let wire = mac(&scene.client.netns, DEVICE);
-    let link = scene.client.link();
-    know(&node, &link, scene.client.address(Family::V6), &wire);
-    solicitations_meet_a_full_table(&mut scene, &mut lab, (&node, &far.link()), &all);
-    scene.settle();
+    with_visible_drops(|| {
+        let (mut lab, mut scene) = Scene::new(Wiring::Routed);
+        let (node, far) = (Arc::clone(&scene.router), scene.far.clone());
+        let all = servers(&far.netns, DEVICE, far.address(Family::V6));
+        let _server = Server::start(&far.netns, &all);
+        // Only the node's needs count.
+        forget_client(&scene, Family::V6);
+        let wire = mac(&scene.client.netns, DEVICE);
+        let link = scene.client.link();
+        know(&node, &link, scene.client.address(Family::V6), &wire);
+        solicitations_meet_a_full_table(&mut scene, &mut lab, (&node, &far.link()), &all);
+        scene.settle();
+    });
 }

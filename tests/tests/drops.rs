@@ -11,6 +11,7 @@ use tests::router::{Node, Wiring};
 use tests::snmp::no_ports;
 use tests::tcp::scene::CLOSED;
 use tests::tcp::{Attempt, Means, Scene, run};
+use tests::unseen::with_visible_drops;
 use tests::wait::ensure;
 use tests::{Agent, Family, Lab, Metrics, eventually};
 
@@ -103,12 +104,12 @@ fn nobody_there(wiring: Wiring) {
 
 #[test]
 fn datagrams_to_an_absent_host_count_for_the_routed_sender() {
-    nobody_there(Wiring::Routed);
+    with_visible_drops(|| nobody_there(Wiring::Routed));
 }
 
 #[test]
 fn datagrams_to_an_absent_host_count_for_the_bridged_sender() {
-    nobody_there(Wiring::Bridged);
+    with_visible_drops(|| nobody_there(Wiring::Bridged));
 }
 
 /// Wherever a rule drops a packet, the pod that it came from has the drop; ground truth is the rule's

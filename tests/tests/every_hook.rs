@@ -177,9 +177,11 @@ fn all_hooks_attribute_failures_to_the_right_pod() {
         let to = scene.node.far.address(family);
         let limits = Thresholds::set(scene.node.lab.lock(), LIMITS);
         burst(&greedy, family, FIRST_SILENT, BURST);
-        let mut questions = vec![Lookup::new("ok-warm.test", A, to)];
-        questions.extend(cold.iter().map(|to| Lookup::new("ok-cold.test", A, *to)));
-        let during = CLIENT.run(&asker, questions);
+        // Only the lookup that gets an answer needs the patient client.
+        let warm = client.spawn(&asker, vec![Lookup::new("ok-warm.test", A, to)]);
+        let cold = cold.iter().map(|to| Lookup::new("ok-cold.test", A, *to));
+        let mut during = CLIENT.run(&asker, cold.collect());
+        during.add(&warm.join().expect("the client ends"));
         drop(limits);
         refused[family as usize] = table_fulls(family) - fulls;
         assert!(
