@@ -132,6 +132,18 @@ impl Agent {
         Metrics::parse(&response.body)
     }
 
+    /// Only the samples whose names begin so. With hundreds of pods, parsing all takes longer than the scrape.
+    pub fn metrics_named(&self, prefix: &str) -> Metrics {
+        let response = self.http("GET", "/metrics");
+        assert_eq!(response.status, 200, "{}", response.body);
+        let lines = response.body.split_inclusive('\n');
+        Metrics::parse(
+            &lines
+                .filter(|line| line.starts_with(prefix))
+                .collect::<String>(),
+        )
+    }
+
     /// What `tracer why` says of the node, or of a pod, as `NAMESPACE/POD`.
     pub fn why(&self, pod: Option<&str>) -> Value {
         let mut command = tracer();

@@ -7,9 +7,9 @@ use aya::maps::MapData;
 
 use crate::process::check;
 
-/// A map of the programs, as an agent has pinned it in its state folder.
+/// A map of the programs, as an agent has pinned it in its state directory.
 pub fn pinned(state: &Path, map: &str) -> MapData {
-    let mut folders = std::fs::read_dir(state).expect("the state folder can be read");
+    let mut folders = std::fs::read_dir(state).expect("the state directory can be read");
     let maps = folders.find_map(|entry| {
         let maps = entry.expect("it can be listed").path().join("maps");
         maps.exists().then_some(maps)

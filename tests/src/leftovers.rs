@@ -25,7 +25,7 @@ fn names() -> &'static BTreeSet<String> {
     })
 }
 
-/// Where a clean stop may leave something by design, and only with a state folder.
+/// Where a clean stop may leave something by design, and only with a state directory.
 const BPFFS: &str = "/sys/fs/bpf/tracer";
 
 /// tracer's programs in the kernel, and its pins.

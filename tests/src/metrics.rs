@@ -42,8 +42,9 @@ impl Metrics {
         labels: &'a [(&'a str, &'a str)],
     ) -> impl Iterator<Item = (&'a Labels, f64)> {
         self.samples
-            .iter()
-            .filter(move |((n, has), _)| n == name && includes(has, labels))
+            .range((name.to_owned(), Labels::new())..)
+            .take_while(move |((n, _), _)| n == name)
+            .filter(move |((_, has), _)| includes(has, labels))
             .map(|((_, has), value)| (has, *value))
     }
 

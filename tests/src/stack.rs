@@ -80,10 +80,8 @@ pub fn of_programs(binary: &[u8]) -> Result<BTreeMap<String, Stack>> {
 
 /// The first ELF file for BPF in the bytes.
 fn find(bytes: &[u8]) -> Option<Elf<'_>> {
-    let starts = bytes.windows(4).enumerate();
-    starts
-        .filter(|(_, window)| window == b"\x7fELF")
-        .filter_map(|(start, _)| Elf::parse(&bytes[start..]).ok())
+    memchr::memmem::find_iter(bytes, b"\x7fELF")
+        .filter_map(|start| Elf::parse(&bytes[start..]).ok())
         .find(|elf| elf.elf_header().e_machine(elf.endian()) == EM_BPF)
 }
 

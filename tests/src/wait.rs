@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
 
-/// How often [`eventually`] looks at a condition.
+/// The shortest pause between two looks at a condition.
 const INTERVAL: Duration = Duration::from_millis(20);
 /// The deadline of [`until`]. Long, because other tests may keep all processors busy. Only a failing scene waits that long.
 pub const DEADLINE: Duration = Duration::from_mins(3);
@@ -62,7 +62,8 @@ pub fn is_guest() -> bool {
 }
 
 /// Waits until `condition` gives `Ok` and returns its value; panics after `deadline`
-/// ([`patient`]) with the last reason it gave.
+/// ([`patient`]) with the last reason it gave. A condition that takes long to check is checked less often, so that waiting
+/// leaves the CPUs to the agents.
 pub fn eventually<T, E: Display>(
     deadline: Duration,
     mut condition: impl FnMut() -> Result<T, E>,
@@ -72,28 +73,39 @@ pub fn eventually<T, E: Display>(
         check_interrupt();
         condition()
     };
-    retry(deadline, |_| INTERVAL, attempt).unwrap_or_else(|why| panic!("after {deadline:?}: {why}"))
+    let pause = |waited: Duration, took: Duration| {
+        (10 * took).min(waited / 4).clamp(INTERVAL, 25 * INTERVAL)
+    };
+    retry(deadline, pause, attempt).unwrap_or_else(|why| panic!("after {deadline:?}: {why}"))
 }
 
-/// The same in a cluster, where an attempt is expensive: the pauses grow to one second. It returns an error and does not panic.
+/// The same in a cluster, where an attempt is expensive: the pauses grow to one second, or three for slow attempts.
+/// It returns an error and does not panic.
 pub fn until<T>(what: &str, mut attempt: impl FnMut() -> anyhow::Result<T>) -> anyhow::Result<T> {
-    let pause = |waited: Duration| (5 * INTERVAL + waited / 2).min(Duration::from_secs(1));
+    let pause = |waited: Duration, took: Duration| {
+        let longest = (5 * took).clamp(Duration::from_secs(1), Duration::from_secs(3));
+        (5 * INTERVAL + waited / 2).min(longest)
+    };
     let unless_interrupted = || (!is_interrupted()).then(&mut attempt).transpose();
     retry(DEADLINE, pause, unless_interrupted)
         .with_context(|| format!("timed out waiting until {what}"))?
         .context("interrupted")
 }
 
-/// Tries until it succeeds, or returns the last error at the deadline. `pause` gets the time since the first attempt.
+/// Tries until it succeeds, or returns the last error at the deadline. `pause` gets the time since the first attempt,
+/// and how long the last one took.
 fn retry<T, E>(
     deadline: Duration,
-    pause: impl Fn(Duration) -> Duration,
+    pause: impl Fn(Duration, Duration) -> Duration,
     mut attempt: impl FnMut() -> Result<T, E>,
 ) -> Result<T, E> {
     let started = Instant::now();
     loop {
+        let began = Instant::now();
         match attempt() {
-            Err(_) if started.elapsed() < deadline => sleep(pause(started.elapsed())),
+            Err(_) if started.elapsed() < deadline => {
+                sleep(pause(started.elapsed(), began.elapsed()));
+            }
             done => return done,
         }
     }

@@ -46,11 +46,11 @@ pub fn dist(arguments: &[&str], folder: &Path) {
     check(&mut command);
 }
 
-/// Copies a binary without its debug information, which is half of it. A release has none.
+/// Copies a binary without its symbols and debug information, which are most of it.
 fn stripped<'a>(binary: &Path, copy: &'a Path) -> &'a Path {
     check(
         Command::new("strip")
-            .args(["--strip-debug", "-o"])
+            .args(["--strip-all", "-o"])
             .arg(copy)
             .arg(binary),
     );

@@ -254,6 +254,7 @@ fn talk(pod: &Pod, to: SocketAddr, bytes: usize, end: Instant) -> u64 {
         stream.write_all(&message).expect("it lives");
         stream.read_exact(&mut message).expect("it lives");
         calls += 1;
+        std::thread::sleep(Duration::from_millis(5)); // the client's pace
     }
     calls
 }

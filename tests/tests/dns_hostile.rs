@@ -274,7 +274,7 @@ type Waiting = Slot<LookupKey, tracer_common::dns::Lookup>;
 /// A place, in words.
 type Words = [u64; size_of::<Waiting>() / 8];
 
-/// Notes an answer of long ago for each lookup that waits, in the state folder's map; gives how many do.
+/// Notes an answer of long ago for each lookup that waits, in the state directory's map; gives how many do.
 fn answer_too_early(state: &Path) -> usize {
     const LOOKUP: usize = offset_of!(Waiting, value) / 8;
     const STARTED: usize = LOOKUP + offset_of!(tracer_common::dns::Lookup, started_ns) / 8;

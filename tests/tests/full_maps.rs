@@ -259,12 +259,13 @@ fn dns_garbage_flood_does_not_affect_other_pods() {
             hostile.netns.run(|| {
                 let socket = UdpSocket::bind((hostile.address(V4), 0)).expect("a port is free");
                 let mut numbers = Numbers(53);
+                let noise: Vec<u8> = (0..1 << 20).map(|_| numbers.next() as u8).collect();
                 // Bytes of any kind, and every id with another name.
                 (0..garbage_sent)
                     .filter(|n| {
                         let bytes = if n % 2 == 0 {
-                            let length = numbers.next() % 300;
-                            (0..length).map(|_| numbers.next() as u8).collect()
+                            let start = numbers.next() as usize % (noise.len() - 300);
+                            noise[start..][..numbers.next() as usize % 300].to_vec()
                         } else {
                             let name = format!("{:x}.test", numbers.next());
                             query((n / 2) as u16, QUERY, &name, A)

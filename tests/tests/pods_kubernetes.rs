@@ -294,7 +294,7 @@ fn pods_are_kept_and_age_while_the_api_server_is_down() {
     agent.stop_cleanly();
 }
 
-/// What the programs know in the state folder of the pods' addresses.
+/// What the programs know in the state directory of the pods' addresses.
 fn addresses(state: &Path) -> Vec<[u8; 4]> {
     let map = Map::HashMap(pinned(state, "POD_ADDRESSES"));
     let map: HashMap<_, [u32; 4], u32> = map.try_into().expect("it is a hash map");

@@ -1,4 +1,4 @@
-//! What outlives an agent in the state folder: counters and names, however it ended.
+//! What outlives an agent in the state directory: counters and names, however it ended.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -17,7 +17,7 @@ use tests::unseen::Unseen;
 use tests::wait::ensure;
 use tests::{Agent, Family, Lab, Metrics, Thresholds, eventually};
 
-/// The pins of this version, in the state folder.
+/// The pins of this version, in the state directory.
 const SCHEMA: &str = "schema-7";
 pub const SOON: Duration = Duration::from_secs(8);
 /// Limits that a burst overflows.

@@ -1,4 +1,4 @@
-//! The state folder when another build takes over: what is counted goes on, and once.
+//! The state directory when another build takes over: what is counted goes on, and once.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;

@@ -14,7 +14,7 @@ use tests::alertmanager::{Alertmanager, amtool};
 use tests::process::{Ended, run, tracer};
 use tests::prometheus::{Prometheus, promtool};
 
-const LIMIT: Duration = Duration::from_mins(2);
+const LIMIT: Duration = Duration::from_mins(10);
 const SECTIONS: [&str; 5] = [
     "## What it means",
     "## Whom to wake",

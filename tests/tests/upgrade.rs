@@ -1,4 +1,4 @@
-//! Counters go on when the maps of the state folder change: those that an earlier version has left, and those of
+//! Counters go on when the maps of the state directory change: those that an earlier version has left, and those of
 //! another size.
 
 use std::fs;
@@ -24,7 +24,7 @@ const SOON: Duration = Duration::from_secs(8);
 const V4: Family = Family::V4;
 
 /// Begins to count with the programs of schema 7, the first whose state all later versions go on with, and leaves them
-/// and their maps in the state folder as its agent did.
+/// and their maps in the state directory as its agent did.
 fn leave_schema_7(state: &Path) {
     let program = tracer_path().with_file_name("examples/schema_7");
     assert!(

@@ -63,6 +63,26 @@ pub fn build_quick() -> Result<PathBuf> {
 /// dependencies from the selection, and compiles them again for each other one.
 pub const WORKSPACE: [&str; 3] = ["--workspace", "--exclude", "tracer-ebpf"];
 
+/// `cargo VERB` for a build for tests.
+///
+/// clippy compiles our own crates, so one pass gives both the programs and the lints. `cargo clippy` would check all crates
+/// and their dependencies again.
+pub fn workspace(verb: &str, arch: Arch) -> Command {
+    let mut cargo = cross::cargo(arch);
+    cargo.arg(verb).args(WORKSPACE);
+    // With huge pages, rustc has far fewer page faults, which are expensive in a virtual machine.
+    cargo.env("MALLOC_CONF", "thp:always,metadata_thp:always");
+    if let Some(clippy) = clippy_driver().filter(|_| arch == Arch::HOST) {
+        cargo.env("RUSTC_WORKSPACE_WRAPPER", clippy);
+    }
+    cargo
+}
+
+/// clippy's compiler, if this toolchain has it.
+pub fn clippy_driver() -> Option<PathBuf> {
+    Some(sh::cargo_path().with_file_name("clippy-driver")).filter(|path| path.is_file())
+}
+
 /// Builds the binary that the tests run, with overflow and debug assertions, and what else they run of the crate
 /// (`tracer/examples`).
 pub fn build_for_tests(arch: Arch) -> Result<()> {
@@ -72,26 +92,20 @@ pub fn build_for_tests(arch: Arch) -> Result<()> {
         return sh::run(cross::cargo(arch).args(["build", "--package", "tracer", "--examples"]))
             .context("the examples could not be built");
     }
-    build_for_host(&[])
+    build_for_host(&["--bin", PLUGIN])
 }
 
 /// The same for this machine, together with the end-to-end tests. One build keeps all CPUs busy, while two would each end
-/// with one large crate.
+/// with one large crate. The plugin is left to the build of the unit tests, because the first tests do not need it.
 pub fn build_with_tests() -> Result<()> {
     build_for_host(&["--test", "e2e"])
 }
 
 fn build_for_host(more: &[&str]) -> Result<()> {
     ebpf::ensure_current()?;
-    let targets = ["--bin", "tracer", "--bin", PLUGIN, "--example", "schema_7"];
-    sh::run(
-        sh::cargo()
-            .arg("build")
-            .args(WORKSPACE)
-            .args(targets)
-            .args(more),
-    )
-    .context("the binary could not be built")
+    let targets = ["--bin", "tracer", "--example", "schema_7"];
+    sh::run(workspace("build", Arch::HOST).args(targets).args(more))
+        .context("the binary could not be built")
 }
 
 /// Builds only the kubectl plugin that the tests run.
@@ -108,8 +122,7 @@ pub fn cluster_tests() -> PathBuf {
 }
 
 fn build_only(binary: &str) -> Result<()> {
-    let mut cargo = sh::cargo();
-    sh::run(cargo.arg("build").args(WORKSPACE).args(["--bin", binary]))
+    sh::run(workspace("build", Arch::HOST).args(["--bin", binary]))
         .with_context(|| format!("{binary} could not be built"))
 }
 

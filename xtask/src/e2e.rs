@@ -11,7 +11,7 @@ use std::{
 use anyhow::{Context as _, Result, ensure};
 use serde_json::Value;
 
-use crate::{arch::Arch, build::WORKSPACE, setup::cross, sh};
+use crate::{arch::Arch, build::workspace, sh};
 
 /// Up to so many failed end-to-end tests are run again, once: their labs are real, and a machine that lets
 /// them wait, or hides an event from programs (`tests/src/unseen.rs`), can spoil one. What passes
@@ -77,10 +77,9 @@ pub fn fits(filter: &str, test: &str) -> bool {
 }
 
 fn build(arch: Arch) -> Result<PathBuf> {
-    let mut cargo = cross::cargo(arch);
+    let mut cargo = workspace("test", arch);
     cargo
-        .args(["test", "--test", "e2e", "--no-run"])
-        .args(WORKSPACE)
+        .args(["--test", "e2e", "--no-run"])
         .arg("--message-format=json-render-diagnostics")
         // The compiler's messages go to the user.
         .stderr(Stdio::inherit());

@@ -2,14 +2,13 @@
 
 use anyhow::Result;
 
-use crate::{build::WORKSPACE, sh};
+use crate::{arch::Arch, build, sh};
 
 /// Selects the same packages as `cargo xtask test`, so that both share one build.
 pub fn run() -> Result<()> {
     sh::run(
-        sh::cargo()
-            .args(["test", "--quiet", "--no-fail-fast"])
-            .args(WORKSPACE)
+        build::workspace("test", Arch::HOST)
+            .args(["--quiet", "--no-fail-fast"])
             .args([
                 "--lib",
                 "--bin=kubectl-tracer",

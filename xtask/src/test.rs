@@ -11,26 +11,25 @@ mod bpf;
 mod host;
 mod jobs;
 mod lints;
+mod load;
 mod plan;
 mod sandbox;
 mod stages;
 mod tally;
 mod tools;
 
-use std::{env, num::NonZeroUsize, process::Command, sync::mpsc, thread};
+use std::{env, num::NonZeroUsize, process::Command, sync::mpsc};
 
 use anyhow::{Context as _, Result, ensure};
 use clap::{ArgAction, Args, builder::FalseyValueParser};
 
 use self::{
     jobs::{Job, Results},
+    load::Width,
     plan::UnitTests,
     stages::{Stages, beside, use_idle_time_only},
 };
 use crate::{arch::Arch, build, cluster, e2e::Suite, ebpf, setup, sh, tests_lock, vm};
-
-/// Tests that run at once for each CPU.
-const JOBS_PER_CPU: usize = 2;
 
 /// What `cargo xtask test` takes.
 #[derive(Args)]
@@ -43,7 +42,7 @@ pub struct Options {
     /// toolchain
     #[arg(long, env = "CI", value_parser = FalseyValueParser::new(), action = ArgAction::SetTrue)]
     verify_object: bool,
-    /// How many tests run at once [default: two for each CPU]
+    /// How many tests run at once [default: as many as keep the CPUs busy]
     #[arg(long, short, value_name = "N")]
     jobs: Option<NonZeroUsize>,
     /// Run only the tests of these files, and those whose name contains one of these, without format check, lints
@@ -133,18 +132,20 @@ impl Run<'_> {
             || stages.run("setup", || self.setup()),
         )?;
         let cluster = plan::cluster(&self.options.filters)?;
-        let jobs = plan::end_to_end(&suite, &self.options.filters)?;
+        let mut jobs = plan::end_to_end(&suite, &self.options.filters)?;
+        let is_offline = |job: &mut Job| plan::is_offline(&job.name);
+        let mut offline: Vec<Job> = jobs.extract_if(.., is_offline).collect();
         let (mut together, alone): (Vec<Job>, _) =
             jobs.into_iter().partition(|job| job.is_sandboxed);
         sandbox::remove_abandoned()?;
         let (built, unit_tests) = mpsc::channel();
         let test = || {
             stages.run("tests that need the whole kernel", || {
-                results.run(&alone, 1, stages)
+                results.run(&alone, Width::ONE, stages)
             })?;
             let unit: UnitTests = unit_tests.recv().context("no unit tests were built")?;
             stages.run("unit tests of the lab", || {
-                results.run(&unit.of_lab, 1, stages)
+                results.run(&unit.of_lab, Width::ONE, stages)
             })?;
             // The longest first.
             together.splice(..0, cluster.into_iter().chain(unit.others));
@@ -156,8 +157,9 @@ impl Run<'_> {
         // Nothing here sends a packet on this kernel, because agents under test would count it.
         let compute = move || {
             use_idle_time_only()?;
+            let mut unit = self.build_unit_tests()?;
+            offline.extend(unit.others.extract_if(.., is_offline));
             self.lint()?;
-            let unit = self.build_unit_tests()?;
             // First: the tests that run side by side leave no idle time, and the machines would miss their deadlines.
             let in_machines = machines.as_ref().map_or(Ok(()), |machines| {
                 let tested = build::tested_binary(Arch::HOST);
@@ -167,7 +169,10 @@ impl Run<'_> {
             });
             // If nobody waits for them, a stage has failed.
             let _ = built.send(unit);
-            in_machines
+            in_machines?;
+            stages.run("tests that only compute", || {
+                results.run(&offline, Width::exactly(2), stages)
+            })
         };
         beside(test, compute)?;
         if results.may_run_again() {
@@ -218,7 +223,7 @@ impl Run<'_> {
         }
         self.stages.run("clippy", lints::clippy)?;
         self.stages
-            .run("tracer without the tests' features", lints::check_alone)?;
+            .run("features of dependencies", lints::features)?;
         self.stages
             .run("examples in the documentation", plan::doc_tests)
     }
@@ -241,7 +246,7 @@ impl Run<'_> {
             "it needs root and a kernel that runs the end-to-end tests",
         );
         stages.run("unit tests", || {
-            self.results.run(&unit.others, 1, stages)?;
+            self.results.run(&unit.others, Width::ONE, stages)?;
             self.require_passed()
         })?;
         let tests = match &self.options.filters[..] {
@@ -253,11 +258,9 @@ impl Run<'_> {
         })
     }
 
-    fn width(&self) -> usize {
-        let cpus = thread::available_parallelism().map_or(1, NonZeroUsize::get);
-        self.options
-            .jobs
-            .map_or(cpus * JOBS_PER_CPU, NonZeroUsize::get)
+    fn width(&self) -> Width {
+        let jobs = self.options.jobs;
+        jobs.map_or_else(Width::by_load, |jobs| Width::exactly(jobs.get()))
     }
 
     fn require_passed(&self) -> Result<()> {

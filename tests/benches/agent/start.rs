@@ -19,7 +19,7 @@ const LIMIT: Duration = Duration::from_secs(30);
 pub struct Starts {
     /// Nothing is there.
     pub fresh: Spread,
-    /// The agent before has left its programs in the state folder.
+    /// The agent before has left its programs in the state directory.
     pub again: Spread,
 }
 

@@ -166,7 +166,7 @@ impl Overflow {
                 }
                 arrived += wave.len();
             }
-            self.events.listen(Duration::from_millis(100));
+            self.events.listen(Duration::from_millis(200));
             warned = warned || self.warned(timeline);
             if !failed && let Ok(at) = self.first_refusal.try_recv() {
                 failed = true;
@@ -223,7 +223,7 @@ impl Overflow {
     }
 
     fn forecast(&mut self) {
-        let metrics = self.agent.metrics();
+        let metrics = self.agent.metrics_named("tracer_node_neighbour_");
         let read = |name: &str| {
             metrics.get(
                 &format!("tracer_node_neighbour_{name}"),

@@ -82,7 +82,7 @@ impl Pods {
     pub fn await_known(&self, agent: &Agent) {
         let all = self.listed.len() as u64;
         eventually(Duration::from_secs(5), || {
-            let metrics = agent.metrics();
+            let metrics = agent.metrics_named("tracer_node_pods");
             let known = metrics.count("tracer_node_pods", &[("source", "file")]);
             ensure(known == all, || format!("{known} pods of {all}"))
         });

@@ -255,7 +255,7 @@ pub fn begin_fault(timeline: &mut Timeline, scene: &SickNode, fault: NodeFault) 
             gossip.suspicions(),
             in_short(&nodes)
         );
-        std::thread::sleep(Duration::from_millis(500)); // between two looks
+        std::thread::sleep(Duration::from_secs(1)); // between two looks
     };
     let reason = named[0]["reason"].as_str().unwrap_or_default();
     timeline.now(

@@ -17,6 +17,7 @@ use std::{
 use anyhow::{Result, ensure};
 
 use super::{
+    load::Width,
     sandbox::Sandbox,
     stages::{Stages, clock},
     tally::Tally,
@@ -99,6 +100,7 @@ impl Job {
             .env("KUBECTL_TRACER_BIN", build::tested_plugin())
             // The tests pack an image and render manifests with it.
             .env("TRACER_XTASK", env::current_exe()?)
+            .envs(sh::FRUGAL_GO)
             .stdout(log.try_clone()?)
             .stderr(log);
         let limit = if self.name == CLUSTER {
@@ -135,15 +137,22 @@ impl Results {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Runs the jobs in their order, `width` at once. A job that fails does not stop the others; a stage that fails does.
-    pub fn run(&self, jobs: &[Job], width: usize, stages: &Stages) -> Result<()> {
+    /// Runs the jobs in their order. A job that fails does not stop the others; a stage that fails does.
+    pub fn run(&self, jobs: &[Job], width: Width, stages: &Stages) -> Result<()> {
         disk::create_dir_all(logs())?;
-        let next = AtomicUsize::new(0);
+        let (queue, running) = (Mutex::new(jobs.iter()), AtomicUsize::new(0));
+        // The lock is held while a job waits, so that only one starts at a time.
+        let next = || {
+            let mut queue = queue.lock().unwrap_or_else(PoisonError::into_inner);
+            let job = queue.next().filter(|_| !stages.has_failed())?;
+            width.wait_for_capacity(|| running.load(Ordering::Relaxed));
+            running.fetch_add(1, Ordering::Relaxed);
+            Some(job)
+        };
         let work = || {
-            while !stages.has_failed()
-                && let Some(job) = jobs.get(next.fetch_add(1, Ordering::Relaxed))
-            {
+            while let Some(job) = next() {
                 let Ended { tally, took } = job.run();
+                running.fetch_sub(1, Ordering::Relaxed);
                 let mut totals = self.lock();
                 let file = job.name.split("::").next().unwrap_or_default();
                 *totals.times.entry(file.to_owned()).or_default() += took;
@@ -155,7 +164,7 @@ impl Results {
             }
         };
         thread::scope(|scope| {
-            for _ in 0..width {
+            for _ in 0..width.most {
                 scope.spawn(work);
             }
         });
@@ -261,7 +270,7 @@ mod tests {
             job("ends_early", "echo running 1 test"),
         ];
         let results = Results::default();
-        results.run(&jobs, 1, &Stages::new()).unwrap();
+        results.run(&jobs, Width::ONE, &Stages::new()).unwrap();
         let tally = results.tally();
         assert_eq!((tally.passed, tally.failed), (1, 2));
         assert_eq!(tally.failures, ["jobs::exits", "jobs::ends_early"]);
@@ -276,7 +285,7 @@ mod tests {
         );
         let results = Results::default();
         results
-            .run(&[job("flaky", &script)], 1, &Stages::new())
+            .run(&[job("flaky", &script)], Width::ONE, &Stages::new())
             .unwrap();
         assert!(results.may_run_again());
         results.run_again();

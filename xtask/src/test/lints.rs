@@ -1,24 +1,74 @@
 //! The format check and clippy.
 
-use std::process::Command;
+use std::{collections::BTreeSet, process::Command};
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, ensure};
+use serde_json::Value;
 
-use crate::{build::WORKSPACE, sh};
+use crate::{arch::Arch, build, sh};
 
 pub fn format() -> Result<()> {
     sh::run(sh::cargo().args(["fmt", "--all", "--check"])).context("run `cargo fmt --all`")
 }
 
+/// Fails on any warning. clippy has compiled most targets already ([`build::workspace`]), and cargo repeats their warnings.
 pub fn clippy() -> Result<()> {
-    let all = ["--all-targets", "--", "-D", "warnings"];
-    sh::run(sh::cargo().arg("clippy").args(WORKSPACE).args(all))?;
+    build::clippy_driver().context("clippy-driver is not in the folder of cargo")?;
+    let mut cargo = build::workspace("build", Arch::HOST);
+    // Not `--all-targets`, which would replace the xtask that is running.
+    cargo.args([
+        "--tests",
+        "--benches",
+        "--examples",
+        "--message-format=json",
+    ]);
+    let output = cargo.output().context("failed to start cargo")?;
+    let messages = diagnostics(&String::from_utf8_lossy(&output.stdout));
+    ensure!(messages.is_empty(), "\n{}", String::from_iter(messages));
+    ensure!(
+        output.status.success(),
+        "{}",
+        String::from_utf8_lossy(&output.stderr)
+    );
     sh::run(&mut clippy_ebpf())
 }
 
-/// Fails if tracer compiles only with a feature that the tests turn on in a dependency. Users build it alone.
-pub fn check_alone() -> Result<()> {
-    sh::run(sh::cargo().args(["check", "--locked", "--package", "tracer"]))
+/// The compiler's warnings and errors among cargo's messages.
+fn diagnostics(messages: &str) -> BTreeSet<String> {
+    let text = |line: &str| {
+        let message: Value = serde_json::from_str(line).ok()?;
+        Some(message["message"]["rendered"].as_str()?.to_owned())
+    };
+    messages.lines().filter_map(text).collect()
+}
+
+/// Fails if another package or a test turns on a feature in one of tracer's dependencies. Users build tracer alone: it
+/// might not compile then, or behave differently from the binary that was tested.
+pub fn features() -> Result<()> {
+    let alone = dependencies(&["--package", "tracer", "--edges", "normal"])?;
+    let tested = dependencies(&build::WORKSPACE)?;
+    let fewer: Vec<&String> = alone.difference(&tested).collect();
+    ensure!(
+        fewer.is_empty(),
+        "tracer is tested with more features than these; turn them on in [workspace.dependencies]: {fewer:#?}"
+    );
+    Ok(())
+}
+
+/// The direct dependencies of some packages, each with its features.
+fn dependencies(selection: &[&str]) -> Result<BTreeSet<String>> {
+    let mut cargo = sh::cargo();
+    cargo.args([
+        "tree",
+        "--locked",
+        "--offline",
+        "--depth=1",
+        "--no-dedupe",
+        "--prefix=none",
+        "--format={p} {f}",
+    ]);
+    let tree = sh::output(cargo.args(selection))?;
+    Ok(tree.lines().map(|line| line.trim().to_owned()).collect())
 }
 
 /// The eBPF crate for the host: clippy comes with rustup's stable only, and one toolchain's lints

@@ -7,14 +7,29 @@ use serde_json::Value;
 
 use super::jobs::Job;
 use crate::{
-    build::{self, WORKSPACE},
-    cluster,
+    arch::Arch,
+    build, cluster,
     e2e::{self, Suite},
     sh,
 };
 
 /// Files and tests that cannot run in a sandbox or beside others.
 const EXCLUSIVE: &str = include_str!("../../../tests/exclusive.txt");
+
+/// How the names of the slow jobs begin that only compute. They send no packet and have no short deadline.
+const OFFLINE: [&str; 6] = [
+    "tracer-common/",
+    "tracer-diagnosis/",
+    "tracer-model/",
+    "tracer/tests/manual/",
+    "rules::promtool_accepts_",
+    "rules::dead_endpoint_callers_",
+];
+
+/// True if the job may run in the idle time beside a test that needs the whole kernel.
+pub fn is_offline(name: &str) -> bool {
+    OFFLINE.iter().any(|start| name.starts_with(start))
+}
 
 /// The entries of a list, without comments.
 fn entries(list: &str) -> impl Iterator<Item = &str> {
@@ -35,7 +50,8 @@ pub fn end_to_end(suite: &Suite, filters: &[String]) -> Result<Vec<Job>> {
         program: suite.binary.clone(),
         arguments: vec!["--exact".to_owned(), test.to_owned()],
         folder: sh::root().join("tests"),
-        is_sandboxed: !entries(EXCLUSIVE).any(|entry| e2e::is_named(entry, test)),
+        is_sandboxed: !is_offline(test)
+            && !entries(EXCLUSIVE).any(|entry| e2e::is_named(entry, test)),
         may_run_again: true,
     };
     let wanted = suite.tests().filter(|test| is_wanted(test, filters));
@@ -74,14 +90,9 @@ pub struct UnitTests {
 impl UnitTests {
     /// Builds them. libtest applies the filters.
     pub fn build(filters: &[String]) -> Result<Self> {
-        let mut cargo = sh::cargo();
+        let mut cargo = build::workspace("test", Arch::HOST);
         cargo
-            .args([
-                "test",
-                "--no-run",
-                "--message-format=json-render-diagnostics",
-            ])
-            .args(WORKSPACE)
+            .args(["--no-run", "--message-format=json-render-diagnostics"])
             .stderr(Stdio::inherit());
         let messages = sh::output(&mut cargo).context("the tests could not be built")?;
         let messages = messages
@@ -122,11 +133,7 @@ fn unit_tests(message: &Value, filters: &[String]) -> Option<Job> {
 
 /// Runs the examples in the documentation. They are compiled each time, so cargo has to run them.
 pub fn doc_tests() -> Result<()> {
-    sh::run(
-        sh::cargo()
-            .args(["test", "--doc", "--quiet"])
-            .args(WORKSPACE),
-    )
+    sh::run(build::workspace("test", Arch::HOST).args(["--doc", "--quiet"]))
 }
 
 #[cfg(test)]

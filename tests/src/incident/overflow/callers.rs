@@ -20,6 +20,8 @@ use crate::dns::packet::{QUERY, parse, query};
 pub const TIMEOUT: Duration = Duration::from_secs(5);
 /// Between two lookups of a pod.
 const PERIOD: Duration = Duration::from_secs(1);
+/// Between two rounds over all pods.
+const TICK: Duration = Duration::from_millis(20);
 /// Asked for.
 const NAME: &str = "payments.shop.svc.cluster.local";
 
@@ -190,10 +192,6 @@ struct Work {
 
 impl Work {
     fn run(self, mut callers: Vec<Caller>) {
-        let tick = Timespec {
-            tv_sec: 0,
-            tv_nsec: 5_000_000,
-        };
         let mut arrived = 0;
         while !self.shared.stop.load(Ordering::Relaxed) {
             let now = Instant::now();
@@ -217,14 +215,16 @@ impl Work {
             }
             let waiting = callers.iter().map(|caller| caller.waiting.len()).sum();
             self.shared.under_way.store(waiting, Ordering::Relaxed);
+            // Looking at 400 sockets after each single answer would take a third of a CPU.
+            std::thread::sleep(TICK);
             let ready: Vec<bool> = {
                 let mut polled: Vec<PollFd<'_>> = callers
                     .iter()
                     .flat_map(|caller| [&caller.dns, &caller.call])
                     .map(|socket| PollFd::from_borrowed_fd(socket.as_fd(), PollFlags::IN))
                     .collect();
-                // An interrupted wait is a short one.
-                let _ = poll(&mut polled, Some(&tick));
+                // After an error, the next round looks again.
+                let _ = poll(&mut polled, Some(&Timespec::default()));
                 polled.iter().map(|one| !one.revents().is_empty()).collect()
             };
             for (number, ready) in ready.chunks(2).enumerate() {
