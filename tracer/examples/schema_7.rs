@@ -1,4 +1,4 @@
-//! Leaves a state folder as an agent of schema 7 did, the first whose state all later versions go on with: its programs
+//! Leaves a state directory as an agent of schema 7 did, the first whose state all later versions go on with: its programs
 //! count until another agent takes over. For `tests/tests/upgrade.rs`.
 //!
 //!     schema_7 OBJECT.o.gz STATE_DIR

@@ -30,7 +30,7 @@ use crate::{
 /// How long clients may take to close their connections after a signal.
 const GRACE: Duration = Duration::from_secs(2);
 
-/// Removes everything from the kernel that agents with that state folder have left there. Returns a line about what it
+/// Removes everything from the kernel that agents with that state directory have left there. Returns a line about what it
 /// was.
 pub fn detach_all(config: &Config) -> Result<String> {
     let Some(path) = &config.state_dir else {

@@ -116,7 +116,7 @@ struct Workers {
 }
 
 impl Engine {
-    /// Loads and attaches the programs, and begins to count. If an earlier agent left a state folder, it continues there.
+    /// Loads and attaches the programs, and begins to count. If an earlier agent left a state directory, it continues there.
     /// Needs a tokio runtime.
     pub fn start(config: &Config, mut state: Option<StateDir>) -> Result<Arc<Self>> {
         capabilities::check()?;
@@ -279,7 +279,7 @@ impl Engine {
         }))
     }
 
-    /// Ends the workers. The programs leave the kernel, unless there is a state folder.
+    /// Ends the workers. The programs leave the kernel, unless there is a state directory.
     pub async fn stop(self: Arc<Self>) {
         self.stop.cancel();
         let Some(workers) = lock(&self.workers).take() else {

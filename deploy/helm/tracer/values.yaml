@@ -106,7 +106,7 @@ seLinuxOptions: {}
 # docs/cost.md shows what the agent needs at rest and in an outage.
 resources:
   requests:
-    # On a node whose CPUs are all taken, the pod gets no more than this, and a question must be answered with it.
+    # On a node whose CPUs are all taken, the pod gets only the CPU time that it requests, and a question must be answered with it.
     cpu: 100m
     memory: 96Mi
   # No CPU limit: an agent that is throttled while the node is in trouble misses what it is there to see.

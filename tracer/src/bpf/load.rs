@@ -86,7 +86,7 @@ pub struct Loaded {
 
 impl Loaded {
     /// Loads every hook that this kernel supports. `attach` false loads only: what `doctor` does. With a
-    /// state folder, what is pinned there continues. `functions`: from [`functions`].
+    /// state directory, what is pinned there continues. `functions`: from [`functions`].
     pub fn load(
         parameters: &Parameters,
         offsets: &Offsets,
@@ -211,7 +211,7 @@ impl Loaded {
         Ok((programs, maps))
     }
 
-    /// Gives the verifier what the hooks are made of, but what is in the state folder already.
+    /// Gives the verifier what the hooks are made of, but what is in the state directory already.
     fn verify(&mut self, plans: &[(Hook, Result<Plan>)], offsets: &Offsets) {
         let plans = plans.iter().filter_map(|(_, plan)| plan.as_ref().ok());
         let mut names: Vec<_> = plans.flat_map(|plan| plan.load.iter().copied()).collect();

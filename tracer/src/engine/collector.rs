@@ -220,7 +220,7 @@ impl Collector {
         }
     }
 
-    /// Writes down everything for the next agent. The programs leave the kernel, unless there is a state folder.
+    /// Writes down everything for the next agent. The programs leave the kernel, unless there is a state directory.
     fn finish(mut self) {
         if self.state.is_some() {
             self.collect();

@@ -1,5 +1,5 @@
 //! What an agent knows and the kernel does not: which pod each of the kernel's keys belongs to, and the counts of keys that
-//! are gone. It is written into the state folder whenever it changes, so that a restart affects the figures no more than a
+//! are gone. It is written into the state directory whenever it changes, so that a restart affects the figures no more than a
 //! pause. It cannot show which pod got an address while no agent ran (docs/tasks/upgrade.md).
 
 use std::time::{Duration, Instant, SystemTime};

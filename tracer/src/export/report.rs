@@ -60,7 +60,7 @@ pub struct AgentInfo {
     pub reasons: Arc<Reasons>,
     /// Numbers and names of the drop reasons that mean failure.
     pub failure_reasons: Vec<(u32, String)>,
-    /// How often the state folder held state that could not be used.
+    /// How often the state directory held state that could not be used.
     pub state_resets: u64,
 }
 

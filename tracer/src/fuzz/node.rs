@@ -1,4 +1,4 @@
-//! What comes from the node: its files, its state folder, those who scrape it.
+//! What comes from the node: its files, its state directory, those who scrape it.
 
 use std::{path::Path, sync::LazyLock, time::Duration};
 

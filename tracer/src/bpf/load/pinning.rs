@@ -158,7 +158,7 @@ impl Loaded {
         Ok(())
     }
 
-    /// Takes a program and its attachment out of the state folder.
+    /// Takes a program and its attachment out of the state directory.
     pub(super) fn unpin(&self, name: &str) {
         if let Some(pins) = &self.pins
             && let Err(error) = pins.unpin(name)
