@@ -64,6 +64,8 @@ pub struct Fault<'a> {
     pub share: f64,
     /// How many failed, of all kinds.
     pub failed: u64,
+    /// True if it alone makes a large share of the attempts fail, on the question's scale.
+    pub fails_much: bool,
     /// Its start according to the agent's history.
     pub onset: Option<SystemTime>,
     blame: Blame,
@@ -128,7 +130,7 @@ pub fn faults<'a>(evidence: &Evidence, seen: Vec<Seen<'a>>, scale: Scale) -> Vec
 
 /// True if a large share of all attempts fails. One job that calls a dead address each minute does not hide a table that
 /// fills.
-pub fn is_outage(counters: &Counters, scale: Scale) -> bool {
+fn is_outage(counters: &Counters, scale: Scale) -> bool {
     let pod = if let Scale::Pod(pod) = scale {
         Some(pod)
     } else {
@@ -213,6 +215,7 @@ impl<'a> Fault<'a> {
             blame => weight_of(blame),
         };
         Some(Self {
+            fails_much: failed >= FEW && of_one_pod.max(share) >= OUTAGE_SHARE,
             onset: onset::remembered(counters, &seen),
             seen,
             weight,

@@ -5,7 +5,7 @@ use std::collections::HashMap;
 
 use crate::cluster::Node;
 use crate::explanation::{Certainty, Explanation};
-use crate::fault::{Fault, Scale, Weight, is_outage};
+use crate::fault::{Fault, Weight};
 use crate::merge::Sets;
 use crate::view::Seen;
 
@@ -139,12 +139,9 @@ impl<'a> Incident<'a> {
         self.parts.iter().all(|of| of.is_over)
     }
 
-    /// True if calls fail because of it, on a node where a large share of all calls fails.
+    /// True if it still makes a large share of the calls fail on some node.
     fn is_outage(&self) -> bool {
-        let fails_much = |part: &Part| {
-            let scale = part.pod.map_or(Scale::Node, Scale::Pod);
-            is_outage(&part.node.evidence.counters, scale)
-        };
+        let fails_much = |part: &Part| part.fault.fails_much && !part.is_over;
         self.is_asked() && self.weight() == Weight::Elsewhere && self.parts.iter().any(fails_much)
     }
 
