@@ -50,8 +50,6 @@ impl Traced {
 
 /// Runs a test that needs every drop of a neighbour's timer. If it fails, and the kernel's trace shows that such a drop was
 /// hidden from eBPF programs, the lab has failed and the test runs once more. Any other failure is final.
-///
-/// On such a machine, 43 of 10,000 lookups at absent hosts had no cause, and exactly 43 drops were hidden.
 pub fn with_visible_drops(test: impl Fn()) {
     let trace = Unseen::watch(&[("skb/kfree_skb", "0")]);
     let Err(panic) = catch_unwind(AssertUnwindSafe(&test)) else {

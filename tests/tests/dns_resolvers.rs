@@ -16,6 +16,7 @@ use tests::dns::{A, Client, Lookup};
 use tests::eventually;
 use tests::netns::Pod;
 use tests::nft::Rules;
+use tests::unseen::has_tracepoint;
 use tests::wait::ensure;
 
 use At::{Failing, Refusing, Scripted, Service, Silent};
@@ -377,9 +378,21 @@ fn a_client_that_asks_again_has_no_failure_while_many_lookups_wait() {
     stage.agent.stop_cleanly();
 }
 
+/// Reports the test as skipped if not.
+fn sees_icmp_errors() -> bool {
+    let sees = has_tracepoint("sock/inet_sk_error_report");
+    if !sees {
+        tests::skip("kernels before 5.14 do not report the errors of sockets");
+    }
+    sees
+}
+
 /// glibc sends both queries, gets the error for the first and closes its socket. The error may come while it sends the second.
 #[test]
 fn an_icmp_error_ends_all_lookups_of_its_socket() {
+    if !sees_icmp_errors() {
+        return;
+    }
     let mut stage = Stage::new();
     many(&mut stage, "unreachable-0", false, BOTH_UNREACHABLE);
     stage.agent.stop_cleanly();
@@ -389,6 +402,9 @@ fn an_icmp_error_ends_all_lookups_of_its_socket() {
 #[test]
 fn icmp_errors_of_many_sockets_do_not_displace_each_other() {
     const SOCKETS: u16 = 2000;
+    if !sees_icmp_errors() {
+        return;
+    }
     let mut stage = Stage::new();
     let pod = stage.pod("many");
     // The node has no DNS server, and must refuse every query.

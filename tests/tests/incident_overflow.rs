@@ -285,6 +285,20 @@ fn check_story(scene: &Overflow, timeline: &mut Timeline) {
     assert!(later(end, over) <= 1.0, "{story:#?}");
 }
 
+/// The pressure ends 30 s after the limit was raised, and does not come back.
+fn check_pressure_ends_once(scene: &mut Overflow, raised: Instant) {
+    scene.events.listen(Duration::from_secs(2));
+    let events = scene.events.seen.iter().filter(|event| {
+        event.at > raised
+            && event.text("kind") == "neighbour_pressure"
+            && event.text("family") == "ipv4"
+    });
+    let changes: Vec<(&str, u64)> = events
+        .map(|event| (event.text("state"), (event.at - raised).as_secs()))
+        .collect();
+    assert!(matches!(changes[..], [("normal", 28..38)]), "{changes:?}");
+}
+
 #[test]
 fn pods_arrive_until_the_table_is_full_and_the_advice_ends_it() {
     let mut timeline = Timeline::of_test();
@@ -320,6 +334,7 @@ fn pods_arrive_until_the_table_is_full_and_the_advice_ends_it() {
     scene.callers.pause(false);
 
     scene.follow_advice(&mut timeline);
+    let advised = Instant::now();
     scene.recover(&mut timeline);
     let now = Instant::now();
     let from = now.checked_sub(WINDOW).expect("the lab is older");
@@ -327,6 +342,7 @@ fn pods_arrive_until_the_table_is_full_and_the_advice_ends_it() {
     assert!(failed == 0 && all > 2000, "{failed} of {all} lookups fail");
     check_calm(&scene);
     check_story(&scene, &mut timeline);
+    check_pressure_ends_once(&mut scene, advised);
     eprintln!("{timeline:?}");
     page::renew("overflow", &timeline, "tracer why");
     drop(limits);

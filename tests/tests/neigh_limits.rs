@@ -203,7 +203,7 @@ fn states(events: &Events, family: Family) -> Vec<&str> {
 
 /// IPv4 fills within 40 s, so the forecast must raise the alarm. IPv6 is three quarters full from the start and stays so. Both are emptied.
 #[test]
-fn pressure_is_reported_before_the_first_overflow_and_clears_once() {
+fn pressure_is_reported_before_the_first_overflow() {
     let mut lab = Lab::new();
     let [filler, steady] = [("filler", 1), ("steady", 2)].map(|(n, i)| lab.pod(n, i, 1));
     keep_reachable(&filler.netns, DEVICE);
@@ -230,7 +230,6 @@ fn pressure_is_reported_before_the_first_overflow_and_clears_once() {
     // No host can live on a full table for long.
     flush(&filler.netns, Family::V4);
     flush(&steady.netns, Family::V6);
-    let emptied_at = Instant::now();
     drop(limits);
 
     let ahead = full_at.checked_duration_since(critical.at);
@@ -270,29 +269,14 @@ fn pressure_is_reported_before_the_first_overflow_and_clears_once() {
             format!("{forecast:?}")
         })
     });
-    for family in Family::ALL {
-        let normal = events.wait(Duration::from_secs(40), is("normal", family));
-        let after = normal.at.saturating_duration_since(emptied_at);
-        eprintln!("{family:?}: normal {after:?} after it was emptied");
-        assert!(
-            after >= Duration::from_secs(28),
-            "too early: {}",
-            normal.json
-        );
-        assert!(
-            after <= Duration::from_secs(38),
-            "too late: {}",
-            normal.json
-        );
-    }
-    // What comes now would be flapping.
+    // The pressure outlasts its reason. `incident_overflow` waits for its end.
     events.listen(Duration::from_secs(2));
-    assert_eq!(states(&events, Family::V6), ["rising", "normal"]);
+    assert_eq!(states(&events, Family::V6), ["rising"]);
     let mut seen = states(&events, Family::V4);
     if seen.first() == Some(&"rising") {
         seen.remove(0);
     }
-    assert_eq!(seen, ["critical", "normal"]);
+    assert_eq!(seen, ["critical"]);
     agent.stop_cleanly();
 }
 

@@ -14,6 +14,7 @@ use tests::alertmanager::{Alertmanager, amtool};
 use tests::process::{Ended, run, tracer};
 use tests::prometheus::{Prometheus, promtool};
 
+/// The slow tests of this file run only while a CPU is idle.
 const LIMIT: Duration = Duration::from_mins(10);
 const SECTIONS: [&str; 5] = [
     "## What it means",

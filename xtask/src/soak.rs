@@ -62,7 +62,7 @@ pub fn run(options: &Options) -> Result<()> {
             )),
         }
     }
-    // The load itself need not be quick, and the tests' build of it is there already.
+    // The load itself need not be quick.
     let mut cargo = sh::cargo();
     cargo
         .env("TRACER_BIN", binary)

@@ -18,7 +18,12 @@ mod stages;
 mod tally;
 mod tools;
 
-use std::{env, num::NonZeroUsize, process::Command, sync::mpsc};
+use std::{
+    env, iter, mem,
+    num::NonZeroUsize,
+    process::Command,
+    sync::{Mutex, PoisonError, mpsc},
+};
 
 use anyhow::{Context as _, Result, ensure};
 use clap::{ArgAction, Args, builder::FalseyValueParser};
@@ -134,31 +139,34 @@ impl Run<'_> {
         let cluster = plan::cluster(&self.options.filters)?;
         let mut jobs = plan::end_to_end(&suite, &self.options.filters)?;
         let is_offline = |job: &mut Job| plan::is_offline(&job.name);
-        let mut offline: Vec<Job> = jobs.extract_if(.., is_offline).collect();
+        let offline = Mutex::new(Vec::from_iter(jobs.extract_if(.., is_offline)));
+        let offline = || offline.lock().unwrap_or_else(PoisonError::into_inner);
         let (mut together, alone): (Vec<Job>, _) =
             jobs.into_iter().partition(|job| job.is_sandboxed);
         sandbox::remove_abandoned()?;
         let (built, unit_tests) = mpsc::channel();
         let test = || {
             stages.run("tests that need the whole kernel", || {
-                results.run(&alone, Width::ONE, stages)
+                results.run(alone, Width::ONE, stages)
             })?;
             let unit: UnitTests = unit_tests.recv().context("no unit tests were built")?;
             stages.run("unit tests of the lab", || {
-                results.run(&unit.of_lab, Width::ONE, stages)
+                results.run(unit.of_lab, Width::ONE, stages)
             })?;
+            // There is no idle time from here on.
+            let left = mem::take(&mut *offline());
             // The longest first.
-            together.splice(..0, cluster.into_iter().chain(unit.others));
+            together.splice(..0, cluster.into_iter().chain(left).chain(unit.others));
             let _lock = tests_lock::share()?;
             stages.run("tests side by side", || {
-                results.run(&together, self.width(), stages)
+                results.run(together, self.width(), stages)
             })
         };
         // Nothing here sends a packet on this kernel, because agents under test would count it.
         let compute = move || {
             use_idle_time_only()?;
             let mut unit = self.build_unit_tests()?;
-            offline.extend(unit.others.extract_if(.., is_offline));
+            offline().extend(unit.others.extract_if(.., is_offline));
             self.lint()?;
             // First: the tests that run side by side leave no idle time, and the machines would miss their deadlines.
             let in_machines = machines.as_ref().map_or(Ok(()), |machines| {
@@ -171,7 +179,8 @@ impl Run<'_> {
             let _ = built.send(unit);
             in_machines?;
             stages.run("tests that only compute", || {
-                results.run(&offline, Width::exactly(2), stages)
+                let jobs = iter::from_fn(|| offline().pop());
+                results.run(jobs, Width::exactly(self.width().least), stages)
             })
         };
         beside(test, compute)?;
@@ -246,7 +255,7 @@ impl Run<'_> {
             "it needs root and a kernel that runs the end-to-end tests",
         );
         stages.run("unit tests", || {
-            self.results.run(&unit.others, Width::ONE, stages)?;
+            self.results.run(unit.others, Width::ONE, stages)?;
             self.require_passed()
         })?;
         let tests = match &self.options.filters[..] {

@@ -138,9 +138,14 @@ impl Results {
     }
 
     /// Runs the jobs in their order. A job that fails does not stop the others; a stage that fails does.
-    pub fn run(&self, jobs: &[Job], width: Width, stages: &Stages) -> Result<()> {
+    pub fn run(
+        &self,
+        jobs: impl IntoIterator<Item = Job, IntoIter: Send>,
+        width: Width,
+        stages: &Stages,
+    ) -> Result<()> {
         disk::create_dir_all(logs())?;
-        let (queue, running) = (Mutex::new(jobs.iter()), AtomicUsize::new(0));
+        let (queue, running) = (Mutex::new(jobs.into_iter()), AtomicUsize::new(0));
         // The lock is held while a job waits, so that only one starts at a time.
         let next = || {
             let mut queue = queue.lock().unwrap_or_else(PoisonError::into_inner);
@@ -159,7 +164,7 @@ impl Results {
                 if tally.failed == 0 {
                     totals.tally += tally;
                 } else {
-                    totals.failed.push((job.clone(), tally));
+                    totals.failed.push((job, tally));
                 }
             }
         };
@@ -270,7 +275,7 @@ mod tests {
             job("ends_early", "echo running 1 test"),
         ];
         let results = Results::default();
-        results.run(&jobs, Width::ONE, &Stages::new()).unwrap();
+        results.run(jobs, Width::ONE, &Stages::new()).unwrap();
         let tally = results.tally();
         assert_eq!((tally.passed, tally.failed), (1, 2));
         assert_eq!(tally.failures, ["jobs::exits", "jobs::ends_early"]);
@@ -285,7 +290,7 @@ mod tests {
         );
         let results = Results::default();
         results
-            .run(&[job("flaky", &script)], Width::ONE, &Stages::new())
+            .run([job("flaky", &script)], Width::ONE, &Stages::new())
             .unwrap();
         assert!(results.may_run_again());
         results.run_again();

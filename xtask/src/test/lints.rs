@@ -45,7 +45,13 @@ fn diagnostics(messages: &str) -> BTreeSet<String> {
 /// Fails if another package or a test turns on a feature in one of tracer's dependencies. Users build tracer alone: it
 /// might not compile then, or behave differently from the binary that was tested.
 pub fn features() -> Result<()> {
-    let alone = dependencies(&["--package", "tracer", "--edges", "normal"])?;
+    let alone = dependencies(&[
+        "--package=tracer",
+        "--package=tracer-common",
+        "--package=tracer-diagnosis",
+        "--package=tracer-model",
+        "--edges=normal",
+    ])?;
     let tested = dependencies(&build::WORKSPACE)?;
     let fewer: Vec<&String> = alone.difference(&tested).collect();
     ensure!(
