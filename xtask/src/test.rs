@@ -139,7 +139,7 @@ impl Run<'_> {
         let cluster = plan::cluster(&self.options.filters)?;
         let mut jobs = plan::end_to_end(&suite, &self.options.filters)?;
         let is_offline = |job: &mut Job| plan::is_offline(&job.name);
-        let offline = Mutex::new(Vec::from_iter(jobs.extract_if(.., is_offline)));
+        let offline: Mutex<Vec<Job>> = Mutex::new(jobs.extract_if(.., is_offline).collect());
         let offline = || offline.lock().unwrap_or_else(PoisonError::into_inner);
         let (mut together, alone): (Vec<Job>, _) =
             jobs.into_iter().partition(|job| job.is_sandboxed);
