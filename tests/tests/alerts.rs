@@ -150,8 +150,20 @@ fn alerts_agree_with_why() {
     // Before the agent, which would count the refused connects of the wait for it.
     let prometheus = Prometheus::start("[]", &[]);
     let arguments = ["--node", "lab", "--pods", "kubernetes"];
-    let mut agent = Agent::launch(&["env", &access], &arguments);
+    // The alerts are hurried, so findings must end sooner too.
+    let mut agent = Agent::launch(&["env", &access, "TRACER_CALM=5s"], &arguments);
     agent.wait_ready();
+    let await_warning = |is_wanted: bool| {
+        eventually(SOON, || {
+            let shown = agent
+                .metrics()
+                .count("tracer_finding", &[("severity", "warning")]);
+            ensure((shown > 0) == is_wanted, || format!("{shown} warnings"))
+        });
+    };
+    // The first ports of a scan look like a fault. That finding must end while the scan goes on.
+    connect(&clients[1], (900..911).map(|port| (far, port).into()));
+    await_warning(true);
 
     let is_over = AtomicBool::new(false);
     thread::scope(|scope| {
@@ -174,6 +186,7 @@ fn alerts_agree_with_why() {
             let ratio = agent.metrics().sum("tracer_node_harmless_ratio", &signal);
             ensure(ratio >= 1.0, || format!("{ratio} are harmless"))
         });
+        await_warning(false);
         monitor(&prometheus, &agent, folder.path());
         let outlier = "TracerNodeOutlier connect";
         let towards_server = format!("TracerManyNodesFailTowardsPeer {far}");
