@@ -47,7 +47,7 @@ pub struct Json<'a> {
     time: String,
     /// The start of the time range.
     since: String,
-    /// By the findings that have not ended.
+    /// By the severity of the findings that have not ended, so any failure elsewhere gives `warning` here.
     health: Health,
     /// One for each line of the timeline.
     sentences: Vec<String>,
