@@ -55,9 +55,12 @@ pub fn with_visible_drops(test: impl Fn()) {
     let Err(panic) = catch_unwind(AssertUnwindSafe(&test)) else {
         return;
     };
-    let places = ["arp_error_report", "ndisc_error_report"];
-    let is_hidden = |drop: &Traced| drop.unseen && places.iter().any(|of| drop.line.contains(of));
-    if !trace.all().iter().any(is_hidden) {
+    // With a tail call, the kernel reports the caller of the other two.
+    let places = ["neigh_invalidate", "arp_error_report", "ndisc_error_report"];
+    let mut drops = trace.all();
+    drops.retain(|drop| places.iter().any(|of| drop.line.contains(of)));
+    if !drops.iter().any(|drop| drop.unseen) {
+        eprintln!("the drops of neighbours' timers, none of them hidden: {drops:#?}");
         resume_unwind(panic);
     }
     crate::skip("its first run: the kernel hid a drop from eBPF programs");
