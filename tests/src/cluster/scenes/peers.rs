@@ -53,8 +53,9 @@ pub fn events_name_the_service_and_its_pod(scene: &Scene) -> Result<()> {
 /// `docs/dev/cluster.md` shows this scene as its example.
 pub fn service_without_endpoints_is_named(scene: &Scene) -> Result<()> {
     let empty = scene.service(&service("empty", "nobody"), 0)?.tcp();
-    let [client] = scene.start([pod("client", 2, &calls(empty))])?;
-    let report = scene.run(&client, &connects(empty, 6))?;
+    // The kernel limits ICMP errors for each pod, so only a quiet pod is refused every time.
+    let [_, quiet] = scene.start([pod("client", 2, &calls(empty)), idle("quiet", 2)])?;
+    let report = scene.run(&quiet, &connects(empty, 6))?;
     report.expect("refused", 6)?;
     scene.expect("client", "service-selects-no-pod", &["app=nobody"])
 }
