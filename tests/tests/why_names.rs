@@ -45,7 +45,7 @@ struct App<'a> {
 }
 
 impl<'a> App<'a> {
-    /// `more`: the search domains of the node.
+    /// `more`: the search domains of the node, and any further lines.
     fn new(host: &'a Host, server: &Host, more: &str, ndots: u8) -> Self {
         Self::asking(host, server.ip, more, ndots)
     }
@@ -308,28 +308,67 @@ fn a_name_that_stops_resolving_is_counted_from_its_first_failure() {
 #[test]
 fn a_name_that_resolves_every_second_time_is_not_called_missing() {
     let resolvers = Resolvers::build(&[Library::Glibc]);
-    replay_over(&[Family::V4], ["cart", "dns"], |case, [cart, dns]| {
-        let exists = Arc::<AtomicBool>::default();
-        let is_known = exists.clone();
-        let _zone = Zone::serve(&dns.netns, dns.at(53), move |name| match name {
-            "ldap.example" if is_known.load(Ordering::Relaxed) => Entry::Address,
-            _ => Entry::Missing,
-        });
-        let cart = App::new(cart, dns, "", 5);
-        let mut failed = 0;
-        eventually(5 * SOON, || {
-            for is_known in [true, false] {
-                exists.store(is_known, Ordering::Relaxed);
-                failed += cart.fails((&resolvers, Library::Glibc), &["ldap.example"], 1);
-            }
-            let verdict = case.why(cart.host);
-            ensure(verdict["health"] == "fails_elsewhere", || {
-                verdict.to_string()
-            })
-        });
-        expect_count(case, cart.host, failed);
-        case.expect(cart.host, &[SOMETIMES, "\"ldap.example\""]);
-    });
+    replay_over(
+        &[Family::V4],
+        ["cart", "web", "dns"],
+        |case, [cart, web, dns]| {
+            let exists = Arc::<AtomicBool>::default();
+            let is_known = exists.clone();
+            let _zone = Zone::serve(&dns.netns, dns.at(53), move |name| match name {
+                _ if !is_known.load(Ordering::Relaxed) => Entry::Missing,
+                "ldap.example" | "kafka.data.svc.cluster.local" => Entry::Address,
+                "both.example" => Entry::BothFamilies,
+                _ => Entry::Missing,
+            });
+            let [cart, web] = [&*cart, web].map(|host| App::new(host, dns, "", 5));
+            let mut others = 0;
+            let mut failed = 0;
+            eventually(5 * SOON, || {
+                for is_known in [true, false] {
+                    exists.store(is_known, Ordering::Relaxed);
+                    failed += cart.fails((&resolvers, Library::Glibc), &["ldap.example"], 1);
+                    others += web.fails(
+                        (&resolvers, Library::Glibc),
+                        &["kafka.data", "both.example"],
+                        1,
+                    );
+                }
+                let verdict = case.why(cart.host);
+                ensure(verdict["health"] == "fails_elsewhere", || {
+                    verdict.to_string()
+                })
+            });
+            expect_count(case, cart.host, failed);
+            expect_count(case, web.host, others);
+            case.expect(cart.host, &[SOMETIMES, "\"ldap.example\""]);
+        },
+    );
+}
+
+#[test]
+fn nameservers_that_disagree_are_both_named() {
+    let resolvers = Resolvers::build(&[Library::Glibc]);
+    replay_over(
+        &[Family::V4],
+        ["cart", "dns", "public"],
+        |case, [cart, dns, public]| {
+            let _own = Zone::serve(&dns.netns, dns.at(53), zone);
+            let _other = Zone::serve(&public.netns, public.at(53), |_| Entry::Missing);
+            let more = format!("\nnameserver {}\noptions rotate", public.ip);
+            let cart = App::new(cart, dns, &more, 5);
+            let mut failed = 0;
+            eventually(5 * SOON, || {
+                failed += cart.fails((&resolvers, Library::Glibc), &["api.example."], 2);
+                let verdict = case.why(cart.host);
+                ensure(verdict["health"] == "fails_elsewhere", || {
+                    verdict.to_string()
+                })
+            });
+            expect_count(case, cart.host, failed);
+            let both = format!("from {}, and the last address from {}.", public.ip, dns.ip);
+            case.expect(cart.host, &[SOMETIMES, &both]);
+        },
+    );
 }
 
 #[test]

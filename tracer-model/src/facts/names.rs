@@ -92,6 +92,9 @@ pub struct MissingName {
     pub time: String,
     /// When the pod last got an address for it after a failure.
     pub resolved: Option<String>,
+    /// The server that gave this address.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub resolved_by: Option<SocketAddr>,
     /// How often an address has followed a failure.
     pub recoveries: u64,
     /// True if the resolver tried search domains.

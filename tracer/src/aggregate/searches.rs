@@ -9,7 +9,7 @@ mod search;
 #[cfg(test)]
 mod tests;
 
-use std::{collections::VecDeque, sync::Arc};
+use std::{collections::VecDeque, net::SocketAddr, sync::Arc};
 
 use foldhash::HashMap;
 use tracer_common::dns::{Key, Reply};
@@ -39,8 +39,8 @@ const WATCHED: usize = 16;
 pub enum Decided {
     /// Lookups have failed.
     Miss(Box<Miss>),
-    /// A name that had failed has an address now.
-    Found(DnsName),
+    /// A name that had failed has got an address from this server.
+    Found(DnsName, SocketAddr),
     /// This many queries were answered NXDOMAIN for a name that then got an address.
     Detour(u64),
     /// The question with this tag is on the way of a search that succeeds.
@@ -54,8 +54,16 @@ struct Ended {
     name: DnsName,
     stems: Stems,
     at_ns: u64,
-    /// False if it got an IPv4 address: then a later answer without one belongs to another lookup.
-    covers_ipv4: bool,
+    ending: Ending,
+    /// The client's port and the ID of the query.
+    query: (u16, u16),
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Ending {
+    Ipv4Address,
+    Ipv6Address,
+    Other,
 }
 
 /// The names of a client with the same first label.
@@ -221,7 +229,7 @@ impl Client {
                         && stems.has(labels)
                         && (conf.is_some() || name.count() == labels || name.is_of_cluster());
                     if is_found {
-                        decide(Decided::Found(failed.clone()));
+                        decide(Decided::Found(failed.clone(), answer.server()));
                     }
                     !is_found
                 });
@@ -294,6 +302,16 @@ impl Client {
 }
 
 impl Alike {
+    /// True if the name has just had an IPv4 address. NXDOMAIN for that family then belongs to another lookup.
+    fn has_ipv4(&self, ended: &Ended) -> bool {
+        let is_twin = |of: &Ended| of.ending == Ending::Ipv4Address && of.name == ended.name;
+        match ended.ending {
+            Ending::Ipv4Address => true,
+            Ending::Ipv6Address => self.ended.iter().any(is_twin),
+            Ending::Other => false,
+        }
+    }
+
     /// Ends the searches that this answer belongs to.
     fn end(
         &mut self,
@@ -303,25 +321,31 @@ impl Alike {
         decide: &mut impl FnMut(Decided),
     ) {
         let is_address = answer.reply == Reply::Address;
-        let covers_ipv4 = answer.is_ipv6 || !is_address;
         let mut ended = Ended {
             name: name.clone(),
             stems,
             at_ns: answer.head.ktime_ns,
-            covers_ipv4,
+            query: (answer.head.client_port, answer.head.id),
+            ending: match (is_address, answer.is_ipv6) {
+                (true, false) => Ending::Ipv4Address,
+                (true, true) => Ending::Ipv6Address,
+                (false, _) => Ending::Other,
+            },
         };
+        let has_ipv4 = self.has_ipv4(&ended);
         for mut search in self
             .searches
             .extract_if(.., |of| of.is_ended_by(name, stems))
         {
             ended.stems = search.shared(name, stems).unwrap_or(stems);
-            let mut has_failed = false;
-            if !covers_ipv4 && !search.may_go_on_with(name) {
-                // Earlier lookups of the name may have failed.
-                search.decide(0, u64::MAX, true, |miss| {
+            // A name that has just failed is not muted, because that would hide its next failure.
+            let mut has_failed = is_address && search.was_denied(name, answer.is_ipv6)
+                || has_ipv4 && search.was_denied(name, false);
+            if has_ipv4 || has_failed {
+                search.decide_before(name, ended.at_ns.saturating_sub(QUICK_NS), |miss| {
                     let name = miss.name.clone();
                     decide(Decided::Miss(miss.into()));
-                    decide(Decided::Found(name));
+                    decide(Decided::Found(name, answer.server()));
                     has_failed = true;
                 });
             }
@@ -335,7 +359,7 @@ impl Alike {
             }
         }
         self.ended
-            .retain(|of| of.name != *name || of.covers_ipv4 != covers_ipv4);
+            .retain(|of| of.name != *name || of.ending != ended.ending);
         self.ended.push(ended);
     }
 
@@ -348,10 +372,14 @@ impl Alike {
         conf: Option<&Arc<ResolvConf>>,
         decide: &mut impl FnMut(Decided),
     ) {
-        let mut ended = self
-            .ended
-            .iter()
-            .filter(|of| answer.is_ipv6 || of.covers_ipv4);
+        let may_belong_to = |of: &&Ended| match answer.reply {
+            _ if answer.is_ipv6 => true,
+            // musl sends a query to all servers, and takes the first answer.
+            _ if of.query == (answer.head.client_port, answer.head.id) => true,
+            Reply::NxDomain => !self.has_ipv4(of),
+            _ => of.ending != Ending::Ipv4Address,
+        };
+        let mut ended = self.ended.iter().filter(may_belong_to);
         if let Some(shared) = ended.find_map(|of| of.stems.shared(stems, of.name.common(name))) {
             if answer.reply == Reply::NxDomain {
                 decide(Decided::Detour(1));

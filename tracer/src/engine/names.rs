@@ -232,7 +232,10 @@ impl Worker {
                 }
                 Decided::Passed(_) => {}
                 Decided::Incomplete => self.clients.note_gap(key, now_ns()),
-                Decided::Found(name) => self.pods.found(&self.clients.owner(key), &name, now_ns()),
+                Decided::Found(name, server) => {
+                    self.pods
+                        .found(&self.clients.owner(key), &name, server, now_ns());
+                }
                 Decided::Miss(miss) if self.is_ignored(&miss.name) => {}
                 Decided::Miss(miss) => {
                     let owner = self.clients.owner(key);

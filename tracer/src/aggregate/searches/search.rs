@@ -59,6 +59,17 @@ struct Candidate {
     tags: [Option<u64>; 2],
 }
 
+impl Candidate {
+    /// How many of its IPv4 queries got NXDOMAIN. After an empty answer, the other family may have an address.
+    fn denied(&self) -> u64 {
+        if self.answer == NoAddress::Nxdomain {
+            self.ipv4
+        } else {
+            0
+        }
+    }
+}
+
 /// Lookups that got no address.
 #[derive(Clone, Debug)]
 pub struct Miss {
@@ -209,7 +220,7 @@ impl Search {
     }
 
     /// True if this may be its second name. Some resolvers try the name itself first, whatever `ndots` is.
-    pub fn may_go_on_with(&self, name: &DnsName) -> bool {
+    fn may_go_on_with(&self, name: &DnsName) -> bool {
         matches!(&self.candidates[..], [only] if only.name != *name)
     }
 
@@ -226,15 +237,37 @@ impl Search {
         if !is_only && self.candidates.len() <= conf.search.len() {
             return 0;
         }
-        // After an empty answer, the other family may have an address.
-        let tried = self.candidates.iter().map(|of| {
-            if of.answer == NoAddress::Nxdomain {
-                of.ipv4
-            } else {
-                0
-            }
-        });
+        let tried = self.candidates.iter().map(Candidate::denied);
         tried.min().unwrap_or_default()
+    }
+
+    fn candidate(&self, name: &DnsName) -> Option<&Candidate> {
+        self.candidates.iter().find(|of| of.name == *name)
+    }
+
+    /// True if a query for this name and this family got NXDOMAIN.
+    pub fn was_denied(&self, name: &DnsName, is_ipv6: bool) -> bool {
+        self.candidate(name)
+            .is_some_and(|of| of.tags[usize::from(is_ipv6)].is_some())
+    }
+
+    /// Counts the lookups that failed before this name got an address. Those since `recent_ns` may still be under way.
+    pub fn decide_before(&mut self, name: &DnsName, recent_ns: u64, miss: impl FnMut(Miss)) {
+        if self.may_go_on_with(name) {
+            return;
+        }
+        // The kernel mutes the names that successful lookups pass, so a failed lookup may not show all of its names.
+        let both = self
+            .itself()
+            .zip(self.candidate(name))
+            .filter(|_| self.has_settings());
+        let failed = both.map_or(0, |(itself, found)| itself.denied().min(found.denied()));
+        let certain_ns = if self.has_tried_itself() {
+            u64::MAX
+        } else {
+            recent_ns
+        };
+        self.decide_up_to(self.exhausted().max(failed), 0, certain_ns, true, miss);
     }
 
     /// True if the resolver has no reason to go on. A search that breaks off in the middle has met another failure.
@@ -254,10 +287,22 @@ impl Search {
         until_ns: u64,
         certain_ns: u64,
         asks_ipv4: bool,
+        miss: impl FnMut(Miss),
+    ) {
+        self.decide_up_to(self.exhausted(), until_ns, certain_ns, asks_ipv4, miss);
+    }
+
+    /// `exhausted`: how many of all its lookups can no longer get an address.
+    fn decide_up_to(
+        &mut self,
+        exhausted: u64,
+        until_ns: u64,
+        certain_ns: u64,
+        asks_ipv4: bool,
         mut miss: impl FnMut(Miss),
     ) {
         let decided = self.begun - self.waiting.iter().map(|(_, lookups)| lookups).sum::<u64>();
-        let mut certain = self.exhausted().saturating_sub(decided);
+        let mut certain = exhausted.saturating_sub(decided);
         let has_failed = self.has_failed(asks_ipv4);
         while let Some((at, waiting)) = self.waiting.front().copied() {
             let lookups = match at {

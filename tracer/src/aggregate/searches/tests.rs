@@ -17,6 +17,7 @@ struct Lab {
     conf: Option<Arc<ResolvConf>>,
     key: Key,
     now_ns: u64,
+    id: u16,
 }
 
 impl Lab {
@@ -26,12 +27,15 @@ impl Lab {
             conf: conf.map(|text| ResolvConf::parse(text).into()),
             key: Key::default(),
             now_ns: 100 * SECOND_NS,
+            id: 0,
         }
     }
 
     fn answer(&mut self, text: &str, is_ipv6: bool, reply: Reply) {
         self.now_ns += 10_000;
+        self.id = self.id.wrapping_add(1);
         let head = AnswerHead {
+            id: self.id,
             ktime_ns: self.now_ns,
             key: self.key,
             is_continued: 1,
@@ -193,6 +197,58 @@ fn a_name_that_fails_every_second_time_is_counted() {
     assert_eq!(lab.failed(), ["1 db"; 3]);
 }
 
+/// The kernel may mute any of the names before the one that exists, also in the middle of a lookup.
+#[test]
+fn failures_between_successes_are_counted_whichever_names_are_muted() {
+    let mut names = DOMAINS.map(|domain| format!("db.data.{domain}")).to_vec();
+    names.push("db.data".into());
+    let orders: [&[bool]; 3] = [&[false], &[false, true], &[true, false]];
+    for (found, existing) in names.iter().enumerate() {
+        for (muted, families) in (0..1 << found).flat_map(|muted| orders.map(|of| (muted, of))) {
+            let mut lab = Lab::new(Some(POD));
+            for exists in [false, true, false, true, true, false, false, true] {
+                let missing = if exists { found } else { names.len() };
+                for place in (0..missing).filter(|place| muted >> place & 1 == 0) {
+                    lab.both(&names[place], Reply::NxDomain);
+                }
+                for &is_ipv6 in families.iter().filter(|_| exists) {
+                    lab.answer(existing, is_ipv6, Reply::Address);
+                }
+            }
+            let failed: u64 = lab.misses_after(10).iter().map(|of| of.lookups).sum();
+            assert_eq!(failed, 4, "{existing}, muted {muted:b}, IPv6 {families:?}");
+        }
+    }
+}
+
+#[test]
+fn a_name_that_appears_during_a_search_is_neither_missed_nor_muted() {
+    for (place, domain) in DOMAINS.iter().enumerate() {
+        let mut lab = Lab::new(Some(POD));
+        lab.search("db", place + 1);
+        lab.both(&format!("db.{domain}"), Reply::Address);
+        assert!(lab.searches.take().is_empty(), "{domain}");
+    }
+}
+
+#[test]
+fn a_full_name_has_failed_if_its_search_does_not_go_on() {
+    let mut lab = Lab::new(Some(POD));
+    lab.both("db.shop.svc.k8s", Reply::NxDomain);
+    lab.now_ns += QUICK_NS;
+    lab.both("db.shop.svc.k8s", Reply::Address);
+    assert_eq!(lab.failed(), ["1 db.shop.svc.k8s"]);
+}
+
+#[test]
+fn a_second_servers_nxdomain_after_an_address_is_no_failure() {
+    let mut lab = Lab::new(Some(POD));
+    lab.answer("api.example", false, Reply::Address);
+    lab.id -= 1;
+    lab.answer("api.example", false, Reply::NxDomain);
+    assert!(lab.failed().is_empty());
+}
+
 #[test]
 fn a_flood_is_counted_in_bounded_memory_and_hides_no_other_client() {
     let mut lab = Lab::new(Some(POD));
@@ -270,7 +326,7 @@ fn a_name_is_found_by_the_next_container_of_its_pod() {
     lab.both("db.shop.svc.k8s", Reply::Address);
     let decided = lab.searches.take();
     assert!(
-        matches!(&decided[..], [(_, Decided::Found(found))] if *found == name("db")),
+        matches!(&decided[..], [(_, Decided::Found(found, _))] if *found == name("db")),
         "{decided:?}"
     );
 }

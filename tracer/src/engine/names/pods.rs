@@ -1,6 +1,11 @@
 //! Counts the names that do not resolve by pod, in bounded memory.
 
-use std::{collections::BTreeMap, net::Ipv4Addr, sync::Arc, time::Duration};
+use std::{
+    collections::BTreeMap,
+    net::{Ipv4Addr, SocketAddr},
+    sync::Arc,
+    time::Duration,
+};
 
 use tracer_model::{
     facts::{Capture, Detours, MissingName, NameFacts},
@@ -55,6 +60,7 @@ struct Missing {
     last: Miss,
     failed: Recent,
     resolved_ns: Option<u64>,
+    resolved_by: Option<SocketAddr>,
     recoveries: u64,
     named: Option<Arc<Named>>,
 }
@@ -126,6 +132,7 @@ impl Pods {
                 last: miss.clone(),
                 failed: Recent::default(),
                 resolved_ns: None,
+                resolved_by: None,
                 recoveries: 0,
                 named: None,
             });
@@ -148,7 +155,7 @@ impl Pods {
     }
 
     /// A name that had failed got an address.
-    pub fn found(&mut self, owner: &Owner, name: &DnsName, now_ns: u64) {
+    pub fn found(&mut self, owner: &Owner, name: &DnsName, server: SocketAddr, now_ns: u64) {
         let names = self
             .known
             .get_mut(owner)
@@ -157,6 +164,7 @@ impl Pods {
         for missing in names.filter(|of| of.last.name == *name) {
             missing.recoveries += u64::from(missing.resolved_ns < Some(missing.failed.last_ns));
             missing.resolved_ns = Some(now_ns);
+            missing.resolved_by = Some(server);
         }
     }
 
@@ -357,6 +365,7 @@ impl Missing {
             since: stamp(self.failed.first_ns),
             time: stamp(self.failed.last_ns),
             resolved: self.resolved_ns.map(stamp),
+            resolved_by: self.resolved_ns.and(self.resolved_by),
             recoveries: self.recoveries,
             searched: miss.searched,
             stopped_at: miss.stopped_at.clone(),

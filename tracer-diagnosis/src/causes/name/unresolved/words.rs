@@ -275,13 +275,7 @@ impl Words<'_> {
             ),
             Reason::Sometimes => (
                 format!("{gets} an address for a name only sometimes"),
-                format!(
-                    "{server} answered {name} without an address and then with one, {} times. \
-                     Either the record comes and goes, or the server's replicas or upstream \
-                     servers disagree. CoreDNS picks an upstream server at random, so forward a \
-                     private domain only to servers that know it",
-                    fact.recoveries
-                ),
+                self.sometimes(),
             ),
             Reason::ManyNames => (
                 format!("{gets} no address for many different names"),
@@ -297,6 +291,27 @@ impl Words<'_> {
                 "it appeared seconds after the first lookup".to_owned(),
             ),
             _ => (format!("{gets} no address for a name"), self.not_found()),
+        }
+    }
+
+    fn sometimes(&self) -> String {
+        let Self {
+            fact, name, server, ..
+        } = self;
+        let times = fact.recoveries;
+        match fact.resolved_by.filter(|other| Some(*other) != fact.server) {
+            Some(other) => format!(
+                "{name} got no address and then one, {times} times. The last failure came from \
+                 {server}, and the last address from {}. Unless the record comes and goes, these \
+                 servers disagree: list only nameservers that know the same names in resolv.conf",
+                other.ip()
+            ),
+            None => format!(
+                "{server} answered {name} without an address and then with one, {times} times. \
+                 Either the record comes and goes, or the server's replicas or upstream \
+                 servers disagree. CoreDNS picks an upstream server at random, so forward a \
+                 private domain only to servers that know it"
+            ),
         }
     }
 
