@@ -110,12 +110,12 @@ fn holes<'a>(
         }
     }
     // A path that loses packets of all sizes loses SYNs too.
-    let mut lost_syns: HashMap<IpAddr, usize> = HashMap::new();
+    let mut lost_syns: HashMap<IpAddr, u64> = HashMap::new();
     let retried = events
         .iter()
         .filter(|f| f.kind == Kind::ConnectSlow || f.result == Some(Outcome::Timeout));
-    for to in retried.filter_map(|f| f.destination) {
-        *lost_syns.entry(to.ip()).or_default() += 1;
+    for (to, count) in retried.filter_map(|f| Some((f.destination?, f.count))) {
+        *lost_syns.entry(to.ip()).or_default() += count;
     }
     peers.retain(|(peer, _), losses| {
         let connections: HashSet<_> = losses.iter().map(|(connection, _)| connection).collect();
@@ -124,7 +124,9 @@ fn holes<'a>(
             .iter()
             .any(|(_, of)| of.event.result == Some(Outcome::Stalled));
         let least = if lasts { 1 } else { PATTERN };
-        connections.len() >= least.max(lost_syns.get(peer).map_or(0, |lost| 2 * lost))
+        let omitted: u64 = losses.iter().map(|(_, of)| of.event.count - 1).sum();
+        connections.len() >= least
+            && connections.len() as u64 + omitted >= lost_syns.get(peer).map_or(0, |lost| 2 * lost)
     });
     peers.into_values().flatten()
 }

@@ -269,9 +269,10 @@ impl<'a> Evidence<'a> {
                 .failed_connects
                 .entry((&failure.pod, called))
                 .or_default();
-            failed.all += 1;
-            failed.while_ending += u64::from(refusals::was_ending(&self.counters, failure));
-            failed.followed += u64::from(failure.circumstances.fallback.is_some());
+            failed.all += failure.count;
+            failed.while_ending +=
+                failure.count * u64::from(refusals::was_ending(&self.counters, failure));
+            failed.followed += failure.count * u64::from(failure.circumstances.fallback.is_some());
             failed.fallback = failure.circumstances.fallback.or(failed.fallback);
         }
         if let Some(called) = failure
@@ -281,7 +282,7 @@ impl<'a> Evidence<'a> {
             self.failed_connects
                 .entry((&failure.pod, called))
                 .or_default()
-                .retried += 1;
+                .retried += failure.count;
         }
         if let (Some(Outcome::Unanswered), Some(called)) = (failure.result, failure.destination) {
             self.unanswered

@@ -8,13 +8,13 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::SystemTime;
 
-use foldhash::HashMap;
+use foldhash::{HashMap, HashSet};
 use tracer_common::tcp::Outcome;
 use tracer_model::{event::Signal, snapshot::DeadEndpoint};
 
 use super::counters::Counters;
 use super::drops::Drops;
-use super::failure::Failure;
+use super::failure::{Failure, total};
 use super::lifecycle::Lives;
 use crate::thresholds::{
     BURST_PAUSE, CLIENTS_NOTICE_END, PATTERN, RESTART_GRACE, ROUTINE_REFUSALS, SERIES_PAUSE,
@@ -56,6 +56,8 @@ impl<'a> Refusals<'a> {
         // An address may have several pods in turn.
         let mut servers: BTreeMap<SocketAddr, BTreeMap<Option<&str>, Vec<&Failure>>> =
             BTreeMap::new();
+        // Series in which the pod later accepted a connection and is now shutting down.
+        let mut closed = HashSet::default();
         for &failure in events.iter().filter(|f| f.is_failed_connect()) {
             let Some((called, server)) = failure.destination.zip(failure.server()) else {
                 continue;
@@ -74,17 +76,20 @@ impl<'a> Refusals<'a> {
                 let (first, last) = refusals.series.entry(key).or_insert((failure, failure));
                 if seconds_between(last.time, failure.time) >= SERIES_PAUSE {
                     (*first, *last) = (failure, failure);
-                } else if !(has_answered(last, failure) && is_shutdown()) {
+                    closed.remove(&key);
+                } else if (closed.contains(&key) || has_answered(last, failure)) && is_shutdown() {
+                    closed.insert(key);
+                } else {
                     *last = failure;
                 }
             }
             let before_window = counters.age(failure.time) - counters.snapshot.window_seconds;
             if is_refused(failure) && (0.0..TERMINATION_GRACE).contains(&before_window) {
-                *refusals.earlier.entry(called).or_default() += 1;
+                *refusals.earlier.entry(called).or_default() += failure.count as usize;
             } else if is_refused(failure) && before_window < 0.0 {
                 let time = failure.time;
                 refusals.spans.entry(called).or_insert((time, time)).1 = time;
-                *refusals.counts.entry(called).or_default() += 1;
+                *refusals.counts.entry(called).or_default() += failure.count as usize;
             }
         }
         for (server, pods) in servers {
@@ -157,7 +162,7 @@ impl Node<'_> {
             attempts.chunk_by(|one, next| seconds_between(one.time, next.time) < BURST_PAUSE);
         let (mut worst, mut refused) = (Routine::Ended, 0);
         for burst in bursts.filter(|burst| burst.iter().any(|f| self.counters.may_count(f.time))) {
-            refused += burst.len() as u64;
+            refused += total(burst);
             // A client that gets no answer at all calls an address that was gone before.
             if refused >= ROUTINE_REFUSALS || !burst.iter().all(|f| is_refused(f)) {
                 return None;
@@ -206,7 +211,7 @@ impl Node<'_> {
             dead.is_none_or(|dead| dead_for(dead) < counters.age(last.time) - BURST_PAUSE / 2.0);
         // Fewer failures would not have made the destination count as dead, so they do not show that it has answered.
         (has_answered
-            && burst.len() >= PATTERN
+            && total(burst) >= PATTERN as u64
             && seconds_between(first.time, last.time) < RESTART_GRACE)
             .then_some(Routine::Back)
     }

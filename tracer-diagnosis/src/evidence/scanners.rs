@@ -15,9 +15,9 @@ pub fn find<'a>(events: &[&'a Failure]) -> HashSet<&'a str> {
     let mut pods: HashMap<&str, (usize, HashMap<SocketAddr, usize>)> = HashMap::new();
     for failure in events.iter().filter(|f| f.kind == Kind::ConnectFailure) {
         let (failed, refused) = pods.entry(&failure.pod).or_default();
-        *failed += 1;
+        *failed += failure.count as usize;
         if let (Some(Outcome::Refused), Some(to)) = (failure.result, failure.destination) {
-            *refused.entry(to).or_default() += 1;
+            *refused.entry(to).or_default() += failure.count as usize;
         }
     }
     pods.retain(|_, (failed, refused)| {

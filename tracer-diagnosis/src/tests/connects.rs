@@ -28,6 +28,19 @@ fn a_port_scan_is_no_finding_and_hides_none() {
 }
 
 #[test]
+fn repeated_refusals_at_many_ports_are_no_scan_when_their_events_are_omitted() {
+    let mut scene = (0..59).fold(Scene::new(), |scene, n| {
+        scene.calls(
+            ("cart", &format!("10.0.0.9:{}", 8000 + n), "refused"),
+            [n + 1; 5],
+        )
+    });
+    scene.events.dedup_by_key(|of| of.destination);
+    scene.events.iter_mut().for_each(|of| of.count = 5);
+    assert!(!causes(&scene.pod("cart")).contains(&"port-scan"));
+}
+
+#[test]
 fn each_connect_result_has_its_own_open_question() {
     for (result, words, unknown) in [
         ("refused", "are refused", "whether nobody listens"),

@@ -4,6 +4,7 @@ use serde_json::Value;
 use tracer_model::snapshot::DeadEndpoint;
 
 use super::*;
+use crate::evidence::Failure;
 
 /// A client whose other connects succeed.
 fn client() -> Scene {
@@ -135,6 +136,19 @@ fn a_slow_start_and_an_early_end_are_not_one_long_failure() {
         crate::judge(&terminating, &parsed, None).health,
         Health::Fine
     );
+    // The shutdown reaches as many refusals in a row as the start.
+    let (whole, mut longer) = crate::recordings::parse(&snapshot, &events);
+    let is_probe = |of: &Failure| {
+        of.is_failed_connect()
+            && of
+                .last_owner
+                .as_deref()
+                .is_some_and(|pod| pod.ends_with("/slow-1"))
+    };
+    let last = longer.iter().rposition(is_probe).unwrap();
+    longer.insert(last, longer[last].clone());
+    longer[last + 1].circumstances.in_a_row = 40.try_into().ok();
+    assert_eq!(crate::judge(&whole, &longer, None).health, Health::Fine);
     let never_served = judge(&events.replace(
         r#""in_a_row":1,"last_owner":"real-programs-raise-no-alarm/slow-1""#,
         r#""in_a_row":40,"last_owner":"real-programs-raise-no-alarm/slow-1""#,

@@ -8,15 +8,10 @@ use tracer_model::{
     recording::Recording,
 };
 
-use crate::cases::{CASES, about, check_all, check_verdicts, difference, verdict};
+use crate::cases::{about, check_all, check_verdicts, difference, verdict};
 
 /// The least limit that the plugin chooses.
 pub const SMALL: usize = 16 << 10;
-/// A healthy node, and the false cause that it gets at that limit (`docs/limits.md`).
-const KNOWN_GAP: (&str, &str) = (
-    "refused-probe-after-slow-start.recording",
-    "listens-on-other-address",
-);
 
 /// The answers as they arrive from agents that were asked with this limit.
 pub fn sent(whole: &Answers, limit: usize) -> Answers {
@@ -59,15 +54,7 @@ fn an_observation_gives_the_same_verdict() {
                 answer.observation = send(of.observation.clone(), &answers.scope, LIMIT);
             }
         }
-        let is_known_gap = CASES
-            .iter()
-            .any(|(name, case)| name == KNOWN_GAP.0 && std::ptr::eq(case, answers));
-        let expected = if is_known_gap {
-            KNOWN_GAP.1.into()
-        } else {
-            first(whole)
-        };
-        difference(whole, &verdict(&arrived)).or_else(|| difference(&expected, &first(&small)))
+        difference(whole, &verdict(&arrived)).or_else(|| difference(&first(whole), &first(&small)))
     };
     check_verdicts(|answers, own| {
         let of_pod = own["findings"][0]["pods"][0]

@@ -225,7 +225,7 @@ fn a_policy_that_forgets_tcp_is_named_after_truncated_answers() {
 
 /// One DNS server, behind a Service, had no socket. The other read its queries and did not answer.
 #[test]
-fn a_closed_port_is_told_from_a_server_that_does_not_answer() {
+fn a_closed_port_is_distinguished_from_a_server_that_does_not_answer() {
     replay(
         "closed-and-mute-dns",
         ["cart", "closed", "web", "mute"],

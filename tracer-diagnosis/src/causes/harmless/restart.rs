@@ -129,10 +129,10 @@ fn is_back(evidence: &Evidence, symptom: &Symptom) -> bool {
         .span(called)
         .unwrap_or((first.time, last.time));
     // A client that seldom calls may be refused the next time.
-    let pause = seconds_between(first.time, last.time) / (symptom.events.len() - 1).max(1) as f64;
+    let pause = seconds_between(first.time, last.time) / (total(&symptom.events) - 1).max(1) as f64;
     let failed = counters.failure_ratio(pod, Signal::Connect);
     // Fewer failures would not have made the server count as dead, so they do not show that it has answered.
-    symptom.events.len() + evidence.refusals.earlier(called) >= PATTERN
+    total(&symptom.events) as usize + evidence.refusals.earlier(called) >= PATTERN
         && seconds_between(began, ended) <= LONGEST_RESTART
         && counters.age(ended) >= OVER_AFTER.max(3.0 * pause)
         && failed.is_some_and(|failed| failed < 1.0)

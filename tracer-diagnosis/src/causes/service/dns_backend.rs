@@ -62,13 +62,15 @@ impl<'a> Backend<'a> {
             let answered = times
                 .filter(|time| seconds_between(began, *time) > ANSWER_UNDER_WAY)
                 .count();
-            let failed = failing.get(&(service, fact.backend)).map_or(0, Vec::len);
+            let failed = failing
+                .get(&(service, fact.backend))
+                .map_or(0, |of| total(of));
             // One that answers with errors may still know the cluster's own names.
             let is_silent = symptom.lookup_cause() != Some(dns::Cause::Server);
             if fact.backend == address && answered > 0 && is_silent {
                 return None;
             }
-            if fact.backend != address && answered > 0 && 10 * failed < failures.len().max(1) {
+            if fact.backend != address && answered > 0 && 10 * failed < total(failures).max(1) {
                 backend.others.insert(fact.backend);
                 backend.answered += answered;
             }
