@@ -60,6 +60,7 @@ pub mod storm;
 pub mod tcp;
 pub mod tmux;
 pub mod unpacked;
+pub mod unresolved;
 pub mod unseen;
 pub mod verified;
 pub mod wait;

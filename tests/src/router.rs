@@ -135,6 +135,9 @@ pub fn bridge(router: &Netns, pods: &[Pod]) {
         ]);
     }
     router.ip_batch(&commands.join("\n"));
+    // Reading the link makes the kernel handle its carrier now. Otherwise the bridge sends multicast reports up to a second
+    // later, and these need a neighbour entry too.
+    router.ip("link show br0");
     await_ipv6(router, "br0", pods.len());
 }
 

@@ -8,7 +8,6 @@
 
 use std::fs;
 use std::net::IpAddr;
-use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::path::{Path, PathBuf};
 use std::process;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -46,25 +45,6 @@ impl Traced {
             |(field, value): &(&str, &str)| words.windows(2).any(|two| two == [*field, *value]);
         fields.iter().all(has)
     }
-}
-
-/// Runs a test that needs every drop of a neighbour's timer. If it fails, and the kernel's trace shows that such a drop was
-/// hidden from eBPF programs, the lab has failed and the test runs once more. Any other failure is final.
-pub fn with_visible_drops(test: impl Fn()) {
-    let trace = Unseen::watch(&[("skb/kfree_skb", "0")]);
-    let Err(panic) = catch_unwind(AssertUnwindSafe(&test)) else {
-        return;
-    };
-    // With a tail call, the kernel reports the caller of the other two.
-    let places = ["neigh_invalidate", "arp_error_report", "ndisc_error_report"];
-    let mut drops = trace.all();
-    drops.retain(|drop| places.iter().any(|of| drop.line.contains(of)));
-    if !drops.iter().any(|drop| drop.unseen) {
-        eprintln!("the drops of neighbours' timers, none of them hidden: {drops:#?}");
-        resume_unwind(panic);
-    }
-    crate::skip("its first run: the kernel hid a drop from eBPF programs");
-    test();
 }
 
 fn mount_tracefs() {

@@ -15,21 +15,13 @@ use tests::neigh::{FIRST_SILENT, burst, table_fulls};
 use tests::netns::{DEVICE, Netns, await_ipv6};
 use tests::nft::Rules;
 use tests::router::Wiring;
-use tests::unseen::with_visible_drops;
+use tests::unresolved::NeighbourTimeout;
 use tests::{Family, Lab, Thresholds, on_one_cpu};
 
 /// What the kernel says when it frees what waited for a neighbour; IPv6 gives no reason.
 const UNRESOLVED: [&str; 2] = ["neigh_failed", "not_specified"];
 /// Few enough for a burst to overflow the table.
 const LIMITS: [u64; 3] = [32, 64, 64];
-
-/// Three solicitations in 0.3 s, so that the kernel gives up before the lookup does.
-fn hurry(netns: &Netns, device: &str) {
-    for family in Family::ALL {
-        let key = format!("{}/neigh/{device}/retrans_time_ms", family.label());
-        netns.sysctl(&key, "100");
-    }
-}
 
 /// All on the way know each other for good, but the node forgets the client: the query arrives, and
 /// the answer needs a new entry.
@@ -88,29 +80,27 @@ fn forwarded_dns_lost_to_a_full_ipv6_table_reports_table_full() {
 
 #[test]
 fn answers_to_an_unresolved_client_report_neighbour_unresolved() {
-    with_visible_drops(|| {
-        let (_lab, mut scene) = Scene::new(Wiring::Routed);
-        hurry(&scene.router, &scene.client.link());
-        for family in Family::ALL {
-            forget_client(&scene, family);
-        }
-        // The client is there, and silent when asked who it is.
-        scene.client.netns.sysctl("ipv4/conf/eth0/arp_ignore", "8");
-        let deaf = Rules::drop(
-            &scene.client.netns,
-            "input",
-            "icmpv6 type nd-neighbor-solicit",
-        );
-        let answered = scene.server.answered();
-        let asked = lookups(&["ok-unresolved"], &Family::ALL.map(|f| scene.address(f)));
-        scene.fail("no neighbour", &asked, "neighbour_unresolved", &UNRESOLVED);
-        let sent = scene.server.answered() - answered;
-        assert!(
-            sent == 4 && deaf.hits() >= 3,
-            "the lab failed: {sent} answers sent"
-        );
-        scene.settle();
-    });
+    let (_lab, mut scene) = Scene::new(Wiring::Routed);
+    let _timeout = NeighbourTimeout::start(&scene.router, &scene.client.link());
+    for family in Family::ALL {
+        forget_client(&scene, family);
+    }
+    // The client is there, and silent when asked who it is.
+    scene.client.netns.sysctl("ipv4/conf/eth0/arp_ignore", "8");
+    let deaf = Rules::drop(
+        &scene.client.netns,
+        "input",
+        "icmpv6 type nd-neighbor-solicit",
+    );
+    let answered = scene.server.answered();
+    let asked = lookups(&["ok-unresolved"], &Family::ALL.map(|f| scene.address(f)));
+    scene.fail("no neighbour", &asked, "neighbour_unresolved", &UNRESOLVED);
+    let sent = scene.server.answered() - answered;
+    assert!(
+        sent == 4 && deaf.hits() >= 3,
+        "the lab failed: {sent} answers sent"
+    );
+    scene.settle();
 }
 
 /// All on one CPU: it hears of the answer, and of its end.
@@ -146,51 +136,47 @@ fn unread_answers_at_socket_close_count_as_answered() {
 
 #[test]
 fn queries_to_an_absent_host_report_neighbour_unresolved() {
-    with_visible_drops(|| {
-        let (_lab, mut scene) = Scene::new(Wiring::Bridged);
-        hurry(&scene.router, &scene.far.link());
-        let nobody = Family::ALL.map(|family| scene.far.neighbour(family, FIRST_SILENT));
-        let asked = lookups(&["ok-nobody"], &nobody);
-        scene.fail("no neighbour", &asked, "neighbour_unresolved", &UNRESOLVED);
-        scene.settle();
-    });
+    let (_lab, mut scene) = Scene::new(Wiring::Bridged);
+    let _timeout = NeighbourTimeout::start(&scene.router, &scene.far.link());
+    let nobody = Family::ALL.map(|family| scene.far.neighbour(family, FIRST_SILENT));
+    let asked = lookups(&["ok-nobody"], &nobody);
+    scene.fail("no neighbour", &asked, "neighbour_unresolved", &UNRESOLVED);
+    scene.settle();
 }
 
 #[test]
 fn a_full_queue_of_the_nodes_neighbour_is_named() {
-    with_visible_drops(|| {
-        let (_lab, mut scene) = Scene::new(Wiring::Routed);
-        let link = scene.far.link();
-        hurry(&scene.router, &link);
-        for family in Family::ALL {
-            let key = format!("{}/neigh/{link}/unres_qlen_bytes", family.label());
-            scene.router.sysctl(&key, "1");
-        }
-        // Room for one packet: each pushes out the one before, and the last dies with the neighbour.
-        for family in Family::ALL {
-            let nobody = scene.far.neighbour(family, FIRST_SILENT);
-            let asked: Vec<Lookup> = (0..4)
-                .map(|n| Lookup::new(format!("ok-{n}.test"), A, nobody))
-                .collect();
-            let tally = scene.ask(&asked);
-            assert_eq!(tally.outcome("timeout"), 4, "the lab failed: {tally:?}");
-            *scene.causes.entry("neighbour_queue_full").or_default() += 3;
-            *scene.causes.entry("neighbour_unresolved").or_default() += 1;
-            scene.expect(
-                "queue",
-                &asked[..3],
-                "neighbour_queue_full",
-                &["neigh_queuefull"],
-            );
-            scene.expect(
-                "last in the queue",
-                &asked[3..],
-                "neighbour_unresolved",
-                &UNRESOLVED,
-            );
-        }
-        scene.settle();
-    });
+    let (_lab, mut scene) = Scene::new(Wiring::Routed);
+    let link = scene.far.link();
+    let _timeout = NeighbourTimeout::start(&scene.router, &link);
+    for family in Family::ALL {
+        let key = format!("{}/neigh/{link}/unres_qlen_bytes", family.label());
+        scene.router.sysctl(&key, "1");
+    }
+    // Room for one packet: each pushes out the one before, and the last dies with the neighbour.
+    for family in Family::ALL {
+        let nobody = scene.far.neighbour(family, FIRST_SILENT);
+        let asked: Vec<Lookup> = (0..4)
+            .map(|n| Lookup::new(format!("ok-{n}.test"), A, nobody))
+            .collect();
+        let tally = scene.ask(&asked);
+        assert_eq!(tally.outcome("timeout"), 4, "the lab failed: {tally:?}");
+        *scene.causes.entry("neighbour_queue_full").or_default() += 3;
+        *scene.causes.entry("neighbour_unresolved").or_default() += 1;
+        scene.expect(
+            "queue",
+            &asked[..3],
+            "neighbour_queue_full",
+            &["neigh_queuefull"],
+        );
+        scene.expect(
+            "last in the queue",
+            &asked[3..],
+            "neighbour_unresolved",
+            &UNRESOLVED,
+        );
+    }
+    scene.settle();
 }
 
 /// Server addresses in a namespace, in the /64 of `like`, no two of which share a multicast group to
@@ -217,11 +203,11 @@ fn servers(netns: &Netns, device: &str, like: IpAddr) -> Vec<IpAddr> {
 fn solicitations_meet_a_full_table(
     scene: &mut Scene,
     lab: &mut Lab,
-    (from, device): (&Netns, &str),
+    (from, device): (&Arc<Netns>, &str),
     servers: &[IpAddr],
 ) {
     let filler = lab.pod("filler", 9, 1);
-    hurry(from, device);
+    let _timeout = NeighbourTimeout::start(from, device);
     let asked: Vec<Lookup> = servers
         .iter()
         .map(|server| Lookup::new("ok.test", A, *server))
@@ -257,29 +243,25 @@ fn solicitations_meet_a_full_table(
 
 #[test]
 fn queries_behind_a_refused_solicitation_report_table_full() {
-    with_visible_drops(|| {
-        let (mut lab, mut scene) = Scene::new(Wiring::Routed);
-        let (hub, pod) = (Arc::clone(&scene.router), scene.client.clone());
-        let all = servers(&hub, &pod.link(), pod.hub(Family::V6));
-        let _server = Server::start(&hub, &all);
-        solicitations_meet_a_full_table(&mut scene, &mut lab, (&pod.netns, DEVICE), &all);
-        scene.settle();
-    });
+    let (mut lab, mut scene) = Scene::new(Wiring::Routed);
+    let (hub, pod) = (Arc::clone(&scene.router), scene.client.clone());
+    let all = servers(&hub, &pod.link(), pod.hub(Family::V6));
+    let _server = Server::start(&hub, &all);
+    solicitations_meet_a_full_table(&mut scene, &mut lab, (&pod.netns, DEVICE), &all);
+    scene.settle();
 }
 
 #[test]
 fn forwarded_queries_behind_a_refused_solicitation_report_table_full() {
-    with_visible_drops(|| {
-        let (mut lab, mut scene) = Scene::new(Wiring::Routed);
-        let (node, far) = (Arc::clone(&scene.router), scene.far.clone());
-        let all = servers(&far.netns, DEVICE, far.address(Family::V6));
-        let _server = Server::start(&far.netns, &all);
-        // Only the node's needs count.
-        forget_client(&scene, Family::V6);
-        let wire = mac(&scene.client.netns, DEVICE);
-        let link = scene.client.link();
-        know(&node, &link, scene.client.address(Family::V6), &wire);
-        solicitations_meet_a_full_table(&mut scene, &mut lab, (&node, &far.link()), &all);
-        scene.settle();
-    });
+    let (mut lab, mut scene) = Scene::new(Wiring::Routed);
+    let (node, far) = (Arc::clone(&scene.router), scene.far.clone());
+    let all = servers(&far.netns, DEVICE, far.address(Family::V6));
+    let _server = Server::start(&far.netns, &all);
+    // Only the node's needs count.
+    forget_client(&scene, Family::V6);
+    let wire = mac(&scene.client.netns, DEVICE);
+    let link = scene.client.link();
+    know(&node, &link, scene.client.address(Family::V6), &wire);
+    solicitations_meet_a_full_table(&mut scene, &mut lab, (&node, &far.link()), &all);
+    scene.settle();
 }

@@ -8,7 +8,7 @@ use tests::dns::truth::{check_node, compare};
 use tests::dns::{A, Client, Lookup, Server, Tally};
 use tests::neigh::{FIRST_SILENT, burst, table_fulls};
 use tests::netns::Pod;
-use tests::unseen::with_visible_drops;
+use tests::unresolved::NeighbourTimeout;
 use tests::wait::ensure;
 use tests::{Agent, Family, Lab, Thresholds, eventually};
 
@@ -28,6 +28,7 @@ fn one_cause(cause: &str, reason: &str, prepare: impl Fn(&Pod), to: u16, expecte
     let pod = lab.pod("cause", 1, 2);
     prepare(&pod);
     let agent = start_agent();
+    let _timeout = NeighbourTimeout::start(&pod.netns, "eth0");
     let mut events = agent.events();
     let mut lookups = Vec::new();
     for family in Family::ALL {
@@ -77,37 +78,28 @@ fn a_closed_port_is_named() {
 
 #[test]
 fn a_server_that_is_not_there_is_named() {
-    with_visible_drops(|| {
-        // Three solicitations in 0.3 s, so that the kernel gives up before the lookup does.
-        let prepare = |pod: &Pod| set_neigh(pod, "retrans_time_ms", "100");
-        let expected = [("neighbour_unresolved", 8)];
-        one_cause(
-            "neighbour_unresolved",
-            "neigh_failed",
-            prepare,
-            FIRST_SILENT,
-            &expected,
-        );
-    });
+    let expected = [("neighbour_unresolved", 8)];
+    one_cause(
+        "neighbour_unresolved",
+        "neigh_failed",
+        |_| {},
+        FIRST_SILENT,
+        &expected,
+    );
 }
 
 #[test]
 fn a_full_queue_of_a_neighbour_is_named() {
-    with_visible_drops(|| {
-        // Room for one packet: each pushes out the one before, and the last dies with the neighbour.
-        let prepare = |pod: &Pod| {
-            set_neigh(pod, "retrans_time_ms", "100");
-            set_neigh(pod, "unres_qlen_bytes", "1");
-        };
-        let expected = [("neighbour_queue_full", 6), ("neighbour_unresolved", 2)];
-        one_cause(
-            "neighbour_queue_full",
-            "neigh_queuefull",
-            prepare,
-            FIRST_SILENT,
-            &expected,
-        );
-    });
+    // Room for one packet: each pushes out the one before, and the last dies with the neighbour.
+    let prepare = |pod: &Pod| set_neigh(pod, "unres_qlen_bytes", "1");
+    let expected = [("neighbour_queue_full", 6), ("neighbour_unresolved", 2)];
+    one_cause(
+        "neighbour_queue_full",
+        "neigh_queuefull",
+        prepare,
+        FIRST_SILENT,
+        &expected,
+    );
 }
 
 #[test]

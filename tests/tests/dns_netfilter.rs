@@ -57,7 +57,7 @@ fn server(scene: &Scene) -> Arc<Netns> {
 #[test]
 fn lookups_that_a_rule_drops_or_rejects_have_cause_netfilter() {
     let (_lab, mut scene) = Scene::new(Wiring::Routed);
-    a_refused_query_whose_second_try_is_answered_is_no_failure(&mut scene);
+    an_answered_retry_does_not_count_as_a_failure(&mut scene);
     queries_dropped_in_any_chain_have_cause_netfilter(&mut scene);
     answers_dropped_in_any_chain_have_cause_netfilter(&mut scene);
     a_query_that_output_refuses_twice_is_one_lookup(&mut scene);
@@ -155,7 +155,7 @@ fn a_query_that_output_refuses_twice_is_one_lookup(scene: &mut Scene) {
     scene.check();
 }
 
-fn a_refused_query_whose_second_try_is_answered_is_no_failure(scene: &mut Scene) {
+fn an_answered_retry_does_not_count_as_a_failure(scene: &mut Scene) {
     // Of each family the first of two is dropped, in turn by the pod and by the node.
     let places = [
         (client(scene), "output"),

@@ -11,7 +11,7 @@ use tests::router::{Node, Wiring};
 use tests::snmp::no_ports;
 use tests::tcp::scene::CLOSED;
 use tests::tcp::{Attempt, Means, Scene, run};
-use tests::unseen::with_visible_drops;
+use tests::unresolved::NeighbourTimeout;
 use tests::wait::ensure;
 use tests::{Agent, Family, Lab, Metrics, eventually};
 
@@ -72,9 +72,11 @@ fn await_drops(agent: &Agent, expected: &[(&Pod, &str, u64)]) {
 /// nothing, and the drops are its pod's.
 fn nobody_there(wiring: Wiring) {
     let (mut scene, [few, many]) = Scene::new(wiring, ["few", "many"]);
-    for pod in [&few, &many] {
-        pod.netns.sysctl("ipv4/neigh/eth0/retrans_time_ms", "100");
-    }
+    let _timeouts = [
+        NeighbourTimeout::start(&few.netns, "eth0"),
+        NeighbourTimeout::start(&many.netns, "eth0"),
+        NeighbourTimeout::start(&scene.node.router, &scene.node.far.link()),
+    ];
     // The neighbour's queue has room for all.
     let beyond = |n: u16| SocketAddr::new(scene.nobody(Family::V4, n).ip(), 9);
     let own = |pod: &Pod, n: u16| SocketAddr::new(pod.neighbour(Family::V4, 2000 + n), 9);
@@ -104,12 +106,12 @@ fn nobody_there(wiring: Wiring) {
 
 #[test]
 fn datagrams_to_an_absent_host_count_for_the_routed_sender() {
-    with_visible_drops(|| nobody_there(Wiring::Routed));
+    nobody_there(Wiring::Routed);
 }
 
 #[test]
 fn datagrams_to_an_absent_host_count_for_the_bridged_sender() {
-    with_visible_drops(|| nobody_there(Wiring::Bridged));
+    nobody_there(Wiring::Bridged);
 }
 
 /// Wherever a rule drops a packet, the pod that it came from has the drop; ground truth is the rule's

@@ -59,6 +59,9 @@ impl Cluster {
     /// With a node `lab`, and what `fill` adds.
     fn new(fill: impl FnOnce(&StandinApiserver)) -> Self {
         let (node, [client]) = prepare(Wiring::Routed, ["client"]);
+        // Refuse these connects at once. Without a route, the ICMP rate limit makes some end in a timer, which some kernels
+        // hide from eBPF programs.
+        node.router.ip("route add local 10.97.0.0/16 dev lo");
         let server = StandinApiserver::start();
         server.apply_node("lab", NODE);
         let address = client.address(Family::V4).to_string();
@@ -97,14 +100,6 @@ impl Cluster {
             is_one && seen.get() == count
         });
         event.json
-    }
-
-    /// The same for hundreds of attempts. Some end in a timer, when a repeated SYN gets an ICMP error. The kernel may hide
-    /// such an end from eBPF programs, but not from ftrace.
-    fn await_all(&mut self, address: &str, count: usize, limit: Duration) {
-        let hidden = self.scene.unseen_ends(self.client.address(Family::V4));
-        eprintln!("the kernel hid {hidden} of {count} ends");
-        self.await_events(address, count - hidden as usize, limit);
     }
 
     /// The names of the other end in the event of an attempt to this address, the one after `earlier` others.
@@ -169,7 +164,7 @@ fn many_destinations_cause_few_api_requests() {
     for some in all.chunks(100) {
         cluster.call(some);
     }
-    cluster.await_all("10.97.", 1000, SOON);
+    cluster.await_events("10.97.", 1000, SOON);
     // A few at once, then one a second.
     let questions = cluster.questions();
     assert!((2..60).contains(&questions.len()), "{questions:?}");
@@ -225,11 +220,14 @@ fn slow_or_unreachable_api_server_loses_no_events() {
     cluster.server.set_delay(Duration::from_secs(8));
     cluster.call(&many);
     // Some wait for a name, but not longer than for their pod's.
-    cluster.await_all("10.97.", 200, Duration::from_secs(5));
+    cluster.await_events("10.97.", 200, Duration::from_secs(5));
+    eventually(SOON, || {
+        ensure(!cluster.questions().is_empty(), || "no request".into())
+    });
     cluster.server.set_delay(Duration::ZERO);
     cluster.server.set_down(true);
     cluster.call(&many);
-    cluster.await_all("10.97.", 400, Duration::from_secs(5));
+    cluster.await_events("10.97.", 400, Duration::from_secs(5));
     cluster.scene.agent.stop_cleanly();
 }
 
