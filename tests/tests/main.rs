@@ -89,6 +89,7 @@ mod restart;
 mod restart_builds;
 mod restart_figures;
 mod rules;
+mod scraping;
 mod series;
 mod shared_kernel;
 mod silent;

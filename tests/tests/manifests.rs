@@ -2,7 +2,6 @@
 //! that a cluster does.
 
 mod platforms;
-mod scraping;
 
 use std::collections::BTreeSet;
 use std::fs;

@@ -167,8 +167,8 @@ impl Run<'_> {
             use_idle_time_only()?;
             let mut unit = self.build_unit_tests()?;
             offline().extend(unit.others.extract_if(.., is_offline));
-            self.lint()?;
-            self.verify_object()?;
+            // Both at once: each ends with one large crate that uses only one CPU.
+            beside(|| self.lint(), || self.verify_object())?;
             // First: the tests that run side by side leave no idle time, and the machines would miss their deadlines.
             let in_machines = machines.as_ref().map_or(Ok(()), |machines| {
                 let tested = build::tested_binary(Arch::HOST);

@@ -27,12 +27,10 @@ const OFFLINE: &[&str] = &[
     "rules::promtool_accepts_",
     "rules::dead_endpoint_callers_",
 ];
-/// The exception: it starts Prometheus.
-const NOT_OFFLINE: &str = "manifests::scraping::";
 
 /// True if the job may run in the idle time beside a test that needs the whole kernel.
 pub fn is_offline(name: &str) -> bool {
-    OFFLINE.iter().any(|start| name.starts_with(start)) && !name.starts_with(NOT_OFFLINE)
+    OFFLINE.iter().any(|start| name.starts_with(start))
 }
 
 /// The entries of a list, without comments.

@@ -104,6 +104,7 @@ const HOST_ONLY: &[&str] = &[
     "prometheus",
     "release",
     "rules",
+    "scraping",
     "top_prometheus",
     "top_prometheus_access",
 ];
