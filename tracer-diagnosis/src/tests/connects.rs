@@ -1,7 +1,7 @@
 //! Connections that fail, and what only looks like a cause.
 
 use serde_json::Value;
-use tracer_model::snapshot::DeadEndpoint;
+use tracer_model::{flow::Traffic, snapshot::DeadEndpoint};
 
 use super::*;
 use crate::hop::Hop;
@@ -343,4 +343,24 @@ fn long_polls_at_a_busy_server_are_harmless_unless_it_never_closes_its_end() {
         event.circumstances.server_closed = false;
     }
     assert_ne!(crate::judge(&snapshot, &events, None).health, Health::Fine);
+}
+
+/// The client's first three polls end together, while nginx waits for a CPU.
+#[test]
+fn first_long_polls_at_a_busy_server_are_harmless_while_its_pool_works() {
+    let (snapshot, mut events) = recordings::load("first-long-polls-at-busy-server");
+    for event in events.iter_mut().filter(|of| of.pod.ends_with("/node")) {
+        event.circumstances.server_closed = false;
+    }
+    let health = |change: fn(&mut Traffic)| {
+        let mut snapshot = snapshot.clone();
+        for flow in snapshot.flows.iter_mut().flatten() {
+            change(&mut flow.traffic);
+        }
+        crate::judge(&snapshot, &events, None).health
+    };
+    assert_eq!(health(|_| {}), Health::Fine);
+    assert_ne!(health(|of| of.waiting = of.open), Health::Fine);
+    assert_ne!(health(|of| of.answers = 0), Health::Fine);
+    assert_ne!(health(|of| of.idle_seconds = 10.0), Health::Fine);
 }

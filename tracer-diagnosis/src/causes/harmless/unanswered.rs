@@ -46,7 +46,11 @@ fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanat
     }
     // A proxy passes on long polls, and ends others when their clients leave.
     let doubtful = events.iter().filter(|of| !is_alive || !is_poll(of)).count() as u64;
-    let answered = answered(all);
+    let mut answered = answered(all);
+    // A close is seen only within about 40 ms, so one short stall of the server hides it for polls that end together.
+    if is_long && is_together {
+        answered = answered.max(answers_on_pool(evidence, symptom));
+    }
     let answers_others = answered
         >= doubtful * ANSWERS_PER_UNANSWERED[usize::from(!is_long && !has_exited)]
         || answered >= doubtful && doubtful < FEW;
@@ -124,6 +128,18 @@ fn closes_late(events: &[&Failure]) -> bool {
     };
     events.iter().any(|of| of.circumstances.server_closed)
         && later.iter().any(was_answered_meanwhile)
+}
+
+/// The server's answers in the window, if the client still uses it and has an open connection that is not waiting.
+fn answers_on_pool(evidence: &Evidence, symptom: &Symptom) -> u64 {
+    let flows = evidence.counters.snapshot.flows.iter().flatten();
+    flows
+        .filter(|flow| Some(&*flow.pod) == symptom.pod && flow.called() == symptom.called)
+        .map(|flow| &flow.traffic)
+        .filter(|of| of.open > of.waiting && of.idle_seconds < LONG_POLL)
+        .map(|of| of.answers)
+        .max()
+        .unwrap_or_default()
 }
 
 fn answered_before(event: &Failure) -> u64 {
