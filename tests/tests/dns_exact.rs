@@ -52,9 +52,10 @@ fn deadly() -> (tests::Lab, Scene, Rules) {
         scene.far.netns.ip(&format!(
             "address add {closed}/{length} dev {DEVICE} {nodad}"
         ));
+        // Short, so that one hidden timer drops far fewer queries than `seen` allows.
         router.sysctl(
             &format!("{}/neigh/{link}/retrans_time_ms", family.label()),
-            "100",
+            "10",
         );
     }
     await_ipv6(&scene.far.netns, DEVICE, usize::from(SERVERS) + 1);
@@ -142,9 +143,11 @@ fn seen(
         .map(|(_, n)| n)
         .sum();
     let few = silent <= unseen && 100 * silent <= killed;
-    if silent > 0 && few && sum(&shown) == sum(causes) {
+    if silent > 0 && sum(&shown) == sum(causes) {
         eprintln!("{silent} drops of {killed} were not seen, {unseen} shown to no program");
-        return shown;
+        if few {
+            return shown;
+        }
     }
     causes.to_vec()
 }
