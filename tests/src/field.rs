@@ -18,6 +18,7 @@ use std::thread;
 
 use crate::host::Settings;
 use crate::netns::{DEVICE, Pod};
+use crate::recordings::SaveOnPanic;
 use crate::{Agent, Family, Lab, Netns};
 
 pub use network::shell;
@@ -169,6 +170,7 @@ pub fn replay_with<const N: usize>(
 
     let agent = node.run(|| Agent::start(&[&["--dns-timeout", "1s"], arguments].concat()));
     let results = Results::default();
+    let _evidence = SaveOnPanic(agent.socket());
     thread::scope(|scope| {
         for (&family, hosts) in families.iter().zip(&mut hosts) {
             let of_family = Case {

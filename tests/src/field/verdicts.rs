@@ -54,10 +54,6 @@ impl Results {
             record(agent, hosts, Path::new(&folder));
         }
         let faults = self.faults.lock().expect("no holder panics");
-        if !faults.is_empty() {
-            // The test ends before it stops the agent.
-            agent.save_recording(None);
-        }
         assert!(faults.is_empty(), "{}", faults.join("\n"));
 
         let reported = self.reported.lock().expect("no holder panics");
