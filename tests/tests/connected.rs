@@ -242,21 +242,25 @@ fn serve(mut stream: TcpStream, bytes: usize) {
     }
 }
 
-/// Says so many bytes and hears them back, again and again until this moment; gives how often.
-fn talk(pod: &Pod, to: SocketAddr, bytes: usize, end: Instant) -> u64 {
+/// Sends `bytes` bytes and reads the echo, repeatedly until `end`. Returns the local address and the duration of the slowest call.
+fn talk(pod: &Pod, to: SocketAddr, bytes: usize, end: Instant) -> (String, Duration) {
     let mut stream = pod
         .netns
         .run(|| TcpStream::connect(to).expect("it answers"));
     set_tcp_nodelay(&stream, true).expect("option can be set");
     let mut message = vec![1; bytes];
-    let mut calls = 0;
+    let mut slowest = Duration::ZERO;
     while Instant::now() < end {
+        let began = Instant::now();
         stream.write_all(&message).expect("it lives");
         stream.read_exact(&mut message).expect("it lives");
-        calls += 1;
+        slowest = slowest.max(began.elapsed());
         std::thread::sleep(Duration::from_millis(5)); // the client's pace
     }
-    calls
+    (
+        stream.local_addr().expect("it is bound").to_string(),
+        slowest,
+    )
 }
 
 /// One packet in a hundred is lost each way, and calls go on: small and large ones on connections
@@ -289,7 +293,7 @@ fn lossy_connections_are_not_reported_as_failed() {
     let open = Family::ALL.map(|family| scene.port(family, OPEN));
     let mut tally = Tally::default();
     tally.add("established", streams.len() as u64);
-    let calls: u64 = scope(|threads| {
+    let slowest: Vec<(String, Duration)> = scope(|threads| {
         let talking: Vec<_> = streams
             .iter()
             .map(|(to, bytes)| threads.spawn(|| talk(&client, *to, *bytes, end)))
@@ -303,11 +307,11 @@ fn lossy_connections_are_not_reported_as_failed() {
             assert_eq!(scene.dead(), [], "it lives");
         }
         let calls = talking.into_iter().map(|t| t.join().expect("it talks"));
-        calls.sum()
+        calls.collect()
     });
     let lost = rules.hits();
     drop(rules);
-    eprintln!("{calls} calls, {tally:?}, {lost} packets lost");
+    eprintln!("slowest calls: {slowest:?}, {tally:?}, {lost} packets lost");
     assert!(lost >= 20, "the lab failed: {lost} lost");
     assert_eq!(tally.failed(), 0, "the lab failed: {tally:?}");
     for pod in [&client, &scene.node.far] {
@@ -339,11 +343,17 @@ fn lossy_connections_are_not_reported_as_failed() {
     assert_eq!(scene.dead(), [], "it lives");
     assert_eq!(metrics.count(RESETS, &client.labels()), 0);
     scene.events.listen(Duration::from_millis(500));
+    // Random loss can cause three timeouts in a row. The event is then correct, and one call took at least 1.4 s.
+    let was_silent = |source: &str| {
+        let mut calls = slowest.iter();
+        calls.any(|(own, took)| own == source && *took >= Duration::from_millis(200 + 400 + 800))
+    };
     let told: Vec<_> = scene
         .events
         .seen
         .iter()
         .filter(|event| event.is("connect_failure", client.netns.name()))
+        .filter(|event| event.text("result") != "silent" || !was_silent(event.text("source")))
         .collect();
     assert!(told.is_empty(), "nothing failed: {told:?}");
     scene.settle(&[(&client, &tally)]);
