@@ -5,12 +5,13 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, TcpStream};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
+use tests::events::Events;
 use tests::field::apps::{Call, LONG, SHORT, Seen};
 use tests::field::causes::{
     BRIEF, CLOSED_PORT, FALLBACK, NEW_AND_CLOSED, OWN_PORT, STARTING, STOPPED_LISTENING, UNREAD,
     failed,
 };
-use tests::field::{Host, replay, replay_over};
+use tests::field::{Host, replay, replay_over, replay_with};
 use tests::wait::ensure;
 use tests::{Family, eventually};
 
@@ -122,6 +123,39 @@ fn a_failover_is_harmless_and_the_loss_of_one_of_two_servers_is_not() {
             }
             case.expect(proxy, &[STOPPED_LISTENING, &failed(25)]);
             case.expect_harmless(app, FALLBACK);
+        },
+    );
+}
+
+/// With 240 destinations, several hash to the same slot.
+#[test]
+fn the_loss_of_a_server_is_no_fallback_for_a_proxy_with_many_destinations() {
+    const PORTS: std::ops::Range<u16> = 1000..1120;
+    let (flags, names) = (["--event-rate", "10000"], ["proxy", "first", "second"]);
+    replay_with(
+        &flags,
+        &[Family::V4],
+        names,
+        |case, [proxy, first, second]| {
+            let mut events = Events::follow(&case.agent.socket());
+            let listen = |host: &Host| PORTS.map(|port| host.listen(port, 8)).collect::<Vec<_>>();
+            let (lost, _other) = (listen(first), listen(second));
+            let round = || {
+                let all = PORTS.flat_map(|port| [first.at(port), second.at(port)]);
+                proxy
+                    .netns
+                    .run(|| all.filter(|to| TcpStream::connect(to).is_err()).count())
+            };
+            assert_eq!([round(), round()], [0; 2]);
+            drop(lost);
+            assert_eq!(round(), PORTS.len());
+            for port in PORTS {
+                let to = first.at(port).to_string();
+                let event = events.wait(Duration::from_secs(10), |of| {
+                    of.json["result"] == "refused" && of.json["destination"] == to
+                });
+                assert!(event.json["fallback"].is_null(), "{event:?}");
+            }
         },
     );
 }

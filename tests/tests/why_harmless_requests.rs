@@ -120,6 +120,42 @@ fn long_polls_are_harmless_and_their_wait_is_right_despite_keepalives() {
     });
 }
 
+/// The server reacts after 300 ms, when its kernel has acknowledged the client's FIN and the client's socket is gone.
+#[test]
+fn a_late_close_ends_a_poll_but_not_after_a_late_answer_or_without_other_answers() {
+    fn react_late(mut stream: TcpStream, answer: &[u8]) {
+        while is_answered(&mut stream) == Some(true) {}
+        let _ = stream.read_to_end(&mut Vec::new()); // a reset ends it as well
+        sleep(Duration::from_millis(300)); // the server is busy
+        let _ = stream.write_all(answer); // the client has left
+    }
+    const POLL: Duration = Duration::from_secs(9);
+    replay(
+        ["poller", "web", "batch", "api"],
+        |case, [poller, web, batch, api]| {
+            let _closes =
+                [80, 81].map(|port| api.serve_with(port, |stream| react_late(stream, b"")));
+            let _answers = api.serve_with(82, |stream| react_late(stream, b"+OK"));
+            let _pools = [(&*poller, api.at(80)), (&*web, api.at(82))].map(|(client, to)| {
+                let pool = client.hold(1, to);
+                for _ in 0..30 {
+                    assert_eq!(Call::new(to, POLL).over(&pool[0]), Seen::Answer);
+                }
+                pool
+            });
+            thread::scope(|scope| {
+                for (client, port) in [(&*poller, 80), (&*batch, 81), (&*web, 82)] {
+                    let call = stuck(api.at(port), POLL);
+                    scope.spawn(move || client.send(5, call, Seen::NoAnswer));
+                }
+            });
+            case.expect_after(web, &[HANGS, &failed(5)], || ());
+            case.expect(batch, &[HANGS, &failed(5)]);
+            case.expect_harmless(poller, ONE_WAY);
+        },
+    );
+}
+
 #[test]
 fn a_server_that_stops_answering_is_found_and_its_repair_is_seen_within_10_s() {
     replay(["web", "api"], |case, [web, api]| {

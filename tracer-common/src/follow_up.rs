@@ -30,8 +30,8 @@ pub struct Reached {
 #[repr(C)]
 #[derive(Clone, Copy, Debug, Default, FromBytes, IntoBytes, Immutable, KnownLayout)]
 pub struct Caller {
-    /// Hash of the key.
-    pub tag: u64,
+    /// When the entry was last used, in jiffies.
+    pub used_at: u64,
     /// When the first attempt succeeded after a pause of [`IDLE_NS`], `CLOCK_MONOTONIC` nanoseconds.
     pub used_since_ns: u64,
     /// When an attempt last succeeded; 0: never.
@@ -70,6 +70,18 @@ pub struct Tries {
     pub ends: Ends,
 }
 
+/// A connection that its client has just closed without an answer: value of the map `GIVEN_UP`.
+#[repr(C)]
+#[derive(Clone, Copy, Debug)]
+pub struct GivenUp {
+    /// Hash of the client's address and port.
+    pub tag: u64,
+    /// The sequence number that the client expected next.
+    pub next_byte: u32,
+    /// Keeps the layout free of padding.
+    pub _pad: u32,
+}
+
 /// What has followed a failure.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
@@ -88,17 +100,20 @@ pub enum Next {
     RequestUnread = 4,
     /// The server's acknowledgement of the FIN shows that it has sent an answer, which has not arrived.
     AnswerLost = 5,
+    /// The server closed after that acknowledgement, without an answer. The record lacks the server's address and port.
+    ServerClosedLate = 6,
 }
 
 impl Next {
     /// All, by number.
-    pub const ALL: [Self; 6] = [
+    pub const ALL: [Self; 7] = [
         Self::Connected,
         Self::ConnectedAnyway,
         Self::ServerClosed,
         Self::RequestRead,
         Self::RequestUnread,
         Self::AnswerLost,
+        Self::ServerClosedLate,
     ];
 }
 

@@ -130,6 +130,7 @@ pub const MAPS: &[MapInfo] = &[
     map("RESETS_SENT", Discard),
     map("BEHIND", Discard),
     map("REACHED", Discard),
+    map("CALLER_SETS", Discard),
     map("CALLERS", Discard),
     map("TRIES", Discard),
     map("GIVEN_UP", Discard),

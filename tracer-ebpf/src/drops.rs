@@ -36,6 +36,7 @@ use crate::{
     layout::*,
     maps::REASONS,
     neigh, node,
+    tcp::late_close::tcp_late_close,
     util::{hide_from_verifier, is_active, read, read_fast},
 };
 
@@ -68,6 +69,9 @@ fn try_kfree_skb(ctx: &RawTracePointContext) -> Option<()> {
     let meaning = unsafe { &*REASONS.get_ptr(index)? };
     if is_copy(skb, *meaning) || !node::has_packet(skb, receiver(ctx)) {
         return None;
+    }
+    if !has_reason || reason == REASON_UNSPECIFIED.load() {
+        tcp_late_close(skb);
     }
     let mut was_refused = false;
     let mut source = [0; 4];

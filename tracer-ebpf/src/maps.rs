@@ -274,6 +274,10 @@ pub static DNAT_BACKENDS: LruHashMap<tcp::DnatKey, tcp::DnatBackend> =
 #[map]
 pub static REACHED: Array<follow_up::Reached> = Array::with_max_entries(SLOTS, 0);
 
+/// The tags of the entries in `CALLERS`.
+#[map]
+pub static CALLER_SETS: Array<Set> = Array::with_max_entries(SLOTS / WAYS, IN_LINE);
+
 /// How the last calls ended, by client and destination.
 #[map]
 pub static CALLERS: Array<follow_up::Caller> = Array::with_max_entries(SLOTS, 0);
@@ -282,9 +286,9 @@ pub static CALLERS: Array<follow_up::Caller> = Array::with_max_entries(SLOTS, 0)
 #[map]
 pub static TRIES: Array<follow_up::Tries> = Array::with_max_entries(SLOTS, 0);
 
-/// Hashes of the client ends of connections that were just given up without an answer.
+/// Connections that were just given up without an answer.
 #[map]
-pub static GIVEN_UP: Array<u64> = Array::with_max_entries(SLOTS, 0);
+pub static GIVEN_UP: Array<follow_up::GivenUp> = Array::with_max_entries(SLOTS, 0);
 
 /// What happened at ports and sockets.
 #[map]

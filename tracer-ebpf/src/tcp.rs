@@ -19,6 +19,7 @@ pub mod exchanges;
 mod flows;
 mod follow_up;
 mod inspect;
+pub mod late_close;
 mod life;
 mod lost_answer;
 mod outcome;

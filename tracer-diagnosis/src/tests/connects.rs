@@ -1,7 +1,7 @@
 //! Connections that fail, and what only looks like a cause.
 
 use serde_json::Value;
-use tracer_model::{flow::Traffic, snapshot::DeadEndpoint};
+use tracer_model::snapshot::DeadEndpoint;
 
 use super::*;
 use crate::hop::Hop;
@@ -334,33 +334,40 @@ fn the_holder_of_a_source_port_is_named_only_if_most_packets_have_one() {
     );
 }
 
-/// The server is short of CPU time, so it closes its end of two long polls late. The client's pool gets answers all the while.
+/// In each scene, the server's close was not seen for two connections. In the third, nginx passes on the polls of jobs that exit.
 #[test]
-fn long_polls_at_a_busy_server_are_harmless_unless_it_never_closes_its_end() {
-    let (snapshot, mut events) = recordings::load("long-polls-at-busy-server");
-    assert_eq!(crate::judge(&snapshot, &events, None).health, Health::Fine);
-    for event in &mut events {
-        event.circumstances.server_closed = false;
+fn polls_at_a_busy_server_are_harmless_unless_it_never_closes_its_end() {
+    for scene in [
+        "long-polls-at-busy-server",
+        "first-long-polls-at-busy-server",
+        "short-polls-at-busy-server",
+    ] {
+        let (snapshot, mut events) = recordings::load(scene);
+        let health = crate::judge(&snapshot, &events, None).health;
+        assert_eq!(health, Health::Fine, "{scene}");
+        for event in &mut events {
+            event.circumstances.server_closed = false;
+        }
+        let health = crate::judge(&snapshot, &events, None).health;
+        assert_ne!(health, Health::Fine, "{scene}");
     }
-    assert_ne!(crate::judge(&snapshot, &events, None).health, Health::Fine);
 }
 
-/// The client's first three polls end together, while nginx waits for a CPU.
+/// Three polls end every 10 s, with 20 answers in between. Each event waits for its own server's close.
 #[test]
-fn first_long_polls_at_a_busy_server_are_harmless_while_its_pool_works() {
-    let (snapshot, mut events) = recordings::load("first-long-polls-at-busy-server");
-    for event in events.iter_mut().filter(|of| of.pod.ends_with("/node")) {
-        event.circumstances.server_closed = false;
-    }
-    let health = |change: fn(&mut Traffic)| {
-        let mut snapshot = snapshot.clone();
-        for flow in snapshot.flows.iter_mut().flatten() {
-            change(&mut flow.traffic);
+fn a_round_of_polls_is_harmless_whichever_of_its_events_are_still_missing() {
+    let (snapshot, events) = recordings::load("rounds-of-polls-at-proxy");
+    let polls = (0..events.len()).filter(|at| events[*at].pod.ends_with("/nginx"));
+    let round: Vec<usize> = polls.rev().take(3).collect();
+    assert_eq!(round.len(), 3);
+    for missing in 0..8 {
+        let mut events = events.clone();
+        for (bit, place) in round.iter().enumerate() {
+            if missing >> bit & 1 == 1 {
+                events.remove(*place);
+            }
         }
-        crate::judge(&snapshot, &events, None).health
-    };
-    assert_eq!(health(|_| {}), Health::Fine);
-    assert_ne!(health(|of| of.waiting = of.open), Health::Fine);
-    assert_ne!(health(|of| of.answers = 0), Health::Fine);
-    assert_ne!(health(|of| of.idle_seconds = 10.0), Health::Fine);
+        let health = crate::judge(&snapshot, &events, None).health;
+        assert_eq!(health, Health::Fine, "{missing:03b}");
+    }
 }

@@ -2,9 +2,10 @@
 //!
 //! The functions are global: see [`crate::util`]. They return a [`Context`] as a word.
 
-use aya_ebpf::helpers::{bpf_get_current_task, bpf_ktime_get_ns};
+use aya_ebpf::helpers::{bpf_get_current_task, bpf_ktime_get_ns, generated::bpf_jiffies64};
 use tracer_common::{
     follow_up::{Caller, IDLE_NS, REACHED_NS, Reached},
+    slots::SLOTS,
     tcp::{Connecting, Context, Destination, Ends, Key},
 };
 
@@ -14,9 +15,10 @@ use super::{
 };
 use crate::{
     layout::*,
-    maps::{CALLERS, REACHED},
+    maps::{CALLER_SETS, CALLERS, REACHED},
     node,
     ports::PF_EXITING,
+    sets::{Places, clear, oldest},
     slots::{hash, mix, slot},
     util::{net_cookie, read, read_fast},
 };
@@ -44,14 +46,37 @@ fn called(ends: &Ends, net_cookie: u64) -> u64 {
 #[inline(always)]
 fn caller(key: &Key, called: u64) -> Option<&'static mut Caller> {
     let tag = mix(mix(called, key.net_cookie), key.cgroup_id);
-    let caller = slot(&CALLERS, tag)?;
-    if caller.tag != tag {
-        *caller = Caller {
-            tag,
-            ..Caller::default()
-        };
-    }
+    let known = Places::of(&CALLER_SETS, SLOTS, tag)?.find();
+    let place = known.map_or_else(|| tcp_add_caller(tag), u64::from);
+    let caller = slot(&CALLERS, place)?;
+    caller.used_at = jiffies();
     Some(caller)
+}
+
+/// Returns the place of a new entry. With one slot for each key, two destinations could erase each other at every call, and the
+/// loss of a server would look like a fallback.
+#[unsafe(no_mangle)]
+#[inline(never)]
+extern "C" fn tcp_add_caller(tag: u64) -> u64 {
+    let Some(mut places) = Places::of(&CALLER_SETS, SLOTS, tag) else {
+        return 0;
+    };
+    let now = jiffies();
+    // In units of 16 jiffies, 32 bits last for two years.
+    let age = |place: u32| {
+        slot(&CALLERS, place as u64).map_or(0, |of| (now.wrapping_sub(of.used_at) >> 4) as u32)
+    };
+    let place = places.claim(|first| oldest(first, age)) as u64;
+    if let Some(caller) = slot(&CALLERS, place) {
+        clear(caller);
+    }
+    place
+}
+
+#[inline(always)]
+fn jiffies() -> u64 {
+    // SAFETY: the helper has no precondition.
+    unsafe { bpf_jiffies64() }
 }
 
 #[inline(always)]

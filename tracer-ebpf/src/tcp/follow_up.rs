@@ -6,7 +6,7 @@
 use aya_ebpf::helpers::bpf_ktime_get_ns;
 use tracer_common::{
     event,
-    follow_up::{FALLBACK_NS, FollowUp, Next, Tries},
+    follow_up::{FALLBACK_NS, FollowUp, GivenUp, Next, Tries},
     tcp::{Connecting, Ends},
 };
 
@@ -94,11 +94,33 @@ pub fn note_fallback(
 
 /// A client has given up this connection without an answer, and that has a record.
 #[inline(always)]
-pub fn await_reaction(ends: &Ends) {
+pub fn await_reaction(sk: u64, ends: &Ends) {
     let tag = hash(&ends.source, ends.source_port, 0);
     if let Some(given_up) = slot(&GIVEN_UP, tag) {
-        *given_up = tag;
+        let next_byte = read(sk, OFF_TCP_SOCK_RCV_NXT.load()).unwrap_or_default();
+        *given_up = GivenUp {
+            tag,
+            next_byte,
+            _pad: 0,
+        };
     }
+}
+
+#[inline(always)]
+fn given_up(client: &[u32; 4], port: u16) -> Option<&'static mut GivenUp> {
+    let tag = hash(client, port, 0);
+    slot(&GIVEN_UP, tag).filter(|given_up| given_up.tag == tag)
+}
+
+/// Reports a server's close that has this sequence number, if its client has given up and no answer came in between.
+#[inline(always)]
+pub fn note_late_close(of_client: &Ends, sequence: u32) -> Option<()> {
+    let given_up = given_up(&of_client.source, of_client.source_port)?;
+    if given_up.next_byte == sequence {
+        given_up.tag = 0;
+        send(Next::ServerClosedLate, of_client, (0, 0), [0; 2]);
+    }
+    None
 }
 
 /// Reports `next` if the client has given up this connection. The socket is the client's for [`Next::ServerClosed`] and
@@ -111,16 +133,16 @@ pub extern "C" fn tcp_note_reaction(sk: u64, next: u64) -> u64 {
         return 0;
     }
     let is_last = next == Next::ServerClosed as u64 || next == Next::AnswerLost as u64;
-    let tag = if is_last {
-        hash(&ends.source, ends.source_port, 0)
+    let (client, port) = if is_last {
+        (ends.source, ends.source_port)
     } else {
-        hash(&ends.destination, ends.destination_port, 0)
+        (ends.destination, ends.destination_port)
     };
-    let Some(given_up) = slot(&GIVEN_UP, tag).filter(|given_up| **given_up == tag) else {
+    let Some(given_up) = given_up(&client, port) else {
         return 0;
     };
     if is_last {
-        *given_up = 0;
+        given_up.tag = 0;
     }
     send_number(next as u8, &ends, (0, 0), [0; 2]);
     1

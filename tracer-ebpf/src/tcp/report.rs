@@ -97,7 +97,7 @@ fn try_count_event(sk: u64, outcome: Outcome, waited_ns: u64) -> Option<()> {
     }
     end.context.via_proxy = via_proxy(sk, &ends) as u8;
     if send_record(&key, &ends, backend, &end, &nobody) != 0 && is_unanswered {
-        follow_up::await_reaction(&ends);
+        follow_up::await_reaction(sk, &ends);
     }
     None
 }

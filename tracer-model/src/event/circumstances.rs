@@ -37,6 +37,9 @@ pub struct Circumstances {
     /// Of an unanswered connection: the server's application closed its end as soon as the client had.
     #[serde(skip_serializing_if = "Not::not", deserialize_with = "lenient")]
     pub server_closed: bool,
+    /// Of an unanswered connection: the server closed its end without an answer, about 40 ms to 2.6 s after the client.
+    #[serde(skip_serializing_if = "Not::not", deserialize_with = "lenient")]
+    pub server_closed_late: bool,
     /// Of an unanswered connection: whether a server on this node had read all data.
     #[serde(skip_serializing_if = "Option::is_none", deserialize_with = "lenient")]
     pub request_read: Option<bool>,

@@ -227,7 +227,10 @@ fn next(circumstances: &Circumstances) -> String {
             circumstances.request_read == Some(false),
             "; the server had not read the request",
         ),
-        (circumstances.server_closed, "; the server then closed too"),
+        (
+            circumstances.server_closed || circumstances.server_closed_late,
+            "; the server then closed too",
+        ),
     ];
     let fallback = circumstances
         .fallback

@@ -11,14 +11,16 @@ use tracer_common::{
     follow_up::{FALLBACK_NS, FollowUp, Next},
     tcp::Outcome,
 };
-use tracer_model::event::{Connection, Details, LONG_POLL, Missing};
+use tracer_model::event::{Connection, Details, Missing};
 
 use crate::{bpf::address::address, hooks::Record};
 
 /// How long a failure waits: the client's next attempt begins within [`FALLBACK_NS`], and takes a round trip.
 const HOLD: Duration = Duration::from_millis(500);
-/// A possible long poll waits this much longer. A server on a busy node may close its end late, and would then look hung.
-const POLL_HOLD: Duration = Duration::from_secs(2);
+/// A server on a busy node may close its end late, and would then look hung. So if the client waited at least `LONG_WAIT` seconds,
+/// the event is held longer: by half of that wait, up to `LONGEST_EXTRA`.
+const LONG_WAIT: f64 = 2.5;
+const LONGEST_EXTRA: Duration = Duration::from_secs(2);
 /// Most failures that wait. After that, the oldest is published as it is.
 const MOST: usize = 1_000;
 /// A client that waits longer than so many seconds before it tries another address is harmed by the delay.
@@ -70,11 +72,11 @@ impl<T> FollowUps<T> {
         let oldest = self.0.len() == MOST;
         let oldest = oldest.then(|| self.0.pop_front()).flatten();
         let mut since = Instant::now();
-        if matches!(&record.details, Details::ConnectFailure(of) if of.waited_seconds >= Some(LONG_POLL))
+        if let Details::ConnectFailure(of) = &record.details
+            && let Some(waited) = of.waited_seconds.filter(|waited| *waited >= LONG_WAIT)
         {
-            since += POLL_HOLD;
+            since += Duration::from_secs_f64(waited / 2.0).min(LONGEST_EXTRA);
         }
-        // Only long polls are due later.
         let earlier = self.0.iter().rposition(|(other, ..)| *other <= since);
         let place = earlier.map_or(0, |place| place + 1);
         self.0.insert(place, (since, record, kept));
@@ -113,9 +115,10 @@ impl<T> FollowUps<T> {
                     self.0.remove(place).map(&mut complete);
                 }
             }
-            Some(Next::ServerClosed) => {
+            Some(next @ (Next::ServerClosed | Next::ServerClosedLate)) => {
                 if let Some((place, connection)) = self.find(|_, of| is_given_up(of, own)) {
-                    connection.circumstances.server_closed = true;
+                    connection.circumstances.server_closed = *next == Next::ServerClosed;
+                    connection.circumstances.server_closed_late = *next == Next::ServerClosedLate;
                     self.0.remove(place).map(complete);
                 }
             }
@@ -270,8 +273,8 @@ mod tests {
         held.hold(refused("10.0.0.2:80"), "connect");
         let moments = [
             Instant::now() + HOLD,
-            start + POLL_HOLD,
-            Instant::now() + POLL_HOLD + HOLD,
+            start + LONGEST_EXTRA,
+            Instant::now() + LONGEST_EXTRA + HOLD,
         ];
         let due = moments.map(|at| held.due(Some(at)).map(|(.., name)| name));
         assert_eq!(due, [Some("connect"), None, Some("poll")]);

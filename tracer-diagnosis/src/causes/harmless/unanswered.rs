@@ -9,7 +9,7 @@ use tracer_model::event::LONG_POLL;
 use crate::bar::is_large_share;
 use crate::causes::prelude::*;
 use crate::thresholds::{
-    ANSWERS_PER_UNANSWERED, CLOSED_TOGETHER, EARLIER_ANSWERS, FEW, RELIABLE_ANSWERS,
+    ANSWERS_PER_UNANSWERED, CLOSED_TOGETHER, EARLIER_ANSWERS, FEW, PATTERN, RELIABLE_ANSWERS,
     SHORTEST_TIMEOUT,
 };
 use crate::words::seconds_between;
@@ -32,7 +32,7 @@ fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanat
     {
         return None;
     }
-    let is_alive = symptom.mostly(|of| of.circumstances.server_closed);
+    let is_alive = closes_its_end(evidence, symptom);
     let has_exited = symptom.mostly(|of| of.circumstances.exited);
     let is_poll = |of: &Failure| of.waited.is_some_and(|wait| wait >= LONG_POLL);
     let is_long = symptom.mostly(is_poll);
@@ -46,11 +46,7 @@ fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanat
     }
     // A proxy passes on long polls, and ends others when their clients leave.
     let doubtful = events.iter().filter(|of| !is_alive || !is_poll(of)).count() as u64;
-    let mut answered = answered(all);
-    // A close is seen only within about 40 ms, so one short stall of the server hides it for polls that end together.
-    if is_long && is_together {
-        answered = answered.max(answers_on_pool(evidence, symptom));
-    }
+    let answered = answered(all);
     let answers_others = answered
         >= doubtful * ANSWERS_PER_UNANSWERED[usize::from(!is_long && !has_exited)]
         || answered >= doubtful && doubtful < FEW;
@@ -115,6 +111,22 @@ pub fn may_be_timeouts(evidence: &Evidence, symptom: &Symptom, cause: &Explanati
         && is_large_share(evidence, symptom)
 }
 
+/// True if the server closed at least half of the connections after the client did, or one of three. A busy server closes late,
+/// but so does one that kills a hung worker. So late closes count only if it answers most requests.
+fn closes_its_end(evidence: &Evidence, symptom: &Symptom) -> bool {
+    let flows = evidence.counters.snapshot.flows.iter().flatten();
+    let answers = flows
+        .filter(|flow| Some(&*flow.pod) == symptom.pod && flow.called() == symptom.called)
+        .fold(0, |sum, flow| flow.traffic.answers.saturating_add(sum));
+    let answers_most = answers / ANSWERS_PER_UNANSWERED[0] >= symptom.failed;
+    let is_closed = |of: &Failure| {
+        of.circumstances.server_closed || answers_most && of.circumstances.server_closed_late
+    };
+    let is_one_of_few =
+        symptom.failed <= PATTERN as u64 && symptom.events.iter().any(|of| is_closed(of));
+    symptom.mostly(is_closed) || answers_most && is_one_of_few
+}
+
 /// True if a busy server has closed its end at once only sometimes, and has answered on the same pool while the first request
 /// waited. A worker that hangs never closes its end.
 fn closes_late(events: &[&Failure]) -> bool {
@@ -128,18 +140,6 @@ fn closes_late(events: &[&Failure]) -> bool {
     };
     events.iter().any(|of| of.circumstances.server_closed)
         && later.iter().any(was_answered_meanwhile)
-}
-
-/// The server's answers in the window, if the client still uses it and has an open connection that is not waiting.
-fn answers_on_pool(evidence: &Evidence, symptom: &Symptom) -> u64 {
-    let flows = evidence.counters.snapshot.flows.iter().flatten();
-    flows
-        .filter(|flow| Some(&*flow.pod) == symptom.pod && flow.called() == symptom.called)
-        .map(|flow| &flow.traffic)
-        .filter(|of| of.open > of.waiting && of.idle_seconds < LONG_POLL)
-        .map(|of| of.answers)
-        .max()
-        .unwrap_or_default()
 }
 
 fn answered_before(event: &Failure) -> u64 {
@@ -161,12 +161,20 @@ fn has_stopped_answering(events: &[&Failure], reliable: u64) -> bool {
     let Some(last) = events.last() else {
         return false;
     };
-    let run = &events[events.len().saturating_sub(in_a_row(last))..];
+    // Events are published out of order, so the first of this series may still be missing.
+    let earlier = events.iter().rev().take(in_a_row(last)).skip(1);
+    let first = earlier
+        // Each container has a series of its own.
+        .filter(|of| answered_before(of) == answered_before(last))
+        .take_while(|of| {
+            // Two CPUs may number their events in either order, and the count stops at its limit.
+            let is_together = seconds_between(of.time, last.time) < CLOSED_TOGETHER;
+            is_together || in_a_row(of) < in_a_row(last) || in_a_row(last) == usize::from(u16::MAX)
+        })
+        .last();
     let wait = last.waited.unwrap_or_default().max(CLOSED_TOGETHER);
     answered_before(last) >= reliable
-        && run
-            .first()
-            .is_some_and(|first| seconds_between(first.time, last.time) >= wait)
+        && first.is_some_and(|first| seconds_between(first.time, last.time) >= wait)
 }
 
 /// How many connections were answered between these, and just before them.

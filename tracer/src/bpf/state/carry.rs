@@ -164,7 +164,7 @@ mod tests {
         let sum = format!("{:016x}", hasher.finish());
         assert_eq!(
             (tracer_common::SCHEMA, sum.as_str()),
-            (7, "740ce84d286d0c68")
+            (7, "6a7680be67095130")
         );
     }
 
