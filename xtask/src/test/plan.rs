@@ -28,9 +28,19 @@ const OFFLINE: &[&str] = &[
     "rules::dead_endpoint_callers_",
 ];
 
+/// The agent's unit tests, and those of its slow modules that only compute. These get a job of their own.
+const AGENT: &str = "tracer/src/lib.rs";
+const AGENT_OFFLINE: &str = "tracer/src/lib.rs::offline";
+const OFFLINE_MODULES: [&str; 4] = [
+    "aggregate::",
+    "fuzz::",
+    "history::tests::",
+    "top::live::draw::",
+];
+
 /// True if the job may run in the idle time beside a test that needs the whole kernel.
 pub fn is_offline(name: &str) -> bool {
-    OFFLINE.iter().any(|start| name.starts_with(start))
+    name == AGENT_OFFLINE || OFFLINE.iter().any(|start| name.starts_with(start))
 }
 
 /// The entries of a list, without comments.
@@ -106,8 +116,25 @@ impl UnitTests {
         for job in &mut of_lab {
             job.arguments.push("--test-threads=1".to_owned());
         }
+        // libtest cannot combine two sets of filters.
+        if filters.is_empty() {
+            let agent = others.iter_mut().find(|job| job.name == AGENT);
+            let offline = agent.map(split_off_offline_modules);
+            others.extend(offline);
+        }
         others.sort_by(|a, b| a.name.cmp(&b.name));
         Ok(Self { of_lab, others })
+    }
+}
+
+fn split_off_offline_modules(agent: &mut Job) -> Job {
+    agent.arguments = OFFLINE_MODULES
+        .map(|module| format!("--skip={module}"))
+        .into();
+    Job {
+        name: AGENT_OFFLINE.to_owned(),
+        arguments: OFFLINE_MODULES.map(String::from).into(),
+        ..agent.clone()
     }
 }
 
