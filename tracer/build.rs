@@ -3,6 +3,12 @@
 use std::{env, fs, path::PathBuf};
 
 fn main() {
+    // Only for `cargo xtask test`, which starts the binary thousands of times. At a random address, a debug build spends most of
+    // a short command on relocations.
+    println!("cargo::rerun-if-env-changed=TRACER_TEST_NO_PIE");
+    if env::var_os("TRACER_TEST_NO_PIE").is_some() {
+        println!("cargo::rustc-link-arg-bins=-no-pie");
+    }
     println!("cargo::rerun-if-env-changed=TRACER_EBPF");
     // Relative to this package, where cargo runs this program: clones that share a target folder share the program too.
     let object = env::var_os("TRACER_EBPF").unwrap_or_else(|| "bpf/tracer-ebpf.o".into());

@@ -75,6 +75,9 @@ pub fn workspace(verb: &str, arch: Arch) -> Command {
     if let Some(clippy) = clippy_driver().filter(|_| arch == Arch::HOST) {
         cargo.env("RUSTC_WORKSPACE_WRAPPER", clippy);
     }
+    if arch == Arch::HOST {
+        cargo.env("TRACER_TEST_NO_PIE", "1");
+    }
     cargo
 }
 
