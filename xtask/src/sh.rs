@@ -6,8 +6,9 @@ use std::{
     os::unix::fs::MetadataExt as _,
     path::{Path, PathBuf},
     process::{Command, ExitCode, ExitStatus, Stdio},
+    sync::mpsc,
     thread,
-    time::{Duration, Instant},
+    time::Duration,
 };
 
 use anyhow::{Context as _, Result, bail, ensure};
@@ -175,18 +176,14 @@ pub fn status_within(command: &mut Command, limit: Duration) -> Result<ExitStatu
         .stdin(Stdio::null())
         .spawn()
         .with_context(|| format!("failed to start `{}`", shown(command)))?;
-    let deadline = Instant::now() + limit;
-    loop {
-        if let Some(status) = child.try_wait()? {
-            return Ok(status);
-        }
-        if Instant::now() >= deadline {
-            child.kill()?;
-            child.wait()?;
-            bail!("`{}` took more than {limit:?}", shown(command));
-        }
-        thread::sleep(Duration::from_millis(20));
+    let (pid, (ended, status)) = (child.id(), mpsc::channel());
+    thread::spawn(move || ended.send(child.wait()));
+    if let Ok(status) = status.recv_timeout(limit) {
+        return Ok(status?);
     }
+    quietly(Command::new("sh").args(["-c", &format!("kill -KILL {pid}")]))?;
+    status.recv()??;
+    bail!("`{}` took more than {limit:?}", shown(command));
 }
 
 fn checked(command: &Command, status: ExitStatus) -> Result<()> {
@@ -196,6 +193,8 @@ fn checked(command: &Command, status: ExitStatus) -> Result<()> {
 
 #[cfg(test)]
 mod tests {
+    use std::time::Instant;
+
     use super::*;
 
     #[test]
