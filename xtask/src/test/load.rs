@@ -6,7 +6,7 @@ use std::{fs, num::NonZeroUsize, thread, time::Duration};
 /// The most tests that run at once, for each CPU.
 const MOST_PER_CPU: usize = 8;
 /// The next test starts if fewer threads than this want each CPU, on average.
-const RUNNABLE_PER_CPU: f64 = 2.0;
+const RUNNABLE_PER_CPU: f64 = 2.5;
 /// The average is of so many readings, with this pause before each. The last test needs that time to show its load.
 const READINGS: u32 = 12;
 const PAUSE: Duration = Duration::from_millis(25);
