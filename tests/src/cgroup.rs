@@ -48,6 +48,16 @@ impl Cgroup {
     pub fn make_in(mount: &Path, name: &str) -> Self {
         let number = COUNTER.fetch_add(1, Ordering::Relaxed);
         let top = mount.join(format!("tracer-test-{}-{number}", std::process::id()));
+        Self::make_at(top, name)
+    }
+
+    /// Makes `TOP/NAME` below this one.
+    #[must_use]
+    pub fn below(&self, top: &str, name: &str) -> Self {
+        Self::make_at(self.path.join(top), name)
+    }
+
+    fn make_at(top: PathBuf, name: &str) -> Self {
         let path = top.join(name);
         fs::create_dir_all(&path).unwrap_or_else(|e| panic!("{}: {e}", path.display()));
         Self { top, path }

@@ -13,6 +13,7 @@ mod bpf_object;
 pub mod bpffs;
 pub mod cgroup;
 pub mod cgroup_program;
+pub mod churn;
 pub mod clock;
 pub mod containerd;
 pub mod cri;

@@ -19,6 +19,9 @@ use crate::process::tracer_path;
 /// What the main job needs, as setpriv(1) calls it.
 pub const LEAST: &[&str] = &["bpf", "perfmon", "net_admin"];
 
+/// What the chart grants.
+pub const OF_CHART: &[&str] = &["bpf", "perfmon", "net_admin", "syslog", "sys_ptrace"];
+
 /// The usual one without rights.
 const NOBODY: u32 = 65534;
 /// Number of bpf(2) (asm/unistd.h).

@@ -7,6 +7,7 @@ mod alerts;
 mod capabilities;
 mod capacity;
 mod cgroups;
+mod churn;
 mod claimed;
 mod commands;
 mod connected;

@@ -148,8 +148,10 @@ pub struct Key {
     pub family: u16,
     /// The kernel's number.
     pub reason: u16,
-    /// Keeps the layout free of padding.
-    pub _pad: u32,
+    /// Not 0: the packet has waited in a queue, and its source MAC address is not that of the sender's device. Either the
+    /// sender bridges for others, or it got the interface index of the real sender meanwhile.
+    #[cfg_attr(feature = "user", serde(rename = "_pad"))]
+    pub has_foreign_mac: u32,
 }
 
 impl Key {
@@ -219,6 +221,8 @@ pub struct Dropped {
     pub accept_queue: u32,
     /// What is known of the destination's port. The first released programs end the record before it.
     pub port: PortHistory,
+    /// Cookie of the namespace `dropped_in`. Earlier programs end the record before it.
+    pub dropped_in_cookie: u64,
 }
 
 /// What happened at the port of a dropped packet.

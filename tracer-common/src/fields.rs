@@ -44,6 +44,7 @@ macro_rules! kernel_fields {
                 OFF_NET_DEVICE_IP_PTR, "net_device", "ip_ptr", [Neigh];
                 OFF_NET_DEVICE_IP6_PTR, "net_device", "ip6_ptr", [Neigh];
                 OFF_NET_DEVICE_INDEX_HLIST, "net_device", "index_hlist", [];
+                OFF_NET_DEVICE_ADDRESS, "net_device", "dev_addr", [];
                 OFF_NET_DEVICE_PTYPE_ALL, "net_device", "ptype_all", [];
                 OFF_IN_DEVICE_ADDRESSES, "in_device", "ifa_list", [];
                 OFF_IN_DEVICE_ARP_PARMS, "in_device", "arp_parms", [Neigh];
@@ -55,6 +56,12 @@ macro_rules! kernel_fields {
                 OFF_NET_LIST, "net", "list", [];
                 OFF_NET_DEV_INDEX_HEAD, "net", "dev_index_head", [];
                 OFF_TASK_NSPROXY, "task_struct", "nsproxy", [Neigh, Drops];
+                OFF_NET_NS, "net", "ns", [];
+                OFF_TASK_FILES, "task_struct", "files", [];
+                OFF_FILES_FDT, "files_struct", "fdt", [];
+                OFF_FDTABLE_FD, "fdtable", "fd", [];
+                OFF_FILE_INODE, "file", "f_inode", [];
+                OFF_INODE_PRIVATE, "inode", "i_private", [];
                 OFF_TASK_TGID, "task_struct", "tgid", [Dns, Drops, Tcp];
                 OFF_TASK_FLAGS, "task_struct", "flags", [];
                 OFF_TASK_EXIT_CODE, "task_struct", "exit_code", [];

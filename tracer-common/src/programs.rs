@@ -139,4 +139,5 @@ pub const PROGRAMS: &[ProgramInfo] = &[
     socket_call("call_sendmsg4", "sendmsg4"),
     socket_call("call_sendmsg6", "sendmsg6"),
     program("cgroup_mkdir", Hook::Cgroups, Tracepoint("cgroup_mkdir")),
+    program("netns_cookie", Hook::Cgroups, Nothing),
 ];

@@ -21,6 +21,7 @@ mod layout;
 mod log;
 mod maps;
 mod neigh;
+mod netns;
 mod node;
 mod packet;
 mod peer;

@@ -21,15 +21,40 @@ const EXTENSION_UNIT: u64 = 8;
 /// `LOOPBACK_IFINDEX` (include/net/flow.h): the first device of each namespace.
 const LOOPBACK: u32 = 1;
 
-/// Address of the namespace, a `struct net`. 0: unknown, outside of this node, or the node's own, which forwards packets of
-/// others.
+/// Where the source is in an Ethernet header.
+const ETHERNET_SOURCE: u32 = 6;
+
+/// Where a packet came from: the address of a namespace, with a flag in its lowest bit.
+#[derive(Clone, Copy)]
+pub struct Sender(u64);
+
+impl Sender {
+    #[inline(always)]
+    pub fn of(skb: u64) -> Self {
+        Self(sender_net(skb))
+    }
+
+    /// Address of the namespace, a `struct net`. 0: unknown, outside of this node, or the node's own, which forwards packets
+    /// of others.
+    #[inline(always)]
+    pub const fn net(self) -> u64 {
+        self.0 & !1
+    }
+
+    /// See [`tracer_common::drops::Key::has_foreign_mac`].
+    #[inline(always)]
+    pub const fn has_foreign_mac(self) -> bool {
+        self.0 & 1 != 0
+    }
+}
+
 /// Global: see [`crate::util`].
 #[unsafe(no_mangle)]
 #[inline(never)]
-pub extern "C" fn sender_net(skb: u64) -> u64 {
+extern "C" fn sender_net(skb: u64) -> u64 {
     find(skb)
-        .filter(|net| !is_host(*net) && node::has_net(*net))
-        .unwrap_or_default()
+        .filter(|sender| !is_host(sender.net()) && node::has_net(sender.net()))
+        .map_or(0, |sender| sender.0)
 }
 
 /// True if it is the node's own namespace, or if that is not known.
@@ -44,7 +69,7 @@ pub fn is_host(net: u64) -> bool {
 }
 
 #[inline(always)]
-fn find(skb: u64) -> Option<u64> {
+fn find(skb: u64) -> Option<Sender> {
     if OFF_NET_DEV_INDEX_HEAD.load() == ABSENT {
         return None;
     }
@@ -58,7 +83,7 @@ fn find(skb: u64) -> Option<u64> {
     let device = read::<u64>(skb, OFF_SK_BUFF_DEV.load())?;
     let net = read::<u64>(device, OFF_NET_DEVICE_ND_NET.load())?;
     if ifindex == LOOPBACK {
-        return Some(net);
+        return Some(Sender(net));
     }
     let buckets = read::<u64>(net, OFF_NET_DEV_INDEX_HEAD.load())?;
     let mut node = read::<u64>(buckets, (ifindex & (BUCKETS - 1)) * 8)?;
@@ -69,12 +94,31 @@ fn find(skb: u64) -> Option<u64> {
         }
         let device = node.wrapping_sub(OFF_NET_DEVICE_INDEX_HLIST.load() as u64);
         if read(device, OFF_NET_DEVICE_IFINDEX.load()) == Some(ifindex) {
-            return read(other_end(device)?, OFF_NET_DEVICE_ND_NET.load());
+            let peer = other_end(device)?;
+            let net = read::<u64>(peer, OFF_NET_DEVICE_ND_NET.load())?;
+            return Some(Sender(net | sender_mac_differs(skb, peer) & 1));
         }
         node = hide_from_verifier(read(node, 0)?, skb);
         i += 1;
     }
     None
+}
+
+/// 1 if the packet's source MAC address is not that of the device. Global: see [`crate::util`].
+#[unsafe(no_mangle)]
+#[inline(never)]
+extern "C" fn sender_mac_differs(skb: u64, device: u64) -> u64 {
+    mac_differs(skb, device).unwrap_or_default() as u64
+}
+
+#[inline(always)]
+fn mac_differs(skb: u64, device: u64) -> Option<bool> {
+    let address = |base: u64, offset: u32| Some(u64::from_le(read(base, offset)?) << 16);
+    let own = address(read(device, OFF_NET_DEVICE_ADDRESS.load())?, 0)?;
+    let head = read::<u64>(skb, OFF_SK_BUFF_HEAD.load())?;
+    let header = head + read::<u16>(skb, OFF_SK_BUFF_MAC_HEADER.load())? as u64;
+    // netkit has no addresses in its usual mode.
+    Some(own != 0 && own != address(header, ETHERNET_SOURCE)?)
 }
 
 /// The other device of a pair: each has the other's address in front of its private data (`struct veth_priv`, `struct

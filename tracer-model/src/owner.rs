@@ -133,6 +133,11 @@ impl Owner {
         }
     }
 
+    /// True if labels and uid are equal. Pods of a StatefulSet that follow each other differ only in their uids.
+    pub fn is_same(&self, other: &Self) -> bool {
+        self == other && self.uid() == other.uid()
+    }
+
     /// True if the owner is a pod.
     pub fn is_pod(&self) -> bool {
         matches!(self, Self::Pod { .. })

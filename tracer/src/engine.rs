@@ -124,19 +124,10 @@ impl Engine {
         let mut resolver = Resolver::new(config)?;
         let functions = load::functions();
         test_settings::warn();
-        let shared = config.shared_kernel;
-        let types = thread::Builder::new().spawn(move || -> Result<_> {
-            let btf = Btf::open(btf::VMLINUX)?;
-            let offsets = Offsets::resolve(&btf);
-            Ok((offsets, Reasons::resolve(&btf), Node::find(shared, &btf)?))
-        });
-        let types = types.context("cannot start a thread")?;
-        // The first time takes longest: it enters every named network namespace.
-        resolver.refresh(Ask::Regularly);
-        let (offsets, mut reasons, node) = types
-            .join()
-            .ok()
-            .context("cannot read the kernel's types")??;
+        let btf = Btf::open(btf::VMLINUX)?;
+        let (offsets, mut reasons) = (Offsets::resolve(&btf), Reasons::resolve(&btf));
+        let node = Node::find(config.shared_kernel, &btf)?;
+        drop(btf);
         if let Some(node) = node {
             tracing::info!("shared kernel: {node}");
             resolver.set_host(Host::Inode(node.netns));
@@ -145,8 +136,6 @@ impl Engine {
             tracing::warn!("drop-reasons: this kernel knows no reason {name}");
         }
         let memory = state.as_mut().and_then(memory::recall);
-        // Before the programs count, so that the first counts can be attributed. More sources may have answered by now.
-        resolver.refresh(Ask::Changed);
         let (programs, mut maps) = Loaded::load(
             &parameters(config, node),
             &offsets,
@@ -161,6 +150,8 @@ impl Engine {
         {
             resolver.follow_cgroups(Names::of(names));
         }
+        // Not earlier, because one of the programs identifies the pods' network namespaces.
+        resolver.refresh(Ask::Regularly);
         let ring = maps.take_ring().context("the eBPF ring is taken already")?;
         let hints = maps
             .take_hints()

@@ -664,22 +664,36 @@ unsafe fn lookup_batches<K: Pod, V: Pod>(
     }
 }
 
-/// Runs a program that takes no arguments; gives what it returned.
-pub fn run_program(program: &OwnedFd) -> io::Result<i32> {
-    // `union bpf_attr` at `BPF_PROG_TEST_RUN` begins with the program and what it returned.
-    let mut attributes = [0_i32; 20];
-    attributes[0] = program.as_raw_fd();
+/// Runs a program for raw tracepoints with these arguments, and returns its result.
+pub fn run_program(program: &OwnedFd, arguments: &[u64]) -> io::Result<i32> {
+    /// The part of `union bpf_attr` for `BPF_PROG_TEST_RUN`.
+    #[derive(Default)]
+    #[repr(C)]
+    struct Attributes {
+        program: RawFd,
+        result: i32,
+        _packets: [u64; 4],
+        context_size: u32,
+        _context_size_out: u32,
+        context: u64,
+    }
+    let mut attributes = Attributes {
+        program: program.as_raw_fd(),
+        context_size: size_of_val(arguments) as u32,
+        context: arguments.first().map_or(0, |_| arguments.as_ptr() as u64),
+        ..Attributes::default()
+    };
     // SAFETY: the attributes are valid for reads and writes, and as large as the call is given.
     let ret = unsafe {
         libc::syscall(
             libc::SYS_bpf,
             BPF_PROG_TEST_RUN,
-            attributes.as_mut_ptr(),
+            &raw mut attributes,
             size_of_val(&attributes),
         )
     };
     if ret == 0 {
-        Ok(attributes[1])
+        Ok(attributes.result)
     } else {
         Err(io::Error::last_os_error())
     }

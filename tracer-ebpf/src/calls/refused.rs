@@ -228,6 +228,7 @@ fn try_datagram(client: &Key, netns: u32, to: &Server) -> Option<()> {
         (*record).is_established = 0;
         (*record)._pad = [0; 3];
         (*record).dropped_in = 0;
+        (*record).dropped_in_cookie = 0;
         (*record).accept_queue = 0;
         (*record).port = PortHistory::default();
     }

@@ -111,6 +111,7 @@ fn try_unaccepted(skb: u64) -> Option<()> {
         (*record).is_established = 0;
         (*record)._pad = [0; 3];
         (*record).dropped_in = netns;
+        (*record).dropped_in_cookie = key.net_cookie;
         (*record).accept_queue = limit;
         (*record).port = PortHistory::default();
     }

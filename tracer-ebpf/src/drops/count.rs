@@ -17,7 +17,7 @@ use tracer_common::{
 
 use super::{
     counters::counters,
-    reason::refined,
+    reason::{has_waited, refined},
     receive::drops_unreceived,
     skb::{ETH_P_IP, ETH_P_IPV6, IPPROTO_UDP, is_copy, net, route, tunnelled},
 };
@@ -29,7 +29,7 @@ use crate::{
     node,
     packet::is_dns_port,
     ports, quota, ring,
-    sender::sender_net,
+    sender::Sender,
     socket::{cgroup_id, is_datagram, is_whole},
     util::{add, is_active, net_cookie, read, read_fast},
 };
@@ -347,10 +347,11 @@ fn try_owner(skb: u64, socket: u64, packet: &Packet, key: &mut Key) -> Option<u3
         key.net_cookie = net_cookie(net)?;
     }
     if socket == 0 && packet.is_reply == 0 {
-        let sender = sender_net(skb);
-        if sender != 0 {
-            key.sender = net_cookie(sender)?;
-            return read(sender, OFF_NET_NS_INUM.load());
+        let sender = Sender::of(skb);
+        if sender.net() != 0 {
+            key.sender = net_cookie(sender.net())?;
+            key.has_foreign_mac = (sender.has_foreign_mac() & has_waited(key.reason)) as u32;
+            return read(sender.net(), OFF_NET_NS_INUM.load());
         }
     }
     read(net, OFF_NET_NS_INUM.load())
@@ -450,7 +451,7 @@ fn try_report(skb: u64, key: &Key, packet: &Packet, netns: u32, value: &mut Valu
     let now_ns = unsafe { bpf_ktime_get_ns() };
     let mut entry = ring::reserve::<Dropped>(Hook::Drops, now_ns, voice)?;
     let record = entry.as_mut_ptr();
-    let dropped_in = net(skb).and_then(|net| read(net, OFF_NET_NS_INUM.load()));
+    let dropped_in = net(skb).unwrap_or_default();
     let device = read::<u64>(skb, OFF_SK_BUFF_DEV.load())
         .and_then(|device| read(device, OFF_NET_DEVICE_NAME.load()));
     // SAFETY: the ring reserved this memory; every field is written before it is submitted.
@@ -482,7 +483,8 @@ fn try_report(skb: u64, key: &Key, packet: &Packet, netns: u32, value: &mut Valu
         (*record).asked_port = packet.asked_port;
         (*record).is_established = packet.is_established;
         (*record)._pad = [0; 3];
-        (*record).dropped_in = dropped_in.unwrap_or_default();
+        (*record).dropped_in = read(dropped_in, OFF_NET_NS_INUM.load()).unwrap_or_default();
+        (*record).dropped_in_cookie = net_cookie(dropped_in).unwrap_or_default();
         (*record).accept_queue = 0;
         (*record).port = core::mem::transmute::<u64, PortHistory>(packet.port);
     }

@@ -15,7 +15,7 @@ use crate::{
     layout::*,
     maps::{FAILED_SOLICITATIONS, NEIGH_LAST_FULL},
     neigh::PendingRefusal,
-    sender::sender_net,
+    sender::Sender,
     util::{net_cookie, read},
 };
 
@@ -111,7 +111,7 @@ fn wanted(
             Affected::Unknown => _ = source_of(header, source)?,
         }
     }
-    waiting.owner = sender_net(skb);
+    waiting.owner = Sender::of(skb).net();
     Some(WANTED_BY_SOURCE)
 }
 

@@ -1,9 +1,16 @@
 //! Gives a reason to the drops of data paths that have none of the kernel's own, and takes it from those that lose nothing.
 
-use tracer_common::drops::{MAX_REASONS, OPEN_VSWITCH};
+use tracer_common::{
+    dns::Cause,
+    drops::{MAX_REASONS, OPEN_VSWITCH},
+};
 
 use super::skb::{ETH_P_IP, ETH_P_IPV6, IPPROTO_UDP};
-use crate::{layout::*, maps::DROP_PLACES, util::read};
+use crate::{
+    layout::*,
+    maps::{DROP_PLACES, REASONS},
+    util::read,
+};
 
 /// `SKB_NOT_DROPPED_YET`.
 const NO_DROP: u64 = 0;
@@ -102,5 +109,17 @@ fn is_request(skb: u64) -> Option<bool> {
         IPPROTO_UDP => is_unicast,
         IPPROTO_TCP => read::<u8>(header, length + 13)? & SYN_ACK == SYN,
         _ => false,
+    })
+}
+
+/// True if packets with this reason have waited for their next hop's address, which takes seconds.
+#[inline(always)]
+pub fn has_waited(reason: u16) -> bool {
+    // SAFETY: an array's value; REASONS is written before the hook is attached.
+    let cause = REASONS
+        .get_ptr(reason.into())
+        .map(|of| unsafe { (*of).cause });
+    cause.is_some_and(|of| {
+        of == Cause::NeighbourUnresolved as u8 || of == Cause::NeighbourQueueFull as u8
     })
 }

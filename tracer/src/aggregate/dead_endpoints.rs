@@ -90,9 +90,7 @@ impl Failures {
             return None;
         };
         let was_known = self.address_owner.as_ref().is_some_and(|known| {
-            self.noticed.unwrap_or(noticed) == noticed
-                && *known == *owner
-                && known.uid() == owner.uid()
+            self.noticed.unwrap_or(noticed) == noticed && known.is_same(owner)
         });
         self.address_owner = Some(owner.clone());
         self.noticed = Some(noticed);

@@ -13,9 +13,10 @@ use std::{
 
 use foldhash::{HashMap, HashMapExt as _, HashSet};
 use serde::{Deserialize, Serialize};
+use tracer_common::{dns, drops, neigh};
 use tracer_model::owner::Owner;
 
-use crate::{bpf::maps::Deletion, moment};
+use crate::{bpf::maps::Deletion, moment, pods::When};
 
 /// How long the counts of a key may be pending.
 pub const HOLD: Duration = Duration::from_secs(30);
@@ -44,6 +45,30 @@ pub trait Additive: Copy + Default + PartialEq {
     fn events(&self) -> u64;
 }
 
+/// What the kernel counts under.
+pub trait Key: Copy + Eq + Hash {
+    /// True if it has nothing but an address to find its pod by.
+    fn is_address(&self) -> bool {
+        false
+    }
+}
+
+impl Key for u64 {}
+impl Key for dns::Key {}
+impl Key for drops::ReceiverKey {}
+
+impl Key for drops::Key {
+    fn is_address(&self) -> bool {
+        self.family != 0 && self.sender == 0
+    }
+}
+
+impl Key for neigh::ForwardedKey {
+    fn is_address(&self) -> bool {
+        self.sender == 0
+    }
+}
+
 #[derive(Debug, Serialize, Deserialize)]
 struct Entry<C> {
     owner: Option<Arc<Owner>>,
@@ -51,7 +76,7 @@ struct Entry<C> {
     base: C,
     /// What had been counted at the last reading.
     seen: C,
-    /// What had been counted at this agent's first reading.
+    /// What had been counted at this agent's first reading. For a replaced pod, everything.
     #[serde(skip)]
     found: C,
     /// Since when its counts are pending.
@@ -167,14 +192,14 @@ impl<K, C> Ledger<K, C> {
     }
 }
 
-impl<K: Copy + Eq + Hash, C: Additive> Ledger<K, C> {
-    /// Adds a reading. `resolve` returns a key's owner, if it is known, for counts from a moment (`None`: any time) until now.
+impl<K: Key, C: Additive> Ledger<K, C> {
+    /// Adds a reading. `resolve` returns a key's owner, if it is known, for the counts of a time range.
     /// `admit` limits the number of owners.
     pub fn update(
         &mut self,
         reading: impl IntoIterator<Item = (K, C)>,
         now: Instant,
-        mut resolve: impl FnMut(&K, Option<Instant>) -> Option<Arc<Owner>>,
+        mut resolve: impl FnMut(&K, When) -> Option<Arc<Owner>>,
         mut admit: impl FnMut(Arc<Owner>) -> Arc<Owner>,
     ) {
         let resumed = self.stage == Stage::Resumed;
@@ -192,11 +217,19 @@ impl<K: Copy + Eq + Hash, C: Additive> Ledger<K, C> {
                 // While no agent ran, nothing could find its owner.
                 entry.pending_since = now;
             }
-            let since = match entry.owner {
+            let from = match entry.owner {
                 Some(_) => self.read,
                 None => entry.read_before,
             };
-            let owner = resolve(&key, since).map(&mut admit);
+            let mut owner = resolve(&key, When { from, to: now });
+            if self.is_reused && entry.owner.is_none() && owner.is_some() {
+                // The pending counts may be older than the pod that has the address now.
+                let to = entry.pending_since;
+                if resolve(&key, When { from, to }).is_none() {
+                    owner = Some(Owner::unknown());
+                }
+            }
+            let owner = owner.map(&mut admit);
             // If the earlier agent was killed while it removed the key, more may have been counted than it knew.
             let began_anew =
                 counts.events() < entry.seen.events() || resumed && counts.is_below(&entry.seen);
@@ -212,18 +245,22 @@ impl<K: Copy + Eq + Hash, C: Additive> Ledger<K, C> {
             }
             let grown = entry.seen != counts;
             let had = entry.owner.is_some();
+            let may_have_moved =
+                key.is_address() && entry.owner.as_deref().is_some_and(Owner::is_pod);
             match (&entry.owner, owner) {
                 // Counts from after the last writing may have been shown already: they stay with their owner.
-                (Some(_), _) if resumed => {}
-                (Some(old), Some(new)) if *old != new => {
+                (Some(_), _) if resumed && !may_have_moved => {}
+                (Some(old), Some(new)) if !old.is_same(&new) => {
                     // Counts since the last reading belong to the new owner.
                     self.attributed.take(old, entry);
                     entry.base = entry.seen;
                     entry.owner = Some(new);
                     self.decisions += 1;
                 }
-                (Some(old), None) if self.is_reused && grown && !self.awaits_sources => {
-                    // The old owner was gone before these counts.
+                (Some(old), None)
+                    if self.is_reused && grown && (may_have_moved || !self.awaits_sources) =>
+                {
+                    // The old owner may have been gone before these counts.
                     self.attributed.take(old, entry);
                     entry.base = entry.seen;
                     entry.owner = None;
@@ -240,6 +277,8 @@ impl<K: Copy + Eq + Hash, C: Additive> Ledger<K, C> {
             if grown {
                 entry.seen = counts;
                 entry.changed = now;
+                // The next agent could not find out which of the counts were this pod's.
+                self.decisions += u64::from(may_have_moved);
             }
         }
         self.read = Some(now);
@@ -270,6 +309,25 @@ impl<K: Copy + Eq + Hash, C: Additive> Ledger<K, C> {
         }
     }
 
+    /// Moves the counts of replaced pods into [`Self::before`], so that they are in no window of the pod that has their name now.
+    /// `just_replaced` are those since the last reading.
+    pub fn set_aside(
+        &mut self,
+        just_replaced: &[Arc<Owner>],
+        is_replaced: impl Fn(&Owner) -> bool,
+    ) {
+        for owner in just_replaced {
+            if let Some(all) = self.attributed.all.get(owner) {
+                self.attributed.before.insert(owner.clone(), *all);
+            }
+        }
+        for entry in self.keys.values_mut() {
+            if entry.owner.as_deref().is_some_and(&is_replaced) {
+                entry.found = entry.seen;
+            }
+        }
+    }
+
     /// A key's owner, once it is decided.
     pub fn owner(&self, key: &K) -> Option<&Arc<Owner>> {
         self.keys.get(key)?.owner.as_ref()
@@ -280,7 +338,7 @@ impl<K: Copy + Eq + Hash, C: Additive> Ledger<K, C> {
         self.keys.contains_key(key)
     }
 
-    /// Sets whether every pod source has answered. Until then a key keeps its owner.
+    /// Sets whether every pod source has answered. Until then a key keeps its owner, unless it is a pod's address.
     pub fn set_sources_answered(&mut self, answered: bool) {
         self.awaits_sources = !answered;
     }

@@ -19,7 +19,6 @@ mod tests;
 pub mod window;
 
 use std::{
-    hash::Hash,
     sync::Arc,
     time::{Duration, Instant},
 };
@@ -189,14 +188,8 @@ impl Aggregate {
         };
         netns.remove(&0); // the kernel's rest key, which no namespace has
         let inode = |net_cookie: u64| netns.get(&net_cookie).copied().unwrap_or_default();
-        let identity = |net_cookie: u64, cgroup_id| Identity {
-            cgroup_id,
-            net_cookie,
-            netns: inode(net_cookie),
-            source: None,
-            is_forwarded: false,
-            sender: None,
-        };
+        let identity =
+            |net_cookie: u64, cgroup_id| Identity::local(cgroup_id, net_cookie, inode(net_cookie));
         let of_forwarded = |key: &neigh::ForwardedKey| Identity {
             source: Some(address(key.source_family as u16, key.source)),
             is_forwarded: true,
@@ -207,17 +200,13 @@ impl Aggregate {
             ..identity(key.net_cookie, None)
         };
         let of_dropped = |key: &drops::Key| hooks::drops::identity(key, inode(key.namespace()));
-        let until_now = |since| When {
-            from: since,
-            to: now,
-        };
         let answered = resolver.have_sources_answered();
         self.forwarded.set_sources_answered(answered);
         self.drops.set_sources_answered(answered);
         self.neigh.update(
             by_cookie,
             now,
-            |&cookie, since| resolver.resolve(&identity(cookie, None), until_now(since)),
+            |&cookie, when| resolver.resolve(&identity(cookie, None), when),
             &mut admit,
         );
         self.forwarded.update(
@@ -229,16 +218,16 @@ impl Aggregate {
                 (*key, counts)
             }),
             now,
-            |key, since| resolver.resolve(&of_forwarded(key), until_now(since)),
+            |key, when| resolver.resolve(&of_forwarded(key), when),
             &mut admit,
         );
-        let client = |net_cookie, cgroup_id, since| {
-            resolver.resolve(&identity(net_cookie, Some(cgroup_id)), until_now(since))
+        let client = |net_cookie, cgroup_id, when| {
+            resolver.resolve(&identity(net_cookie, Some(cgroup_id)), when)
         };
         self.dns.update(
             reading.dns.iter().map(|(key, value)| (*key, value.counts)),
             now,
-            |key, since| client(key.net_cookie, key.cgroup_id, since),
+            |key, when| client(key.net_cookie, key.cgroup_id, when),
             &mut admit,
         );
         self.receivers.update(
@@ -247,20 +236,20 @@ impl Aggregate {
                 .iter()
                 .map(|(key, value)| (*key, value.dropped)),
             now,
-            |key, since| client(key.net_cookie, key.cgroup_id, since),
+            |key, when| client(key.net_cookie, key.cgroup_id, when),
             &mut admit,
         );
         self.tcp.update(
             reading.tcp.iter().map(|(key, value)| (*key, value.counts)),
             now,
-            |key, since| client(key.net_cookie, key.cgroup_id, since),
+            |key, when| client(key.net_cookie, key.cgroup_id, when),
             &mut admit,
         );
         // If the owner of a dropped packet's source address stays unknown, the packet belongs to the pod in whose
         // namespace it was dropped.
         self.drops.attribute_by_guess(now, |key| {
             let of_device = identity(key.net_cookie, None);
-            let owner = resolver.resolve(&of_device, until_now(None))?;
+            let owner = resolver.resolve(&of_device, When::at(now))?;
             (key.family != 0 && owner.is_pod()).then(|| admit(owner))
         });
         let mut dropped: HashMap<drops::Key, u64> = HashMap::new();
@@ -270,11 +259,11 @@ impl Aggregate {
         self.drops.update(
             dropped,
             now,
-            |key, since| {
+            |key, when| {
                 if is_rest(key) {
                     return Some(Owner::other());
                 }
-                resolver.resolve(&of_dropped(key), until_now(since))
+                resolver.resolve(&of_dropped(key), when)
             },
             &mut admit,
         );
@@ -341,9 +330,28 @@ impl Aggregate {
             let figures = node.owners.entry(owner.clone()).or_default();
             figures.dead_attempts.clone_from(attempts);
         }
+        self.follow_replacements(&mut node, resolver);
         self.note_windows(&mut node, (second, span));
         self.reading = reading;
         self.figures = Arc::new(node);
+    }
+
+    /// A pod that is recreated under its name continues the counters, because it has the same labels. Its windows and episodes
+    /// start empty, and its uid stands for the name from then on.
+    fn follow_replacements(&mut self, node: &mut NodeFigures, resolver: &Resolver) {
+        let is_replaced = |owner: &Owner| resolver.successor(owner).is_some();
+        let ended = self.windows.extract_if(|owner, _| is_replaced(owner));
+        let ended: Vec<Arc<Owner>> = ended.map(|(owner, _)| owner).collect();
+        self.neigh.set_aside(&ended, is_replaced);
+        self.forwarded.set_aside(&ended, is_replaced);
+        self.dns.set_aside(&ended, is_replaced);
+        self.tcp.set_aside(&ended, is_replaced);
+        self.receivers.set_aside(&ended, is_replaced);
+        let successors = node.owners.keys().filter_map(|of| resolver.successor(of));
+        for latest in successors.collect::<Vec<_>>() {
+            let figures = node.owners.remove(latest).unwrap_or_default();
+            node.owners.insert(latest.clone(), figures);
+        }
     }
 
     /// Gives each owner's windows what was counted since this agent's start, and sets the owner's ratios and episodes.
@@ -404,7 +412,7 @@ impl Aggregate {
 }
 
 /// Adds a ledger's counts to that part of their owners' figures.
-fn add_shares<K: Copy + Eq + Hash, C: Additive>(
+fn add_shares<K: ledger::Key, C: Additive>(
     node: &mut NodeFigures,
     ledger: &Ledger<K, C>,
     part: impl Fn(&mut Figures) -> &mut C,

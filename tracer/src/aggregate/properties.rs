@@ -321,3 +321,9 @@ fn named(shares: &Shares<u16, u8, u16>) -> Vec<(u8, u16, u64)> {
     });
     all.collect()
 }
+
+impl super::ledger::Key for u8 {
+    fn is_address(&self) -> bool {
+        self.is_multiple_of(2)
+    }
+}

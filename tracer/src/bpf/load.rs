@@ -12,7 +12,7 @@ use anyhow::{Context as _, Result, anyhow};
 use aya::{
     Ebpf, EbpfLoader, VerifierLogLevel,
     maps::Array,
-    programs::{Program, links::PinnedLink},
+    programs::{Program, RawTracePoint, links::PinnedLink},
 };
 use tracer_common::{
     Hook,
@@ -26,7 +26,7 @@ use super::{
     exchange, linkage,
     maps::Maps,
     mechanisms::{self, Plan, is_periodic_work, mechanism, programs},
-    memlock, object_maps, obstacle,
+    memlock, netns_cookie, object_maps, obstacle,
     offsets::Offsets,
     reasons::Reasons,
     refusal,
@@ -190,6 +190,9 @@ impl Loaded {
         if let Some(why) = no_collections {
             programs.watch_periodic_work(attach, &why);
         }
+        if let Err(why) = programs.identify_namespaces() {
+            programs.degrade(Hook::Cgroups, &format!("{}: {why:#}", netns_cookie::LOST));
+        }
         programs.watch_sends(offsets);
         programs.watch_socket_calls(&offsets.features, attach);
         for (program, instructions) in programs.hooks.iter().flat_map(|status| &status.verified) {
@@ -236,6 +239,16 @@ impl Loaded {
             .iter()
             .filter(|(name, _)| optional().all(|(optional, _)| optional != *name))
             .find_map(|(_, verdict)| verdict.as_ref().err())
+    }
+
+    /// Loads the program that reads the cookies of namespaces, even if the rest of its hook cannot run.
+    fn identify_namespaces(&mut self) -> Result<()> {
+        let name = netns_cookie::NAME;
+        let instructions = self.load_program(name)?;
+        let verified = &mut self.hooks[Hook::Cgroups as usize].verified;
+        verified.extend(instructions.map(|count| (name.to_owned(), count)));
+        let program: &mut RawTracePoint = self.program(name)?;
+        netns_cookie::install(program.fd()?.as_fd().try_clone_to_owned()?)
     }
 
     /// The second-best way to find what removes an entry, if the stack does not show it.

@@ -87,7 +87,7 @@ pub fn of_object(error: Error) -> Error {
 /// Why user space cannot run programs that are attached to nothing; `None` where it can, or where that cannot be tried.
 pub fn of_running() -> Option<Error> {
     let program = try_load().ok()?;
-    let error = sys::run_program(&program).err()?;
+    let error = sys::run_program(&program, &[]).err()?;
     let error = anyhow!(error).context("programs that tracer runs by itself cannot be run");
     Some(explain(error, RUNNING))
 }

@@ -171,7 +171,7 @@ impl Collector {
         self.epoch = memory.epoch;
         self.aggregate = memory.aggregate.restored(window, max_pods);
         self.peers.remember(memory.peers);
-        lock(&self.resolver).remember(memory.gone);
+        lock(&self.resolver).remember(memory.gone, memory.pods);
         self.trends = memory.pressures.map(Trend::resumed);
         for (family, table) in self.report.tables.iter_mut().enumerate() {
             table.highest = memory.highest[family];
@@ -490,6 +490,7 @@ impl Collector {
         };
         let decisions = self.aggregate.decisions()
             + self.peers.decisions()
+            + lock(&self.resolver).decisions()
             + self.report.names.counts.unresolved;
         if !self.writer.is_due(decisions, age) {
             return;
@@ -505,6 +506,7 @@ impl Collector {
                 aggregate: &self.aggregate,
                 peers: self.peers.counts(),
                 gone: resolver.gone(),
+                pods: resolver.saved_pods(),
                 names: &self.report.names.counts,
             };
             written.to_bytes()

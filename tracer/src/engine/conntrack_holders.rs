@@ -51,7 +51,7 @@ impl ConntrackHolders {
         *holders = match entries::sample_clients(SAMPLE) {
             Ok(clients) => {
                 let resolver = lock(resolver);
-                rank(&clients, |address| resolver.lease(address).owner)
+                rank(&clients, |address| resolver.tracked_client(address))
             }
             Err(why) => {
                 if !self.is_logged {

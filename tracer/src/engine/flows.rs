@@ -123,6 +123,10 @@ impl Flows {
             if entry.owner.is_none() && entry.is_current() {
                 entry.owner = resolver.resolve(&entry.identity(), When::at(now));
             }
+            // They would be added to the flows of the new pod with that name.
+            entry
+                .owner
+                .take_if(|owner| resolver.successor(owner).is_some());
             entry.seen == now
         });
     }
@@ -138,8 +142,8 @@ impl Flows {
         }
         let resolver = lock(&self.resolver);
         let flow = |((owner, side, address, port, via_proxy), sum): (Key, Sum)| {
-            let lease = resolver.lease(&address);
-            let other = lease.owner.filter(|_| lease.until.is_none());
+            let used = sum.changed.filter(|_| sum.open.all == 0);
+            let other = resolver.owner_since(&address, used.unwrap_or_else(Instant::now));
             Flow {
                 pod: owner.to_string(),
                 side,
@@ -181,14 +185,11 @@ impl Entry {
     }
 
     const fn identity(&self) -> Identity {
-        Identity {
-            cgroup_id: Some(self.latest.owner.cgroup_id),
-            net_cookie: self.latest.owner.net_cookie,
-            netns: self.latest.netns,
-            source: None,
-            is_forwarded: false,
-            sender: None,
-        }
+        Identity::local(
+            Some(self.latest.owner.cgroup_id),
+            self.latest.owner.net_cookie,
+            self.latest.netns,
+        )
     }
 
     fn key(&self) -> Option<Key> {

@@ -12,7 +12,7 @@ use crate::{
     bpf::state::StateDir,
     export::report::NameCounts,
     moment,
-    pods::GoneAddresses,
+    pods::{GoneAddresses, SavedPod},
 };
 
 /// The version of what is written. It stays when a field is added with `#[serde(default)]`, and is raised when a field
@@ -43,6 +43,9 @@ pub struct Memory {
     pub peers: PeerCounts,
     /// Addresses that pods have and had.
     pub gone: GoneAddresses,
+    /// Their network namespaces and cgroups.
+    #[serde(default)]
+    pub pods: Vec<SavedPod>,
     /// Names that did not resolve.
     #[serde(default)]
     pub names: NameCounts,
@@ -60,6 +63,7 @@ pub struct Written<'a> {
     #[serde(rename = "tally")]
     pub peers: &'a PeerCounts,
     pub gone: &'a GoneAddresses,
+    pub pods: Vec<SavedPod>,
     pub names: &'a NameCounts,
 }
 
@@ -175,6 +179,7 @@ mod tests {
             aggregate: &aggregate,
             peers: &peers,
             gone: &gone,
+            pods: Vec::new(),
             names: &NameCounts::default(),
         };
         let mut bytes = written.to_bytes().unwrap();

@@ -176,9 +176,9 @@ fn complete(details: &mut Details, holder: Option<SocketAddr>, resolver: &Mutex<
         },
     ) = (holder, details)
     {
-        let lease = lock(resolver).lease(&holder.ip());
+        let owner = lock(resolver).tracked_client(&holder.ip());
         *port_holder = Some(Box::new(holder.into()));
-        *port_holder_pod = lease.owner.map(|owner| Box::new(owner.into()));
+        *port_holder_pod = owner.map(|owner| Box::new(owner.into()));
     }
 }
 

@@ -39,7 +39,7 @@ use crate::{
     export::{events::Hub, time_of_day::before},
     hooks::{self, Record},
     host::clock::monotonic,
-    pods::{Ask, Resolver, When, kubernetes::Directory},
+    pods::{Ask, NetworkNamespace, Resolver, When, kubernetes::Directory},
     sys,
 };
 
@@ -298,13 +298,16 @@ impl Reader {
         let now = Instant::now();
         let at = now.checked_sub(age).unwrap_or(now);
         let due = since + HOLD;
-        if let Some(event) = self.port_holders.take(at, due, record.dropped_in, event) {
+        if let Some(event) = self
+            .port_holders
+            .take(at, due, record.dropped_in.inode, event)
+        {
             self.publisher.publish(at, due, event);
         }
     }
 
     /// Adds the pod in whose network namespace a packet was dropped.
-    fn name_place(&self, netns: u32, details: &mut Details) {
+    fn name_place(&self, netns: NetworkNamespace, details: &mut Details) {
         if let Details::Drop { dropped_in, .. } = details {
             let pod = lock(&self.resolver).pod_in_namespace(netns);
             *dropped_in = pod.map(Into::into);

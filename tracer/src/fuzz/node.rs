@@ -72,6 +72,7 @@ pub(super) fn memory(bytes: &[u8]) -> bool {
         peers,
         gone,
         names,
+        pods,
     } = memory;
     let aggregate = aggregate.restored(Duration::from_mins(1), 1_000);
     let written = Written {
@@ -82,6 +83,7 @@ pub(super) fn memory(bytes: &[u8]) -> bool {
         aggregate: &aggregate,
         peers: &peers,
         gone: &gone,
+        pods,
         names: &names,
     };
     // A time before 1970 is no time to serde.

@@ -86,6 +86,7 @@ fn memory() -> Vec<u8> {
         aggregate: &aggregate,
         peers: &PeerCounts::default(),
         gone: &GoneAddresses::default(),
+        pods: Vec::new(),
     };
     written.to_bytes().unwrap()
 }

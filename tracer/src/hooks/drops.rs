@@ -92,6 +92,7 @@ pub fn identity(key: &Key, netns: u32) -> Identity {
         source: source(key),
         is_forwarded: false,
         sender: (key.sender != 0).then_some(sender),
+        is_sender_doubtful: key.has_foreign_mac != 0,
     }
 }
 
@@ -171,14 +172,7 @@ mod tests {
             net_cookie: 5,
             ..Key::default()
         };
-        let expected = Identity {
-            cgroup_id: Some(7),
-            net_cookie: 5,
-            netns: 9,
-            source: None,
-            is_forwarded: false,
-            sender: None,
-        };
+        let expected = Identity::local(Some(7), 5, 9);
         assert_eq!(identity(&of_socket, 9), expected);
 
         let from = |address: [u8; 4]| Key {

@@ -30,8 +30,8 @@ pub struct Record {
     pub pid: u32,
     /// Its name.
     pub comm: KernelName,
-    /// Inode of the network namespace that a packet was dropped in; 0 if unknown.
-    pub dropped_in: u32,
+    /// The network namespace that a packet was dropped in.
+    pub dropped_in: NetworkNamespace,
     /// Kind and its own fields.
     pub details: Details,
 }
@@ -51,15 +51,8 @@ pub fn decode(bytes: &[u8], reasons: &Reasons) -> Result<Record> {
             event::VERSION
         );
     }
-    let mut identity = Identity {
-        cgroup_id: Some(header.cgroup_id),
-        net_cookie: header.net_cookie,
-        netns: header.netns,
-        source: None,
-        is_forwarded: false,
-        sender: None,
-    };
-    let mut dropped_in = 0;
+    let mut identity = Identity::local(Some(header.cgroup_id), header.net_cookie, header.netns);
+    let mut dropped_in = NetworkNamespace::default();
     let (hook, details) = match header.kind {
         event::KIND_NEIGHBOUR_OVERFLOW => {
             let overflow = whole(bytes)?;
@@ -82,7 +75,10 @@ pub fn decode(bytes: &[u8], reasons: &Reasons) -> Result<Record> {
         event::KIND_DROP => {
             let dropped: Dropped = extended(bytes, FIRST_DROPPED)?;
             identity = drops::identity(&dropped.key, header.netns);
-            dropped_in = dropped.dropped_in;
+            dropped_in = NetworkNamespace {
+                cookie: dropped.dropped_in_cookie,
+                inode: dropped.dropped_in,
+            };
             (Hook::Drops, drops::details(&dropped, reasons))
         }
         event::KIND_CONNECT_FAILURE => {
@@ -195,14 +191,7 @@ mod tests {
             let record = decode(record.as_bytes(), &Reasons::default());
             record.unwrap().identity
         };
-        let pods = Identity {
-            cgroup_id: None,
-            net_cookie: 6,
-            netns: 60,
-            source: None,
-            is_forwarded: false,
-            sender: None,
-        };
+        let pods = Identity::local(None, 6, 60);
         assert_eq!(of(&record), pods);
 
         record.wanted_by = WANTED_BY_SOURCE;

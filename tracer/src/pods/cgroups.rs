@@ -105,6 +105,11 @@ impl Cgroups {
         }
     }
 
+    /// IDs and paths of all known cgroups of cgroup2.
+    pub(super) fn all(&self) -> impl Iterator<Item = (u64, &str)> {
+        self.by_id.iter().map(|(id, cgroup)| (*id, &*cgroup.path))
+    }
+
     /// True if the cgroup (still) existed at the last walk.
     pub(super) fn is_there(&self, id: u64) -> bool {
         self.by_id

@@ -186,12 +186,9 @@ fn record(pod: PodEntry, mount: Option<&Path>) -> PodRecord {
     let (netns, net_cookie) = match &pod.netns {
         None => (None, None),
         Some(Netns::Inode(inode)) => (Some(*inode), None),
-        Some(Netns::Path(path)) => (
-            netns::inode(path).and_then(|inode| u32::try_from(inode.0).ok()),
-            netns::look_inside(path)
-                .ok()
-                .and_then(|inside| inside.cookie),
-        ),
+        Some(Netns::Path(path)) => {
+            netns::identify(path).map_or((None, None), |found| (Some(found.inode), found.cookie))
+        }
     };
     let cgroup = pod.cgroup.as_ref().map(|path| {
         let below = below(path, mount.unwrap_or(Path::new("/")));

@@ -24,7 +24,7 @@ const MOST: usize = 200;
 /// of the fields are part of that format.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub struct GoneAddresses {
-    held: HashMap<IpAddr, Arc<Owner>>,
+    pub(super) held: HashMap<IpAddr, Arc<Owner>>,
     /// The latest last, none twice.
     gone: VecDeque<GoneAddress>,
 }

@@ -21,10 +21,27 @@ pub struct Identity {
     /// The network namespace that the packet came out of, unless it is the host's. If it is a pod's, the packet counts
     /// for this pod, because a pod can send from any address.
     pub sender: Option<NetworkNamespace>,
+    /// True if `sender` may only have inherited the interface index of the pod that sent the packet.
+    pub is_sender_doubtful: bool,
+}
+
+impl Identity {
+    /// That of a socket or, without a cgroup, of a device.
+    pub const fn local(cgroup_id: Option<u64>, net_cookie: u64, netns: u32) -> Self {
+        Self {
+            cgroup_id,
+            net_cookie,
+            netns,
+            source: None,
+            is_forwarded: false,
+            sender: None,
+            is_sender_doubtful: false,
+        }
+    }
 }
 
 /// A network namespace, as the kernel identifies it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct NetworkNamespace {
     /// Never reused. 0: there is no namespace.
     pub cookie: u64,
@@ -61,6 +78,11 @@ pub struct When {
 }
 
 impl When {
+    /// True if it may have been at this moment or earlier.
+    pub(super) fn reaches_back_to(self, moment: Instant) -> bool {
+        self.from.is_none_or(|from| from <= moment)
+    }
+
     /// Exactly at this moment.
     pub fn at(moment: Instant) -> Self {
         Self {

@@ -6,13 +6,34 @@
 use std::{hash::Hash, sync::Arc, time::Instant};
 
 use foldhash::{HashMap, HashSet, HashSetExt as _};
+use serde::{Deserialize, Serialize};
 use tracer_model::owner::Owner;
 
 use super::{leases::REMEMBER, record::PodRecord};
-use crate::host::cgroup;
+use crate::{host::cgroup, moment};
 
-/// Keys of one kind with their owner, and when the owner was last known to have them.
-type Claims<K> = HashMap<K, (Arc<Owner>, Instant)>;
+/// Keys of one kind with their owners.
+type Claims<K> = HashMap<K, Claim>;
+
+struct Claim {
+    owner: Arc<Owner>,
+    /// When this agent first saw the key. `None`: an earlier agent did.
+    first: Option<Instant>,
+    /// When the owner was last known to have it.
+    last: Instant,
+}
+
+/// The keys of one pod, for the next agent: no source will report the pod if it is deleted while no agent runs. The names of
+/// the fields are part of the state directory's format.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct SavedPod {
+    owner: Arc<Owner>,
+    #[serde(with = "moment")]
+    seen: Instant,
+    cookies: Vec<u64>,
+    uids: Vec<String>,
+    cgroup_ids: Vec<u64>,
+}
 
 /// The join.
 #[derive(Default)]
@@ -20,25 +41,28 @@ pub(super) struct Join {
     cookies: Claims<u64>,
     /// Owners that have a network namespace now, and its cookie is known.
     with_cookie: HashSet<Arc<Owner>>,
-    /// Owners of all network namespaces, by inode.
-    in_namespace: HashMap<u32, Arc<Owner>>,
     /// Owners of the network namespaces of which only the inode is known.
     inodes: HashMap<u32, Arc<Owner>>,
     /// The same by owner.
     inodes_by_owner: HashMap<Arc<Owner>, Vec<u32>>,
     cgroups: Claims<String>,
     uids: Claims<String>,
+    /// The pods' cgroups that an earlier agent knew. Their paths may be gone.
+    saved_cgroups: Claims<u64>,
+    /// The latest pod of each name.
+    names: Claims<Arc<Owner>>,
     /// When the sources' records were last taken over.
     updated: Option<Instant>,
 }
 
 impl Join {
-    /// Takes over the sources' current records, the strongest source first: the first record with a key has it.
+    /// Takes over the sources' current records, the strongest source first: the first record with a key has it. True if a
+    /// namespace or a uid is new.
     pub(super) fn update<'a>(
         &mut self,
         records: impl Iterator<Item = &'a PodRecord> + Clone,
         now: Instant,
-    ) {
+    ) -> bool {
         // One source may know only the inode, and another one may have read the cookie of the same namespace.
         let by_inode: HashMap<u32, u64> = records
             .clone()
@@ -48,7 +72,7 @@ impl Join {
             pod.net_cookie
                 .or_else(|| by_inode.get(&pod.netns?).copied())
         };
-        claim(
+        let mut has_new = claim(
             &mut self.cookies,
             records.clone().filter_map(|pod| Some((cookie(pod)?, pod))),
             now,
@@ -62,20 +86,20 @@ impl Join {
                 .filter_map(|pod| Some((pod.cgroup.clone()?, pod))),
             now,
         );
-        claim(
+        has_new |= claim(
             &mut self.uids,
             records
                 .clone()
                 .flat_map(|pod| pod.cgroup_uids.iter().map(move |uid| (uid.clone(), pod))),
             now,
         );
-        self.in_namespace.clear();
-        for pod in records.clone() {
-            if let Some(netns) = pod.netns {
-                let owner = self.in_namespace.entry(netns);
-                owner.or_insert_with(|| pod.owner.clone());
-            }
-        }
+        let with_uid = records.clone().filter(|pod| pod.owner.uid().is_some());
+        claim(
+            &mut self.names,
+            with_uid.map(|pod| (pod.owner.clone(), pod)),
+            now,
+        );
+        expire(&mut self.saved_cgroups, now);
         // An inode decides only where no cookie could be read, because it is reused within a second.
         self.inodes.clear();
         self.inodes_by_owner.clear();
@@ -88,19 +112,79 @@ impl Join {
             }
         }
         self.updated = Some(now);
+        has_new
+    }
+
+    /// What the next agent must know. `cgroups` are all known cgroups, by ID and path.
+    pub(super) fn save<'a>(&self, cgroups: impl Iterator<Item = (u64, &'a str)>) -> Vec<SavedPod> {
+        type Pods<'a> = HashMap<(&'a Owner, Option<&'a str>), SavedPod>;
+        fn pod<'a, 'b>(pods: &'b mut Pods<'a>, claim: &'a Claim) -> &'b mut SavedPod {
+            let pod = pods.entry((&claim.owner, claim.owner.uid()));
+            let pod = pod.or_insert_with(|| SavedPod {
+                owner: claim.owner.clone(),
+                seen: claim.last,
+                cookies: Vec::new(),
+                uids: Vec::new(),
+                cgroup_ids: Vec::new(),
+            });
+            pod.seen = pod.seen.max(claim.last);
+            pod
+        }
+        let mut pods = Pods::default();
+        for (cookie, claim) in &self.cookies {
+            pod(&mut pods, claim).cookies.push(*cookie);
+        }
+        for (uid, claim) in &self.uids {
+            pod(&mut pods, claim).uids.push(uid.clone());
+        }
+        let saved = self.saved_cgroups.iter().map(|(id, claim)| (*id, claim));
+        let found = cgroups.filter_map(|(id, path)| Some((id, self.cgroup_claim(path)?)));
+        for (id, claim) in saved.chain(found).collect::<HashMap<_, _>>() {
+            pod(&mut pods, claim).cgroup_ids.push(id);
+        }
+        pods.into_values().collect()
+    }
+
+    /// Takes over what [`Self::save`] returned in an earlier agent. The time without an agent does not count towards
+    /// [`REMEMBER`], because the failures of that time have not been read yet.
+    pub(super) fn restore(&mut self, pods: Vec<SavedPod>, now: Instant) {
+        let saved = pods.iter().map(|pod| pod.seen).max().unwrap_or(now);
+        for pod in pods {
+            let claim = || Claim {
+                owner: pod.owner.clone(),
+                first: None,
+                last: pod.seen + now.duration_since(saved),
+            };
+            for cookie in pod.cookies {
+                self.cookies.entry(cookie).or_insert_with(claim).first = None;
+            }
+            for uid in pod.uids {
+                self.uids.entry(uid).or_insert_with(claim);
+            }
+            let cgroups = pod.cgroup_ids.into_iter().map(|id| (id, claim()));
+            self.saved_cgroups.extend(cgroups);
+        }
     }
 
     /// The pod in the namespace.
     pub(super) fn namespace(&self, cookie: u64, inode: u32) -> Option<&Arc<Owner>> {
-        self.cookies
-            .get(&cookie)
-            .map(|(owner, _)| owner)
-            .or_else(|| self.inodes.get(&inode))
+        self.cookie(cookie).or_else(|| self.inodes.get(&inode))
     }
 
-    /// The current owner of the network namespace with this inode.
-    pub(super) fn in_namespace(&self, inode: u32) -> Option<&Arc<Owner>> {
-        self.in_namespace.get(&inode)
+    /// The same, only if it is certain.
+    pub(super) fn cookie(&self, cookie: u64) -> Option<&Arc<Owner>> {
+        Some(&self.cookies.get(&cookie)?.owner)
+    }
+
+    /// When this agent first saw the namespace, unless an earlier one knew it.
+    pub(super) fn first_seen(&self, cookie: u64) -> Option<Instant> {
+        self.cookies.get(&cookie)?.first
+    }
+
+    /// The latest pod with this owner's name, if that is another pod.
+    pub(super) fn successor(&self, owner: &Owner) -> Option<&Arc<Owner>> {
+        let uid = owner.uid()?;
+        Some(&self.names.get(owner)?.owner).filter(|latest| latest.uid() != Some(uid))
     }
 
     /// True if it is known which network namespace the owner has now.
@@ -113,7 +197,7 @@ impl Join {
     /// decides: that the namespace was `owner`'s, and its inode.
     pub(super) fn was_vacated(&self, cookie: u64, owner: Option<(&Owner, Option<u32>)>) -> bool {
         match self.cookies.get(&cookie) {
-            Some((_, at)) => Some(*at) != self.updated,
+            Some(claim) => Some(claim.last) != self.updated,
             // A pod has one namespace. If it has another one, it has left this one.
             None => owner.is_some_and(|(owner, inode)| {
                 let now_in = self.inodes_by_owner.get(owner).zip(inode);
@@ -123,44 +207,65 @@ impl Join {
         }
     }
 
+    /// The pod of a cgroup that an earlier agent knew.
+    pub(super) fn saved_cgroup(&self, id: u64) -> Option<&Arc<Owner>> {
+        Some(&self.saved_cgroups.get(&id)?.owner)
+    }
+
     /// The pod that has this cgroup or one above it: by its path, else by the uid in the path. Of several uids, the
     /// outermost known one counts: a pod that can create cgroups below its own can give them any name, also with
     /// another pod's uid.
     pub(super) fn cgroup(&self, path: &str) -> Option<&Arc<Owner>> {
+        Some(&self.cgroup_claim(path)?.owner)
+    }
+
+    fn cgroup_claim(&self, path: &str) -> Option<&Claim> {
         self.cgroup_by_path(path).or_else(|| {
             cgroup::pod_uids(path)
                 .filter_map(|uid| self.uids.get(uid.as_ref()))
                 .last()
-                .map(|(owner, _)| owner)
         })
     }
 
-    fn cgroup_by_path(&self, path: &str) -> Option<&Arc<Owner>> {
+    fn cgroup_by_path(&self, path: &str) -> Option<&Claim> {
         if self.cgroups.is_empty() {
             return None;
         }
         let mut path = path;
         loop {
-            if let Some((owner, _)) = self.cgroups.get(path) {
-                return Some(owner);
+            if let Some(claim) = self.cgroups.get(path) {
+                return Some(claim);
             }
             path = &path[..path.rfind('/')?];
         }
     }
 }
 
+/// True if a key is new.
 fn claim<'a, K: Eq + Hash + Clone>(
     claims: &mut Claims<K>,
     now_claimed: impl Iterator<Item = (K, &'a PodRecord)>,
     now: Instant,
-) {
+) -> bool {
+    let known = claims.len();
     let mut taken = HashSet::new();
     for (key, pod) in now_claimed {
         if taken.insert(key.clone()) {
-            claims.insert(key, (pod.owner.clone(), now));
+            let claim = Claim {
+                owner: pod.owner.clone(),
+                first: claims.get(&key).map_or(Some(now), |claim| claim.first),
+                last: now,
+            };
+            claims.insert(key, claim);
         }
     }
-    claims.retain(|_, (_, at)| now.duration_since(*at) < REMEMBER);
+    let has_new = claims.len() > known;
+    expire(claims, now);
+    has_new
+}
+
+fn expire<K>(claims: &mut Claims<K>, now: Instant) {
+    claims.retain(|_, claim| now.duration_since(claim.last) < REMEMBER);
 }
 
 #[cfg(test)]

@@ -25,6 +25,10 @@ const VACANT_ADDRESSES: usize = 16_384;
 /// of it.
 const NAMESPACE_OUTLIVES_POD: Duration = Duration::from_secs(2);
 
+/// For this long after a pod's end, its packets and the answers to them may still be under way. A packet waits up to 3 s for its
+/// next hop's address, and a DNS server up to 5 s for its upstream server.
+pub(super) const IN_FLIGHT: Duration = Duration::from_secs(5);
+
 /// The current owner of an address, or its last one.
 #[derive(Clone, Debug, Default)]
 pub struct AddressLease {
@@ -60,19 +64,21 @@ struct PastLease {
     until: Option<Instant>,
     /// When the agent first learned of it.
     noticed: Instant,
+    /// As [`PodRecord::created`].
+    created: Option<Instant>,
+    /// As [`PodRecord::stopped`].
+    stopped: Option<Instant>,
 }
 
 impl PastLease {
-    fn overlaps(&self, when: When) -> bool {
-        self.from.is_none_or(|from| from <= when.to)
-            && self
-                .until
-                .is_none_or(|until| when.from.is_none_or(|from| until >= from))
+    fn had_begun(&self, at: Instant) -> bool {
+        self.from.max(self.created).is_none_or(|from| from <= at)
     }
 
-    fn is_of(&self, owner: &Owner) -> bool {
-        // Pods of a StatefulSet that follow each other differ in their uids only.
-        *self.owner == *owner && self.owner.uid() == owner.uid()
+    /// True if it may have lasted until `slack` before that time.
+    fn reaches(&self, when: When, slack: Duration) -> bool {
+        self.until
+            .is_none_or(|until| when.reaches_back_to(until + slack))
     }
 }
 
@@ -81,9 +87,23 @@ impl PastLease {
 pub(super) struct LeaseHistory {
     /// The latest owner last.
     leases: HashMap<IpAddr, Vec<PastLease>>,
+    /// After a restart: until when no agent knew the pods. Any number of them may have had an address in that time.
+    blind_until: Option<Instant>,
+    /// The pods that had the addresses before that time.
+    inherited: HashMap<IpAddr, Arc<Owner>>,
 }
 
 impl LeaseHistory {
+    /// Takes over the owners that an earlier agent knew last.
+    pub(super) fn restore(&mut self, held: HashMap<IpAddr, Arc<Owner>>, now: Instant) {
+        (self.inherited, self.blind_until) = (held, Some(now));
+    }
+
+    /// Notes that a source had not answered until now.
+    pub(super) fn stay_blind(&mut self, now: Instant) {
+        self.blind_until = self.blind_until.map(|_| now);
+    }
+
     /// Takes over the sources' current records, the strongest source first: the first record with an address has it.
     /// `asked` is when the sources were asked for addresses the time before. Returns true if an address has got or lost
     /// its owner.
@@ -100,11 +120,12 @@ impl LeaseHistory {
                 continue;
             }
             let leases = self.leases.entry(address).or_default();
-            let last = leases.last_mut();
-            if last
-                .as_ref()
-                .is_some_and(|last| last.until.is_none() && last.is_of(&pod.owner))
+            let mut last = leases.last_mut();
+            if let Some(last) = &mut last
+                && last.until.is_none()
+                && last.owner.is_same(&pod.owner)
             {
+                last.stopped = pod.stopped;
                 continue;
             }
             changed = true;
@@ -122,7 +143,9 @@ impl LeaseHistory {
                 // The address moved after the last time that the sources were asked for addresses.
                 Some(last) => {
                     let from = begun.or(asked);
-                    last.until = Some(from.unwrap_or(now));
+                    // If the moment is not known, either pod may have had it in between.
+                    let until = if last.owner.is_pod() { begun } else { from };
+                    last.until = Some(until.unwrap_or(now));
                     from
                 }
             };
@@ -131,6 +154,8 @@ impl LeaseHistory {
                 from,
                 until: None,
                 noticed: now,
+                created: pod.created,
+                stopped: pod.stopped,
             });
             if leases.len() > OWNERS_OF_ADDRESS {
                 leases.remove(0);
@@ -169,11 +194,29 @@ impl LeaseHistory {
         }
     }
 
-    /// The pod that had the address at that time; the last of several.
-    pub(super) fn owner(&self, address: &IpAddr, when: When) -> Option<&Arc<Owner>> {
+    /// The owner of the address at that time. `None` if none is known yet, and [`Owner::Unknown`] if it may be one of several
+    /// pods. `age` is how long before that time the call may have begun.
+    pub(super) fn owner(&self, address: &IpAddr, when: When, age: Duration) -> Option<Arc<Owner>> {
         let leases = self.leases.get(address)?;
-        let lease = leases.iter().rev().find(|l| l.overlaps(when))?;
-        Some(&lease.owner)
+        let begun = leases.iter().rev().filter(|of| of.had_begun(when.to));
+        let lease = begun.clone().find(|of| of.reaches(when, Duration::ZERO))?;
+        let is_rival = |other: &Owner| other.is_pod() && !other.is_same(&lease.owner);
+        let mut rivals = begun.filter(|of| is_rival(&of.owner));
+        let was_blind = (self.blind_until).is_some_and(|until| match self.inherited.get(address) {
+            Some(earlier) => is_rival(earlier) && when.reaches_back_to(until + age),
+            None => when.reaches_back_to(until),
+        });
+        if lease.owner.is_pod() && (was_blind || rivals.any(|of| of.reaches(when, age))) {
+            return Some(Owner::unknown());
+        }
+        let was_running = lease.stopped.is_none_or(|stopped| when.to <= stopped);
+        was_running.then(|| lease.owner.clone())
+    }
+
+    /// True if the current or last owner may have had the address by then.
+    pub(super) fn had_begun(&self, address: &IpAddr, at: Instant) -> bool {
+        let last = self.leases.get(address).and_then(|all| all.last());
+        last.is_some_and(|last| last.had_begun(at))
     }
 
     /// Addresses that lost an owner after this moment: the latest 1,000 ends, the latest first. Some have a new owner
@@ -221,9 +264,13 @@ mod tests {
         }
     }
 
-    fn at(leases: &LeaseHistory, moment: Instant) -> Option<&str> {
-        let owner = leases.owner(&ADDRESS, When::at(moment))?;
-        Some(owner.pod())
+    fn during(leases: &LeaseHistory, when: When, age: Duration) -> String {
+        let owner = leases.owner(&ADDRESS, when, age);
+        owner.map_or_else(|| "-".to_owned(), |owner| owner.pod().to_owned())
+    }
+
+    fn at(leases: &LeaseHistory, moment: Instant) -> String {
+        during(leases, When::at(moment), Duration::ZERO)
     }
 
     #[test]
@@ -238,28 +285,59 @@ mod tests {
             leases.update([].into_iter(), second(3), None),
             "its owner is gone"
         );
-        assert_eq!(at(&leases, second(2)), Some("first"));
-        assert_eq!(
-            at(&leases, start),
-            Some("first"),
-            "from before it was asked"
-        );
-        assert_eq!(at(&leases, second(4)), None, "nobody has it");
+        assert_eq!(at(&leases, second(2)), "first");
+        assert_eq!(at(&leases, start), "first", "from before it was asked");
+        assert_eq!(at(&leases, second(4)), "-", "nobody has it");
         // Noticed at 6, when it was there already at 5.
         let next = holder("second", Some(second(5)));
         assert!(leases.update([&next].into_iter(), second(6), None));
-        assert_eq!(at(&leases, second(2)), Some("first"));
-        assert_eq!(at(&leases, second(4)), None);
-        assert_eq!(at(&leases, second(5)), Some("second"));
+        assert_eq!(at(&leases, second(2)), "first");
+        assert_eq!(at(&leases, second(4)), "-");
+        assert_eq!(at(&leases, second(5)), "second");
         let span = |from: Option<u64>, to| {
             let when = When {
                 from: from.map(second),
                 to: second(to),
             };
-            leases.owner(&ADDRESS, when).unwrap().pod()
+            during(&leases, when, Duration::ZERO)
         };
-        assert_eq!((span(None, 4), span(Some(2), 4)), ("first", "first"));
-        assert_eq!(span(Some(2), 6), "second", "the last of both");
+        assert_eq!([span(None, 4), span(Some(2), 4)], ["first"; 2]);
+        assert_eq!(span(Some(2), 6), "(unknown)", "either of them");
+        let answer = |at| during(&leases, When::at(second(at)), IN_FLIGHT);
+        assert_eq!([2, 7, 9].map(answer), ["first", "(unknown)", "second"]);
+    }
+
+    #[test]
+    fn pod_has_no_packets_before_its_creation_or_after_its_last_process() {
+        let mut leases = LeaseHistory::default();
+        let start = Instant::now();
+        let second = |n| start + Duration::from_secs(n);
+        let mut pod = holder("a", None);
+        pod.created = Some(second(2));
+        leases.update([&pod].into_iter(), second(3), None);
+        pod.stopped = Some(second(5));
+        leases.update([&pod].into_iter(), second(6), None);
+        let owners = [1, 2, 5, 6].map(|n| at(&leases, second(n)));
+        assert_eq!(owners, ["-", "a", "a", "-"]);
+    }
+
+    #[test]
+    fn time_without_an_agent_counts_only_for_a_pod_that_kept_its_address() {
+        let start = Instant::now();
+        let second = |n| start + Duration::from_secs(n);
+        for (before, expected) in [
+            (Some("a"), "a"),
+            (Some("b"), "(unknown)"),
+            (None, "(unknown)"),
+        ] {
+            let mut leases = LeaseHistory::default();
+            let held = before.map(|name| (ADDRESS, known(name).owner));
+            leases.restore(held.into_iter().collect(), second(5));
+            leases.stay_blind(second(7));
+            leases.update([&holder("a", None)].into_iter(), second(7), None);
+            let owners = [4, 6, 8].map(|n| at(&leases, second(n)));
+            assert_eq!(owners, [expected, expected, "a"]);
+        }
     }
 
     #[test]
@@ -290,21 +368,22 @@ mod tests {
             second(5),
             None,
         );
-        assert_eq!(at(&leases, second(2)), Some("first"));
-        assert_eq!(at(&leases, second(4)), Some("second"));
+        assert_eq!(at(&leases, second(2)), "first");
+        assert_eq!(at(&leases, second(4)), "second");
     }
 
     /// As from sources that do not report since when.
     #[test]
-    fn handover_without_a_start_time_is_dated_by_the_last_query() {
+    fn handover_without_a_start_time_is_unknown_between_two_queries() {
         let mut leases = LeaseHistory::default();
         let start = Instant::now();
         let second = |n| start + Duration::from_secs(n);
         leases.update([&holder("first", None)].into_iter(), start, None);
         let asked = Some(second(2));
         leases.update([&holder("second", None)].into_iter(), second(5), asked);
-        assert_eq!(at(&leases, second(1)), Some("first"));
-        assert_eq!(at(&leases, second(3)), Some("second"));
+        assert_eq!(at(&leases, second(1)), "first");
+        assert_eq!(at(&leases, second(3)), "(unknown)");
+        assert_eq!(at(&leases, second(6)), "second");
     }
 
     #[test]
@@ -323,7 +402,9 @@ mod tests {
         leases.update([&named("a")].into_iter(), start, None);
         let later = start + Duration::from_secs(1);
         assert!(leases.update([&named("b")].into_iter(), later, None));
-        let owner = leases.owner(&ADDRESS, When::at(later)).unwrap();
+        let owner = leases
+            .owner(&ADDRESS, When::at(later + IN_FLIGHT), Duration::ZERO)
+            .unwrap();
         assert_eq!(owner.uid(), Some("b"));
     }
 

@@ -3,6 +3,7 @@
 
 use std::{
     fs, io,
+    net::IpAddr,
     path::{Path, PathBuf},
     time::{Duration, Instant},
 };
@@ -12,7 +13,7 @@ use foldhash::{HashMap, HashMapExt as _, HashSet};
 
 use super::{
     named::{Folder, Named},
-    netns::{self, Inode, Inside},
+    netns::{self, Inode},
     record::PodRecord,
     source::PodSource,
 };
@@ -36,8 +37,9 @@ impl Default for Local {
 
 /// What is known of a namespace.
 struct Known {
-    /// `None`: nothing, because this process may not enter the namespace.
-    inside: Option<Inside>,
+    cookie: Option<u64>,
+    /// `None` if this process may not enter the namespace.
+    addresses: Option<Vec<IpAddr>>,
     noticed: Instant,
     looked: Instant,
 }
@@ -64,17 +66,16 @@ impl PodSource for Local {
 
     fn pods(&mut self, addresses: bool) -> Result<Vec<PodRecord>> {
         let found = self.folder.list(|inode| self.inside.contains_key(inode));
-        self.learn(&found, addresses, netns::look_inside_each);
+        self.learn(&found, addresses, netns::addresses_of_each);
         Ok(found
             .iter()
             .map(|named| {
                 let known = self.inside.get(&named.inode);
-                let inside = known.and_then(|known| known.inside.clone());
-                let inside = inside.unwrap_or_default();
+                let addresses = known.and_then(|known| known.addresses.clone());
                 PodRecord {
-                    net_cookie: inside.cookie,
+                    net_cookie: known.and_then(|known| known.cookie),
                     netns: u32::try_from(named.inode.0).ok(),
-                    addresses: inside.addresses,
+                    addresses: addresses.unwrap_or_default(),
                     provisional: is_from_runtime(named.owner.pod()),
                     ..PodRecord::of(named.owner.clone())
                 }
@@ -96,7 +97,7 @@ impl Local {
         let open = self
             .inside
             .iter()
-            .filter(|(_, known)| known.inside.is_some());
+            .filter(|(_, known)| known.addresses.is_some());
         let mut open: Vec<(Instant, Inode)> =
             open.map(|(inode, known)| (known.looked, *inode)).collect();
         open.sort_unstable();
@@ -111,7 +112,7 @@ impl Local {
         &mut self,
         found: &[Named],
         addresses: bool,
-        look_inside: impl FnOnce(&[&Path]) -> Vec<io::Result<Inside>>,
+        look_inside: impl FnOnce(&[&Path]) -> Vec<io::Result<Vec<IpAddr>>>,
     ) {
         let present: HashSet<&Inode> = found.iter().map(|named| &named.inode).collect();
         self.inside.retain(|inode, _| present.contains(inode));
@@ -123,10 +124,7 @@ impl Local {
         let now = Instant::now();
         let is_wanted = |named: &&Named| {
             self.inside.get(&named.inode).is_none_or(|known| {
-                let has_address = known
-                    .inside
-                    .as_ref()
-                    .is_some_and(|of| !of.addresses.is_empty());
+                let has_address = known.addresses.as_ref().is_some_and(|of| !of.is_empty());
                 let pause = if has_address {
                     PAUSE
                 } else {
@@ -135,7 +133,7 @@ impl Local {
                 let is_young =
                     now - known.noticed < YOUNG && (addresses || now - known.looked >= pause);
                 // Without the right to enter it now, this process will not have it later.
-                known.inside.is_some() && (is_young || due.contains(&named.inode))
+                known.addresses.is_some() && (is_young || due.contains(&named.inode))
             })
         };
         let wanted: Vec<&Named> = found.iter().filter(is_wanted).collect();
@@ -144,17 +142,21 @@ impl Local {
         }
         let paths: Vec<&Path> = wanted.iter().map(|named| &*named.path).collect();
         for (Named { path, inode, .. }, inside) in wanted.into_iter().zip(look_inside(&paths)) {
-            let inside = match inside {
-                Ok(inside) => Some(inside),
+            let addresses = match inside {
+                Ok(addresses) => Some(addresses),
                 Err(why) if why.kind() == io::ErrorKind::PermissionDenied => None,
                 Err(_) => continue,
             };
             let looked = Instant::now();
-            let noticed = self.inside.get(inode).map_or(looked, |known| known.noticed);
+            let known = self.inside.get(inode);
+            let noticed = known.map_or(looked, |known| known.noticed);
+            let cookie = known.and_then(|known| known.cookie);
+            let cookie = cookie.or_else(|| netns::identify(path)?.cookie);
             // If the inode is still the same, the answer did not come from a successor.
             if netns::inode(path) == Some(*inode) {
                 let known = Known {
-                    inside,
+                    cookie,
+                    addresses,
                     noticed,
                     looked,
                 };
@@ -205,7 +207,7 @@ mod tests {
         let found = [named(path, inode)];
         let mut local = Local::default();
         let asked = Cell::new(0);
-        let mut learn = |addresses, answer: Result<Inside, io::ErrorKind>| {
+        let mut learn = |addresses, answer: Result<Vec<IpAddr>, io::ErrorKind>| {
             local.learn(&found, addresses, |_| {
                 asked.set(asked.get() + 1);
                 vec![answer.clone().map_err(io::Error::from)]
@@ -215,13 +217,13 @@ mod tests {
         // Any other failure may pass, as that of a thread that could not be had.
         assert_eq!(learn(false, Err(io::ErrorKind::WouldBlock)), 1);
         assert_eq!(learn(false, Err(io::ErrorKind::PermissionDenied)), 2);
-        assert_eq!(learn(false, Ok(Inside::default())), 2);
-        assert_eq!(learn(true, Ok(Inside::default())), 2);
+        assert_eq!(learn(false, Ok(Vec::new())), 2);
+        assert_eq!(learn(true, Ok(Vec::new())), 2);
         // Its name may be another's by now.
-        local.learn(&[], false, |_| vec![Ok(Inside::default())]);
+        local.learn(&[], false, |_| vec![Ok(Vec::new())]);
         assert!(local.inside.is_empty());
-        local.learn(&found, false, |_| vec![Ok(Inside::default())]);
-        assert!(local.inside[&inode].inside.is_some());
+        local.learn(&found, false, |_| vec![Ok(Vec::new())]);
+        assert!(local.inside[&inode].addresses.is_some());
     }
 
     #[test]
@@ -236,10 +238,7 @@ mod tests {
             local.learn(&found, false, |_| {
                 asked.set(asked.get() + 1);
                 let addresses = Vec::from_iter((asked.get() > 1).then_some([10, 0, 0, 1].into()));
-                vec![Ok(Inside {
-                    cookie: None,
-                    addresses,
-                })]
+                vec![Ok(addresses)]
             });
             asked.get()
         };
@@ -264,7 +263,8 @@ mod tests {
         let mut found = Vec::new();
         for n in 0..100 {
             let known = Known {
-                inside: Some(Inside::default()),
+                cookie: None,
+                addresses: Some(Vec::new()),
                 noticed: old,
                 looked: old + Duration::from_millis(100 - n),
             };

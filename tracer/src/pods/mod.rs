@@ -21,8 +21,9 @@ mod source;
 pub use self::{
     gone::GoneAddresses,
     identity::{Host, Identity, NetworkNamespace, When},
+    join::SavedPod,
     leases::AddressLease,
-    netns::{on_new_thread, run_inside},
+    netns::{identify_process, on_new_thread, run_inside},
     record::PodRecord,
     resolver::{AddressOwners, NewPod, Resolver},
     source::{Ask, PodSource, SourceStatus},

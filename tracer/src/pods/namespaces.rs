@@ -1,8 +1,7 @@
 //! Finds the cgroup and the network namespace of pods of which the source knows only the uid: the kubelet names the
 //! cgroup after the uid, and the processes in it are in the namespace.
 //!
-//! This needs the host's process IDs and CAP_SYS_PTRACE to see the namespace of another process, and CAP_SYS_ADMIN too
-//! for its cookie.
+//! This needs the host's process IDs and CAP_SYS_PTRACE to see the namespace of another process.
 
 use std::{
     collections::{BTreeSet, HashMap, HashSet},
@@ -13,8 +12,11 @@ use std::{
     time::{Duration, Instant},
 };
 
-use super::{netns, record::PodRecord};
-use crate::host::cgroup;
+use super::{
+    netns::{self, Identified},
+    record::PodRecord,
+};
+use crate::host::{cgroup, processes::network_namespace};
 
 /// Up to which age of a pod its cgroup is looked for, and how often. Most cgroups are created within two seconds, so
 /// the attempts become less frequent with time.
@@ -35,6 +37,8 @@ pub(super) struct Namespaces {
     pods: HashMap<String, PodSearch>,
     /// Folders that hold pods' cgroups, such as `/kubepods/besteffort`.
     parents: BTreeSet<String>,
+    /// True once the namespace of any pod was found, which shows that the agent has the rights for that.
+    pub(super) are_visible: bool,
 }
 
 /// The search for one pod's cgroup and network namespace, and its results.
@@ -56,8 +60,11 @@ struct PodSearch {
 
 #[derive(Clone, Copy)]
 struct FoundNamespace {
-    inode: u32,
-    cookie: Option<u64>,
+    identity: Identified,
+    /// A process in it. `None` if the pod has none any more.
+    pid: Option<u32>,
+    /// When a process was last seen in it.
+    seen: Instant,
 }
 
 impl PodSearch {
@@ -150,8 +157,26 @@ impl Namespaces {
             };
             pod.cgroup.clone_from(&entry.cgroup);
             if let Some(namespace) = entry.namespace {
-                pod.netns = Some(namespace.inode);
-                pod.net_cookie = namespace.cookie;
+                pod.netns = Some(namespace.identity.inode);
+                pod.net_cookie = namespace.identity.cookie;
+                pod.stopped = namespace.pid.is_none().then_some(namespace.seen);
+                self.are_visible = true;
+            }
+        }
+    }
+
+    /// Checks that the pods still run in their namespaces. This also finds a sandbox that was recreated with the same address.
+    pub(super) fn verify(&mut self, mount: &Path, now: Instant) {
+        for entry in self.pods.values_mut() {
+            let (Some(path), Some(known)) = (&entry.cgroup, &mut entry.namespace) else {
+                continue;
+            };
+            if known.pid.and_then(network_namespace) == Some(known.identity.inode) {
+                known.seen = now;
+            } else if let Some(found) = namespace_of(&mount.join(path.trim_start_matches('/'))) {
+                *known = found;
+            } else {
+                known.pid = None;
             }
         }
     }
@@ -238,16 +263,13 @@ fn namespace_of(cgroup: &Path) -> Option<FoundNamespace> {
 /// The network namespace of a process; `None` if its parent has the same one, because the runtime puts a process into
 /// the cgroup before it moves it into the namespace.
 fn own_namespace(pid: u32) -> Option<FoundNamespace> {
-    let path = |pid: u32| PathBuf::from(format!("/proc/{pid}/ns/net"));
-    let inode_of = |pid| inode(&path(pid));
-    let inode = inode_of(pid)?;
-    let parent = parent(pid)?;
-    if inode_of(parent) == Some(inode) {
-        return None;
-    }
-    let inside = netns::look_inside(&path(pid)).ok();
-    let cookie = inside.and_then(|inside| inside.cookie);
-    Some(FoundNamespace { inode, cookie })
+    let seen = Instant::now();
+    let identity = netns::identify_process(pid)?;
+    (network_namespace(parent(pid)?) != Some(identity.inode)).then_some(FoundNamespace {
+        identity,
+        pid: Some(pid),
+        seen,
+    })
 }
 
 fn parent(pid: u32) -> Option<u32> {
@@ -265,11 +287,6 @@ fn processes(cgroup: &Path) -> Vec<u32> {
         .filter(|pid| *pid != 0)
         .take(PROCESSES)
         .collect()
-}
-
-fn inode(namespace: &Path) -> Option<u32> {
-    let (inode, _, _) = netns::inode(namespace)?;
-    u32::try_from(inode).ok()
 }
 
 #[cfg(test)]
@@ -372,8 +389,12 @@ mod tests {
         let found = |namespaces: &mut Namespaces| {
             let entry = namespaces.pods.get_mut("a").unwrap();
             entry.namespace = Some(FoundNamespace {
-                inode: 50,
-                cookie: Some(5),
+                identity: Identified {
+                    inode: 50,
+                    cookie: Some(5),
+                },
+                pid: Some(1),
+                seen: start,
             });
         };
         found(&mut namespaces);

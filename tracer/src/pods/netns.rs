@@ -18,6 +18,7 @@ use rustix::{
 };
 
 use crate::{
+    bpf::netns_cookie,
     host::{
         clock::{add_thread_time, thread_time},
         netlink::{self, Question},
@@ -32,13 +33,39 @@ const NSFS_MAGIC: u64 = 0x6e73_6673;
 /// within a second, but not with the same time of birth.
 pub(super) type Inode = (u64, i64, i64);
 
-/// What a namespace looks like from inside.
-#[derive(Clone, Debug, Default)]
-pub(super) struct Inside {
-    /// Its cookie; needs Linux 5.14.
+/// A namespace, as it was found at a path.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Identified {
+    /// Reused.
+    pub inode: u32,
+    /// Never reused. `None` if it cannot be read.
     pub cookie: Option<u64>,
-    /// Its addresses, except loopback and link-local ones, which mean nothing outside.
-    pub addresses: Vec<IpAddr>,
+}
+
+/// The namespace at `path`. Both numbers come from one open file, so they cannot be of two namespaces.
+pub(super) fn identify(path: &Path) -> Option<Identified> {
+    let namespace = open_namespace(path).ok()?;
+    Some(Identified {
+        inode: namespace.metadata().ok()?.ino().try_into().ok()?,
+        cookie: netns_cookie::of(&namespace).or_else(|| cookie_of_socket(&namespace).ok()),
+    })
+}
+
+/// The way to the cookie if a seccomp profile forbids running eBPF programs. Needs `CAP_SYS_ADMIN` and Linux 5.14.
+fn cookie_of_socket(namespace: &fs::File) -> io::Result<u64> {
+    on_new_thread(|| {
+        move_into_link_name_space(namespace.as_fd(), Some(LinkNameSpaceType::Network))?;
+        sys::netns_cookie(rustix::net::socket(
+            AddressFamily::UNIX,
+            SocketType::DGRAM,
+            None,
+        )?)
+    })
+}
+
+/// The namespace of a process.
+pub fn identify_process(pid: u32) -> Option<Identified> {
+    identify(Path::new(&format!("/proc/{pid}/ns/net")))
 }
 
 /// The inode of the namespace that is bound at `path`; `None` if there is none.
@@ -54,24 +81,11 @@ pub(super) fn inode_of(file: &fs::Metadata) -> Inode {
     (file.ino(), file.ctime(), file.ctime_nsec())
 }
 
-/// Reads the cookie and the addresses of the namespace at `path`, from inside. Fails as [`run_inside`].
-pub(super) fn look_inside(path: &Path) -> io::Result<Inside> {
-    run_inside(path, look_around)
-}
-
-/// The same for several namespaces, with one thread for all. Empty if no thread can be created now.
-pub(super) fn look_inside_each(paths: &[&Path]) -> Vec<io::Result<Inside>> {
-    let look = |path: &&Path| enter(path).and_then(|()| look_around());
-    on_new_thread(|| Ok(paths.iter().map(look).collect())).unwrap_or_default()
-}
-
-/// Reads the cookie and the addresses of this thread's namespace.
-fn look_around() -> io::Result<Inside> {
-    let socket = rustix::net::socket(AddressFamily::UNIX, SocketType::DGRAM, None)?;
-    Ok(Inside {
-        cookie: sys::netns_cookie(&socket).ok(),
-        addresses: addresses().unwrap_or_default(),
-    })
+/// The [`addresses`] of several namespaces, with one thread for all. Each fails as [`run_inside`]. Empty if no thread can be
+/// created now.
+pub(super) fn addresses_of_each(paths: &[&Path]) -> Vec<io::Result<Vec<IpAddr>>> {
+    let read = |path: &&Path| enter(path).map(|()| addresses().unwrap_or_default());
+    on_new_thread(|| Ok(paths.iter().map(read).collect())).unwrap_or_default()
 }
 
 /// The routable addresses of this thread's namespace. `getifaddrs` would also read every device with its statistics.
@@ -128,14 +142,20 @@ pub fn on_new_thread<T: Send>(work: impl FnOnce() -> io::Result<T> + Send) -> io
     })
 }
 
-/// Moves this thread into the namespace at `path`.
-fn enter(path: &Path) -> io::Result<()> {
-    let namespace = open(path, OFlags::RDONLY | OFlags::CLOEXEC, Mode::empty())?;
+fn open_namespace(path: &Path) -> io::Result<fs::File> {
+    // The path may lead to a pipe.
+    let flags = OFlags::RDONLY | OFlags::CLOEXEC | OFlags::NONBLOCK;
+    let namespace = open(path, flags, Mode::empty())?;
     if fstatfs(&namespace)?.f_type as u64 != NSFS_MAGIC {
         return Err(io::ErrorKind::NotFound.into());
     }
+    Ok(namespace.into())
+}
+
+/// Moves this thread into the namespace at `path`.
+fn enter(path: &Path) -> io::Result<()> {
     Ok(move_into_link_name_space(
-        namespace.as_fd(),
+        open_namespace(path)?.as_fd(),
         Some(LinkNameSpaceType::Network),
     )?)
 }
@@ -166,11 +186,11 @@ mod tests {
             let mut own = capabilities(None).unwrap();
             own.effective.remove(CapabilitySet::SYS_ADMIN);
             set_capabilities(None, own).unwrap();
-            look_inside(Path::new(OWN))
+            run_inside(Path::new(OWN), || Ok(()))
         });
         let why = answer.join().unwrap().unwrap_err();
         assert_eq!(why.kind(), io::ErrorKind::PermissionDenied);
-        let none = look_inside(Path::new("/proc/version")).unwrap_err();
+        let none = run_inside(Path::new("/proc/version"), || Ok(())).unwrap_err();
         assert_eq!(none.kind(), io::ErrorKind::NotFound);
     }
 }

@@ -18,6 +18,11 @@ pub struct PodRecord {
     pub owner: Arc<Owner>,
     /// Since when the pod has its addresses, where the source knows.
     pub since: Option<Instant>,
+    /// When its object was created, where the source knows. It had no address before.
+    pub created: Option<Instant>,
+    /// When a process of the pod was last seen, if it has none any more. The API server reports that seconds later, and
+    /// another pod may have its addresses by then.
+    pub stopped: Option<Instant>,
     /// Cookie of the pod's network namespace, where the source could read it.
     pub net_cookie: Option<u64>,
     /// Inode of the pod's network namespace.
@@ -45,6 +50,8 @@ impl PodRecord {
         Self {
             owner,
             since: None,
+            created: None,
+            stopped: None,
             net_cookie: None,
             netns: None,
             cgroup: None,

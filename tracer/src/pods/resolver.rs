@@ -1,5 +1,7 @@
 //! The resolver: from what the kernel reports of a failure to the pod that it belongs to.
 
+mod attribute;
+
 use std::{
     collections::{BTreeSet, HashSet},
     net::IpAddr,
@@ -15,8 +17,8 @@ use super::{
     cri::{Cri, Endpoint},
     file::PodFile,
     gone::GoneAddresses,
-    identity::{Host, Identity, NetworkNamespace, When},
-    join::Join,
+    identity::Host,
+    join::{Join, SavedPod},
     kubernetes::{Access, Kubernetes},
     leases::{AddressLease, LeaseHistory},
     local::Local,
@@ -70,6 +72,8 @@ pub struct Resolver {
     host: Option<Host>,
     refreshed: Option<Instant>,
     addresses_asked: Option<Instant>,
+    /// How often it has learned something that the next agent must know.
+    decisions: u64,
 }
 
 impl Resolver {
@@ -80,14 +84,14 @@ impl Resolver {
         match &config.pods {
             Pods::None => return Ok(Self::with(sources)),
             Pods::File(path) => sources.push(Box::new(PodFile::open(path)?)),
-            Pods::Cri => sources.push(Box::new(Cri::start(Endpoint::wanted(runtime)))),
+            Pods::Cri => sources.push(Box::new(Cri::new(Endpoint::wanted(runtime)))),
             Pods::Kubernetes => {
                 let access = Access::any().ok_or_else(|| UsageError(NO_CLUSTER.to_owned()))?;
                 sources.push(Box::new(Kubernetes::start(access, &config.node)?));
             }
             Pods::Auto => match Access::arranged() {
                 Some(access) => sources.push(Box::new(Kubernetes::start(access, &config.node)?)),
-                None => sources.push(Box::new(Cri::start(Endpoint::if_there(runtime)))),
+                None => sources.push(Box::new(Cri::new(Endpoint::if_there(runtime)))),
             },
             Pods::Local => {}
         }
@@ -106,6 +110,7 @@ impl Resolver {
             host: None,
             refreshed: None,
             addresses_asked: None,
+            decisions: 0,
         }
     }
 
@@ -130,8 +135,21 @@ impl Resolver {
         &self.gone
     }
 
-    /// Takes over what [`Self::gone`] returned in an earlier agent.
-    pub fn remember(&mut self, gone: GoneAddresses) {
+    /// The namespaces and cgroups of the pods, likewise.
+    pub fn saved_pods(&self) -> Vec<SavedPod> {
+        self.join.save(self.cgroups.all())
+    }
+
+    /// Grows when these two should be saved again.
+    pub fn decisions(&self) -> u64 {
+        self.decisions
+    }
+
+    /// Takes over what an earlier agent has saved.
+    pub fn remember(&mut self, gone: GoneAddresses, pods: Vec<SavedPod>) {
+        let now = Instant::now();
+        self.leases.restore(gone.held.clone(), now);
+        self.join.restore(pods, now);
         self.gone = gone;
     }
 
@@ -196,6 +214,9 @@ impl Resolver {
         {
             return None;
         }
+        if !self.have_sources_answered() {
+            self.leases.stay_blind(Instant::now());
+        }
         for state in &mut self.sources {
             state.ask(why == Ask::Addresses);
         }
@@ -207,6 +228,9 @@ impl Resolver {
             self.namespaces.learn(self.cgroups.paths());
         }
         if let Some(mount) = self.cgroups.mount() {
+            if matches!(why, Ask::Unknown | Ask::Addresses) {
+                self.namespaces.verify(mount, now);
+            }
             let records = self.sources.iter_mut().flat_map(|s| &mut s.records);
             self.namespaces
                 .complete(&mut records.collect::<Vec<_>>(), mount, now);
@@ -217,8 +241,9 @@ impl Resolver {
                 .update(self.sources.iter().flat_map(|s| &s.records), now);
         }
         let records = reliable(&self.sources, self.has_pods());
-        self.join.update(records.clone(), now);
+        let has_new = self.join.update(records.clone(), now);
         let changed = self.leases.update(records, now, self.addresses_asked);
+        self.decisions += u64::from(has_new || changed);
         // Not `now`: a slow refresh would be too old at once, and each event would start another.
         self.refreshed = Some(Instant::now());
         if why == Ask::Addresses {
@@ -246,78 +271,6 @@ impl Resolver {
             .filter_map(|pod| pod.cgroup.clone())
             .collect();
         self.cgroups.walk_young(&tops, now);
-    }
-
-    /// The owner, or `None` if nothing known fits (yet).
-    ///
-    /// - A packet without a socket belongs to the pod that it came out of, else to the pod that had its source address
-    ///   at that time.
-    /// - A socket belongs to the pod that has its network namespace; else to the pod that has its cgroup; else to the name
-    ///   of its network namespace; else, in the host's namespace, to the cgroup's unit.
-    /// - A device belongs to the owner of its network namespace. The host's devices belong to the kernel.
-    pub fn resolve(&self, identity: &Identity, when: When) -> Option<Arc<Owner>> {
-        let through = identity.is_forwarded.then_some(NetworkNamespace {
-            cookie: identity.net_cookie,
-            inode: identity.netns,
-        });
-        let mut has_unknown_sender = false;
-        for namespace in [through, identity.sender].into_iter().flatten() {
-            match self.join.namespace(namespace.cookie, namespace.inode) {
-                Some(owner) if owner.is_pod() => return Some(owner.clone()),
-                None => has_unknown_sender |= identity.sender == Some(namespace),
-                Some(_) => {}
-            }
-        }
-        if let Some(source) = &identity.source {
-            let claimed = self.leases.owner(source, when)?;
-            // The owner of the sender's namespace may become known soon. It is not the owner of the address if that one
-            // is known to have another namespace.
-            let is_excluded = has_unknown_sender && self.join.has_known_namespace(claimed);
-            return (!is_excluded).then(|| claimed.clone());
-        }
-        if identity.net_cookie == 0 {
-            return Some(Owner::other());
-        }
-        let cgroup = identity.cgroup_id.and_then(|id| self.cgroups.path(id));
-        if let Some(owner) = cgroup.and_then(|path| self.join.cgroup(path)) {
-            // A proxy for the whole node, such as Istio's ztunnel, opens its sockets in the pods that it works for.
-            let served = self.join.namespace(identity.net_cookie, identity.netns);
-            let is_host = self.host.is_some_and(|host| host.has(identity));
-            return Some(
-                served
-                    .filter(|pod| pod.is_pod() && !is_host)
-                    .unwrap_or(owner)
-                    .clone(),
-            );
-        }
-        // A pod whose name may still arrive is counted for nothing else until then, whatever its network namespace is.
-        let awaited = self.has_pods()
-            && match cgroup {
-                Some(path) => cgroup::is_pods(path),
-                None => identity.cgroup_id.is_some(),
-            };
-        if let Some(owner) = self.join.namespace(identity.net_cookie, identity.netns)
-            && (!awaited || owner.is_pod())
-        {
-            return Some(owner.clone());
-        }
-        if awaited {
-            return None;
-        }
-        if self.host.is_some_and(|host| host.has(identity)) {
-            return match identity.cgroup_id {
-                None => Some(Owner::kernel()),
-                Some(_) => cgroup.map(|path| Owner::host_unit(&cgroup::unit(path))),
-            };
-        }
-        None
-    }
-
-    /// True if a packet came out of the namespace that is known to have its source address. So the address has not moved.
-    pub fn is_from_owner(&self, packet: &Identity) -> bool {
-        let sender = (packet.sender).and_then(|of| self.join.namespace(of.cookie, of.inode));
-        let owner = packet.source.and_then(|of| self.leases.last(&of).owner);
-        sender.is_some() && sender == owner.as_ref()
     }
 
     /// All addresses with a known owner on this node, with the inode of the owner's network namespace; 0: not known.
@@ -358,11 +311,6 @@ impl Resolver {
     /// True if the cgroup (still) exists.
     pub fn has_cgroup(&self, id: u64) -> bool {
         self.cgroups.is_there(id)
-    }
-
-    /// The pod or the named network namespace with this inode.
-    pub fn pod_in_namespace(&self, inode: u32) -> Option<Arc<Owner>> {
-        self.join.in_namespace(inode).cloned()
     }
 
     /// True if the namespace was a pod's until lately, and the pod is gone or has another one now. The latter is also

@@ -2,6 +2,15 @@
 
 use super::*;
 
+/// The only key that stands for a bare address.
+const ADDRESS: u32 = u32::MAX;
+
+impl Key for u32 {
+    fn is_address(&self) -> bool {
+        *self == ADDRESS
+    }
+}
+
 fn total(ledger: &Ledger<u32, u64>, name: &str) -> Option<u64> {
     ledger
         .totals()
@@ -70,8 +79,8 @@ fn counts_of_an_unassigned_address_go_to_its_next_owner() {
     assert_eq!((ledger.pending(), total(&ledger, "a")), (2, Some(5)));
     // Asked for what came after the reading at 1, though there was one since.
     let mut asked = None;
-    let next = |_: &u32, since| {
-        asked = since;
+    let next = |_: &u32, when: When| {
+        asked = when.from;
         Some(Owner::new("shop", "b"))
     };
     ledger.update([(1, 8)], at(3), next, |o| o);
@@ -80,6 +89,35 @@ fn counts_of_an_unassigned_address_go_to_its_next_owner() {
         (total(&ledger, "a"), total(&ledger, "b")),
         (Some(5), Some(3))
     );
+}
+
+#[test]
+fn pending_counts_do_not_go_to_a_pod_that_is_younger() {
+    let mut ledger = Ledger::of_reused_keys();
+    let start = Instant::now();
+    let at = |n| start + Duration::from_secs(n);
+    let owner = |_: &u32, when: When| (when.to >= at(2)).then(|| Owner::new("shop", "b"));
+    for (second, count) in [(0, 5), (2, 5), (3, 7)] {
+        ledger.update([(ADDRESS, count)], at(second), owner, |o| o);
+    }
+    let totals = ["(unknown)", "b"].map(|name| total(&ledger, name));
+    assert_eq!(totals, [Some(5), Some(2)]);
+}
+
+#[test]
+fn counts_of_an_address_are_saved_at_once_and_judged_again_after_a_restart() {
+    let mut ledger = Ledger::of_reused_keys();
+    let now = Instant::now();
+    let pod = |_: &u32, _| Some(Owner::new("shop", "a"));
+    ledger.update([(ADDRESS, 2)], now, pod, |o| o);
+    let saved = ledger.decisions();
+    ledger.update([(ADDRESS, 5_u64)], now, pod, |o| o);
+    assert!(ledger.decisions() > saved);
+    let written = rmp_serde::to_vec_named(&ledger).unwrap();
+    let mut next: Ledger<u32, u64> = rmp_serde::from_slice(&written).unwrap();
+    next.set_sources_answered(false);
+    next.update([(ADDRESS, 9)], now, |_, _| None, |o| o);
+    assert_eq!((total(&next, "a"), next.pending()), (Some(5), 4));
 }
 
 #[test]
@@ -217,7 +255,7 @@ fn total_is_kept_until_the_owners_last_key_is_removed() {
 
 #[test]
 fn hold_time_of_pending_counts_restarts_with_the_agent() {
-    let mut ledger = Ledger::default();
+    let mut ledger: Ledger<u32, u64> = Ledger::default();
     let start = Instant::now();
     ledger.update([(1, 5)], start, |_, _| None, |o| o);
     let mut written = Vec::new();

@@ -44,7 +44,7 @@ impl<'a> Adder<'a> {
         let instructions = instructions(&layout, (old, new, &given), counters.clone());
         let program = sys::load_program(&instructions).context("cannot load a program")?;
         // All zeros: it adds nothing.
-        let run = sys::run_program(&program);
+        let run = sys::run_program(&program, &[]);
         if let Err(error) = &run {
             tracing::debug!("counters are added by user space: {error}");
         }
@@ -75,7 +75,7 @@ impl<'a> Adder<'a> {
             given[at..at + part.len()].copy_from_slice(part);
         }
         self.given.put(&[0; 4], &given, 0)?;
-        Ok(sys::run_program(&self.program)? == 1)
+        Ok(sys::run_program(&self.program, &[])? == 1)
     }
 
     /// The same without a program: what is counted in this entry in the same microsecond is lost. If the agent is

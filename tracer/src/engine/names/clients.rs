@@ -17,7 +17,7 @@ use crate::{
     engine::locks::lock,
     hooks::answers::Answer,
     host::{processes, resolv_conf::ResolvConf},
-    pods::{Ask, Identity, Resolver, When},
+    pods::{Ask, Identity, Resolver, When, identify_process},
 };
 
 /// A client that had no answer for this long is forgotten.
@@ -143,6 +143,10 @@ impl Clients {
                 take(&owner, client);
             }
             (client.answers, client.detours) = (0, 0);
+            // A static pod goes on under another uid if its mirror in the API is recreated.
+            client
+                .owner
+                .take_if(|owner| lock(&self.resolver).successor(owner).is_some());
             now_ns < client.last_ns + IDLE_NS
         });
     }
@@ -151,14 +155,7 @@ impl Clients {
 impl Client {
     fn owner(&mut self, key: Key, resolver: &Mutex<Resolver>) -> Option<Arc<Owner>> {
         if self.owner.is_none() {
-            let identity = Identity {
-                cgroup_id: Some(key.cgroup_id),
-                net_cookie: key.net_cookie,
-                netns: self.netns,
-                source: None,
-                is_forwarded: false,
-                sender: None,
-            };
+            let identity = Identity::local(Some(key.cgroup_id), key.net_cookie, self.netns);
             let age = Duration::from_nanos(super::clock::now_ns().saturating_sub(self.last_ns));
             let now = Instant::now();
             let when = When::at(now.checked_sub(age).unwrap_or(now));
@@ -176,7 +173,12 @@ impl Client {
     fn read_settings(&mut self, answer: &Answer, resolver: &Mutex<Resolver>, readers: &Arc<()>) {
         let server = answer.server().ip().to_canonical();
         let read = |client: &mut Self, pid: u32| {
-            if client.is_stuck || processes::network_namespace(pid) != Some(client.netns) {
+            // Another pod may have the process ID and the inode by now.
+            let is_inside = identify_process(pid).is_some_and(|of| {
+                of.inode == client.netns
+                    && of.cookie.is_none_or(|of| of == answer.head.key.net_cookie)
+            });
+            if client.is_stuck || !is_inside {
                 return None;
             }
             let (sender, result) = mpsc::channel();

@@ -79,10 +79,17 @@ struct Pod {
     wildcard: (String, Option<Ipv4Addr>),
 }
 
+/// An owner with its uid, so that a pod does not get the names of an earlier pod with its name.
+type Instance = (Arc<Owner>, Option<String>);
+
+fn instance(owner: &Arc<Owner>) -> Instance {
+    (owner.clone(), owner.uid().map(str::to_owned))
+}
+
 /// See the module.
 pub struct Pods {
     window_ns: u64,
-    known: BTreeMap<Arc<Owner>, Pod>,
+    known: BTreeMap<Instance, Pod>,
     unresolved: u64,
     /// With the time of the last count.
     by_owner: BTreeMap<Arc<Owner>, (u64, u64)>,
@@ -119,7 +126,7 @@ impl Pods {
         *total = (total.0 + miss.lookups, at_ns);
         self.unresolved += miss.lookups;
 
-        let pod = self.known.entry(owner.clone()).or_default();
+        let pod = self.known.entry(instance(owner)).or_default();
         let known = pod.names.iter().position(|of| of.last.name == miss.name);
         let place = known.unwrap_or_else(|| {
             // Names that fail again and again stay in a flood of others.
@@ -155,10 +162,10 @@ impl Pods {
     }
 
     /// A name that had failed got an address.
-    pub fn found(&mut self, owner: &Owner, name: &DnsName, server: SocketAddr, now_ns: u64) {
+    pub fn found(&mut self, owner: &Arc<Owner>, name: &DnsName, server: SocketAddr, now_ns: u64) {
         let names = self
             .known
-            .get_mut(owner)
+            .get_mut(&instance(owner))
             .into_iter()
             .flat_map(|pod| &mut pod.names);
         for missing in names.filter(|of| of.last.name == *name) {
@@ -170,7 +177,7 @@ impl Pods {
 
     /// Takes what one of its clients has counted.
     pub fn take_from(&mut self, owner: &Arc<Owner>, client: &mut Client, now_ns: u64) {
-        let pod = self.known.entry(owner.clone()).or_default();
+        let pod = self.known.entry(instance(owner)).or_default();
         pod.answers.add(now_ns, client.answers);
         pod.detours.add(now_ns, client.detours);
         pod.ndots = client.conf.as_ref().map_or(pod.ndots, |conf| conf.ndots);
@@ -197,7 +204,7 @@ impl Pods {
             from_ns: now_ns.saturating_sub(self.window_ns),
         };
         self.known
-            .retain(|owner, pod| pod.add_facts(owner, &mut look, &mut facts));
+            .retain(|(owner, _), pod| pod.add_facts(owner, &mut look, &mut facts));
         self.by_owner.retain(|owner, (_, at_ns)| {
             report.figures.owners.contains_key(owner) || now_ns < *at_ns + REMEMBERED_NS
         });

@@ -51,15 +51,15 @@ pub struct Cri {
 }
 
 impl Cri {
-    /// Begins to ask the runtimes. Needs a tokio runtime.
-    pub fn start(endpoint: Endpoint) -> Self {
+    /// The runtimes are asked from the first call of [`PodSource::pods`] on, which needs a tokio runtime. Before the programs
+    /// are loaded, the namespaces of the pods could not be identified.
+    pub fn new(endpoint: Endpoint) -> Self {
         let sockets = &endpoint.sockets;
         let runtimes: Vec<Arc<Runtime>> = (0..sockets.len())
             .map(|n| Runtime::new(sockets[n].clone(), &sockets[..n]))
             .collect();
-        let follow = |runtime: &Arc<Runtime>| tokio::spawn(runtime.clone().follow());
         Self {
-            tasks: runtimes.iter().map(follow).collect(),
+            tasks: Vec::new(),
             runtimes,
             endpoint,
             seen: 0,
@@ -89,6 +89,10 @@ impl PodSource for Cri {
     }
 
     fn pods(&mut self, _addresses: bool) -> Result<Vec<PodRecord>> {
+        if self.tasks.is_empty() {
+            let follow = |runtime: &Arc<Runtime>| tokio::spawn(runtime.clone().follow());
+            self.tasks = self.runtimes.iter().map(follow).collect();
+        }
         let (changes, pods) = self.with_states(|states| {
             let why = awaited(states, &self.endpoint).filter(|_| !self.has_listed);
             let pods = why.map_or_else(|| Ok(records(states)), |why| Err(anyhow!(why)));

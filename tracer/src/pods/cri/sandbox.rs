@@ -4,7 +4,7 @@ use std::{
     cmp::Reverse,
     fs,
     net::IpAddr,
-    path::{Path, PathBuf},
+    path::PathBuf,
     sync::Arc,
     time::{Duration, Instant, SystemTime},
 };
@@ -15,7 +15,10 @@ use tracer_model::{owner::Owner, text::printable};
 use super::api::{NODE, PodSandbox, PodSandboxStatusResponse, READY};
 use crate::{
     host::cgroup,
-    pods::{netns, record::PodRecord},
+    pods::{
+        netns::{self, Identified},
+        record::PodRecord,
+    },
 };
 
 /// Longest possible name in Kubernetes.
@@ -175,7 +178,7 @@ impl Sandbox {
             .filter(|pid| is_process_of(*pid, &self.id))
             .map(|pid| PathBuf::from(format!("/proc/{pid}/ns/net")));
         for path in of_path.into_iter().chain(of_process) {
-            if let Some((inode, cookie)) = namespace(&path) {
+            if let Some(Identified { inode, cookie }) = netns::identify(&path) {
                 self.record.netns = Some(inode);
                 self.record.net_cookie = cookie;
                 break;
@@ -186,20 +189,6 @@ impl Sandbox {
         self.complete = self.record.netns.is_some() && !self.record.addresses.is_empty();
         self
     }
-}
-
-/// Inode and cookie of the network namespace that is bound at a path.
-fn namespace(path: &Path) -> Option<(u32, Option<u64>)> {
-    // A namespace that no mount keeps alive exists at least as long as this file is open.
-    let _open = fs::File::open(path).ok()?;
-    let before = netns::inode(path)?;
-    let inside = netns::look_inside(path).ok();
-    // If the inode is still the same, the answer did not come from a successor.
-    if netns::inode(path) != Some(before) {
-        return None;
-    }
-    let cookie = inside.and_then(|inside| inside.cookie);
-    Some((u32::try_from(before.0).ok()?, cookie))
 }
 
 /// True if the process is in the sandbox's cgroup. If tracer does not see the host's processes, the ID belongs to

@@ -3,7 +3,7 @@
 use std::{
     net::IpAddr,
     sync::Arc,
-    time::{Duration, Instant},
+    time::{Duration, Instant, SystemTime},
 };
 
 use kube::core::Object;
@@ -78,8 +78,7 @@ impl WatchedPod {
     /// True if the other one has no news for the resolver.
     pub fn says_the_same(&self, other: &Self) -> bool {
         let (mine, theirs) = (&self.record, &other.record);
-        mine.owner == theirs.owner
-            && mine.owner.uid() == theirs.owner.uid()
+        mine.owner.is_same(&theirs.owner)
             && mine.cgroup_uids == theirs.cgroup_uids
             && mine.addresses == theirs.addresses
             && self.node_addresses == other.node_addresses
@@ -125,8 +124,11 @@ pub(super) fn read(pod: &PodObject) -> Option<WatchedPod> {
     {
         cgroup_uids.push(hash.clone());
     }
+    let created = metadata.creation_timestamp.as_ref();
+    let age = created.map(|at| SystemTime::from(at.0).elapsed().unwrap_or_default());
     Some(WatchedPod {
         record: PodRecord {
+            created: age.and_then(|age| Instant::now().checked_sub(age)),
             cgroup_uids,
             addresses: addresses(pod),
             startup: startup(&pod.spec),
@@ -147,10 +149,7 @@ pub(super) fn read(pod: &PodObject) -> Option<WatchedPod> {
         ),
         ending: metadata.deletion_timestamp.is_some(),
         over: is_over(pod).then(Instant::now),
-        created: metadata
-            .creation_timestamp
-            .as_ref()
-            .map_or(0, |at| at.0.as_second()),
+        created: created.map_or(0, |at| at.0.as_second()),
         node_addresses: node_addresses(pod),
     })
 }

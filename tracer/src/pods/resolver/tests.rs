@@ -1,4 +1,5 @@
 use super::*;
+use crate::pods::identity::{Identity, NetworkNamespace, When};
 
 struct Fixed(Vec<PodRecord>);
 
@@ -36,14 +37,7 @@ fn resolver_with(sources: Vec<Box<dyn PodSource>>) -> Resolver {
 fn name(resolver: &Resolver, cgroup_id: Option<u64>, net_cookie: u64, netns: u32) -> String {
     resolver
         .resolve(
-            &Identity {
-                cgroup_id,
-                net_cookie,
-                netns,
-                source: None,
-                is_forwarded: false,
-                sender: None,
-            },
+            &Identity::local(cgroup_id, net_cookie, netns),
             When::at(Instant::now()),
         )
         .map_or_else(|| "-".to_owned(), |owner| owner.to_string())
@@ -101,6 +95,7 @@ fn packet_counts_for_the_sending_pod_despite_a_spoofed_source() {
             netns: 1,
             source: Some([10, 0, 0, 2].into()),
             is_forwarded: true,
+            is_sender_doubtful: false,
             sender: Some(NetworkNamespace { cookie, inode }),
         };
         let owner = resolver(pods).resolve(&identity, When::at(Instant::now()));
@@ -130,6 +125,7 @@ fn packet_without_a_namespace_is_attributed_by_source_address() {
                 netns: 0,
                 source: Some(source.into()),
                 is_forwarded: false,
+                is_sender_doubtful: false,
                 sender: None,
             },
             When::at(Instant::now()),
@@ -238,6 +234,7 @@ fn only_a_packet_from_its_owner_shows_that_an_address_has_not_moved() {
             netns: 50,
             source: Some([10, 0, 0, host].into()),
             is_forwarded: false,
+            is_sender_doubtful: false,
             sender: cookie.map(|cookie| NetworkNamespace { cookie, inode: 0 }),
         })
     };

@@ -108,7 +108,8 @@ impl Devices {
             return;
         };
         let is_deleted = message.kind == libc::RTM_DELLINK;
-        let Some(known) = self.all.get_mut(&now.index) else {
+        // A new device may get the index of a deleted one.
+        let Some(known) = self.all.get_mut(&now.index).filter(|of| !of.is_deleted) else {
             if !is_deleted && self.all.len() < MOST {
                 self.all
                     .insert(now.index, Followed::of(now, Some(Instant::now())));
