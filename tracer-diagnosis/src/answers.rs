@@ -261,13 +261,13 @@ impl Answers {
     /// Names the nodes that had to leave out whole flows or facts. Events from the middle of a flow change no count.
     fn omissions(&self) -> Option<String> {
         let all = self.observations.iter();
-        let thinned =
-            all.filter(|of| of.observation.flows_omitted > 0 || of.observation.facts_omitted > 0);
+        let thinned = all.filter(|of| of.observation.may_lack_faults());
         let mut nodes: Vec<&str> = thinned.map(|of| &*of.name).collect();
         nodes.sort_unstable();
         (!nodes.is_empty()).then(|| {
             format!(
-                "the smallest failures on {}: there was more evidence than fits into an answer; \
+                "the smallest failures on {}: there was more evidence than fits into an answer, so \
+                 faults may be missing or miscounted; \
                  `kubectl tracer record --node NAME` saves all of it",
                 list(nodes.iter())
             )

@@ -11,7 +11,7 @@ use tracer_common::{dns, tcp::Outcome};
 use tracer_model::{event::FailureKind, rule::Rule};
 
 use crate::cluster::Node;
-use crate::evidence::failure::{DNS_PORT, Failure, median_pause};
+use crate::evidence::failure::{DNS_PORT, Failure};
 use crate::explanation::{Blame, Certainty, Object, PORT_CLOSED};
 use crate::fault::Weight;
 use crate::incident::Incident;
@@ -85,7 +85,7 @@ impl Onset {
         let watched =
             parse_time(counters.snapshot.watched_since()).map_or(0.0, |at| counters.age(at));
         // Earlier failures have left the window, unless it begins with a longer pause than these have.
-        let pause = (2.0 * median_pause(&symptom.events).unwrap_or_default()).max(CAUSE_LAGS);
+        let pause = (2.0 * symptom.events.median_pause().unwrap_or_default()).max(CAUSE_LAGS);
         let recorded = event.map_or(first, |of| counters.age(of.time));
         let is_inside = !symptom.is_sampled && recorded + pause < counters.snapshot.window_seconds;
         // A counter remembers longer, but also the pod's earlier failures at other servers.

@@ -312,10 +312,8 @@ pub fn blame_of_filter(evidence: &Evidence, symptom: &Symptom) -> Blame {
         // The client is on another node. A scanner tries a port once or twice, and an application keeps trying.
         let attempts = symptom
             .events
-            .iter()
-            .filter(|of| of.opens && of.receiver().is_some());
-        let attempts: BTreeSet<_> = attempts.filter_map(|of| of.client_port()).collect();
-        let keeps_trying = attempts.len() as u64 >= FEW;
+            .only(|of| of.opens && of.receiver().is_some());
+        let keeps_trying = attempts.distinct(Failure::client_port) >= FEW;
         return if keeps_trying {
             Blame::Involved
         } else {

@@ -39,6 +39,9 @@ pub struct Finding {
     pub why: String,
     /// Who is hit and how often, one for each kind of failure.
     pub hit: Vec<String>,
+    /// The numbers of `hit`, summed over all nodes. Those of the effects are not included.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub totals: Vec<Total>,
     /// The hops of its most important symptom.
     pub path: Vec<Step>,
     /// The first and the last hop at which the calls may fail, if no witness shows the hop.
@@ -117,6 +120,15 @@ pub struct Finding {
     /// The address that all its calls went to, if it is one.
     #[serde(skip)]
     pub destination: Option<SocketAddr>,
+}
+
+/// The failures of one kind in the window.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
+pub struct Total {
+    /// What is counted, such as `lookups_failed`, `connects_refused` or `packets_dropped`.
+    pub kind: String,
+    /// How many.
+    pub failed: u64,
 }
 
 /// One thing that the failing calls share.

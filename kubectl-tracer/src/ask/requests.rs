@@ -143,7 +143,7 @@ impl<'a> Observe<'a> {
 
     /// Divides the memory among so many nodes.
     pub fn share_among(&mut self, nodes: usize) {
-        self.share = (SHARED / nodes.max(1)).clamp(observation::LEAST_LIMIT, observation::LIMIT);
+        self.share = (SHARED / nodes.max(1)).clamp(observation::LEAST_SHARE, observation::LIMIT);
     }
 }
 

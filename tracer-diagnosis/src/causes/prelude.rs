@@ -4,7 +4,7 @@ pub use serde_json::json;
 pub use tracer_common::{dns, tcp::Outcome};
 
 pub use crate::command::Command;
-pub use crate::evidence::{Evidence, Failure, failure::total};
+pub use crate::evidence::{Events, Evidence, Failure};
 pub use crate::explanation::{
     Blame, Case, Cause, Description, Explained, Explanation, Object, blame_of_drop,
     blame_of_filter, figures, hop_of_drop,

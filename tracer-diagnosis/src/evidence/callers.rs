@@ -1,42 +1,65 @@
 //! Distinguishes scanners and monitors from other clients by their dropped SYNs. Nothing else is known of a client outside the
 //! node.
 
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
-use std::time::SystemTime;
 
 use foldhash::HashMap;
 
+use super::events::Events;
 use super::failure::Failure;
 use crate::thresholds::{
     BLOCKED_SCAN_PORTS, FEW, PATTERN, PROBE_JITTER, SCANNED_PORTS, SCANNER_TRIES, SCRAPE_PAUSE,
 };
-use crate::words::seconds_between;
 
 /// The connects whose SYN was dropped, also before the window.
 #[derive(Debug, Default)]
 pub struct Callers {
-    /// By client and server: when the connect from each source port began.
-    tries: HashMap<(IpAddr, SocketAddr), BTreeMap<u16, SystemTime>>,
+    /// By client and server.
+    tries: HashMap<(IpAddr, SocketAddr), Tries>,
     /// By client and host: how many ports it has tried.
     ports: HashMap<(IpAddr, IpAddr), usize>,
     /// By client: the same for all hosts.
     servers: HashMap<IpAddr, usize>,
 }
 
+/// The connects of one client to one server.
+#[derive(Debug)]
+struct Tries {
+    count: u64,
+    /// True if they come at the fixed period of a monitor.
+    is_regular: bool,
+}
+
+impl Tries {
+    fn of(packets: &Events) -> Self {
+        let count = packets.distinct(|of| of.source);
+        let mut ports = BTreeSet::new();
+        let pauses = packets.only(|of| ports.insert(of.source)).pauses();
+        let shortest = pauses.iter().copied().fold(f64::INFINITY, f64::min);
+        let is_regular = count >= PATTERN as u64
+            && shortest >= SCRAPE_PAUSE
+            && pauses
+                .iter()
+                .all(|pause| *pause <= (1.0 + PROBE_JITTER) * shortest);
+        Self { count, is_regular }
+    }
+}
+
 impl Callers {
     /// Takes all events, oldest first.
-    pub fn of(events: &[&Failure]) -> Self {
-        let mut callers = Self::default();
+    pub fn of(events: &Events) -> Self {
+        let mut packets: HashMap<_, Events> = HashMap::default();
         for packet in events.iter().filter(|of| of.opens) {
-            if let Some((from, to)) = packet.source.zip(packet.destination) {
-                let tries = callers.tries.entry((from.ip(), to)).or_default();
-                if tries.is_empty() {
-                    *callers.ports.entry((from.ip(), to.ip())).or_default() += 1;
-                    *callers.servers.entry(from.ip()).or_default() += 1;
-                }
-                tries.entry(from.port()).or_insert(packet.time);
+            if let Some(ends) = packet.host().zip(packet.destination) {
+                packets.entry(ends).or_default().push(packet);
             }
+        }
+        let mut callers = Self::default();
+        for ((from, to), packets) in packets {
+            *callers.ports.entry((from, to.ip())).or_default() += 1;
+            *callers.servers.entry(from).or_default() += 1;
+            callers.tries.insert((from, to), Tries::of(&packets));
         }
         callers
     }
@@ -48,7 +71,7 @@ impl Callers {
             .zip(packet.destination)
             .is_some_and(|(from, to)| {
                 let tries = self.tries.get(&(from.ip(), to));
-                tries.is_some_and(|of| of.len() <= SCANNER_TRIES)
+                tries.is_some_and(|of| of.count <= SCANNER_TRIES as u64)
                     && (self.ports.get(&(from.ip(), to.ip())) >= Some(&BLOCKED_SCAN_PORTS)
                         || self.servers.get(&from.ip()) >= Some(&SCANNED_PORTS))
             })
@@ -57,18 +80,7 @@ impl Callers {
     /// True if it tries this port more often, or more regularly, than a person does.
     pub fn is_monitor(&self, packet: &Failure) -> bool {
         let ends = packet.source.map(|at| at.ip()).zip(packet.destination);
-        let Some(tries) = ends.and_then(|ends| self.tries.get(&ends)) else {
-            return false;
-        };
-        if tries.len() as u64 >= FEW {
-            return true;
-        }
-        let mut times: Vec<SystemTime> = tries.values().copied().collect();
-        times.sort_unstable();
-        let pauses = times.windows(2).map(|two| seconds_between(two[0], two[1]));
-        let shortest = pauses.clone().fold(f64::INFINITY, f64::min);
-        times.len() >= PATTERN
-            && shortest >= SCRAPE_PAUSE
-            && pauses.fold(0.0, f64::max) <= (1.0 + PROBE_JITTER) * shortest
+        let tries = ends.and_then(|ends| self.tries.get(&ends));
+        tries.is_some_and(|of| of.count >= FEW || of.is_regular)
     }
 }

@@ -7,11 +7,12 @@ use std::time::Duration;
 use tracer_model::event::Kind;
 
 use super::counters::Counters;
+use super::events::Events;
 use super::failure::Failure;
 use crate::thresholds::{DNS_LOOP_ROUNDS, PATTERN};
 
 /// By pod: the address to which it forwards.
-pub fn find<'a>(counters: &Counters, events: &[&'a Failure]) -> BTreeMap<&'a str, SocketAddr> {
+pub fn find<'a>(counters: &Counters, events: &Events<'a>) -> BTreeMap<&'a str, SocketAddr> {
     let mut questions: BTreeMap<_, Vec<_>> = BTreeMap::new();
     for event in events
         .iter()

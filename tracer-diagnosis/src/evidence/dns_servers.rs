@@ -11,7 +11,8 @@ use tracer_model::{
 };
 
 use super::counters::Counters;
-use super::failure::{DNS_PORT, Failure, most_common};
+use super::events::Events;
+use super::failure::{DNS_PORT, Failure};
 use crate::thresholds::{FEW, PATTERN};
 
 /// A DNS server on this node that answers with errors or not at all, because its own server does not answer it.
@@ -44,7 +45,7 @@ pub struct DnsServers<'a> {
     /// By the address at which its clients fail.
     forwarder_at: HashMap<SocketAddr, &'a str>,
     /// The lookups that failed behind a Service, by its address and the backend's. Oldest first.
-    pub failing_backends: BTreeMap<(SocketAddr, SocketAddr), Vec<&'a Failure>>,
+    pub failing_backends: BTreeMap<(SocketAddr, SocketAddr), Events<'a>>,
     /// For each forwarder that is slow because its own server is: that server.
     pub slow_upstreams: HashMap<&'a str, SocketAddr>,
     /// The only server here that leaves queries unanswered, and the only address without a known server at which about as
@@ -54,12 +55,12 @@ pub struct DnsServers<'a> {
 
 impl<'a> DnsServers<'a> {
     /// Takes the events of the window.
-    pub fn of(counters: &Counters<'a>, events: &[&'a Failure]) -> Self {
+    pub fn of(counters: &Counters<'a>, events: &Events<'a>) -> Self {
         let failed = |cause: Cause| {
             let lookups = events.iter().copied();
             lookups.filter(move |f| f.kind == Kind::DnsFailure && f.lookup_cause == Some(cause))
         };
-        let mut unanswered: BTreeMap<&str, Vec<&Failure>> = BTreeMap::new();
+        let mut unanswered: BTreeMap<&str, Events> = BTreeMap::new();
         for lookup in failed(Cause::NoAnswer) {
             unanswered.entry(&lookup.pod).or_default().push(lookup);
         }
@@ -68,7 +69,7 @@ impl<'a> DnsServers<'a> {
         for (pod, own) in &unanswered {
             let episode = counters.active(Some(pod), FailureKind::Dns(Cause::NoAnswer));
             if let Some(episode) = episode.filter(|_| fails_clients(counters, pod))
-                && let Some((upstream, _)) = most_common(own, |f| f.destination)
+                && let Some((upstream, _)) = own.most_common(|f| f.destination)
             {
                 let forwarder = Forwarder {
                     pod,
@@ -149,7 +150,7 @@ fn explains_silence(counters: &Counters, forwarder: &Forwarder) -> bool {
 }
 
 /// The upstream server of each pod that answers slowly, mostly just when it gets a slow answer for the same name itself.
-fn slow_upstreams<'a>(events: &[&'a Failure]) -> HashMap<&'a str, SocketAddr> {
+fn slow_upstreams<'a>(events: &Events<'a>) -> HashMap<&'a str, SocketAddr> {
     let slow = events
         .iter()
         .copied()
@@ -161,7 +162,7 @@ fn slow_upstreams<'a>(events: &[&'a Failure]) -> HashMap<&'a str, SocketAddr> {
             .as_secs()
     };
     let mut own = HashMap::new();
-    let mut of_clients: HashMap<&str, Vec<&Failure>> = HashMap::new();
+    let mut of_clients: HashMap<&str, Events> = HashMap::new();
     for lookup in slow {
         if let Some((name, server)) = lookup.name.as_deref().zip(lookup.destination) {
             own.insert((&*lookup.pod, name, second(lookup)), server);
@@ -170,12 +171,12 @@ fn slow_upstreams<'a>(events: &[&'a Failure]) -> HashMap<&'a str, SocketAddr> {
             of_clients.entry(pod).or_default().push(lookup);
         }
     }
-    let upstream = |(pod, lookups): (&'a str, Vec<&'a Failure>)| {
-        let (upstream, count) = most_common(&lookups, |of| {
+    let upstream = |(pod, lookups): (&'a str, Events<'a>)| {
+        let (upstream, count) = lookups.most_common(|of| {
             let (name, second) = (of.name.as_deref()?, second(of));
             (second.saturating_sub(1)..=second).find_map(|at| own.get(&(pod, name, at)).copied())
         })?;
-        (count >= PATTERN).then_some((pod, upstream))
+        (count >= PATTERN as u64).then_some((pod, upstream))
     };
     of_clients.into_iter().filter_map(upstream).collect()
 }
@@ -190,7 +191,7 @@ fn fails_clients(counters: &Counters, pod: &str) -> bool {
 }
 
 /// The servers that fail their clients while their own connects to a DNS port fail. NodeLocal DNSCache forwards over TCP.
-fn over_tcp<'a>(counters: &Counters<'a>, events: &[&'a Failure]) -> Vec<Forwarder<'a>> {
+fn over_tcp<'a>(counters: &Counters<'a>, events: &Events<'a>) -> Vec<Forwarder<'a>> {
     let mut latest: BTreeMap<&str, &Failure> = BTreeMap::new();
     let to_dns = |of: &&&Failure| of.destination.is_some_and(|to| to.port() == DNS_PORT);
     for connect in events
@@ -220,12 +221,12 @@ fn silent<'a>(
 ) -> Option<(SocketAddr, String)> {
     let mut servers = counters.failing_pods(FailureKind::Unanswered);
     let (pod, episode) = servers.next().filter(|_| servers.next().is_none())?;
-    let lookups: Vec<&Failure> = lookups.filter(|f| f.pod != pod).collect();
+    let lookups: Events = lookups.filter(|f| f.pod != pod).collect();
     let is_nameless =
         |f: &Failure| f.last_owner.is_none() && f.backend.is_none() && f.peer.is_none();
-    let (at, count) = most_common(&lookups, |f| f.destination.filter(|_| is_nameless(f)))?;
+    let (at, count) = lookups.most_common(|f| f.destination.filter(|_| is_nameless(f)))?;
     let counted = counters.active(None, FailureKind::Dns(Cause::NoAnswer))?;
     let [clients, server] = [counted, episode].map(|of| of.recent_failed);
-    let agree = count == lookups.len() && clients / 2 <= server && server / 2 <= clients;
+    let agree = count == lookups.total() && clients / 2 <= server && server / 2 <= clients;
     agree.then(|| (at, pod.to_owned()))
 }

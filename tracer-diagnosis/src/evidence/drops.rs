@@ -7,6 +7,7 @@ use foldhash::{HashMap, HashMapExt as _};
 use tracer_common::dns;
 use tracer_model::event::{DropReason, Kind};
 
+use super::events::Events;
 use super::failure::Failure;
 use crate::drops::{MEANINGS, Meaning, meaning, rank};
 use crate::thresholds::{COMPARED_PACKETS, is_most};
@@ -18,7 +19,7 @@ pub struct Dropped<'a> {
     pub reason: DropReason,
     /// The packets with this reason from the same pod to the same address, oldest first. Empty if only a lookup shows the
     /// drop.
-    pub packets: &'a [&'a Failure],
+    pub packets: &'a Events<'a>,
     /// One of them that belongs to the calls.
     pub packet: Option<&'a Failure>,
     /// True if they are the server's packets.
@@ -50,9 +51,9 @@ pub struct Drops<'a> {
     /// By destination, then by the rank of the reason.
     to: HashMap<SocketAddr, BTreeMap<usize, Group<'a>>>,
     /// Packets to or from a server's port, by that port and the client's. A lookup's event lacks the client's address.
-    by_ports: HashMap<(u16, u16), Vec<&'a Failure>>,
+    by_ports: HashMap<(u16, u16), Events<'a>>,
     /// Requests, by their pod and source port. A translation that nothing else shows leaves only these unchanged.
-    by_sender: HashMap<(&'a str, u16), Vec<&'a Failure>>,
+    by_sender: HashMap<(&'a str, u16), Events<'a>>,
     /// True if some dropped packets have no event.
     pub has_gaps: bool,
 }
@@ -60,7 +61,7 @@ pub struct Drops<'a> {
 /// Dropped packets with the same destination and meaning. The maps keep the latest.
 #[derive(Debug, Default)]
 struct Group<'a> {
-    count: usize,
+    count: u64,
     by_source: BTreeMap<SocketAddr, &'a Failure>,
     by_host: HashMap<IpAddr, &'a Failure>,
     by_pod: HashMap<&'a str, OfPod<'a>>,
@@ -68,7 +69,7 @@ struct Group<'a> {
 
 #[derive(Debug, Default)]
 struct OfPod<'a> {
-    packets: Vec<&'a Failure>,
+    packets: Events<'a>,
     by_host: BTreeMap<Option<IpAddr>, &'a Failure>,
 }
 
@@ -82,7 +83,7 @@ struct Match<'a> {
 
 impl<'a> Drops<'a> {
     /// Takes the dropped packets of these events.
-    pub fn index(events: &[&'a Failure], has_gaps: bool) -> Self {
+    pub fn index(events: &Events<'a>, has_gaps: bool) -> Self {
         let mut drops = Self {
             to: HashMap::new(),
             by_ports: HashMap::new(),
@@ -105,7 +106,7 @@ impl<'a> Drops<'a> {
                 continue;
             };
             let group = drops.to.entry(to).or_default().entry(rank).or_default();
-            group.count += 1;
+            group.count += drop.count;
             if let Some(source) = drop.source {
                 group.by_source.insert(source, drop);
                 group.by_host.insert(source.ip(), drop);
@@ -118,22 +119,22 @@ impl<'a> Drops<'a> {
     }
 
     /// The packets that are like this one: of the same pod, to the same address, and with the same meaning.
-    pub fn like(&self, packet: &Failure) -> &[&'a Failure] {
+    pub fn like(&self, packet: &Failure) -> &Events<'a> {
         let of_pod = || {
             let groups = self.to.get(&packet.destination?)?;
             let group = groups.get(&rank(packet.drop_reason.as_ref()?)?)?;
             group.by_pod.get(&*packet.pod)
         };
-        of_pod().map_or(&[], |of_pod| &of_pod.packets)
+        of_pod().map_or(Events::NONE, |of_pod| &of_pod.packets)
     }
 
     /// Why packets of at least half of these connections were dropped. Of several reasons, the most specific one.
-    pub fn of_connections(&self, failures: &[&Failure]) -> Option<Dropped<'_>> {
+    pub fn of_connections(&self, failures: &Events) -> Option<Dropped<'_>> {
         if let Some(reason) = failures.first().and_then(|of| of.drop_reason.clone()) {
             // There was no packet.
             return Some(Dropped {
                 reason,
-                packets: &[],
+                packets: Events::NONE,
                 packet: None,
                 is_answer: false,
                 is_masqueraded: false,
@@ -144,22 +145,21 @@ impl<'a> Drops<'a> {
             return None;
         }
         // By rank: the latest match, the failures with one, and the packets to each address.
-        let mut reasons: BTreeMap<usize, (Match, usize, HashMap<SocketAddr, usize>)> =
-            BTreeMap::new();
+        let mut reasons: BTreeMap<usize, (Match, u64, HashMap<SocketAddr, u64>)> = BTreeMap::new();
         for failure in failures {
             for (rank, (found, to, packets)) in self.of_connection(failure) {
                 let matched = reasons.entry(rank).or_insert((found, 0, HashMap::new()));
                 matched.0 = found;
-                matched.1 += 1;
+                matched.1 += failure.count;
                 matched.2.insert(to, packets);
             }
         }
         reasons.into_iter().find_map(|(rank, (found, count, to))| {
             // One dropped packet explains one failure, unless events are missing.
             let is_sampled = self.has_gaps || MEANINGS[rank].is_sampled();
-            let packets = to.values().sum::<usize>() * if is_sampled { 2 } else { 1 };
+            let packets = to.values().sum::<u64>() * if is_sampled { 2 } else { 1 };
             let reason = found.packet.drop_reason.clone()?;
-            is_most(count.min(packets), failures.len()).then(|| Dropped {
+            is_most(count.min(packets), failures.total()).then(|| Dropped {
                 reason,
                 packets: self.like(found.packet),
                 packet: Some(found.packet),
@@ -170,7 +170,7 @@ impl<'a> Drops<'a> {
     }
 
     /// By rank: a packet of this connection, its destination, and the number of packets to there.
-    fn of_connection(&self, failure: &Failure) -> BTreeMap<usize, (Match<'a>, SocketAddr, usize)> {
+    fn of_connection(&self, failure: &Failure) -> BTreeMap<usize, (Match<'a>, SocketAddr, u64)> {
         let mut found = BTreeMap::new();
         let groups = |to: SocketAddr| {
             let groups = self.to.get(&to).into_iter().flatten();
@@ -200,7 +200,7 @@ impl<'a> Drops<'a> {
                 };
                 found
                     .entry(rank)
-                    .or_insert((request, to, self.like(packet).len()));
+                    .or_insert((request, to, self.like(packet).total()));
             }
         }
         found
@@ -230,7 +230,7 @@ impl<'a> Drops<'a> {
     /// The requests from the port of this call while it waited, wherever they were sent. The latest first.
     fn sent_by<'s>(&'s self, call: &'s Failure) -> impl Iterator<Item = &'a Failure> + 's {
         // The keys live longer than the call.
-        let by_sender: &'s HashMap<(&'s str, u16), Vec<&'a Failure>> = &self.by_sender;
+        let by_sender: &'s HashMap<(&'s str, u16), Events<'a>> = &self.by_sender;
         let sent = call
             .client_port()
             .and_then(|port| by_sender.get(&(&*call.pod, port)));
@@ -240,7 +240,7 @@ impl<'a> Drops<'a> {
 
     /// Why packets of these lookups were dropped. They have the same client, server and reason. The kernel has counted the
     /// cause, so there is an answer without events too.
-    pub fn of_lookups(&self, cause: dns::Cause, lookups: &[&Failure]) -> Option<Dropped<'_>> {
+    pub fn of_lookups(&self, cause: dns::Cause, lookups: &Events) -> Option<Dropped<'_>> {
         let own = lookups.first().and_then(|f| f.drop_reason.clone());
         let of_cause = match cause {
             dns::Cause::NoAnswer | dns::Cause::Server => return None,
@@ -261,7 +261,7 @@ impl<'a> Drops<'a> {
         let mut latest = lookups.iter().rev();
         let found = latest.find_map(|lookup| self.of_lookup(lookup, &reason));
         Some(Dropped {
-            packets: found.map_or(&[], |found| self.like(found.packet)),
+            packets: found.map_or(Events::NONE, |found| self.like(found.packet)),
             packet: found.map(|found| found.packet),
             is_answer: found.is_some_and(|found| found.is_answer),
             is_masqueraded: found.is_some_and(|found| found.is_masqueraded),
@@ -358,8 +358,8 @@ mod tests {
             result: Some(tracer_common::tcp::Outcome::Timeout),
             ..event(Kind::ConnectFailure, "cart", from, "10.0.0.9:80")
         });
-        let failures: Vec<&Failure> = failures.iter().collect();
-        let drops = Drops::index(&Vec::from_iter(drops), has_gaps);
+        let failures: Events = failures.iter().collect();
+        let drops = Drops::index(&Events::from_iter(drops), has_gaps);
         let found = drops.of_connections(&failures)?;
         Some((found.reason.to_string(), found.is_masqueraded))
     }

@@ -1,6 +1,5 @@
 //! An event in the form that the diagnosis compares.
 
-use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 use std::num::{NonZeroU16, NonZeroU32};
 use std::sync::Arc;
@@ -13,7 +12,7 @@ use tracer_model::event::{
 };
 use tracer_model::{flow::Side, owner::Owner};
 
-use crate::thresholds::{CALL_TO_PACKET, PATTERN, is_most};
+use crate::thresholds::{CALL_TO_PACKET, PATTERN};
 use crate::words::{parse_time, seconds_between};
 
 /// The number of UDP in an IP header.
@@ -489,47 +488,24 @@ impl Failure {
     }
 }
 
-/// How many failures these stand for.
-pub fn total(failures: &[&Failure]) -> u64 {
-    failures.iter().map(|f| f.count).sum()
-}
-
-/// The value that at least half of the failures have in common, and their number.
-pub fn most_common<'a, T: Ord>(
-    failures: &[&'a Failure],
-    part: impl Fn(&'a Failure) -> Option<T>,
-) -> Option<(T, usize)> {
-    let (value, count) = ranked(failures, part).into_iter().next()?;
-    is_most(count, failures.len()).then_some((value, count))
-}
-
-/// All values of one part with their number: the most frequent first, then in their own order.
-pub fn ranked<'a, T: Ord>(
-    failures: &[&'a Failure],
-    part: impl Fn(&'a Failure) -> Option<T>,
-) -> Vec<(T, usize)> {
-    let mut counts: BTreeMap<T, usize> = BTreeMap::new();
-    for value in failures.iter().filter_map(|f| part(f)) {
-        *counts.entry(value).or_default() += 1;
-    }
-    let mut ranked: Vec<_> = counts.into_iter().collect();
-    ranked.sort_by_key(|(_, count)| std::cmp::Reverse(*count));
-    ranked
-}
-
-/// The typical number of seconds between these failures, which are in the order of time. `None` for fewer than two.
-pub fn median_pause(failures: &[&Failure]) -> Option<f64> {
-    let pause = |two: &[&Failure]| seconds_between(two[0].time, two[1].time) / two[0].count as f64;
-    let mut pauses: Vec<f64> = failures.windows(2).map(pause).collect();
-    pauses.sort_by(f64::total_cmp);
-    pauses.get(pauses.len() / 2).copied()
+/// The median of a measure, with each event weighted by the failures that it stands for.
+pub fn median<'a>(
+    failures: impl IntoIterator<Item = &'a Failure>,
+    measure: impl Fn(&Failure) -> Option<f64>,
+) -> Option<f64> {
+    let weighted = |of: &Failure| Some((measure(of)?, of.count));
+    let mut values: Vec<(f64, u64)> = failures.into_iter().filter_map(weighted).collect();
+    values.sort_by(|a, b| a.0.total_cmp(&b.0));
+    let (all, mut passed) = (values.iter().map(|(_, count)| count).sum::<u64>(), 0);
+    values.into_iter().find_map(|(value, count)| {
+        passed += count;
+        (passed > all / 2).then_some(value)
+    })
 }
 
 /// How long these typically waited, in seconds.
 pub fn median_wait<'a>(failures: impl IntoIterator<Item = &'a Failure>) -> Option<f64> {
-    let mut waited: Vec<f64> = failures.into_iter().filter_map(|f| f.waited).collect();
-    waited.sort_by(f64::total_cmp);
-    waited.get(waited.len() / 2).copied()
+    median(failures, |of| of.waited)
 }
 
 #[cfg(test)]
@@ -555,17 +531,5 @@ mod tests {
         for bad in ["", "[]", r#"{"kind":"missed","count":3}"#] {
             assert_eq!(Failure::parse(bad), None);
         }
-    }
-
-    #[test]
-    fn most_common_value_needs_at_least_half() {
-        let all = [1, 2, 1, 3].map(|pid| Failure {
-            pid: Some(pid),
-            ..Failure::default()
-        });
-        let refs: Vec<_> = all.iter().collect();
-        assert_eq!(most_common(&refs, |f| f.pid), Some((1, 2)));
-        assert_eq!(most_common(&refs[1..], |f| f.pid), None);
-        assert_eq!(most_common(&[], |f| f.pid), None);
     }
 }

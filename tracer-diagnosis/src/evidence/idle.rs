@@ -5,7 +5,11 @@ use std::net::SocketAddr;
 use foldhash::{HashMap, HashMapExt as _, HashSet};
 use tracer_common::{ending::Ending, tcp::Outcome};
 
-use super::{counters::Counters, failure::Failure};
+use super::events::Events;
+use super::{
+    counters::Counters,
+    failure::{Failure, median},
+};
 use crate::thresholds::{
     GOODBYE_WITHIN, IDLE_TOLERANCE, PATTERN, SERVER_CLOSES_ALL, SHORTEST_FORGOTTEN,
     SHORTEST_IDLE_TIMEOUT, is_most,
@@ -59,11 +63,7 @@ pub fn met_nothing(failure: &Failure) -> bool {
 }
 
 /// By the address that was called. `ended`: those of the events that are closes and resets.
-pub fn find(
-    counters: &Counters,
-    events: &[&Failure],
-    ended: &[&Failure],
-) -> HashMap<SocketAddr, Idle> {
+pub fn find(counters: &Counters, events: &Events, ended: &Events) -> HashMap<SocketAddr, Idle> {
     let failed = events.iter().filter(|of| of.is_failed_connect());
     let unreachable: HashSet<SocketAddr> = failed.filter_map(|of| of.destination).collect();
     // What a client sends when it closes after an answer, or half of one, is no request.
@@ -81,13 +81,13 @@ pub fn find(
             || of.result == Some(Outcome::Closed) && !of.may_be_idle_close()
             || confirmed(of).is_some()
     });
-    let mut lost: HashMap<SocketAddr, Vec<&Failure>> = HashMap::new();
+    let mut lost: HashMap<SocketAddr, Events> = HashMap::new();
     for &event in silent.chain(ended) {
         if let Some(called) = event.destination {
             lost.entry(called).or_default().push(event);
         }
     }
-    let judge = |(called, requests): (SocketAddr, Vec<&Failure>)| {
+    let judge = |(called, requests): (SocketAddr, Events)| {
         let forgotten =
             || forgotten(counters, called, &requests).filter(|_| !unreachable.contains(&called));
         Some((called, timeout(counters, &requests).or_else(forgotten)?))
@@ -95,27 +95,21 @@ pub fn find(
     lost.into_iter().filter_map(judge).collect()
 }
 
-fn timeout(counters: &Counters, requests: &[&Failure]) -> Option<Idle> {
-    // The idle time of each connection, and how long ago it was closed.
-    let closed = requests.iter().filter_map(|of| {
-        Some((
-            idle_at_close(of)?,
-            counters.age(of.time) + of.circumstances.closed_seconds.unwrap_or_default(),
-        ))
-    });
-    let mut closed: Vec<(f64, f64)> = closed.collect();
-    closed.sort_by(|a, b| a.0.total_cmp(&b.0));
-    let (usual, _) = *closed.get(closed.len() / 2)?;
-    closed.retain(|(idle, _)| is_same(*idle, usual));
-    let ages = closed.iter().map(|(_, age)| *age);
+fn timeout(counters: &Counters, requests: &Events) -> Option<Idle> {
+    let usual = median(requests.iter().copied(), idle_at_close)?;
+    let closed = requests.only(|of| idle_at_close(of).is_some_and(|idle| is_same(idle, usual)));
+    // How long ago each was closed.
+    let ages = closed
+        .iter()
+        .map(|of| counters.age(of.time) + of.circumstances.closed_seconds.unwrap_or_default());
     let spread = ages.clone().reduce(f64::max)? - ages.reduce(f64::min)?;
-    let is_regular = closed.len() >= PATTERN && spread >= SERVER_CLOSES_ALL
+    let is_regular = closed.total() >= PATTERN as u64 && spread >= SERVER_CLOSES_ALL
         || requests.iter().any(|of| confirmed(of).is_some());
-    (is_regular && is_most(closed.len(), requests.len()) && usual >= SHORTEST_IDLE_TIMEOUT)
+    (is_regular && is_most(closed.total(), requests.total()) && usual >= SHORTEST_IDLE_TIMEOUT)
         .then_some(Idle::Timeout(usual))
 }
 
-fn forgotten(counters: &Counters, called: SocketAddr, requests: &[&Failure]) -> Option<Idle> {
+fn forgotten(counters: &Counters, called: SocketAddr, requests: &Events) -> Option<Idle> {
     // A node that still translates the connection has not forgotten it: its pod may be gone.
     let is_open = |of: &&&Failure| {
         of.circumstances.closed_seconds.is_none() && of.backend.is_none() && of.gone_since.is_none()
@@ -123,13 +117,13 @@ fn forgotten(counters: &Counters, called: SocketAddr, requests: &[&Failure]) -> 
     let idle = requests
         .iter()
         .filter(is_open)
-        .filter_map(|of| of.circumstances.idle_seconds);
-    let idle = idle.filter(|idle| *idle >= SHORTEST_FORGOTTEN);
+        .filter(|of| of.circumstances.idle_seconds >= Some(SHORTEST_FORGOTTEN));
     let mut connects = counters.snapshot.node_facts.last_connects.iter();
     let connected = parse_time(&connects.find(|of| of.address == called)?.time)?;
     let takes_new =
         seconds_between(requests.iter().map(|of| of.time).min()?, connected) > -IDLE_TOLERANCE.1;
-    let is_only_idle = 10 * idle.clone().count() >= 9 * requests.len();
-    (requests.len() >= PATTERN && takes_new && is_only_idle)
+    let is_only_idle = 10 * idle.clone().count() >= 9 * requests.total();
+    let idle = idle.filter_map(|of| of.circumstances.idle_seconds);
+    (requests.total() >= PATTERN as u64 && takes_new && is_only_idle)
         .then_some(Idle::Forgotten(idle.reduce(f64::min)?))
 }

@@ -8,19 +8,20 @@ use tracer_model::{
     facts::NodeFacts,
 };
 
-use super::failure::{Failure, total};
+use super::events::Events;
+use super::failure::Failure;
 use crate::thresholds::{PATTERN, SEARCHED_EVENTS};
 
 /// Dropped TCP segments that had no conntrack entry, by source and destination port. Empty unless the counter has grown.
 #[derive(Debug, Default)]
 pub struct Invalid<'a> {
-    segments: HashMap<(SocketAddr, u16), Vec<&'a Failure>>,
+    segments: HashMap<(SocketAddr, u16), Events<'a>>,
     counted: u64,
 }
 
 impl<'a> Invalid<'a> {
     /// Takes all events, oldest first.
-    pub fn of(events: &[&'a Failure], facts: &NodeFacts) -> Self {
+    pub fn of(events: &Events<'a>, facts: &NodeFacts) -> Self {
         let mut invalid = Self::default();
         let Some(fact) = &facts.invalid_packets else {
             return invalid;
@@ -66,11 +67,11 @@ impl<'a> Invalid<'a> {
             .copied()
             .take(SEARCHED_EVENTS)
             .filter(|of| of.time <= call.time);
-        let (strays, filtered): (Vec<_>, Vec<_>) = earlier
-            .filter(is_untranslated)
-            .partition(|of| of.drop_reason == Some(DropReason::NoSocket));
+        let earlier: Events = earlier.filter(is_untranslated).collect();
+        let is_stray = |of: &Failure| of.drop_reason == Some(DropReason::NoSocket);
+        let (strays, filtered) = (earlier.only(is_stray), earlier.only(|of| !is_stray(of)));
         // TCP repairs a single loss. A rule that comes before conntrack leaves the counter as it is.
-        let is_blocked = (PATTERN as u64..=self.counted).contains(&total(&filtered));
+        let is_blocked = (PATTERN as u64..=self.counted).contains(&filtered.total());
         strays
             .last()
             .or(filtered.last().filter(|_| is_blocked))

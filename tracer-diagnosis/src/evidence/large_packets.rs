@@ -10,6 +10,7 @@ use tracer_model::{
     facts::NodeFacts,
 };
 
+use super::events::Events;
 use super::failure::{Connection, Failure};
 use crate::thresholds::{FIRST_ANSWER, FIRST_WINDOW, FULL_PACKETS, PATTERN};
 use crate::words::seconds_between;
@@ -26,10 +27,10 @@ pub struct Loss<'a> {
 }
 
 /// The connections among these events that lose large packets.
-pub fn find<'a>(events: &[&'a Failure], facts: &NodeFacts) -> HashMap<Connection, Loss<'a>> {
+pub fn find<'a>(events: &Events<'a>, facts: &NodeFacts) -> HashMap<Connection, Loss<'a>> {
     let stalled = events.iter().copied();
     let stalled = stalled.filter(|f| f.is_stalled() && !was_cut_off(f));
-    let stalled: Vec<&Failure> = stalled.collect();
+    let stalled: Events = stalled.collect();
     let mut found: HashMap<Connection, Loss> = lost_answers(&stalled).collect();
     for &event in stalled.iter().filter(|f| f.result == Some(Outcome::Silent)) {
         let to = event.destination.map(|to| to.ip());
@@ -61,7 +62,7 @@ pub fn find<'a>(events: &[&'a Failure], facts: &NodeFacts) -> HashMap<Connection
 
 /// A thread waits on a connection that has received no large packet. The header of a download has arrived, or a server on
 /// this node sends its answer again and again.
-fn only_headers<'a>(stalled: &[&'a Failure]) -> impl Iterator<Item = (Connection, Loss<'a>)> {
+fn only_headers<'a>(stalled: &Events<'a>) -> impl Iterator<Item = (Connection, Loss<'a>)> {
     let servers = stalled
         .iter()
         .filter(|of| of.is_of_server() && of.dialogue.bytes_sent >= Some(FULL_PACKETS));
@@ -93,8 +94,8 @@ fn was_cut_off(event: &Failure) -> bool {
 
 /// The end of a message or an acknowledgement is a small packet, and the data before it consists of large ones.
 fn holes<'a>(
-    stalled: &[&'a Failure],
-    events: &[&Failure],
+    stalled: &Events<'a>,
+    events: &Events,
 ) -> impl Iterator<Item = (Connection, Loss<'a>)> {
     let mut peers: BTreeMap<(IpAddr, bool), Vec<(Connection, Loss)>> = BTreeMap::new();
     for &event in stalled {
@@ -118,22 +119,21 @@ fn holes<'a>(
         *lost_syns.entry(to.ip()).or_default() += count;
     }
     peers.retain(|(peer, _), losses| {
-        let connections: HashSet<_> = losses.iter().map(|(connection, _)| connection).collect();
+        let events: Events = losses.iter().map(|(_, of)| of.event).collect();
+        let connections = events.distinct(|of| Some(of.connection()));
         // A gap that lasts for seconds has lost the same packet several times.
         let lasts = losses
             .iter()
             .any(|(_, of)| of.event.result == Some(Outcome::Stalled));
-        let least = if lasts { 1 } else { PATTERN };
-        let omitted: u64 = losses.iter().map(|(_, of)| of.event.count - 1).sum();
-        connections.len() >= least
-            && connections.len() as u64 + omitted >= lost_syns.get(peer).map_or(0, |lost| 2 * lost)
+        let least = if lasts { 1 } else { PATTERN as u64 };
+        connections >= least && connections >= lost_syns.get(peer).map_or(0, |lost| 2 * lost)
     });
     peers.into_values().flatten()
 }
 
 /// Both ends are on this node, and the client waits for data that the server sends again and again. New connections succeed
 /// at the same time, so small packets do arrive.
-fn lost_answers<'a>(stalled: &[&'a Failure]) -> impl Iterator<Item = (Connection, Loss<'a>)> {
+fn lost_answers<'a>(stalled: &Events<'a>) -> impl Iterator<Item = (Connection, Loss<'a>)> {
     let of_servers = stalled.iter().copied();
     let of_servers = of_servers.filter(|f| f.result == Some(Outcome::Silent) && f.is_of_server());
     let servers: HashMap<Connection, &Failure> = of_servers.map(|f| (f.connection(), f)).collect();
@@ -153,7 +153,8 @@ fn lost_answers<'a>(stalled: &[&'a Failure]) -> impl Iterator<Item = (Connection
             let times = first.zip(client.waited);
             times.is_some_and(|(first, waited)| seconds_between(first, client.time) > waited)
         };
-        ends.len() >= PATTERN && ends.iter().any(was_opened_later)
+        let clients: Events = ends.iter().map(|(_, client)| *client).collect();
+        clients.total() >= PATTERN as u64 && ends.iter().any(was_opened_later)
     });
     // The same answers are lost on connections whose client still waits.
     let of_pair = |server: &Failure| (server.source, server.destination.map(|to| to.ip()));

@@ -6,6 +6,7 @@ pub mod counters;
 mod dns_loops;
 pub mod dns_servers;
 pub mod drops;
+pub mod events;
 pub mod failure;
 pub mod idle;
 pub mod invalid;
@@ -25,11 +26,11 @@ use tracer_model::{
     snapshot::Snapshot,
 };
 
-pub use self::failure::Failure;
 use self::{
     counters::Counters, dns_servers::DnsServers, drops::Drops, failure::Connection, idle::Idle,
     large_packets::Loss, refusals::Refusals,
 };
+pub use self::{events::Events, failure::Failure};
 use super::words::seconds_between;
 use crate::thresholds::{CALL_TO_PACKET, EVENTS_AFTER_SNAPSHOT, LONGEST_ATTEMPT};
 
@@ -57,11 +58,11 @@ pub struct Evidence<'a> {
     /// The snapshot.
     pub counters: Counters<'a>,
     /// The events of the window, oldest first.
-    pub events: Vec<&'a Failure>,
+    pub events: Events<'a>,
     /// Events that have just left the window, and may still be in its counts. Oldest first.
-    pub just_before: Vec<&'a Failure>,
+    pub just_before: Events<'a>,
     /// Events that show the state of a Service, also from before the window. Oldest first.
-    pub of_services: Vec<&'a Failure>,
+    pub of_services: Events<'a>,
     /// Dropped packets, also from before the window.
     pub drops: Drops<'a>,
     /// Refused connects, also from before the window.
@@ -69,7 +70,7 @@ pub struct Evidence<'a> {
     /// Connections that lose large packets.
     pub large_packets: HashMap<Connection, Loss<'a>>,
     /// Connections of clients that the other end has closed or reset, one event for each. Oldest first.
-    pub ended: Vec<&'a Failure>,
+    pub ended: Events<'a>,
     /// Addresses at which idle connections fail.
     pub idle: HashMap<SocketAddr, Idle>,
     /// The sources of failed connects, also from before the window.
@@ -119,7 +120,7 @@ pub struct Evidence<'a> {
     /// By client and the address that it called.
     failed_connects: HashMap<(&'a str, SocketAddr), FailedConnects>,
     /// Unanswered connections, likewise. Oldest first.
-    unanswered: HashMap<(&'a str, SocketAddr), Vec<&'a Failure>>,
+    unanswered: HashMap<(&'a str, SocketAddr), Events<'a>>,
     /// Clients that keep failing at a server to which others connect.
     singled_out: HashSet<&'a str>,
     /// Pods, and the servers at which their lookups over UDP fail.
@@ -141,12 +142,10 @@ impl<'a> Evidence<'a> {
         for same_time in held.chunk_by_mut(|one, next| one.time == next.time) {
             same_time.sort_by_cached_key(|f| format!("{f:?}"));
         }
-        let (before, events) =
-            held.split_at(held.partition_point(|f| counters.age(f.time) > window));
-        let just_before = before
-            .iter()
-            .copied()
-            .filter(|f| counters.may_count(f.time));
+        let held = Events::from_iter(held);
+        let events = &held.only(|f| counters.age(f.time) <= window);
+        let counted = held.only(|f| counters.may_count(f.time));
+        let just_before = counted.only(|f| counters.age(f.time) > window);
         let drops = Drops::index(&held, counters.has_gaps(Hook::Drops));
         let losing: Vec<_> = counters
             .failing_pods(FailureKind::ReceiveBufferFull)
@@ -155,8 +154,8 @@ impl<'a> Evidence<'a> {
         let ended = ended(events);
         let lives = lifecycle::Lives::of(snapshot);
         let mut evidence = Self {
-            events: events.to_vec(),
-            just_before: just_before.collect(),
+            events: events.clone(),
+            just_before,
             of_services: held
                 .iter()
                 .copied()
@@ -210,7 +209,7 @@ impl<'a> Evidence<'a> {
                 }
             }
         }
-        for &failure in &held[before.len() - evidence.just_before.len()..] {
+        for &failure in &counted {
             evidence.note_ends(failure);
             evidence.note_reaction(failure);
         }
@@ -443,10 +442,8 @@ impl<'a> Evidence<'a> {
     }
 
     /// The same for connections that it gave up without an answer. Oldest first.
-    pub fn unanswered(&self, pod: &'a str, called: SocketAddr) -> &[&'a Failure] {
-        self.unanswered
-            .get(&(pod, called))
-            .map_or(&[], Vec::as_slice)
+    pub fn unanswered(&self, pod: &'a str, called: SocketAddr) -> &Events<'a> {
+        self.unanswered.get(&(pod, called)).unwrap_or(Events::NONE)
     }
 
     /// True if this client keeps failing at a server to which others connect.
@@ -461,7 +458,7 @@ impl<'a> Evidence<'a> {
 }
 
 /// A request that crosses a close gets a reset too, whose event has more details.
-fn ended<'a>(events: &[&'a Failure]) -> Vec<&'a Failure> {
+fn ended<'a>(events: &Events<'a>) -> Events<'a> {
     let ends = |of: &Failure| (of.source, of.destination);
     let clients = events.iter().copied().filter(|of| !of.is_of_server());
     let resets = clients

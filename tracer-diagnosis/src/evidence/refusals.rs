@@ -14,7 +14,8 @@ use tracer_model::{event::Signal, snapshot::DeadEndpoint};
 
 use super::counters::Counters;
 use super::drops::Drops;
-use super::failure::{Failure, total};
+use super::events::Events;
+use super::failure::Failure;
 use super::lifecycle::Lives;
 use crate::thresholds::{
     BURST_PAUSE, CLIENTS_NOTICE_END, PATTERN, RESTART_GRACE, ROUTINE_REFUSALS, SERIES_PAUSE,
@@ -50,12 +51,11 @@ pub struct Refusals<'a> {
 
 impl<'a> Refusals<'a> {
     /// Takes the events of the window and of the minutes before it.
-    pub fn of(counters: &Counters, events: &[&'a Failure], drops: &Drops, lives: &Lives) -> Self {
+    pub fn of(counters: &Counters, events: &Events<'a>, drops: &Drops, lives: &Lives) -> Self {
         let node = Node { counters, drops };
         let mut refusals = Self::default();
         // An address may have several pods in turn.
-        let mut servers: BTreeMap<SocketAddr, BTreeMap<Option<&str>, Vec<&Failure>>> =
-            BTreeMap::new();
+        let mut servers: BTreeMap<SocketAddr, BTreeMap<Option<&str>, Events>> = BTreeMap::new();
         // Series in which the pod later accepted a connection and is now shutting down.
         let mut closed = HashSet::default();
         for &failure in events.iter().filter(|f| f.is_failed_connect()) {
@@ -74,7 +74,7 @@ impl<'a> Refusals<'a> {
                     deleted.is_some_and(|at| at <= failure.time) || was_ending(counters, failure)
                 };
                 let (first, last) = refusals.series.entry(key).or_insert((failure, failure));
-                if seconds_between(last.time, failure.time) >= SERIES_PAUSE {
+                if seconds_between(last.time, failure.time) / last.count as f64 >= SERIES_PAUSE {
                     (*first, *last) = (failure, failure);
                     closed.remove(&key);
                 } else if (closed.contains(&key) || has_answered(last, failure)) && is_shutdown() {
@@ -157,17 +157,16 @@ struct Node<'a> {
 
 impl Node<'_> {
     /// Judges the failed connects to one port of one pod, oldest first.
-    fn routine(&self, attempts: &[&Failure]) -> Option<Routine> {
-        let bursts =
-            attempts.chunk_by(|one, next| seconds_between(one.time, next.time) < BURST_PAUSE);
+    fn routine(&self, attempts: &Events) -> Option<Routine> {
+        let bursts = attempts.bursts(BURST_PAUSE);
         let (mut worst, mut refused) = (Routine::Ended, 0);
         for burst in bursts.filter(|burst| burst.iter().any(|f| self.counters.may_count(f.time))) {
-            refused += total(burst);
+            refused += burst.total();
             // A client that gets no answer at all calls an address that was gone before.
             if refused >= ROUTINE_REFUSALS || !burst.iter().all(|f| is_refused(f)) {
                 return None;
             }
-            match (worst, self.burst(burst)?) {
+            match (worst, self.burst(&burst)?) {
                 // A server that is down again and again is not healthy.
                 (Routine::Back, Routine::Back) => return None,
                 (_, routine) => worst = worst.max(routine),
@@ -176,7 +175,7 @@ impl Node<'_> {
         Some(worst)
     }
 
-    fn burst(&self, burst: &[&Failure]) -> Option<Routine> {
+    fn burst(&self, burst: &Events) -> Option<Routine> {
         let counters = self.counters;
         let (first, last) = (burst.first()?, burst.last()?);
         let dead = last.asked().find_map(|asked| counters.dead(asked));
@@ -211,7 +210,7 @@ impl Node<'_> {
             dead.is_none_or(|dead| dead_for(dead) < counters.age(last.time) - BURST_PAUSE / 2.0);
         // Fewer failures would not have made the destination count as dead, so they do not show that it has answered.
         (has_answered
-            && total(burst) >= PATTERN as u64
+            && burst.total() >= PATTERN as u64
             && seconds_between(first.time, last.time) < RESTART_GRACE)
             .then_some(Routine::Back)
     }

@@ -6,12 +6,13 @@ use foldhash::{HashMap, HashMapExt as _, HashSet};
 use tracer_common::tcp::Outcome;
 use tracer_model::event::Kind;
 
-use super::failure::Failure;
+use super::events::Events;
+
 use crate::thresholds::{SCANNED_PORTS, SCANNER_TRIES};
 
 /// The pods whose failed connects are mostly those of a scan. The host must refuse them: if it is down or a firewall drops
 /// the packets, an application that uses many ports fails in the same way.
-pub fn find<'a>(events: &[&'a Failure]) -> HashSet<&'a str> {
+pub fn find<'a>(events: &Events<'a>) -> HashSet<&'a str> {
     let mut pods: HashMap<&str, (usize, HashMap<SocketAddr, usize>)> = HashMap::new();
     for failure in events.iter().filter(|f| f.kind == Kind::ConnectFailure) {
         let (failed, refused) = pods.entry(&failure.pod).or_default();

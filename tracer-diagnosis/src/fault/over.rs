@@ -1,17 +1,15 @@
 //! Decides whether a fault is over.
 
-use std::time::SystemTime;
-
 use tracer_common::tcp::Outcome;
 use tracer_model::event::{FailureKind, Signal};
 
 use super::Fault;
-use crate::evidence::{counters::Counters, failure::median_wait};
+use crate::evidence::{Events, counters::Counters, failure::median_wait};
 use crate::symptoms::{Symptom, What};
 use crate::thresholds::{
     CLIENTS_STOPPED, LONGEST_FLAP, OVER_AFTER, PACE_SAMPLE, PATTERN, PAUSE_VARIES,
 };
-use crate::words::{parse_time, seconds_between};
+use crate::words::parse_time;
 
 impl Fault<'_> {
     /// True if the failures have stopped for longer than their pace explains, and calls of the same pods have succeeded since.
@@ -28,13 +26,8 @@ impl Fault<'_> {
             .symptoms()
             .flat_map(|of| of.events.iter().rev().take(PACE_SAMPLE))
             .copied();
-        let mut times: Vec<SystemTime> = events.clone().map(|event| event.time).collect();
-        times.sort_unstable();
-        let gaps = times
-            .windows(2)
-            .rev()
-            .take(PACE_SAMPLE)
-            .map(|two| seconds_between(two[0], two[1]));
+        let latest = events.clone().collect::<Events>().sorted();
+        let gaps = latest.pauses().into_iter().rev().take(PACE_SAMPLE);
         let gap = gaps.fold(0.0, f64::max);
         let pace = (2.0 * gap)
             .clamp(OVER_AFTER, CLIENTS_STOPPED)
@@ -73,8 +66,8 @@ impl Fault<'_> {
         // But a steady flow of failed connections shows its end by its pace. A silent one is reported only once.
         let is_steady = matches!(self.main().what, What::Established(of) if of != Outcome::Silent)
             && !has_open
-            && times.len() >= PATTERN
-            && seconds_between(times[0], times[times.len() - 1]) >= waits.max(1.0);
+            && latest.total() >= PATTERN as u64
+            && latest.duration() >= waits.max(1.0);
         quiet >= needed.max(1.0) + counters.snapshot.read_age_seconds.min(1.0)
             && (has_counts || is_steady || quiet >= CLIENTS_STOPPED)
             && quiet >= self.flap_pause()
@@ -86,9 +79,12 @@ impl Fault<'_> {
     /// How long it may pause and still return, if it has returned twice in the window. Else 0.
     fn flap_pause(&self) -> f64 {
         let events = self.symptoms().flat_map(|of| &of.events);
-        let mut times: Vec<SystemTime> = events.map(|of| of.time).collect();
-        times.sort_unstable();
-        let gaps = times.windows(2).map(|two| seconds_between(two[0], two[1]));
+        let gaps = events
+            .copied()
+            .collect::<Events>()
+            .sorted()
+            .pauses()
+            .into_iter();
         let pauses = gaps.filter(|gap| *gap > 2.0 * OVER_AFTER);
         if pauses.clone().count() < 2 {
             return 0.0;

@@ -104,8 +104,8 @@ impl<'a> Calls<'a> {
             let [own, others] =
                 [self, other].map(|of| of.ports.iter().take(most).collect::<BTreeSet<_>>());
             is_most(
-                own.intersection(&others).count(),
-                own.len().min(others.len()),
+                own.intersection(&others).count() as u64,
+                own.len().min(others.len()) as u64,
             )
         };
         // Two thinned observations keep different numbers of events, so their lowest ports may differ.

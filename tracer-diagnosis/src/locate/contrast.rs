@@ -270,13 +270,9 @@ fn signal(symptom: &Symptom) -> Signal {
 
 /// The failed calls without their retries: a resolver asks several times from one port.
 fn flows(symptom: &Symptom) -> u64 {
-    let ports: HashSet<_> = symptom
-        .events
-        .iter()
-        .filter_map(|of| of.client_port())
-        .collect();
-    let share = ratio(ports.len() as u64, symptom.events.len() as u64);
-    if ports.is_empty() {
+    let ports = symptom.events.distinct(Failure::client_port);
+    let share = ratio(ports, symptom.events.total());
+    if ports == 0 {
         symptom.failed
     } else {
         (symptom.failed as f64 * share).ceil() as u64
@@ -287,8 +283,10 @@ fn flows(symptom: &Symptom) -> u64 {
 fn singled_out<'a>(calls: &[(Node<'a>, &'a Symptom<'a>)]) -> Option<Group<'a>> {
     let is_singled_out = calls
         .iter()
-        .all(|(_, of)| of.mostly(Failure::is_singled_out) || of.events.len() < PATTERN);
-    let has_pattern = calls.iter().any(|(_, of)| of.events.len() >= PATTERN);
+        .all(|(_, of)| of.mostly(Failure::is_singled_out) || of.events.total() < PATTERN as u64);
+    let has_pattern = calls
+        .iter()
+        .any(|(_, of)| of.events.total() >= PATTERN as u64);
     (is_singled_out && has_pattern)
         .then(|| Group::SingledOut(calls.iter().filter_map(|(_, of)| of.pod).collect()))
 }
@@ -328,10 +326,11 @@ fn backends<'a>(
         all.map(|(_, of)| flows(of)).fold(0, u64::saturating_add)
     };
     let (known, all) = (failed(&mut sent.clone()), failed(&mut calls.iter()));
-    let is_relapse = |of: &&&Failure| of.circumstances.in_a_row.is_some_and(|run| run.get() == 1);
-    let successes = sent
-        .clone()
-        .map(|(_, of)| of.events.iter().skip(1).filter(is_relapse).count());
+    let is_relapse = |of: &Failure| of.circumstances.in_a_row.is_some_and(|run| run.get() == 1);
+    let successes = sent.clone().map(|(_, of)| {
+        of.events.count(is_relapse)
+            - u64::from(of.events.first().is_some_and(|first| is_relapse(first)))
+    });
     let others_answer = sent.clone().any(|(node, of)| {
         let mut answering = node.evidence.facts().names.answering.iter();
         answering.any(|fact| {
@@ -361,7 +360,7 @@ fn backends<'a>(
         .fails_more_than(Tally { failed: 0, all }),
         None => {
             sent.clone().all(|(_, of)| of.called != of.server)
-                && (successes.sum::<usize>() >= PATTERN || others_answer)
+                && (successes.sum::<u64>() >= PATTERN as u64 || others_answer)
         }
     };
     if !is_clear || !others_work {

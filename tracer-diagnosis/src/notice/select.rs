@@ -14,7 +14,7 @@ use super::{
     parts::{Detail, Failed, Hit, MOST, Notice, PodNotice, Target},
 };
 use crate::{
-    evidence::{Evidence, failure::most_common},
+    evidence::Evidence,
     explanation::{Case, Certainty, PORT_CLOSED},
     fault::{Fault, Weight},
     hop::Hop,
@@ -286,10 +286,10 @@ impl Team<'_> {
             let mut facts = self.evidence.facts().names.missing.iter();
             missing.filter(|name| facts.any(|of| of.pod == self.pod && of.qname == *name))?
         } else {
-            most_common(&symptom.events, |of| {
-                of.name.as_deref().filter(|_| of.pod == self.pod)
-            })?
-            .0
+            symptom
+                .events
+                .most_common(|of| of.name.as_deref().filter(|_| of.pod == self.pod))?
+                .0
         };
         Name::new(name).filter(|_| !names_foreign_pod(name, namespace(self.pod)))
     }

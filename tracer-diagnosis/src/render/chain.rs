@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, HashSet};
 
 use tracer_model::{question::Scope, rule::Rule};
 
-use super::tally::Tally;
+use super::tally::{Tally, totals};
 use super::{hits, of_case, only, pods, sentence, traffic, upstream, when};
 use crate::chain::{Chain, Effect, Link};
 use crate::cluster::Cluster;
@@ -192,6 +192,8 @@ pub(super) fn of_incident<'a>(incident: &Incident<'a>, context: &Context<'a>) ->
             case.is_over,
         );
     }
+    let tallies = counted.iter().flat_map(|of| Tally::all(&of.fault.seen));
+    finding.totals = totals(&Vec::from_iter(tallies));
     finding.hit = hit(
         &counted,
         std::mem::take(&mut finding.hit),

@@ -7,7 +7,6 @@ use tracer_model::{event::Signal, rule::Rule};
 
 use super::tally::{Tally, Unit};
 use crate::evidence::Evidence;
-use crate::evidence::failure::most_common;
 use crate::explanation::figures;
 use crate::symptoms::Symptom;
 use crate::view::Seen;
@@ -53,7 +52,7 @@ fn of_rule(evidence: &Evidence, rule: Rule, tally: &Tally) -> Map<String, Value>
     let main = seen.map_or(tally.main(), |seen| seen.symptom);
     let events = tally.events();
     let (failed, attempts) = (json!(tally.failed), json!(tally.attempts));
-    let (pods, recorded) = (json!(tally.pods.len()), json!(events.len()));
+    let (pods, recorded) = (json!(tally.pods.len()), json!(events.total()));
     let destination = json!(destination(main));
     let cause = json!(main.counted().map(|kind| kind.cause().name()));
     match rule {
@@ -61,7 +60,7 @@ fn of_rule(evidence: &Evidence, rule: Rule, tally: &Tally) -> Map<String, Value>
             figures([("lookups_failed", failed), ("lookups", attempts)])
         }
         Rule::DnsKilledHere | Rule::DnsKilledElsewhere => {
-            let server = most_common(&events, |f| f.destination);
+            let server = events.most_common(|f| f.destination);
             figures([
                 ("cause", cause),
                 ("lookups_failed", failed),
@@ -74,7 +73,11 @@ fn of_rule(evidence: &Evidence, rule: Rule, tally: &Tally) -> Map<String, Value>
                 ),
                 (
                     "name",
-                    json!(most_common(&events, |f| f.name.as_deref()).map(|(name, _)| name)),
+                    json!(
+                        events
+                            .most_common(|f| f.name.as_deref())
+                            .map(|(name, _)| name)
+                    ),
                 ),
                 ("failures_recorded", recorded),
             ])
@@ -96,10 +99,7 @@ fn of_rule(evidence: &Evidence, rule: Rule, tally: &Tally) -> Map<String, Value>
             // Only attempts since the last answer to anyone on this node count for the endpoint.
             (
                 "attempts",
-                json!(
-                    main.dead
-                        .map(|dead| dead.attempts.max(main.events.len() as u64))
-                ),
+                json!(main.dead.map(|dead| dead.attempts.max(main.events.total()))),
             ),
             ("last_owner", json!(main.dead.map(|dead| &dead.last_owner))),
             (
@@ -142,7 +142,7 @@ fn of_rule(evidence: &Evidence, rule: Rule, tally: &Tally) -> Map<String, Value>
                     json!(dns.map(|dns| dns.recent_truncated.unwrap_or(dns.truncated))),
                 ),
                 ("connects_failed", json!(connects)),
-                ("packets_dropped", json!(main.packets().len())),
+                ("packets_dropped", json!(main.packets().total())),
             ])
         }
         Rule::ReceiveBufferFull => figures([
@@ -158,7 +158,7 @@ fn of_rule(evidence: &Evidence, rule: Rule, tally: &Tally) -> Map<String, Value>
         Rule::ClientsFail => {
             let mut clients: BTreeMap<&str, u64> = BTreeMap::new();
             for event in &events {
-                *clients.entry(&event.pod).or_default() += 1;
+                *clients.entry(&event.pod).or_default() += event.count;
             }
             figures([
                 ("destinations", json!(tally.distinct(|of| of.called))),

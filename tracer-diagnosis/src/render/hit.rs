@@ -8,7 +8,7 @@ use tracer_model::{event::DropReason, rule::Rule};
 
 use super::tally::{Tally, Unit};
 use crate::evidence::Evidence;
-use crate::evidence::failure::{median_wait, most_common};
+use crate::evidence::failure::median_wait;
 use crate::symptoms::Symptom;
 use crate::thresholds::{PATTERN, ratio};
 use crate::words::{count, counted, list, seconds, share};
@@ -243,13 +243,13 @@ fn server(
 /// What the failed lookups have in common.
 fn names(tally: &Tally) -> String {
     let events = tally.events();
-    let name = match most_common(&events, |f| f.name.as_deref()) {
-        Some((name, count)) if count as u64 >= tally.failed => format!(", all for \"{name}\""),
+    let name = match events.most_common(|f| f.name.as_deref()) {
+        Some((name, count)) if count >= tally.failed => format!(", all for \"{name}\""),
         Some((name, _)) => format!(", mostly for \"{name}\""),
         None => String::new(),
     };
     // Without some of the events, the others may be of another type.
-    let is_complete = events.len() >= PATTERN && events.len() as u64 >= tally.failed;
+    let is_complete = events.total() >= PATTERN as u64 && events.total() >= tally.failed;
     // Clients ask for both kinds of addresses at once, so about half of the lookups fail if one kind does.
     let is_half = (0.4..=0.6).contains(&ratio(tally.failed, tally.attempts.unwrap_or_default()));
     let only = if is_complete

@@ -117,6 +117,7 @@ fn of_case(case: &Case, fault: &Fault) -> Finding {
         sentence: with_time(&statement, &when, is_over),
         between: path::span(&path).filter(|_| is_open && explanation.hop != Some(Hop::Name)),
         path,
+        totals: tally::totals(&tallies),
         only: Vec::new(),
         state: Vec::new(),
         rivals: explanation.rivals.iter().map(rival).collect(),

@@ -5,7 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use tracer_common::{dns, tcp::Outcome};
 use tracer_model::{event::FailureKind, rule::Rule};
 
-use crate::evidence::Failure;
+use crate::evidence::Events;
+
+use crate::finding::Total;
 use crate::symptoms::{Symptom, What};
 use crate::view::Seen;
 
@@ -32,6 +34,26 @@ pub(super) enum Unit {
 }
 
 impl Unit {
+    /// Its `kind` in a [`Total`].
+    fn name(self) -> Option<String> {
+        Some(match self {
+            Self::FailedLookups => "lookups_failed".into(),
+            Self::DnsErrors => "lookups_with_error".into(),
+            Self::Unresolved => "lookups_without_address".into(),
+            Self::SlowLookups => "lookups_slow".into(),
+            Self::Connects(result) => format!("connects_{}", result.name()),
+            Self::SlowConnects => "connects_slow".into(),
+            Self::Connections(result, false) => format!("connections_{}", result.name()),
+            Self::Connections(result, true) => format!("served_connections_{}", result.name()),
+            Self::Queries => "queries_unanswered".into(),
+            Self::Datagrams => "datagrams_lost".into(),
+            Self::RefusedEntries => "neighbour_entries_refused".into(),
+            Self::RecreatedEntries => "neighbour_entries_recreated".into(),
+            Self::Packets => "packets_dropped".into(),
+            Self::Nothing => return None,
+        })
+    }
+
     fn of(symptom: &Symptom) -> Self {
         match symptom.what {
             What::Counted(FailureKind::Dns(dns::Cause::Server)) => Self::DnsErrors,
@@ -138,7 +160,7 @@ impl<'a> Tally<'a> {
         self.seen.iter().map(|seen| seen.symptom)
     }
 
-    pub fn events(&self) -> Vec<&'a Failure> {
+    pub fn events(&self) -> Events<'a> {
         self.symptoms().flat_map(|of| &of.events).copied().collect()
     }
 
@@ -146,4 +168,19 @@ impl<'a> Tally<'a> {
     pub fn distinct<T: Ord>(&self, part: impl Fn(&'a Symptom<'a>) -> Option<T>) -> BTreeSet<T> {
         self.symptoms().filter_map(part).collect()
     }
+}
+
+/// One for each unit of these tallies, which may be those of several nodes.
+pub(super) fn totals(tallies: &[Tally]) -> Vec<Total> {
+    let mut kinds: BTreeMap<String, Vec<&Tally>> = BTreeMap::new();
+    for tally in tallies {
+        if let Some(kind) = tally.unit.name() {
+            kinds.entry(kind).or_default().push(tally);
+        }
+    }
+    let total = |(kind, all): (String, Vec<&Tally>)| Total {
+        kind,
+        failed: all.iter().map(|of| of.failed).fold(0, u64::saturating_add),
+    };
+    kinds.into_iter().map(total).collect()
 }

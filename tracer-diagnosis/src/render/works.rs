@@ -83,7 +83,7 @@ fn answers_some(case: &Case, symptom: &Symptom) -> bool {
         Some(Outcome::Timeout | Outcome::Refused)
     ) && case.symptoms.iter().all(|of| of.called == symptom.called)
         && attempts > failed
-        && counted.count() >= PATTERN
+        && counted.count() >= PATTERN as u64
         && counters.snapshot.dead_endpoints.len() < NAMED_DEAD
         && asked.all(|at| counters.dead(at).is_none())
 }

@@ -11,7 +11,7 @@ use tracer_model::{
 
 use super::flows::{by_server, is_dns_over_tcp, kind_of};
 use super::symptom::{Symptom, What};
-use crate::evidence::{Evidence, Failure, failure::total};
+use crate::evidence::{Events, Evidence};
 use crate::thresholds::{THRASHING_ENTRIES, THRASHING_SHARE, ratio};
 
 pub(super) fn symptoms<'a>(evidence: &'a Evidence) -> Vec<Symptom<'a>> {
@@ -78,7 +78,7 @@ fn of_kind<'a>(evidence: &'a Evidence, kind: FailureKind) -> Vec<Symptom<'a>> {
     if of_node.is_none() && failing.is_empty() {
         return Vec::new();
     }
-    let mut events: BTreeMap<&str, Vec<&Failure>> = BTreeMap::new();
+    let mut events: BTreeMap<&str, Events> = BTreeMap::new();
     for &event in evidence.just_before.iter().chain(&evidence.events) {
         if kind_of(event) == Some(kind) {
             events.entry(&event.pod).or_default().push(event);
@@ -93,21 +93,21 @@ fn of_kind<'a>(evidence: &'a Evidence, kind: FailureKind) -> Vec<Symptom<'a>> {
     let mut misfiled = 0;
     for (pod, events) in &events {
         if !failing.contains_key(pod) && of_node.is_some() {
-            misfiled += total(events);
+            misfiled += events.total();
             let window = counters.snapshot.window_seconds;
-            let start = events.partition_point(|f| counters.age(f.time) > window);
+
             symptoms.extend(by_server(
                 evidence,
                 &blank(Some(*pod), None),
-                &events[start..],
+                &events.only(|f| counters.age(f.time) <= window),
             ));
         }
     }
     for (pod, episode) in failing {
-        let own = events.get(pod).map_or(&[][..], Vec::as_slice);
+        let own = events.get(pod).unwrap_or(Events::NONE);
         let mut counted = episode.recent_failed;
         if pod.starts_with("(other)/") || pod.starts_with("(unknown)/") {
-            let elsewhere = misfiled.min(counted.saturating_sub(total(own)));
+            let elsewhere = misfiled.min(counted.saturating_sub(own.total()));
             (misfiled, counted) = (misfiled - elsewhere, counted - elsewhere);
         }
         if counted > 0 {
@@ -120,7 +120,12 @@ fn of_kind<'a>(evidence: &'a Evidence, kind: FailureKind) -> Vec<Symptom<'a>> {
         }
     }
     if let Some(episode) = of_node.filter(|_| events.is_empty() && symptoms.is_empty()) {
-        symptoms = divide(evidence, blank(None, of_node), &[], episode.recent_failed);
+        symptoms = divide(
+            evidence,
+            blank(None, of_node),
+            Events::NONE,
+            episode.recent_failed,
+        );
     }
     symptoms
 }
@@ -129,12 +134,14 @@ fn of_kind<'a>(evidence: &'a Evidence, kind: FailureKind) -> Vec<Symptom<'a>> {
 fn divide<'a>(
     evidence: &'a Evidence,
     blank: Symptom<'a>,
-    mut events: &[&'a Failure],
+    events: &Events<'a>,
     counted: u64,
 ) -> Vec<Symptom<'a>> {
     // Events may be newer than the counters, or older than their window.
     let counters = &evidence.counters;
-    let mut recorded = total(events);
+    let mut recorded = events.total();
+    let all = Vec::from_iter(events.iter().copied());
+    let mut events = &all[..];
     // An event that stands for more failures than are left to remove.
     let mut partly_counted = None;
     while let ([first, newer @ ..], [older @ .., last]) = (events, events)
@@ -159,11 +166,11 @@ fn divide<'a>(
         return vec![Symptom {
             failed: counted,
             is_sampled,
-            dropped: cause.and_then(|cause| evidence.drops.of_lookups(cause, &[])),
+            dropped: cause.and_then(|cause| evidence.drops.of_lookups(cause, Events::NONE)),
             ..blank
         }];
     }
-    let mut symptoms = by_server(evidence, &blank, events);
+    let mut symptoms = by_server(evidence, &blank, &events.iter().copied().collect());
     let share = |part: u128| (part * u128::from(counted) / u128::from(recorded)) as u64;
     let mut before = 0;
     for symptom in &mut symptoms {

@@ -12,18 +12,17 @@ use tracer_model::event::LONG_POLL;
 
 use crate::evidence::idle::{Idle, idle_at_close, met_nothing};
 use crate::evidence::refusals::was_ending;
-use crate::evidence::{Evidence, Failure, failure::total};
+use crate::evidence::{Events, Evidence, Failure};
 use crate::thresholds::{
     CLOSED_TOGETHER, FAILED_WITHOUT_WAITING, FEW, FIRST_ANSWER, GOODBYE_WITHIN, PATTERN,
     RESTART_GRACE, SERVER_CLOSES_ALL,
 };
-use crate::words::seconds_between;
 
 /// The clients' events, one for each connection.
 #[derive(Default)]
 pub(super) struct Ended<'a> {
     /// Oldest first.
-    pub events: Vec<&'a Failure>,
+    pub events: Events<'a>,
     /// Servers that go on ending connections with a request, for longer than a restart takes.
     pub lasting: HashSet<Option<SocketAddr>>,
     /// Servers that end so few that only a question shows them.
@@ -47,23 +46,18 @@ fn is_interrupted(event: &Failure) -> bool {
             && (dialogue.expected || !may_send)
 }
 
-fn duration(events: &[&Failure]) -> f64 {
-    let ends = events.first().zip(events.last());
-    ends.map_or(0.0, |(first, last)| seconds_between(first.time, last.time))
-}
-
 impl<'a> Ended<'a> {
     pub fn of(evidence: &Evidence<'a>) -> Self {
-        let mut servers: HashMap<Option<SocketAddr>, Vec<&Failure>> = HashMap::new();
+        let mut servers: HashMap<Option<SocketAddr>, Events> = HashMap::new();
         for &event in &evidence.ended {
             servers.entry(event.destination).or_default().push(event);
         }
         let mut ended = Self::default();
         for (called, events) in servers {
             let selected = ended.select(evidence, called, &events);
-            ended.events.extend(selected);
+            selected.iter().for_each(|of| ended.events.push(of));
         }
-        ended.events.sort_by_key(|of| (of.time, of.source));
+        ended.events = ended.events.sorted();
         ended
     }
 
@@ -71,21 +65,20 @@ impl<'a> Ended<'a> {
         &mut self,
         evidence: &Evidence,
         called: Option<SocketAddr>,
-        events: &[&'a Failure],
-    ) -> Vec<&'a Failure> {
-        let only = |holds: &dyn Fn(&Failure) -> bool| -> Vec<&'a Failure> {
-            events.iter().copied().filter(|of| holds(of)).collect()
-        };
-        let interrupted = only(&|of| is_interrupted(of) && !of.may_be_idle_close());
-        if total(&interrupted) >= FEW && duration(&interrupted) >= RESTART_GRACE {
+        events: &Events<'a>,
+    ) -> Events<'a> {
+        let interrupted = events.only(|of| is_interrupted(of) && !of.may_be_idle_close());
+        if interrupted.total() >= FEW && interrupted.duration() >= RESTART_GRACE {
             self.lasting.insert(called);
         }
         match called.and_then(|called| evidence.idle.get(&called)) {
-            Some(Idle::Forgotten(_)) => return only(&|of| of.is_interrupted || met_nothing(of)),
+            Some(Idle::Forgotten(_)) => {
+                return events.only(|of| of.is_interrupted || met_nothing(of));
+            }
             Some(Idle::Timeout(_)) => {
-                let crossed = only(&|of| idle_at_close(of).is_some());
+                let crossed = events.only(|of| idle_at_close(of).is_some());
                 self.rare
-                    .extend((crossed.len() < PATTERN).then_some(called));
+                    .extend((crossed.total() < PATTERN as u64).then_some(called));
                 return crossed;
             }
             None if self.lasting.contains(&called) => return interrupted,
@@ -95,12 +88,12 @@ impl<'a> Ended<'a> {
         for event in events.iter().filter(|of| of.reset_reason.is_some()) {
             *reasons.entry(event.reset_reason.as_deref()).or_default() += event.count;
         }
-        let explained = only(&|of| reasons.get(&of.reset_reason.as_deref()) >= Some(&FEW));
+        let explained = events.only(|of| reasons.get(&of.reset_reason.as_deref()) >= Some(&FEW));
         if !explained.is_empty() {
             return explained;
         }
         let is_pool = is_pool(evidence, called);
-        let few = only(&|of| {
+        let few = events.only(|of| {
             !(is_pool && of.may_be_idle_close())
                 && of.dialogue.ending.is_some_and(Ending::is_ended_by_server)
                 && is_interrupted(of)
@@ -108,11 +101,11 @@ impl<'a> Ended<'a> {
         });
         // A server that shuts down ends its connections together, after it has answered others.
         let overlap = few.last().and_then(|of| of.waited).unwrap_or_default();
-        if duration(&few) < overlap.clamp(FAILED_WITHOUT_WAITING, CLOSED_TOGETHER)
+        if few.duration() < overlap.clamp(FAILED_WITHOUT_WAITING, CLOSED_TOGETHER)
             && has_answered(evidence, called)
             || were_closed_together(evidence, &few)
         {
-            return Vec::new();
+            return Events::default();
         }
         self.rare.insert(called);
         few
@@ -132,7 +125,7 @@ fn has_answered(evidence: &Evidence, called: Option<SocketAddr>) -> bool {
 }
 
 /// True for a pool that a restart has closed. Its client notices that at the next requests, and usually repeats them.
-fn were_closed_together(evidence: &Evidence, events: &[&Failure]) -> bool {
+fn were_closed_together(evidence: &Evidence, events: &Events) -> bool {
     let age = |of: &&Failure| {
         let before = of
             .circumstances

@@ -11,12 +11,12 @@ use tracer_model::{
 use super::ended::Ended;
 use super::flows::by_server;
 use super::symptom::{Symptom, What};
-use crate::evidence::{Evidence, Failure, failure::Connection};
+use crate::evidence::{Events, Evidence, Failure, failure::Connection};
 
 pub(super) fn symptoms<'a>(evidence: &'a Evidence) -> Vec<Symptom<'a>> {
-    let mut groups: BTreeMap<(Rule, &str, &str), (Outcome, Vec<&Failure>)> = BTreeMap::new();
+    let mut groups: BTreeMap<(Rule, &str, &str), (Outcome, Events)> = BTreeMap::new();
     let ended = Ended::of(evidence);
-    for event in stalled(evidence).into_iter().chain(ended.events) {
+    for &event in stalled(evidence).iter().chain(&ended.events) {
         let result = match event.result {
             // The reset has only followed the close.
             Some(Outcome::Reset) if event.dialogue.ending == Some(Ending::Closed) => {
@@ -32,7 +32,7 @@ pub(super) fn symptoms<'a>(evidence: &'a Evidence) -> Vec<Symptom<'a>> {
             _ => Rule::ConnectionsUnanswered,
         };
         let group = groups.entry((rule, result.name(), &event.pod));
-        group.or_insert((result, Vec::new())).1.push(event);
+        group.or_insert((result, Events::default())).1.push(event);
     }
     let mut symptoms = Vec::new();
     for ((rule, _, pod), (result, events)) in groups {
@@ -70,20 +70,19 @@ pub(super) fn symptoms<'a>(evidence: &'a Evidence) -> Vec<Symptom<'a>> {
 
 /// One event for each connection on which nothing comes back. Both ends may report it, and a client gives up on a silent
 /// connection in the end.
-fn stalled<'a>(evidence: &Evidence<'a>) -> Vec<&'a Failure> {
+fn stalled<'a>(evidence: &Evidence<'a>) -> Events<'a> {
     let rank = |event: &Failure| (event.is_of_server(), event.result != Some(Outcome::Silent));
-    let mut best: HashMap<Connection, usize> = HashMap::new();
-    for (place, event) in evidence.events.iter().enumerate() {
-        if event.is_stalled() && !is_poll(evidence, event) {
-            let known = best.entry(event.connection()).or_insert(place);
-            if rank(event) <= rank(evidence.events[*known]) {
-                *known = place;
-            }
+    let stalled = evidence
+        .events
+        .only(|of| of.is_stalled() && !is_poll(evidence, of));
+    let mut best: HashMap<Connection, &Failure> = HashMap::new();
+    for &event in &stalled {
+        let known = best.entry(event.connection()).or_insert(event);
+        if rank(event) <= rank(known) {
+            *known = event;
         }
     }
-    let mut places: Vec<usize> = best.into_values().collect();
-    places.sort_unstable();
-    places.into_iter().map(|at| evidence.events[at]).collect()
+    stalled.only(|of| std::ptr::eq(of, best[&of.connection()]))
 }
 
 /// A server in the cluster shows on its own node if it does not read, or if its answer is lost. Without that, a wait for it

@@ -6,18 +6,15 @@ use std::net::SocketAddr;
 use tracer_model::event::{DropReason, FailureKind, Kind};
 
 use super::symptom::Symptom;
-use crate::evidence::{
-    Evidence, Failure,
-    failure::{DNS_PORT, total},
-};
+use crate::evidence::{Events, Evidence, Failure, failure::DNS_PORT};
 
 /// One symptom like `blank` for each server. `failed` is the number that the events stand for.
 pub(super) fn by_server<'a>(
     evidence: &'a Evidence,
     blank: &Symptom<'a>,
-    events: &[&'a Failure],
+    events: &Events<'a>,
 ) -> Vec<Symptom<'a>> {
-    let mut flows: BTreeMap<_, Vec<&Failure>> = BTreeMap::new();
+    let mut flows: BTreeMap<_, Events> = BTreeMap::new();
     for &event in events {
         let ends = if event.is_of_server() {
             // Each connection of a client has another port.
@@ -40,7 +37,7 @@ pub(super) fn by_server<'a>(
                 called,
                 server,
                 is_server_end,
-                failed: total(&events),
+                failed: events.total(),
                 dropped: match blank.lookup_cause() {
                     Some(cause) => evidence.drops.of_lookups(cause, &events),
                     None => evidence.drops.of_connections(&events),

@@ -7,30 +7,29 @@ use tracer_model::rule::Rule;
 
 use super::flows::by_server;
 use super::symptom::{Symptom, What};
-use crate::evidence::{Evidence, Failure, failure::total};
+use crate::evidence::{Events, Evidence};
 use crate::thresholds::FEW;
 
 /// Those that are in none of the `known` symptoms.
 pub(super) fn symptoms<'a>(evidence: &'a Evidence, known: &[Symptom]) -> Vec<Symptom<'a>> {
-    let events = evidence.events.iter().copied();
-    let mut events: Vec<&Failure> = events
-        .filter(|of| evidence.invalid.segment(of).is_some())
-        .collect();
+    let events = evidence
+        .events
+        .only(|of| evidence.invalid.segment(of).is_some());
     if events.is_empty() {
         return Vec::new();
     }
-    let is_below_threshold = total(&events) < FEW;
+    let is_below_threshold = events.total() < FEW;
     let mut taken: HashSet<_> = known
         .iter()
         .flat_map(|of| &of.events)
         .map(|of| of.connection())
         .collect();
-    events.retain(|of| taken.insert(of.connection()));
-    let mut pods: BTreeMap<&str, Vec<&Failure>> = BTreeMap::new();
-    for event in events {
+    let events = events.only(|of| taken.insert(of.connection()));
+    let mut pods: BTreeMap<&str, Events> = BTreeMap::new();
+    for &event in &events {
         pods.entry(&event.pod).or_default().push(event);
     }
-    let of_pod = |(pod, events): (&'a str, Vec<&'a Failure>)| {
+    let of_pod = |(pod, events): (&'a str, Events<'a>)| {
         let blank = Symptom {
             is_below_threshold,
             ..Symptom::new(

@@ -13,7 +13,7 @@ use super::flows::is_dns_over_tcp;
 use super::remote::{are_refusals_a_fault, stays_closed};
 use super::symptom::{Symptom, What};
 use crate::drops::{WithoutClient, meaning, rank};
-use crate::evidence::{Evidence, Failure, drops::Dropped, failure::total};
+use crate::evidence::{Events, Evidence, Failure, drops::Dropped};
 
 /// Which dropped requests are symptoms.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -31,13 +31,13 @@ pub(super) fn symptoms<'a>(
     requests: Requests,
 ) -> Vec<Symptom<'a>> {
     let explained = Explained::by(calls);
-    let mut flows: BTreeMap<_, Vec<&Failure>> = BTreeMap::new();
+    let mut flows: BTreeMap<_, Events> = BTreeMap::new();
     let drops = evidence
         .events
         .iter()
         .copied()
         .filter(|f| f.kind == Kind::Drop);
-    let mut refused: BTreeMap<_, Vec<&Failure>> = BTreeMap::new();
+    let mut refused: BTreeMap<_, Events> = BTreeMap::new();
     for drop in drops.clone().filter(|drop| is_refused(evidence, drop)) {
         refused
             .entry((drop.destination, &drop.dropped_in))
@@ -61,7 +61,7 @@ pub(super) fn symptoms<'a>(
             flows.entry(key).or_default().push(drop);
         }
     }
-    let symptom = |((_, flow, pod, _), events): ((_, Flow, &'a String, _), Vec<&'a Failure>)| {
+    let symptom = |((_, flow, pod, _), events): ((_, Flow, &'a String, _), Events<'a>)| {
         let last = *events.last()?;
         let refusing = last
             .dropped_in
@@ -73,11 +73,11 @@ pub(super) fn symptoms<'a>(
             called: called.or(Some(flow.server)),
             server: Some(flow.server),
             server_pod: receiver.or_else(|| evidence.owner(flow.server.ip())),
-            failed: total(&events),
+            failed: events.total(),
             is_below_threshold: is_refused(evidence, last) && !is_fault(last),
             dropped: Some(Dropped {
                 reason: last.drop_reason.clone()?,
-                packets: &[],
+                packets: Events::NONE,
                 packet: Some(last),
                 is_answer: flow.is_answer,
                 is_masqueraded: last.client.is_some(),

@@ -1,24 +1,23 @@
 //! Decides when a server on this node fails clients of other nodes. Their own events are not here, so a fault must be
 //! distinguished from what scanners, monitors and rollouts do all the time.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 
 use tracer_common::tcp::Outcome;
 use tracer_model::{facts::ClosedPort, rule::Rule};
 
 use super::symptom::{Symptom, What};
-use crate::evidence::failure::{median_pause, total};
 use crate::evidence::refusals::was_ending;
-use crate::evidence::{Evidence, Failure};
+use crate::evidence::{Events, Evidence, Failure};
 use crate::thresholds::{
     FEW, MONITOR_PAUSE, NODE_FOLLOWS_ENDPOINTS, RESTART_GRACE, ROUTINE_REFUSALS, TERMINATION_GRACE,
 };
 use crate::words::seconds_between;
 
 /// True if no client calls faster than a monitor does.
-fn are_probes(events: &[&Failure], client: fn(&Failure) -> Option<SocketAddr>) -> bool {
-    let mut clients: BTreeMap<Option<IpAddr>, Vec<&Failure>> = BTreeMap::new();
+fn are_probes(events: &Events, client: fn(&Failure) -> Option<SocketAddr>) -> bool {
+    let mut clients: BTreeMap<Option<IpAddr>, Events> = BTreeMap::new();
     for event in events {
         clients
             .entry(client(event).map(|at| at.ip()))
@@ -28,11 +27,11 @@ fn are_probes(events: &[&Failure], client: fn(&Failure) -> Option<SocketAddr>) -
     // A few that come together are a retry.
     clients
         .values()
-        .all(|own| total(own) < FEW || median_pause(own) >= Some(MONITOR_PAUSE))
+        .all(|own| own.total() < FEW || own.median_pause() >= Some(MONITOR_PAUSE))
 }
 
 /// True if these SYNs, which found no socket at one address of a pod, show failing clients. Oldest first.
-pub(super) fn are_refusals_a_fault(evidence: &Evidence, packets: &[&Failure]) -> bool {
+pub(super) fn are_refusals_a_fault(evidence: &Evidence, packets: &Events) -> bool {
     let counters = &evidence.counters;
     let (Some(first), Some(last)) = (packets.first(), packets.last()) else {
         return false;
@@ -41,7 +40,7 @@ pub(super) fn are_refusals_a_fault(evidence: &Evidence, packets: &[&Failure]) ->
         return false;
     };
     let (failed, lasts) = (
-        total(packets),
+        packets.total(),
         seconds_between(first.time, last.time) >= RESTART_GRACE,
     );
     let fact = closed_port(evidence, last);
@@ -107,7 +106,7 @@ fn has_other_family(closed: &ClosedPort) -> bool {
 
 /// Requests that servers of this node have not read when their clients gave up.
 pub(super) fn unread<'a>(evidence: &'a Evidence) -> Vec<Symptom<'a>> {
-    let mut servers: BTreeMap<(&str, Option<SocketAddr>), Vec<&Failure>> = BTreeMap::new();
+    let mut servers: BTreeMap<(&str, Option<SocketAddr>), Events> = BTreeMap::new();
     for &event in evidence
         .events
         .iter()
@@ -118,13 +117,12 @@ pub(super) fn unread<'a>(evidence: &'a Evidence) -> Vec<Symptom<'a>> {
             .or_default()
             .push(event);
     }
-    let is_open = |events: &[&Failure]| events.iter().any(|of| of.dialogue.is_open());
+    let is_open = |events: &Events| events.iter().any(|of| of.dialogue.is_open());
     servers.retain(|(pod, _), events| {
         // An open connection is reported again and again.
-        let mut open = BTreeSet::new();
-        events.reverse();
-        events.retain(|of| open.insert(of.destination) || !of.dialogue.is_open());
-        events.reverse();
+        let latest: BTreeMap<_, _> = events.iter().map(|of| (of.destination, *of)).collect();
+        *events =
+            events.only(|of| !of.dialogue.is_open() || std::ptr::eq(of, latest[&of.destination]));
         let is_starting = events
             .last()
             .is_some_and(|last| evidence.counters.is_starting(pod, last.time));
@@ -133,12 +131,12 @@ pub(super) fn unread<'a>(evidence: &'a Evidence) -> Vec<Symptom<'a>> {
         let cannot_work = stalled.any(|of| of.pod == *pod && of.process.is_some());
         cannot_work || is_open(events) || !(is_starting && are_probes(events, |of| of.destination))
     });
-    let symptom = |((pod, server), events): ((&'a str, _), Vec<&'a Failure>)| Symptom {
+    let symptom = |((pod, server), events): ((&'a str, _), Events<'a>)| Symptom {
         called: server,
         server,
         server_pod: Some(pod),
-        failed: total(&events),
-        is_below_threshold: total(&events) < FEW && !is_open(&events),
+        failed: events.total(),
+        is_below_threshold: events.total() < FEW && !is_open(&events),
         events,
         ..Symptom::new(
             What::Established(Outcome::Unread),

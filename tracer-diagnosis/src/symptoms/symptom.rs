@@ -12,8 +12,8 @@ use tracer_model::{
 };
 
 use crate::drops::Meaning;
-use crate::evidence::{Evidence, Failure, drops::Dropped};
-use crate::thresholds::{FACTS_REREAD, SEARCHED_EVENTS, is_most};
+use crate::evidence::{Events, Evidence, Failure, drops::Dropped};
+use crate::thresholds::{FACTS_REREAD, SEARCHED_EVENTS};
 use crate::words::{parse_time, seconds_between};
 
 /// What fails.
@@ -65,7 +65,7 @@ pub struct Symptom<'a> {
     /// True if so little fails that only a question with a [low bar](crate::bar) sees it.
     pub is_below_threshold: bool,
     /// The events, oldest first. Some or all may be missing.
-    pub events: Vec<&'a Failure>,
+    pub events: Events<'a>,
     /// How many failed in the window.
     pub failed: u64,
     /// How many of them the counters have twice, because a proxy in the pod repeated them.
@@ -95,7 +95,7 @@ impl<'a> Symptom<'a> {
             is_server_end: false,
             are_lasting_resets: false,
             is_below_threshold: false,
-            events: Vec::new(),
+            events: Events::default(),
             failed: 0,
             episode: None,
             is_sampled: false,
@@ -235,18 +235,17 @@ impl<'a> Symptom<'a> {
     }
 
     /// The dropped packets.
-    pub fn packets(&self) -> &[&'a Failure] {
+    pub fn packets(&self) -> &Events<'a> {
         match (&self.dropped, self.what) {
             (_, What::Packets) => &self.events,
             (Some(dropped), _) => dropped.packets,
-            (None, _) => &[],
+            (None, _) => Events::NONE,
         }
     }
 
-    /// True if this holds for at least half of the events.
+    /// True if this holds for at least half of the failures.
     pub fn mostly(&self, holds: impl Fn(&Failure) -> bool) -> bool {
-        let holding = self.events.iter().filter(|event| holds(event));
-        is_most(holding.count(), self.events.len())
+        self.events.mostly(holds)
     }
 
     /// The latest names of the other end.
@@ -265,7 +264,7 @@ impl<'a> Symptom<'a> {
     /// event has it.
     pub fn service_state(&self) -> Option<(&'a ServiceState, Option<&'a str>)> {
         let dropped = self.dropped.as_ref().filter(|of| !of.is_answer);
-        let latest = |events: &[&'a Failure]| {
+        let latest = |events: &Events<'a>| {
             let mut all = events
                 .iter()
                 .rev()

@@ -19,6 +19,7 @@ mod rollouts;
 mod scene;
 mod shortages;
 mod tables;
+mod weights;
 
 use serde_json::json;
 use tracer_model::rule::Rule;

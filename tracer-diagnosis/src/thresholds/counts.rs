@@ -25,7 +25,7 @@ pub const SCANNER_TRIES: usize = 2;
 
 /// True if the part is at least half of the whole. Evidence for half of a client's failures explains the others too,
 /// because not every packet has an event.
-pub const fn is_most(part: usize, whole: usize) -> bool {
+pub const fn is_most(part: u64, whole: u64) -> bool {
     part > 0 && 2 * part >= whole
 }
 

@@ -3,15 +3,15 @@
 use serde_json::Value;
 use tracer_diagnosis::{Answer, Answers};
 use tracer_model::{
-    observation::{LIMIT, Observation},
+    observation::{LEAST_LIMIT, LEAST_SHARE, LIMIT, Observation},
     question::{Scope, Subject},
     recording::Recording,
 };
 
-use crate::cases::{about, check_all, check_verdicts, difference, verdict};
+use crate::cases::{about, check_all, check_verdicts, difference, findings, verdict};
 
 /// The least limit that the plugin chooses.
-pub const SMALL: usize = 16 << 10;
+pub const SMALL: usize = LEAST_SHARE;
 
 /// The answers as they arrive from agents that were asked with this limit.
 pub fn sent(whole: &Answers, limit: usize) -> Answers {
@@ -33,10 +33,33 @@ fn send(whole: Observation, scope: &Scope, limit: usize) -> Observation {
     Observation::read_within(&line, limit).unwrap()
 }
 
-/// Asks the question of the recording, and one about the first pod that fails. At a small limit, only the first cause must stay.
+/// The first cause and its totals.
+fn first(verdict: &Value) -> Value {
+    let first = &verdict["findings"][0];
+    serde_json::json!([first["cause"], first["totals"]])
+}
+
+/// What a verdict from smaller observations has lost without saying so.
+fn lost_silently(whole: &Value, small: &Value) -> Option<String> {
+    let is_lost = |of: &&Value| {
+        findings(small)
+            .iter()
+            .all(|kept| kept["cause"] != of["cause"])
+    };
+    let lost = findings(whole).iter().find(is_lost);
+    lost.map(|of| format!("{} is left out", of["cause"]))
+        .or_else(|| difference(&first(whole), &first(small)))
+        .filter(|_| {
+            !small["unknown"]
+                .to_string()
+                .contains("faults may be missing")
+        })
+}
+
+/// Asks the question of the recording, and one about the first pod that fails. At a small limit, the first cause and its
+/// totals must stay.
 #[test]
 fn an_observation_gives_the_same_verdict() {
-    let first = |verdict: &Value| verdict["findings"][0]["cause"].clone();
     let differs = |answers: &Answers, whole: &Value| {
         let mut arrived = sent(answers, SMALL);
         let small = verdict(&arrived);
@@ -54,7 +77,9 @@ fn an_observation_gives_the_same_verdict() {
                 answer.observation = send(of.observation.clone(), &answers.scope, LIMIT);
             }
         }
-        difference(whole, &verdict(&arrived)).or_else(|| difference(&first(whole), &first(&small)))
+        difference(whole, &verdict(&arrived))
+            .or_else(|| difference(&first(whole), &first(&small)))
+            .or_else(|| lost_silently(whole, &small))
     };
     check_verdicts(|answers, own| {
         let of_pod = own["findings"][0]["pods"][0]
@@ -63,6 +88,14 @@ fn an_observation_gives_the_same_verdict() {
             .map(|pod| about(answers, Subject::Pod(pod.to_owned())))
             .and_then(|answers| differs(&answers, &verdict(&answers)));
         differs(answers, own).into_iter().chain(of_pod).collect()
+    });
+}
+
+/// `tracer report --limit` accepts less than the plugin asks with.
+#[test]
+fn a_verdict_says_when_faults_did_not_fit() {
+    check_verdicts(|answers, whole| {
+        Vec::from_iter(lost_silently(whole, &verdict(&sent(answers, LEAST_LIMIT))))
     });
 }
 

@@ -9,6 +9,7 @@ mod shorten;
 #[cfg(test)]
 mod tests;
 mod thin;
+mod variant;
 
 use std::time::SystemTime;
 
@@ -26,6 +27,8 @@ use crate::{
 pub const LIMIT: usize = 250 << 10;
 /// A smaller limit counts as this one, which has space for the node's own figures.
 pub const LEAST_LIMIT: usize = 4 << 10;
+/// The least limit that the plugin asks with. Below it, the facts of a node with several faults may not fit.
+pub const LEAST_SHARE: usize = 16 << 10;
 /// An observation has at most one event for so many bytes of its limit. Events compress well, so the length of the line
 /// alone would not limit the judge's memory and time.
 const BYTES_PER_EVENT: usize = 128;
@@ -88,10 +91,18 @@ impl Observation {
         (observation, line)
     }
 
+    /// True if a fault may be missing or miscounted: whole flows or facts are left out, or fewer events are kept than
+    /// [`LEAST_SHARE`] allows.
+    pub const fn may_lack_faults(&self) -> bool {
+        self.flows_omitted > 0
+            || self.facts_omitted > 0
+            || self.events_omitted > 0 && self.events.len() < LEAST_SHARE / BYTES_PER_EVENT
+    }
+
     /// Keeps at most so many events. They stand for the others of their flows.
     pub fn thin(&mut self, scope: &Scope, most: usize) {
         if self.events.len() > most {
-            Ranking::of(self, scope).keep(self, most);
+            Ranking::of(self, scope, most).keep(self, most);
         }
     }
 

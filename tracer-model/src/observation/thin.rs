@@ -1,7 +1,8 @@
 //! Chooses the events that an observation keeps.
 //!
 //! A *flow* is the events of one pod, client and server with the same cause. Each flow keeps its first few events and its
-//! latest ones without a gap, so that its span and its pace survive. A kept event counts the omitted ones after it.
+//! latest ones without a gap, so that its span and its pace survive. A kept event counts the omitted ones of its
+//! [variant] after it.
 
 use std::{
     cmp::Reverse,
@@ -15,6 +16,7 @@ use tracer_common::tcp::Outcome;
 use super::{
     LONGEST_ATTEMPT, Observation,
     ends::{Ends, pod_of},
+    variant::variant,
 };
 use crate::{
     event::{Details, Event},
@@ -22,7 +24,7 @@ use crate::{
     question::Scope,
 };
 
-/// The largest flows of so many different failures are kept before all others, however many flows there are.
+/// If not every flow can keep an event, the largest flows of so many different failures are kept before all others.
 const MAIN_FLOWS: usize = 8;
 /// With so many events each, which is enough to show a pattern.
 const MAIN_EVENTS: usize = 6;
@@ -82,23 +84,31 @@ pub(super) struct Ranking {
     flows: Vec<Flow>,
     /// The places of all events, the most important first.
     order: Vec<usize>,
+    /// The [variant] of each event.
+    variants: Vec<u64>,
 }
 
 impl Ranking {
-    pub fn of(observation: &Observation, scope: &Scope) -> Self {
+    pub fn of(observation: &Observation, scope: &Scope, most: usize) -> Self {
         let events = &observation.events;
         let ends: Vec<Ends> = events.iter().map(Ends::of).collect();
         let leaders = leaders(events, &ends);
+        let followed: HashSet<usize> = leaders.iter().flatten().map(|of| of.place).collect();
+        let variants = events.iter().enumerate();
+        let variants = Vec::from_iter(variants.map(|(at, of)| variant(of, followed.contains(&at))));
         let mut flows = flows(observation, &ends, &leaders, scope);
         flows.sort_by_key(|flow| (!flow.is_in_window, !flow.is_asked, Reverse(flow.size)));
         // For each event: the round in which it is kept, its flow, and its depth there.
-        let mut ranks = vec![(0, 0, 0); events.len()];
+        let mut ranks = vec![(usize::MAX, 0, 0); events.len()];
+        let is_crowded = flows.iter().filter(|flow| flow.is_in_window).count() > most;
         let mut main = HashSet::new();
         for (number, flow) in flows.iter().enumerate().filter(|(_, flow)| !flow.follows) {
-            let is_main = flow.is_in_window && main.len() < MAIN_FLOWS && main.insert(flow.failure);
+            let is_main = is_crowded
+                && flow.is_in_window
+                && main.len() < MAIN_FLOWS
+                && main.insert(flow.failure);
             let step = PREFERENCE.pow(u32::from(!flow.is_asked) + u32::from(!flow.is_in_window));
-            for (position, &place) in flow.events.iter().enumerate() {
-                let depth = depth(position, flow.events.len());
+            for (depth, place) in by_importance(&flow.events, events, &variants).enumerate() {
                 let round = if is_main && depth < MAIN_EVENTS {
                     0
                 } else {
@@ -108,18 +118,24 @@ impl Ranking {
             }
         }
         // The latest follower comes right after its leader, and each earlier one a round later.
-        let mut followers: HashMap<(usize, &str), usize> = HashMap::new();
+        let mut followers: HashMap<_, usize> = HashMap::new();
         for (place, leader) in leaders.iter().enumerate().rev() {
-            if let Some(leader) = *leader {
+            if let Some(Leader { place: leader, .. }) = *leader {
                 let (round, flow, depth) = ranks[leader];
-                let later = followers.entry((leader, &ends[place].cause)).or_default();
-                ranks[place] = (round + *later * PREFERENCE, flow, depth + 1);
+                let later = followers
+                    .entry((leader, &ends[place].cause, ends[place].is_of_server))
+                    .or_default();
+                ranks[place] = ranks[place].min((round + *later * PREFERENCE, flow, depth + 1));
                 *later += 1;
             }
         }
         let mut order: Vec<usize> = (0..events.len()).collect();
         order.sort_by_key(|&place| ranks[place]);
-        Self { flows, order }
+        Self {
+            flows,
+            order,
+            variants,
+        }
     }
 
     /// Removes all but the `most` important events.
@@ -142,11 +158,16 @@ impl Ranking {
             let Some(mut kept) = own.or(of_pods.get(&flow.of_pod).copied()) else {
                 continue;
             };
+            // The latest kept event of each variant so far, or else its first.
+            let own = flow.events.iter().rev().filter(|place| is_kept[**place]);
+            let mut alike: HashMap<u64, usize> = own.map(|&at| (self.variants[at], at)).collect();
             for &place in &flow.events {
                 if is_kept[place] {
                     kept = place;
+                    alike.insert(self.variants[place], place);
                 } else {
-                    events[kept].omitted = events[kept]
+                    let heir = *alike.get(&self.variants[place]).unwrap_or(&kept);
+                    events[heir].omitted = events[heir]
                         .omitted
                         .saturating_add(events[place].omitted)
                         .saturating_add(1);
@@ -160,14 +181,28 @@ impl Ranking {
     }
 }
 
-/// How many events of a flow are about as important as this one, or more: the latest, the first, and then backwards from
-/// the latest.
-fn depth(position: usize, length: usize) -> usize {
-    match length - 1 - position {
-        0 => 0,
-        later if position < FIRST_EVENTS => (later + 1).min(1 + position * 2 * MAIN_EVENTS),
-        later => later + 1,
+/// The places of a flow's events: the latest, the first, the first of each variant from the most frequent on, and then
+/// backwards from the latest.
+fn by_importance(
+    places: &[usize],
+    events: &[Event],
+    variants: &[u64],
+) -> impl Iterator<Item = usize> {
+    let mut firsts: HashMap<u64, (Reverse<u64>, usize)> = HashMap::new();
+    for &place in places {
+        let (Reverse(size), _) = firsts.entry(variants[place]).or_insert((Reverse(0), place));
+        *size += 1 + u64::from(events[place].omitted);
     }
+    let mut firsts = Vec::from_iter(firsts.into_values());
+    firsts.sort_unstable();
+    let ends = places.last().into_iter().chain(places.first()).copied();
+    let latest = places.iter().rev().copied();
+    let mut known = HashSet::new();
+    ends.chain(firsts.into_iter().map(|(_, place)| place))
+        .chain(latest.clone().take(2 * MAIN_EVENTS))
+        .chain(places.iter().copied().take(FIRST_EVENTS))
+        .chain(latest)
+        .filter(move |place| known.insert(*place))
 }
 
 /// Gives equal keys the same number, from 0.
@@ -179,17 +214,20 @@ fn number<K: Eq + Hash>(numbers: &mut HashMap<K, usize>, key: K) -> usize {
 fn flows(
     observation: &Observation,
     ends: &[Ends],
-    leaders: &[Option<usize>],
+    leaders: &[Option<Leader>],
     scope: &Scope,
 ) -> Vec<Flow> {
     let (snapshot, age) = (&observation.snapshot, observation.ages());
     let (mut failures, mut of_pods, mut numbers) = (HashMap::new(), HashMap::new(), HashMap::new());
     let mut flows = Vec::new();
     for (place, (event, ends)) in observation.events.iter().zip(ends).enumerate() {
-        let (is_in_window, follows) = (
-            age(event) <= snapshot.window_seconds,
-            leaders[place].is_some(),
-        );
+        let in_window = |event| age(event) <= snapshot.window_seconds;
+        let is_in_window = in_window(event);
+        // A call from before the window accounts for no packet in it.
+        let leader = leaders[place].filter(|of| {
+            of.is_certain && (!is_in_window || in_window(&observation.events[of.place]))
+        });
+        let follows = leader.is_some();
         let failure = number(
             &mut failures,
             (
@@ -237,11 +275,19 @@ fn flows(
     flows
 }
 
+/// The event that another one adds to.
+#[derive(Clone, Copy)]
+struct Leader {
+    place: usize,
+    /// False if only the ports agree, which may be chance. The other event then counts in its own flow.
+    is_certain: bool,
+}
+
 /// For each event, the one without which it would count as a failure of its own:
 ///
 /// - for a dropped packet, the call with its client port;
 /// - for one of several events of a stalled connection, the one that a verdict counts.
-fn leaders(events: &[Event], ends: &[Ends]) -> Vec<Option<usize>> {
+fn leaders(events: &[Event], ends: &[Ends]) -> Vec<Option<Leader>> {
     let stall = |place: usize| {
         let (Details::ConnectFailure(connection), of) = (&events[place].details, &ends[place])
         else {
@@ -264,6 +310,8 @@ fn leaders(events: &[Event], ends: &[Ends]) -> Vec<Option<usize>> {
     };
     let sender = |place: usize| Some((pod_of(&events[place]), ends[place].client_port?));
     let (mut by_ports, mut by_sender) = (HashMap::new(), HashMap::new());
+    let socket = |place: usize| ends[place].client.zip(ends[place].client_port);
+    let mut by_socket = HashMap::new();
     for call in (0..events.len()).filter(|place| !is_drop(place)) {
         by_ports.extend(
             ports(&ends[call])
@@ -271,21 +319,28 @@ fn leaders(events: &[Event], ends: &[Ends]) -> Vec<Option<usize>> {
                 .flatten()
                 .map(|ports| (ports, call)),
         );
+        by_socket.extend(socket(call).map(|socket| (socket, call)));
         by_sender.extend(sender(call).map(|sender| (sender, call)));
     }
     let leader = |place: usize| {
         if !is_drop(&place) {
-            return Some(counted(place)).filter(|leader| *leader != place);
+            return (counted(place) != place).then(|| Leader {
+                place: counted(place),
+                is_certain: true,
+            });
         }
         let same_ports = || {
             ports(&ends[place])
                 .into_iter()
                 .find_map(|ports| by_ports.get(&ports?))
         };
-        let call = sender(place)
-            .and_then(|sender| by_sender.get(&sender))
-            .or_else(same_ports);
-        call.map(|call| counted(*call))
+        let certain = socket(place)
+            .and_then(|socket| by_socket.get(&socket))
+            .or_else(|| by_sender.get(&sender(place)?));
+        Some(Leader {
+            place: counted(*certain.or_else(same_ports)?),
+            is_certain: certain.is_some(),
+        })
     };
     (0..events.len()).map(leader).collect()
 }

@@ -3,7 +3,6 @@
 use tracer_model::facts::PortRange;
 
 use crate::causes::prelude::*;
-use crate::evidence::failure::most_common;
 use crate::thresholds::FAILED_WITHOUT_WAITING;
 
 const EXHAUSTED: &str = "local-ports-exhausted";
@@ -20,7 +19,7 @@ fn explain<'a>(_: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanation<'a>
     let pod = symptom
         .pod
         .filter(|_| symptom.connect_result() == Some(Outcome::Other))?;
-    let (port, count) = most_common(&symptom.events, |f| {
+    let (port, count) = symptom.events.most_common(|f| {
         let port = f.source?.port();
         (port == 0 || f.waited? < FAILED_WITHOUT_WAITING).then_some(port)
     })?;

@@ -12,7 +12,7 @@ pub const CAUSE: Cause = Cause {
 fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanation<'a>> {
     let pod = symptom.pod.filter(|pod| evidence.scanners.contains(pod))?;
     let is_scan = symptom.connect_result() == Some(Outcome::Refused)
-        && total(&symptom.events) <= SCANNER_TRIES as u64
+        && symptom.events.total() <= SCANNER_TRIES as u64
         && symptom.dropped.is_none();
     let describe = move |case: &Case| Description {
         headline: format!("{pod} {} ports", case.tense("scans", "scanned")),

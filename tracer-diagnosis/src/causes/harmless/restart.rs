@@ -85,7 +85,7 @@ fn is_just_counted(evidence: &Evidence, symptom: &Symptom) -> bool {
     let episode = symptom
         .counted()
         .and_then(|kind| counters.episode(None, kind));
-    let events = (evidence.events.len() + evidence.just_before.len()) as u64;
+    let events = evidence.events.total() + evidence.just_before.total();
     let episode = episode.filter(|of| of.recent_failed < events + ROUTINE_REFUSALS);
     let last = episode.and_then(|of| parse_time(&of.last));
     symptom.failed < ROUTINE_REFUSALS && last.is_some_and(|last| counters.age(last) < EVENT_DELAY)
@@ -108,7 +108,7 @@ fn are_events_on_their_way(evidence: &Evidence, symptom: &Symptom) -> bool {
         .episode
         .and_then(|episode| parse_time(&episode.last));
     !counters.has_gaps(Hook::Tcp)
-        && symptom.failed - (symptom.events.len() as u64) < ROUTINE_REFUSALS
+        && symptom.failed.saturating_sub(symptom.events.total()) < ROUTINE_REFUSALS
         && last.is_some_and(|last| counters.age(last) < SKEW)
 }
 
@@ -129,10 +129,10 @@ fn is_back(evidence: &Evidence, symptom: &Symptom) -> bool {
         .span(called)
         .unwrap_or((first.time, last.time));
     // A client that seldom calls may be refused the next time.
-    let pause = seconds_between(first.time, last.time) / (total(&symptom.events) - 1).max(1) as f64;
+    let pause = seconds_between(first.time, last.time) / (symptom.events.total() - 1).max(1) as f64;
     let failed = counters.failure_ratio(pod, Signal::Connect);
     // Fewer failures would not have made the server count as dead, so they do not show that it has answered.
-    total(&symptom.events) as usize + evidence.refusals.earlier(called) >= PATTERN
+    symptom.events.total() as usize + evidence.refusals.earlier(called) >= PATTERN
         && seconds_between(began, ended) <= LONGEST_RESTART
         && counters.age(ended) >= OVER_AFTER.max(3.0 * pause)
         && failed.is_some_and(|failed| failed < 1.0)

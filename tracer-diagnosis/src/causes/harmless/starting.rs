@@ -3,7 +3,6 @@
 use tracer_model::event::Signal;
 
 use crate::causes::prelude::*;
-use crate::evidence::failure::median_pause;
 use crate::thresholds::{
     FEW, KUBELET_PROBE_PAUSE, MONITOR_PAUSE, NEW_POD_PROBED, OWN_PORT_POLL_PAUSE, PATTERN,
     PROBE_JITTER, RESTART_GRACE, ROUTINE_REFUSALS,
@@ -138,9 +137,9 @@ fn refusals<'a>(
     // The counter remembers longer than the events do.
     let dead_since = symptom.dead.and_then(|dead| parse_time(&dead.since));
     let first = dead_since.map_or(first, |since| since.min(first));
-    let pause = median_pause(&symptom.events);
+    let pause = symptom.events.median_pause();
     // The counter may be ahead: the event of a failed connect waits for what follows it.
-    let is_single = symptom.events.len() < PATTERN && symptom.failed < ROUTINE_REFUSALS;
+    let is_single = symptom.events.total() < PATTERN as u64 && symptom.failed < ROUTINE_REFUSALS;
     if !is_single && pause.is_none_or(|pause| pause < prober.pause()) {
         return None;
     }
@@ -180,7 +179,7 @@ fn unanswered(evidence: &Evidence, symptom: &Symptom, server: &str) -> Option<Bl
         && symptom.dropped.is_none()
         && evidence.counters.is_starting(server, last.time);
     let is_over = evidence.counters.age(last.time)
-        >= RESTART_GRACE.max(2.0 * median_pause(&symptom.events).unwrap_or_default());
+        >= RESTART_GRACE.max(2.0 * symptom.events.median_pause().unwrap_or_default());
     is_starting.then_some(if is_over {
         Blame::Harmless
     } else {
@@ -192,12 +191,10 @@ fn unanswered(evidence: &Evidence, symptom: &Symptom, server: &str) -> Option<Bl
 /// calls seldom, but waits longer each time.
 fn is_monitor(evidence: &Evidence, symptom: &Symptom, period: Option<f64>) -> bool {
     let (failed, attempts) = evidence.counters.totals(symptom.pod, Signal::Connect);
-    let is_on_time = |two: &[&Failure]| {
-        let pause = seconds_between(two[0].time, two[1].time);
-        period.is_some_and(|period| (pause - period).abs() <= PROBE_JITTER * period)
-    };
-    let pauses = symptom.events.windows(2);
-    let late = pauses.clone().filter(|two| !is_on_time(two)).count();
+    let is_on_time =
+        |pause: f64| period.is_some_and(|period| (pause - period).abs() <= PROBE_JITTER * period);
+    let pauses = symptom.events.pauses();
+    let late = pauses.iter().filter(|pause| !is_on_time(**pause)).count();
     failed < attempts && 4 * late <= pauses.len()
 }
 

@@ -23,7 +23,7 @@ pub const CAUSE: Cause = Cause {
 };
 
 fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanation<'a>> {
-    let events = &symptom.events[..];
+    let events = &symptom.events;
     let (pod, first, last) = (symptom.pod?, *events.first()?, *events.last()?);
     if symptom.rule != Rule::ConnectionsUnanswered
         || symptom.dropped.is_some()
@@ -45,7 +45,7 @@ fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanat
         return None;
     }
     // A proxy passes on long polls, and ends others when their clients leave.
-    let doubtful = events.iter().filter(|of| !is_alive || !is_poll(of)).count() as u64;
+    let doubtful = events.count(|of| !is_alive || !is_poll(of));
     let answered = answered(all);
     let answers_others = answered
         >= doubtful * ANSWERS_PER_UNANSWERED[usize::from(!is_long && !has_exited)]
@@ -129,8 +129,9 @@ fn closes_its_end(evidence: &Evidence, symptom: &Symptom) -> bool {
 
 /// True if a busy server has closed its end at once only sometimes, and has answered on the same pool while the first request
 /// waited. A worker that hangs never closes its end.
-fn closes_late(events: &[&Failure]) -> bool {
-    let Some((first, later)) = events.split_first() else {
+fn closes_late(events: &Events) -> bool {
+    let mut later = events.iter();
+    let Some(first) = later.next() else {
         return false;
     };
     let asked = |of: &Failure| seconds_between(first.time, of.time) - of.waited.unwrap_or_default();
@@ -138,8 +139,7 @@ fn closes_late(events: &[&Failure]) -> bool {
         let idle = of.dialogue.reused_seconds.map(f64::from);
         idle.is_some_and(|idle| asked(of) - idle - asked(first) >= LONG_POLL)
     };
-    events.iter().any(|of| of.circumstances.server_closed)
-        && later.iter().any(was_answered_meanwhile)
+    events.iter().any(|of| of.circumstances.server_closed) && later.any(was_answered_meanwhile)
 }
 
 fn answered_before(event: &Failure) -> u64 {
@@ -157,12 +157,17 @@ fn in_a_row(event: &Failure) -> usize {
 }
 
 /// True if the server had answered so many connections, and then none for as long as the client waits for one.
-fn has_stopped_answering(events: &[&Failure], reliable: u64) -> bool {
+fn has_stopped_answering(events: &Events, reliable: u64) -> bool {
     let Some(last) = events.last() else {
         return false;
     };
     // Events are published out of order, so the first of this series may still be missing.
-    let earlier = events.iter().rev().take(in_a_row(last)).skip(1);
+    let mut passed = 1;
+    let earlier = events.iter().rev().skip(1).take_while(|of| {
+        let is_in_series = passed < in_a_row(last) as u64;
+        passed += of.count;
+        is_in_series
+    });
     let first = earlier
         // Each container has a series of its own.
         .filter(|of| answered_before(of) == answered_before(last))
@@ -178,10 +183,11 @@ fn has_stopped_answering(events: &[&Failure], reliable: u64) -> bool {
 }
 
 /// How many connections were answered between these, and just before them.
-fn answered(events: &[&Failure]) -> u64 {
-    let earlier = events
-        .first()
-        .map_or(0, |first| answered_before(first).min(EARLIER_ANSWERS));
-    let later = events.iter().skip(1).filter(|event| in_a_row(event) == 1);
-    earlier + later.map(|event| answered_before(event)).sum::<u64>()
+fn answered(events: &Events) -> u64 {
+    let Some(first) = events.first() else {
+        return 0;
+    };
+    let since_previous = |of: &Failure| answered_before(of) * u64::from(in_a_row(of) == 1);
+    let all: u64 = events.iter().map(|of| of.count * since_previous(of)).sum();
+    answered_before(first).min(EARLIER_ANSWERS) + all - since_previous(first)
 }

@@ -3,7 +3,6 @@
 use tracer_model::data_path::Plugin;
 
 use crate::causes::prelude::*;
-use crate::evidence::failure::ranked;
 use crate::words::list;
 
 pub const ID: &str = "dns-server-error";
@@ -56,8 +55,8 @@ fn by_proxy(case: &Case) -> Description {
 
 fn describe(case: &Case) -> Description {
     let events = case.symptoms.iter().flat_map(|of| &of.events);
-    let events: Vec<&Failure> = events.copied().collect();
-    let errors = ranked(&events, |f| f.outcome.map(dns::Outcome::name));
+    let events: Events = events.copied().collect();
+    let errors = events.ranked(|f| f.outcome.map(dns::Outcome::name));
     let names = errors.iter().map(|(name, _)| name.to_uppercase());
     let errors = if errors.is_empty() {
         "errors".to_owned()

@@ -56,9 +56,16 @@ fn describe(case: &Case, forwarder: Forwarder) -> Description {
             "dns_failure",
         )
     };
-    let mut events = case.symptoms.iter().flat_map(|of| &of.events);
-    let is_only_ipv6 = events.clone().count() as u64 >= FEW
-        && events.all(|of| of.name_type.as_deref() == Some("AAAA"));
+    let events: Events = case
+        .symptoms
+        .iter()
+        .flat_map(|of| &of.events)
+        .copied()
+        .collect();
+    let is_only_ipv6 = events.total() >= FEW
+        && events
+            .iter()
+            .all(|of| of.name_type.as_deref() == Some("AAAA"));
     let answers = if is_only_ipv6 {
         "AAAA answers"
     } else {

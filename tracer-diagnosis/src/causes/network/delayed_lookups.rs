@@ -21,7 +21,7 @@ fn are_answers_late(evidence: &Evidence, symptom: &Symptom) -> bool {
     symptom.is_slow()
         && ports[0] == ports[1]
         && symptom.lookup_cause() == Some(dns::Cause::Server)
-        && symptom.events.iter().filter(is_late).count() >= PATTERN
+        && symptom.events.iter().filter(is_late).count() >= PATTERN as u64
 }
 
 fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanation<'a>> {

@@ -29,13 +29,13 @@ fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanat
         of.circumstances.in_a_row.is_some_and(|run| run.get() == 1)
             && of.waited.is_some_and(|waited| waited >= SYN_REPEATED)
     };
-    let relapses: Vec<_> = symptom.events.iter().copied().filter(is_relapse).collect();
+    let relapses: Events = symptom.events.iter().copied().filter(is_relapse).collect();
     // When an outage ends, new connects succeed while those that began in it still time out.
     let (first, last) = (relapses.first()?, relapses.last()?);
     let lasts = seconds_between(first.time, last.time) > 2.0 * last.waited?;
     // With random losses, a repeated SYN often gets through.
     let retried = evidence.failed_connects(pod, called).retried;
-    if !lasts || total(&relapses) < FLOW_RELAPSES.max(4 * retried) {
+    if !lasts || relapses.total() < FLOW_RELAPSES.max(4 * retried) {
         return None;
     }
     let describe = move |case: &Case| {

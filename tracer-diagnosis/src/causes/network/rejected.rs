@@ -6,7 +6,6 @@ use tracer_model::event::IcmpError;
 
 use super::next_node::NODE;
 use crate::causes::prelude::*;
-use crate::evidence::failure::most_common;
 use crate::explanation::{Explained, UNKNOWN};
 use crate::thresholds::REJECTION_PAUSE;
 use crate::words::seconds_between;
@@ -54,7 +53,7 @@ fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanat
             of.circumstances.icmp_from,
         ))
     };
-    let ((error, sender), _) = most_common(&symptom.events, rejection)?;
+    let ((error, sender), _) = symptom.events.most_common(rejection)?;
     // The node translates the sender of an error to the Service's address.
     let is_translated =
         sender == symptom.called.map(|at| at.ip()) && symptom.is_through_service(evidence);

@@ -41,7 +41,8 @@ fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanat
         .iter()
         .filter(|of| seconds_between(changed, of.time) - waited(of) > SKEW);
     // Connections to the first host end in a failover too.
-    let follows = symptom.is_call() && began > -MAC_CHANGE_NOTICED && later.count() >= PATTERN;
+    let follows =
+        symptom.is_call() && began > -MAC_CHANGE_NOTICED && later.count() >= PATTERN as u64;
     let alternates = takeover.changes as usize >= PATTERN;
     let is_pod = symptom
         .peer()

@@ -9,7 +9,7 @@ use tracer_model::{
 
 use crate::causes::prelude::*;
 use crate::thresholds::{CLOSING_PACKETS, FIREWALL_RELOAD};
-use crate::words::{argument, seconds_between};
+use crate::words::argument;
 
 const ID: &str = "firewall-rule";
 pub const CAUSE: Cause = Cause {
@@ -65,22 +65,18 @@ fn cuts_off_api_server(evidence: &Evidence, symptom: &Symptom) -> bool {
     {
         return false;
     }
-    let mut connections: HashMap<_, Vec<_>> = HashMap::new();
+    let mut connections: HashMap<_, Events> = HashMap::new();
     for packet in &symptom.events {
         // Packets that the node sends have no device yet.
         if !packet.opens
             && packet.destination == symptom.server
             && packet.device.as_deref().is_none_or(str::is_empty)
         {
-            connections
-                .entry(packet.source)
-                .or_default()
-                .push(packet.time);
+            connections.entry(packet.source).or_default().push(packet);
         }
     }
-    connections.values().any(|times| {
-        times.len() > CLOSING_PACKETS
-            && seconds_between(times[0], times[times.len() - 1]) >= FIREWALL_RELOAD
+    connections.values().any(|packets| {
+        packets.total_until_last() > CLOSING_PACKETS as u64 && packets.duration() >= FIREWALL_RELOAD
     })
 }
 

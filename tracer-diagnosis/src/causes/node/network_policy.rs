@@ -88,10 +88,7 @@ fn without_drop<'a>(_: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanatio
         Some(FailureKind::Connect(Outcome::Timeout) | FailureKind::Dns(dns::Cause::NoAnswer))
     );
     // A policy that is enforced lets none through.
-    let is_constant = symptom.events.last().is_some_and(|last| {
-        let run = last.circumstances.in_a_row;
-        run.is_none_or(|run| 2 * usize::from(run.get()) >= symptom.events.len())
-    });
+    let is_constant = symptom.events.are_one_run();
     let policies = policies(symptom);
     let explanation = Explanation::inferred(UNSEEN, None, Blame::Elsewhere, move |case| {
         describe(case, policies)

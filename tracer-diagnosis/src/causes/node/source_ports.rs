@@ -4,7 +4,6 @@ use crate::causes::prelude::*;
 use std::collections::HashSet;
 
 use crate::drops::KERNEL_DROP;
-use crate::evidence::failure::{most_common, ranked};
 use crate::thresholds::KNOWN_PORT_HOLDERS;
 use crate::words::counted;
 
@@ -27,8 +26,9 @@ fn explain<'a>(_: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanation<'a>
         .filter(|of| of.port_holder == of.client)
         .count();
     let (masqueraded, held) = (masqueraded.count(), held.count());
-    let is_masqueraded = is_most(masqueraded, packets.len());
-    let has_holders = is_masqueraded && (is_most(held, masqueraded) || held >= KNOWN_PORT_HOLDERS);
+    let is_masqueraded = is_most(masqueraded, packets.total());
+    let has_holders =
+        is_masqueraded && (is_most(held, masqueraded) || held >= KNOWN_PORT_HOLDERS as u64);
     // Otherwise a rule drops them. Only a lookup shows by itself that its entry could not be inserted.
     if !has_holders && !symptom.is_dropped(&DropReason::ConntrackInsertFailed) {
         return None;
@@ -58,7 +58,7 @@ fn race(case: &Case) -> Description {
 
 fn taken(case: &Case) -> Description {
     let packets = case.symptoms.iter().flat_map(|of| of.packets()).copied();
-    let taken: Vec<&Failure> = packets
+    let taken: Events = packets
         .filter(|of| of.port_holder.is_some() && of.port_holder != of.client)
         .collect();
     let holder = |of: &Failure| {
@@ -67,12 +67,12 @@ fn taken(case: &Case) -> Description {
             .or(Some(of.port_holder?.ip().to_string()))
     };
     let holds = case.tense("holds", "held");
-    let (holder, holds) = match most_common(&taken, holder) {
-        Some((holder, count)) if count == taken.len() => (holder, format!("{holds} them")),
+    let (holder, holds) = match taken.most_common(holder) {
+        Some((holder, count)) if count == taken.total() => (holder, format!("{holds} them")),
         Some((holder, _)) => (holder, format!("{holds} most of them")),
         None if taken.is_empty() => ("another connection".to_owned(), format!("{holds} them")),
         None => (
-            counted(ranked(&taken, holder).len() as u64, "client", "clients"),
+            counted(taken.ranked(holder).len() as u64, "client", "clients"),
             format!("{} them", case.tense("hold", "held")),
         ),
     };

@@ -1,8 +1,6 @@
 //! A CPU limit stops the server or the client for moments, and calls time out in just those moments. Most pods with a limit are
 //! throttled now and then, so the stops must be long enough. Short calls must also meet them more often than chance explains.
 
-use std::collections::HashSet;
-
 use tracer_model::{facts::Throttling, question::Scope};
 
 use super::cpu::THROTTLED;
@@ -92,15 +90,15 @@ fn coinciding(fact: &Throttling, symptom: &Symptom, hop: Hop) -> Option<(u64, u6
             .map(|(place, _)| place)
     };
     let calls = symptom.events.iter().rev().take(SEARCHED_EVENTS).copied();
-    let ends = calls
+    let end = |of: &Failure| seconds_between(of.time, read);
+    let watched: Events = calls
         .clone()
-        .map(|of| (seconds_between(of.time, read), of.waited));
-    let watched = ends
-        .filter(|(end, waited)| *end >= 0.0 && end + waited.unwrap_or_default() <= fact.seconds);
-    let met: Vec<Option<usize>> = watched.map(|(end, waited)| burst(end, waited)).collect();
-    let (covered, all) = (met.iter().flatten().count() as u64, met.len() as u64);
+        .filter(|of| end(of) >= 0.0 && end(of) + of.waited.unwrap_or_default() <= fact.seconds)
+        .collect();
+    let met = |of: &Failure| burst(end(of), of.waited);
+    let (covered, all) = (watched.count(|of| met(of).is_some()), watched.total());
     // Calls that fail together are one coincidence.
-    let bursts = met.iter().flatten().collect::<HashSet<_>>().len();
+    let bursts = watched.distinct(met).min(fact.bursts.len() as u64);
     let waited = median_wait(calls);
     let moments = (0..100).map(|step| fact.seconds * f64::from(step) / 100.0);
     let chance = ratio(

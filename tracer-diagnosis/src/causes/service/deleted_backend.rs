@@ -7,7 +7,6 @@ use std::time::SystemTime;
 
 use tracer_model::facts::DaemonState;
 
-use crate::evidence::failure::most_common;
 use crate::states::daemons;
 use crate::thresholds::NODE_FOLLOWS_ENDPOINTS;
 use crate::words::seconds_between;
@@ -84,7 +83,7 @@ fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanat
 /// The latest dropped packet that shows where most of these calls were sent.
 fn dropped_packet<'a>(evidence: &Evidence<'a>, symptom: &Symptom<'a>) -> Option<&'a Failure> {
     let calls = &symptom.events;
-    let (to, _) = most_common(calls, |call| evidence.redirected(call)?.destination)?;
+    let (to, _) = calls.most_common(|call| evidence.redirected(call)?.destination)?;
     let mut packets = calls
         .iter()
         .rev()

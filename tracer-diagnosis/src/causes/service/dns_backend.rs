@@ -29,7 +29,9 @@ struct Backend<'a> {
     service: SocketAddr,
     address: SocketAddr,
     /// By client and its port.
-    flows: BTreeMap<(&'a str, Option<u16>), Vec<&'a Failure>>,
+    flows: BTreeMap<(&'a str, Option<u16>), Events<'a>>,
+    /// How many there were, with those whose events are omitted.
+    flow_count: u64,
     /// The other backends that answer.
     others: BTreeSet<SocketAddr>,
     /// Sampled lookups that those have answered.
@@ -48,6 +50,7 @@ impl<'a> Backend<'a> {
             service,
             address,
             flows: BTreeMap::new(),
+            flow_count: failures.distinct(|of| Some((&of.pod, of.source_port))),
             others: BTreeSet::new(),
             answered: 0,
         };
@@ -64,13 +67,13 @@ impl<'a> Backend<'a> {
                 .count();
             let failed = failing
                 .get(&(service, fact.backend))
-                .map_or(0, |of| total(of));
+                .map_or(0, Events::total);
             // One that answers with errors may still know the cluster's own names.
             let is_silent = symptom.lookup_cause() != Some(dns::Cause::Server);
             if fact.backend == address && answered > 0 && is_silent {
                 return None;
             }
-            if fact.backend != address && answered > 0 && 10 * failed < total(failures).max(1) {
+            if fact.backend != address && answered > 0 && 10 * failed < failures.total().max(1) {
                 backend.others.insert(fact.backend);
                 backend.answered += answered;
             }
@@ -96,8 +99,8 @@ fn began(lookup: &Failure) -> Option<SystemTime> {
 }
 
 /// True for a client port that is used for one lookup after another. A resolver asks for two address families at most.
-fn is_lasting(failures: &[&Failure]) -> bool {
-    failures.len() as u64 >= FEW
+fn is_lasting(failures: &Events) -> bool {
+    failures.total_until_last() >= FEW
 }
 
 fn stale_entry<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanation<'a>> {
@@ -105,7 +108,7 @@ fn stale_entry<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Expl
         .filter(|_| symptom.lookup_cause() != Some(dns::Cause::Server))
         .filter(|_| !symptom.mostly(|of| of.translated_at().is_some()))?;
     // Other clients may have failed there until the pod left the Service.
-    let last = |failures: &Vec<&Failure>| failures.last().and_then(|of| began(of));
+    let last = |failures: &Events| failures.last().and_then(|of| began(of));
     let last_new = backend
         .flows
         .values()
@@ -173,10 +176,10 @@ fn stale_entry<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Expl
 }
 
 fn one_replica<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanation<'a>> {
-    let backend = Backend::of(evidence, symptom).filter(|of| of.flows.len() >= PATTERN)?;
+    let backend = Backend::of(evidence, symptom).filter(|of| of.flow_count >= PATTERN as u64)?;
     // If some names fail at every backend, a few of them reach the same one by chance.
     if symptom.lookup_cause() == Some(dns::Cause::Server)
-        && backend.flows.len() < NEW_LOOKUPS_PER_BACKEND
+        && backend.flow_count < NEW_LOOKUPS_PER_BACKEND as u64
     {
         return None;
     }

@@ -27,7 +27,7 @@ fn explain<'a>(_: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanation<'a>
     let mut events = symptom
         .events
         .iter()
-        .chain(rejected.unwrap_or_default())
+        .chain(rejected.unwrap_or(Events::NONE))
         .rev();
     let service = events.find_map(|event| {
         let peer = event.peer.as_ref().filter(|peer| peer.no_ready_endpoints)?;

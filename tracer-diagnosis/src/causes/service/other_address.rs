@@ -63,7 +63,9 @@ fn of_server<'a>(evidence: &Evidence, pod: &str) -> Option<Explanation<'a>> {
             && of.backend.is_none()
             && of.owner() == Some(pod)
     })?;
-    let dropped = evidence.drops.of_lookups(dns::Cause::Dropped, &[lookup])?;
+    let dropped = evidence
+        .drops
+        .of_lookups(dns::Cause::Dropped, &Events::from_iter([*lookup]))?;
     let (called, from) = lookup.destination.zip(dropped.packet?.source)?;
     (dropped.reason == DropReason::NoSocket && from != called)
         .then(|| has_second_address(called, from))
@@ -74,14 +76,14 @@ fn answerer(evidence: &Evidence, symptom: &Symptom) -> Option<SocketAddr> {
     symptom
         .connect_result()
         .filter(|_| symptom.dropped.is_none())?;
-    let senders = symptom.events.iter().filter_map(|connect| {
+    let sender = |connect: &Failure| {
         let from = evidence.stray_sender(connect.source?)?;
         let is_backend = connect.backend.is_none_or(|backend| backend == from);
         (is_backend && connect.destination != Some(from)).then_some(from)
-    });
-    let senders: Vec<SocketAddr> = senders.collect();
-    let is_proven = senders.len() > 1 && is_most(senders.len(), symptom.events.len());
-    senders.last().copied().filter(|_| is_proven)
+    };
+    let answered = symptom.events.only(|of| sender(of).is_some());
+    let is_proven = answered.total() > 1 && is_most(answered.total(), symptom.events.total());
+    sender(answered.last()?).filter(|_| is_proven)
 }
 
 fn why(case: &Case, called: SocketAddr, from: SocketAddr) -> String {

@@ -47,12 +47,15 @@ fn explain<'a>(_: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanation<'a>
 
 /// The client's port with most failures, if these are more than a resolver has in one call.
 fn busiest(symptom: &Symptom) -> Option<u16> {
-    let mut ports: HashMap<u16, u64> = HashMap::new();
-    for port in symptom.events.iter().filter_map(|of| of.client_port()) {
-        *ports.entry(port).or_default() += 1;
+    let mut ports: HashMap<u16, Events> = HashMap::new();
+    for event in &symptom.events {
+        if let Some(port) = event.client_port() {
+            ports.entry(port).or_default().push(event);
+        }
     }
     let (port, count) = ports
         .into_iter()
+        .map(|(port, events)| (port, events.total_until_last()))
         .max_by_key(|(port, count)| (*count, *port))?;
     (count >= FEW).then_some(port)
 }

@@ -158,10 +158,8 @@ fn has_connected(trial: &Trial) -> Option<bool> {
                 && counters.age(trial.last) > counters.snapshot.window_seconds - 2.0 * SKEW,
         );
     };
-    // A success resets the count, so failures between successes have a low one.
-    let run = symptom.events.last()?.circumstances.in_a_row;
-    let is_one_run = run.is_none_or(|run| 2 * usize::from(run.get()) >= symptom.events.len());
-    (is_one_run && flow.traffic.idle_seconds <= evidence.counters.age(trial.last)).then_some(true)
+    (symptom.events.are_one_run() && flow.traffic.idle_seconds <= evidence.counters.age(trial.last))
+        .then_some(true)
 }
 
 /// What a client waits for.

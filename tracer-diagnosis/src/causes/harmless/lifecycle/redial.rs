@@ -249,11 +249,7 @@ fn backs_off(trial: &Trial) -> bool {
     let symptom = trial.symptom;
     let is_brief =
         symptom.failed < FEW && seconds_between(trial.first, trial.last) <= RESTART_GRACE;
-    let pauses: Vec<f64> = symptom
-        .events
-        .windows(2)
-        .map(|two| seconds_between(two[0].time, two[1].time))
-        .collect();
+    let pauses = symptom.events.pauses();
     let grows = pauses.is_sorted()
         && pauses
             .first()
@@ -261,7 +257,7 @@ fn backs_off(trial: &Trial) -> bool {
             .is_some_and(|(first, last)| *last >= 2.0 * first);
     symptom.failed < PATTERN as u64
         || is_brief
-        || grows && symptom.failed <= symptom.events.len() as u64 + 1
+        || grows && symptom.failed <= symptom.events.total() + 1
 }
 
 /// True if the pod's own clients give up, or get more answers than it does, which are then errors. A member has its own data,

@@ -30,10 +30,12 @@ pub(super) fn excuse<'a>(trial: &Trial<'a, '_>) -> Option<Explanation<'a>> {
         .deleted
         .filter(|_| symptom.is_client_here(evidence) && !symptom.is_server_end)?;
     // Earlier failures, such as those of its start, were judged at their time.
-    let mut runs = symptom
+    let run = symptom
         .events
-        .chunk_by(|one, next| seconds_between(one.time, next.time) < STAGE_KNOWN);
-    let first = runs.next_back().map_or(trial.first, |run| run[0].time);
+        .bursts(STAGE_KNOWN)
+        .last()
+        .unwrap_or_default();
+    let first = run.first().map_or(trial.first, |of| of.time);
     if seconds_between(first, deleted) > RESTART_GRACE {
         return None;
     }

@@ -10,7 +10,7 @@ use tracer_common::dns::BUCKETS_NS;
 use tracer_common::ending::Ending;
 use tracer_common::tcp::Outcome;
 use tracer_diagnosis::{
-    evidence::{Failure, failure::ranked},
+    evidence::{Events, Failure},
     words::{count, moment, share},
 };
 use tracer_model::{
@@ -160,12 +160,12 @@ fn columns<'a>(
     let listed = if roomy { 2 * LISTED } else { LISTED };
     let mut lists = Vec::new();
     let part = |title, kind: Kind, of: fn(&Failure) -> Option<String>| {
-        let lookups: Vec<&Failure> = failures
+        let lookups: Events = failures
             .iter()
             .copied()
             .filter(|f| f.kind == kind)
             .collect();
-        let named = ranked(&lookups, of).into_iter();
+        let named = lookups.ranked(of).into_iter();
         let named: Vec<_> = named.map(|(of, n)| (with_name(failures, &of), n)).collect();
         list(title, &named, width, listed, theme)
     };
@@ -282,7 +282,7 @@ fn latency<'a>(pod: &Pod, state: &NodeView, width: usize, theme: Theme) -> Vec<L
 
 fn list<'a>(
     title: &str,
-    ranked: &[(String, usize)],
+    ranked: &[(String, u64)],
     width: usize,
     most: usize,
     theme: Theme,
