@@ -897,7 +897,7 @@ spec:
           ) == 1
         record: pod:tracer_relevant_dead_endpoint_attempts:rate3m
       - expr: |
-          max by (cluster, node, namespace, pod, severity, rule, cause, headline) (
+          max by (cluster, node, namespace, pod, blamed_namespace, blamed_pod, severity, rule, cause, headline) (
             label_replace(label_replace(
               tracer_finding_cause
               or ignoring (cause, hop, headline) (

@@ -1,5 +1,7 @@
 //! The history of findings: what fails is in it with its time, and goes on as one story when the agent is killed.
 
+mod totals;
+
 use std::fs;
 use std::time::Duration;
 

@@ -6,11 +6,16 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
-pub use self::course::{Course, PathChange, Ties, Total};
-use crate::{event::Field, rule::Rule};
+pub use self::course::{Course, PathChange, PodCourse, Ties, Total};
+use crate::{
+    event::{Field, question::REDACTED},
+    rule::Rule,
+};
 
 /// Most pods that an entry names.
 pub const NAMED_PODS: usize = 10;
+/// The figure with some missing names that have no finding of their own.
+pub const OTHER_NAMES: &str = "other_names";
 
 /// The answer of `/api/v1/findings`.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
@@ -30,6 +35,10 @@ pub struct FindingHistory {
     /// stopped. They still continue the same finding if they return within five minutes.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub open: Vec<Entry>,
+    /// Dropped or refused requests that were too few for a finding: a start and then an end for each server. They may
+    /// explain a finding of the client's node.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub witnesses: Vec<Entry>,
 }
 
 /// One line of the history.
@@ -64,6 +73,9 @@ pub struct Entry {
     pub pods: Vec<String>,
     /// How many pods are affected.
     pub pod_count: u64,
+    /// `NS/NAME` of the pod at which the calls fail, if it is one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub blamed_pod: Option<String>,
     /// The sentence, with the figures of that time.
     pub sentence: String,
     /// The command to run next.
@@ -76,12 +88,58 @@ pub struct Entry {
 }
 
 impl Entry {
-    /// For a line of a timeline: the headline and who is hit, or else the sentence.
+    /// For a line of a timeline: the headline, who is hit and the missing names, or else the sentence. Then the cause's id.
     pub fn summary(&self) -> String {
-        if self.hit.is_empty() {
+        let name = self.missing_name().map(|name| format!(" for \"{name}\""));
+        let others = self
+            .figures
+            .get(OTHER_NAMES)
+            .and_then(Value::as_array)
+            .into_iter()
+            .flatten();
+        let others: Vec<&str> = others
+            .filter_map(Value::as_str)
+            .filter(|of| *of != REDACTED)
+            .collect();
+        let others = (!others.is_empty()).then(|| {
+            format!(
+                "; other missing names include \"{}\"",
+                others.join("\", \"")
+            )
+        });
+        let text = if self.hit.is_empty() {
             self.sentence.clone()
         } else {
-            format!("{}: {}", self.headline, self.hit)
+            format!(
+                "{}: {}{}{}",
+                self.headline,
+                self.hit,
+                name.unwrap_or_default(),
+                others.unwrap_or_default()
+            )
+        };
+        self.with_cause(&text)
+    }
+
+    /// Adds the id that `tracer explain` takes.
+    pub fn with_cause(&self, text: &str) -> String {
+        match &*self.cause {
+            "" => text.to_owned(),
+            cause => format!("{text} [{cause}]"),
+        }
+    }
+
+    /// The name that its pods get no address for, unless the agent redacts names.
+    pub fn missing_name(&self) -> Option<&str> {
+        let name = self.figures.get("name")?.as_str()?;
+        (self.rule == Rule::NameUnresolved && name != REDACTED).then_some(name)
+    }
+
+    /// The headline and the missing name, without the failures of any pod.
+    pub fn title(&self) -> String {
+        match self.missing_name() {
+            Some(name) => format!("{}: \"{name}\"", self.headline),
+            None => self.headline.clone(),
         }
     }
 }

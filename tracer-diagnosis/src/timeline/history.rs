@@ -23,6 +23,10 @@ pub struct History {
     pub gaps: Vec<[SystemTime; 2]>,
     /// In the order of their first entries.
     pub findings: Vec<PastFinding>,
+    /// Dropped requests without a finding.
+    pub witnesses: Vec<PastFinding>,
+    /// The pod that was asked for.
+    pub pod: Option<String>,
     /// The answer.
     answer: FindingHistory,
 }
@@ -102,8 +106,21 @@ impl History {
         let times = entries.map(|(time, _)| *time + Duration::from_millis(1));
         let in_this_second = times.filter(|time| *time <= answered + Duration::from_secs(1));
         let now = in_this_second.fold(answered, SystemTime::max);
+        let witness = |pair: &[Entry]| {
+            let entries: Option<Vec<_>> = pair
+                .iter()
+                .map(|of| Some((parse_time(&of.time)?, of.clone())))
+                .collect();
+            Some(PastFinding {
+                start: parse_time(&pair[0].time),
+                entries: entries?,
+                so_far: None,
+            })
+        };
         Ok(Self {
             subject,
+            witnesses: answer.witnesses.chunks(2).filter_map(witness).collect(),
+            pod: pod.map(str::to_owned),
             now,
             since: time(&answer.since)?,
             gaps: gaps.collect::<Result<_>>()?,
@@ -139,7 +156,12 @@ impl History {
         let open = self
             .findings_within(range)
             .filter_map(|of| of.so_far.as_ref());
+        let witnesses = self.witnesses.iter().filter(|of| of.is_within(range));
         FindingHistory {
+            witnesses: witnesses
+                .flat_map(|of| &of.entries)
+                .map(|(_, entry)| entry.clone())
+                .collect(),
             open: open.map(|(_, entry)| entry.clone()).collect(),
             entries: entries
                 .into_iter()

@@ -7,14 +7,15 @@ use std::borrow::Cow;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap};
 use std::net::{IpAddr, SocketAddr};
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use tracer_model::{
-    history::{Change, Course, Entry, Severity, Ties},
+    history::{Change, Course, Entry, PodCourse, Severity, Ties},
     rule::Rule,
 };
 
 use super::history::PastFinding;
+use crate::explanation::PORT_CLOSED;
 use crate::hop::Hop;
 use crate::merge::Sets;
 use crate::thresholds::{CAUSE_LAGS, EFFECT_FOLLOWS, LONGEST_FLAP};
@@ -26,6 +27,7 @@ const CANDIDATES: usize = 64;
 const DEPTH: usize = 32;
 
 /// A finding of one node.
+#[derive(Clone)]
 pub(super) struct Member<'a> {
     pub node: &'a str,
     pub finding: &'a PastFinding,
@@ -40,6 +42,8 @@ pub(super) struct Member<'a> {
     pub severity: Severity,
     /// True if only the times suggest that it follows from the root.
     pub is_effect: bool,
+    /// True if it is no finding, and only shows the cause of the others.
+    pub is_witness: bool,
 }
 
 impl<'a> Member<'a> {
@@ -57,6 +61,7 @@ impl<'a> Member<'a> {
             last: finding.end().unwrap_or(now).max(*start),
             severity: entries.map(|of| of.severity).max().unwrap_or_default(),
             is_effect: false,
+            is_witness: false,
             course,
         }
     }
@@ -80,7 +85,59 @@ impl<'a> Member<'a> {
             && 2 * own.endpoints.intersection(&others.endpoints).count() <= own.endpoints.len()
     }
 
-    fn is_at(&self, hop: Hop) -> bool {
+    /// The first failure of the latest pod with this name, unless that is the start.
+    pub fn start_of(&self, pod: &str) -> Option<SystemTime> {
+        let (pods, totals) = (&self.course.pods, &self.course.totals);
+        let is_shared = pods.len() > 1 || totals.iter().any(|of| !of.earlier_pods.is_empty());
+        // A warning begins before any failure.
+        let own = pods
+            .get(pod)
+            .filter(|_| is_shared && self.finding.entries[0].1.pod_count > 0)?;
+        self.failed()
+            .checked_sub(Duration::from_millis(own.milliseconds))
+    }
+
+    /// True if its pods or Services were created anew after the other's failures.
+    fn succeeds(&self, other: &Self) -> bool {
+        let is_recreated = |(name, own): (&String, &PodCourse)| {
+            let earlier = other.course.pods.get(name).and_then(|of| of.uid.as_ref());
+            earlier
+                .zip(own.uid.as_ref())
+                .is_some_and(|(earlier, own)| earlier != own)
+        };
+        let is_next = (self.node, self.course.replaces) == (other.node, Some(other.best.finding));
+        let is_new = || {
+            self.course.replaces.is_some()
+                || !self.course.pods.is_empty() && self.course.pods.iter().all(is_recreated)
+        };
+        is_next || other.failed() <= self.start && is_new()
+    }
+
+    /// For how many seconds another node has dropped or refused its calls. `None` unless that is most of its time.
+    fn seen_by(&self, witness: &Self) -> Option<u64> {
+        let (own, seen) = (self.ties(), witness.ties());
+        let same_endpoint = !own.endpoints.is_disjoint(&seen.endpoints);
+        let fits = if own.cause == PORT_CLOSED && witness.is_at(Hop::ServerPod) {
+            same_endpoint || self.link(witness) == Some(Link::SameCalls)
+        } else {
+            // Lookups do not show their client's address. A mistake in a Service says more than its closed port.
+            let same_client = own.clients.is_empty() || !own.clients.is_disjoint(&seen.clients);
+            same_endpoint && same_client && !self.is_at(Hop::Service)
+        };
+        let shared = seconds_between(
+            self.start.max(witness.start),
+            self.failed().min(witness.last),
+        ) + CAUSE_LAGS;
+        let is_most = 2.0 * shared >= seconds_between(self.start, self.failed());
+        (fits
+            && is_most
+            && own.rank < seen.rank
+            && self.node != witness.node
+            && !self.exceeds(witness))
+        .then_some(shared as u64)
+    }
+
+    pub fn is_at(&self, hop: Hop) -> bool {
         self.best.hop == hop.name()
     }
 
@@ -118,7 +175,7 @@ impl<'a> Member<'a> {
         let is_during = delay >= -CAUSE_LAGS
             && seconds_between(other.last, self.start) <= LONGEST_FLAP
             && seconds_between(other.last, self.last) <= EFFECT_FOLLOWS;
-        if !is_during {
+        if !is_during || self.succeeds(other) || other.succeeds(self) {
             return None;
         }
         let is_here = self.node == other.node;
@@ -242,7 +299,10 @@ impl Parents {
 }
 
 /// The findings of each fault: first the one with the cause, then the others by their start.
-pub(super) fn faults(mut members: Vec<Member>) -> Vec<Vec<Member>> {
+pub(super) fn faults<'a>(
+    mut members: Vec<Member<'a>>,
+    witnesses: &[Member<'a>],
+) -> Vec<Vec<Member<'a>>> {
     members.sort_by_key(|of| (of.start, of.node));
     let mut parents = Parents(vec![None; members.len()]);
     link_calls(&members, &mut parents);
@@ -255,6 +315,24 @@ pub(super) fn faults(mut members: Vec<Member>) -> Vec<Vec<Member>> {
         let root = parents.root(place);
         let fault = faults.entry(root).or_default();
         fault.insert(if root == place { 0 } else { fault.len() }, member);
+    }
+    for fault in faults
+        .values_mut()
+        .filter(|of| of[0].ties().rank < Ties::EXPLAINED)
+    {
+        let fitting = witnesses
+            .iter()
+            .filter_map(|of| Some((fault[0].seen_by(of)?, of)));
+        if let Some((_, witness)) = fitting.max_by_key(|(seconds, _)| *seconds) {
+            fault.insert(
+                0,
+                Member {
+                    is_witness: true,
+                    start: fault[0].start,
+                    ..witness.clone()
+                },
+            );
+        }
     }
     faults.into_values().collect()
 }
@@ -303,7 +381,9 @@ fn link_causes(members: &[Member], parents: &mut Parents) {
     for (place, member) in members.iter().enumerate() {
         for key in &member.ties().faults {
             let other = latest.entry(key).or_insert(place);
-            if seconds_between(members[*other].last, member.start) <= EFFECT_FOLLOWS {
+            if seconds_between(members[*other].last, member.start) <= EFFECT_FOLLOWS
+                && !member.succeeds(&members[*other])
+            {
                 sets.join(*other, place);
             }
             if member.last > members[*other].last {

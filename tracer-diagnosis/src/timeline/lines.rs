@@ -48,6 +48,15 @@ pub(super) fn of(story: &Story, now: SystemTime, with_nodes: bool) -> Vec<Line> 
     lines
 }
 
+/// How to look up the ids in the lines of these stories. `program`: how the user runs tracer.
+pub(super) fn manual(stories: &[Story], program: &str) -> Option<String> {
+    let first = stories.iter().find(|of| !of.cause.is_empty())?;
+    Some(format!(
+        "more on a cause in brackets: {program} explain {}",
+        first.cause
+    ))
+}
+
 /// The end with the totals, or the totals so far.
 pub(super) fn end(story: &Story, now: SystemTime) -> String {
     let lasted = match story.lasted(now).as_secs() {

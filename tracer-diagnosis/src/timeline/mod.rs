@@ -1,6 +1,7 @@
 //! What was wrong in the past, from the [`history`] of one agent ([`since`], [`moment`]) or of several ([`timelines`]).
 //! `join` finds the findings of one fault, `story` sums them up, and `lines` puts that into words.
 
+mod changed;
 pub mod history;
 mod join;
 mod lines;

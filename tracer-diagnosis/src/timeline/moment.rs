@@ -47,7 +47,7 @@ pub fn page(history: &History, range: [SystemTime; 2]) -> Page {
     let states: Vec<(&PastFinding, &Entry)> = states.collect();
     let wrong = states.iter().map(|(finding, entry)| Row {
         left: span(finding, from),
-        right: entry.sentence.clone(),
+        right: entry.with_cause(&entry.sentence),
         ..Row::default()
     });
     let evidence = states.iter().map(|(_, entry)| Row {

@@ -31,7 +31,12 @@ pub enum Event<'a> {
 fn stories(history: &History, range: [SystemTime; 2]) -> Vec<Story<'_>> {
     let findings = history.findings_within(range);
     let members = findings.map(|of| Member::of(history.node(), of, history.now));
-    story::all(members.collect(), &Scope::from_iter([Subject::All]))
+    story::all(
+        members.collect(),
+        &[],
+        &Scope::from_iter([Subject::All]),
+        history.pod.as_deref(),
+    )
 }
 
 /// The answer for programs: that of the agent, and its stories.
@@ -83,7 +88,7 @@ pub fn page(history: &History, from: SystemTime) -> Page {
             moment(history.now, from)
         ),
         tables: vec![table("", lines::rows(blocks, from))],
-        ..Page::default()
+        notes: Vec::from_iter(lines::manual(&stories, "tracer")),
     }
 }
 

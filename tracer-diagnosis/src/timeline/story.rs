@@ -1,6 +1,6 @@
 //! One fault from its start to its end, on all nodes together.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::time::{Duration, SystemTime};
 
 use schemars::JsonSchema;
@@ -12,16 +12,14 @@ use tracer_model::{
 };
 
 use super::join::{self, Member};
-use super::totals;
+use super::{changed, totals};
 use crate::explanation::UNKNOWN;
 use crate::thresholds::EFFECT_FOLLOWS;
 use crate::words::{rfc3339, seconds_between};
 
 /// The default of the agent's `--window`, in seconds.
 const WINDOW: f64 = 60.0;
-/// Most changes that a story lists.
-const CHANGES: usize = 5;
-/// Most effects that it lists.
+/// Most effects that a story lists.
 const EFFECTS: usize = 20;
 
 /// One fault, from its start to its end.
@@ -101,10 +99,15 @@ fn end<S: Serializer>(time: &Option<SystemTime>, serializer: S) -> Result<S::Ok,
     time.map(rfc3339).serialize(serializer)
 }
 
-/// The stories that a question is about, by their start.
-pub(super) fn all<'a>(members: Vec<Member<'a>>, scope: &Scope) -> Vec<Story<'a>> {
-    let faults = join::faults(members).into_iter();
-    let mut stories: Vec<Story> = faults.filter_map(|of| Story::of(&of, scope)).collect();
+/// The stories that a question is about, by their start. With a `pod`, they have only its start and its totals.
+pub(super) fn all<'a>(
+    members: Vec<Member<'a>>,
+    witnesses: &[Member<'a>],
+    scope: &Scope,
+    pod: Option<&str>,
+) -> Vec<Story<'a>> {
+    let faults = join::faults(members, witnesses).into_iter();
+    let mut stories: Vec<Story> = faults.filter_map(|of| Story::of(&of, scope, pod)).collect();
     stories.sort_by_key(|of| of.start);
     let mut free = 0;
     for story in &mut stories {
@@ -122,22 +125,30 @@ pub(super) fn all<'a>(members: Vec<Member<'a>>, scope: &Scope) -> Vec<Story<'a>>
 
 impl<'a> Story<'a> {
     /// `None` if the question is about none of these findings. The first has the cause.
-    fn of(members: &[Member<'a>], scope: &Scope) -> Option<Self> {
+    fn of(members: &[Member<'a>], scope: &Scope, pod: Option<&str>) -> Option<Self> {
         let root = members.first()?;
-        let asked: Vec<&Member> = members.iter().filter(|of| is_asked(of, scope)).collect();
+        let members = &members[usize::from(root.is_witness)..];
+        // The client's node may not know the pod behind a Service.
+        let is_server = root.ties().servers.iter().any(|of| scope.has_pod(of));
+        let calls_it = |of: &Member| is_server && !of.is_effect && of.ties().servers.is_empty();
+        let asked: Vec<&Member> = members
+            .iter()
+            .filter(|of| is_asked(of, scope) || calls_it(of))
+            .collect();
         let last = asked.iter().map(|of| of.last).max()?;
-        let start = members.iter().map(|of| of.start).min()?;
+        let own_start = pod.and_then(|pod| {
+            asked
+                .iter()
+                .map(|of| of.start_of(pod).unwrap_or(of.start))
+                .min()
+        });
+        let start = own_start.or(members.iter().map(|of| of.start).min())?;
         let open = asked.iter().filter(|of| of.finding.end().is_none());
         let severity_now = open
             .filter_map(|of| Some(of.finding.entries.last()?.1.severity))
             .max();
         let over = severity_now.is_none();
         let steps = steps(root, &asked, start, scope);
-        let mut known = HashSet::new();
-        let changed = [root]
-            .into_iter()
-            .chain(asked.iter().copied())
-            .flat_map(|of| &of.course.changed);
         let ends = asked.iter().filter_map(|of| Some(&of.finding.summary()?.1));
         let effect = |of: &Step| Effect {
             time: rfc3339(of.time),
@@ -170,18 +181,14 @@ impl<'a> Story<'a> {
             pods: (asked.iter())
                 .flat_map(|of| pods(of).filter(|pod| is_shown(pod, of.node, scope)))
                 .collect(),
-            totals: sum(&asked, scope),
+            totals: sum(&asked, scope, pod),
             effects: steps
                 .iter()
                 .filter(|of| of.is_effect)
                 .take(EFFECTS)
                 .map(effect)
                 .collect(),
-            changed: changed
-                .filter(|of| known.insert(&of.what))
-                .take(CHANGES)
-                .cloned()
-                .collect(),
+            changed: changed::of(root, asked.iter().copied()),
             older_ends: ends.filter(|of| of.course.is_none()).collect(),
             steps,
             severity_now,
@@ -228,7 +235,10 @@ fn is_asked(member: &Member, scope: &Scope) -> bool {
                 .iter()
                 .any(|of| of.namespaces.contains_key(name))
     };
-    pods(member).any(|pod| scope.has_pod(pod)) || scope.namespace().is_some_and(is_in_namespace)
+    pods(member)
+        .chain(member.course.pods.keys().map(String::as_str))
+        .any(|pod| scope.has_pod(pod))
+        || scope.namespace().is_some_and(is_in_namespace)
 }
 
 /// False for a pod that only shares a fault with the subject. A name in parentheses is no pod.
@@ -236,10 +246,11 @@ fn is_shown(pod: &str, node: &str, scope: &Scope) -> bool {
     scope.has_node(node) || scope.service().is_some() || scope.has_pod(pod) || pod.starts_with('(')
 }
 
-fn sum(members: &[&Member], scope: &Scope) -> Vec<Total> {
-    // A finding that takes over another also counts the failures that are still in the window.
+fn sum(members: &[&Member], scope: &Scope, pod: Option<&str>) -> Vec<Total> {
+    // In older agents, which did not count by pod, a finding that took over another also counted the window again.
     let is_counted_again = |of: &Member| {
-        seconds_between(of.start, of.last) <= WINDOW
+        of.course.pods.is_empty()
+            && seconds_between(of.start, of.last) <= WINDOW
             && of.course.part_of.is_some_and(|id| {
                 members
                     .iter()
@@ -247,18 +258,18 @@ fn sum(members: &[&Member], scope: &Scope) -> Vec<Total> {
             })
     };
     let counted = members.iter().filter(|of| !is_counted_again(of));
-    let mut all = totals::sum(counted.flat_map(|of| of.course.totals.iter().cloned()));
-    let own = all
-        .iter()
-        .filter_map(|of| totals::of_namespace(of, scope.namespace()?));
-    let own: Vec<Total> = own.collect();
+    let counted = counted.flat_map(|of| &of.course.totals);
+    let mut all = totals::sum(counted.clone().cloned());
+    let shown = counted.filter(|of| all.iter().any(|sum| sum.what == of.what));
+    let own = totals::sum(shown.filter_map(|of| totals::part(of, scope, pod)));
     if !own.is_empty() {
-        return own;
+        all = own;
     }
-    if scope.namespace().is_some() {
-        for total in &mut all {
-            total.namespaces.clear();
-        }
+    for total in &mut all {
+        total
+            .namespaces
+            .retain(|name, _| scope.namespace().is_none_or(|own| own == name));
+        (total.pods, total.earlier_pods) = <_>::default();
     }
     all
 }
@@ -281,14 +292,14 @@ fn entries<'a>(member: &Member<'a>) -> impl Iterator<Item = (SystemTime, &'a Ent
     std::iter::once((start, &shown[0].1)).chain(later.map(|(time, entry)| (*time, entry)))
 }
 
-/// The start, and each later entry with another cause, another node, a worse severity or twice as many pods.
+/// The start, and each later entry with another cause, missing name or node, a worse severity or twice as many pods.
 fn steps<'a>(
     root: &Member<'a>,
     asked: &[&Member<'a>],
     start: SystemTime,
     scope: &Scope,
 ) -> Vec<Step<'a>> {
-    let mut known: HashMap<(&str, &str, bool), usize> = HashMap::new();
+    let mut known: HashMap<_, usize> = HashMap::new();
     let mut steps: Vec<Step> = Vec::new();
     let others = asked.iter().copied().filter(|of| !std::ptr::eq(*of, root));
     for member in [root].into_iter().chain(others) {
@@ -298,7 +309,12 @@ fn steps<'a>(
                 () if member.is_effect => &entry.headline,
                 () => &entry.cause,
             };
-            let key = (member.node, &**words, member.is_effect);
+            let key = (
+                member.node,
+                &**words,
+                member.is_effect,
+                entry.missing_name(),
+            );
             if let Some(earlier) = known.get(&key).map(|place| &mut steps[*place]) {
                 // In its first minute, a fault only shows its size.
                 let is_settling = seconds_between(earlier.time, time) < WINDOW;
@@ -341,7 +357,12 @@ fn narrowed(entry: &Entry, node: &str, scope: &Scope) -> Entry {
     own.pods.retain(|pod| is_shown(pod, node, scope));
     if own.pods.len() < entry.pods.len() && !own.headline.is_empty() {
         own.pod_count = own.pods.len() as u64;
-        own.sentence.clone_from(&entry.headline);
+        // A missing name is shown only to those who looked it up.
+        own.sentence = if own.pods.is_empty() {
+            entry.headline.clone()
+        } else {
+            entry.title()
+        };
         (own.hit, own.next, own.figures) = <_>::default();
     }
     own

@@ -266,3 +266,96 @@ fn recorded_histories_of_three_faults_give_three_stories() {
     );
     insta::assert_snapshot!(timeline.page().text());
 }
+
+fn total(about: &str, all: &[Found]) -> Value {
+    answer(about, all)["stories"][0]["totals"][0]["count"].clone()
+}
+
+#[test]
+fn each_question_gets_the_failures_of_its_own_pods() {
+    let mut shared = found("n1", [600, 800], "port-closed", "shop/web-0", 1)
+        .tied(
+            "pods",
+            &["shop/web-0", "shop/web-1", "shop/job", "bank/api"],
+        )
+        .tied("servers", &["data/db-0"]);
+    let counts = &mut shared.course["totals"][0];
+    counts["namespaces"] = json!({"bank": 1, "shop": 9});
+    counts["pods"] = json!({"bank/api": 1, "shop/job": 2, "shop/web-0": 3, "shop/web-1": 4});
+    counts["earlier_pods"] = json!({"shop/web-1": 3});
+    let all = [shared];
+    for (about, count) in [
+        ("all", 10),
+        ("node=n1", 10),
+        ("namespace=shop", 9),
+        ("workload=statefulset/shop/web", 7),
+        ("pod=shop/web-0", 3),
+        ("pod=shop/web-1", 1),
+        ("workload=statefulset/data/db", 10),
+    ] {
+        assert_eq!(total(about, &all), count, "{about}");
+    }
+}
+
+#[test]
+fn a_pod_that_is_recreated_on_another_node_has_another_story() {
+    let of = |node, span, uid: &str| {
+        let mut found = found(node, span, "port-closed", "shop/web-0", 1);
+        found.course["pods"] = json!({"shop/web-0": {"uid": uid}});
+        found
+    };
+    for (uid, stories) in [("1", 1), ("2", 2)] {
+        assert_eq!(
+            causes(&[of("n1", [600, 700], "1"), of("n2", [705, 800], uid)]).len(),
+            stories
+        );
+    }
+}
+
+#[test]
+fn a_recreated_service_has_one_new_story_for_all_nodes() {
+    let mut all = Vec::new();
+    for (node, pod, late) in [("n1", "shop/a", 0), ("n2", "shop/b", 1)] {
+        let mut new = found(node, [705 + late, 800], "service-no-pods", pod, 1);
+        new.course["replaces"] = all.len().into();
+        all.extend([
+            found(node, [600 + late, 700], "service-no-pods", pod, 1),
+            new,
+        ]);
+    }
+    assert_eq!(
+        column(&answer("all", &all)["stories"], "nodes"),
+        vec![json!(["n1", "n2"]); 2]
+    );
+}
+
+#[test]
+fn an_observed_cause_rules_out_the_changes_that_other_nodes_have_guessed() {
+    let changes = |kinds: &[&str]| -> Value {
+        kinds
+            .iter()
+            .map(|kind| json!({"kind": kind, "what": kind}))
+            .collect()
+    };
+    for (hop, of_server, of_client, expected) in [
+        (
+            "server_node",
+            &["network_policy"][..],
+            &["endpoints"][..],
+            &["network_policy"][..],
+        ),
+        ("server_node", &[], &["endpoints", "service"], &[]),
+        ("server_pod", &["pod"], &["route", "service"], &["service"]),
+        ("server_pod", &[], &["endpoints"], &["endpoints"]),
+    ] {
+        let mut all = cascade();
+        all[0].entry["hop"] = hop.into();
+        all[0].course["changed"] = changes(of_server);
+        all[1].course["changed"] = changes(of_client);
+        all[2].course["changed"] = changes(&["device"]);
+        assert_eq!(
+            column(&answer("all", &all)["stories"][0]["changed"], "kind"),
+            expected
+        );
+    }
+}

@@ -8,13 +8,13 @@ use serde::Serialize;
 use tracer_model::{
     history::{Change, Entry, NAMED_PODS, Severity},
     nodes::{NoAnswer, Nodes, Unanswered},
-    question::{Scope, Span},
+    question::{Scope, Span, Subject},
     recording::Bundle,
     text::printable,
 };
 
 use super::{
-    history::History,
+    history::{History, PastFinding},
     join::Member,
     lines,
     page::Page,
@@ -34,6 +34,8 @@ pub struct Timelines {
     subject: String,
     nodes: Nodes,
     scope: Scope,
+    /// The pod, if the question is about it alone.
+    pod: Option<String>,
     histories: Vec<(String, History)>,
     range: [SystemTime; 2],
 }
@@ -100,8 +102,14 @@ impl Timelines {
             .get(times.len() / 2)
             .with_context(|| format!("no node has answered: {}", missing(&nodes).join("; ")))?;
         let range = [now.checked_sub(since.0).unwrap_or(now), now];
+        // A workload with one pod also stands for its earlier pods.
+        let is_workload = bundle
+            .about
+            .iter()
+            .any(|of| matches!(of.parse(), Ok(Subject::Workload(_))));
         Ok(Self {
             subject,
+            pod: scope.only_pod().filter(|_| !is_workload).map(str::to_owned),
             nodes,
             scope,
             histories,
@@ -111,13 +119,20 @@ impl Timelines {
 
     /// Each agent has sent only the findings of the range.
     fn stories(&self) -> Vec<Story<'_>> {
-        let members = self.histories.iter().flat_map(|(node, history)| {
-            history
-                .findings
+        let members = |list: fn(&History) -> &[PastFinding]| -> Vec<Member> {
+            let all = self
+                .histories
                 .iter()
-                .map(|of| Member::of(node, of, self.range[1]))
-        });
-        story::all(members.collect(), &self.scope)
+                .flat_map(|(node, of)| list(of).iter().map(move |of| (node, of)));
+            all.map(|(node, of)| Member::of(node, of, self.range[1]))
+                .collect()
+        };
+        story::all(
+            members(|of| &of.findings),
+            &members(|of| &of.witnesses),
+            &self.scope,
+            self.pod.as_deref(),
+        )
     }
 
     fn unknown(&self) -> Vec<String> {
@@ -154,11 +169,8 @@ impl Timelines {
     /// For people.
     pub fn page(&self) -> Page {
         let [from, to] = self.range;
-        let blocks: Vec<_> = self
-            .stories()
-            .iter()
-            .map(|of| lines::of(of, to, true))
-            .collect();
+        let stories = self.stories();
+        let blocks: Vec<_> = stories.iter().map(|of| lines::of(of, to, true)).collect();
         let nothing = blocks
             .is_empty()
             .then(|| "tracer saw nothing wrong".to_owned());
@@ -174,7 +186,11 @@ impl Timelines {
                 minute(from),
                 moment(to, from)
             ),
-            notes: nothing.into_iter().chain(unknown).collect(),
+            notes: nothing
+                .into_iter()
+                .chain(unknown)
+                .chain(lines::manual(&stories, "kubectl tracer"))
+                .collect(),
             tables: vec![since::table("", lines::rows(blocks, from))],
         }
     }

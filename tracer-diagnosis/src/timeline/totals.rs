@@ -1,9 +1,9 @@
 //! The totals of a finding or a story.
 
-use std::time::Duration;
+use std::{collections::BTreeMap, time::Duration};
 
 use serde_json::{Map, Value};
-use tracer_model::history::Total;
+use tracer_model::{history::Total, question::Scope};
 
 use crate::words::counted;
 
@@ -32,21 +32,41 @@ pub fn sum(totals: impl Iterator<Item = Total>) -> Vec<Total> {
     sums
 }
 
-/// The part of one namespace.
-pub(super) fn of_namespace(total: &Total, namespace: &str) -> Option<Total> {
-    let own = *total.namespaces.get(namespace)?;
-    if total.namespaces.len() == 1 {
+/// The part of the namespace or the pods that are asked for. `None` if they have none.
+pub(super) fn part(total: &Total, scope: &Scope, pod: Option<&str>) -> Option<Total> {
+    let (all, own): (_, Vec<(&String, &u64)>) = match (scope.namespace(), pod) {
+        (Some(name), _) => (
+            &total.namespaces,
+            Vec::from_iter(total.namespaces.get_key_value(name)),
+        ),
+        (_, Some(name)) => (&total.pods, Vec::from_iter(total.pods.get_key_value(name))),
+        _ if !scope.is_specific() || scope.service().is_some() => return None,
+        // An older agent has not counted by pod.
+        _ if total.pods.is_empty() => return Some(total.clone()),
+        _ => (
+            &total.pods,
+            total
+                .pods
+                .iter()
+                .filter(|(name, _)| scope.has_pod(name))
+                .collect(),
+        ),
+    };
+    let namespace = own.first()?.0.split('/').next()?;
+    let earlier = pod.and_then(|pod| total.earlier_pods.get(pod).copied());
+    if own.len() == all.len() && earlier.is_none() {
         return Some(total.clone());
     }
-    let recorded = total
-        .namespaces
-        .values()
-        .copied()
-        .fold(0, u64::saturating_add);
+    let count = own
+        .iter()
+        .map(|(_, count)| **count)
+        .fold(0, u64::saturating_add)
+        .saturating_sub(earlier.unwrap_or_default());
+    let recorded = all.values().copied().fold(0, u64::saturating_add);
     Some(Total {
-        count: own,
+        count,
         at_least: total.at_least || recorded < total.count,
-        namespaces: [(namespace.to_owned(), own)].into(),
+        namespaces: BTreeMap::from([(namespace.to_owned(), count)]),
         ..total.clone()
     })
 }

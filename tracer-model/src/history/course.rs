@@ -27,6 +27,23 @@ pub struct Course {
     pub part_of: Option<u64>,
     /// What it may have in common with other findings.
     pub ties: Ties,
+    /// The finding of the same node about the earlier pods or Services with the same names.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub replaces: Option<u64>,
+    /// Up to 256 affected pods, by `NS/NAME`.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub pods: BTreeMap<String, PodCourse>,
+}
+
+/// The latest pod with a name.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct PodCourse {
+    /// Its uid, if it is known.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub uid: Option<String>,
+    /// The time from its first failure to this entry.
+    pub milliseconds: u64,
 }
 
 /// How often one kind of thing has failed.
@@ -47,6 +64,12 @@ pub struct Total {
     /// The failures that had events, by the namespace of their pod.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub namespaces: BTreeMap<String, u64>,
+    /// The same by `NS/NAME`, for up to 256 pods. A story does not have it.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub pods: BTreeMap<String, u64>,
+    /// Of `pods`, the failures of earlier pods with the same name.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub earlier_pods: BTreeMap<String, u64>,
 }
 
 /// A change on the path of the failing calls.
@@ -55,6 +78,9 @@ pub struct Total {
 pub struct PathChange {
     /// When it happened, RFC 3339, UTC.
     pub time: String,
+    /// What has changed, such as `route` or `network_policy`. Older agents did not write it.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub kind: String,
     /// The change alone.
     pub what: String,
     /// The whole line: `began 4 s after …`.

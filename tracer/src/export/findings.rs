@@ -17,6 +17,10 @@ pub struct OpenFinding {
     pub namespace: String,
     /// Its name.
     pub pod: String,
+    /// Namespace of the only pod at which the calls fail; else empty.
+    pub blamed_namespace: String,
+    /// Its name.
+    pub blamed_pod: String,
     /// `info`, `warning` or `critical`.
     pub severity: &'static str,
 }

@@ -1,5 +1,6 @@
 //! A finding that lasts: what is known of it.
 
+mod counts;
 mod records;
 
 use std::{
@@ -18,8 +19,11 @@ use tracer_model::{
     rule::Rule,
 };
 
+pub use self::counts::first_since;
 use super::{
+    batches::Batch,
     clock::{Clock, Moment},
+    lineage::{Lineage, Predecessor},
     observed::Observed,
     overlap::{self, PreviousFinding},
     record::Record,
@@ -31,7 +35,7 @@ use crate::bpf::test_settings;
 /// they would mean little, and the cause may not be known yet.
 const SETTLE: Duration = Duration::from_secs(5);
 /// Time without a failure that ends a finding. The same as for the episodes of `tracer why`.
-static CALM: LazyLock<Duration> =
+pub static CALM: LazyLock<Duration> =
     LazyLock::new(|| test_settings::calm().unwrap_or(Duration::from_mins(5)));
 /// A finding that was there so long ago may have turned into another one.
 pub const JUST_NOW: Duration = Duration::from_secs(10);
@@ -62,7 +66,8 @@ pub struct ActiveFinding {
     objects: Vec<String>,
     /// For a finding that stands for several of one pod: that pod.
     pub pod: Option<String>,
-    destination: Option<String>,
+    /// The address that all its calls went to.
+    pub destination: Option<String>,
     /// The first failure.
     pub started: Moment,
     /// The start for verdicts, if it is another: a warning begins before the first failure.
@@ -81,6 +86,15 @@ pub struct ActiveFinding {
     pub failed: Moment,
     /// All pods that were affected.
     pub pods: Vec<String>,
+    /// The first failure of each.
+    pod_starts: BTreeMap<String, Moment>,
+    /// The first event of those that have replaced another of its pods.
+    recreated: BTreeMap<String, SystemTime>,
+    /// Which pods and Services these are.
+    pub lineage: Lineage,
+    /// Those of this look, until the ledger has counted them.
+    #[serde(skip)]
+    pub batches: Vec<Batch>,
     totals: Vec<Count>,
     #[serde(rename = "told")]
     recorded: Option<Recorded>,
@@ -135,7 +149,13 @@ impl Recorded {
 
 impl ActiveFinding {
     /// Of what a rule finds for the first time.
-    pub fn new(id: u64, now: Moment, clock: &Clock, of: Observed) -> Self {
+    pub fn new(
+        id: u64,
+        now: Moment,
+        clock: &Clock,
+        of: Observed,
+        predecessor: Option<Predecessor>,
+    ) -> Self {
         let first = of.first.and_then(|first| clock.moment(now, first));
         let mut open = Self {
             id,
@@ -146,20 +166,21 @@ impl ActiveFinding {
             noticed: now,
             ..Self::default()
         };
+        open.lineage.predecessor = predecessor;
         open.see(now, clock, of);
         open
     }
 
-    /// Begins with the last failure, although the same has failed before. Of that, only so many connects count.
-    pub fn begin_with_last(&mut self, connects: u64) {
+    /// Begins with the failures of the window, although the same has failed before.
+    pub fn begin_in_window(&mut self, first: Option<Moment>, connects: u64) {
         self.onset = Some(self.started);
-        self.begin_at(self.failed, connects);
+        self.begin_at(first.unwrap_or(self.failed), connects);
     }
 
     /// Begins later than its counter did. Of the failures until now, only so many are its own.
     pub fn begin_at(&mut self, start: Moment, failures: u64) {
         self.started = start;
-        for count in &mut self.totals {
+        for count in self.totals.iter_mut().filter(|of| of.counter.is_some()) {
             count.earlier = (count.before + count.now + self.uncounted).saturating_sub(failures);
         }
     }
@@ -167,6 +188,15 @@ impl ActiveFinding {
     /// The start for verdicts.
     pub fn onset(&self) -> Moment {
         self.onset.unwrap_or(self.started)
+    }
+
+    /// The same for the calls of one pod. A recreated pod has a start of its own.
+    pub fn onset_of(&self, pod: &str) -> Moment {
+        let own = self
+            .pod_starts
+            .get(pod)
+            .filter(|_| self.recreated.contains_key(pod));
+        own.copied().unwrap_or(self.onset())
     }
 
     /// True if the last look has found the symptom at this place of `calls`.
@@ -181,6 +211,7 @@ impl ActiveFinding {
     pub fn continue_from(&mut self, earlier: &Self) {
         let is_shared = |of: &FailingCalls| of.server.is_some() && earlier.calls.contains(of);
         if self.pods == earlier.pods
+            && self.lineage.predecessor.is_none()
             && self.started.since(earlier.failed).as_secs_f64() <= LONGEST_FLAP
             && self.onset().is_after(earlier.onset())
             && self.calls.iter().any(is_shared)
@@ -246,6 +277,7 @@ impl ActiveFinding {
             rule: &self.rule,
             cause: &self.cause,
             subject: &self.subject,
+            objects: &self.objects,
             destination: self.destination.as_deref(),
             pods: &self.pods,
         }
@@ -261,7 +293,6 @@ impl ActiveFinding {
 
     /// Adds the connects that failed after the attempts were last counted.
     pub fn add_uncounted(&mut self, now: Moment, clock: &Clock, of: &Observed) {
-        self.count_events(now, of);
         if let Some(observed) = &mut self.observed {
             observed.is_over = of.is_over;
         }
@@ -284,7 +315,7 @@ impl ActiveFinding {
     }
 
     /// The rule finds it again.
-    pub fn see(&mut self, now: Moment, clock: &Clock, of: Observed) {
+    pub fn see(&mut self, now: Moment, clock: &Clock, mut of: Observed) {
         self.seen = now;
         let last = of.last.and_then(|last| clock.moment(now, last));
         self.failed = last.unwrap_or(now);
@@ -294,13 +325,22 @@ impl ActiveFinding {
                 .filter(|calls| !of.calls.contains(calls))
                 .take(EARLIER_CALLS),
         );
+        let was_best = self.ties.cause == of.ties.cause;
         // The facts after a repair may give old failures another cause.
         if !of.is_over || self.ties.rank == 0 {
             *self.looks.entry(of.cause.to_owned()).or_default() += u64::from(of.ties.rank);
             let has_held_longer = self.looks.get(of.cause) > self.looks.get(&self.ties.cause);
             self.ties.add(&of.ties, has_held_longer);
         }
-        self.note_changes(&of.changed);
+        if self.ties.cause == of.ties.cause {
+            // A better cause rules changes out, and the closest change may be read a little later than the others.
+            let is_settling =
+                self.resumed.is_none() && !of.is_over && now.since(self.noticed) < PAUSE;
+            if !was_best || is_settling && !of.changed.is_empty() {
+                self.changed.clear();
+            }
+            self.note_changes(&of.changed);
+        }
         self.destination = of.destination.map(|at| at.to_string());
         of.cause.clone_into(&mut self.cause);
         self.objects.clone_from(&of.objects);
@@ -309,7 +349,7 @@ impl ActiveFinding {
                 self.pods.push(pod.clone());
             }
         }
-        self.count(now, clock, &of);
+        self.count(now, clock, &mut of);
         // Alerts wait for a metric that stays, so one better look does not count.
         if of.severity >= self.worst.0 || now.since(self.worst.1) >= *CALM {
             self.worst = (of.severity, now);
@@ -353,41 +393,11 @@ impl ActiveFinding {
         // The earlier rule may have reported only the later failures.
         if let (Some(first), None) = (self.rule_changed, &self.recorded)
             && self.started.since(first) < PAUSE
+            && self.lineage.predecessor.is_none()
         {
             self.started = self.started.min(first);
         }
         self.see(now, clock, of);
-    }
-
-    /// Brings `totals` up to date: by a counter as long as that has only this finding's failures, then by events.
-    fn count(&mut self, now: Moment, clock: &Clock, of: &Observed) {
-        self.count_events(now, of);
-        if let Some(total) = of.total.filter(|_| !self.counts_events) {
-            // Two kinds of failure may take turns as the main one. The events have both.
-            let counter = totals::of_kind(&mut self.totals, total.kind).counter;
-            if of.rule != Rule::DeadEndpoint && counter.is_some_and(|kind| kind != total.kind) {
-                return;
-            }
-            totals::update(&mut self.totals, total);
-            self.counted_until = of.read;
-            (self.read, self.uncounted) = (None, 0);
-            if of.rule == Rule::DeadEndpoint {
-                self.read = of.read.and_then(|read| clock.moment(now, read));
-                self.add_uncounted(now, clock, of);
-            }
-        } else if let Some(kind) = of.kind {
-            (self.read, self.uncounted, self.counts_events) = (None, 0, true);
-            let count = totals::of_kind(&mut self.totals, kind);
-            count.before += newer(&of.times, &mut self.counted_until);
-            count.is_lower_bound |= of.is_sampled;
-        }
-    }
-
-    /// Counts the events that are new since the last look.
-    fn count_events(&mut self, now: Moment, of: &Observed) {
-        for (words, batches) in &of.batches {
-            totals::of_words(&mut self.totals, *words).add(now, batches);
-        }
     }
 
     /// True if it has not failed for so long that it counts as ended.
@@ -406,14 +416,6 @@ impl ActiveFinding {
             && self.cause == UNKNOWN
             && self.rule == Rule::ConnectsFail
     }
-}
-
-/// How many of these times are later than `until`, which then moves to the latest. They are compared as they were reported,
-/// because a conversion may differ by a millisecond from one look to the next.
-fn newer(times: &[SystemTime], until: &mut Option<SystemTime>) -> u64 {
-    let count = times.iter().filter(|at| Some(**at) > *until).count();
-    *until = times.iter().copied().chain(*until).max();
-    count as u64
 }
 
 #[cfg(test)]
@@ -437,12 +439,15 @@ mod tests {
             "destination",
             "failed",
             "id",
+            "lineage",
             "looks",
             "noticed",
             "objects",
             "onset",
             "pod",
+            "pod_starts",
             "pods",
+            "recreated",
             "rule",
             "seen",
             "started",

@@ -1,19 +1,24 @@
-//! The failures of a fault's window by kind, namespace and second. Successive looks report the same batches again, so each
-//! failure can be counted once, even if its event comes late.
+//! The failures of a fault's window. Successive looks report them again with the same keys, so each can be counted once,
+//! even if its event comes late.
 
-use std::{collections::BTreeMap, time::SystemTime};
+use std::{
+    collections::HashMap,
+    hash::{DefaultHasher, Hash, Hasher as _},
+    sync::Arc,
+    time::{Duration, SystemTime},
+};
 
 use tracer_diagnosis::{
-    evidence::Evidence,
+    evidence::{Evidence, Failure},
     fault::Fault,
     symptoms::{Symptom, What},
-    words::parse_time,
 };
 use tracer_model::{event::FailureKind, rule::Rule};
 
 /// The words for one failure, and for several.
 pub type Words = (&'static str, &'static str);
 
+pub const UNRESOLVED: Words = ("lookup got no address", "lookups got no address");
 const PACKETS: Words = ("packet was dropped", "packets were dropped");
 const SERVED: Words = ("incoming connection failed", "incoming connections failed");
 /// What the clients count too, as calls.
@@ -22,50 +27,102 @@ pub const INDIRECT: [Words; 2] = [PACKETS, SERVED];
 /// So many failures of a symptom may be counted before their events arrive.
 const ON_THEIR_WAY: u64 = 10;
 
-/// The failures of one kind.
-#[derive(Clone, Debug, Default)]
-pub struct Batches {
-    /// By namespace, and by second since 1970.
-    pub counts: BTreeMap<String, BTreeMap<u64, u64>>,
-    /// True if events are missing.
+/// The counter of a name goes on after a pause of up to ten minutes and a window.
+pub const COUNTER_RETURNS: Duration = Duration::from_mins(15);
+
+/// The same at each look.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum Key {
+    Event(u64),
+    Counter(u64),
+}
+
+/// The failures of one event, or of a counter that stands in for events.
+#[derive(Clone, Debug)]
+pub struct Batch {
+    pub key: Key,
+    /// The key that an established connection had if it was reported while it was open.
+    pub connection: Option<Key>,
+    pub words: Words,
+    pub pod: Arc<str>,
+    pub first: SystemTime,
+    pub last: SystemTime,
+    pub count: u64,
+    /// True if the events of more such failures are missing.
     pub is_sampled: bool,
 }
 
-impl Batches {
-    /// Adds failures of a pod, each with its time and number.
-    pub fn add(&mut self, pod: &str, failures: impl Iterator<Item = (SystemTime, u64)>) {
-        let (namespace, _) = pod.split_once('/').unwrap_or_default();
-        let counts = self.counts.entry(namespace.to_owned()).or_default();
-        for (time, count) in failures {
-            let time = time
-                .duration_since(SystemTime::UNIX_EPOCH)
-                .unwrap_or_default();
-            *counts.entry(time.as_secs()).or_default() += count;
+impl Batch {
+    /// Of an event.
+    pub fn of(words: Words, pod: Arc<str>, event: &Failure) -> Self {
+        let ends = (words.0, &pod, event.source, event.destination);
+        let is_established = event.result.is_some() && !event.is_failed_connect();
+        let connection = is_established.then(|| key(ends));
+        let once = || {
+            key((
+                ends,
+                event.time,
+                event.source_port,
+                &event.name,
+                &event.name_type,
+            ))
+        };
+        Self {
+            // An open connection is reported again and again.
+            key: connection
+                .filter(|_| event.dialogue.is_open())
+                .unwrap_or_else(once),
+            connection,
+            words,
+            pod,
+            first: event.began(),
+            last: event.time,
+            count: event.count,
+            is_sampled: false,
         }
+    }
+
+    pub fn is_counter(&self) -> bool {
+        matches!(self.key, Key::Counter(_))
     }
 }
 
-/// Those of all symptoms of a fault.
-pub fn of(evidence: &Evidence, fault: &Fault) -> BTreeMap<Words, Batches> {
-    let mut all: BTreeMap<Words, Batches> = BTreeMap::new();
+fn key(parts: impl Hash) -> Key {
+    let mut hasher = DefaultHasher::new();
+    parts.hash(&mut hasher);
+    Key::Event(hasher.finish())
+}
+
+/// Those of the events of a fault. Each has another key.
+pub fn of(evidence: &Evidence, fault: &Fault) -> Vec<Batch> {
+    let (mut all, mut places) = (Vec::<Batch>::new(), HashMap::new());
     for symptom in fault.symptoms() {
         let Some(words) = unit(symptom) else { continue };
-        let batches = all.entry(words).or_default();
-        let pod = symptom.pod.unwrap_or_default();
+        let pod: Arc<str> = symptom.pod.unwrap_or_default().into();
         let recorded: u64 = symptom.events.iter().map(|of| of.count).sum();
-        batches.is_sampled |= match symptom.what {
+        let is_sampled = match symptom.what {
             // The last few events may still be on their way.
             What::Counted(_) => symptom.failed.saturating_sub(recorded) > ON_THEIR_WAY,
             What::Packets => evidence.drops.has_gaps,
             _ => symptom.is_sampled,
         };
-        batches.add(pod, symptom.events.iter().map(|of| (of.began(), of.count)));
-        // A name has a counter in place of events. It is one batch that grows.
-        if let (What::Unresolved, Some(period)) = (symptom.what, symptom.period) {
-            let mut names = evidence.facts().names.missing.iter();
-            let name =
-                names.find(|of| of.pod == pod && parse_time(&of.since) == Some(period.first));
-            batches.add(pod, name.map(|of| (period.first, of.total)).into_iter());
+        // Without any event, an empty batch shows that some are missing.
+        let blank = (is_sampled && recorded == 0).then(|| Failure {
+            count: 0,
+            time: evidence.counters.now,
+            ..Failure::default()
+        });
+        for event in symptom.events.iter().copied().chain(&blank) {
+            let batch = Batch {
+                is_sampled,
+                ..Batch::of(words, pod.clone(), event)
+            };
+            let place = *places.entry(batch.key).or_insert(all.len());
+            match all.get_mut(place) {
+                Some(_) if event.dialogue.is_open() => {}
+                Some(same) => same.count += batch.count,
+                None => all.push(batch),
+            }
         }
     }
     all
@@ -82,8 +139,7 @@ fn unit(symptom: &Symptom) -> Option<Words> {
             "established connections failed",
         ),
         What::Packets => PACKETS,
-        What::Unresolved => ("lookup got no address", "lookups got no address"),
-        What::State => return None,
+        What::Unresolved | What::State => return None,
     })
 }
 

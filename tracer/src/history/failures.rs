@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use tracer_diagnosis::evidence::Failure;
 
+use super::lineage::Uids;
 use crate::export::events::Follower;
 
 /// A connection attempt may go on for this long after its first packets were dropped.
@@ -37,12 +38,18 @@ impl Failures {
         has_new
     }
 
-    /// Oldest first. In a flood, some are missed, as by every reader.
-    pub fn all(&self) -> Vec<Failure> {
+    /// Oldest first. In a flood, some are missed, as by every reader. Notes the uids of their pods.
+    pub fn all(&self, uids: &mut Uids) -> Vec<Failure> {
         let mut events = self.events.again(self.window + BEFORE);
         let mut failures = Vec::new();
         while !events.is_through() {
-            events.read(|event| failures.push(Failure::of(event)));
+            events.read(|event| {
+                let failure = Failure::of(event);
+                if let Some(uid) = event.pod.uid() {
+                    uids.note(&failure.pod, uid, failure.time);
+                }
+                failures.push(failure);
+            });
         }
         failures
     }
@@ -71,7 +78,7 @@ mod tests {
             }
             assert_eq!([failures.update(), failures.update()], [true, false]);
             assert!(failures.are_recent());
-            assert_eq!(failures.all().len(), held);
+            assert_eq!(failures.all(&mut Uids::default()).len(), held);
         }
     }
 }

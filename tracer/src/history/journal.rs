@@ -23,6 +23,7 @@ use super::{
     saved::{self, Head},
     store::SavedHistory,
     tracker::Tracker,
+    witnesses::Witnesses,
 };
 use crate::export::findings::OpenFinding;
 
@@ -45,6 +46,7 @@ pub struct History {
 struct State {
     clock: Clock,
     tracker: Tracker,
+    witnesses: Witnesses,
     archive: Archive,
     /// When the first agent began to watch.
     began: Moment,
@@ -73,6 +75,7 @@ impl History {
                 tracker: Tracker::restore(head.last_finding, head.open, now),
                 archive,
                 began: head.began,
+                witnesses: head.witnesses,
                 gaps,
             },
             None => State {
@@ -80,6 +83,7 @@ impl History {
                 tracker: Tracker::new(now),
                 archive: Archive::default(),
                 began: now,
+                witnesses: Witnesses::default(),
                 gaps,
             },
         };
@@ -121,23 +125,7 @@ impl History {
 
     /// The findings that last, for the metrics.
     pub fn shown(&self) -> Vec<OpenFinding> {
-        let state = self.state();
-        let shown = state.tracker.shown().map(|(entry, severity, pods, rules)| {
-            let only = if let [only] = pods { only.as_str() } else { "" };
-            let (namespace, pod) = only.split_once('/').unwrap_or_default();
-            let or_unknown = |text: &str| if text.is_empty() { UNKNOWN } else { text }.to_owned();
-            OpenFinding {
-                rule: entry.rule.to_string(),
-                other_rules: rules.iter().map(ToString::to_string).collect(),
-                cause: or_unknown(&entry.cause),
-                hop: or_unknown(&entry.hop),
-                headline: entry.headline.clone(),
-                namespace: namespace.to_owned(),
-                pod: pod.to_owned(),
-                severity: severity.name(),
-            }
-        });
-        shown.collect()
+        shown(&self.state().tracker)
     }
 
     /// When the findings that last began, for verdicts.
@@ -165,6 +153,7 @@ impl History {
                 node: self.node.clone(),
                 written: state.clock.now(),
                 began: state.began,
+                witnesses: state.witnesses.clone(),
                 gaps: state.gaps.clone(),
                 last_finding,
                 open,
@@ -173,6 +162,14 @@ impl History {
             (head, state.archive.clone())
         };
         saved::to_bytes(head, &archive)
+    }
+
+    /// Keeps the dropped requests that have no finding.
+    pub fn note_witnesses(&self, observed: &[Observed]) {
+        let State {
+            clock, witnesses, ..
+        } = &mut *self.state();
+        witnesses.update(clock.now(), clock, observed);
     }
 
     /// Records what is new. True if there is a new entry.
@@ -221,6 +218,9 @@ impl History {
                     .map(|(from, to)| (state.clock.text(*from), state.clock.text(*to)))
                     .collect(),
                 entries: Vec::new(),
+                witnesses: state.witnesses.entries(&state.clock, |last| {
+                    pod.is_none() && since.is_none_or(|since| now.since(last) <= since)
+                }),
                 open: state.tracker.so_far().map(|of| state.dated(of)).collect(),
             };
             let affecting = pod.map_or_else(Vec::new, |pod| state.tracker.affecting(pod));
@@ -257,6 +257,30 @@ impl State {
             ..record.entry
         }
     }
+}
+
+/// The labels of the findings that last.
+pub fn shown(tracker: &Tracker) -> Vec<OpenFinding> {
+    let shown = tracker.shown().map(|(entry, severity, pods, rules)| {
+        let only = if let [only] = pods { only.as_str() } else { "" };
+        let (namespace, pod) = only.split_once('/').unwrap_or_default();
+        let blamed = entry.blamed_pod.as_ref().and_then(|of| of.split_once('/'));
+        let (blamed_namespace, blamed_pod) = blamed.unwrap_or_default();
+        let or_unknown = |text: &str| if text.is_empty() { UNKNOWN } else { text }.to_owned();
+        OpenFinding {
+            rule: entry.rule.to_string(),
+            other_rules: rules.iter().map(ToString::to_string).collect(),
+            cause: or_unknown(&entry.cause),
+            hop: or_unknown(&entry.hop),
+            headline: entry.headline.clone(),
+            namespace: namespace.to_owned(),
+            pod: pod.to_owned(),
+            blamed_namespace: blamed_namespace.to_owned(),
+            blamed_pod: blamed_pod.to_owned(),
+            severity: severity.name(),
+        }
+    });
+    shown.collect()
 }
 
 /// Puts records in the order in which they happened. They come a little later, by the time that shows whether a finding
@@ -300,7 +324,7 @@ pub fn of_pod(records: Vec<Record>, pod: &str, affecting: &[u64]) -> Vec<Record>
         // The cause is the pod's too, but the failures in the sentence are those of others.
         let entry = &mut record.entry;
         if !entry.headline.is_empty() {
-            entry.sentence.clone_from(&entry.headline);
+            entry.sentence = entry.title();
             entry.hit.clear();
         }
         (place == first).then_some(record)

@@ -1,6 +1,6 @@
 //! A finding as it is at one moment.
 
-use std::{collections::BTreeMap, net::SocketAddr, time::SystemTime};
+use std::{net::SocketAddr, time::SystemTime};
 
 use serde_json::{Map, Value};
 use tracer_diagnosis::notice::PodNotice;
@@ -11,7 +11,7 @@ use tracer_model::{
     rule::Rule,
 };
 
-use super::batches::{Batches, Words, words};
+use super::{batches::Batch, lineage::Subjects};
 
 /// A finding as it is now.
 #[derive(Clone, Debug)]
@@ -38,6 +38,10 @@ pub struct Observed {
     pub share: f64,
     /// All pods that are affected.
     pub pods: Vec<String>,
+    /// The pod at which the calls fail, if it is one.
+    pub blamed_pod: Option<String>,
+    /// The objects that may be recreated.
+    pub subjects: Subjects,
     /// The cause in a few words.
     pub headline: String,
     /// Who is hit most, and how often.
@@ -62,11 +66,11 @@ pub struct Observed {
     pub read: Option<SystemTime>,
     /// When it failed in the window, according to the events.
     pub times: Vec<SystemTime>,
-    /// True if some of those events are missing.
-    pub is_sampled: bool,
+    /// How often it failed in the window, according to the counters.
+    pub failed: u64,
     /// The failures of all kinds in the window.
-    pub batches: BTreeMap<Words, Batches>,
-    /// The first event, if `first` is from a counter that also has the failures of an earlier fault.
+    pub batches: Vec<Batch>,
+    /// The first event, if `first` or `total` is from a counter that also has the failures of an earlier fault.
     pub first_event: Option<SystemTime>,
     /// True if the failures have stopped.
     pub is_over: bool,
@@ -76,22 +80,6 @@ pub struct Observed {
     pub ties: Ties,
     /// What changed on its path.
     pub changed: Vec<PathChange>,
-}
-
-impl Observed {
-    /// Replaces `times`, and adds the new ones to the batches.
-    pub fn add_times(&mut self, times: Vec<SystemTime>) {
-        if let Some(kind) = self.kind {
-            let known = self.times.iter().max();
-            let new = times
-                .iter()
-                .filter(|at| Some(*at) > known)
-                .map(|at| (*at, 1));
-            let pod = self.pods.first().map_or("", String::as_str);
-            self.batches.entry(words(kind)).or_default().add(pod, new);
-        }
-        self.times = times;
-    }
 }
 
 /// A counter of failures.

@@ -1,7 +1,7 @@
 //! What is wrong now, as the history follows it: the faults of the node, each weighed by its effect on the pods that it hits.
 
 use std::{
-    collections::BTreeSet,
+    collections::{BTreeMap, BTreeSet},
     time::{Duration, SystemTime},
 };
 
@@ -18,15 +18,18 @@ use tracer_diagnosis::{
 };
 use tracer_model::{
     event::FailureKind,
-    history::{PathChange, Severity},
+    history::{OTHER_NAMES, PathChange, Severity},
     rule::Rule,
     snapshot::Snapshot,
 };
 
 use super::{
-    batches,
+    batches::{self, Batch},
+    blamed,
+    lineage::{Subjects, Uids},
+    names::Names,
     observed::{Observed, Total},
-    ties,
+    ties, witnesses,
 };
 
 /// Most objects by which a fault is recognised at the next look.
@@ -41,16 +44,31 @@ const STRAGGLERS: f64 = 15.0;
 pub struct Observer {
     /// The dead endpoints of the last looks.
     dead: Vec<Observed>,
+    /// The uids of the failing pods.
+    pub uids: Uids,
+    /// The counters of missing names.
+    pub names: Names,
 }
 
 impl Observer {
     /// All findings, the worst first.
     pub fn observe(&mut self, evidence: &Evidence, views: &Views) -> Vec<Observed> {
-        let faults = faults(evidence, views.node(), Scale::EachPod);
-        let faults = faults.iter().filter(|of| of.weight != Weight::Harmless);
-        let observed = faults
-            .take(MOST_FINDINGS)
-            .map(|of| observed(evidence, views, of));
+        let mut faults = faults(evidence, views.node(), Scale::EachPod);
+        faults.retain(|of| of.weight != Weight::Harmless);
+        faults.truncate(MOST_FINDINGS);
+        self.uids.tidy(evidence.counters.now);
+        let names = self.names.of(evidence, &faults);
+        let observed = faults.iter().zip(names).map(|(fault, names)| {
+            let mut of = observed(evidence, views, fault);
+            of.subjects = Subjects::of(evidence, fault, &self.uids);
+            of.batches = batches::of(evidence, fault);
+            of.batches.extend(names.batches);
+            if of.pods.len() == 1 && !names.examples.is_empty() {
+                of.figures
+                    .insert(OTHER_NAMES.to_owned(), names.examples.into());
+            }
+            of
+        });
         let mut observed: Vec<Observed> = observed.collect();
         self.add_revived(evidence, &mut observed);
         observed
@@ -69,19 +87,53 @@ impl Observer {
         let now = observed
             .iter()
             .filter(|of| of.rule == Rule::DeadEndpoint && of.destination.is_some());
-        self.dead.extend(now.cloned());
+        self.dead.extend(now.map(|of| Observed {
+            batches: Vec::new(),
+            ..of.clone()
+        }));
         for mut dead in gone {
             let failed = evidence.events.iter().filter(|of| of.is_failed_connect());
             let failed = failed.filter(|of| of.destination == dead.destination);
-            let times: Vec<SystemTime> = failed.map(|of| of.time).collect();
-            if times.last() > dead.times.iter().max() {
+            let times: Vec<SystemTime> = failed.clone().map(|of| of.time).collect();
+            let known = dead.times.iter().max().copied();
+            if times.last().copied() > known {
                 dead.last = times.last().copied();
-                dead.add_times(times);
+                let new = failed.filter(|of| Some(of.time) > known);
+                dead.batches = new
+                    .filter_map(|of| {
+                        Some(Batch::of(
+                            batches::words(dead.kind?),
+                            of.pod.as_str().into(),
+                            of,
+                        ))
+                    })
+                    .collect();
+                dead.times = times;
                 observed.push(dead.clone());
             }
             self.dead.push(dead);
         }
     }
+}
+
+/// The dropped requests that are in none of these findings.
+pub fn witnessed(evidence: &Evidence, findings: &[Observed]) -> Vec<Observed> {
+    let views = witnesses::symptoms(evidence, findings);
+    let faults = faults(evidence, views.all().collect(), Scale::Node);
+    let mut of_pods = BTreeMap::new();
+    let worst = faults.iter().filter(|of| {
+        *of_pods
+            .entry(of.main().server_pod)
+            .and_modify(|n| *n += 1)
+            .or_insert(1)
+            <= witnesses::OF_POD
+    });
+    worst
+        .map(|of| Observed {
+            severity: Severity::Info,
+            ..observed(evidence, &views, of)
+        })
+        .collect()
 }
 
 fn observed(evidence: &Evidence, views: &Views, fault: &Fault) -> Observed {
@@ -128,14 +180,17 @@ fn observed(evidence: &Evidence, views: &Views, fault: &Fault) -> Observed {
         next: finding.next,
         figures: finding.figures,
         first: fault.first_in_evidence().or(finding.since),
-        first_event: first_event(evidence, fault),
+        first_event: first_event(evidence, fault, kind),
         is_over: fault.is_over(&evidence.counters),
-        batches: batches::of(evidence, fault),
+        batches: Vec::new(),
+        subjects: Subjects::default(),
+        blamed_pod: blamed::pod(evidence, fault).map(str::to_owned),
         calls: fault.seen.iter().take(CALLS).map(failing_calls).collect(),
         ties: ties::of(evidence, fault),
         changed: (finding.changed.into_iter())
             .map(|of| PathChange {
                 time: of.time,
+                kind: of.kind.to_owned(),
                 what: of.what,
                 text: of.text,
             })
@@ -144,7 +199,7 @@ fn observed(evidence: &Evidence, views: &Views, fault: &Fault) -> Observed {
         kind,
         total: kind.and_then(|kind| total(evidence, views, fault, kind)),
         read: read(evidence.counters.snapshot),
-        is_sampled: counted.clone().any(|of| of.is_sampled),
+        failed: counted.clone().map(|of| of.failed).sum(),
         times: counted
             .flat_map(|of| &of.events)
             .map(|of| of.time)
@@ -153,17 +208,28 @@ fn observed(evidence: &Evidence, views: &Views, fault: &Fault) -> Observed {
 }
 
 /// The first event of a fault whose counter began before the window, if the window begins without failures.
-fn first_event(evidence: &Evidence, fault: &Fault) -> Option<SystemTime> {
+fn first_event(
+    evidence: &Evidence,
+    fault: &Fault,
+    kind: Option<FailureKind>,
+) -> Option<SystemTime> {
     let counters = &evidence.counters;
     let window = counters.snapshot.window_seconds;
     let events = fault.symptoms().filter_map(|of| of.events.first());
     let first = events.map(|of| of.began()).min().unwrap_or(counters.now);
-    let is_new = fault
+    if fault
         .symptoms()
-        .all(|of| of.period.is_none() && of.dead.is_none())
-        && counters.age(fault.first_in_evidence()?) > window
-        && counters.age(first) + CLIENTS_STOPPED < window;
-    is_new.then_some(first)
+        .any(|of| of.period.is_some() || of.dead.is_some())
+    {
+        return None;
+    }
+    let own = fault.first_in_evidence()?;
+    if counters.age(own) > window {
+        return (counters.age(first) + CLIENTS_STOPPED < window).then_some(first);
+    }
+    // The node's counter may have the earlier failures of other pods.
+    let of_node = parse_time(&counters.episode(None, kind?)?.since)?;
+    (counters.age(of_node) > window).then_some(own)
 }
 
 /// How full the table of a warning is, 0 to 1. The history records when that changes.
@@ -189,7 +255,10 @@ fn total(evidence: &Evidence, views: &Views, fault: &Fault, kind: FailureKind) -
     // The attempts of all clients: those of the pods that call it now would fall when one of them stops.
     if let (Rule::DeadEndpoint, Some(dead), 1) = (fault.rule(), dead.first(), dead.len()) {
         let failed = counters.dead(dead.parse().ok()?)?.attempts;
-        return Some(Total { kind, failed });
+        let calls_it = |of: &&Symptom| of.dead.is_some_and(|of| of.destination == **dead);
+        let all = views.all().map(|of| of.symptom).filter(calls_it).count();
+        return (fault.symptoms().filter(calls_it).count() == all)
+            .then_some(Total { kind, failed });
     }
     let own = fault
         .symptoms()

@@ -81,6 +81,8 @@ pub struct PreviousFinding<'a> {
     pub cause: &'a str,
     /// What it was about.
     pub subject: &'a str,
+    /// What was at fault.
+    pub objects: &'a [String],
     /// The address that was asked, if it was one.
     pub destination: Option<&'a str>,
     /// The pods that were affected.
@@ -92,6 +94,16 @@ pub fn absorbs(new: &Observed, earlier: &PreviousFinding) -> bool {
     (earlier.cause == new.cause || new.cause != UNKNOWN) && goes_on_as(earlier, new)
 }
 
+/// True if the same kind of calls fails in both.
+pub fn has_same_topic(earlier: &PreviousFinding, new: &Observed) -> bool {
+    let mut before = earlier
+        .rule
+        .known()
+        .into_iter()
+        .flat_map(|rule| topics(*rule));
+    before.any(|topic| topics(new.rule).contains(topic))
+}
+
 /// True if the same failures now have this other finding, because more is known of their cause.
 pub fn goes_on_as(earlier: &PreviousFinding, new: &Observed) -> bool {
     // Nothing is known of a rule that only another version has.
@@ -100,6 +112,10 @@ pub fn goes_on_as(earlier: &PreviousFinding, new: &Observed) -> bool {
     let now: Vec<Topic> = rules.flat_map(|rule| topics(*rule)).copied().collect();
     if before.contains(&Topic::Table) && now.contains(&Topic::Table) {
         return earlier.subject == new.subject;
+    }
+    // The lookups of one name are not those of another.
+    if before == [Topic::Names] && earlier.cause == new.cause {
+        return earlier.objects.iter().any(|of| new.objects.contains(of));
     }
     let is_same_destination = || match (earlier.destination, new.destination) {
         (Some(before), Some(now)) => before == now.to_string(),

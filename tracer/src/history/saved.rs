@@ -13,6 +13,7 @@ use super::{
     active::ActiveFinding,
     archive::{Archive, BlockSize},
     clock::Moment,
+    witnesses::Witnesses,
 };
 
 /// Raised when a field changes its meaning.
@@ -38,6 +39,8 @@ pub struct Head {
     pub last_finding: u64,
     /// The findings that last.
     pub open: Vec<ActiveFinding>,
+    /// Dropped requests without a finding.
+    pub witnesses: Witnesses,
     /// When the last record that was dropped happened.
     pub dropped: Option<Moment>,
     /// The compressed records that follow.

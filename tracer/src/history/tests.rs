@@ -1,7 +1,6 @@
 //! Stories as somebody reads them afterwards.
 
 use std::{
-    collections::BTreeMap,
     fmt::Write as _,
     io::Write as _,
     time::{Duration, SystemTime},
@@ -27,8 +26,10 @@ use tracer_model::{
 
 use super::{
     archive::Archive,
+    batches::{self, Batch},
     clock::Clock,
     journal::{History, in_order, of_pod},
+    lineage::Subjects,
     observed::{Observed, Total},
     observer::Observer,
     record::Record,
@@ -37,8 +38,10 @@ use super::{
     tracker::Tracker,
 };
 
+mod counts;
 mod course;
 mod persistence;
+mod recorded;
 
 /// 13:00 on a machine that has run for a day.
 const BOOT: &str = "2026-01-01T13:00:00Z";
@@ -72,8 +75,20 @@ impl Node {
     /// Looks once, and lets a second pass.
     fn look(&mut self, mut observed: Vec<Observed>) {
         for of in observed.iter_mut().filter(|of| of.batches.is_empty()) {
-            let times = std::mem::take(&mut of.times);
-            of.add_times(times);
+            let Some(words) = of.kind.map(batches::words) else {
+                continue;
+            };
+            let events = of.times.iter().map(|&time| Failure {
+                time,
+                ..Failure::default()
+            });
+            for event in events {
+                of.batches.extend(
+                    of.pods
+                        .iter()
+                        .map(|pod| Batch::of(words, pod.as_str().into(), &event)),
+                );
+            }
         }
         let up = Duration::from_secs(DAY + self.second);
         let now = self.clock.read(up, self.now());
@@ -132,7 +147,7 @@ fn observed(rule: Rule) -> Observed {
         hit: String::new(),
         notices: Vec::new(),
         kind: None,
-        is_sampled: false,
+        failed: 0,
         subject: String::new(),
         pod: None,
         severity: Severity::default(),
@@ -146,7 +161,9 @@ fn observed(rule: Rule) -> Observed {
         total: None,
         read: None,
         times: Vec::new(),
-        batches: BTreeMap::new(),
+        batches: Vec::new(),
+        blamed_pod: None,
+        subjects: Subjects::default(),
         first_event: None,
         is_over: false,
         calls: Vec::new(),

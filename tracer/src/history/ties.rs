@@ -9,6 +9,8 @@ use tracer_diagnosis::{
 };
 use tracer_model::history::Ties;
 
+use super::names::NOT_FOUND;
+
 /// Most symptoms that are read. The most important come first.
 const SYMPTOMS: usize = 128;
 
@@ -24,6 +26,10 @@ pub fn of(evidence: &Evidence, fault: &Fault) -> Ties {
         for (family, scope, object) in cause.keys().filter(|_| cause.family == main.family) {
             let object = object.map(|of| of.to_string()).unwrap_or_default();
             ties.faults.insert(format!("{family} {scope} {object}"));
+        }
+        // The missing names of a pod are one story.
+        if let Some(pod) = symptom.pod.filter(|_| NOT_FOUND.contains(&cause.id)) {
+            ties.faults.insert(format!("missing-names {pod}"));
         }
         let calls_itself = symptom.is_own_call() && cause.waits_for == symptom.pod;
         ties.waits_for

@@ -1,20 +1,19 @@
 //! How often a finding has failed from its start to its end.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 use tracer_model::{event::FailureKind, history};
 
 use super::{
-    batches::{Batches, INDIRECT, Words, words},
-    clock::Moment,
+    batches::{Batch, INDIRECT, Words, words},
     observed::Total,
 };
 
 /// Most namespaces that are counted apart.
 const NAMESPACES: usize = 32;
-/// A batch that no look has reported for so long does not come again.
-const BATCH_RETURNS: Duration = Duration::from_mins(5);
+/// The same for pods.
+pub const PODS: usize = 256;
 
 /// How often one kind of thing failed.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -26,7 +25,7 @@ pub struct Count {
     pub before: u64,
     /// In the present episode.
     pub now: u64,
-    /// Of these, those before the finding began.
+    /// Of these, those before the finding began, and those that another finding has taken over.
     pub earlier: u64,
     /// True if it rests on events, of which some were missing.
     pub is_lower_bound: bool,
@@ -34,37 +33,44 @@ pub struct Count {
     pub events: u64,
     /// Those by namespace.
     namespaces: BTreeMap<String, u64>,
+    /// Those by pod.
+    pods: BTreeMap<String, u64>,
+    /// Of these, those of earlier pods with the same name.
+    earlier_pods: BTreeMap<String, u64>,
     /// True if some events were missing.
     lacks_events: bool,
     /// The counter that `now` is from.
     #[serde(skip)]
     pub counter: Option<FailureKind>,
-    /// The batches that are in `events`, and when each was last reported.
-    #[serde(skip)]
-    batches: BTreeMap<String, BTreeMap<u64, (u64, Moment)>>,
 }
 
 impl Count {
-    /// Counts what is new in these batches.
-    pub fn add(&mut self, now: Moment, batches: &Batches) {
-        self.lacks_events |= batches.is_sampled;
-        for (namespace, seconds) in &batches.counts {
-            let known = self.batches.entry(namespace.clone()).or_default();
-            let mut new = 0;
-            for (second, count) in seconds {
-                let batch = known.entry(*second).or_default();
-                new += count.saturating_sub(batch.0);
-                *batch = (batch.0.max(*count), now);
-            }
-            self.events += new;
-            if self.namespaces.len() < NAMESPACES || self.namespaces.contains_key(namespace) {
-                *self.namespaces.entry(namespace.clone()).or_default() += new;
-            }
+    /// Replaces its part of a batch.
+    pub fn recount(&mut self, batch: &Batch, [had, has]: [u64; 2], is_of_earlier_pod: bool) {
+        self.lacks_events |= batch.is_sampled;
+        if had == has {
+            return;
         }
-        self.batches.retain(|_, known| {
-            known.retain(|_, (_, seen)| now.since(*seen) < BATCH_RETURNS);
-            !known.is_empty()
-        });
+        self.events = (self.events + has).saturating_sub(had);
+        self.earlier += had.saturating_sub(has);
+        let change = |counts: &mut BTreeMap<String, u64>, name: &str, most| {
+            let count = (counts.remove(name).unwrap_or_default() + has).saturating_sub(had);
+            if count > 0 && counts.len() < most {
+                counts.insert(name.to_owned(), count);
+            }
+        };
+        let (namespace, _) = batch.pod.split_once('/').unwrap_or_default();
+        change(&mut self.namespaces, namespace, NAMESPACES);
+        change(&mut self.pods, &batch.pod, PODS);
+        if is_of_earlier_pod {
+            change(&mut self.earlier_pods, &batch.pod, PODS);
+        }
+    }
+
+    /// Another pod has this name from now on.
+    pub fn replace_pod(&mut self, pod: &str) {
+        self.earlier_pods
+            .extend(self.pods.get(pod).map(|count| (pod.to_owned(), *count)));
     }
 
     /// The result. `uncounted`: connects that failed after their counter was last read.
@@ -79,6 +85,8 @@ impl Count {
             at_least: self.is_lower_bound || self.lacks_events && self.events > counted,
             indirect: INDIRECT.iter().any(|words| words.1 == self.words.1),
             namespaces: self.namespaces.clone(),
+            pods: self.pods.clone(),
+            earlier_pods: self.earlier_pods.clone(),
         }
     }
 }

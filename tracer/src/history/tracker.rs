@@ -14,8 +14,9 @@ use tracer_model::{
 };
 
 use super::{
-    active::{ActiveFinding, JUST_NOW, OTHER},
+    active::{ActiveFinding, JUST_NOW, OTHER, first_since},
     clock::{Clock, Moment},
+    ledger::Ledger,
     observed::Observed,
     overlap,
     record::Record,
@@ -42,6 +43,7 @@ pub struct Tracker {
     looked: Option<Moment>,
     /// By pod, or by rule for findings about several pods.
     quotas: HashMap<String, Quota>,
+    ledger: Ledger,
 }
 
 /// What a pod may still add.
@@ -157,7 +159,7 @@ impl Tracker {
             .take(ONSETS)
             .map(|(open, _, calls)| Onset {
                 calls: calls.clone(),
-                since: clock.text(open.onset()),
+                since: clock.text(open.onset_of(&calls.pod)),
             })
             .collect()
     }
@@ -173,7 +175,7 @@ impl Tracker {
         let mut new = Vec::new();
         for of in observed {
             let mut open = self.open.iter_mut();
-            match open.find(|open| open.seen != now && open.is_same(&of)) {
+            match open.find(|open| open.seen != now && open.is_same(&of) && open.may_include(&of)) {
                 Some(open) if open.has_explained(now, clock, &of) => new.push(of),
                 Some(open) if open.rule == of.rule => {
                     open.subject.clone_from(&of.subject);
@@ -187,8 +189,10 @@ impl Tracker {
         for of in new {
             self.add(now, clock, of, &mut records);
         }
+        self.ledger.count(now, &mut self.open);
         self.merge(now);
         for premature in self.open.extract_if(.., |open| open.was_premature(now)) {
+            self.ledger.release(premature.id);
             if let Some(quota) = premature
                 .observed
                 .and_then(|of| self.quotas.get_mut(&charged(&of)))
@@ -201,8 +205,15 @@ impl Tracker {
                 .iter_mut()
                 .filter_map(|open| open.next_record(now)),
         );
-        self.open
-            .retain(|open| open.merged_into.is_none() && !open.is_over(now));
+        for ended in self
+            .open
+            .extract_if(.., |open| open.merged_into.is_some() || open.is_over(now))
+        {
+            if ended.last_record().is_none() {
+                self.ledger.release(ended.id);
+            }
+        }
+        self.ledger.tidy(now, !self.open.is_empty());
         self.quotas.retain(|_, quota| quota.renewed(now) < HOURLY);
         records
     }
@@ -214,7 +225,9 @@ impl Tracker {
         for open in gone {
             // What is really over has not failed for the whole window.
             if open.has_just_gone(now) && now.since(open.failed) <= JUST_NOW {
-                let absorbs = |now: &Observed| overlap::absorbs(now, &open.as_previous());
+                let absorbs = |now: &Observed| {
+                    overlap::absorbs(now, &open.as_previous()) && open.may_include(now)
+                };
                 let mut seen = seen.iter_mut();
                 if let Some(other) = seen.find(|other| other.observed.as_ref().is_some_and(absorbs))
                 {
@@ -228,9 +241,10 @@ impl Tracker {
         if let Some(open) = self
             .open
             .iter_mut()
-            .find(|open| open.has_explained(now, clock, &of))
+            .find(|open| open.has_explained(now, clock, &of) && open.may_include(&of))
         {
             open.seen = now;
+            open.take_batches(now, clock, &mut of);
             open.add_uncounted(now, clock, &of);
             return;
         }
@@ -241,6 +255,7 @@ impl Tracker {
         let earlier = self.open.iter_mut().filter(|open| {
             open.has_just_gone(now)
                 && first.since(open.failed) <= JUST_NOW
+                && open.may_include(&of)
                 && overlap::goes_on_as(&open.as_previous(), &of)
         });
         if let Some(open) = earlier.min_by_key(|open| open.started) {
@@ -253,7 +268,9 @@ impl Tracker {
             open.rule == of.rule && open.subject == OTHER && open.pod.as_deref() == Some(&*whose)
         };
         if let Some(other) = self.open.iter_mut().find(|open| is_other(open)) {
-            if other.seen != now {
+            if other.seen == now {
+                other.take_batches(now, clock, &mut of);
+            } else {
                 OTHER.clone_into(&mut of.subject);
                 // At each look, it may be that of another one.
                 (of.total, of.kind) = (None, None);
@@ -278,16 +295,43 @@ impl Tracker {
         } else {
             quota.left -= 1.0;
         }
+        self.begin(now, clock, of, is_episode);
+    }
+
+    /// Opens a finding.
+    fn begin(&mut self, now: Moment, clock: &Clock, mut of: Observed, is_episode: bool) {
+        let related =
+            self.open.iter().rev().filter(|open| {
+                open.is_same(&of) || overlap::has_same_topic(&open.as_previous(), &of)
+            });
+        let predecessor = related
+            .filter_map(|open| Some((open.precedes(&of)?, open.is_same(&of))))
+            .min_by_key(|(_, is_same)| !is_same)
+            .map(|(of, _)| of);
+        let destination = of
+            .destination
+            .filter(|_| of.rule == Rule::DeadEndpoint)
+            .map(|at| at.to_string());
+        // The counters have the failures of another finding too.
+        if predecessor.is_some()
+            || destination.is_some() && self.open.iter().any(|open| open.destination == destination)
+        {
+            let born = predecessor.map(|of| of.until);
+            of.first = first_since(&of.batches, born).or(of.last);
+            (of.total, of.first_event) = (None, None);
+            of.changed.clear();
+        }
         self.last += 1;
-        let connects = of.times.len() as u64;
+        let connects = of.failed.max(of.times.len() as u64);
+        let in_window = of.times.iter().min().and_then(|at| clock.moment(now, *at));
         let first_event = of.first_event.and_then(|at| clock.moment(now, at));
-        let mut open = ActiveFinding::new(self.last, now, clock, of);
+        let mut open = ActiveFinding::new(self.last, now, clock, of, predecessor);
         // An address may have been dead for days, and be called once an hour. Each time is a finding.
         let is_first_look = self.began.is_some_and(|began| now.since(began) < NOTICED);
         if let Some(first) = first_event {
             open.begin_at(first, connects);
         } else if !is_episode && !is_first_look && now.since(open.started) > NOTICED {
-            open.begin_with_last(connects);
+            open.begin_in_window(in_window, connects);
         }
         for earlier in &self.open {
             open.continue_from(earlier);

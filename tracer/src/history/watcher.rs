@@ -20,7 +20,7 @@ use super::{
     assessment::assess,
     failures::Failures,
     journal::History,
-    observer::Observer,
+    observer::{self, Observer},
     store::{Store, Unsaved},
 };
 use crate::{
@@ -107,12 +107,18 @@ fn watch(engine: &Engine, history: &History, mut store: Store, stopped: &Receive
         let mut looked_at = 0;
         let (found, assessment) = if is_wrong(&report) || failures.are_recent() {
             let snapshot = engine.snapshot_of(&report);
-            let failures = failures.all();
+            let failures = failures.all(&mut observer.uids);
+            let lookups = report.names.counts.by_owner.iter();
+            observer.names.lookups = lookups
+                .map(|(pod, count)| (pod.to_string(), *count))
+                .collect();
             looked_at = failures.len();
             let evidence = &Evidence::of(&snapshot, &failures);
             let views = &explain(evidence);
             let assessment = assess(evidence, views, |address| engine.peer_name(address));
-            (observer.observe(evidence, views), assessment)
+            let found = observer.observe(evidence, views);
+            history.note_witnesses(&observer::witnessed(evidence, &found));
+            (found, assessment)
         } else {
             (Vec::new(), Assessment::default())
         };

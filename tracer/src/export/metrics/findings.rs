@@ -15,10 +15,22 @@ const MOST: usize = 100;
 pub(super) fn add(out: &mut Families, findings: &[OpenFinding]) {
     let rules = findings.iter().flat_map(|of| {
         let rules = [&of.rule].into_iter().chain(&of.other_rules);
-        rules.map(|rule| (of.severity, [&**rule, &of.namespace, &of.pod]))
+        rules.map(|rule| {
+            (
+                of.severity,
+                [
+                    &**rule,
+                    &of.namespace,
+                    &of.pod,
+                    &of.blamed_namespace,
+                    &of.blamed_pod,
+                ],
+            )
+        })
     });
     let help = "1 while the finding lasts.";
-    gauges(out, "finding", help, ["rule", "namespace", "pod"], rules);
+    let labels = ["rule", "namespace", "pod", "blamed_namespace", "blamed_pod"];
+    gauges(out, "finding", help, labels, rules);
     let causes = findings.iter().map(|of| {
         (
             of.severity,
@@ -28,12 +40,23 @@ pub(super) fn add(out: &mut Families, findings: &[OpenFinding]) {
                 &of.rule,
                 &of.namespace,
                 &of.pod,
+                &of.blamed_namespace,
+                &of.blamed_pod,
                 &of.headline,
             ],
         )
     });
     let help = "1 while the finding lasts, with its cause.";
-    let labels = ["cause", "hop", "rule", "namespace", "pod", "headline"];
+    let labels = [
+        "cause",
+        "hop",
+        "rule",
+        "namespace",
+        "pod",
+        "blamed_namespace",
+        "blamed_pod",
+        "headline",
+    ];
     gauges(out, "finding_cause", help, labels, causes);
 }
 

@@ -124,6 +124,8 @@ pub(super) fn report() -> NodeReport {
             rule: "dead-endpoint".to_owned(),
             namespace: "shop".to_owned(),
             pod: "cart".to_owned(),
+            blamed_namespace: "shop".to_owned(),
+            blamed_pod: "db-0".to_owned(),
             severity: "warning",
         }]),
         ..NodeReport::before_first_reading(agent.into())

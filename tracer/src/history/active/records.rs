@@ -2,13 +2,17 @@
 
 use tracer_diagnosis::timeline::totals;
 use tracer_model::{
-    history::{Change, Course, Entry, NAMED_PODS, Severity},
+    history::{Change, Course, Entry, PodCourse, Severity},
     rule::Rule,
     text::printable,
 };
 
 use super::{ActiveFinding, PAUSE, Recorded, SETTLE};
-use crate::history::{clock::Moment, overlap, record::Record};
+use crate::history::{
+    clock::Moment,
+    overlap,
+    record::{Record, named},
+};
 
 impl ActiveFinding {
     /// What the history has to record now.
@@ -86,6 +90,7 @@ impl ActiveFinding {
         of.severity != before.severity
             || self.rule != before.rule
             || self.cause != before.cause
+            || of.blamed_pod.is_some() && of.blamed_pod != before.blamed_pod
             || of.severity > Severity::Info
                 && (share >= 0.2
                     || share >= 0.01 && has_doubled(recorded.share, of.share)
@@ -96,30 +101,9 @@ impl ActiveFinding {
 
     /// What is wrong now. `None` if this agent has not seen it yet.
     pub fn record(&self, at: Moment, change: Change) -> Option<Record> {
-        let of = self.observed.as_ref()?;
-        let (pods, more_pods) = named(&of.pods);
-        Some(Record {
-            at,
-            entry: Entry {
-                time: String::new(),
-                change,
-                finding: self.id,
-                rule: self.rule.clone(),
-                subject: self.subject.clone(),
-                cause: of.cause.to_owned(),
-                hop: of.hop.to_owned(),
-                headline: printable(&of.headline).into_owned(),
-                hit: printable(&of.hit).into_owned(),
-                severity: of.severity,
-                pod_count: of.pods.len() as u64,
-                pods,
-                sentence: printable(&of.sentence).into_owned(),
-                next: printable(&of.next).into_owned(),
-                figures: of.figures.clone(),
-                course: None,
-            },
-            more_pods,
-        })
+        let mut record = Record::of(at, self.observed.as_ref()?);
+        (record.entry.change, record.entry.finding) = (change, self.id);
+        Some(record)
     }
 
     /// What has failed so far. It is an end if the failures had stopped at the last look.
@@ -152,6 +136,13 @@ impl ActiveFinding {
         }];
         parts.extend(all.iter().map(totals::text));
         let (pods, more_pods) = named(&self.pods);
+        let of_pod = |(pod, first): (&String, &Moment)| {
+            let course = PodCourse {
+                uid: self.lineage.pods.get(pod).and_then(|of| of.uid.clone()),
+                milliseconds: self.failed.since(*first).as_millis() as u64,
+            };
+            (pod.clone(), course)
+        };
         Some(Record {
             at: self.failed,
             entry: Entry {
@@ -163,6 +154,7 @@ impl ActiveFinding {
                 hop: record.entry.hop.clone(),
                 headline: record.entry.headline.clone(),
                 severity: *worst,
+                blamed_pod: record.entry.blamed_pod.clone(),
                 pod_count: self.pods.len() as u64,
                 pods,
                 sentence: printable(&parts.join("; ")).into_owned(),
@@ -172,18 +164,12 @@ impl ActiveFinding {
                     changed: self.changed.clone(),
                     part_of: self.merged_into.as_ref().map(|(id, _)| *id),
                     ties: self.ties.clone(),
+                    replaces: self.lineage.predecessor.map(|of| of.finding),
+                    pods: self.pod_starts.iter().map(of_pod).collect(),
                 })),
                 ..Entry::default()
             },
             more_pods,
         })
     }
-}
-
-/// The pods that an entry names, and the others: sorted, because then they take a quarter of the space when compressed.
-fn named(pods: &[String]) -> (Vec<String>, Vec<String>) {
-    let (named, more) = pods.split_at(pods.len().min(NAMED_PODS));
-    let mut more = more.to_vec();
-    more.sort_unstable();
-    (named.to_vec(), more)
 }

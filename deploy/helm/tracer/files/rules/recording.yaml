@@ -233,7 +233,7 @@ groups:
       # finding has the same pod and severity. The rest, and the findings of older agents, have no headline.
       - record: pod:tracer_finding_headline:max
         expr: |
-          max by (cluster, node, namespace, pod, severity, rule, cause, headline) (
+          max by (cluster, node, namespace, pod, blamed_namespace, blamed_pod, severity, rule, cause, headline) (
             label_replace(label_replace(
               tracer_finding_cause
               or ignoring (cause, hop, headline) (

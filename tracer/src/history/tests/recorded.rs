@@ -1,0 +1,247 @@
+//! What the history makes of each recording, compared with the verdict on it.
+
+use std::{collections::BTreeSet, fs, path::Path, sync::LazyLock};
+
+use serde_json::Value;
+use tracer_diagnosis::{Answer, Answers, saved as files, timeline::timelines::Timelines};
+use tracer_model::{
+    change::Object,
+    history::FindingHistory,
+    nodes::Nodes,
+    observation::Observation,
+    owner::Owner,
+    recording::{Bundle, BundleWriter},
+};
+
+use super::*;
+use crate::{
+    export::findings::OpenFinding,
+    history::{journal::shown, observer::witnessed, witnesses::Witnesses},
+};
+
+#[derive(Clone)]
+struct Replay {
+    name: String,
+    answers: Answers,
+    /// By node.
+    histories: Vec<(FindingHistory, Vec<OpenFinding>)>,
+}
+
+static ALL: LazyLock<Vec<Replay>> =
+    LazyLock::new(|| replays(recordings::cluster_folder().parent().unwrap()));
+
+fn replays(path: &Path) -> Vec<Replay> {
+    if let Ok(folder) = fs::read_dir(path) {
+        return folder
+            .flat_map(|file| replays(&file.unwrap().path()))
+            .collect();
+    }
+    let name = path.file_name().unwrap().to_str().unwrap().to_owned();
+    if !name.contains(".recording") {
+        return Vec::new();
+    }
+    let answers =
+        match files::read([(name.clone(), fs::File::open(path))].into_iter(), None).unwrap() {
+            files::Evidence::Nodes(answers) => answers,
+            files::Evidence::Node(of) => Answers {
+                observations: vec![Answer::of(Observation::whole(*of))],
+                ..Answers::default()
+            },
+            files::Evidence::Past(_) => panic!("{name} is a timeline"),
+        };
+    let histories = answers.observations.iter().map(watch).collect();
+    vec![Replay {
+        name,
+        answers,
+        histories,
+    }]
+}
+
+/// An agent looks at the same evidence until it has recorded its findings.
+fn watch(
+    Answer {
+        name, observation, ..
+    }: &Answer,
+) -> (FindingHistory, Vec<OpenFinding>) {
+    let failures: Vec<Failure> = observation.events.iter().map(Failure::of).collect();
+    let evidence = &Evidence::of(&observation.snapshot, &failures);
+    let found = Observer::default().observe(evidence, &explain(evidence));
+    let (up, time) = (Duration::from_secs(DAY), evidence.counters.now);
+    let mut clock = Clock::at(1, up, time);
+    let [first, now] = [2, 7]
+        .map(Duration::from_secs)
+        .map(|later| clock.read(up + later, time + later));
+    let (mut tracker, mut witnesses) = (Tracker::new(first), Witnesses::default());
+    witnesses.update(now, &clock, &witnessed(evidence, &found));
+    tracker.update(first, &clock, found.clone());
+    let dated = |of: Record| Entry {
+        time: clock.text(of.at),
+        ..of.entry
+    };
+    let history = FindingHistory {
+        node: name.clone(),
+        time: clock.text(now),
+        since: clock.text(first),
+        gaps: Vec::new(),
+        entries: tracker
+            .update(now, &clock, found)
+            .into_iter()
+            .map(dated)
+            .collect(),
+        open: tracker.so_far().map(dated).collect(),
+        witnesses: witnesses.entries(&clock, |_| true),
+    };
+    (history, shown(&tracker))
+}
+
+impl Replay {
+    /// The stories for its own question.
+    fn stories(&self) -> Vec<Value> {
+        let mut bundle = BundleWriter::new(Vec::new(), "it", ["all"], Some("1h")).unwrap();
+        for (history, _) in &self.histories {
+            bundle
+                .answer(
+                    &history.node,
+                    &[],
+                    &(serde_json::to_string(history).unwrap() + "\n"),
+                )
+                .unwrap();
+        }
+        let bundle = String::from_utf8(bundle.finish(&Nodes::default()).unwrap()).unwrap();
+        let question = Answers {
+            scope: self.answers.scope.clone(),
+            ..Answers::default()
+        };
+        let timelines = Timelines::of(&Bundle::parse(&bundle).unwrap(), "1h", question).unwrap();
+        serde_json::to_value(timelines.json()).unwrap()["stories"]
+            .as_array()
+            .unwrap()
+            .clone()
+    }
+
+    /// Every pod that a node or an event names.
+    fn pods(&self) -> BTreeSet<String> {
+        let mut pods = BTreeSet::new();
+        for Answer { observation, .. } in &self.answers.observations {
+            pods.extend(
+                observation
+                    .snapshot
+                    .pods
+                    .iter()
+                    .map(tracer_diagnosis::words::name),
+            );
+            for of in observation.events.iter().map(Failure::of) {
+                pods.extend(
+                    [
+                        of.last_owner,
+                        of.dropped_in,
+                        of.peer.and_then(|of| of.pod.clone()),
+                    ]
+                    .into_iter()
+                    .flatten(),
+                );
+            }
+        }
+        pods.remove(&Owner::Unknown.to_string());
+        pods
+    }
+}
+
+#[test]
+fn the_metric_of_a_finding_has_a_pod_if_its_headline_has() {
+    let (mut wrong, mut causes) = (Vec::new(), BTreeSet::new());
+    for replay in &*ALL {
+        let pods = replay.pods();
+        for of in replay.histories.iter().flat_map(|(_, shown)| shown) {
+            let words: Vec<&str> = of.headline.split([' ', ',', ':', '\'']).collect();
+            // A pod may have the name of its Service or its policy.
+            let is_pod = |at: &usize| {
+                pods.contains(words[*at])
+                    && !matches!(words[at.saturating_sub(1)], "Service" | "NetworkPolicy")
+            };
+            let named: Vec<&str> = (0..words.len())
+                .filter(is_pod)
+                .map(|at| words[at])
+                .collect();
+            let affected = format!("{}/{}", of.namespace, of.pod);
+            let blamed = format!("{}/{}", of.blamed_namespace, of.blamed_pod);
+            let is_unknown = affected == Owner::Unknown.to_string();
+            let needs_label = is_unknown || of.hop == "server_pod";
+            if named.is_empty() || !needs_label {
+                continue;
+            }
+            causes.extend(is_unknown.then_some(&*of.cause));
+            if !named.contains(&&*blamed) && !named.contains(&&*affected) {
+                wrong.push(format!("{}: {of:?}", replay.name));
+            }
+        }
+    }
+    assert!(wrong.is_empty(), "{wrong:#?}");
+    assert!(
+        causes.contains("network-policy") && causes.contains("listens-on-loopback"),
+        "{causes:?}"
+    );
+}
+
+/// The servers' nodes have no findings of their own in these.
+#[test]
+fn a_story_has_the_cause_that_only_the_node_of_the_server_sees() {
+    for name in [
+        "between-listens_on_localhost",
+        "kubeskoop-no_listen_port",
+        "nika-dns_port_blocked",
+        "nika-k8s_coredns_isolated",
+    ] {
+        let replay = ALL.iter().find(|of| of.name.starts_with(name)).unwrap();
+        let (live, stories) = (
+            replay.answers.verdict().unwrap().findings.remove(0),
+            replay.stories(),
+        );
+        assert_eq!(stories[0]["headline"], live.headline, "{name}");
+        let mut alone = replay.clone();
+        for (history, _) in &mut alone.histories {
+            history.witnesses.clear();
+        }
+        let alone = alone.stories();
+        assert_ne!(alone[0]["cause"], live.cause, "{name}");
+        assert_eq!(
+            (alone.len(), &alone[0]["start"], &alone[0]["totals"]),
+            (stories.len(), &stories[0]["start"], &stories[0]["totals"]),
+            "{name}"
+        );
+    }
+}
+
+/// The agent of the server's node has read the policy, and that of the client's node only the Service.
+#[test]
+fn a_story_names_the_policy_that_the_verdict_names() {
+    let mut replay = ALL
+        .iter()
+        .find(|of| of.name.starts_with("changed-policy"))
+        .unwrap()
+        .clone();
+    let live = replay.answers.verdict().unwrap().findings.remove(0).changed;
+    let mut changes = replay.answers.directory.changes.iter();
+    let mut policy = changes
+        .find(|of| matches!(of.object, Object::NetworkPolicy { .. }))
+        .unwrap()
+        .clone();
+    policy.pods.clear();
+    for node in &mut replay.answers.observations {
+        let mut change = policy.clone();
+        if node.name == "node1" {
+            change.object = Object::Endpoints {
+                service: "s101/db".into(),
+                ready: 1,
+            };
+        }
+        node.observation.snapshot.node_facts.changes.push(change);
+    }
+    replay.histories = replay.answers.observations.iter().map(watch).collect();
+    let stories = replay.stories();
+    let lines = stories[0]["changed"].as_array().unwrap().iter();
+    assert_eq!(
+        lines.map(|of| of["what"].clone()).collect::<Vec<_>>(),
+        [&*live[0].what]
+    );
+}
