@@ -84,7 +84,7 @@ fn pods_that_share_a_fault_have_their_own_start_and_total() {
                     count,
                     db.at(8081),
                     Seen::NoConnection(ErrorKind::ConnectionRefused),
-                )
+                );
             };
             call(cart, 30);
             expect_totals(case.agent, None, &[30]);

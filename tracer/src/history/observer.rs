@@ -217,15 +217,12 @@ fn first_event(
     let window = counters.snapshot.window_seconds;
     let events = fault.symptoms().filter_map(|of| of.events.first());
     let first = events.map(|of| of.began()).min().unwrap_or(counters.now);
-    if fault
-        .symptoms()
-        .any(|of| of.period.is_some() || of.dead.is_some())
-    {
-        return None;
-    }
     let own = fault.first_in_evidence()?;
     if counters.age(own) > window {
-        return (counters.age(first) + CLIENTS_STOPPED < window).then_some(first);
+        let is_episode = fault
+            .symptoms()
+            .all(|of| of.period.is_none() && of.dead.is_none());
+        return (is_episode && counters.age(first) + CLIENTS_STOPPED < window).then_some(first);
     }
     // The node's counter may have the earlier failures of other pods.
     let of_node = parse_time(&counters.episode(None, kind?)?.since)?;

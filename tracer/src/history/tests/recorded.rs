@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, fs, path::Path, sync::LazyLock};
 use serde_json::Value;
 use tracer_diagnosis::{Answer, Answers, saved as files, timeline::timelines::Timelines};
 use tracer_model::{
-    change::Object,
+    change::{Action, Object},
     history::FindingHistory,
     nodes::Nodes,
     observation::Observation,
@@ -16,7 +16,7 @@ use tracer_model::{
 use super::*;
 use crate::{
     export::findings::OpenFinding,
-    history::{journal::shown, observer::witnessed, witnesses::Witnesses},
+    history::{journal::shown, lineage::Lineage, observer::witnessed, witnesses::Witnesses},
 };
 
 #[derive(Clone)]
@@ -244,4 +244,90 @@ fn a_story_names_the_policy_that_the_verdict_names() {
         lines.map(|of| of["what"].clone()).collect::<Vec<_>>(),
         [&*live[0].what]
     );
+}
+
+/// The node's counters also have a fault of other pods, which ended before the window.
+#[test]
+fn a_new_fault_has_the_count_of_its_verdict_and_none_of_an_earlier_one() {
+    let mut compared = 0;
+    for name in recordings::names() {
+        let replay = ALL.iter().find(|of| of.name == format!("{name}.recording"));
+        let mut node = replay.unwrap().answers.observations[0].clone();
+        let (snapshot, failures) = recordings::load(&name);
+        let now = parse_time(&snapshot.time).unwrap();
+        for episode in &mut node.observation.snapshot.total.episodes {
+            episode.failed += 1000;
+            episode.since = tracer_diagnosis::words::rfc3339(now - Duration::from_mins(4));
+        }
+        let window = Some(now - Duration::from_secs_f64(snapshot.window_seconds));
+        let (history, _) = watch(&node);
+        for (live, entry) in first_look(&snapshot, &failures).iter().zip(history.open) {
+            let is_new = live.first > window
+                && live.total.is_some()
+                && !live.pods.is_empty()
+                && live.rule != Rule::DeadEndpoint;
+            let Some((_, what)) = live.kind.filter(|_| is_new).map(batches::words) else {
+                continue;
+            };
+            let totals = entry.course.unwrap().totals;
+            let count = totals.iter().find(|of| of.what == what).unwrap().count;
+            // Other symptoms of the fault may have the same words.
+            let events = live
+                .batches
+                .iter()
+                .filter(|of| of.words.1 == what)
+                .map(|of| of.count)
+                .sum();
+            assert_eq!(count, live.failed.max(events), "{name}: {}", live.cause);
+            compared += 1;
+        }
+    }
+    assert!(compared >= 20, "{compared}");
+}
+
+#[test]
+fn the_log_of_changes_shows_a_recreated_service_or_server() {
+    let replay = ALL
+        .iter()
+        .find(|of| of.name.starts_with("changed-policy"))
+        .unwrap();
+    let service = Object::Service {
+        service: "s101/db".into(),
+    };
+    let pod = Object::Pod {
+        pod: "s101/db-6b87f9db89-drxfp".into(),
+    };
+    for (node, object, actions, is_recreated) in [
+        ("node1", &service, &[Action::Created][..], true),
+        ("node1", &service, &[Action::Changed], false),
+        ("node2", &pod, &[Action::Deleted, Action::Created], true),
+        // It has got a second address.
+        ("node2", &pod, &[Action::Created], false),
+    ] {
+        let node = replay
+            .answers
+            .observations
+            .iter()
+            .find(|of| of.name == node)
+            .unwrap();
+        let failures: Vec<Failure> = node.observation.events.iter().map(Failure::of).collect();
+        let mut snapshot = node.observation.snapshot.clone();
+        let look = |snapshot: &Snapshot| {
+            first_look(snapshot, &failures)
+                .into_iter()
+                .find(|of| of.headline.contains("s101/"))
+                .unwrap()
+        };
+        let (before, mut lineage) = (look(&snapshot), Lineage::default());
+        lineage.add(&before.subjects, before.first);
+        let change = |action: &Action| {
+            tracer_model::change::Change::new(snapshot.time.clone(), object.clone(), *action)
+        };
+        snapshot.node_facts.changes = actions.iter().map(change).collect();
+        assert_eq!(
+            lineage.replaced_by(&look(&snapshot).subjects).is_some(),
+            is_recreated,
+            "{object:?} {actions:?}"
+        );
+    }
 }
