@@ -80,8 +80,8 @@ extraEnv: []
 
 # Runs the agents as privileged containers. Normally not needed: docs/security.md lists the capabilities that are enough.
 privileged: false
-# Adds CAP_SYS_ADMIN: network namespaces are then identified by their cookie, which is never reused. Their inode number
-# can be reused within a second of a pod's end.
+# Adds CAP_SYS_ADMIN, so that the agent can enter a pod's network namespace and read its range of local ports. Pods are
+# identified just as exactly without it.
 exactNamespaces: false
 # More capabilities, without CAP_. Before Linux 5.11 (Debian 11), maps count against RLIMIT_MEMLOCK, which is too low in
 # most pods: [SYS_RESOURCE] lets the agent raise it.

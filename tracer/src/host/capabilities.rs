@@ -65,10 +65,10 @@ pub const NEEDS: &[Need] = &[
     },
     Need {
         name: "CAP_SYS_ADMIN",
-        purpose: "cookies and addresses of namespaces, asked inside; not in the default: \
-                  `exactNamespaces: true` adds it",
-        without: "namespaces are identified by inode, which the kernel may reuse within a second of a \
-                  pod's end; packets that a router drops for a namespace of `ip netns` show as `(unknown)`",
+        purpose: "addresses and settings that only a process inside a network namespace can read; \
+                  not in the default: `exactNamespaces: true` adds it",
+        without: "a pod's range of local ports is not read; packets that a router drops for a \
+                  namespace of `ip netns` show as `(unknown)`",
         required: false,
         set: CapabilitySet::SYS_ADMIN,
     },

@@ -106,7 +106,7 @@ capabilities:
     # Network namespaces of pods' processes.
     - SYS_PTRACE
     {{- if .Values.exactNamespaces }}
-    # Cookies of network namespaces.
+    # Settings inside pods' network namespaces.
     - SYS_ADMIN
     {{- end }}
     {{- with .Values.extraCapabilities }}
