@@ -253,7 +253,13 @@ fn total(evidence: &Evidence, views: &Views, fault: &Fault, kind: FailureKind) -
     if let (Rule::DeadEndpoint, Some(dead), 1) = (fault.rule(), dead.first(), dead.len()) {
         let failed = counters.dead(dead.parse().ok()?)?.attempts;
         let calls_it = |of: &&Symptom| of.dead.is_some_and(|of| of.destination == **dead);
-        let all = views.all().map(|of| of.symptom).filter(calls_it).count();
+        // Its first failures may have seemed harmless. They are in no other total.
+        let all = views
+            .node()
+            .into_iter()
+            .map(|of| of.symptom)
+            .filter(calls_it)
+            .count();
         return (fault.symptoms().filter(calls_it).count() == all)
             .then_some(Total { kind, failed });
     }
