@@ -70,7 +70,10 @@ fn line(
     // An object that is edited again has not gone back in between.
     let is_edit = matches!(
         change.object,
-        Object::Service { .. } | Object::Endpoints { .. } | Object::Pod { .. }
+        Object::Service { .. }
+            | Object::Endpoints { .. }
+            | Object::Pod { .. }
+            | Object::NetworkPolicy { .. }
     );
     let series = (change.again.last().filter(|_| !is_edit)).and_then(|last| {
         Some((

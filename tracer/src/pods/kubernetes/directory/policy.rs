@@ -134,7 +134,7 @@ pub(super) fn select_namespaces(policies: &[NetworkPolicy]) -> bool {
 }
 
 /// True if the policy is about this direction.
-fn concerns(spec: &NetworkPolicySpec, direction: Direction) -> bool {
+pub(super) fn concerns(spec: &NetworkPolicySpec, direction: Direction) -> bool {
     let (name, by_default) = match direction {
         Direction::Ingress => ("Ingress", true),
         Direction::Egress => ("Egress", spec.egress.is_some()),

@@ -2,6 +2,8 @@
 
 use std::{net::IpAddr, time::SystemTime};
 
+use tracer_model::change::{Action, Object};
+
 use super::policy::Direction;
 
 /// Packets that policies may have blocked, as they see them: after any translation.
@@ -30,4 +32,6 @@ pub struct Blocked {
     pub policies: Vec<String>,
     /// No policy of the pod's namespace has changed since then, and the peer has had its address.
     pub since: SystemTime,
+    /// When these policies were created, and last changed.
+    pub changes: Vec<(SystemTime, Object, Action)>,
 }

@@ -12,6 +12,7 @@ use kube::{Api, api::ListParams, core::ApiResource};
 use super::{Kind, NODE_PORTS, Requests};
 use crate::pods::kubernetes::{
     directory::{
+        changes,
         objects::{self, PodObject},
         policy::{self, Connection, Direction, Labels, Peer},
         traffic::{Blocked, Traffic},
@@ -131,6 +132,7 @@ impl Requests {
         let nothing = Blocked {
             policies: Vec::new(),
             since: now,
+            changes: Vec::new(),
         };
         let Some((namespace, name)) = traffic.pod.split_once('/') else {
             return Ok(nothing);
@@ -207,8 +209,17 @@ impl Requests {
         let changed = policies
             .iter()
             .map(|of| objects::changed(&of.metadata, now));
+        let names = policy::blocking(&policies, &connection);
+        let blocking = policies.iter().filter(|of| {
+            of.metadata
+                .name
+                .as_ref()
+                .is_some_and(|name| names.contains(name))
+        });
         Ok(Blocked {
-            policies: (policy::blocking(&policies, &connection).iter())
+            changes: blocking.flat_map(changes::of_policy).collect(),
+            policies: names
+                .iter()
                 .map(|name| format!("{namespace}/{name}"))
                 .collect(),
             since: changed.chain(peer_since).max().unwrap_or(now),
