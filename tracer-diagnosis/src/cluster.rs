@@ -19,6 +19,19 @@ pub struct Node<'a> {
     pub evidence: &'a Evidence<'a>,
 }
 
+impl<'a> Node<'a> {
+    /// `addresses`, and those that its agent reports.
+    pub fn own_addresses(self) -> impl Iterator<Item = IpAddr> + use<'a> {
+        let snapshot = self.evidence.counters.snapshot;
+        let reported = snapshot
+            .addresses
+            .node
+            .iter()
+            .chain(&snapshot.node_facts.host_addresses);
+        self.addresses.iter().chain(reported).copied()
+    }
+}
+
 /// All nodes of a question.
 pub struct Cluster<'a> {
     /// Those that answered, sorted by name. Not empty.

@@ -2,6 +2,7 @@
 
 mod onset;
 mod over;
+mod share;
 
 use std::collections::BTreeMap;
 use std::time::SystemTime;
@@ -14,7 +15,7 @@ use tracer_model::{
     rule::Rule,
 };
 
-pub use self::onset::failing_calls;
+pub use self::{onset::failing_calls, share::attempts_since_first_failure};
 use super::evidence::{Evidence, counters::Counters};
 use super::explanation::{Blame, Certainty, Explanation, UNKNOWN};
 use super::hop::Hop;
@@ -255,6 +256,11 @@ impl<'a> Fault<'a> {
     pub fn first(&self) -> Option<SystemTime> {
         self.first_in_evidence()
             .map(|own| self.onset.unwrap_or(own))
+    }
+
+    /// False if [`Fault::first`] is only a time by which it had begun.
+    pub fn is_start_known(&self) -> bool {
+        self.onset.is_some() || !self.symptoms().all(|of| of.is_start_unknown)
     }
 
     /// The first failure that the events and the counters have now.

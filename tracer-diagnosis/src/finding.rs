@@ -1,6 +1,7 @@
 //! A fault in words and figures.
 
-use std::net::SocketAddr;
+use std::collections::BTreeMap;
+use std::net::{IpAddr, SocketAddr};
 use std::time::SystemTime;
 
 use schemars::JsonSchema;
@@ -12,6 +13,7 @@ use super::command::Command;
 use super::explanation::{Certainty, UNKNOWN};
 pub use super::fault::Weight;
 use super::hop::Hop;
+use super::locate::client::Client;
 use super::locate::path::Step;
 use super::words::rfc3339;
 
@@ -42,6 +44,12 @@ pub struct Finding {
     /// The numbers of `hit`, summed over all nodes. Those of the effects are not included.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub totals: Vec<Total>,
+    /// The `caller` line: clients that are no pods.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub outside_callers: Vec<OutsideCaller>,
+    /// What the client of `path` is.
+    #[serde(skip)]
+    pub client: Client,
     /// The hops of its most important symptom.
     pub path: Vec<Step>,
     /// The first and the last hop at which the calls may fail, if no witness shows the hop.
@@ -122,6 +130,16 @@ pub struct Finding {
     pub destination: Option<SocketAddr>,
 }
 
+/// A client outside the pods' network.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, JsonSchema)]
+pub struct OutsideCaller {
+    /// Its address, as the server sees it.
+    pub address: IpAddr,
+    /// The node that has this address. The caller is that node, or a client that it has masqueraded.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub node: Option<String>,
+}
+
 /// The failures of one kind in the window.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
 pub struct Total {
@@ -129,6 +147,15 @@ pub struct Total {
     pub kind: String,
     /// How many.
     pub failed: u64,
+    /// All such calls of the affected pods in the window, to any server. Missing if they are not counted.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub attempts: Option<u64>,
+    /// Those since each pod's first failure, to the second. Missing if the counters do not show them.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub attempts_since_first_failure: Option<u64>,
+    /// `failed` by the pod that it counts for.
+    #[serde(skip)]
+    pub by_pod: BTreeMap<String, u64>,
 }
 
 /// One thing that the failing calls share.
@@ -198,6 +225,9 @@ pub struct Effect {
     pub why: String,
     /// Who is hit and how often.
     pub hit: Vec<String>,
+    /// The numbers of `hit`.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub totals: Vec<Total>,
     /// The pods that are affected.
     pub pods: Vec<String>,
     /// True if they have stopped.

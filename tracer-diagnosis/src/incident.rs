@@ -1,5 +1,8 @@
 //! One incident for each fault, however many nodes have seen it.
 
+mod once;
+mod start;
+
 use std::cmp::Reverse;
 use std::collections::HashMap;
 

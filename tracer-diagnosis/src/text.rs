@@ -9,6 +9,7 @@ use super::command::{Action, Command, Shell};
 use super::explanation::UNKNOWN;
 use super::finding::{Finding, Weight};
 use super::hop::Hop;
+use super::locate::client::Client;
 use super::locate::path::{State, Step};
 use super::verdict::{Health, Verdict};
 use super::words::{counted, list};
@@ -143,6 +144,9 @@ fn block(out: &mut String, verdict: &Verdict, finding: &Finding, in_full: bool) 
     for (place, hit) in finding.hit.iter().enumerate() {
         line(if place == 0 { "hit" } else { "" }, hit);
     }
+    if let Some(callers) = crate::render::callers(finding) {
+        line("caller", &callers);
+    }
     finding
         .only
         .iter()
@@ -163,7 +167,7 @@ fn block(out: &mut String, verdict: &Verdict, finding: &Finding, in_full: bool) 
         line("changed", &changed.text);
     }
     if in_full {
-        line("path", &path(&finding.path));
+        line("path", &path(&finding.path, finding.client));
         if let Some(place) = crate::render::place(finding) {
             line("fails", &place);
         }
@@ -203,10 +207,11 @@ fn block(out: &mut String, verdict: &Verdict, finding: &Finding, in_full: bool) 
 }
 
 /// `client pod ok > node BROKEN > server pod ?`.
-fn path(steps: &[Step]) -> String {
+fn path(steps: &[Step], client: Client) -> String {
     let has_two_nodes = steps.iter().any(|step| step.hop == Hop::ServerNode);
     let step = |step: &Step| {
-        let is_only_node = step.hop == Hop::ClientNode && !has_two_nodes;
+        let is_only_node =
+            step.hop == Hop::ClientNode && (!has_two_nodes || client == Client::Outside);
         let state = match step.state {
             State::NoDrop => "no drop",
             State::Suspect => "SUSPECT",
@@ -218,12 +223,19 @@ fn path(steps: &[Step]) -> String {
             "{} {state}",
             if is_only_node {
                 "node"
+            } else if step.hop == Hop::ClientPod && client == Client::Unknown {
+                "client"
             } else {
                 step.hop.label()
             }
         )
     };
-    steps.iter().map(step).collect::<Vec<_>>().join(" > ")
+    let outside = (client == Client::Outside).then(|| "outside caller".to_owned());
+    outside
+        .into_iter()
+        .chain(steps.iter().map(step))
+        .collect::<Vec<_>>()
+        .join(" > ")
 }
 
 /// A command, its undo and its note. `other_node`: the node of the cause, unless the verdict is about that node.

@@ -41,6 +41,9 @@ pub struct NodeFacts {
     /// What moves the node's packets.
     #[serde(skip_serializing_if = "DataPath::is_plain")]
     pub data_path: DataPath,
+    /// The addresses of the node's devices. A masquerade gives one of them to a caller from outside.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub host_addresses: Vec<IpAddr>,
     /// Whether kube-proxy and the network plugin run.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub daemons: Vec<Daemon>,

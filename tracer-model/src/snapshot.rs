@@ -169,6 +169,9 @@ pub struct Episode {
     pub recent_failed: u64,
     /// All attempts of the signal within the window.
     pub recent_attempts: u64,
+    /// Those from the second of the window's first failure on. An older agent does not report them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub recent_attempts_since_failure: Option<u64>,
     /// When an attempt of the signal last succeeded, to the second, RFC 3339, UTC. An older agent does not report it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_success: Option<String>,
@@ -318,6 +321,10 @@ pub struct Figures {
     /// Established connections that have ended, by side and outcome; those above 0.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub connections: BTreeMap<String, BTreeMap<String, u64>>,
+    /// Since when connections that it accepted have failed, without a pause as long as the window: by outcome, to the second,
+    /// RFC 3339, UTC. An older agent does not report it.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub server_failures_since: BTreeMap<String, String>,
     /// Established connections that the peer reset.
     #[serde(default)]
     pub resets: u64,

@@ -165,6 +165,31 @@ impl Case<'_> {
         serde_json::from_str(&text).unwrap_or_default()
     }
 
+    /// The same from the snapshot alone, as if the pod's clients were on another machine.
+    pub fn why_without_events(&self, host: &Host) -> Value {
+        let recording = ask(self.agent, &["record"]);
+        let mut lines = recording.lines();
+        let header = lines.next().expect("a recording has a header");
+        let mut header: Value = serde_json::from_str(header).expect("it is JSON");
+        let snapshot = lines.next().expect("a recording has a snapshot");
+        let mut snapshot: Value = serde_json::from_str(snapshot).expect("it is JSON");
+        // The lab's node is a named namespace, so it owns its addresses as a pod does.
+        for flow in snapshot["flows"].as_array_mut().into_iter().flatten() {
+            flow["last_owner"].take();
+        }
+        let text = format!(
+            "{{\"tracer_recording\":{},\"events\":0,\"redacted\":false}}\n{snapshot}\n",
+            header["tracer_recording"].take()
+        );
+        let file = tempfile::NamedTempFile::new().expect("temporary files can be made");
+        fs::write(&file, text).expect("it is writable");
+        let mut command = tracer();
+        command
+            .args(["why", &host.name, "--output", "json", "--from"])
+            .arg(file.path());
+        serde_json::from_str(&run(&mut command, Duration::from_secs(10)).stdout).unwrap_or_default()
+    }
+
     /// Expects one finding for the pod, with all these words, of which one may be from [`causes`]. The verdict on the node must
     /// name the cause too.
     pub fn expect(&self, host: &Host, words: &[&str]) {

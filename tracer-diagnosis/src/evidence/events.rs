@@ -278,6 +278,6 @@ mod tests {
         let events = Events::from_iter(&all);
         assert_eq!(events.pauses(), [1.0, 1.0, 10.0]);
         let bursts = events.bursts(5.0).map(|of| of.total());
-        assert_eq!(Vec::from_iter(bursts), [21, 1]);
+        assert_eq!(bursts.collect::<Vec<_>>(), [21, 1]);
     }
 }

@@ -5,6 +5,7 @@
 //! - [`contrast`] finds the smallest group that fails while the rest works.
 
 pub mod calls;
+pub mod client;
 pub mod contrast;
 pub mod involved;
 pub mod path;

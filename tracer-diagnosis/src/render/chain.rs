@@ -1,21 +1,24 @@
 //! The finding of a chain: its root on all nodes, with its effects as lines.
 
+use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 
 use tracer_model::{question::Scope, rule::Rule};
 
 use super::tally::{Tally, totals};
-use super::{hits, of_case, only, pods, sentence, traffic, upstream, when};
+use super::{hits, of_case, only, period, pods, sentence, traffic, upstream, when};
 use crate::chain::{Chain, Effect, Link};
 use crate::cluster::Cluster;
 use crate::explanation::{Blame, Case, Certainty};
 use crate::fault::Weight;
-use crate::finding::{self, Finding};
+use crate::finding::{self, Finding, OutsideCaller};
 use crate::hop::Hop;
 use crate::incident::{Incident, Part};
 use crate::judge::Question;
 use crate::locate::calls::Calls;
+use crate::locate::client::{self, Client, Hosts};
 use crate::locate::contrast::Population;
+use crate::locate::path::{State, span};
 use crate::symptoms::Symptom;
 use crate::traffic::replicas::Outlier;
 use crate::upstream::Failing;
@@ -26,6 +29,8 @@ use crate::words::{count, counted, list, seconds_between};
 const HITS: usize = 4;
 /// Most effects that a finding describes.
 const EFFECTS: usize = 20;
+/// Most callers from outside that it lists.
+const CALLERS: usize = 20;
 /// Most pods that a finding lists.
 const PODS: usize = 1000;
 
@@ -35,6 +40,8 @@ pub struct Context<'a> {
     pub question: &'a Question<'a>,
     pub population: &'a Population<'a>,
     pub outliers: &'a [Outlier<'a>],
+    /// Few verdicts need them.
+    pub hosts: OnceCell<Hosts<'a>>,
 }
 
 pub fn finding<'a>(chain: &Chain<'a>, context: &Context<'a>) -> Finding {
@@ -61,6 +68,10 @@ pub fn finding<'a>(chain: &Chain<'a>, context: &Context<'a>) -> Finding {
     if let Some((first, part)) = earliest
         .min_by_key(|(first, _)| *first)
         .filter(|(first, part)| Some(*first) < finding.since && (!part.is_over || finding.is_over))
+        && chain
+            .root
+            .recreated(context.cluster.directory(), first)
+            .is_none()
     {
         (finding.since, finding.when) = (
             Some(first),
@@ -184,7 +195,7 @@ pub(super) fn of_incident<'a>(incident: &Incident<'a>, context: &Context<'a>) ->
         is_witness(of) || onset.is_none_or(|at| seconds_between(*first, at) <= window)
     });
     if let Some((first, part)) = starts.min_by_key(|(first, _)| *first) {
-        finding.since = Some(first);
+        finding.since = part.fault.is_start_known().then_some(first);
         finding.when = when(
             &part.node.evidence.counters,
             &part.fault,
@@ -192,13 +203,35 @@ pub(super) fn of_incident<'a>(incident: &Incident<'a>, context: &Context<'a>) ->
             case.is_over,
         );
     }
-    let tallies = counted.iter().flat_map(|of| Tally::all(&of.fault.seen));
-    finding.totals = totals(&Vec::from_iter(tallies));
-    finding.hit = hit(
-        &counted,
-        std::mem::take(&mut finding.hit),
-        context.question.scope,
-    );
+    let directory = context.cluster.directory();
+    if let Some(created) = finding
+        .since
+        .and_then(|since| incident.recreated(directory, since))
+        .filter(|at| Some(*at) <= finding.last)
+    {
+        let start = incident
+            .first_after(created)
+            .map_or((created, " or later"), |first| (first, ""));
+        finding.since = Some(start.0);
+        finding.when = period(
+            &lead.node.evidence.counters,
+            start,
+            finding.last,
+            case.is_over,
+        );
+    }
+    let once = incident.counted_once();
+    let tallies = once.iter().map(|(part, seen)| {
+        let start = part.fault.first().max(finding.since);
+        (
+            *part,
+            Tally::since(&part.node.evidence.counters, seen, start),
+        )
+    });
+    let tallies: Vec<_> = tallies.collect();
+    finding.totals = totals(tallies.iter().flat_map(|(_, all)| all));
+    finding.hit = hit(&counted, &tallies, context.question.scope);
+    name_clients(&mut finding, &once, context);
     if context.cluster.asked.is_some() {
         let node = lead.fault.cause().cause_node.unwrap_or(lead.node.name);
         let mut others: BTreeSet<&str> = incident
@@ -226,6 +259,35 @@ pub(super) fn of_incident<'a>(incident: &Incident<'a>, context: &Context<'a>) ->
     finding
 }
 
+/// Lists the clients that are no pods. The path of such a client has no client pod, and no client's node.
+fn name_clients(finding: &mut Finding, parts: &[(&Part, Vec<Seen>)], context: &Context) {
+    let mut callers = BTreeSet::new();
+    let all = parts
+        .iter()
+        .flat_map(|(part, seen)| seen.iter().map(|of| (part.node.evidence, of.symptom)));
+    for (place, (evidence, symptom)) in all.enumerate() {
+        for address in client::addresses(evidence, symptom) {
+            let hosts = context.hosts.get_or_init(|| Hosts::of(context.cluster));
+            let client = hosts.client(evidence, symptom, address);
+            if place == 0 {
+                finding.client = client;
+            }
+            if client == Client::Outside {
+                let node = hosts.node(address).map(str::to_owned);
+                callers.insert(OutsideCaller { address, node });
+            }
+        }
+    }
+    finding.outside_callers = callers.into_iter().take(CALLERS).collect();
+    if finding.client == Client::Outside {
+        finding.path.retain(|of| {
+            !matches!(of.hop, Hop::ClientPod | Hop::ClientNode)
+                || matches!(of.state, State::Broken | State::Suspect)
+        });
+        finding.between = finding.between.and(span(&finding.path));
+    }
+}
+
 /// The pods of these parts, each once.
 fn affected(parts: &[&Part]) -> Vec<String> {
     let mut known = HashSet::new();
@@ -235,14 +297,17 @@ fn affected(parts: &[&Part]) -> Vec<String> {
     all.filter(|pod| known.insert(pod.clone())).collect()
 }
 
-/// Who is hit, on which nodes. `lines`: those of the first part.
-fn hit(parts: &[&Part], mut lines: Vec<String>, scope: &Scope) -> Vec<String> {
+/// Who is hit, on which nodes.
+fn hit(parts: &[&Part], tallies: &[(&Part, Vec<Tally>)], scope: &Scope) -> Vec<String> {
+    let mut rest = tallies
+        .iter()
+        .map(|(part, all)| hits(part.node.evidence, all));
+    let mut lines = rest.next().unwrap_or_default();
     let most = lines.len().max(HITS);
-    let mut rest = parts.iter().skip(1);
     while lines.len() < most
-        && let Some(part) = rest.next()
+        && let Some(more) = rest.next()
     {
-        lines.extend(hits(part.node.evidence, &Tally::all(&part.fault.seen)));
+        lines.extend(more);
     }
     let more = lines.len().saturating_sub(most) + rest.len();
     lines.truncate(most);
@@ -294,6 +359,7 @@ fn effect<'a>(effect: &Effect<'a>, context: &Context<'a>) -> finding::Effect {
         headline: own.headline,
         why: own.why,
         hit: own.hit,
+        totals: own.totals,
         pods: affected(&effect.incident.counted())
             .into_iter()
             .take(PODS)

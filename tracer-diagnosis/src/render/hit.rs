@@ -34,9 +34,9 @@ pub(super) fn hit(evidence: &Evidence, tally: &Tally, earlier: Option<&Tally>) -
             .map_or_else(String::new, |to| format!(" {word} {to}"))
     };
     let about = if tally.is_estimate { "about " } else { "" };
-    let some = |one: &str, many: &str| match tally.attempts {
-        Some(all) => format!(
-            "{about}{} of {}{of} ({})",
+    let some = |one: &str, many: &str| match attempts(tally) {
+        Some((all, of_what)) => format!(
+            "{about}{} of {}{of} ({}{of_what})",
             count(tally.failed),
             counted(all, one, many),
             share(tally.failed, all)
@@ -175,6 +175,15 @@ pub(super) fn hit(evidence: &Evidence, tally: &Tally, earlier: Option<&Tally>) -
         format!("{clause}; DNS needs TCP for answers that are too large for UDP")
     } else {
         clause
+    })
+}
+
+/// The attempts that the failures are a share of, and their time unless that is the whole window.
+fn attempts(tally: &Tally) -> Option<(u64, &'static str)> {
+    let all = tally.attempts?;
+    Some(match tally.attempts_since {
+        Some(since) if since < all => (since, " since the first failure"),
+        _ => (all, ""),
     })
 }
 

@@ -30,11 +30,11 @@ use crate::explanation::{Blame, Case, Certainty, Description, Explanation};
 use crate::fault::Fault;
 use crate::finding::{Finding, Rival};
 use crate::hop::Hop;
-use crate::locate::path;
+use crate::locate::{client::Client, path};
 use crate::symptoms::{Symptom, What};
 use crate::thresholds::{CLIENTS_STOPPED, FIRST_READING};
 use crate::view::Seen;
-use crate::words::{capital, clock, parse_time, seconds_between};
+use crate::words::{capital, clock, list, parse_time, seconds_between};
 
 /// A fault of one node, in the present tense.
 pub fn finding(evidence: &Evidence, fault: &Fault) -> Finding {
@@ -82,7 +82,7 @@ fn of_case(case: &Case, fault: &Fault) -> Finding {
         cause: of.id,
         headline: capital(&(of.describe)(case).headline),
     };
-    let tallies = Tally::all(&fault.seen);
+    let tallies = Tally::since(&evidence.counters, &fault.seen, fault.first());
     let hit = hits(evidence, &tallies);
     let window = evidence.counters.snapshot.window_seconds;
     let why = context.iter().fold(description.why.clone(), |why, line| {
@@ -118,6 +118,8 @@ fn of_case(case: &Case, fault: &Fault) -> Finding {
         between: path::span(&path).filter(|_| is_open && explanation.hop != Some(Hop::Name)),
         path,
         totals: tally::totals(&tallies),
+        outside_callers: Vec::new(),
+        client: Client::Pod,
         only: Vec::new(),
         state: Vec::new(),
         rivals: explanation.rivals.iter().map(rival).collect(),
@@ -132,6 +134,7 @@ fn of_case(case: &Case, fault: &Fault) -> Finding {
         cause_node: None,
         since: fault
             .first()
+            .filter(|_| fault.is_start_known())
             .or(main.episode.and_then(|of| parse_time(&of.since))),
         last: fault.last(),
         next: description.commands[0].text.clone(),
@@ -162,6 +165,7 @@ fn sentence(of: &Finding, window: f64) -> String {
         of.is_over,
     )];
     parts.extend(of.state.iter().map(|state| capital(&state.text)));
+    parts.extend(callers(of).map(|callers| format!("The caller is {callers}")));
     parts.extend(place(of).map(|place| format!("The calls fail {place}")));
     parts.extend(
         of.only
@@ -200,6 +204,21 @@ pub(crate) fn place(of: &Finding) -> Option<String> {
     })
 }
 
+/// Where the clients are that are no pods.
+pub(crate) fn callers(of: &Finding) -> Option<String> {
+    let all = &of.outside_callers;
+    let names = all.iter().map(|of| match &of.node {
+        Some(node) => format!("{} (node {node})", of.address),
+        None => of.address.to_string(),
+    });
+    let note = if all.iter().any(|of| of.node.is_some()) {
+        ". A node's address is the node itself, or a caller that it masquerades, as at a node port"
+    } else {
+        ""
+    };
+    (!all.is_empty()).then(|| format!("outside the pod network: {}{note}", list(names)))
+}
+
 fn with_time(statement: &str, when: &str, is_over: bool) -> String {
     match (when, is_over) {
         ("", _) => statement.to_owned(),
@@ -236,7 +255,9 @@ fn when(counters: &Counters, fault: &Fault, last: Option<SystemTime>, is_over: b
         return String::new();
     };
     let watched = parse_time(counters.snapshot.watched_since());
-    let is_counted = fault.symptoms().any(Symptom::is_whole);
+    let is_counted = fault
+        .symptoms()
+        .any(|of| of.is_whole() || of.is_from_flows());
     let began_with = |at: SystemTime| seconds_between(at, first) < FIRST_READING;
     // The history may be from an earlier agent.
     let watched = match watched {
@@ -245,12 +266,23 @@ fn when(counters: &Counters, fault: &Fault, last: Option<SystemTime>, is_over: b
         }
         watched => watched,
     };
-    let may_be_older = is_counted && watched.is_none_or(began_with);
-    let since = format!(
-        "{}{}",
-        clock(first, counters.now),
-        if may_be_older { " or before" } else { "" }
-    );
+    let may_be_older = is_counted && watched.is_none_or(began_with) || !fault.is_start_known();
+    period(
+        counters,
+        (first, if may_be_older { " or before" } else { "" }),
+        last,
+        is_over,
+    )
+}
+
+/// The same for a start with the words that qualify it.
+fn period(
+    counters: &Counters,
+    (first, doubt): (SystemTime, &str),
+    last: Option<SystemTime>,
+    is_over: bool,
+) -> String {
+    let since = clock(first, counters.now) + doubt;
     match last {
         Some(last) if is_over => format!("from {since} until {}", clock(last, counters.now)),
         Some(last) if counters.age(last) >= CLIENTS_STOPPED => {

@@ -1,12 +1,15 @@
 //! The symptoms of one fault that are counted together: all failed lookups, or all refused connects.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::SystemTime;
 
 use tracer_common::{dns, tcp::Outcome};
 use tracer_model::{event::FailureKind, rule::Rule};
 
 use crate::evidence::Events;
 
+use crate::evidence::counters::Counters;
+use crate::fault::attempts_since_first_failure;
 use crate::finding::Total;
 use crate::symptoms::{Symptom, What};
 use crate::view::Seen;
@@ -85,6 +88,8 @@ pub(super) struct Tally<'a> {
     pub failed: u64,
     /// All attempts of the pods in the window, also those towards other servers. `None` if they are not counted.
     pub attempts: Option<u64>,
+    /// Those since each pod's first failure. `None` if they are not known.
+    pub attempts_since: Option<u64>,
     /// True if `failed` is a share of a counter, because events are missing.
     pub is_estimate: bool,
     /// The one with most failures first.
@@ -106,6 +111,28 @@ impl<'a> Tally<'a> {
             .into_iter()
             .map(|(unit, seen)| Self::of(unit, seen))
             .collect()
+    }
+
+    /// The same with the attempts since the first failure. `start`: that of the fault.
+    pub fn since(counters: &Counters, seen: &[Seen<'a>], start: Option<SystemTime>) -> Vec<Self> {
+        let key = |of: &Symptom<'a>| (of.pod, of.counted().map(|kind| kind.signal().name()));
+        let mut pods: BTreeMap<_, Vec<&Symptom>> = BTreeMap::new();
+        for Seen { symptom, .. } in seen {
+            pods.entry(key(symptom)).or_default().push(symptom);
+        }
+        let mut all = Self::all(seen);
+        for tally in &mut all {
+            let mut own = tally.distinct(|of| Some(key(of))).into_iter();
+            let sum = own.try_fold(0, |sum: u64, key| {
+                let repeated = pods[&key].iter().map(|of| of.repeated).max()?;
+                let attempts = attempts_since_first_failure(counters, &pods[&key], start?)?;
+                Some(sum.saturating_add(attempts.saturating_sub(repeated)))
+            });
+            tally.attempts_since = sum
+                .zip(tally.attempts)
+                .map(|(sum, all)| sum.max(tally.failed).min(all));
+        }
+        all
     }
 
     fn of(unit: Unit, seen: Vec<Seen<'a>>) -> Self {
@@ -146,6 +173,7 @@ impl<'a> Tally<'a> {
                 .map(|(failed, _)| *failed)
                 .fold(0, u64::saturating_add),
             attempts,
+            attempts_since: None,
             is_estimate: sampled.values().any(|(part, whole)| part < whole),
             pods: named.into_iter().map(|(pod, _)| pod).collect(),
             seen,
@@ -171,16 +199,32 @@ impl<'a> Tally<'a> {
 }
 
 /// One for each unit of these tallies, which may be those of several nodes.
-pub(super) fn totals(tallies: &[Tally]) -> Vec<Total> {
+pub(super) fn totals<'a>(tallies: impl IntoIterator<Item = &'a Tally<'a>>) -> Vec<Total> {
     let mut kinds: BTreeMap<String, Vec<&Tally>> = BTreeMap::new();
     for tally in tallies {
         if let Some(kind) = tally.unit.name() {
             kinds.entry(kind).or_default().push(tally);
         }
     }
-    let total = |(kind, all): (String, Vec<&Tally>)| Total {
-        kind,
-        failed: all.iter().map(|of| of.failed).fold(0, u64::saturating_add),
+    let total = |(kind, all): (String, Vec<&Tally>)| {
+        let sum = |part: fn(&Tally) -> Option<u64>| {
+            all.iter()
+                .try_fold(0, |sum: u64, of| Some(sum.saturating_add(part(of)?)))
+        };
+        let mut by_pod: BTreeMap<String, u64> = BTreeMap::new();
+        for symptom in all.iter().flat_map(|of| of.symptoms()) {
+            let own = by_pod
+                .entry(symptom.pod.unwrap_or_default().to_owned())
+                .or_default();
+            *own = own.saturating_add(symptom.failed);
+        }
+        Total {
+            kind,
+            failed: by_pod.values().copied().fold(0, u64::saturating_add),
+            attempts: sum(|of| of.attempts),
+            attempts_since_first_failure: sum(|of| of.attempts_since),
+            by_pod,
+        }
     };
     kinds.into_iter().map(total).collect()
 }

@@ -26,6 +26,7 @@ pub(super) fn effect(upstream: &Upstream) -> Effect {
         )
     };
     Effect {
+        totals: Vec::new(),
         cause: UNKNOWN,
         link: Certainty::Inferred,
         headline: format!(

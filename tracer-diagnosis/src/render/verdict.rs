@@ -1,5 +1,6 @@
 //! The verdict of a judgement.
 
+use std::cell::OnceCell;
 use std::collections::BTreeMap;
 
 use tracer_model::nodes::Nodes;
@@ -35,6 +36,7 @@ pub fn verdict(
         cluster,
         question,
         population: &population,
+        hosts: OnceCell::new(),
         outliers: &cluster.connections.outliers(),
     };
     let findings: Vec<Finding> = chains

@@ -140,7 +140,7 @@ fn divide<'a>(
     // Events may be newer than the counters, or older than their window.
     let counters = &evidence.counters;
     let mut recorded = events.total();
-    let all = Vec::from_iter(events.iter().copied());
+    let all: Vec<_> = events.iter().copied().collect();
     let mut events = &all[..];
     // An event that stands for more failures than are left to remove.
     let mut partly_counted = None;

@@ -80,6 +80,8 @@ pub struct Symptom<'a> {
     pub dropped: Option<Dropped<'a>>,
     /// When it happened, if a fact shows that.
     pub period: Option<Period>,
+    /// True if the first failure may be any time before that of `period`.
+    pub is_start_unknown: bool,
 }
 
 impl<'a> Symptom<'a> {
@@ -103,6 +105,7 @@ impl<'a> Symptom<'a> {
             dead: None,
             dropped: None,
             period: None,
+            is_start_unknown: false,
         }
     }
 
@@ -376,6 +379,11 @@ impl<'a> Symptom<'a> {
         // A packet of another node counts for its receiver, or for no pod.
         let is_sender = |pod: &str| Some(pod) != self.server_pod && !pod.starts_with("(unknown)/");
         self.what != What::Packets || self.pod.is_some_and(is_sender)
+    }
+
+    /// True if only the flows of its server show it.
+    pub fn is_from_flows(&self) -> bool {
+        self.is_server_end && self.events.is_empty() && self.what != What::State
     }
 
     /// True if it has all failures of its counter.

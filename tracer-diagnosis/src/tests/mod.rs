@@ -17,6 +17,8 @@ mod redaction;
 mod repairs;
 mod rollouts;
 mod scene;
+mod served;
+mod shares;
 mod shortages;
 mod tables;
 mod weights;

@@ -26,7 +26,7 @@ pub const SCANNER_TRIES: usize = 2;
 /// True if the part is at least half of the whole. Evidence for half of a client's failures explains the others too,
 /// because not every packet has an event.
 pub const fn is_most(part: u64, whole: u64) -> bool {
-    part > 0 && 2 * part >= whole
+    part > 0 && part >= whole.div_ceil(2)
 }
 
 /// The share of a part, or 0 if the whole is 0.

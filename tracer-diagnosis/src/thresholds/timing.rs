@@ -43,3 +43,5 @@ pub const CAUSE_LAGS: f64 = 15.0;
 /// Pods that were created within so many seconds are of the same age. The replicas of one step of a rollout start that close
 /// together.
 pub const SAME_POD_AGE: f64 = 30.0;
+/// Failures that go on for so many seconds are in several readings of the counters, and so have a share of their own time.
+pub const LONGER_THAN_BURST: f64 = 2.0;

@@ -213,6 +213,6 @@ impl<'a> Connections<'a> {
     }
 }
 
-fn is_host(pod: &str) -> bool {
+pub(crate) fn is_host(pod: &str) -> bool {
     pod.starts_with("(host)/")
 }

@@ -7,4 +7,6 @@ mod flood;
 mod notices;
 mod observations;
 mod order;
+mod recreated;
 mod replays;
+mod totals;

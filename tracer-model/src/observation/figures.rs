@@ -63,6 +63,7 @@ pub(super) fn remove_unread(observation: &mut Observation, scope: &Scope) {
             || is_holder
             || has_failures
             || figures.dns.received > 0
+            || !figures.server_failures_since.is_empty()
             || scope.has_pod(&name);
         if is_kept {
             remove_zeros(figures);
@@ -164,6 +165,7 @@ fn keep_successes(figures: &mut Figures) {
         proxied_connects: all.proxied_connects,
         dead_endpoints: all.dead_endpoints,
         episodes: all.episodes,
+        server_failures_since: all.server_failures_since,
         dns: Dns {
             outcomes,
             received: all.dns.received,

@@ -111,6 +111,10 @@ fn add(sums: &mut Vec<Episode>, episode: &Episode) {
     sum.attempts = sum.attempts.saturating_add(episode.attempts);
     sum.recent_failed = sum.recent_failed.saturating_add(episode.recent_failed);
     sum.recent_attempts = sum.recent_attempts.saturating_add(episode.recent_attempts);
+    let both = sum
+        .recent_attempts_since_failure
+        .zip(episode.recent_attempts_since_failure);
+    sum.recent_attempts_since_failure = both.map(|(one, other)| one.saturating_add(other));
     // These times have the same length, so their texts sort like them.
     sum.since = episode.since.clone().min(std::mem::take(&mut sum.since));
     sum.last = episode.last.clone().max(std::mem::take(&mut sum.last));

@@ -95,7 +95,9 @@ impl Ranking {
         let leaders = leaders(events, &ends);
         let followed: HashSet<usize> = leaders.iter().flatten().map(|of| of.place).collect();
         let variants = events.iter().enumerate();
-        let variants = Vec::from_iter(variants.map(|(at, of)| variant(of, followed.contains(&at))));
+        let variants: Vec<u64> = variants
+            .map(|(at, of)| variant(of, followed.contains(&at)))
+            .collect();
         let mut flows = flows(observation, &ends, &leaders, scope);
         flows.sort_by_key(|flow| (!flow.is_in_window, !flow.is_asked, Reverse(flow.size)));
         // For each event: the round in which it is kept, its flow, and its depth there.
@@ -193,7 +195,7 @@ fn by_importance(
         let (Reverse(size), _) = firsts.entry(variants[place]).or_insert((Reverse(0), place));
         *size += 1 + u64::from(events[place].omitted);
     }
-    let mut firsts = Vec::from_iter(firsts.into_values());
+    let mut firsts: Vec<_> = firsts.into_values().collect();
     firsts.sort_unstable();
     let ends = places.last().into_iter().chain(places.first()).copied();
     let latest = places.iter().rev().copied();

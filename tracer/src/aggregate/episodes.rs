@@ -3,6 +3,7 @@
 
 use std::time::{Duration, SystemTime};
 
+use tracer_common::ending::{ENDINGS, Ending};
 use tracer_model::event::{FailureKind, Signal};
 
 use super::window::{Attempts, Window};
@@ -33,6 +34,8 @@ pub struct Episode {
     pub whole: Attempts,
     /// In the window of the ratios.
     pub recent: Attempts,
+    /// The attempts from the window's first failure on.
+    pub recent_since_failure: u64,
     /// When an attempt of the same signal last succeeded, to the second.
     pub last_success: Option<SystemTime>,
 }
@@ -176,9 +179,40 @@ impl Episodes {
                     failed: track.totals.failed.saturating_sub(base.failed),
                 },
                 recent: track.window.counts(),
+                recent_since_failure: track.window.attempts_since_failure(),
                 last_success: attempts.and_then(|of| of.succeeded.1),
             })
         })
+    }
+}
+
+/// Since when the connections that a server has accepted fail. Their clients may be outside the cluster, and then no event
+/// shows that.
+#[derive(Debug, Default)]
+pub struct ServerFailures {
+    totals: [u64; ENDINGS],
+    /// Each with the time of its first failure, and the second of its last.
+    lasting: Vec<(Ending, SystemTime, u64)>,
+}
+
+impl ServerFailures {
+    /// Adds a reading. A series ends when its last failure leaves the window.
+    pub fn note(&mut self, totals: [u64; ENDINGS], (second, span): (u64, u64), now: SystemTime) {
+        self.lasting.retain(|(.., last)| second < last + span);
+        for ending in Ending::ALL.into_iter().filter(|of| of.is_failure()) {
+            if totals[ending as usize] > self.totals[ending as usize] {
+                match self.lasting.iter_mut().find(|(of, ..)| *of == ending) {
+                    Some((.., last)) => *last = second,
+                    None => self.lasting.push((ending, now, second)),
+                }
+            }
+        }
+        self.totals = totals;
+    }
+
+    /// The first failure of each series.
+    pub fn since(&self) -> impl Iterator<Item = (Ending, SystemTime)> {
+        self.lasting.iter().map(|(of, first, _)| (*of, *first))
     }
 }
 
@@ -251,6 +285,29 @@ mod tests {
         // The window forgets, the episode does not.
         note(&mut episodes, 200, 70, 5);
         assert_eq!(only(&episodes), Some((20, 50, counts(20, 5), counts(0, 0))));
+    }
+
+    #[test]
+    fn server_failures_keep_their_start_until_they_leave_the_window() {
+        let at = |second| SystemTime::UNIX_EPOCH + Duration::from_secs(second);
+        let mut failures = ServerFailures::default();
+        for (second, closed, since) in [
+            (1, 0, None),
+            (5, 1, Some(5)),
+            (60, 2, Some(5)),
+            (119, 2, Some(5)),
+            (120, 2, None),
+            (130, 3, Some(130)),
+        ] {
+            let mut totals = [0; ENDINGS];
+            totals[Ending::Answered as usize] = second;
+            totals[Ending::Closed as usize] = closed;
+            failures.note(totals, (second, 60), at(second));
+            assert_eq!(
+                failures.since().next(),
+                since.map(|since| (Ending::Closed, at(since)))
+            );
+        }
     }
 
     #[test]

@@ -2,15 +2,16 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::SystemTime};
 
-use tracer_common::{counters::Counters, dns, event::RingStats, neigh, tcp};
+use tracer_common::{counters::Counters, dns, ending::Ending, event::RingStats, neigh, tcp};
 use tracer_model::{
     event::{FailureKind, Family},
+    flow::Side,
     owner::Owner,
 };
 
 use super::{
     dead_endpoints::{Attempts as DeadAttempts, DeadEndpoint},
-    episodes::{Episode, Episodes, Observation},
+    episodes::{Episode, Episodes, Observation, ServerFailures},
     history::Totals,
     ledger::Additive,
     window::{Attempts, Window},
@@ -102,6 +103,8 @@ pub struct Figures {
     pub recent_attempts: [u64; 2],
     /// What has failed, and since when.
     pub episodes: Vec<Episode>,
+    /// Since when the connections that it accepts have failed.
+    pub server_failures: Vec<(Ending, SystemTime)>,
 }
 
 /// What happened lately.
@@ -113,6 +116,7 @@ pub(super) struct Windows {
     /// Truncated answers; none of them failed.
     truncated: Window,
     episodes: Episodes,
+    server_failures: ServerFailures,
 }
 
 impl Windows {
@@ -142,6 +146,9 @@ impl Windows {
         figures.recent_attempts = [self.dns.counts().all, self.connect.counts().all];
         figures.recent_truncated = self.truncated.counts().all;
         figures.episodes = self.episodes.all().collect();
+        let served = grown.tcp.endings[Side::Server as usize];
+        self.server_failures.note(served, (second, span), now);
+        figures.server_failures = self.server_failures.since().collect();
     }
 }
 

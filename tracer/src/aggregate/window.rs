@@ -45,6 +45,14 @@ impl Window {
         }
     }
 
+    /// The attempts from the second of the window's first failure on.
+    pub fn attempts_since_failure(&self) -> u64 {
+        let totals = self.seconds.iter().map(|(_, totals)| totals);
+        let before = totals.take_while(|of| of.failed <= self.base.failed).last();
+        let earlier = before.map_or(0, |of| of.all.saturating_sub(self.base.all));
+        self.counts().all.saturating_sub(earlier)
+    }
+
     /// Failures ÷ attempts in the window; `None` without attempts.
     pub fn ratio(&self) -> Option<f64> {
         let Attempts { all, failed } = self.counts();
@@ -74,6 +82,22 @@ mod tests {
         assert_eq!(window.ratio(), Some(0.0));
         window.note(15, at(20, 10), 10);
         assert_eq!(window.ratio(), None);
+    }
+
+    #[test]
+    fn attempts_count_from_the_first_failure_of_the_window() {
+        let mut window = Window::default();
+        let readings = [
+            (0, at(5, 1)),
+            (11, at(50, 1)),
+            (12, at(60, 6)),
+            (13, at(70, 6)),
+        ];
+        let counted = readings.map(|(second, totals)| {
+            window.note(second, totals, 10);
+            window.attempts_since_failure()
+        });
+        assert_eq!(counted, [5, 0, 10, 20]);
     }
 
     #[test]

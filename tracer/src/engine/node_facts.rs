@@ -9,6 +9,7 @@ mod daemons;
 mod data_path;
 mod dns_servers;
 mod host;
+mod host_addresses;
 pub(super) mod inside;
 mod invalid;
 mod kept;
@@ -113,6 +114,7 @@ impl Watcher {
         let mut data_path = Detection::default();
         let mut daemons = daemons::Daemons::default();
         let mut tunnels = TunnelCounters::default();
+        let mut host_addresses = host_addresses::HostAddresses::default();
         let mut dns_servers = DnsServers::default();
         let mut invalid = Invalid::default();
         let mut bursts = Bursts::default();
@@ -160,6 +162,7 @@ impl Watcher {
                 }),
                 pods_without_route: routeless.facts(),
                 tunnels: tunnels.fact(),
+                host_addresses: host_addresses.facts(),
                 invalid_packets,
                 throttling: bursts.facts(window),
                 shortages: shortages.facts(window),

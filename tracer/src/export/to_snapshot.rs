@@ -220,6 +220,7 @@ fn episode(of: &Episode) -> snapshot::Episode {
         attempts: of.whole.all,
         recent_failed: of.recent.failed,
         recent_attempts: of.recent.all,
+        recent_attempts_since_failure: Some(of.recent_since_failure),
         last_success: of.last_success.map(time),
     }
 }
@@ -401,6 +402,7 @@ fn figures_of(
         silent: of.tcp.silent,
         unanswered: of.tcp.unanswered,
         connections: connections(&of.tcp),
+        server_failures_since: server_failures(of),
         drops: of
             .drops
             .iter()
@@ -431,4 +433,11 @@ fn connections(counts: &tcp::Counts) -> BTreeMap<String, BTreeMap<String, u64>> 
         }
     }
     sides
+}
+
+fn server_failures(of: &Figures) -> BTreeMap<String, String> {
+    let time = |at| humantime::format_rfc3339_seconds(at).to_string();
+    let all = of.server_failures.iter();
+    all.map(|(ending, since)| (ending.name().to_owned(), time(*since)))
+        .collect()
 }

@@ -132,6 +132,7 @@ mod tests {
             last: at(last),
             whole: Attempts::default(),
             recent: Attempts::default(),
+            recent_since_failure: 0,
             last_success: None,
         };
         let figures = Figures {

@@ -294,7 +294,7 @@ fn list<'a>(
     for (value, n) in ranked.iter().take(most) {
         let room = width.saturating_sub(12);
         let value = shorten(&printable(value), room, theme);
-        lines.push(Line::raw(format!("  {:>7}  {value}", count(*n as u64))));
+        lines.push(Line::raw(format!("  {:>7}  {value}", count(*n))));
     }
     if ranked.len() > most {
         let more = format!("           and {} more", ranked.len() - most);

@@ -1,0 +1,92 @@
+//! An object that is created again does not inherit the start of its predecessor's fault.
+
+use std::time::{Duration, SystemTime};
+
+use tracer_diagnosis::{Answers, words::rfc3339};
+use tracer_model::change::{Action, Change, Object};
+use tracer_model::directory::{Directory, PodState};
+
+use crate::cases::CASES;
+
+/// True if the start of the finding with this cause moves to a creation 20 s before its last failure.
+fn moves(cause: &str, create: impl Fn(&mut Directory, String)) -> bool {
+    let (_, answers) = CASES
+        .iter()
+        .find(|(name, _)| name.starts_with("ten-faults"))
+        .unwrap();
+    let times = |answers: &Answers| -> (SystemTime, SystemTime) {
+        let findings = answers.verdict().unwrap().findings;
+        let causes: Vec<_> = findings.iter().map(|of| of.cause).collect();
+        let own = findings.iter().find(|of| of.cause == cause);
+        own.and_then(|of| of.since.zip(of.last))
+            .unwrap_or_else(|| panic!("{causes:?}"))
+    };
+    let (before, last) = times(answers);
+    let created = last - Duration::from_secs(20);
+    let mut changed = answers.clone();
+    create(&mut changed.directory, rfc3339(created));
+    let (since, _) = times(&changed);
+    let near = created - Duration::from_secs(1)..created + Duration::from_secs(2);
+    assert!(since == before || near.contains(&since), "{since:?}");
+    since != before
+}
+
+#[test]
+fn only_the_creation_of_the_blamed_policy_moves_the_start() {
+    for (name, action, expected) in [
+        ("shop/nobody", Action::Created, true),
+        ("shop/nobody", Action::Changed, false),
+        ("shop/other", Action::Created, false),
+    ] {
+        let has_moved = moves("network-policy", |directory, time| {
+            let object = Object::NetworkPolicy {
+                policy: name.into(),
+                ingress: true,
+                egress: false,
+            };
+            directory.changes.push(Change::new(time, object, action));
+        });
+        assert_eq!(has_moved, expected, "{name} {action:?}");
+    }
+}
+
+#[test]
+fn a_new_service_moves_only_the_start_of_its_own_fault() {
+    for (cause, name, expected) in [
+        ("service-selects-no-pod", "shop/empty", true),
+        ("network-policy", "shop/guarded", false),
+    ] {
+        let has_moved = moves(cause, |directory, time| {
+            let object = Object::Service {
+                service: name.into(),
+            };
+            directory
+                .changes
+                .push(Change::new(time, object, Action::Created));
+        });
+        assert_eq!(has_moved, expected, "{cause}");
+    }
+}
+
+#[test]
+fn new_pods_move_the_start_unless_a_rollout_has_made_them() {
+    for is_rollout in [false, true] {
+        let has_moved = moves("listens-on-loopback", |directory, time| {
+            let pod = "shop/inward".to_owned();
+            let object = Object::Workload {
+                workload_kind: "Deployment".into(),
+                workload: pod.clone(),
+            };
+            directory.changes.extend(is_rollout.then(|| Change {
+                pods: vec![pod.clone()],
+                ..Change::new(time.clone(), object, Action::Changed)
+            }));
+            directory.pods.push(PodState {
+                pod,
+                created: time,
+                ..PodState::default()
+            });
+        });
+        assert_eq!(has_moved, !is_rollout);
+    }
+}
