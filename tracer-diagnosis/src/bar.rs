@@ -3,6 +3,7 @@
 
 use tracer_model::event::{DropReason, Signal};
 use tracer_model::flow::Flow;
+use tracer_model::owner::OwnerRef;
 use tracer_model::question::Scope;
 
 use crate::evidence::{Evidence, refusals::was_ending};
@@ -47,9 +48,7 @@ pub fn passes_low_bar(evidence: &Evidence, symptom: &Symptom, cause: &Explanatio
                 .packet()
                 .is_some_and(|of| evidence.callers.is_scan(of));
             // The event of a local client's connect follows that of its packet, and may show a probe or a fallback.
-            let is_early = symptom
-                .pod
-                .is_some_and(|pod| !pod.starts_with("(unknown)/"))
+            let is_early = symptom.owner().is_some_and(OwnerRef::is_known)
                 && symptom
                     .first()
                     .is_some_and(|first| evidence.counters.age(first) < EVENT_DELAY);

@@ -7,6 +7,8 @@ pub mod settings;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use tracer_model::owner::OwnerRef;
+
 use super::evidence::Evidence;
 use super::words::argument;
 
@@ -97,7 +99,7 @@ impl Command {
     pub fn of_object(verb: &str, object: &str, rest: &str) -> Option<Self> {
         let (namespace, name) = object
             .split_once('/')
-            .filter(|_| !object.starts_with('('))?;
+            .filter(|_| OwnerRef::of(object).is_pod())?;
         let (namespace, name) = (argument(namespace), argument(name));
         Some(Self::kubectl(&format!(
             "{verb} -n {namespace} {name}{rest}"
@@ -117,7 +119,8 @@ impl Command {
     /// Prints the events of one kind, of a pod or of all.
     pub fn events(evidence: &Evidence, kind: &str, pod: Option<&str>) -> Self {
         // The plugin takes `--pod` for a pod of the cluster.
-        let pod = pod.filter(|pod| !pod.starts_with('(') || !evidence.counters.is_in_cluster());
+        let pod =
+            pod.filter(|pod| OwnerRef::of(pod).is_pod() || !evidence.counters.is_in_cluster());
         let pod = pod.map_or_else(String::new, |pod| format!(" --pod {}", argument(pod)));
         Self::tracer(
             evidence,

@@ -10,6 +10,7 @@ use std::time::SystemTime;
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::{Map, Value};
+use tracer_model::owner::OwnerRef;
 use tracer_model::{
     directory::{ContainerState, Directory},
     rule::Rule,
@@ -254,7 +255,7 @@ impl<'a> Explanation<'a> {
     pub fn of_ends(self, symptom: &Symptom<'a>) -> Self {
         let hosts = [symptom.called, symptom.server].into_iter().flatten();
         // Packets of all other nodes count for the same name.
-        let client = symptom.pod.filter(|pod| !pod.starts_with("(unknown)/"));
+        let client = symptom.pod.filter(|pod| OwnerRef::of(pod).is_known());
         self.at_drop(symptom)
             .of(hosts.map(|at| Object::Host(at.ip())))
             .of(client.map(Object::Client))

@@ -3,6 +3,7 @@
 use std::net::{IpAddr, SocketAddr};
 
 use tracer_model::data_path::Plugin;
+use tracer_model::owner::OwnerRef;
 
 use super::command::Command;
 use super::evidence::{Evidence, Failure};
@@ -36,7 +37,7 @@ pub fn show_drops(evidence: &Evidence, packet: Option<&Failure>) -> Option<Comma
             "calico-node -bpf counters dump",
         )),
         Plugin::Ovn => {
-            let packet = packet.filter(|of| !of.pod.starts_with('('))?;
+            let packet = packet.filter(|of| OwnerRef::of(&of.pod).is_pod())?;
             let ((namespace, pod), to) = packet.pod.split_once('/').zip(packet.destination)?;
             Some(Command::on_workstation(format!(
                 "ovnkube-trace -src-namespace {} -src {} {} -dst-port {} -{}",

@@ -58,6 +58,74 @@ pub enum Owner {
     },
 }
 
+/// What an [`Owner`] is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum OwnerKind {
+    /// A pod.
+    Pod,
+    /// A named network namespace.
+    NetworkNamespace,
+    /// A unit or the kernel of the host.
+    Host,
+    /// Everything that is over a limit.
+    Other,
+    /// No owner is known.
+    Unknown,
+    /// Only another version of tracer knows it.
+    Unrecognized,
+}
+
+impl OwnerKind {
+    fn of_labels(namespace: &str, pod: &str) -> Self {
+        match (namespace, pod) {
+            (NETNS, _) => Self::NetworkNamespace,
+            (HOST, _) => Self::Host,
+            (OTHER, OTHER) => Self::Other,
+            (UNKNOWN, UNKNOWN) => Self::Unknown,
+            _ if namespace.starts_with('(') => Self::Unrecognized,
+            _ => Self::Pod,
+        }
+    }
+}
+
+/// An owner as snapshots, facts and findings refer to it: by `NS/NAME`. That text is a key. Decisions use this type.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct OwnerRef<'a> {
+    /// What it is.
+    pub kind: OwnerKind,
+    /// The label `namespace`.
+    pub namespace: &'a str,
+    /// The label `pod`.
+    pub name: &'a str,
+}
+
+impl<'a> OwnerRef<'a> {
+    /// Reads `NS/NAME`.
+    pub fn of(key: &'a str) -> Self {
+        let (namespace, name) = key.split_once('/').unwrap_or((key, ""));
+        Self {
+            kind: OwnerKind::of_labels(namespace, name),
+            namespace,
+            name,
+        }
+    }
+
+    /// True for a pod.
+    pub fn is_pod(self) -> bool {
+        self.kind == OwnerKind::Pod
+    }
+
+    /// True for a unit or the kernel of the host.
+    pub fn is_host(self) -> bool {
+        self.kind == OwnerKind::Host
+    }
+
+    /// False for `(unknown)`.
+    pub fn is_known(self) -> bool {
+        self.kind != OwnerKind::Unknown
+    }
+}
+
 impl Owner {
     /// The owner with these labels, without a uid. A name may come from a file (a network namespace's, a cgroup's) and
     /// contain anything. Here it becomes one line of plain text, before anything shows it.
@@ -96,21 +164,21 @@ impl Owner {
 
     /// The owner with these labels, unchanged. Only a pod has a uid.
     pub fn from_labels(namespace: String, pod: String, uid: Option<String>) -> Self {
-        match (&*namespace, &*pod) {
-            (NETNS, _) => Self::NetworkNamespace(pod),
-            // A unit with this name has the same labels, and so the same series.
-            (HOST, KERNEL) => Self::Kernel,
-            (HOST, _) => Self::HostUnit(pod),
-            (OTHER, OTHER) => Self::Other,
-            (UNKNOWN, UNKNOWN) => Self::Unknown,
-            _ if namespace.starts_with('(') => Self::Unrecognized {
-                namespace,
-                name: pod,
-            },
-            _ => Self::Pod {
+        match OwnerKind::of_labels(&namespace, &pod) {
+            OwnerKind::Pod => Self::Pod {
                 namespace,
                 name: pod,
                 uid,
+            },
+            OwnerKind::NetworkNamespace => Self::NetworkNamespace(pod),
+            // A unit with this name has the same labels, and so the same series.
+            OwnerKind::Host if pod == KERNEL => Self::Kernel,
+            OwnerKind::Host => Self::HostUnit(pod),
+            OwnerKind::Other => Self::Other,
+            OwnerKind::Unknown => Self::Unknown,
+            OwnerKind::Unrecognized => Self::Unrecognized {
+                namespace,
+                name: pod,
             },
         }
     }
@@ -283,6 +351,13 @@ mod tests {
             let read: Owner = rmp_serde::from_slice(&old).unwrap();
             assert_eq!(format!("{read:?}"), format!("{owner:?}"));
             assert_eq!(owner.is_pod(), namespace == "shop");
+            let key = owner.to_string();
+            let referred = OwnerRef::of(&key);
+            assert_eq!((referred.namespace, referred.name), (namespace, pod));
+            assert_eq!(
+                [referred.is_pod(), referred.is_host(), !referred.is_known()],
+                ["shop", "(host)", "(unknown)"].map(|of| of == namespace)
+            );
         }
     }
 }

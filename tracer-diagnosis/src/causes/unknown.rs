@@ -1,5 +1,7 @@
 //! No cause is known. The finding says how far the calls got, and advises only on the hops that are left.
 
+use tracer_model::owner::OwnerRef;
+
 use crate::causes::prelude::*;
 use std::collections::BTreeSet;
 
@@ -83,7 +85,7 @@ pub fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Explanation
     } else {
         symptom.server_pod
     };
-    let server = server.filter(|pod| !pod.starts_with("(unknown)/"));
+    let server = server.filter(|pod| OwnerRef::of(pod).is_known());
     explanation.of(hosts).of(server.map(Object::Name))
 }
 

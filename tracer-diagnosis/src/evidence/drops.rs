@@ -6,6 +6,7 @@ use std::net::{IpAddr, SocketAddr};
 use foldhash::{HashMap, HashMapExt as _};
 use tracer_common::dns;
 use tracer_model::event::{DropReason, Kind};
+use tracer_model::owner::OwnerRef;
 
 use super::events::Events;
 use super::failure::Failure;
@@ -220,7 +221,7 @@ impl<'a> Drops<'a> {
             .copied()
             .find(|packet| {
                 packet.opens
-                    && packet.pod.starts_with("(unknown)/")
+                    && !OwnerRef::of(&packet.pod).is_known()
                     && packet.destination == Some(to)
                     && call.is_failed_connect()
                     && packet.is_during(call)

@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 use std::net::SocketAddr;
 
+use tracer_model::owner::OwnerRef;
 use tracer_model::{
     event::{DropReason, Kind},
     facts::NodeFacts,
@@ -59,7 +60,7 @@ impl<'a> Invalid<'a> {
                 call.destination != Some(server)
             } else {
                 // It still has the node's address, from a masquerade.
-                of.owner().is_none_or(|owner| owner.starts_with('('))
+                of.owner().is_none_or(|owner| !OwnerRef::of(owner).is_pod())
             }
         };
         let earlier = all

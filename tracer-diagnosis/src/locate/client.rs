@@ -9,7 +9,6 @@ use super::calls::Calls;
 use crate::cluster::Cluster;
 use crate::evidence::Evidence;
 use crate::symptoms::{Symptom, What};
-use crate::traffic::is_host;
 
 /// What is known of a client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -84,8 +83,8 @@ impl<'a> Hosts<'a> {
     /// What the client with one of a symptom's [`addresses`] is.
     pub fn client(&self, evidence: &Evidence, symptom: &Symptom, address: IpAddr) -> Client {
         // A pod's own packet may be dropped after its masquerade.
-        let is_sender =
-            symptom.is_client_here(evidence) && symptom.pod.is_some_and(|pod| !is_host(pod));
+        let is_sender = symptom.is_client_here(evidence)
+            && symptom.owner().is_some_and(|owner| !owner.is_host());
         let calls_node = symptom
             .called
             .is_some_and(|at| self.node(at.ip()).is_some());

@@ -9,6 +9,7 @@ use std::net::SocketAddr;
 use tracer_common::tcp::Outcome;
 use tracer_model::directory::ServicePort;
 use tracer_model::event::Signal;
+use tracer_model::owner::OwnerRef;
 use tracer_model::question::Scope;
 
 use crate::cluster::{Cluster, Node};
@@ -138,7 +139,7 @@ impl<'a> Population<'a> {
             });
         by_name
             .or(is_asked.then_some(""))
-            .filter(|_| !pod.starts_with('('))
+            .filter(|_| OwnerRef::of(pod).is_pod())
     }
 
     /// The groups of the symptoms of one fault, the most important symptom first. Empty if nothing comparable is known to work.

@@ -2,6 +2,7 @@
 
 use tracer_common::tcp::Outcome;
 use tracer_model::event::ServiceState;
+use tracer_model::owner::OwnerRef;
 
 use crate::cluster::Node;
 use crate::explanation::{Blame, PORT_CLOSED};
@@ -68,7 +69,7 @@ impl Involved {
 
     /// Adds those of these names that are pods of the cluster.
     pub fn add_pods<'a>(&mut self, pods: impl IntoIterator<Item = &'a str>) {
-        let pods = pods.into_iter().filter(|of| !of.starts_with('('));
+        let pods = pods.into_iter().filter(|of| OwnerRef::of(of).is_pod());
         add(&mut self.pods, pods.map(str::to_owned));
     }
 }
@@ -91,7 +92,7 @@ fn missed_port(Seen { symptom, cause, .. }: Seen) -> Option<(String, u16)> {
             symptom.pod
         }
         _ if cause.family != PORT_CLOSED || symptom.server != symptom.called => None,
-        _ if symptom.is_own_call() && !symptom.pod?.starts_with('(') => {
+        _ if symptom.is_own_call() && symptom.owner()?.is_pod() => {
             symptom.called_pod().or(symptom.pod)
         }
         _ => None,

@@ -4,6 +4,7 @@ use std::{cmp::Reverse, collections::BTreeMap, net::IpAddr, time::SystemTime};
 
 use serde_json::{Map, Value};
 use tracer_common::tcp::Outcome;
+use tracer_model::owner::OwnerRef;
 use tracer_model::{
     event::{FailureKind, ServiceState},
     history::NAMED_PODS,
@@ -50,8 +51,7 @@ fn namespace(object: &str) -> &str {
 fn first_pods<'a>(pods: impl Iterator<Item = &'a str>) -> Vec<&'a str> {
     let mut by_namespace: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
     let mut ranked = Vec::new();
-    // What is not a pod has a word in parentheses.
-    for pod in pods.filter(|pod| !pod.starts_with('(')) {
+    for pod in pods.filter(|pod| OwnerRef::of(pod).is_pod()) {
         let earlier = by_namespace.entry(namespace(pod)).or_default();
         if earlier.len() < NAMED_PODS && !earlier.contains(&pod) {
             ranked.push((earlier.len(), pod));
@@ -164,7 +164,10 @@ impl Team<'_> {
         if let Some(service) = service {
             return Target::Service(service);
         }
-        if let Some(pod) = symptom.called_pod().filter(|pod| !pod.starts_with('(')) {
+        if let Some(pod) = symptom
+            .called_pod()
+            .filter(|pod| OwnerRef::of(pod).is_pod())
+        {
             return self.own(pod).map_or(Target::OtherNamespace, Target::Pod);
         }
         let is_outside = |address: &IpAddr| {

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use tracer_common::{dns::Cause, tcp::Outcome};
+use tracer_model::owner::{OwnerKind, OwnerRef};
 use tracer_model::{
     event::{FailureKind, Family},
     rule::Rule,
@@ -106,7 +107,10 @@ fn of_kind<'a>(evidence: &'a Evidence, kind: FailureKind) -> Vec<Symptom<'a>> {
     for (pod, episode) in failing {
         let own = events.get(pod).unwrap_or(Events::NONE);
         let mut counted = episode.recent_failed;
-        if pod.starts_with("(other)/") || pod.starts_with("(unknown)/") {
+        if matches!(
+            OwnerRef::of(pod).kind,
+            OwnerKind::Other | OwnerKind::Unknown
+        ) {
             let elsewhere = misfiled.min(counted.saturating_sub(own.total()));
             (misfiled, counted) = (misfiled - elsewhere, counted - elsewhere);
         }

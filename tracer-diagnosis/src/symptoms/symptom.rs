@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use std::time::SystemTime;
 
 use tracer_common::{dns, tcp::Outcome};
+use tracer_model::owner::OwnerRef;
 use tracer_model::{
     event::{DropReason, FailureKind, Peer, ServiceState},
     rule::Rule,
@@ -125,6 +126,11 @@ impl<'a> Symptom<'a> {
             }),
             ..Self::new(What::State, Rule::ObjectState, pod)
         }
+    }
+
+    /// What [`Self::pod`] is.
+    pub fn owner(&self) -> Option<OwnerRef<'a>> {
+        self.pod.map(OwnerRef::of)
     }
 
     /// The kind, if the agent counts it.
@@ -377,7 +383,7 @@ impl<'a> Symptom<'a> {
             return self.called.and_then(|at| evidence.owner(at.ip())).is_some();
         }
         // A packet of another node counts for its receiver, or for no pod.
-        let is_sender = |pod: &str| Some(pod) != self.server_pod && !pod.starts_with("(unknown)/");
+        let is_sender = |pod: &str| Some(pod) != self.server_pod && OwnerRef::of(pod).is_known();
         self.what != What::Packets || self.pod.is_some_and(is_sender)
     }
 

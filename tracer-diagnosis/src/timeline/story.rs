@@ -5,6 +5,7 @@ use std::time::{Duration, SystemTime};
 
 use schemars::JsonSchema;
 use serde::{Serialize, Serializer};
+use tracer_model::owner::OwnerRef;
 use tracer_model::{
     history::{Change, Entry, PathChange, Severity, Total},
     question::Scope,
@@ -243,7 +244,10 @@ fn is_asked(member: &Member, scope: &Scope) -> bool {
 
 /// False for a pod that only shares a fault with the subject. A name in parentheses is no pod.
 fn is_shown(pod: &str, node: &str, scope: &Scope) -> bool {
-    scope.has_node(node) || scope.service().is_some() || scope.has_pod(pod) || pod.starts_with('(')
+    scope.has_node(node)
+        || scope.service().is_some()
+        || scope.has_pod(pod)
+        || !OwnerRef::of(pod).is_pod()
 }
 
 fn sum(members: &[&Member], scope: &Scope, pod: Option<&str>) -> Vec<Total> {

@@ -13,6 +13,7 @@ pub mod servers;
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::net::{IpAddr, SocketAddr};
 
+use tracer_model::owner::OwnerRef;
 use tracer_model::{
     directory::{Directory, ServicePort},
     flow::{Flow, Side, Traffic},
@@ -103,7 +104,7 @@ impl<'a> Connections<'a> {
         for (_, flow) in all.flows.values().flatten() {
             if let Some(client) = all.pods.get(&flow.address)
                 && flow.side == Side::Server
-                && !is_host(&flow.pod)
+                && !OwnerRef::of(&flow.pod).is_host()
             {
                 all.by_client.entry(client).or_default().push(flow);
             }
@@ -117,10 +118,14 @@ impl<'a> Connections<'a> {
             return;
         }
         self.flows.entry(&flow.pod).or_default().push((node, flow));
-        if let Some(owner) = flow.last_owner.as_deref().filter(|of| !is_host(of)) {
+        if let Some(owner) = flow
+            .last_owner
+            .as_deref()
+            .filter(|of| !OwnerRef::of(of).is_host())
+        {
             self.pods.insert(flow.address, owner);
             self.homes.insert(owner, node);
-            if is_host(&flow.pod) && flow.side == Side::Client {
+            if OwnerRef::of(&flow.pod).is_host() && flow.side == Side::Client {
                 let probes = self.probes.entry((owner, flow.port)).or_default();
                 *probes = probes.saturating_add(flow.traffic.calls());
             }
@@ -211,8 +216,4 @@ impl<'a> Connections<'a> {
         let named = |at: &SocketAddr| Some((*self.pods.get(&at.ip())?, at.port()));
         service.backends.iter().filter_map(named).collect()
     }
-}
-
-pub(crate) fn is_host(pod: &str) -> bool {
-    pod.starts_with("(host)/")
 }

@@ -1,6 +1,7 @@
 //! A connect fails before it sends a packet, because it gets no local port.
 
 use tracer_model::facts::PortRange;
+use tracer_model::owner::{OwnerKind, OwnerRef};
 
 use crate::causes::prelude::*;
 use crate::thresholds::FAILED_WITHOUT_WAITING;
@@ -64,7 +65,13 @@ fn exhausted(case: &Case, pod: &str) -> Description {
     // Only a pod with its own network has one. On the host, outgoing connections could take the ports of its services.
     let range = evidence.facts().port_ranges.iter().find(|of| of.pod == pod);
     let command = match range {
-        None if pod.starts_with('(') && !pod.starts_with("(netns)/") => Command::check("ss -s"),
+        None if !matches!(
+            OwnerRef::of(pod).kind,
+            OwnerKind::Pod | OwnerKind::NetworkNamespace
+        ) =>
+        {
+            Command::check("ss -s")
+        }
         None => Command::check("cat /proc/sys/net/ipv4/ip_local_port_range")
             .note("securityContext.sysctls can widen it, unless the pod uses the node's network"),
         Some(range) => widen(range).unwrap_or_else(|| {

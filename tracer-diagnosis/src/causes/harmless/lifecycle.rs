@@ -12,6 +12,8 @@ mod stuck;
 use std::time::SystemTime;
 
 pub use self::stuck::stuck_starts;
+use tracer_model::owner::OwnerRef;
+
 use crate::bar::Bar;
 use crate::causes::prelude::*;
 use crate::evidence::lifecycle::Life;
@@ -97,7 +99,7 @@ impl<'a, 'b> Trial<'a, 'b> {
         // Packets of another node count for no pod.
         let pod = symptom
             .pod
-            .filter(|pod| !pod.starts_with("(unknown)/"))
+            .filter(|pod| OwnerRef::of(pod).is_known())
             .or(symptom.server_pod)?;
         let own = evidence.lives.named(pod, last)?;
         Some(Self {

@@ -1,6 +1,7 @@
 //! A pod does not serve yet, and only probes call it: the kubelet's, a monitor's, or its own.
 
 use tracer_model::event::Signal;
+use tracer_model::owner::{OwnerKind, OwnerRef};
 
 use crate::causes::prelude::*;
 use crate::thresholds::{
@@ -53,9 +54,9 @@ fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanat
         return None;
     }
     let is_own_namespace = Some(last.netns) == evidence.counters.snapshot.netns;
-    let prober = match client {
-        _ if client.starts_with("(host)/") => Prober::Node,
-        _ if client.starts_with("(netns)/") && is_own_namespace => Prober::Node,
+    let prober = match OwnerRef::of(client).kind {
+        OwnerKind::Host => Prober::Node,
+        OwnerKind::NetworkNamespace if is_own_namespace => Prober::Node,
         _ if client == server => Prober::Itself,
         _ => Prober::Other,
     };

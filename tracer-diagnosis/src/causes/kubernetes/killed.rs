@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, HashSet};
 
 use tracer_model::directory::ProbeKind;
+use tracer_model::owner::OwnerRef;
 
 use super::BadState;
 use crate::causes::harmless::{restart, rollout, starting};
@@ -182,7 +183,7 @@ fn workload(kill: Kill<'_>) -> &str {
 
 /// True for calls of a node to one of its own pods.
 fn is_probe(symptom: &Symptom) -> bool {
-    symptom.server_pod.is_some() && symptom.pod.is_some_and(|of| of.starts_with("(host)/"))
+    symptom.server_pod.is_some() && symptom.owner().is_some_and(OwnerRef::is_host)
 }
 
 fn describe(case: &Case, cluster: &Cluster, kill: Kill, others: &[&str]) -> Description {

@@ -2,6 +2,7 @@
 
 use std::collections::HashMap;
 
+use tracer_model::owner::OwnerRef;
 use tracer_model::{
     data_path::Plugin,
     facts::{FirewallRule, RuleKind},
@@ -52,12 +53,12 @@ fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanat
 /// fails until the client gives up and connects again, which takes most of a minute.
 fn cuts_off_api_server(evidence: &Evidence, symptom: &Symptom) -> bool {
     let is_kubelet = symptom
-        .pod
-        .is_some_and(|pod| pod.starts_with("(host)/kubelet"));
+        .owner()
+        .is_some_and(|owner| owner.is_host() && owner.name.starts_with("kubelet"));
     let is_api_server = symptom
         .server
         .is_some_and(|at| at.port() == API_SERVER_PORT || is_kubelet && at.port() == HTTPS_PORT);
-    let is_of_node = symptom.pod.is_some_and(|pod| pod.starts_with("(host)/"));
+    let is_of_node = symptom.owner().is_some_and(OwnerRef::is_host);
     if symptom.what != What::Packets
         || !is_api_server
         || !is_of_node

@@ -3,6 +3,7 @@
 use std::{collections::BTreeSet, net::IpAddr};
 
 use tracer_model::facts::{BrokenRoute, RouteFault};
+use tracer_model::owner::OwnerRef;
 
 use crate::causes::prelude::*;
 use crate::words::{argument, counted, list};
@@ -173,7 +174,7 @@ fn by_default_route<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option
             source,
             node_reaches,
             was_masqueraded,
-        } if symptom.pod.is_none_or(|pod| !pod.starts_with("(host)/")) => {
+        } if !symptom.owner().is_some_and(OwnerRef::is_host) => {
             let describe = move |case: &Case| Description {
                 headline: format!(
                     "{} {} not masquerade calls to {}",

@@ -5,6 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::time::SystemTime;
 
+use tracer_model::owner::OwnerRef;
+
 use crate::causes::name::server_error;
 use crate::causes::network::next_hop;
 use crate::causes::prelude::*;
@@ -196,7 +198,7 @@ fn one_replica<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Expl
         } else {
             "no answer"
         };
-        let ask = pod.filter(|pod| main.server_pod.is_none() && !pod.starts_with('('));
+        let ask = pod.filter(|pod| main.server_pod.is_none() && OwnerRef::of(pod).is_pod());
         let ask =
             ask.map(|pod| Command::kubectl(&format!("tracer why {}", crate::words::argument(pod))));
         let log = pod.and_then(|pod| Command::of_object("logs", pod, " --tail=50"));
