@@ -4,12 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::UdpSocket;
 use std::ops::Range;
 use std::thread::sleep;
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime};
 
 use serde_json::Value;
 use tests::churn::{ABSENT, GATEWAYS, Node, PORTS, Pod, Truth};
 use tests::events::Event;
 use tests::nft::Rules;
+use tests::process::{run, tracer};
 use tests::wait::ensure;
 use tests::{Agent, eventually};
 
@@ -141,6 +142,7 @@ fn churn(rounds: usize, mut live: impl FnMut(&Agent, &[Pod])) {
     let agent = churn.node.agent();
     let mut events = agent.events();
     play(&mut churn, &agent);
+    let verdict = agent.why(None);
 
     let running = churn.running.iter().map(|pod| pod.truth.clone());
     let pods: Vec<Truth> = churn.ended.iter().cloned().chain(running).collect();
@@ -154,7 +156,7 @@ fn churn(rounds: usize, mut live: impl FnMut(&Agent, &[Pod])) {
     earlier.listen(Duration::ZERO);
     events.listen(Duration::ZERO);
     check_events(earlier.seen.iter().chain(&events.seen), &pods, &unseen);
-    check_findings(&agent, &pods);
+    check_findings(&agent, &verdict, &pods);
     agent.stop_cleanly();
 }
 
@@ -215,8 +217,66 @@ fn check_events<'a>(
     assert!(unknown <= named.values().sum::<usize>() / 100);
 }
 
-fn check_findings(agent: &Agent, pods: &[Truth]) {
-    let _: Value = agent.why(None);
+/// The failures of each pod in the totals of these findings or stories, without dropped packets.
+fn failed_calls(findings: &Value, by_pod: &str) -> BTreeMap<String, u64> {
+    let totals = findings.as_array().unwrap().iter();
+    let totals = totals.filter_map(|of| of["totals"].as_array()).flatten();
+    let calls = totals.filter(|of| of["kind"] != "packets_dropped" && of["indirect"] != true);
+    let mut failed = BTreeMap::new();
+    for (pod, count) in calls.filter_map(|of| of[by_pod].as_object()).flatten() {
+        if let Some(name) = pod.strip_prefix("shop/") {
+            *failed.entry(name.to_owned()).or_default() += count.as_u64().unwrap();
+        }
+    }
+    failed
+}
+
+fn why(agent: &Agent, arguments: &[&str]) -> String {
+    let mut command = tracer();
+    command.args(["why", "--agent", &agent.address()]);
+    run(command.args(arguments), SOON).stdout
+}
+
+/// The sum of the totals of a pod's stories, without dropped packets.
+fn calls_in_timeline(agent: &Agent, pod: &str) -> u64 {
+    let answer = why(
+        agent,
+        &[&format!("shop/{pod}"), "--since=10m", "--output=json"],
+    );
+    let answer: Value = serde_json::from_str(&answer).unwrap();
+    let stories = answer["stories"].as_array().unwrap().iter();
+    let totals = stories.filter_map(|of| of["totals"].as_array()).flatten();
+    let calls = totals.filter(|of| of["indirect"] != true);
+    calls.map(|of| of["count"].as_u64().unwrap()).sum()
+}
+
+/// Neither the verdict nor the timeline gives a pod more failed lookups and connects than it made.
+fn check_findings(agent: &Agent, verdict: &Value, pods: &[Truth]) {
+    let mut made: BTreeMap<&str, u64> = BTreeMap::new();
+    for pod in pods {
+        *made.entry(&pod.name).or_default() += 2 * pod.calls;
+    }
+    let of_verdict = failed_calls(&verdict["findings"], "by_pod");
+    assert!(!of_verdict.is_empty(), "{verdict}");
+    let mut sum = 0;
+    for (name, made) in &made {
+        let shown = [
+            of_verdict.get(*name).copied().unwrap_or_default(),
+            calls_in_timeline(agent, name),
+        ];
+        assert!(
+            shown.iter().all(|n| n <= made),
+            "{name} made {made}, not {shown:?}: {}",
+            why(agent, &[&format!("shop/{name}"), "--since=10m"])
+        );
+        sum += shown[1];
+    }
+    println!(
+        "the timeline has {sum} of {} calls",
+        made.values().sum::<u64>()
+    );
+    println!("{}", why(agent, &["--since=10m"]));
+    assert!(sum > 0);
 }
 
 #[test]
@@ -305,6 +365,62 @@ fn answers_count_for_a_pod_only_if_no_other_can_have_asked() {
         answer(ask(&mut last));
         ensure(counts(&agent, DROPS).contains_key("last"), || {
             "the new pod gets no count".into()
+        })
+    });
+    agent.stop_cleanly();
+}
+
+#[test]
+fn a_pod_has_neither_the_failures_nor_the_start_of_an_earlier_pod_with_its_name() {
+    let node = Node::start();
+    let agent = node.agent();
+    let await_calls = |pod: Option<&str>, calls: u64| {
+        eventually(SOON, || {
+            let verdict = agent.why(pod);
+            let shown = failed_calls(&verdict["findings"], "by_pod").remove("db-0");
+            ensure(shown == Some(calls), || why(&agent, pod.as_slice())).map(|()| verdict)
+        })
+    };
+    let mut old = node.start_pod(0, 1, "db-0");
+    node.report_address(&old);
+    old.fail(12);
+    await_calls(Some("shop/db-0"), 24);
+    old.fail(3);
+    node.api.delete_pod(&node.kill(old).uid());
+    let mut new = node.start_pod(0, 2, "db-0");
+    node.report_address(&new);
+    await_calls(None, 30);
+    let text = why(&agent, &[]);
+    assert!(
+        text.contains("15 lookups of an earlier shop/db-0"),
+        "{text}"
+    );
+    let text = why(&agent, &["shop/db-0"]);
+    assert!(
+        text.starts_with("pod shop/db-0 on node lab: fine"),
+        "{text}"
+    );
+
+    // It calls the same ports.
+    new.truth.number = 1;
+    let began = SystemTime::now() - Duration::from_secs(1);
+    new.fail(9);
+    let verdict = await_calls(Some("shop/db-0"), 18);
+    println!(
+        "{text}{}{}{}",
+        why(&agent, &[]),
+        why(&agent, &["shop/db-0"]),
+        why(&agent, &["--since=5m"])
+    );
+    for finding in verdict["findings"].as_array().unwrap() {
+        let since = humantime::parse_rfc3339(finding["since"].as_str().unwrap()).unwrap();
+        assert!(since >= began, "{finding}");
+    }
+    await_calls(None, 48);
+    await_counts(&agent, LOOKUPS, &[("db-0", 24)]);
+    eventually(SOON, || {
+        ensure(calls_in_timeline(&agent, "db-0") == 48, || {
+            why(&agent, &["shop/db-0", "--since=10m"])
         })
     });
     agent.stop_cleanly();

@@ -23,7 +23,9 @@ pub fn reported<'a, 's>(
     let views = explain_at(&evidence, Bar::Low);
     let fails = |pod: &&Pod| {
         let pod = name(pod);
-        let faults = faults(&evidence, views.pod(&pod), Scale::Pod(&pod));
+        let mut seen = views.pod(&pod);
+        seen.retain(|of| of.is_incoming || !of.symptom.is_pod_replaced);
+        let faults = faults(&evidence, seen, Scale::Pod(&pod));
         faults
             .iter()
             .any(|fault| matches!(fault.weight, Weight::Node | Weight::Elsewhere))

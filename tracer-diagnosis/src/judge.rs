@@ -188,9 +188,18 @@ fn parts<'a>(
             .filter(|_| symptom.is_server_end && symptom.events.is_empty());
         client.is_none_or(|at| !cluster.connections.has_watched_pod(at.ip()))
     });
+    // An earlier pod with that name, on this node or on another, is not the one that was asked for.
+    let is_of_predecessor = |Seen { symptom, .. }: &Seen| {
+        scope.is_one_pod()
+            && symptom.pod == scope.only_pod()
+            && (symptom.is_pod_replaced || question.home.is_some() && !is_home)
+    };
+    seen.retain(|of| !is_of_predecessor(of));
     let places: HashSet<usize> = seen.iter().map(|of| of.place).collect();
     let mut rest = views.node();
-    rest.retain(|of| !places.contains(&of.place) && !of.symptom.is_below_threshold);
+    rest.retain(|of| {
+        !places.contains(&of.place) && !of.symptom.is_below_threshold && !is_of_predecessor(of)
+    });
     [(seen, scale, true), (rest, Scale::EachPod, false)].map(|(seen, scale, is_asked)| {
         let faults = faults(node.evidence, seen, scale).into_iter();
         let parts = faults.map(|mut fault| {

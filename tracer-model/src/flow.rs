@@ -40,6 +40,9 @@ impl Side {
 pub struct Flow {
     /// `NS/NAME`.
     pub pod: String,
+    /// True if a later pod on this node has that name by now.
+    #[serde(default, skip_serializing_if = "Not::not")]
+    pub pod_replaced: bool,
     /// The end that the pod is.
     pub side: Side,
     /// The other end as the pod's socket sees it: a Service's address for a client, a masqueraded address for a server.

@@ -33,6 +33,8 @@ pub struct Failure {
     pub kind: Field<Kind>,
     /// `NS/NAME` of the pod that it counts for.
     pub pod: String,
+    /// True if a later pod has that name by now.
+    pub is_pod_replaced: bool,
     /// Inode of the network namespace.
     pub netns: u32,
     /// The process that made the call, by its ID on the host.
@@ -122,6 +124,7 @@ impl Default for Failure {
             count: 1,
             kind: Field::default(),
             pod: String::new(),
+            is_pod_replaced: false,
             netns: 0,
             pid: None,
             comm: None,
@@ -377,6 +380,7 @@ impl Failure {
             count: 1 + u64::from(event.omitted),
             kind: event.details.kind(),
             pod: full_name(&event.pod),
+            is_pod_replaced: event.pod_replaced,
             netns: event.netns,
             pid: event.pid.map(NonZeroU32::get),
             comm: event.comm.as_ref().and_then(Field::text),

@@ -79,7 +79,7 @@ impl Team<'_> {
         let mut seen: Vec<&Seen> = fault
             .seen
             .iter()
-            .filter(|of| of.symptom.pod == pod)
+            .filter(|of| of.symptom.pod == pod && !of.symptom.is_pod_replaced)
             .collect();
         if seen.is_empty() {
             seen.extend(fault.seen.iter().filter(|of| server_at_fault(of) == pod));

@@ -18,7 +18,7 @@ use crate::words::{count, counted, list, seconds, share};
 pub(super) fn hit(evidence: &Evidence, tally: &Tally, earlier: Option<&Tally>) -> Option<String> {
     let events = tally.events();
     let main = tally.main();
-    let who = who(&tally.pods);
+    let who = who(tally);
     let of = who
         .as_ref()
         .map_or_else(String::new, |who| format!(" of {who}"));
@@ -187,11 +187,19 @@ fn attempts(tally: &Tally) -> Option<(u64, &'static str)> {
     })
 }
 
-/// `shop/cart`, `shop/cart and shop/web`, or `28 pods`.
-fn who(pods: &[&str]) -> Option<String> {
-    match pods.len() {
+/// `shop/cart`, `shop/cart and an earlier shop/db-0`, or `28 pods`.
+fn who(tally: &Tally) -> Option<String> {
+    let hit = tally.distinct(|of| Some((of.pod?, of.is_pod_replaced)));
+    let pods = tally
+        .pods
+        .iter()
+        .flat_map(|pod| hit.range((*pod, false)..=(*pod, true)));
+    let name = |(pod, is_replaced): &(&str, bool)| {
+        format!("{}{pod}", if *is_replaced { "an earlier " } else { "" })
+    };
+    match hit.len() {
         0 => None,
-        1..=PATTERN => Some(list(pods.iter())),
+        1..=PATTERN => Some(list(pods.map(name).collect::<Vec<_>>().iter())),
         many => Some(format!("{} pods", count(many as u64))),
     }
 }

@@ -161,6 +161,8 @@ impl<'a> Tally<'a> {
         let attempts = pods.values().try_fold(0, |sum: u64, (failed, attempts)| {
             Some(sum.saturating_add((*attempts)?.max(*failed)))
         });
+        // Those of a replaced pod are not known.
+        let attempts = attempts.filter(|_| !seen.iter().any(|of| of.symptom.is_pod_replaced));
         let mut named: Vec<_> = pods
             .iter()
             .filter_map(|(pod, (failed, _))| Some(((*pod)?, *failed)))

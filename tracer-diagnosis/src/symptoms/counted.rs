@@ -79,10 +79,13 @@ fn of_kind<'a>(evidence: &'a Evidence, kind: FailureKind) -> Vec<Symptom<'a>> {
     if of_node.is_none() && failing.is_empty() {
         return Vec::new();
     }
-    let mut events: BTreeMap<&str, Events> = BTreeMap::new();
+    let mut events: BTreeMap<(&str, bool), Events> = BTreeMap::new();
     for &event in evidence.just_before.iter().chain(&evidence.events) {
         if kind_of(event) == Some(kind) {
-            events.entry(&event.pod).or_default().push(event);
+            events
+                .entry((&event.pod, event.is_pod_replaced))
+                .or_default()
+                .push(event);
         }
     }
     let blank = |pod, episode| Symptom {
@@ -92,9 +95,10 @@ fn of_kind<'a>(evidence: &'a Evidence, kind: FailureKind) -> Vec<Symptom<'a>> {
     let mut symptoms = Vec::new();
     // A pod above `--max-pods`, or one that was named late, is counted under another name.
     let mut misfiled = 0;
-    for (pod, events) in &events {
-        if !failing.contains_key(pod) && of_node.is_some() {
-            misfiled += events.total();
+    for ((pod, is_replaced), events) in &events {
+        if (*is_replaced || !failing.contains_key(pod)) && of_node.is_some() {
+            // A replaced pod has no counter for the window.
+            misfiled += if *is_replaced { 0 } else { events.total() };
             let window = counters.snapshot.window_seconds;
 
             symptoms.extend(by_server(
@@ -105,7 +109,7 @@ fn of_kind<'a>(evidence: &'a Evidence, kind: FailureKind) -> Vec<Symptom<'a>> {
         }
     }
     for (pod, episode) in failing {
-        let own = events.get(pod).unwrap_or(Events::NONE);
+        let own = events.get(&(pod, false)).unwrap_or(Events::NONE);
         let mut counted = episode.recent_failed;
         if matches!(
             OwnerRef::of(pod).kind,

@@ -27,29 +27,38 @@ pub(super) fn by_server<'a>(
             (event.destination, unheard.or(event.server()), false)
         };
         let reason = event.drop_reason.as_ref().map(DropReason::name);
-        let flow = flows.entry((ends, reason, &event.reset_reason, event.changes_family()));
+        let flow = flows.entry((
+            ends,
+            event.is_pod_replaced,
+            reason,
+            &event.reset_reason,
+            event.changes_family(),
+        ));
         flow.or_default().push(event);
     }
     let flows = flows.into_iter();
     flows
-        .map(|(((called, server, is_server_end), ..), events)| {
-            let mut symptom = Symptom {
-                called,
-                server,
-                is_server_end,
-                failed: events.total(),
-                dropped: match blank.lookup_cause() {
-                    Some(cause) => evidence.drops.of_lookups(cause, &events),
-                    None => evidence.drops.of_connections(&events),
-                },
-                events,
-                ..blank.clone()
-            };
-            if !is_server_end {
-                find_server(evidence, &mut symptom);
-            }
-            symptom
-        })
+        .map(
+            |(((called, server, is_server_end), is_pod_replaced, ..), events)| {
+                let mut symptom = Symptom {
+                    is_pod_replaced,
+                    called,
+                    server,
+                    is_server_end,
+                    failed: events.total(),
+                    dropped: match blank.lookup_cause() {
+                        Some(cause) => evidence.drops.of_lookups(cause, &events),
+                        None => evidence.drops.of_connections(&events),
+                    },
+                    events,
+                    ..blank.clone()
+                };
+                if !is_server_end {
+                    find_server(evidence, &mut symptom);
+                }
+                symptom
+            },
+        )
         .collect()
 }
 

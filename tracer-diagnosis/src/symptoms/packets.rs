@@ -57,7 +57,12 @@ pub(super) fn symptoms<'a>(
                 || requests == Requests::All && drop.is_request() && meaning(reason).is_some())
             && !explained.includes(drop, flow)
         {
-            let key = (reason.name(), flow, &drop.pod, &drop.dropped_in);
+            let key = (
+                reason.name(),
+                flow,
+                &drop.pod,
+                (drop.is_pod_replaced, &drop.dropped_in),
+            );
             flows.entry(key).or_default().push(drop);
         }
     }
@@ -70,6 +75,7 @@ pub(super) fn symptoms<'a>(
         let receiver = last.receiver().filter(|_| !flow.is_answer).or(refusing);
         let called = last.translated_from.filter(|_| !flow.is_answer);
         let mut symptom = Symptom {
+            is_pod_replaced: last.is_pod_replaced,
             called: called.or(Some(flow.server)),
             server: Some(flow.server),
             server_pod: receiver.or_else(|| evidence.owner(flow.server.ip())),

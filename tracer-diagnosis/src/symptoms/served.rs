@@ -52,6 +52,7 @@ pub(super) fn symptoms<'a>(evidence: &'a Evidence, known: &[Symptom]) -> Vec<Sym
             .or_insert_with(|| first_failure(evidence, flow, result));
         let client = Some((flow.address, 0).into());
         Some(Symptom {
+            is_pod_replaced: flow.pod_replaced,
             called: client,
             server: client,
             is_server_end: true,

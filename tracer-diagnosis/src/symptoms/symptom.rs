@@ -53,6 +53,8 @@ pub struct Symptom<'a> {
     pub rule: Rule,
     /// `NS/NAME` of the pod that the failures count for: usually the client. `None` for the whole node.
     pub pod: Option<&'a str>,
+    /// True if a later pod has that name by now. The counters under that name are the later pod's.
+    pub is_pod_replaced: bool,
     /// The address that the client called. If `is_server_end`, the client's address with port 0.
     pub called: Option<SocketAddr>,
     /// Where the packets were sent: the address behind a Service, if it is known.
@@ -92,6 +94,7 @@ impl<'a> Symptom<'a> {
             what,
             rule,
             pod,
+            is_pod_replaced: false,
             called: None,
             server: None,
             server_pod: None,

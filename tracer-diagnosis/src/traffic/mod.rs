@@ -73,7 +73,7 @@ impl<'a> Connections<'a> {
             all.watched.extend(snapshot.flows.is_some().then_some(node));
             let flows = snapshot.flows.iter().flatten();
             let is_compared = compared_flows(snapshot, scope);
-            for flow in flows.filter(|of| is_compared(of)) {
+            for flow in flows.filter(|of| is_compared(of) && !of.pod_replaced) {
                 all.add(node, flow);
             }
         }

@@ -58,6 +58,13 @@ pub struct Event {
     #[serde(default = "labels::missing", with = "labels")]
     #[schemars(with = "labels::Pod<'static>")]
     pub pod: Arc<Owner>,
+    /// True if a later pod on this node has that name by now, as in a StatefulSet.
+    #[serde(
+        default,
+        skip_serializing_if = "std::ops::Not::not",
+        deserialize_with = "lenient"
+    )]
+    pub pod_replaced: bool,
     /// Inode of the network namespace.
     #[serde(default, deserialize_with = "lenient")]
     pub netns: u32,

@@ -474,7 +474,7 @@ mod tests {
                     node: Some(text(4)),
                     ..Peer::default()
                 })),
-                omitted: 0,
+                omitted: 0, pod_replaced: false,
                 details: Details::DnsFailure(Lookup {
                     qname: qname.into(),
                     qtype: qtype.into(),

@@ -12,6 +12,7 @@ fn event() -> Event {
         pid: None,
         peer: None,
         omitted: 0,
+        pod_replaced: false,
         details: Details::NeighbourOverflow {
             family: Family::Ipv4.into(),
             destination: IpAddr::from([10, 0, 0, 1]).into(),

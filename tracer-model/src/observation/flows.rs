@@ -70,7 +70,12 @@ pub(super) fn shorten(snapshot: &mut Snapshot, scope: &Scope, most: usize) {
         } else {
             0
         };
-        let key = (&flow.pod, flow.side, port, flow.via_proxy);
+        let key = (
+            (&flow.pod, flow.pod_replaced),
+            flow.side,
+            port,
+            flow.via_proxy,
+        );
         groups.entry(key).or_default().push(flow);
     }
     let sums = groups.into_iter().map(|((_, _, port, _), all)| Flow {

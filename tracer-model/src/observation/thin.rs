@@ -240,7 +240,10 @@ fn flows(
                 follows,
             ),
         );
-        let of_pod = number(&mut of_pods, (failure, pod_of(event), &ends.dropped_in));
+        let of_pod = number(
+            &mut of_pods,
+            (failure, pod_of(event), event.pod_replaced, &ends.dropped_in),
+        );
         let flow = number(&mut numbers, (of_pod, ends.client, ends.called));
         if flow == flows.len() {
             flows.push(Flow {

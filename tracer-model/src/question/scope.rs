@@ -98,6 +98,11 @@ impl Scope {
         self.pods.first().filter(|_| !has_more).map(String::as_str)
     }
 
+    /// True if it is about one pod itself, and not about a workload with one pod.
+    pub fn is_one_pod(&self) -> bool {
+        self.only_pod().is_some() && self.workload.is_none()
+    }
+
     /// The pods of the workload or the selector that is asked for.
     pub fn workload(&self) -> Option<&BTreeSet<String>> {
         Some(&self.pods).filter(|pods| pods.len() > 1 && self.service.is_none())

@@ -339,7 +339,7 @@ impl Aggregate {
     /// A pod that is recreated under its name continues the counters, because it has the same labels. Its windows and episodes
     /// start empty, and its uid stands for the name from then on.
     fn follow_replacements(&mut self, node: &mut NodeFigures, resolver: &Resolver) {
-        let is_replaced = |owner: &Owner| resolver.successor(owner).is_some();
+        let is_replaced = |owner: &Owner| resolver.is_replaced(owner);
         let ended = self.windows.extract_if(|owner, _| is_replaced(owner));
         let ended: Vec<Arc<Owner>> = ended.map(|(owner, _)| owner).collect();
         self.neigh.set_aside(&ended, is_replaced);

@@ -422,6 +422,7 @@ impl Collector {
             // A new pod: the sources may know it by now.
             self.aggregate.update_again(&resolver, now, second);
         }
+        self.hub.set_replaced(resolver.replaced_uids());
         if self
             .retired
             .is_none_or(|at| at.elapsed() >= RETIRE_INTERVAL)

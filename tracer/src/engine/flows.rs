@@ -120,13 +120,14 @@ impl Flows {
             if entry.steps.is_empty() {
                 entry.steps.shrink_to_fit();
             }
-            if entry.owner.is_none() && entry.is_current() {
+            // A static pod goes on under another uid if its mirror in the API is recreated.
+            let is_open = entry
+                .owner
+                .as_ref()
+                .is_none_or(|of| resolver.is_replaced(of));
+            if is_open && entry.is_current() {
                 entry.owner = resolver.resolve(&entry.identity(), When::at(now));
             }
-            // They would be added to the flows of the new pod with that name.
-            entry
-                .owner
-                .take_if(|owner| resolver.successor(owner).is_some());
             entry.seen == now
         });
     }
@@ -134,26 +135,29 @@ impl Flows {
     /// The flows of the window. If there are too many, each pod keeps those with most failures, then its busiest.
     pub fn now(&mut self) -> Vec<Flow> {
         self.read();
-        let mut sums: BTreeMap<Key, Sum> = BTreeMap::new();
+        let resolver = lock(&self.resolver);
+        let mut sums: BTreeMap<(Key, bool), Sum> = BTreeMap::new();
         for entry in self.entries.values().filter(|of| of.is_current()) {
             if let Some(key) = entry.key() {
-                sums.entry(key).or_default().add(entry);
+                let is_replaced = resolver.is_replaced(&key.0);
+                sums.entry((key, is_replaced)).or_default().add(entry);
             }
         }
-        let resolver = lock(&self.resolver);
-        let flow = |((owner, side, address, port, via_proxy), sum): (Key, Sum)| {
-            let used = sum.changed.filter(|_| sum.open.all == 0);
-            let other = resolver.owner_since(&address, used.unwrap_or_else(Instant::now));
-            Flow {
-                pod: owner.to_string(),
-                side,
-                address,
-                port,
-                last_owner: other.map(|of| of.to_string()),
-                via_proxy,
-                traffic: sum.traffic(),
-            }
-        };
+        let flow =
+            |(((owner, side, address, port, via_proxy), pod_replaced), sum): ((Key, bool), Sum)| {
+                let used = sum.changed.filter(|_| sum.open.all == 0);
+                let other = resolver.owner_since(&address, used.unwrap_or_else(Instant::now));
+                Flow {
+                    pod: owner.to_string(),
+                    pod_replaced,
+                    side,
+                    address,
+                    port,
+                    last_owner: other.map(|of| of.to_string()),
+                    via_proxy,
+                    traffic: sum.traffic(),
+                }
+            };
         most_important(sums.into_iter().map(flow).collect(), MOST)
     }
 }
@@ -248,6 +252,7 @@ mod tests {
     #[test]
     fn a_pod_with_many_peers_does_not_displace_the_flows_of_others() {
         let flow = |pod: &str, port: u16| Flow {
+            pod_replaced: false,
             pod: pod.to_owned(),
             side: Side::Client,
             address: [10, 0, 0, 1].into(),

@@ -275,6 +275,7 @@ impl Worker {
             pid,
             peer: None,
             omitted: 0,
+            pod_replaced: false,
             details,
         };
         let age = Duration::from_nanos(now_ns().saturating_sub(head.ktime_ns));
@@ -308,6 +309,7 @@ impl Worker {
         self.clients.hand_over(now_ns, |owner, client| {
             self.pods.take_from(owner, client, now_ns);
         });
+        self.pods.forget_replaced(&lock(&self.parts.resolver));
         self.servers.step(&mut self.clients, directory, now_ns);
         let mut names = self
             .pods

@@ -60,6 +60,7 @@ pub fn event(node: &str, host_netns: u32, family: usize, table: &TableReport) ->
         pid: None,
         peer: None,
         omitted: 0,
+        pod_replaced: false,
         details: Details::NeighbourPressure {
             family: Family::ALL[family].into(),
             entries: Some(table.entries.unwrap_or_default()),

@@ -293,6 +293,7 @@ impl Reader {
             pid,
             peer: None,
             omitted: 0,
+            pod_replaced: false,
             details: record.details,
         };
         let now = Instant::now();

@@ -2,7 +2,7 @@
 //! when somebody reads them.
 
 use std::{
-    collections::VecDeque,
+    collections::{BTreeSet, VecDeque},
     sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::{Duration, Instant},
 };
@@ -29,6 +29,8 @@ struct Held {
     events: VecDeque<(Instant, Event)>,
     /// True if a reader has found nothing new, and may be waiting.
     is_awaited: bool,
+    /// The uids of pods whose name a later pod has.
+    replaced: BTreeSet<String>,
 }
 
 impl Held {
@@ -45,6 +47,7 @@ impl Default for Hub {
                 // The kernel gives the memory only as it is filled. Growing by doubling would take twice as much.
                 events: VecDeque::with_capacity(HELD),
                 is_awaited: false,
+                replaced: BTreeSet::new(),
             }),
             news: watch::Sender::new(()),
         }
@@ -57,8 +60,9 @@ impl Hub {
     }
 
     /// Publishes an event that happened `at` this moment. Not at a time of day, because the clock may be set.
-    pub fn publish(&self, at: Instant, event: Event) {
+    pub fn publish(&self, at: Instant, mut event: Event) {
         let mut held = self.held();
+        mark(&mut event, &held.replaced);
         if held.events.len() == HELD {
             held.events.pop_front();
             held.first += 1;
@@ -67,6 +71,17 @@ impl Hub {
         if std::mem::take(&mut held.is_awaited) {
             self.news.send_replace(());
         }
+    }
+
+    /// Sets [`Event::pod_replaced`] in the held and the future events of the pods with these uids.
+    pub fn set_replaced(&self, uids: BTreeSet<String>) {
+        let mut held = self.held();
+        if !uids.is_subset(&held.replaced) {
+            held.events
+                .iter_mut()
+                .for_each(|(_, event)| mark(event, &uids));
+        }
+        held.replaced = uids;
     }
 
     /// Calls back with each event of the last `since` that is still held.
@@ -95,6 +110,10 @@ impl Hub {
             hub: Arc::clone(self),
         }
     }
+}
+
+fn mark(event: &mut Event, replaced: &BTreeSet<String>) {
+    event.pod_replaced |= event.pod.uid().is_some_and(|uid| replaced.contains(uid));
 }
 
 /// A reader of events.

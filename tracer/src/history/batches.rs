@@ -45,6 +45,8 @@ pub struct Batch {
     pub connection: Option<Key>,
     pub words: Words,
     pub pod: Arc<str>,
+    /// True if a later pod has that name by now.
+    pub is_pod_replaced: bool,
     pub first: SystemTime,
     pub last: SystemTime,
     pub count: u64,
@@ -75,11 +77,17 @@ impl Batch {
             connection,
             words,
             pod,
+            is_pod_replaced: event.is_pod_replaced,
             first: event.began(),
             last: event.time,
             count: event.count,
             is_sampled: false,
         }
+    }
+
+    /// True if it is not of an object that first failed at this time. A replaced pod's calls may time out after that.
+    pub fn precedes(&self, born: SystemTime) -> bool {
+        self.last < born || self.is_pod_replaced && self.first < born
     }
 
     pub fn is_counter(&self) -> bool {

@@ -37,7 +37,7 @@ impl Ledger {
         for place in 0..open.len() {
             let predecessor = open[place].lineage.predecessor;
             for batch in std::mem::take(&mut open[place].batches) {
-                let earlier = predecessor.filter(|of| batch.last < of.until);
+                let earlier = predecessor.filter(|of| batch.precedes(of.until));
                 let Some(&to) = earlier.map_or(Some(&place), |of| places.get(&of.finding)) else {
                     continue;
                 };

@@ -199,6 +199,7 @@ fn batch(fact: &MissingName, key: u64) -> Option<Batch> {
         connection: None,
         words: UNRESOLVED,
         pod: fact.pod.as_str().into(),
+        is_pod_replaced: false,
         first: parse_time(&fact.since)?,
         last: parse_time(&fact.time)?,
         count: fact.total,

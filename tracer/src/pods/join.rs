@@ -181,6 +181,11 @@ impl Join {
         self.cookies.get(&cookie)?.first
     }
 
+    /// The pods that have a uid, present and remembered.
+    pub(super) fn pods(&self) -> impl Iterator<Item = &Arc<Owner>> {
+        self.uids.values().map(|claim| &claim.owner)
+    }
+
     /// The latest pod with this owner's name, if that is another pod.
     pub(super) fn successor(&self, owner: &Owner) -> Option<&Arc<Owner>> {
         let uid = owner.uid()?;

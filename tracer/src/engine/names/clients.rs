@@ -146,7 +146,7 @@ impl Clients {
             // A static pod goes on under another uid if its mirror in the API is recreated.
             client
                 .owner
-                .take_if(|owner| lock(&self.resolver).successor(owner).is_some());
+                .take_if(|owner| lock(&self.resolver).is_replaced(owner));
             now_ns < client.last_ns + IDLE_NS
         });
     }

@@ -24,7 +24,10 @@ use crate::{
     aggregate::searches::{DnsName, Miss},
     export::report::{NameCounts, NameReport, NodeReport},
     host::processes,
-    pods::kubernetes::{Directory, Named},
+    pods::{
+        Resolver,
+        kubernetes::{Directory, Named},
+    },
 };
 
 /// Names of a pod with a count of their own.
@@ -186,6 +189,12 @@ impl Pods {
             pod.captured.add(now_ns, answers);
             pod.wildcard = (domain, address.or(pod.wildcard.1));
         }
+    }
+
+    /// Forgets the facts of replaced pods, because they would be taken for those of their successors.
+    pub fn forget_replaced(&mut self, resolver: &Resolver) {
+        self.known
+            .retain(|(owner, _), _| !resolver.is_replaced(owner));
     }
 
     /// The counts, and the facts of the window. Forgets what is old.

@@ -67,7 +67,7 @@ impl ActiveFinding {
         let is_of_earlier_pod = self
             .recreated
             .get(&*batch.pod)
-            .is_some_and(|at| batch.last < *at);
+            .is_some_and(|at| batch.precedes(*at));
         let count = totals::of_words(&mut self.totals, batch.words);
         count.recount(batch, [had, has], is_of_earlier_pod);
         if is_after_counter {
@@ -99,6 +99,6 @@ impl ActiveFinding {
 pub fn first_since(batches: &[Batch], born: Option<SystemTime>) -> Option<SystemTime> {
     let own = batches
         .iter()
-        .filter(|of| of.count > 0 && Some(of.last) >= born);
+        .filter(|of| of.count > 0 && born.is_none_or(|at| !of.precedes(at)));
     own.filter_map(|of| born.max(Some(of.first))).min()
 }

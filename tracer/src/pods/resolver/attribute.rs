@@ -4,6 +4,7 @@
 //! interface index decides only if no other pod can have had it when the call began.
 
 use std::{
+    collections::BTreeSet,
     net::IpAddr,
     sync::Arc,
     time::{Duration, Instant},
@@ -134,5 +135,18 @@ impl Resolver {
     /// The pod that has replaced this one under the same name, as in a StatefulSet.
     pub fn successor(&self, owner: &Owner) -> Option<&Arc<Owner>> {
         self.join.successor(owner)
+    }
+
+    /// True if there is such a pod.
+    pub fn is_replaced(&self, owner: &Owner) -> bool {
+        self.successor(owner).is_some()
+    }
+
+    /// The uids of all remembered pods that were replaced.
+    pub fn replaced_uids(&self) -> BTreeSet<String> {
+        let replaced = self.join.pods().filter(|pod| self.is_replaced(pod));
+        replaced
+            .filter_map(|pod| Some(pod.uid()?.to_owned()))
+            .collect()
     }
 }
