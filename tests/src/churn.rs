@@ -6,7 +6,9 @@ use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::UdpSocket;
 use std::os::unix::fs::MetadataExt as _;
 use std::process::{ChildStdout, Command, Stdio};
+use std::time::SystemTime;
 
+use serde_json::json;
 use tempfile::TempDir;
 
 use crate::bpffs::BpfFs;
@@ -44,6 +46,8 @@ pub struct Truth {
     pub number: usize,
     /// In the namespace `shop`.
     pub name: String,
+    /// Of its object.
+    created: String,
     /// Of its network namespace.
     pub inode: u64,
     /// It has made so many failing calls of each kind.
@@ -123,9 +127,10 @@ impl Node {
         let truth = Truth {
             number,
             name: name.to_owned(),
+            created: humantime::format_rfc3339_seconds(SystemTime::now()).to_string(),
             ..Truth::default()
         };
-        self.api.apply_dual_pod(name, &truth.uid(), &[]);
+        self.apply(&truth, None);
         let cgroup = self.cgroup.below(&format!("pod{}", truth.uid()), "main");
         let mut shell = Command::new("unshare")
             .args(["--net", "bash", "--norc", "-e"])
@@ -160,8 +165,16 @@ impl Node {
 
     /// Puts a pod's address into its object.
     pub fn report_address(&self, pod: &Pod) {
-        self.api
-            .apply_pod(&pod.truth.name, &pod.truth.uid(), &pod.address());
+        self.apply(&pod.truth, Some(&pod.address()));
+    }
+
+    fn apply(&self, pod: &Truth, address: Option<&str>) {
+        let object = json!({
+            "metadata": {"namespace": "shop", "name": pod.name, "uid": pod.uid(), "creationTimestamp": pod.created},
+            "spec": {"nodeName": "lab"},
+            "status": {"phase": "Running", "podIP": address},
+        });
+        self.api.apply("pods", &pod.uid(), object);
     }
 
     /// Kills a pod and frees its slot. Its object stays.

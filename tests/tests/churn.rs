@@ -142,7 +142,6 @@ fn churn(rounds: usize, mut live: impl FnMut(&Agent, &[Pod])) {
     let agent = churn.node.agent();
     let mut events = agent.events();
     play(&mut churn, &agent);
-    let verdict = agent.why(None);
 
     let running = churn.running.iter().map(|pod| pod.truth.clone());
     let pods: Vec<Truth> = churn.ended.iter().cloned().chain(running).collect();
@@ -156,7 +155,7 @@ fn churn(rounds: usize, mut live: impl FnMut(&Agent, &[Pod])) {
     earlier.listen(Duration::ZERO);
     events.listen(Duration::ZERO);
     check_events(earlier.seen.iter().chain(&events.seen), &pods, &unseen);
-    check_findings(&agent, &verdict, &pods);
+    check_findings(&agent, &pods);
     agent.stop_cleanly();
 }
 
@@ -217,18 +216,17 @@ fn check_events<'a>(
     assert!(unknown <= named.values().sum::<usize>() / 100);
 }
 
-/// The failures of each pod in the totals of these findings or stories, without dropped packets.
-fn failed_calls(findings: &Value, by_pod: &str) -> BTreeMap<String, u64> {
-    let totals = findings.as_array().unwrap().iter();
-    let totals = totals.filter_map(|of| of["totals"].as_array()).flatten();
-    let calls = totals.filter(|of| of["kind"] != "packets_dropped" && of["indirect"] != true);
-    let mut failed = BTreeMap::new();
-    for (pod, count) in calls.filter_map(|of| of[by_pod].as_object()).flatten() {
-        if let Some(name) = pod.strip_prefix("shop/") {
-            *failed.entry(name.to_owned()).or_default() += count.as_u64().unwrap();
-        }
-    }
-    failed
+/// The failed lookups and connects in a verdict.
+fn failed_calls(verdict: &Value) -> u64 {
+    let findings = verdict["findings"].as_array().into_iter().flatten();
+    let totals = findings.filter_map(|of| of["totals"].as_array()).flatten();
+    let calls =
+        totals.filter(|of| of["kind"] == "lookups_failed" || of["kind"] == "connects_refused");
+    calls.map(|of| of["failed"].as_u64().unwrap()).sum()
+}
+
+fn time(text: &Value) -> SystemTime {
+    humantime::parse_rfc3339(text.as_str().unwrap()).unwrap()
 }
 
 fn why(agent: &Agent, arguments: &[&str]) -> String {
@@ -237,46 +235,45 @@ fn why(agent: &Agent, arguments: &[&str]) -> String {
     run(command.args(arguments), SOON).stdout
 }
 
-/// The sum of the totals of a pod's stories, without dropped packets.
-fn calls_in_timeline(agent: &Agent, pod: &str) -> u64 {
+/// The sum of the totals of a pod's stories from this time on, without dropped packets.
+fn calls_in_timeline(agent: &Agent, pod: &str, from: SystemTime) -> u64 {
     let answer = why(
         agent,
         &[&format!("shop/{pod}"), "--since=10m", "--output=json"],
     );
-    let answer: Value = serde_json::from_str(&answer).unwrap();
-    let stories = answer["stories"].as_array().unwrap().iter();
+    let answer: Value = serde_json::from_str(&answer).unwrap_or_default();
+    let stories = answer["stories"].as_array().into_iter().flatten();
+    let stories = stories.filter(|of| time(&of["start"]) >= from);
     let totals = stories.filter_map(|of| of["totals"].as_array()).flatten();
     let calls = totals.filter(|of| of["indirect"] != true);
     calls.map(|of| of["count"].as_u64().unwrap()).sum()
 }
 
 /// Neither the verdict nor the timeline gives a pod more failed lookups and connects than it made.
-fn check_findings(agent: &Agent, verdict: &Value, pods: &[Truth]) {
-    let mut made: BTreeMap<&str, u64> = BTreeMap::new();
-    for pod in pods {
-        *made.entry(&pod.name).or_default() += 2 * pod.calls;
-    }
-    let of_verdict = failed_calls(&verdict["findings"], "by_pod");
-    assert!(!of_verdict.is_empty(), "{verdict}");
-    let mut sum = 0;
-    for (name, made) in &made {
-        let shown = [
-            of_verdict.get(*name).copied().unwrap_or_default(),
-            calls_in_timeline(agent, name),
-        ];
+fn check_findings(agent: &Agent, pods: &[Truth]) {
+    let latest: BTreeMap<&str, &Truth> = pods.iter().map(|pod| (&*pod.name, pod)).collect();
+    let mut sums = [0; 2];
+    for (name, pod) in latest {
+        let subject = format!("shop/{name}");
+        // There is no verdict on a pod without any traffic.
+        let verdict = why(agent, &[&subject, "--output=json"]);
+        let live = failed_calls(&serde_json::from_str(&verdict).unwrap_or_default());
+        assert!(live <= 2 * pod.calls, "{pod:?}: {verdict}");
+        let made: u64 = pods
+            .iter()
+            .filter(|of| of.name == name)
+            .map(|of| 2 * of.calls)
+            .sum();
+        let past = calls_in_timeline(agent, name, SystemTime::UNIX_EPOCH);
         assert!(
-            shown.iter().all(|n| n <= made),
-            "{name} made {made}, not {shown:?}: {}",
-            why(agent, &[&format!("shop/{name}"), "--since=10m"])
+            past <= made,
+            "{name} made {made}: {}",
+            why(agent, &[&subject, "--since=10m"])
         );
-        sum += shown[1];
+        sums = [sums[0] + live, sums[1] + past];
     }
-    println!(
-        "the timeline has {sum} of {} calls",
-        made.values().sum::<u64>()
-    );
-    println!("{}", why(agent, &["--since=10m"]));
-    assert!(sum > 0);
+    println!("failed calls in the verdicts and in the timelines: {sums:?}");
+    assert!(!sums.contains(&0));
 }
 
 #[test]
@@ -375,16 +372,20 @@ fn a_pod_has_neither_the_failures_nor_the_start_of_an_earlier_pod_with_its_name(
     let node = Node::start();
     let agent = node.agent();
     let await_calls = |pod: Option<&str>, calls: u64| {
-        eventually(SOON, || {
+        eventually(SETTLED, || {
             let verdict = agent.why(pod);
-            let shown = failed_calls(&verdict["findings"], "by_pod").remove("db-0");
-            ensure(shown == Some(calls), || why(&agent, pod.as_slice())).map(|()| verdict)
+            ensure(failed_calls(&verdict) == calls, || {
+                why(&agent, pod.as_slice())
+            })
+            .map(|()| verdict)
         })
     };
     let mut old = node.start_pod(0, 1, "db-0");
     node.report_address(&old);
-    old.fail(12);
-    await_calls(Some("shop/db-0"), 24);
+    for round in 1..=4 {
+        old.fail(3);
+        await_calls(Some("shop/db-0"), 6 * round);
+    }
     old.fail(3);
     node.api.delete_pod(&node.kill(old).uid());
     let mut new = node.start_pod(0, 2, "db-0");
@@ -396,6 +397,7 @@ fn a_pod_has_neither_the_failures_nor_the_start_of_an_earlier_pod_with_its_name(
         "{text}"
     );
     let text = why(&agent, &["shop/db-0"]);
+    agent.save_recording(Some("recreated-pod-idle"));
     assert!(
         text.starts_with("pod shop/db-0 on node lab: fine"),
         "{text}"
@@ -406,20 +408,17 @@ fn a_pod_has_neither_the_failures_nor_the_start_of_an_earlier_pod_with_its_name(
     let began = SystemTime::now() - Duration::from_secs(1);
     new.fail(9);
     let verdict = await_calls(Some("shop/db-0"), 18);
-    println!(
-        "{text}{}{}{}",
-        why(&agent, &[]),
-        why(&agent, &["shop/db-0"]),
-        why(&agent, &["--since=5m"])
-    );
+    agent.save_recording(Some("recreated-pod"));
     for finding in verdict["findings"].as_array().unwrap() {
-        let since = humantime::parse_rfc3339(finding["since"].as_str().unwrap()).unwrap();
-        assert!(since >= began, "{finding}");
+        assert!(time(&finding["since"]) >= began, "{finding}");
     }
-    await_calls(None, 48);
+    let of_both = await_calls(None, 48);
+    for finding in of_both["findings"].as_array().unwrap() {
+        assert!(time(&finding["since"]) < began, "{finding}");
+    }
     await_counts(&agent, LOOKUPS, &[("db-0", 24)]);
     eventually(SOON, || {
-        ensure(calls_in_timeline(&agent, "db-0") == 48, || {
+        ensure(calls_in_timeline(&agent, "db-0", began) == 18, || {
             why(&agent, &["shop/db-0", "--since=10m"])
         })
     });

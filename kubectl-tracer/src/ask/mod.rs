@@ -9,6 +9,7 @@ mod patience;
 mod reader;
 mod readiness;
 pub mod requests;
+mod share;
 mod states;
 pub mod survey;
 mod suspects;

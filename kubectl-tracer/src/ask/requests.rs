@@ -14,7 +14,7 @@ use tracer_model::{
     recording::Recording,
 };
 
-use super::pace;
+use super::{pace, share::Share};
 use crate::{
     agents::Agent,
     api::{
@@ -28,8 +28,6 @@ const MIB: usize = 1 << 20;
 /// The largest recording that `tracer why --from` reads.
 const MAX_RECORDING: usize = 64 * MIB;
 const MAX_TIMELINE: usize = 4 * MIB;
-/// The bytes that all observations of a question share. Their types take a few times as much memory.
-const SHARED: usize = 24 * MIB;
 /// Most `ask` lines of one node that count.
 const MOST_HINTS: usize = 16;
 
@@ -126,7 +124,7 @@ pub struct Observe<'a> {
     question: &'a Question,
     scope: Scope,
     /// The limit for a node that is not important.
-    share: usize,
+    share: Share,
     /// The images that have no `tracer report --limit`.
     older_images: RefCell<HashSet<String>>,
 }
@@ -136,14 +134,14 @@ impl<'a> Observe<'a> {
         Self {
             question,
             scope: question.scope(),
-            share: observation::LIMIT,
+            share: Share::among(1),
             older_images: RefCell::default(),
         }
     }
 
     /// Divides the memory among so many nodes.
     pub fn share_among(&mut self, nodes: usize) {
-        self.share = (SHARED / nodes.max(1)).clamp(observation::LEAST_SHARE, observation::LIMIT);
+        self.share = Share::among(nodes);
     }
 }
 
@@ -154,7 +152,7 @@ impl Request for Observe<'_> {
         let limit = if call.is_important {
             observation::LIMIT
         } else {
-            self.share
+            self.share.limit()
         };
         if !self.older_images.borrow().contains(&call.agent.image_id) {
             let mut arguments = vec!["report".to_owned(), "--limit".to_owned(), limit.to_string()];
@@ -165,6 +163,8 @@ impl Request for Observe<'_> {
                 let mut lines = text.lines();
                 let observation = Observation::read_within(lines.next().unwrap_or_default(), limit)
                     .map_err(Failure::Final)?;
+                self.share
+                    .charge(text.len().max(observation.size_of_events()));
                 return Ok((
                     (
                         observation,
@@ -179,6 +179,7 @@ impl Request for Observe<'_> {
         }
         let text = stdout(call.run(&["record".to_owned()], MAX_RECORDING).await?)?;
         let recording = Recording::parse(&text).map_err(|_| Failure::Final(NoAnswer::Malformed))?;
+        self.share.charge(limit);
         Ok((
             (Observation::of(recording, &self.scope, limit), Vec::new()),
             text.len().min(limit),

@@ -35,7 +35,7 @@ pub(super) struct Path<'a> {
 impl<'a> Path<'a> {
     pub fn of(node: Node<'a>, seen: Seen<'a>, cluster: Option<&Cluster<'a>>) -> Self {
         let (evidence, symptom) = (node.evidence, seen.symptom);
-        let events = [&symptom.events[..], symptom.packets()];
+        let events = [&symptom.events, symptom.packets()];
         let events = events
             .into_iter()
             .flat_map(|of| of.iter().rev().take(EVENTS));

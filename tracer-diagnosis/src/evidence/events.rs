@@ -5,7 +5,6 @@ use std::borrow::Borrow;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::iter::{Copied, Filter, Rev, Take};
-use std::ops::{Index, RangeFull};
 use std::slice;
 
 use super::failure::Failure;
@@ -155,14 +154,6 @@ impl<'a> Events<'a> {
     #[must_use]
     pub fn sorted(mut self) -> Self {
         self.kept.sort_by_key(|of| (of.time, of.source));
-        self
-    }
-}
-
-impl Index<RangeFull> for Events<'_> {
-    type Output = Self;
-
-    fn index(&self, _: RangeFull) -> &Self {
         self
     }
 }

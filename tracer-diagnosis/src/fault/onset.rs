@@ -30,6 +30,10 @@ pub fn failing_calls(Seen { symptom, cause, .. }: &Seen) -> FailingCalls {
 pub(super) fn remembered(counters: &Counters, seen: &[Seen]) -> Option<SystemTime> {
     let onsets = &counters.snapshot.node_facts.onsets;
     let start = |seen: &Seen| {
+        // The history's start under this name may be that of the later pod.
+        if seen.symptom.is_pod_replaced {
+            return seen.symptom.first();
+        }
         let calls = failing_calls(seen);
         let own = onsets.iter().filter(|of| of.calls == calls);
         // A pod may lack several names. The fact of each has its own start, unless the agent was restarted.

@@ -6,6 +6,7 @@ use std::time::SystemTime;
 
 use tracer_model::change::{Action, Object as Changed};
 use tracer_model::directory::Directory;
+use tracer_model::question::Scope;
 
 use super::Incident;
 use crate::explanation::{Blame, Object};
@@ -16,8 +17,13 @@ use crate::view::Seen;
 use crate::words::{parse_time, seconds_between};
 
 impl Incident<'_> {
-    /// When its policy, Service or workload was created, if that was after `start`.
-    pub fn recreated(&self, directory: &Directory, start: SystemTime) -> Option<SystemTime> {
+    /// When its policy, Service or workload, or the pod that is asked for, was created, if that was after `start`.
+    pub fn recreated(
+        &self,
+        directory: &Directory,
+        scope: &Scope,
+        start: SystemTime,
+    ) -> Option<SystemTime> {
         let seen = self.counted().into_iter().flat_map(|of| &of.fault.seen);
         // Behind a Service, only the server's node may know the pod.
         let parts = self.parts.iter().chain(&self.unasked);
@@ -30,8 +36,18 @@ impl Incident<'_> {
             .min()
             .flatten();
         // `None` is the least: one symptom without a new object keeps the start.
-        let created = seen.map(|of| created(directory, of, servers)).min()??;
+        let created = seen.map(|of| created(directory, of, servers)).min()?;
+        let created = created.max(self.asked_pod_recreated(scope))?;
         (seconds_between(start, created) > CHANGE_LAGS).then_some(created)
+    }
+
+    /// The creation of the pod that is asked for, if these are its own failures, and an earlier pod may have had its name.
+    fn asked_pod_recreated(&self, scope: &Scope) -> Option<SystemTime> {
+        let pod = scope.only_pod().filter(|_| scope.is_one_pod())?;
+        let (node, _) = self.seen().find(|(_, of)| of.symptom.pod == Some(pod))?;
+        let (life, earlier) = node.evidence.lives.all(pod).split_last()?;
+        // Deleted pods are soon forgotten, but the members of a StatefulSet have its Service.
+        (!earlier.is_empty() || life.fact.service.is_some()).then_some(life.created)
     }
 
     /// The first failure from this time on. `None` if its event may be missing.

@@ -70,7 +70,7 @@ pub fn finding<'a>(chain: &Chain<'a>, context: &Context<'a>) -> Finding {
         .filter(|(first, part)| Some(*first) < finding.since && (!part.is_over || finding.is_over))
         && chain
             .root
-            .recreated(context.cluster.directory(), first)
+            .recreated(context.cluster.directory(), context.question.scope, first)
             .is_none()
     {
         (finding.since, finding.when) = (
@@ -206,7 +206,7 @@ pub(super) fn of_incident<'a>(incident: &Incident<'a>, context: &Context<'a>) ->
     let directory = context.cluster.directory();
     if let Some(created) = finding
         .since
-        .and_then(|since| incident.recreated(directory, since))
+        .and_then(|since| incident.recreated(directory, context.question.scope, since))
         .filter(|at| Some(*at) <= finding.last)
     {
         let start = incident

@@ -10,7 +10,7 @@ use tracer_model::{
 
 use crate::cases::{about, check_all, check_verdicts, difference, findings, verdict};
 
-/// The least limit that the plugin chooses.
+/// The least limit that the plugin chooses, unless hundreds of nodes fail.
 pub const SMALL: usize = LEAST_SHARE;
 
 /// The answers as they arrive from agents that were asked with this limit.
@@ -91,7 +91,6 @@ fn an_observation_gives_the_same_verdict() {
     });
 }
 
-/// `tracer report --limit` accepts less than the plugin asks with.
 #[test]
 fn a_verdict_says_when_faults_did_not_fit() {
     check_verdicts(|answers, whole| {

@@ -27,7 +27,7 @@ use crate::{
 pub const LIMIT: usize = 250 << 10;
 /// A smaller limit counts as this one, which has space for the node's own figures.
 pub const LEAST_LIMIT: usize = 4 << 10;
-/// The least limit that the plugin asks with. Below it, the facts of a node with several faults may not fit.
+/// Below this limit, the facts of a node with several faults may not fit. The plugin asks with less only if hundreds of nodes fail.
 pub const LEAST_SHARE: usize = 16 << 10;
 /// An observation has at most one event for so many bytes of its limit. Events compress well, so the length of the line
 /// alone would not limit the judge's memory and time.
@@ -97,6 +97,11 @@ impl Observation {
         self.flows_omitted > 0
             || self.facts_omitted > 0
             || self.events_omitted > 0 && self.events.len() < LEAST_SHARE / BYTES_PER_EVENT
+    }
+
+    /// The least limit that allows its number of events.
+    pub const fn size_of_events(&self) -> usize {
+        self.events.len() * BYTES_PER_EVENT
     }
 
     /// Keeps at most so many events. They stand for the others of their flows.

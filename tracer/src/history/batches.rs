@@ -107,7 +107,7 @@ pub fn of(evidence: &Evidence, fault: &Fault) -> Vec<Batch> {
     for symptom in fault.symptoms() {
         let Some(words) = unit(symptom) else { continue };
         let pod: Arc<str> = symptom.pod.unwrap_or_default().into();
-        let recorded: u64 = symptom.events.iter().map(|of| of.count).sum();
+        let recorded = symptom.events.total();
         let is_sampled = match symptom.what {
             // The last few events may still be on their way.
             What::Counted(_) => symptom.failed.saturating_sub(recorded) > ON_THEIR_WAY,

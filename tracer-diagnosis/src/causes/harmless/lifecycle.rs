@@ -101,7 +101,13 @@ impl<'a, 'b> Trial<'a, 'b> {
             .pod
             .filter(|pod| OwnerRef::of(pod).is_known())
             .or(symptom.server_pod)?;
-        let own = evidence.lives.named(pod, last)?;
+        // The last calls of a replaced pod may end after its successor's creation.
+        let lived = if symptom.is_pod_replaced {
+            symptom.events.first().map_or(first, |of| of.began())
+        } else {
+            last
+        };
+        let own = evidence.lives.named(pod, lived)?;
         Some(Self {
             evidence,
             symptom,
