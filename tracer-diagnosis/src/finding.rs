@@ -138,6 +138,9 @@ pub struct OutsideCaller {
     /// The node that has this address. The caller is that node, or a client that it has masqueraded.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub node: Option<String>,
+    /// True if it is only known that no pod has this address now. The caller may be a pod that was just deleted.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub inferred: bool,
 }
 
 /// The failures of one kind in the window.

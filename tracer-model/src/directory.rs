@@ -19,6 +19,9 @@ use crate::change::Change;
 pub struct Directory {
     /// Pods and nodes.
     pub hosts: Vec<Host>,
+    /// Addresses of clients for which the API server has no pod in any namespace.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub without_pod: Vec<IpAddr>,
     /// One for each port.
     pub services: Vec<ServicePort>,
     /// The states of the subject's pods, and of those on failing paths.

@@ -61,6 +61,12 @@ impl<'a> Names<'a> {
         let results: Vec<_> = lookups.buffered(CONCURRENCY).collect().await;
         self.is_slow |= results.iter().any(Result::is_err);
         for found in results.into_iter().flatten().flatten() {
+            // Pods can be selected only by their first address, so nothing is known of the other family.
+            let first = known.hosts.iter().find_map(|of| of.addresses.first());
+            let is_selectable = |at: &IpAddr| first.is_some_and(|of| of.is_ipv4() == at.is_ipv4());
+            known
+                .without_pod
+                .extend(found.without_pod.into_iter().filter(is_selectable));
             known.services.extend(found.services);
             known.hosts = unique(known.hosts.drain(..).chain(found.hosts));
         }
@@ -74,12 +80,15 @@ impl<'a> Names<'a> {
             {
                 return Some(found);
             }
-            if let Some(host) = self.host(namespace, address).await {
-                return Some(Directory {
-                    hosts: vec![host],
-                    ..Directory::default()
-                });
+            let mut found = Directory::default();
+            match self.host(namespace, address).await {
+                Ok(Some(host)) => found.hosts.push(host),
+                Ok(None) if namespace.is_none() && side == Side::Server => {
+                    found.without_pod.push(address)
+                }
+                _ => continue,
             }
+            return Some(found);
         }
         None
     }
@@ -108,7 +117,11 @@ impl<'a> Names<'a> {
         Some(directory::of_service(self.api, service).await)
     }
 
-    async fn host(&self, namespace: Option<&str>, address: IpAddr) -> Option<Host> {
+    async fn host(
+        &self,
+        namespace: Option<&str>,
+        address: IpAddr,
+    ) -> Result<Option<Host>, ApiError> {
         // `resourceVersion=0` lets the API server answer from its cache.
         let query = [
             ("fieldSelector", &*format!("status.podIP={address}")),
@@ -117,14 +130,15 @@ impl<'a> Names<'a> {
         let pods: Vec<Pod> = self
             .api
             .first_page(&Resource::PODS.all(namespace), &query)
-            .await
-            .ok()?;
+            .await?;
         // A pod that has ended still shows its address, which another may have now.
-        let pod = pods.iter().min_by_key(|of| of.status.has_ended())?;
-        Some(Host {
-            pod: (!pod.spec.host_network).then(|| pod.metadata.full_name()),
-            node: pod.spec.node_name.clone()?,
-            addresses: vec![address],
-        })
+        let pod = pods.iter().min_by_key(|of| of.status.has_ended());
+        Ok(pod.and_then(|pod| {
+            Some(Host {
+                pod: (!pod.spec.host_network).then(|| pod.metadata.full_name()),
+                node: pod.spec.node_name.clone()?,
+                addresses: vec![address],
+            })
+        }))
     }
 }

@@ -12,12 +12,16 @@ use crate::{
 
 /// The pod `shop/cart` calls these addresses. The Service `data/db` has 10.96.0.1, and a pod on each node from n2 on.
 fn calling(addresses: &[String], nodes: usize) -> Standin {
-    let cluster = with_nodes(nodes);
     let flow = |address| {
         json!({"pod": "shop/cart", "side": "client", "address": address, "port": 5432,
             "outcomes": {"answered": 3}, "answers": 6, "round_trip_seconds": 0.0002})
     };
-    let flows: Value = addresses.iter().map(flow).collect();
+    with_flows(addresses.iter().map(flow).collect(), nodes)
+}
+
+/// The same with any flows on n1.
+fn with_flows(flows: Value, nodes: usize) -> Standin {
+    let cluster = with_nodes(nodes);
     cluster.answer_with(move |exec| {
         let mut raw = Raw::parse(&quiet_recording(&exec.pod)).unwrap();
         let mut snapshot: Value = serde_json::from_str(&raw.snapshot).unwrap();
@@ -158,5 +162,37 @@ fn a_pod_without_traffic_is_fine_and_only_a_crash_points_to_its_log() {
         let log = format!("kubectl logs -n shop {name} -c main --previous --tail=50");
         assert_eq!(verdict["next"] == log, has_log, "{verdict:#}");
         assert_eq!(verdict.to_string().contains("read its log"), has_log);
+    }
+}
+
+#[test]
+fn a_client_is_likely_outside_only_if_a_search_finds_no_pod_with_its_address() {
+    for (client, may_search, is_outside) in [
+        ("10.244.2.0", true, true),
+        ("10.244.2.0", false, false),
+        ("10.244.2.2", true, false),
+        ("fd00::2", true, false),
+    ] {
+        let cluster = with_flows(
+            json!([{"pod": "shop/api", "side": "server", "address": client, "port": 80,
+                "outcomes": {"reset": 20}, "bytes_received": 9000}]),
+            2,
+        );
+        // The client's node has no agent.
+        for (name, node, ip) in [
+            ("shop/api", "n1", "10.244.1.2"),
+            ("far/web", "n9", "10.244.2.2"),
+        ] {
+            let mut pod = pod(name, node);
+            pod["status"] = json!({"podIP": ip, "podIPs": [{"ip": ip}]});
+            cluster.add("pods", [pod]);
+        }
+        if !may_search {
+            cluster.refuse(403, &["status.podIP"]);
+        }
+        let finding = &cluster.verdict("shop/api")["findings"][0];
+        assert_eq!(finding["cause"], "closed-before-answer");
+        let expected = is_outside.then(|| json!([{"address": client, "inferred": true}]));
+        assert_eq!(finding.get("outside_callers"), expected.as_ref());
     }
 }

@@ -272,9 +272,15 @@ fn name_clients(finding: &mut Finding, parts: &[(&Part, Vec<Seen>)], context: &C
             if place == 0 {
                 finding.client = client;
             }
-            if client == Client::Outside {
+            let without_pod = &context.cluster.directory().without_pod;
+            let inferred = client == Client::Unknown && without_pod.contains(&address);
+            if client == Client::Outside || inferred {
                 let node = hosts.node(address).map(str::to_owned);
-                callers.insert(OutsideCaller { address, node });
+                callers.insert(OutsideCaller {
+                    address,
+                    node,
+                    inferred,
+                });
             }
         }
     }

@@ -41,7 +41,7 @@ pub(super) fn hit(evidence: &Evidence, tally: &Tally, earlier: Option<&Tally>) -
             counted(all, one, many),
             share(tally.failed, all)
         ),
-        None => format!("{}{of}", counted(tally.failed, one, many)),
+        None => format!("{about}{}{of}", counted(tally.failed, one, many)),
     };
     let typically = median_wait(events.iter().copied()).map_or_else(String::new, |of| {
         format!(", typically after {}", seconds(of))

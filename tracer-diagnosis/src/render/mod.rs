@@ -209,6 +209,10 @@ pub(crate) fn callers(of: &Finding) -> Option<String> {
     let all = &of.outside_callers;
     let names = all.iter().map(|of| match &of.node {
         Some(node) => format!("{} (node {node})", of.address),
+        None if of.inferred => format!(
+            "{} (likely, because no pod has this address now)",
+            of.address
+        ),
         None => of.address.to_string(),
     });
     let note = if all.iter().any(|of| of.node.is_some()) {

@@ -176,7 +176,10 @@ impl<'a> Tally<'a> {
                 .fold(0, u64::saturating_add),
             attempts,
             attempts_since: None,
-            is_estimate: sampled.values().any(|(part, whole)| part < whole),
+            is_estimate: sampled.values().any(|(part, whole)| part < whole)
+                || seen
+                    .iter()
+                    .any(|of| of.symptom.is_pod_replaced && of.symptom.is_sampled),
             pods: named.into_iter().map(|(pod, _)| pod).collect(),
             seen,
         }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use tracer_common::{dns::Cause, tcp::Outcome};
+use tracer_common::{Hook, dns::Cause, tcp::Outcome};
 use tracer_model::owner::{OwnerKind, OwnerRef};
 use tracer_model::{
     event::{FailureKind, Family},
@@ -93,19 +93,34 @@ fn of_kind<'a>(evidence: &'a Evidence, kind: FailureKind) -> Vec<Symptom<'a>> {
         ..Symptom::new(What::Counted(kind), rule(kind), pod)
     };
     let mut symptoms = Vec::new();
+    let window = counters.snapshot.window_seconds;
     // A pod above `--max-pods`, or one that was named late, is counted under another name.
     let mut misfiled = 0;
-    for ((pod, is_replaced), events) in &events {
-        if (*is_replaced || !failing.contains_key(pod)) && of_node.is_some() {
-            // A replaced pod has no counter for the window.
-            misfiled += if *is_replaced { 0 } else { events.total() };
-            let window = counters.snapshot.window_seconds;
-
-            symptoms.extend(by_server(
-                evidence,
-                &blank(Some(*pod), None),
-                &events.only(|f| counters.age(f.time) <= window),
-            ));
+    // Only the node's counter has the failures of replaced pods, so it must make up for their missing events.
+    let of_pods = failing
+        .values()
+        .map(|of| of.recent_failed)
+        .fold(0, u64::saturating_add);
+    let hook = if matches!(kind, FailureKind::Dns(_) | FailureKind::Slow(_)) {
+        Hook::Dns
+    } else {
+        Hook::Tcp
+    };
+    let rest = of_node.filter(|_| counters.has_gaps(hook));
+    let rest = rest.map_or(0, |of| of.recent_failed.saturating_sub(of_pods));
+    let replaced = events.iter().filter(|((_, is_replaced), _)| *is_replaced);
+    let replaced: u64 = replaced.map(|(_, events)| events.total()).sum();
+    for (&(pod, is_replaced), events) in events.iter().filter(|_| of_node.is_some()) {
+        let blank = blank(Some(pod), None);
+        if is_replaced && rest > replaced {
+            let share = u128::from(rest) * u128::from(events.total()) / u128::from(replaced);
+            symptoms.extend(divide(evidence, blank, events, share as u64));
+        } else if is_replaced || !failing.contains_key(pod) {
+            if !is_replaced || counters.figures(Some(pod)).is_none() {
+                misfiled += events.total();
+            }
+            let recent = events.only(|f| counters.age(f.time) <= window);
+            symptoms.extend(by_server(evidence, &blank, &recent));
         }
     }
     for (pod, episode) in failing {

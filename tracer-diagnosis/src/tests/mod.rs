@@ -15,6 +15,7 @@ mod output;
 mod recorded;
 mod redaction;
 mod repairs;
+mod replaced;
 mod rollouts;
 mod scene;
 mod served;

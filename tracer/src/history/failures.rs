@@ -45,7 +45,7 @@ impl Failures {
         while !events.is_through() {
             events.read(|event| {
                 let failure = Failure::of(event);
-                if let Some(uid) = event.pod.uid() {
+                if let Some(uid) = event.pod.uid().filter(|_| !event.pod_replaced) {
                     uids.note(&failure.pod, uid, failure.time);
                 }
                 failures.push(failure);

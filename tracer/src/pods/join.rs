@@ -168,12 +168,8 @@ impl Join {
 
     /// The pod in the namespace.
     pub(super) fn namespace(&self, cookie: u64, inode: u32) -> Option<&Arc<Owner>> {
-        self.cookie(cookie).or_else(|| self.inodes.get(&inode))
-    }
-
-    /// The same, only if it is certain.
-    pub(super) fn cookie(&self, cookie: u64) -> Option<&Arc<Owner>> {
-        Some(&self.cookies.get(&cookie)?.owner)
+        let by_cookie = self.cookies.get(&cookie).map(|claim| &claim.owner);
+        by_cookie.or_else(|| self.inodes.get(&inode))
     }
 
     /// When this agent first saw the namespace, unless an earlier one knew it.

@@ -38,7 +38,7 @@ pub(super) struct Namespaces {
     /// Folders that hold pods' cgroups, such as `/kubepods/besteffort`.
     parents: BTreeSet<String>,
     /// True once the namespace of any pod was found, which shows that the agent has the rights for that.
-    pub(super) are_visible: bool,
+    are_visible: bool,
 }
 
 /// The search for one pod's cgroup and network namespace, and its results.
@@ -93,6 +93,14 @@ impl Namespaces {
             .any(|e| e.cgroup.is_none() && now.duration_since(e.first) < young)
     }
 
+    /// False if this pod's namespace is not likely to be found: the agent lacks the rights, or the first attempts have failed,
+    /// as for a virtual machine that runs outside the pod's cgroup.
+    pub(super) fn can_find(&self, uid: &str) -> bool {
+        let has_failed =
+            |of: &PodSearch| of.namespace.is_none() && of.first.elapsed() >= STEPS[0].0;
+        self.are_visible && !self.pods.get(uid).is_some_and(has_failed)
+    }
+
     /// When the pod's cgroup was found.
     pub(super) fn found(&self, pod: &PodRecord) -> Option<Instant> {
         self.pods.get(pod.cgroup_uids.first()?)?.found
@@ -139,11 +147,11 @@ impl Namespaces {
             if entry.addresses != pod.addresses {
                 if entry.had_addresses {
                     entry.namespace = None;
-                    // A pod without addresses may be over. Then there is no reason to look for it soon.
-                    if !pod.addresses.is_empty() {
-                        entry.first = now;
-                        entry.tried = None;
-                    }
+                }
+                // A pod without addresses may be over. Then there is no reason to look for it soon.
+                if !pod.addresses.is_empty() {
+                    entry.first = now;
+                    entry.tried = None;
                 }
                 entry.had_addresses = true;
                 entry.addresses.clone_from(&pod.addresses);
@@ -466,6 +474,11 @@ mod tests {
             complete(&mut namespaces, &mut pod, nowhere, now);
         }
         assert!((100..130).contains(&tries), "{tries}");
+        // Its first address shows that it starts at last.
+        let started = start + Duration::from_mins(5);
+        pod.addresses = vec![[10, 0, 0, 2].into()];
+        complete(&mut namespaces, &mut pod, nowhere, started);
+        assert!(namespaces.is_due(started + STEPS[0].1));
         namespaces.complete(&mut Vec::new(), nowhere, start);
         assert!(namespaces.pods.is_empty());
     }

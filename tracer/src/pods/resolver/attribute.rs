@@ -60,7 +60,9 @@ impl Resolver {
         let claimed = self.leases.owner(source, when, IN_FLIGHT)?;
         // The owner of the sender's namespace may become known soon. The address decides only if it cannot.
         let is_excluded = has_unknown_sender
-            && (self.namespaces.are_visible
+            && (claimed
+                .uid()
+                .is_some_and(|uid| self.namespaces.can_find(uid))
                 || *claimed == Owner::Unknown
                 || self.join.has_known_namespace(&claimed));
         (!is_excluded).then_some(claimed)
@@ -75,7 +77,10 @@ impl Resolver {
         let by_cgroup = cgroup.and_then(|path| self.join.cgroup(path));
         if let Some(owner) = by_cgroup.or_else(|| self.join.saved_cgroup(identity.cgroup_id?)) {
             // A proxy for the whole node, such as Istio's ztunnel, opens its sockets in the pods that it works for.
-            let served = self.join.cookie(identity.net_cookie);
+            // The inode of a pod that is gone may be its successor's, so an inode counts only for the socket of a present pod.
+            let is_present = self.join.has_known_namespace(owner) && !self.is_replaced(owner);
+            let inode = if is_present { identity.netns } else { 0 };
+            let served = self.join.namespace(identity.net_cookie, inode);
             let is_host = self.host.is_some_and(|host| host.has(identity));
             let served = served.filter(|pod| pod.is_pod() && !is_host);
             return Some(served.unwrap_or(owner).clone());

@@ -242,3 +242,14 @@ fn only_a_packet_from_its_owner_shows_that_an_address_has_not_moved() {
     let others = [(2, Some(6)), (2, None), (3, Some(5)), (3, Some(7))];
     assert_eq!(others.map(is_from_owner), [false; 4]);
 }
+
+#[test]
+fn an_inode_takes_the_socket_of_a_present_pod_but_not_that_of_a_deleted_one() {
+    for (own_inode, expected) in [(Some(40), "shop/b"), (None, "shop/a")] {
+        let r = resolver(vec![
+            known("a", None, own_inode, Some("/kubepods/podA")),
+            known("b", None, Some(50), None),
+        ]);
+        assert_eq!(name(&r, Some(7), 5, 50), expected);
+    }
+}
