@@ -424,3 +424,29 @@ fn a_pod_has_neither_the_failures_nor_the_start_of_an_earlier_pod_with_its_name(
     });
     agent.stop_cleanly();
 }
+
+/// No event shows these failures, only a counter in the pod's network namespace.
+#[test]
+fn a_recreated_pod_does_not_lack_the_route_that_the_earlier_one_lacked() {
+    let node = Node::start();
+    let agent = node.agent();
+    let mut old = node.start_pod(0, 1, "db-0");
+    node.report_address(&old);
+    old.run(&format!(
+        "echo >/dev/udp/{ABSENT}/9; ip route flush table main"
+    ));
+    eventually(SETTLED, || {
+        old.run(&format!("! true 2>/dev/null >/dev/tcp/{ABSENT}/9"));
+        let text = why(&agent, &["shop/db-0"]);
+        ensure(text.contains("has no default route"), || text)
+    });
+    node.api.delete_pod(&node.kill(old).uid());
+    let new = node.start_pod(0, 2, "db-0");
+    node.report_address(&new);
+    eventually(SOON, || {
+        let [of_pod, of_node] = [why(&agent, &["shop/db-0"]), why(&agent, &[])];
+        let is_right = of_pod.contains("lab: fine") && of_node.contains("had no default route");
+        ensure(is_right, || of_pod + &of_node)
+    });
+    agent.stop_cleanly();
+}

@@ -84,7 +84,7 @@ impl<'a> Names<'a> {
             match self.host(namespace, address).await {
                 Ok(Some(host)) => found.hosts.push(host),
                 Ok(None) if namespace.is_none() && side == Side::Server => {
-                    found.without_pod.push(address)
+                    found.without_pod.push(address);
                 }
                 _ => continue,
             }

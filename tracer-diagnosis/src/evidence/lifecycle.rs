@@ -94,6 +94,13 @@ impl<'a> Lives<'a> {
         self.by_name.get(pod).map_or(&[], Vec::as_slice)
     }
 
+    /// The creation of the latest pod with this name, if an earlier one may have had it. Deleted pods are soon forgotten, but the
+    /// members of a StatefulSet have its Service.
+    pub fn recreated(&self, pod: &str) -> Option<SystemTime> {
+        let (life, earlier) = self.all(pod).split_last()?;
+        (!earlier.is_empty() || life.fact.service.is_some()).then_some(life.created)
+    }
+
     /// The pod that had this name at this time.
     pub fn named(&self, pod: &str, time: SystemTime) -> Option<Life<'a>> {
         self.all(pod).iter().rfind(|of| of.created <= time).copied()

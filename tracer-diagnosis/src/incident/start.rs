@@ -45,9 +45,7 @@ impl Incident<'_> {
     fn asked_pod_recreated(&self, scope: &Scope) -> Option<SystemTime> {
         let pod = scope.only_pod().filter(|_| scope.is_one_pod())?;
         let (node, _) = self.seen().find(|(_, of)| of.symptom.pod == Some(pod))?;
-        let (life, earlier) = node.evidence.lives.all(pod).split_last()?;
-        // Deleted pods are soon forgotten, but the members of a StatefulSet have its Service.
-        (!earlier.is_empty() || life.fact.service.is_some()).then_some(life.created)
+        node.evidence.lives.recreated(pod)
     }
 
     /// The first failure from this time on. `None` if its event may be missing.

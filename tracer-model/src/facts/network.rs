@@ -274,6 +274,9 @@ pub enum RuleKind {
 pub struct PodWithoutRoute {
     /// The pod.
     pub pod: String,
+    /// True if a later pod on this node has that name by now.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub pod_replaced: bool,
     /// True if it has only IPv6 addresses.
     pub ipv6: bool,
     /// True if its only routes lead to the loopback device.

@@ -40,7 +40,7 @@ pub(super) fn remove_unread(observation: &mut Observation, scope: &Scope) {
         && snapshot.node_facts.names.missing.is_empty()
         && recent_failures(&snapshot.total) == 0
     {
-        lives.retain(is_starting);
+        lives.retain(|of| is_starting(of) || scope.only_pod() == Some(&of.pod));
     }
     named.extend(
         lives

@@ -19,9 +19,9 @@ fn is_failing(fact: &PodWithoutRoute) -> bool {
 }
 
 fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanation<'a>> {
-    let of = |pod: Option<&str>| {
+    let of = |pod: Option<&str>, is_replaced: bool| {
         let mut facts = evidence.facts().pods_without_route.iter();
-        facts.find(|of| Some(&*of.pod) == pod)
+        facts.find(|of| Some(&*of.pod) == pod && of.pod_replaced == is_replaced)
     };
     let is_lost = |fact: &PodWithoutRoute| {
         symptom.is_cut_off()
@@ -32,9 +32,10 @@ fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanat
     // Where the kernel lets tracer see them, such lookups have events.
     let is_unsent =
         symptom.lookup_cause() == Some(dns::Cause::NoRoute) && symptom.packet().is_none();
-    let client =
-        of(symptom.pod).filter(|of| is_unsent && is_failing(of) || of.on_loopback && is_lost(of));
-    let server = of(symptom.server_pod).filter(|of| {
+    let client = of(symptom.pod, symptom.is_pod_replaced)
+        .filter(|of| is_unsent && is_failing(of) || of.on_loopback && is_lost(of));
+    let earlier = || of(symptom.server_pod, true).filter(|of| symptom.goes_with(&of.time));
+    let server = of(symptom.server_pod, false).or_else(earlier).filter(|of| {
         (is_failing(of) || of.on_loopback) && is_lost(of) && symptom.dropped.is_none()
     });
     let client = client.map(|fact| explanation(fact, Hop::ClientPod));
@@ -47,10 +48,11 @@ pub fn states<'a>(evidence: &'a Evidence) -> impl Iterator<Item = Explained<'a>>
     pods.filter(|of| is_failing(of)).map(|fact| {
         let times = parse_time(&fact.since).zip(parse_time(&fact.time));
         let symptom = Symptom {
+            is_pod_replaced: fact.pod_replaced,
             period: times.map(|(first, last)| Period {
                 first,
                 last,
-                is_over: evidence.counters.age(last) >= CLIENTS_STOPPED,
+                is_over: fact.pod_replaced || evidence.counters.age(last) >= CLIENTS_STOPPED,
             }),
             ..Symptom::new(What::State, Rule::PodCannotSend, Some(&fact.pod))
         };
@@ -62,7 +64,7 @@ fn explanation(fact: &PodWithoutRoute, hop: Hop) -> Explanation<'_> {
     let (pod, family) = (&*fact.pod, if fact.ipv6 { "IPv6" } else { "IPv4" });
     let describe = move |case: &Case| {
         let clock = |time: &str| parse_time(time).map_or_else(String::new, |time| case.clock(time));
-        let sends = counted(fact.failed, "connect or send", "connects or sends");
+        let sends = counted(fact.failed, "connect or datagram", "connects or datagrams");
         let (from, to) = (clock(&fact.since), clock(&fact.time));
         let why = match hop {
             _ if fact.on_loopback => {

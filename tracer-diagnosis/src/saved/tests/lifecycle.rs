@@ -187,3 +187,11 @@ fn members_may_ask_for_a_removed_replica_for_ever_unless_one_is_broken() {
         );
     }
 }
+
+#[test]
+fn new_pods_have_no_failures_of_those_that_they_replace() {
+    let cluster = Cluster::load("pods-replaced");
+    assert_eq!(cluster.ask("namespace=s271").health, Health::Fine);
+    let of_deleted = text(&cluster.ask("namespace=s271-other"));
+    assert!(of_deleted.contains("273 of 273 lookups"), "{of_deleted}");
+}

@@ -99,7 +99,8 @@ impl Bursts {
         let (mut earlier, mut notable) = (std::mem::take(&mut self.surveyed), Vec::new());
         for owner in pods.filter(|of| of.is_pod()) {
             let known = earlier
-                .remove(owner)
+                .remove_entry(owner)
+                .and_then(|(pod, limits)| pod.is_same(owner).then_some(limits))
                 .filter(|of| !of.as_ref().is_some_and(Limits::is_gone));
             let found = known.or_else(|| {
                 let place = lock(resolver)

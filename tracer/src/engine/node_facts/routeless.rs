@@ -30,6 +30,8 @@ pub struct Routeless {
     /// Finding a way into a pod takes longer than the look.
     ways: HashMap<Arc<Owner>, Inside>,
     followed: HashMap<Arc<Owner>, Followed>,
+    /// Those whose name a later pod has.
+    replaced: HashMap<Arc<Owner>, Followed>,
 }
 
 struct Followed {
@@ -44,6 +46,7 @@ struct Followed {
 
 impl Routeless {
     pub fn step(&mut self, resolver: &Mutex<Resolver>, now: Instant, window: Duration) {
+        self.set_replaced_aside(&lock(resolver), now, window);
         if self.next.is_empty() && self.began.is_none_or(|at| now >= at + ROUND) {
             let resolver = lock(resolver);
             let owners = resolver.owners();
@@ -87,6 +90,17 @@ impl Routeless {
         }
         self.followed
             .retain(|_, of| of.count.is_some() || !of.growth.is_empty());
+    }
+
+    fn set_replaced_aside(&mut self, resolver: &Resolver, now: Instant, window: Duration) {
+        self.next.retain(|pod| !resolver.is_replaced(pod));
+        self.replaced
+            .extend(self.followed.extract_if(|pod, _| resolver.is_replaced(pod)));
+        self.replaced.retain(|_, of| {
+            of.is_looped = false;
+            of.growth.retain(|(at, _)| now < *at + window);
+            !of.growth.is_empty()
+        });
     }
 
     fn look(&mut self, pod: Arc<Owner>, resolver: &Mutex<Resolver>) -> Option<()> {
@@ -143,12 +157,13 @@ impl Routeless {
     }
 
     pub fn facts(&self) -> Vec<PodWithoutRoute> {
-        let fact = |(pod, followed): (&Arc<Owner>, &Followed)| {
+        let fact = |(pod, followed): (&Arc<Owner>, &Followed), pod_replaced| {
             let now = followed.is_looped.then(|| (Instant::now(), 0));
             let first = followed.growth.front().or(now.as_ref())?;
             let last = now.as_ref().or(followed.growth.back())?;
             Some(PodWithoutRoute {
                 pod: pod.to_string(),
+                pod_replaced,
                 ipv6: followed.is_ipv6,
                 on_loopback: followed.is_looped,
                 failed: followed.growth.iter().map(|(_, grown)| grown).sum(),
@@ -156,7 +171,12 @@ impl Routeless {
                 time: stamp_before(last.0.elapsed()),
             })
         };
-        let mut facts: Vec<_> = self.followed.iter().filter_map(fact).collect();
+        let mut facts: Vec<_> = self
+            .followed
+            .iter()
+            .filter_map(|of| fact(of, false))
+            .collect();
+        facts.extend(self.replaced.iter().filter_map(|of| fact(of, true)));
         facts.sort_by(|a, b| a.pod.cmp(&b.pod));
         facts
     }
