@@ -156,7 +156,7 @@ pub struct Total {
     /// Those since each pod's first failure, to the second. Missing if the counters do not show them.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub attempts_since_first_failure: Option<u64>,
-    /// `failed` by the pod that it counts for.
+    /// `failed` by the pod that it counts for, without earlier pods of that name.
     #[serde(skip)]
     pub by_pod: BTreeMap<String, u64>,
 }

@@ -30,17 +30,19 @@ pub fn failing_calls(Seen { symptom, cause, .. }: &Seen) -> FailingCalls {
 pub(super) fn remembered(counters: &Counters, seen: &[Seen]) -> Option<SystemTime> {
     let onsets = &counters.snapshot.node_facts.onsets;
     let start = |seen: &Seen| {
-        // The history's start under this name may be that of the later pod.
-        if seen.symptom.is_pod_replaced {
-            return seen.symptom.first();
-        }
         let calls = failing_calls(seen);
         let own = onsets.iter().filter(|of| of.calls == calls);
         // A pod may lack several names. The fact of each has its own start, unless the agent was restarted.
         let period = seen.symptom.period;
-        own.filter_map(|of| parse_time(&of.since))
-            .filter(|since| period.is_none_or(|of| seconds_between(of.first, *since) < SKEW))
-            .max()
+        let starts = own
+            .filter_map(|of| parse_time(&of.since))
+            .filter(|since| period.is_none_or(|of| seconds_between(of.first, *since) < SKEW));
+        // The history's start under the name of a replaced pod may be that of the later one.
+        let first = seen
+            .symptom
+            .first()
+            .filter(|_| seen.symptom.is_pod_replaced);
+        starts.max().into_iter().chain(first).min()
     };
     seen.iter()
         .take(SEARCHED_EVENTS)

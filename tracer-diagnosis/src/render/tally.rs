@@ -217,7 +217,11 @@ pub(super) fn totals<'a>(tallies: impl IntoIterator<Item = &'a Tally<'a>>) -> Ve
                 .try_fold(0, |sum: u64, of| Some(sum.saturating_add(part(of)?)))
         };
         let mut by_pod: BTreeMap<String, u64> = BTreeMap::new();
-        for symptom in all.iter().flat_map(|of| of.symptoms()) {
+        for symptom in all
+            .iter()
+            .flat_map(|of| of.symptoms())
+            .filter(|of| !of.is_pod_replaced)
+        {
             let own = by_pod
                 .entry(symptom.pod.unwrap_or_default().to_owned())
                 .or_default();
@@ -225,7 +229,7 @@ pub(super) fn totals<'a>(tallies: impl IntoIterator<Item = &'a Tally<'a>>) -> Ve
         }
         Total {
             kind,
-            failed: by_pod.values().copied().fold(0, u64::saturating_add),
+            failed: all.iter().map(|of| of.failed).fold(0, u64::saturating_add),
             attempts: sum(|of| of.attempts),
             attempts_since_first_failure: sum(|of| of.attempts_since),
             by_pod,

@@ -196,6 +196,10 @@ impl Collector {
                     if !is_fresh(&self.report) {
                         self.collect();
                     }
+                    if self.report.is_unsaved {
+                        self.remember(Duration::ZERO);
+                        self.send();
+                    }
                     // Whoever asked may be gone.
                     let _ = reply.send(self.latest.borrow().clone());
                 }
@@ -493,7 +497,9 @@ impl Collector {
             + self.peers.decisions()
             + lock(&self.resolver).decisions()
             + self.report.names.counts.unresolved;
-        if !self.writer.is_due(decisions, age) {
+        let is_due = self.writer.is_due(decisions, age);
+        self.report.is_unsaved = !is_due && self.writer.is_behind(decisions);
+        if !is_due {
             return;
         }
         let tables = &self.report.tables;

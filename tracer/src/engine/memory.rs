@@ -106,6 +106,11 @@ impl Writer {
         elapsed >= age || (decisions != self.decisions && elapsed >= self.took * PAUSE_FACTOR)
     }
 
+    /// True if a writing has been put off. Not if writing fails, because readers cannot wait for that.
+    pub fn is_behind(&self, decisions: u64) -> bool {
+        decisions != self.decisions && !self.failed
+    }
+
     /// Writes.
     pub fn write(
         &mut self,

@@ -59,7 +59,7 @@ impl Reports {
     /// figures that stand still are worse than none.
     pub fn fresh(&self) -> Result<Arc<NodeReport>> {
         let latest = self.latest();
-        if is_fresh(&latest) {
+        if is_fresh(&latest) && !latest.is_unsaved {
             return Ok(latest);
         }
         let (reply, report) = sync_channel(1);

@@ -141,6 +141,8 @@ pub struct NodeReport {
     pub findings: Arc<Vec<OpenFinding>>,
     /// Readings of the kernel's counters that failed.
     pub read_errors: u64,
+    /// True if it has owners that the state directory lacks. After a crash, such counts could go to another owner.
+    pub is_unsaved: bool,
     /// Ring records that could not be decoded.
     pub undecodable: u64,
 }
@@ -177,6 +179,7 @@ impl NodeReport {
             conntrack_full_at: None,
             findings: Arc::default(),
             read_errors: 0,
+            is_unsaved: false,
             undecodable: 0,
         }
     }

@@ -19,7 +19,6 @@ use tracer_model::{
     rule::Rule,
 };
 
-pub use self::counts::first_since;
 use super::{
     batches::Batch,
     clock::{Clock, Moment},

@@ -167,3 +167,11 @@ pub fn words(kind: FailureKind) -> Words {
         FailureKind::ReceiveBufferFull => ("datagram was lost", "datagrams were lost"),
     }
 }
+
+/// The first failure that is not before `born`.
+pub fn first_since(batches: &[Batch], born: Option<SystemTime>) -> Option<SystemTime> {
+    let own = batches
+        .iter()
+        .filter(|of| of.count > 0 && born.is_none_or(|at| !of.precedes(at)));
+    own.filter_map(|of| born.max(Some(of.first))).min()
+}

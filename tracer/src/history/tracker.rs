@@ -14,7 +14,8 @@ use tracer_model::{
 };
 
 use super::{
-    active::{ActiveFinding, JUST_NOW, OTHER, first_since},
+    active::{ActiveFinding, JUST_NOW, OTHER},
+    batches::first_since,
     clock::{Clock, Moment},
     ledger::Ledger,
     observed::Observed,

@@ -141,12 +141,18 @@ impl SourceState {
     }
 
     pub(super) fn status(&self) -> SourceStatus {
+        let idle = self.source.is_idle();
         SourceStatus {
             name: self.source.name(),
             pods: self.records.len(),
             age: self.answered.map(|at| at.elapsed()),
-            reason: self.reason.clone(),
-            idle: self.source.is_idle(),
+            // It may have become idle since it was last asked.
+            reason: if idle {
+                self.source.complaint()
+            } else {
+                self.reason.clone()
+            },
+            idle,
             detail: self.source.detail(),
         }
     }

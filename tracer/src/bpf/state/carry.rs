@@ -164,7 +164,7 @@ mod tests {
         let sum = format!("{:016x}", hasher.finish());
         assert_eq!(
             (tracer_common::SCHEMA, sum.as_str()),
-            (7, "6a7680be67095130")
+            (7, "2ae68c71ee43af55")
         );
     }
 

@@ -1,12 +1,10 @@
 //! How a finding counts its failures, and whose they are.
 
-use std::time::SystemTime;
-
 use tracer_model::rule::Rule;
 
 use super::ActiveFinding;
 use crate::history::{
-    batches::Batch,
+    batches::{Batch, first_since},
     clock::{Clock, Moment},
     lineage::Predecessor,
     observed::Observed,
@@ -93,12 +91,4 @@ impl ActiveFinding {
             .is_some_and(|(last, earlier)| last < earlier.until);
         !is_older && self.precedes(of).is_none()
     }
-}
-
-/// The first failure that is not before `born`.
-pub fn first_since(batches: &[Batch], born: Option<SystemTime>) -> Option<SystemTime> {
-    let own = batches
-        .iter()
-        .filter(|of| of.count > 0 && born.is_none_or(|at| !of.precedes(at)));
-    own.filter_map(|of| born.max(Some(of.first))).min()
 }
