@@ -30,6 +30,8 @@ pub const PORTS: usize = 20_000;
 pub struct Node {
     /// Its API server.
     pub api: StandinApiserver,
+    /// Every node has the agent's own pod, which shows where the pods' cgroups are.
+    _own_pod: Cgroup,
     cgroup: Cgroup,
     state: BpfFs,
     folder: TempDir,
@@ -93,9 +95,11 @@ impl Node {
         let dns = hub.run(|| UdpSocket::bind((GATEWAYS[0], 53)).expect("the port is free"));
         rustix::net::sockopt::set_socket_recv_buffer_size_force(&dns, 1 << 24)
             .expect("root may enlarge the buffer");
+        let cgroup = Cgroup::make("kubepods");
         Self {
             api: StandinApiserver::start(),
-            cgroup: Cgroup::make("kubepods"),
+            _own_pod: cgroup.below("pod3f2b4c1d-0000-4000-9000-000000000000", "tracer"),
+            cgroup,
             state: BpfFs::mount(),
             folder: tempfile::tempdir().expect("temporary folders can be made"),
             _dns: dns,

@@ -289,10 +289,12 @@ fn replaced_pods_keep_their_failures() {
 #[test]
 #[ignore = "takes two minutes"]
 fn five_hundred_replaced_pods_keep_their_failures() {
-    let mut began = Instant::now();
+    let mut began: Option<Instant> = None;
     churn(25, |_, _| {
-        sleep(Duration::from_secs(1).saturating_sub(began.elapsed()));
-        began = Instant::now();
+        sleep(
+            Duration::from_secs(1).saturating_sub(began.map_or(Duration::ZERO, |at| at.elapsed())),
+        );
+        began = Some(Instant::now());
     });
 }
 
@@ -448,5 +450,25 @@ fn a_recreated_pod_does_not_lack_the_route_that_the_earlier_one_lacked() {
         let is_right = of_pod.contains("lab: fine") && of_node.contains("had no default route");
         ensure(is_right, || of_pod + &of_node)
     });
+    agent.stop_cleanly();
+}
+
+#[test]
+fn a_pod_that_ended_before_the_agent_saw_it_gets_no_packets_of_the_next_one() {
+    let node = Node::start();
+    let old = node.start_pod(0, 1, "old");
+    node.report_address(&old);
+    node.kill(old);
+    let agent = node.agent();
+    // The agent has seen no pod's namespace yet, and learns of this pod late.
+    node.api.set_down(true);
+    let mut new = node.start_pod(0, 2, "new");
+    new.fail(1);
+    eventually(SOON, || {
+        let dropped = agent.snapshot()["total"]["drops"]["netfilter_drop"].take();
+        ensure(dropped == 1, || dropped.to_string())
+    });
+    node.api.set_down(false);
+    await_counts(&agent, DROPS, &[("new", 1)]);
     agent.stop_cleanly();
 }

@@ -12,6 +12,8 @@ use std::{
     time::{Duration, Instant},
 };
 
+use rustix::thread::{CapabilitySet, capabilities};
+
 use super::{
     netns::{self, Identified},
     record::PodRecord,
@@ -37,8 +39,8 @@ pub(super) struct Namespaces {
     pods: HashMap<String, PodSearch>,
     /// Folders that hold pods' cgroups, such as `/kubepods/besteffort`.
     parents: BTreeSet<String>,
-    /// True once the namespace of any pod was found, which shows that the agent has the rights for that.
-    are_visible: bool,
+    /// True if the agent may see the namespaces of other processes. `None` until a pod needs that.
+    may_look: Option<bool>,
 }
 
 /// The search for one pod's cgroup and network namespace, and its results.
@@ -96,9 +98,10 @@ impl Namespaces {
     /// False if this pod's namespace is not likely to be found: the agent lacks the rights, or the first attempts have failed,
     /// as for a virtual machine that runs outside the pod's cgroup.
     pub(super) fn can_find(&self, uid: &str) -> bool {
-        let has_failed =
-            |of: &PodSearch| of.namespace.is_none() && of.first.elapsed() >= STEPS[0].0;
-        self.are_visible && !self.pods.get(uid).is_some_and(has_failed)
+        let has_failed = |of: &PodSearch| {
+            of.cgroup.is_some() && of.namespace.is_none() && of.first.elapsed() >= STEPS[0].0
+        };
+        self.may_look == Some(true) && !self.pods.get(uid).is_some_and(has_failed)
     }
 
     /// When the pod's cgroup was found.
@@ -144,6 +147,12 @@ impl Namespaces {
             });
             // A container runtime reports this with the details, which come later than the name.
             entry.own_namespace = pod.own_namespace;
+            if pod.own_namespace {
+                self.may_look.get_or_insert_with(|| {
+                    capabilities(None)
+                        .is_ok_and(|of| of.effective.contains(CapabilitySet::SYS_PTRACE))
+                });
+            }
             if entry.addresses != pod.addresses {
                 if entry.had_addresses {
                     entry.namespace = None;
@@ -168,7 +177,6 @@ impl Namespaces {
                 pod.netns = Some(namespace.identity.inode);
                 pod.net_cookie = namespace.identity.cookie;
                 pod.stopped = namespace.pid.is_none().then_some(namespace.seen);
-                self.are_visible = true;
             }
         }
     }
