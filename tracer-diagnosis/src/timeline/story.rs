@@ -265,9 +265,17 @@ fn sum(members: &[&Member], scope: &Scope, pod: Option<&str>) -> Vec<Total> {
     let counted = counted.flat_map(|of| &of.course.totals);
     let mut all = totals::sum(counted.clone().cloned());
     let shown = counted.filter(|of| all.iter().any(|sum| sum.what == of.what));
-    let own = totals::sum(shown.filter_map(|of| totals::part(of, scope, pod)));
-    if !own.is_empty() {
-        all = own;
+    // A server has no part of its own, and gets all that failed. A client that was not counted apart gets nothing.
+    let is_server = |of: &&Member| of.ties().servers.iter().any(|of| scope.has_pod(of));
+    let is_client = scope.is_specific()
+        && scope.service().is_none()
+        && !members.iter().any(is_server)
+        && shown.clone().any(|of| !of.pods.is_empty());
+    let own: Vec<Total> = shown
+        .filter_map(|of| totals::part(of, scope, pod))
+        .collect();
+    if !own.is_empty() || is_client {
+        all = totals::sum(own.into_iter());
     }
     for total in &mut all {
         total

@@ -298,6 +298,29 @@ fn each_question_gets_the_failures_of_its_own_pods() {
 }
 
 #[test]
+fn a_client_without_a_count_does_not_get_the_failures_of_others() {
+    let mut shared = found("n1", [600, 800], "port-closed", "shop/web-0", 1)
+        .tied("pods", &["shop/web-0", "shop/web-1", "shop/late"])
+        .tied("servers", &["data/db-0"]);
+    let counts = &mut shared.course["totals"][0];
+    counts["count"] = 1000.into();
+    for number in 0..2 {
+        counts["pods"][format!("shop/web-{number}")] = 2.into();
+    }
+    counts["earlier_pods"] = json!({"shop/web-1": 2});
+    let all = [shared];
+    for (about, count) in [
+        ("pod=shop/web-0", Some(2)),
+        ("pod=shop/web-1", None),
+        ("pod=shop/late", None),
+        ("pod=data/db-0", Some(1000)),
+    ] {
+        assert_eq!(column(&answer(about, &all)["stories"], "cause").len(), 1);
+        assert_eq!(total(about, &all).as_u64(), count, "{about}");
+    }
+}
+
+#[test]
 fn a_pod_that_is_recreated_on_another_node_has_another_story() {
     let of = |node, span, uid: &str| {
         let mut found = found(node, span, "port-closed", "shop/web-0", 1);

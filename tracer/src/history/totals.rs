@@ -62,7 +62,9 @@ impl Count {
         let (namespace, _) = batch.pod.split_once('/').unwrap_or_default();
         change(&mut self.namespaces, namespace, NAMESPACES);
         change(&mut self.pods, &batch.pod, PODS);
-        if is_of_earlier_pod {
+        if !self.pods.contains_key(&*batch.pod) {
+            self.earlier_pods.remove(&*batch.pod);
+        } else if is_of_earlier_pod {
             change(&mut self.earlier_pods, &batch.pod, PODS);
         }
     }
