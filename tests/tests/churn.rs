@@ -386,6 +386,8 @@ fn a_pod_has_neither_the_failures_nor_the_start_of_an_earlier_pod_with_its_name(
     node.report_address(&old);
     for round in 1..=4 {
         old.fail(3);
+        // A question about a pod is an error until its first traffic has been read.
+        await_counts(&agent, LOOKUPS, &[("db-0", 3 * round)]);
         await_calls(Some("shop/db-0"), 6 * round);
     }
     old.fail(3);

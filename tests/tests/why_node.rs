@@ -37,7 +37,8 @@ fn a_throttled_server_is_named_with_its_numbers() {
         denied.call(6, dns.at(9153), TIMEOUT);
 
         let mut seen = Vec::new();
-        case.repeat_within(11 * LONG, dns, CPU_LIMIT, || {
+        // Bursts name the limit before its periods have been measured.
+        case.repeat_within(11 * LONG, dns, "periods", || {
             seen.extend(cart.at_once(40, || cart.resolve(service, "ok.test", DNS_TIMEOUT)));
         });
         // Slow answers are enough to name the limit, so it may take longer until one is missing.
