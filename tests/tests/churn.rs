@@ -287,7 +287,7 @@ fn replaced_pods_keep_their_failures() {
 
 /// Here a pod lives for a second, whether or not the agent has noticed it.
 #[test]
-#[ignore = "takes two minutes"]
+#[ignore = "takes about four minutes; the short form always runs"]
 fn five_hundred_replaced_pods_keep_their_failures() {
     let mut began: Option<Instant> = None;
     churn(25, |_, _| {

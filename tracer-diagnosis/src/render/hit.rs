@@ -18,7 +18,7 @@ use crate::words::{count, counted, list, seconds, share};
 pub(super) fn hit(evidence: &Evidence, tally: &Tally, earlier: Option<&Tally>) -> Option<String> {
     let events = tally.events();
     let main = tally.main();
-    let who = who(tally);
+    let who = affected_pods(tally);
     let of = who
         .as_ref()
         .map_or_else(String::new, |who| format!(" of {who}"));
@@ -188,7 +188,7 @@ fn attempts(tally: &Tally) -> Option<(u64, &'static str)> {
 }
 
 /// `shop/cart`, `shop/cart and an earlier shop/db-0`, or `28 pods`.
-fn who(tally: &Tally) -> Option<String> {
+fn affected_pods(tally: &Tally) -> Option<String> {
     let hit = tally.distinct(|of| Some((of.pod?, of.is_pod_replaced)));
     let pods = tally
         .pods

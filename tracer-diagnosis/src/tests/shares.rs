@@ -13,9 +13,9 @@ fn the_share_begins_with_the_first_failure() {
         (lasting(), 40, Some(23), Some(20)),
         (lasting(), 40, None, Some(20)),
         (lasting(), 59, Some(40), Some(40)),
-        // An older agent, whose counter has begun with an earlier fault.
+        // An older agent: its counter began with an earlier fault.
         (lasting(), 59, None, None),
-        // One burst, whose successes have ended first.
+        // One burst: the successful calls ended first.
         (vec![40; 20], 39, Some(20), None),
     ] {
         let scene = Scene::new()

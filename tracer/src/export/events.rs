@@ -29,7 +29,7 @@ struct Held {
     events: VecDeque<(Instant, Event)>,
     /// True if a reader has found nothing new, and may be waiting.
     is_awaited: bool,
-    /// The uids of pods whose name a later pod has.
+    /// The uids of pods that were replaced under the same name.
     replaced: BTreeSet<String>,
 }
 

@@ -78,7 +78,7 @@ impl Witnesses {
         }
     }
 
-    /// The start and the end of each one whose end is wanted.
+    /// The start and the end of each one, if `is_wanted` accepts its end time.
     pub fn entries(&self, clock: &Clock, is_wanted: impl Fn(Moment) -> bool) -> Vec<Entry> {
         let wanted = self.0.iter().filter(|(_, last)| is_wanted(*last));
         wanted

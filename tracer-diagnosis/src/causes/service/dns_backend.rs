@@ -32,7 +32,7 @@ struct Backend<'a> {
     address: SocketAddr,
     /// By client and its port.
     flows: BTreeMap<(&'a str, Option<u16>), Events<'a>>,
-    /// How many there were, with those whose events are omitted.
+    /// How many there were, including those without an event.
     flow_count: u64,
     /// The other backends that answer.
     others: BTreeSet<SocketAddr>,

@@ -30,7 +30,7 @@ pub struct Routeless {
     /// Finding a way into a pod takes longer than the look.
     ways: HashMap<Arc<Owner>, Inside>,
     followed: HashMap<Arc<Owner>, Followed>,
-    /// Those whose name a later pod has.
+    /// Pods that were replaced under the same name.
     replaced: HashMap<Arc<Owner>, Followed>,
 }
 

@@ -1,4 +1,4 @@
-//! How a finding counts its failures, and whose they are.
+//! How a finding counts its failures, in total and by pod.
 
 use tracer_model::rule::Rule;
 
