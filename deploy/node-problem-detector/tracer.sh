@@ -32,6 +32,8 @@ report() {
     printf '%s\n' "$1" | sed 's/^\(.\{237\}\).\{4,\}$/\1.../'
 }
 
+# A poller must not start traces. An older tracer ignores the variable, but would refuse the flag.
+export TRACER_TRACE=0
 if ! verdict=$(${TRACER:-tracer} why --output json 2>&1); then
     # The last line has the reason.
     printf '%s\n' "$verdict" | sed -n '$p'

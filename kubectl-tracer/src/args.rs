@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use anyhow::Result;
+use tracer_model::question::TraceTime;
 
 use crate::{error::refuse, flags};
 
@@ -22,7 +23,7 @@ pub const COMMANDS: [&str; 9] = [
 ];
 
 /// Flags of tracer that also work in a question about several nodes.
-const FOR_SEVERAL_NODES: [&str; 12] = [
+const FOR_SEVERAL_NODES: [&str; 13] = [
     "--bearer-token",
     "--bearer-token-file",
     "--ca-file",
@@ -35,6 +36,7 @@ const FOR_SEVERAL_NODES: [&str; 12] = [
     "--redact-names",
     "--since",
     "--timeout",
+    "--trace",
 ];
 
 /// The value of `--output`.
@@ -130,6 +132,9 @@ impl Args {
                 }
                 "--request-timeout" if duration(value).is_none() => {
                     refuse!("{name} needs a duration, such as 30s")
+                }
+                "--trace" if value.parse::<TraceTime>().is_err() => {
+                    refuse!("--trace needs a duration of up to 5m, such as 30s, or 0")
                 }
                 "--output" if format(value).is_none() => {
                     refuse!("--output is text, json, yaml or markdown, not {value}")

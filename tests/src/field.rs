@@ -9,6 +9,7 @@
 pub mod apps;
 pub mod causes;
 mod network;
+pub mod traces;
 mod verdicts;
 
 use std::net::{IpAddr, SocketAddr};

@@ -170,10 +170,11 @@ pub fn tracer_path() -> PathBuf {
     })
 }
 
-/// The binary under test, to be given arguments. None of its variables is inherited.
+/// The binary under test, to be given arguments. None of its variables is inherited. Tests poll, so `why` does not trace.
 pub fn tracer() -> Command {
     let mut command = Command::new(tracer_path());
     without_settings(&mut command);
+    command.env("TRACER_TRACE", "0");
     command
 }
 

@@ -84,6 +84,7 @@ fn all_hooks_attribute_failures_to_the_right_pod() {
             &timeout,
             "--log-level",
             "debug",
+            "--tracing",
         ]);
         before = Some(point);
         agent

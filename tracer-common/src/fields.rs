@@ -77,6 +77,10 @@ macro_rules! kernel_fields {
                 OFF_SK_BUFF_INNER_NETWORK_HEADER, "sk_buff", "inner_network_header", [Drops];
                 OFF_SK_BUFF_DST, "sk_buff", "_skb_refdst", [Drops];
                 OFF_SK_BUFF_CB, "sk_buff", "cb", [Tcp];
+                OFF_SK_BUFF_DATA, "sk_buff", "data", [];
+                OFF_SK_BUFF_MARK, "sk_buff", "mark", [];
+                OFF_NET_DEVICE_LINK_OPS, "net_device", "rtnl_link_ops", [];
+                OFF_LINK_OPS_KIND, "rtnl_link_ops", "kind", [];
                 OFF_SK_BUFF_NFCT, "sk_buff", "_nfct", [];
                 OFF_SK_BUFF_SKB_IIF, "sk_buff", "skb_iif", [];
                 OFF_SK_BUFF_ACTIVE_EXTENSIONS, "sk_buff", "active_extensions", [];

@@ -20,6 +20,7 @@ pub mod programs;
 pub mod quota;
 pub mod slots;
 pub mod tcp;
+pub mod trace;
 #[cfg(feature = "user")]
 mod user;
 

@@ -83,3 +83,5 @@ unsafe impl Pod for crate::slots::Translation {}
 unsafe impl Pod for drops::Place {}
 // SAFETY: as above.
 unsafe impl Pod for crate::flow::Flow {}
+// SAFETY: see above.
+unsafe impl Pod for crate::trace::Filter {}

@@ -129,6 +129,12 @@ impl Answers {
         leads.unwrap_or_default()
     }
 
+    /// True if the verdict has a fault that is not over.
+    pub fn has_present_failures(&self) -> bool {
+        let fails = |of: &Chain| of.weight() > Weight::Few && !of.root.is_over();
+        self.judge(|_, _, judgement| judgement.chains.iter().any(fails)) == Some(true)
+    }
+
     /// The objects whose states the verdict may need.
     pub fn involved(&self) -> Involved {
         let found = self.judge(|cluster, _, judgement| {
@@ -200,7 +206,10 @@ impl Answers {
     }
 
     /// `None` if no node has answered.
-    fn judge<T>(&self, then: impl FnOnce(&Cluster, &Question, &Judgement) -> T) -> Option<T> {
+    pub(crate) fn judge<T>(
+        &self,
+        then: impl FnOnce(&Cluster, &Question, &Judgement) -> T,
+    ) -> Option<T> {
         let all = &self.observations;
         let failures: Vec<Vec<Failure>> = all
             .iter()

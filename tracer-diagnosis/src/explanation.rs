@@ -85,6 +85,8 @@ pub enum Object<'a> {
     Host(IpAddr),
     /// A pod in its role as a client.
     Client(&'a str),
+    /// The network between two nodes.
+    Link(&'a str, &'a str),
 }
 
 impl fmt::Display for Object<'_> {
@@ -93,6 +95,7 @@ impl fmt::Display for Object<'_> {
             Self::Name(name) | Self::Client(name) => name.fmt(f),
             Self::Socket(socket) => socket.fmt(f),
             Self::Host(host) => host.fmt(f),
+            Self::Link(one, other) => write!(f, "{one} and {other}"),
         }
     }
 }
@@ -112,6 +115,8 @@ pub struct Explanation<'a> {
     pub rivals: Vec<Self>,
     /// True if it shows only how the other end reacts. The node at that end may know why.
     pub is_partial: bool,
+    /// True if it sends packets the wrong way or with a wrong address, so that they are lost at another hop.
+    pub misdirects: bool,
     /// `NS/NAME` of the server, if it may fail its clients only because its own calls fail.
     pub waits_for: Option<&'a str>,
     /// For a wait that goes on: `NS/NAME` of the pod that is awaited, and the cause if its node shows that it is stuck.
@@ -160,6 +165,7 @@ impl<'a> Explanation<'a> {
             builds_on: &[],
             rivals: Vec::new(),
             is_partial: false,
+            misdirects: false,
             waits_for: None,
             excused: None,
             cause_node: None,
@@ -205,6 +211,15 @@ impl<'a> Explanation<'a> {
     pub fn partial(self) -> Self {
         Self {
             is_partial: true,
+            ..self
+        }
+    }
+
+    /// Sets [`Self::misdirects`].
+    #[must_use]
+    pub fn misdirecting(self) -> Self {
+        Self {
+            misdirects: true,
             ..self
         }
     }

@@ -7,7 +7,7 @@ use std::time::SystemTime;
 use schemars::JsonSchema;
 use serde::{Serialize, Serializer};
 use serde_json::{Map, Value};
-use tracer_model::rule::Rule;
+use tracer_model::{rule::Rule, trace::Direction};
 
 use super::command::Command;
 use super::explanation::{Certainty, UNKNOWN};
@@ -55,6 +55,9 @@ pub struct Finding {
     /// The first and the last hop at which the calls may fail, if no witness shows the hop.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub between: Option<[Hop; 2]>,
+    /// What a trace of the packets has shown, or why there is none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub trace: Option<TraceReport>,
     /// What the failing calls share, and working calls do not.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub only: Vec<Only>,
@@ -128,6 +131,41 @@ pub struct Finding {
     /// The address that all its calls went to, if it is one.
     #[serde(skip)]
     pub destination: Option<SocketAddr>,
+}
+
+/// A trace of the packets of one client and one server. The fields about the place are missing if no packet was lost.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, JsonSchema)]
+pub struct TraceReport {
+    /// When it ended. RFC 3339, UTC. Missing if the client's node has not traced.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub time: String,
+    /// The direction of the lost packets where they were last seen.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub direction: Option<Direction>,
+    /// The node that last had them.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub node: Option<String>,
+    /// `NS/NAME` of the pod that last had them. Missing in the node's own network namespace.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub pod: Option<String>,
+    /// The device that last had them.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub device: Option<String>,
+    /// All devices on their way, in order.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub devices: Vec<String>,
+    /// Their source address at that device, inside any tunnel.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub source: Option<IpAddr>,
+    /// The next hop to which the node sent them.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub next_hop: Option<IpAddr>,
+    /// The lost packets, and those of the same kind and direction that arrived. Without a loss, all that arrived.
+    pub sent: u64,
+    /// The packets that were lost at this place.
+    pub lost: u64,
+    /// The `trace` lines.
+    pub lines: Vec<String>,
 }
 
 /// A client outside the pods' network.

@@ -12,10 +12,11 @@ use crate::evidence::Evidence;
 use crate::explanation::{Blame, Explained};
 use crate::fault::{Scale, Weight, faults};
 use crate::incident::{Incident, Part};
-use crate::locate::witness::Witnesses;
+use crate::locate::{traced::Locator, witness::Witnesses};
 use crate::merge::merge;
 use crate::objects;
 use crate::symptoms;
+use crate::trace::{self, Traces};
 use crate::upstream::{self, Upstream};
 use crate::view::{Seen, Views};
 
@@ -53,7 +54,20 @@ pub fn explain<'a>(evidence: &'a Evidence) -> Views<'a> {
 
 /// The same for a question with this bar.
 pub fn explain_at<'a>(evidence: &'a Evidence, bar: Bar) -> Views<'a> {
-    let explained = causes::explain(evidence, symptoms::group(evidence), bar);
+    let snapshot = evidence.counters.snapshot;
+    let (node, mut better) = (&*snapshot.node, Vec::new());
+    let traces = &trace::Part::all(node, snapshot).collect();
+    let own = explain_on_node(evidence, bar, Locator { node, traces });
+    causes::lost::explain(&own, &mut better);
+    if better.is_empty() {
+        own
+    } else {
+        views(evidence, own.with(better), bar)
+    }
+}
+
+fn explain_on_node<'a>(evidence: &'a Evidence, bar: Bar, locator: Locator<'_, 'a>) -> Views<'a> {
+    let explained = causes::explain(evidence, symptoms::group(evidence), bar, Some(locator));
     views(evidence, explained, bar)
 }
 
@@ -73,10 +87,22 @@ fn views<'a>(evidence: &Evidence, explained: Vec<Explained<'a>>, bar: Bar) -> Vi
 /// Judges, and passes the result to `then`, because it borrows from each step.
 pub fn judge<T>(cluster: &Cluster, question: &Question, then: impl FnOnce(&Judgement) -> T) -> T {
     let bar = Bar::of(question.scope);
+    let traces: &Traces = &(cluster.nodes.iter())
+        .flat_map(|of| trace::Part::all(of.name, of.evidence.counters.snapshot))
+        .collect();
     let own: Vec<Views> = cluster
         .nodes
         .iter()
-        .map(|node| explain_at(node.evidence, bar))
+        .map(|node| {
+            explain_on_node(
+                node.evidence,
+                bar,
+                Locator {
+                    node: node.name,
+                    traces,
+                },
+            )
+        })
         .collect();
     let stuck = causes::stuck_starts(cluster, &own, bar);
     let own: Vec<Views> = (cluster.nodes.iter().zip(own).zip(stuck))
@@ -101,6 +127,7 @@ pub fn judge<T>(cluster: &Cluster, question: &Question, then: impl FnOnce(&Judge
                     node.evidence,
                     symptoms::with_all_requests(node.evidence),
                     bar,
+                    None,
                 )),
             )
         })
@@ -119,6 +146,7 @@ pub fn judge<T>(cluster: &Cluster, question: &Question, then: impl FnOnce(&Judge
         .map(|(node, own)| {
             let mut better = better.remove(node.name).unwrap_or_default();
             objects.explain(*node, own, &mut better);
+            causes::lost::explain(own, &mut better);
             (!better.is_empty()).then(|| views(node.evidence, own.with(better), bar))
         })
         .collect();

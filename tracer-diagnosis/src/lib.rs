@@ -3,7 +3,7 @@
 //!
 //! 1. [`evidence`] indexes the snapshot and the events of a node, and [`symptoms`] groups its failures by kind, client and
 //!    server.
-//! 2. [`locate`] finds where the calls end, by witnesses on all nodes, and which group of calls fails.
+//! 2. [`locate`] finds where the calls end, by a [`trace`] or other witnesses on all nodes, and which group of calls fails.
 //! 3. [`causes`] explain each symptom, and `choose` prefers an observation to an inference.
 //! 4. [`merge`] joins the symptoms of a node into faults, and [`fault`] weighs them. [`incident`] joins the faults of all
 //!    nodes.
@@ -47,6 +47,8 @@ mod tests;
 pub mod text;
 pub mod thresholds;
 pub mod timeline;
+pub mod trace;
+pub mod tracing;
 pub mod traffic;
 pub mod upstream;
 pub mod verdict;

@@ -134,6 +134,9 @@ fn block(out: &mut String, verdict: &Verdict, finding: &Finding, in_full: bool) 
     let mut line =
         |label: &str, text: &str| wrap(out, &format!("  {label:<8}"), &" ".repeat(10), text);
     line("why", &finding.why);
+    for (place, text) in finding.trace.iter().flat_map(|of| &of.lines).enumerate() {
+        line(if place == 0 { "trace" } else { "" }, text);
+    }
     for state in &finding.state {
         line("state", &state.text);
     }

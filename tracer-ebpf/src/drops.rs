@@ -14,7 +14,7 @@ mod datagram;
 mod neighbour;
 mod reason;
 mod receive;
-mod skb;
+pub mod skb;
 
 use aya_ebpf::{
     EbpfContext as _, helpers::bpf_ktime_get_ns, macros::raw_tracepoint,

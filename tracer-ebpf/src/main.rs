@@ -34,6 +34,7 @@ mod slots;
 mod socket;
 mod tables;
 mod tcp;
+mod trace;
 mod util;
 
 /// The kernel gives `bpf_probe_read_kernel`, the ring buffer and others to GPL-compatible programs.

@@ -13,7 +13,7 @@ use std::net::IpAddr;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{change::Change, data_path::DataPath, setting::Setting};
+use crate::{change::Change, data_path::DataPath, setting::Setting, trace::Trace};
 
 pub use self::{
     daemons::{DAEMONS, Daemon, DaemonState},
@@ -141,6 +141,9 @@ pub struct NodeFacts {
     /// The present values of the settings that a verdict may advise.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub settings: Vec<Setting>,
+    /// The node's parts of recent traces, the newest first.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub traces: Vec<Trace>,
 }
 
 impl NodeFacts {

@@ -6,7 +6,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
-pub use self::course::{Course, PathChange, PodCourse, Ties, Total};
+pub use self::course::{Course, PathChange, PodCourse, Ties, Total, TracedLoss};
 use crate::{
     event::{Field, question::REDACTED},
     rule::Rule,

@@ -23,3 +23,4 @@ pub mod rule;
 pub mod setting;
 pub mod snapshot;
 pub mod text;
+pub mod trace;

@@ -1,4 +1,4 @@
-//! Client of the agent's API: HTTP/1.1 GET over a Unix socket or TCP. It uses hyper's connection directly, because the
+//! Client of the agent's API: HTTP/1.1 over a Unix socket or TCP. It uses hyper's connection directly, because the
 //! pooling client of hyper-util needs a connector of its own for Unix sockets.
 
 use std::fmt;
@@ -6,10 +6,10 @@ use std::io;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use http_body_util::{BodyExt, Collected, Empty, Limited};
+use http_body_util::{BodyExt, Collected, Full, Limited};
 use hyper::body::Incoming;
 use hyper::client::conn::http1;
-use hyper::{Request, Response, StatusCode, header};
+use hyper::{Method, Request, Response, StatusCode, header};
 use hyper_util::rt::TokioIo;
 use serde::de::DeserializeOwned;
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -17,12 +17,17 @@ use tokio::net::{TcpStream, UnixStream};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 use tokio_util::codec::{Decoder as _, LinesCodec, LinesCodecError};
-use tracer_model::text::printable;
+use tracer_model::{
+    text::printable,
+    trace::{Poll, Trace},
+};
 
 use crate::{config::AgentAddr, keep_alive::keep_alive};
 
 /// The HTTP header with the number of past events at the start of a stream.
 pub const PAST_EVENTS: &str = "tracer-past-events";
+/// Where the polls of a trace go.
+pub const TRACE: &str = "/api/v1/trace";
 /// A healthy agent answers within milliseconds.
 const PATIENCE: Duration = Duration::from_secs(10);
 /// 1,000 pods make about 2 MB.
@@ -105,12 +110,12 @@ impl Client {
 
     /// Requests a path and returns the whole answer.
     pub async fn get_text(&self, path: &str) -> Result<String, Error> {
-        Ok(String::from_utf8_lossy(&self.get_bytes(path).await?).into_owned())
+        Ok(String::from_utf8_lossy(&self.bytes(path, None).await?).into_owned())
     }
 
     /// Requests a path and parses the whole answer as JSON.
     pub async fn get_json<T: DeserializeOwned>(&self, path: &str) -> Result<T, Error> {
-        self.parse(path, &self.get_bytes(path).await?)
+        self.parse(path, &self.bytes(path, None).await?)
     }
 
     /// As [`Self::get_json`], and also returns the answer as it came.
@@ -122,9 +127,23 @@ impl Client {
         Ok((self.parse(path, text.as_bytes())?, text))
     }
 
-    async fn get_bytes(&self, path: &str) -> Result<Bytes, Error> {
+    /// Sends one round of a trace. An error becomes the answer's message.
+    pub async fn trace(&self, poll: &Poll) -> Trace {
+        let body = serde_json::to_vec(poll).expect("a poll is JSON");
+        match self
+            .bytes(TRACE, Some(body))
+            .await
+            .and_then(|answer| self.parse(TRACE, &answer))
+        {
+            Ok(trace) => trace,
+            Err(error) if error.is_not_found() => Trace::of_older_agent(),
+            Err(error) => Trace::refused(error.to_string()),
+        }
+    }
+
+    async fn bytes(&self, path: &str, body: Option<Vec<u8>>) -> Result<Bytes, Error> {
         let answer = async {
-            let (response, _connection) = self.get(path).await?;
+            let (response, _connection) = self.send(path, body).await?;
             let body = Limited::new(response.into_body(), MAX_ANSWER);
             match body.collect().await {
                 Ok(body) => Ok(body.to_bytes()),
@@ -147,7 +166,7 @@ impl Client {
 
     /// Requests a path and returns the lines of its endless answer.
     pub async fn stream_lines(&self, path: &str) -> Result<Lines, Error> {
-        let (response, connection) = self.in_time(path, self.get(path)).await?;
+        let (response, connection) = self.in_time(path, self.send(path, None)).await?;
         let past = response.headers().get(PAST_EVENTS);
         Ok(Lines {
             past: past
@@ -172,19 +191,25 @@ impl Client {
         })
     }
 
-    async fn get(&self, path: &str) -> Result<(Response<Incoming>, JoinSet<()>), Error> {
+    /// A GET, or with a body a POST.
+    async fn send(
+        &self,
+        path: &str,
+        body: Option<Vec<u8>>,
+    ) -> Result<(Response<Incoming>, JoinSet<()>), Error> {
         let lost = |e| Error::Connect(self.addr.clone(), e);
         match &self.addr {
             AgentAddr::Unix(socket) => {
                 let stream = UnixStream::connect(socket).await.map_err(lost)?;
-                self.exchange(stream, "localhost", path).await
+                self.exchange(stream, "localhost", path, body).await
             }
             AgentAddr::Http { host, port } => {
                 let bare = host.trim_start_matches('[').trim_end_matches(']');
                 let stream = TcpStream::connect((bare, *port)).await.map_err(lost)?;
                 // A stream of events can be silent for a long time. Keepalive notices that its node is gone.
                 keep_alive(&stream).map_err(lost)?;
-                self.exchange(stream, &format!("{host}:{port}"), path).await
+                self.exchange(stream, &format!("{host}:{port}"), path, body)
+                    .await
             }
         }
     }
@@ -195,6 +220,7 @@ impl Client {
         stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
         host: &str,
         path: &str,
+        body: Option<Vec<u8>>,
     ) -> Result<(Response<Incoming>, JoinSet<()>), Error> {
         let broken = |e: hyper::Error| self.error(format!("does not speak HTTP: {e}"));
         let (mut sender, connection) = http1::handshake(TokioIo::new(stream))
@@ -205,9 +231,15 @@ impl Client {
             // The reader of the body gets the same error, so it is ignored here.
             let _ = connection.await;
         });
-        let request = Request::get(path)
+        let request = Request::builder()
+            .method(if body.is_some() {
+                Method::POST
+            } else {
+                Method::GET
+            })
+            .uri(path)
             .header(header::HOST, host)
-            .body(Empty::<Bytes>::new())
+            .body(Full::<Bytes>::from(body.unwrap_or_default()))
             .map_err(|e| self.error(format!("cannot be asked for {path}: {e}")))?;
         let response = sender.send_request(request).await.map_err(broken)?;
         if response.status() == StatusCode::OK {

@@ -29,6 +29,7 @@ pub mod reader;
 mod reports;
 mod rest;
 mod service_state;
+pub mod traces;
 mod translated;
 
 use std::{
@@ -38,7 +39,7 @@ use std::{
     time::{Duration, Instant, SystemTime},
 };
 
-use anyhow::{Context as _, Result, bail};
+use anyhow::{Context as _, Result, anyhow, bail};
 use tokio::{sync::watch, task::JoinHandle};
 use tokio_util::sync::CancellationToken;
 use tracer_common::Hook;
@@ -56,6 +57,7 @@ use self::{
     probes::Probes,
     reader::Reader,
     reports::Reports,
+    traces::Traces,
 };
 use crate::{
     aggregate::{Aggregate, peers::Peers},
@@ -103,6 +105,7 @@ pub struct Engine {
     findings: watch::Sender<Arc<Vec<OpenFinding>>>,
     assessment: Mutex<Arc<Assessment>>,
     onsets: Mutex<Vec<Onset>>,
+    traces: Traces,
     directory: Option<Arc<Directory>>,
     stop: CancellationToken,
     /// Cancelled once a worker has ended: after `stop`, or because it panicked.
@@ -136,7 +139,7 @@ impl Engine {
             tracing::warn!("drop-reasons: this kernel knows no reason {name}");
         }
         let memory = state.as_mut().and_then(memory::recall);
-        let (programs, mut maps) = Loaded::load(
+        let (mut programs, mut maps) = Loaded::load(
             &parameters(config, node),
             &offsets,
             &reasons,
@@ -162,6 +165,14 @@ impl Engine {
         let (watched_since, started) = (SystemTime::now(), Instant::now());
         let reasons = Arc::new(reasons);
         let resolver = Arc::new(Mutex::new(resolver));
+        let probe = if config.tracing {
+            programs
+                .load_traces(&offsets)
+                .inspect_err(|why| tracing::info!("this agent cannot trace packets: {why:#}"))
+        } else {
+            Err(anyhow!("tracing is switched off"))
+        };
+        let traces = Traces::start(probe, resolver.clone(), reasons.clone());
         let flows = maps.take_flows().context("the flows are taken already")?;
         let flows = Arc::new(Mutex::new(Flows::new(
             flows,
@@ -263,6 +274,7 @@ impl Engine {
             findings,
             assessment: Mutex::default(),
             onsets: Mutex::default(),
+            traces,
             directory,
             stop,
             worker_ended,
@@ -299,6 +311,11 @@ impl Engine {
     /// Cancelled when the engine stops.
     pub fn stopping(&self) -> CancellationToken {
         self.stop.clone()
+    }
+
+    /// Follows packets on request.
+    pub const fn traces(&self) -> &Traces {
+        &self.traces
     }
 
     /// The state of each hook.
@@ -395,6 +412,7 @@ impl Engine {
     fn snapshot_without_flows(&self, report: &NodeReport) -> Snapshot {
         let mut snapshot = to_snapshot::snapshot(report);
         snapshot.node_facts.onsets.clone_from(&lock(&self.onsets));
+        snapshot.node_facts.traces = self.traces.recent();
         report.pauses.correct(&mut snapshot, &self.hub, self.port);
         snapshot
     }

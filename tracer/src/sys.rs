@@ -2,6 +2,8 @@
 //! `Pod` impls.
 #![allow(unsafe_code)]
 
+pub mod link;
+
 use std::{
     io,
     mem::size_of,

@@ -39,6 +39,7 @@ const CRATES: &[(&str, &[&str])] = &[
             "recording history question",
             "snapshot rule",
             "facts",
+            "trace",
             "event",
             "owner data_path directory flow hook neighbour_limits nodes platform",
             "change",
@@ -67,7 +68,7 @@ const CRATES: &[(&str, &[&str])] = &[
 /// The layers of `tracer-diagnosis`, in the same form.
 const DIAGNOSIS: &[&str] = &[
     "saved",
-    "timeline now explain recordings",
+    "timeline now explain recordings tracing",
     "answers alone notice",
     "text",
     "render",
@@ -87,7 +88,7 @@ const DIAGNOSIS: &[&str] = &[
     "bar states",
     "explanation plugin",
     "symptoms command cluster",
-    "evidence traffic",
+    "evidence trace traffic",
     "drops hop nodes thresholds words",
 ];
 

@@ -14,6 +14,7 @@ use object::{
 use tracer_common::{
     maps::MAPS,
     programs::{Attachment, PROGRAMS},
+    trace,
 };
 
 /// Prefix of the maps that aya-log adds to programs that log.
@@ -79,10 +80,14 @@ pub fn strip(bytes: &[u8]) -> Result<Vec<u8>> {
 
 /// Compares the object with the lists of programs and maps in tracer-common, and looks for what the kernel would refuse.
 pub fn check(bytes: &[u8]) -> Result<Summary> {
-    let sections: Vec<String> = PROGRAMS.iter().map(|info| section(info.at)).collect();
+    let all = PROGRAMS
+        .iter()
+        .map(|info| (info.program, info.at))
+        .chain(trace::PROGRAMS);
+    let sections: Vec<String> = all.clone().map(|(_, at)| section(at)).collect();
     let sections = sections.iter().map(String::as_str);
-    let programs = PROGRAMS.iter().map(|info| info.program).zip(sections);
-    let maps: Vec<&str> = MAPS.iter().map(|map| map.name).collect();
+    let programs = all.map(|(name, _)| name).zip(sections);
+    let maps: Vec<&str> = MAPS.iter().map(|map| map.name).chain(trace::MAPS).collect();
     check_for(bytes, &programs.collect::<Vec<_>>(), &maps)
 }
 

@@ -68,6 +68,9 @@ podSeries: all
 
 # Logs each failure event too, for Loki and the like. The agent always logs findings.
 logEvents: false
+
+# Lets the agent follow the packets of calls that get lost, for a few seconds at a time.
+tracing: true
 # The format of the agents' logs: json or text.
 logFormat: json
 # The lowest level that is logged, such as warn, info or debug. Use debug for a bug report.

@@ -13,6 +13,7 @@ mod share;
 mod states;
 pub mod survey;
 mod suspects;
+mod trace;
 
 use std::{collections::HashMap, time::Duration};
 

@@ -173,7 +173,7 @@ impl<'a> DebugPod<'a> {
                         {"name": "TERM", "value": "xterm-256color"},
                         {"name": "LANG", "value": "C.UTF-8"},
                     ],
-                    "readinessProbe": {"exec": {"command": ["tracer", "why"]}, "periodSeconds": 1, "timeoutSeconds": 5},
+                    "readinessProbe": {"exec": {"command": ["tracer", "why", "--since=1s"]}, "periodSeconds": 1, "timeoutSeconds": 5},
                     "securityContext": {"privileged": true, "runAsUser": 0},
                     "volumeMounts": [{"name": "host", "mountPath": "/host"}],
                 }],

@@ -74,6 +74,11 @@ fn check(args: &Args) -> Result<()> {
         ("why", _) | (_, Format::Text | Format::Json | Format::Yaml) => {}
         (_, Format::Markdown) => refuse!("--output markdown is for why"),
     }
+    if args.duration("--trace").is_some_and(|time| !time.is_zero())
+        && (command != "why" || args.value("--since").is_some())
+    {
+        refuse!("--trace is for why without --since");
+    }
     // A flag that is ignored would let the user share names that seem redacted.
     if command == "why" && (args.is_on("--redact") || args.is_on("--redact-names")) {
         refuse!("why cannot redact. Use: kubectl tracer record --redact");

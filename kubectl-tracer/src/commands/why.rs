@@ -1,12 +1,19 @@
 //! `kubectl tracer why`: one verdict or one timeline from the answers of several nodes.
 
+use std::time::Duration;
+
 use anyhow::{Result, bail};
 use serde::Serialize;
-use tokio::task::spawn_blocking;
+use tokio::{
+    task::spawn_blocking,
+    time::{Instant, sleep},
+};
 use tracer_diagnosis::{
+    Answers,
     saved::{self, Evidence},
     text,
     timeline::markdown,
+    tracing::{WAITING, lost_calls},
 };
 use tracer_model::{
     nodes::NoAnswer,
@@ -17,11 +24,21 @@ use super::direct;
 use crate::{
     agents::Agent,
     args::Format,
-    ask::{Inquiry, requests::Text, survey::Collector},
-    output::{formats, print},
+    ask::{
+        Inquiry,
+        requests::Text,
+        survey::{Collector, Survey},
+    },
+    output::{
+        formats, print,
+        progress::{self, Progress},
+    },
     question::unique,
     subject::Subject,
 };
+
+/// Least time between two questions while no call has failed yet.
+const WAIT: Duration = Duration::from_secs(1);
 
 pub async fn run(mut inquiry: Inquiry<'_>) -> Result<()> {
     let format = inquiry.args.format();
@@ -29,8 +46,7 @@ pub async fn run(mut inquiry: Inquiry<'_>) -> Result<()> {
         let bundle = timelines(&mut inquiry, since).await?;
         return print(spawn_blocking(move || timeline(&bundle, format)).await??).await;
     }
-    let mut survey = inquiry.survey();
-    let answers = inquiry.observe(&mut survey, usize::MAX).await?;
+    let (survey, answers) = evidence(&mut inquiry).await?;
     let Inquiry {
         api,
         args,
@@ -53,6 +69,38 @@ pub async fn run(mut inquiry: Inquiry<'_>) -> Result<()> {
         || formats::fenced(&text),
     )?)
     .await
+}
+
+/// The observations, with a trace if calls are being lost. With `--trace`, it waits for a first failure.
+async fn evidence<'a>(inquiry: &mut Inquiry<'a>) -> Result<(Survey<'a>, Answers)> {
+    let (time, mut deadline, mut progress) =
+        (inquiry.args.duration("--trace"), None, Progress::new());
+    loop {
+        let mut survey = inquiry.survey();
+        let answers = inquiry.observe(&mut survey, usize::MAX).await?;
+        if time == Some(Duration::ZERO) {
+            return Ok((survey, answers));
+        }
+        deadline = deadline.or(time.map(|time| Instant::now() + time));
+        let (calls, answers) =
+            spawn_blocking(move || (lost_calls(&answers, time.is_some()), answers)).await?;
+        if !calls.is_empty() {
+            drop(progress);
+            let answers = Box::pin(inquiry.trace(&mut survey, answers, calls, deadline)).await?;
+            return Ok((survey, answers));
+        }
+        // A large question is repeated less often.
+        let pause = WAIT.max(2 * inquiry.started.elapsed());
+        if deadline.is_none_or(|end| Instant::now() + pause >= end)
+            || answers.has_present_failures()
+        {
+            return Ok((survey, answers));
+        }
+        sleep(progress::INTERVAL).await;
+        progress.show(|| WAITING.to_owned());
+        sleep(pause).await;
+        inquiry.started = Instant::now();
+    }
 }
 
 pub(super) fn shown(

@@ -23,6 +23,7 @@ mod harmless {
     pub mod unanswered;
 }
 pub mod kubernetes;
+pub mod lost;
 mod name {
     pub mod dns_cache;
     pub mod forwarding_loop;
@@ -97,7 +98,7 @@ use crate::choose::choose;
 use crate::drops::MEANINGS;
 use crate::evidence::Evidence;
 use crate::explanation::{Blame, Case, Cause, Description, Explained, Explanation, UNKNOWN};
-use crate::locate::path::is_possible;
+use crate::locate::{path::is_possible, traced::Locator};
 use crate::symptoms::Symptom;
 
 /// The most specific first. That decides between two observations, or two inferences: see [`choose`].
@@ -175,6 +176,7 @@ pub fn ids() -> BTreeSet<&'static str> {
     own.chain(harmless::lifecycle::IDS)
         .chain(of_drops)
         .chain(kubernetes::IDS)
+        .chain(lost::IDS)
         .chain([UNKNOWN])
         .collect()
 }
@@ -195,8 +197,14 @@ pub fn explain<'a>(
     evidence: &'a Evidence,
     symptoms: Vec<Symptom<'a>>,
     bar: Bar,
+    locator: Option<Locator<'_, 'a>>,
 ) -> Vec<Explained<'a>> {
+    let located = |mut symptom: Symptom<'a>| {
+        locator.inspect(|of| of.locate(evidence, &mut symptom));
+        symptom
+    };
     let cause = |symptom: Symptom<'a>| {
+        let symptom = located(symptom);
         let candidates = CAUSES
             .iter()
             .filter_map(|cause| (cause.explain)(evidence, &symptom))
@@ -218,7 +226,8 @@ pub fn explain<'a>(
     client_pod::mesh_proxy::count_once(&mut explained);
     client_pod::mesh_proxy::join_captured_lookups(&mut explained);
     excuse_servers(&mut explained);
-    explained.extend(network::bad_path::states(evidence, &explained));
+    let paths = network::bad_path::states(evidence, &explained).into_iter();
+    explained.extend(paths.map(|(symptom, cause)| (located(symptom), cause)));
     explained.extend(name::unresolved::symptoms(evidence));
     explained.extend(name::search_list::states(evidence));
     explained.extend(client_pod::no_route::states(evidence));

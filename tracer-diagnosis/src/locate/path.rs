@@ -4,11 +4,13 @@
 use schemars::JsonSchema;
 use serde::Serialize;
 use tracer_common::{dns, tcp::Outcome};
+use tracer_model::trace::Direction;
 
 use crate::evidence::Evidence;
 use crate::explanation::{Certainty, Explanation, PORT_CLOSED, hop_of_drop};
 use crate::hop::Hop;
 use crate::symptoms::{Symptom, What};
+use crate::trace::Place;
 
 /// What is known of a hop.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, JsonSchema)]
@@ -44,6 +46,12 @@ pub struct Step {
 
 /// The path of a symptom. Hops that its calls do not have are left out, such as the network between pods of one node.
 pub fn follow(evidence: &Evidence, symptom: &Symptom, cause: &Explanation) -> Vec<Step> {
+    if let Some(loss) = symptom
+        .loss()
+        .filter(|of| cause.hop.is_none_or(|hop| of.place.has(hop)))
+    {
+        return traced(hops(evidence, symptom, cause), &loss.place, cause);
+    }
     let step = |hop: Hop| {
         let (state, evidence) = match cause.hop {
             Some(own) if own == hop && cause.certainty == Certainty::Inferred => {
@@ -63,6 +71,58 @@ pub fn follow(evidence: &Evidence, symptom: &Symptom, cause: &Explanation) -> Ve
         .collect()
 }
 
+/// The path by the sightings of a trace.
+fn traced(mut hops: Vec<Hop>, place: &Place, cause: &Explanation) -> Vec<Step> {
+    hops.extend(
+        [Hop::ClientPod, Hop::ClientNode, Hop::ServerPod]
+            .into_iter()
+            .chain(place.hops),
+    );
+    if place
+        .stops
+        .iter()
+        .any(|of| of.node() != place.last().node())
+        || hops.contains(&Hop::ServerNode)
+        || hops.contains(&Hop::Network)
+    {
+        hops.extend([Hop::Network, Hop::ServerNode]);
+    }
+    hops.sort_unstable();
+    hops.dedup();
+    let is_reply = place.last().way().direction == Direction::Reply;
+    let is_translated = is_reply
+        || place
+            .stops
+            .iter()
+            .any(|of| of.at.server != place.stops[0].at.server)
+        || place.hops[0] > Hop::Network;
+    let step = |hop: Hop| {
+        let (state, evidence) = match cause.certainty {
+            _ if place.hop() == Some(hop) => (State::Broken, ""),
+            Certainty::Observed if cause.hop == Some(hop) => (State::Broken, ""),
+            Certainty::Inferred if cause.hop == Some(hop) => {
+                (State::Suspect, "the likely cause is here")
+            }
+            _ if hop == Hop::Service && is_translated => {
+                (State::Passed, "the node translated the address")
+            }
+            _ if hop == Hop::Service => (State::Unknown, "no translation was seen"),
+            _ if place.has(hop) => (State::Unknown, "the packets may be lost here"),
+            _ if is_reply && hop > place.hops[1] => (State::Passed, "a trace saw the replies pass"),
+            _ if is_reply || hop < place.hops[0] => {
+                (State::Passed, "a trace saw the requests pass")
+            }
+            _ => (State::Unknown, "the calls did not get that far"),
+        };
+        Step {
+            hop,
+            state,
+            evidence,
+        }
+    };
+    hops.into_iter().map(step).collect()
+}
+
 /// The first and the last hop at which the calls may fail. `None` if a witness shows the hop.
 pub fn span(path: &[Step]) -> Option<[Hop; 2]> {
     let mut open = path
@@ -78,6 +138,9 @@ pub fn span(path: &[Step]) -> Option<[Hop; 2]> {
 /// False for an inference about a node or the network that the calls are known to have passed. A translated address or an
 /// answer to a lookup may still be wrong.
 pub fn is_possible(evidence: &Evidence, symptom: &Symptom, cause: &Explanation) -> bool {
+    if let Some(fits) = super::traced::fits(symptom, cause) {
+        return fits;
+    }
     let hop = cause
         .hop
         .filter(|hop| (Hop::ClientNode..=Hop::ServerNode).contains(hop));

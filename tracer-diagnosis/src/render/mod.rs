@@ -11,6 +11,7 @@ mod proof;
 mod shortage;
 mod states;
 mod tally;
+pub mod trace;
 mod traffic;
 mod upstream;
 pub(crate) mod verdict;
@@ -77,7 +78,8 @@ fn of_case(case: &Case, fault: &Fault) -> Finding {
         past::rewrite(&mut description, fault, evidence);
     }
     let path = path::follow(evidence, main, explanation);
-    let is_open = explanation.blame > Blame::Undecided && main.what != What::State;
+    let is_open =
+        explanation.blame > Blame::Undecided && (main.what != What::State || main.loss().is_some());
     let rival = |of: &Explanation| Rival {
         cause: of.id,
         headline: capital(&(of.describe)(case).headline),
@@ -85,9 +87,16 @@ fn of_case(case: &Case, fault: &Fault) -> Finding {
     let tallies = Tally::since(&evidence.counters, &fault.seen, fault.first());
     let hit = hits(evidence, &tallies);
     let window = evidence.counters.snapshot.window_seconds;
-    let why = context.iter().fold(description.why.clone(), |why, line| {
-        format!("{why}. {}", capital(line))
-    });
+    let trace = trace::report(case, explanation).filter(|_| explanation.blame > Blame::Undecided);
+    let traced = trace
+        .iter()
+        .filter(|of| of.lost > 0)
+        .flat_map(|of| &of.lines);
+    let why = traced
+        .chain(&context)
+        .fold(description.why.clone(), |why, line| {
+            format!("{why}. {}", capital(line))
+        });
     let statement = statement(&description.headline, &why, &hit, window);
     let when = when(&evidence.counters, fault, fault.last(), is_over);
     let mut figures = figures::of_tallies(evidence, rule, &tallies);
@@ -115,7 +124,14 @@ fn of_case(case: &Case, fault: &Fault) -> Finding {
         certainty: explanation.certainty,
         hop: explanation.hop,
         sentence: with_time(&statement, &when, is_over),
-        between: path::span(&path).filter(|_| is_open && explanation.hop != Some(Hop::Name)),
+        between: path::span(&path)
+            .filter(|_| is_open && explanation.hop != Some(Hop::Name))
+            .map(|span| {
+                main.loss()
+                    .filter(|_| explanation.hop.is_none())
+                    .map_or(span, |of| of.place.hops)
+            }),
+        trace,
         path,
         totals: tally::totals(&tallies),
         outside_callers: Vec::new(),
@@ -164,6 +180,12 @@ fn sentence(of: &Finding, window: f64) -> String {
         &of.when,
         of.is_over,
     )];
+    parts.extend(
+        of.trace
+            .iter()
+            .flat_map(|of| &of.lines)
+            .map(|line| capital(line)),
+    );
     parts.extend(of.state.iter().map(|state| capital(&state.text)));
     parts.extend(callers(of).map(|callers| format!("The caller is {callers}")));
     parts.extend(place(of).map(|place| format!("The calls fail {place}")));
@@ -190,9 +212,11 @@ fn sentence(of: &Finding, window: f64) -> String {
 
 /// `somewhere from the client's node to the server pod`, unless one cause is the likely one.
 pub(crate) fn place(of: &Finding) -> Option<String> {
-    let [first, last] = of
-        .between
-        .filter(|_| of.certainty == Certainty::Unknown || !of.rivals.is_empty())?;
+    let [first, last] = of.between.filter(|_| {
+        of.certainty == Certainty::Unknown
+            || of.hop.is_none() && of.trace.is_some()
+            || !of.rivals.is_empty()
+    })?;
     Some(if first == last {
         format!("at the {}", first.label())
     } else {

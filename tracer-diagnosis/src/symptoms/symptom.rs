@@ -2,12 +2,14 @@
 
 use std::collections::HashSet;
 use std::net::SocketAddr;
+use std::rc::Rc;
 use std::time::SystemTime;
 
 use tracer_common::{dns, tcp::Outcome};
 use tracer_model::owner::OwnerRef;
 use tracer_model::{
     event::{DropReason, FailureKind, Peer, ServiceState},
+    facts::BadPath,
     rule::Rule,
     snapshot::{DeadEndpoint, Episode},
 };
@@ -15,6 +17,7 @@ use tracer_model::{
 use crate::drops::Meaning;
 use crate::evidence::{Events, Evidence, Failure, drops::Dropped};
 use crate::thresholds::{FACTS_REREAD, SEARCHED_EVENTS};
+use crate::trace::{Loss, Traced};
 use crate::words::{parse_time, seconds_between};
 
 /// What fails.
@@ -85,6 +88,10 @@ pub struct Symptom<'a> {
     pub period: Option<Period>,
     /// True if the first failure may be any time before that of `period`.
     pub is_start_unknown: bool,
+    /// The path that loses or delays packets, if no call has failed on it.
+    pub path: Option<&'a BadPath>,
+    /// What a trace shows of its packets.
+    pub traced: Option<Rc<Traced<'a>>>,
 }
 
 impl<'a> Symptom<'a> {
@@ -110,6 +117,8 @@ impl<'a> Symptom<'a> {
             dropped: None,
             period: None,
             is_start_unknown: false,
+            path: None,
+            traced: None,
         }
     }
 
@@ -129,6 +138,15 @@ impl<'a> Symptom<'a> {
             }),
             ..Self::new(What::State, Rule::ObjectState, pod)
         }
+    }
+
+    /// The traced loss that explains it.
+    pub fn loss(&self) -> Option<&Loss<'a>> {
+        self.traced
+            .as_ref()?
+            .loss
+            .as_ref()
+            .filter(|of| of.is_harmful || self.path.is_some())
     }
 
     /// What [`Self::pod`] is.

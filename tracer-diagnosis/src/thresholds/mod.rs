@@ -9,6 +9,7 @@ mod names;
 mod node;
 mod pods;
 mod timing;
+mod traces;
 mod traffic;
 mod work;
 
@@ -19,5 +20,6 @@ pub use names::*;
 pub use node::*;
 pub use pods::*;
 pub use timing::*;
+pub use traces::*;
 pub use traffic::*;
 pub use work::*;

@@ -37,6 +37,12 @@ pub(super) fn of(story: &Story, now: SystemTime, with_nodes: bool) -> Vec<Line> 
             format!("changed: {}", of.text),
         )
     }));
+    lines.extend(story.trace.iter().map(|of| {
+        (
+            parse_time(&of.time).unwrap_or(story.start),
+            format!("trace: {}", of.text),
+        )
+    }));
     lines.extend(steps.by_ref().take(STEPS).map(line));
     let more = counted(steps.len() as u64, "more entry", "more entries");
     lines.extend(

@@ -7,7 +7,7 @@ use schemars::JsonSchema;
 use serde::{Serialize, Serializer};
 use tracer_model::owner::OwnerRef;
 use tracer_model::{
-    history::{Change, Entry, PathChange, Severity, Total},
+    history::{Change, Entry, PathChange, Severity, Total, TracedLoss},
     question::Scope,
     rule::Rule,
 };
@@ -52,6 +52,9 @@ pub(super) struct Story<'a> {
     pub pods: BTreeSet<&'a str>,
     /// What has failed, on all nodes.
     pub totals: Vec<Total>,
+    /// Where a trace on a client's node saw the packets end.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub trace: Option<TracedLoss>,
     /// Up to 20 failures that seem to follow from it.
     pub effects: Vec<Effect>,
     /// Up to 5 changes on the path shortly before the start.
@@ -190,6 +193,11 @@ impl<'a> Story<'a> {
                 .map(effect)
                 .collect(),
             changed: changed::of(root, asked.iter().copied()),
+            trace: [root]
+                .iter()
+                .chain(&asked)
+                .filter(|of| !of.is_effect)
+                .find_map(|of| of.course.trace.clone()),
             older_ends: ends.filter(|of| of.course.is_none()).collect(),
             steps,
             severity_now,

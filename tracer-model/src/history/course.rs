@@ -22,6 +22,9 @@ pub struct Course {
     pub totals: Vec<Total>,
     /// What changed on its path shortly before it began.
     pub changed: Vec<PathChange>,
+    /// Where the latest trace saw its packets end.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub trace: Option<TracedLoss>,
     /// The finding of the same node that took over its failures.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub part_of: Option<u64>,
@@ -70,6 +73,16 @@ pub struct Total {
     /// Of `pods`, the failures of earlier pods with the same name.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub earlier_pods: BTreeMap<String, u64>,
+}
+
+/// What a trace on the client's node showed.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct TracedLoss {
+    /// When it ended, RFC 3339, UTC.
+    pub time: String,
+    /// How many packets ended where.
+    pub text: String,
 }
 
 /// A change on the path of the failing calls.

@@ -21,6 +21,7 @@ use crate::{
     question::Scope,
     recording::Recording,
     snapshot::Snapshot,
+    trace::Trace,
 };
 
 /// Most bytes of an observation's line, and the default.
@@ -36,6 +37,8 @@ const BYTES_PER_EVENT: usize = 128;
 const BYTES_PER_FLOW: usize = 256;
 /// The same for its changes.
 const BYTES_PER_CHANGE: usize = 512;
+/// The same for the packets and sightings of its traces.
+const BYTES_PER_PACKET: usize = 64;
 /// A connection attempt may go on for so many seconds after its first packets were dropped.
 pub const LONGEST_ATTEMPT: f64 = 150.0;
 
@@ -78,6 +81,10 @@ impl Observation {
         observation.thin(scope, limit / BYTES_PER_EVENT);
         flows::shorten(&mut observation.snapshot, scope, limit / BYTES_PER_FLOW);
         (observation.snapshot.node_facts.changes).truncate(limit / BYTES_PER_CHANGE);
+        keep_traces(
+            &mut observation.snapshot.node_facts.traces,
+            limit / BYTES_PER_PACKET,
+        );
         let (mut line, mut size) = line::with_size(&observation);
         // Failures matter more than what works.
         if size > limit && observation.snapshot.flows.is_some() {
@@ -141,4 +148,13 @@ impl Observation {
             })
         }
     }
+}
+
+/// Keeps the newest traces that fit. A part of a trace would make the other packets look lost.
+fn keep_traces(traces: &mut Vec<Trace>, mut capacity: usize) {
+    traces.retain(|trace| {
+        let sightings: usize = trace.ways.iter().map(|way| way.sightings.len()).sum();
+        let rest = capacity.checked_sub(trace.packets() + trace.watches.len() + sightings);
+        rest.map(|rest| capacity = rest).is_some()
+    });
 }

@@ -7,3 +7,6 @@ mod subject;
 mod workload;
 
 pub use self::{pod_name::PodName, scope::Scope, span::Span, subject::Subject};
+
+/// The value of `--trace`.
+pub type TraceTime = Span<0, { crate::trace::LONGEST.as_millis() as u64 }>;

@@ -12,12 +12,13 @@ use std::{
 
 use anyhow::{Context as _, Result, bail};
 use axum::{
-    Extension, Router,
-    body::Body,
-    extract::{Query, RawQuery, State},
+    Extension, Json, Router,
+    body::{Body, Bytes},
+    extract::{DefaultBodyLimit, Query, RawQuery, Request, State},
     http::{HeaderMap, HeaderValue, StatusCode, header},
+    middleware::{self, Next},
     response::{IntoResponse, Response},
-    routing::{MethodRouter, get},
+    routing::{MethodRouter, get, post},
 };
 use rustix::{io::Errno, net::sockopt};
 use serde::Deserialize;
@@ -25,7 +26,7 @@ use tokio::{
     net::{TcpListener, TcpSocket, UnixListener, UnixStream},
     sync::Semaphore,
 };
-use tracer_model::question::PodName;
+use tracer_model::{question::PodName, trace::Trace};
 
 use super::{
     panics,
@@ -33,7 +34,7 @@ use super::{
     serve::{self, Client, Socket, Source},
 };
 use crate::{
-    client::PAST_EVENTS,
+    client::{PAST_EVENTS, TRACE},
     config::Api,
     engine::Engine,
     export::{
@@ -49,6 +50,8 @@ use crate::{
 const MAKERS: usize = 4;
 /// Connections that the kernel holds until they are accepted.
 const BACKLOG: u32 = 1024;
+/// Most bytes of a trace's poll.
+const MAX_POLL: usize = 64 << 10;
 
 /// A service that is bound but does not serve yet.
 pub struct Listener {
@@ -220,7 +223,7 @@ fn metrics_router(engine: Arc<Engine>) -> Router {
         .with_state(Service::new(engine, MAKERS))
 }
 
-/// `/api/v1/snapshot`, `/api/v1/events`, `/api/v1/findings`, `/api/v1/report`.
+/// `/api/v1/snapshot`, `/api/v1/events`, `/api/v1/findings`, `/api/v1/report`, `/api/v1/trace`.
 fn api_router(engine: Arc<Engine>, history: Arc<History>) -> Router {
     // One report at a time, because each copies the events.
     let reports = Service::new(engine.clone(), 1);
@@ -229,6 +232,12 @@ fn api_router(engine: Arc<Engine>, history: Arc<History>) -> Router {
         .route("/api/v1/events", only(get(events)))
         .route("/api/v1/findings", only(get(findings)))
         .route(report::PATH, only(get(report)).with_state(reports))
+        .route(
+            TRACE,
+            post(trace)
+                .layer(DefaultBodyLimit::max(MAX_POLL))
+                .layer(middleware::from_fn(only_local)),
+        )
         .layer(Extension(history))
         .with_state(Service::new(engine, MAKERS))
 }
@@ -308,6 +317,32 @@ async fn report(State(service): State<Service>, RawQuery(query): RawQuery) -> Re
     match made.await {
         Ok(text) => text.into_response(),
         Err(error) => failed(&error),
+    }
+}
+
+/// Anybody who can reach a TCP port could keep tracing on. Only root can open the socket.
+async fn only_local(
+    Extension(Source(peer)): Extension<Source>,
+    request: Request,
+    next: Next,
+) -> Response {
+    match peer {
+        Some(_) => (
+            StatusCode::FORBIDDEN,
+            "the API on TCP cannot start a trace\n",
+        )
+            .into_response(),
+        None => next.run(request).await,
+    }
+}
+
+async fn trace(State(service): State<Service>, body: Bytes) -> Response {
+    match serde_json::from_slice(&body) {
+        Ok(poll) => {
+            let trace = service.engine.traces().poll(poll).await;
+            Json(trace.unwrap_or_else(|why| Trace::refused(format!("{why:#}")))).into_response()
+        }
+        Err(error) => refused(&format!("this is no poll of a trace: {error}")),
     }
 }
 

@@ -32,6 +32,7 @@ use super::{
     refusal,
     state::{Pins, StateDir},
     test_settings,
+    trace::{self, Probe},
 };
 use crate::{
     host::{
@@ -249,6 +250,23 @@ impl Loaded {
         verified.extend(instructions.map(|count| (name.to_owned(), count)));
         let program: &mut RawTracePoint = self.program(name)?;
         netns_cookie::install(program.fd()?.as_fd().try_clone_to_owned()?)
+    }
+
+    /// Loads the programs of traces. They are not pinned, and not attached yet.
+    pub fn load_traces(&mut self, offsets: &Offsets) -> Result<Probe> {
+        trace::check(offsets)?;
+        let names = tracer_common::trace::PROGRAMS.map(|(name, _)| name);
+        for (name, verdict) in verify::all(&mut self.ebpf, &names, &offsets.features) {
+            verdict?;
+            let info = self.ebpf.program(&name).and_then(|of| of.info().ok());
+            if let Some(instructions) = info.and_then(|of| of.verified_instruction_count()) {
+                tracing::debug!("verified {name}: {instructions} instructions");
+                self.hooks[Hook::Drops as usize]
+                    .verified
+                    .push((name, instructions));
+            }
+        }
+        Probe::take(&mut self.ebpf)
     }
 
     /// The second-best way to find what removes an entry, if the stack does not show it.

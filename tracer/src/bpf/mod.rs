@@ -24,3 +24,4 @@ pub mod shared;
 pub mod socket_programs;
 pub mod state;
 pub mod test_settings;
+pub mod trace;

@@ -8,6 +8,7 @@ mod man;
 mod record;
 mod report;
 mod top;
+mod trace;
 mod usage;
 mod why;
 
@@ -92,6 +93,7 @@ fn run(cli: Cli) -> Result<ExitCode> {
                     .as_bytes(),
             )?;
         }
+        Command::Trace(args) => trace::run(args.agent(&file), &runtime()?)?,
         Command::Doctor(args) => {
             let (text, code) = doctor::run(&args, &file, &runtime()?)?;
             print(text.as_bytes())?;

@@ -5,6 +5,7 @@
 mod cluster;
 mod evidence;
 mod outbreaks;
+mod trace;
 
 use anyhow::Result;
 use serde::Serialize;
@@ -51,7 +52,8 @@ async fn answer(config: &WhyConfig, saved: Option<Evidence>) -> Result<String> {
     }
     match config.time {
         WhyTime::Now => {
-            let verdict = evidence::verdict(&config.agent, config.pod.as_ref()).await?;
+            let verdict =
+                evidence::verdict(&config.agent, config.pod.as_ref(), config.trace).await?;
             verdict_text(&verdict, config.output)
         }
         WhyTime::Since(span) => {

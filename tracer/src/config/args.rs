@@ -11,7 +11,7 @@ use clap::parser::ValueSource;
 use clap::{Args, CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 use tracer_model::{
     event::Kind,
-    question::{PodName, Span, Subject},
+    question::{PodName, Span, Subject, TraceTime},
 };
 
 use super::{
@@ -121,6 +121,9 @@ pub enum Command {
     /// Print this node's part of a question about several nodes, for `kubectl tracer`
     #[command(hide = true)]
     Report(ReportArgs),
+    /// Run this node's part of a trace, for `kubectl tracer`
+    #[command(hide = true)]
+    Trace(PollArgs),
     /// Print the completion script for a shell
     #[command(hide = true)]
     Completions {
@@ -273,6 +276,18 @@ pub struct AgentArgs {
         hide_possible_values = true
     )]
     pub log_events: Option<bool>,
+    /// Follow the packets of calls that get lost, for a few seconds: when `why` asks for it, and when a failure lasts [default: true]
+    #[arg(
+        long,
+        value_name = "BOOL",
+        env = "TRACER_TRACING",
+        value_parser = BoolishValueParser::new(),
+        num_args = 0..=1,
+        require_equals = true,
+        default_missing_value = "true",
+        hide_possible_values = true
+    )]
+    pub tracing: Option<bool>,
     /// Create a Kubernetes event on each pod that has failed for 30 s, for `kubectl describe pod`
     #[arg(
         long,
@@ -458,6 +473,9 @@ pub struct WhyArgs {
     /// Print what was wrong at this time, such as 13:35 or 2026-12-21T13:35 (UTC)
     #[arg(long, value_name = "TIME", env = "TRACER_AT")]
     pub at: Option<At>,
+    /// Wait this long for lost packets, to try a call by hand; up to 5m, and 0 never traces [default: 10s if calls are being lost]
+    #[arg(long, value_name = "DURATION", env = "TRACER_TRACE")]
+    pub trace: Option<TraceTime>,
     /// Output format: sentences, one JSON object or, with --since or --at, Markdown tables [default: text]
     #[arg(long, value_enum, value_name = "FORMAT", env = "TRACER_OUTPUT")]
     pub output: Option<WhyOutput>,
@@ -476,6 +494,22 @@ pub struct WhyArgs {
     /// The flags that are on the command line.
     #[arg(skip)]
     pub flags: HashSet<String>,
+}
+
+/// Arguments of `tracer trace`.
+#[derive(Clone, Debug, Default, Args)]
+pub struct PollArgs {
+    /// Address of the agent: unix:PATH [default: unix:/run/tracer.sock]
+    #[arg(long, value_name = "ADDR", env = "TRACER_AGENT")]
+    pub agent: Option<AgentAddr>,
+}
+
+impl PollArgs {
+    /// The agent to ask.
+    pub fn agent(&self, file: &File) -> AgentAddr {
+        let agent = self.agent.as_ref().or(file.agent.as_ref());
+        agent.cloned().unwrap_or_default()
+    }
 }
 
 /// Arguments of `tracer report`.

@@ -10,7 +10,7 @@ use serde::de::{SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 use tracer_model::{
     event::Kind,
-    question::{PodName, Span},
+    question::{PodName, Span, TraceTime},
     text::printable,
 };
 
@@ -70,6 +70,9 @@ pub struct File {
     pub(super) pod_series: Option<PodSeries>,
     pub(super) history_file: Option<PathBuf>,
     pub(super) log_events: Option<bool>,
+    pub(super) tracing: Option<bool>,
+    #[serde(deserialize_with = "text")]
+    pub(super) trace: Option<TraceTime>,
     pub(super) event_rate: Option<u64>,
     pub(super) max_pods: Option<usize>,
     pub(super) limit: Option<usize>,
@@ -309,7 +312,7 @@ mod tests {
         let file = parse(
             "listen = \"0.0.0.0:9773\"\napi = \"none\"\nnode = \"n1\"\npods = \"file:/p\"\n\
              cri-endpoint = \"unix:///run/x\"\ndns-port = [53, 5353]\ndns-timeout = \"2s\"\n\
-             window = \"30s\"\nstate-dir = \"none\"\nhistory-file = \"/h\"\nlog-events = true\nevent-rate = 5\nmax-pods = 7\npod-series = \"failing\"\n\
+             window = \"30s\"\nstate-dir = \"none\"\nhistory-file = \"/h\"\nlog-events = true\ntracing = false\ntrace = \"0\"\nevent-rate = 5\nmax-pods = 7\npod-series = \"failing\"\n\
              log-format = \"json\"\nlog-level = \"debug\"\nagent = \"http://a:1\"\nonce = true\n\
              interval = \"2s\"\nsort = \"p99\"\ncolor = \"never\"\nsince = \"30m\"\nat = \"13:35\"\noutput = \"json\"\n\
              pod = \"a/b\"\nkind = \"drop\"\nfor = \"1m\"\nprometheus = \"http://p:9090\"\n\

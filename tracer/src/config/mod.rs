@@ -113,6 +113,8 @@ pub struct Config {
     pub history_file: Option<PathBuf>,
     /// Log each failure event, too.
     pub log_events: bool,
+    /// Whether the agent may follow packets.
+    pub tracing: bool,
     /// Maximum number of event details per second and hook.
     pub event_rate: u64,
     /// Maximum number of pods with their own figures.
@@ -139,6 +141,7 @@ impl Config {
                 // An empty one means none, as in the chart.
                 .filter(|path| !path.as_os_str().is_empty()),
             log_events: args.log_events.or(file.log_events).unwrap_or_default(),
+            tracing: args.tracing.or(file.tracing).unwrap_or(true),
             event_rate: args
                 .event_rate
                 .or(file.event_rate)
@@ -194,6 +197,7 @@ impl Config {
             pod_series: PodSeries::All,
             history_file: None,
             log_events: false,
+            tracing: false,
             event_rate: DEFAULT_EVENT_RATE,
             max_pods: max_pods(args, file)?,
         })

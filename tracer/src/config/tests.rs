@@ -73,6 +73,7 @@ fn a_flag_beats_the_file_and_the_file_beats_the_default() {
         "--state-dir=none",
         "--history-file=/h",
         "--log-events",
+        "--tracing=false",
         "--node=flagged",
         "--max-pods=6",
         "--event-rate=7",
@@ -104,6 +105,7 @@ fn a_flag_beats_the_file_and_the_file_beats_the_default() {
         pod_series: PodSeries::Failing,
         history_file: Some("/h".into()),
         log_events: true,
+        tracing: false,
         event_rate: 7,
         max_pods: 6,
     };

@@ -23,6 +23,8 @@ pub struct WhyConfig {
     pub pod: Option<PodName>,
     /// The time to explain.
     pub time: WhyTime,
+    /// How long to wait for lost packets, if the user has set that.
+    pub trace: Option<Duration>,
     /// Output format.
     pub output: WhyOutput,
 }
@@ -86,7 +88,18 @@ impl WhyConfig {
                 "output: markdown needs --since or --at, such as --since 6h".into(),
             ));
         }
+        let trace = args.trace.or(file.trace).map(|time| time.0);
+        if args.flags.contains("trace")
+            && trace > Some(Duration::ZERO)
+            && (time != WhyTime::Now || !from.is_empty())
+        {
+            return Err(UsageError(
+                "trace: only present calls can be traced; leave out --since, --at and --from"
+                    .into(),
+            ));
+        }
         Ok(Self {
+            trace,
             agent: agent.cloned().unwrap_or_default(),
             from,
             cluster: cluster(args, file, time)?,

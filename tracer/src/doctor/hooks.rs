@@ -126,13 +126,18 @@ fn try_all(btf: &Btf, node: Option<Node>, entries: &mut [Option<u32>; 2]) -> Vec
     };
     let reasons = Reasons::resolve(btf);
     let functions = load::functions();
-    let (loaded, maps) = match Loaded::load(&parameters, &offsets, &reasons, functions, false, None)
-    {
-        Ok(loaded) => loaded,
-        Err(why) => return without(&why),
-    };
+    let (mut loaded, maps) =
+        match Loaded::load(&parameters, &offsets, &reasons, functions, false, None) {
+            Ok(loaded) => loaded,
+            Err(why) => return without(&why),
+        };
     if loaded.runs() && loaded.is_attached(Hook::Neigh) {
         *entries = gc_entries(&loaded, &maps).unwrap_or_default(); // the table then shows `-`, and the hook the reason
+    }
+    if let Err(why) = loaded.load_traces(&offsets) {
+        let not_seen = &mut loaded.hooks[Hook::Drops as usize].not_seen;
+        let and = if not_seen.is_empty() { "" } else { "; " };
+        *not_seen = format!("{not_seen}{and}where packets are lost without a drop: {why:#}");
     }
     let mut statuses = loaded.hooks.clone();
     let dns = &mut statuses[Hook::Dns as usize];

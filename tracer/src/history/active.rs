@@ -15,7 +15,7 @@ use tracer_diagnosis::{explanation::UNKNOWN, thresholds::LONGEST_FLAP};
 use tracer_model::{
     event::Field,
     facts::FailingCalls,
-    history::{Entry, PathChange, Severity, Ties},
+    history::{Entry, PathChange, Severity, Ties, TracedLoss},
     rule::Rule,
 };
 
@@ -77,6 +77,8 @@ pub struct ActiveFinding {
     /// How many looks have found each cause. Each counts as much as its rank.
     looks: BTreeMap<String, u64>,
     changed: Vec<PathChange>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    trace: Option<TracedLoss>,
     /// When the rule found it first.
     noticed: Moment,
     /// When the rule found it last.
@@ -340,6 +342,7 @@ impl ActiveFinding {
             }
             self.note_changes(&of.changed);
         }
+        self.trace = of.trace.take().or(self.trace.take());
         self.destination = of.destination.map(|at| at.to_string());
         of.cause.clone_into(&mut self.cause);
         self.objects.clone_from(&of.objects);

@@ -7,7 +7,7 @@ use tracer_diagnosis::notice::PodNotice;
 use tracer_model::{
     event::FailureKind,
     facts::FailingCalls,
-    history::{PathChange, Severity, Ties},
+    history::{PathChange, Severity, Ties, TracedLoss},
     rule::Rule,
 };
 
@@ -80,6 +80,8 @@ pub struct Observed {
     pub ties: Ties,
     /// What changed on its path.
     pub changed: Vec<PathChange>,
+    /// Where a trace saw its packets end.
+    pub trace: Option<TracedLoss>,
 }
 
 /// A counter of failures.

@@ -187,6 +187,7 @@ fn observed(evidence: &Evidence, views: &Views, fault: &Fault) -> Observed {
         blamed_pod: blamed::pod(evidence, fault).map(str::to_owned),
         calls: fault.seen.iter().take(CALLS).map(failing_calls).collect(),
         ties: ties::of(evidence, fault),
+        trace: fault.symptoms().find_map(render::trace::for_history),
         changed: (finding.changed.into_iter())
             .map(|of| PathChange {
                 time: of.time,

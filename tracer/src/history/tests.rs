@@ -169,6 +169,7 @@ fn observed(rule: Rule) -> Observed {
         calls: Vec::new(),
         ties: Ties::default(),
         changed: Vec::new(),
+        trace: None,
     }
 }
 

@@ -14,6 +14,7 @@ use tracer_diagnosis::{
     evidence::Evidence,
     judge::explain,
     thresholds::{CONNTRACK_NEARLY_FULL, ratio},
+    tracing::lasting_targets,
 };
 
 use super::{
@@ -116,6 +117,7 @@ fn watch(engine: &Engine, history: &History, mut store: Store, stopped: &Receive
             let evidence = &Evidence::of(&snapshot, &failures);
             let views = &explain(evidence);
             let assessment = assess(evidence, views, |address| engine.peer_name(address));
+            engine.traces().suggest(lasting_targets(evidence, views));
             let found = observer.observe(evidence, views);
             history.note_witnesses(&observer::witnessed(evidence, &found));
             (found, assessment)

@@ -39,7 +39,7 @@ pub fn symptoms<'a>(evidence: &'a Evidence, findings: &[Observed]) -> Views<'a> 
     }
     let mut all = symptoms::with_all_requests(evidence);
     all.retain(|of| of.what == What::Packets && of.server.is_some_and(|at| ports.contains(&at)));
-    let mut all = causes::explain(evidence, all, Bar::Usual);
+    let mut all = causes::explain(evidence, all, Bar::Usual, None);
     all.retain(|(_, cause)| {
         cause.certainty == Certainty::Observed && cause.blame > Blame::Undecided
     });

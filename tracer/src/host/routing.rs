@@ -19,6 +19,9 @@ const NETNSA_FD: u16 = 3;
 const RTM_F_FIB_MATCH: u32 = 0x2000;
 const RTPROT_RA: u8 = 9;
 const RTA_VIA: u16 = 18;
+const IFLA_XDP_ATTACHED: u16 = 2;
+const XDP_ATTACHED_NONE: u8 = 0;
+const XDP_ATTACHED_SKB: u8 = 2;
 const IFLA_VXLAN_GROUP: u16 = 2;
 const IFLA_VXLAN_PORT: u16 = 15;
 const IFLA_VXLAN_GROUP6: u16 = 16;
@@ -91,22 +94,64 @@ impl Route {
 
 /// The route that packets to this address take. `None` if there is none, or one that forbids them.
 pub fn route(to: IpAddr) -> Option<Route> {
-    let ask = |flags: u32| {
-        let to_bytes = octets(to);
-        let mut header = vec![family(to), 8 * to_bytes.len() as u8, 0, 0, 0, 0, 0, 0];
-        header.extend(flags.to_ne_bytes());
-        let asked = vec![DefaultNla::new(libc::RTA_DST, to_bytes)];
-        question(libc::RTM_GETROUTE, header, asked)
-            .first(Route::parse)
-            .ok()?
-    };
     // The first answer has the chosen one of several next hops, and the second the range.
-    let (taken, entry) = (ask(0)?, ask(RTM_F_FIB_MATCH)?);
+    let (taken, entry) = (
+        ask_route(to, None, 0)?,
+        ask_route(to, None, RTM_F_FIB_MATCH)?,
+    );
     Some(Route {
         first: entry.first,
         bits: entry.bits,
         ..taken
     })
+}
+
+fn ask_route(to: IpAddr, packet: Option<&Routed>, flags: u32) -> Option<Route> {
+    let bits = 8 * octets(to).len() as u8;
+    let mut header = vec![family(to), bits, packet.map_or(0, |_| bits), 0, 0, 0, 0, 0];
+    header.extend(flags.to_ne_bytes());
+    let mut asked = vec![DefaultNla::new(libc::RTA_DST, octets(to))];
+    if let Some(packet) = packet {
+        let number = |kind, number: u32| DefaultNla::new(kind, number.to_ne_bytes().to_vec());
+        asked.push(DefaultNla::new(libc::RTA_SRC, octets(packet.from)));
+        asked.push(number(libc::RTA_MARK, packet.mark));
+        asked.extend(packet.arrived_at.map(|index| number(libc::RTA_IIF, index)));
+    }
+    question(libc::RTM_GETROUTE, header, asked)
+        .first(Route::parse)
+        .ok()?
+}
+
+/// What routing rules can know of a packet.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub struct Routed {
+    /// Its source.
+    pub from: IpAddr,
+    /// Its destination.
+    pub to: IpAddr,
+    /// The index of the device that received it. `None` if the node sends it.
+    pub arrived_at: Option<u32>,
+    /// Its mark.
+    pub mark: u32,
+}
+
+impl Routed {
+    /// Its route. One with several next hops has no device.
+    pub fn route(&self) -> Option<Route> {
+        ask_route(self.to, Some(self), RTM_F_FIB_MATCH)
+    }
+
+    /// The wider route that would send it another way, were it not for this one. Never the default route.
+    pub fn overridden_by(&self, route: Route) -> Option<Route> {
+        // The nearest address outside a range differs in the last bit of its prefix. That one may have its own route too.
+        let wider = (1..route.bits).rev().take(8).find_map(|bit| {
+            let mut beside = octets(self.to);
+            *beside.get_mut(usize::from(bit / 8))? ^= 0x80 >> (bit % 8);
+            ask_route(netlink::address(&beside)?, Some(self), RTM_F_FIB_MATCH)
+                .filter(|of| of.bits <= bit)
+        });
+        wider.filter(|of| of.bits > 0 && (of.device, of.gateway) != (route.device, route.gateway))
+    }
 }
 
 /// True if packets to this address stay on the node.
@@ -165,6 +210,7 @@ fn devices_of_routes(family: u8, fits: impl Fn(u8, &Route) -> bool) -> Vec<u32> 
 
 /// A network device.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent")]
 pub struct Device {
     /// Its index.
     pub index: u32,
@@ -184,6 +230,8 @@ pub struct Device {
     pub master: Option<u32>,
     /// True for one of a netkit pair.
     pub is_netkit: bool,
+    /// True if its driver or its hardware runs an XDP program.
+    pub has_native_xdp: bool,
     /// If it is a tunnel.
     pub tunnel: Option<Tunnel>,
     /// Packets.
@@ -234,6 +282,9 @@ impl Device {
                 .map(|[mode]| mode != 0),
             master: bytes(attributes, libc::IFLA_MASTER).map(u32::from_ne_bytes),
             is_netkit: text(info, libc::IFLA_INFO_KIND).is_some_and(|kind| kind == "netkit"),
+            has_native_xdp: value(attributes, libc::IFLA_XDP)
+                .and_then(|xdp| bytes(xdp, IFLA_XDP_ATTACHED))
+                .is_some_and(|[mode]| mode != XDP_ATTACHED_NONE && mode != XDP_ATTACHED_SKB),
             tunnel: Tunnel::parse(info),
             received: packets(0).unwrap_or_default(),
             sent: packets(8).unwrap_or_default(),

@@ -30,6 +30,10 @@ const TOOLS: &[Tool] = &[
         package: "conntrack",
     },
     Tool {
+        program: "tcpdump",
+        package: "tcpdump",
+    },
+    Tool {
         program: "ethtool",
         package: "ethtool",
     },

@@ -11,6 +11,7 @@ use crate::e2e::{self, Suite};
 const CORE: &[&str] = &[
     "every_hook::all_hooks_attribute_failures_to_the_right_pod",
     "why_data_paths::drops_of_netkit_open_vswitch_and_ipvs_are_explained",
+    "trace_sightings",
     STEPS_OLDEST,
     STEPS_BETWEEN,
 ];

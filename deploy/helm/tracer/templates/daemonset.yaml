@@ -59,6 +59,9 @@ spec:
             {{- with .Values.historyFile }}
             - --history-file={{ . }}
             {{- end }}
+            {{- if eq (toString .Values.tracing) "false" }}
+            - --tracing=false
+            {{- end }}
             {{- if .Values.logEvents }}
             - --log-events
             {{- end }}

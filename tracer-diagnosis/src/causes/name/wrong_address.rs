@@ -38,6 +38,7 @@ fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanat
     let explanation = Explanation::observed(ID, Hop::ClientPod, Blame::Involved, describe);
     let explanation = explanation
         .inferred_if(!fact.cluster_dns.is_kube_dns)
+        .misdirecting()
         .builds_on(&[next_hop::ID, NO_ROUTE]);
     Some(explanation.of([Object::Host(called)]))
 }

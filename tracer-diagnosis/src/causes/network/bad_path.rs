@@ -61,7 +61,10 @@ pub fn states<'a>(
     paths
         .map(|path| {
             (
-                Symptom::new(What::State, Rule::PathDegraded, None),
+                Symptom {
+                    path: Some(path),
+                    ..Symptom::new(What::State, Rule::PathDegraded, None)
+                },
                 explanation(path),
             )
         })

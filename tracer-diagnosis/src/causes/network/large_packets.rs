@@ -3,7 +3,7 @@
 use crate::causes::prelude::*;
 use std::net::IpAddr;
 
-const ID: &str = "large-packets-lost";
+pub const ID: &str = "large-packets-lost";
 pub const CAUSE: Cause = Cause {
     ids: &[ID],
     explain,

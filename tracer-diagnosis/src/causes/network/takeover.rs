@@ -52,6 +52,7 @@ fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanat
             describe(case, takeover)
         })
         .builds_on(ANSWERS_OF_ANOTHER_HOST)
+        .misdirecting()
         .of([Object::Host(takeover.address)])
     })
 }

@@ -210,12 +210,10 @@ fn by_default_route<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option
                 ],
                 figures: figures([("device", json!(device))]),
             };
-            Some(Explanation::inferred(
-                MASQUERADE,
-                Hop::ClientNode,
-                Blame::Node,
-                describe,
-            ))
+            Some(
+                Explanation::inferred(MASQUERADE, Hop::ClientNode, Blame::Node, describe)
+                    .misdirecting(),
+            )
         }
         _ => None,
     }

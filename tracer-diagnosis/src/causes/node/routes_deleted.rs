@@ -82,7 +82,10 @@ fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanat
     };
     let describe = move |case: &Case| describe(case, deletion, misses_route);
     let explanation = Explanation::observed(ID, Hop::ClientNode, blame, describe);
-    let explanation = explanation.inferred_if(!is_named).builds_on(&[NO_ROUTE]);
+    let explanation = explanation
+        .inferred_if(!is_named)
+        .misdirecting()
+        .builds_on(&[NO_ROUTE]);
     Some(
         explanation
             .of([Object::Name(&deletion.time)])

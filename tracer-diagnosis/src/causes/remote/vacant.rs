@@ -71,6 +71,7 @@ pub(super) fn explain<'a>(cluster: &Cluster<'a>, flow: &Flow<'a>) -> Option<Expl
     let explanation = Explanation::observed(id, hop, Blame::Elsewhere, describe);
     let explanation = explanation
         .inferred_if(id == RULE)
+        .misdirecting()
         .builds_on(&[next_hop::ID]);
     Some(Explanation {
         family: deleted_pod::ID,

@@ -102,5 +102,6 @@ vec![on, show(&link.device)]
         explanation
             .inferred_if(link.is_none() && !is_own_source)
             .builds_on(&[UNTRANSLATED])
+            .misdirecting()
     })
 }

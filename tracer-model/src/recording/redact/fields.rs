@@ -23,11 +23,13 @@ const PLACEHOLDERS: [&str; 10] = [
 ];
 
 /// Fields with a word that tracer or the kernel defines.
-const WORDS: [&str; 27] = [
+const WORDS: [&str; 30] = [
     "action",
     "answer",
     "cause",
     "counter",
+    "device_kind",
+    "direction",
     "discards",
     "drop_reason",
     "effect",
@@ -41,6 +43,7 @@ const WORDS: [&str; 27] = [
     "outcome",
     "platform",
     "plugin",
+    "point",
     "pressure",
     "protocol",
     "qtype",
@@ -138,7 +141,9 @@ impl Redactor {
             (_, "qname" | "examples" | "suggestion" | "domain" | "stopped_at") => {
                 self.names.dns_name(text)
             }
-            (_, "device" | "disabled_bridge") => self.names.device(text),
+            (_, "device" | "disabled_bridge" | "overridden_device" | "xdp_devices") => {
+                self.names.device(text)
+            }
             ("addresses", "pods") => self.address_or_name("name", text),
             ("changes", "ranges" | "except") | ("object", "range") | ("packets", _) => {
                 self.range(text)
@@ -149,7 +154,7 @@ impl Redactor {
             (
                 _,
                 "pod" | "pods" | "last_owner" | "dropped_in" | "port_holder_pod" | "odd_pods"
-                | "sandboxes" | "prompt_dns_servers",
+                | "sender" | "receiver" | "sandboxes" | "prompt_dns_servers",
             ) => self.namespaced("pod", text),
             (_, "service") => self.namespaced("service", text),
             (_, "policy" | "policies" | "would_deny") => self.namespaced("policy", text),

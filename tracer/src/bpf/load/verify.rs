@@ -137,6 +137,7 @@ fn explain(name: &str, error: ProgramError) -> anyhow::Error {
             !l.starts_with("processed")
                 && !l.starts_with("verification time")
                 && !l.starts_with("stack depth")
+                && !l.starts_with("subprog ")
                 && !l.trim().is_empty()
         })
         .unwrap_or_default()

@@ -4,7 +4,7 @@ use std::{
     fs::File,
     io::{self, IsTerminal as _, Read},
     path::PathBuf,
-    time::Duration,
+    time::{Duration, Instant},
 };
 
 use anyhow::{Context as _, Result, anyhow};
@@ -26,8 +26,21 @@ use crate::{
 const PATIENCE: Duration = Duration::from_secs(20);
 
 /// Asks the agent, and judges. If it is too slow, the verdict is made from the events that have arrived, and says so.
-pub(super) async fn verdict(agent: &AgentAddr, pod: Option<&PodName>) -> Result<Verdict> {
-    let fetched = fetch(&Client::new(agent.clone()), PATIENCE).await?;
+pub(super) async fn verdict(
+    agent: &AgentAddr,
+    pod: Option<&PodName>,
+    trace: Option<Duration>,
+) -> Result<Verdict> {
+    let (client, deadline) = (
+        Client::new(agent.clone()),
+        trace.map(|time| Instant::now() + time),
+    );
+    let mut fetched = fetch(&client, PATIENCE).await?;
+    while trace != Some(Duration::ZERO)
+        && !super::trace::add(&client, &mut fetched.recording, pod, deadline).await?
+    {
+        fetched = fetch(&client, PATIENCE).await?;
+    }
     let mut verdict = now::verdict(&fetched.recording, pod)?;
     if !fetched.is_complete {
         let gap = "the agent did not send its latest events in time";

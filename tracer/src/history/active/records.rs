@@ -162,6 +162,7 @@ impl ActiveFinding {
                 course: Some(Box::new(Course {
                     totals: all,
                     changed: self.changed.clone(),
+                    trace: self.trace.clone(),
                     part_of: self.merged_into.as_ref().map(|(id, _)| *id),
                     ties: self.ties.clone(),
                     replaces: self.lineage.predecessor.map(|of| of.finding),

@@ -1,0 +1,139 @@
+//! Finds the trace of a symptom, before any cause is looked for, and rejects the causes that contradict it.
+
+use std::net::SocketAddr;
+use std::rc::Rc;
+use std::time::SystemTime;
+
+use tracer_common::{dns, tcp::Outcome};
+use tracer_model::{event::FailureKind, facts::BadPath, trace::Kind};
+
+use crate::evidence::Evidence;
+use crate::explanation::{Blame, Explanation};
+use crate::hop::Hop;
+use crate::symptoms::{Symptom, What};
+use crate::thresholds::CLIENTS_STOPPED;
+use crate::trace::{Call, End, Traces};
+use crate::words::parse_time;
+
+fn plain(at: SocketAddr) -> SocketAddr {
+    (at.ip().to_canonical(), at.port()).into()
+}
+
+/// The calls of a symptom, if lost packets could explain it.
+pub fn call(node: &str, evidence: &Evidence, symptom: &Symptom) -> Option<Call> {
+    use FailureKind::{Connect, Dns, Slow, SynLost};
+    if let Some(path) = symptom.path {
+        return on_path(node, evidence, path);
+    }
+    let kind = match symptom.what {
+        _ if symptom.is_server_end || symptom.is_pod_replaced => return None,
+        What::Counted(Connect(Outcome::Timeout) | SynLost) => Kind::Connects,
+        What::Counted(Dns(cause) | Slow(cause)) => match cause {
+            dns::Cause::NoAnswer if symptom.mostly(|of| of.over_tcp) => Kind::Segments,
+            dns::Cause::NoAnswer => Kind::Lookups,
+            dns::Cause::Dropped if !symptom.is_answered_late() => Kind::Lookups,
+            _ => return None,
+        },
+        What::Established(Outcome::Silent | Outcome::Unanswered | Outcome::Stalled) => {
+            Kind::Segments
+        }
+        _ => return None,
+    };
+    let called = plain(symptom.called?);
+    let last = symptom.events.last();
+    let range_node = || last?.peer.as_ref()?.range_node.clone();
+    (!called.ip().is_loopback()).then_some(Call {
+        node: node.to_owned(),
+        pod: symptom.pod?.to_owned(),
+        client: last
+            .and_then(|of| of.host())
+            .map(|of| of.to_canonical())
+            .filter(|of| !of.is_unspecified()),
+        kind,
+        called,
+        server: symptom.server.map_or(called, plain),
+        server_node: symptom
+            .peer()
+            .and_then(|of| of.node.clone())
+            .or_else(range_node),
+    })
+}
+
+/// The busiest connections on a path that loses packets.
+fn on_path(node: &str, evidence: &Evidence, path: &BadPath) -> Option<Call> {
+    let flows = evidence.counters.snapshot.flows.iter().flatten();
+    let flows =
+        flows.filter(|of| path.loss.is_some() && of.address == path.to && of.called().is_some());
+    let flow = flows.max_by_key(|of| (of.traffic.answers, &of.pod, of.port))?;
+    let called = plain(flow.called()?);
+    Some(Call {
+        node: node.to_owned(),
+        pod: flow.pod.clone(),
+        client: None,
+        kind: Kind::Segments,
+        called,
+        server: called,
+        server_node: None,
+    })
+}
+
+/// The earliest time at which these failures are known to have gone on.
+fn start(evidence: &Evidence, symptom: &Symptom) -> Option<SystemTime> {
+    let onsets = evidence.facts().onsets.iter();
+    let own = onsets
+        .filter(|of| Some(&*of.calls.pod) == symptom.pod && of.calls.server == symptom.server);
+    // The history joins failures with minutes between them, and such a fault may return at another place.
+    let counters = &evidence.counters;
+    let first = symptom
+        .events
+        .first()
+        .map(|of| of.began())
+        .or(symptom.first());
+    if first.is_some_and(|first| {
+        counters.age(first) + CLIENTS_STOPPED < counters.snapshot.window_seconds
+    }) {
+        return first;
+    }
+    let remembered = own
+        .map(|of| &of.since)
+        .chain(symptom.path.map(|of| &of.since));
+    remembered
+        .filter_map(|since| parse_time(since))
+        .chain(symptom.first())
+        .min()
+}
+
+/// The traces, as the symptoms of one node need them.
+#[derive(Clone, Copy)]
+pub struct Locator<'t, 'a> {
+    /// That node.
+    pub node: &'t str,
+    /// Those of all nodes.
+    pub traces: &'t Traces<'a>,
+}
+
+impl<'a> Locator<'_, 'a> {
+    /// Sets [`Symptom::traced`].
+    pub fn locate(self, evidence: &Evidence, symptom: &mut Symptom<'a>) {
+        if self.traces.has_node(self.node)
+            && let Some(call) = call(self.node, evidence, symptom)
+        {
+            symptom.traced = self.traces.of(&call, start(evidence, symptom)).map(Rc::new);
+        }
+    }
+}
+
+/// Whether an inference fits the place at which a trace has seen the packets end. `None` without such a place.
+pub fn fits(symptom: &Symptom, cause: &Explanation) -> Option<bool> {
+    let place = &symptom.loss()?.place;
+    Some(match cause.hop {
+        _ if cause.blame <= Blame::Undecided => true,
+        _ if matches!(place.end, End::Diverted(_) | End::WrongMac) => false,
+        _ if cause.misdirects => true,
+        // These are about what the server does with a request.
+        None | Some(Hop::Name | Hop::Service | Hop::ServerPod) => {
+            place.has(Hop::ServerPod) && (place.hop().is_none() || place.end == End::Unanswered)
+        }
+        Some(hop) => place.has(hop),
+    })
+}

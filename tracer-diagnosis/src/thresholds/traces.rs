@@ -1,0 +1,24 @@
+//! When a trace shows a loss. A round lasts at least 0.2 s.
+
+/// Rounds after which a packet that left one node should have arrived at the next: more than any way around the earth takes.
+pub const TRANSIT_ROUNDS: u32 = 5;
+/// Rounds for which a packet may wait in a queue or for its reply. The kernel holds it for 3 s while it asks for the next hop.
+pub const WAIT_ROUNDS: u32 = 17;
+/// A trace can stop once so many packets were lost at one place, and none got through. One alone may be chance.
+pub const ALL_LOST: u64 = 2;
+/// The same if others get through, so that the share means something.
+pub const SOME_LOST: u64 = 5;
+/// A trace can stop once so many packets got through, and none was lost. A loss of 5 % would show in 99 of 100 such traces.
+pub const NONE_LOST: u64 = 90;
+/// TCP hides a smaller share of lost segments, so it explains no failure if their retransmissions arrive.
+pub const HARMFUL_LOSS: f64 = 0.05;
+/// Every path carries packets of so many bytes (RFC 791), so the loss of smaller ones is not due to their size.
+pub const SMALL_PACKET: u16 = 576;
+/// A question reuses a trace that ended so many seconds ago.
+pub const TRACE_REUSED: f64 = 3.0;
+/// The agent traces calls that have been failing for so long.
+pub const TRACE_AFTER: f64 = 5.0;
+/// Most pairs of a client and a server in a trace. Others with the same fault share the result.
+pub const TRACED_CALLS: usize = 8;
+/// Most nodes of a trace.
+pub const TRACED_NODES: usize = 12;

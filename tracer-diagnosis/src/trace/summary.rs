@@ -1,0 +1,197 @@
+//! What one trace shows of one call: the place at which most of its lost packets end.
+
+use std::collections::BTreeMap;
+
+use tracer_model::trace::{Direction, Kind, Packet, Point, Target, Trace, Way};
+
+use super::call::{Call, Part};
+use super::fate::{End, Fate, Fates, Place};
+use super::journey::{self, Journey, Stop};
+use crate::thresholds::{ALL_LOST, HARMFUL_LOSS, NONE_LOST, SMALL_PACKET, SOME_LOST, ratio};
+
+/// Packets of one kind and direction that end at one place.
+#[derive(Clone, Debug)]
+pub struct Loss<'a> {
+    /// That place.
+    pub place: Place<'a>,
+    /// How many.
+    pub lost: u64,
+    /// Those, and the ones that arrived in the same time.
+    pub sent: u64,
+    /// If only large packets are lost: the bytes of the largest that arrived, and of the smallest that did not.
+    pub sizes: Option<[u16; 2]>,
+    /// False for rare losses that TCP has repaired.
+    pub is_harmful: bool,
+}
+
+/// What one trace shows of one call.
+#[derive(Clone, Debug)]
+pub struct Traced<'a> {
+    /// The part of the client's node.
+    pub own: &'a Trace,
+    /// Where most of the lost packets end.
+    pub loss: Option<Loss<'a>>,
+    /// The packets that arrived, in both directions.
+    pub arrived: u64,
+    /// Those that may still have been on their way, or that the next node did not record.
+    pub undecided: u64,
+    /// True if some of the client's ports were left out.
+    pub is_sampled: bool,
+    /// The nodes that were to trace and did not, with the reason.
+    pub untraced: BTreeMap<&'a str, &'a str>,
+    /// Where requests have left a node, each pair of addresses once.
+    pub departures: Vec<Stop<'a>>,
+}
+
+impl<'a> Traced<'a> {
+    /// `None` if the trace is about other calls.
+    pub fn of(call: &Call, parts: &[Part<'a>]) -> Option<Self> {
+        let own = parts.iter().find(|of| of.node == call.node)?.trace;
+        let client = call.watches(own).next()?.target.client;
+        let all = journey::all(parts, call.kinds());
+        let journeys = journey::of_call(&all, call, client);
+        let requests = || {
+            journeys
+                .iter()
+                .filter(|of| of.origin().way.direction == Direction::Request)
+        };
+        let fates = Fates {
+            call,
+            parts,
+            journeys: &all,
+            delay: journeys
+                .iter()
+                .map(|of| of.rounds())
+                .max()
+                .unwrap_or_default(),
+            sees_sockets: requests().next().is_none()
+                || requests().any(|of| of.first().point == Point::Sent),
+        };
+        let (mut arrived, mut undecided, mut lost) = (Vec::new(), Vec::new(), BTreeMap::new());
+        for journey in &journeys {
+            match fates.of(journey) {
+                Fate::Arrived => arrived.push(*journey),
+                Fate::Pending => undecided.push(Some(journey.origin().packet.round)),
+                Fate::Unwatched => undecided.push(None),
+                Fate::Lost(place) => {
+                    let stop = place.last();
+                    let key = (
+                        stop.way().kind,
+                        stop.way().direction,
+                        place.hops,
+                        place.end,
+                        stop.node(),
+                        &stop.at.device,
+                    );
+                    lost.entry(key)
+                        .or_insert((place, Vec::new()))
+                        .1
+                        .push(journey.origin().packet);
+                }
+            }
+        }
+        // An arrival is known sooner than a loss, so later ones would make the share too small.
+        let until = undecided
+            .iter()
+            .flatten()
+            .min()
+            .copied()
+            .unwrap_or(u32::MAX);
+        let losses = lost
+            .into_values()
+            .map(|(place, packets)| Loss::of(place, &packets, &arrived, until));
+        let legs = requests().flat_map(|of| &of.0);
+        let departures = legs.filter_map(|leg| {
+            Some(Stop {
+                leg: *leg,
+                at: leg.way.sightings.last()?,
+            })
+        });
+        let departures: BTreeMap<_, Stop> = departures
+            .filter(|of| of.at.point == Point::Out)
+            .map(|of| ((of.way().kind, journey::pair(of.at)), of))
+            .collect();
+        Some(Self {
+            own,
+            // Packets that left before the next node joined the trace show less than the later ones.
+            loss: losses.max_by_key(|of| {
+                (
+                    of.is_harmful,
+                    of.place.end != End::Left && of.lost >= ALL_LOST,
+                    of.lost,
+                )
+            }),
+            arrived: arrived.len() as u64,
+            undecided: undecided.len() as u64,
+            is_sampled: call.watches(own).any(|of| !of.closed_lanes.is_empty()),
+            untraced: parts
+                .iter()
+                .filter_map(|of| Some((of.node, of.trace.message.as_deref()?)))
+                .collect(),
+            departures: departures.into_values().collect(),
+        })
+    }
+
+    /// True if the fate of a packet is known.
+    pub const fn has_packets(&self) -> bool {
+        self.arrived > 0 || self.loss.is_some()
+    }
+
+    /// True if a longer trace would add little.
+    pub fn is_conclusive(&self) -> bool {
+        match &self.loss {
+            Some(loss) if loss.sizes.is_some() || loss.lost == loss.sent => loss.lost >= ALL_LOST,
+            Some(loss) => loss.lost >= SOME_LOST,
+            None => self.own.message.is_some() || self.arrived >= NONE_LOST && self.undecided == 0,
+        }
+    }
+
+    /// The addresses that the packets have between the nodes. All nodes must trace those.
+    pub fn targets(&self) -> impl Iterator<Item = Target> {
+        self.departures.iter().map(|of| Target {
+            kind: of.way().kind,
+            client: Some(of.at.client),
+            pod: None,
+            server: of.at.server,
+        })
+    }
+}
+
+impl<'a> Loss<'a> {
+    fn of(place: Place<'a>, lost: &[&Packet], arrived: &[&Journey], until: u32) -> Self {
+        let Way {
+            kind, direction, ..
+        } = *place.last().way();
+        let alike = arrived
+            .iter()
+            .map(|of| of.origin())
+            .filter(|of| (of.way.kind, of.way.direction) == (kind, direction));
+        let alike: Vec<&Packet> = alike.map(|of| of.packet).collect();
+        // One that arrived later still shows that not all are lost.
+        let in_time = alike
+            .iter()
+            .filter(|of| of.round <= until)
+            .count()
+            .max(alike.len().min(1));
+        let (count, sent) = (lost.len() as u64, (lost.len() + in_time) as u64);
+        let sizes = alike
+            .iter()
+            .map(|of| of.size)
+            .max()
+            .zip(lost.iter().map(|of| of.size).min());
+        let is_repaired = |packet: &&Packet| {
+            packet.answered.is_none() || alike.iter().any(|of| of.id == packet.id)
+        };
+        Self {
+            place,
+            lost: count,
+            sent,
+            sizes: sizes
+                .filter(|(arrived, lost)| *lost > SMALL_PACKET.max(*arrived))
+                .map(Into::into),
+            is_harmful: kind != Kind::Segments
+                || ratio(count, sent) >= HARMFUL_LOSS
+                || !lost.iter().all(is_repaired),
+        }
+    }
+}

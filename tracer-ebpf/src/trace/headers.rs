@@ -1,0 +1,163 @@
+//! Reads the headers of a packet in kernel memory, and finds the packet inside a tunnel.
+
+use tracer_common::trace::{Headers, flag, kind};
+
+use crate::{
+    drops::skb::{ETH_P_IP, ETH_P_IPV6},
+    util::{read, read_fast},
+};
+
+pub const ETH_P_VLAN: u16 = 0x8100;
+pub const ETH_P_MPLS: u16 = 0x8847;
+/// An Ethernet frame inside Geneve or GRE.
+const ETH_P_TEB: u16 = 0x6558;
+pub const ETHERNET_HEADER: u64 = 14;
+
+const IPIP: u8 = 4;
+const TCP: u8 = 6;
+const UDP: u8 = 17;
+const IPV6: u8 = 41;
+const IPV6_ROUTING: u8 = 43;
+const IPV6_FRAGMENT: u8 = 44;
+const GRE: u8 = 47;
+const ESP: u8 = 50;
+const AH: u8 = 51;
+const IPV6_OPTIONS: u8 = 60;
+const IPSEC_PORT: u16 = 4500;
+
+const DNS_HEADER: u64 = 12;
+/// So many bytes at the start of a name are hashed.
+const NAME_BYTES: usize = 32;
+
+/// What an IP packet carries.
+pub enum Content {
+    /// TCP or UDP, with the address of the payload.
+    Call { payload: u64 },
+    /// Another IP packet, at this address.
+    Tunnel { inner: u64 },
+    /// Something that cannot be read, and that may be the packet of a call.
+    Opaque,
+}
+
+/// Also returns true for the first of several fragments. `end` is that of the packet's linear part.
+#[inline(always)]
+pub fn parse(header: u64, end: u64, to: &mut Headers) -> Option<(Content, bool)> {
+    if header + 20 > end {
+        return Some((Content::Opaque, false));
+    }
+    let words = read_fast::<[u32; 4]>(header, 0)?;
+    let [first, second, third] = [words[0], words[1], words[2]].map(u32::from_be);
+    let (mut length, mut is_fragment) = (40, false);
+    match first >> 28 {
+        4 if second & 0x1fff == 0 => {
+            let mapped = 0xffff_u32.to_be();
+            (length, is_fragment) = ((first >> 24 & 15) * 4, second & 0x2000 != 0);
+            (to.size, to.ttl, to.protocol) =
+                (first as u16, (third >> 24) as u8, (third >> 16) as u8);
+            to.source = [0, 0, mapped, words[3]];
+            to.destination = [0, 0, mapped, read_fast(header, 16)?];
+        }
+        6 => {
+            to.size = ((second >> 16) as u16).saturating_add(40);
+            (to.protocol, to.ttl) = ((second >> 8) as u8, second as u8);
+            (to.source, to.destination) = (read_fast(header, 8)?, read_fast(header, 24)?);
+            if to.protocol == IPV6_FRAGMENT {
+                let fragment = u32::from_be(read_fast(header, 40)?);
+                if fragment & 0xfff8 != 0 {
+                    return None;
+                }
+                (to.protocol, length, is_fragment) = ((fragment >> 24) as u8, 48, true);
+            }
+        }
+        _ => return None,
+    }
+    to.payload = to.size.wrapping_sub(length as u16);
+    Some((content(header + length as u64, end, to)?, is_fragment))
+}
+
+#[inline(always)]
+fn content(at: u64, end: u64, to: &mut Headers) -> Option<Content> {
+    let words = read_fast::<[u32; 4]>(at, 0)?.map(u32::from_be);
+    let ports = ((words[0] >> 16) as u16, words[0] as u16);
+    let length = match to.protocol {
+        TCP if at + 16 <= end => {
+            (to.source_port, to.destination_port) = ports;
+            (to.sequence, to.acknowledged, to.flags) = (words[1], words[2], (words[3] >> 16) as u8);
+            let is_refusal = to.flags & flag::RST != 0 && to.sequence == 0;
+            let opens = to.flags & flag::SYN != 0 || is_refusal;
+            to.kind = if opens { kind::CONNECT } else { kind::SEGMENT };
+            (words[3] >> 28) * 4
+        }
+        UDP if to.payload < 8 + DNS_HEADER as u16 => return None,
+        UDP if at + 16 <= end && ports.1 != IPSEC_PORT => {
+            (to.source_port, to.destination_port) = ports;
+            if let Some(tunnel) = udp_tunnel(at + 8, end, words[2], to.payload) {
+                return Some(tunnel);
+            }
+            (to.sequence, to.kind) = (words[2] >> 16, kind::LOOKUP);
+            8
+        }
+        IPIP | IPV6 => return Some(Content::Tunnel { inner: at }),
+        GRE => {
+            // A checksum, a key and a sequence number are optional.
+            let options = (words[0] >> 31) + (words[0] >> 29 & 1) + (words[0] >> 28 & 1);
+            let inner = at + 4 + 4 * options as u64;
+            return match ports.1 {
+                ETH_P_TEB => frame(inner, end),
+                _ => Some(Content::Tunnel { inner }),
+            };
+        }
+        TCP | UDP | ESP | AH | IPV6_ROUTING | IPV6_OPTIONS => return Some(Content::Opaque),
+        _ => return None,
+    };
+    to.payload = to.payload.wrapping_sub(length as u16);
+    Some(Content::Call {
+        payload: at + length as u64,
+    })
+}
+
+/// VXLAN and Geneve are recognised by their headers, because network plugins use many ports for them.
+#[inline(always)]
+fn udp_tunnel(at: u64, end: u64, first: u32, size: u16) -> Option<Content> {
+    // UDP, the tunnel, Ethernet, IP and UDP.
+    const SMALLEST: u16 = 8 + 8 + 14 + 20 + 8;
+    if size < SMALLEST {
+        None
+    } else if first >> 30 == 0 && first as u16 == ETH_P_TEB {
+        frame(at + 8 + 4 * (first >> 24) as u64, end)
+    } else if first == 0x0800_0000 || first >> 24 == 0x88 {
+        frame(at + 8, end)
+    } else {
+        None
+    }
+}
+
+#[inline(always)]
+fn frame(at: u64, end: u64) -> Option<Content> {
+    let inner = at + ETHERNET_HEADER;
+    if inner > end {
+        return Some(Content::Opaque);
+    }
+    let protocol = u16::from_be(read_fast(at, 12)?);
+    matches!(protocol, ETH_P_IP | ETH_P_IPV6).then_some(Content::Tunnel { inner })
+}
+
+/// A hash of the name in a DNS message, which its answer repeats. 0 if the name cannot be read. Global: see [`crate::util`].
+#[unsafe(no_mangle)]
+#[inline(never)]
+pub extern "C" fn trace_question(message: u64, end: u64) -> u64 {
+    let start = message + DNS_HEADER;
+    let Some(name) = read::<[u8; NAME_BYTES]>(start, 0) else {
+        return 0;
+    };
+    let (mut hash, mut last) = (0_u32, start);
+    for byte in name {
+        if byte == 0 {
+            break;
+        }
+        // Without regard to case.
+        hash = (hash ^ (byte | 0x20) as u32).wrapping_mul(0x0100_0193);
+        last += 1;
+    }
+    if last < end { hash as u64 | 1 } else { 0 }
+}

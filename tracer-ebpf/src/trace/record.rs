@@ -1,0 +1,124 @@
+//! Reports one sighting of a traced packet.
+
+use aya_ebpf::bindings::BPF_RB_NO_WAKEUP;
+use tracer_common::trace::{Headers, Record, kind, point};
+
+use super::{
+    filter::Lanes,
+    headers::{Content, ETHERNET_HEADER, parse, trace_question},
+    maps::TRACE_RING,
+};
+use crate::{
+    layout::*,
+    node,
+    util::{net_cookie, read, read_into},
+};
+
+/// The addresses are those of the packet's IP header, of the end of its linear part, and of a tunnel's IP header or 0. `place` has
+/// the point in its lowest byte, and the reason of a drop above. Global: see [`crate::util`].
+#[unsafe(no_mangle)]
+#[inline(never)]
+pub extern "C" fn trace_record(skb: u64, header: u64, end: u64, outer: u64, place: u64) -> u64 {
+    let mut record = Record {
+        point: place as u8,
+        reason: (place >> 8) as u32,
+        ..Record::default()
+    };
+    let is_whole = trace_headers(header, end, &raw mut record.packet);
+    let Some(lanes) = Lanes::of(&record.packet).filter(|_| node::has_packet(skb, 0)) else {
+        return 0;
+    };
+    if is_whole == 0
+        || lanes.follow(&record.packet).is_none()
+        || outer != 0 && trace_headers(outer, end, &raw mut record.outer) == 0
+        || trace_report(skb, &raw mut record) == 0
+    {
+        lanes.close();
+    }
+    1
+}
+
+/// 0 if the packet cannot be followed: its name is unreadable, or it is a fragment, whose fate depends on the others.
+/// Global: see [`crate::util`].
+#[unsafe(no_mangle)]
+#[inline(never)]
+extern "C" fn trace_headers(header: u64, end: u64, to: *mut Headers) -> u64 {
+    // SAFETY: the caller's variable.
+    let Some(to) = (unsafe { to.as_mut() }) else {
+        return 0;
+    };
+    match parse(header, end, to) {
+        Some((Content::Call { payload }, false)) if to.kind == kind::LOOKUP => {
+            to.acknowledged = trace_question(payload, end) as u32;
+            to.acknowledged as u64
+        }
+        Some((_, is_fragment)) => !is_fragment as u64,
+        None => 0,
+    }
+}
+
+/// Completes the record and sends it. 0 if that fails. Global: see [`crate::util`].
+#[unsafe(no_mangle)]
+#[inline(never)]
+extern "C" fn trace_report(skb: u64, record: *mut Record) -> u64 {
+    // SAFETY: the caller's variable.
+    let Some(record) = (unsafe { record.as_mut() }) else {
+        return 0;
+    };
+    let of_socket = || read(read(skb, OFF_SK_BUFF_SK.load())?, OFF_SOCK_NET.load());
+    if let Some(net) = add_device(skb, record).or_else(of_socket) {
+        record.net_cookie = net_cookie(net).unwrap_or_default();
+        read_into(net, OFF_NET_NS_INUM.load(), &mut record.netns);
+    }
+    if matches!(record.point, point::OUT | point::IN) {
+        read_into(skb, OFF_SK_BUFF_MARK.load(), &mut record.mark);
+        add_mac(skb, record);
+    }
+    // The agent reads the ring on a timer.
+    TRACE_RING
+        .output::<Record>(&*record, BPF_RB_NO_WAKEUP as u64)
+        .is_ok() as u64
+}
+
+/// Returns the device's namespace. A packet in a socket's queue has other data in the place of its device.
+#[inline(always)]
+fn add_device(skb: u64, record: &mut Record) -> Option<u64> {
+    let device = read::<u64>(skb, OFF_SK_BUFF_DEV.load())?;
+    let net = read::<u64>(device, OFF_NET_DEVICE_ND_NET.load())?;
+    let loopback = read::<u64>(net, OFF_NET_LOOPBACK_DEV.load())?;
+    if read::<u64>(loopback, OFF_NET_DEVICE_ND_NET.load())? != net {
+        return None;
+    }
+    read_into(device, OFF_NET_DEVICE_NAME.load(), &mut record.device);
+    read_into(
+        device,
+        OFF_NET_DEVICE_IFINDEX.load(),
+        &mut record.device_index,
+    );
+    let operations = read::<u64>(device, OFF_NET_DEVICE_LINK_OPS.load());
+    if let Some(kind) = operations.and_then(|of| read::<u64>(of, OFF_LINK_OPS_KIND.load())) {
+        read_into(kind, 0, &mut record.device_kind);
+    }
+    Some(net)
+}
+
+#[inline(always)]
+fn add_mac(skb: u64, record: &mut Record) -> Option<()> {
+    let (head, data) = (
+        read::<u64>(skb, OFF_SK_BUFF_HEAD.load())?,
+        read::<u64>(skb, OFF_SK_BUFF_DATA.load())?,
+    );
+    // The data begins at the frame on the way out, and after its header on the way in.
+    let (frame, header) = if record.point == point::OUT {
+        (
+            data,
+            head + read::<u16>(skb, OFF_SK_BUFF_NETWORK_HEADER.load())? as u64,
+        )
+    } else {
+        (
+            head + read::<u16>(skb, OFF_SK_BUFF_MAC_HEADER.load())? as u64,
+            data,
+        )
+    };
+    (header >= frame + ETHERNET_HEADER).then(|| read_into(frame, 0, &mut record.mac))
+}

@@ -1,0 +1,143 @@
+//! One trace on this node: its targets, and the packets that were seen of them.
+
+use std::{
+    net::{IpAddr, Ipv6Addr},
+    time::{Instant, SystemTime},
+};
+
+use anyhow::Result;
+use tracer_common::trace::{Filter, Record, kind};
+use tracer_model::trace::{Key, Kind, MOST_TARGETS, Target, Trace, Watch};
+
+use super::{
+    packets::{Packets, hash},
+    ways::{Names, Ways},
+};
+use crate::bpf::trace::Probe;
+
+pub struct Session {
+    pub key: Key,
+    pub is_automatic: bool,
+    pub started: Instant,
+    /// When the present round began.
+    pub polled: Instant,
+    pub round: u32,
+    /// As they were asked for.
+    targets: Vec<Target>,
+    watches: Vec<Watch>,
+    own_addresses: Vec<IpAddr>,
+    packets: Packets,
+    ways: Ways,
+}
+
+fn filter(target: &Target) -> Filter {
+    let words = |address: IpAddr| -> [u32; 4] {
+        let mapped: Ipv6Addr = match address {
+            IpAddr::V4(address) => address.to_ipv6_mapped(),
+            IpAddr::V6(address) => address,
+        };
+        zerocopy::transmute!(mapped.octets())
+    };
+    Filter {
+        client: target.client.map(words).unwrap_or_default(),
+        server: words(target.server.ip()),
+        client_port: 0,
+        server_port: target.server.port(),
+        kind: u32::from(match target.kind {
+            Kind::Connects => kind::CONNECT,
+            Kind::Lookups => kind::LOOKUP,
+            Kind::Segments => kind::SEGMENT,
+        }),
+    }
+}
+
+impl Session {
+    pub fn new(key: Key, is_automatic: bool) -> Self {
+        Self {
+            key,
+            is_automatic,
+            started: Instant::now(),
+            polled: Instant::now(),
+            round: 0,
+            targets: Vec::new(),
+            watches: Vec::new(),
+            own_addresses: Vec::new(),
+            packets: Packets::default(),
+            ways: Ways::new(),
+        }
+    }
+
+    /// Adds the targets that are new.
+    pub fn watch(&mut self, targets: &[Target], probe: &mut Probe, names: &Names) -> Result<()> {
+        for asked in targets {
+            if self.targets.contains(asked) || self.targets.len() >= MOST_TARGETS {
+                continue;
+            }
+            let client = asked
+                .client
+                .or_else(|| names.only_address(asked.pod.as_ref()?, asked.server.is_ipv4()));
+            let target = Target {
+                client,
+                ..asked.clone()
+            };
+            probe.add(filter(&target))?;
+            for address in client.into_iter().chain([target.server.ip()]) {
+                if !self.own_addresses.contains(&address) && names.is_own(address) {
+                    self.own_addresses.push(address);
+                }
+            }
+            self.targets.push(asked.clone());
+            self.watches.push(Watch {
+                target,
+                since: self.round,
+                closed_lanes: Vec::new(),
+            });
+        }
+        Ok(())
+    }
+
+    /// Takes the records of its own targets. At the limit of packets, it gives up the fullest lane.
+    pub fn note(&mut self, records: &[Record], probe: &mut Probe) {
+        for record in records {
+            self.packets.note(record, &self.watches, self.round);
+            while let Some((watch, lane)) = self.packets.lane_to_close() {
+                self.watches[watch].closed_lanes.push(lane);
+                self.packets.forget_closed(&self.watches);
+                if let Err(why) = probe.close(&filter(&self.watches[watch].target), lane) {
+                    tracing::warn!("cannot limit a trace: {why:#}");
+                }
+            }
+        }
+    }
+
+    /// What it has seen so far.
+    pub fn trace(&mut self, probe: &Probe, names: &Names) -> Result<Trace> {
+        for watch in &mut self.watches {
+            watch.closed_lanes = probe.closed(&filter(&watch.target))?;
+        }
+        self.packets.forget_closed(&self.watches);
+        Ok(Trace {
+            id: hash(self.key, &[]),
+            time: humantime::format_rfc3339_millis(SystemTime::now()).to_string(),
+            seconds: self.started.elapsed().as_millis() as f64 / 1e3,
+            round: self.round,
+            automatic: self.is_automatic,
+            message: None,
+            watches: self.watches.clone(),
+            own_addresses: self.own_addresses.clone(),
+            ways: self.ways.of(self.packets.all(), self.key, names),
+            opaque: probe.is_opaque()?,
+            xdp_devices: self.ways.xdp_devices(),
+        })
+    }
+
+    /// Removes all of its filters, even if one fails.
+    pub fn end(self, probe: &mut Probe) -> Result<()> {
+        let results: Vec<Result<()>> = self
+            .watches
+            .iter()
+            .map(|of| probe.remove(&filter(&of.target)))
+            .collect();
+        results.into_iter().collect()
+    }
+}

@@ -1,0 +1,231 @@
+//! Groups packets by their ways, names the places, and adds the node's routes.
+
+use std::{
+    collections::HashMap,
+    net::IpAddr,
+    sync::{Arc, Mutex},
+};
+
+use tracer_common::trace::{Record, point};
+use tracer_model::{
+    owner::Owner,
+    trace::{Direction, Key, Packet, Point, Route, Sighting, Tunnel, Way},
+};
+
+use super::packets::{Passage, address, ends, hash};
+use crate::{
+    bpf::reasons::Reasons,
+    engine::{locks::lock, node_facts::inside::is_own},
+    host::routing::{self, Device, Routed},
+    pods::{NetworkNamespace, Resolver},
+};
+
+/// Knows the names of namespaces, addresses and drop reasons.
+pub struct Names {
+    pub resolver: Arc<Mutex<Resolver>>,
+    pub reasons: Arc<Reasons>,
+}
+
+impl Names {
+    /// The address of a pod, if it has exactly one of this family.
+    pub fn only_address(&self, pod: &str, is_ipv4: bool) -> Option<IpAddr> {
+        let resolver = lock(&self.resolver);
+        let owners = resolver
+            .owners()
+            .into_iter()
+            .filter(|of| of.to_string() == pod);
+        let mut addresses = owners
+            .flat_map(|of| resolver.addresses_of(of))
+            .filter(|of| match of {
+                IpAddr::V4(_) => is_ipv4,
+                IpAddr::V6(of) => !is_ipv4 && !of.is_unicast_link_local(),
+            });
+        addresses.next().filter(|_| addresses.next().is_none())
+    }
+
+    /// True if this node or one of its pods has the address.
+    pub fn is_own(&self, address: IpAddr) -> bool {
+        self.pod_at(address).is_some() || routing::is_local(address)
+    }
+
+    fn pod_at(&self, address: IpAddr) -> Option<String> {
+        let lease = lock(&self.resolver).lease(&address);
+        // The node's own namespace may have a name too.
+        Some(
+            lease
+                .owner
+                .filter(|_| lease.until.is_none() && !routing::is_local(address))?
+                .to_string(),
+        )
+    }
+
+    /// `None` for the node's namespace.
+    fn namespace(&self, record: &Record) -> Option<String> {
+        let namespace = NetworkNamespace {
+            cookie: record.net_cookie,
+            inode: record.netns,
+        };
+        let owner = || {
+            lock(&self.resolver)
+                .pod_in_namespace(namespace)
+                .unwrap_or_else(Owner::unknown)
+        };
+        (!is_own(record.netns)).then(|| owner().to_string())
+    }
+}
+
+/// What one trace has read of the node.
+pub struct Ways {
+    devices: Vec<Device>,
+    /// By cookie. A pod keeps its name if it is deleted during the trace.
+    namespaces: HashMap<u64, Option<String>>,
+    routes: HashMap<Routed, Option<Route>>,
+}
+
+fn text(bytes: &[u8]) -> String {
+    String::from_utf8_lossy(bytes.split(|byte| *byte == 0).next().unwrap_or_default()).into_owned()
+}
+
+impl Ways {
+    pub fn new() -> Self {
+        Self {
+            devices: routing::devices().unwrap_or_default(),
+            namespaces: HashMap::new(),
+            routes: HashMap::new(),
+        }
+    }
+
+    pub fn xdp_devices(&self) -> Vec<String> {
+        self.devices
+            .iter()
+            .filter(|of| of.has_native_xdp)
+            .map(|of| of.name.clone())
+            .collect()
+    }
+
+    pub fn of(&mut self, passages: &[Passage], key: Key, names: &Names) -> Vec<Way> {
+        let (mut ways, mut places) = (Vec::new(), foldhash::HashMap::default());
+        for passage in passages {
+            let Passage {
+                kind,
+                direction,
+                ref records,
+                ..
+            } = *passage;
+            let (first, last) = (&records[0].packet, &records[records.len() - 1].packet);
+            let sightings = self.sightings(records, direction, names);
+            let place = *places
+                .entry((kind, direction, sightings))
+                .or_insert_with_key(|(.., sightings)| {
+                    ways.push(Way {
+                        kind,
+                        direction,
+                        sender: names.pod_at(address(first.source)),
+                        receiver: names.pod_at(address(last.destination)),
+                        route: self.route(records, sightings),
+                        sightings: sightings.clone(),
+                        packets: Vec::new(),
+                    });
+                    ways.len() - 1
+                });
+            ways[place].packets.push(Packet {
+                id: hash(key, &passage.identity),
+                round: passage.round,
+                ports: [first, last].map(|of| ends(of, direction).0.port()),
+                size: first.size,
+                ttl: first.ttl,
+                answered: passage.answered,
+            });
+        }
+        ways
+    }
+
+    fn sightings(
+        &mut self,
+        records: &[Record],
+        direction: Direction,
+        names: &Names,
+    ) -> Vec<Sighting> {
+        let mut pod = None;
+        let sighting = |record: &Record| {
+            // A dropped packet without a namespace is where it was last seen.
+            if record.net_cookie != 0 {
+                pod.clone_from(
+                    self.namespaces
+                        .entry(record.net_cookie)
+                        .or_insert_with(|| names.namespace(record)),
+                );
+            }
+            let ((client, server), outer) = (ends(&record.packet, direction), &record.outer);
+            Sighting {
+                point: match record.point {
+                    point::SENT => Point::Sent,
+                    point::OUT => Point::Out,
+                    point::IN => Point::In,
+                    point::DELIVERED => Point::Delivered,
+                    _ => Point::Dropped,
+                },
+                pod: pod.clone(),
+                device: text(&record.device),
+                device_kind: text(&record.device_kind),
+                client: client.ip(),
+                server,
+                mac: (record.mac != [0; 6])
+                    .then(|| record.mac.map(|byte| format!("{byte:02x}")).join(":")),
+                tunnel: (outer.protocol != 0).then(|| Tunnel {
+                    from: address(outer.source),
+                    to: address(outer.destination),
+                    protocol: outer.protocol,
+                    port: outer.destination_port,
+                }),
+                drop_reason: (record.reason != u32::MAX)
+                    .then(|| names.reasons.name(record.reason).into()),
+            }
+        };
+        records.iter().map(sighting).collect()
+    }
+
+    /// Asks for the route as the kernel did: with the source before a masquerade, the device of the arrival, and the mark.
+    fn route(&mut self, records: &[Record], sightings: &[Sighting]) -> Option<Route> {
+        let on_node = records
+            .iter()
+            .zip(sightings)
+            .filter(|(_, of)| of.pod.is_none());
+        let mut on_node = on_node.map(|(record, _)| record).rev();
+        let out = on_node.find(|of| of.point == point::OUT)?;
+        let is_alike = |of: &&Record| of.outer.destination == out.outer.destination;
+        let arrival = on_node
+            .clone()
+            .find(|of| of.point == point::IN)
+            .filter(is_alike);
+        let headers = |of: &Record| {
+            if of.outer.protocol == 0 {
+                of.packet
+            } else {
+                of.outer
+            }
+        };
+        let packet = Routed {
+            from: address(headers(arrival.unwrap_or(out)).source),
+            to: address(headers(out).destination),
+            arrived_at: arrival.map(|of| of.device_index),
+            mark: out.mark,
+        };
+        let device = |index: Option<u32>| self.devices.iter().find(|of| Some(of.index) == index);
+        let route = self.routes.entry(packet).or_insert_with(|| {
+            let route = packet.route()?;
+            Some(Route {
+                device: device(route.device)?.name.clone(),
+                next_hop: route.gateway.unwrap_or(packet.to),
+                overridden_device: packet
+                    .overridden_by(route)
+                    .and_then(|of| Some(device(of.device)?.name.clone())),
+            })
+        });
+        // A bridge or a switch sends to its ports without a route.
+        let is_port = device(Some(out.device_index)).is_some_and(|of| of.master.is_some());
+        route.clone().filter(|route| {
+            !is_port || on_node.any(|of| of.point == point::OUT && text(&of.device) == route.device)
+        })
+    }
+}
