@@ -85,6 +85,13 @@ impl<'a> Member<'a> {
             && 2 * own.endpoints.intersection(&others.endpoints).count() <= own.endpoints.len()
     }
 
+    /// The first failure of any pod. The history of one pod lacks the entries from before that pod was named.
+    pub fn first_failure(&self) -> SystemTime {
+        let pods = self.course.pods.keys();
+        pods.filter_map(|pod| self.start_of(pod))
+            .fold(self.start, SystemTime::min)
+    }
+
     /// The first failure of the latest pod with this name, unless that is the start.
     pub fn start_of(&self, pod: &str) -> Option<SystemTime> {
         let (pods, totals) = (&self.course.pods, &self.course.totals);

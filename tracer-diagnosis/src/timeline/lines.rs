@@ -1,6 +1,6 @@
 //! Puts stories into words: a line for the start, and below it the changes, the effects and the end.
 
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use super::page::Row;
 use super::story::{Step, Story};
@@ -57,13 +57,23 @@ pub(super) fn manual(stories: &[Story], program: &str) -> Option<String> {
     ))
 }
 
-/// The end with the totals, or the totals so far.
-pub(super) fn end(story: &Story, now: SystemTime) -> String {
-    let lasted = match story.lasted(now).as_secs() {
+fn duration(time: Duration) -> String {
+    match time.as_secs() {
         0 => "under 1 s".to_owned(),
         seconds @ 1..60 => format!("{seconds} s"),
         seconds @ 60..3600 => format!("{} min {} s", seconds / 60, seconds % 60),
         seconds => format!("{} h {} min", seconds / 3600, seconds / 60 % 60),
+    }
+}
+
+/// The end with the totals, or the totals so far.
+pub(super) fn end(story: &Story, now: SystemTime) -> String {
+    let own = story.lasted(now);
+    let lasted = if story.lasted_before.as_secs() == 0 {
+        duration(own)
+    } else {
+        let all = duration(own + story.lasted_before);
+        format!("{all} ({} from this pod's first failure)", duration(own))
     };
     let mut parts = match &story.older_ends[..] {
         _ if !story.over => vec![format!("no end yet, after {lasted}")],

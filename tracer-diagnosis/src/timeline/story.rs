@@ -58,6 +58,9 @@ pub(super) struct Story<'a> {
     pub changed: Vec<PathChange>,
     /// The numbers of its findings in the history of each node.
     pub findings: BTreeMap<&'a str, Vec<u64>>,
+    /// How long other pods had failed before the pod that was asked for.
+    #[serde(skip)]
+    pub lasted_before: Duration,
     /// The start, and then what is news after it. Not empty.
     #[serde(skip)]
     pub steps: Vec<Step<'a>>,
@@ -140,10 +143,11 @@ impl<'a> Story<'a> {
         let own_start = pod.and_then(|pod| {
             asked
                 .iter()
-                .map(|of| of.start_of(pod).unwrap_or(of.start))
+                .map(|of| of.start_of(pod).unwrap_or_else(|| of.first_failure()))
                 .min()
         });
         let start = own_start.or(members.iter().map(|of| of.start).min())?;
+        let first = own_start.and_then(|_| asked.iter().map(|of| of.first_failure()).min());
         let open = asked.iter().filter(|of| of.finding.end().is_none());
         let severity_now = open
             .filter_map(|of| Some(of.finding.entries.last()?.1.severity))
@@ -175,6 +179,9 @@ impl<'a> Story<'a> {
                 .map(|of| of.severity)
                 .fold(root.severity, Ord::max),
             start,
+            lasted_before: first
+                .and_then(|at| start.duration_since(at).ok())
+                .unwrap_or_default(),
             end: over.then_some(last),
             over,
             provisional: over && asked.iter().any(|of| of.finding.so_far.is_some()),
@@ -274,8 +281,13 @@ fn sum(members: &[&Member], scope: &Scope, pod: Option<&str>) -> Vec<Total> {
     let own: Vec<Total> = shown
         .filter_map(|of| totals::part(of, scope, pod))
         .collect();
+    // The lookups of a DNS server are other calls than the queries that it gets.
+    let is_one_end = pod.is_some() && !own.is_empty();
     if !own.is_empty() || is_client {
         all = totals::sum(own.into_iter());
+    }
+    if !is_one_end {
+        all = totals::without_overlap(all);
     }
     for total in &mut all {
         total

@@ -382,3 +382,98 @@ fn an_observed_cause_rules_out_the_changes_that_other_nodes_have_guessed() {
         );
     }
 }
+
+/// The entry that names a pod first may be as late as the last failure.
+#[test]
+fn a_pod_that_is_named_late_does_not_shorten_the_fault() {
+    let mut shared = found("n1", [800, 800], "unknown", "shop/uncounted", 1);
+    shared.course["pods"] =
+        json!({"shop/first": {"milliseconds": 59_000}, "shop/last": {"milliseconds": 0}});
+    let all = [shared];
+    for (pod, start, lasted) in [
+        ("uncounted", 741, "59 s"),
+        ("first", 741, "59 s"),
+        (
+            "last",
+            800,
+            "59 s (under 1 s from this pod's first failure)",
+        ),
+    ] {
+        let answer = answer(&format!("pod=shop/{pod}"), &all);
+        assert_eq!(
+            answer["stories"][0]["start"].as_str().unwrap()[..19],
+            at(start)[..19],
+            "{pod}"
+        );
+        assert!(
+            answer.to_string().contains(&format!("it lasted {lasted};")),
+            "{answer}"
+        );
+    }
+    let brief = found("n1", [800, 800], "unknown", "shop/api", 1);
+    assert!(
+        answer("pod=shop/api", &[brief])
+            .to_string()
+            .contains("it lasted under 1 s;")
+    );
+}
+
+#[test]
+fn a_lookup_is_listed_at_one_end_only() {
+    const FAILED: &str = "lookups failed";
+    const CONNECTS: &str = "TCP connects failed";
+    for at_server in ["DNS queries were unanswered", "datagrams were lost"] {
+        let more = format!("more {at_server}");
+        for (about, client, what, served, expected) in [
+            ("all", "shop/api", FAILED, 9, json!({FAILED: 10})),
+            ("all", "shop/api", FAILED, 10, json!({FAILED: 10})),
+            (
+                "all",
+                "shop/api",
+                FAILED,
+                50,
+                json!({FAILED: 10, &more: 40}),
+            ),
+            (
+                "all",
+                "shop/api",
+                CONNECTS,
+                9,
+                json!({CONNECTS: 10, at_server: 9}),
+            ),
+            ("pod=shop/api", "shop/api", FAILED, 50, json!({FAILED: 10})),
+            (
+                "pod=infra/dns",
+                "shop/api",
+                FAILED,
+                9,
+                json!({at_server: 9}),
+            ),
+            (
+                "pod=infra/dns",
+                "infra/dns",
+                FAILED,
+                9,
+                json!({FAILED: 10, at_server: 9}),
+            ),
+        ] {
+            let ends = [
+                ("n1", client, what, 10),
+                ("n2", "infra/dns", at_server, served),
+            ];
+            let all = ends.map(|(node, pod, what, count)| {
+                let mut end =
+                    found(node, [600, 800], "unknown", pod, 1).tied("servers", &["infra/dns"]);
+                end.course["totals"] =
+                    json!([{"count": count, "what": what, "pods": {pod: count}}]);
+                end
+            });
+            let answer = answer(about, &all);
+            let totals = answer["stories"][0]["totals"].as_array().unwrap().iter();
+            let totals: Value = totals
+                .map(|of| (of["what"].as_str().unwrap(), of["count"].clone()))
+                .collect();
+            assert_eq!(totals, expected, "{about} {client} {served}");
+        }
+    }
+}

@@ -7,6 +7,18 @@ use tracer_model::{history::Total, question::Scope};
 
 use crate::words::counted;
 
+/// The words for one failure, and for several. The plural identifies the kind of a total in stored histories.
+pub type Words = (&'static str, &'static str);
+
+/// Counted at the client.
+pub const LOOKUPS_FAILED: Words = ("lookup failed", "lookups failed");
+/// Counted at the client, which may have repeated a lost query.
+pub const LOOKUPS_SLOW: Words = ("lookup was slow", "lookups were slow");
+/// Counted at the server.
+pub const QUERIES_UNANSWERED: Words = ("DNS query was unanswered", "DNS queries were unanswered");
+/// Counted at the server's receive buffer.
+pub const DATAGRAMS_LOST: Words = ("datagram was lost", "datagrams were lost");
+
 /// Linux sends a SYN at most so often by default.
 const PACKETS_PER_CALL: u64 = 11;
 
@@ -29,6 +41,34 @@ pub fn sum(totals: impl Iterator<Item = Total>) -> Vec<Total> {
     let calls = sums.iter().filter(|of| !of.indirect);
     let calls = calls.map(|of| of.count).fold(0, u64::saturating_add);
     sums.retain(|of| !of.indirect || of.count > calls.saturating_mul(PACKETS_PER_CALL));
+    sums
+}
+
+/// Lists each lookup once, at its client if that has counted it. Of a server's total, only the surplus remains, which comes
+/// from other clients. `sums` has one total for each kind.
+pub fn without_overlap(mut sums: Vec<Total>) -> Vec<Total> {
+    let of_clients = sums
+        .iter()
+        .filter(|of| [LOOKUPS_FAILED.1, LOOKUPS_SLOW.1].contains(&&*of.what));
+    let mut listed = of_clients.map(|of| of.count).fold(0, u64::saturating_add);
+    for (one, many) in [QUERIES_UNANSWERED, DATAGRAMS_LOST] {
+        let Some(place) = sums.iter().position(|of| of.what == many) else {
+            continue;
+        };
+        let count = sums[place].count;
+        if listed > 0 {
+            sums.remove(place);
+            sums.extend((count > listed).then(|| Total {
+                count: count - listed,
+                what: format!("more {many}"),
+                singular: format!("more {one}"),
+                // Some of the clients' lookups may not have reached the server.
+                at_least: true,
+                ..Total::default()
+            }));
+        }
+        listed = listed.max(count);
+    }
     sums
 }
 

@@ -12,11 +12,9 @@ use tracer_diagnosis::{
     evidence::{Evidence, Failure},
     fault::Fault,
     symptoms::{Symptom, What},
+    timeline::totals::{DATAGRAMS_LOST, LOOKUPS_FAILED, LOOKUPS_SLOW, QUERIES_UNANSWERED, Words},
 };
 use tracer_model::{event::FailureKind, rule::Rule};
-
-/// The words for one failure, and for several.
-pub type Words = (&'static str, &'static str);
 
 pub const UNRESOLVED: Words = ("lookup got no address", "lookups got no address");
 const PACKETS: Words = ("packet was dropped", "packets were dropped");
@@ -154,8 +152,8 @@ fn unit(symptom: &Symptom) -> Option<Words> {
 /// The words for what the agent counts.
 pub fn words(kind: FailureKind) -> Words {
     match kind {
-        FailureKind::Dns(_) => ("lookup failed", "lookups failed"),
-        FailureKind::Slow(_) => ("lookup was slow", "lookups were slow"),
+        FailureKind::Dns(_) => LOOKUPS_FAILED,
+        FailureKind::Slow(_) => LOOKUPS_SLOW,
         FailureKind::Connect(_) => ("TCP connect failed", "TCP connects failed"),
         FailureKind::SynLost => ("TCP connect was slow", "TCP connects were slow"),
         FailureKind::TableFull(_) => ("new entry was refused", "new entries were refused"),
@@ -163,8 +161,8 @@ pub fn words(kind: FailureKind) -> Words {
             "entry was evicted and created again",
             "entries were evicted and created again",
         ),
-        FailureKind::Unanswered => ("DNS query was unanswered", "DNS queries were unanswered"),
-        FailureKind::ReceiveBufferFull => ("datagram was lost", "datagrams were lost"),
+        FailureKind::Unanswered => QUERIES_UNANSWERED,
+        FailureKind::ReceiveBufferFull => DATAGRAMS_LOST,
     }
 }
 

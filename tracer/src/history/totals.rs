@@ -3,10 +3,11 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
+use tracer_diagnosis::timeline::totals::Words;
 use tracer_model::{event::FailureKind, history};
 
 use super::{
-    batches::{Batch, INDIRECT, Words, words},
+    batches::{Batch, INDIRECT, words},
     observed::Total,
 };
 

@@ -129,12 +129,14 @@ impl ActiveFinding {
         } = self.recorded.as_ref()?;
         let all = self.totals.iter().map(|of| of.total(self.uncounted));
         let all = totals::sum(all);
+        // The course keeps both ends of a lookup, because a question may select either.
+        let shown = totals::without_overlap(all.clone());
         let mut parts = vec![match (&self.merged_into, change) {
             (Some((_, other)), _) => format!("{title}: now part of: {other}"),
             (None, Change::Ended) => format!("resolved: {title}"),
             (None, _) => format!("goes on: {title}"),
         }];
-        parts.extend(all.iter().map(totals::text));
+        parts.extend(shown.iter().map(totals::text));
         let (pods, more_pods) = named(&self.pods);
         let of_pod = |(pod, first): (&String, &Moment)| {
             let course = PodCourse {
@@ -158,7 +160,7 @@ impl ActiveFinding {
                 pod_count: self.pods.len() as u64,
                 pods,
                 sentence: printable(&parts.join("; ")).into_owned(),
-                figures: totals::figures(&all, self.failed.since(self.started)),
+                figures: totals::figures(&shown, self.failed.since(self.started)),
                 course: Some(Box::new(Course {
                     totals: all,
                     changed: self.changed.clone(),
