@@ -91,6 +91,7 @@ fn real_faults_among_new_pods_are_found() {
     for (name, namespace, cause) in [
         ("one-stale-endpoint-of-three", "s181", "deleted-pod"),
         ("third-of-calls-to-dead-address", "s182", "deleted-pod"),
+        ("client-keeps-old-address", "s301", "deleted-pod"),
         ("first-start-crashes", "s184", "service-pods-not-ready"),
         ("rollout-loses-calls", "s185", "service-pods-not-ready"),
         ("first-start-wrong-probe", "s186", "service-pods-not-ready"),
@@ -106,6 +107,38 @@ fn the_clients_node_alone_knows_that_the_pod_was_deleted() {
     let mut cluster = Cluster::load("one-stale-endpoint-of-three");
     cluster.nodes.retain(|of| of.0 == "node1");
     assert_eq!(causes(&cluster.ask("namespace=s181")), ["deleted-pod"]);
+}
+
+/// The client starts an attempt every 2.25 s, and sends each other replica 9 calls in that time.
+#[test]
+fn attempts_that_are_few_only_because_they_block_are_no_redials() {
+    for (waited, keeps_connections, is_fault) in [
+        (2.0, false, true),
+        (1.5, false, true),
+        (10.0, false, true),
+        (0.2, false, false),
+        (2.0, true, false),
+    ] {
+        let mut cluster = Cluster::load("client-keeps-old-address").events("node1", |event| {
+            if event["result"] == "timeout" {
+                event["waited_seconds"] = waited.into();
+            }
+            true
+        });
+        if keeps_connections {
+            for flow in cluster.snapshot("node1")["flows"].as_array_mut().unwrap() {
+                flow["outcomes"]["answered"] = 1.into();
+            }
+        }
+        cluster.nodes.retain(|of| of.0 == "node1");
+        let verdict = cluster.ask("namespace=s301");
+        assert_eq!(
+            causes(&verdict).contains(&"deleted-pod"),
+            is_fault,
+            "{waited} {keeps_connections}: {}",
+            text(&verdict)
+        );
+    }
 }
 
 #[test]

@@ -238,10 +238,26 @@ fn is_balancer(trial: &Trial, called: SocketAddr, others: &[&Flow]) -> bool {
     working.any(|of| {
         let is_checked = of.count(Ending::Unused) >= PATTERN as u64;
         let is_kept = of.answers >= FEW.saturating_mul(of.connections().max(1));
+        // A client that connects for each call makes few attempts if each blocks it. Only the time between them shows its pace.
+        let share = if is_kept { 1.0 } else { idle_share(trial) };
         is_checked
             || is_kept && backs_off(trial)
-            || of.answers as f64 - before >= CALLS_PER_REDIAL * symptom.failed as f64
+            || (of.answers as f64 - before) * share >= CALLS_PER_REDIAL * symptom.failed as f64
     })
+}
+
+/// The share of the time since the first attempt in which none was waiting, 0 to 1.
+fn idle_share(trial: &Trial) -> f64 {
+    let (symptom, counters) = (trial.symptom, &trial.evidence.counters);
+    let waited = symptom.events.last().and_then(|of| of.waited);
+    let Some(waited) = waited.filter(|seconds| *seconds > 0.0) else {
+        return 1.0;
+    };
+    // Attempts may overlap, and the next one may be waiting already.
+    let ended =
+        (symptom.failed as f64 * waited).min(seconds_between(trial.first, trial.last) + waited);
+    let waiting = ended + counters.age(trial.last).min(waited);
+    (1.0 - waiting / (counters.age(trial.first) + waited)).clamp(0.0, 1.0)
 }
 
 /// True for the first few attempts, and for attempts with growing pauses. Calls come at a steady pace.
