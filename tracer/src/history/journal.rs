@@ -18,7 +18,7 @@ use super::{
     archive::Archive,
     clock::{Clock, Moment},
     log,
-    observed::Observed,
+    observed::{Excused, Observed},
     record::Record,
     saved::{self, Head},
     store::SavedHistory,
@@ -173,7 +173,7 @@ impl History {
     }
 
     /// Records what is new. True if there is a new entry.
-    pub fn update(&self, observed: Vec<Observed>) -> bool {
+    pub fn update(&self, observed: Vec<Observed>, excused: &Excused) -> bool {
         let mut state = self.state();
         let now = state.clock.now();
         let State {
@@ -182,7 +182,7 @@ impl History {
             archive,
             ..
         } = &mut *state;
-        let records = tracker.update(now, clock, observed);
+        let records = tracker.update(now, clock, observed, excused);
         for record in &records {
             archive.push(record.clone());
         }

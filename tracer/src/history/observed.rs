@@ -1,6 +1,6 @@
 //! A finding as it is at one moment.
 
-use std::{net::SocketAddr, time::SystemTime};
+use std::{collections::BTreeMap, net::SocketAddr, time::SystemTime};
 
 use serde_json::{Map, Value};
 use tracer_diagnosis::notice::PodNotice;
@@ -90,3 +90,6 @@ pub struct Total {
     /// How often.
     pub failed: u64,
 }
+
+/// The calls that still fail but may be harmless, such as redials within their time limit. Each has its last failure.
+pub type Excused = BTreeMap<FailingCalls, SystemTime>;

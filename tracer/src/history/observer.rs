@@ -7,6 +7,7 @@ use std::{
 
 use tracer_diagnosis::{
     evidence::Evidence,
+    explanation::Blame,
     fault::{Fault, Scale, Weight, failing_calls, faults},
     finding::hop_name,
     notice, render,
@@ -28,7 +29,7 @@ use super::{
     blamed,
     lineage::{Subjects, Uids},
     names::Names,
-    observed::{Observed, Total},
+    observed::{Excused, Observed, Total},
     ties, witnesses,
 };
 
@@ -114,6 +115,15 @@ impl Observer {
             self.dead.push(dead);
         }
     }
+}
+
+/// The calls that are in no finding for now, although they still fail.
+pub fn excused(evidence: &Evidence, views: &Views) -> Excused {
+    let undecided = views.all().filter(|of| of.cause.blame == Blame::Undecided);
+    undecided
+        .filter_map(|of| Some((failing_calls(&of), of.symptom.events.last()?.time)))
+        .filter(|(_, last)| evidence.counters.age(*last) < CLIENTS_STOPPED)
+        .collect()
 }
 
 /// The dropped requests that are in none of these findings.

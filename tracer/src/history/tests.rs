@@ -30,7 +30,7 @@ use super::{
     clock::Clock,
     journal::{History, in_order, of_pod},
     lineage::Subjects,
-    observed::{Observed, Total},
+    observed::{Excused, Observed, Total},
     observer::Observer,
     record::Record,
     saved::{self, Head},
@@ -55,6 +55,7 @@ struct Node {
     /// What was added to the time of day.
     set: i64,
     records: Vec<Record>,
+    excused: Excused,
 }
 
 impl Node {
@@ -65,6 +66,7 @@ impl Node {
             second: 0,
             set: 0,
             records: Vec::new(),
+            excused: Excused::new(),
         }
     }
 
@@ -92,8 +94,10 @@ impl Node {
         }
         let up = Duration::from_secs(DAY + self.second);
         let now = self.clock.read(up, self.now());
-        self.records
-            .extend(self.tracker.update(now, &self.clock, observed));
+        self.records.extend(
+            self.tracker
+                .update(now, &self.clock, observed, &self.excused),
+        );
         self.second += 1;
     }
 

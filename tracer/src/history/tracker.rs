@@ -18,7 +18,7 @@ use super::{
     batches::first_since,
     clock::{Clock, Moment},
     ledger::Ledger,
-    observed::Observed,
+    observed::{Excused, Observed},
     overlap,
     record::Record,
 };
@@ -171,7 +171,13 @@ impl Tracker {
     }
 
     /// Takes what is wrong now. Returns what the history has to record.
-    pub fn update(&mut self, now: Moment, clock: &Clock, observed: Vec<Observed>) -> Vec<Record> {
+    pub fn update(
+        &mut self,
+        now: Moment,
+        clock: &Clock,
+        observed: Vec<Observed>,
+        excused: &Excused,
+    ) -> Vec<Record> {
         self.looked = Some(now);
         let mut new = Vec::new();
         for of in observed {
@@ -192,6 +198,9 @@ impl Tracker {
         }
         self.ledger.count(now, &mut self.open);
         self.merge(now);
+        for open in &mut self.open {
+            open.note_excused(now, clock, excused);
+        }
         for premature in self.open.extract_if(.., |open| open.was_premature(now)) {
             self.ledger.release(premature.id);
             if let Some(quota) = premature

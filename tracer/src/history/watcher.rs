@@ -20,6 +20,7 @@ use super::{
     assessment::assess,
     failures::Failures,
     journal::History,
+    observed::Excused,
     observer::{self, Observer},
     store::{Store, Unsaved},
 };
@@ -105,7 +106,7 @@ fn watch(engine: &Engine, history: &History, mut store: Store, stopped: &Receive
         judged = start;
         let report = engine.report();
         let mut looked_at = 0;
-        let (found, assessment) = if is_wrong(&report) || failures.are_recent() {
+        let (found, excused, assessment) = if is_wrong(&report) || failures.are_recent() {
             let snapshot = engine.snapshot_of(&report);
             let failures = failures.all(&mut observer.uids);
             let lookups = report.names.counts.by_owner.iter();
@@ -118,15 +119,15 @@ fn watch(engine: &Engine, history: &History, mut store: Store, stopped: &Receive
             let assessment = assess(evidence, views, |address| engine.peer_name(address));
             let found = observer.observe(evidence, views);
             history.note_witnesses(&observer::witnessed(evidence, &found));
-            (found, assessment)
+            (found, observer::excused(evidence, views), assessment)
         } else {
-            (Vec::new(), Assessment::default())
+            (Vec::new(), Excused::new(), Assessment::default())
         };
         if looked_at >= MANY_EVENTS {
             sys::trim_memory();
         }
         engine.show_assessment(assessment);
-        let is_new = (!found.is_empty() || history.lasts()) && history.update(found);
+        let is_new = (!found.is_empty() || history.lasts()) && history.update(found, &excused);
         engine.show_findings(history.shown());
         engine.show_onsets(history.onsets());
         let unsaved = match (is_last, is_new) {

@@ -109,6 +109,7 @@ impl ActiveFinding {
     /// What has failed so far. It is an end if the failures had stopped at the last look.
     pub fn so_far(&self, looked: Moment) -> Option<Record> {
         let has_stopped = match &self.observed {
+            _ if self.is_excused => false,
             Some(of) => of.is_over || self.seen != looked,
             None => self.resumed.is_some_and(|at| looked.since(at) >= PAUSE),
         };

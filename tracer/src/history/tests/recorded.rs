@@ -73,7 +73,7 @@ fn watch(
         .map(|later| clock.read(up + later, time + later));
     let (mut tracker, mut witnesses) = (Tracker::new(first), Witnesses::default());
     witnesses.update(now, &clock, &witnessed(evidence, &found));
-    tracker.update(first, &clock, found.clone());
+    tracker.update(first, &clock, found.clone(), &Excused::new());
     let dated = |of: Record| Entry {
         time: clock.text(of.at),
         ..of.entry
@@ -84,7 +84,7 @@ fn watch(
         since: clock.text(first),
         gaps: Vec::new(),
         entries: tracker
-            .update(now, &clock, found)
+            .update(now, &clock, found, &Excused::new())
             .into_iter()
             .map(dated)
             .collect(),
