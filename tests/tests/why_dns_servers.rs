@@ -82,6 +82,11 @@ fn a_wrong_dns_address_is_named_with_the_right_one() {
             let (_rules, service) = case.service(53, &[dns]);
             let [wrong, outside] =
                 [1, 2].map(|number| SocketAddr::new(case.outside(router, number), 53));
+            // Without it, two public addresses that never answer a pod's private one rightly suggest that it is missing.
+            let _masquerade = case.rule(
+                "nat hook postrouting priority 100",
+                &format!("oifname {} masquerade", router.link),
+            );
             let _loss = case.lose(router, "udp dport 53");
             old.look_up(2, service, NAME, Seen::Answer);
             cart.look_up(6, wrong, NAME, Seen::NoAnswer);
