@@ -110,7 +110,11 @@ impl Node {
 
     /// An agent with the chart's capabilities, which continues the work of the last one.
     pub fn agent(&self) -> Agent {
-        let mut wrapper = root_with(OF_CHART);
+        let mut capabilities = OF_CHART.to_vec();
+        // Of the supported kernels, only this one counts maps against RLIMIT_MEMLOCK.
+        let release = fs::read_to_string("/proc/sys/kernel/osrelease").expect("/proc is mounted");
+        capabilities.extend(release.starts_with("5.10.").then_some("sys_resource"));
+        let mut wrapper = root_with(&capabilities);
         let config = self.api.kubeconfig(self.folder.path());
         wrapper.extend(["env".into(), format!("KUBECONFIG={}", config.display())]);
         let state = self.state.join("tracer").display().to_string();

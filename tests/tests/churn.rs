@@ -11,6 +11,7 @@ use tests::churn::{ABSENT, GATEWAYS, Node, PORTS, Pod, Truth};
 use tests::events::Event;
 use tests::nft::Rules;
 use tests::process::{run, tracer};
+use tests::unseen::has_drop_reasons;
 use tests::wait::ensure;
 use tests::{Agent, eventually};
 
@@ -149,6 +150,10 @@ fn churn(rounds: usize, mut live: impl FnMut(&Agent, &[Pod])) {
     println!("{} pods with {} inodes", pods.len(), inodes.len());
     assert!(inodes.len() < pods.len(), "no inode was reused");
     for counter in [LOOKUPS, CONNECTS, DROPS] {
+        if counter == DROPS && !has_drop_reasons() {
+            tests::skip("drops by reason: kernels before 5.18 have no drop reasons");
+            continue;
+        }
         check_counter(&agent, counter, &pods, &unseen, |pod| pod.calls);
     }
     check_counter(&agent, NEIGHBOURS, &pods, &unseen, |pod| pod.neighbours);
@@ -212,7 +217,12 @@ fn check_events<'a>(
         }
     }
     println!("events: {named:?}, {unknown} unknown");
-    assert!(named.keys().eq(&["connect_failure", "dns_failure", "drop"]));
+    let kinds = ["connect_failure", "dns_failure"].iter();
+    assert!(
+        named
+            .keys()
+            .eq(kinds.chain(has_drop_reasons().then_some(&"drop")))
+    );
     assert!(unknown <= named.values().sum::<usize>() / 100);
 }
 
