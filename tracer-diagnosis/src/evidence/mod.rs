@@ -12,6 +12,7 @@ pub mod idle;
 pub mod invalid;
 pub mod large_packets;
 pub mod lifecycle;
+pub mod recoveries;
 pub mod refusals;
 pub mod scanners;
 
@@ -67,6 +68,8 @@ pub struct Evidence<'a> {
     pub drops: Drops<'a>,
     /// Refused connects, also from before the window.
     pub refusals: Refusals<'a>,
+    /// Servers whose clients work again.
+    pub recoveries: recoveries::Recoveries,
     /// Connections that lose large packets.
     pub large_packets: HashMap<Connection, Loss<'a>>,
     /// Connections of clients that the other end has closed or reset, one event for each. Oldest first.
@@ -166,6 +169,7 @@ impl<'a> Evidence<'a> {
                 })
                 .collect(),
             refusals: Refusals::of(&counters, &held, &drops, &lives),
+            recoveries: recoveries::Recoveries::of(&counters, &counted),
             large_packets: large_packets::find(events, &snapshot.node_facts),
             idle: idle::find(&counters, events, &ended),
             ended,

@@ -8,6 +8,7 @@ mod few_failures;
 mod lifecycle;
 mod outcomes;
 mod shortages;
+mod silent_node;
 mod states;
 mod traffic;
 

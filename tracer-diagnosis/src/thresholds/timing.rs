@@ -16,6 +16,8 @@ pub const FIRST_READING: f64 = 3.0;
 pub const FIRST_POD_LIST: f64 = 1.0;
 /// The agent reads its facts again within so many seconds while something fails.
 pub const FACTS_REREAD: f64 = 25.0;
+/// A flow may have been idle for so many seconds longer than it reports: the agent reads flows every 5 s, and rounds down.
+pub const FLOW_READ_WITHIN: f64 = 6.0;
 /// The nodes of one question answer within so many seconds of each other.
 pub const NODES_ASKED_WITHIN: f64 = 30.0;
 /// Observations whose times differ by more seconds were made at different times, or by clocks that differ. It leaves a margin

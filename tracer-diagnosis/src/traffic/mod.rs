@@ -4,11 +4,13 @@
 //! - [`servers`] finds the pods that serve a subject.
 //! - [`replicas`] compares the pods of a Service or workload.
 //! - [`links`] compares the pairs of nodes.
+//! - [`working`] finds the pairs of nodes between which calls work.
 
 pub mod links;
 pub mod peers;
 pub mod replicas;
 pub mod servers;
+pub mod working;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::net::{IpAddr, SocketAddr};

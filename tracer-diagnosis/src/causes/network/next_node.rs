@@ -34,17 +34,28 @@ fn is_one_pod(evidence: &Evidence, silence: &Silence) -> bool {
     silence.servers == 2 && matches!(pods[..], [Some(one), Some(other)] if one == other)
 }
 
-/// The same silence without the addresses of deleted pods. Those give no answer on a healthy path either.
-fn without_deleted_pods(evidence: &Evidence, device: &str, silence: &Silence) -> Silence {
+/// The same silence without the addresses of deleted pods. Those give no answer on a healthy path either. Nor do addresses
+/// count that answered again while the symptom's server did not, or the other way round.
+fn without_unrelated(
+    evidence: &Evidence,
+    symptom: &Symptom,
+    device: &str,
+    silence: &Silence,
+) -> Silence {
+    let is_unrelated = |address| {
+        evidence.lives.is_vacant(address)
+            || (symptom.server)
+                .is_some_and(|own| evidence.recoveries.are_independent(own.ip(), address))
+    };
     let routes = evidence.facts().broken_routes.iter();
     let silent = routes.filter_map(|route| match &route.fault {
         RouteFault::Silent(of) if route.device == device => Some((route.to, of.next_node)),
         _ => None,
     });
-    let (deleted, others): (Vec<_>, Vec<_>) =
-        silent.partition(|(address, _)| evidence.lives.is_vacant(*address));
+    let (unrelated, others): (Vec<_>, Vec<_>) =
+        silent.partition(|(address, _)| is_unrelated(*address));
     let mut silence = silence.clone();
-    if deleted.is_empty() {
+    if unrelated.is_empty() {
         return silence;
     }
     let on_node = others.iter().filter(|(_, node)| *node == silence.next_node);
@@ -75,7 +86,7 @@ fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanat
         return None;
     }
     let tunnel = silence.tunnel.as_ref();
-    let silence = without_deleted_pods(evidence, device, silence);
+    let silence = without_unrelated(evidence, symptom, device, silence);
     // One pod may be dead, and one node may be down.
     let is_blocked = |of: &Tunnel| {
         is_silent(of) && (of.nodes > 1 || of.servers > 1 && (of.nodes == 0 || silence.node_answers))

@@ -114,6 +114,9 @@ pub fn explain<'a>(
         silent_node::explain(cluster, &mut flows);
     }
     share(cluster, &mut flows);
+    if cluster.is_simultaneous {
+        silent_node::withdraw_refuted(cluster, &mut flows);
+    }
     for flow in flows.iter_mut().filter(|flow| flow.is_open()) {
         flow.compete(replied::explain(cluster, flow));
     }

@@ -9,10 +9,12 @@ use super::Flow;
 use crate::causes::network::next_hop;
 use crate::causes::network::next_node::{NODE, TUNNEL};
 use crate::causes::prelude::*;
+use crate::causes::unknown;
 use crate::cluster::{Cluster, Node};
 use crate::explanation::UNKNOWN;
 use crate::locate::calls::Reaction;
 use crate::thresholds::PATTERN;
+use crate::traffic::working::WorkingPairs;
 use crate::words::{argument, count, counted, list};
 
 /// Calls from one node that get no answer from another.
@@ -53,7 +55,8 @@ pub(super) fn between_nodes<'a>(
 }
 
 pub(super) fn explain<'a>(cluster: &Cluster<'a>, flows: &mut [Flow<'a>]) {
-    for suspect in suspects(&edges(cluster, flows), cluster)
+    let working = working_pairs(cluster, flows);
+    for suspect in suspects(&edges(cluster, &working, flows), cluster)
         .into_iter()
         .map(Rc::new)
     {
@@ -83,7 +86,64 @@ pub(super) fn explain<'a>(cluster: &Cluster<'a>, flows: &mut [Flow<'a>]) {
     }
 }
 
-fn edges<'a>(cluster: &Cluster, flows: &[Flow<'a>]) -> Vec<Edge<'a>> {
+/// Leaves out the calls that have failed themselves, because they also work right after a repair.
+fn working_pairs<'a>(cluster: &Cluster<'a>, flows: &[Flow]) -> WorkingPairs<'a> {
+    let mut failed = HashSet::new();
+    for Flow { seen, calls, .. } in flows.iter().filter(|of| !of.is_over) {
+        if let Some(server) = calls.server {
+            failed.insert((seen.symptom.pod, Some(server.ip()), server.port()));
+            failed.insert((calls.server_pod, calls.client, server.port()));
+        }
+    }
+    (cluster.connections)
+        .working_pairs(|of| !failed.contains(&(Some(&*of.pod), Some(of.address), of.port)))
+}
+
+/// True if other calls between the same two nodes have worked while these failed. Flows show only their last activity, so that
+/// is not known for failures that are over.
+fn is_refuted(cluster: &Cluster, working: &WorkingPairs, flow: &Flow) -> bool {
+    // A Service may hide the server, but the client's node has named the next node.
+    let next_node = || match flow.cause().objects[..] {
+        [Object::Host(address)] if flow.cause().id == NODE => {
+            cluster.connections.node_with(address)
+        }
+        _ => None,
+    };
+    let to = flow.calls.node().or_else(next_node);
+    !flow.is_over
+        && to.is_some_and(|to| working.worked_within([flow.node.name, to], flow.calls.ages[0]))
+}
+
+/// Removes the same inference of the client's node, which does not see where calls through a Service succeed.
+pub(super) fn withdraw_refuted<'a>(cluster: &Cluster<'a>, flows: &mut [Flow<'a>]) {
+    let working = working_pairs(cluster, flows);
+    for flow in flows
+        .iter_mut()
+        .filter(|of| is_refuted(cluster, &working, of))
+    {
+        withdraw(flow);
+    }
+}
+
+fn withdraw(flow: &mut Flow) {
+    let present = flow.cause();
+    if present.id != NODE && present.rivals.iter().all(|of| of.id != NODE) {
+        return;
+    }
+    let mut first = present.clone();
+    let rivals = std::mem::take(&mut first.rivals);
+    let mut rest = [first].into_iter().chain(rivals).filter(|of| of.id != NODE);
+    let best = rest
+        .next()
+        .unwrap_or_else(|| unknown::explain(flow.node.evidence, flow.seen.symptom));
+    flow.cause = Some(Explanation {
+        rivals: rest.collect(),
+        fault: None,
+        ..best
+    });
+}
+
+fn edges<'a>(cluster: &Cluster, working: &WorkingPairs, flows: &[Flow<'a>]) -> Vec<Edge<'a>> {
     let current = || flows.iter().enumerate().filter(|(_, of)| !of.is_over);
     // Pairs of nodes between which packets arrive, and servers that are silent for their own node too.
     let (mut passing, mut local) = (HashSet::new(), HashSet::new());
@@ -108,7 +168,10 @@ fn edges<'a>(cluster: &Cluster, flows: &[Flow<'a>]) -> Vec<Edge<'a>> {
             && flow.seen.symptom.rule != Rule::ConnectionsUnanswered;
         // That is how calls fail once the ARP entry of a dead node has expired. Else the next host may be a router.
         let lacks_next_hop = flow.cause().id == next_hop::ID && cluster.is_down(to);
-        let is_pods_fault = passing.contains(&(from, to)) || local.contains(&(to, address));
+        let is_pods_fault = passing.contains(&(from, to)) || local.contains(&(to, address))
+            || is_refuted(cluster, working, flow)
+            // The clients of a node that is down recover by calling other replicas.
+            || flow.node.evidence.recoveries.has(address) && !cluster.is_down(to);
         (flow.is_open() && (is_cut_off || lacks_next_hop) && to != from && !is_pods_fault).then(
             || Edge {
                 place,

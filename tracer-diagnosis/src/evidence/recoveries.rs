@@ -1,0 +1,71 @@
+//! Servers whose clients work again, although their failures are still in the window.
+
+use std::net::IpAddr;
+
+use foldhash::HashMap;
+
+use super::{Events, Failure, counters::Counters};
+use crate::thresholds::{BEGAN_TOGETHER, SKEW};
+use crate::words::parse_time;
+
+/// The end of the failures at one address, in seconds before the snapshot.
+#[derive(Debug)]
+struct End {
+    last_failure: f64,
+    /// From when on the pause is too long for a fault that continues. `None` unless all its clients work again.
+    recovered: Option<f64>,
+}
+
+/// See the module.
+#[derive(Debug)]
+pub struct Recoveries(HashMap<IpAddr, End>);
+
+impl Recoveries {
+    /// Takes the events oldest first.
+    pub fn of(counters: &Counters, events: &Events) -> Self {
+        let mut by_server: HashMap<IpAddr, Events> = HashMap::default();
+        for &event in events.iter().filter(|of| !of.is_slow()) {
+            if let Some(server) = event.server() {
+                by_server.entry(server.ip()).or_default().push(event);
+            }
+        }
+        let end = |(server, events): (IpAddr, Events)| {
+            let last_failure = counters.age(events.last()?.time);
+            let pause = events.pauses().into_iter().reduce(f64::max);
+            let recovered = pause
+                .map(|pause| last_failure - (2.0 * pause).max(BEGAN_TOGETHER))
+                .filter(|age| *age > 0.0)
+                .filter(|_| (events.iter()).all(|of| works_since(counters, of, last_failure)));
+            let end = End {
+                last_failure,
+                recovered,
+            };
+            Some((server, end))
+        };
+        Self(by_server.into_iter().filter_map(end).collect())
+    }
+
+    /// True if calls to this address no longer fail.
+    pub fn has(&self, server: IpAddr) -> bool {
+        self.0.get(&server).is_some_and(|of| of.recovered.is_some())
+    }
+
+    /// True if one of the two recovered while calls to the other still failed.
+    pub fn are_independent(&self, one: IpAddr, other: IpAddr) -> bool {
+        let is_before = |a: &End, b: &End| a.recovered.is_some_and(|age| age > b.last_failure);
+        let ends = self.0.get(&one).zip(self.0.get(&other));
+        ends.is_some_and(|(a, b)| is_before(a, b) || is_before(b, a))
+    }
+}
+
+/// True if the client of this event has had only successes in the last `seconds`.
+fn works_since(counters: &Counters, event: &Failure, seconds: f64) -> bool {
+    let is_later =
+        |time: &str| parse_time(time).is_some_and(|at| counters.age(at) + SKEW < seconds);
+    let figures = counters.figures(Some(&event.pod)).into_iter();
+    let mut episodes = figures
+        .flat_map(|of| &of.episodes)
+        .filter(|of| of.recent_failed > 0);
+    !episodes.clone().any(|of| is_later(&of.last))
+        && episodes.any(|of| of.last_success.as_deref().is_some_and(is_later))
+}
