@@ -16,7 +16,7 @@ use crate::symptoms::{Symptom, What};
 pub enum State {
     /// The calls got through, or the hop dropped nothing.
     Passed,
-    /// It has dropped nothing. It may still have sent the packets the wrong way.
+    /// No drop was seen. It may still have sent the requests or the replies the wrong way.
     #[serde(rename = "passed")]
     #[schemars(skip)]
     NoDrop,
@@ -155,12 +155,14 @@ fn state(
         || symptom
             .lookup_cause()
             .is_some_and(|cause| cause != dns::Cause::Dropped);
-    let on_this_node = match hop {
-        _ if !sees_drops => (State::Unknown, "some drops are not seen"),
-        // A socket has only one way out.
-        Hop::ClientPod => (State::Passed, "no drop was seen"),
-        _ => (State::NoDrop, "no drop was seen"),
+    let on_this_node = if sees_drops {
+        (State::NoDrop, "no drop was seen")
+    } else {
+        (State::Unknown, "some drops are not seen")
     };
+    let is_translated = symptom.called != symptom.server;
+    let is_refused = symptom.connect_result() == Some(Outcome::Refused)
+        || symptom.lookup_cause() == Some(dns::Cause::PortUnreachable);
     let is_client_here = symptom.is_client_here(evidence);
     match hop {
         Hop::ClientPod if symptom.connect_result() == Some(Outcome::Other) => {
@@ -168,6 +170,15 @@ fn state(
         }
         Hop::ClientPod if symptom.is_server_end => {
             (State::Unknown, "it does not acknowledge the packets")
+        }
+        // A translation alone shows only that the requests left the pod. The replies may still be lost in it.
+        Hop::ClientPod
+            if is_client_here && sees_drops && !is_dropped && is_translated && is_refused =>
+        {
+            (
+                State::Passed,
+                "the node translated the address, and the refusal came back",
+            )
         }
         Hop::ClientNode
             if is_client_here && symptom.lacks_answer() && symptom.server_pod.is_some() =>
@@ -180,9 +191,7 @@ fn state(
         Hop::ClientPod | Hop::ClientNode if is_client_here => on_this_node,
         Hop::ServerNode | Hop::ServerPod if symptom.is_server_end => on_this_node,
         Hop::ServerNode if symptom.is_server_here(evidence) => on_this_node,
-        Hop::Service if symptom.called != symptom.server => {
-            (State::Passed, "the node translated the address")
-        }
+        Hop::Service if is_translated => (State::Passed, "the node translated the address"),
         Hop::Service if was_open || symptom.is_slow() => {
             (State::Passed, "the calls reached an endpoint")
         }

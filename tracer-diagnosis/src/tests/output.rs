@@ -143,7 +143,7 @@ fn the_path_shows_how_far_the_calls_got() {
         (ServerNode, Unknown),
         (ServerPod, Unknown),
     ];
-    let sent = [(ClientPod, Passed), (Service, Passed), (ClientNode, NoDrop)];
+    let sent = [(ClientPod, NoDrop), (Service, Passed), (ClientNode, NoDrop)];
     assert_eq!(path(&remote, NONE), [sent, rest].concat());
     let dropped = [(ClientPod, Passed), (Service, Passed), (ClientNode, Broken)];
     let drop = json!({"reason": "netfilter_drop", "destination": "10.1.0.9:80"});
@@ -153,6 +153,21 @@ fn the_path_shows_how_far_the_calls_got() {
         path(&local, NONE),
         [&sent[..2], &[(ClientNode, Unknown)], &rest[2..]].concat()
     );
+}
+
+#[test]
+fn the_client_pod_is_cleared_only_if_requests_left_it_and_replies_arrived() {
+    let translated = json!({"backend": "10.1.0.9:80", "peer": {"service": "shop/pay", "pod": "shop/pay-1", "node": "n2"}});
+    for (result, more, first) in [
+        ("refused", &translated, Hop::ClientNode),
+        ("refused", NONE, Hop::ClientPod),
+        ("timeout", &translated, Hop::ClientPod),
+        ("timeout", NONE, Hop::ClientPod),
+    ] {
+        let scene = Scene::new().connects(("cart", "10.96.0.9:80", result), 54..60, [more, NONE]);
+        let between = scene.node().findings[0].between;
+        assert_eq!(between, Some([first, Hop::ServerPod]), "{result} {more}");
+    }
 }
 
 #[test]
