@@ -64,6 +64,8 @@ pub enum Subject {
     Connect,
     /// What a busy node loses to tracer, and to tcpdump, tshark, dnscap, bpftrace and bcc's tcpstates
     Beside,
+    /// What other traffic loses during a packet trace, and beside tcpdump
+    Trace,
     /// The agent itself: start, memory, processor time, and how they grow
     Agent,
     /// The agent on a full node and on one ten times as large, and in a flood of failures; needs 8 GiB of memory; also takes `TRACER_BASELINE`
@@ -101,6 +103,7 @@ pub fn run(subject: Option<Subject>, output: Output) -> Result<()> {
             Subject::Dns => ("tests", "dns"),
             Subject::Connect => ("tests", "connect"),
             Subject::Beside => ("tests", "beside"),
+            Subject::Trace => ("tests", "trace"),
             Subject::Agent => ("tests", "agent"),
             Subject::Scale => ("tests", "scale"),
             Subject::Question => ("tests", "question"),

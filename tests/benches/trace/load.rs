@@ -1,0 +1,156 @@
+//! The traced calls and the other traffic. Both go from a pod through the node to a pod.
+
+use std::io::{Read as _, Write as _};
+use std::net::{IpAddr, SocketAddr, TcpListener, TcpStream};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use anyhow::Result;
+use serde::Serialize;
+use tests::bench::side::Side;
+use tests::netns::Pod;
+use tests::{Family, Lab};
+
+/// Runs are short, because the speed of a virtual machine changes within seconds.
+const RUN: Duration = Duration::from_millis(50);
+const TIMEOUT: Duration = Duration::from_secs(5);
+const PORT: u16 = 80;
+/// Bytes of a write in a bulk transfer. They fit into one packet with segmentation offload.
+const CHUNK: usize = 60 << 10;
+/// Bytes of data in a small packet.
+const SMALL: usize = 64;
+
+/// How the other traffic differs from the traced calls. The server's port is the same.
+#[derive(Clone, Copy, Debug, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Traffic {
+    OtherServer,
+    OtherClient,
+}
+
+impl Traffic {
+    pub const ALL: [Self; 2] = [Self::OtherServer, Self::OtherClient];
+
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::OtherServer => "same client, other server",
+            Self::OtherClient => "other client, same server",
+        }
+    }
+}
+
+/// In a second.
+#[derive(Clone, Copy)]
+pub struct Rates {
+    pub bulk_bytes: f64,
+    pub small_packets: f64,
+}
+
+/// Four pods on one node.
+pub struct Network {
+    client: Pod,
+    listener: TcpListener,
+    /// In the order of [`Traffic::ALL`]: a connection for bulk, and one for small packets.
+    others: [[Connection; 2]; 2],
+    _pods: [Pod; 3],
+}
+
+impl Network {
+    pub fn new(lab: &Lab) -> Result<Self> {
+        lab.hub.sysctl("ipv4/ip_forward", "1");
+        let pod = |name, index| {
+            let pod = lab.pod(name, index, 1);
+            pod.netns
+                .ip(&format!("route add default via {}", pod.hub(Family::V4)));
+            // The first write must fit, because the same thread reads it.
+            pod.netns.sysctl("ipv4/tcp_wmem", "4096 1048576 4194304");
+            // BBR would pace the packets, and the CPU would wait.
+            pod.netns.sysctl("ipv4/tcp_congestion_control", "reno");
+            pod
+        };
+        let listen = |pod: &Pod| {
+            pod.netns
+                .run(|| TcpListener::bind((pod.address(Family::V4), PORT)))
+        };
+        let (client, server) = (pod("client", 1), pod("server", 2));
+        let (other_client, other_server) = (pod("other-client", 3), pod("other-server", 4));
+        let (listener, other_listener) = (listen(&server)?, listen(&other_server)?);
+        let two = |from, to| anyhow::Ok([Connection::open(from, to)?, Connection::open(from, to)?]);
+        let others = [
+            two(&client, &other_listener)?,
+            two(&other_client, &listener)?,
+        ];
+        Ok(Self {
+            client,
+            listener,
+            others,
+            _pods: [server, other_client, other_server],
+        })
+    }
+
+    /// The client and the server of the traced calls.
+    pub fn traced(&self) -> Result<(IpAddr, SocketAddr)> {
+        Ok((self.client.address(Family::V4), self.listener.local_addr()?))
+    }
+
+    /// Makes one traced call. It succeeds, so that the agent starts no trace by itself.
+    pub fn call(&self) -> Result<()> {
+        Connection::open(&self.client, &self.listener)?.exchange()
+    }
+
+    /// One run of each load, in the order of [`Traffic::ALL`].
+    pub fn measure(&self) -> Result<Vec<Rates>> {
+        let rates = |[bulk, small]: &[Connection; 2]| {
+            let mut chunk = vec![1; CHUNK];
+            Ok(Rates {
+                bulk_bytes: CHUNK as f64 * rate(|| pass(&bulk.client, &bulk.server, &mut chunk))?,
+                small_packets: 2.0 * rate(|| small.exchange())?,
+            })
+        };
+        let all = || Side::Client.run(|| self.others.iter().map(rates).collect());
+        thread::scope(|scope| scope.spawn(all).join()).expect("the load does not panic")
+    }
+}
+
+/// One thread serves both ends, so the rates depend on the work for each packet, and not on the scheduler.
+struct Connection {
+    client: TcpStream,
+    server: TcpStream,
+}
+
+impl Connection {
+    fn open(from: &Pod, to: &TcpListener) -> Result<Self> {
+        let address = to.local_addr()?;
+        let client = from
+            .netns
+            .run(|| TcpStream::connect_timeout(&address, TIMEOUT))?;
+        let (server, _) = to.accept()?;
+        for end in [&client, &server] {
+            end.set_nodelay(true)?;
+            end.set_read_timeout(Some(TIMEOUT))?;
+            end.set_write_timeout(Some(TIMEOUT))?;
+        }
+        Ok(Self { client, server })
+    }
+
+    /// A small packet in each direction.
+    fn exchange(&self) -> Result<()> {
+        pass(&self.client, &self.server, &mut [1; SMALL])?;
+        pass(&self.server, &self.client, &mut [1; SMALL])
+    }
+}
+
+fn pass(mut from: &TcpStream, mut to: &TcpStream, bytes: &mut [u8]) -> Result<()> {
+    from.write_all(bytes)?;
+    Ok(to.read_exact(bytes)?)
+}
+
+/// How often this runs in a second.
+fn rate(mut once: impl FnMut() -> Result<()>) -> Result<f64> {
+    let (start, mut count) = (Instant::now(), 0_u32);
+    while start.elapsed() < RUN {
+        once()?;
+        count += 1;
+    }
+    Ok(f64::from(count) / start.elapsed().as_secs_f64())
+}
