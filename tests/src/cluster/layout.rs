@@ -49,6 +49,8 @@ pub enum Platform {
 pub enum Network {
     Vxlan,
     Routes,
+    /// Routes, and the pods of each node share a bridge
+    Bridge,
     /// That of EKS.
     #[value(skip)]
     Vpc,
@@ -86,6 +88,14 @@ impl Layout {
     pub fn of(platform: Option<Platform>) -> Result<Self, clap::Error> {
         Ok(Self {
             platform,
+            ..Self::standard()?
+        })
+    }
+
+    /// The standard layout with another network.
+    pub fn with_network(network: Network) -> Result<Self, clap::Error> {
+        Ok(Self {
+            network,
             ..Self::standard()?
         })
     }

@@ -21,6 +21,7 @@ mod node;
 mod objects;
 mod paste;
 mod pki;
+mod places;
 mod platforms;
 mod policy_standin;
 mod runner;

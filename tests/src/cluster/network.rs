@@ -17,6 +17,8 @@ use crate::sh;
 
 /// The VXLAN device of each node.
 pub const TUNNEL: &str = "vxlan0";
+/// The bridge for the pods of each node, with [`Network::Bridge`].
+pub const BRIDGE: &str = "cni0";
 /// The UDP port of the tunnel.
 pub const TUNNEL_PORT: u16 = 4789;
 
@@ -48,7 +50,7 @@ pub fn connect(
         script.push(format!("ip route add default via {gateway}"));
     }
     script.extend(match layout.network() {
-        Network::Routes => routes(layout, number),
+        Network::Routes | Network::Bridge => routes(layout, number),
         Network::Vxlan => tunnel(layout, number),
         Network::Vpc => {
             add_card(
@@ -80,25 +82,31 @@ fn add_card(control_plane: &Machine, port: &str, node: &Machine, card: &str) -> 
 pub fn cni_plugins(layout: Layout) -> &'static str {
     match layout.network() {
         Network::Vpc => vpc::PLUGINS,
-        Network::Routes | Network::Vxlan => CNI,
+        Network::Routes | Network::Bridge | Network::Vxlan => CNI,
     }
 }
 
-/// The CNI configuration of a node. As in kind, each pod has a routed veth pair.
+/// The CNI configuration of a node. As in kind, each pod has a routed veth pair, unless the node has a bridge.
 pub fn cni(layout: Layout, node: usize) -> Value {
     let mtu = match layout.network() {
-        Network::Routes => 1500,
+        Network::Routes | Network::Bridge => 1500,
         Network::Vxlan => tunnel_mtu(layout),
         Network::Vpc => return vpc::cni(node),
     };
-    json!({"cniVersion": "0.4.0", "name": "pods", "plugins": [{
+    let mut plugin = json!({
         "type": "ptp", "ipMasq": false, "mtu": mtu,
         "ipam": {
             "type": "host-local",
             "ranges": layout.each(|family| json!([{"subnet": family.pods(node)}])),
             "routes": layout.each(|family| json!({"dst": family.pick("0.0.0.0/0", "::/0")})),
         },
-    }]})
+    });
+    if layout.network() == Network::Bridge {
+        plugin["type"] = "bridge".into();
+        plugin["bridge"] = BRIDGE.into();
+        plugin["isGateway"] = true.into();
+    }
+    json!({"cniVersion": "0.4.0", "name": "pods", "plugins": [plugin]})
 }
 
 /// These settings belong to the network namespace. A new one inherits some from the machine.
@@ -145,7 +153,12 @@ fn routes(layout: Layout, node: usize) -> Vec<String> {
 }
 
 fn tunnel_mtu(layout: Layout) -> u32 {
-    1500 - layout.primary().pick(50, 70)
+    1500 - tunnel_overhead(layout)
+}
+
+/// The bytes from the outer IP header to the inner one.
+pub fn tunnel_overhead(layout: Layout) -> u32 {
+    layout.primary().pick(50, 70)
 }
 
 fn tunnel(layout: Layout, node: usize) -> Vec<String> {

@@ -21,7 +21,7 @@ pub const SECOND_CARD: &str = "eth1";
 /// The node whose pods are on the first card. Those of the other nodes are on the second.
 pub const ON_FIRST_CARD: usize = 2;
 /// The routing table of the second card.
-const TABLE: &str = "2";
+pub const TABLE: &str = "2";
 const PLUGIN: &str = "vpc";
 
 /// The bridge's port for the second card of a node.

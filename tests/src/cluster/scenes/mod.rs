@@ -11,6 +11,7 @@ mod network;
 mod overload;
 mod own_node;
 mod peers;
+mod places;
 mod plugin;
 mod questions;
 mod servers;
@@ -84,6 +85,7 @@ pub const ALL: &[Entry] = scenes![
     Faulty services::services_without_a_pod_to_call_are_told_apart,
     Faulty services::wrong_ports_and_addresses_are_told_apart,
     Faulty services::first_start_is_a_wait_until_the_server_crashes,
+    Faulty places::lost_packets_are_located,
     Faulty plugin::script_of_the_first_release_works_with_new_agents,
     Disruptive states::probes_changes_and_a_dead_kube_proxy_are_named,
     Disruptive questions::causes_on_other_nodes_are_named,

@@ -17,7 +17,7 @@ mod trial;
 use std::{sync::Mutex, thread};
 
 use anyhow::{Result, anyhow, ensure};
-use clap::Args;
+use clap::{Args, Subcommand};
 
 use self::{
     grade::{Grade, Outcome},
@@ -27,7 +27,7 @@ use self::{
 use super::{
     lab::Cluster,
     layout::{Layout, Platform},
-    lifeline,
+    lifeline, places,
     programs::Programs,
 };
 use crate::{setup, sh, tests_lock};
@@ -55,7 +55,10 @@ const SETS: [(&str, &[Fault], Option<Platform>); 11] = [
 ];
 
 #[derive(Args)]
+#[command(args_conflicts_with_subcommands = true)]
 pub struct Options {
+    #[command(subcommand)]
+    grid: Option<Grid>,
     /// Inject only the faults whose names contain one of these words
     #[arg(value_name = "FILTER")]
     filters: Vec<String>,
@@ -67,10 +70,19 @@ pub struct Options {
     platform: Option<Platform>,
 }
 
+#[derive(Subcommand)]
+enum Grid {
+    /// Lose packets at places that a seed draws, and grade where tracer locates each loss
+    Places(places::Options),
+}
+
 /// A fault, with its place among all faults.
 type Numbered = (usize, &'static Fault);
 
 pub fn run(options: &Options) -> Result<()> {
+    if let Some(Grid::Places(options)) = &options.grid {
+        return places::run(options);
+    }
     let all: Vec<&Fault> = SETS.iter().flat_map(|set| set.1).collect();
     let chosen = choose(options);
     ensure!(

@@ -20,10 +20,15 @@ pub fn bind(port: u16) -> Result<UdpSocket> {
         .with_context(|| format!("cannot listen on port {port}"))
 }
 
-pub fn serve(socket: &UdpSocket) {
+/// An answer with an address repeats it until the answer has `size` bytes.
+pub fn serve(socket: &UdpSocket, size: usize) {
     let mut packet = [0; 512];
     while let Ok((length, client)) = socket.recv_from(&mut packet) {
-        if let Some(answer) = answer(&packet[..length]) {
+        if let Some(mut answer) = answer(&packet[..length]) {
+            while answer.ends_with(&ANSWER) && answer.len() < size {
+                answer[7] += 1; // ANCOUNT
+                answer.extend(ANSWER);
+            }
             // The client counts an answer that is lost.
             let _ = socket.send_to(&answer, client);
         }
@@ -57,18 +62,23 @@ fn query(id: u16, name: &str) -> Vec<u8> {
     packet
 }
 
-/// Sends all queries, each from its own socket, and then returns the result of each.
-pub fn look_up(server: SocketAddr, name: &str, count: u16) -> Result<Vec<&'static str>> {
+/// Sends a query from a new socket.
+pub fn send(server: SocketAddr, id: u16, name: &str) -> Result<UdpSocket> {
     let any: IpAddr = match server {
         SocketAddr::V4(_) => Ipv4Addr::UNSPECIFIED.into(),
         SocketAddr::V6(_) => Ipv6Addr::UNSPECIFIED.into(),
     };
+    let socket = UdpSocket::bind((any, 0))?;
+    socket.connect(server)?;
+    socket.send(&query(id, name))?;
+    Ok(socket)
+}
+
+/// Sends all queries, each from its own socket, and then returns the result of each.
+pub fn look_up(server: SocketAddr, name: &str, count: u16) -> Result<Vec<&'static str>> {
     let mut sockets = Vec::new();
     for id in 0..count {
-        let socket = UdpSocket::bind((any, 0))?;
-        socket.connect(server)?;
-        socket.send(&query(id, name))?;
-        sockets.push(socket);
+        sockets.push(send(server, id, name)?);
         // A burst could overflow the server's receive buffer.
         thread::sleep(Duration::from_millis(10));
     }

@@ -2,6 +2,7 @@
 //! figures can be compared with the truth.
 
 mod dns;
+pub mod steady;
 mod tcp;
 
 use std::{
@@ -26,6 +27,10 @@ pub enum Role {
         #[arg(long, default_value_t = SocketAddr::from(([0; 16], TCP_PORT)))]
         tcp: SocketAddr,
     },
+    /// Answer the requests and the DNS queries of `steady-client`
+    SteadyServer(steady::Sizes),
+    /// Call at a fixed rate for ten minutes, and print the result of each call
+    SteadyClient(steady::Client),
     /// Listen, and never read
     Stall {
         /// Accept connections and keep them open
@@ -111,9 +116,11 @@ pub fn run(role: &Role) -> Result<()> {
     let all = match role {
         Role::Serve { tcp } => {
             let socket = dns::bind(DNS_PORT)?;
-            thread::spawn(move || dns::serve(&socket));
+            thread::spawn(move || dns::serve(&socket, 0));
             return tcp::serve(*tcp);
         }
+        Role::SteadyServer(sizes) => return steady::serve(*sizes),
+        Role::SteadyClient(client) => return client.run(),
         Role::Stall { accept } => {
             return tcp::stall(SocketAddr::from(([0; 16], TCP_PORT)), *accept);
         }
