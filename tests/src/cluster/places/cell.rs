@@ -155,7 +155,7 @@ impl Cell {
     }
 
     /// Its value in each dimension.
-    pub fn labels(&self) -> [String; 9] {
+    pub fn labels(&self) -> [String; 10] {
         let flow = self.flow;
         let has_one_node = flow.client_node == flow.server_node;
         [
@@ -173,6 +173,7 @@ impl Cell {
             label(&flow.target),
             label(&self.share),
             label(&self.method),
+            self.point().label(),
         ]
     }
 

@@ -63,6 +63,25 @@ pub struct Point {
     pub is_routed: bool,
 }
 
+impl Point {
+    /// The kind of its device, and the side.
+    pub fn label(self) -> String {
+        let device = match self.device {
+            Device::Pod => "pod",
+            Device::Veth(_) => "veth",
+            Device::Bridge => "cni",
+            Device::Tunnel => "tunnel",
+            Device::Card(Card::First) => "card",
+            Device::Card(Card::Second) => "card2",
+            Device::Port(..) => "underlay",
+        };
+        match self.side {
+            Side::Ingress => format!("{device}_in"),
+            Side::Egress => format!("{device}_out"),
+        }
+    }
+}
+
 /// A part of the path between two translations of addresses. The client's side is first.
 enum Leg {
     Pod(End, [Address; 2]),

@@ -83,7 +83,7 @@ mod tests {
 
     #[test]
     fn a_large_sample_has_every_value_of_each_dimension() {
-        let labels: BTreeSet<String> = draw(1, 300).iter().flat_map(Cell::labels).collect();
-        assert_eq!(labels.len(), 5 + 5 + 2 + 3 + 2 + 2 + 3 + 3 + 8);
+        let labels: BTreeSet<String> = draw(1, 2000).iter().flat_map(Cell::labels).collect();
+        assert_eq!(labels.len(), 5 + 5 + 2 + 3 + 2 + 2 + 3 + 3 + 8 + 13);
     }
 }
