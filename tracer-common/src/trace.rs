@@ -25,7 +25,7 @@ pub const MAPS: [&str; 8] = [
     "TRACE_REPLIES",
     "TRACE_RING",
     "TRACE_SEEN",
-    "TRACE_SERVERS",
+    "TRACE_ENDS",
 ];
 
 /// Most filters of all traces together. Each has a slot.
@@ -34,7 +34,7 @@ pub const SLOTS: u32 = 256;
 pub const LANES: u16 = 61;
 /// A lane closes after so many records.
 pub const LANE_RECORDS: u64 = 1 << 14;
-/// Entries of the arrays `TRACE_SERVERS` and `TRACE_SEEN`, which keep other traffic away from the hash maps.
+/// Entries of the arrays `TRACE_ENDS` and `TRACE_SEEN`, which keep other traffic away from the hash maps.
 pub const BUCKETS: u32 = 4096;
 
 /// The records of each lane of a slot.
@@ -50,12 +50,6 @@ pub const fn lane(port: u16) -> u8 {
 #[inline(always)]
 pub const fn bucket(number: u32) -> u32 {
     number.wrapping_mul(0x9e37_79b1) >> (32 - BUCKETS.ilog2())
-}
-
-/// The entry of an address and port in `TRACE_SERVERS`.
-#[inline(always)]
-pub const fn server_bucket(address: &[u32; 4], port: u16) -> u32 {
-    bucket(address[3].swap_bytes() ^ (port as u32) << 16)
 }
 
 /// Kinds of packets.
@@ -106,6 +100,16 @@ pub struct Filter {
     pub server_port: u16,
     /// See [`kind`].
     pub kind: u32,
+}
+
+impl Filter {
+    /// Its entry in `TRACE_ENDS`, whatever the client's port is.
+    #[inline(always)]
+    pub const fn bucket(&self) -> u32 {
+        let server =
+            self.server[3].swap_bytes() ^ (self.server_port as u32) << 16 ^ self.kind << 12;
+        bucket(server.wrapping_add(self.client[3].swap_bytes().wrapping_mul(0x85eb_ca6b)))
+    }
 }
 
 /// What is read of a packet's headers.

@@ -1,7 +1,7 @@
 //! Follows the packets of given calls through sockets, devices and drops (`tracer-common/src/trace.rs`).
 //!
 //! During a trace these programs run for every packet of the node. So they first look into two arrays, which rules out nearly all
-//! other traffic: one has the traced servers, and the other the traced packets, whose addresses NAT may have changed.
+//! other traffic: one has the traced addresses, and the other the traced packets, whose addresses NAT may have changed.
 
 mod filter;
 mod headers;

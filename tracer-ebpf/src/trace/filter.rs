@@ -1,6 +1,6 @@
 //! Decides whether a packet is traced, and follows it through NAT.
 
-use tracer_common::trace::{Filter, Headers, LANE_RECORDS, bucket, lane, server_bucket};
+use tracer_common::trace::{Filter, Headers, LANE_RECORDS, bucket, lane};
 
 use super::maps::*;
 use crate::util::add;
@@ -22,16 +22,22 @@ fn seen(packet: &Headers) -> Option<u32> {
     ((entry >> 32) as u32 == identity(packet)).then_some(entry as u32)
 }
 
+/// True if a filter for this client or for any client may have these ends.
+#[inline(always)]
+fn has_ends(key: Filter) -> bool {
+    let is_set = |of: Filter| TRACE_ENDS.get(of.bucket()).is_some_and(|of| *of != 0);
+    is_set(key)
+        || is_set(Filter {
+            client: [0; 4],
+            ..key
+        })
+}
+
 /// False for nearly all packets that are not traced.
 #[inline(always)]
 pub fn may_match(packet: &Headers) -> bool {
-    let is_server = |address, port| {
-        TRACE_SERVERS
-            .get(server_bucket(address, port))
-            .is_some_and(|of| *of != 0)
-    };
-    is_server(&packet.destination, packet.destination_port)
-        || is_server(&packet.source, packet.source_port)
+    has_ends(connection(packet, true))
+        || has_ends(connection(packet, false))
         || seen(packet).is_some()
 }
 
@@ -63,7 +69,7 @@ impl Lanes {
         let mut lanes = [0, 0, trace_open(seen(packet).unwrap_or_default())];
         for (is_request, direction) in [(true, REQUEST), (false, 0)] {
             let mut key = connection(packet, is_request);
-            if *TRACE_SERVERS.get(server_bucket(&key.server, key.server_port))? == 0 {
+            if !has_ends(key) {
                 continue;
             }
             // SAFETY: values of maps, which are copied at once.
@@ -100,7 +106,7 @@ impl Lanes {
         if self.0[0] | self.0[1] == 0 && lane & REQUEST != 0 {
             let key = connection(packet, true);
             // SAFETY: an array's value. All writers store the same.
-            unsafe { *TRACE_SERVERS.get_ptr_mut(server_bucket(&key.server, key.server_port))? = 1 };
+            unsafe { *TRACE_ENDS.get_ptr_mut(key.bucket())? = 1 };
             TRACE_REPLIES.insert(&key, &(lane & !REQUEST), 0).ok()?;
         }
         Some(())

@@ -13,7 +13,7 @@ use aya::{
 };
 use tracer_common::{
     programs::Attachment,
-    trace::{BUCKETS, Counts, Filter, LANE_RECORDS, LANES, PROGRAMS, Record, SLOTS, server_bucket},
+    trace::{BUCKETS, Counts, Filter, LANE_RECORDS, LANES, PROGRAMS, Record, SLOTS},
 };
 use zerocopy::FromBytes as _;
 
@@ -65,7 +65,7 @@ pub struct Probe {
     slots: Table<Filter, Slot>,
     filters: HashMap<MapData, Filter, u32>,
     replies: HashMap<MapData, Filter, u32>,
-    servers: Array<MapData, u64>,
+    ends: Array<MapData, u64>,
     seen: Array<MapData, u64>,
     open: Array<MapData, u64>,
     counts: Array<MapData, Counts>,
@@ -95,7 +95,7 @@ impl Probe {
             slots: Table::new(),
             filters: map(ebpf, "TRACE_FILTERS")?,
             replies: map(ebpf, "TRACE_REPLIES")?,
-            servers: map(ebpf, "TRACE_SERVERS")?,
+            ends: map(ebpf, "TRACE_ENDS")?,
             seen: map(ebpf, "TRACE_SEEN")?,
             open: map(ebpf, "TRACE_OPEN")?,
             counts: map(ebpf, "TRACE_COUNTS")?,
@@ -119,8 +119,7 @@ impl Probe {
         };
         self.counts.set(number, [0; 64], 0)?;
         self.open.set(number, u64::MAX, 0)?;
-        self.servers
-            .set(server_bucket(&filter.server, filter.server_port), 1, 0)?;
+        self.ends.set(filter.bucket(), 1, 0)?;
         self.filters.insert(filter, number, 0)?;
         self.slots.insert(
             filter,
@@ -164,7 +163,7 @@ impl Probe {
                 self.replies.remove(&connection)?;
             }
             for bucket in 0..BUCKETS {
-                self.servers.set(bucket, 0, 0)?;
+                self.ends.set(bucket, 0, 0)?;
                 self.seen.set(bucket, 0, 0)?;
             }
             self.opaque.set(0, 0, 0)?;
