@@ -9,7 +9,7 @@ pub mod agent;
 pub mod alertmanager;
 pub mod balancer_program;
 pub mod bench;
-mod bpf_object;
+pub mod bpf_object;
 pub mod bpffs;
 pub mod cgroup;
 pub mod cgroup_program;

@@ -82,6 +82,8 @@ pub enum Where {
 
 /// The id of rare reasons, and of those that this table lacks.
 pub const KERNEL_DROP: &str = "kernel-drop";
+/// The id of packets that arrive with the MAC address of another host.
+pub const WRONG_MAC: &str = "wrong-mac-address";
 
 /// The id of a route that is missing or forbids the packets.
 pub const NO_ROUTE: &str = "no-route";
@@ -133,7 +135,7 @@ pub const MEANINGS: &[Meaning] = &[
         reasons: &[DropReason::Otherhost],
         without_client: WithoutClient::Fault,
         cause: Some(DropCause {
-            id: "wrong-mac-address",
+            id: WRONG_MAC,
             shared: Shared::Destination,
             headline: "the neighbour entry for {to} {has|had} a wrong MAC address",
             why: "packets {arrive|arrived} on {device} of {place} with a MAC address that is not its own",

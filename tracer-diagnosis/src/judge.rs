@@ -55,10 +55,11 @@ pub fn explain<'a>(evidence: &'a Evidence) -> Views<'a> {
 /// The same for a question with this bar.
 pub fn explain_at<'a>(evidence: &'a Evidence, bar: Bar) -> Views<'a> {
     let snapshot = evidence.counters.snapshot;
-    let (node, mut better) = (&*snapshot.node, Vec::new());
+    let (node, mut better) = (&*snapshot.node, [Vec::new()]);
     let traces = &trace::Part::all(node, snapshot).collect();
     let own = explain_on_node(evidence, bar, Locator { node, traces });
-    causes::lost::explain(&own, &mut better);
+    causes::lost::explain(std::slice::from_ref(&own), &mut better);
+    let [better] = better;
     if better.is_empty() {
         own
     } else {
@@ -142,11 +143,16 @@ pub fn judge<T>(cluster: &Cluster, question: &Question, then: impl FnOnce(&Judge
         causes::remote::explain(cluster, &own, &witnesses)
     };
     let objects = Objects::of(cluster, &own);
-    let improved: Vec<Option<Views>> = (cluster.nodes.iter().zip(&own))
+    let mut better: Vec<_> = (cluster.nodes.iter().zip(&own))
         .map(|(node, own)| {
             let mut better = better.remove(node.name).unwrap_or_default();
             objects.explain(*node, own, &mut better);
-            causes::lost::explain(own, &mut better);
+            better
+        })
+        .collect();
+    causes::lost::explain(&own, &mut better);
+    let improved: Vec<Option<Views>> = (cluster.nodes.iter().zip(&own).zip(better))
+        .map(|((node, own), better)| {
             (!better.is_empty()).then(|| views(node.evidence, own.with(better), bar))
         })
         .collect();

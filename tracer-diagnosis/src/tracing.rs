@@ -5,13 +5,14 @@ use std::time::{Duration, Instant};
 
 use tracer_model::trace::{Key, MOST_TARGETS, Poll, ROUND, Target, Trace, USUAL_TIME, Watch};
 
-use crate::answers::{Answers, Lead};
+use crate::answers::{Answer, Answers, Lead};
 use crate::causes::lost::needs_trace;
 use crate::chain::Chain;
 use crate::evidence::Evidence;
 use crate::fault::{Scale, Weight, faults};
+use crate::incident::Incident;
 use crate::locate::traced::call;
-use crate::symptoms::Symptom;
+use crate::symptoms::{Symptom, resent};
 use crate::thresholds::{CLIENTS_STOPPED, TRACE_AFTER, TRACE_REUSED, TRACED_CALLS, TRACED_NODES};
 use crate::trace::{Call, Part, Traced};
 use crate::view::Views;
@@ -83,7 +84,7 @@ pub fn lasting_targets(evidence: &Evidence, views: &Views) -> Vec<Target> {
 
 /// The calls of a question that need a trace. If the user asks for one, those that have stopped count too.
 pub fn lost_calls(answers: &Answers, is_asked_for: bool) -> Vec<Call> {
-    let calls = answers.judge(|_, _, judgement| {
+    let calls = answers.judge(|cluster, _, judgement| {
         let least = if is_asked_for {
             Weight::Harmless
         } else {
@@ -94,8 +95,9 @@ pub fn lost_calls(answers: &Answers, is_asked_for: bool) -> Vec<Call> {
             .iter()
             .filter(|of| of.weight() > least)
             .flat_map(Chain::incidents);
-        take_turns(
+        let mut calls = take_turns(
             incidents
+                .clone()
                 .filter(|of| is_asked_for || !of.is_over())
                 .map(|incident| {
                     let is_known = incident
@@ -107,7 +109,23 @@ pub fn lost_calls(answers: &Answers, is_asked_for: bool) -> Vec<Call> {
                     });
                     wanted.filter_map(|(node, of)| call(node.name, node.evidence, of.symptom))
                 }),
-        )
+        );
+        if answers.scope.is_specific() {
+            let known: HashSet<_> = incidents
+                .flat_map(Incident::seen)
+                .map(|(_, of)| (of.symptom.pod, of.symptom.called))
+                .collect();
+            let is_new = |of: &Symptom| {
+                of.pod.is_some_and(|pod| answers.scope.has_pod(pod))
+                    && !known.contains(&(of.pod, of.called))
+            };
+            for node in &cluster.nodes {
+                let lossy = resent::symptoms(node.evidence).filter(is_new);
+                calls.extend(lossy.filter_map(|of| call(node.name, node.evidence, &of)));
+            }
+            calls.truncate(TRACED_CALLS);
+        }
+        calls
     });
     calls.unwrap_or_default()
 }
@@ -189,29 +207,20 @@ impl Tracing {
         let mut leads: Vec<Lead> = ends.flatten().cloned().map(Lead::Node).collect();
         for stop in self.traced(answers).iter().flat_map(|of| &of.departures) {
             let server = stop.at.server.ip();
-            let is_known = self
-                .parts
-                .values()
-                .any(|of| of.own_addresses.contains(&server));
-            leads.extend(
-                stop.at
-                    .tunnel
-                    .map(|of| of.to)
-                    .or((!is_known).then_some(server))
-                    .map(|address| {
-                        let has_it = |of: &&crate::answers::Answer| {
-                            let of_pods = of.observation.snapshot.addresses.pods.iter().flatten();
-                            of.addresses
-                                .iter()
-                                .chain(of_pods)
-                                .any(|own| *own == address)
-                        };
-                        answers
-                            .observations
-                            .iter()
-                            .find(has_it)
-                            .map_or(Lead::Address(address), |of| Lead::Node(of.name.clone()))
-                    }),
+            let address = stop.at.tunnel.map_or(server, |of| of.to);
+            let has_it = |of: &&Answer| {
+                let own = &of.observation.snapshot.addresses;
+                own.pods
+                    .iter()
+                    .flatten()
+                    .chain(&own.node)
+                    .any(|own| *own == address)
+            };
+            let node = answers.observations.iter().find(has_it).map(|of| &of.name);
+            leads.push(
+                node.or(stop.way().next_node.as_ref())
+                    .cloned()
+                    .map_or(Lead::Address(address), Lead::Node),
             );
         }
         leads.retain(|lead| {

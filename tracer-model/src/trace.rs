@@ -103,7 +103,7 @@ pub struct Trace {
     /// True if the node has packets that may hide traced ones, as with IPsec.
     #[serde(skip_serializing_if = "Not::not")]
     pub opaque: bool,
-    /// The node's devices with a native XDP program, which gets packets before they can be seen.
+    /// The node's network cards with a native XDP program, which gets packets before they can be seen.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub xdp_devices: Vec<String>,
 }
@@ -207,6 +207,9 @@ pub struct Way {
     /// The pod of this node that has their last destination address.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub receiver: Option<String>,
+    /// The node that has their last destination, or the end of their tunnel, if the agent knows it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub next_node: Option<String>,
     /// The node's route for them, where it last transmitted them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub route: Option<Route>,

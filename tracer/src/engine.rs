@@ -172,7 +172,6 @@ impl Engine {
         } else {
             Err(anyhow!("tracing is switched off"))
         };
-        let traces = Traces::start(probe, resolver.clone(), reasons.clone());
         let flows = maps.take_flows().context("the flows are taken already")?;
         let flows = Arc::new(Mutex::new(Flows::new(
             flows,
@@ -187,6 +186,14 @@ impl Engine {
         let mut reader = Reader::new(config, reasons.clone(), resolver.clone(), hub.clone());
         let peers = Peers::start(&config.pods, &config.node)?;
         let directory = peers.directory();
+        let traces = Traces::start(
+            probe,
+            traces::Names {
+                resolver: resolver.clone(),
+                reasons: reasons.clone(),
+                directory: directory.clone(),
+            },
+        );
         let lifecycles = Lifecycles::new(resolver.clone()).into();
         reader.name_peers(hub.clone(), directory.clone(), node_facts.clone())?;
         let translations = maps.take_translations();

@@ -1,15 +1,18 @@
 //! A trace shows where the packets end, and no cause says why. These come last, because every cause that fits says more.
 
+mod shared;
 pub mod words;
 
 use std::collections::HashMap;
-use std::net::IpAddr;
 
+use self::shared::Failing;
 use super::network::{bad_path, large_packets, next_node};
 use crate::causes::prelude::*;
+use crate::drops::{KERNEL_DROP, WRONG_MAC};
 use crate::explanation::{Certainty, UNKNOWN};
 use crate::locate::traced::fits;
-use crate::trace::{End, Loss};
+use crate::thresholds::{ALL_LOST, SHARED_TRACES};
+use crate::trace::End;
 use crate::view::{Seen, Views};
 
 const IN_POD: &str = "lost-in-pod";
@@ -21,6 +24,12 @@ pub const IDS: [&str; 3] = [IN_POD, ON_NODE, BETWEEN];
 /// Causes that only guess a place. A verdict without a trace needs them.
 const GUESSES: [&str; 4] = [UNKNOWN, next_node::NODE, bad_path::LOSS, bad_path::DELAY];
 
+/// Causes with evidence for what happens to the packets, but not for the hop at fault.
+const WITHOUT_PLACE: [&str; 3] = [large_packets::ID, KERNEL_DROP, WRONG_MAC];
+
+/// Explanations for one node, by the place of the symptom. Of two for one place, the later counts.
+pub type Better<'a> = Vec<(usize, Explanation<'a>)>;
+
 /// True if no witness but a trace shows where these calls fail.
 pub fn needs_trace(evidence: &Evidence, Seen { symptom, cause, .. }: &Seen) -> bool {
     // A server outside that has acknowledged a request and does not answer has lost nothing.
@@ -29,82 +38,97 @@ pub fn needs_trace(evidence: &Evidence, Seen { symptom, cause, .. }: &Seen) -> b
         && !symptom.is_server_here(evidence)
         && !symptom.mostly(|of| of.missing.is_some());
     let is_witnessed = match cause.certainty {
-        Certainty::Observed => !IDS.contains(&cause.id) && cause.id != large_packets::ID,
+        _ if IDS.contains(&cause.id) || WITHOUT_PLACE.contains(&cause.id) => false,
+        Certainty::Observed => true,
         Certainty::Inferred => cause.reached.is_some(),
         Certainty::Unknown => cause.hop.is_some() && symptom.loss().is_none(),
     };
     cause.blame > Blame::Undecided && !is_witnessed && !may_hang
 }
 
-/// Adds to the explanations that are `better` than those in a node's `views`, by the place of the symptom.
-pub fn explain<'a>(views: &Views<'a>, better: &mut Vec<(usize, Explanation<'a>)>) {
-    let all = views.explained();
-    if all.iter().all(|(symptom, _)| symptom.loss().is_none()) {
+/// The explanation of connections that only [send packets again](crate::symptoms::resent), if a trace has seen those get lost.
+pub(super) fn of_resent(symptom: Symptom<'_>) -> Option<Explained<'_>> {
+    let loss = symptom.loss().filter(|of| of.lost >= ALL_LOST)?.clone();
+    let cause = Explanation::inferred(bad_path::LOSS, None, Blame::Warning, move |case| {
+        words::describe(case, &loss)
+    });
+    let cause = cause.of(symptom.called.map(|at| Object::Host(at.ip())));
+    Some((symptom, cause))
+}
+
+/// Adds to the explanations that are `better` than those in `views`. Both have an entry for each node.
+pub fn explain<'a>(views: &[Views<'a>], better: &mut [Better<'a>]) {
+    if views
+        .iter()
+        .flat_map(Views::explained)
+        .all(|(symptom, _)| symptom.loss().is_none())
+    {
         return;
     }
-    let improved: HashMap<usize, &Explanation> = better.iter().map(|(at, of)| (*at, of)).collect();
-    let present = |place: usize| improved.get(&place).copied().unwrap_or(&all[place].1);
-    let faults = || (0..all.len()).filter(|place| present(*place).blame > Blame::Undecided);
-    let located: Vec<(usize, Explanation)> = faults()
-        .filter_map(|place| Some((place, of_trace(&all[place].0, present(place))?)))
+    let mut all: Vec<Failing> = Vec::new();
+    for (node, (views, better)) in views.iter().zip(&*better).enumerate() {
+        let improved: HashMap<usize, &Explanation> =
+            better.iter().map(|(at, of)| (*at, of)).collect();
+        all.extend(
+            views
+                .explained()
+                .iter()
+                .enumerate()
+                .map(|(place, (symptom, own))| Failing {
+                    node,
+                    place,
+                    symptom,
+                    cause: improved.get(&place).copied().unwrap_or(own),
+                    fault: own.fault,
+                }),
+        );
+    }
+    all.retain(|of| of.cause.blame > Blame::Undecided);
+    let located: Vec<(Failing, Explanation)> = all
+        .iter()
+        .filter_map(|of| Some((*of, of_trace(of.symptom, of.cause)?)))
         .collect();
-    let is_untraced = |place: &usize| {
-        let cause = present(*place);
-        all[*place].0.loss().is_none()
-            && GUESSES.contains(&cause.id)
+    let mut models: Vec<_> = located
+        .iter()
+        .filter(|(_, cause)| IDS.contains(&cause.id))
+        .collect();
+    // The agents' own traces may be many, and show less.
+    models.sort_by_key(|(of, _)| of.symptom.traced.as_ref().map(|of| of.own.automatic));
+    models.truncate(SHARED_TRACES);
+    let lacks_place = |Failing { symptom, cause, .. }: &&Failing| {
+        symptom.loss().is_none_or(|of| of.place.end == End::Left)
+            && (GUESSES.contains(&cause.id) || cause.id == large_packets::ID)
             && (cause.id != UNKNOWN || cause.hop.is_none())
     };
-    let shared = faults().filter(is_untraced).filter_map(|place| {
-        let (_, cause) = located.iter().find(|(traced, cause)| {
-            IDS.contains(&cause.id) && shares_place(&all[place], &all[*traced])
-        })?;
+    let shared = all.iter().filter(lacks_place).filter_map(|of| {
+        let fits = |cause: &Explanation| {
+            of.symptom
+                .loss()
+                .zip(cause.hop)
+                .is_none_or(|(own, hop)| own.place.has(hop))
+        };
+        let (_, cause) = models
+            .iter()
+            .find(|(traced, cause)| fits(cause) && of.shares_place(*traced))?;
+        let (blame, rule) = (of.cause.blame, of.cause.rule);
         Some((
-            place,
+            *of,
             Explanation {
-                blame: present(place).blame.max(cause.blame.min(Blame::Involved)),
-                rule: present(place).rule,
+                blame,
+                rule,
                 ..cause.clone().inferred_if(true)
             },
         ))
     });
-    let shared: Vec<_> = shared.collect();
-    better.extend(located.into_iter().chain(shared));
-}
-
-/// True if calls without a traced loss fail like these others, and pass the place at which those are lost.
-fn shares_place((symptom, cause): &Explained, (traced, traced_cause): &Explained) -> bool {
-    let Some(Loss { place, .. }) = traced.loss() else {
-        return false;
-    };
-    let host = |of: &Symptom| of.server.map(|at| at.ip()).or(of.path.map(|path| path.to));
-    let is_end = |address: IpAddr| {
-        place
-            .stops
-            .iter()
-            .any(|of| [of.at.client, of.at.server.ip()].contains(&address))
-    };
-    let has_server = host(symptom)
-        .is_some_and(|own| is_end(own) || traced.called.is_some_and(|at| at.ip() == own));
-    if symptom.path.is_some() || symptom.is_server_end {
-        return has_server && (symptom.path.is_some() || symptom.pod == traced.server_pod);
+    let found: Vec<_> = located
+        .iter()
+        .cloned()
+        .chain(shared)
+        .map(|(of, cause)| (of.node, of.place, cause))
+        .collect();
+    for (node, place, cause) in found {
+        better[node].push((place, cause));
     }
-    let (has_client, is_one_fault) = (symptom.pod == traced.pod, cause.fault == traced_cause.fault);
-    let has_node = || {
-        symptom
-            .peer()
-            .and_then(|of| of.node.as_ref())
-            .is_some_and(|node| traced.peer().and_then(|of| of.node.as_ref()) == Some(node))
-    };
-    symptom.lacks_answer()
-        && (has_client && has_server
-            || is_one_fault
-                && symptom.traced.as_ref().is_none_or(|of| !of.has_packets())
-                && match place.hop() {
-                    Some(Hop::ClientPod) => has_client,
-                    Some(Hop::ClientNode) => true,
-                    Some(Hop::Network | Hop::ServerNode) => has_server || has_node(),
-                    _ => has_server,
-                })
 }
 
 /// What a symptom's own trace makes of its present cause.
@@ -112,25 +136,43 @@ fn of_trace<'a>(symptom: &Symptom<'a>, present: &Explanation<'a>) -> Option<Expl
     let loss = symptom.loss()?.clone();
     let (place, last) = (&loss.place, loss.place.last());
     let hop = place.hop();
+    if present.id == WRONG_MAC && place.end == End::WrongMac {
+        return Some(Explanation {
+            hop,
+            ..present.clone()
+        });
+    }
     let stays = match present.certainty {
-        // Its evidence shows which packets are lost, but not where.
         _ if present.id == large_packets::ID => place.has(Hop::Network),
+        _ if present.id == KERNEL_DROP => hop.is_none(),
         Certainty::Observed => true,
-        _ if present.id == UNKNOWN => false,
-        _ => {
-            fits(symptom, present) == Some(true)
-                && !(GUESSES.contains(&present.id)
-                    && (hop.is_some() || matches!(place.end, End::NotArrived(_))))
+        Certainty::Unknown => false,
+        Certainty::Inferred => {
+            // A comparison of several paths knows at which end of this one the link is bad.
+            let is_guess = GUESSES.contains(&present.id)
+                && (present.id != bad_path::LOSS || present.cause_node.is_none());
+            let is_replaced =
+                is_guess && (hop.is_some() || matches!(place.end, End::NotArrived(_)));
+            fits(symptom, present) == Some(true) && !is_replaced
         }
     };
     if stays {
         return None;
     }
     let (id, objects) = match (hop, place.end) {
-        (_, End::NotArrived(next)) => (
-            BETWEEN,
-            vec![Object::Link(last.node().min(next), last.node().max(next))],
-        ),
+        (_, End::NotArrived(next)) => {
+            // All links of a node that is cut off are one fault.
+            let node = present
+                .objects
+                .iter()
+                .copied()
+                .filter(|_| present.id == next_node::NODE);
+            (
+                BETWEEN,
+                node.chain([Object::Link(last.node().min(next), last.node().max(next))])
+                    .collect(),
+            )
+        }
         (None, _) | (_, End::Unanswered) => {
             // The symptom is still the best headline.
             let (general, node) = (
@@ -174,13 +216,19 @@ fn of_trace<'a>(symptom: &Symptom<'a>, present: &Explanation<'a>) -> Option<Expl
     let is_here = hop.is_some_and(|hop| hop <= Hop::ClientNode);
     let blame = match present.blame {
         Blame::Warning => Blame::Warning,
+        // That the node drops them was observed before.
+        blame if present.id == KERNEL_DROP && id == ON_NODE => blame,
         _ if is_here => Blame::Involved,
         _ => Blame::Elsewhere,
     };
     let explanation =
         Explanation::observed(id, hop, blame, move |case| words::describe(case, &loss));
     Some(Explanation {
-        scope: last.way().direction.name(),
+        scope: if id == BETWEEN {
+            ""
+        } else {
+            last.way().direction.name()
+        },
         rule: present.rule,
         ..explanation.of(objects).seen_on(last.node())
     })

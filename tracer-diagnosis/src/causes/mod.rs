@@ -99,7 +99,7 @@ use crate::drops::MEANINGS;
 use crate::evidence::Evidence;
 use crate::explanation::{Blame, Case, Cause, Description, Explained, Explanation, UNKNOWN};
 use crate::locate::{path::is_possible, traced::Locator};
-use crate::symptoms::Symptom;
+use crate::symptoms::{Symptom, resent};
 
 /// The most specific first. That decides between two observations, or two inferences: see [`choose`].
 const CAUSES: &[Cause] = &[
@@ -240,6 +240,23 @@ pub fn explain<'a>(
     explained.retain(|(symptom, cause)| {
         !symptom.is_below_threshold || bar == Bar::Low && passes_low_bar(evidence, symptom, cause)
     });
+    if bar == Bar::Low {
+        let is_new = |new: &Symptom| {
+            !explained.iter().any(|(of, cause)| {
+                (of.pod, of.called) == (new.pod, new.called)
+                    && cause.blame > Blame::Undecided
+                    && !of.is_slow()
+            })
+        };
+        let lossy = resent::symptoms(evidence)
+            .map(located)
+            .filter_map(lost::of_resent);
+        explained.extend(
+            lossy
+                .filter(|(symptom, _)| is_new(symptom))
+                .collect::<Vec<_>>(),
+        );
+    }
     explained
 }
 

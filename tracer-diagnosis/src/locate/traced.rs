@@ -2,10 +2,15 @@
 
 use std::net::SocketAddr;
 use std::rc::Rc;
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use tracer_common::{dns, tcp::Outcome};
-use tracer_model::{event::FailureKind, facts::BadPath, trace::Kind};
+use tracer_model::{
+    event::{FailureKind, Peer},
+    facts::BadPath,
+    rule::Rule,
+    trace::Kind,
+};
 
 use crate::evidence::Evidence;
 use crate::explanation::{Blame, Explanation};
@@ -27,6 +32,7 @@ pub fn call(node: &str, evidence: &Evidence, symptom: &Symptom) -> Option<Call> 
     }
     let kind = match symptom.what {
         _ if symptom.is_server_end || symptom.is_pod_replaced => return None,
+        What::State if symptom.rule == Rule::PathDegraded => Kind::Segments,
         What::Counted(Connect(Outcome::Timeout) | SynLost) => Kind::Connects,
         What::Counted(Dns(cause) | Slow(cause)) => match cause {
             dns::Cause::NoAnswer if symptom.mostly(|of| of.over_tcp) => Kind::Segments,
@@ -52,6 +58,7 @@ pub fn call(node: &str, evidence: &Evidence, symptom: &Symptom) -> Option<Call> 
         kind,
         called,
         server: symptom.server.map_or(called, plain),
+        is_in_cluster: symptom.peer().is_some_and(Peer::is_in_cluster),
         server_node: symptom
             .peer()
             .and_then(|of| of.node.clone())
@@ -73,6 +80,7 @@ fn on_path(node: &str, evidence: &Evidence, path: &BadPath) -> Option<Call> {
         kind: Kind::Segments,
         called,
         server: called,
+        is_in_cluster: false,
         server_node: None,
     })
 }
@@ -101,6 +109,11 @@ fn start(evidence: &Evidence, symptom: &Symptom) -> Option<SystemTime> {
         .filter_map(|since| parse_time(since))
         .chain(symptom.first())
         .min()
+        .or_else(|| {
+            counters
+                .now
+                .checked_sub(Duration::try_from_secs_f64(counters.snapshot.window_seconds).ok()?)
+        })
 }
 
 /// The traces, as the symptoms of one node need them.

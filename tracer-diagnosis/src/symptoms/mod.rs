@@ -7,6 +7,7 @@ mod flows;
 mod invalid;
 mod packets;
 mod remote;
+pub mod resent;
 mod served;
 pub mod symptom;
 

@@ -22,3 +22,9 @@ pub const TRACE_AFTER: f64 = 5.0;
 pub const TRACED_CALLS: usize = 8;
 /// Most nodes of a trace.
 pub const TRACED_NODES: usize = 12;
+/// Connections are traced from so many retransmissions in the window on, although no call has failed.
+pub const RESENT_PACKETS: u64 = 10;
+/// With so many packets a second, a client may fill the path itself. TCP finds its rate by causing losses.
+pub const BULK_PACKETS: f64 = 2000.0;
+/// Most traced calls with which the others are compared. It bounds the work for thousands of nodes.
+pub const SHARED_TRACES: usize = 64;

@@ -20,6 +20,8 @@ pub struct Call {
     pub called: SocketAddr,
     /// The address behind a Service if that is known, else the same.
     pub server: SocketAddr,
+    /// True if the server is known to be a part of the cluster.
+    pub is_in_cluster: bool,
     /// The server's node, if it is known.
     pub server_node: Option<String>,
 }

@@ -1,10 +1,12 @@
 //! What became of one packet. A missing sighting counts only where a node would have recorded it.
 
+use std::net::IpAddr;
+
 use tracer_model::event::DropReason;
 use tracer_model::trace::{Direction, Kind, Point};
 
 use super::call::{Call, Part};
-use super::journey::{Journey, Leg, Stop, pair};
+use super::journey::{Journey, Leg, Stop, is_arrival, pair};
 use crate::hop::Hop;
 use crate::thresholds::{TRANSIT_ROUNDS, WAIT_ROUNDS};
 
@@ -133,6 +135,12 @@ impl<'a> Fates<'_, 'a> {
                     stops,
                 })
             }
+            // Its first node has joined the trace later, so the way is not complete.
+            None if is_arrival(journey.first())
+                && self.owner(&stops[0], stops[0].addresses().0).is_some() =>
+            {
+                None
+            }
             None => self.place(self.without_copies(stops)),
         };
         let Some(place) = place else {
@@ -235,7 +243,7 @@ impl<'a> Fates<'_, 'a> {
     /// `None` if the next node was not watching.
     fn place(&self, mut stops: Vec<Stop<'a>>) -> Option<Place<'a>> {
         let (end, [one, other]) = match self.wrong_mac(&mut stops) {
-            Some(hop) => (End::WrongMac, [hop; 2]),
+            Some(hops) => (End::WrongMac, hops),
             None => self.end(&stops)?,
         };
         Some(Place {
@@ -246,7 +254,7 @@ impl<'a> Fates<'_, 'a> {
     }
 
     /// If the packet was discarded for its MAC address: the hop that gave it that address. The way is cut there.
-    fn wrong_mac(&self, stops: &mut Vec<Stop<'a>>) -> Option<Hop> {
+    fn wrong_mac(&self, stops: &mut Vec<Stop<'a>>) -> Option<[Hop; 2]> {
         let drop = stops
             .last()
             .filter(|of| is_dropped(of, &DropReason::Otherhost))?;
@@ -259,7 +267,11 @@ impl<'a> Fates<'_, 'a> {
             .iter()
             .position(|of| of.at.point == Point::Out && of.at.mac.as_ref() == Some(mac));
         stops.truncate(departure.unwrap_or(arrival) + 1);
-        Some(departure.map_or(Hop::Network, |_| self.hop(stops)))
+        Some(match departure {
+            Some(_) => [self.hop(stops); 2],
+            None if stops.iter().any(|of| of.at.point == Point::Out) => [Hop::Network; 2],
+            None => [Hop::Network, Hop::ServerNode],
+        })
     }
 
     fn end(&self, stops: &[Stop<'a>]) -> Option<(End<'a>, [Hop; 2])> {
@@ -311,6 +323,12 @@ impl<'a> Fates<'_, 'a> {
         } else if hop == sender && is(&PAIRED) {
             // Native XDP at the other end would take it before it is seen.
             (End::Vanished, [hop, self.hop_of_node(last.node())])
+        } else if hop == sender
+            && is(&CONCEALING)
+            && (is_for_here || self.call.is_in_cluster || self.destination(&last).is_some())
+        {
+            // A VPN in a pod does not lead to other pods.
+            (End::Misrouted, [hop; 2])
         } else if is_for_here && hop != sender {
             let is_direct = last
                 .way()
@@ -327,11 +345,15 @@ impl<'a> Fates<'_, 'a> {
         })
     }
 
-    /// The other node that has the packet's destination, if it has traced until the end.
     fn destination(&self, last: &Stop) -> Option<Part<'a>> {
+        self.owner(last, last.addresses().1)
+    }
+
+    /// The other node that has this address, if it has traced until the end.
+    fn owner(&self, last: &Stop, address: IpAddr) -> Option<Part<'a>> {
         let is_owner = |of: &&Part| {
             of.node != last.node()
-                && of.trace.own_addresses.contains(&last.addresses().1)
+                && of.trace.own_addresses.contains(&address)
                 && of.trace.round.saturating_add(1) >= last.leg.part.trace.round
         };
         self.parts.iter().find(is_owner).copied()

@@ -54,6 +54,15 @@ pub const fn pair(at: &Sighting) -> Pair {
     (at.client, at.server)
 }
 
+/// True if a packet that is first seen like this has come from elsewhere. Native XDP may drop it before any other sighting.
+pub const fn is_arrival(first: &Sighting) -> bool {
+    match first.point {
+        Point::In => true,
+        Point::Dropped => first.pod.is_none() && !first.device.is_empty(),
+        Point::Sent | Point::Out | Point::Delivered => false,
+    }
+}
+
 impl<'a> Journey<'a> {
     pub fn origin(&self) -> Leg<'a> {
         self.0[0]
@@ -81,7 +90,7 @@ impl<'a> Journey<'a> {
     fn leads_to(&self, next: &Leg) -> bool {
         let first = &next.way.sightings[0];
         let place = |of: &Leg| (of.packet.ttl, of.part.node == next.part.node);
-        first.point == Point::In
+        is_arrival(first)
             && next.packet.round.saturating_add(1) >= self.0[0].packet.round
             && self.0.iter().all(|of| place(of) != place(next))
             && self.stops().any(|of| {
@@ -118,7 +127,7 @@ fn join(mut legs: Vec<Leg<'_>>) -> Vec<Journey<'_>> {
     legs.sort_by_key(|of| {
         (
             Reverse(of.packet.ttl),
-            of.way.sightings[0].point == Point::In,
+            is_arrival(&of.way.sightings[0]),
             Reverse(of.packet.round),
             of.part.node,
         )
@@ -134,10 +143,12 @@ fn join(mut legs: Vec<Leg<'_>>) -> Vec<Journey<'_>> {
                 .next_back()
                 .map(|last| (last.at.point, last.at.tunnel));
             let has_left = last == Some((Point::Out, tunnel));
+            let origin = of.origin().packet;
+            let is_like = (origin.answered == Some(true)) == (leg.packet.answered == Some(true));
             (
                 !has_left,
-                of.origin().packet.answered != Some(true),
-                of.origin().packet.round.abs_diff(leg.packet.round),
+                origin.round.abs_diff(leg.packet.round).max(1),
+                !is_like,
             )
         };
         match fitting.min_by_key(distance) {

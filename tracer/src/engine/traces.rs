@@ -18,12 +18,10 @@ use anyhow::{Context as _, Result, anyhow, ensure};
 use tokio::sync::oneshot;
 use tracer_model::trace::{Key, LONGEST, MOST_TARGETS, Poll, ROUND, Target, Trace};
 
-use self::{budget::Budget, session::Session, ways::Names};
+pub(super) use self::ways::Names;
+use self::{budget::Budget, session::Session};
 use super::locks::lock;
-use crate::{
-    bpf::{reasons::Reasons, trace::Probe},
-    pods::Resolver,
-};
+use crate::bpf::trace::Probe;
 
 /// Most traces at a time.
 const MOST_SESSIONS: usize = 32;
@@ -62,17 +60,13 @@ pub fn new_key() -> Result<Key> {
 }
 
 impl Traces {
-    pub(super) fn start(
-        probe: Result<Probe>,
-        resolver: Arc<Mutex<Resolver>>,
-        reasons: Arc<Reasons>,
-    ) -> Self {
+    pub(super) fn start(probe: Result<Probe>, names: Names) -> Self {
         let kept = Kept::default();
         let start = |probe| {
             let (requests, received) = sync_channel(2 * MOST_SESSIONS);
             let tracer = Tracer {
                 probe,
-                names: Names { resolver, reasons },
+                names,
                 sessions: Vec::new(),
                 budget: Budget::default(),
                 kept: kept.clone(),

@@ -188,6 +188,11 @@ pub fn devices_towards(host: IpAddr) -> Vec<u32> {
     })
 }
 
+/// The devices by which any table has a route through a router.
+pub fn devices_with_gateways() -> Vec<u32> {
+    devices_of_routes(libc::AF_UNSPEC as u8, |_, route| route.gateway.is_some())
+}
+
 /// The devices with a route that comes from a router advertisement.
 pub fn devices_with_advertised_routes() -> Vec<u32> {
     devices_of_routes(libc::AF_INET6 as u8, |protocol, _| protocol == RTPROT_RA)

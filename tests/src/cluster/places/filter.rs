@@ -2,10 +2,9 @@
 
 use std::net::{IpAddr, SocketAddr};
 
-use super::{
-    bpf_object::{PASS, object},
-    cell::{Direction, Share},
-};
+use tests::bpf_object::{PASS, object};
+
+use super::cell::{Direction, Share};
 
 const ETHERNET_HEADER: usize = 14;
 /// A packet with more bytes is large.

@@ -1,11 +1,10 @@
 //! `cargo xtask score places`: loses packets at known places, and grades where tracer locates each loss.
 //! `docs/dev/score.md` is the manual.
 
-#[path = "../../bpf_object.rs"]
-mod bpf_object;
 pub mod cell;
 mod fault;
 mod filter;
+mod flow;
 pub mod grade;
 mod pair;
 mod path;

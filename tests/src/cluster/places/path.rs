@@ -1,7 +1,7 @@
 //! The devices that a flow's packets pass, and their addresses at each. A fault matches these addresses at one device, so
 //! a mistake here loses no packet, and the cell is `not run`.
 
-use super::cell::{Direction, Flow, Hop, PodNetwork, Target};
+use super::flow::{Direction, Flow, Hop, PodNetwork, Target};
 use crate::cluster::platforms::vpc;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

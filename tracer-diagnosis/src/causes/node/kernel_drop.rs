@@ -82,6 +82,23 @@ fn describe(case: &Case, entry: &DropCause) -> Description {
              address"
         );
     }
+    // A filter is attached to one device, and the headline names only its host.
+    let dropped = case
+        .main()
+        .dropped
+        .as_ref()
+        .filter(|of| of.is_like(&DropReason::TcIngress));
+    if let Some((dropped, device)) = dropped.zip(device(case)) {
+        let packets = if dropped.is_answer {
+            "replies"
+        } else {
+            "requests"
+        };
+        why = format!(
+            "the {packets} {} dropped at {device}; {why}",
+            case.tense("are", "were")
+        );
+    }
     let show = |place: Where, text: &str, note: Option<&str>| {
         let pod = match place {
             Where::Node => None,

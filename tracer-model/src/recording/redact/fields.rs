@@ -167,7 +167,7 @@ impl Redactor {
             (_, "ports") if text.split_once('/').is_some_and(is_port) => text.to_owned(),
             (_, "container") => self.name("container", text),
             (_, "uid") => self.name("uid", text),
-            (_, "node" | "peer" | "range_node") => self.address_or_name("node", text),
+            (_, "node" | "peer" | "range_node" | "next_node") => self.address_or_name("node", text),
             _ if humantime::parse_rfc3339(text).is_ok() => text.to_owned(),
             _ => self.address_or_name("name", text),
         }

@@ -72,6 +72,7 @@ impl Passage {
             && device(last) == device(record)
             && record.device_index != 1;
         record.point != point::SENT
+            && self.records[0].point != point::DROPPED
             && record.packet.ttl <= self.records[0].packet.ttl
             && !comes_back
             && self.records.iter().all(|of| place(of) != place(record))

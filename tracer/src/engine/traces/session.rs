@@ -127,7 +127,7 @@ impl Session {
             own_addresses: self.own_addresses.clone(),
             ways: self.ways.of(self.packets.all(), self.key, names),
             opaque: probe.is_opaque()?,
-            xdp_devices: self.ways.xdp_devices(),
+            xdp_devices: self.ways.xdp_devices.clone(),
         })
     }
 

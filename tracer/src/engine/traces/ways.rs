@@ -1,6 +1,7 @@
 //! Groups packets by their ways, names the places, and adds the node's routes.
 
 use std::{
+    cell::LazyCell,
     collections::HashMap,
     net::IpAddr,
     sync::{Arc, Mutex},
@@ -17,13 +18,14 @@ use crate::{
     bpf::reasons::Reasons,
     engine::{locks::lock, node_facts::inside::is_own},
     host::routing::{self, Device, Routed},
-    pods::{NetworkNamespace, Resolver},
+    pods::{NetworkNamespace, Resolver, kubernetes::Directory},
 };
 
 /// Knows the names of namespaces, addresses and drop reasons.
 pub struct Names {
     pub resolver: Arc<Mutex<Resolver>>,
     pub reasons: Arc<Reasons>,
+    pub directory: Option<Arc<Directory>>,
 }
 
 impl Names {
@@ -46,6 +48,10 @@ impl Names {
     /// True if this node or one of its pods has the address.
     pub fn is_own(&self, address: IpAddr) -> bool {
         self.pod_at(address).is_some() || routing::is_local(address)
+    }
+
+    fn node_at(&self, address: IpAddr) -> Option<String> {
+        self.directory.as_ref()?.node(address)
     }
 
     fn pod_at(&self, address: IpAddr) -> Option<String> {
@@ -77,6 +83,7 @@ impl Names {
 /// What one trace has read of the node.
 pub struct Ways {
     devices: Vec<Device>,
+    pub xdp_devices: Vec<String>,
     /// By cookie. A pod keeps its name if it is deleted during the trace.
     namespaces: HashMap<u64, Option<String>>,
     routes: HashMap<Routed, Option<Route>>,
@@ -88,19 +95,18 @@ fn text(bytes: &[u8]) -> String {
 
 impl Ways {
     pub fn new() -> Self {
+        let devices = routing::devices().unwrap_or_default();
+        // The card of a node in a container is a veth, like the devices of its pods.
+        let uplinks = LazyCell::new(routing::devices_with_gateways);
+        let cards = devices.iter().filter(|of| {
+            of.has_native_xdp && (of.peer_namespace.is_none() || uplinks.contains(&of.index))
+        });
         Self {
-            devices: routing::devices().unwrap_or_default(),
+            xdp_devices: cards.map(|of| of.name.clone()).collect(),
+            devices,
             namespaces: HashMap::new(),
             routes: HashMap::new(),
         }
-    }
-
-    pub fn xdp_devices(&self) -> Vec<String> {
-        self.devices
-            .iter()
-            .filter(|of| of.has_native_xdp)
-            .map(|of| of.name.clone())
-            .collect()
     }
 
     pub fn of(&mut self, passages: &[Passage], key: Key, names: &Names) -> Vec<Way> {
@@ -122,6 +128,11 @@ impl Ways {
                         direction,
                         sender: names.pod_at(address(first.source)),
                         receiver: names.pod_at(address(last.destination)),
+                        next_node: names.node_at(
+                            sightings[sightings.len() - 1]
+                                .tunnel
+                                .map_or(address(last.destination), |of| of.to),
+                        ),
                         route: self.route(records, sightings),
                         sightings: sightings.clone(),
                         packets: Vec::new(),
