@@ -115,7 +115,7 @@ fn a_verdict_says_that_tracing_is_switched_off() {
             let _loss = case.lose(api, "");
             let finding = while_calling(
                 || web.call(3, api.at(80), TIMEOUT),
-                || case.traced(web, &[]),
+                || case.traced(&web.name, &[]),
             );
             assert_eq!(finding["cause"], "unknown");
             assert_eq!(

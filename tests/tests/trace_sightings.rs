@@ -199,7 +199,8 @@ fn sightings_equal_the_captures_through_a_bridge_nat_and_a_tunnel() {
         });
         for way in items(&trace["ways"]) {
             assert!(
-                items(&way["sightings"]).any(|at| at["point"] == "delivered"),
+                items(&way["sightings"]).any(|at| at["point"] == "delivered")
+                    || items(&way["packets"]).all(|of| of["merged"] == true),
                 "{way:#}"
             );
         }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 use tests::field::apps::{Call, LONG, SHORT, Seen, TIMEOUT};
-use tests::field::traces::{TRACING, while_calling};
+use tests::field::traces::{Leader, TRACING, target, while_calling};
 use tests::field::{Host, replay_with, shell};
 use tests::netns::DEVICE;
 use tests::process::{run, tracer};
@@ -100,7 +100,7 @@ fn locate_all(family: Family, call: impl Fn(&Host, &Host) + Sync) {
                 ),
             ][number];
             steal(netns, device, hook, family);
-            let finding = while_calling(|| call(client, server), || case.traced(client, &[]));
+            let finding = while_calling(|| call(client, server), || case.traced(&client.name, &[]));
             assert_eq!(
                 place(&finding),
                 json!([cause, hop, direction, device]),
@@ -143,7 +143,7 @@ fn large_replies_on_open_connections_are_located() {
         };
         let finding = while_calling(
             || web.send(2, call, Seen::NoAnswer),
-            || case.traced(web, &[]),
+            || case.traced(&web.name, &[]),
         );
         assert_eq!(
             place(&finding),
@@ -176,7 +176,7 @@ fn a_server_that_does_not_answer_has_lost_no_packet() {
                 job.look_up(3, dns.at(53), "drop.test", Seen::NoAnswer);
             };
             for finding in while_calling(calls, || {
-                [&*web, job].map(|client| case.traced(client, &["--trace=8s"]))
+                [&*web, job].map(|client| case.traced(&client.name, &["--trace=8s"]))
             }) {
                 assert!(
                     finding["hop"] == "server_pod" && finding["cause"] != "lost-in-pod",
@@ -196,7 +196,7 @@ fn a_call_by_hand_is_traced_and_the_recording_keeps_the_trace() {
         |case, [web, api]| {
             let _loss = case.lose(api, "");
             web.call(6, api.at(80), TIMEOUT);
-            let quiet = case.traced(web, &["--trace=2s"]);
+            let quiet = case.traced(&web.name, &["--trace=2s"]);
             assert!(
                 quiet["trace"]["lines"][0]
                     .as_str()
@@ -207,7 +207,7 @@ fn a_call_by_hand_is_traced_and_the_recording_keeps_the_trace() {
             assert_eq!(quiet["hop"], "unknown");
             let live = while_calling(
                 || web.call(1, api.at(80), TIMEOUT),
-                || case.traced(web, &["--trace=5m"]),
+                || case.traced(&web.name, &["--trace=5m"]),
             );
             assert_eq!(live["cause"], "lost-on-node", "{live:#}");
 
@@ -245,7 +245,7 @@ fn the_timeline_shows_where_packets_were_lost_although_nobody_asked() {
         |case, [web, api]| {
             let (_server, _loss) = (api.serve(80), case.lose(web, ""));
             let timeline = || {
-                let text = run(case.why_command(web).arg("--since=10m"), SOON).stdout;
+                let text = run(case.why_command(&web.name).arg("--since=10m"), SOON).stdout;
                 let text = text.split_whitespace().collect::<Vec<_>>().join(" ");
                 let place = format!("replies to SYNs arrived at {} on lab", api.link);
                 ensure(
@@ -256,6 +256,66 @@ fn the_timeline_shows_where_packets_were_lost_although_nobody_asked() {
             while_calling(
                 || web.call(2, api.at(80), TIMEOUT),
                 || eventually(SOON, timeline),
+            );
+        },
+    );
+}
+
+#[test]
+fn calls_of_the_node_itself_are_followed_through_a_masquerade() {
+    replay_with(
+        TRACING,
+        &[Family::V4],
+        ["router", "api"],
+        |case, [router, api]| {
+            case.outside(router, 1);
+            let service = case.service_address(80);
+            let _rules = [
+                case.rule(
+                    "nat hook output priority -100",
+                    &format!("ip daddr {} dnat ip to {}", service.ip(), api.ip),
+                ),
+                case.rule(
+                    "nat hook postrouting priority 100",
+                    &format!("ip daddr {} masquerade fully-random", api.ip),
+                ),
+            ];
+            steal(&api.netns, DEVICE, "ingress", Family::V4);
+            let call = || assert_eq!(case.node.run(|| Call::new(service, SHORT).run()), TIMEOUT);
+            let finding = while_calling(call, || {
+                case.traced(&format!("(netns)/{}", case.node.name()), &[])
+            });
+            assert_eq!(
+                place(&finding),
+                json!(["lost-in-pod", "server_pod", "request", DEVICE]),
+                "{finding:#}"
+            );
+        },
+    );
+}
+
+#[test]
+fn the_route_of_a_packet_follows_a_rule_for_its_port() {
+    replay_with(
+        TRACING,
+        &Family::ALL,
+        ["web", "usual", "other"],
+        |case, [web, usual, other]| {
+            let server = (case.outside(other, 1), 80).into();
+            case.outside(usual, 2);
+            let (ip, _server) = (case.pick("ip", "ip -6"), other.serve_any(80));
+            shell(
+                case.node,
+                &format!(
+                    "{ip} route add default via {} table 7; {ip} rule add ipproto tcp dport 80 table 7",
+                    other.ip
+                ),
+            );
+            let leader = Leader::start(case.agent, &[target("connects", web, server)]);
+            web.call(1, server, Seen::Answer);
+            assert_eq!(
+                leader.finish()["ways"][0]["route"],
+                json!({"device": other.link, "next_hop": other.ip})
             );
         },
     );

@@ -112,6 +112,13 @@ impl Answers {
                 .iter()
                 .filter(|of| of.weight() > Weight::Harmless);
             let seen = chains.flat_map(Chain::incidents).flat_map(Incident::seen);
+            // The node of a node port has neither end of the calls, but a part of their trace.
+            let traced = seen
+                .clone()
+                .filter_map(|(_, of)| of.symptom.traced.as_ref());
+            let passed = traced
+                .flat_map(|of| &of.departures)
+                .filter_map(|of| of.way().next_node.clone());
             let open = seen.filter(|(node, seen)| seen.is_open(node.evidence));
             let lead = |(node, seen): (Node, Seen)| {
                 let calls = Calls::of(node.evidence, seen.symptom).pop()?;
@@ -123,6 +130,7 @@ impl Answers {
             };
             let mut known = HashSet::new();
             open.filter_map(lead)
+                .chain(passed.map(Lead::Node))
                 .filter(|lead| known.insert(lead.clone()))
                 .collect()
         });

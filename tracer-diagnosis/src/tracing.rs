@@ -231,18 +231,25 @@ impl Tracing {
 
     /// What a node gets in this round.
     pub fn poll(&self, node: &str) -> Poll {
-        let own = self
+        let mut targets: Vec<Target> = self
             .calls
             .iter()
-            .filter(|of| of.node == node && of.client.is_none())
-            .flat_map(Call::targets);
+            .filter(|of| of.node == node)
+            .flat_map(Call::targets)
+            .collect();
+        let ends = |of: &Target| (of.kind, of.client, of.server);
+        let own: HashSet<_> = targets.iter().map(ends).collect();
+        targets.extend(
+            self.targets
+                .iter()
+                .filter(|of| !own.contains(&ends(of)))
+                .cloned(),
+        );
+        targets.truncate(MOST_TARGETS);
         Poll {
             key: self.key,
             round: self.round,
-            targets: own
-                .chain(self.targets.iter().cloned())
-                .take(MOST_TARGETS)
-                .collect(),
+            targets,
             last: self.is_last,
         }
     }
@@ -250,6 +257,10 @@ impl Tracing {
     /// Takes a node's answer. False if that node needs no further poll.
     pub fn take(&mut self, node: &str, mut trace: Trace) -> bool {
         let goes_on = trace.message.is_none();
+        if let Some(earlier) = self.parts.get_mut(node).filter(|_| !goes_on) {
+            earlier.message = trace.message.filter(|_| !self.is_last);
+            return false;
+        }
         if !goes_on {
             // They show which calls the message is about.
             let targets = self.poll(node).targets.into_iter();

@@ -45,7 +45,7 @@ pub struct Target {
     /// Without it, the address of `pod`, or else any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub client: Option<IpAddr>,
-    /// `NS/NAME` of the client, if its address is not known. Only its own node gets such a target.
+    /// `NS/NAME` of the client. Only its own node gets such a target.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pod: Option<String>,
     /// The destination of the requests.
@@ -91,7 +91,7 @@ pub struct Trace {
     /// True if the agent started it by itself.
     #[serde(skip_serializing_if = "Not::not")]
     pub automatic: bool,
-    /// Why this node has not traced.
+    /// Why this node has not traced, or not until the end.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub message: Option<String>,
     /// What was traced.
@@ -130,7 +130,7 @@ impl Trace {
     /// True if this node would have recorded a packet of this connection that another node sent in this round.
     pub fn covers(&self, kind: Kind, client: SocketAddr, server: SocketAddr, round: u32) -> bool {
         let covers = |watch: &Watch| watch.since < round && watch.wants(kind, client, server);
-        self.message.is_none() && self.watches.iter().any(covers)
+        self.watches.iter().any(covers)
     }
 
     /// How many packets it has.
@@ -224,9 +224,9 @@ pub struct Route {
     pub device: String,
     /// The router, or else the destination.
     pub next_hop: IpAddr,
-    /// The device of a wider route with another next hop, from which this one takes the address. Never the default route's.
+    /// A wider route with another next hop, from which this one takes the address. Never the default route.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub overridden_device: Option<String>,
+    pub overridden: Option<Box<Self>>,
 }
 
 /// What happens to a packet where it is seen.
@@ -293,6 +293,8 @@ pub struct Packet {
     pub id: u64,
     /// The latest round when it was first seen.
     pub round: u32,
+    /// That time, counted from the start of the trace on this node.
+    pub milliseconds: u32,
     /// The client's port at the first and at the last sighting.
     pub ports: [u16; 2],
     /// Bytes of the IP packet. With segmentation offload, that may be more than the MTU.
@@ -302,4 +304,7 @@ pub struct Packet {
     /// Whether this node has seen a reply or an acknowledgement. `None` if none is expected.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub answered: Option<bool>,
+    /// True if the kernel has made it a part of the segment before it, so that it has no further sightings.
+    #[serde(default, skip_serializing_if = "Not::not")]
+    pub merged: bool,
 }

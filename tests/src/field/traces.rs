@@ -112,22 +112,19 @@ pub fn while_calling<T>(mut call: impl FnMut() + Send, then: impl FnOnce() -> T)
 
 impl Case<'_> {
     /// `tracer why` for a pod, as users run it: it traces if it needs to.
-    pub fn why_command(&self, host: &Host) -> Command {
+    pub fn why_command(&self, pod: &str) -> Command {
         let mut command = tracer();
-        command.env_remove("TRACER_TRACE").args([
-            "why",
-            &host.name,
-            "--agent",
-            &self.agent.address(),
-        ]);
+        command
+            .env_remove("TRACER_TRACE")
+            .args(["why", pod, "--agent", &self.agent.address()]);
         command
     }
 
     /// Waits until the pod fails, and returns the first finding of one question with these arguments.
-    pub fn traced(&self, host: &Host, arguments: &[&str]) -> Value {
+    pub fn traced(&self, pod: &str, arguments: &[&str]) -> Value {
         let ask = |arguments: &[&str]| {
             let ended = run(
-                self.why_command(host).arg("--output=json").args(arguments),
+                self.why_command(pod).arg("--output=json").args(arguments),
                 Duration::from_mins(1),
             );
             serde_json::from_str::<Value>(&ended.stdout).map_err(|_| ended.stderr)

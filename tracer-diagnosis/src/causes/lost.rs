@@ -25,7 +25,13 @@ pub const IDS: [&str; 3] = [IN_POD, ON_NODE, BETWEEN];
 const GUESSES: [&str; 4] = [UNKNOWN, next_node::NODE, bad_path::LOSS, bad_path::DELAY];
 
 /// Causes with evidence for what happens to the packets, but not for the hop at fault.
-const WITHOUT_PLACE: [&str; 3] = [large_packets::ID, KERNEL_DROP, WRONG_MAC];
+const WITHOUT_PLACE: [&str; 5] = [
+    large_packets::ID,
+    next_node::TUNNEL,
+    next_node::WRONG_MAC,
+    KERNEL_DROP,
+    WRONG_MAC,
+];
 
 /// Explanations for one node, by the place of the symptom. Of two for one place, the later counts.
 pub type Better<'a> = Vec<(usize, Explanation<'a>)>;
@@ -90,11 +96,21 @@ pub fn explain<'a>(views: &[Views<'a>], better: &mut [Better<'a>]) {
         .collect();
     let mut models: Vec<_> = located
         .iter()
-        .filter(|(_, cause)| IDS.contains(&cause.id))
+        .filter(|(of, cause)| {
+            cause.id != UNKNOWN
+                && of
+                    .symptom
+                    .loss()
+                    .is_some_and(|of| of.place.end != End::Left)
+        })
         .collect();
     // The agents' own traces may be many, and show less.
     models.sort_by_key(|(of, _)| of.symptom.traced.as_ref().map(|of| of.own.automatic));
     models.truncate(SHARED_TRACES);
+    let models: Vec<_> = models
+        .into_iter()
+        .map(|(of, cause)| (of, of.agreement(&all), cause))
+        .collect();
     let lacks_place = |Failing { symptom, cause, .. }: &&Failing| {
         symptom.loss().is_none_or(|of| of.place.end == End::Left)
             && (GUESSES.contains(&cause.id) || cause.id == large_packets::ID)
@@ -107,16 +123,20 @@ pub fn explain<'a>(views: &[Views<'a>], better: &mut [Better<'a>]) {
                 .zip(cause.hop)
                 .is_none_or(|(own, hop)| own.place.has(hop))
         };
-        let (_, cause) = models
-            .iter()
-            .find(|(traced, cause)| fits(cause) && of.shares_place(*traced))?;
+        let (.., cause) = models.iter().find(|(traced, agreement, cause)| {
+            fits(cause) && of.shares_place(**traced, *agreement)
+        })?;
+        // Its own evidence says the same.
+        if cause.id == of.cause.id {
+            return None;
+        }
         let (blame, rule) = (of.cause.blame, of.cause.rule);
         Some((
             *of,
             Explanation {
                 blame,
                 rule,
-                ..cause.clone().inferred_if(true)
+                ..(*cause).clone().inferred_if(true)
             },
         ))
     });
@@ -136,14 +156,16 @@ fn of_trace<'a>(symptom: &Symptom<'a>, present: &Explanation<'a>) -> Option<Expl
     let loss = symptom.loss()?.clone();
     let (place, last) = (&loss.place, loss.place.last());
     let hop = place.hop();
-    if present.id == WRONG_MAC && place.end == End::WrongMac {
+    if [WRONG_MAC, next_node::WRONG_MAC].contains(&present.id) && place.end == End::WrongMac {
         return Some(Explanation {
             hop,
             ..present.clone()
         });
     }
     let stays = match present.certainty {
-        _ if present.id == large_packets::ID => place.has(Hop::Network),
+        _ if [large_packets::ID, next_node::TUNNEL].contains(&present.id) => {
+            place.has(Hop::Network)
+        }
         _ if present.id == KERNEL_DROP => hop.is_none(),
         Certainty::Observed => true,
         Certainty::Unknown => false,
@@ -156,8 +178,24 @@ fn of_trace<'a>(symptom: &Symptom<'a>, present: &Explanation<'a>) -> Option<Expl
             fits(symptom, present) == Some(true) && !is_replaced
         }
     };
+    if stays && present.id == next_node::TUNNEL && hop.is_some() {
+        // The trace has answered the question that this cause leaves open.
+        let general = present.describe.clone();
+        let describe = move |case: &Case| {
+            let general = general(case);
+            Description {
+                why: general.why + &words::hint(&loss),
+                unknown: Some(words::unknown(&loss)),
+                ..general
+            }
+        };
+        return Some(Explanation {
+            certainty: Certainty::Observed,
+            ..present.described(describe)
+        });
+    }
     if stays {
-        return None;
+        return WITHOUT_PLACE.contains(&present.id).then(|| present.clone());
     }
     let (id, objects) = match (hop, place.end) {
         (_, End::NotArrived(next)) => {
@@ -230,6 +268,9 @@ fn of_trace<'a>(symptom: &Symptom<'a>, present: &Explanation<'a>) -> Option<Expl
             last.way().direction.name()
         },
         rule: present.rule,
-        ..explanation.of(objects).seen_on(last.node())
+        ..explanation
+            .inferred_if(symptom.traced.as_ref()?.is_old)
+            .of(objects)
+            .seen_on(last.node())
     })
 }

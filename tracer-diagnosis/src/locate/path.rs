@@ -46,11 +46,14 @@ pub struct Step {
 
 /// The path of a symptom. Hops that its calls do not have are left out, such as the network between pods of one node.
 pub fn follow(evidence: &Evidence, symptom: &Symptom, cause: &Explanation) -> Vec<Step> {
-    if let Some(loss) = symptom
-        .loss()
-        .filter(|of| cause.hop.is_none_or(|hop| of.place.has(hop)))
-    {
-        return traced(hops(evidence, symptom, cause), &loss.place, cause);
+    // An observed cause shows more than a range.
+    let fits = |place: &&Place| {
+        cause.hop.is_none_or(|hop| {
+            place.hop() == Some(hop) || place.has(hop) && cause.certainty != Certainty::Observed
+        })
+    };
+    if let Some(place) = symptom.loss().map(|of| &of.place).filter(fits) {
+        return traced(hops(evidence, symptom, cause), place, symptom, cause);
     }
     let step = |hop: Hop| {
         let (state, evidence) = match cause.hop {
@@ -72,7 +75,7 @@ pub fn follow(evidence: &Evidence, symptom: &Symptom, cause: &Explanation) -> Ve
 }
 
 /// The path by the sightings of a trace.
-fn traced(mut hops: Vec<Hop>, place: &Place, cause: &Explanation) -> Vec<Step> {
+fn traced(mut hops: Vec<Hop>, place: &Place, symptom: &Symptom, cause: &Explanation) -> Vec<Step> {
     hops.extend(
         [Hop::ClientPod, Hop::ClientNode, Hop::ServerPod]
             .into_iter()
@@ -94,12 +97,11 @@ fn traced(mut hops: Vec<Hop>, place: &Place, cause: &Explanation) -> Vec<Step> {
         || place
             .stops
             .iter()
-            .any(|of| of.at.server != place.stops[0].at.server)
-        || place.hops[0] > Hop::Network;
+            .any(|of| Some(of.at.server) != symptom.called);
+    let is_old = symptom.traced.as_ref().is_some_and(|of| of.is_old);
     let step = |hop: Hop| {
         let (state, evidence) = match cause.certainty {
-            _ if place.hop() == Some(hop) => (State::Broken, ""),
-            Certainty::Observed if cause.hop == Some(hop) => (State::Broken, ""),
+            _ if place.hop() == Some(hop) && !is_old => (State::Broken, ""),
             Certainty::Inferred if cause.hop == Some(hop) => {
                 (State::Suspect, "the likely cause is here")
             }

@@ -17,8 +17,8 @@ use crate::explanation::{Blame, Explanation};
 use crate::hop::Hop;
 use crate::symptoms::{Symptom, What};
 use crate::thresholds::CLIENTS_STOPPED;
-use crate::trace::{Call, End, Traces};
-use crate::words::parse_time;
+use crate::trace::{Call, End, Traced, Traces};
+use crate::words::{parse_time, seconds_between};
 
 fn plain(at: SocketAddr) -> SocketAddr {
     (at.ip().to_canonical(), at.port()).into()
@@ -131,7 +131,15 @@ impl<'a> Locator<'_, 'a> {
         if self.traces.has_node(self.node)
             && let Some(call) = call(self.node, evidence, symptom)
         {
-            symptom.traced = self.traces.of(&call, start(evidence, symptom)).map(Rc::new);
+            symptom.traced = self
+                .traces
+                .of(&call, start(evidence, symptom))
+                .map(|traced| {
+                    let last = symptom.last().unwrap_or(evidence.counters.now);
+                    let is_old = parse_time(&traced.own.time)
+                        .is_some_and(|ended| seconds_between(ended, last) > CLIENTS_STOPPED);
+                    Rc::new(Traced { is_old, ..traced })
+                });
         }
     }
 }

@@ -1,12 +1,15 @@
 //! The `trace` lines of a finding.
 
-use tracer_model::{history::TracedLoss, text::printable, trace::Point};
+use tracer_model::{
+    history::TracedLoss,
+    text::printable,
+    trace::{Direction, Point},
+};
 
 use crate::causes::lost::{self, words};
 use crate::explanation::{Case, Explanation, UNKNOWN};
 use crate::finding::TraceReport;
 use crate::symptoms::Symptom;
-use crate::thresholds::CLIENTS_STOPPED;
 use crate::trace::{Stop, Traced};
 use crate::words::{counted, parse_time};
 
@@ -42,11 +45,25 @@ fn way(stops: &[Stop]) -> String {
         .join(" > ")
 }
 
+/// Filters further on see another client than the one that sent the requests.
+fn masquerade(stops: &[Stop]) -> Option<String> {
+    let is_masqueraded = |[from, to]: &&[Stop; 2]| {
+        to.way().direction == Direction::Request && from.at.client != to.at.client
+    };
+    let [from, to] = stops.array_windows().rfind(is_masqueraded)?;
+    Some(format!(
+        "{} changed their source address from {} to {}",
+        to.node(),
+        from.at.client,
+        to.at.client
+    ))
+}
+
 fn without_loss(traced: &Traced) -> Option<String> {
     let time = format!("{:.0} s", traced.own.seconds.max(1.0));
     let packets = |count| counted(count, "packet", "packets");
     Some(match (traced.arrived, traced.undecided) {
-        _ if traced.own.message.is_some() => return None,
+        (0, _) if traced.own.message.is_some() => return None,
         (0, 0) if traced.is_sampled => {
             "the packets could not be followed: they were too many, or fragmented".to_owned()
         }
@@ -100,11 +117,11 @@ pub(super) fn report(case: &Case, explanation: &Explanation) -> Option<TraceRepo
         report
             .lines
             .extend((!stops.is_empty()).then(|| format!("their way: {}", way(&stops))));
+        report.lines.extend(masquerade(&loss.place.stops));
     } else {
         report.lines.extend(without_loss(traced));
     }
-    let ended = parse_time(&traced.own.time)
-        .filter(|at| case.evidence.counters.age(*at) > CLIENTS_STOPPED || traced.own.automatic);
+    let ended = parse_time(&traced.own.time).filter(|_| traced.is_old || traced.own.automatic);
     let who = if traced.own.automatic {
         ", by the client's node alone"
     } else {
@@ -113,12 +130,15 @@ pub(super) fn report(case: &Case, explanation: &Explanation) -> Option<TraceRepo
     report
         .lines
         .extend(ended.map(|at| format!("traced at {}{who}", case.clock(at))));
-    report.lines.extend(
-        traced
-            .untraced
-            .iter()
-            .map(|(node, why)| format!("no trace on {node}: {why}")),
-    );
+    report
+        .lines
+        .extend(traced.untraced.iter().map(|(node, of)| {
+            format!(
+                "no {}trace on {node}: {}",
+                if of.time.is_empty() { "" } else { "complete " },
+                of.message.as_deref().unwrap_or_default()
+            )
+        }));
     Some(report)
 }
 

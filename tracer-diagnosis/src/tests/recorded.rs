@@ -106,6 +106,8 @@ fn every_cause_has_a_recording() {
     each_verdict(|_, verdict| seen.extend(verdict.findings.iter().map(|of| of.cause.to_string())));
     // One node cannot find these. `saved::tests::states` checks their recordings.
     seen.extend(crate::causes::kubernetes::IDS.map(str::to_owned));
+    // `tests/recordings/traces.rs` has these.
+    seen.extend(crate::causes::lost::IDS.map(str::to_owned));
     // `saved::tests::lifecycle` has these.
     seen.extend(["client-shutdown", "first-start", "replica-redial"].map(str::to_owned));
     let seen: BTreeSet<&str> = seen.iter().map(String::as_str).collect();

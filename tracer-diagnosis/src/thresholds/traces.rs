@@ -2,8 +2,8 @@
 
 /// Rounds after which a packet that left one node should have arrived at the next: more than any way around the earth takes.
 pub const TRANSIT_ROUNDS: u32 = 5;
-/// Rounds for which a packet may wait in a queue or for its reply. The kernel holds it for 3 s while it asks for the next hop.
-pub const WAIT_ROUNDS: u32 = 17;
+/// Seconds for which a packet may wait in a queue or for its reply. The kernel holds it for 3 s while it asks for the next hop.
+pub const LONGEST_QUEUE: f64 = 3.4;
 /// A trace can stop once so many packets were lost at one place, and none got through. One alone may be chance.
 pub const ALL_LOST: u64 = 2;
 /// The same if others get through, so that the share means something.

@@ -46,7 +46,7 @@ impl Call {
             servers.into_iter().flatten().map(|server| Target {
                 kind: *kind,
                 client: self.client,
-                pod: self.client.is_none().then(|| self.pod.clone()),
+                pod: Some(self.pod.clone()),
                 server,
             })
         })

@@ -6,84 +6,11 @@ use tracer_model::event::DropReason;
 use tracer_model::trace::{Direction, Kind, Point};
 
 use super::call::{Call, Part};
+use super::devices::{ENCRYPTING, INTERNAL, PAIRED, conceals, missed_device};
 use super::journey::{Journey, Leg, Stop, is_arrival, pair};
+use super::place::{End, Place};
 use crate::hop::Hop;
-use crate::thresholds::{TRANSIT_ROUNDS, WAIT_ROUNDS};
-
-/// Devices that hand a packet to another device of the same node, or to none.
-const INTERNAL: [&str; 16] = [
-    "bond",
-    "bridge",
-    "dummy",
-    "geneve",
-    "gre",
-    "gretap",
-    "ifb",
-    "ip6gre",
-    "ip6tnl",
-    "ipip",
-    "openvswitch",
-    "sit",
-    "team",
-    "vlan",
-    "vrf",
-    "vxlan",
-];
-/// Devices behind which a packet goes on in a form that cannot be recognised.
-const CONCEALING: [&str; 5] = ["macsec", "tun", "vti", "wireguard", "xfrm"];
-/// Devices that have another end.
-const PAIRED: [&str; 2] = ["netkit", "veth"];
-
-/// How the sightings of a lost packet end.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum End<'a> {
-    /// The kernel drops it.
-    Dropped,
-    /// It appears at no further device or socket, and the kernel reports no drop.
-    Vanished,
-    /// It leaves by another device than this one, which its route has.
-    Diverted(&'a str),
-    /// It is sent away from its destination.
-    Misrouted,
-    /// The next host discards it, because it has the MAC address of another.
-    WrongMac,
-    /// It leaves, and does not arrive at this node.
-    NotArrived(&'a str),
-    /// It reaches the server's socket, and no reply leaves.
-    Unanswered,
-    /// It leaves for a host that does not trace, and nothing comes back.
-    Left,
-    /// It may go on encrypted or through a program, and is not seen again.
-    Concealed,
-}
-
-/// Where a packet is lost.
-#[derive(Clone, Debug)]
-pub struct Place<'a> {
-    /// The first and the last hop at which that may be.
-    pub hops: [Hop; 2],
-    /// What happens there.
-    pub end: End<'a>,
-    /// Its way up to there. Not empty.
-    pub stops: Vec<Stop<'a>>,
-}
-
-impl<'a> Place<'a> {
-    /// The hop, if only one is possible.
-    pub fn hop(&self) -> Option<Hop> {
-        (self.hops[0] == self.hops[1]).then_some(self.hops[0])
-    }
-
-    /// True if it may be lost at this hop.
-    pub fn has(&self, hop: Hop) -> bool {
-        (self.hops[0]..=self.hops[1]).contains(&hop)
-    }
-
-    /// Where it was last seen.
-    pub fn last(&self) -> Stop<'a> {
-        self.stops[self.stops.len() - 1]
-    }
-}
+use crate::thresholds::{LONGEST_QUEUE, TRANSIT_ROUNDS};
 
 pub enum Fate<'a> {
     Arrived,
@@ -129,12 +56,19 @@ impl<'a> Fates<'_, 'a> {
             }
             Some(delivered) => {
                 stops.truncate(delivered + 1);
+                // A transparent proxy takes packets for an address that is not its own.
+                let (end, nearest) = if self.is_destination(&stops[delivered]) {
+                    (End::Unanswered, Hop::ServerPod)
+                } else {
+                    (End::Concealed, self.hop(&stops))
+                };
                 Some(Place {
-                    hops: [Hop::ServerPod; 2],
-                    end: End::Unanswered,
+                    hops: [nearest, Hop::ServerPod],
+                    end,
                     stops,
                 })
             }
+            None if journey.0.iter().any(|of| of.packet.merged) => None,
             // Its first node has joined the trace later, so the way is not complete.
             None if is_arrival(journey.first())
                 && self.owner(&stops[0], stops[0].addresses().0).is_some() =>
@@ -146,10 +80,12 @@ impl<'a> Fates<'_, 'a> {
         let Some(place) = place else {
             return Fate::Unwatched;
         };
-        let (wait, witness) = match place.end {
-            End::NotArrived(node) => (TRANSIT_ROUNDS, node),
+        let last = place.last().leg;
+        let waited = last.part.trace.seconds - f64::from(last.packet.milliseconds) / 1e3;
+        let (witness, may_wait) = match place.end {
+            End::NotArrived(node) => (node, false),
             End::Dropped | End::Diverted(_) | End::Misrouted | End::WrongMac => {
-                (TRANSIT_ROUNDS, place.last().node())
+                (last.part.node, false)
             }
             // Nothing answers a bare acknowledgement.
             End::Left | End::Concealed
@@ -158,19 +94,34 @@ impl<'a> Fates<'_, 'a> {
                 return Fate::Unwatched;
             }
             End::Vanished | End::Unanswered | End::Left | End::Concealed => {
-                (WAIT_ROUNDS, place.last().node())
+                (last.part.node, waited < LONGEST_QUEUE)
             }
         };
-        let due = packet.round.saturating_add(wait).saturating_add(self.delay);
-        if self
+        let due = packet
+            .round
+            .saturating_add(TRANSIT_ROUNDS)
+            .saturating_add(self.delay);
+        let is_due = self
             .parts
             .iter()
-            .any(|of| of.node == witness && of.trace.round >= due)
-        {
+            .any(|of| of.node == witness && of.trace.round >= due);
+        if is_due && !may_wait {
             Fate::Lost(place)
         } else {
             Fate::Pending
         }
+    }
+
+    /// True in the pod or on the node that has the packet's destination address.
+    fn is_destination(&self, stop: &Stop) -> bool {
+        let is_for_node = stop.way().receiver.is_none()
+            && stop
+                .leg
+                .part
+                .trace
+                .own_addresses
+                .contains(&stop.addresses().1);
+        self.is_receiver(stop) || stop.at.pod.is_none() && is_for_node
     }
 
     /// True in the pod that the packet is for.
@@ -190,15 +141,13 @@ impl<'a> Fates<'_, 'a> {
     fn without_copies(&self, mut stops: Vec<Stop<'a>>) -> Vec<Stop<'a>> {
         let same_host =
             |one: &Stop, other: &Stop| (one.node(), &one.at.pod) == (other.node(), &other.at.pod);
-        let is_destination = |of: &Stop| {
+        let is_on_way = |of: &Stop| {
             self.is_receiver(of)
                 || of.at.pod.is_none()
                     && of.leg.part.trace.own_addresses.contains(&of.addresses().1)
         };
         let is_copy = |of: &&Stop| {
-            is_dropped(of, &DropReason::Otherhost)
-                && !is_destination(of)
-                && !same_host(of, &stops[0])
+            is_dropped(of, &DropReason::Otherhost) && !is_on_way(of) && !same_host(of, &stops[0])
         };
         let discards: Vec<Stop> = stops.iter().filter(is_copy).copied().collect();
         let first_node = stops[0].node();
@@ -302,7 +251,8 @@ impl<'a> Fates<'_, 'a> {
                 [hop; 2],
             ));
         }
-        if let Some(device) = missed_device(stops) {
+        // Network plugins redirect packets to these devices without a route.
+        if let Some(device) = missed_device(stops).filter(|_| !is(&ENCRYPTING)) {
             return Some((End::Diverted(device), [hop; 2]));
         }
         if at.pod.is_some() && hop != sender {
@@ -324,7 +274,7 @@ impl<'a> Fates<'_, 'a> {
             // Native XDP at the other end would take it before it is seen.
             (End::Vanished, [hop, self.hop_of_node(last.node())])
         } else if hop == sender
-            && is(&CONCEALING)
+            && conceals(&last)
             && (is_for_here || self.call.is_in_cluster || self.destination(&last).is_some())
         {
             // A VPN in a pod does not lead to other pods.
@@ -361,7 +311,7 @@ impl<'a> Fates<'_, 'a> {
 
     fn after_leaving(&self, last: &Stop<'a>, hop: Hop) -> Option<(End<'a>, [Hop; 2])> {
         let Leg { way, packet, part } = last.leg;
-        let is_concealed = CONCEALING.contains(&&*last.at.device_kind);
+        let is_concealed = conceals(last);
         let Some(next) = self
             .destination(last)
             .filter(|next| !self.has_strays(*next, last))
@@ -385,14 +335,16 @@ impl<'a> Fates<'_, 'a> {
             (last.at.client, packet.ports[1]).into(),
             last.at.server,
             packet.round,
-        ) {
+        ) || self.may_be_merged(last)
+        {
             return None;
         }
-        if way
+        let wider = way
             .route
             .as_ref()
-            .is_some_and(|of| of.overridden_device.is_some() && next.lacks(of.next_hop))
-        {
+            .filter(|of| next.lacks(of.next_hop))
+            .and_then(|of| of.overridden.as_ref());
+        if wider.is_some_and(|of| !next.lacks(of.next_hop) || last.at.device_kind == "tun") {
             return Some((End::Misrouted, [hop; 2]));
         }
         let far = self.hop_of_node(next.node);
@@ -402,8 +354,9 @@ impl<'a> Fates<'_, 'a> {
                 [hop.min(far).min(Hop::Network), hop.max(far)],
             ));
         }
-        // NAT between the nodes would explain another address too.
-        let may_be_misrouted = last.at.tunnel.is_some_and(|of| next.lacks(of.to));
+        // Nested routes, or NAT between the nodes, would explain these too.
+        let may_be_misrouted =
+            wider.is_some() || last.at.tunnel.is_some_and(|of| next.lacks(of.to));
         let is_blind = !next.trace.xdp_devices.is_empty() || next.trace.opaque;
         let hops = [may_be_misrouted.then_some(hop), is_blind.then_some(far)]
             .into_iter()
@@ -412,6 +365,21 @@ impl<'a> Fates<'_, 'a> {
             [first.min(hop), last.max(hop)]
         });
         Some((End::NotArrived(next.node), range))
+    }
+
+    /// True if a segment of the same connection has grown on its way at that time. The next node's card has then merged several.
+    fn may_be_merged(&self, last: &Stop) -> bool {
+        let own = last.leg;
+        let has_grown = |[from, to]: &[Leg; 2]| {
+            (from.way.direction, from.packet.ports) == (own.way.direction, own.packet.ports)
+                && from.packet.round.abs_diff(own.packet.round) <= 1
+                && to.packet.size > from.packet.size
+        };
+        own.way.kind == Kind::Segments
+            && self
+                .journeys
+                .iter()
+                .any(|of| of.0.array_windows().any(has_grown))
     }
 
     /// True if packets of these ends arrive at a node that were not seen to leave. The network then delays them by seconds or
@@ -437,29 +405,4 @@ impl<'a> Fates<'_, 'a> {
         };
         last.way().kind != Kind::Segments && self.journeys.iter().any(is_stray)
     }
-}
-
-/// The device of the packet's route in the namespace that last transmitted it, if it has left by another.
-fn missed_device<'a>(stops: &[Stop<'a>]) -> Option<&'a str> {
-    let last = stops.last().filter(|of| of.at.point == Point::Out)?;
-    let mut here = stops
-        .iter()
-        .rev()
-        .take_while(|of| (of.node(), &of.at.pod) == (last.node(), &last.at.pod));
-    let device = match last.at.pod {
-        None => &last.way().route.as_ref()?.device,
-        Some(_) => {
-            &here
-                .clone()
-                .find(|of| of.at.point == Point::Sent)?
-                .at
-                .device
-        }
-    };
-    // A network plugin may redirect a packet straight to its pod's device.
-    let is_shortcut = last.at.pod.is_none()
-        && last.way().receiver.is_some()
-        && PAIRED.contains(&&*last.at.device_kind);
-    (!is_shortcut && !here.any(|of| of.at.point == Point::Out && of.at.device == *device))
-        .then_some(device)
 }

@@ -3,8 +3,10 @@
 //! [`journey`] joins the sightings of one packet on all nodes, [`fate`] decides what became of it, and [`Traced`] sums that up.
 
 mod call;
+mod devices;
 mod fate;
 mod journey;
+mod place;
 mod summary;
 
 use std::collections::BTreeMap;
@@ -12,8 +14,8 @@ use std::time::SystemTime;
 
 pub use self::{
     call::{Call, Part},
-    fate::{End, Place},
     journey::Stop,
+    place::{End, Place},
     summary::{Loss, Traced},
 };
 use crate::words::parse_time;
@@ -57,7 +59,8 @@ impl<'a> Traces<'a> {
                     wide.place.hop().is_none()
                         && of.place.hop().is_some_and(|hop| wide.place.has(hop))
                 });
-            if !best.has_packets() && older.has_packets() || best.own.automatic && is_narrower {
+            let is_empty = !best.has_packets() && (best.undecided == 0 || best.own.automatic);
+            if is_empty && older.has_packets() || best.own.automatic && is_narrower {
                 let untraced = [best.untraced, older.untraced.clone()]
                     .into_iter()
                     .flatten()

@@ -5,8 +5,9 @@ use std::collections::BTreeMap;
 use tracer_model::trace::{Direction, Kind, Packet, Point, Target, Trace, Way};
 
 use super::call::{Call, Part};
-use super::fate::{End, Fate, Fates, Place};
+use super::fate::{Fate, Fates};
 use super::journey::{self, Journey, Stop};
+use super::place::{End, Place};
 use crate::thresholds::{ALL_LOST, HARMFUL_LOSS, NONE_LOST, SMALL_PACKET, SOME_LOST, ratio};
 
 /// Packets of one kind and direction that end at one place.
@@ -37,8 +38,10 @@ pub struct Traced<'a> {
     pub undecided: u64,
     /// True if some of the client's ports were left out.
     pub is_sampled: bool,
-    /// The nodes that were to trace and did not, with the reason.
-    pub untraced: BTreeMap<&'a str, &'a str>,
+    /// The nodes that were to trace and did not, or not until the end.
+    pub untraced: BTreeMap<&'a str, &'a Trace>,
+    /// True if calls have failed so long after it that the place may have changed.
+    pub is_old: bool,
     /// Where requests have left a node, each pair of addresses once.
     pub departures: Vec<Stop<'a>>,
 }
@@ -124,9 +127,11 @@ impl<'a> Traced<'a> {
             arrived: arrived.len() as u64,
             undecided: undecided.len() as u64,
             is_sampled: call.watches(own).any(|of| !of.closed_lanes.is_empty()),
+            is_old: false,
             untraced: parts
                 .iter()
-                .filter_map(|of| Some((of.node, of.trace.message.as_deref()?)))
+                .filter(|of| of.trace.message.is_some())
+                .map(|of| (of.node, of.trace))
                 .collect(),
             departures: departures.into_values().collect(),
         })

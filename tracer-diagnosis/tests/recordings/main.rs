@@ -10,3 +10,4 @@ mod order;
 mod recreated;
 mod replays;
 mod totals;
+mod traces;

@@ -161,7 +161,10 @@ impl Tracer {
             "a trace has at most {MOST_TARGETS} targets"
         );
         // A user gets all of the ring and the maps.
-        self.end(|of| of.is_automatic);
+        if self.sessions.iter().any(|of| of.is_automatic) {
+            self.budget.interrupt(&poll.targets);
+            self.end(|of| of.is_automatic);
+        }
         let known = self.sessions.iter().position(|of| of.key == poll.key);
         if known.is_none() {
             ensure!(

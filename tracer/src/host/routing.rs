@@ -19,6 +19,9 @@ const NETNSA_FD: u16 = 3;
 const RTM_F_FIB_MATCH: u32 = 0x2000;
 const RTPROT_RA: u8 = 9;
 const RTA_VIA: u16 = 18;
+const RTA_IP_PROTO: u16 = 27;
+const RTA_SPORT: u16 = 28;
+const RTA_DPORT: u16 = 29;
 const IFLA_XDP_ATTACHED: u16 = 2;
 const XDP_ATTACHED_NONE: u8 = 0;
 const XDP_ATTACHED_SKB: u8 = 2;
@@ -115,6 +118,14 @@ fn ask_route(to: IpAddr, packet: Option<&Routed>, flags: u32) -> Option<Route> {
         let number = |kind, number: u32| DefaultNla::new(kind, number.to_ne_bytes().to_vec());
         asked.push(DefaultNla::new(libc::RTA_SRC, octets(packet.from)));
         asked.push(number(libc::RTA_MARK, packet.mark));
+        // The kernel takes no other protocol here.
+        if [libc::IPPROTO_TCP, libc::IPPROTO_UDP].contains(&packet.protocol.into()) {
+            asked.push(DefaultNla::new(RTA_IP_PROTO, vec![packet.protocol]));
+            let ports = [RTA_SPORT, RTA_DPORT].into_iter().zip(packet.ports);
+            asked.extend(
+                ports.map(|(kind, port)| DefaultNla::new(kind, port.to_be_bytes().to_vec())),
+            );
+        }
         asked.extend(packet.arrived_at.map(|index| number(libc::RTA_IIF, index)));
     }
     question(libc::RTM_GETROUTE, header, asked)
@@ -133,6 +144,10 @@ pub struct Routed {
     pub arrived_at: Option<u32>,
     /// Its mark.
     pub mark: u32,
+    /// Its IP protocol.
+    pub protocol: u8,
+    /// Its source and destination port, or 0.
+    pub ports: [u16; 2],
 }
 
 impl Routed {

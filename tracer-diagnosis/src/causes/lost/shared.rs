@@ -1,6 +1,7 @@
 //! A trace has only a few calls of a fault, and the server's node sees the same calls from the other end. Those share its place.
 
 use crate::causes::prelude::*;
+use crate::thresholds::PATTERN;
 use crate::trace::Stop;
 
 /// A symptom with its best explanation so far.
@@ -17,8 +18,28 @@ pub(super) struct Failing<'v, 'a> {
 }
 
 impl Failing<'_, '_> {
+    /// How many traced calls of its fault end at its hop. 0 if one of them shows something else.
+    pub fn agreement(self, all: &[Self]) -> usize {
+        let hops = |of: &Self| of.symptom.loss().map(|loss| loss.place.hops);
+        let id = |of: &Self| {
+            of.symptom
+                .traced
+                .as_ref()
+                .filter(|of| of.has_packets())
+                .map(|of| of.own.id)
+        };
+        let traced = all
+            .iter()
+            .filter(|of| (of.node, of.fault, id(of)) == (self.node, self.fault, id(&self)));
+        if traced.clone().all(|of| hops(of) == hops(&self)) {
+            traced.count()
+        } else {
+            0
+        }
+    }
+
     /// True if these calls fail like the traced ones, and pass the place at which those are lost.
-    pub fn shares_place(self, traced: Self) -> bool {
+    pub fn shares_place(self, traced: Self, agreement: usize) -> bool {
         let (own, other, is_on_same_node) =
             (self.symptom, traced.symptom, self.node == traced.node);
         let Some(place) = other.loss().map(|of| &of.place) else {
@@ -58,8 +79,11 @@ impl Failing<'_, '_> {
                     .any(|key| traced.cause.keys().any(|of| of == key))
         };
         let passes_place = match place.hop() {
+            _ if agreement == 0 => false,
             Some(Hop::ClientPod) => has_client,
-            Some(Hop::ClientNode) => is_on_same_node,
+            Some(Hop::ClientNode) => {
+                is_on_same_node && (has_client || has_server || agreement >= PATTERN)
+            }
             Some(Hop::ServerPod) => has_server,
             _ => has_server || node.is_some() && node == other_node,
         };

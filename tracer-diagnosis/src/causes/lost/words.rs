@@ -37,18 +37,11 @@ fn inside(stop: &Stop) -> String {
         .map_or_else(|| format!("on {}", stop.node()), |pod| format!("in {pod}"))
 }
 
-/// What a firewall between the nodes sees of a packet.
-fn traffic(stop: &Stop) -> String {
-    match (stop.at.tunnel, stop.way().kind) {
-        (
-            Some(Tunnel {
-                port: 0, protocol, ..
-            }),
-            _,
-        ) => format!("IP protocol {protocol}"),
-        (Some(Tunnel { port, .. }), _) => format!("UDP port {port}"),
-        (None, Kind::Lookups) => format!("UDP port {}", stop.at.server.port()),
-        (None, _) => format!("TCP port {}", stop.at.server.port()),
+/// What a firewall between the nodes sees of a tunnel.
+fn outer(tunnel: Tunnel) -> String {
+    match tunnel.port {
+        0 => format!("IP protocol {}", tunnel.protocol),
+        port => format!("UDP port {port}"),
     }
 }
 
@@ -60,7 +53,7 @@ fn departure(stop: &Stop) -> String {
             "in a tunnel from {} to {}, {}",
             tunnel.from,
             tunnel.to,
-            traffic(stop)
+            outer(tunnel)
         ),
         None => format!("source {}", stop.addresses().0),
     };
@@ -83,14 +76,15 @@ pub fn fate(loss: &Loss) -> String {
     let (device, inside) = (&last.at.device, inside(&last));
     let seen = match last.at.point {
         Point::Sent => format!("left their socket {inside} for {device}"),
-        Point::Out => format!("were sent to {device} {inside}"),
+        Point::Out => format!("were sent to the device {device} {inside}"),
+        Point::Delivered => format!("reached the socket of a proxy {inside}"),
         _ => format!("arrived at {device} {inside}"),
     };
     let overridden = last
         .way()
         .route
         .as_ref()
-        .and_then(|of| of.overridden_device.as_ref())
+        .and_then(|of| Some(&of.overridden.as_ref()?.device))
         .filter(|_| last.at.pod.is_none());
     let fate = match loss.place.end {
         End::Dropped => {
@@ -120,7 +114,9 @@ pub fn fate(loss: &Loss) -> String {
                 "took an unexpected way: they {}, by a route that overrides the wider one through {wider}",
                 departure(&last)
             ),
-            None if loss.place.hop().is_some_and(is_pod) => {
+            None if loss.place.hop()
+                == Some(last.way().direction.order(Hop::ClientPod, Hop::ServerPod).1) =>
+            {
                 format!("took an unexpected way: they {seen}, instead of its socket")
             }
             None => format!(
@@ -132,14 +128,14 @@ pub fn fate(loss: &Loss) -> String {
             "{seen} with the MAC address {}, which the receiver does not have",
             last.at.mac.as_deref().unwrap_or_default()
         ),
-        End::NotArrived(next) => format!("{}, and did not arrive at {next}", departure(&last)),
+        End::NotArrived(next) => format!("did not arrive at {next}. They {}", departure(&last)),
         End::Unanswered => {
             format!("reached the server's socket {inside}, and no reply left it in time")
         }
         End::Left if last.way().direction == Direction::Reply => {
-            format!("{}, and did not reach the client", departure(&last))
+            format!("did not reach the client. They {}", departure(&last))
         }
-        End::Left => format!("{}, and no reply came back", departure(&last)),
+        End::Left => format!("got no reply. They {}", departure(&last)),
         End::Concealed => {
             format!("{seen}, where tracer cannot follow them further, and no reply came back")
         }
@@ -174,6 +170,11 @@ fn headline(case: &Case, loss: &Loss) -> String {
         Direction::Reply => format!("{which}replies from {server}"),
     };
     match (loss.place.end, loss.place.hop()) {
+        (End::Misrouted, Some(hop)) if !is_pod(hop) => format!(
+            "node {} {} {packets} the wrong way",
+            last.node(),
+            case.tense("sends", "sent")
+        ),
         (End::NotArrived(next), _) => {
             format!("{packets} {are} lost between {} and {next}", last.node())
         }
@@ -188,10 +189,10 @@ fn headline(case: &Case, loss: &Loss) -> String {
     }
 }
 
-fn unknown(loss: &Loss) -> String {
+pub(super) fn unknown(loss: &Loss) -> String {
     match loss.place.end {
         End::NotArrived(next) if loss.place.hop().is_none() => format!(
-            "whether the network loses them: the tunnel's end may be wrong, or {next} may lose them in XDP or IPsec before tracer can see them"
+            "whether the network loses them: the next hop or the tunnel's end may be wrong, or {next} may lose them in XDP or IPsec before tracer can see them"
         ),
         End::NotArrived(_) if loss.sizes.is_some() => {
             "which link between the nodes has a smaller MTU".to_owned()
@@ -207,8 +208,9 @@ fn unknown(loss: &Loss) -> String {
         End::Dropped if loss.place.hop().is_none() => {
             "why the next hop does not answer ARP or neighbour discovery".to_owned()
         }
-        End::Dropped | End::Vanished | End::Diverted(_) | End::Misrouted => {
-            "which rule, program or route does that".to_owned()
+        End::Misrouted => "what has set up that way".to_owned(),
+        End::Dropped | End::Vanished | End::Diverted(_) => {
+            "which rule or program does that".to_owned()
         }
         End::WrongMac => "why the neighbour entry has that address".to_owned(),
         End::Unanswered => "why the server does not answer: read its log".to_owned(),
@@ -274,6 +276,29 @@ fn commands(case: &Case, loss: &Loss) -> Vec<Command> {
         .collect()
 }
 
+/// What to look for if the network loses all packets, as a sentence with its leading full stop.
+pub(super) fn hint(loss: &Loss) -> String {
+    let last = loss.place.last();
+    if !matches!(loss.place.end, End::NotArrived(_)) || loss.lost < loss.sent {
+        return String::new();
+    }
+    let protocol = if last.way().kind == Kind::Lookups {
+        "UDP"
+    } else {
+        "TCP"
+    };
+    let (replies, _) = last.way().direction.order("", "replies from ");
+    let tunnel = last
+        .at
+        .tunnel
+        .map(|of| format!("the tunnel ({}), or ", outer(of)));
+    format!(
+        ". Look for a security group or firewall that blocks {}{replies}{protocol} port {}",
+        tunnel.unwrap_or_default(),
+        last.at.server.port()
+    )
+}
+
 pub(super) fn describe(case: &Case, loss: &Loss) -> Description {
     let last = loss.place.last();
     let whose = if case.symptoms.iter().any(|of| of.loss().is_some()) {
@@ -281,13 +306,7 @@ pub(super) fn describe(case: &Case, loss: &Loss) -> Description {
     } else {
         " of other calls that fail alike"
     };
-    let hint = match loss.place.end {
-        End::NotArrived(_) if loss.lost == loss.sent => format!(
-            ". Look for a security group or firewall that blocks {}",
-            traffic(&last)
-        ),
-        _ => String::new(),
-    };
+    let hint = hint(loss);
     Description {
         headline: headline(case, loss),
         why: format!("in a trace{whose}, {}{hint}", fate(loss)),

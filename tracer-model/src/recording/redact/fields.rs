@@ -141,9 +141,7 @@ impl Redactor {
             (_, "qname" | "examples" | "suggestion" | "domain" | "stopped_at") => {
                 self.names.dns_name(text)
             }
-            (_, "device" | "disabled_bridge" | "overridden_device" | "xdp_devices") => {
-                self.names.device(text)
-            }
+            (_, "device" | "disabled_bridge" | "xdp_devices") => self.names.device(text),
             ("addresses", "pods") => self.address_or_name("name", text),
             ("changes", "ranges" | "except") | ("object", "range") | ("packets", _) => {
                 self.range(text)

@@ -13,6 +13,12 @@ const TRACES: usize = 3;
 pub struct Budget(Vec<(Instant, Vec<Target>)>);
 
 impl Budget {
+    /// A user's trace of `others` has ended the latest one. It does not count, unless the user traces the same calls.
+    pub fn interrupt(&mut self, others: &[Target]) {
+        self.0
+            .pop_if(|(_, own)| !own.iter().all(|of| others.contains(of)));
+    }
+
     /// If a trace of these targets may start, counts it and returns true.
     pub fn allows(&mut self, targets: &[Target], now: Instant) -> bool {
         self.0

@@ -46,15 +46,24 @@ fn identity(packet: &Headers, kind: Kind, direction: Direction) -> [u32; 2] {
     }
 }
 
+/// A time in a trace.
+#[derive(Clone, Copy)]
+pub struct Now {
+    pub round: u32,
+    pub milliseconds: u32,
+}
+
 /// One transmission of a packet, from a socket or its arrival at the node until it is delivered, lost or leaves.
 pub struct Passage {
     pub kind: Kind,
     pub direction: Direction,
     pub identity: [u32; 2],
     pub round: u32,
+    pub milliseconds: u32,
     /// Not empty.
     pub records: Vec<Record>,
     pub answered: Option<bool>,
+    pub is_merged: bool,
     /// The ends with which its connection was first seen.
     connection: Ends,
     /// The place of its watch, and its lane there.
@@ -67,10 +76,9 @@ impl Passage {
         let device = |of: &Record| (of.net_cookie, of.device_index, of.outer.protocol);
         let place = |of: &Record| (of.point, device(of), of.packet.ttl);
         let last = &self.records[self.records.len() - 1];
-        // The loopback device has the index 1 in every namespace.
+        // Only another host lowers the time to live between two devices.
         let comes_back = (last.point, record.point) == (point::OUT, point::IN)
-            && device(last) == device(record)
-            && record.device_index != 1;
+            && record.packet.ttl < last.packet.ttl;
         record.point != point::SENT
             && self.records[0].point != point::DROPPED
             && record.packet.ttl <= self.records[0].packet.ttl
@@ -111,7 +119,7 @@ impl Packets {
     }
 
     /// Adds a record, unless it belongs to another trace.
-    pub fn note(&mut self, record: &Record, watches: &[Watch], round: u32) {
+    pub fn note(&mut self, record: &Record, watches: &[Watch], now: Now) {
         let kind = match record.packet.kind {
             kind::CONNECT => Kind::Connects,
             kind::LOOKUP => Kind::Lookups,
@@ -121,10 +129,10 @@ impl Packets {
             self.connections.contains_key(&(kind, ends)) || open_lane(watches, kind, ends).is_some()
         };
         if is_reply(ends(&record.packet, Direction::Reply)) {
-            self.add(record, (kind, Direction::Reply), watches, round);
+            self.add(record, (kind, Direction::Reply), watches, now);
         } else {
-            self.add(record, (kind, Direction::Request), watches, round)
-                .or_else(|| self.add(record, (kind, Direction::Reply), watches, round));
+            self.add(record, (kind, Direction::Request), watches, now)
+                .or_else(|| self.add(record, (kind, Direction::Reply), watches, now));
         }
     }
 
@@ -133,7 +141,10 @@ impl Packets {
         record: &Record,
         (kind, direction): (Kind, Direction),
         watches: &[Watch],
-        round: u32,
+        Now {
+            round,
+            milliseconds,
+        }: Now,
     ) -> Option<()> {
         let packet = &record.packet;
         let (ends, identity) = (ends(packet, direction), identity(packet, kind, direction));
@@ -147,6 +158,10 @@ impl Packets {
         };
         // The latest transmission first, because an earlier one may have been lost before this place.
         if let Some(passage) = self.passages.iter_mut().rev().find(is_same) {
+            let has_grown = passage
+                .records
+                .last()
+                .is_some_and(|of| of.packet.payload < packet.payload);
             passage.records.push(*record);
             self.records += 1;
             let connection = Connection {
@@ -158,6 +173,18 @@ impl Packets {
                 .entry((kind, ends))
                 .or_insert(connection)
                 .first_ends = passage.connection;
+            let is_inside = |of: &&mut Passage| {
+                (of.kind, of.direction, of.connection)
+                    == (Kind::Segments, direction, connection.first_ends)
+                    && (1..packet.payload.into())
+                        .contains(&of.identity[0].wrapping_sub(packet.sequence))
+            };
+            if has_grown {
+                self.passages
+                    .iter_mut()
+                    .filter(is_inside)
+                    .for_each(|of| of.is_merged = true);
+            }
             return Some(());
         }
         let lane = open_lane(watches, kind, ends).or(known.map(|of| of.lane))?;
@@ -194,8 +221,10 @@ impl Packets {
             direction,
             identity,
             round,
+            milliseconds,
             records: vec![*record],
             answered: expects_answer.then_some(false),
+            is_merged: false,
             connection: connection.first_ends,
             lane,
         });

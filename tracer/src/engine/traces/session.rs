@@ -10,10 +10,10 @@ use tracer_common::trace::{Filter, Record, kind};
 use tracer_model::trace::{Key, Kind, MOST_TARGETS, Target, Trace, Watch};
 
 use super::{
-    packets::{Packets, hash},
+    packets::{Now, Packets, hash},
     ways::{Names, Ways},
 };
-use crate::bpf::trace::Probe;
+use crate::{bpf::trace::Probe, host::routing};
 
 pub struct Session {
     pub key: Key,
@@ -76,8 +76,10 @@ impl Session {
             let client = asked
                 .client
                 .or_else(|| names.only_address(asked.pod.as_ref()?, asked.server.is_ipv4()));
+            // The node's own packets are first seen after a masquerade, with any of its addresses.
+            let is_of_node = asked.pod.is_some() && client.is_some_and(routing::is_local);
             let target = Target {
-                client,
+                client: client.filter(|_| !is_of_node),
                 ..asked.clone()
             };
             probe.add(filter(&target))?;
@@ -98,8 +100,12 @@ impl Session {
 
     /// Takes the records of its own targets. At the limit of packets, it gives up the fullest lane.
     pub fn note(&mut self, records: &[Record], probe: &mut Probe) {
+        let now = Now {
+            round: self.round,
+            milliseconds: self.started.elapsed().as_millis() as u32,
+        };
         for record in records {
-            self.packets.note(record, &self.watches, self.round);
+            self.packets.note(record, &self.watches, now);
             while let Some((watch, lane)) = self.packets.lane_to_close() {
                 self.watches[watch].closed_lanes.push(lane);
                 self.packets.forget_closed(&self.watches);

@@ -133,7 +133,7 @@ impl Ways {
                                 .tunnel
                                 .map_or(address(last.destination), |of| of.to),
                         ),
-                        route: self.route(records, sightings),
+                        route: self.route(records, sightings, direction),
                         sightings: sightings.clone(),
                         packets: Vec::new(),
                     });
@@ -142,10 +142,12 @@ impl Ways {
             ways[place].packets.push(Packet {
                 id: hash(key, &passage.identity),
                 round: passage.round,
+                milliseconds: passage.milliseconds,
                 ports: [first, last].map(|of| ends(of, direction).0.port()),
                 size: first.size,
                 ttl: first.ttl,
                 answered: passage.answered,
+                merged: passage.is_merged,
             });
         }
         ways
@@ -197,7 +199,12 @@ impl Ways {
     }
 
     /// Asks for the route as the kernel did: with the source before a masquerade, the device of the arrival, and the mark.
-    fn route(&mut self, records: &[Record], sightings: &[Sighting]) -> Option<Route> {
+    fn route(
+        &mut self,
+        records: &[Record],
+        sightings: &[Sighting],
+        direction: Direction,
+    ) -> Option<Route> {
         let on_node = records
             .iter()
             .zip(sightings)
@@ -221,17 +228,38 @@ impl Ways {
             to: address(headers(out).destination),
             arrived_at: arrival.map(|of| of.device_index),
             mark: out.mark,
+            protocol: headers(out).protocol,
+            // Rules seldom read the client's port, and one answer then serves all connections.
+            ports: match (out.outer.protocol, direction) {
+                (0, Direction::Reply) => [out.packet.source_port, 0],
+                _ => [0, headers(out).destination_port],
+            },
         };
         let device = |index: Option<u32>| self.devices.iter().find(|of| Some(of.index) == index);
+        let named = |of: routing::Route| {
+            Some(Route {
+                device: device(of.device)?.name.clone(),
+                next_hop: of.gateway.unwrap_or(packet.to),
+                overridden: None,
+            })
+        };
         let route = self.routes.entry(packet).or_insert_with(|| {
             let route = packet.route()?;
-            Some(Route {
-                device: device(route.device)?.name.clone(),
-                next_hop: route.gateway.unwrap_or(packet.to),
-                overridden_device: packet
-                    .overridden_by(route)
-                    .and_then(|of| Some(device(of.device)?.name.clone())),
-            })
+            // IPVS routes by the translated destination alone.
+            let is_translated =
+                arrival.is_some_and(|of| of.packet.destination != out.packet.destination);
+            let plain = (is_translated && route.device != Some(out.device_index))
+                .then(|| routing::route(packet.to));
+            match plain
+                .flatten()
+                .filter(|of| of.device == Some(out.device_index))
+            {
+                Some(plain) => named(plain),
+                None => Some(Route {
+                    overridden: packet.overridden_by(route).and_then(named).map(Box::new),
+                    ..named(route)?
+                }),
+            }
         });
         // A bridge or a switch sends to its ports without a route.
         let is_port = device(Some(out.device_index)).is_some_and(|of| of.master.is_some());
