@@ -269,7 +269,11 @@ fn command(wrapper: &[&str], arguments: &[&str], defaults: &[(&str, &str)]) -> C
     let mut command = Command::new(words[0]);
     without_settings(&mut command);
     // Most tests lose packets on the node in place of a network beyond it, and a trace would show that.
-    command.env("TRACER_TRACING", "false").args(&words[1..]);
+    // Benchmarks measure the agent's defaults.
+    if !std::env::args().any(|argument| argument == "--bench") {
+        command.env("TRACER_TRACING", "false");
+    }
+    command.args(&words[1..]);
     command
 }
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use serde_json::Value;
 use tests::field::apps::{Call, LONG, Seen};
-use tests::field::traces::{Leader, TRACING, target};
+use tests::field::traces::{Leader, TRACING, target, while_calling};
 use tests::field::{Case, Host, replay_with, shell};
 use tests::netns::DEVICE;
 use tests::process::{Collected, Reaped, collect};
@@ -173,17 +173,29 @@ fn sightings_equal_the_captures_through_a_bridge_nat_and_a_tunnel() {
             ("lookups", resolver),
         ]
         .map(|(kind, to)| target(kind, web, to));
-        let [mut leader, other] = [(); 2].map(|()| Leader::start(case.agent, &targets));
-        web.send(
-            3,
-            Call {
-                answer: 3000,
-                ..Call::new(service, patient(LONG))
+        let mut leader = Leader::start(case.agent, &targets);
+        // A trace ends if it is not polled.
+        let other = while_calling(
+            || drop(leader.poll()),
+            || {
+                let mut other = Leader::start(case.agent, &targets);
+                while_calling(
+                    || drop(other.poll()),
+                    || {
+                        web.send(
+                            3,
+                            Call {
+                                answer: 3000,
+                                ..Call::new(service, patient(LONG))
+                            },
+                            Seen::Answer,
+                        );
+                        web.look_up(3, resolver, "ok.secret-name.test", Seen::Answer);
+                    },
+                );
+                other.finish()
             },
-            Seen::Answer,
         );
-        web.look_up(3, resolver, "ok.secret-name.test", Seen::Answer);
-        let other = other.finish();
         let trace = eventually(Duration::from_secs(20), || {
             let trace = leader.poll();
             for (capture, pod) in &dumps {

@@ -70,8 +70,8 @@ fn without_loss(traced: &Traced) -> Option<String> {
         (0, 0) => format!(
             "nothing was sent during a trace of {time}; ask with --trace 1m, and try the call meanwhile"
         ),
-        (0, sent) => format!(
-            "a trace of {time} was too short to follow its {}; ask with --trace 1m",
+        (_, sent) if !traced.has_result() => format!(
+            "a trace of {time} was too short to follow {}; ask with --trace 1m",
             packets(sent)
         ),
         (arrived, _) => format!(

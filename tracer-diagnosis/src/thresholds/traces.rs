@@ -2,6 +2,8 @@
 
 /// Rounds after which a packet that left one node should have arrived at the next: more than any way around the earth takes.
 pub const TRANSIT_ROUNDS: u32 = 5;
+/// The same if these rounds have taken seconds, as on a busy node.
+pub const SLOW_TRANSIT_ROUNDS: u32 = 3;
 /// Seconds for which a packet may wait in a queue or for its reply. The kernel holds it for 3 s while it asks for the next hop.
 pub const LONGEST_QUEUE: f64 = 3.4;
 /// A trace can stop once so many packets were lost at one place, and none got through. One alone may be chance.

@@ -10,7 +10,7 @@ use super::devices::{ENCRYPTING, INTERNAL, PAIRED, conceals, missed_device};
 use super::journey::{Journey, Leg, Stop, is_arrival, pair};
 use super::place::{End, Place};
 use crate::hop::Hop;
-use crate::thresholds::{LONGEST_QUEUE, TRANSIT_ROUNDS};
+use crate::thresholds::{LONGEST_QUEUE, SLOW_TRANSIT_ROUNDS, TRANSIT_ROUNDS};
 
 pub enum Fate<'a> {
     Arrived,
@@ -99,7 +99,11 @@ impl<'a> Fates<'_, 'a> {
         };
         let due = packet
             .round
-            .saturating_add(TRANSIT_ROUNDS)
+            .saturating_add(if waited < LONGEST_QUEUE {
+                TRANSIT_ROUNDS
+            } else {
+                SLOW_TRANSIT_ROUNDS
+            })
             .saturating_add(self.delay);
         let is_due = self
             .parts
@@ -402,6 +406,15 @@ impl<'a> Fates<'_, 'a> {
                     packet.round.saturating_sub(1),
                 )
                 && packet.round < last.leg.part.trace.round
+                && last
+                    .leg
+                    .part
+                    .trace
+                    .ways
+                    .iter()
+                    .filter(|of| of.direction == way.direction)
+                    .flat_map(|of| &of.packets)
+                    .all(|of| of.id != packet.id)
         };
         last.way().kind != Kind::Segments && self.journeys.iter().any(is_stray)
     }

@@ -59,8 +59,8 @@ impl<'a> Traces<'a> {
                     wide.place.hop().is_none()
                         && of.place.hop().is_some_and(|hop| wide.place.has(hop))
                 });
-            let is_empty = !best.has_packets() && (best.undecided == 0 || best.own.automatic);
-            if is_empty && older.has_packets() || best.own.automatic && is_narrower {
+            let is_empty = !best.has_result() && (best.undecided == 0 || best.own.automatic);
+            if is_empty && older.has_result() || best.own.automatic && is_narrower {
                 let untraced = [best.untraced, older.untraced.clone()]
                     .into_iter()
                     .flatten()

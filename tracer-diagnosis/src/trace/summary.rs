@@ -8,7 +8,9 @@ use super::call::{Call, Part};
 use super::fate::{Fate, Fates};
 use super::journey::{self, Journey, Stop};
 use super::place::{End, Place};
-use crate::thresholds::{ALL_LOST, HARMFUL_LOSS, NONE_LOST, SMALL_PACKET, SOME_LOST, ratio};
+use crate::thresholds::{
+    ALL_LOST, HARMFUL_LOSS, LONGEST_QUEUE, NONE_LOST, SMALL_PACKET, SOME_LOST, ratio,
+};
 
 /// Packets of one kind and direction that end at one place.
 #[derive(Clone, Debug)]
@@ -137,9 +139,10 @@ impl<'a> Traced<'a> {
         })
     }
 
-    /// True if the fate of a packet is known.
-    pub const fn has_packets(&self) -> bool {
-        self.arrived > 0 || self.loss.is_some()
+    /// True if it shows a loss, or that there is none. Arrivals are known first, so a short trace may have only those.
+    pub fn has_result(&self) -> bool {
+        let is_settled = self.undecided == 0 || self.own.seconds > 2.0 * LONGEST_QUEUE;
+        self.loss.is_some() || self.arrived > self.undecided && is_settled
     }
 
     /// True if a longer trace would add little.

@@ -62,10 +62,16 @@ fn lost_silently(whole: &Value, small: &Value) -> Option<String> {
 fn an_observation_gives_the_same_verdict() {
     let differs = |answers: &Answers, whole: &Value| {
         let mut arrived = sent(answers, SMALL);
+        // A question gets its own trace from its polls, whatever the limit. At the full limit, it must also survive as a kept one.
+        for (answer, of) in arrived.observations.iter_mut().zip(&answers.observations) {
+            (answer.observation.snapshot.node_facts.traces)
+                .clone_from(&of.observation.snapshot.node_facts.traces);
+        }
         let small = verdict(&arrived);
         let is_complete = |of: &Answer| {
             let mut flows = of.observation.snapshot.flows.iter().flatten();
             of.observation.events_omitted + of.observation.facts_omitted == 0
+                && of.observation.snapshot.node_facts.traces.is_empty()
                 && !flows.any(|of| of.address.is_unspecified())
         };
         // A larger limit then gives the same lines.
@@ -100,9 +106,25 @@ fn a_verdict_says_when_faults_did_not_fit() {
 
 /// Sets all counts and times. Fields of smaller types stay, because a reader refuses a snapshot in which they overflow.
 fn set_numbers(value: &mut Value, count: u64, fraction: f64) {
-    const SMALL_TYPES: [&str; 11] = [
-        "port", "ports", "own", "all", "bits", "ndots", "pid", "netns", "changes", "waiting",
+    const SMALL_TYPES: [&str; 18] = [
+        "port",
+        "ports",
+        "own",
+        "all",
+        "bits",
+        "ndots",
+        "pid",
+        "netns",
+        "changes",
+        "waiting",
         "unread",
+        "round",
+        "since",
+        "milliseconds",
+        "size",
+        "ttl",
+        "protocol",
+        "closed_lanes",
     ];
     match value {
         Value::Number(number) => {

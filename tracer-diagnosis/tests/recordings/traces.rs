@@ -24,7 +24,7 @@ fn cells() -> impl Iterator<Item = (&'static str, &'static Answers, Hop, &'stati
 }
 
 fn first(answers: &Answers) -> Value {
-    verdict(answers)["findings"][0].take()
+    verdict(answers)["findings"][0].clone()
 }
 
 /// The first finding after a change to the traces of one node.
@@ -101,13 +101,9 @@ fn missing_sightings_never_move_the_place() {
             (0..answers.observations.len()).flat_map(|node| gaps.map(|gap| (node, gap)))
         {
             let finding = changed(answers, node, change);
-            let cause = finding["cause"].as_str().unwrap_or_default();
-            if finding["trace"]["lost"].as_u64() > Some(0)
-                && (cause == "unknown" || cause.starts_with("lost-"))
-            {
-                let exact = from_value(finding["hop"].clone()).map(|hop| [hop; 2]);
-                let [from, to]: [Hop; 2] = exact
-                    .or_else(|_| from_value(finding["between"].clone()))
+            if finding["trace"]["lost"].as_u64() > Some(0) {
+                let [from, to]: [Hop; 2] = from_value(finding["between"].clone())
+                    .or_else(|_| from_value(finding["hop"].clone()).map(|hop| [hop; 2]))
                     .unwrap();
                 ranges += usize::from(from != to);
                 flaws.extend(

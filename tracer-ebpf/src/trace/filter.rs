@@ -60,12 +60,14 @@ fn connection(packet: &Headers, is_request: bool) -> Filter {
 
 /// The open lanes that want a packet, or 0 in their place: that of its client's filter, that of a filter for any client, and the
 /// one that it had before NAT.
+#[derive(Default)]
+#[repr(C)]
 pub struct Lanes([u32; 3]);
 
 impl Lanes {
     /// `None` if there are none.
     #[inline(always)]
-    pub fn of(packet: &Headers) -> Option<Self> {
+    fn of(packet: &Headers) -> Option<Self> {
         let mut lanes = [0, 0, trace_open(seen(packet).unwrap_or_default())];
         for (is_request, direction) in [(true, REQUEST), (false, 0)] {
             let mut key = connection(packet, is_request);
@@ -93,7 +95,7 @@ impl Lanes {
 
     /// Counts a record, and remembers the packet. `None` if its replies cannot be followed.
     #[inline(always)]
-    pub fn follow(&self, packet: &Headers) -> Option<()> {
+    fn follow(&self, packet: &Headers) -> Option<()> {
         let lane = match self.0 {
             [0, 0, lane] | [0, lane, _] | [lane, ..] => lane,
         };
@@ -119,6 +121,28 @@ impl Lanes {
             trace_count(lane, LANE_RECORDS);
         }
     }
+}
+
+/// Finds the lanes of a packet. 0 if it has none. Global, which also keeps its keys out of the caller's stack frame.
+#[unsafe(no_mangle)]
+#[inline(never)]
+pub extern "C" fn trace_lanes(packet: *const Headers, to: *mut Lanes) -> u64 {
+    // SAFETY: the caller's variables.
+    let (Some(packet), Some(to)) = (unsafe { (packet.as_ref(), to.as_mut()) }) else {
+        return 0;
+    };
+    Lanes::of(packet).map(|lanes| *to = lanes).is_some() as u64
+}
+
+/// The same for [`Lanes::follow`].
+#[unsafe(no_mangle)]
+#[inline(never)]
+pub extern "C" fn trace_follow(packet: *const Headers, lanes: *const Lanes) -> u64 {
+    // SAFETY: the caller's variables.
+    let (Some(packet), Some(lanes)) = (unsafe { (packet.as_ref(), lanes.as_ref()) }) else {
+        return 0;
+    };
+    lanes.follow(packet).is_some() as u64
 }
 
 #[inline(always)]

@@ -4,7 +4,7 @@ use aya_ebpf::bindings::BPF_RB_NO_WAKEUP;
 use tracer_common::trace::{Headers, Record, kind, point};
 
 use super::{
-    filter::Lanes,
+    filter::{Lanes, trace_follow, trace_lanes},
     headers::{Content, ETHERNET_HEADER, parse, trace_question},
     maps::TRACE_RING,
 };
@@ -25,11 +25,12 @@ pub extern "C" fn trace_record(skb: u64, header: u64, end: u64, outer: u64, plac
         ..Record::default()
     };
     let is_whole = trace_headers(header, end, &raw mut record.packet);
-    let Some(lanes) = Lanes::of(&record.packet).filter(|_| node::has_packet(skb, 0)) else {
+    let mut lanes = Lanes::default();
+    if trace_lanes(&raw const record.packet, &raw mut lanes) == 0 || !node::has_packet(skb, 0) {
         return 0;
-    };
+    }
     if is_whole == 0
-        || lanes.follow(&record.packet).is_none()
+        || trace_follow(&raw const record.packet, &raw const lanes) == 0
         || outer != 0 && trace_headers(outer, end, &raw mut record.outer) == 0
         || trace_report(skb, &raw mut record) == 0
     {

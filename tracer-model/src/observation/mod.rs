@@ -9,6 +9,7 @@ mod shorten;
 #[cfg(test)]
 mod tests;
 mod thin;
+mod traces;
 mod variant;
 
 use std::time::SystemTime;
@@ -21,7 +22,6 @@ use crate::{
     question::Scope,
     recording::Recording,
     snapshot::Snapshot,
-    trace::Trace,
 };
 
 /// Most bytes of an observation's line, and the default.
@@ -38,7 +38,7 @@ const BYTES_PER_FLOW: usize = 256;
 /// The same for its changes.
 const BYTES_PER_CHANGE: usize = 512;
 /// The same for the packets and sightings of its traces.
-const BYTES_PER_PACKET: usize = 64;
+const BYTES_PER_PACKET: usize = 32;
 /// A connection attempt may go on for so many seconds after its first packets were dropped.
 pub const LONGEST_ATTEMPT: f64 = 150.0;
 
@@ -81,8 +81,9 @@ impl Observation {
         observation.thin(scope, limit / BYTES_PER_EVENT);
         flows::shorten(&mut observation.snapshot, scope, limit / BYTES_PER_FLOW);
         (observation.snapshot.node_facts.changes).truncate(limit / BYTES_PER_CHANGE);
-        keep_traces(
+        observation.facts_omitted += traces::shorten(
             &mut observation.snapshot.node_facts.traces,
+            scope,
             limit / BYTES_PER_PACKET,
         );
         let (mut line, mut size) = line::with_size(&observation);
@@ -126,6 +127,8 @@ impl Observation {
         while line::size(self) > limit - of_events.min(limit / 2) && most > 0 {
             most = most * 3 / 4;
             flows::shorten(&mut self.snapshot, scope, most);
+            self.facts_omitted +=
+                traces::shorten(&mut self.snapshot.node_facts.traces, scope, most);
             self.facts_omitted += shorten::shorten(&mut self.snapshot, scope, most);
         }
         self.events = events;
@@ -148,13 +151,4 @@ impl Observation {
             })
         }
     }
-}
-
-/// Keeps the newest traces that fit. A part of a trace would make the other packets look lost.
-fn keep_traces(traces: &mut Vec<Trace>, mut capacity: usize) {
-    traces.retain(|trace| {
-        let sightings: usize = trace.ways.iter().map(|way| way.sightings.len()).sum();
-        let rest = capacity.checked_sub(trace.packets() + trace.watches.len() + sightings);
-        rest.map(|rest| capacity = rest).is_some()
-    });
 }

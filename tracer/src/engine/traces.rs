@@ -133,7 +133,14 @@ impl Tracer {
             }
             match request {
                 // If the asker is gone, the lease ends the trace.
-                Ok(Request::Poll(poll, reply)) => drop(reply.send(self.poll(&poll))),
+                Ok(Request::Poll(poll, reply)) => {
+                    let began = Instant::now();
+                    drop(reply.send(self.poll(&poll)));
+                    // Attaching may take seconds on a busy node, in which no asker could be heard.
+                    for session in &mut self.sessions {
+                        session.polled += began.elapsed();
+                    }
+                }
                 Ok(Request::Suggest(targets)) => {
                     if let Err(why) = self.start_automatic(&targets) {
                         tracing::warn!("cannot trace: {why:#}");

@@ -25,7 +25,7 @@ impl Failing<'_, '_> {
             of.symptom
                 .traced
                 .as_ref()
-                .filter(|of| of.has_packets())
+                .filter(|of| of.has_result())
                 .map(|of| of.own.id)
         };
         let traced = all
@@ -90,7 +90,7 @@ impl Failing<'_, '_> {
         let is_unseen = own
             .traced
             .as_ref()
-            .is_none_or(|of| !of.has_packets() || of.own.automatic && of.loss.is_some());
+            .is_none_or(|of| !of.has_result() || of.own.automatic && of.loss.is_some());
         (own.lacks_answer() || own.dropped.is_some())
             && (has_client && has_server || is_unseen && passes_place && is_one_fault())
     }

@@ -14,9 +14,9 @@ use zerocopy::IntoBytes as _;
 const MOST_PACKETS: usize = 1024;
 const MOST_RECORDS: usize = 6144;
 
-/// A hash that shows nothing of these numbers without the key. It has 52 bits, so every JSON reader keeps it exact.
+/// A hash that shows nothing of these numbers without the key. It has 40 bits, because an observation has no larger numbers.
 pub fn hash(key: Key, numbers: &[u32]) -> u64 {
-    SipHasher24::new_with_key(&zerocopy::transmute!(key.0)).hash(numbers.as_bytes()) >> 12
+    SipHasher24::new_with_key(&zerocopy::transmute!(key.0)).hash(numbers.as_bytes()) >> 24
 }
 
 pub fn address(words: [u32; 4]) -> IpAddr {
