@@ -3,7 +3,7 @@
 
 use std::ffi::OsString;
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Result, ensure};
 use clap::ValueEnum;
 
 use crate::{
@@ -97,6 +97,8 @@ pub fn run(subject: Option<Subject>, output: Output) -> Result<()> {
         Output::Text => "text",
         Output::Json => "json",
     };
+    // A missed goal must not hide the figures of the other benchmarks.
+    let mut failures: Vec<String> = Vec::new();
     for subject in subjects {
         let (package, bench) = match subject {
             Subject::Typical => ("tests", "typical"),
@@ -115,8 +117,11 @@ pub fn run(subject: Option<Subject>, output: Output) -> Result<()> {
             .envs(binary.iter().map(|binary| ("TRACER_BIN", binary)))
             .args(["bench", "--quiet", "--package", package, "--bench", bench])
             .args(["--", &format!("--output={output}")]);
-        sh::run(&mut cargo).with_context(|| format!("the measuring of `{bench}` failed"))?;
+        if let Err(why) = sh::run(&mut cargo) {
+            failures.push(format!("the benchmark `{bench}` failed: {why:#}"));
+        }
     }
+    ensure!(failures.is_empty(), "{}", failures.join("\n"));
     Ok(())
 }
 
