@@ -76,6 +76,12 @@ pub mod flag {
     pub const SETTLED: u32 = 1 << 22;
     /// The request is sent again and again.
     pub const UNACKNOWLEDGED: u32 = 1 << 23;
+    /// A header shows that the client's last data needs an answer.
+    pub const ASKS: u32 = 1 << 24;
+    /// The only reply to the first request was taken for a session ticket of TLS, and may have been the answer.
+    pub const UNSURE: u32 = 1 << 25;
+    /// It was reset after an end had closed it, and no request was lost.
+    pub const AFTER_CLOSE: u32 = 1 << 26;
 }
 use flag::{
     ADOPTED, BLOCKED, CANCELLED, FRAMED, GOODBYE, GREETED, MORE, POLLS, TICKETS, UNASKED, UNFRAMED,

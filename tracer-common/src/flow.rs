@@ -75,7 +75,9 @@ pub struct Flow {
     /// A moving mean of the connections' shortest round-trip times, microseconds; 0: not known.
     pub round_trip_us: u32,
     /// One bit for each of the last connections in a row on which the server spoke first.
-    pub greetings: u16,
+    pub greetings: u8,
+    /// One bit for each [`crate::protocol::Protocol`] in which the server has answered.
+    pub protocols: u8,
     /// How long the last client had waited that gave up, milliseconds.
     pub gave_up_ms: u16,
     /// Not 0: the pod is the server.

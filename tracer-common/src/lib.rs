@@ -17,6 +17,7 @@ pub mod maps;
 pub mod neigh;
 pub mod peers;
 pub mod programs;
+pub mod protocol;
 pub mod quota;
 pub mod slots;
 pub mod tcp;

@@ -142,6 +142,8 @@ pub const MAPS: &[MapInfo] = &[
     map("EXCHANGES", Discard),
     map("FLOW_SETS", Discard),
     map("FLOWS", Discard),
+    map("ERROR_SETS", Discard),
+    map("ERRORS", Discard),
     map("TRANSLATIONS", Discard),
     map(
         "DESTINATIONS",

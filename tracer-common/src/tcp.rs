@@ -6,6 +6,7 @@ use crate::{
     counters::Counters,
     ending::{ENDINGS, Ending},
     event,
+    protocol::error::CLASSES,
 };
 
 /// Whose connections: the client's socket. All 0: the rest key, charged when the map is full.
@@ -38,11 +39,13 @@ pub enum Outcome {
     Closed = 9,
     /// An open connection has stalled. It has a record every 15 s, and no counter.
     Stalled = 10,
+    /// A header has shown an error: see [`Dialogue::error`]. Each flow has at most one record a second for each error.
+    Error = 11,
 }
 
 impl Outcome {
     /// All, by number.
-    pub const ALL: [Self; 11] = [
+    pub const ALL: [Self; 12] = [
         Self::Established,
         Self::Refused,
         Self::Timeout,
@@ -54,6 +57,7 @@ impl Outcome {
         Self::Unread,
         Self::Closed,
         Self::Stalled,
+        Self::Error,
     ];
 
     /// The ends of an attempt, by number.
@@ -79,6 +83,7 @@ impl Outcome {
             Self::Unread => "unread",
             Self::Closed => "closed",
             Self::Stalled => "stalled",
+            Self::Error => "error",
         }
     }
 }
@@ -143,6 +148,8 @@ pub struct Counts {
     pub proxied: u64,
     /// Established connections that have ended: as a client and as a server, by [`crate::ending::Ending`].
     pub endings: [[u64; ENDINGS]; 2],
+    /// Error answers and failed handshakes: as a client and as a server, by [`crate::protocol::error::Class`].
+    pub errors: [[u64; CLASSES]; 2],
 }
 
 impl Counters for Counts {}
@@ -400,6 +407,18 @@ pub struct Dialogue {
     pub ending: u16,
     /// Its answers and 1; 0: nothing is known.
     pub turns: u16,
+    /// The [`crate::protocol::error::Error`] of this record, or the one that has ended the connection; 0: none.
+    pub error: u32,
+    /// How many errors a record of [`Outcome::Error`] stands for: itself, and those of its flow since the last one.
+    pub errors: u32,
+    /// Answers to requests, without greetings and handshakes.
+    pub answers: u32,
+    /// [`crate::protocol::Protocol`].
+    pub protocol: u8,
+    /// For TLS: [`crate::protocol::Step`].
+    pub step: u8,
+    /// Keeps the layout free of padding.
+    pub _pad: u16,
 }
 
 /// What happened on a client's connection before its last request, which the other end has not acknowledged.

@@ -172,6 +172,10 @@ pub static SILENT_PORTS: Global<[u16; tracer_common::tcp::MAX_SILENT_PORTS]> =
 #[unsafe(no_mangle)]
 pub static STREAM_MESSAGES: Global<u32> = Global::new(8);
 
+/// Not 0: the programs read the headers of protocols in TCP segments (`--protocol-headers`).
+#[unsafe(no_mangle)]
+pub static READS_HEADERS: Global<u32> = Global::new(1);
+
 /// The type that `bpf_rdonly_cast` casts addresses to, by its id in the kernel's BTF. 0: the kernel cannot cast.
 #[unsafe(no_mangle)]
 pub static CAST_TYPE: Global<u32> = Global::new(0);

@@ -11,6 +11,7 @@ use aya_ebpf::{
 };
 use tracer_common::{
     ClientMap, FAMILIES, Hook, dns, drops, event, exchange, flow, follow_up, neigh, peers,
+    protocol,
     quota::{self, Share},
     slots::{self, PATH_SLOTS, SLOTS, Set, WAYS},
     tcp,
@@ -380,3 +381,11 @@ pub static UNKNOWN_SOURCES_PRESENT: Array<quota::UnknownSources> =
 /// Kernel threads that run the periodic collection, for kernels whose stack does not show it.
 #[map]
 pub static PERIODIC_TASKS: HashMap<u64, u32> = HashMap::with_max_entries(64, 0);
+
+/// The tags of [`ERRORS`].
+#[map]
+pub static ERROR_SETS: Array<Set> = Array::with_max_entries(protocol::ERRORS / WAYS, 0);
+
+/// Error answers and failed handshakes, by flow and error.
+#[map]
+pub static ERRORS: Array<protocol::Tally> = Array::with_max_entries(protocol::ERRORS, 0);

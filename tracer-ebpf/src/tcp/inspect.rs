@@ -12,7 +12,7 @@ use crate::{layout::*, util::read_fast};
 /// Fewer bytes that a client leaves unread may be session tickets or a goodbye.
 const LEFTOVER: u32 = 1200;
 /// A server that has spoken first on two connections in a row is expected to.
-const GREETINGS: u16 = 0b11;
+const GREETINGS: u8 = 0b11;
 /// Answers to other connections within so many milliseconds of a request may have been on their way already.
 const IN_FLIGHT_MS: u32 = 1000;
 

@@ -39,6 +39,15 @@ pub struct Dialogue {
     /// The server used to answer or greet at once, or the client cancelled an HTTP/2 call.
     #[serde(skip_serializing_if = "Not::not", deserialize_with = "lenient")]
     pub expected: bool,
+    /// A header of the protocol shows that the client's last data needs an answer.
+    #[serde(skip_serializing_if = "Not::not", deserialize_with = "lenient")]
+    pub requested: bool,
+    /// The only reply to the first request was taken for a session ticket of TLS. It may have been the answer.
+    #[serde(skip_serializing_if = "Not::not", deserialize_with = "lenient")]
+    pub unsure: bool,
+    /// The reset came after one end had closed the connection, and no request was lost.
+    #[serde(skip_serializing_if = "Not::not", deserialize_with = "lenient")]
+    pub after_close: bool,
     /// The answer has stopped halfway.
     #[serde(skip_serializing_if = "Not::not", deserialize_with = "lenient")]
     pub halfway: bool,
