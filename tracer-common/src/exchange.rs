@@ -1,30 +1,31 @@
-//! Follows the requests and answers of one connection by the sizes and times of its segments. No payload is read.
+//! Follows the requests and answers of one connection.
 //!
-//! Data of the client is a request, and the server's next data is its answer. The exceptions are in [`sizes`]. Both ends
-//! apply the same rules. Times are milliseconds of the kernel's tick, and wrap around.
+//! Data of the client is a request, and the server's next data is its answer, unless a header shows otherwise
+//! ([`crate::protocol`]). Where none can be read, the exceptions are in [`sizes`]. Both ends apply the same rules. Times are
+//! milliseconds of the kernel's tick, and wrap around.
 
 pub mod judge;
+pub mod segment;
 mod sizes;
 #[cfg(test)]
 mod tests;
+mod turns;
 
 use zerocopy::{FromBytes, Immutable, IntoBytes, KnownLayout};
+
+use crate::protocol::Reader;
 
 /// Connections that are followed at a time. Above that, those that have been idle longest lose their history.
 pub const EXCHANGES: u32 = 16_384;
 
 /// Segments within this time belong together, and one that follows the other end's so soon is a reaction to it.
 const BURST_MS: u32 = 40;
-/// An answer that takes this long may be that of a long poll.
-const POLL_MS: u32 = 5_000;
+/// A program that does not wait for anything reacts within this time, even if it has just started.
+const PROMPT_MS: u32 = 500;
 /// [`Exchange::streak`] from which the server is expected to answer every request.
 const RELIABLE: u32 = 16;
-/// What an answer adds to the streak if its request came after a pause. The steps of a login follow each other at once.
-const CALL: u32 = 5;
 /// Handshakes are over after so many answers.
 const EARLY: u32 = 4;
-/// A segment that ends less than so many bytes before the highest one was sent again.
-const WINDOW: u32 = 1 << 26;
 
 /// Bits of [`Exchange::flags`].
 pub mod flag {
@@ -38,7 +39,7 @@ pub mod flag {
     pub const UNASKED: u32 = 1 << 3;
     /// The server's last segment was large and lacked the flag PSH, so it had more to send.
     pub const MORE: u32 = 1 << 4;
-    /// The sizes look like HTTP/2.
+    /// It carries HTTP/2. Inside TLS, only the sizes show that.
     pub const FRAMED: u32 = 1 << 5;
     /// The client has cancelled a stream since the last answer.
     pub const CANCELLED: u32 = 1 << 6;
@@ -48,8 +49,8 @@ pub mod flag {
     pub const POLLS: u32 = 1 << 8;
     /// A thread of the client was seen to sleep on this socket, since the server's last data.
     pub const BLOCKED: u32 = 1 << 9;
-    /// The session tickets of TLS 1.3 may still come.
-    pub const TICKETS: u32 = 1 << 10;
+    /// The only answer so far is one record, which may be a session ticket of TLS 1.3.
+    pub const LONE: u32 = 1 << 10;
     /// One end has closed, and what follows decides the outcome.
     pub const CLOSING: u32 = 1 << 11;
     /// The server has ended it first.
@@ -68,8 +69,8 @@ pub mod flag {
     pub const UNACCEPTED: u32 = 1 << 18;
     /// The server usually answers, or greets, this client at once.
     pub const EXPECTED: u32 = 1 << 19;
-    /// The server's greeting was too long for HTTP/2.
-    pub const UNFRAMED: u32 = 1 << 20;
+    /// The client has sent a request after the outcome was counted.
+    pub const LATE: u32 = 1 << 20;
     /// Its beginning was not seen.
     pub const ADOPTED: u32 = 1 << 21;
     /// It has ended right after its answer, and nothing is left to note.
@@ -83,10 +84,7 @@ pub mod flag {
     /// It was reset after an end had closed it, and no request was lost.
     pub const AFTER_CLOSE: u32 = 1 << 26;
 }
-use flag::{
-    ADOPTED, BLOCKED, CANCELLED, FRAMED, GOODBYE, GREETED, MORE, POLLS, TICKETS, UNASKED, UNFRAMED,
-    WAITING,
-};
+use flag::{ADOPTED, ASKS, BLOCKED, CANCELLED, FRAMED, POLLS, WAITING};
 
 /// What a connection has not added to its flow yet.
 #[repr(C)]
@@ -140,33 +138,37 @@ pub struct Exchange {
     pub turns: u32,
     /// Grows while each request gets its own answer.
     pub streak: u32,
-    /// Bytes that TLS adds to a message; 0 if no handshake was recognised.
-    pub overhead: u32,
+    /// Answers to requests, without greetings and handshakes.
+    pub answers: u32,
     /// See there.
     pub unsaved: Unsaved,
     /// The tag of its flow; 0: not looked up yet.
     pub flow: u64,
-    /// When it was last reported as stalled; 0: never.
-    pub reported_at: u32,
     /// [`crate::ending::Ending`], once it has ended.
     pub ending: u16,
     /// 1 if the last look has counted it as open, 2 if as waiting too.
     pub listed: u16,
     /// Bytes of all requests since the handshake of TLS.
     pub requested: u32,
-    /// Makes it two cache lines.
-    pub _pad: [u32; 3],
+    /// Its start ends the second cache line. Plain HTTP/1 and unknown protocols rarely need the third.
+    pub reader: Reader,
+    /// When it was last reported as stalled; 0: never.
+    pub reported_at: u32,
+    /// 1 if the client has announced its close first, 2 if the server has.
+    closes: u32,
+    /// When that was.
+    closes_at: u32,
+    /// The size of the server's last short message.
+    last_short: u32,
+    /// The size of a message of the client that was taken for a control frame, unless the server has sent data since.
+    last_control: u32,
+    /// The size of such a message that got an answer.
+    short_call: u32,
+    /// Makes it three cache lines.
+    padding: [u32; 4],
 }
 
-/// True if a segment that ends at this sequence number has new data. Notes it then.
-#[inline(always)]
-pub const fn advance(next: &mut u32, end: u32) -> bool {
-    if *next != 0 && next.wrapping_sub(end) < WINDOW {
-        return false;
-    }
-    *next = end;
-    true
-}
+const _: () = assert!(size_of::<Exchange>() == 192);
 
 /// The time since then. Another CPU may have noted a later tick than `now`.
 #[inline(always)]
@@ -185,9 +187,12 @@ impl Exchange {
     /// Takes over a connection on which client and server have sent so many bytes unseen.
     #[inline(always)]
     pub const fn adopt(&mut self, of_client: u64, of_server: u64) {
+        if of_client | of_server != 0 {
+            self.reader.adopt(of_server != 0);
+        }
         if of_server != 0 {
             self.flags |= ADOPTED;
-            (self.turns, self.heard_at) = (EARLY + 1, self.active_at);
+            (self.turns, self.answers, self.heard_at) = (EARLY + 1, 1, self.active_at);
         } else if of_client != 0 {
             self.flags |= WAITING;
             (self.request, self.burst, self.bursts) = (of_client as u32, of_client as u32, 1);
@@ -195,166 +200,23 @@ impl Exchange {
         }
     }
 
-    /// Notes new data of the client.
+    /// If an end has just announced that it closes: true for the server. The other end may send its FIN first.
     #[inline(always)]
-    pub const fn client_sends(&mut self, len: u32, now: u32) {
-        if self.turns != 0 && len <= sizes::LONGEST_SPECIAL && self.needs_no_answer(len, now) {
-            return;
+    pub const fn closer(&self, now: u32) -> Option<bool> {
+        if self.closes != 0 && since(now, self.closes_at) < PROMPT_MS {
+            Some(self.closes == 2)
+        } else {
+            None
         }
-        if !self.has(WAITING) {
-            (self.request, self.burst, self.bursts) = (0, 0, 1);
-            (self.asked_at, self.before_at) = (now, self.active_at);
-        } else if since(now, self.spoke_at) >= BURST_MS {
-            (self.burst, self.before_at) = (0, self.spoke_at);
-            self.bursts = self.bursts.wrapping_add(1);
-        }
-        self.flags = self.flags & !GOODBYE | WAITING;
-        self.request = self.request.wrapping_add(len);
-        self.requested = self.requested.wrapping_add(len);
-        self.burst = self.burst.wrapping_add(len);
-        (self.spoke_at, self.active_at) = (now, now);
-    }
-
-    /// True for the end of a handshake, an acknowledgement or a goodbye. Learns from them.
-    #[inline(always)]
-    const fn needs_no_answer(&mut self, len: u32, now: u32) -> bool {
-        if self.overhead == 0
-            && self.turns < EARLY
-            && !self.has(WAITING)
-            && self.request >= sizes::SHORTEST_HELLO
-        {
-            self.overhead = sizes::tls_overhead(len);
-            if self.overhead == sizes::TLS_12 {
-                // This segment gets an answer, and is added like a request.
-                self.requested = len.wrapping_neg();
-            } else if self.overhead == sizes::TLS_13 {
-                self.requested = 0;
-                self.flags |= TICKETS;
-                (self.request, self.reply, self.last_reply) = (0, 0, 0);
-                self.take_back_answer();
-                return true;
-            }
-        }
-        let len = len.wrapping_sub(self.overhead);
-        let is_reaction = since(now, self.heard_at) < BURST_MS;
-        if !self.has(FRAMED | UNFRAMED)
-            && (self.turns <= EARLY || self.has(ADOPTED) && len >= sizes::SHORTEST_REQUEST)
-            && sizes::is_acknowledgement(len, self.last_reply.wrapping_sub(self.overhead))
-        {
-            self.flags |= FRAMED;
-            // What it acknowledges was no answer.
-            if !self.has(WAITING)
-                && self.reply.wrapping_sub(self.overhead) <= sizes::SETTINGS
-                && self.requested > sizes::PREFACE + self.overhead
-            {
-                self.flags |= WAITING;
-                self.take_back_answer();
-            }
-        }
-        if self.has(FRAMED) && (sizes::is_control(len) || sizes::has_two_pings(len)) {
-            if len == sizes::RST_STREAM && self.has(WAITING) && !is_reaction {
-                self.flags |= CANCELLED | GOODBYE;
-            }
-            return true;
-        }
-        if len < sizes::SHORTEST_REQUEST {
-            self.flags |= GOODBYE;
-            return true;
-        }
-        self.has(UNASKED) && is_reaction && len < crate::tcp::REQUEST as u32
-    }
-
-    /// Notes new data of the server. `is_pushed`: the segment has the flag PSH or FIN.
-    #[inline(always)]
-    pub const fn server_sends(&mut self, len: u32, is_pushed: bool, now: u32) {
-        let pause = since(now, self.heard_at);
-        self.heard_at = now;
-        if self.is_no_answer(len) {
-            return;
-        }
-        if self.has(WAITING) {
-            self.note_answer(now);
-        } else if self.turns == 0 {
-            self.flags |= GREETED;
-            if len > sizes::SETTINGS_ALONE {
-                self.flags |= UNFRAMED;
-            }
-            self.turns = 1;
-        } else if pause >= 4 * BURST_MS {
-            self.flags |= UNASKED;
-        }
-        self.flags &= !(WAITING | CANCELLED | BLOCKED | MORE);
-        if !is_pushed && len >= sizes::LARGE {
-            self.flags |= MORE;
-        }
-        self.reply = self.reply.wrapping_add(len);
-        (self.last_reply, self.active_at) = (len, now);
-    }
-
-    /// True for session tickets, control frames and the goodbye of TLS.
-    #[inline(always)]
-    const fn is_no_answer(&mut self, len: u32) -> bool {
-        // The status of a call whose deadline has passed at both ends.
-        if self.flags & (CANCELLED | GOODBYE) == CANCELLED | GOODBYE {
-            self.flags &= !GOODBYE;
-            return true;
-        }
-        if self.has(TICKETS) {
-            let is_second = self.last_reply != 0;
-            let are_both = !is_second && sizes::are_two_tickets(len);
-            if is_second || are_both {
-                self.flags &= !TICKETS;
-            }
-            if are_both {
-                return true;
-            }
-            if len == self.last_reply && sizes::is_ticket(len) {
-                if self.request != 0 && !self.has(WAITING) {
-                    self.flags |= WAITING;
-                    self.take_back_answer();
-                }
-                self.reply = 0;
-                return true;
-            }
-        }
-        let len = len.wrapping_sub(self.overhead);
-        if len == sizes::SETTINGS_ACK
-            && self.turns == 1
-            && self.flags & (GREETED | UNFRAMED) == GREETED
-        {
-            self.flags |= FRAMED;
-            // It answers the preface, but no request.
-            return self.requested > sizes::PREFACE;
-        }
-        self.overhead != 0 && len == sizes::ALERT || self.has(FRAMED) && sizes::is_control(len)
-    }
-
-    #[inline(always)]
-    const fn note_answer(&mut self, now: u32) {
-        let waited = since(now, self.spoke_at);
-        if waited >= POLL_MS {
-            self.flags |= POLLS;
-        }
-        if self.bursts > 1 {
-            self.streak /= 2;
-        } else if self.streak < 4 * RELIABLE {
-            let is_call = since(self.asked_at, self.before_at) >= BURST_MS;
-            self.streak += if is_call { CALL } else { 1 };
-        }
-        self.flags &= !UNASKED;
-        (self.turns, self.reply) = (self.turns.saturating_add(1), 0);
-        self.unsaved.answers = self.unsaved.answers.wrapping_add(1);
-        self.unsaved.answer_ms = self.unsaved.answer_ms.wrapping_add(waited);
-    }
-
-    #[inline(always)]
-    const fn take_back_answer(&mut self) {
-        self.unsaved.answers = self.unsaved.answers.saturating_sub(1);
     }
 
     /// True if the server has answered each request at once so far, or the client has cancelled a call.
     #[inline(always)]
     pub const fn expects_answer(&self) -> bool {
-        !self.has(POLLS) && (self.streak >= RELIABLE || self.has(CANCELLED))
+        // Inside TLS, a cancellation may share its record with the next request. Both together are still short.
+        let retries = self.flags & (FRAMED | BLOCKED | ASKS) == FRAMED | BLOCKED | ASKS
+            && self.bursts >= judge::STREAM
+            && self.burst < crate::tcp::REQUEST as u32;
+        !self.has(POLLS) && (self.streak >= RELIABLE || self.has(CANCELLED) || retries)
     }
 }

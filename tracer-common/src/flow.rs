@@ -30,6 +30,10 @@ pub struct Counts {
     pub endings: [u64; ENDINGS],
     /// Packets that the pod has sent again.
     pub resent: u64,
+    /// Connections that the server has closed or reset at a request, after it had answered an earlier one.
+    pub lost_later: u64,
+    /// The sum of the times from each request to such a close or reset, first requests included. Milliseconds.
+    pub lost_ms: u64,
 }
 
 impl Counters for Counts {}

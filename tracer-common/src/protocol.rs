@@ -1,8 +1,19 @@
 //! The protocols that tracer recognises by their headers, and the errors that they show. Only these numbers leave the kernel.
 
 pub mod error;
+mod hello;
+mod http;
+mod login;
+mod message;
+mod reader;
+mod tls;
 
 use zerocopy::{FromBytes, Immutable, IntoBytes, KnownLayout};
+
+pub use self::{
+    message::{HEAD, Head, Role},
+    reader::{Reader, Turn},
+};
 
 /// Declares an enum whose variants have a number for the kernel and a name for users.
 macro_rules! named {

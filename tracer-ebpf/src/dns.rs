@@ -58,7 +58,7 @@ pub fn dns_egress(ctx: SkBuffContext) -> i32 {
             let _ = on_egress(&ctx, &carrier, &mut query); // what cannot be read is no DNS
         }
     } else {
-        exchanges::note::<true>(ctx.as_ptr() as u64, segment);
+        exchanges::note::<true>(ctx.skb.skb, segment);
     }
     1 // pass, always
 }
@@ -77,7 +77,7 @@ pub fn dns_ingress(ctx: SkBuffContext) -> i32 {
             let _ = on_ingress(&ctx, &carrier, &mut answer); // what cannot be read is no DNS
         }
     } else {
-        exchanges::note::<false>(ctx.as_ptr() as u64, segment);
+        exchanges::note::<false>(ctx.skb.skb, segment);
     }
     1 // pass, always
 }

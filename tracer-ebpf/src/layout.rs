@@ -140,6 +140,13 @@ pub static NF_HOOK_SLOW_START: Global<u64> = Global::new(0);
 #[unsafe(no_mangle)]
 pub static NF_HOOK_SLOW_END: Global<u64> = Global::new(0);
 
+/// Address of io_poll_wake(), 0 where it is not known: wakes a request of io_uring.
+#[unsafe(no_mangle)]
+pub static IO_POLL_WAKE_START: Global<u64> = Global::new(0);
+/// Where it ends.
+#[unsafe(no_mangle)]
+pub static IO_POLL_WAKE_END: Global<u64> = Global::new(0);
+
 /// Inode of the node's network namespace, if other nodes may share the kernel; else 0. See [`crate::node`].
 #[unsafe(no_mangle)]
 pub static NODE_NETNS: Global<u32> = Global::new(0);

@@ -56,6 +56,16 @@ pub fn reserve<T: 'static>(
     }
 }
 
+/// The same for a record that must not suppress others. It passes only while half of the hook's budget is left.
+#[inline(always)]
+pub fn reserve_spare<T: 'static>(hook: Hook, now_ns: u64) -> Option<RingBufEntry<T>> {
+    let (window, mut second) = (RATE_WINDOWS.get(hook as u32)?, now_ns / SECOND_NS);
+    if window.second == second && 2 * window.used >= EVENT_RATE.load() {
+        return None;
+    }
+    reserve(hook, now_ns, &mut second)
+}
+
 /// A new key found its map full.
 #[inline(always)]
 pub fn count_full(map: ClientMap) {

@@ -1,6 +1,6 @@
 //! Hook `tcp`: connection attempts and how they ended, what was sent again, resets, silence.
 //!
-//! Raw tracepoints on changes only. The programs of the hook `dns` pass the sizes of segments to [`exchanges`].
+//! Raw tracepoints on changes only. The programs of the hook `dns` pass the segments to [`exchanges`].
 //! All are attributed by the
 //! socket: most run in softirqs, where the current task is unrelated.
 //!
@@ -18,12 +18,14 @@ mod errors;
 pub mod exchanges;
 mod flows;
 mod follow_up;
+mod headers;
 mod inspect;
 pub mod late_close;
 mod life;
 mod lost_answer;
 mod outcome;
 mod paths;
+mod protocol_errors;
 mod proxy;
 pub mod report;
 mod reset;
@@ -391,6 +393,9 @@ fn try_reset(ctx: &RawTracePointContext, pass: Pass) -> Option<()> {
             if pass.must_count(sk, RESET_KEY) {
                 let first = if state == ESTABLISHED { how::FIRST } else { 0 };
                 conclude(sk, first | how::BY_PEER | RESET);
+                if state != ESTABLISHED {
+                    outcome::tcp_note_late_reset(sk);
+                }
                 count_event(sk, Outcome::Reset, 0);
             }
             None

@@ -1,15 +1,16 @@
 //! Decides how a connection has ended, and whether an open one has stalled.
 
 use super::{
-    EARLY, Exchange,
+    EARLY, Exchange, PROMPT_MS,
     flag::{
-        BLOCKED, BY_SERVER, CANCELLED, CLOSING, FRAMED, GOODBYE, GREETED, HOLE, MORE, POLLS,
-        UNACCEPTED, UNASKED, WAITING,
+        ADOPTED, ASKS, BLOCKED, BY_SERVER, CANCELLED, CLOSING, FRAMED, GOODBYE, GREETED, HOLE,
+        LATE, LONE, MORE, POLLS, REACTED, UNACCEPTED, UNASKED, UNSURE, WAITING,
     },
     since, sizes,
 };
 use crate::{
     ending::Ending,
+    protocol::Protocol,
     tcp::{self, GIVEN_UP_NS, UNREAD_MS},
 };
 
@@ -21,12 +22,14 @@ const STOPPED_MS: u32 = 500;
 const HALFWAY_MS: u32 = 3_000;
 /// The same if its request has had no answer for so long.
 const STALLED_MS: u32 = 10_000;
+/// A client that closes after this time may end a long poll, or an idle connection.
+const LONG_POLL_MS: u32 = 8_000;
 /// A first request that waits longer is taken for a subscription.
 const SUBSCRIBED_MS: u32 = 600_000;
 /// A reset right after so many bytes of an answer cuts it off. A server may end a short, whole answer with a reset.
 const DOWNLOAD: u32 = 65_536;
 /// A client that sends so many bursts without an answer streams data, unless it usually gets answers.
-const STREAM: u32 = 3;
+pub(super) const STREAM: u32 = 3;
 
 /// Bits of [`Socket::flags`].
 pub mod socket {
@@ -90,7 +93,68 @@ impl Exchange {
 
     #[inline(always)]
     const fn is_goodbye(&self) -> bool {
-        self.has(WAITING) && self.turns != 0 && self.burst <= sizes::LONGEST_GOODBYE
+        self.flags & (WAITING | ASKS) == WAITING
+            && self.turns != 0
+            && self.burst
+                <= if self.is_blind() {
+                    sizes::LONGEST_ALERTS
+                } else {
+                    sizes::LONGEST_GOODBYE
+                }
+    }
+
+    /// True if it may carry TLS that was not recognised.
+    #[inline(always)]
+    const fn is_blind(&self) -> bool {
+        self.reader.is(Protocol::Unknown) || self.has(ADOPTED) && self.reader.is(Protocol::Other)
+    }
+
+    /// An end has sent the first FIN or reset. Decides who has ended the connection, and what that says of its last message.
+    #[inline(always)]
+    pub const fn close(&mut self, is_by_server: bool, now: u32) {
+        let is_by_server = match self.closer(now) {
+            Some(is_server) => is_server,
+            None => is_by_server,
+        };
+        let quiet = since(now, self.active_at);
+        if is_by_server {
+            self.flags |= BY_SERVER;
+            // It has not waited for the request.
+            if self.reader.is_only_handshake() && self.reply == 0 && quiet < PROMPT_MS {
+                self.flags |= WAITING | ASKS;
+            }
+        } else if !self.has(WAITING) {
+            self.reader
+                .client_leaves(since(now, self.asked_at) < PROMPT_MS);
+        }
+        let lacks_answer = if is_by_server {
+            quiet < PROMPT_MS
+        } else {
+            quiet >= PROMPT_MS && quiet < LONG_POLL_MS
+        };
+        if self.has(LONE) && (lacks_answer || self.has(BLOCKED)) {
+            self.take_back_answer();
+            let is_sure = self.has(BLOCKED) || !is_by_server && self.reader.renews_ticket();
+            self.flags |= !is_sure as u32 * UNSURE;
+        }
+    }
+
+    /// Notes a segment after the outcome was counted.
+    #[inline(always)]
+    pub const fn note_late(&mut self, is_of_server: bool, len: u32) {
+        let may_be_alerts = self.reader.is(Protocol::Tls) || self.is_blind();
+        let is_goodbye = len
+            <= if may_be_alerts {
+                sizes::LONGEST_ALERTS
+            } else {
+                sizes::LONGEST_GOODBYE
+            };
+        if is_of_server {
+            // More is a late answer.
+            self.flags |= (is_goodbye && self.turns != 0) as u32 * REACTED;
+        } else {
+            self.flags |= !is_goodbye as u32 * LATE;
+        }
     }
 
     #[inline(always)]
@@ -103,9 +167,9 @@ impl Exchange {
     pub const fn is_full(&self, mss: u32) -> bool {
         self.last_reply >= sizes::LARGE
             && (self.last_reply.is_multiple_of(mss)
-                || self.reply.is_multiple_of(sizes::RECORD + sizes::TLS_13)
-                || self.last_reply == sizes::RECORD + sizes::TLS_13
-                || self.last_reply == sizes::RECORD + sizes::TLS_12)
+                || self.last_reply.is_multiple_of(sizes::RECORDS[0])
+                || self.last_reply.is_multiple_of(sizes::RECORDS[1])
+                || self.reader.rest[1] != 0)
     }
 
     /// True if the server had more to send. A whole answer may end with a full packet, but then no thread waits.
@@ -129,7 +193,9 @@ impl Exchange {
     /// The outcome of a connection that ends.
     #[inline(always)]
     pub const fn outcome(&self, socket: Socket) -> Ending {
-        if socket.has(TIMED_OUT) {
+        if self.reader.has_failed() {
+            self.success()
+        } else if socket.has(TIMED_OUT) {
             Ending::Stalled
         } else if self.has(BY_SERVER) {
             self.server_ends(socket)
@@ -142,9 +208,12 @@ impl Exchange {
         }
     }
 
+    /// The outcome if nothing is missing.
     #[inline(always)]
-    const fn success(&self) -> Ending {
-        if self.turns == 0 || self.overhead != 0 && self.request == 0 && self.reply < sizes::LARGE {
+    pub const fn success(&self) -> Ending {
+        if self.turns == 0
+            || self.reader.is_only_handshake() && (self.request != 0 || self.reply < sizes::LARGE)
+        {
             Ending::Unused
         } else {
             Ending::Answered
@@ -219,12 +288,7 @@ impl Exchange {
         if self.has(GOODBYE) || self.streams() {
             return false;
         }
-        let is_alert = self.burst == sizes::ALERT + sizes::TLS_13
-            || self.burst == sizes::ALERT + sizes::TLS_12;
-        let has_waited = since(now, self.spoke_at) >= GIVEN_UP_MS;
-        // With a known overhead, single goodbyes never count as data. Two in one segment are longer than this.
-        let is_message = self.burst < 2 * self.overhead + 2 * sizes::ALERT + 1;
-        !self.is_goodbye() || !is_alert && (is_message || self.has(BLOCKED) || has_waited)
+        !self.is_goodbye() || self.has(BLOCKED | FRAMED) || since(now, self.spoke_at) >= GIVEN_UP_MS
     }
 
     /// Whether the client's end of an open connection has stalled.

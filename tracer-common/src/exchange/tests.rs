@@ -1,17 +1,29 @@
 //! Connections as scripts: `>78` is a segment of the client, `<200` one of the server, `<1448…` one without PSH, `2000` a pause
-//! in milliseconds, and `sleeps` a look at which a thread of the client waits.
+//! in milliseconds, and `sleeps` a look at which a thread of the client waits. `>78:GET_/` starts with that text, where `_` is a
+//! space, and `<9?` is lost. `tests/replay` has the connections of real programs.
 
-use super::{judge::*, *};
+extern crate std;
+
+use std::vec::Vec;
+
+use super::{judge::*, segment::advance, *};
 use crate::ending::Ending::{self, *};
 
-/// The handshake of TLS 1.3 up to the client's Finished.
-const TLS: &str = ">517 <1300 >80";
 /// Four calls on a pooled connection.
 const POOL: &str = "100 >90 <200 100 >90 <200 100 >90 <200 100 >90 <200 100";
-/// The first frames of gRPC.
-const GRPC: &str = ">82 <46 >9 <9";
 
 fn play(parts: &[&str]) -> (Exchange, u32) {
+    play_with(parts, &mut Vec::new())
+}
+
+fn error_codes(script: &str) -> Vec<u32> {
+    let mut codes = Vec::new();
+    play_with(&[script], &mut codes);
+    codes
+}
+
+fn play_with(parts: &[&str], codes: &mut Vec<u32>) -> (Exchange, u32) {
+    let mut gap = 0;
     // Just before the time wraps around.
     let mut now = u32::MAX - 500;
     let mut exchange = Exchange {
@@ -19,10 +31,16 @@ fn play(parts: &[&str]) -> (Exchange, u32) {
         ..Exchange::default()
     };
     for step in parts.iter().flat_map(|part| part.split_whitespace()) {
-        let number = || step.trim_matches(['<', '>', '…']).parse().unwrap();
+        let (step, text) = step.split_once(':').unwrap_or((step, ""));
+        let number = || -> u32 { step.trim_matches(['<', '>', '…', '?']).parse().unwrap() };
         match step.as_bytes()[0] {
-            b'>' => exchange.client_sends(number(), now),
-            b'<' => exchange.server_sends(number(), !step.ends_with('…'), now),
+            _ if step.ends_with('?') => gap = number().cast_signed(),
+            sign @ (b'>' | b'<') => {
+                let mut payload = text.replace('_', " ").replace('|', "\r\n").into_bytes();
+                payload.resize(number() as usize, b'.');
+                let data = (core::mem::take(&mut gap), &*payload, !step.ends_with('…'));
+                exchange.replay(sign == b'<', data, now, |error| codes.push(error.code()));
+            }
             b's' => exchange.flags |= flag::BLOCKED,
             _ => now = now.wrapping_add(number()),
         }
@@ -58,30 +76,58 @@ fn the_last_exchange_decides() {
 }
 
 #[test]
-fn a_tls_handshake_and_its_tickets_are_no_answer() {
-    for rest in [
-        ">100",
-        ">100 <255 <255",
-        "<255 >100 <255",
-        "<255 <255 >100",
-        ">100 <510",
-    ] {
-        assert_eq!(client_closes(&[TLS, rest, "2000 >24"]), GivenUp, "{rest}");
-        assert_eq!(server_closes(&[TLS, rest, "<24"]), Closed, "{rest}");
-        assert_eq!(
-            client_closes(&[TLS, rest, "<255 2000 >24"]),
-            Answered,
-            "{rest}"
-        );
+fn no_size_makes_plain_traffic_tls() {
+    for len in 10..200 {
+        let request = std::format!(">{len} 2000");
+        assert_eq!(client_closes(&[">200 <5", &request]), GivenUp, "{len}");
     }
+}
+
+#[test]
+fn quick_answers_end_the_exemption_of_a_slow_one() {
+    let (slow, hang) = (">90 6000 <200", ">90 11000");
+    assert_eq!(stall(&[POOL, slow, POOL, hang], 0), None);
+    assert_eq!(
+        stall(&[slow, POOL, POOL, POOL, POOL, hang], 0),
+        Some(Stall::Overdue)
+    );
+}
+
+#[test]
+fn only_the_start_of_an_answer_is_a_status() {
+    let start = ">80:GET_/ <90:HTTP/1.1_200";
+    for (between, codes) in [
+        (">80:GET_/", &[503][..]),
+        (">80:PUT_/ <25:HTTP/1.1_100 >900", &[503]),
+        ("", &[]),
+        ("5000 >80:chatter", &[]),
+        ("<1448… >80:GET_/", &[]),
+        (">80:GET_/ <1448?", &[]),
+        (">80:GET_/ <90:HTTP/1.1_101 >80:GET_/", &[]),
+        (">80:CONNECT_a <90:HTTP/1.1_200 >80:GET_/", &[]),
+    ] {
+        let script = std::format!("{start} {between} <90:HTTP/1.1_503");
+        assert_eq!(error_codes(&script), codes, "{script}");
+    }
+    for script in ["<90:HTTP/1.1_408", ">80:GET_/ <1448? <90:HTTP/1.1_503"] {
+        assert_eq!(error_codes(script), [], "{script}");
+    }
+}
+
+#[test]
+fn a_stored_value_is_no_refusal_of_redis() {
+    let refusal = ">30:*2|$3 <40:-ERR_max_number_of";
+    assert_eq!(error_codes(refusal).len(), 1);
+    assert_eq!(
+        error_codes(&std::format!(">30:*2|$3 <1448:$9000 {refusal}")),
+        []
+    );
 }
 
 #[test]
 fn probes_and_connections_that_are_opened_ahead_are_unused() {
     assert_eq!(client_closes(&[]), Unused);
     assert_eq!(client_closes(&["30000"]), Unused);
-    assert_eq!(client_closes(&[TLS, "<255 <255 30000 >24"]), Unused);
-    assert_eq!(server_closes(&[TLS, "30000 <24"]), Unused);
 }
 
 #[test]
@@ -90,15 +136,6 @@ fn a_missing_greeting_is_a_failure_only_if_the_server_usually_greets() {
     assert_eq!(ends(&["1"], 0, socket::GREETS), Unused);
     assert_eq!(stall(&["11000"], socket::GREETS), Some(Stall::Overdue));
     assert_eq!(stall(&["11000"], 0), None);
-}
-
-#[test]
-fn control_frames_of_http2_are_neither_request_nor_answer() {
-    assert_eq!(client_closes(&[GRPC, ">300 <30 >17 2000 >13"]), GivenUp);
-    assert_eq!(client_closes(&[GRPC, ">300 <150 >30 <17 2000"]), Answered);
-    assert_eq!(client_closes(&[GRPC, "30000"]), Answered);
-    let cancelled = [GRPC, ">300 6000 >13 >50 6000"];
-    assert_eq!(stall(&cancelled, 0), Some(Stall::Overdue));
 }
 
 #[test]
@@ -147,77 +184,7 @@ fn a_segment_that_is_sent_again_is_not_new() {
     let mut next = 0;
     let ends = [u32::MAX - 5, 100, u32::MAX - 5, 100, 101];
     assert_eq!(
-        ends.map(|end| advance(&mut next, end)),
-        [true, true, false, false, true]
+        ends.map(|end| advance(&mut next, end, 1)),
+        [Some(0), Some(105), None, None, Some(0)]
     );
-}
-
-/// As tcpdump has shown them.
-#[test]
-fn sequences_of_real_programs_get_their_outcome() {
-    let psql_tls = ">8 <1 >293 <99 >332 <680 >74 >61 <436";
-    let curl_h2 = ">517 <756 >80 >86 >62 <271 <271 <71 >31";
-    let grpc = "<46 >91 <9 >281 <17 >17";
-    for (start, answer, goodbye) in [
-        ([">39 <414", ">26"], "<66", ">5"),
-        ([psql_tls, ">48"], "<88", ">27 >24"),
-        ([">169 <606 >158 <51", ">105"], "<200", ">31"),
-        ([">169 <606 >158 <51 <69", ">93 >69 >38 <38"], "<200", ""),
-        ([curl_h2, ""], "<181 <31", ""),
-        ([grpc, ""], "<238 >17 <17", ">13 <126"),
-    ] {
-        let outcome = |answer| client_closes(&[start[0], start[1], answer, "2000", goodbye]);
-        assert_eq!(
-            [outcome(answer), outcome("")],
-            [Answered, GivenUp],
-            "{start:?}"
-        );
-    }
-}
-
-#[test]
-fn the_order_of_tickets_settings_and_the_first_request_does_not_matter() {
-    let client = [">86", ">62"];
-    for server in [
-        &["<271", "<271", "<71"][..],
-        &["<271", "<271", "<62", "<31"],
-    ] {
-        // The last frame acknowledges the client's first.
-        for first in 0..server.len() {
-            for second in first..=server.len() {
-                let (start, middle, end) =
-                    (&server[..first], &server[first..second], &server[second..]);
-                let parts = [
-                    &[TLS],
-                    start,
-                    &client[..1],
-                    middle,
-                    &client[1..],
-                    end,
-                    &[">31 2000"],
-                ]
-                .concat();
-                assert_eq!(client_closes(&parts), GivenUp, "{parts:?}");
-            }
-        }
-    }
-}
-
-#[test]
-fn pings_after_an_answer_of_grpc_are_no_request() {
-    for start in ["<46 >91 <9", GRPC] {
-        for rest in [
-            "<17 <238 >47 <17",
-            "<17 <238 >34 <17 >13",
-            "<255 >17 <17 >30",
-        ] {
-            assert_eq!(
-                client_closes(&[start, ">260", rest, "200"]),
-                Answered,
-                "{start} {rest}"
-            );
-        }
-        assert_eq!(client_closes(&[start, "30000"]), Answered);
-    }
-    assert_eq!(client_closes(&["<46 >91 >260 <9 <17 >17 2000"]), GivenUp);
 }

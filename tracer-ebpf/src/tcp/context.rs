@@ -214,18 +214,22 @@ pub extern "C" fn tcp_note_answered(sk: u64) -> u64 {
 /// The same without a call.
 #[inline(always)]
 pub fn note_answered(sk: u64, key: &Key, ends: &Ends) -> Option<()> {
-    let caller = caller(key, called(ends, key.net_cookie))?;
-    if caller.unanswered != 0 {
-        (caller.answered, caller.unanswered) = (0, 0);
-    }
-    caller.answered = caller.answered.saturating_add(1);
+    add_answers(caller(key, called(ends, key.net_cookie))?, 1);
     paths::try_note(sk, ends, 0)
 }
 
-/// The current process gives up a connection without an answer.
+#[inline(always)]
+fn add_answers(caller: &mut Caller, answers: u16) {
+    if caller.unanswered != 0 {
+        (caller.answered, caller.unanswered) = (0, 0);
+    }
+    caller.answered = caller.answered.saturating_add(answers);
+}
+
+/// The current process gives up a connection without an answer. `answers`: those to its earlier requests.
 #[unsafe(no_mangle)]
 #[inline(never)]
-pub extern "C" fn tcp_note_unanswered(key: *const Key, ends: *const Ends) -> u64 {
+pub extern "C" fn tcp_note_unanswered(key: *const Key, ends: *const Ends, answers: u64) -> u64 {
     // SAFETY: the caller passes valid pointers, or null.
     let (Some(key), Some(ends)) = (unsafe { key.as_ref() }, unsafe { ends.as_ref() }) else {
         return 0;
@@ -233,6 +237,9 @@ pub extern "C" fn tcp_note_unanswered(key: *const Key, ends: *const Ends) -> u64
     let Some(caller) = caller(key, called(ends, key.net_cookie)) else {
         return 0;
     };
+    if answers != 0 {
+        add_answers(caller, answers as u16);
+    }
     caller.unanswered = caller.unanswered.saturating_add(1);
     // SAFETY: the helper has no precondition.
     let task = unsafe { bpf_get_current_task() };

@@ -2,13 +2,13 @@
 //!
 //! The functions with C linkage are global: see [`crate::util`].
 
-use aya_ebpf::helpers::generated::bpf_jiffies64;
-use tracer_common::{
-    exchange::{EXCHANGES as LEN, Exchange, advance, flag, since},
-    tcp::REQUEST,
-};
+use aya_ebpf::{bindings::__sk_buff, helpers::generated::bpf_jiffies64};
+use tracer_common::exchange::{EXCHANGES as LEN, Exchange, flag, segment::advance, since};
 
-use super::socket::{ESTABLISHED, age_ms, has_fields, is_accepted};
+use super::{
+    headers::{OF_SERVER, tcp_read_segment},
+    socket::{ESTABLISHED, age_ms, has_fields, is_accepted},
+};
 use crate::{
     layout::*,
     maps::{EXCHANGE_SETS, EXCHANGES},
@@ -63,6 +63,7 @@ pub fn follow(sk: u64) -> Option<u32> {
     let exchange = at(place)?;
     clear(exchange);
     (exchange.flags, exchange.active_at) = (is_accepted(sk) as u32 * flag::SERVER, now());
+    exchange.next_received = read_fast(sk, OFF_TCP_SOCK_RCV_NXT.load())?;
     Some(place)
 }
 
@@ -102,11 +103,11 @@ fn adopt(sk: u64, place: u32, fin: u64) -> Option<()> {
 
 /// Notes a segment. `SENT`: it leaves its socket; else it arrives. Inlined, because a call would take as long as all of it.
 #[inline(always)]
-pub fn note<const SENT: bool>(skb: u64, segment: Segment) -> Option<()> {
+pub fn note<const SENT: bool>(skb: *mut __sk_buff, segment: Segment) -> Option<()> {
     if segment.len == 0 || !is_active() {
         return None;
     }
-    let sk = read_fast::<u64>(skb, OFF_SK_BUFF_SK.load())?;
+    let sk = read_fast::<u64>(skb as u64, OFF_SK_BUFF_SK.load())?;
     let place = match places(sk)?.find() {
         Some(place) => place,
         None => follow_late(sk)?,
@@ -115,36 +116,43 @@ pub fn note<const SENT: bool>(skb: u64, segment: Segment) -> Option<()> {
     prefetch(exchange, 64);
     let is_of_server = exchange.has(flag::SERVER) == SENT;
     if exchange.has(flag::ENDED) {
-        // More is a late answer, and no goodbye.
-        let is_goodbye = is_of_server && exchange.turns != 0 && (segment.len as u64) < REQUEST;
-        exchange.flags |= is_goodbye as u32 * flag::REACTED;
+        exchange.note_late(is_of_server, segment.len);
         return None;
     }
+    let next = if SENT {
+        &mut exchange.next_sent
+    } else {
+        &mut exchange.next_received
+    };
     let unsaved = &mut exchange.unsaved;
-    if SENT {
-        if !advance(&mut exchange.next_sent, segment.end) {
+    let Some(gap) = advance(next, segment.end, segment.len) else {
+        if SENT {
             unsaved.resent += 1;
-            return None;
+        } else if is_of_server {
+            // It may fill a gap, so the answer has not stopped.
+            exchange.heard_at = now();
         }
+        return None;
+    };
+    if SENT {
         unsaved.packets += 1;
         unsaved.sent += segment.len as u64;
         // Data that completes the handshake passes the hook with the listener as its socket.
         if is_of_server && exchange.turns == 0 && !exchange.has(flag::WAITING) {
             tcp_adopt(sk, place as u64, 0);
         }
-    } else if advance(&mut exchange.next_received, segment.end) {
-        unsaved.received += segment.len as u64;
     } else {
-        // It may fill a gap, so the answer has not stopped.
-        if is_of_server {
-            exchange.heard_at = now();
-        }
-        return None;
+        unsaved.received += segment.len as u64;
+    }
+    let len = segment.len as u64 | (is_of_server as u64 * OF_SERVER);
+    let is_read = READS_HEADERS.load() != 0
+        && exchange.wants_headers(is_of_server, segment.len)
+        && tcp_read_segment(skb, sk, place as u64, len, gap as u64) != 0;
+    if !is_read {
+        exchange.skip_segment(is_of_server, segment.len, now());
     }
     if is_of_server {
-        exchange.server_sends(segment.len, segment.is_pushed, now());
-    } else {
-        exchange.client_sends(segment.len, now());
+        exchange.end_reply(segment.len, segment.is_pushed);
     }
     Some(())
 }

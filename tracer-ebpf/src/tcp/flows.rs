@@ -65,6 +65,7 @@ pub fn save(sk: u64, place: u32) -> Option<u32> {
     if is_new {
         note_connection(sk, exchange, flow);
     }
+    flow.protocols |= ((exchange.turns != 0) as u8) << (exchange.reader.protocol & 7);
     let (unsaved, counts) = (&exchange.unsaved, &mut flow.counts);
     if unsaved.answers != 0 {
         counts.answers += unsaved.answers as u64;

@@ -22,8 +22,9 @@ pub fn is_unaccepted(sk: u64) -> bool {
     OFF_SOCK_WAIT_QUEUE.load() != ABSENT && read_fast(sk, OFF_SOCK_WAIT_QUEUE.load()) == Some(0_u64)
 }
 
-/// True if a thread sleeps on this socket, in `read_fast()`, `poll()` or `select()`. An entry of epoll shows nothing, because it
-/// stays while the connection is idle. It has no `private` (`ep_ptable_queue_proc` in fs/eventpoll.c).
+/// True if a thread sleeps on this socket, in `read()`, `poll()` or `select()`. An entry of epoll shows nothing, because it
+/// stays while the connection is idle. It has no `private` (`ep_ptable_queue_proc` in fs/eventpoll.c). An entry of
+/// io_uring stays too, and only its function shows that (`__io_queue_proc` in io_uring/poll.c).
 #[inline(always)]
 fn has_sleeper(sk: u64) -> Option<bool> {
     if OFF_SOCK_WAIT_QUEUE.load() == ABSENT
@@ -37,7 +38,11 @@ fn has_sleeper(sk: u64) -> Option<bool> {
     let first = read_fast::<u64>(queue, OFF_SOCKET_WQ_HEAD.load())?;
     let entry = first.wrapping_sub(OFF_WAIT_ENTRY_LIST.load() as u64);
     let is_empty = first == queue + OFF_SOCKET_WQ_HEAD.load() as u64;
-    Some(!is_empty && read_fast::<u64>(entry, OFF_WAIT_ENTRY_PRIVATE.load())? != 0)
+    if is_empty {
+        return Some(false);
+    }
+    let [private, function] = read_fast::<[u64; 2]>(entry, OFF_WAIT_ENTRY_PRIVATE.load())?;
+    Some(private != 0 && !(IO_POLL_WAKE_START.load()..IO_POLL_WAKE_END.load()).contains(&function))
 }
 
 /// The bits of [`socket`] for the exchange and the flow at these places. It also sets the flags of the exchange that only the
@@ -94,6 +99,10 @@ fn of_flow(exchange: &Exchange, flow: &Flow) -> u32 {
 pub fn describe(sk: u64, dialogue: &mut Dialogue) -> Option<()> {
     let exchange = exchanges::of(sk)?;
     (dialogue.flags, dialogue.ending) = (exchange.flags, exchange.ending);
+    let reader = &exchange.reader;
+    (dialogue.protocol, dialogue.step, dialogue.answers) =
+        (reader.protocol, reader.step, exchange.answers);
+    dialogue.error = reader.error * (reader.has_failed() | (dialogue.errors != 0)) as u32;
     dialogue.turns = exchange.turns.min(u16::MAX as u32 - 1) as u16 + 1;
     if exchange.has(flag::WAITING) && exchange.turns != 0 && exchange.bursts == 1 {
         dialogue.reused_ms = since(exchange.asked_at, exchange.before_at);

@@ -11,6 +11,7 @@ use tracer_common::{
         since,
     },
     flow::Flow,
+    protocol::Protocol,
     tcp::{Ends, Outcome},
 };
 
@@ -20,6 +21,7 @@ use super::{
     exchanges::{self, tcp_adopt, tcp_follow},
     flows,
     inspect::tcp_inspect,
+    protocol_errors::tcp_count_error,
 };
 use crate::{
     layout::*,
@@ -81,7 +83,7 @@ extern "C" fn tcp_conclude(sk: u64, how: u64) -> u64 {
 }
 
 #[inline(always)]
-fn try_conclude(sk: u64, how: u32) -> Option<u64> {
+fn try_conclude(sk: u64, mut how: u32) -> Option<u64> {
     let place = exchanges::places(sk)?.find();
     let place = place.map_or_else(|| tcp_follow(sk), u64::from);
     let exchange = exchanges::at(place as u32)?;
@@ -90,7 +92,9 @@ fn try_conclude(sk: u64, how: u32) -> Option<u64> {
         if exchange.turns | exchange.request == 0 && has_carried_data(sk, fin) == Some(true) {
             tcp_adopt(sk, place, fin);
         }
-        if exchange.has(flag::SERVER) != (how & how::BY_PEER != 0) {
+        if exchange.reader.protocol >= Protocol::Tls as u8 || how & socket::RESET != 0 {
+            how = tcp_first_close(sk, place, how as u64) as u32;
+        } else if exchange.has(flag::SERVER) != (how & how::BY_PEER != 0) {
             exchange.flags |= flag::BY_SERVER;
         }
     }
@@ -100,7 +104,7 @@ fn try_conclude(sk: u64, how: u32) -> Option<u64> {
     let is_plain = !exchange.has(flag::WAITING | flag::MORE | flag::BLOCKED)
         && how & socket::TIMED_OUT == 0
         && (how & socket::RESET == 0 || exchange.turns == 0)
-        && (exchange.overhead == 0 || exchange.request != 0)
+        && !exchange.reader.is_only_handshake()
         && (exchange.turns != 0 || flow.greetings == 0)
         && since(flow.used_at, exchange.active_at) < AT_ONCE_MS;
     let mut word = 0;
@@ -128,7 +132,8 @@ fn try_conclude(sk: u64, how: u32) -> Option<u64> {
     let (counts, node) = (&mut client(&key, flow.netns)?.counts, node()?);
     let (side, ending) = (
         (exchange.flags & flag::SERVER) as usize,
-        exchange.ending as usize,
+        // What may have been answered counts so.
+        exchange.ending as usize * !exchange.has(flag::UNSURE) as usize,
     );
     if ending < ENDINGS {
         add(&mut counts.endings[side][ending], 1);
@@ -136,10 +141,55 @@ fn try_conclude(sk: u64, how: u32) -> Option<u64> {
         flow.counts.endings[ending] += 1;
     }
     flow.counts.ended_by_server += exchange.has(flag::BY_SERVER) as u64;
+    if ending == Ending::Closed as usize || ending == Ending::Reset as usize {
+        flow.counts.lost_later += (exchange.answers != 0) as u64;
+        flow.counts.lost_ms += since(flow.used_at, exchange.active_at) as u64;
+    }
     if is_plain && !exchange.has(flag::ADOPTED) {
         settle(sk, exchange, flow);
     }
     Some(word)
+}
+
+/// Lets the protocol say who has ended the connection, and why. Returns `how` for that end.
+#[unsafe(no_mangle)]
+#[inline(never)]
+extern "C" fn tcp_first_close(sk: u64, place: u64, how: u64) -> u64 {
+    first_close(sk, place, how as u32).map_or(how, u64::from)
+}
+
+#[inline(always)]
+fn first_close(sk: u64, place: u64, how: u32) -> Option<u32> {
+    let (exchange, now) = (exchanges::at(place as u32)?, exchanges::now());
+    exchange.close(exchange.has(flag::SERVER) != (how & how::BY_PEER != 0), now);
+    if exchange.has(flag::SERVER) && how & how::BY_PEER == 0 && exchange.turns == 0 {
+        let unread = read_fast::<u32>(sk, OFF_TCP_SOCK_RCV_NXT.load())?
+            .wrapping_sub(read_fast(sk, OFF_TCP_SOCK_COPIED_SEQ.load())?);
+        exchange
+            .reader
+            .server_leaves(exchange.request.wrapping_sub(unread));
+    }
+    if exchange.reader.has_new_error() {
+        tcp_count_error(sk, place);
+    }
+    Some(match exchange.closer(now) {
+        Some(true) => how & !socket::RESET,
+        Some(false) => how & !how::HALF,
+        None => how,
+    })
+}
+
+/// A reset has come after a FIN.
+#[unsafe(no_mangle)]
+#[inline(never)]
+pub extern "C" fn tcp_note_late_reset(sk: u64) -> u64 {
+    if let Some(exchange) = exchanges::of(sk)
+        && exchange.ending <= Ending::Unused as u16
+        && !exchange.has(flag::LATE)
+    {
+        exchange.flags |= flag::AFTER_CLOSE;
+    }
+    0
 }
 
 /// Notes an answered connection now, while its flow is at hand. That saves two calls at its very end.
@@ -226,7 +276,7 @@ fn judge(place: u32, flow: u32, flags: u32) -> Option<u64> {
     if exchange.has(flag::BY_SERVER) {
         return (flags & socket::RESET == 0).then(|| word(Outcome::Closed, quiet));
     }
-    if flags & how::HALF != 0 && !exchange.has(flag::BLOCKED | flag::EXPECTED) {
+    if flags & how::HALF != 0 && !exchange.has(flag::BLOCKED | flag::EXPECTED | flag::ASKS) {
         return None;
     }
     exchange.flags |= flag::REPORTED;

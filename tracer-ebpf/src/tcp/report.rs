@@ -3,6 +3,7 @@
 use aya_ebpf::helpers::bpf_ktime_get_ns;
 use tracer_common::{
     Hook, event,
+    exchange::flag,
     peers::{self, Kind},
     quota::place,
     tcp::{
@@ -14,7 +15,7 @@ use tracer_common::{
 use super::{
     context,
     counters::{client, node},
-    errors, follow_up, inspect, life, lost_answer, proxy, reset,
+    errors, exchanges, follow_up, inspect, life, lost_answer, proxy, reset,
     socket::{self, CLOSE, ESTABLISHED, FIN_WAIT1, SYN_SENT, ends_of, owner},
 };
 use crate::{
@@ -44,16 +45,17 @@ fn try_count_event(sk: u64, outcome: Outcome, waited_ns: u64) -> Option<()> {
     let (key, netns) = owner(sk)?;
     let value = client(&key, netns)?;
     let node = node()?;
+    let is_sure = tcp_is_unsure(sk) == 0;
     match outcome {
         Outcome::Reset => {
             add(&mut value.counts.resets, 1);
             add(&mut node.resets, 1);
         }
-        Outcome::Unanswered => {
+        Outcome::Unanswered if is_sure => {
             add(&mut value.counts.unanswered, 1);
             add(&mut node.unanswered, 1);
         }
-        Outcome::Unread | Outcome::Closed | Outcome::Stalled => {}
+        Outcome::Unanswered | Outcome::Unread | Outcome::Closed | Outcome::Stalled => {}
         _ => {
             add(&mut value.counts.silent, 1);
             add(&mut node.silent, 1);
@@ -63,7 +65,7 @@ fn try_count_event(sk: u64, outcome: Outcome, waited_ns: u64) -> Option<()> {
     if ends_of(sk, &mut ends) == 0 {
         return None;
     }
-    if matches!(outcome, Outcome::Unanswered) {
+    if is_sure && matches!(outcome, Outcome::Unanswered) {
         peer::count(
             &peers::Key {
                 address: ends.destination,
@@ -90,7 +92,8 @@ fn try_count_event(sk: u64, outcome: Outcome, waited_ns: u64) -> Option<()> {
     let mut end = End::of(sk, outcome, &ends);
     let is_unanswered = matches!(outcome, Outcome::Unanswered);
     if is_unanswered {
-        let word = context::tcp_note_unanswered(&raw const key, &raw const ends);
+        let word =
+            context::tcp_note_unanswered(&raw const key, &raw const ends, tcp_earlier_answers(sk));
         end.context = context::from_word(word);
         // A lost answer is noticed in a softirq, where the current task is unrelated.
         end.context.exited &= (end.gap != Gap::Received as u8) as u8;
@@ -100,6 +103,21 @@ fn try_count_event(sk: u64, outcome: Outcome, waited_ns: u64) -> Option<()> {
         follow_up::await_reaction(sk, &ends);
     }
     None
+}
+
+/// Global, as the next one: see [`crate::util`].
+#[unsafe(no_mangle)]
+#[inline(never)]
+extern "C" fn tcp_is_unsure(sk: u64) -> u64 {
+    exchanges::of(sk).is_some_and(|exchange| exchange.has(flag::UNSURE)) as u64
+}
+
+/// The answers on this connection, unless they may be those of a publisher's login.
+#[unsafe(no_mangle)]
+#[inline(never)]
+extern "C" fn tcp_earlier_answers(sk: u64) -> u64 {
+    let exchange = exchanges::of(sk).filter(|exchange| exchange.has(flag::ASKS | flag::EXPECTED));
+    exchange.map_or(0, |exchange| exchange.answers.min(u16::MAX as u32) as u64)
 }
 
 /// Not inlined: it needs its own stack frame.

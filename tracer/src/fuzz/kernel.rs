@@ -2,6 +2,10 @@
 
 use std::sync::LazyLock;
 
+use tracer_common::{
+    exchange::{Exchange, judge::Socket},
+    protocol::Protocol,
+};
 use tracer_model::event::question;
 
 use super::assert_plain;
@@ -38,6 +42,24 @@ pub(super) fn question(bytes: &[u8]) -> bool {
         assert!(text.bytes().all(|byte| byte.is_ascii_graphic()), "{text:?}");
     }
     !kind.is_empty()
+}
+
+/// The segments of one connection. Each has a byte of flags, two for its length, and its payload.
+pub(super) fn segments(mut bytes: &[u8]) -> bool {
+    let (mut exchange, mut now) = (Exchange::default(), 0_u32);
+    while let [flags, high, low, rest @ ..] = bytes {
+        let len = usize::from(u16::from_be_bytes([*high, *low])).min(rest.len());
+        let gap = [0, 0, 7, -7][usize::from(flags >> 2 & 3)];
+        now = now.wrapping_add(1 << (flags >> 4));
+        let data = (gap, &rest[..len], flags & 2 == 0);
+        exchange.replay(flags & 1 != 0, data, now, |error| {
+            assert!(error.kind().is_some())
+        });
+        bytes = &rest[len..];
+    }
+    exchange.close(bytes.is_empty(), now);
+    exchange.outcome(Socket { flags: 0, now });
+    Protocol::of(exchange.reader.protocol).expect("a protocol") > Protocol::Other
 }
 
 /// A cgroup's name, as a record, and what is read of its path.

@@ -24,9 +24,10 @@ const fn target(name: &'static str, from: &'static str, run: fn(&[u8]) -> bool) 
 }
 
 /// All of them.
-pub const TARGETS: [Target; 17] = [
+pub const TARGETS: [Target; 18] = [
     target("record", "the ring", kernel::record),
     target("question", "pods, by DNS", kernel::question),
+    target("segments", "pods, by TCP", kernel::segments),
     target(
         "cgroup",
         "the ring, and container runtimes' paths",

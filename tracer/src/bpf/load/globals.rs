@@ -39,7 +39,7 @@ pub struct Parameters {
 }
 
 /// Kernel functions that the programs recognise by address, and the globals for their bounds.
-const BOUNDS: [(&str, &str, &str); 6] = [
+const BOUNDS: [(&str, &str, &str); 7] = [
     ("___neigh_create", "NEIGH_CREATE_START", "NEIGH_CREATE_END"),
     (
         "neigh_periodic_work",
@@ -54,6 +54,7 @@ const BOUNDS: [(&str, &str, &str); 6] = [
     ("ndisc_error_report", "NDISC_ERROR_START", "NDISC_ERROR_END"),
     ("arp_error_report", "ARP_ERROR_START", "ARP_ERROR_END"),
     ("nf_hook_slow", "NF_HOOK_SLOW_START", "NF_HOOK_SLOW_END"),
+    ("io_poll_wake", "IO_POLL_WAKE_START", "IO_POLL_WAKE_END"),
 ];
 
 /// See the global of this name. Both the registers and the numbers are fixed by each architecture's ABI.

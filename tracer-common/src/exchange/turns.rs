@@ -1,0 +1,248 @@
+//! Notes whose turn it is after each message.
+
+use super::{
+    BURST_MS, EARLY, Exchange, RELIABLE,
+    flag::{
+        ADOPTED, ASKS, BLOCKED, CANCELLED, FRAMED, GOODBYE, GREETED, LONE, POLLS, UNASKED, WAITING,
+    },
+    since, sizes,
+};
+use crate::{
+    protocol::{Protocol, Role},
+    tcp::REQUEST,
+};
+
+/// An answer that takes this long may be that of a long poll.
+const POLL_MS: u32 = 5_000;
+/// What an answer adds to the streak if its request came after a pause. The steps of a login follow each other at once.
+const CALL: u32 = 5;
+/// With this streak, an earlier slow answer was no long poll.
+const LONGEST_STREAK: u32 = 4 * RELIABLE;
+
+impl Exchange {
+    #[inline(always)]
+    pub(super) const fn note(&mut self, is_of_server: bool, mut role: Role, len: u32, now: u32) {
+        if matches!(role, Role::Opaque | Role::TicketOrAnswer) && len <= sizes::LONGEST_ALERTS {
+            role = if is_of_server {
+                self.short_reply(role, len)
+            } else {
+                self.short_request(len, now)
+            };
+        }
+        match role {
+            Role::Finished => {
+                self.flags &= !(WAITING | ASKS | BLOCKED);
+                (self.request, self.requested, self.reply) = (0, 0, 0);
+                (self.spoke_at, self.active_at) = (now, now);
+            }
+            Role::SecondTicket => self.take_back_answer(),
+            Role::Cancel if self.has(WAITING) => self.flags |= CANCELLED | GOODBYE,
+            Role::Cancel | Role::Control => {}
+            Role::Close => {
+                if self.closer(now).is_none() {
+                    (self.closes, self.closes_at) = (1 + is_of_server as u32, now);
+                }
+            }
+            _ if is_of_server => self.server_sends(role, len, now),
+            _ => self.client_sends(role, len, now),
+        }
+        if is_of_server {
+            self.heard_at = now;
+        }
+    }
+
+    #[inline(always)]
+    const fn client_sends(&mut self, role: Role, len: u32, now: u32) {
+        if !self.has(WAITING) {
+            (self.request, self.burst, self.bursts) = (0, 0, 1);
+            (self.asked_at, self.before_at) = (now, self.active_at);
+        } else if since(now, self.spoke_at) >= BURST_MS {
+            (self.burst, self.before_at) = (0, self.spoke_at);
+            self.bursts = self.bursts.wrapping_add(1);
+        }
+        self.flags = self.flags & !(GOODBYE | LONE) | WAITING;
+        let reader = &self.reader;
+        if matches!(role, Role::Request | Role::Handshake)
+            || reader.is(Protocol::Postgres)
+            || reader.is(Protocol::Mysql)
+            || reader.offers_http() && self.answers == 0
+        {
+            self.flags |= ASKS;
+        }
+        self.request = self.request.wrapping_add(len);
+        self.requested = self.requested.wrapping_add(len);
+        self.burst = self.burst.wrapping_add(len);
+        (self.spoke_at, self.active_at) = (now, now);
+    }
+
+    /// The role of a short message of the client that cannot be read.
+    #[inline(always)]
+    const fn short_request(&mut self, len: u32, now: u32) -> Role {
+        if self.turns == 0 {
+            return Role::Data;
+        }
+        let is_reaction = since(now, self.heard_at) < BURST_MS;
+        if self.may_be_framed() {
+            if len == sizes::SETTINGS_ACK && self.turns <= EARLY {
+                self.begin_frames();
+            } else if len == sizes::PING && is_reaction && sizes::is_control(self.last_short) {
+                self.flags |= FRAMED;
+            }
+        }
+        if self.has(FRAMED)
+            && (sizes::is_control(len)
+                || self.answers != 0 && is_reaction && sizes::is_client_control(len))
+        {
+            return if is_reaction {
+                Role::Control
+            } else {
+                self.control_or_call(len)
+            };
+        }
+        if len < sizes::SHORTEST_REQUEST {
+            self.flags |= GOODBYE;
+            return Role::Control;
+        }
+        // Without headers, it may be the end of a handshake or an encrypted control frame.
+        let may_be_reply =
+            self.has(UNASKED) && len < REQUEST as u32 || self.reader.is(Protocol::Unknown);
+        if may_be_reply && is_reaction {
+            Role::Control
+        } else {
+            Role::Data
+        }
+    }
+
+    /// A repeated request of HTTP/2 may be as short as a control frame. Only its answer shows that.
+    #[inline(always)]
+    const fn control_or_call(&mut self, len: u32) -> Role {
+        let is_pending = self.flags & (WAITING | GOODBYE) == WAITING;
+        if len == sizes::RST_STREAM && is_pending {
+            Role::Cancel
+        } else if len == self.short_call
+            || len != sizes::PING
+                && (self.has(CANCELLED) || self.answers == 0 && len == sizes::RST_STREAM)
+        {
+            Role::Data
+        } else {
+            self.last_control = if self.has(WAITING | UNASKED) { 0 } else { len };
+            Role::Control
+        }
+    }
+
+    /// True if HTTP/2 would not have been seen by its preface.
+    #[inline(always)]
+    const fn may_be_framed(&self) -> bool {
+        !self.has(FRAMED)
+            && (self.has(ADOPTED)
+                || self.reader.is(Protocol::Tls)
+                || self.reader.is(Protocol::Unknown))
+    }
+
+    /// An end has acknowledged SETTINGS, so the server's first frames were no answer.
+    #[inline(always)]
+    const fn begin_frames(&mut self) {
+        self.flags |= FRAMED;
+        if self.reply <= sizes::SETTINGS {
+            self.take_back_answer();
+            self.answers = 0;
+            if sizes::is_preface(self.requested) {
+                self.flags &= !(WAITING | ASKS);
+            }
+        }
+    }
+
+    /// The role of a short message of the server that cannot be read.
+    #[inline(always)]
+    const fn short_reply(&mut self, role: Role, len: u32) -> Role {
+        self.last_short = len;
+        // The reply to a PING, which was no call then.
+        if len == sizes::PING && self.has(FRAMED) {
+            self.last_control = 0;
+            if self.request == sizes::PING {
+                self.flags &= !WAITING;
+            }
+        }
+        // The headers of an HTTP/1 answer are longer.
+        if sizes::has_settings_ack(len)
+            && self.reader.offers_http2()
+            && !self.has(FRAMED)
+            && self.turns <= EARLY
+            && self.reply < REQUEST as u32
+        {
+            self.begin_frames();
+            return Role::Control;
+        }
+        if self.has(FRAMED) && sizes::is_control(len) {
+            Role::Control
+        } else {
+            role
+        }
+    }
+
+    #[inline(always)]
+    const fn server_sends(&mut self, role: Role, len: u32, now: u32) {
+        // The status of a call whose deadline has passed at both ends.
+        if self.flags & (CANCELLED | GOODBYE) == CANCELLED | GOODBYE {
+            self.flags &= !GOODBYE;
+            return;
+        }
+        if self.has(LONE) {
+            self.take_back_answer();
+        }
+        if self.has(WAITING) {
+            self.flags &= !UNASKED;
+            (self.turns, self.reply) = (self.turns.saturating_add(1), 0);
+            if self.has(FRAMED) {
+                self.last_control = 0;
+            }
+            if !matches!(role, Role::Handshake) {
+                self.note_answer(now);
+            }
+        } else if self.turns == 0 {
+            self.flags |= GREETED;
+            self.turns = 1;
+        } else if self.has(FRAMED) && self.last_control != 0 {
+            (self.short_call, self.last_control) = (self.last_control, 0);
+        } else if since(now, self.heard_at) >= 4 * BURST_MS {
+            self.flags |= UNASKED;
+        }
+        self.flags &= !(WAITING | ASKS | CANCELLED | BLOCKED);
+        if matches!(role, Role::TicketOrAnswer) {
+            self.flags |= LONE;
+        }
+        self.reply = self.reply.wrapping_add(len);
+        self.active_at = now;
+    }
+
+    #[inline(always)]
+    const fn note_answer(&mut self, now: u32) {
+        let waited = since(now, self.spoke_at);
+        if waited >= POLL_MS {
+            self.flags |= POLLS;
+            self.streak = 0;
+        } else if self.bursts > 1 {
+            self.streak /= 2;
+        } else if self.streak < LONGEST_STREAK {
+            let is_call = since(self.asked_at, self.before_at) >= BURST_MS;
+            self.streak += if is_call { CALL } else { 1 };
+        } else {
+            self.flags &= !POLLS;
+        }
+        self.answers = self.answers.saturating_add(1);
+        self.unsaved.answers = self.unsaved.answers.wrapping_add(1);
+        self.unsaved.answer_ms = self.unsaved.answer_ms.wrapping_add(waited);
+    }
+
+    /// What was taken for the first answer was none.
+    #[inline(always)]
+    pub(super) const fn take_back_answer(&mut self) {
+        if self.answers != 0 {
+            self.flags = self.flags & !LONE | WAITING | (self.reader.offers_http() as u32 * ASKS);
+            self.answers -= 1;
+            self.turns -= (self.turns > 1) as u32;
+            self.unsaved.answers = self.unsaved.answers.saturating_sub(1);
+        }
+        self.reply = 0;
+    }
+}
