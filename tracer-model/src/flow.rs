@@ -1,7 +1,7 @@
 //! The established TCP connections of the window, by pod and peer. They show what works as well as what fails.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     net::{IpAddr, SocketAddr},
     ops::Not,
 };
@@ -9,6 +9,8 @@ use std::{
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use tracer_common::ending::Ending;
+
+use crate::protocol::{ErrorCount, ProtocolError, Protocols, known_errors};
 
 /// An end of a connection.
 #[derive(
@@ -55,6 +57,9 @@ pub struct Flow {
     /// True if a proxy in the client's own pod has accepted the connections. The proxy's own connections are another flow.
     #[serde(default, skip_serializing_if = "Not::not")]
     pub via_proxy: bool,
+    /// The pod's containers that own the sockets, if the API server names them.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub containers: BTreeSet<String>,
     /// What happened.
     #[serde(flatten)]
     pub traffic: Traffic,
@@ -89,8 +94,19 @@ pub struct Traffic {
     /// How long the last client had waited that gave up.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub gave_up_seconds: Option<f64>,
-    /// How often data of the server followed data of the client, on open connections too. Steps of a login count.
+    /// How often data of the server followed data of the client, on open connections too. Error answers count. Handshakes and
+    /// logins count only if their headers are not read.
     pub answers: u64,
+    /// Error answers and failed handshakes.
+    #[serde(
+        skip_serializing_if = "Vec::is_empty",
+        deserialize_with = "known_errors"
+    )]
+    pub errors: Vec<ErrorCount>,
+    /// The protocols in which the server has answered, also before the window.
+    #[serde(skip_serializing_if = "Protocols::is_empty")]
+    #[schemars(with = "Vec<String>")]
+    pub protocols: Protocols,
     /// The mean time from the request's last byte to the answer's first. Each time is rounded to the kernel's tick, 1 to 10 ms.
     pub answer_seconds: Option<f64>,
     /// The mean of the connections' shortest round-trip times.
@@ -108,6 +124,14 @@ pub struct Traffic {
 }
 
 impl Traffic {
+    /// Counts an error so many more times. The errors stay sorted.
+    pub fn add_error(&mut self, error: ProtocolError, count: u64) {
+        match self.errors.binary_search_by_key(&error, |of| of.error) {
+            Ok(at) => self.errors[at].count = self.errors[at].count.saturating_add(count),
+            Err(at) => self.errors.insert(at, ErrorCount { error, count }),
+        }
+    }
+
     /// Connections that have ended so.
     pub fn count(&self, ending: Ending) -> u64 {
         self.outcomes.get(ending.name()).copied().unwrap_or(0)
@@ -158,6 +182,10 @@ impl<'a> std::iter::Sum<&'a Self> for Traffic {
             sum.longest_wait_seconds = sum.longest_wait_seconds.max(of.longest_wait_seconds);
             sum.gave_up_seconds = sum.gave_up_seconds.or(of.gave_up_seconds);
             sum.idle_seconds = sum.idle_seconds.min(of.idle_seconds);
+            sum.protocols.0 |= of.protocols.0;
+            for more in &of.errors {
+                sum.add_error(more.error, more.count);
+            }
             for (ending, more) in &of.outcomes {
                 let count = sum.outcomes.entry(ending.clone()).or_default();
                 *count = count.saturating_add(*more);

@@ -16,6 +16,7 @@ pub mod nodes;
 pub mod observation;
 pub mod owner;
 pub mod platform;
+pub mod protocol;
 pub mod question;
 pub mod range;
 pub mod recording;

@@ -43,7 +43,7 @@ const CRATES: &[(&str, &[&str])] = &[
             "event",
             "owner data_path directory flow hook neighbour_limits nodes platform",
             "change",
-            "range setting text",
+            "protocol range setting text",
         ],
     ),
     (

@@ -1,13 +1,16 @@
 //! The requests and answers of an established connection that fails.
 
-use std::ops::Not;
+use std::{num::NonZeroU32, ops::Not};
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use tracer_common::ending::Ending;
+use tracer_common::{
+    ending::Ending,
+    protocol::{Protocol, Step},
+};
 
 use super::field::lenient;
-use crate::flow::Side;
+use crate::{flow::Side, protocol::ProtocolError};
 
 /// Fields of a connection's event. All are missing if the connection was not followed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
@@ -33,6 +36,23 @@ pub struct Dialogue {
     /// The number of the server's answers, including greetings and handshakes.
     #[serde(skip_serializing_if = "Option::is_none", deserialize_with = "lenient")]
     pub turns: Option<u16>,
+    /// The number of answers to requests, without greetings, handshakes and logins.
+    #[serde(skip_serializing_if = "Option::is_none", deserialize_with = "lenient")]
+    pub answers: Option<u32>,
+    /// `http`, `http2`, `tls`, `postgresql`, `mysql`, `redis` or `other`, if a header was read.
+    #[serde(skip_serializing_if = "Option::is_none", with = "by_name")]
+    #[schemars(with = "Option<String>")]
+    pub protocol: Option<Protocol>,
+    /// The last step of the TLS handshake: `client_hello`, `server_hello`, `client_finished` or `done`.
+    #[serde(skip_serializing_if = "Option::is_none", with = "by_name")]
+    #[schemars(with = "Option<String>")]
+    pub tls_step: Option<Step>,
+    /// The error that a header has shown.
+    #[serde(skip_serializing_if = "Option::is_none", deserialize_with = "lenient")]
+    pub error: Option<ProtocolError>,
+    /// How many errors the event represents: this one, and those of its flow since the last such event.
+    #[serde(skip_serializing_if = "Option::is_none", deserialize_with = "lenient")]
+    pub errors: Option<NonZeroU32>,
     /// A thread of the client slept on the socket.
     #[serde(skip_serializing_if = "Not::not", deserialize_with = "lenient")]
     pub blocked: bool,
@@ -68,22 +88,18 @@ pub struct Dialogue {
 mod by_name {
     use serde::{Deserializer, Serialize as _, Serializer};
 
-    use tracer_common::ending::Ending;
+    use crate::{event::field::lenient, protocol::Named};
 
-    use crate::event::field::lenient;
-
-    #[expect(
-        clippy::ref_option,
-        clippy::trivially_copy_pass_by_ref,
-        reason = "serde passes a reference"
-    )]
-    pub fn serialize<S: Serializer>(of: &Option<Ending>, to: S) -> Result<S::Ok, S::Error> {
-        of.map(Ending::name).serialize(to)
+    #[expect(clippy::ref_option, reason = "serde passes a reference")]
+    pub fn serialize<T: Named, S: Serializer>(of: &Option<T>, to: S) -> Result<S::Ok, S::Error> {
+        of.map(T::text).serialize(to)
     }
 
-    pub fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Option<Ending>, D::Error> {
+    pub fn deserialize<'de, T: Named, D: Deserializer<'de>>(
+        from: D,
+    ) -> Result<Option<T>, D::Error> {
         let name: Option<String> = lenient(from)?;
-        Ok(name.as_deref().and_then(Ending::parse))
+        Ok(name.as_deref().and_then(T::from_text))
     }
 }
 

@@ -142,6 +142,7 @@ fn cause(details: &Details) -> String {
             let details = (
                 of.interrupted,
                 of.dialogue.ending,
+                of.dialogue.error,
                 seen.icmp,
                 seen.refused_at_socket,
                 seen.fallback.is_some(),

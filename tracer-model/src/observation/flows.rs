@@ -57,6 +57,7 @@ pub(super) fn shorten(snapshot: &mut Snapshot, scope: &Scope, most: usize) {
         Reverse((
             is_of_subject(of, scope),
             of.traffic.failed() > 0 || of.traffic.waiting > 0,
+            !of.traffic.errors.is_empty(),
             of.side == Side::Server && !of.address.is_loopback(),
             of.traffic.calls(),
         ))
@@ -82,6 +83,7 @@ pub(super) fn shorten(snapshot: &mut Snapshot, scope: &Scope, most: usize) {
         address: Ipv4Addr::UNSPECIFIED.into(),
         port,
         last_owner: None,
+        containers: all.iter().flat_map(|of| of.containers.clone()).collect(),
         traffic: all.iter().map(|of| &of.traffic).sum(),
         ..all[0].clone()
     });

@@ -45,12 +45,17 @@ pub(super) fn variant(event: &Event, is_followed: bool) -> u64 {
                 dialogue.blocked,
                 dialogue.expected,
                 dialogue.halfway,
+                dialogue.requested,
+                dialogue.unsure,
+                dialogue.after_close,
+                dialogue.answers > Some(0),
                 dialogue.unacknowledged,
                 dialogue.unaccepted,
                 dialogue.is_later(),
                 dialogue.idle_close_seconds.is_some(),
                 of.owner_gone_since.is_some(),
             ];
+            (dialogue.protocol, dialogue.tls_step).hash(hasher);
             let run = seen.in_a_row.map(|run| run.get().min(LONG_RUN));
             let durations = [of.waited_seconds, seen.idle_seconds, seen.closed_seconds];
             (marks, run, seen.request_read, durations.map(magnitude)).hash(hasher);

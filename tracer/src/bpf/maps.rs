@@ -212,7 +212,10 @@ impl Maps {
                 take(ebpf, "NAMES_MISSED")?,
                 take(ebpf, "MUTED")?,
             )?),
-            flows: Some(FlowMap(take(ebpf, "FLOWS")?)),
+            flows: Some(FlowMap {
+                flows: take(ebpf, "FLOWS")?,
+                errors: take(ebpf, "ERRORS")?,
+            }),
             hints: Some(Hints {
                 reached: take(ebpf, "REACHED")?,
                 paths: take(ebpf, "PATHS")?,

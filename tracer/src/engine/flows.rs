@@ -2,7 +2,7 @@
 
 use std::{
     cmp::Reverse,
-    collections::{BTreeMap, VecDeque},
+    collections::{BTreeMap, BTreeSet, VecDeque},
     net::IpAddr,
     sync::{Arc, Mutex},
     time::{Duration, Instant},
@@ -18,6 +18,7 @@ use tracer_common::{
 use tracer_model::{
     flow::{Flow, Side, Traffic},
     owner::Owner,
+    protocol::{ErrorCount, ProtocolError, Protocols},
 };
 
 use super::locks::lock;
@@ -44,15 +45,20 @@ pub struct Flows {
     read_at: Option<Instant>,
     /// By place and time of creation.
     entries: HashMap<(u32, u64), Entry>,
+    /// The last count of each tally of errors, by place and time of creation.
+    tallies: HashMap<(u32, u64), u64>,
 }
 
 struct Entry {
     owner: Option<Arc<Owner>>,
+    container: Option<Arc<str>>,
     latest: flow::Flow,
     /// The time of the last reading that had it.
     seen: Instant,
     /// For each step with traffic: its start, and the totals before it.
     steps: VecDeque<(Instant, Counts)>,
+    /// The errors of each step, with its start.
+    errors: Vec<(Instant, ErrorCount)>,
     changed: Instant,
 }
 
@@ -61,6 +67,9 @@ struct Entry {
 struct Sum {
     counts: Counts,
     open: Open,
+    errors: BTreeMap<ProtocolError, u64>,
+    protocols: Protocols,
+    containers: BTreeSet<String>,
     round_trip_us: u32,
     gave_up_ms: u16,
     changed: Option<Instant>,
@@ -77,10 +86,12 @@ impl Flows {
             window,
             read_at: None,
             entries: HashMap::new(),
+            tallies: HashMap::new(),
         };
         flows.read();
         for entry in flows.entries.values_mut() {
             entry.steps = VecDeque::new();
+            entry.errors = Vec::new();
         }
         flows
     }
@@ -100,6 +111,8 @@ impl Flows {
             let entry = self.entries.entry((place, flow.created_ns));
             let entry = entry.or_insert_with(|| Entry {
                 owner: None,
+                container: None,
+                errors: Vec::new(),
                 latest: flow::Flow::default(),
                 seen: now,
                 steps: VecDeque::new(),
@@ -114,11 +127,14 @@ impl Flows {
             }
             (entry.latest, entry.seen) = (flow, now);
         });
+        self.read_errors(now);
         let resolver = lock(&self.resolver);
         self.entries.retain(|_, entry| {
+            entry.errors.retain(|(at, _)| now < *at + self.window);
             entry.steps.retain(|(at, _)| now < *at + self.window);
             if entry.steps.is_empty() {
                 entry.steps.shrink_to_fit();
+                entry.errors.shrink_to_fit();
             }
             // A static pod goes on under another uid if its mirror in the API is recreated.
             let is_open = entry
@@ -128,7 +144,41 @@ impl Flows {
             if is_open && entry.is_current() {
                 entry.owner = resolver.resolve(&entry.identity(), When::at(now));
             }
+            if entry.container.is_none()
+                && entry.changed == now
+                && let Some(owner) = &entry.owner
+            {
+                entry.container = resolver.container(owner, entry.latest.owner.cgroup_id);
+            }
             entry.seen == now
+        });
+    }
+
+    /// Adds the errors since the last reading to their flows.
+    fn read_errors(&mut self, now: Instant) {
+        let (before, step) = (std::mem::take(&mut self.tallies), self.window / STEPS);
+        self.map.each_tally(|place, tally| {
+            let entry = self.entries.get_mut(&(tally.flow, tally.flow_created_ns));
+            let Some((entry, error)) = entry.zip(ProtocolError::of(tally.error)) else {
+                return;
+            };
+            let key = (place, tally.created_ns);
+            let last = self
+                .tallies
+                .insert(key, tally.count)
+                .or_else(|| before.get(&key).copied());
+            let count = tally.count.saturating_sub(last.unwrap_or(0));
+            if count == 0 {
+                return;
+            }
+            // Errors leave the window together with the answers of their step.
+            let start = entry.steps.back().map(|(at, _)| *at);
+            let start = start.filter(|at| now < *at + step).unwrap_or(now);
+            match (entry.errors.iter_mut()).find(|(at, of)| now < *at + step && of.error == error) {
+                Some((_, of)) => of.count += count,
+                None => entry.errors.push((start, ErrorCount { error, count })),
+            }
+            entry.changed = now;
         });
     }
 
@@ -156,6 +206,7 @@ impl Flows {
                     last_owner: other.map(|of| of.to_string()),
                     via_proxy,
                     traffic: sum.traffic(),
+                    containers: sum.containers,
                 }
             };
         most_important(sums.into_iter().map(flow).collect(), MOST)
@@ -166,7 +217,13 @@ impl Flows {
 fn most_important(mut flows: Vec<Flow>, most: usize) -> Vec<Flow> {
     let mut ranks = Vec::new();
     for own in flows.chunk_by_mut(|a, b| (&a.pod, a.side) == (&b.pod, b.side)) {
-        own.sort_by_key(|of| Reverse((of.traffic.failed(), of.traffic.answers)));
+        own.sort_by_key(|of| {
+            Reverse((
+                of.traffic.failed(),
+                !of.traffic.errors.is_empty(),
+                of.traffic.answers,
+            ))
+        });
         ranks.extend(0..own.len());
     }
     let mut ranked: Vec<(usize, Flow)> = ranks.into_iter().zip(flows).collect();
@@ -185,7 +242,7 @@ impl Entry {
     }
 
     fn is_current(&self) -> bool {
-        !self.steps.is_empty() || self.open().all > 0
+        !self.steps.is_empty() || !self.errors.is_empty() || self.open().all > 0
     }
 
     const fn identity(&self) -> Identity {
@@ -210,6 +267,12 @@ impl Sum {
             self.counts.add(&entry.latest.counts.since(before));
         }
         self.gave_up_ms = self.gave_up_ms.max(entry.latest.gave_up_ms);
+        for (_, of) in &entry.errors {
+            *self.errors.entry(of.error).or_default() += of.count;
+        }
+        self.protocols.0 |= entry.latest.protocols;
+        self.containers
+            .extend(entry.container.as_deref().map(str::to_owned));
         let open = entry.open();
         self.open.all += open.all;
         self.open.waiting += open.waiting;
@@ -233,6 +296,10 @@ impl Sum {
             gave_up_seconds: (counts.endings[Ending::GivenUp as usize] > 0)
                 .then(|| f64::from(self.gave_up_ms) / 1e3),
             answers: counts.answers,
+            errors: (self.errors.iter())
+                .map(|(&error, &count)| ErrorCount { error, count })
+                .collect(),
+            protocols: self.protocols,
             answer_seconds: answer_us.map(|us| us as f64 / 1e6),
             round_trip_seconds: (self.round_trip_us != 0)
                 .then(|| f64::from(self.round_trip_us) / 1e6),
@@ -259,6 +326,7 @@ mod tests {
             port,
             last_owner: None,
             via_proxy: false,
+            containers: BTreeSet::new(),
             traffic: Traffic {
                 answers: port.into(),
                 ..Traffic::default()

@@ -1,15 +1,20 @@
 //! Hook `tcp`: a failed attempt or connection becomes a `connect_failure`, a slow attempt a `connect_slow`.
 
-use std::{net::SocketAddr, num::NonZeroU16};
+use std::{
+    net::SocketAddr,
+    num::{NonZeroU16, NonZeroU32},
+};
 
 use tracer_common::{
     ending::Ending,
     exchange::flag,
+    protocol::{Protocol, Step},
     tcp::{self, Failure, Gap, Outcome},
 };
 use tracer_model::{
     event::{Circumstances, Connection, Details, Dialogue, IcmpError, Missing, ResetReason},
     flow::Side,
+    protocol::ProtocolError,
 };
 
 use crate::bpf::{address::address, reasons::Reasons};
@@ -74,7 +79,13 @@ fn dialogue(of: &tcp::Dialogue) -> Option<Dialogue> {
     let side = |flag: u32| Side::ALL[usize::from(has(flag))];
     let seconds = |ms: u32| (ms != 0).then_some(ms as f32 / 1e3);
     let ending = Ending::ALL.get(usize::from(of.ending)).copied();
+    let protocol = Protocol::of(of.protocol).filter(|of| *of != Protocol::Unknown);
     Some(Dialogue {
+        answers: Some(of.answers),
+        protocol,
+        tls_step: Step::of(of.step).filter(|_| protocol == Some(Protocol::Tls)),
+        error: ProtocolError::of(of.error),
+        errors: NonZeroU32::new(of.errors),
         turns: Some(of.turns.checked_sub(1)?),
         side: Some(side(flag::SERVER)),
         ending: ending.filter(|_| has(flag::ENDED)),

@@ -32,6 +32,8 @@ pub struct PodRecord {
     /// The identifiers that stand for the pod in the path of a cgroup (`…/pod<uid>/…`): its uid, and the hash of a
     /// static pod.
     pub cgroup_uids: Vec<String>,
+    /// The IDs and names of its containers, where the source knows them. An ID is part of the path of its container's cgroup.
+    pub containers: Vec<(Arc<str>, Arc<str>)>,
     /// The pod's addresses, where the source knows them.
     pub addresses: Vec<IpAddr>,
     /// True if the pod has its own network namespace, but the source does not know which one it is.
@@ -56,6 +58,7 @@ impl PodRecord {
             netns: None,
             cgroup: None,
             cgroup_uids: Vec::new(),
+            containers: Vec::new(),
             addresses: Vec::new(),
             own_namespace: false,
             provisional: false,

@@ -368,6 +368,17 @@ impl Resolver {
         is_complete.then(|| pods.flat_map(|pod| pod.addresses.iter().copied()).collect())
     }
 
+    /// The name of the pod's container that has this cgroup.
+    pub fn container(&self, owner: &Owner, cgroup_id: u64) -> Option<Arc<str>> {
+        let (uid, path) = (owner.uid()?, self.cgroups.path(cgroup_id)?);
+        let records = self.sources.iter().flat_map(|s| &s.records);
+        let own = records.filter(|pod| pod.owner.uid() == Some(uid));
+        let (_, name) = own
+            .flat_map(|pod| &pod.containers)
+            .find(|(id, _)| path.contains(&**id))?;
+        Some(name.clone())
+    }
+
     /// The pods whose runtime has its own network stack.
     pub fn sandboxes(&self) -> Vec<Arc<Owner>> {
         let records = self.sources.iter().flat_map(|s| &s.records);

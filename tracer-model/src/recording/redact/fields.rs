@@ -23,7 +23,7 @@ const PLACEHOLDERS: [&str; 10] = [
 ];
 
 /// Fields with a word that tracer or the kernel defines.
-const WORDS: [&str; 30] = [
+const WORDS: [&str; 32] = [
     "action",
     "answer",
     "cause",
@@ -46,6 +46,7 @@ const WORDS: [&str; 30] = [
     "point",
     "pressure",
     "protocol",
+    "protocols",
     "qtype",
     "relation",
     "reset_reason",
@@ -53,6 +54,7 @@ const WORDS: [&str; 30] = [
     "side",
     "signal",
     "state",
+    "tls_step",
     "workload_kind",
 ];
 
@@ -163,7 +165,7 @@ impl Redactor {
             ("object", "workload") => self.namespaced("workload", text),
             (_, "target") => self.name("port", text),
             (_, "ports") if text.split_once('/').is_some_and(is_port) => text.to_owned(),
-            (_, "container") => self.name("container", text),
+            (_, "container" | "containers") => self.name("container", text),
             (_, "uid") => self.name("uid", text),
             (_, "node" | "peer" | "range_node" | "next_node") => self.address_or_name("node", text),
             _ if humantime::parse_rfc3339(text).is_ok() => text.to_owned(),

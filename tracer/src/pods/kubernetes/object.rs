@@ -80,6 +80,7 @@ impl WatchedPod {
         let (mine, theirs) = (&self.record, &other.record);
         mine.owner.is_same(&theirs.owner)
             && mine.cgroup_uids == theirs.cgroup_uids
+            && mine.containers == theirs.containers
             && mine.addresses == theirs.addresses
             && self.node_addresses == other.node_addresses
             && self.ending == other.ending
@@ -130,6 +131,7 @@ pub(super) fn read(pod: &PodObject) -> Option<WatchedPod> {
         record: PodRecord {
             created: age.and_then(|age| Instant::now().checked_sub(age)),
             cgroup_uids,
+            containers: containers(pod),
             addresses: addresses(pod),
             startup: startup(&pod.spec),
             is_sandbox: (pod.spec.runtime_class_name.as_deref())
@@ -152,6 +154,17 @@ pub(super) fn read(pod: &PodObject) -> Option<WatchedPod> {
         created: created.map_or(0, |at| at.0.as_second()),
         node_addresses: node_addresses(pod),
     })
+}
+
+/// As [`PodRecord::containers`].
+fn containers(pod: &PodObject) -> Vec<(Arc<str>, Arc<str>)> {
+    let named = |of: &status::Container| {
+        let (_, id) = of.id.as_deref()?.split_once("://")?;
+        let name = of.name.as_deref()?;
+        (is_plain(id, 253) && is_plain(name, 63)).then(|| (id.into(), name.into()))
+    };
+    let all = pod.status.iter().flat_map(PodStatus::containers);
+    all.filter_map(named).collect()
 }
 
 /// The longest time for which a startup probe may fail before the kubelet restarts its container.

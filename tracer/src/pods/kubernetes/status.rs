@@ -50,6 +50,9 @@ pub(super) struct Condition {
 
 #[derive(Clone, Debug, Deserialize)]
 pub(super) struct Container {
+    pub name: Option<String>,
+    #[serde(rename = "containerID")]
+    pub id: Option<String>,
     pub ready: Option<bool>,
     pub started: Option<bool>,
     #[serde(rename = "restartCount")]
@@ -111,7 +114,7 @@ impl PodStatus {
             .map(after)
     }
 
-    fn containers(&self) -> impl Iterator<Item = &Container> {
+    pub fn containers(&self) -> impl Iterator<Item = &Container> {
         self.init_container_statuses
             .iter()
             .chain(&self.container_statuses)
