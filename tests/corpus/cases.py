@@ -190,4 +190,22 @@ def grpc() -> Iterator[Case]:
         yield thrice(client, Server(program, "h2", "mtls"), "mtls-hangs", "hang", "timeout")
 
 
+def other_programs() -> Iterator[Case]:
+    """Extends the lists of programs. The recorder runs only one suite."""
+    CLIENTS.append("ruby")
+    SERVERS.append("haproxy")
+    WITHOUT_HTTP2.add("ruby")
+    for case in (*http(), *idle(), *failed_handshakes()):
+        is_ruby, is_haproxy = case.client == "ruby", case.server.program == "haproxy"
+        if is_ruby and case.mode != "default":
+            continue
+        if is_haproxy and case.behaviour == "healthy-close":
+            yield replace(case, server=replace(case.server, option="close"))
+        elif is_ruby or is_haproxy:
+            yield case
+        if is_ruby and case.behaviour == "healthy-keep-alive":
+            yield replace(case, behaviour="client-closes-idle", mode="idle", pause_ms=2500)
+
+
 SUITES = {suite.__name__: suite for suite in (http, idle, handshakes, databases, grpc)}
+SUITES["other-programs"] = other_programs

@@ -16,6 +16,7 @@ JAVA = ["java", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-XX:-UsePerfData
 CLIENTS = {
     "go": ["./client"],
     "node": ["node", f"{HERE}/clients/client.js"],
+    "ruby": ["ruby", f"{HERE}/clients/client.rb"],
     "java-url": [*JAVA, "Client", "url"],
     "java-http": [*JAVA, "Client", "http"],
     "jdbc-postgres": [*JAVA, "Client", "postgresql"],
@@ -28,6 +29,7 @@ SERVERS = {
     "go": ["./server"],
     "node": ["node", f"{HERE}/servers/server.js"],
     "java": [*JAVA, "Server"],
+    "haproxy": [sys.executable, f"{HERE}/servers/haproxy.py"],
     **{name: [sys.executable, f"{HERE}/servers/web.py", name] for name in ("python", "websockets")},
     **{name: ["sh", f"{HERE}/servers/{name}.sh"] for name in ("nginx", "redis", "postgres", "mariadb")},
     "grpcio": [sys.executable, f"{HERE}/servers/rpc.py"],

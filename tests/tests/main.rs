@@ -121,6 +121,7 @@ mod why_idle;
 mod why_invalid;
 mod why_links;
 mod why_listeners;
+mod why_lost_requests;
 mod why_mesh;
 mod why_mtu;
 mod why_names;

@@ -85,6 +85,12 @@ pub struct Traffic {
     pub outcomes: BTreeMap<String, u64>,
     /// Connections that the server ended first.
     pub ended_by_server: u64,
+    /// Connections that were `closed` or `reset` after an answer to an earlier request. Missing if none has those outcomes.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub lost_later: Option<u64>,
+    /// The mean time from the request to the end, of all that were `closed` or `reset`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub lost_after_seconds: Option<f64>,
     /// Connections that are open, and that wait or were used in the last minute.
     pub open: u64,
     /// Open connections on which the last request has had no answer for a second or more. Long polls are among them.
@@ -179,6 +185,15 @@ impl<'a> std::iter::Sum<&'a Self> for Traffic {
                 (sum.round_trip_seconds, sum.connections()),
                 (of.round_trip_seconds, of.connections()),
             );
+            sum.lost_after_seconds = mean(
+                (sum.lost_after_seconds, sum.failed()),
+                (of.lost_after_seconds, of.failed()),
+            );
+            sum.lost_later = sum
+                .lost_later
+                .into_iter()
+                .chain(of.lost_later)
+                .reduce(u64::saturating_add);
             sum.longest_wait_seconds = sum.longest_wait_seconds.max(of.longest_wait_seconds);
             sum.gave_up_seconds = sum.gave_up_seconds.or(of.gave_up_seconds);
             sum.idle_seconds = sum.idle_seconds.min(of.idle_seconds);

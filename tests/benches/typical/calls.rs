@@ -1,4 +1,4 @@
-//! The time of the eBPF programs for one lookup, one connection, and one MiB of a download.
+//! The time of the eBPF programs for one lookup, one connection, one request, and one MiB of a download.
 //!
 //! One thread is the client and the server of a connection. It never waits, so the median time of a call is CPU time.
 
@@ -13,6 +13,7 @@ use tests::bench::side::Side;
 use tests::bench::{Interrupt, Programs, Spread, loaded};
 use tests::crowd::{HUB, look_up};
 
+use crate::messages::{self, Exchange};
 use crate::table::Table;
 use crate::{Build, is_run_by_agent, node, start};
 
@@ -38,6 +39,25 @@ fn connect(listener: &TcpListener, to: SocketAddr, with_data: bool) -> Result<()
     drop(server);
     client.read_to_end(&mut Vec::new())?;
     Ok(())
+}
+
+/// Opens a connection. Each call of the result is a request on it.
+fn requests(
+    listener: &TcpListener,
+    opening: &Exchange,
+    call: Exchange,
+) -> Result<impl FnMut(u16) -> Result<()> + use<>> {
+    let mut client = TcpStream::connect(listener.local_addr()?)?;
+    let (mut server, _) = listener.accept()?;
+    let mut buffer = [0; 1024];
+    let mut exchange = move |[request, answer]: &Exchange| {
+        client.write_all(request)?;
+        server.read_exact(&mut buffer[..request.len()])?;
+        server.write_all(answer)?;
+        Ok(client.read_exact(&mut buffer[..answer.len()])?)
+    };
+    exchange(opening)?;
+    Ok(move |_| exchange(&call))
 }
 
 /// Sends a request. Each call of the result transfers one MiB of the answer.
@@ -134,6 +154,10 @@ pub fn measure(builds: &[Build], table: &mut Table, interrupt: &Interrupt) -> Re
         })?;
         for (name, with_data) in [("a connection", false), ("a short call", true)] {
             time(name, CALLS, &mut |_| connect(&listener, to, with_data))?;
+        }
+        for (protocol, opening, call) in messages::protocols() {
+            let mut request = pod.run(|| requests(&listener, &opening, call))?;
+            time(&format!("a request in {protocol}"), CALLS, &mut request)?;
         }
         for (name, segments, size) in DOWNLOADS {
             lab.hub

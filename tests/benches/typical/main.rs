@@ -3,6 +3,7 @@
 
 mod calls;
 mod load;
+mod messages;
 mod table;
 
 use std::process::{Command, ExitCode, Stdio};

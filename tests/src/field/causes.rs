@@ -15,6 +15,8 @@ causes! {
     CANCELLED = "cancelled-requests",
     CHECKSUM = "bad-checksum",
     CLIENT_EXIT = "client-exit",
+    CLOSED_EARLY = "closed-before-answer",
+    NO_KEEP_ALIVE = "closes-after-each-answer",
     CLOSED_PORT = "port-closed",
     CONNTRACK_FULL = "conntrack-full",
     CONNTRACK_INVALID = "conntrack-invalid",

@@ -68,6 +68,8 @@ mod server_pod {
     pub mod cpu;
     pub mod cpu_bursts;
     pub mod deleted_pod;
+    pub mod lost_requests;
+    pub mod no_keep_alive;
     pub mod port_closed;
     pub mod process;
     pub mod receive_buffer;
@@ -159,6 +161,7 @@ const CAUSES: &[Cause] = &[
     network::lost_flows::CAUSE,
     network::delayed_lookups::CAUSE,
     network::stalled_answers::CAUSE,
+    server_pod::no_keep_alive::CAUSE,
     server_pod::closes::CAUSE,
     server_pod::resets::CAUSE,
     name::silent_upstream::CAUSE,
@@ -188,6 +191,9 @@ pub fn describe(explanation: &Explanation, case: &Case) -> Description {
         client_pod::mesh_proxy::note(case).filter(|_| explanation.blame > Blame::Undecided)
     {
         description.why = format!("{}. {note}", description.why);
+    }
+    if case.main().mostly(|event| event.dialogue.unsure) {
+        description.unknown = Some("whether the server's only record after each TLS handshake is a session ticket, as tracer assumes, or the answer: the client's log shows that".into());
     }
     description
 }

@@ -471,7 +471,12 @@ fn ended<'a>(events: &Events<'a>) -> Events<'a> {
     let reset: HashSet<_> = resets.map(ends).collect();
     let ended = clients.filter(|of| match of.result {
         Some(Outcome::Closed) => !reset.contains(&ends(of)),
-        result => result == Some(Outcome::Reset),
+        // A failed handshake or login has an event of its own.
+        result => {
+            result == Some(Outcome::Reset)
+                && !of.dialogue.after_close
+                && of.dialogue.error.is_none()
+        }
     });
     ended.collect()
 }

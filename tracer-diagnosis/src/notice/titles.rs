@@ -108,6 +108,7 @@ const TITLES: &[(&str, &str)] = &[
     ("answers-from-other-address", "{server} answers from another of its addresses"),
     ("connection-unknown-to-server", "{server} resets connections that its kernel does not know"),
     ("closed-before-answer", "{server} closes connections before it answers"),
+    ("closes-after-each-answer", "{server} closes connections after one answer, and its clients reuse them"),
     ("reset-by-server", "{server} resets established connections"),
     ("unknown", "calls to {server} fail or are slow, and the pod's node sees no cause"),
 ];

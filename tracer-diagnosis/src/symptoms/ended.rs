@@ -43,7 +43,7 @@ fn is_interrupted(event: &Failure) -> bool {
     };
     event.is_interrupted
         || dialogue.ending.is_some_and(Ending::is_ended_by_server)
-            && (dialogue.expected || !may_send)
+            && (dialogue.expected || dialogue.requested || !may_send)
 }
 
 impl<'a> Ended<'a> {

@@ -64,8 +64,14 @@ pub(super) fn symptoms<'a>(evidence: &'a Evidence) -> Vec<Symptom<'a>> {
                 .dropped
                 .take_if(|of| of.reason != DropReason::NetfilterDrop);
         }
+        symptom.is_below_threshold |= is_unsure(symptom);
     }
+    symptoms.retain(|symptom| !is_unsure(symptom) || symptom.has_same_waits());
     symptoms
+}
+
+fn is_unsure(symptom: &Symptom) -> bool {
+    symptom.mostly(|event| event.dialogue.unsure)
 }
 
 /// One event for each connection on which nothing comes back. Both ends may report it, and a client gives up on a silent

@@ -15,8 +15,8 @@ use tracer_model::{
 };
 
 use crate::drops::Meaning;
-use crate::evidence::{Events, Evidence, Failure, drops::Dropped};
-use crate::thresholds::{FACTS_REREAD, SEARCHED_EVENTS};
+use crate::evidence::{Events, Evidence, Failure, drops::Dropped, failure::median_wait};
+use crate::thresholds::{FACTS_REREAD, PATTERN, SAME_WAIT, SEARCHED_EVENTS, is_most};
 use crate::trace::{Loss, Traced};
 use crate::words::{parse_time, seconds_between};
 
@@ -276,6 +276,15 @@ impl<'a> Symptom<'a> {
     /// True if this holds for at least half of the failures.
     pub fn mostly(&self, holds: impl Fn(&Failure) -> bool) -> bool {
         self.events.mostly(holds)
+    }
+
+    /// True if the failures come again and again after the same wait, as with a timeout.
+    pub fn has_same_waits(&self) -> bool {
+        let usual = median_wait(self.events.iter().copied()).unwrap_or_default();
+        let same = self
+            .events
+            .count(|event| (event.waited.unwrap_or_default() - usual).abs() <= SAME_WAIT);
+        same >= PATTERN as u64 && is_most(same, self.events.total())
     }
 
     /// The latest names of the other end.

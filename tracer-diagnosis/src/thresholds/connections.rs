@@ -39,3 +39,5 @@ pub const FIRST_ANSWER: u16 = 4;
 pub const FIRST_WINDOW: u64 = 16;
 /// A client that leaves within so many seconds may have hedged its request. Timeouts of 1 s include the connect.
 pub const SHORTEST_TIMEOUT: f64 = 0.9;
+/// Waits for the same timeout differ by up to so many seconds, because it may include the connect and the handshake.
+pub const SAME_WAIT: f64 = 0.25;

@@ -175,6 +175,8 @@ fn first_close(sk: u64, place: u64, how: u32) -> Option<u32> {
     Some(match exchange.closer(now) {
         Some(true) => how & !socket::RESET,
         Some(false) => how & !how::HALF,
+        // TLS has no half-close without an alert. Java's NIO shuts a socket down before it closes it.
+        None if exchange.reader.is(Protocol::Tls) && how & how::BY_PEER == 0 => how & !how::HALF,
         None => how,
     })
 }

@@ -28,7 +28,8 @@ pub struct Circumstances {
     /// The client's failed attempts or unanswered connections in a row at this destination, with this one.
     #[serde(skip_serializing_if = "Option::is_none", deserialize_with = "lenient")]
     pub in_a_row: Option<NonZeroU16>,
-    /// How many of the client's connections in a row were answered before the unanswered ones.
+    /// How many of the client's connections in a row were answered before the unanswered ones. The first unanswered one adds its
+    /// own answers.
     #[serde(skip_serializing_if = "Option::is_none", deserialize_with = "lenient")]
     pub answered_before: Option<NonZeroU16>,
     /// Of an unanswered connection: it was closed because the client's process ended.

@@ -116,7 +116,7 @@ impl Dialogue {
 
     /// True if more than its last data shows that the client wanted an answer.
     pub const fn waits(&self) -> bool {
-        self.blocked || self.expected || self.halfway
+        self.blocked || self.expected || self.requested || self.halfway
     }
 
     /// `; the client ended it (given_up), 78 bytes sent and 0 received`.

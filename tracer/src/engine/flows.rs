@@ -285,11 +285,14 @@ impl Sum {
     fn traffic(&self) -> Traffic {
         let counts = &self.counts;
         let answer_us = (counts.answer_ms.saturating_mul(1000)).checked_div(counts.answers);
+        let lost = counts.endings[Ending::Closed as usize] + counts.endings[Ending::Reset as usize];
         Traffic {
             outcomes: Ending::named(counts.endings)
                 .map(|(name, n)| (name.to_owned(), n))
                 .collect(),
             ended_by_server: counts.ended_by_server,
+            lost_later: (lost > 0).then_some(counts.lost_later),
+            lost_after_seconds: counts.lost_ms.checked_div(lost).map(|ms| ms as f64 / 1e3),
             open: self.open.all.into(),
             waiting: self.open.waiting.into(),
             longest_wait_seconds: f64::from(self.open.longest_ms) / 1e3,

@@ -1,9 +1,9 @@
 //! A client closes connections without an answer, and nothing shows that it needed one.
 //!
-//! TCP does not show whether data is a request. Three things tell such clients from those of a server that hangs: the server
-//! closes its end at once, it answers the client's other connections, or the client's process has ended.
+//! Only a header shows that data is a request. Three more things distinguish such clients from those of a server that hangs: the
+//! server closes its end at once, it answers the client's other connections, or the client's process has ended.
 
-use tracer_common::tcp::REQUEST;
+use tracer_common::{protocol::Protocol, tcp::REQUEST};
 use tracer_model::event::LONG_POLL;
 
 use crate::bar::is_large_share;
@@ -62,7 +62,10 @@ fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanat
             "only sends to, or polls,",
             "the server has answered before, and nothing shows that the last data was a request",
         )
-    } else if is_alive && answered_before(last) == 0 {
+    } else if is_alive
+        && answered_before(last) == 0
+        && !symptom.mostly(|event| event.dialogue.requested && is_timeout(event))
+    {
         (
             ONE_WAY,
             "only sends to, or polls,",
@@ -98,17 +101,27 @@ fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanat
 /// True if connections with this harmless cause may also be timeouts: their client wanted an answer, and waited longer than
 /// for a hedged request, but not as long as for a long poll. That is too little for an alarm, and enough for a question.
 pub fn may_be_timeouts(evidence: &Evidence, symptom: &Symptom, cause: &Explanation) -> bool {
+    if !matches!(cause.id, ONE_WAY | CANCELLED) {
+        return false;
+    }
+    let has_same_waits = symptom.has_same_waits();
     let wants_answer = |of: &Failure| {
         let dialogue = &of.dialogue;
         // A tool such as nc also waits after its short message.
         dialogue.expected
+            || dialogue.requested
+            // TLS hides whether it is a request.
+            || dialogue.protocol == Some(Protocol::Tls) && has_same_waits
             || dialogue.blocked && dialogue.bytes_sent >= Some(REQUEST)
             || dialogue.turns == Some(0) && answered_before(of) > 0 && !of.circumstances.exited
     };
-    let is_timeout = |wait: f64| (SHORTEST_TIMEOUT..LONG_POLL).contains(&wait);
-    matches!(cause.id, ONE_WAY | CANCELLED)
-        && symptom.mostly(|of| wants_answer(of) && of.waited.is_some_and(is_timeout))
-        && is_large_share(evidence, symptom)
+    symptom.mostly(|of| wants_answer(of) && is_timeout(of)) && is_large_share(evidence, symptom)
+}
+
+fn is_timeout(event: &Failure) -> bool {
+    event
+        .waited
+        .is_some_and(|wait| (SHORTEST_TIMEOUT..LONG_POLL).contains(&wait))
 }
 
 /// True if the server closed at least half of the connections after the client did, or one of three. A busy server closes late,

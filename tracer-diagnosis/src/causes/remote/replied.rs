@@ -5,7 +5,11 @@ use tracer_model::flow::{Side, Traffic};
 
 use super::Flow;
 use crate::causes::prelude::*;
-use crate::causes::server_pod::resets;
+use crate::causes::server_pod::{
+    closes,
+    lost_requests::{closer, of_resets},
+    resets,
+};
 use crate::cluster::Cluster;
 use crate::evidence::failure::median_wait;
 use crate::explanation::UNKNOWN;
@@ -21,11 +25,21 @@ pub(super) fn explain<'a>(cluster: &Cluster<'a>, flow: &Flow<'a>) -> Option<Expl
         symptom.rule,
         Rule::ConnectionsUnanswered | Rule::SilentPeer | Rule::ConnectionsReset
     );
-    if own.id != UNKNOWN || own.hop.is_some() || !is_request {
+    if own.id != closes::ID && (own.id != UNKNOWN || own.hop.is_some() || !is_request) {
         return None;
     }
     let (pod, port) = (calls.server_pod?, calls.server?.port());
     let node = cluster.node(calls.server_node?)?.name;
+    let closer = closer(cluster.connections.of_pod(pod, Side::Server), |flow| {
+        flow.port == port
+    });
+    if own.id == closes::ID {
+        let closer = closer?;
+        return Some(
+            own.described(move |case| closes::describe(case, Some(&closer)))
+                .seen_on(node),
+        );
+    }
     let at = |ports: &[u16]| -> Option<Traffic> {
         let flows = cluster.connections.of_pod(pod, Side::Server);
         let flows = flows.filter(|of| ports.contains(&of.port) && Some(of.address) == calls.client);
@@ -45,7 +59,7 @@ pub(super) fn explain<'a>(cluster: &Cluster<'a>, flow: &Flow<'a>) -> Option<Expl
     let covers = |count: u64| count >= calls.failed.div_ceil(2).max(1);
     if symptom.rule == Rule::ConnectionsReset {
         let resets = seen.count(Ending::Reset);
-        return covers(resets).then(|| reset(own, (pod, node), resets, is_sidecar));
+        return covers(resets).then(|| reset(own, (pod, node), resets, is_sidecar, closer));
     }
     let unanswered = [Ending::GivenUp, Ending::Unaccepted].map(|of| seen.count(of));
     let unanswered = unanswered
@@ -123,6 +137,7 @@ fn reset<'a>(
     (pod, node): (&'a str, &'a str),
     count: u64,
     is_sidecar: bool,
+    closer: Option<String>,
 ) -> Explanation<'a> {
     let describe = move |case: &Case| {
         let (who, unknown) = if is_sidecar {
@@ -140,8 +155,9 @@ fn reset<'a>(
                 case.tense("resets", "reset")
             ),
             why: format!(
-                "node {node} has seen it reset {} of this client before an answer",
-                counted(count, "connection", "connections")
+                "node {node} has seen it reset {} of this client before an answer{}",
+                counted(count, "connection", "connections"),
+                of_resets(case, closer.as_deref())
             ),
             unknown: Some(unknown.into()),
             commands: Vec::from_iter(log),

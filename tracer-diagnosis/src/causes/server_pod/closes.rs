@@ -1,34 +1,27 @@
 //! A server accepts connections, and ends them before its answer.
 
-use tracer_common::ending::Ending;
+use tracer_common::{ending::Ending, protocol::Step};
 
+use super::lost_requests::{LostRequests, Stage, local_closer};
 use crate::causes::prelude::*;
-use crate::evidence::failure::median_wait;
 use crate::words::seconds;
 
-const ID: &str = "closed-before-answer";
+pub const ID: &str = "closed-before-answer";
 pub const CAUSE: Cause = Cause {
     ids: &[ID],
     explain,
 };
 
-/// A server that closes within so many seconds has not waited for anything.
-const AT_ONCE: f64 = 0.1;
-
 fn explain<'a>(_: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanation<'a>> {
     if symptom.what != What::Established(Outcome::Closed) {
         return None;
     }
-    // A server that restarts closes many at once.
-    let blame = if symptom.are_lasting_resets || symptom.is_below_threshold {
-        Blame::Elsewhere
-    } else {
-        Blame::Harmless
-    };
-    let explanation = Explanation::observed(ID, Hop::ServerPod, blame, describe);
+    let describe =
+        |case: &Case| describe(case, local_closer(case.evidence, case.main()).as_deref());
+    let explanation = Explanation::observed(ID, Hop::ServerPod, blame(symptom), describe);
     let called = symptom.called.filter(|_| !symptom.is_server_end);
     let explanation = explanation
-        .inferred_if(is_cut_off(symptom))
+        .inferred_if(is_cut_off(symptom) || symptom.mostly(|event| event.dialogue.unsure))
         .partial()
         .may_wait(symptom);
     Some(
@@ -38,20 +31,30 @@ fn explain<'a>(_: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanation<'a>
     )
 }
 
+/// A server that restarts closes many at once.
+pub(super) fn blame(symptom: &Symptom) -> Blame {
+    if symptom.are_lasting_resets || symptom.is_below_threshold {
+        Blame::Elsewhere
+    } else {
+        Blame::Harmless
+    }
+}
+
 fn is_cut_off(symptom: &Symptom) -> bool {
     symptom.mostly(|of| of.dialogue.ending == Some(Ending::CutOff))
 }
 
-fn server<'a>(symptom: &Symptom<'a>) -> Option<&'a str> {
+pub(super) fn server<'a>(symptom: &Symptom<'a>) -> Option<&'a str> {
     let own = symptom.pod.filter(|_| symptom.is_server_end);
     own.or_else(|| symptom.called_pod())
 }
 
-fn describe(case: &Case) -> Description {
+/// `closer`: see [`super::lost_requests::closer`].
+pub fn describe(case: &Case, closer: Option<&str>) -> Description {
     let main = case.main();
     let own = main.pod.filter(|_| main.is_server_end);
-    let waited = median_wait(main.events.iter().copied()).filter(|wait| *wait >= AT_ONCE);
-    let (when, reasons) = match waited {
+    let lost = LostRequests::of(case.evidence, main);
+    let (mut when, reasons) = match lost.waited {
         Some(wait) if is_cut_off(main) => (
             format!(
                 ", after {} without data, while the client waits for more",
@@ -63,11 +66,22 @@ fn describe(case: &Case) -> Description {
             format!(" {} after the request", seconds(wait)),
             "a timeout or a crash",
         ),
+        None if lost.stage == Some(Stage::Handshake(Step::ClientFinished)) => (
+            String::new(),
+            "that it rejects the client's certificate, or a proxy without a backend",
+        ),
+        None if lost.stage == Some(Stage::LaterRequest) => (
+            String::new(),
+            "a crash, or a limit on the requests or the age of a connection",
+        ),
         None => (
             String::new(),
             "a connection limit, a crash, the wrong protocol, or a proxy without a backend",
         ),
     };
+    if let Some(words) = lost.words().filter(|_| !is_cut_off(main)) {
+        when = format!(", {words}");
+    }
     let log =
         server(main).and_then(|pod| Command::of_object("logs", pod, " --all-containers --tail=50"));
     Description {
@@ -77,13 +91,16 @@ fn describe(case: &Case) -> Description {
             case.tense("closes", "closed"),
             if is_cut_off(main) {
                 "in the middle of an answer"
+            } else if matches!(lost.stage, Some(Stage::Handshake(_))) {
+                "during the TLS handshake"
             } else {
                 "without an answer"
             }
         ),
         why: format!(
-            "the connects {}, and the server's side {} each of these connections first{when}",
+            "the connects {}, and {} {} each of these connections first{when}",
             case.tense("succeed", "succeeded"),
+            closer.unwrap_or("the server's side"),
             case.tense("ends", "ended"),
         ),
         unknown: Some(format!(

@@ -1,5 +1,6 @@
 //! A server on this node resets established connections, and its kernel reports why (all reasons since Linux 6.11).
 
+use super::lost_requests::{local_closer, of_resets};
 use crate::bar::is_every_try;
 use crate::causes::prelude::*;
 
@@ -70,7 +71,7 @@ fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanat
         why: known.map_or_else(
             || format!("its kernel's reason is {reason}"),
             |(_, why, _)| why.to_owned(),
-        ),
+        ) + &of_resets(case, local_closer(case.evidence, case.main()).as_deref()),
         unknown: (reason == "tcp_abort_on_close" && is_fault).then(|| {
             "whether that is the application, or a mesh proxy in its pod that refuses the client, \
              as one with strict mutual TLS refuses plain text"

@@ -34,10 +34,7 @@ impl FlowMap {
     }
 }
 
-fn each<T: Pod + Default>(
-    array: &Array<MapData, T>,
-    mut see: impl FnMut(u32, T),
-) {
+fn each<T: Pod + Default>(array: &Array<MapData, T>, mut see: impl FnMut(u32, T)) {
     let mut place = 0;
     let batches = sys::each_of_array(array, |value| {
         see(place, value);

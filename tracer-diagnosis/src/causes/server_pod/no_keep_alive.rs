@@ -1,0 +1,68 @@
+//! A server ends each connection after one answer, and its client reuses connections.
+
+use tracer_common::{ending::Ending, protocol::Protocol};
+
+use super::closes::{blame, server};
+use super::lost_requests::{LostRequests, Stage, local_closer};
+use crate::causes::prelude::*;
+use crate::thresholds::{FEW, SAME_COUNT, ratio};
+use crate::words::{count, counted};
+
+const ID: &str = "closes-after-each-answer";
+pub const CAUSE: Cause = Cause {
+    ids: &[ID],
+    explain,
+};
+
+fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanation<'a>> {
+    if symptom.rule != Rule::ConnectionsReset || symptom.dropped.is_some() {
+        return None;
+    }
+    let LostRequests { traffic, stage, .. } = LostRequests::of(evidence, symptom);
+    // Otherwise the one answer may be that of a login.
+    let has_served =
+        traffic.protocols.has(Protocol::Http) || traffic.count(Ending::Answered) >= FEW;
+    let ended = traffic.ended();
+    if stage != Some(Stage::LaterRequest)
+        || !has_served
+        || ended < FEW
+        || ratio(traffic.ended_by_server, ended) < SAME_COUNT
+        || traffic.answers > traffic.connections().saturating_add(1)
+    {
+        return None;
+    }
+    let describe = move |case: &Case| {
+        let main = case.main();
+        let own = main.pod.filter(|_| main.is_server_end);
+        let log = server(main)
+            .and_then(|pod| Command::of_object("logs", pod, " --all-containers --tail=50"));
+        Description {
+            headline: format!(
+                "{} {} connections after one answer, and clients {} them",
+                own.map_or_else(|| case.servers(), str::to_owned),
+                case.tense("closes", "closed"),
+                case.tense("reuse", "reused"),
+            ),
+            why: format!(
+                "{} ended {} of {} first, and they carried {} in all. The requests that fail are the next ones on a connection. \
+                 Switch keep-alive on in the server, or off in the client or load balancer",
+                local_closer(case.evidence, main)
+                    .as_deref()
+                    .unwrap_or("the server"),
+                count(traffic.ended_by_server),
+                counted(ended, "connection", "connections"),
+                counted(traffic.answers, "answer", "answers"),
+            ),
+            unknown: Some("whether the client repeats such requests".into()),
+            commands: vec![log.unwrap_or_else(|| case.events())],
+            ..Description::default()
+        }
+    };
+    let called = symptom.called.filter(|_| !symptom.is_server_end);
+    let explanation = Explanation::observed(ID, Hop::ServerPod, blame(symptom), describe);
+    Some(
+        explanation
+            .of(called.map(Object::Socket))
+            .of(server(symptom).map(Object::Name)),
+    )
+}
