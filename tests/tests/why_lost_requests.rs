@@ -75,7 +75,7 @@ fn timeouts_after_answers_on_a_kept_connection_raise_an_alarm() {
         let paths = [&["/"; 30][..], &["/hang"]].concat();
         assert_eq!(answers(cart, api.at(80), &paths), 30);
         case.repeat_until_alarm(cart, || {
-            assert_eq!(answers(cart, api.at(80), &["/hang"]), 0)
+            assert_eq!(answers(cart, api.at(80), &["/hang"]), 0);
         });
         case.expect(cart, &["no answer", &api.name]);
     });

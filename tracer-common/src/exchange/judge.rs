@@ -288,7 +288,12 @@ impl Exchange {
         if self.has(GOODBYE) || self.streams() {
             return false;
         }
-        !self.is_goodbye() || self.has(BLOCKED | FRAMED) || since(now, self.spoke_at) >= GIVEN_UP_MS
+        // After a goodbye, the server would have closed TLS in order.
+        let is_abrupt = self.reader.is(Protocol::Tls) && self.closer(now).is_none();
+        !self.is_goodbye()
+            || is_abrupt
+            || self.has(BLOCKED | FRAMED)
+            || since(now, self.spoke_at) >= GIVEN_UP_MS
     }
 
     /// Whether the client's end of an open connection has stalled.

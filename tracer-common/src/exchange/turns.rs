@@ -63,8 +63,7 @@ impl Exchange {
         self.flags = self.flags & !(GOODBYE | LONE) | WAITING;
         let reader = &self.reader;
         if matches!(role, Role::Request | Role::Handshake)
-            || reader.is(Protocol::Postgres)
-            || reader.is(Protocol::Mysql)
+            || reader.is_sql() && !self.has(UNASKED)
             || reader.offers_http() && self.answers == 0
         {
             self.flags |= ASKS;

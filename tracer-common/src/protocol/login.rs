@@ -65,13 +65,21 @@ impl Head {
 impl Reader {
     #[inline(always)]
     pub(super) const fn login(&mut self, head: &Head, turn: Turn) -> Message {
+        if self.is(Protocol::Redis) {
+            return self.redis(head, turn);
+        }
+        self.marks |= mark::SQL;
         if self.is(Protocol::Postgres) {
             self.postgres(head)
-        } else if self.is(Protocol::Mysql) {
-            self.mysql(head)
         } else {
-            self.redis(head, turn)
+            self.mysql(head)
         }
+    }
+
+    /// True for PostgreSQL and MySQL, also inside TLS. Their clients' messages need an answer, except the shortest.
+    #[inline(always)]
+    pub const fn is_sql(&self) -> bool {
+        self.has(mark::SQL)
     }
 
     #[inline(always)]

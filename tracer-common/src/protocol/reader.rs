@@ -76,6 +76,8 @@ pub(super) mod mark {
     pub const ENCRYPTS: u32 = 1 << 17;
     /// The client's Finished had a record of its own, which shows its overhead. The next bit is the server's.
     pub const FINISHED: u32 = 1 << 19;
+    /// It carries PostgreSQL or MySQL, perhaps inside TLS.
+    pub const SQL: u32 = 1 << 21;
 }
 
 /// TLS is looked for in so many messages of a client with another protocol.
