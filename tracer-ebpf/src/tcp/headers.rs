@@ -28,11 +28,12 @@ pub extern "C" fn tcp_read_segment(
         len & OF_SERVER != 0,
         sizes,
         exchanges::now(),
-        |exchange, offset| {
+        |_, offset| {
             let rest = len - offset as u64;
             let [first, second] = load(skb, rest as u32);
             let skip = tcp_read_message(place, first, second, rest);
-            if exchange.reader.has_new_error() {
+            // The compiler assumes that this call has not changed what the first reference points to.
+            if exchanges::at(place as u32).is_some_and(|of| of.reader.has_new_error()) {
                 tcp_count_error(sk, place);
             }
             skip as u32
