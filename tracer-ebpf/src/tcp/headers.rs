@@ -32,7 +32,8 @@ pub extern "C" fn tcp_read_segment(
             let rest = len - offset as u64;
             let [first, second] = load(skb, rest as u32);
             let skip = tcp_read_message(place, first, second, rest);
-            if exchange.reader.has_new_error() {
+            // The compiler must read the exchange again, because that call has changed it.
+            if core::hint::black_box(exchange).reader.has_new_error() {
                 tcp_count_error(sk, place);
             }
             skip as u32

@@ -79,7 +79,7 @@ pub fn describe(case: &Case, closer: Option<&str>) -> Description {
             "a connection limit, a crash, the wrong protocol, or a proxy without a backend",
         ),
     };
-    if let Some(words) = lost.words().filter(|_| !is_cut_off(main)) {
+    if let Some(words) = lost.words(case).filter(|_| !is_cut_off(main)) {
         when = format!(", {words}");
     }
     let log =

@@ -75,7 +75,7 @@ impl LostRequests {
     }
 
     /// `right after the first request (30.0 % of the client's calls in the window)`.
-    pub fn words(&self) -> Option<String> {
+    pub fn words(&self, case: &Case) -> Option<String> {
         let after = match self.stage? {
             Stage::Handshake(Step::ClientHello) => "the client's TLS hello",
             Stage::Handshake(Step::ServerHello) => "its own TLS hello",
@@ -91,7 +91,25 @@ impl LostRequests {
                 share(lost, lost.saturating_add(self.traffic.answers))
             )
         });
-        Some(format!("{wait} after {after}{}", part.unwrap_or_default()))
+        // The facts are those of one client.
+        let main = case.main();
+        let client = if main.is_server_end {
+            main.called.map(|at| at.ip().to_string())
+        } else {
+            main.pod.map(str::to_owned)
+        };
+        let has_others = case
+            .symptoms
+            .iter()
+            .any(|other| (other.pod, other.called) != (main.pod, main.called));
+        let whose = client
+            .filter(|_| has_others)
+            .map(|client| format!("for {client} "))
+            .unwrap_or_default();
+        Some(format!(
+            "{whose}{wait} after {after}{}",
+            part.unwrap_or_default()
+        ))
     }
 }
 
@@ -151,7 +169,7 @@ pub fn local_closer(evidence: &Evidence, symptom: &Symptom) -> Option<String> {
 pub fn of_resets(case: &Case, closer: Option<&str>) -> String {
     let main = case.main();
     let words = LostRequests::of(case.evidence, main)
-        .words()
+        .words(case)
         .filter(|_| main.mostly(|event| event.dialogue.ending == Some(Ending::Reset)));
     let closer = closer.unwrap_or("the server");
     words.map_or_else(String::new, |words| {
