@@ -165,7 +165,7 @@ pub struct Exchange {
     /// The size of such a message that got an answer.
     short_call: u32,
     /// Makes it three cache lines.
-    padding: [u32; 4],
+    padding: [u32; 3],
 }
 
 const _: () = assert!(size_of::<Exchange>() == 192);

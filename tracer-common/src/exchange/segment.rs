@@ -105,7 +105,7 @@ impl Exchange {
         is_of_server: bool,
         (gap, payload, is_pushed): (i32, &[u8], bool),
         now: u32,
-        mut on_error: impl FnMut(Error),
+        on_error: impl FnOnce(Error),
     ) {
         let len = payload.len() as u32;
         let read = |exchange: &mut Self, offset: u32| {
@@ -118,9 +118,7 @@ impl Exchange {
                 len: len - offset,
                 is_of_server,
             };
-            let skip = exchange.read_message(&head, now);
-            exchange.reader.take_error().map(&mut on_error);
-            skip
+            exchange.read_message(&head, now)
         };
         if !(self.wants_headers(is_of_server, len)
             && self.read_segment(is_of_server, (gap, len), now, read))
@@ -130,6 +128,7 @@ impl Exchange {
         if is_of_server {
             self.end_reply(len, is_pushed);
         }
+        self.reader.take_error().map(on_error);
     }
 
     /// Ends each segment of the server. `is_pushed`: it has the flag PSH or FIN.

@@ -182,6 +182,7 @@ impl Reader {
     pub(super) const fn confirm_redis_refusal(&mut self) {
         if self.is(Protocol::Redis) && self.error != 0 && self.messages[SERVER] <= REDIS_TRIES {
             self.marks |= mark::NEW_ERROR | mark::FAILED;
+            self.new_errors = 1;
         }
     }
 }

@@ -110,6 +110,8 @@ pub struct Reader {
     pub rest: [u32; 2],
     /// The last [`Error`].
     pub error: u32,
+    /// How often it has occurred since it was last taken. One segment may reset several streams.
+    pub new_errors: u32,
     /// The bytes left of a message that is read in several steps.
     pub(super) left: u32,
     /// The length of the server's first record after the handshake.
@@ -155,6 +157,7 @@ impl Reader {
             return None;
         }
         self.marks &= !mark::NEW_ERROR;
+        self.new_errors = 0;
         Some(Error(self.error))
     }
 
@@ -162,6 +165,7 @@ impl Reader {
     pub(super) const fn report(&mut self, kind: Kind, code: u32) {
         self.error = Error::new(kind, code).0;
         self.marks |= mark::NEW_ERROR;
+        self.new_errors = self.new_errors.wrapping_add(1);
     }
 
     /// Reports an error after which nothing more is read.

@@ -6,7 +6,9 @@ use aya_ebpf::{bindings::__sk_buff, helpers::generated::bpf_jiffies64};
 use tracer_common::exchange::{EXCHANGES as LEN, Exchange, flag, segment::advance, since};
 
 use super::{
+    flows::tcp_save,
     headers::{OF_SERVER, tcp_read_segment},
+    protocol_errors,
     socket::{ESTABLISHED, age_ms, has_fields, is_accepted},
 };
 use crate::{
@@ -147,12 +149,15 @@ pub fn note<const SENT: bool>(skb: *mut __sk_buff, segment: Segment) -> Option<(
     let len = segment.len as u64 | (is_of_server as u64 * OF_SERVER);
     let is_read = READS_HEADERS.load() != 0
         && exchange.wants_headers(is_of_server, segment.len)
-        && tcp_read_segment(skb, sk, place as u64, len, gap as u64) != 0;
+        && tcp_read_segment(skb, place as u64, len, gap as u64) != 0;
     if !is_read {
         exchange.skip_segment(is_of_server, segment.len, now());
     }
     if is_of_server {
         exchange.end_reply(segment.len, segment.is_pushed);
+    }
+    if READS_HEADERS.load() != 0 && exchange.reader.has_new_error() {
+        protocol_errors::count(sk, place as u64, tcp_save(sk, place as u64));
     }
     Some(())
 }

@@ -5,7 +5,7 @@
 use aya_ebpf::{bindings::__sk_buff, helpers::generated::bpf_skb_load_bytes};
 use tracer_common::protocol::{HEAD, Head};
 
-use super::{exchanges, protocol_errors::tcp_count_error};
+use super::exchanges;
 
 /// Set in a length if the server has sent the segment.
 pub const OF_SERVER: u64 = 1 << 32;
@@ -13,13 +13,7 @@ pub const OF_SERVER: u64 = 1 << 32;
 /// Reads the headers in the last `len` bytes of a packet. 0 if their places are not known.
 #[unsafe(no_mangle)]
 #[inline(never)]
-pub extern "C" fn tcp_read_segment(
-    skb: *mut __sk_buff,
-    sk: u64,
-    place: u64,
-    len: u64,
-    gap: u64,
-) -> u64 {
+pub extern "C" fn tcp_read_segment(skb: *mut __sk_buff, place: u64, len: u64, gap: u64) -> u64 {
     let Some(exchange) = exchanges::at(place as u32) else {
         return 0;
     };
@@ -33,9 +27,7 @@ pub extern "C" fn tcp_read_segment(
             let [first, second] = load(skb, rest as u32);
             let skip = tcp_read_message(place, first, second, rest);
             // The compiler must read the exchange again, because that call has changed it.
-            if core::hint::black_box(exchange).reader.has_new_error() {
-                tcp_count_error(sk, place);
-            }
+            core::hint::black_box(exchange);
             skip as u32
         },
     ) as u64

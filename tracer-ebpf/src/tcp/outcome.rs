@@ -21,7 +21,7 @@ use super::{
     exchanges::{self, tcp_adopt, tcp_follow},
     flows,
     inspect::tcp_inspect,
-    protocol_errors::tcp_count_error,
+    protocol_errors,
 };
 use crate::{
     layout::*,
@@ -99,6 +99,9 @@ fn try_conclude(sk: u64, mut how: u32) -> Option<u64> {
         }
     }
     let flow_place = flows::save(sk, place as u32)? as u64;
+    if exchange.reader.has_new_error() {
+        protocol_errors::count(sk, place, flow_place);
+    }
     let flow = flows::at(flow_place as u32)?;
     // Most connections end right after their answer, and need no look at the socket.
     let is_plain = !exchange.has(flag::WAITING | flag::MORE | flag::BLOCKED)
@@ -168,9 +171,6 @@ fn first_close(sk: u64, place: u64, how: u32) -> Option<u32> {
         exchange
             .reader
             .server_leaves(exchange.request.wrapping_sub(unread));
-    }
-    if exchange.reader.has_new_error() {
-        tcp_count_error(sk, place);
     }
     Some(match exchange.closer(now) {
         Some(true) => how & !socket::RESET,

@@ -13,8 +13,7 @@ use tracer_common::{
 use super::{
     counters::{client, node},
     exchanges::{self, NOWHERE},
-    flows::{self, tcp_save},
-    inspect,
+    flows, inspect,
     socket::try_ends,
 };
 use crate::{
@@ -36,11 +35,9 @@ fn at(place: u32) -> Option<&'static mut Tally> {
         .map(|tally| unsafe { &mut *tally })
 }
 
-/// Takes the new error of the exchange at this place.
-#[unsafe(no_mangle)]
-#[inline(never)]
-pub extern "C" fn tcp_count_error(sk: u64, place: u64) -> u64 {
-    let flow = tcp_save(sk, place);
+/// Takes the new error of the exchange at this place, whose flow has that place.
+#[inline(always)]
+pub fn count(sk: u64, place: u64, flow: u64) -> u64 {
     match tcp_tally_error(place, flow) {
         0 => 0,
         errors => tcp_report_error(sk, flow, errors),
@@ -57,6 +54,7 @@ extern "C" fn tcp_tally_error(place: u64, flow: u64) -> u64 {
 #[inline(always)]
 fn tally(place: u32, flow_place: u32) -> Option<u32> {
     let exchange = exchanges::at(place)?;
+    let errors = exchange.reader.new_errors as u64;
     let error = exchange.reader.take_error()?;
     let tally = at(tcp_find_tally(flow_place as u64, error.0 as u64) as u32)?;
     let flow = flows::at(flow_place)?;
@@ -67,6 +65,7 @@ fn tally(place: u32, flow_place: u32) -> Option<u32> {
             flow_place as u64,
             (exchange.flags & flag::SERVER) as u64,
             class,
+            errors,
         );
     } else if flow.counts.answers != 0
         && (tally.reported_at == 0 || since(flow.answered_at, tally.reported_at) != 0)
@@ -75,7 +74,7 @@ fn tally(place: u32, flow_place: u32) -> Option<u32> {
         tally.reported_at = flow.used_at;
         return None;
     }
-    add(&mut tally.count, 1);
+    add(&mut tally.count, errors);
     if tally.reported != 0 && flow.used_at.wrapping_sub(tally.reported_at) < EVENT_PAUSE_MS {
         return None;
     }
@@ -86,17 +85,22 @@ fn tally(place: u32, flow_place: u32) -> Option<u32> {
 
 #[unsafe(no_mangle)]
 #[inline(never)]
-extern "C" fn tcp_count_class(flow: u64, side: u64, class: u64) -> u64 {
-    count_class(flow as u32, side as usize * CLASSES + class as usize).is_some() as u64
+extern "C" fn tcp_count_class(flow: u64, side: u64, class: u64, errors: u64) -> u64 {
+    count_class(
+        flow as u32,
+        side as usize * CLASSES + class as usize,
+        errors,
+    )
+    .is_some() as u64
 }
 
 #[inline(always)]
-fn count_class(flow: u32, index: usize) -> Option<()> {
+fn count_class(flow: u32, index: usize, errors: u64) -> Option<()> {
     let flow = flows::at(flow)?;
     let key = flow.owner;
     let (own, node) = (&mut client(&key, flow.netns)?.counts, node()?);
-    add(own.errors.as_flattened_mut().get_mut(index)?, 1);
-    add(node.errors.as_flattened_mut().get_mut(index)?, 1);
+    add(own.errors.as_flattened_mut().get_mut(index)?, errors);
+    add(node.errors.as_flattened_mut().get_mut(index)?, errors);
     Some(())
 }
 
