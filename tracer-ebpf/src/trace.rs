@@ -13,11 +13,11 @@ use aya_ebpf::{
     macros::{cgroup_skb, raw_tracepoint},
     programs::{RawTracePointContext, SkBuffContext},
 };
-use tracer_common::trace::{BUCKETS, Headers, point};
+use tracer_common::trace::{Headers, point};
 
 use self::{
     headers::{Content, ETH_P_MPLS, ETH_P_VLAN},
-    maps::{TRACE_ENDS, TRACE_OPAQUE},
+    maps::TRACE_OPAQUE,
 };
 use crate::{
     drops::skb::{ETH_P_IP, ETH_P_IPV6},
@@ -77,11 +77,6 @@ fn see<const POINT: u8>(skb: u64, reason: u32) -> Option<()> {
         head + read_fast::<u16>(skb, OFF_SK_BUFF_NETWORK_HEADER.load())? as u64
     };
     let mut found = match u16::from_be(read_fast(skb, OFF_SK_BUFF_PROTOCOL.load())?) {
-        ETH_P_IP | ETH_P_IPV6
-            if *TRACE_ENDS.get(BUCKETS)? == 0 && headers::is_segment(header, end) == Some(true) =>
-        {
-            return None;
-        }
         ETH_P_IP | ETH_P_IPV6 => trace_inspect(header, end),
         ETH_P_VLAN => {
             header += if POINT == point::IN { 4 } else { 0 };

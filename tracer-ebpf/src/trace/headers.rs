@@ -39,22 +39,6 @@ pub enum Content {
     Opaque,
 }
 
-/// True for a plain TCP packet of an open connection. That is most traffic.
-#[inline(always)]
-pub fn is_segment(header: u64, end: u64) -> Option<bool> {
-    let [first, second, third] = read_fast::<[u32; 3]>(header, 0)?.map(u32::from_be);
-    let (protocol, length) = match first >> 24 {
-        0x45 => (third >> 16, 20),
-        0x60..0x70 => (second >> 8, 40),
-        _ => return None,
-    };
-    Some(
-        protocol as u8 == TCP
-            && header + length as u64 + 16 <= end
-            && read_fast::<u8>(header, length + 13)? & (flag::SYN | flag::RST) == 0,
-    )
-}
-
 /// Also returns true for the first of several fragments. `end` is that of the packet's linear part.
 #[inline(always)]
 pub fn parse(header: u64, end: u64, to: &mut Headers) -> Option<(Content, bool)> {

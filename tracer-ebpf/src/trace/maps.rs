@@ -15,9 +15,9 @@ pub static TRACE_FILTERS: HashMap<Filter, u32> = HashMap::with_max_entries(SLOTS
 #[map]
 pub static TRACE_REPLIES: HashMap<Filter, u32> = HashMap::with_max_entries(8192, BPF_F_NO_PREALLOC);
 
-/// Not 0 in the bucket of each key of those two maps. The entry after the buckets is not 0 if open connections are traced.
+/// Not 0 in the bucket of each key of those two maps.
 #[map]
-pub static TRACE_ENDS: Array<u64> = Array::with_max_entries(BUCKETS + 1, 0);
+pub static TRACE_ENDS: Array<u64> = Array::with_max_entries(BUCKETS, 0);
 
 /// The latest traced packets: the identity in the upper half, the direction and the lane in the lower.
 #[map]

@@ -13,7 +13,7 @@ use aya::{
 };
 use tracer_common::{
     programs::Attachment,
-    trace::{BUCKETS, Counts, Filter, LANE_RECORDS, LANES, PROGRAMS, Record, SLOTS, kind},
+    trace::{BUCKETS, Counts, Filter, LANE_RECORDS, LANES, PROGRAMS, Record, SLOTS},
 };
 use zerocopy::FromBytes as _;
 
@@ -120,9 +120,6 @@ impl Probe {
         self.counts.set(number, [0; 64], 0)?;
         self.open.set(number, u64::MAX, 0)?;
         self.ends.set(filter.bucket(), 1, 0)?;
-        if filter.kind == u32::from(kind::SEGMENT) {
-            self.ends.set(BUCKETS, 1, 0)?;
-        }
         self.filters.insert(filter, number, 0)?;
         self.slots.insert(
             filter,
@@ -169,7 +166,6 @@ impl Probe {
                 self.ends.set(bucket, 0, 0)?;
                 self.seen.set(bucket, 0, 0)?;
             }
-            self.ends.set(BUCKETS, 0, 0)?;
             self.opaque.set(0, 0, 0)?;
             self.read();
         }
