@@ -83,6 +83,8 @@ pub mod flag {
     pub const UNSURE: u32 = 1 << 25;
     /// It was reset after an end had closed it, and no request was lost.
     pub const AFTER_CLOSE: u32 = 1 << 26;
+    /// Inside TLS, the last request has a reply that may be a control frame of HTTP/2, or a very short answer.
+    pub const SHORT: u32 = 1 << 27;
 }
 use flag::{ADOPTED, ASKS, BLOCKED, CANCELLED, FRAMED, POLLS, WAITING};
 
@@ -164,8 +166,10 @@ pub struct Exchange {
     last_control: u32,
     /// The size of such a message that got an answer.
     short_call: u32,
+    /// Calls that the client has cancelled since the last answer.
+    cancels: u32,
     /// Makes it three cache lines.
-    padding: [u32; 3],
+    padding: [u32; 2],
 }
 
 const _: () = assert!(size_of::<Exchange>() == 192);

@@ -4,7 +4,7 @@ use super::{
     EARLY, Exchange, PROMPT_MS,
     flag::{
         ADOPTED, ASKS, BLOCKED, BY_SERVER, CANCELLED, CLOSING, FRAMED, GOODBYE, GREETED, HOLE,
-        LATE, LONE, MORE, POLLS, REACTED, UNACCEPTED, UNASKED, UNSURE, WAITING,
+        LATE, LONE, MORE, POLLS, REACTED, SHORT, UNACCEPTED, UNASKED, UNSURE, WAITING,
     },
     since, sizes,
 };
@@ -117,6 +117,9 @@ impl Exchange {
             None => is_by_server,
         };
         let quiet = since(now, self.active_at);
+        if self.has(SHORT) {
+            self.flags &= !(WAITING | ASKS);
+        }
         if is_by_server {
             self.flags |= BY_SERVER;
             // It has not waited for the request.
@@ -128,7 +131,7 @@ impl Exchange {
                 .client_leaves(since(now, self.asked_at) < PROMPT_MS);
         }
         let lacks_answer = if is_by_server {
-            quiet < PROMPT_MS
+            quiet < PROMPT_MS && self.reader.has_ticket_length()
         } else {
             quiet >= PROMPT_MS && quiet < LONG_POLL_MS
         };
@@ -159,7 +162,8 @@ impl Exchange {
 
     #[inline(always)]
     const fn streams(&self) -> bool {
-        self.bursts >= STREAM && !self.expects_answer()
+        let is_body = self.reader.is(Protocol::Http) && self.request <= tcp::UPLOAD as u32;
+        self.bursts >= STREAM && !is_body && !self.expects_answer()
     }
 
     /// True if the last segment of the server fills a packet of this size, or a TLS record.
@@ -300,7 +304,7 @@ impl Exchange {
     #[inline(always)]
     pub const fn stall(&self, socket: Socket) -> Option<Stall> {
         let quiet = since(socket.now, self.active_at);
-        if socket.has(ARRIVING) {
+        if socket.has(ARRIVING) || self.has(SHORT) {
             return None;
         }
         if quiet >= HALFWAY_MS

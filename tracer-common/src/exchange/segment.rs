@@ -1,7 +1,7 @@
 //! Divides a segment into messages. The kernel and the tests call these functions in the same order.
 
 use super::{
-    Exchange, PROMPT_MS,
+    BURST_MS, Exchange, PROMPT_MS,
     flag::{BLOCKED, FRAMED, MORE, WAITING},
     since, sizes,
 };
@@ -89,6 +89,7 @@ impl Exchange {
         let turn = Turn {
             is_waiting: self.has(WAITING),
             is_prompt: since(now, self.spoke_at) < PROMPT_MS,
+            is_reaction: since(now, self.heard_at) < BURST_MS,
             is_answering: self.has(MORE),
         };
         let message = self.reader.read(head, turn);

@@ -8,6 +8,8 @@ pub const SHORTEST_REQUEST: u32 = 10;
 pub const LONGEST_GOODBYE: u32 = 63;
 /// The most bytes with which TLS ends a connection: the JDK's two alerts.
 pub const LONGEST_ALERTS: u32 = 80;
+/// The end of a chunked body in HTTP/1.
+pub const LAST_CHUNK: u32 = 5;
 /// Most bytes of an HTTP/2 server's first frames.
 pub const SETTINGS: u32 = 100;
 /// The HTTP/2 frame that acknowledges SETTINGS.
@@ -43,4 +45,10 @@ pub const fn is_client_control(len: u32) -> bool {
 #[inline(always)]
 pub const fn has_settings_ack(len: u32) -> bool {
     matches!(len, 9 | 18 | 22)
+}
+
+/// True for a PING, alone or with a WINDOW_UPDATE.
+#[inline(always)]
+pub const fn has_ping(len: u32) -> bool {
+    len == PING || len == PING + RST_STREAM
 }

@@ -188,3 +188,22 @@ fn a_segment_that_is_sent_again_is_not_new() {
         [Some(0), Some(105), None, None, Some(0)]
     );
 }
+
+#[test]
+fn a_chunked_or_slow_body_is_part_of_its_request() {
+    let start = ">80:GET_/ <90:HTTP/1.1_200 100 >90:POST_/";
+    for body in [">200 >5", "60 >500 60 >500 60 >500 >5"] {
+        assert_eq!(server_closes(&[start, body]), Closed, "{body}");
+    }
+}
+
+#[test]
+fn a_call_that_is_cancelled_at_once_is_over_unless_that_goes_on() {
+    let start = ">24:PRI_*_HT <9:\0\0\0\x04\0\0\0\0\0";
+    let call = "100 >73:\0\0\x40\x01 50 >13:\0\0\x04\x03";
+    assert_eq!(stall(&[start, call, call, "11000"], 0), None);
+    assert_eq!(
+        stall(&[start, call, call, call, call, "11000"], 0),
+        Some(Stall::Overdue)
+    );
+}

@@ -1,10 +1,12 @@
 //! Notes whose turn it is after each message.
 
 use super::{
-    BURST_MS, EARLY, Exchange, RELIABLE,
+    BURST_MS, EARLY, Exchange, PROMPT_MS, RELIABLE,
     flag::{
-        ADOPTED, ASKS, BLOCKED, CANCELLED, FRAMED, GOODBYE, GREETED, LONE, POLLS, UNASKED, WAITING,
+        ADOPTED, ASKS, BLOCKED, CANCELLED, FRAMED, GOODBYE, GREETED, LONE, POLLS, SHORT, UNASKED,
+        WAITING,
     },
+    judge::STREAM,
     since, sizes,
 };
 use crate::{
@@ -36,7 +38,7 @@ impl Exchange {
                 (self.spoke_at, self.active_at) = (now, now);
             }
             Role::SecondTicket => self.take_back_answer(),
-            Role::Cancel if self.has(WAITING) => self.flags |= CANCELLED | GOODBYE,
+            Role::Cancel if self.has(WAITING) => self.cancel(now),
             Role::Cancel | Role::Control => {}
             Role::Close => {
                 if self.closer(now).is_none() {
@@ -51,16 +53,27 @@ impl Exchange {
         }
     }
 
+    /// A call that is cancelled at once is over, unless that happens again and again: deadlines may be short.
+    #[inline(always)]
+    const fn cancel(&mut self, now: u32) {
+        self.cancels = self.cancels.saturating_add(1);
+        if self.cancels < STREAM && since(now, self.asked_at) < PROMPT_MS {
+            self.flags &= !(WAITING | ASKS | SHORT);
+        } else {
+            self.flags = self.flags & !SHORT | CANCELLED | GOODBYE;
+        }
+    }
+
     #[inline(always)]
     const fn client_sends(&mut self, role: Role, len: u32, now: u32) {
-        if !self.has(WAITING) {
+        if self.flags & (WAITING | SHORT) != WAITING {
             (self.request, self.burst, self.bursts) = (0, 0, 1);
             (self.asked_at, self.before_at) = (now, self.active_at);
         } else if since(now, self.spoke_at) >= BURST_MS {
             (self.burst, self.before_at) = (0, self.spoke_at);
             self.bursts = self.bursts.wrapping_add(1);
         }
-        self.flags = self.flags & !(GOODBYE | LONE) | WAITING;
+        self.flags = self.flags & !(GOODBYE | LONE | SHORT) | WAITING;
         let reader = &self.reader;
         if matches!(role, Role::Request | Role::Handshake)
             || reader.is_sql() && !self.has(UNASKED)
@@ -77,14 +90,21 @@ impl Exchange {
     /// The role of a short message of the client that cannot be read.
     #[inline(always)]
     const fn short_request(&mut self, len: u32, now: u32) -> Role {
-        if self.turns == 0 {
+        let is_body = self.reader.is(Protocol::Http)
+            || len == sizes::LAST_CHUNK && self.reader.is(Protocol::Tls) && !self.reader.is_sql();
+        if self.turns == 0 || is_body && self.has(WAITING) {
             return Role::Data;
         }
         let is_reaction = since(now, self.heard_at) < BURST_MS;
         if self.may_be_framed() {
             if len == sizes::SETTINGS_ACK && self.turns <= EARLY {
                 self.begin_frames();
-            } else if len == sizes::PING && is_reaction && sizes::is_control(self.last_short) {
+            } else if len == sizes::PING && is_reaction && sizes::is_control(self.last_short)
+                || len == sizes::RST_STREAM
+                    && self.flags & (ADOPTED | WAITING) == ADOPTED | WAITING
+                    && self.reader.is(Protocol::Tls)
+                    && since(now, self.spoke_at) >= PROMPT_MS
+            {
                 self.flags |= FRAMED;
             }
         }
@@ -173,6 +193,12 @@ impl Exchange {
             return Role::Control;
         }
         if self.has(FRAMED) && sizes::is_control(len) {
+            if self.flags & (WAITING | CANCELLED) == WAITING
+                && self.answers != 0
+                && !sizes::has_ping(len)
+            {
+                self.flags |= SHORT;
+            }
             Role::Control
         } else {
             role
@@ -193,7 +219,7 @@ impl Exchange {
             self.flags &= !UNASKED;
             (self.turns, self.reply) = (self.turns.saturating_add(1), 0);
             if self.has(FRAMED) {
-                self.last_control = 0;
+                (self.last_control, self.cancels) = (0, 0);
             }
             if !matches!(role, Role::Handshake) {
                 self.note_answer(now);
@@ -206,7 +232,7 @@ impl Exchange {
         } else if since(now, self.heard_at) >= 4 * BURST_MS {
             self.flags |= UNASKED;
         }
-        self.flags &= !(WAITING | ASKS | CANCELLED | BLOCKED);
+        self.flags &= !(WAITING | ASKS | CANCELLED | BLOCKED | SHORT);
         if matches!(role, Role::TicketOrAnswer) {
             self.flags |= LONE;
         }

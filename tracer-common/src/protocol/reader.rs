@@ -85,11 +85,14 @@ const LATE_HELLOS: u8 = 4;
 
 /// What the connection was doing when a message came.
 #[derive(Clone, Copy, Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent")]
 pub struct Turn {
     /// The client's last data has no answer.
     pub is_waiting: bool,
     /// It was sent a moment ago.
     pub is_prompt: bool,
+    /// The server's last data has only just come.
+    pub is_reaction: bool,
     /// The server is known to be in the middle of an answer.
     pub is_answering: bool,
 }

@@ -317,6 +317,10 @@ impl Reader {
         }
         if self.has(mark::REPLIED) {
             self.marks |= mark::INTERLEAVED;
+            // The tickets of a pair follow each other at once.
+            if !turn.is_reaction {
+                self.first_record = 0;
+            }
         }
         self.step = Step::Done as u8;
         Role::Opaque
@@ -348,8 +352,9 @@ impl Reader {
         }
         if number == 2 {
             // Two answers may have the same length too. OpenSSL pads its tickets to blocks.
-            let is_pair =
-                len == self.first_record && (!self.has(mark::INTERLEAVED) || len % 16 == 15);
+            let is_pair = len == self.first_record
+                && self.has(mark::FINISHED << SERVER)
+                && (!self.has(mark::INTERLEAVED) || len % 16 == 15);
             return if is_pair {
                 Role::SecondTicket
             } else {
@@ -361,27 +366,26 @@ impl Reader {
             return Role::Control;
         }
         self.marks |= mark::REPLIED;
-        if self.has(mark::RESUMES) && turn.is_prompt && self.may_be_only_ticket() {
+        // Libraries that put their handshake into one record do the same with their tickets.
+        let may_be_ticket = !self.has(mark::FINISHED << SERVER) || self.has_ticket_length();
+        if self.has(mark::RESUMES) && turn.is_prompt && may_be_ticket {
             Role::TicketOrAnswer
         } else {
             Role::Opaque
         }
     }
 
-    /// OpenSSL and Go give each message of the handshake a record. After a new handshake, OpenSSL sends two tickets, and Go has
-    /// sent its own unless that must hold the client's certificate. After a resumption, a ticket is like the one that was used.
+    /// True if the server's first record has a length that its only ticket would have. After a resumption, that is the length of
+    /// the ticket that was used. After a new handshake, OpenSSL sends two tickets, and Go has sent its own unless that must hold
+    /// the client's certificate.
     #[inline(always)]
-    const fn may_be_only_ticket(&self) -> bool {
-        match (
-            self.has(mark::SERVER_CERTIFICATE),
-            self.has(mark::FINISHED << SERVER),
-        ) {
-            (true, true) => {
-                self.has(mark::CLIENT_CERTIFICATE) && self.first_record >= self.certificate
-            }
-            (true, false) => true,
-            (false, true) => self.renews_ticket(),
-            (false, false) => self.first_record.abs_diff(self.renewed_ticket()) <= 32,
+    pub const fn has_ticket_length(&self) -> bool {
+        if self.has(mark::SERVER_CERTIFICATE) {
+            self.has(mark::CLIENT_CERTIFICATE) && self.first_record >= self.certificate
+        } else if self.has(mark::FINISHED << SERVER) {
+            self.renews_ticket()
+        } else {
+            self.first_record.abs_diff(self.renewed_ticket()) <= 32
         }
     }
 

@@ -300,6 +300,16 @@ impl Failure {
         self.result == Some(tcp::Outcome::Closed) && self.dialogue.ending == Some(Ending::CutOff)
     }
 
+    /// True if TLS hides whether the client's only data needed an answer, and an idle timeout may have ended the connection.
+    pub fn may_be_message(&self) -> bool {
+        let dialogue = &self.dialogue;
+        dialogue.tls_step == Some(tracer_common::protocol::Step::Done)
+            && dialogue.answers == Some(0)
+            && !dialogue.waits()
+            && self.circumstances.answered_before.is_none()
+            && self.waited >= Some(crate::thresholds::SHORTEST_TIMEOUT)
+    }
+
     /// True if a new connection waits, and nothing shows whether that is a long poll.
     pub fn may_poll(&self) -> bool {
         self.result == Some(tcp::Outcome::Stalled)

@@ -58,7 +58,8 @@ pub(super) fn symptoms<'a>(evidence: &'a Evidence) -> Vec<Symptom<'a>> {
                 && symptom.mostly(is_one_request);
         if symptom.rule == Rule::ConnectionsReset {
             symptom.are_lasting_resets = ended.lasting.contains(&symptom.called);
-            symptom.is_below_threshold = ended.rare.contains(&symptom.called);
+            symptom.is_below_threshold =
+                ended.rare.contains(&symptom.called) || symptom.mostly(Failure::may_be_message);
             // Only a firewall answers a dropped packet with a reset, in the server's name.
             symptom
                 .dropped
