@@ -309,7 +309,8 @@ pub static TCP_ZERO: Array<tcp::Value> = Array::with_max_entries(1, 0);
 
 /// The addresses of the sockets in `EXCHANGES`: see [`crate::sets`].
 #[map]
-pub static EXCHANGE_SETS: Array<Set> = Array::with_max_entries(exchange::EXCHANGES / WAYS, IN_LINE);
+pub static EXCHANGE_SETS: Array<Set> =
+    Array::with_max_entries(sets::<exchange::Exchange>(exchange::EXCHANGES), IN_LINE);
 
 /// The requests and answers of connections.
 #[map]
@@ -318,7 +319,8 @@ pub static EXCHANGES: Array<exchange::Exchange> =
 
 /// The tags of the flows in `FLOWS`.
 #[map]
-pub static FLOW_SETS: Array<Set> = Array::with_max_entries(flow::FLOWS / WAYS, IN_LINE);
+pub static FLOW_SETS: Array<Set> =
+    Array::with_max_entries(sets::<flow::Flow>(flow::FLOWS), IN_LINE);
 
 /// Connections by pod and peer.
 #[map]
@@ -384,8 +386,15 @@ pub static PERIODIC_TASKS: HashMap<u64, u32> = HashMap::with_max_entries(64, 0);
 
 /// The tags of [`ERRORS`].
 #[map]
-pub static ERROR_SETS: Array<Set> = Array::with_max_entries(protocol::ERRORS / WAYS, 0);
+pub static ERROR_SETS: Array<Set> =
+    Array::with_max_entries(sets::<protocol::Tally>(protocol::ERRORS), 0);
 
 /// Error answers and failed handshakes, by flow and error.
 #[map]
 pub static ERRORS: Array<protocol::Tally> = Array::with_max_entries(protocol::ERRORS, 0);
+
+/// The number of sets for the tags of so many `T`. Unused sets make it depend on the size of `T`, so that an agent of any version
+/// replaces both pinned maps together. Otherwise old tags would lead to empty entries.
+const fn sets<T>(entries: u32) -> u32 {
+    entries / WAYS + size_of::<T>() as u32 / 4
+}
