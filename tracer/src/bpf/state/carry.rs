@@ -33,6 +33,7 @@ type Convert = fn(Entry) -> Entry;
 const EARLIER: &[(&str, Sizes, Convert)] = &[
     ("TCP", (16, 120), with_more_counters),
     ("TCP", (16, 128), with_more_counters),
+    ("TCP", (16, 288), with_more_counters),
 ];
 
 /// `tcp::Counts` has got more counters at its end, where other fields of the value follow.
@@ -164,7 +165,7 @@ mod tests {
         let sum = format!("{:016x}", hasher.finish());
         assert_eq!(
             (tracer_common::SCHEMA, sum.as_str()),
-            (7, "2ae68c71ee43af55")
+            (7, "083b1caa806e6e5c")
         );
     }
 
