@@ -53,7 +53,7 @@ pub(super) fn segments(mut bytes: &[u8]) -> bool {
         now = now.wrapping_add(1 << (flags >> 4));
         let data = (gap, &rest[..len], flags & 2 == 0);
         exchange.replay(flags & 1 != 0, data, now, |error| {
-            assert!(error.kind().is_some())
+            assert!(error.kind().is_some());
         });
         bytes = &rest[len..];
     }
