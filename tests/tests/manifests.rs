@@ -147,6 +147,9 @@ fn chart_values_change_the_rendered_objects() {
     let arguments = |values: &str| container(&rendered(values))["args"].to_string();
     assert!(!arguments("").contains("redact"));
     assert!(arguments("redactNames=true").contains("--redact-names"));
+    for off in ["protocolHeaders=off", "protocolHeaders=false"] {
+        assert!(arguments(off).contains("--protocol-headers=off"));
+    }
     assert!(arguments("ignoreNames={*.tracing}").contains("--ignore-name=*.tracing"));
     assert!(arguments("kubernetesEvents=true").contains("--kubernetes-events"));
     assert!(arguments("extraArgs={--dns-port=5353}").contains("--dns-port=5353"));

@@ -17,8 +17,10 @@ use crate::fault::Weight;
 use crate::incident::Incident;
 use crate::symptoms::Symptom;
 use crate::thresholds::{
-    CAUSE_LAGS, CHAIN_CANDIDATES, EFFECT_FOLLOWS, FIRST_READING, SKEW, UPSTREAM_SILENT_SHARE, ratio,
+    CALLS_PER_ANSWER, CAUSE_LAGS, CHAIN_CANDIDATES, EFFECT_FOLLOWS, FIRST_READING,
+    MOST_CALLS_PER_ANSWER, SKEW, UPSTREAM_SILENT_SHARE, ratio,
 };
+use crate::traffic::errors::Errors;
 use crate::upstream::Upstream;
 use crate::view::Seen;
 use crate::words::parse_time;
@@ -94,6 +96,7 @@ impl Onset {
             .and_then(|of| parse_time(&of.since))
             .map(|since| counters.age(since));
         let [least, most] = match counted {
+            _ if symptom.errors.is_some() && symptom.is_start_unknown => [first, f64::INFINITY],
             _ if symptom.period.is_some() => [first; 2],
             _ if is_inside && symptom.dead.is_none() => [recorded; 2],
             _ if is_inside => [recorded, first],
@@ -129,6 +132,17 @@ struct Calls<'a> {
 impl Calls<'_> {
     fn onset(&self) -> Onset {
         Onset::first(self.seen.iter().map(|of| Onset::of(self.node, of.symptom)))
+    }
+
+    /// True if about one of these calls fails for each of a server's error answers.
+    fn are_as_many_as(&self, errors: &Errors) -> bool {
+        let failed = self
+            .seen
+            .iter()
+            .map(|of| of.symptom.failed)
+            .fold(0, u64::saturating_add);
+        (CALLS_PER_ANSWER..=MOST_CALLS_PER_ANSWER)
+            .contains(&ratio(failed, errors.at_server.max(errors.failed())))
     }
 
     /// True if these are the calls of a DNS server to its own server, and explain such lookups of its clients. It answers
@@ -225,7 +239,7 @@ impl<'a> Index<'a> {
     /// The incident that the one at this place follows from.
     fn cause(&self, incidents: &[Incident<'a>], place: usize) -> Option<Found<'a>> {
         let effect = &incidents[place];
-        let (node, main) = effect
+        let (_, main) = effect
             .seen()
             .next()
             .filter(|(_, of)| of.cause.blame > Blame::Undecided)?;
@@ -237,7 +251,30 @@ impl<'a> Index<'a> {
         }) {
             return Some(Ok((*lookup, Link::Address)));
         }
-        let server = main.cause.waits_for?;
+        // A mesh proxy passes on its servers' errors, and each replica may have failing calls of its own.
+        let others = main
+            .symptom
+            .errors
+            .iter()
+            .flat_map(|of| &of.servers)
+            .copied();
+        let servers = std::iter::once(main.cause.waits_for?)
+            .chain(others)
+            .take(CHAIN_CANDIDATES);
+        servers
+            .filter_map(|server| self.cause_at(incidents, place, server))
+            .min_by_key(Result::is_err)
+    }
+
+    /// The same among the failing calls of one server.
+    fn cause_at(
+        &self,
+        incidents: &[Incident<'a>],
+        place: usize,
+        server: &'a str,
+    ) -> Option<Found<'a>> {
+        let effect = &incidents[place];
+        let (node, main) = effect.seen().next()?;
         let Onset([least, most]) =
             Onset::first(effect.seen().map(|(node, of)| Onset::of(node, of.symptom)));
         let has_worked = has_worked(node, main.symptom, least);
@@ -263,11 +300,24 @@ impl<'a> Index<'a> {
             };
             let began_together =
                 before + CAUSE_LAGS >= least && (since <= most + delay || !has_worked);
+            let is_as_frequent = main
+                .symptom
+                .errors
+                .as_ref()
+                .is_some_and(|of| calls.are_as_many_as(of));
             let fits = match is_lookup {
                 true if calls.explain_lookups(main.symptom) => true,
                 // Other calls do not keep a DNS server from answering, only from being ready.
                 true => began_together && main.symptom.unready_pod().is_some(),
-                false => began_together,
+                false => main
+                    .symptom
+                    .errors
+                    .as_ref()
+                    .map_or(began_together, |errors| {
+                        // A proxy may stop calling a backend that has failed.
+                        is_as_frequent && before + CAUSE_LAGS >= least
+                            || began_together && errors.are_of_gateway()
+                    }),
             };
             let is_named =
                 incidents[calls.incident].lead().fault.cause().certainty != Certainty::Unknown;
@@ -275,6 +325,7 @@ impl<'a> Index<'a> {
             let distance = ((since - least).abs() / (2.0 * CAUSE_LAGS)) as u64;
             (
                 fits,
+                is_as_frequent,
                 std::cmp::Reverse(distance),
                 is_named,
                 std::cmp::Reverse(calls.incident),

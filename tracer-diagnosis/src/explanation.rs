@@ -22,6 +22,7 @@ use super::evidence::{Evidence, Failure};
 use super::hop::Hop;
 use super::symptoms::{Symptom, What};
 use super::thresholds::FEW;
+use super::traffic::errors::Errors;
 use super::words::{clock, counted};
 
 /// The id of findings without a known cause.
@@ -457,8 +458,19 @@ impl<'a> Case<'a> {
         pods.first().copied().filter(|_| pods.len() == 1)
     }
 
+    /// The error answers and failed handshakes of the symptoms.
+    pub fn errors(&self) -> impl Iterator<Item = &'a Errors<'a>> + use<'a> {
+        self.symptoms.iter().filter_map(|of| of.errors.as_deref())
+    }
+
     /// The servers in at most three words: `shop/api`, `Service shop/api`, `10.0.0.9:80` or `3 destinations`.
     pub fn servers(&self) -> String {
+        let pods: BTreeSet<_> = self.errors().flat_map(|of| &of.servers).collect();
+        match (pods.first(), self.errors().find_map(|of| of.service)) {
+            (Some(pod), _) if pods.len() == 1 => return (**pod).to_owned(),
+            (_, Some(service)) => return format!("Service {service}"),
+            _ => {}
+        }
         let is_like_main = |of: &&&Symptom| of.is_server_end == self.main().is_server_end;
         let known = self.symptoms.iter().filter(is_like_main);
         let known = known.filter(|of| of.called.is_some() || of.server_pod.is_some());

@@ -15,6 +15,7 @@ use crate::incident::{Incident, Part};
 use crate::locate::{traced::Locator, witness::Witnesses};
 use crate::merge::merge;
 use crate::objects;
+use crate::protocol_errors::ProtocolErrors;
 use crate::symptoms;
 use crate::trace::{self, Traces};
 use crate::upstream::{self, Upstream};
@@ -157,10 +158,13 @@ pub fn judge<T>(cluster: &Cluster, question: &Question, then: impl FnOnce(&Judge
         })
         .collect();
     let states = objects.states();
+    let errors = (bar == Bar::Low)
+        .then(|| ProtocolErrors::of(cluster))
+        .flatten();
     let (mut asked, mut others, mut is_blameless) = (Vec::new(), Vec::new(), false);
     for ((node, own), improved) in cluster.nodes.iter().zip(&own).zip(&improved) {
         let views = improved.as_ref().unwrap_or(own);
-        let [own, rest] = parts(cluster, *node, views, question);
+        let [own, rest] = parts(cluster, *node, views, question, errors.as_ref());
         if question.is_home(*node) {
             let of_node = faults(node.evidence, views.node(), Scale::Node);
             let mut all = own.iter().map(|part| &part.fault).chain(&of_node);
@@ -171,6 +175,9 @@ pub fn judge<T>(cluster: &Cluster, question: &Question, then: impl FnOnce(&Judge
     }
     asked.extend(objects::parts(cluster, &states, &asked));
     asked.append(&mut others);
+    if let Some(errors) = &errors {
+        errors.add(&mut asked, question.scope.only_pod());
+    }
     let incidents = Incident::all(asked);
     let upstreams = upstream::find(cluster, &incidents);
     let mut chains = chain::follow(&incidents, &upstreams);
@@ -204,6 +211,7 @@ fn parts<'a>(
     node: Node<'a>,
     views: &'a Views<'a>,
     question: &Question<'a>,
+    errors: Option<&ProtocolErrors<'a>>,
 ) -> [Vec<Part<'a>>; 2] {
     let (scope, is_home) = (question.scope, question.is_home(node));
     let pod = scope.only_pod().filter(|_| is_home);
@@ -241,10 +249,19 @@ fn parts<'a>(
     seen.retain(|of| !is_of_predecessor(of));
     let places: HashSet<usize> = seen.iter().map(|of| of.place).collect();
     let mut rest = views.node();
+    // However few they are, the failures of a proxy may explain its errors.
+    for of in &mut rest {
+        if errors.is_some_and(|errors| errors.is_call_of_gateway(of.symptom)) {
+            *of = views.asked(of.place);
+        }
+    }
     rest.retain(|of| {
-        !places.contains(&of.place) && !of.symptom.is_below_threshold && !is_of_predecessor(of)
+        !places.contains(&of.place)
+            && (!of.symptom.is_below_threshold || of.passes_low_bar)
+            && !is_of_predecessor(of)
     });
-    [(seen, scale, true), (rest, Scale::EachPod, false)].map(|(seen, scale, is_asked)| {
+    [(seen, scale, true), (rest, Scale::EachPod, false)].map(|(mut seen, scale, is_asked)| {
+        seen.retain(|of| !errors.is_some_and(|errors| errors.replace(of.symptom)));
         let faults = faults(node.evidence, seen, scale).into_iter();
         let parts = faults.map(|mut fault| {
             // That another node is sick does not make the subject so.

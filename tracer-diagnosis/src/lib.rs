@@ -37,6 +37,7 @@ pub mod now;
 mod objects;
 mod plugin;
 pub mod proof;
+mod protocol_errors;
 pub mod recordings;
 pub mod render;
 pub mod saved;

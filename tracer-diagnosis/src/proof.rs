@@ -5,7 +5,7 @@ use std::net::IpAddr;
 
 use schemars::JsonSchema;
 use serde::Serialize;
-use tracer_model::flow::Side;
+use tracer_model::{flow::Side, protocol::ErrorCount};
 
 /// What was seen of a pod, a workload or a Service for which nothing fails.
 #[derive(Clone, Debug, Serialize, JsonSchema)]
@@ -50,6 +50,9 @@ pub struct Peer {
     pub waiting: u64,
     /// How often data of the server followed data of the client.
     pub answers: u64,
+    /// Error answers and failed handshakes that are no finding.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub errors: Vec<ErrorCount>,
     /// The mean time until an answer.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub answer_seconds: Option<f64>,

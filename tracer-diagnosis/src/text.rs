@@ -49,7 +49,16 @@ pub fn text(verdict: &Verdict) -> String {
     let is_past = |of: &Finding| of.is_over || of.weight <= Weight::Few;
     let is_over = verdict.health != Health::Fine && verdict.findings.iter().all(is_past);
     let over = if is_over { " (over)" } else { "" };
-    wrap(&mut out, "", "  ", &format!("{of}: {health}{over}{gaps}"));
+    let unread = verdict
+        .unread
+        .as_ref()
+        .map_or_else(String::new, |of| format!(" (answers not read: {of})"));
+    wrap(
+        &mut out,
+        "",
+        "  ",
+        &format!("{of}: {health}{over}{gaps}{unread}"),
+    );
     for line in &verdict.all_clear {
         wrap(&mut out, "  ", "    ", line);
     }

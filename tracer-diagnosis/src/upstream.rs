@@ -1,4 +1,4 @@
-//! Faults at the servers of a subject whose own kernel sees no failure. An error such as HTTP 503 is an answer like any other,
+//! Faults at the servers of a subject whose own kernel sees no failure. An error inside TLS or HTTP/2 looks like any answer,
 //! so only the server's node shows them. That they reach the subject is always an inference.
 
 use std::collections::{BTreeMap, HashSet};
@@ -73,7 +73,9 @@ pub fn find<'a>(cluster: &Cluster<'a>, incidents: &'a [Incident<'a>]) -> Vec<Ups
     let matters = |of: &Incident| of.weight() > Weight::Few;
     let others = incidents.iter().enumerate();
     let others: Vec<_> = others
-        .filter(|(_, of)| !of.is_asked() && matters(of))
+        .filter(|(_, of)| {
+            !of.is_asked() && matters(of) && of.lead().fault.rule() != Rule::ProtocolErrors
+        })
         .collect();
     if others.is_empty() || !cluster.is_simultaneous {
         return Vec::new();

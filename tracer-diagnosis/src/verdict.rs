@@ -78,6 +78,9 @@ pub struct Verdict {
     /// The nodes that keep it from being complete, in words.
     #[serde(skip)]
     pub gaps: Option<String>,
+    /// For a `fine`: the protocols of the answers that were not read, or the reason.
+    #[serde(skip)]
+    pub unread: Option<String>,
     /// The part of `unknown` that is about the agent, and not about a finding.
     #[serde(skip)]
     pub blind_spots: Vec<String>,

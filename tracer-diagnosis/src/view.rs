@@ -44,6 +44,7 @@ impl Seen<'_> {
         let is_unexplained =
             cause.certainty < Certainty::Observed && cause.reached.is_none() || cause.is_partial;
         is_unexplained
+            && symptom.errors.is_none()
             && cause.blame > Blame::Undecided
             && symptom.called.is_some()
             && !self.is_incoming
@@ -143,7 +144,7 @@ impl<'a> Views<'a> {
     }
 
     /// A symptom that the question is about.
-    fn asked(&self, place: usize) -> Seen<'_> {
+    pub fn asked(&self, place: usize) -> Seen<'_> {
         Seen {
             passes_low_bar: self.passing.contains(&place),
             ..self.seen(place)

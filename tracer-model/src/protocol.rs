@@ -1,5 +1,7 @@
 //! What the headers of a connection have shown. In JSON, the kernel's numbers have names.
 
+mod words;
+
 use schemars::JsonSchema;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_json::Value;

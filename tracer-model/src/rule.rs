@@ -85,6 +85,8 @@ rules! {
     WasFull = "was-full",
     /// Kubernetes shows a fault of a pod, a node or a Service, and no failed call is known.
     ObjectState = "object-state",
+    /// Connections work, but carry error answers, refused logins or failed TLS handshakes.
+    ProtocolErrors = "protocol-errors",
 }
 
 impl FieldValue for Rule {

@@ -82,6 +82,9 @@ pub struct Snapshot {
     /// The established connections of the window. `None` if they are not known, as with an older agent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub flows: Option<Vec<Flow>>,
+    /// True if the agent reads the headers of protocols (`--protocol-headers`). An older agent does not report it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reads_headers: Option<bool>,
     /// What is not attributed yet, by hook.
     pub unattributed_pending: BTreeMap<String, u64>,
     /// One for each pod, and for each other owner, such as `(host)`.

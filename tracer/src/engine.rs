@@ -202,6 +202,7 @@ impl Engine {
             agent: AgentInfo {
                 node: config.node.clone(),
                 shared_kernel: node,
+                reads_headers: config.reads_headers,
                 dns_ports: config.dns_ports.clone(),
                 window: config.window,
                 since: memory.as_ref().map_or(watched_since, |of| of.since),
@@ -488,5 +489,6 @@ fn parameters(config: &Config, node: Option<Node>) -> Parameters {
         dns_slow: config.dns_slow,
         silent_ports: config.silent_ports.clone(),
         silent_after: config.silent_after,
+        reads_headers: config.reads_headers,
     }
 }

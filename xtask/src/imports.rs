@@ -76,7 +76,7 @@ const DIAGNOSIS: &[&str] = &[
     "verdict",
     "finding proof",
     "judge",
-    "objects",
+    "objects protocol_errors",
     "chain",
     "upstream",
     "incident",

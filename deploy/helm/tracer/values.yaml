@@ -71,6 +71,10 @@ logEvents: false
 
 # Lets the agent follow the packets of calls that get lost, for a few seconds at a time.
 tracing: true
+
+# "on": the kernel programs read the headers of HTTP, TLS and database protocols, and report only numbers. Or "off".
+protocolHeaders: "on"
+
 # The format of the agents' logs: json or text.
 logFormat: json
 # The lowest level that is logged, such as warn, info or debug. Use debug for a bug report.

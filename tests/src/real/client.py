@@ -13,6 +13,7 @@ from concurrent.futures import ThreadPoolExecutor
 PROTOCOL, HOST, PORT = sys.argv[1], sys.argv[2], int(sys.argv[3])
 # The libraries' words for each outcome. The first match counts.
 ERRORS = {
+    "goaway": ["too many pings", "too_many_pings"],
     "given_up": ["timeout", "timed out", "deadline_exceeded"],
     "reset": ["reset by peer"],
     "closed": ["closed", "eof detected"],
@@ -114,7 +115,10 @@ class Grpc(Tcp):
 
         target = f"ipv6:[{HOST}]:{PORT}" if ":" in HOST else f"ipv4:{HOST}:{PORT}"
         # Otherwise all channels share one connection.
-        self.link = grpc.insecure_channel(target, [("grpc.use_local_subchannel_pool", 1)])
+        options = [("grpc.use_local_subchannel_pool", 1)]
+        if PROTOCOL == "grpc-pings":
+            options += [("grpc.keepalive_time_ms", 100), ("grpc.http2.max_pings_without_data", 0)]
+        self.link = grpc.insecure_channel(target, options)
         grpc.channel_ready_future(self.link).result(60)
 
     def ask(self, request, timeout):

@@ -20,7 +20,7 @@ fn timeout(outcome: &str) -> u64 {
 pub struct Client(Program);
 
 impl Client {
-    /// Protocols: `tcp`, `http`, `TLSv1_2`, `TLSv1_3`, `smtp`, `redis`, `postgres`, `postgres-tls`, `grpc`, `grpc-deadline`.
+    /// Protocols: `tcp`, `http`, `TLSv1_2`, `TLSv1_3`, `smtp`, `redis`, `postgres`, `postgres-tls`, `grpc`, `grpc-deadline`, `grpc-pings`.
     pub fn start(host: &Host, protocol: &str, to: SocketAddr) -> Self {
         let (address, port) = (to.ip(), to.port());
         let script = format!("exec python3 -u client.py {protocol} {address} {port}");
@@ -75,6 +75,20 @@ impl Client {
     }
 }
 
+/// Runs a command so many times, and waits until each has printed this text and ended.
+pub fn repeat(host: &Host, count: u64, command: &str, text: &str) {
+    let script = format!(
+        "PATH=$PATH:$(echo /usr/lib/postgresql/*/bin); i=0; while [ $((i += 1)) -le {count} ]; do {command} || true; done </dev/null; echo all ended"
+    );
+    let program = Program::start(host, "root", &[], &script);
+    program.await_log("all ended", 1);
+    assert!(
+        program.logged(text) >= count,
+        "the lab failed: {}",
+        program.log()
+    );
+}
+
 /// Starts curl with these arguments.
 pub fn start_curl(host: &Host, arguments: &str) -> Reaped {
     let mut curl = Command::new("curl");
@@ -90,6 +104,7 @@ pub fn curl(host: &Host, count: u64, arguments: &str, outcome: &str) {
     let code = match outcome {
         "answered" => 0,
         "given_up" => 28,
+        "no_handshake" => 35,
         "closed" => 52,
         "reset" | "cut_off" => 56,
         _ => panic!("curl has no exit code for {outcome}"),

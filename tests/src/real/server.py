@@ -42,4 +42,20 @@ def serve_smtp():
             time.sleep(0.5)
 
 
-{"grpc": serve_grpc, "smtp": serve_smtp}[sys.argv[1]]()
+def serve_https():
+    import http.server
+    import socketserver
+    import ssl
+    import threading
+
+    for port, mode in (8000, ssl.CERT_NONE), (8001, ssl.CERT_REQUIRED):
+        tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+        tls.load_cert_chain("cert.pem", "key.pem")
+        tls.verify_mode = mode
+        server = socketserver.TCPServer(("", port), http.server.SimpleHTTPRequestHandler)
+        server.socket = tls.wrap_socket(server.socket, server_side=True)
+        threading.Thread(target=server.serve_forever).start()
+    print("listening")
+
+
+{"grpc": serve_grpc, "https": serve_https, "smtp": serve_smtp}[sys.argv[1]]()

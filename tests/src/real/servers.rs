@@ -40,11 +40,11 @@ pub fn redis(host: &Host) -> Program {
     program
 }
 
-/// On port 5432, with and without TLS. It logs each statement.
+/// On port 5432, with and without TLS. It logs each statement. Only the user `app` needs a password.
 pub fn postgres(host: &Host) -> Program {
     let script = format!(
         "{CERTIFICATE}; export PGDATA=/tmp/data; cd /usr/lib/postgresql/*/bin
-         ./initdb --no-sync --auth=trust; echo 'host all all all trust' >>$PGDATA/pg_hba.conf
+         ./initdb --no-sync --auth=trust; printf 'host all app all md5\\nhost all all all trust\\n' >>$PGDATA/pg_hba.conf
          exec ./postgres -h '*' -k /tmp -F -c dynamic_shared_memory_type=sysv -c log_statement=all \
               -c ssl=on -c ssl_cert_file=/tmp/cert.pem -c ssl_key_file=/tmp/key.pem"
     );
@@ -53,9 +53,15 @@ pub fn postgres(host: &Host) -> Program {
     program
 }
 
-/// A server of `server.py`: `grpc` on port 50051, or `smtp` on port 25.
+/// On port 3306. It accepts every user, and has no database.
+pub fn mariadb(host: &Host) -> Program {
+    let script = "exec mariadbd --no-defaults --datadir=/tmp --socket=/tmp/socket --skip-grant-tables --skip-name-resolve --skip-innodb --default-storage-engine=MyISAM";
+    listening(host, 3306, Program::start(host, "nobody", &[], script))
+}
+
+/// A server of `server.py`: `grpc` on port 50051, `https` on port 8000 and with client certificates on 8001, or `smtp` on port 25.
 pub fn python(host: &Host, protocol: &str) -> Program {
-    let script = format!("exec python3 -u server.py {protocol}");
+    let script = format!("{CERTIFICATE}; exec python3 -u server.py {protocol}");
     let files = [("server.py", include_str!("server.py"))];
     let program = Program::start(host, "root", &files, &script);
     program.await_log("listening", 1);

@@ -61,6 +61,7 @@ mod node {
     pub mod source_ports;
 }
 mod prelude;
+pub mod protocol;
 pub mod remote;
 mod server_pod {
     pub mod accept_queue;
@@ -180,6 +181,7 @@ pub fn ids() -> BTreeSet<&'static str> {
         .chain(of_drops)
         .chain(kubernetes::IDS)
         .chain(lost::IDS)
+        .chain(protocol::IDS)
         .chain([UNKNOWN])
         .collect()
 }

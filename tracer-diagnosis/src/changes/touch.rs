@@ -42,6 +42,7 @@ pub(super) fn fit(change: &Change, path: &Path) -> Option<Fit> {
     // An observed cause rules out the other kind of change.
     let is_on_way = matches!(hop, Some(Hop::ClientNode | Hop::Network | Hop::ServerNode));
     let has_arrived = symptom.what == What::Unresolved
+        || symptom.errors.is_some()
         || matches!(hop, Some(Hop::Name | Hop::ServerPod))
             && !symptom.is_cut_off()
             && symptom.what != What::Packets

@@ -459,7 +459,9 @@ impl Failure {
                 dropped_in: dropped_in.as_ref().and_then(owner),
                 ..failure
             },
-            Details::ConnectFailure(connection) | Details::ConnectSlow(connection) => Self {
+            Details::ConnectFailure(connection)
+            | Details::ConnectSlow(connection)
+            | Details::ProtocolError(connection) => Self {
                 result: connection.failure(),
                 source: address(&connection.source),
                 destination: address(&connection.destination),

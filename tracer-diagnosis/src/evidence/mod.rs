@@ -12,6 +12,7 @@ pub mod idle;
 pub mod invalid;
 pub mod large_packets;
 pub mod lifecycle;
+pub mod protocol_errors;
 pub mod recoveries;
 pub mod refusals;
 pub mod scanners;
@@ -64,6 +65,8 @@ pub struct Evidence<'a> {
     pub just_before: Events<'a>,
     /// Events that show the state of a Service, also from before the window. Oldest first.
     pub of_services: Events<'a>,
+    /// Error answers and failed handshakes. No other field has them.
+    pub protocol_errors: protocol_errors::ProtocolErrors<'a>,
     /// Dropped packets, also from before the window.
     pub drops: Drops<'a>,
     /// Refused connects, also from before the window.
@@ -145,6 +148,8 @@ impl<'a> Evidence<'a> {
         for same_time in held.chunk_by_mut(|one, next| one.time == next.time) {
             same_time.sort_by_cached_key(|f| format!("{f:?}"));
         }
+        let errors = held.extract_if(.., |f| f.kind == Kind::ProtocolError);
+        let protocol_errors = protocol_errors::ProtocolErrors::of(errors);
         let held = Events::from_iter(held);
         let events = &held.only(|f| counters.age(f.time) <= window);
         let counted = held.only(|f| counters.may_count(f.time));
@@ -159,6 +164,7 @@ impl<'a> Evidence<'a> {
         let mut evidence = Self {
             events: events.clone(),
             just_before,
+            protocol_errors,
             of_services: held
                 .iter()
                 .copied()

@@ -146,6 +146,7 @@ impl<'a> Population<'a> {
     pub fn groups(&self, symptoms: &[(Node<'a>, &'a Symptom<'a>)]) -> Vec<Group<'a>> {
         let is_call = |(node, of): &(Node, &Symptom)| {
             (of.is_call() || matches!(of.what, What::Established(_)))
+                && of.errors.is_none()
                 && !of.is_server_end
                 && of.is_client_here(node.evidence)
         };

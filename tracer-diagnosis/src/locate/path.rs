@@ -192,6 +192,13 @@ fn state(
     let is_observed = cause.certainty != Certainty::Inferred;
     match (cause.hop.filter(|_| is_observed), cause.reached) {
         (Some(broken), _) if broken == hop => return (State::Broken, ""),
+        _ if symptom.errors.is_some() => {
+            return if symptom.errors.iter().any(|of| of.flow.via_proxy) && hop != Hop::ClientPod {
+                (State::Unknown, "the mesh proxy may have answered itself")
+            } else {
+                (State::Passed, "the server answered")
+            };
+        }
         // The server has answered, so the calls may fail at any hop on the way back.
         (_, Some((Hop::ServerPod, how))) if cause.hop.is_none() && hop == Hop::ServerPod => {
             return (State::Passed, how);

@@ -85,10 +85,16 @@ fn of_data_path(evidence: &Evidence, scope: &Scope) -> Vec<String> {
     let names = pods.filter(|of| of.figures.proxied_connects > 0);
     let names = names.map(|of| format!("{}/{}", of.namespace, of.pod));
     let meshed: BTreeSet<String> = names.filter(|of| is_asked(of)).collect();
+    let reads = counters.snapshot.reads_headers == Some(true);
+    let unseen = if reads {
+        "are seen only in plain HTTP/1"
+    } else {
+        "fail nothing in the kernel"
+    };
     let mesh = (!meshed.is_empty()).then(|| {
         format!(
             "what a mesh proxy answers in {}: its errors, such as HTTP 503 for a Service without \
-             endpoints or a denial by the mesh's policy, fail nothing in the kernel. Read the \
+             endpoints or a denial by the mesh's policy, {unseen}. Read the \
              proxy's log",
             list(meshed.iter())
         )

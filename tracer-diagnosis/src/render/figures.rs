@@ -209,6 +209,7 @@ fn of_rule(evidence: &Evidence, rule: Rule, tally: &Tally) -> Map<String, Value>
         | Rule::PathDegraded
         | Rule::SearchList
         | Rule::ObjectState
+        | Rule::ProtocolErrors
         | Rule::WasFull => Map::new(),
     }
 }

@@ -142,6 +142,7 @@ pub(super) fn hit(evidence: &Evidence, tally: &Tally, earlier: Option<&Tally>) -
             )
         }
         Unit::Connections(..) => format!("{} got no answer{}", connections(), to("from")),
+        Unit::ErrorAnswers | Unit::Handshakes => errors(tally, &who),
         Unit::Queries => {
             let all = tally.attempts.unwrap_or(tally.failed);
             let queries = counted(all, "DNS query", "DNS queries");
@@ -176,6 +177,46 @@ pub(super) fn hit(evidence: &Evidence, tally: &Tally, earlier: Option<&Tally>) -
     } else {
         clause
     })
+}
+
+/// `9 of 14 requests (64 %) from shop/cart to 10.0.0.9:80 (shop/api) got an error`.
+fn errors(tally: &Tally, pods: &str) -> String {
+    let all = || tally.symptoms().filter_map(|of| of.errors.as_deref());
+    let calls = all().map(|of| of.calls).fold(0, u64::saturating_add);
+    let others: BTreeSet<String> = all()
+        .map(|of| {
+            let service = of.service.map(|name| format!("Service {name}"));
+            let servers =
+                (!of.servers.is_empty() && !of.flow.via_proxy).then(|| list(of.servers.iter()));
+            let names: Vec<String> = service.into_iter().chain(servers).collect();
+            match of.flow.called() {
+                _ if of.flow.address.is_unspecified() => "other peers".to_owned(),
+                Some(to) if names.is_empty() => to.to_string(),
+                Some(to) => format!("{to} ({})", names.join(", at ")),
+                None => of
+                    .client
+                    .map_or_else(|| of.flow.address.to_string(), str::to_owned),
+            }
+        })
+        .collect();
+    let others = list(others.iter());
+    let (from, to) = if tally.main().is_server_end {
+        (&*others, pods)
+    } else {
+        (pods, &*others)
+    };
+    let (some, what) = match tally.unit {
+        Unit::ErrorAnswers => (counted(calls, "request", "requests"), "got an error"),
+        _ => (
+            counted(calls, "connection", "connections"),
+            "failed in this way",
+        ),
+    };
+    format!(
+        "{} of {some} ({}) from {from} to {to} {what}",
+        count(tally.failed),
+        share(tally.failed, calls)
+    )
 }
 
 /// The attempts that the failures are a share of, and their time unless that is the whole window.

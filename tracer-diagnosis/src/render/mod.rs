@@ -13,6 +13,7 @@ mod states;
 mod tally;
 pub mod trace;
 mod traffic;
+mod unread;
 mod upstream;
 pub(crate) mod verdict;
 mod waits;
@@ -365,6 +366,7 @@ fn subject(fault: &Fault) -> String {
         | Rule::SilentPeer
         | Rule::ConnectionsUnanswered
         | Rule::RequestsUnread
+        | Rule::ProtocolErrors
         | Rule::ConnectionsReset => figures::destination(main),
         Rule::ConntrackFull
         | Rule::RoutesDeleted

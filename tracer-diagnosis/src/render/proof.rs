@@ -7,7 +7,7 @@ use tracer_model::{
 };
 
 use super::chain::{Context, of_incident};
-use super::{traffic, upstream};
+use super::{traffic, unread, upstream};
 use crate::chain::Chain;
 use crate::cluster::Cluster;
 use crate::command::Command;
@@ -141,6 +141,7 @@ fn peer(peer: &Peer) -> proof::Peer {
         open: sum.open,
         waiting: sum.waiting,
         answers: sum.answers,
+        errors: sum.errors.clone(),
         answer_seconds: sum.answer_seconds.map(to_microseconds),
         round_trip_seconds: sum.round_trip_seconds.map(to_microseconds),
         text: sentence(&traffic::peer(peer)),
@@ -149,10 +150,13 @@ fn peer(peer: &Peer) -> proof::Peer {
 
 fn not_watched(cluster: &Cluster) -> Vec<String> {
     let connections = &cluster.connections;
-    let mut lines = vec![
-        "what the answers said (an error is an answer too)".to_owned(),
-        "UDP other than DNS".to_owned(),
-    ];
+    let answers = match unread::answers(cluster) {
+        None if unread::can_read(cluster) => {
+            "the content of answers, and statuses such as 401 and 404"
+        }
+        _ => "what the answers said (an error is an answer too)",
+    };
+    let mut lines = vec![answers.to_owned(), "UDP other than DNS".to_owned()];
     let mut pods = connections.subject();
     pods.extend(connections.servers().iter().map(|of| of.pod));
     pods.retain(|pod| !connections.is_watched(pod));

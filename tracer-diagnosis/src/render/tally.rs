@@ -27,6 +27,10 @@ pub(super) enum Unit {
     SlowConnects,
     /// Established connections, and whether only their server's end is seen.
     Connections(Outcome, bool),
+    /// Requests that got an error answer.
+    ErrorAnswers,
+    /// Connections whose handshake or login failed.
+    Handshakes,
     Queries,
     Datagrams,
     RefusedEntries,
@@ -48,6 +52,8 @@ impl Unit {
             Self::SlowConnects => "connects_slow".into(),
             Self::Connections(result, false) => format!("connections_{}", result.name()),
             Self::Connections(result, true) => format!("served_connections_{}", result.name()),
+            Self::ErrorAnswers => "requests_with_error".into(),
+            Self::Handshakes => "handshakes_failed".into(),
             Self::Queries => "queries_unanswered".into(),
             Self::Datagrams => "datagrams_lost".into(),
             Self::RefusedEntries => "neighbour_entries_refused".into(),
@@ -58,6 +64,13 @@ impl Unit {
     }
 
     fn of(symptom: &Symptom) -> Self {
+        if let Some(errors) = &symptom.errors {
+            return if errors.problem.is_of_requests() {
+                Self::ErrorAnswers
+            } else {
+                Self::Handshakes
+            };
+        }
         match symptom.what {
             What::Counted(FailureKind::Dns(dns::Cause::Server)) => Self::DnsErrors,
             What::Counted(FailureKind::Dns(_)) => Self::FailedLookups,

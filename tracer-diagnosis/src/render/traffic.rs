@@ -1,4 +1,4 @@
-//! Counts of connections in words. They claim that an answer came, and never what it said.
+//! Counts of connections in words.
 
 use std::net::SocketAddr;
 
@@ -6,6 +6,7 @@ use tracer_common::ending::Ending;
 use tracer_model::flow::{Side, Traffic};
 
 use crate::thresholds::{FEW, LOSSY_SHARE, ratio};
+use crate::traffic::errors::total;
 use crate::traffic::peers::{Name, Peer};
 use crate::traffic::replicas::{Difference, Outlier};
 use crate::words::{count, counted, seconds, share, span};
@@ -41,6 +42,15 @@ pub(super) fn peer(peer: &Peer) -> String {
             counted(traffic.answers, "time", "times"),
             time.unwrap_or_default()
         ));
+    }
+    if let Some(main) = traffic.errors.iter().max_by_key(|of| of.count) {
+        let others = total(&traffic.errors) - main.count;
+        parts.push(format!(
+            "{}, {}",
+            main.error,
+            counted(main.count, "time", "times")
+        ));
+        parts.extend((others > 0).then(|| counted(others, "other error", "other errors")));
     }
     let round_trip = traffic.round_trip_seconds.filter(|_| !flow.via_proxy);
     parts.extend(round_trip.map(|time| format!("the round trip takes {}", duration(time))));

@@ -19,10 +19,7 @@ pub(super) fn effect(upstream: &Upstream) -> Effect {
     } else {
         (
             "errors",
-            format!(
-                "{}; tracer does not see what an answer says",
-                figures(upstream)
-            ),
+            format!("{}; the errors themselves were not seen", figures(upstream)),
         )
     };
     Effect {

@@ -8,7 +8,7 @@ use tracer_model::text::printable;
 
 use super::chain::{Context, finding};
 use super::proof::{self, sentence};
-use super::{blind_spots, states};
+use super::{blind_spots, states, unread};
 use crate::causes::throttling_note;
 use crate::cluster::{Cluster, Node};
 use crate::command::Command;
@@ -45,7 +45,12 @@ pub fn verdict(
         .map(|chain| finding(chain, &context))
         .collect();
     let health = Health::of(&findings);
-    let all_clear = (health == Health::Fine).then(|| sentence(&all_clear(cluster, question)));
+    let unread = unread::answers(cluster).filter(|_| health == Health::Fine);
+    let but = unread.as_ref().map_or_else(String::new, |of| {
+        format!("; answers that tracer could not read ({of}) may be errors")
+    });
+    let all_clear =
+        (health == Health::Fine).then(|| sentence(&(all_clear(cluster, question) + &but)));
     let proof = all_clear
         .as_ref()
         .and_then(|_| proof::of(judgement, &context));
@@ -117,6 +122,7 @@ pub fn verdict(
             .collect(),
         nodes: cluster.asked.cloned(),
         gaps,
+        unread,
         blind_spots,
         is_blameless: judgement.is_blameless,
         window_seconds: snapshot.window_seconds,

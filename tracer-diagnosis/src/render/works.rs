@@ -27,7 +27,7 @@ pub(super) fn works(case: &Case) -> Vec<String> {
     let (signal, calls) = match main.what {
         What::Counted(FailureKind::Dns(_)) => (Signal::Dns, "lookups"),
         What::Counted(FailureKind::Connect(_)) => (Signal::Connect, "TCP connects"),
-        What::Established(result) if result != Outcome::Unread => {
+        What::Established(result) if !matches!(result, Outcome::Unread | Outcome::Error) => {
             let succeeds = |pod: &&str| counters.failure_ratio(pod, Signal::Connect) == Some(0.0);
             works.extend(
                 case.only_pod()

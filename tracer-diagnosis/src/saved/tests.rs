@@ -7,6 +7,7 @@ mod contrast;
 mod few_failures;
 mod lifecycle;
 mod outcomes;
+mod protocol_errors;
 mod shortages;
 mod silent_node;
 mod states;

@@ -2,6 +2,7 @@
 
 mod counted;
 mod ended;
+pub mod errors;
 mod established;
 mod flows;
 mod invalid;

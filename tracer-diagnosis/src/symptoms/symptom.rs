@@ -18,6 +18,7 @@ use crate::drops::Meaning;
 use crate::evidence::{Events, Evidence, Failure, drops::Dropped, failure::median_wait};
 use crate::thresholds::{FACTS_REREAD, PATTERN, SAME_WAIT, SEARCHED_EVENTS, is_most};
 use crate::trace::{Loss, Traced};
+use crate::traffic::errors::Errors;
 use crate::words::{parse_time, seconds_between};
 
 /// What fails.
@@ -92,6 +93,8 @@ pub struct Symptom<'a> {
     pub path: Option<&'a BadPath>,
     /// What a trace shows of its packets.
     pub traced: Option<Rc<Traced<'a>>>,
+    /// The error answers or failed handshakes that it consists of.
+    pub errors: Option<Rc<Errors<'a>>>,
 }
 
 impl<'a> Symptom<'a> {
@@ -119,6 +122,7 @@ impl<'a> Symptom<'a> {
             is_start_unknown: false,
             path: None,
             traced: None,
+            errors: None,
         }
     }
 
@@ -353,6 +357,7 @@ impl<'a> Symptom<'a> {
     pub fn called_pod(&self) -> Option<&'a str> {
         let pod = self.server_pod.or_else(|| self.peer()?.pod.as_deref());
         pod.or_else(|| self.unready_pod())
+            .or_else(|| self.errors.as_ref()?.servers.first().copied())
             .filter(|_| !self.is_server_end)
     }
 
@@ -390,7 +395,9 @@ impl<'a> Symptom<'a> {
     /// True if the calls went through a Service.
     pub fn is_through_service(&self, evidence: &Evidence) -> bool {
         let called = self.called.filter(|_| !self.is_server_end);
-        self.called != self.server || called.is_some_and(|to| evidence.is_service(to.ip()))
+        self.errors.as_ref().is_some_and(|of| of.service.is_some())
+            || self.called != self.server
+            || called.is_some_and(|to| evidence.is_service(to.ip()))
     }
 
     /// True if the server is known to be on this node.
@@ -406,6 +413,9 @@ impl<'a> Symptom<'a> {
 
     /// True if the client is on this node.
     pub fn is_client_here(&self, evidence: &Evidence) -> bool {
+        if let Some(errors) = &self.errors {
+            return errors.is_client_here;
+        }
         if self.rule == Rule::RequestsUnread {
             return self.mostly(|of| of.last_owner.is_some());
         }

@@ -3,9 +3,11 @@
 //! - [`peers`] sums them by the other end.
 //! - [`servers`] finds the pods that serve a subject.
 //! - [`replicas`] compares the pods of a Service or workload.
+//! - [`errors`] sorts their error answers and failed handshakes.
 //! - [`links`] compares the pairs of nodes.
 //! - [`working`] finds the pairs of nodes between which calls work.
 
+pub mod errors;
 pub mod links;
 pub mod peers;
 pub mod replicas;
@@ -25,6 +27,9 @@ use tracer_model::{
 };
 
 use crate::thresholds::{SAME_COUNT, ratio};
+
+/// The ports to which Istio and Linkerd redirect a pod's incoming connections.
+pub const SIDECAR_PORTS: [u16; 2] = [15_006, 4143];
 
 /// The established connections that a question may need. Pods are `NS/NAME`.
 pub struct Connections<'a> {
@@ -140,6 +145,16 @@ impl<'a> Connections<'a> {
         all.map(|(_, flow)| *flow).filter(move |of| of.side == side)
     }
 
+    /// All flows, each with its node.
+    pub fn all(&self) -> impl Iterator<Item = (&'a str, &'a Flow)> + Clone {
+        self.flows.values().flatten().copied()
+    }
+
+    /// The pod that has this address.
+    pub fn pod_at(&self, address: IpAddr) -> Option<&'a str> {
+        self.pods.get(&address).copied()
+    }
+
     /// What a pod has served, without its node's probes.
     pub fn served(&self, pod: &str) -> Traffic {
         let flows = self.of_pod(pod, Side::Server);
@@ -151,7 +166,7 @@ impl<'a> Connections<'a> {
 
     /// True if a server's own node has made these connections. The address does not show that: it may be that of a bridge, and
     /// masqueraded clients have it too.
-    fn is_probe(&self, flow: &Flow) -> bool {
+    pub fn is_probe(&self, flow: &Flow) -> bool {
         let calls = flow.traffic.calls();
         let probes = self.probes.get(&(&*flow.pod, flow.port));
         flow.side == Side::Server

@@ -36,7 +36,7 @@ pub struct Peer<'a> {
 }
 
 impl<'a> Connections<'a> {
-    /// The peers of pods that are this end: first those with missing answers, then the busiest.
+    /// The peers of pods that are this end: first those with missing answers or errors, then the busiest.
     pub fn peers(&self, pods: &BTreeSet<&str>, side: Side) -> Vec<Peer<'a>> {
         let mut groups: BTreeMap<_, Vec<&Flow>> = BTreeMap::new();
         for flow in pods.iter().flat_map(|pod| self.of_pod(pod, side)) {
@@ -52,7 +52,7 @@ impl<'a> Connections<'a> {
         peers.sort_by_cached_key(|Peer { name, traffic, .. }| {
             Reverse((
                 !matches!(name, Name::Probes | Name::Others),
-                traffic.failed() > 0 || traffic.waiting > 0,
+                traffic.failed() > 0 || traffic.waiting > 0 || !traffic.errors.is_empty(),
                 traffic.calls(),
             ))
         });

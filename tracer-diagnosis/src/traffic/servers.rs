@@ -58,6 +58,10 @@ impl<'a> Connections<'a> {
                 let called = main(&[server.pod].into(), Side::Client);
                 peers.extend(called.filter(|of| self.is_needed(server, &of.traffic)));
             }
+        } else {
+            // The errors that its pods get may explain those that they give.
+            let called = main(&subject, Side::Client);
+            peers.extend(called.filter(|of| !of.traffic.errors.is_empty()));
         }
         let unnamed = peers
             .iter()
@@ -84,9 +88,11 @@ impl<'a> Connections<'a> {
         }
     }
 
-    /// True if a server makes these calls so often that its answers may depend on them.
+    /// True if a server makes these calls so often that its answers may depend on them, or if both have errors.
     fn is_needed(&self, server: &Server, calls: &Traffic) -> bool {
-        ratio(calls.calls(), self.served(server.pod).calls()) >= CALLS_PER_ANSWER
+        let own = self.served(server.pod);
+        ratio(calls.calls(), own.calls()) >= CALLS_PER_ANSWER
+            || !calls.errors.is_empty() && !own.errors.is_empty()
     }
 
     fn behind(&self, server: &Server<'a>) -> Vec<Server<'a>> {
@@ -172,7 +178,7 @@ impl<'a> Connections<'a> {
     }
 
     /// The pods that a client's flow may have reached, each with its port.
-    fn pods_behind(&self, flow: &Flow) -> Vec<(&'a str, u16)> {
+    pub fn pods_behind(&self, flow: &Flow) -> Vec<(&'a str, u16)> {
         let service = flow.called().and_then(|to| self.service(to));
         match service.filter(|of| of.address == flow.called()) {
             Some(service) => self.backends(service),

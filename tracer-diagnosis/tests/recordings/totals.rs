@@ -127,6 +127,19 @@ fn all_questions_count_each_failure_once() {
                 .map(|of| counts(&of))
                 .unwrap_or_default();
             flaws.extend(excess(answers, &counts));
+            // This cause counts the same resets by their flow, which is read a moment before the events.
+            let of_flow = (
+                pod.clone(),
+                "handshakes_failed".to_owned(),
+                "plain-to-tls-port",
+            );
+            if !counts.contains_key(key)
+                && counts
+                    .get(&of_flow)
+                    .is_some_and(|of| of.abs_diff(*failed) <= 1)
+            {
+                continue;
+            }
             // A narrow question reads more flows, and may find a better cause for the same failures.
             let alike = counts
                 .iter()

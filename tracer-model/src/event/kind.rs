@@ -21,11 +21,13 @@ pub enum Kind {
     ConnectFailure,
     /// A TCP connection attempt succeeded, but slowly.
     ConnectSlow,
+    /// A header showed an error answer, a refused login or a failed TLS handshake.
+    ProtocolError,
 }
 
 impl Kind {
     /// All kinds.
-    pub const ALL: [Self; 8] = [
+    pub const ALL: [Self; 9] = [
         Self::NeighbourOverflow,
         Self::NeighbourPressure,
         Self::DnsFailure,
@@ -34,6 +36,7 @@ impl Kind {
         Self::Drop,
         Self::ConnectFailure,
         Self::ConnectSlow,
+        Self::ProtocolError,
     ];
 
     /// As in the field `kind`.
@@ -47,6 +50,7 @@ impl Kind {
             Self::Drop => "drop",
             Self::ConnectFailure => "connect_failure",
             Self::ConnectSlow => "connect_slow",
+            Self::ProtocolError => "protocol_error",
         }
     }
 }

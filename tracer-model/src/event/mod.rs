@@ -286,6 +286,8 @@ pub enum Details {
     ConnectFailure(Connection),
     /// A TCP connection attempt succeeded only after its first packet was sent again.
     ConnectSlow(Connection),
+    /// A header showed an error answer, a refused login or a failed TLS handshake.
+    ProtocolError(Connection),
     /// A kind that a newer agent has, with its name: the fields as they came.
     #[serde(untagged)]
     #[schemars(skip)]
@@ -383,7 +385,7 @@ pub struct Connection {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub backend: Option<Field<SocketAddr>>,
     /// For an attempt: `refused`, `timeout`, `unreachable`, `other`, or `established` if it was slow. For an established
-    /// connection: `reset`, `silent`, `unanswered`, `unread`, `closed` or `stalled`.
+    /// connection: `reset`, `silent`, `unanswered`, `unread`, `closed` or `stalled`. For a `protocol_error`: `error`.
     #[serde(default)]
     pub result: Field<tcp::Outcome>,
     /// Why the other end sent a reset, if it is on this node (Linux 6.11 and later), such as `tcp_abort_on_close`.
@@ -449,12 +451,18 @@ impl Details {
             Self::Drop { .. } => Kind::Drop,
             Self::ConnectFailure(_) => Kind::ConnectFailure,
             Self::ConnectSlow(_) => Kind::ConnectSlow,
+            Self::ProtocolError(_) => Kind::ProtocolError,
             Self::Unknown(fields) => {
                 let name = fields.get("kind").and_then(Value::as_str);
                 return name.map_or_else(Field::default, Field::from);
             }
         };
         kind.into()
+    }
+
+    /// True for an application's error. It must not take resources from failures of the network.
+    pub const fn is_protocol_error(&self) -> bool {
+        matches!(self, Self::ProtocolError(_))
     }
 
     /// Takes out what pods asked for.

@@ -129,6 +129,7 @@ fn of(event: &Event) -> String {
         Details::ConnectFailure(connection) | Details::ConnectSlow(connection) => {
             connected(connection, peer)
         }
+        Details::ProtocolError(connection) => protocol_error(connection, peer),
         Details::Unknown(fields) => unknown(fields),
     }
 }
@@ -209,6 +210,29 @@ fn connected(connection: &Connection, peer: &Peer) -> String {
     format!(
         "{source} -> {destination}{name}: {result}{interrupted}{reason}{waited}{missing}{backend}{owner}{next}"
     )
+}
+
+fn protocol_error(connection: &Connection, peer: &Peer) -> String {
+    let Connection {
+        source,
+        destination,
+        dialogue,
+        ..
+    } = connection;
+    let name = called(peer, connection.backend.is_some());
+    let ends = if dialogue.side == Some(crate::flow::Side::Server) {
+        format!("{source}, called by {destination}{name}")
+    } else {
+        format!("{source} -> {destination}{name}")
+    };
+    let error = (dialogue.error).map_or_else(|| "an unknown error".to_owned(), |of| of.to_string());
+    let times = dialogue.errors.filter(|count| count.get() > 1);
+    let times = times.map_or_else(String::new, |count| {
+        format!(", {count} times since the last such event")
+    });
+    let backend = redirected(connection.backend.as_ref(), peer);
+    let next = next(&connection.circumstances);
+    format!("{ends}: {error}{times}{backend}{next}")
 }
 
 /// What followed a failure, where that changes its meaning.

@@ -206,6 +206,7 @@ fn complete() -> [Details; 8] {
                 unaccepted: true,
                 reused_seconds: Some(1.0),
                 idle_close_seconds: Some(1.0),
+                ..Dialogue::default()
             },
             ..connection.clone()
         }),
@@ -229,4 +230,18 @@ fn events_with_all_fields_fit_their_schema() {
         };
         tracer_reference::schema::assert_fits("event", [event]);
     }
+}
+
+#[test]
+fn a_protocol_error_has_names_in_json_and_a_sentence() {
+    let line = r#"{"time":"1970-01-01T00:00:00.000000Z","node":"n","pod":{"namespace":"shop","name":"cart"},"netns":7,"kind":"protocol_error","source":"10.0.0.1:40000","destination":"10.0.0.2:443","result":"error","side":"client","answers":0,"protocol":"tls","tls_step":"server_hello","error":{"kind":"tls_client_alert","code":45},"errors":1}"#;
+    let event: Event = serde_json::from_str(line).unwrap();
+    assert_eq!(serde_json::to_string(&event).unwrap(), line);
+    assert_eq!(
+        sentence::sentence(&event),
+        "10.0.0.1:40000 -> 10.0.0.2:443: the client ended the TLS handshake with alert 45 (certificate expired)"
+    );
+    tracer_reference::schema::assert_fits("event", [event]);
+    let newer: Event = serde_json::from_str(&line.replace("tls_client_alert", "new")).unwrap();
+    assert!(sentence::sentence(&newer).ends_with("an unknown error"));
 }

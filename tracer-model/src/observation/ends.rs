@@ -39,9 +39,9 @@ impl Ends {
     pub fn without_cause(event: &Event) -> Self {
         let mut ends = match &event.details {
             Details::DnsFailure(lookup) | Details::DnsSlow(lookup) => Self::of_lookup(lookup),
-            Details::ConnectFailure(connection) | Details::ConnectSlow(connection) => {
-                Self::of_connection(connection)
-            }
+            Details::ConnectFailure(connection)
+            | Details::ConnectSlow(connection)
+            | Details::ProtocolError(connection) => Self::of_connection(connection),
             Details::Drop {
                 source,
                 destination,
@@ -137,7 +137,7 @@ fn cause(details: &Details) -> String {
         Details::DnsFailure(of) | Details::DnsSlow(of) => {
             format!("{kind} {} {} {:?}", of.cause, of.outcome, of.drop_reason)
         }
-        Details::ConnectFailure(of) | Details::ConnectSlow(of) => {
+        Details::ConnectFailure(of) | Details::ConnectSlow(of) | Details::ProtocolError(of) => {
             let seen = &of.circumstances;
             let details = (
                 of.interrupted,

@@ -29,7 +29,7 @@ pub fn compared_flows<'a>(
             .flows
             .iter()
             .flatten()
-            .any(|of| of.traffic.failed() > 0);
+            .any(|of| of.traffic.failed() > 0 || !of.traffic.errors.is_empty());
     let needs_all = scope.is_specific() && (has_failures || !scope.asks_all_nodes())
         || (snapshot.node_facts.bad_paths.iter()).any(|of| of.loss.is_some());
     move |flow| needs_all || is_of_subject(flow, scope)

@@ -76,6 +76,9 @@ impl Observation {
     pub fn with_line(recording: Recording, scope: &Scope, limit: usize) -> (Self, String) {
         let limit = limit.clamp(LEAST_LIMIT, LIMIT);
         let mut observation = Self::whole(recording);
+        if !scope.is_specific() {
+            observation.remove_protocol_errors();
+        }
         thin::remove_unread(&mut observation);
         figures::remove_unread(&mut observation, scope);
         observation.thin(scope, limit / BYTES_PER_EVENT);
@@ -89,6 +92,7 @@ impl Observation {
         let (mut line, mut size) = line::with_size(&observation);
         // Failures matter more than what works.
         if size > limit && observation.snapshot.flows.is_some() {
+            observation.remove_protocol_errors();
             flows::shorten(&mut observation.snapshot, scope, limit / BYTES_PER_FLOW / 4);
             (line, size) = line::with_size(&observation);
         }
@@ -97,6 +101,11 @@ impl Observation {
             line = observation.to_line();
         }
         (observation, line)
+    }
+
+    /// The flows keep their counts.
+    fn remove_protocol_errors(&mut self) {
+        self.events.retain(|of| !of.details.is_protocol_error());
     }
 
     /// True if a fault may be missing or miscounted: whole flows or facts are left out, or fewer events are kept than

@@ -64,6 +64,7 @@ pub(super) fn remove_unread(observation: &mut Observation) {
     }
 }
 
+#[expect(clippy::struct_excessive_bools, reason = "they are independent")]
 struct Flow {
     /// The places of its events, oldest first.
     events: Vec<usize>,
@@ -77,6 +78,8 @@ struct Flow {
     is_in_window: bool,
     /// True if its events only add to others: see [`leaders`].
     follows: bool,
+    /// True for protocol errors. They get only the space that is left, because the snapshot has their counts.
+    is_spare: bool,
 }
 
 /// The events of an observation by importance.
@@ -102,10 +105,15 @@ impl Ranking {
         flows.sort_by_key(|flow| (!flow.is_in_window, !flow.is_asked, Reverse(flow.size)));
         // For each event: the round in which it is kept, its flow, and its depth there.
         let mut ranks = vec![(usize::MAX, 0, 0); events.len()];
-        let is_crowded = flows.iter().filter(|flow| flow.is_in_window).count() > most;
+        let is_crowded = flows
+            .iter()
+            .filter(|flow| flow.is_in_window && !flow.is_spare)
+            .count()
+            > most;
         let mut main = HashSet::new();
         for (number, flow) in flows.iter().enumerate().filter(|(_, flow)| !flow.follows) {
             let is_main = is_crowded
+                && !flow.is_spare
                 && flow.is_in_window
                 && main.len() < MAIN_FLOWS
                 && main.insert(flow.failure);
@@ -132,7 +140,7 @@ impl Ranking {
             }
         }
         let mut order: Vec<usize> = (0..events.len()).collect();
-        order.sort_by_key(|&place| ranks[place]);
+        order.sort_by_key(|&place| (events[place].details.is_protocol_error(), ranks[place]));
         Self {
             flows,
             order,
@@ -156,7 +164,8 @@ impl Ranking {
         }
         for flow in &self.flows {
             let own = first_kept(flow);
-            observation.flows_omitted += u64::from(own.is_none() && !flow.follows);
+            observation.flows_omitted +=
+                u64::from(own.is_none() && !flow.follows && !flow.is_spare);
             let Some(mut kept) = own.or(of_pods.get(&flow.of_pod).copied()) else {
                 continue;
             };
@@ -254,6 +263,7 @@ fn flows(
                 is_asked: scope.has_node(&snapshot.node),
                 is_in_window,
                 follows,
+                is_spare: event.details.is_protocol_error(),
             });
         }
         let flow = &mut flows[flow];
@@ -317,7 +327,9 @@ fn leaders(events: &[Event], ends: &[Ends]) -> Vec<Option<Leader>> {
     let (mut by_ports, mut by_sender) = (HashMap::new(), HashMap::new());
     let socket = |place: usize| ends[place].client.zip(ends[place].client_port);
     let mut by_socket = HashMap::new();
-    for call in (0..events.len()).filter(|place| !is_drop(place)) {
+    for call in (0..events.len())
+        .filter(|place| !is_drop(place) && !events[*place].details.is_protocol_error())
+    {
         by_ports.extend(
             ports(&ends[call])
                 .into_iter()

@@ -33,7 +33,7 @@ pub(super) fn variant(event: &Event, is_followed: bool) -> u64 {
             ];
             (marks, of.qtype.text(), magnitude(of.waited_seconds)).hash(hasher);
         }
-        Details::ConnectFailure(of) | Details::ConnectSlow(of) => {
+        Details::ConnectFailure(of) | Details::ConnectSlow(of) | Details::ProtocolError(of) => {
             let (seen, dialogue) = (&of.circumstances, &of.dialogue);
             let marks = [
                 seen.others_connect,

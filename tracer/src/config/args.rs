@@ -16,8 +16,8 @@ use tracer_model::{
 
 use super::{
     AgentAddr, Api, At, Color, CriEndpoint, DnsTimeout, DropReasons, File, Interval, LogFormat,
-    LogLevel, NodeName, OutputFormat, PodSeries, Pods, Range, Secret, SharedKernel, SilentAfter,
-    Sort, StateDir, Timeout, WhyOutput, Window, help,
+    LogLevel, NodeName, OutputFormat, PodSeries, Pods, ProtocolHeaders, Range, Secret,
+    SharedKernel, SilentAfter, Sort, StateDir, Timeout, WhyOutput, Window, help,
 };
 
 /// Finds network failures inside the kernel of a Kubernetes node: which pod, which node, why.
@@ -185,6 +185,9 @@ pub struct TraceArgs {
     /// Time after which a request to a --silent-port counts as unanswered, 1s to 1h [default: 10s]
     #[arg(long, value_name = "DURATION", env = "TRACER_SILENT_AFTER")]
     pub silent_after: Option<SilentAfter>,
+    /// Read the headers of HTTP, TLS and database protocols, to find error answers and failed handshakes [default: on]
+    #[arg(long, value_name = "MODE", env = "TRACER_PROTOCOL_HEADERS")]
+    pub protocol_headers: Option<ProtocolHeaders>,
     /// Changes to the drop reasons that count as failures: NAME adds one, -NAME removes one, such as
     /// tcp_close,-no_socket; names as in tracer_node_drops_total
     #[arg(

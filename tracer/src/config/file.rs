@@ -16,8 +16,8 @@ use tracer_model::{
 
 use super::{
     AgentAddr, Api, At, Color, CriEndpoint, DnsTimeout, DropReasons, Interval, LogFormat, LogLevel,
-    NodeName, OutputFormat, PodSeries, Pods, Range, Secret, SharedKernel, SilentAfter, Sort,
-    StateDir, Timeout, UsageError, Window,
+    NodeName, OutputFormat, PodSeries, Pods, ProtocolHeaders, Range, Secret, SharedKernel,
+    SilentAfter, Sort, StateDir, Timeout, UsageError, Window,
 };
 
 /// The expected value of a port setting, for error messages.
@@ -54,6 +54,7 @@ pub struct File {
     pub(super) silent_port: Vec<u16>,
     #[serde(deserialize_with = "text")]
     pub(super) silent_after: Option<SilentAfter>,
+    pub(super) protocol_headers: Option<ProtocolHeaders>,
     #[serde(deserialize_with = "text")]
     pub(super) drop_reasons: Option<DropReasons>,
     #[serde(deserialize_with = "patterns")]

@@ -32,7 +32,8 @@ pub use prometheus::{Access, ClusterConfig, Range, Secret, Timeout};
 pub use record::RecordConfig;
 pub use values::{
     Api, Color, CriEndpoint, DEFAULT_SOCKET, DnsTimeout, DropReasons, Interval, LogFormat,
-    LogLevel, NodeName, OutputFormat, PodSeries, Pods, SharedKernel, SilentAfter, StateDir, Window,
+    LogLevel, NodeName, OutputFormat, PodSeries, Pods, ProtocolHeaders, SharedKernel, SilentAfter,
+    StateDir, Window,
 };
 pub use why::{WhyCluster, WhyConfig, WhyOutput, WhyTime};
 
@@ -95,6 +96,8 @@ pub struct Config {
     pub silent_ports: Vec<u16>,
     /// Time after which a request to such a port counts as unanswered.
     pub silent_after: Duration,
+    /// Whether the programs read the headers of protocols.
+    pub reads_headers: bool,
     /// Changes to the drop reasons that count as failures.
     pub drop_reasons: DropReasons,
     /// Names that may fail to resolve.
@@ -166,6 +169,8 @@ impl Config {
                 [&args.silent_port, &file.silent_port],
                 &DEFAULT_SILENT_PORTS,
             )?,
+            reads_headers: args.protocol_headers.or(file.protocol_headers)
+                != Some(ProtocolHeaders::Off),
             silent_after: args
                 .silent_after
                 .or(file.silent_after)

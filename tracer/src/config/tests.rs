@@ -74,6 +74,7 @@ fn a_flag_beats_the_file_and_the_file_beats_the_default() {
         "--history-file=/h",
         "--log-events",
         "--tracing=false",
+        "--protocol-headers=off",
         "--node=flagged",
         "--max-pods=6",
         "--event-rate=7",
@@ -106,6 +107,7 @@ fn a_flag_beats_the_file_and_the_file_beats_the_default() {
         history_file: Some("/h".into()),
         log_events: true,
         tracing: false,
+        reads_headers: false,
         event_rate: 7,
         max_pods: 6,
     };

@@ -144,6 +144,19 @@ pub enum SharedKernel {
     Off,
 }
 
+/// Whether the programs read the headers of protocols.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum ProtocolHeaders {
+    /// Read headers in the kernel; only numbers leave it
+    // YAML reads `on` and `off` as booleans.
+    #[value(alias = "true")]
+    On,
+    /// Read no TCP payload other than DNS
+    #[value(alias = "false")]
+    Off,
+}
+
 /// Which pods have Prometheus series.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum, Deserialize)]
 #[serde(rename_all = "lowercase")]

@@ -123,6 +123,7 @@ fn try_all(btf: &Btf, node: Option<Node>, entries: &mut [Option<u32>; 2]) -> Vec
         // As an agent has them: without ports, the verifier would skip the code for such connections.
         silent_ports: DEFAULT_SILENT_PORTS.to_vec(),
         silent_after: Duration::from_secs(10),
+        reads_headers: true,
     };
     let reasons = Reasons::resolve(btf);
     let functions = load::functions();

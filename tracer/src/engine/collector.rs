@@ -320,7 +320,8 @@ impl Collector {
             .read_tables(second)
             .and_then(|()| self.probes.maps.totals());
         // After an error, the full reading reports it.
-        let is_calm = totals.is_ok_and(|totals| self.rest.note(&totals, &self.report));
+        let is_calm =
+            totals.is_ok_and(|totals| self.rest.note(&totals, &self.report, self.hub.published()));
         if is_calm {
             self.send();
         }
@@ -356,7 +357,8 @@ impl Collector {
         match self.read() {
             Ok(()) => {
                 self.report.read_at = self.aggregate.reading().at;
-                self.rest.note(self.aggregate.reading(), &self.report);
+                self.rest
+                    .note(self.aggregate.reading(), &self.report, self.hub.published());
                 // Before the report is published: a count that was shown must not go to another pod after a restart.
                 self.remember(memory::STALE);
             }

@@ -18,9 +18,9 @@ use crate::{
 pub fn waited(details: &Details) -> Duration {
     let seconds = match details {
         Details::DnsFailure(lookup) | Details::DnsSlow(lookup) => lookup.waited_seconds,
-        Details::ConnectFailure(connection) | Details::ConnectSlow(connection) => {
-            connection.waited_seconds
-        }
+        Details::ConnectFailure(connection)
+        | Details::ConnectSlow(connection)
+        | Details::ProtocolError(connection) => connection.waited_seconds,
         _ => None,
     };
     Duration::try_from_secs_f64(seconds.unwrap_or_default()).unwrap_or_default()
@@ -30,7 +30,9 @@ pub fn waited(details: &Details) -> Duration {
 pub fn add(details: &mut Details, age: Duration, resolver: &Mutex<Resolver>) {
     let began = Instant::now().checked_sub(age.saturating_add(waited(details)));
     let (asked, last_owner, owner_gone_since) = match details {
-        Details::ConnectFailure(connection) | Details::ConnectSlow(connection) => (
+        Details::ConnectFailure(connection)
+        | Details::ConnectSlow(connection)
+        | Details::ProtocolError(connection) => (
             connection
                 .backend
                 .as_ref()

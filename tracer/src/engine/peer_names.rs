@@ -23,6 +23,7 @@ use tokio::sync::watch;
 use tracer_model::{
     event::{Details, Event, Peer},
     facts::NodeFacts,
+    flow::Side,
 };
 
 use self::{ends::Ends, naming::Naming};
@@ -45,6 +46,8 @@ const SYN_WAIT: Duration = Duration::from_millis(500);
 const MOST: usize = 5_000;
 /// Most questions to the table of connections in a second. Each takes about 12 µs.
 const MOST_LOOKUPS: usize = 500;
+/// Protocol errors get only the first of them, and no walk.
+const ERROR_LOOKUPS: usize = 20;
 /// A walk through the whole table counts as so many of them.
 const WALK_COST: usize = 249;
 /// Most addresses of a client that are tried.
@@ -251,7 +254,11 @@ impl Worker {
             dns_cache: &facts.data_path.dns_cache,
             node: &self.node,
             resolver: &self.resolver,
-            directory: self.directory.as_deref(),
+            // Applications may return errors all day, so the plugin names their servers.
+            directory: self
+                .directory
+                .as_deref()
+                .filter(|_| !unnamed.event.details.is_protocol_error()),
         };
         let (mut peer, mut is_pending) = naming.peer(&unnamed.event, unnamed.is_tracked);
         if let Some(directory) = naming.directory {
@@ -293,6 +300,11 @@ impl Worker {
             self.second = Instant::now();
             self.looked_up = 0;
         }
+        if event.details.is_protocol_error()
+            && (self.looked_up >= ERROR_LOOKUPS || self.facts.borrow().data_path.is_ovs())
+        {
+            return false;
+        }
         for source in sources {
             self.looked_up += 1;
             if self.looked_up > MOST_LOOKUPS {
@@ -317,7 +329,9 @@ impl Worker {
                         Details::DnsFailure(lookup) | Details::DnsSlow(lookup) => {
                             lookup.backend = backend.map(Box::new);
                         }
-                        Details::ConnectFailure(connection) | Details::ConnectSlow(connection) => {
+                        Details::ConnectFailure(connection)
+                        | Details::ConnectSlow(connection)
+                        | Details::ProtocolError(connection) => {
                             connection.backend = backend;
                             let age = event.time.known().and_then(|at| at.elapsed().ok());
                             let age = age.unwrap_or_default();
@@ -355,6 +369,7 @@ impl Worker {
         };
         let is_usual = |address: &IpAddr| address.is_ipv4() == called.is_ipv4();
         let (protocol, sources) = match &event.details {
+            Details::ProtocolError(of) if of.dialogue.side == Some(Side::Server) => return None,
             Details::DnsFailure(lookup) | Details::DnsSlow(lookup) => {
                 let port = lookup.client_port?;
                 let resolver = lock(&self.resolver);
@@ -366,7 +381,9 @@ impl Worker {
                 let protocol = if lookup.over_tcp { TCP } else { UDP };
                 (protocol, own.map(|own| (own, port).into()).collect())
             }
-            Details::ConnectFailure(connection) | Details::ConnectSlow(connection) => {
+            Details::ConnectFailure(connection)
+            | Details::ConnectSlow(connection)
+            | Details::ProtocolError(connection) => {
                 let source = connection.source.known().filter(|at| at.port() != 0)?;
                 (TCP, vec![*source])
             }

@@ -88,6 +88,7 @@ mod tests {
     fn report(took: Duration) -> Arc<NodeReport> {
         let agent = AgentInfo {
             shared_kernel: None,
+            reads_headers: true,
             node: "n1".to_owned(),
             dns_ports: Vec::new(),
             window: Duration::ZERO,

@@ -45,11 +45,12 @@ impl Rest {
 
     /// Ends it if the report has anything that must be followed. True if it goes on, and the node's totals have no new
     /// failure. A dropped packet alone does not end it, because most nodes drop a few.
-    pub fn note(&mut self, totals: &Reading, report: &NodeReport) -> bool {
+    /// `events`: how many were published, without protocol errors.
+    pub fn note(&mut self, totals: &Reading, report: &NodeReport, events: u64) -> bool {
         if needs_attention(report) {
             self.disturb();
         }
-        let failures = failure_sum(totals, report);
+        let failures = failure_sum(totals, report) + events;
         std::mem::replace(&mut self.failures, failures) == failures && self.has_begun()
     }
 }
@@ -70,9 +71,12 @@ fn failure_sum(totals: &Reading, report: &NodeReport) -> u64 {
         ..Figures::default()
     };
     let hooks = Hook::ALL.into_iter().filter(|hook| *hook != Hook::Cgroups);
-    let records = hooks
-        .map(|hook| totals.ring[hook as usize])
-        .map(|of| of.sent + of.lost + of.suppressed);
+    let records = hooks.map(|hook| {
+        let of = totals.ring[hook as usize];
+        // These records include protocol errors, which need no reading.
+        let sent = if hook == Hook::Tcp { 0 } else { of.sent };
+        sent + of.lost + of.suppressed
+    });
     let received = totals.receive_drops.iter().map(|(_, of)| of.dropped);
     node.failure_sum() + records.chain(received).sum::<u64>() + report.names.counts.unresolved
 }

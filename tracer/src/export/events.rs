@@ -12,6 +12,8 @@ use tracer_model::event::Event;
 
 /// Events held for `--since`, and for slow readers.
 const HELD: usize = 10_000;
+/// The same for protocol errors.
+const HELD_ERRORS: usize = 2_000;
 /// Events that a reader takes at once: about 50 kB.
 const BATCH: usize = 128;
 
@@ -24,16 +26,39 @@ pub struct Hub {
 }
 
 struct Held {
-    /// The number of the first.
-    first: u64,
-    events: VecDeque<(Instant, Event)>,
+    /// Failures of the network, and protocol errors. Neither displaces the other.
+    queues: [Queue; 2],
     /// True if a reader has found nothing new, and may be waiting.
     is_awaited: bool,
     /// The uids of pods that were replaced under the same name.
     replaced: BTreeSet<String>,
 }
 
-impl Held {
+struct Queue {
+    /// The number of the first.
+    first: u64,
+    events: VecDeque<(Instant, Event)>,
+    limit: usize,
+}
+
+impl Queue {
+    fn new(limit: usize) -> Self {
+        Self {
+            first: 0,
+            // The kernel gives the memory only as it is filled. Growing by doubling would take twice as much.
+            events: VecDeque::with_capacity(limit),
+            limit,
+        }
+    }
+
+    fn push(&mut self, at: Instant, event: Event) {
+        if self.events.len() == self.limit {
+            self.events.pop_front();
+            self.first += 1;
+        }
+        self.events.push_back((at, event));
+    }
+
     fn next(&self) -> u64 {
         self.first + self.events.len() as u64
     }
@@ -43,9 +68,7 @@ impl Default for Hub {
     fn default() -> Self {
         Self {
             held: Mutex::new(Held {
-                first: 0,
-                // The kernel gives the memory only as it is filled. Growing by doubling would take twice as much.
-                events: VecDeque::with_capacity(HELD),
+                queues: [HELD, HELD_ERRORS].map(Queue::new),
                 is_awaited: false,
                 replaced: BTreeSet::new(),
             }),
@@ -63,22 +86,24 @@ impl Hub {
     pub fn publish(&self, at: Instant, mut event: Event) {
         let mut held = self.held();
         mark(&mut event, &held.replaced);
-        if held.events.len() == HELD {
-            held.events.pop_front();
-            held.first += 1;
-        }
-        held.events.push_back((at, event));
+        held.queues[usize::from(event.details.is_protocol_error())].push(at, event);
         if std::mem::take(&mut held.is_awaited) {
             self.news.send_replace(());
         }
+    }
+
+    /// How many events it has published, without protocol errors.
+    pub fn published(&self) -> u64 {
+        self.held().queues[0].next()
     }
 
     /// Sets [`Event::pod_replaced`] in the held and the future events of the pods with these uids.
     pub fn set_replaced(&self, uids: BTreeSet<String>) {
         let mut held = self.held();
         if !uids.is_subset(&held.replaced) {
-            held.events
+            held.queues
                 .iter_mut()
+                .flat_map(|of| &mut of.events)
                 .for_each(|(_, event)| mark(event, &uids));
         }
         held.replaced = uids;
@@ -87,7 +112,7 @@ impl Hub {
     /// Calls back with each event of the last `since` that is still held.
     pub fn look_back(&self, since: Duration, mut see: impl FnMut(&Event)) {
         let from = Instant::now().checked_sub(since);
-        for (at, event) in &self.held().events {
+        for (at, event) in self.held().queues.iter().flat_map(|of| &of.events) {
             if from.is_none_or(|from| *at >= from) {
                 see(event);
             }
@@ -97,15 +122,19 @@ impl Hub {
     /// A reader of the events of the last `since` that are still held, and of all new ones from here on.
     pub fn follow(self: &Arc<Self>, since: Option<Duration>) -> Follower {
         let held = self.held();
-        let now = held.next();
         let from = since.and_then(|since| Instant::now().checked_sub(since));
         // The events are not strictly in order, because some waited for their pod's name.
         let is_young = |(at, _): &(Instant, Event)| from.is_none_or(|from| *at >= from);
-        let first = since.and_then(|_| held.events.iter().position(is_young));
+        let cursor = |queue: &Queue| {
+            let first = since.and_then(|_| queue.events.iter().position(is_young));
+            Cursor {
+                next: first.map_or(queue.next(), |first| queue.first + first as u64),
+                now: queue.next(),
+            }
+        };
         Follower {
-            next: first.map_or(now, |first| held.first + first as u64),
+            cursors: held.queues.iter().map(cursor).collect(),
             from,
-            now,
             news: self.news.subscribe(),
             hub: Arc::clone(self),
         }
@@ -119,13 +148,18 @@ fn mark(event: &mut Event, replaced: &BTreeSet<String>) {
 /// A reader of events.
 pub struct Follower {
     hub: Arc<Hub>,
+    /// One for each queue that it reads.
+    cursors: Vec<Cursor>,
+    /// Events older than this are skipped, if they are from before the reader connected.
+    from: Option<Instant>,
+    news: watch::Receiver<()>,
+}
+
+struct Cursor {
     /// The number of the next event.
     next: u64,
-    /// Events older than this are skipped, if their number is below `now`.
-    from: Option<Instant>,
     /// The number of the first event after the reader connected.
     now: u64,
-    news: watch::Receiver<()>,
 }
 
 /// The next events of a reader.
@@ -163,22 +197,33 @@ impl Follower {
     /// The same without copies. Returns the number of missed events. `see` must be quick, because new events wait meanwhile.
     pub fn read(&mut self, mut see: impl FnMut(&Event)) -> u64 {
         let mut held = self.hub.held();
-        let missed = held.first.saturating_sub(self.next);
-        self.next += missed;
-        let mut seen = 0;
-        let from = (self.next - held.first) as usize;
-        for (at, event) in held.events.range(from..) {
-            let is_old = self.from.is_some_and(|from| *at < from);
-            let skipped = is_old && self.next < self.now;
-            self.next += 1;
-            if skipped {
-                continue;
-            }
-            see(event);
-            seen += 1;
-            if seen == BATCH {
+        let (mut missed, mut seen) = (0, 0);
+        for (cursor, queue) in self.cursors.iter_mut().zip(&held.queues) {
+            missed += queue.first.saturating_sub(cursor.next);
+            cursor.next = cursor.next.max(queue.first);
+        }
+        while seen < BATCH {
+            let heads = self
+                .cursors
+                .iter_mut()
+                .zip(&held.queues)
+                .filter_map(|(cursor, queue)| {
+                    Some((
+                        queue.events.get((cursor.next - queue.first) as usize)?,
+                        cursor,
+                    ))
+                });
+            // All events from before the reader connected come first, because `past` has announced their number.
+            let Some(((at, event), cursor)) =
+                heads.min_by_key(|((at, _), of)| (of.next >= of.now, *at))
+            else {
                 break;
+            };
+            if cursor.next >= cursor.now || self.from.is_none_or(|from| *at >= from) {
+                see(event);
+                seen += 1;
             }
+            cursor.next += 1;
         }
         held.is_awaited |= seen == 0;
         missed
@@ -186,28 +231,42 @@ impl Follower {
 
     /// Passes over the events that can be read now. Returns their number.
     pub fn skip_all(&mut self) -> u64 {
-        let next = self.hub.held().next();
-        next - std::mem::replace(&mut self.next, next)
+        let held = self.hub.held();
+        let all = self.cursors.iter_mut().zip(&held.queues);
+        all.map(|(of, queue)| queue.next() - std::mem::replace(&mut of.next, queue.next()))
+            .sum()
+    }
+
+    /// Leaves out protocol errors, which raise no alarm.
+    #[must_use]
+    pub fn without_protocol_errors(mut self) -> Self {
+        self.cursors.truncate(1);
+        self
     }
 
     /// Another reader, which begins with the events of the last `since`.
     #[must_use]
     pub fn again(&self, since: Duration) -> Self {
-        self.hub.follow(Some(since))
+        let mut other = self.hub.follow(Some(since));
+        other.cursors.truncate(self.cursors.len());
+        other
     }
 
     /// How many events from before it connected it has still to read.
     pub fn past(&self) -> usize {
         let held = self.hub.held();
-        let [start, end] = [self.next.min(self.now), self.now]
-            .map(|number| number.saturating_sub(held.first) as usize);
         let is_young = |(at, _): &&(Instant, Event)| self.from.is_none_or(|from| *at >= from);
-        held.events.range(start..end).filter(is_young).count()
+        let past = |(of, queue): (&Cursor, &Queue)| {
+            let [start, end] = [of.next.min(of.now), of.now]
+                .map(|number| number.saturating_sub(queue.first) as usize);
+            queue.events.range(start..end).filter(is_young).count()
+        };
+        self.cursors.iter().zip(&held.queues).map(past).sum()
     }
 
     /// True once it has read all events from before it connected.
     pub fn is_through(&self) -> bool {
-        self.next >= self.now
+        self.cursors.iter().all(|of| of.next >= of.now)
     }
 
     /// As [`Self::ready`], but waits until there is an event. Can be cancelled without losing any.
@@ -245,6 +304,20 @@ pub(crate) mod tests {
             missed += batch.missed;
             events += batch.events.len();
         }
+    }
+
+    #[test]
+    fn protocol_errors_displace_no_failure_and_do_not_reach_alarms() {
+        let hub = Arc::new(Hub::default());
+        let (mut all, mut alarms) = (hub.follow(None), hub.follow(None).without_protocol_errors());
+        hub.publish(Instant::now(), event());
+        let error: Event = serde_json::from_str(r#"{"kind":"protocol_error"}"#).unwrap();
+        for _ in 0..HELD + HELD_ERRORS {
+            hub.publish(Instant::now(), error.clone());
+        }
+        assert_eq!(read(&mut all), (HELD as u64, HELD_ERRORS + 1));
+        assert_eq!(read(&mut alarms), (0, 1));
+        assert_eq!(alarms.again(Duration::MAX).past(), 1);
     }
 
     #[test]

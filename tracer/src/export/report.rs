@@ -44,6 +44,8 @@ pub struct AgentInfo {
     pub node: String,
     /// The only node that is counted, if several share the kernel.
     pub shared_kernel: Option<Node>,
+    /// Whether the programs read the headers of protocols.
+    pub reads_headers: bool,
     /// `--dns-port`.
     pub dns_ports: Vec<u16>,
     /// Time range of the failure ratios (`--window`).

@@ -114,6 +114,7 @@ pub fn snapshot(report: &NodeReport) -> Snapshot {
             ..(*report.node_facts).clone()
         },
         flows: None,
+        reads_headers: Some(agent.reads_headers),
         unattributed_pending: Hook::ALL
             .iter()
             .map(|hook| (hook.name().to_owned(), figures.pending[*hook as usize]))

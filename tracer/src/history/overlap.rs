@@ -45,6 +45,7 @@ const fn topics(rule: Rule) -> &'static [Topic] {
         | Rule::PathDegraded
         | Rule::SearchList
         | Rule::ObjectState
+        | Rule::ProtocolErrors
         | Rule::WasFull => &[],
     }
 }

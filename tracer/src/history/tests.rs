@@ -500,7 +500,12 @@ fn each_recorded_incident_has_the_causes_of_its_verdict() {
         let (snapshot, failures) = recordings::load(&name);
         let observed = first_look(&snapshot, &failures);
         for finding in judge(&snapshot, &failures, None).findings {
-            let is_same = |of: &Observed| (of.cause, &of.pods) == (&*finding.cause, &finding.pods);
+            // A chain also lists the pods of its effects.
+            let is_same = |of: &Observed| {
+                of.cause == finding.cause
+                    && (of.pods == finding.pods
+                        || !finding.effects.is_empty() && finding.pods.starts_with(&of.pods))
+            };
             let is_followed = finding.weight == Weight::Harmless || observed.iter().any(is_same);
             assert!(is_followed, "{name}: {finding:?}");
         }

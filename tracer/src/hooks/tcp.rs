@@ -1,4 +1,5 @@
-//! Hook `tcp`: a failed attempt or connection becomes a `connect_failure`, a slow attempt a `connect_slow`.
+//! Hook `tcp`: a failed attempt or connection becomes a `connect_failure`, a slow attempt a `connect_slow`, and an error in a
+//! header a `protocol_error`.
 
 use std::{
     net::SocketAddr,
@@ -67,10 +68,10 @@ pub fn details(record: &Failure, reasons: &Reasons) -> Details {
         owner_gone_since: None,
         waited_seconds: (record.waited_ns != 0).then_some(record.waited_ns as f64 / 1e9),
     };
-    if outcome == Outcome::Established {
-        Details::ConnectSlow(connection)
-    } else {
-        Details::ConnectFailure(connection)
+    match outcome {
+        Outcome::Established => Details::ConnectSlow(connection),
+        Outcome::Error => Details::ProtocolError(connection),
+        _ => Details::ConnectFailure(connection),
     }
 }
 

@@ -12,6 +12,8 @@ const PACKAGES: &[&str] = &[
     "haproxy",
     "redis-server",
     "postgresql",
+    "mariadb-server-core",
+    "mariadb-client-core",
     "python3-grpcio",
     "python3-psycopg2",
     "python3-redis",

@@ -106,8 +106,10 @@ const HOST_ONLY: &[&str] = &[
     "release",
     "rules",
     "scraping",
+    "secrets",
     "top_prometheus",
     "top_prometheus_access",
+    "why_protocols",
 ];
 
 /// Builds the tests and picks.

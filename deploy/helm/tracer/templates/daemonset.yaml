@@ -59,6 +59,9 @@ spec:
             {{- with .Values.historyFile }}
             - --history-file={{ . }}
             {{- end }}
+            {{- if has (toString .Values.protocolHeaders) (list "false" "off") }}
+            - --protocol-headers=off
+            {{- end }}
             {{- if eq (toString .Values.tracing) "false" }}
             - --tracing=false
             {{- end }}

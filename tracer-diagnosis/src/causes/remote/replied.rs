@@ -14,10 +14,8 @@ use crate::cluster::Cluster;
 use crate::evidence::failure::median_wait;
 use crate::explanation::UNKNOWN;
 use crate::thresholds::{SAME_COUNT, SHORTEST_REQUEST_TIMEOUT, ratio};
+use crate::traffic::SIDECAR_PORTS;
 use crate::words::counted;
-
-/// The ports to which Istio and Linkerd redirect a pod's incoming connections.
-const SIDECAR_PORTS: [u16; 2] = [15_006, 4143];
 
 pub(super) fn explain<'a>(cluster: &Cluster<'a>, flow: &Flow<'a>) -> Option<Explanation<'a>> {
     let (own, symptom, calls) = (flow.cause(), flow.seen.symptom, &flow.calls);

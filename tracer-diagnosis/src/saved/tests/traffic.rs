@@ -11,7 +11,12 @@ pub(super) fn load(name: &str) -> Answers {
 }
 
 /// Changes the flows in which pods with this text in their names are this end.
-fn with(mut answers: Answers, pod: &str, side: Side, change: impl Fn(&mut Flow)) -> Answers {
+pub(super) fn with(
+    mut answers: Answers,
+    pod: &str,
+    side: Side,
+    change: impl Fn(&mut Flow),
+) -> Answers {
     let nodes = answers.observations.iter_mut();
     let flows = nodes.flat_map(|of| of.observation.snapshot.flows.iter_mut().flatten());
     flows

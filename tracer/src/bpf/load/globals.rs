@@ -34,6 +34,8 @@ pub struct Parameters {
     pub silent_ports: Vec<u16>,
     /// How long a request may wait there.
     pub silent_after: Duration,
+    /// Whether the programs read the headers of protocols.
+    pub reads_headers: bool,
     /// The only node that is counted, if several share the kernel.
     pub node: Option<Node>,
 }
@@ -104,6 +106,7 @@ pub(super) struct Globals<'a> {
     node_netns: u32,
     creators: Creators,
     stream_messages: u32,
+    reads_headers: u32,
     cast_type: u32,
     /// Where functions of the kernel begin and end.
     bounds: Vec<(&'static str, u64)>,
@@ -150,6 +153,7 @@ impl<'a> Globals<'a> {
                 .map_or(Creators::UNKNOWN, |node| node.creators),
             // With static functions, the verifier would take more steps than it may.
             stream_messages: if follows_tcp { 8 } else { 0 },
+            reads_headers: parameters.reads_headers.into(),
             cast_type: cast.map_or(0, |cast| cast.to_type),
             bounds,
             offsets: &offsets.globals,
@@ -170,6 +174,7 @@ impl<'a> Globals<'a> {
             .override_global("OFF_NET_RTNL", &self.creators.socket_offset, true)
             .override_global("OFF_CGROUP_PARENT", &self.creators.parent_offset, true)
             .override_global("SYSCALL_LAYOUT", &SYSCALL_LAYOUT, true)
+            .override_global("READS_HEADERS", &self.reads_headers, true)
             .override_global("CAST_TYPE", &self.cast_type, true)
             .override_global("STREAM_MESSAGES", &self.stream_messages, true);
         for (global, address) in &self.bounds {

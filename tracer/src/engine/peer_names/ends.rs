@@ -20,7 +20,9 @@ impl Ends {
             Details::DnsFailure(lookup) | Details::DnsSlow(lookup) => {
                 (&lookup.server, lookup.backend.as_deref())
             }
-            Details::ConnectFailure(connection) | Details::ConnectSlow(connection) => {
+            Details::ConnectFailure(connection)
+            | Details::ConnectSlow(connection)
+            | Details::ProtocolError(connection) => {
                 (&connection.destination, connection.backend.as_ref())
             }
             Details::Drop {

@@ -60,7 +60,9 @@ impl Group {
 fn triggers(report: &NodeReport, owner: &Owner) -> [u64; 3] {
     report.figures.owners.get(owner).map_or([0; 3], |figures| {
         // DNS servers are few, and the dashboard shows their load.
-        let main = figures.failure_sum() + report.names.counts.of(owner) + figures.dns.received;
+        let errors: u64 = figures.tcp.errors.as_flattened().iter().sum();
+        let main =
+            figures.failure_sum() + errors + report.names.counts.of(owner) + figures.dns.received;
         [
             main,
             main + figures.tcp.retransmits,

@@ -2,6 +2,7 @@
 
 use tracer_common::{
     ending::Ending,
+    protocol::error::Class,
     tcp::{Counts, Outcome},
 };
 use tracer_model::flow::Side;
@@ -27,6 +28,15 @@ fn endings(counts: &Counts) -> impl Iterator<Item = ([(&'static str, &'static st
             Ending::named(counts)
                 .map(move |(name, n)| ([("outcome", name), ("side", side.name())], n))
         })
+}
+
+/// The classes of errors that have occurred.
+fn errors(counts: &Counts) -> impl Iterator<Item = ([(&'static str, &'static str); 2], u64)> {
+    let sides = Side::ALL.into_iter().zip(counts.errors);
+    sides.flat_map(|(side, counts)| {
+        let seen = Class::ALL.iter().zip(counts).filter(|(_, n)| *n > 0);
+        seen.map(move |(class, n)| ([("class", class.name()), ("side", side.name())], n))
+    })
 }
 
 /// The node's.
@@ -59,6 +69,10 @@ pub fn node(out: &mut Families, node: &NodeFigures) {
             &labels,
             n,
         );
+    }
+    for (labels, n) in errors(counts) {
+        out.counter("node_protocol_errors_total",
+"Error answers, refused logins and failed TLS handshakes of the node, by class and side. Shown from the first error.", &labels, n);
     }
     for dead in &node.dead_endpoints {
         let owner = dead.lease.owner.as_ref().map(ToString::to_string);
@@ -127,6 +141,10 @@ pub fn pod(out: &mut dyn Samples, figures: &Figures) {
             &labels,
             n,
         );
+    }
+    for (labels, n) in errors(counts) {
+        out.counter("pod_protocol_errors_total",
+"Error answers, refused logins and failed TLS handshakes of the pod, by class and side. Shown from the first error.", &labels, n);
     }
     for (destination, n) in &figures.dead_attempts {
         let destination = destination.as_deref().unwrap_or(OTHER);

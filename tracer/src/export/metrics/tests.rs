@@ -40,6 +40,7 @@ pub(super) fn report() -> NodeReport {
     figures.dns.received = 1;
     figures.dns.served[0] = 1;
     figures.tcp.results[1] = 3;
+    figures.tcp.errors[0][tracer_common::protocol::error::Class::Http503 as usize] = 3;
     figures.tcp.endings[0][tracer_common::ending::Ending::GivenUp as usize] = 2;
     figures.drops.insert(2, 1);
     figures.dead_attempts.insert(Some("10.0.0.9:80".into()), 3);
@@ -67,6 +68,7 @@ pub(super) fn report() -> NodeReport {
         verified: Vec::new(),
     });
     let agent = AgentInfo {
+        reads_headers: true,
         shared_kernel: Some(Node {
             netns: 7,
             creators: Creators::UNKNOWN,

@@ -228,8 +228,13 @@ fn a_pod_that_has_a_verdict_does_not_look_healthy() {
                     .iter()
                     .any(|of| of.why.contains("only its node sees"))
             };
+            // `top` shows only failures of the network.
+            let is_of_application =
+                |f: &Finding| f.rules.contains(&tracer_model::rule::Rule::ProtocolErrors);
             let fails = |f: &&Finding| {
-                matches!(f.weight, Weight::Node | Weight::Elsewhere) && !is_inferred(f)
+                matches!(f.weight, Weight::Node | Weight::Elsewhere)
+                    && !is_inferred(f)
+                    && !is_of_application(f)
             };
             let Some(finding) = findings.iter().find(fails) else {
                 continue;

@@ -1,0 +1,55 @@
+//! A login at PostgreSQL, MySQL or Redis fails.
+
+use tracer_common::protocol::error::Kind;
+use tracer_model::flow::Side;
+
+use super::ends::{Ends, Words};
+
+pub const LOGIN: &str = "login-refused";
+pub const LIMIT: &str = "connection-limit";
+pub const LEFT: &str = "login-abandoned";
+
+pub fn login(ends: &Ends) -> Words {
+    let meaning = match ends.main().sqlstate().as_deref() {
+        Some("28000") => {
+            "The role may not exist, or pg_hba.conf may not allow this user, database and source address without TLS"
+        }
+        _ => "",
+    };
+    Words {
+        headline: format!(
+            "{} refuses the login of {}{}",
+            ends.server,
+            ends.client,
+            ends.reason()
+        ),
+        meaning: meaning.to_owned(),
+        unknown: "the user and the database: tracer reads only the error's code",
+        log: Side::Server,
+    }
+}
+
+pub fn limit(ends: &Ends) -> Words {
+    let setting = match ends.main().kind {
+        Kind::RedisLogin => "maxclients",
+        _ => "max_connections, or one of the user or the database",
+    };
+    Words {
+        headline: format!(
+            "{} is at its connection limit, and refuses new clients",
+            ends.server
+        ),
+        meaning: format!("The setting is {setting}"),
+        unknown: "the value of the limit, and whether the clients' pools are too large or leak connections",
+        log: Side::Server,
+    }
+}
+
+pub fn left(ends: &Ends) -> Words {
+    Words {
+        headline: format!("{} has no password for its login at {}", ends.client, ends.server),
+        meaning: "No query of this client got an answer. A client does this if it has no password, or lacks the server's authentication method".to_owned(),
+        unknown: "whether the client wants to log in: a health check such as pg_isready looks the same",
+        log: Side::Client,
+    }
+}

@@ -1,0 +1,58 @@
+//! The answers whose errors a `fine` cannot rule out.
+
+use std::collections::BTreeSet;
+
+use tracer_common::protocol::Protocol;
+use tracer_model::flow::Side;
+
+use crate::cluster::Cluster;
+use crate::traffic::errors::protocols;
+
+/// `HTTP/2, TLS`. `None` if the status of each answer of the subject was read, or if no agent is able to read any.
+pub(super) fn answers(cluster: &Cluster) -> Option<String> {
+    let (connections, mut unread) = (&cluster.connections, BTreeSet::new());
+    if !can_read(cluster) {
+        return None;
+    }
+    let sides = Side::ALL
+        .into_iter()
+        .filter(|of| *of == Side::Server || connections.scope.service().is_none());
+    for pod in connections.subject() {
+        let reads = cluster
+            .clock(connections.node_of(pod))
+            .snapshot
+            .reads_headers;
+        let flows = sides.clone().flat_map(|side| connections.of_pod(pod, side));
+        for flow in flows.filter(|of| of.traffic.answers > 0 && !connections.is_probe(of)) {
+            match reads {
+                None => unread.extend(["older agent"]),
+                Some(false) => unread.extend(["reading headers is off"]),
+                Some(true) if flow.traffic.protocols.is_empty() => {
+                    unread.extend(name(Protocol::Unknown));
+                }
+                Some(true) => unread.extend(protocols(&flow.traffic).filter_map(name)),
+            }
+        }
+    }
+    (!unread.is_empty()).then(|| Vec::from_iter(unread).join(", "))
+}
+
+/// False if all agents are too old to read headers.
+pub(super) fn can_read(cluster: &Cluster) -> bool {
+    cluster
+        .nodes
+        .iter()
+        .any(|of| of.evidence.counters.snapshot.reads_headers.is_some())
+}
+
+const fn name(protocol: Protocol) -> Option<&'static str> {
+    Some(match protocol {
+        Protocol::Http => return None,
+        Protocol::Unknown | Protocol::Other => "unknown protocol",
+        Protocol::Http2 => "HTTP/2",
+        Protocol::Tls => "TLS",
+        Protocol::Postgres => "PostgreSQL",
+        Protocol::Mysql => "MySQL",
+        Protocol::Redis => "Redis",
+    })
+}
