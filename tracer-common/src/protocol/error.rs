@@ -1,6 +1,6 @@
 //! Error answers and failed handshakes, each as one number.
 
-use super::named;
+use super::names::named;
 
 named! {
     /// What went wrong. The code is 0 unless stated.

@@ -1,9 +1,9 @@
 //! The logins of PostgreSQL, MySQL and Redis. Nothing is read after one has succeeded, so a failed statement is an answer.
 
 use super::{
-    Protocol,
     error::{Error, Kind, Redis},
     message::{HEAD, Head, Message, Role},
+    names::Protocol,
     reader::{CLIENT, Reader, SERVER, Turn, expect, mark},
 };
 

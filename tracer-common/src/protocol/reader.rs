@@ -3,9 +3,9 @@
 use zerocopy::{FromBytes, Immutable, IntoBytes, KnownLayout};
 
 use super::{
-    Protocol,
     error::{Error, Kind},
     message::{Head, Message, Role},
+    names::Protocol,
 };
 
 /// Indexes of the arrays with an entry for each end.
@@ -324,15 +324,6 @@ impl Reader {
             self.fail(Kind::HandshakeLeft, 0);
         } else {
             self.confirm_redis_refusal();
-        }
-    }
-
-    /// The server has closed without a word, after reading so many bytes.
-    #[inline(always)]
-    pub const fn server_leaves(&mut self, read: u32) {
-        let is_plain = self.protocol > Protocol::Other as u8 && !self.is(Protocol::Tls);
-        if is_plain && read == super::tls::HEADER && !self.has_failed() {
-            self.fail(Kind::PlainToTls, 1);
         }
     }
 }

@@ -2,14 +2,14 @@
 //! standard fixes decide.
 
 use super::{
-    Protocol, Step,
     error::{ENCRYPTED, Kind, NO_CERTIFICATE},
     message::{Head, Message, Role},
+    names::{Protocol, Step},
     reader::{CLIENT, Reader, SERVER, Turn, expect, mark},
 };
 
 /// The bytes of a record's header.
-pub(super) const HEADER: u32 = 5;
+const HEADER: u32 = 5;
 
 const CHANGE_CIPHER_SPEC: u8 = 20;
 const ALERT: u8 = 21;
@@ -136,6 +136,15 @@ impl Reader {
             _ => self.handshake_12(head, len),
         };
         Message::new(role, len)
+    }
+
+    /// The server has closed without a word, after reading so many bytes.
+    #[inline(always)]
+    pub const fn server_leaves(&mut self, read: u32) {
+        let is_plain = self.protocol > Protocol::Other as u8 && !self.is(Protocol::Tls);
+        if is_plain && read == HEADER && !self.has_failed() {
+            self.fail(Kind::PlainToTls, 1);
+        }
     }
 
     /// The middle of a record, or the reply of a server without TLS.

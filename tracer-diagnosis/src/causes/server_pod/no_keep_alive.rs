@@ -22,9 +22,14 @@ fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanat
     // Otherwise the one answer may be that of a login.
     let has_served =
         traffic.protocols.has(Protocol::Http) || traffic.count(Ending::Answered) >= FEW;
+    // A server that reads each second request may close because of it.
+    let closes_anyway = traffic.count(Ending::Answered) > 0
+        || traffic.count(Ending::Reset) > 0
+        || symptom.mostly(|event| event.circumstances.crossed);
     let ended = traffic.ended();
     if stage != Some(Stage::LaterRequest)
         || !has_served
+        || !closes_anyway
         || ended < FEW
         || ratio(traffic.ended_by_server, ended) < SAME_COUNT
         || traffic.answers > traffic.connections().saturating_add(1)
