@@ -43,7 +43,7 @@ use crate::{
     drops::accept_queue::drops_unaccepted,
     log::log,
     packet::{self, Carrier, Segment},
-    tcp::exchanges,
+    tcp::segments,
     util::{hide_from_verifier, is_active},
 };
 
@@ -58,7 +58,7 @@ pub fn dns_egress(ctx: SkBuffContext) -> i32 {
             let _ = on_egress(&ctx, &carrier, &mut query); // what cannot be read is no DNS
         }
     } else {
-        exchanges::note::<true>(ctx.skb.skb, segment);
+        segments::note::<true>(ctx.skb.skb, segment);
     }
     1 // pass, always
 }
@@ -77,7 +77,7 @@ pub fn dns_ingress(ctx: SkBuffContext) -> i32 {
             let _ = on_ingress(&ctx, &carrier, &mut answer); // what cannot be read is no DNS
         }
     } else {
-        exchanges::note::<false>(ctx.skb.skb, segment);
+        segments::note::<false>(ctx.skb.skb, segment);
     }
     1 // pass, always
 }

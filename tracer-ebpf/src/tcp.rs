@@ -1,6 +1,6 @@
 //! Hook `tcp`: connection attempts and how they ended, what was sent again, resets, silence.
 //!
-//! Raw tracepoints on changes only. The programs of the hook `dns` pass the segments to [`exchanges`].
+//! Raw tracepoints on changes only. The programs of the hook `dns` pass the segments to [`segments`].
 //! All are attributed by the
 //! socket: most run in softirqs, where the current task is unrelated.
 //!
@@ -15,7 +15,7 @@ mod context;
 mod count;
 pub mod counters;
 mod errors;
-pub mod exchanges;
+mod exchanges;
 mod flows;
 mod follow_up;
 mod headers;
@@ -29,6 +29,7 @@ mod protocol_errors;
 mod proxy;
 pub mod report;
 mod reset;
+pub mod segments;
 mod silence;
 pub mod socket;
 mod watch;

@@ -95,10 +95,13 @@ impl Reader {
             && self.rest[SERVER] == 0
     }
 
-    /// Some clients check the certificate only after the handshake. A pool closes an unused connection much later.
+    /// Some clients check the certificate only after the handshake, also that of a resumed session. A pool closes an unused
+    /// connection much later.
     #[inline(always)]
     pub(super) const fn has_left_handshake(&self, is_prompt: bool) -> bool {
-        is_prompt && self.has_certificate() && !self.is_at(Step::Done)
+        is_prompt
+            && (self.is_at(Step::ClientFinished)
+                || self.is_at(Step::ServerHello) && self.has_certificate())
     }
 
     #[inline(always)]

@@ -1,23 +1,17 @@
-//! Keeps an [`Exchange`] for each end of the connections in use, and feeds it their segments.
+//! Keeps an [`Exchange`] for each end of the connections in use.
 //!
 //! The functions with C linkage are global: see [`crate::util`].
 
-use aya_ebpf::{bindings::__sk_buff, helpers::generated::bpf_jiffies64};
-use tracer_common::exchange::{EXCHANGES as LEN, Exchange, flag, segment::advance, since};
+use aya_ebpf::helpers::generated::bpf_jiffies64;
+use tracer_common::exchange::{EXCHANGES as LEN, Exchange, flag, since};
 
-use super::{
-    flows::tcp_save,
-    headers::{OF_SERVER, tcp_read_segment},
-    protocol_errors,
-    socket::{ESTABLISHED, age_ms, has_fields, is_accepted},
-};
+use super::socket::{age_ms, has_fields, is_accepted};
 use crate::{
     layout::*,
     maps::{EXCHANGE_SETS, EXCHANGES},
     node,
-    packet::Segment,
     sets::{Places, clear, oldest},
-    util::{is_active, prefetch, read_fast},
+    util::read_fast,
 };
 
 /// No entry has this place.
@@ -101,76 +95,4 @@ fn adopt(sk: u64, place: u32, fin: u64) -> Option<()> {
         exchange.adopt(acked.saturating_sub(1), received);
     }
     Some(())
-}
-
-/// Notes a segment. `SENT`: it leaves its socket; else it arrives. Inlined, because a call would take as long as all of it.
-#[inline(always)]
-pub fn note<const SENT: bool>(skb: *mut __sk_buff, segment: Segment) -> Option<()> {
-    if segment.len == 0 || !is_active() {
-        return None;
-    }
-    let sk = read_fast::<u64>(skb as u64, OFF_SK_BUFF_SK.load())?;
-    let place = match places(sk)?.find() {
-        Some(place) => place,
-        None => follow_late(sk)?,
-    };
-    let exchange = at(place)?;
-    prefetch(exchange, 64);
-    let is_of_server = exchange.has(flag::SERVER) == SENT;
-    if exchange.has(flag::ENDED) {
-        exchange.note_late(is_of_server, segment.len);
-        return None;
-    }
-    let next = if SENT {
-        &mut exchange.next_sent
-    } else {
-        &mut exchange.next_received
-    };
-    let unsaved = &mut exchange.unsaved;
-    let Some(gap) = advance(next, segment.end, segment.len) else {
-        if SENT {
-            unsaved.resent += 1;
-        } else if is_of_server {
-            // It may fill a gap, so the answer has not stopped.
-            exchange.heard_at = now();
-        }
-        return None;
-    };
-    if SENT {
-        unsaved.packets += 1;
-        unsaved.sent += segment.len as u64;
-        // Data that completes the handshake passes the hook with the listener as its socket.
-        if is_of_server && exchange.turns == 0 && !exchange.has(flag::WAITING) {
-            tcp_adopt(sk, place as u64, 0);
-        }
-    } else {
-        unsaved.received += segment.len as u64;
-    }
-    let len = segment.len as u64 | (is_of_server as u64 * OF_SERVER);
-    let is_read = READS_HEADERS.load() != 0
-        && exchange.wants_headers(is_of_server, segment.len)
-        && tcp_read_segment(skb, place as u64, len, gap as u64) != 0;
-    if !is_read {
-        exchange.skip_segment(is_of_server, segment.len, now());
-    }
-    if is_of_server {
-        exchange.end_reply(segment.len, segment.is_pushed);
-    }
-    if READS_HEADERS.load() != 0 && exchange.reader.has_new_error() {
-        protocol_errors::count(sk, place as u64, tcp_save(sk, place as u64));
-    }
-    Some(())
-}
-
-#[inline(always)]
-fn follow_late(sk: u64) -> Option<u32> {
-    // A raw socket may carry TCP too.
-    if read_fast::<u8>(sk, OFF_SOCK_STATE.load())? as u32 != ESTABLISHED
-        || read_fast::<u16>(sk, OFF_SOCK_TYPE.load())? != crate::socket::SOCK_STREAM
-    {
-        return None;
-    }
-    let place = tcp_follow(sk);
-    tcp_adopt(sk, place, 0);
-    Some(place as u32)
 }

@@ -32,6 +32,8 @@ pub fn login(ends: &Ends) -> Words {
 pub fn limit(ends: &Ends) -> Words {
     let setting = match ends.main().kind {
         Kind::RedisLogin => "maxclients",
+        Kind::MysqlLogin if ends.main().code == 1040 => "max_connections",
+        Kind::MysqlLogin => "max_user_connections, or another limit of the user",
         _ => "max_connections, or one of the user or the database",
     };
     Words {

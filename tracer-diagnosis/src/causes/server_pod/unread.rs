@@ -42,7 +42,7 @@ fn describe(case: &Case) -> Description {
             case.tense("does", "did")
         ),
         why: format!(
-            "it {} answer: the requests {} still unread {when}{waiting}",
+            "the pod {} answer: the requests {} still unread {when}{waiting}",
             case.tense(
                 "accepts connections but does not",
                 "accepted connections but did not"
@@ -51,7 +51,7 @@ fn describe(case: &Case) -> Description {
         ),
         unknown: Some(match queue {
             Some(_) => {
-                "what blocks or overloads the process: it is not stopped, and can open files".into()
+                "what blocks or overloads the process: it is not stopped, and can open files. It may have reached its own limit of connections".into()
             }
             None => {
                 "why: the process may be blocked, stopped, overloaded or out of file descriptors"
