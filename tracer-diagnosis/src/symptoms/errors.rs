@@ -22,7 +22,7 @@ use self::ports::{CLOSED_BY_TLS, Place, Ports};
 use super::symptom::{Period, Symptom, What};
 use crate::cluster::{Cluster, Node};
 use crate::evidence::{Events, Failure, protocol_errors::ProtocolErrors};
-use crate::thresholds::{SAME_COUNT, ratio};
+use crate::thresholds::{RESTART_GRACE, SAME_COUNT, is_most, ratio};
 use crate::traffic::SIDECAR_PORTS;
 use crate::traffic::errors::{Errors, Problem, total};
 
@@ -199,7 +199,7 @@ impl<'a, 'p> Finder<'a, 'p> {
         let (flow, events) = (errors.flow, &symptom.events);
         let seconds = (!events.is_empty()).then(|| events.duration());
         let of_client = enough::of_client(errors, seconds);
-        if self.is_of_unready_server(errors, symptom) {
+        if self.is_of_unready_server(errors, symptom) || self.is_of_ending_server(errors, symptom) {
             return false;
         }
         let Some(port) = self
@@ -224,6 +224,20 @@ impl<'a, 'p> Finder<'a, 'p> {
             }
             _ => of_client,
         }
+    }
+
+    /// True for a moment of errors from a deleted pod that was called by its own address, as the members of a cluster do.
+    fn is_of_ending_server(&self, errors: &Errors, symptom: &Symptom) -> bool {
+        let (evidence, flow) = (self.node.evidence, errors.flow);
+        let is_deleted = match flow.side {
+            Side::Server => flow.pod_replaced,
+            Side::Client => symptom
+                .last()
+                .is_some_and(|last| evidence.lives.left(flow.address, last).is_some()),
+        };
+        is_deleted
+            && symptom.events.duration() < RESTART_GRACE
+            && !is_most(errors.failed(), errors.calls)
     }
 
     /// True if the servers were new and not ready yet. No Service sends calls to them, so these are health checks.

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, HashMap};
 use tracer_common::{ending::Ending, tcp::Outcome};
 use tracer_model::{
     event::{DropReason, Peer},
+    flow::Side,
     rule::Rule,
 };
 
@@ -12,6 +13,7 @@ use super::ended::Ended;
 use super::flows::by_server;
 use super::symptom::{Symptom, What};
 use crate::evidence::{Events, Evidence, Failure, failure::Connection};
+use crate::thresholds::CLOSED_TOGETHER;
 
 pub(super) fn symptoms<'a>(evidence: &'a Evidence) -> Vec<Symptom<'a>> {
     let mut groups: BTreeMap<(Rule, &str, &str), (Outcome, Events)> = BTreeMap::new();
@@ -67,8 +69,23 @@ pub(super) fn symptoms<'a>(evidence: &'a Evidence) -> Vec<Symptom<'a>> {
         }
         symptom.is_below_threshold |= is_unsure(symptom);
     }
+    symptoms.retain(|symptom| !has_client_left(symptom));
     symptoms.retain(|symptom| !is_unsure(symptom) || symptom.has_same_waits());
     symptoms
+}
+
+/// True if a server's last packets follow a client that has closed after its answers. A pod is removed right after its process.
+fn has_client_left(symptom: &Symptom) -> bool {
+    let is_done = |event: &Failure| {
+        let dialogue = &event.dialogue;
+        dialogue.ended_by == Some(Side::Client)
+            && dialogue.ending.is_some_and(|ending| !ending.is_failure())
+            && dialogue.answers > Some(1)
+    };
+    symptom.rule == Rule::SilentPeer
+        && symptom.is_server_end
+        && symptom.events.duration() < CLOSED_TOGETHER
+        && symptom.mostly(is_done)
 }
 
 fn is_unsure(symptom: &Symptom) -> bool {

@@ -16,7 +16,7 @@ use tracer_model::{
 
 use super::symptom::{Period, Symptom, What};
 use crate::evidence::Evidence;
-use crate::thresholds::{SHORTEST_TIMEOUT, is_most};
+use crate::thresholds::{FEW, SHORTEST_TIMEOUT, is_most};
 use crate::words::parse_time;
 
 /// `known`: the other symptoms. Those with events say more.
@@ -39,6 +39,8 @@ pub(super) fn symptoms<'a>(evidence: &'a Evidence, known: &[Symptom]) -> Vec<Sym
         let is_here = flow.last_owner.is_some() || flow.address.is_loopback();
         // At a port that works, one may be a scanner that speaks another protocol.
         let fewest = 1 + u64::from(answering.contains(&(&*flow.pod, flow.port)));
+        // A pod that ends loses the few requests that are on their way.
+        let fewest = if flow.pod_replaced { FEW } else { fewest };
         if is_here || failed < fewest || known.contains(&*flow.pod) || flow.address.is_unspecified()
         {
             return None;
