@@ -3,7 +3,7 @@
 mod shared;
 pub mod words;
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
 use self::shared::Failing;
 use super::network::{bad_path, large_packets, next_node};
@@ -90,9 +90,17 @@ pub fn explain<'a>(views: &[Views<'a>], better: &mut [Better<'a>]) {
         );
     }
     all.retain(|of| of.cause.blame > Blame::Undecided);
+    // Not every node has the counters that show a blocked tunnel. Its calls stay part of that fault.
+    let tunnels = all.iter().filter(|of| of.cause.id == next_node::TUNNEL);
+    let tunnels: HashSet<_> = tunnels.flat_map(|of| of.cause.keys()).collect();
+    let is_of_tunnel = |present: &Explanation<'a>, traced: &Explanation| {
+        (present.id, traced.id) == (next_node::NODE, BETWEEN)
+            && present.keys().any(|key| tunnels.contains(&key))
+    };
     let located: Vec<(Failing, Explanation)> = all
         .iter()
         .filter_map(|of| Some((*of, of_trace(of.symptom, of.cause)?)))
+        .filter(|(of, traced)| !is_of_tunnel(of.cause, traced))
         .collect();
     let mut models: Vec<_> = located
         .iter()

@@ -29,8 +29,9 @@ pub fn lost_packets_are_located(scene: &Scene) -> Result<()> {
             network: PodNetwork::of(layout),
             traffic,
             family: layout.families()[number % layout.families().len()],
-            client_node: 1,
-            server_node: 2,
+            // Without a trace, three faults on one link look like a silent node.
+            client_node: [1, 2, 3][number],
+            server_node: [2, 3, 1][number],
             target: Target::Service,
             direction,
         };
