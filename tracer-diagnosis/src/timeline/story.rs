@@ -281,9 +281,9 @@ fn sum(members: &[&Member], scope: &Scope, pod: Option<&str>) -> Vec<Total> {
     let mut all = totals::sum(counted.clone().cloned());
     let shown = counted.filter(|of| all.iter().any(|sum| sum.what == of.what));
     // A server has no part of its own, and gets all that failed. A client that was not counted apart gets nothing.
-    let is_server = |of: &&Member| of.ties().servers.iter().any(|of| scope.has_pod(of));
-    let is_client = scope.is_specific()
-        && scope.service().is_none()
+    let is_subject = |name: &String| scope.has_pod(name) || pod == Some(name);
+    let is_server = |of: &&Member| of.ties().servers.iter().any(is_subject);
+    let is_client = (pod.is_some() || scope.is_specific() && scope.service().is_none())
         && !members.iter().any(is_server)
         && shown.clone().any(|of| !of.pods.is_empty());
     let own: Vec<Total> = shown
