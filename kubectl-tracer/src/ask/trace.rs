@@ -17,8 +17,10 @@ use crate::{
     output::progress::Progress,
 };
 
-/// Time for a round, and for finding more nodes. Both together are less than an agent waits for its next poll.
-const PATIENCE: Duration = Duration::from_secs(3);
+/// Most time between two polls: less than an agent waits for its next one. A busy node takes seconds to start `tracer trace`.
+const ROUND_TIMEOUT: Duration = Duration::from_secs(6);
+/// Time for finding more nodes.
+const JOIN_TIMEOUT: Duration = Duration::from_secs(3);
 /// Most bytes of an answer.
 const MAX_ANSWER: usize = 4 << 20;
 
@@ -82,10 +84,15 @@ impl Inquiry<'_> {
         // `None` for a node that has left.
         let mut members: BTreeMap<String, Option<Member>> = BTreeMap::new();
         let (api, answered) = (self.api, observed.answers.observations.len());
+        let mut polled = Instant::now();
         loop {
-            let leads = tracing.new_leads(&observed.answers);
+            let leads = if polled.elapsed() + JOIN_TIMEOUT < ROUND_TIMEOUT {
+                tracing.new_leads(&observed.answers)
+            } else {
+                Vec::new()
+            };
             let nodes = timeout_at(
-                end.min(Instant::now() + PATIENCE),
+                end.min(Instant::now() + JOIN_TIMEOUT),
                 self.nodes_to_join(survey, &mut observed, &leads),
             )
             .await;
@@ -96,7 +103,8 @@ impl Inquiry<'_> {
                 });
                 members.entry(node).or_insert(member);
             }
-            let due = (end + 2 * ROUND).min(Instant::now() + PATIENCE);
+            polled = Instant::now();
+            let due = (end + 2 * ROUND).min(polled + ROUND_TIMEOUT);
             let polls = members.iter_mut().filter_map(|(node, member)| {
                 let (poll, member) = (tracing.poll(node), member.as_mut()?);
                 Some(async move { (node.clone(), timeout_at(due, member.poll(api, &poll)).await) })
