@@ -86,6 +86,7 @@ impl Inquiry<'_> {
         let (api, answered) = (self.api, observed.answers.observations.len());
         let mut polled = Instant::now();
         loop {
+            // After a slow round, waiting for more nodes would let the running traces expire.
             let leads = if polled.elapsed() + JOIN_TIMEOUT < ROUND_TIMEOUT {
                 tracing.new_leads(&observed.answers)
             } else {
