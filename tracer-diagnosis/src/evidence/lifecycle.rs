@@ -4,7 +4,11 @@ use std::collections::HashMap;
 use std::net::IpAddr;
 use std::time::SystemTime;
 
-use tracer_model::{facts::PodLife, flow::Flow, snapshot::Snapshot};
+use tracer_model::{
+    facts::PodLife,
+    flow::{Flow, Side},
+    snapshot::Snapshot,
+};
 
 use crate::thresholds::FIRST_START;
 use crate::words::{parse_time, seconds_between};
@@ -125,6 +129,19 @@ impl<'a> Lives<'a> {
     pub fn is_vacant(&self, address: IpAddr) -> bool {
         let last = self.by_address.get(&address).and_then(|all| all.last());
         self.vacant.contains_key(&address) && last.is_none_or(|of| of.deleted.is_some())
+    }
+
+    /// The addresses of these pods and of their clients. None belongs to a Service, because a Service makes no calls.
+    pub fn pod_addresses(&self) -> impl Iterator<Item = IpAddr> {
+        let served = self
+            .flows
+            .values()
+            .flatten()
+            .filter(|of| of.side == Side::Server);
+        self.by_address
+            .keys()
+            .copied()
+            .chain(served.map(|of| of.address))
     }
 
     /// The connections of one of these pods.

@@ -228,3 +228,32 @@ fn new_pods_have_no_failures_of_those_that_they_replace() {
     let of_deleted = text(&cluster.ask("namespace=s271-other"));
     assert!(of_deleted.contains("273 of 273 lookups"), "{of_deleted}");
 }
+
+/// The pods are in 10.244.0.0/16. The servers that the client reaches move to the next network, as the Services of k3s are.
+#[test]
+fn servers_in_the_next_network_are_replicas_only_if_a_pod_is_known_there() {
+    for has_pod_there in [false, true] {
+        let mut cluster = Cluster::load("grpc-rollout");
+        for (.., lines) in &mut cluster.nodes {
+            let flows = lines[1]["flows"].as_array_mut().into_iter().flatten();
+            for flow in flows.filter(|of| of["side"] == "client") {
+                let address = flow["address"].as_str().unwrap();
+                flow["address"] = address.replace("10.244.", "10.245.").into();
+            }
+            if let Some(Value::Array(pods)) = lines[1].pointer_mut("/node_facts/lifecycle/pods")
+                && has_pod_there
+            {
+                pods.push(
+                    json!({"pod": "other/pod", "addresses": ["10.245.9.9"], "created": LONG_AGO}),
+                );
+            }
+        }
+        let verdict = cluster.ask("namespace=s172");
+        assert_eq!(
+            verdict.health == Health::Fine,
+            has_pod_there,
+            "{}",
+            text(&verdict)
+        );
+    }
+}

@@ -86,7 +86,7 @@ fn of_client<'a>(trial: &Trial<'a, '_>, called: SocketAddr) -> Option<Explanatio
             of.port == called.port()
                 && of.address != called.ip()
                 && !of.is_inside_pod()
-                && is_near(of.address, called.ip())
+                && is_in_pod_network(evidence, of.address, called.ip())
                 && lives
                     .left(of.address, evidence.counters.now)
                     .is_none_or(|at| at > last)
@@ -169,13 +169,21 @@ fn is_in_time(trial: &Trial, left: SystemTime, allowed: f64) -> bool {
     seconds_between(began, left) < TERMINATION_GRACE && lasted - waited < allowed
 }
 
-/// True if both addresses may be in the pods' network. Those of Services are in another.
-fn is_near(one: IpAddr, other: IpAddr) -> bool {
-    match (one, other) {
-        (IpAddr::V4(one), IpAddr::V4(other)) => {
-            (one.to_bits() ^ other.to_bits()).leading_zeros() >= 14
+/// True if an address is in the same network as that of a pod. Services have another, which may be the very next one: k3s has
+/// 10.42.0.0/16 for pods and 10.43.0.0/16 for Services. So a wider network needs a known pod that is as far away.
+fn is_in_pod_network(evidence: &Evidence, address: IpAddr, pod: IpAddr) -> bool {
+    let shared_bits = |other: IpAddr| match (pod, other) {
+        (IpAddr::V4(pod), IpAddr::V4(other)) => (pod.to_bits() ^ other.to_bits()).leading_zeros(),
+        _ => 0,
+    };
+    if let (IpAddr::V6(address), IpAddr::V6(pod)) = (address, pod) {
+        return address.segments()[..3] == pod.segments()[..3];
+    }
+    match shared_bits(address) {
+        16.. => true,
+        bits @ 14.. => {
+            (evidence.lives.pod_addresses()).any(|of| (14..=bits).contains(&shared_bits(of)))
         }
-        (IpAddr::V6(one), IpAddr::V6(other)) => one.segments()[..3] == other.segments()[..3],
         _ => false,
     }
 }
