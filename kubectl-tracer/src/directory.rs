@@ -168,5 +168,10 @@ pub fn endpoints(service: &Service, slices: &[EndpointSlice]) -> Option<Endpoint
             .take(MOST_ENDPOINTS)
             .collect(),
         has_ready: all.iter().any(is_ready),
+        is_global: service
+            .metadata
+            .annotations
+            .cilium_global
+            .eq_ignore_ascii_case("true"),
     })
 }

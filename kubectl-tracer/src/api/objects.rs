@@ -44,6 +44,8 @@ objects! {
     pub struct Annotations {
         #[serde(rename = "deployment.kubernetes.io/revision")]
         pub revision: String,
+        #[serde(rename = "service.cilium.io/global")]
+        pub cilium_global: String,
     }
 
     pub struct Manager {

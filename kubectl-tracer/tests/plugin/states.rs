@@ -120,3 +120,14 @@ fn an_unready_node_is_a_warning_unless_it_joins_or_leaves() {
         assert_eq!(cluster.verdict("-n shop")["findings"], json!([]));
     }
 }
+
+#[test]
+fn a_service_without_endpoints_is_a_warning_unless_it_is_global() {
+    for (global, health) in [("true", "fine"), ("false", "warning")] {
+        let (cluster, mut prices) = (with_nodes(2), crate::cluster::service("prices"));
+        prices["metadata"]["annotations"] = json!({"service.cilium.io/global": global});
+        cluster.add("services", [prices]);
+        let verdict = cluster.verdict("svc/prices");
+        assert_eq!(verdict["health"], health, "{verdict:#}");
+    }
+}

@@ -148,6 +148,9 @@ pub struct Endpoints {
     pub pods: Vec<String>,
     /// True if an endpoint is ready.
     pub has_ready: bool,
+    /// True if pods of other clusters serve it too. The slices need not list those.
+    #[serde(rename = "global", skip_serializing_if = "std::ops::Not::not")]
+    pub is_global: bool,
 }
 
 /// A Service or a container that has a port which a client looks for elsewhere.

@@ -35,11 +35,20 @@ pub fn state<'a>(cluster: &Cluster<'a>) -> Option<BadState<'a>> {
             _ => format!("its selector {selector} matches no pod that runs"),
         };
         let namespace = argument(service.split('/').next().unwrap_or_default());
+        let (place, effect) = if endpoints.is_global {
+            (
+                " in this cluster",
+                "It is a global Service of Cilium, so pods of other clusters may answer its calls",
+            )
+        } else {
+            (
+                "",
+                "No node has seen a call fail, but an ingress or a mesh answers such calls itself, with an error",
+            )
+        };
         Description {
-            headline: format!("the Service {service} has no ready endpoints"),
-            why: format!(
-                "{reason}. No node has seen a call fail, but an ingress or a mesh answers such calls itself, with an error"
-            ),
+            headline: format!("the Service {service} has no ready endpoints{place}"),
+            why: format!("{reason}. {effect}"),
             commands: vec![Command::kubectl(&format!(
                 "get pods -n {namespace} --show-labels"
             ))],
@@ -47,7 +56,7 @@ pub fn state<'a>(cluster: &Cluster<'a>) -> Option<BadState<'a>> {
             unknown: None,
         }
     };
-    let blame = if is_starting {
+    let blame = if is_starting || endpoints.is_global {
         Blame::Minor
     } else {
         Blame::Warning

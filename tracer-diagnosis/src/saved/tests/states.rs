@@ -112,3 +112,15 @@ fn hairpin_mode_is_not_blamed_for_the_service_of_other_pods() {
     answers.directory.endpoints[0].pods = vec!["shop/other".into()];
     assert_eq!(first(&answers).cause, "unknown");
 }
+
+#[test]
+fn a_global_service_needs_no_endpoint_in_this_cluster() {
+    for (is_global, health) in [(false, crate::Health::Warning), (true, crate::Health::Fine)] {
+        let mut answers = load("unschedulable");
+        answers.directory.endpoints[0].is_global = is_global;
+        let verdict = answers.verdict().unwrap();
+        let shown = text(&verdict);
+        assert_eq!(verdict.health, health, "{shown}");
+        assert_eq!(shown.contains("in this cluster"), is_global, "{shown}");
+    }
+}
