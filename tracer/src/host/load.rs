@@ -1,6 +1,6 @@
 //! How loaded the node's CPUs, memory and disks are, from `/proc`.
 
-use std::{fs, path::Path, time::Duration};
+use std::{collections::HashMap, fs, path::Path, time::Duration};
 
 /// Ticks of all CPUs since the boot.
 #[derive(Clone, Copy, Debug)]
@@ -36,6 +36,20 @@ pub fn stalled(proc: &Path, resource: &str) -> Option<Duration> {
     let text = fs::read_to_string(proc.join("pressure").join(resource)).ok()?;
     let (_, total) = text.lines().next()?.rsplit_once("total=")?;
     total.parse().ok().map(Duration::from_micros)
+}
+
+/// For how long each block device has had requests in flight since the boot, by its name.
+pub fn disk_times(proc: &Path) -> HashMap<String, Duration> {
+    let text = fs::read_to_string(proc.join("diskstats")).unwrap_or_default();
+    let disk = |line: &str| {
+        let mut fields = line.split_whitespace();
+        let (name, io_ticks) = (fields.nth(2)?, fields.nth(9)?);
+        Some((
+            name.to_owned(),
+            Duration::from_millis(io_ticks.parse().ok()?),
+        ))
+    };
+    text.lines().filter_map(disk).collect()
 }
 
 /// The threads that run or wait for a CPU now.

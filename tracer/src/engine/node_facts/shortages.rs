@@ -1,7 +1,9 @@
 //! Finds the times in which the node is short of CPU, memory or I/O. The kernel's pressure (PSI) also counts the waits of a
 //! container at its own limit, so CPU and memory must be used up as well. Without PSI, the usage alone decides, at a higher bar.
+//! A wait in io_uring counts as I/O even if it is for a socket, so a disk must be busy for as long as the processes wait.
 
 use std::{
+    collections::HashMap,
     path::Path,
     time::{Duration, Instant},
 };
@@ -35,6 +37,7 @@ struct Reading {
     at: Instant,
     cpu: CpuTimes,
     stalled: [Option<Duration>; 3],
+    disks: HashMap<String, Duration>,
 }
 
 #[derive(Default)]
@@ -53,16 +56,23 @@ impl Shortages {
             return;
         };
         let stalled = RESOURCES.map(|(_, name)| load::stalled(proc, name));
+        let disks = load::disk_times(proc);
+        let busy = |(name, time): (&String, &Duration)| {
+            Some(time.saturating_sub(*self.last.as_ref()?.disks.get(name)?))
+        };
+        let busiest = disks.iter().filter_map(busy).max().unwrap_or_default();
         let Some(before) = self.last.replace(Reading {
             at: now,
             cpu,
             stalled,
+            disks,
         }) else {
             return;
         };
         let span = now - before.at;
         let ticks = |of: fn(CpuTimes) -> u64| of(cpu).saturating_sub(of(before.cpu)) as f64;
         let idle = ticks(|of| of.idle) / ticks(|of| of.all);
+        let disk_use = busiest.div_duration_f64(span);
         let lacks_memory =
             |least: f64| load::available_memory(proc).is_some_and(|left| left < least);
         for (place, (kind, _)) in RESOURCES.into_iter().enumerate() {
@@ -78,8 +88,10 @@ impl Shortages {
                     share >= MEMORY_WAIT && lacks_memory(LITTLE_LEFT)
                 }
                 (Resource::Memory, None) => lacks_memory(NOTHING_LEFT),
-                (_, Some(share)) => share >= LONG_WAIT,
-                (_, None) => ticks(|of| of.io_wait) / ticks(|of| of.all) >= IO_WAIT,
+                (_, Some(share)) => share.min(disk_use) >= LONG_WAIT,
+                (_, None) => {
+                    ticks(|of| of.io_wait) / ticks(|of| of.all) >= IO_WAIT && disk_use >= IO_WAIT
+                }
             };
             if is_short {
                 self.note(kind, waiting, span, window);
@@ -119,7 +131,7 @@ mod tests {
     /// What two CPUs are short of. All but `runnable` are per cent.
     fn found(
         pressure: Option<[u32; 3]>,
-        [idle, io_wait, available, runnable]: [u32; 4],
+        [idle, io_wait, available, runnable, disk]: [u32; 5],
     ) -> Vec<Resource> {
         let proc = tempfile::tempdir().unwrap();
         let write = |name: &str, text: String| fs::write(proc.path().join(name), text).unwrap();
@@ -135,6 +147,13 @@ mod tests {
             write(
                 "stat",
                 format!("cpu  {user} 0 0 {idle} {io_wait} 0 0 0 0 0\ncpu0\ncpu1\nintr 0\n"),
+            );
+            let busy = (INTERVAL * turn * disk / 100).as_millis();
+            write(
+                "diskstats",
+                format!(
+                    "   7 0 loop0 0 0 0 0 0 0 0 0 0 0 0\n 254 0 vda 1 2 3 4 5 6 7 8 9 {busy} 11\n"
+                ),
             );
             for ((_, name), share) in RESOURCES.iter().zip(pressure.iter().flatten()) {
                 let total = (INTERVAL * turn * *share / 100).as_micros();
@@ -154,24 +173,32 @@ mod tests {
 
     #[test]
     fn waits_for_what_is_used_up_are_a_shortage() {
-        assert_eq!(found(Some([90, 0, 0]), [0, 0, 50, 9]), [Cpu]);
-        assert_eq!(found(Some([0, 30, 70]), [20, 50, 5, 1]), [Memory, Io]);
+        assert_eq!(found(Some([90, 0, 0]), [0, 0, 50, 9, 0]), [Cpu]);
+        assert_eq!(found(Some([0, 30, 70]), [20, 50, 5, 1, 90]), [Memory, Io]);
     }
 
     #[test]
     fn containers_at_their_own_limits_are_no_shortage() {
-        assert_eq!(found(Some([90, 60, 0]), [60, 0, 50, 1]), []);
+        assert_eq!(found(Some([90, 60, 0]), [60, 0, 50, 1, 0]), []);
     }
 
     #[test]
     fn full_use_without_waits_is_no_shortage() {
-        assert_eq!(found(Some([10, 0, 10]), [0, 0, 2, 3]), []);
-        assert_eq!(found(None, [0, 0, 8, 3]), []);
+        assert_eq!(found(Some([10, 0, 10]), [0, 0, 2, 3, 0]), []);
+        assert_eq!(found(None, [0, 0, 8, 3, 0]), []);
+    }
+
+    #[test]
+    fn waits_in_io_uring_without_a_busy_disk_are_no_shortage() {
+        for pressure in [Some([0, 0, 70]), None] {
+            assert_eq!(found(pressure, [20, 50, 50, 1, 5]), []);
+            assert_eq!(found(pressure, [20, 50, 50, 1, 90]), [Io]);
+        }
     }
 
     #[test]
     fn usage_decides_without_psi() {
-        assert_eq!(found(None, [0, 0, 50, 9]), [Cpu]);
-        assert_eq!(found(None, [20, 50, 2, 9]), [Memory, Io]);
+        assert_eq!(found(None, [0, 0, 50, 9, 0]), [Cpu]);
+        assert_eq!(found(None, [20, 50, 2, 9, 90]), [Memory, Io]);
     }
 }
