@@ -48,7 +48,7 @@ impl Unanswered {
 
     /// True if the control plane cannot reach the node. Any other reason, a deadline too, shows nothing about its network.
     pub const fn is_down(&self) -> bool {
-        self.not_ready || matches!(self.reason, NoAnswer::Unreachable(_))
+        self.not_ready || matches!(self.reason, NoAnswer::Unreachable(_) | NoAnswer::NoRoute(_))
     }
 }
 
@@ -86,6 +86,8 @@ pub enum NoAnswer {
     },
     /// The API server got no reaction from the kubelet. With the error, for people.
     Unreachable(String),
+    /// The API server has no route to the kubelet. With the error, for people.
+    NoRoute(String),
     /// No agent is scheduled there.
     NoAgent,
     /// Its agent's pod exists, and does not run.
@@ -113,11 +115,30 @@ impl NoAnswer {
         Self::TooLarge,
     ];
 
+    /// Classifies an error of the API server, which has only a message for it.
+    pub fn of_error(message: String) -> Self {
+        /// How the API server reports that its call to a kubelet has failed: with SPDY or protocol v4, and with v5.
+        const KUBELET_CALLS: [&str; 2] = ["error dialing backend", "error sending request"];
+        /// A node that refuses the call, or has a bad certificate, does answer.
+        const TIMEOUTS: [&str; 3] = ["timeout", "timed out", "deadline exceeded"];
+
+        let has = |phrases: &[&str]| phrases.iter().any(|phrase| message.contains(phrase));
+        if !has(&KUBELET_CALLS) {
+            Self::Failed(message)
+        } else if has(&["no route to host"]) {
+            Self::NoRoute(message)
+        } else if has(&TIMEOUTS) {
+            Self::Unreachable(message)
+        } else {
+            Self::Failed(message)
+        }
+    }
+
     /// Its name in JSON and in recordings.
     pub const fn kind(&self) -> &'static str {
         match self {
             Self::Late { .. } => "late",
-            Self::Unreachable(_) => "unreachable",
+            Self::Unreachable(_) | Self::NoRoute(_) => "unreachable",
             Self::NoAgent => "no_agent",
             Self::AgentNotRunning => "agent_not_running",
             Self::OlderAgent => "older_agent",
@@ -133,7 +154,7 @@ impl fmt::Display for NoAnswer {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Late { seconds } => return write!(f, "it did not answer within {seconds} s"),
-            Self::Unreachable(error) | Self::Failed(error) => error,
+            Self::Unreachable(error) | Self::NoRoute(error) | Self::Failed(error) => error,
             Self::NoAgent => "it has no agent",
             Self::AgentNotRunning => "its agent does not run",
             Self::OlderAgent => "its agent is of an older release",

@@ -75,8 +75,7 @@ impl<'a> Readiness<'a> {
         let is_ready = |of: &Unanswered| known.get(&of.node).copied().flatten();
         // On AKS, GKE and k0s, all calls to kubelets pass through a pod on one node. If that is cut off, they all time out.
         let times_out_but_is_ready = |of: &Unanswered| {
-            matches!(&of.reason, NoAnswer::Unreachable(error) if !error.contains("no route to host"))
-                && is_ready(of) == Some(true)
+            matches!(of.reason, NoAnswer::Unreachable(_)) && is_ready(of) == Some(true)
         };
         let is_tunnel = unanswered
             .iter()

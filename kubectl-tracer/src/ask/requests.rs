@@ -31,16 +31,6 @@ const MAX_TIMELINE: usize = 4 * MIB;
 /// Most `ask` lines of one node that count.
 const MOST_HINTS: usize = 16;
 
-/// How the API server reports that its call to a kubelet has failed, with protocol v4 and with v5.
-const KUBELET_CALLS: [&str; 2] = ["error dialing backend", "error sending request"];
-/// The errors of a node that is silent. One that refuses the call, or has a bad certificate, does answer.
-const SILENCE: [&str; 4] = [
-    "no route to host",
-    "timeout",
-    "timed out",
-    "deadline exceeded",
-];
-
 pub enum Failure {
     /// The API server asks for this pause. The node has not been asked.
     Throttled(Duration),
@@ -63,18 +53,13 @@ impl From<ApiError> for Failure {
             ApiError::Unreachable { cause, .. } => Self::Passing(NoAnswer::Failed(format!(
                 "the connection to the API server failed: {cause}"
             ))),
-            ApiError::Failed(message) => {
-                let has = |phrases: &[&str]| phrases.iter().any(|phrase| message.contains(phrase));
-                Self::Passing(if message.contains("No agent available") {
-                    NoAnswer::Failed(
-                        "the API server's tunnel to the nodes (Konnectivity) is down".into(),
-                    )
-                } else if has(&KUBELET_CALLS) && has(&SILENCE) {
-                    NoAnswer::Unreachable(message)
-                } else {
-                    NoAnswer::Failed(message)
-                })
-            }
+            ApiError::Failed(message) => Self::Passing(if message.contains("No agent available") {
+                NoAnswer::Failed(
+                    "the API server's tunnel to the nodes (Konnectivity) is down".into(),
+                )
+            } else {
+                NoAnswer::of_error(message)
+            }),
         }
     }
 }

@@ -79,7 +79,9 @@ pub fn question(redactor: &mut Redactor, question: &Question) -> (String, Vec<St
 pub fn nodes(redactor: &mut Redactor, nodes: &mut Nodes) {
     for unanswered in &mut nodes.unanswered {
         // An error can quote anything: addresses, names of pods and of users.
-        if let NoAnswer::Unreachable(error) | NoAnswer::Failed(error) = &mut unanswered.reason {
+        if let NoAnswer::Unreachable(error) | NoAnswer::NoRoute(error) | NoAnswer::Failed(error) =
+            &mut unanswered.reason
+        {
             REDACTED.clone_into(error);
         }
     }

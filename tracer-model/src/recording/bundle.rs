@@ -110,7 +110,15 @@ fn unanswered(node: &str, sentence: &str, kind: Option<&str>) -> Unanswered {
     let seconds = words
         .clone()
         .find_map(|word| word.strip_prefix("seconds=")?.parse().ok());
-    let with_details = [NoAnswer::Unreachable(sentence.into())]
+    // Older files have that word only in the sentence.
+    let has_no_route = words.clone().any(|word| word == "no-route")
+        || matches!(NoAnswer::of_error(sentence.into()), NoAnswer::NoRoute(_));
+    let unreachable = if has_no_route {
+        NoAnswer::NoRoute
+    } else {
+        NoAnswer::Unreachable
+    };
+    let with_details = [unreachable(sentence.into())]
         .into_iter()
         .chain(seconds.map(|seconds| NoAnswer::Late { seconds }));
     let reason = with_details
@@ -127,17 +135,7 @@ fn unanswered(node: &str, sentence: &str, kind: Option<&str>) -> Unanswered {
 fn reason_of_sentence(sentence: &str) -> NoAnswer {
     /// That script could not tell a late node from a silent one, so it counted as silent from so many seconds on.
     const PATIENCE: u64 = 5;
-    /// How the API server reports that its call to a kubelet has failed: if kubectl uses SPDY, and if it uses a WebSocket.
-    const KUBELET_CALLS: [&str; 2] = ["error dialing backend", "error sending request"];
-    /// The errors of a node that is silent. One that refuses the call, or has a bad certificate, does answer.
-    const SILENCE: [&str; 4] = [
-        "no route to host",
-        "timeout",
-        "timed out",
-        "deadline exceeded",
-    ];
 
-    let has = |phrases: &[&str]| phrases.iter().any(|phrase| sentence.contains(phrase));
     let waited = sentence.strip_prefix("it did not answer within ");
     match (
         sentence,
@@ -149,8 +147,7 @@ fn reason_of_sentence(sentence: &str) -> NoAnswer {
         ("its agent does not run", _) => NoAnswer::AgentNotRunning,
         ("its agent is of an older release", _) => NoAnswer::OlderAgent,
         ("its answer is too large", _) => NoAnswer::TooLarge,
-        _ if has(&KUBELET_CALLS) && has(&SILENCE) => NoAnswer::Unreachable(sentence.into()),
-        _ => NoAnswer::Failed(sentence.into()),
+        _ => NoAnswer::of_error(sentence.into()),
     }
 }
 
@@ -222,8 +219,10 @@ impl<W: Write> BundleWriter<W> {
                 printable(&reason.to_string())
             )?;
             write!(self.0, "unanswered-kind {node} {}", reason.kind())?;
-            if let NoAnswer::Late { seconds } = reason {
-                write!(self.0, " seconds={seconds}")?;
+            match reason {
+                NoAnswer::Late { seconds } => write!(self.0, " seconds={seconds}")?,
+                NoAnswer::NoRoute(_) => write!(self.0, " no-route")?,
+                _ => {}
             }
             writeln!(self.0, "{}", if *not_ready { " not-ready" } else { "" })?;
         }
@@ -261,6 +260,7 @@ mod tests {
             NoAnswer::Late { seconds: 9 },
             NoAnswer::Failed(error()),
             NoAnswer::Unreachable(error()),
+            NoAnswer::NoRoute("(redacted)".into()),
         ];
         let unanswered = |(number, reason)| Unanswered {
             node: format!("n{number}"),
@@ -296,6 +296,16 @@ mod tests {
             (answer.node, answer.addresses.len(), answer.text),
             ("a", 1, "end\nanswer b 0\n")
         );
+    }
+
+    #[test]
+    fn an_older_file_has_the_missing_route_only_in_its_sentence() {
+        for kind in [None, Some("unreachable")] {
+            let reason =
+                |error| unanswered("n", &format!("error dialing backend: {error}"), kind).reason;
+            assert!(matches!(reason("no route to host"), NoAnswer::NoRoute(_)));
+            assert!(matches!(reason("i/o timeout"), NoAnswer::Unreachable(_)));
+        }
     }
 
     #[test]

@@ -16,8 +16,11 @@ pub fn states<'a>(cluster: &Cluster<'a>) -> Vec<BadState<'a>> {
     let silent = cluster.asked.into_iter().flat_map(|of| &of.unanswered);
     let lost = silent.filter(|of| {
         !of.not_ready
-            && matches!(&of.reason, NoAnswer::Unreachable(error) if error.contains("no route to host"))
-            && cluster.directory().node(&of.node).is_none_or(|of| !of.is_cordoned && of.not_ready.is_none())
+            && matches!(of.reason, NoAnswer::NoRoute(_))
+            && cluster
+                .directory()
+                .node(&of.node)
+                .is_none_or(|of| !of.is_cordoned && of.not_ready.is_none())
     });
     let nodes: Rc<[&str]> = lost.map(|of| &*of.node).collect();
     let state = |&name: &&'a str| {
