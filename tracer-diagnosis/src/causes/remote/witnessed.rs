@@ -3,7 +3,7 @@
 use super::Flow;
 use crate::causes::prelude::*;
 use crate::causes::server_pod::port_closed::closed::{
-    Closed, NOT_YET, OTHER_PORT, TARGET_PORT, WRONG_POD, answers_none,
+    Closed, MAY_BE_SIDECAR, NOT_YET, OTHER_PORT, TARGET_PORT, WRONG_POD, answers_none,
 };
 use crate::explanation::{Certainty, PORT_CLOSED};
 use crate::locate::witness::{Fit, Sighting};
@@ -56,7 +56,7 @@ pub(super) fn explain<'a>(flow: &Flow<'a>, sighting: Sighting<'a>) -> Option<Exp
     Some(if matches!(own.id, TARGET_PORT | WRONG_POD) {
         of_service(own, sighting, explanation)
     } else {
-        of_selector(flow, sighting, explanation)
+        of_target_port(flow, of_selector(flow, sighting, explanation))
     })
 }
 
@@ -124,6 +124,42 @@ fn of_service<'a>(
         ..closed.described(describe)
     };
     explanation.of(own.objects.iter().copied())
+}
+
+/// The pod's node sees calls at a port without a listener. Only the client's node knows that a Service has chosen that port.
+fn of_target_port<'a>(flow: &Flow<'a>, closed: Explanation<'a>) -> Explanation<'a> {
+    let (evidence, symptom) = (flow.node.evidence, flow.seen.symptom);
+    let backends = Closed::of(evidence, symptom).backends;
+    // If a pod declares the port or answers there, the Service is right and this pod is not.
+    let backends = backends
+        .filter(|of| closed.id == OTHER_PORT && !of.is_declared && answers_none(evidence, symptom));
+    let Some((backends, service)) = backends.zip(flow.calls.service) else {
+        return closed;
+    };
+    let general = closed.describe.clone();
+    let explanation = closed.described(move |case: &Case| {
+        let mut description = general(case);
+        let port = backends.target_port;
+        description.why = format!(
+            "{}. The Service's targetPort {} {port}",
+            description.why,
+            case.tense("is", "was")
+        );
+        description.unknown = Some(MAY_BE_SIDECAR.into());
+        let show = Command::of_object("describe service", service, "");
+        description.commands = Vec::from_iter(
+            show.map(|of| of.note("its TargetPort must be a port on which the pod listens")),
+        );
+        description.figures.extend(figures([
+            ("service", json!(service)),
+            ("target_port", json!(port)),
+        ]));
+        description
+    });
+    Explanation {
+        hop: Some(Hop::Service),
+        ..explanation
+    }
 }
 
 /// Only the client's node knows that the Service has several workloads, and only the pod's node that it lacks the port.

@@ -2,6 +2,7 @@
 //! the server on node2.
 
 use super::*;
+use crate::hop::Hop;
 
 const BLOCKED: &str = "score/between-security_group_blocks_vxlan";
 const NEW_MAC: &str = "score/between-tunnel_mac_changed";
@@ -146,5 +147,31 @@ fn the_sick_node_of_a_gossip_cluster_comes_first() {
             let headline = verdict.findings[0].headline.to_lowercase();
             assert!(headline.contains("node n3"), "{name}: {}", text(&verdict));
         }
+    }
+}
+
+#[test]
+fn a_target_port_that_no_pod_has_is_the_fault_of_the_service() {
+    for (is_declared, hop, check) in [
+        (
+            false,
+            Hop::Service,
+            "kubectl describe service -n shop prices",
+        ),
+        (true, Hop::ServerPod, "ss -ltnp"),
+    ] {
+        let cluster = Cluster::load("ten-faults").events("node1", |event| {
+            if let Some(state) = event.pointer_mut("/peer/service_state") {
+                state["declared"] = is_declared.into();
+            }
+            true
+        });
+        let finding = cluster.finding("to-prices");
+        assert_eq!(
+            (finding.cause, finding.hop),
+            ("listens-on-other-port", Some(hop))
+        );
+        assert!(finding.next.ends_with(check), "{}", finding.next);
+        assert_eq!(finding.why.contains("targetPort is 8080"), !is_declared);
     }
 }

@@ -16,6 +16,10 @@ pub const NOT_YET: &str = "not-listening-yet";
 pub const TARGET_PORT: &str = "wrong-target-port";
 pub const WRONG_POD: &str = "service-selects-wrong-pod";
 
+/// What stays unknown if a Service seems to have the wrong `targetPort`.
+pub const MAY_BE_SIDECAR: &str =
+    "whether the other ports are a sidecar's, and the application does not run";
+
 /// What is known of a closed port.
 #[derive(Clone, Copy)]
 pub struct Closed<'a> {

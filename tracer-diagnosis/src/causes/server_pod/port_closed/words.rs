@@ -6,7 +6,8 @@ use std::net::SocketAddr;
 use tracer_model::{directory::ProbeKind, event::PortHistory};
 
 use super::closed::{
-    Closed, LOOPBACK, NOT_YET, OTHER_ADDRESS, OTHER_PORT, STOPPED, TARGET_PORT, WRONG_POD,
+    Closed, LOOPBACK, MAY_BE_SIDECAR, NOT_YET, OTHER_ADDRESS, OTHER_PORT, STOPPED, TARGET_PORT,
+    WRONG_POD,
 };
 use crate::causes::prelude::*;
 use crate::words::{argument, counted, how_closed, list, seconds_between, span};
@@ -346,9 +347,7 @@ fn of_service(
         );
     }
     if id == TARGET_PORT {
-        description.unknown = Some(
-            "whether the other ports are a sidecar's, and the application does not run".into(),
-        );
+        description.unknown = Some(MAY_BE_SIDECAR.into());
     }
     let edit = service.and_then(|service| {
         Command::of_object("describe service", service, "")
