@@ -49,7 +49,7 @@ pub struct Answer {
     pub unknown: Vec<String>,
 }
 
-/// The Events with the same headline, evidence and status.
+/// The Events about one fault that have the same evidence and status.
 #[derive(Serialize, JsonSchema)]
 pub struct Finding {
     /// The id of the cause.
@@ -100,7 +100,7 @@ impl Answer {
         let mut newest: Vec<&Report> = events.reports.iter().collect();
         newest.sort_by_key(|of| Reverse(of.time));
         let mut seen = HashSet::new();
-        newest.retain(|of| seen.insert((&of.pod, &of.uid, of.notice.headline())));
+        newest.retain(|of| seen.insert((&of.pod, &of.uid, of.notice.key())));
         newest.retain(|of| {
             of.status(now) == Status::Failing || since.is_none_or(|since| of.time >= since)
         });
@@ -112,12 +112,15 @@ impl Answer {
                 !of.is_at_server,
             )
         });
-        let mut findings: Vec<Finding> = Vec::new();
+        let (mut keys, mut findings) = (Vec::new(), Vec::<Finding>::new());
         for report in &newest {
             let new = Finding::of(report, now);
-            match findings.iter_mut().find(|of| of.is_like(&new)) {
-                Some(finding) => finding.add(new),
-                None => findings.push(new),
+            let key = (new.status, report.notice.key(), &report.notice.details);
+            if let Some(index) = keys.iter().position(|of| *of == key) {
+                findings[index].add(new);
+            } else {
+                keys.push(key);
+                findings.push(new);
             }
         }
         let health = match findings.first().map(|of| (of.status, of.weight)) {
@@ -208,11 +211,6 @@ impl Finding {
             last: notice.last.map(time),
             age_seconds: report.age(now).as_secs(),
         }
-    }
-
-    fn is_like(&self, other: &Self) -> bool {
-        (self.status, &self.cause, &self.headline, &self.why)
-            == (other.status, &other.cause, &other.headline, &other.why)
     }
 
     fn add(&mut self, mut other: Self) {

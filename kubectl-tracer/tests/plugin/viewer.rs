@@ -217,3 +217,56 @@ fn forged_events_put_no_text_into_the_answer() {
         }
     }
 }
+
+#[test]
+fn events_are_one_finding_if_they_have_the_same_fault_whatever_their_words() {
+    let of = |pod, cause: &str, server: &str| {
+        let hits = json!([{"what": "connects", "failed": 9, "to": {"pod": server}}]);
+        event(pod, 1, &json!({"cause": cause, "hits": hits}))
+    };
+    for (first, second, findings) in [
+        // Both get the headline for a cause that this version does not know.
+        (
+            of("cart", "newer", "shop/a"),
+            of("cart", "newest", "shop/a"),
+            2,
+        ),
+        (
+            of("cart", "port-closed", "shop/a"),
+            of("web-1", "port-closed", "shop/b"),
+            2,
+        ),
+        (
+            of("cart", "port-closed", "shop/a"),
+            of("web-1", "port-closed", "shop/a"),
+            1,
+        ),
+        (
+            of("cart", "conntrack-full", "shop/a"),
+            of("web-1", "conntrack-full", "shop/b"),
+            1,
+        ),
+    ] {
+        let answer = with_events([first, second]).verdict("-n shop");
+        assert_eq!(
+            answer["findings"].as_array().unwrap().len(),
+            findings,
+            "{answer}"
+        );
+    }
+}
+
+#[test]
+fn a_refusal_behind_a_service_shows_the_target_port_once() {
+    for cause in ["port-closed", "wrong-target-port"] {
+        let notice = with(
+            with(notice(), "cause", cause),
+            "details",
+            json!([{"target_port": "8081"}]),
+        );
+        let answer = with_events([event("cart", 1, &notice)]).verdict("cart");
+        let finding = &answer["findings"][0];
+        let words = format!("{} {}", finding["headline"], finding["why"]);
+        assert_eq!(words.matches("8081").count(), 1, "{words}");
+    }
+}

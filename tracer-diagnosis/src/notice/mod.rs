@@ -4,6 +4,7 @@
 //! sentence, and a forged Event cannot put a sentence or a command into the plugin's answer. `select` decides which names
 //! get in, and `words` makes the text, in the agent and in the plugin.
 
+mod key;
 mod name;
 mod parts;
 mod select;
@@ -13,6 +14,7 @@ mod words;
 use std::time::Duration;
 
 pub use self::{
+    key::FaultKey,
     name::Name,
     parts::{Detail, Failed, Hit, MOST, Notice, PodNotice, Target},
     select::of_fault,

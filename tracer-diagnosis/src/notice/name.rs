@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 const LONGEST: usize = 63 + 1 + 253;
 
 /// One word, such as an object's name, a label or a DNS name. It has nothing that a shell or a terminal interprets.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(try_from = "String")]
 pub struct Name(String);
 

@@ -84,7 +84,7 @@ pub enum Failed {
 }
 
 /// The server of a call.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Target {
     /// The pod itself. Its clients are never named.
@@ -102,7 +102,7 @@ pub enum Target {
 }
 
 /// A piece of evidence. Each is about the pod's own namespace.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Detail {
     /// A name that the pod looked up.

@@ -45,8 +45,13 @@ impl Notice {
 
     /// The evidence. It may be empty.
     pub fn why(&self) -> String {
+        let is_in_headline = |detail: &&Detail| {
+            matches!(detail, Detail::TargetPort(_))
+                && titles::of(self.cause.as_ref()).contains("{port}")
+        };
         self.details
             .iter()
+            .filter(|of| !is_in_headline(of))
             .filter_map(Detail::text)
             .collect::<Vec<_>>()
             .join("; ")
@@ -124,7 +129,8 @@ impl Detail {
     /// `None` for what the headline has.
     fn text(&self) -> Option<String> {
         Some(match self {
-            Self::Policies(_) | Self::TargetPort(_) => return None,
+            Self::Policies(_) => return None,
+            Self::TargetPort(port) => format!("the Service's targetPort is {port}"),
             Self::LookedUp(name) => format!("the pod looked up \"{name}\""),
             Self::SimilarService(name) => format!("the Service {name} exists"),
             Self::Backend(pod) => format!("the Service sent calls to pod {pod}"),
