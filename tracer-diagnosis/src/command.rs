@@ -1,6 +1,7 @@
 //! Commands for people. Each can be pasted as it is: it has no placeholder, and no comment, which an interactive zsh would
 //! take for arguments.
 
+pub mod line;
 mod place;
 pub mod settings;
 
@@ -9,6 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use tracer_model::owner::OwnerRef;
 
+use self::line::Line;
 use super::evidence::Evidence;
 use super::words::argument;
 
@@ -44,11 +46,13 @@ pub struct Command {
     pub shell: Shell,
     /// The whole command.
     #[serde(rename = "command")]
-    pub text: String,
+    #[schemars(with = "String")]
+    pub line: Line,
     /// For a change: the command that restores the present state. It runs in the same place. A change without one only removes
     /// entries that the kernel creates again.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub undo: Option<String>,
+    #[schemars(with = "Option<String>")]
+    pub undo: Option<Line>,
     /// What to look for, or to do next.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub note: Option<String>,
@@ -56,11 +60,11 @@ pub struct Command {
 
 impl Command {
     /// A command for the node that only looks.
-    pub fn check(text: impl Into<String>) -> Self {
+    pub fn check(line: impl Into<Line>) -> Self {
         Self {
             action: Action::Check,
             shell: Shell::Node,
-            text: text.into(),
+            line: line.into(),
             undo: None,
             note: None,
         }
@@ -70,7 +74,7 @@ impl Command {
     pub fn change(text: String, undo: String) -> Self {
         Self {
             action: Action::Change,
-            undo: Some(undo),
+            undo: Some(undo.into()),
             ..Self::check(text)
         }
     }

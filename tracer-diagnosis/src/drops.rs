@@ -3,6 +3,10 @@
 
 use tracer_model::event::DropReason;
 
+use crate::command::line::{Needs, Program};
+
+const IP: Program = Program("ip", Needs::Nothing);
+
 /// What one or several reasons mean.
 ///
 /// In the texts, `{is|was}` is a word in the present and in the past. `{device}`, `{from}` and `{to}` are the packet's
@@ -59,12 +63,12 @@ pub enum Shared {
 /// What somebody can do about dropped packets, and where.
 #[derive(Clone, Copy, Debug)]
 pub enum Advice {
-    /// Run a command that shows more.
-    Show(Where, &'static str),
+    /// Run a program with these arguments, which shows more.
+    Show(Where, Program, &'static str),
     /// The same, with a note on what to look for.
-    Noted(Where, &'static str, &'static str),
+    Noted(Where, Program, &'static str, &'static str),
     /// Ask the network plugin why it drops them. With a plugin that is not known, run this command on the node.
-    AskPlugin(&'static str),
+    AskPlugin(Program, &'static str),
     /// Relax the reverse path filter, where the packet was dropped.
     RelaxFilter,
 }
@@ -117,7 +121,7 @@ pub const MEANINGS: &[Meaning] = &[
             shared: Shared::Place,
             headline: "packets {are|were} larger than the MTU of a route on {place}",
             why: "large packets from {from} to {to} {are|were} dropped, and their connections {stall|stalled}",
-            advice: Advice::Show(Where::Drop, "ip route get {to}"),
+            advice: Advice::Show(Where::Drop, IP, "route get {to}"),
         }),
     },
     Meaning {
@@ -128,7 +132,7 @@ pub const MEANINGS: &[Meaning] = &[
             shared: Shared::Place,
             headline: "{place} {does|did} not forward packets for {to}",
             why: "the address is not its own: a neighbour entry or a route is wrong, or IP forwarding is off",
-            advice: Advice::Show(Where::Sender, "ip neigh show {to}"),
+            advice: Advice::Show(Where::Sender, IP, "neigh show {to}"),
         }),
     },
     Meaning {
@@ -141,7 +145,8 @@ pub const MEANINGS: &[Meaning] = &[
             why: "packets {arrive|arrived} on {device} of {place} with a MAC address that is not its own",
             advice: Advice::Noted(
                 Where::Node,
-                "ip neigh show {to}",
+                IP,
+                "neigh show {to}",
                 "on a bridge, also look in the network namespace of {from}",
             ),
         }),
@@ -162,7 +167,8 @@ pub const MEANINGS: &[Meaning] = &[
             why: "they {come|came} from {from}, and the kernel {drops|dropped} them",
             advice: Advice::Noted(
                 Where::Drop,
-                "ethtool -k {device}",
+                Program("ethtool", Needs::Nothing),
+                "-k {device}",
                 "compare the checksum offload of the tunnel and the network card, also on the node of {from}",
             ),
         }),
@@ -184,7 +190,11 @@ pub const MEANINGS: &[Meaning] = &[
             shared: Shared::Device,
             headline: "the send queue (qdisc) of {device} on {place} {drops|dropped} packets",
             why: "packets {come|came} faster than the device or its bandwidth limit {lets|let} them out",
-            advice: Advice::Show(Where::Drop, "tc -s qdisc show dev {device}"),
+            advice: Advice::Show(
+                Where::Drop,
+                Program("tc", Needs::Nothing),
+                "-s qdisc show dev {device}",
+            ),
         }),
     },
     Meaning {
@@ -195,7 +205,11 @@ pub const MEANINGS: &[Meaning] = &[
             shared: Shared::Place,
             headline: "a CPU's queue of received packets {is|was} full",
             why: "more packets {arrive|arrived} at once than net.core.netdev_max_backlog allows",
-            advice: Advice::Show(Where::Node, "sysctl net.core.netdev_max_backlog"),
+            advice: Advice::Show(
+                Where::Node,
+                Program("sysctl", Needs::Nothing),
+                "net.core.netdev_max_backlog",
+            ),
         }),
     },
     rare(
@@ -205,7 +219,8 @@ pub const MEANINGS: &[Meaning] = &[
         "the limit is that of the protocol, or that of the pod",
         Advice::Show(
             Where::Node,
-            "cat /proc/net/sockstat; sysctl net.ipv4.tcp_mem net.ipv4.udp_mem",
+            Program("cat", Needs::Nothing),
+            "/proc/net/sockstat; sysctl net.ipv4.tcp_mem net.ipv4.udp_mem",
         ),
     ),
     rare(
@@ -213,7 +228,7 @@ pub const MEANINGS: &[Meaning] = &[
         WithoutClient::Fault,
         "the kernel {has|had} no memory for packets",
         "it {drops|dropped} packets from {from} to {to}",
-        Advice::Show(Where::Node, "free -m"),
+        Advice::Show(Where::Node, Program("free", Needs::Nothing), "-m"),
     ),
     Meaning {
         reasons: &[DropReason::SocketRcvbuff, DropReason::SocketBacklog],
@@ -225,14 +240,14 @@ pub const MEANINGS: &[Meaning] = &[
         WithoutClient::Ignored,
         "the queue of {device} on {place} {is|was} full",
         "packets {arrive|arrived} faster than the program behind the device {reads|read} them",
-        Advice::Show(Where::Drop, "ip -s link show dev {device}"),
+        Advice::Show(Where::Drop, IP, "-s link show dev {device}"),
     ),
     rare(
         &[DropReason::DevReady],
         WithoutClient::Ignored,
         "{device} on {place} {is|was} down",
         "packets from {from} to {to} {are|were} dropped there",
-        Advice::Show(Where::Drop, "ip link show dev {device}"),
+        Advice::Show(Where::Drop, IP, "link show dev {device}"),
     ),
     Meaning {
         reasons: &[
@@ -249,7 +264,7 @@ pub const MEANINGS: &[Meaning] = &[
             shared: Shared::Ends,
             headline: "a BPF program or tc filter on {place} {drops|dropped} packets",
             why: "network plugins use such programs, for example to enforce a network policy",
-            advice: Advice::AskPlugin("bpftool net"),
+            advice: Advice::AskPlugin(Program::BPFTOOL, "net"),
         }),
     },
     Meaning {
@@ -263,7 +278,8 @@ pub const MEANINGS: &[Meaning] = &[
                   {denies|denied} them or {does|did} not run",
             advice: Advice::Noted(
                 Where::Drop,
-                "cat /proc/net/netfilter/nfnetlink_queue",
+                Program("cat", Needs::Nothing),
+                "/proc/net/netfilter/nfnetlink_queue",
                 "it is empty if no program reads a queue",
             ),
         }),
@@ -276,7 +292,10 @@ pub const MEANINGS: &[Meaning] = &[
             shared: Shared::Ends,
             headline: "Open vSwitch on {place} {drops|dropped} packets",
             why: "its flows {send|sent} them nowhere, as for a network policy or an address that no pod has",
-            advice: Advice::AskPlugin("ovs-appctl dpctl/dump-flows | grep -w drop"),
+            advice: Advice::AskPlugin(
+                Program("ovs-appctl", Needs::NodeRoot),
+                "dpctl/dump-flows | grep -w drop",
+            ),
         }),
     },
     Meaning {
@@ -292,7 +311,11 @@ pub const MEANINGS: &[Meaning] = &[
             shared: Shared::Device,
             headline: "the tunnel {device} on {place} {has|had} no entry for another node",
             why: "its forwarding table {does|did} not say where to send packets for {to}; the network plugin writes that table",
-            advice: Advice::Show(Where::Drop, "bridge fdb show dev {device}"),
+            advice: Advice::Show(
+                Where::Drop,
+                Program("bridge", Needs::Nothing),
+                "fdb show dev {device}",
+            ),
         }),
     },
     rare(
@@ -300,21 +323,25 @@ pub const MEANINGS: &[Meaning] = &[
         WithoutClient::Minor,
         "{place} {has|had} no VXLAN device for arriving packets",
         "{from} {sends|sent} them with a network identifier (VNI) that no device here has",
-        Advice::Show(Where::Drop, "ip -d link show type vxlan"),
+        Advice::Show(Where::Drop, IP, "-d link show type vxlan"),
     ),
     rare(
         &[DropReason::XfrmPolicy],
         WithoutClient::Ignored,
         "an IPsec policy on {place} {drops|dropped} packets",
         "packets from {from} to {to} {do|did} not meet it",
-        Advice::Show(Where::Drop, "ip xfrm policy"),
+        Advice::Show(Where::Drop, Program("ip", Needs::NetAdmin), "xfrm policy"),
     ),
     rare(
         &[DropReason::SecurityHook],
         WithoutClient::Ignored,
         "a security module of the kernel {drops|dropped} packets",
         "it {does|did} not allow packets from {from} to {to}",
-        Advice::Show(Where::Node, "cat /sys/kernel/security/lsm"),
+        Advice::Show(
+            Where::Node,
+            Program("cat", Needs::NodeFiles(&["/sys/kernel/security/lsm"])),
+            "",
+        ),
     ),
     Meaning {
         reasons: &[DropReason::IpOutnoroutes, DropReason::IpInnoroutes],
@@ -324,7 +351,7 @@ pub const MEANINGS: &[Meaning] = &[
             shared: Shared::Ends,
             headline: "{place} {has|had} no route to {to}",
             why: "the route is missing, or forbids the packets (blackhole, unreachable, prohibit)",
-            advice: Advice::Show(Where::Drop, "ip route get {to}"),
+            advice: Advice::Show(Where::Drop, IP, "route get {to}"),
         }),
     },
     rare(
@@ -332,7 +359,7 @@ pub const MEANINGS: &[Meaning] = &[
         WithoutClient::Ignored,
         "the source address {from} is not allowed on {device} of {place}",
         "the kernel {drops|dropped} packets that {arrive|arrived} there with it",
-        Advice::Show(Where::Drop, "ip route get {from}"),
+        Advice::Show(Where::Drop, IP, "route get {from}"),
     ),
     Meaning {
         reasons: &[DropReason::NeighCreatefail],

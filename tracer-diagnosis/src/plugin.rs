@@ -6,6 +6,7 @@ use tracer_model::data_path::Plugin;
 use tracer_model::owner::OwnerRef;
 
 use super::command::Command;
+use super::command::line::{Line, Needs, Program};
 use super::evidence::{Evidence, Failure};
 use super::explanation::Case;
 use super::words::{argument, list};
@@ -49,8 +50,14 @@ pub fn show_drops(evidence: &Evidence, packet: Option<&Failure>) -> Option<Comma
             )))
         }
         Plugin::AwsVpc => Some(
-            Command::check("grep DENY /var/log/aws-routed-eni/network-policy-agent.log")
-                .note("this needs enablePolicyEventLogs"),
+            Command::check(
+                Program(
+                    "grep",
+                    Needs::NodeFiles(&["/var/log/aws-routed-eni/network-policy-agent.log"]),
+                )
+                .with("DENY"),
+            )
+            .note("this needs enablePolicyEventLogs"),
         ),
         Plugin::OpenVswitch | Plugin::Calico | Plugin::Other => None,
     }
@@ -88,11 +95,11 @@ pub fn show_dns_log(evidence: &Evidence) -> Vec<Command> {
 }
 
 /// The command that lists the node's netfilter rules.
-pub fn list_rules(evidence: &Evidence, is_ipv6: bool) -> &'static str {
+pub fn list_rules(evidence: &Evidence, is_ipv6: bool) -> Line {
     match (evidence.data_path().iptables_legacy, is_ipv6) {
-        (true, false) => "iptables-legacy-save",
-        (true, true) => "ip6tables-legacy-save",
-        (false, _) => "nft list ruleset",
+        (true, false) => Program("iptables-legacy-save", Needs::NodeRoot).with(""),
+        (true, true) => Program("ip6tables-legacy-save", Needs::NodeRoot).with(""),
+        (false, _) => Program::NFT.with("list ruleset"),
     }
 }
 
@@ -119,26 +126,27 @@ pub fn service_proxy(evidence: &Evidence) -> &'static str {
 
 /// Shows the node's own entries for the address of a Service or a backend.
 pub fn show_service(evidence: &Evidence, address: IpAddr) -> Command {
-    let (path, grep) = (evidence.data_path(), format!("| grep -wF {address}"));
+    let (path, grep) = (evidence.data_path(), format!("grep -wF {address}"));
     match balancer(evidence) {
         Some(Plugin::Cilium) => in_agent(
             evidence,
             "cilium",
-            &format!("cilium-dbg service list {grep}"),
+            &format!("cilium-dbg service list | {grep}"),
         ),
         Some(Plugin::CalicoEbpf) => in_agent(
             evidence,
             "calico-node",
-            &format!("calico-node -bpf nat dump {grep}"),
+            &format!("calico-node -bpf nat dump | {grep}"),
         ),
-        Some(_) => Command::check(format!("ovs-ofctl -O OpenFlow15 dump-groups br-int {grep}")),
-        None if path.ipvs => Command::check(format!("ipvsadm -Ln {grep}")),
-        None if path.socket_programs => Command::check("bpftool cgroup tree")
+        Some(_) => Command::check(
+            Program("ovs-ofctl", Needs::NodeRoot)
+                .with("-O OpenFlow15 dump-groups br-int")
+                .pipe(&grep),
+        ),
+        None if path.ipvs => Command::check(format!("ipvsadm -Ln | {grep}")),
+        None if path.socket_programs => Command::check(Program::BPFTOOL.with("cgroup tree"))
             .note("its programs for connect belong to the load balancer"),
-        None => Command::check(format!(
-            "{} {grep}",
-            list_rules(evidence, address.is_ipv6())
-        )),
+        None => Command::check(list_rules(evidence, address.is_ipv6()).pipe(&grep)),
     }
 }
 

@@ -257,9 +257,10 @@ fn command_lines(out: &mut String, command: &Command, other_node: Option<&String
         Action::Change => "change",
     };
     let undo = command.undo.as_ref().map(|undo| ("undo", undo));
-    for (label, text) in [(label, &command.text)].into_iter().chain(undo) {
+    for (label, line) in [(label, &command.line)].into_iter().chain(undo) {
         // Never broken: it is to be copied.
-        writeln!(out, "  {label:<8}{}", printable(text)).expect("a String takes every text");
+        writeln!(out, "  {label:<8}{}", printable(&line.to_string()))
+            .expect("a String takes every text");
     }
     let place = match command.shell {
         Shell::Workstation => None,

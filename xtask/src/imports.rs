@@ -89,7 +89,7 @@ const DIAGNOSIS: &[&str] = &[
     "explanation plugin",
     "symptoms command cluster",
     "evidence trace traffic",
-    "drops hop nodes thresholds words",
+    "drops hop nodes thresholds words command::line",
 ];
 
 /// Crates that must build on macOS and Windows, and stay free of Kubernetes and the terminal.

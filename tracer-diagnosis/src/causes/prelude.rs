@@ -3,7 +3,10 @@
 pub use serde_json::json;
 pub use tracer_common::{dns, tcp::Outcome};
 
-pub use crate::command::Command;
+pub use crate::command::{
+    Command,
+    line::{Needs, Program},
+};
 pub use crate::evidence::{Events, Evidence, Failure};
 pub use crate::explanation::{
     Blame, Case, Cause, Description, Explained, Explanation, Object, blame_of_drop,

@@ -3,47 +3,21 @@
 
 use tracer_model::owner::Owner;
 
+use super::line::{Line, Needs};
 use super::{Action, Command, Shell};
 use crate::evidence::Evidence;
 use crate::words::argument;
 
 /// The image of debug pods. With a fixed tag, a node whose DNS is down can use its copy.
 const TOOLS_IMAGE: &str = "docker.io/nicolaka/netshoot:v0.14";
-/// Programs that this image lacks, or that must be the node's own.
-const OF_NODE: [&str; 5] = [
-    "systemctl",
-    "ovs-",
-    "bpftool",
-    "iptables-legacy",
-    "ip6tables-legacy",
-];
-/// Files that a debug pod has only below `/host`. Its `/etc/resolv.conf` is the one that the kubelet gives to pods.
-const FILES_OF_NODE: [&str; 5] = [
-    " /etc/sysctl",
-    " /run/",
-    " /sys/kernel/security/",
-    " /usr/",
-    " /var/log/",
-];
-/// Programs that need `CAP_NET_ADMIN` even to look.
-const NEED_NET_ADMIN: [&str; 2] = ["nft", "ip xfrm"];
-
-/// The text as the arguments of another program, which must get all parts of a list or pipe.
-fn as_arguments(text: &str) -> String {
-    if text.contains(['|', ';', '&']) {
-        format!("sh -c {}", argument(text))
-    } else {
-        text.to_owned()
-    }
-}
 
 impl Command {
     /// Applies a function to the command and to its undo.
-    fn wrapped(self, shell: Shell, wrap: impl Fn(&str) -> String) -> Self {
+    fn wrapped(self, shell: Shell, wrap: impl Fn(Line) -> String) -> Self {
         Self {
             shell,
-            text: wrap(&self.text),
-            undo: self.undo.as_deref().map(&wrap),
+            line: wrap(self.line).into(),
+            undo: self.undo.map(|undo| wrap(undo).into()),
             ..self
         }
     }
@@ -55,15 +29,8 @@ impl Command {
             return self;
         }
         let node = argument(&format!("node/{node}"));
-        self.wrapped(Shell::Workstation, |text| {
-            let words = if OF_NODE.iter().any(|program| text.starts_with(program)) {
-                format!("chroot /host {}", as_arguments(text))
-            } else {
-                let below_host = |text: String, path: &&str| {
-                    text.replace(path, &format!(" /host{}", path.trim_start()))
-                };
-                as_arguments(&FILES_OF_NODE.iter().fold(text.to_owned(), below_host))
-            };
+        self.wrapped(Shell::Workstation, |line| {
+let words = line.in_debug_pod().as_arguments();
             // Pod Security admits privileged pods in kube-system, also where it does so nowhere else.
             format!(
                 "kubectl debug {node} -n kube-system -it --profile=sysadmin --image={TOOLS_IMAGE} -- {words}"
@@ -71,17 +38,17 @@ impl Command {
         })
     }
 
-    /// The command in a container that is added to a pod, and shares its network and its `/etc/resolv.conf`.
+    /// The command in a container that is added to a pod, and shares its network and its `/etc/resolv.conf`. `None` if it
+    /// needs something of the node.
     pub fn in_debug_container(self, pod: &str) -> Option<Self> {
-        let debug = Self::of_object("debug", pod, "")?.text;
-        Some(self.wrapped(Shell::Workstation, |text| {
-            let is_privileged = NEED_NET_ADMIN.iter().any(|of| text.starts_with(of));
-            let profile = if is_privileged {
-                "netadmin"
-            } else {
-                "baseline"
-            };
-            let words = as_arguments(text);
+        let debug = Self::of_object("debug", pod, "")?.line;
+        let profile = match self.line.needs {
+            Needs::Nothing => "baseline",
+            Needs::NetAdmin => "netadmin",
+            Needs::NodeRoot | Needs::NodeFiles(_) => return None,
+        };
+        Some(self.wrapped(Shell::Workstation, |line| {
+            let words = line.as_arguments();
             format!("{debug} -it --profile={profile} --image={TOOLS_IMAGE} -- {words}")
         }))
     }
@@ -118,8 +85,14 @@ impl Command {
             (Owner::Pod { .. }, None) => return Vec::new(),
             _ => return vec![self],
         };
-        let command = self.wrapped(Shell::Node, |text| {
-            format!("{enter} {}", as_arguments(text))
+        let command = self.wrapped(Shell::Node, |line| {
+            // The namespace is entered first, because the node may have no nsenter.
+            let line = if is_in_cluster {
+                line.in_debug_pod()
+            } else {
+                line
+            };
+            format!("{enter} {}", line.as_arguments())
         });
         vec![command.on_node(evidence, &evidence.counters.snapshot.node)]
     }

@@ -154,7 +154,7 @@ fn of_case(case: &Case, fault: &Fault) -> Finding {
             .filter(|_| fault.is_start_known())
             .or(main.episode.and_then(|of| parse_time(&of.since))),
         last: fault.last(),
-        next: description.commands[0].text.clone(),
+        next: description.commands[0].line.to_string(),
         subject: subject(fault),
         harmless: (explanation.blame == Blame::Harmless).then_some(fault.failed),
         destination: main.called.filter(|_| {

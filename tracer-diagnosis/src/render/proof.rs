@@ -204,5 +204,5 @@ fn log(exit: &Exit) -> Option<String> {
     let flags = format!(" -c {}{previous} --tail=50", argument(&exit.container));
     let command =
         Command::of_object("logs", &exit.pod, &flags).filter(|_| !exit.has_completed())?;
-    Some(printable(&command.text).into_owned())
+    Some(printable(&command.line.to_string()).into_owned())
 }

@@ -133,7 +133,9 @@ pub fn verdict(
 fn next(home: Option<Node>, pod: Option<&str>) -> String {
     let events = pod.map(|pod| format!("events --since 30m --for 1s --pod {}", argument(pod)));
     match home {
-        Some(home) => Command::tracer(home.evidence, events.as_deref().unwrap_or("top")).text,
+        Some(home) => Command::tracer(home.evidence, events.as_deref().unwrap_or("top"))
+            .line
+            .to_string(),
         None => "kubectl tracer why -A --since 1h".into(),
     }
 }

@@ -180,7 +180,11 @@ fn a_range_of_local_ports_only_grows() {
         snapshot.node_facts.port_ranges = ranges.collect();
         let verdict = crate::judge(&snapshot, &events, None);
         assert_eq!(
-            verdict.findings[0].commands[0].text.split('"').nth(1),
+            verdict.findings[0].commands[0]
+                .line
+                .to_string()
+                .split('"')
+                .nth(1),
             wider
         );
     }

@@ -184,7 +184,7 @@ fn advice_is_only_about_hops_that_are_unknown() {
         let texts = node.findings[0]
             .commands
             .iter()
-            .map(|command| &*command.text);
+            .map(|command| command.line.to_string());
         texts.collect::<Vec<_>>().join("\n")
     };
     let remote = commands(

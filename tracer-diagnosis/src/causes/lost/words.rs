@@ -252,10 +252,10 @@ fn commands(case: &Case, loss: &Loss) -> Vec<Command> {
             .chain(exit.map(|device| (device, "egress")));
         let tc =
             hooks.map(|(device, hook)| format!("tc filter show dev {} {hook}; ", argument(device)));
-        Command::check(format!(
-            "nft list ruleset; {}ip -d link show",
+        Command::check(Program::NFT.with(format!(
+            "list ruleset; {}ip -d link show",
             tc.collect::<String>()
-        ))
+        )))
     };
     let commands = match loss.place.end {
         End::NotArrived(_) | End::Left | End::Concealed | End::Unanswered => {

@@ -70,7 +70,9 @@ fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanat
             DnsCache::NodeLocal => Command::kubectl(&format!(
                 "get pods -n kube-system -l k8s-app=node-local-dns --field-selector {node}"
             )),
-            DnsCache::LocalDns => Command::check("systemctl --no-pager status localdns"),
+            DnsCache::LocalDns => Command::check(
+                Program("systemctl", Needs::NodeRoot).with("--no-pager status localdns"),
+            ),
             DnsCache::Other => Command::check("ss -lunp sport = :53"),
         };
         Description {

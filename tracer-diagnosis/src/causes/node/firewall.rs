@@ -99,40 +99,40 @@ fn name(rule: &FirewallRule) -> (String, Command) {
         chain,
         ..
     } = rule;
-    let iptables = if family == "ip6" {
-        "ip6tables"
+    let (iptables, legacy) = if family == "ip6" {
+        ("ip6tables", "ip6tables-legacy")
     } else {
-        "iptables"
+        ("iptables", "iptables-legacy")
     };
-    let program = match rule.kind {
-        RuleKind::Nftables => "nftables".to_owned(),
-        RuleKind::Iptables => iptables.to_owned(),
-        RuleKind::IptablesLegacy => format!("{iptables}-legacy"),
+    let (kind, program) = match rule.kind {
+        RuleKind::Nftables => ("nftables", Program::NFT),
+        RuleKind::Iptables => (iptables, Program(iptables, Needs::NetAdmin)),
+        RuleKind::IptablesLegacy => (legacy, Program(legacy, Needs::NodeRoot)),
     };
     let what = rule.number.map_or_else(
         || "the policy".to_owned(),
         |number| format!("rule {number}"),
     );
-    let command = match rule.kind {
+    let arguments = match rule.kind {
         // nft parses its arguments again, so quotes for the shell are not enough.
         RuleKind::Nftables if [table, chain].iter().any(|name| argument(name) != **name) => {
-            "nft -a list ruleset".to_owned()
+            "-a list ruleset".to_owned()
         }
         RuleKind::Nftables => format!(
-            "nft -a list chain {} {} {}",
+            "-a list chain {} {} {}",
             argument(family),
             argument(table),
             argument(chain)
         ),
         _ => format!(
-            "{program} -t {} -vnL {} --line-numbers",
+            "-t {} -vnL {} --line-numbers",
             argument(table),
             argument(chain)
         ),
     };
     (
-        format!("{what} of chain {chain} in table {table} ({program})"),
-        Command::check(command),
+        format!("{what} of chain {chain} in table {table} ({kind})"),
+        Command::check(program.with(arguments)),
     )
 }
 

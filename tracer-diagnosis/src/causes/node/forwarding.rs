@@ -78,7 +78,16 @@ fn describe(case: &Case, setting: &str) -> Description {
         (
             "; it has been switched on again",
             Command::check(
-                "grep -rs forward /etc/sysctl.conf /etc/sysctl.d /run/sysctl.d /usr/lib/sysctl.d",
+                Program(
+                    "grep",
+                    Needs::NodeFiles(&[
+                        "/etc/sysctl.conf",
+                        "/etc/sysctl.d",
+                        "/run/sysctl.d",
+                        "/usr/lib/sysctl.d",
+                    ]),
+                )
+                .with("-rs forward"),
             ),
         )
     } else {

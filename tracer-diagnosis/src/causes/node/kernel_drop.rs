@@ -99,23 +99,28 @@ fn describe(case: &Case, entry: &DropCause) -> Description {
             case.tense("are", "were")
         );
     }
-    let show = |place: Where, text: &str, note: Option<&str>| {
+    let show = |place: Where, program: Program, arguments: &str, note: Option<&str>| {
         let pod = match place {
             Where::Node => None,
             Where::Drop => dropped_in,
             Where::Sender => packet.map(|of| &*of.pod).or(case.only_pod()),
         };
-        let command = complete(case, text).map(|text| Command {
+        let command = complete(case, arguments).map(|arguments| Command {
             note: note.map(|note| fill(case, note)),
-            ..Command::check(text)
+            ..Command::check(program.with(arguments))
         });
         command.map_or_else(Vec::new, |command| command.inside(evidence, pod))
     };
     let mut commands = match entry.advice {
-        Advice::Show(place, text) => show(place, text, None),
-        Advice::Noted(place, text, note) => show(place, text, Some(note)),
-        Advice::AskPlugin(plain) => {
-            vec![plugin::show_drops(evidence, packet).unwrap_or_else(|| Command::check(plain))]
+        Advice::Show(place, program, arguments) => show(place, program, arguments, None),
+        Advice::Noted(place, program, arguments, note) => {
+            show(place, program, arguments, Some(note))
+        }
+        Advice::AskPlugin(program, arguments) => {
+            vec![
+                plugin::show_drops(evidence, packet)
+                    .unwrap_or_else(|| Command::check(program.with(arguments))),
+            ]
         }
         Advice::RelaxFilter => relax_filter(case, &mut why),
     };
@@ -213,7 +218,7 @@ fn fill(case: &Case, text: &str) -> String {
     replace(text, known_or_not).unwrap_or_default()
 }
 
-/// A command about the packet, unless it would have a gap.
+/// The arguments of a command about the packet, unless they would have a gap.
 fn complete(case: &Case, text: &str) -> Option<String> {
     let server = case.main().server.map(|to| to.ip().to_string());
     replace(text, |word| {

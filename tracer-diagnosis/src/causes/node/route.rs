@@ -199,10 +199,10 @@ fn by_default_route<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option
                         .into(),
                 ),
                 commands: vec![
-                    Command::check(format!(
-                        "{} | grep -i masquerade",
+                    Command::check(
                         plugin::list_rules(case.evidence, source.is_ipv6())
-                    ))
+                            .pipe("grep -i masquerade"),
+                    )
                     .note(format!(
                         "a rule must cover what leaves on {}",
                         argument(device)

@@ -52,11 +52,10 @@ fn of_pod<'a>(
     let is_lost = symptom.dropped.is_none()
         && !symptom.mostly(|of| of.translated_at().is_some())
         && (link.is_some() || symptom.connect_result().is_some());
-    let describe =
-        move |case: &Case| {
-            let show =
-                |port: &str| Command::check(format!("bridge -d link show dev {}", argument(port)));
-            let (why, commands) = match link {
+    let describe = move |case: &Case| {
+        let show =
+            |port: &str| Command::check(format!("bridge -d link show dev {}", argument(port)));
+        let (why, commands) = match link {
             Some(link) if evidence.facts().is_on(HAIRPIN, &link.device) => (
                 format!(
                     "the hairpin mode of the bridge's port {} was off, and has been switched on",
@@ -73,29 +72,32 @@ fn of_pod<'a>(
                 {
                     let set = format!("bridge link set dev {} hairpin", argument(&link.device));
                     let on = Command::change(format!("{set} on"), format!("{set} off"));
-vec![on, show(&link.device)]
+                    vec![on, show(&link.device)]
                 },
             ),
             None => (
                 "the node sends the calls back to the same pod, which takes them only if the node \
                  also masquerades their source"
                     .to_owned(),
-                vec![Command::check(format!("{} | grep -i masquerade",
+                vec![Command::check(
                     plugin::list_rules(
                         case.evidence,
-                        case.main().called.is_some_and(|to| to.is_ipv6()))))],
+                        case.main().called.is_some_and(|to| to.is_ipv6()),
+                    )
+                    .pipe("grep -i masquerade"),
+                )],
             ),
         };
-            Description {
-                headline: format!(
-                    "{pod} {} reach itself through a Service",
-                    case.tense("cannot", "could not")
-                ),
-                why,
-                commands,
-                ..Description::default()
-            }
-        };
+        Description {
+            headline: format!(
+                "{pod} {} reach itself through a Service",
+                case.tense("cannot", "could not")
+            ),
+            why,
+            commands,
+            ..Description::default()
+        }
+    };
     let explanation =
         Explanation::observed(ID, Hop::Service, Blame::Node, describe).of([Object::Name(pod)]);
     (is_lost || is_own_source).then(|| {
