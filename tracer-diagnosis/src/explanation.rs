@@ -347,6 +347,7 @@ pub fn blame_of_filter(evidence: &Evidence, symptom: &Symptom) -> Blame {
 }
 
 /// One fault as a verdict shows it: all its symptoms on the node, or those of one pod.
+#[expect(clippy::struct_excessive_bools, reason = "each chooses other words")]
 pub struct Case<'a> {
     /// The evidence of the node.
     pub evidence: &'a Evidence<'a>,
@@ -356,6 +357,8 @@ pub struct Case<'a> {
     pub pod: Option<&'a str>,
     /// True if the calls have stopped failing, so that the description is in the past tense.
     pub is_over: bool,
+    /// True if it needs no repair any more, so that the description gives no advice.
+    pub is_repaired: bool,
     /// True if the verdict is not about this node alone, so that "this node" would be unclear.
     pub is_elsewhere: bool,
     /// True if clients on other nodes have the same fault.
@@ -372,6 +375,7 @@ impl<'a> Case<'a> {
             symptoms,
             pod: None,
             is_over: false,
+            is_repaired: false,
             is_elsewhere: false,
             has_several_nodes: false,
             directory: None,
@@ -395,6 +399,11 @@ impl<'a> Case<'a> {
     /// One of two forms of a verb, depending on whether it is over.
     pub fn tense<'w>(&self, present: &'w str, past: &'w str) -> &'w str {
         if self.is_over { past } else { present }
+    }
+
+    /// Advice on how to repair the fault, with the punctuation before it. Empty once it is repaired.
+    pub const fn advice<'w>(&self, advice: &'w str) -> &'w str {
+        if self.is_repaired { "" } else { advice }
     }
 
     /// `node n1`.

@@ -215,7 +215,10 @@ fn describe(case: &Case, reaction: Reaction) -> Description {
                 "connects to {to} {} with an error",
                 case.tense("fail", "failed")
             ),
-            "they are neither refused nor left without an answer".to_owned(),
+            format!(
+                "they {are} neither refused nor left without an answer",
+                are = case.tense("are", "were")
+            ),
             "which error the application gets: read its log",
         ),
     };

@@ -6,7 +6,7 @@ mod changed;
 mod figures;
 mod hit;
 mod only;
-mod past;
+
 mod proof;
 mod shortage;
 mod states;
@@ -26,7 +26,7 @@ use tracer_model::rule::Rule;
 
 use self::tally::{Tally, Unit};
 use crate::causes;
-use crate::command::Action;
+use crate::command::{Action, Command};
 use crate::evidence::{Evidence, counters::Counters};
 use crate::explanation::{Blame, Case, Certainty, Description, Explanation};
 use crate::fault::Fault;
@@ -34,7 +34,7 @@ use crate::finding::{Finding, Rival};
 use crate::hop::Hop;
 use crate::locate::{client::Client, path};
 use crate::symptoms::{Symptom, What};
-use crate::thresholds::{CLIENTS_STOPPED, FIRST_READING};
+use crate::thresholds::{CLIENTS_STOPPED, FIRST_READING, OVER_AFTER};
 use crate::view::Seen;
 use crate::words::{capital, clock, list, parse_time, seconds_between};
 
@@ -61,6 +61,18 @@ fn describe(explanation: &Explanation, case: &Case) -> Description {
     description
 }
 
+/// A fault that is repaired needs no change. If no other command is left, the timeline shows more.
+fn remove_changes(commands: &mut Vec<Command>, evidence: &Evidence) {
+    commands.retain(|of| of.action != Action::Change);
+    if commands.is_empty() {
+        commands.push(if evidence.counters.is_in_cluster() {
+            Command::kubectl("tracer why -A --since 1h")
+        } else {
+            Command::tracer(evidence, "why --since 1h")
+        });
+    }
+}
+
 fn of_case(case: &Case, fault: &Fault) -> Finding {
     let Case {
         evidence,
@@ -70,13 +82,20 @@ fn of_case(case: &Case, fault: &Fault) -> Finding {
         ..
     } = *case;
     let (explanation, rule, main) = (fault.cause(), fault.rule(), fault.main());
+    // A single burst has ended by itself, and may come again.
+    let times = fault.first().zip(fault.last());
+    let is_burst = times.is_some_and(|(first, last)| seconds_between(first, last) < OVER_AFTER);
+    let case = &Case {
+        is_repaired: is_over && !is_burst && explanation.blame > Blame::Undecided,
+        ..*case
+    };
     let mut description = describe(explanation, case);
     let (context, command) = causes::context(case, explanation).unzip();
     let own_node = &evidence.counters.snapshot.node;
     let command = command.map(|of| of.on_node(evidence, own_node));
     description.commands.extend(command);
-    if is_over && explanation.blame > Blame::Undecided {
-        past::rewrite(&mut description, fault, evidence);
+    if case.is_repaired {
+        remove_changes(&mut description.commands, evidence);
     }
     let path = path::follow(evidence, main, explanation);
     let is_open =

@@ -151,7 +151,7 @@ fn any_name_of_a_device_stays_one_argument() {
         "a.100", "a;echo", "$(echo)", "`echo`", "a'b", "{to}", "#", "*",
     ] {
         for scene in [strict_filter(name), strict_filter(name).with(in_cluster)] {
-            let script = format!("{STAND_INS}\n{}", first(&scene).line.to_string());
+            let script = format!("{STAND_INS}\n{}", first(&scene).line);
             let ran = process::Command::new("sh").args(["-c", &script]).output();
             assert_eq!(
                 String::from_utf8(ran.unwrap().stdout).unwrap(),

@@ -49,8 +49,14 @@ fn duplicates<'a>(evidence: &'a Evidence) -> impl Iterator<Item = (&'a str, &'a 
 fn explanation<'a>(pod: &'a str, duplicate: &'a DuplicateAddress) -> Explanation<'a> {
     let address = &duplicate.address;
     let describe = move |case: &Case| Description {
-        headline: format!("another host has the address {address} of {pod}"),
-        why: "duplicate address detection failed, so the pod cannot use it".into(),
+        headline: format!(
+            "another host {has} the address {address} of {pod}",
+            has = case.tense("has", "had")
+        ),
+        why: format!(
+            "duplicate address detection failed, so the pod {cannot} use it",
+            cannot = case.tense("cannot", "could not")
+        ),
         unknown: Some(format!("which host also has {address}")),
         commands: Command::check("ip -6 address show dadfailed").inside(case.evidence, Some(pod)),
         figures: figures([("pod", json!(pod)), ("address", json!(address))]),

@@ -68,18 +68,27 @@ fn explanation(fact: &PodWithoutRoute, hop: Hop) -> Explanation<'_> {
         let (from, to) = (clock(&fact.since), clock(&fact.time));
         let why = match hop {
             _ if fact.on_loopback => {
-                "its only routes lead to the loopback device, so no packet leaves the pod"
-                    .to_owned()
+                format!(
+                    "its only routes {lead} to the loopback device, so no packet {leaves} the pod",
+                    lead = case.tense("lead", "led"),
+                    leaves = case.tense("leaves", "left")
+                )
             }
             Hop::ServerPod => {
-                format!("it cannot answer: from {from} to {to}, at least {sends} found no route")
+                format!(
+                    "it {cannot} answer: from {from} to {to}, at least {sends} found no route",
+                    cannot = case.tense("cannot", "could not")
+                )
             }
             _ => format!(
                 "from {from} to {to}, at least {sends} failed at once with \"network is unreachable\""
             ),
         };
         Description {
-            headline: format!("{pod} has no default route for {family}"),
+            headline: format!(
+                "{pod} {has} no default route for {family}",
+                has = case.tense("has", "had")
+            ),
             why,
             unknown: (case.main().called.is_none())
                 .then(|| "which addresses the pod calls: no packet is sent".into()),

@@ -72,8 +72,10 @@ pub fn explain<'a>(
                 ),
             },
             why: format!(
-                "node {name} still {sends} calls for Service {service} to {server}{}, while the EndpointSlices have {listed}. {blame}",
-                former.unwrap_or_default()
+                "node {name} still {sends} calls for Service {service} to {server}{}, while the \
+                 EndpointSlices {have} {listed}. {blame}",
+                former.unwrap_or_default(),
+                have = case.tense("have", "had")
             ),
             commands: vec![
                 Command::kubectl(&format!("get pods -A --field-selector {selector}"))

@@ -120,12 +120,12 @@ pub fn fate(loss: &Loss) -> String {
                 format!("took an unexpected way: they {seen}, instead of its socket")
             }
             None => format!(
-                "took an unexpected way: they {seen}, which does not lead to {}",
+                "took an unexpected way: they {seen}, which did not lead to {}",
                 last.addresses().1
             ),
         },
         End::WrongMac => format!(
-            "{seen} with the MAC address {}, which the receiver does not have",
+            "{seen} with the MAC address {}, which the receiver did not have",
             last.at.mac.as_deref().unwrap_or_default()
         ),
         End::NotArrived(next) => format!("did not arrive at {next}. They {}", departure(&last)),

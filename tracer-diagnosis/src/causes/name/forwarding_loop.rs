@@ -45,8 +45,10 @@ fn describe(case: &Case, pod: &str, address: SocketAddr) -> Description {
             case.tense("forwards", "forwarded")
         ),
         why: format!(
-            "its upstream server {address} is its own socket, so each query {} in a loop. {fix}",
-            case.tense("goes", "went")
+            "its upstream server {address} {is} its own socket, so each query {} in a loop{}",
+            case.tense("goes", "went"),
+            case.advice(&format!(". {fix}")),
+            is = case.tense("is", "was")
         ),
         commands: [Command::check("grep nameserver /etc/resolv.conf")]
             .into_iter()

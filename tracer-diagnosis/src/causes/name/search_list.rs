@@ -42,12 +42,20 @@ fn wildcard(fact: &Capture) -> Explained<'_> {
             ))
         });
         Description {
-            headline: "a wildcard in a search domain captures outside names".to_owned(),
+            headline: format!(
+                "a wildcard in a search domain {captures} outside names",
+                captures = case.tense("captures", "captured")
+            ),
             why: format!(
-                "resolvers try outside names below the search domain {domain} first and get an \
-                 address there, so the calls of {pods} go to {address}. Remove the domain from \
-                 the node's resolv.conf, remove the wildcard record, or set ndots to 1 in the \
-                 pods' dnsConfig. {WITH_NDOTS_1}"
+                "resolvers {try_} outside names below the search domain {domain} first and {get} \
+                 an address there, so the calls of {pods} {go} to {address}{advice}",
+                advice = case.advice(&format!(
+                    ". Remove the domain from the node's resolv.conf, remove the wildcard record, \
+                     or set ndots to 1 in the pods' dnsConfig. {WITH_NDOTS_1}"
+                )),
+                try_ = case.tense("try", "tried"),
+                get = case.tense("get", "got"),
+                go = case.tense("go", "went")
             ),
             commands: probe
                 .into_iter()

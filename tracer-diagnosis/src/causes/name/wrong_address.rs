@@ -46,7 +46,10 @@ fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanat
 fn describe(case: &Case, fact: &WrongDnsAddress) -> Description {
     let (wrong, right) = (fact.address, fact.cluster_dns.address);
     let evidence = if fact.cluster_dns.is_kube_dns {
-        format!("the Service kube-system/kube-dns has {right}")
+        format!(
+            "the Service kube-system/kube-dns {has} {right}",
+            has = case.tense("has", "had")
+        )
     } else {
         format!("{right} answers such queries of other pods")
     };
@@ -64,11 +67,14 @@ fn describe(case: &Case, fact: &WrongDnsAddress) -> Description {
             case.tense("ask", "asked")
         ),
         why: format!(
-            "their queries {} not translated to any pod and {} no answer, while {evidence}. Set \
-             the kubelet's clusterDNS, or the pod's dnsConfig, to {right} and create the pods \
-             again",
+            "their queries {} not translated to any pod and {} no answer, while \
+             {evidence}{advice}",
             case.tense("are", "were"),
             case.tense("get", "got"),
+            advice = case.advice(&format!(
+                ". Set the kubelet's clusterDNS, or the pod's dnsConfig, to {right} and create \
+                 the pods again"
+            ))
         ),
         unknown: (!fact.cluster_dns.is_kube_dns)
             .then(|| format!("whether {wrong} is meant to be a second DNS server of the cluster")),

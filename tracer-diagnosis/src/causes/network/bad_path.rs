@@ -116,7 +116,10 @@ fn describe(case: &Case, path: &BadPath) -> Description {
     let (way, example) = match (path.next_node, alike.count()) {
         (Some(node), addresses @ 2..) => (
             format!("through {node}"),
-            format!("that is so for {addresses} addresses behind it; to {to}, "),
+            format!(
+                "that {is} so for {addresses} addresses behind it; to {to}, ",
+                is = case.tense("is", "was")
+            ),
         ),
         _ => (format!("to {to}"), String::new()),
     };
@@ -124,9 +127,9 @@ fn describe(case: &Case, path: &BadPath) -> Description {
         headline: format!(
             "the path {way} {} packets",
             if path.loss.is_some() {
-                "loses"
+                case.tense("loses", "lost")
             } else {
-                "delays"
+                case.tense("delays", "delayed")
             }
         ),
         why: format!("{example}{}{since}; {others}", evidence.join(", and ")),

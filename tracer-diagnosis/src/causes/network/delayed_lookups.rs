@@ -43,7 +43,9 @@ pub fn explain_with<'a>(
             case.tense("delays", "delayed")
         ),
         why: format!(
-            "the server is not slow: on node {node}, each answer left its socket within {PROMPT_ANSWER} s of the query"
+            "the server {is} not slow: on node {node}, each answer left its socket within \
+             {PROMPT_ANSWER} s of the query",
+            is = case.tense("is", "was")
         ),
         unknown: Some("where on the way the packets wait".into()),
         commands: vec![Command::check("tc -s qdisc").note(advice)],

@@ -67,9 +67,9 @@ fn timeout(case: &Case, idle: f64) -> Description {
             case.servers()
         ),
         why: format!(
-            "the server {} connections that have been idle for {time}, and {requests}; make the \
-             client's keep-alive time shorter than the server's",
-            case.tense("closes", "closed")
+            "the server {} connections that have been idle for {time}, and {requests}{advice}",
+            case.tense("closes", "closed"),
+            advice = case.advice("; make the client's keep-alive time shorter than the server's")
         ),
         unknown: Some("whether the client repeats such requests".into()),
         commands: vec![case.events()],
@@ -88,8 +88,7 @@ fn forgotten(case: &Case, idle: f64) -> Description {
         ),
         why: format!(
             "only connections that had been idle for {} or more {}, and new ones {}, as with a \
-             NAT, load balancer or firewall; let the client send TCP keepalives every {half} s, \
-             or close idle connections sooner",
+             NAT, load balancer or firewall{advice}",
             span(idle),
             if is_reset {
                 case.tense("are reset", "were reset")
@@ -97,6 +96,10 @@ fn forgotten(case: &Case, idle: f64) -> Description {
                 case.tense("get no answer", "got no answer")
             },
             case.tense("work", "worked"),
+            advice = case.advice(&format!(
+                "; let the client send TCP keepalives every {half} s, or close idle connections \
+                 sooner"
+            ))
         ),
         unknown: Some(String::from(
             "which device it is, and its timeout, which may be shorter; if this happens only \

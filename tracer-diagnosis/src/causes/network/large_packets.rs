@@ -71,9 +71,15 @@ fn describe(case: &Case) -> Description {
         format!(
             "{} again and again and none {}, while the small packets of new connections {arrive}",
             if end.is_of_server() {
-                "the server sends its answers"
+                case.tense(
+                    "the server sends its answers",
+                    "the server sent its answers",
+                )
             } else {
-                "the client sends its requests"
+                case.tense(
+                    "the client sends its requests",
+                    "the client sent its requests",
+                )
             },
             case.tense("arrives", "arrived")
         )

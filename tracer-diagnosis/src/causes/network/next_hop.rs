@@ -67,7 +67,11 @@ fn describe(case: &Case) -> Description {
             .is_some()
     };
     let full = if Family::ALL.into_iter().any(is_full) {
-        format!(", and a neighbour table of {} is full", case.here())
+        format!(
+            ", and a neighbour table of {} {is} full",
+            case.here(),
+            is = case.tense("is", "was")
+        )
     } else {
         String::new()
     };

@@ -183,10 +183,10 @@ fn wrong_mac(case: &Case, device: &str, tunnel: &Tunnel) -> Description {
         ),
         why: format!(
             "the tunnel {device} ({}) dropped {} for another MAC address, and took none; that \
-             address changes when the device is created again, so restart the network plugin on \
-             the other nodes",
+             address changes when the device is created again{advice}",
             kind(tunnel),
-            counted(tunnel.for_other_hosts, "packet", "packets")
+            counted(tunnel.for_other_hosts, "packet", "packets"),
+            advice = case.advice(", so restart the network plugin on the other nodes")
         ),
         unknown: Some("which address the other nodes use".into()),
         commands: vec![
@@ -215,7 +215,10 @@ fn of_tunnel(case: &Case, device: &str, tunnel: &Tunnel) -> Description {
         format!(" to {}", list(nodes.iter()))
     };
     let itself = if silences().any(|(_, of)| of.node_answers) {
-        "; connections outside the tunnel are answered"
+        case.tense(
+            "; connections outside the tunnel are answered",
+            "; connections outside the tunnel were answered",
+        )
     } else {
         ""
     };

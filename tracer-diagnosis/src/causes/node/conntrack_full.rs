@@ -146,7 +146,7 @@ fn describe(case: &Case, has_dropped: bool) -> Description {
             "it has {entries}{holders}, so the kernel drops new connections unless it can evict \
              an entry"
         );
-        ("is full", why, vec![raise])
+        (case.tense("is full", "was full"), why, vec![raise])
     } else {
         let why =
             format!("it has {entries}{holders}; once it is full, the kernel drops new connections");

@@ -97,12 +97,15 @@ fn describe(case: &Case, device: &str, link: Option<&PodLink>) -> Description {
             ],
         ),
         Some(link) if link.disabled_bridge.is_some() => (
-            format!("it {is} switched off, and it is the bridge of {}", link.pod),
+            format!(
+                "it {is} switched off, and it {is} the bridge of {}",
+                link.pod
+            ),
             vec![switch_on(&quoted, &[])],
         ),
         Some(link) if link.disabled => (
             format!(
-                "it {is} switched off, and it is the node's end of the link of {}",
+                "it {is} switched off, and it {is} the node's end of the link of {}",
                 link.pod
             ),
             vec![

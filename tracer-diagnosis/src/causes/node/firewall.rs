@@ -171,9 +171,11 @@ fn describe(case: &Case, is_rejected: bool) -> Description {
         .is_some_and(|at| case.evidence.is_dns_cache(at));
     let untracked = if is_answer && is_cache {
         ". The cache's packets bypass connection tracking, so a rule that admits only established \
-         connections misses its answers: allow packets from its address"
+         connections misses its answers"
+            .to_owned()
+            + case.advice(": allow packets from its address")
     } else {
-        ""
+        String::new()
     };
     let may_be_proxy =
         case.main().lookup_cause().is_some() && case.evidence.data_path().is(Plugin::Cilium);

@@ -166,7 +166,8 @@ fn full(case: &Case, family: Family) -> Description {
     } else {
         let drops = case.tense("drops", "dropped");
         let why = format!(
-            "the kernel {drops} packets to new neighbours{held}; raise gc_thresh3 or move pods"
+            "the kernel {drops} packets to new neighbours{held}{advice}",
+            advice = case.advice("; raise gc_thresh3 or move pods")
         );
         (case.tense("is", "was"), why, raise(case, family))
     };

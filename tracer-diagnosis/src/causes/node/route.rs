@@ -63,9 +63,10 @@ fn to_own_pod<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Expla
             link.pod
         ),
         why: format!(
-            "the pod is behind {}, but packets for {address} {} the default route",
+            "the pod {is} behind {}, but packets for {address} {} the default route",
             link.device,
-            case.tense("take", "took")
+            case.tense("take", "took"),
+            is = case.tense("is", "was")
         ),
         commands: vec![
             Command::check(format!("ip route get {address}"))
@@ -102,8 +103,13 @@ fn without_gateway<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<
             case.servers()
         ),
         why: format!(
-            "{to} is a pod on node {node}, but a /{bits} route looks for it directly on {device}, \
-             where nobody answers for it; the routes to ranges nearby have a gateway"
+            "{to} {is} a pod on node {node}, but a /{bits} route {looks} for it directly on \
+             {device}, where nobody {answers} for it; the routes to ranges nearby {have} a \
+             gateway",
+            is = case.tense("is", "was"),
+            looks = case.tense("looks", "looked"),
+            answers = case.tense("answers", "answered"),
+            have = case.tense("have", "had")
         ),
         commands: vec![
             Command::check(format!("ip route get {to}; ip route")).note(ADDED_BY_PLUGIN),
@@ -135,12 +141,19 @@ fn by_default_route<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option
                     .collect();
                 let proof = match (tunnel, similar) {
                     (Some(tunnel), _) => {
-                        format!("the tunnel {tunnel} is switched off, which removes its routes")
+                        format!(
+                            "the tunnel {tunnel} {is} switched off, which removes its routes",
+                            is = case.tense("is", "was")
+                        )
                     }
-                    (None, 0) => "the node has a tunnel for the pods of other nodes".to_owned(),
+                    (None, 0) => format!(
+                        "the node {has} a tunnel for the pods of other nodes",
+                        has = case.tense("has", "had")
+                    ),
                     (None, &similar) => format!(
-                        "it has routes of their own for {} nearby",
-                        counted(similar as u64, "range", "ranges")
+                        "it {has} routes of their own for {} nearby",
+                        counted(similar as u64, "range", "ranges"),
+                        has = case.tense("has", "had")
                     ),
                 };
                 Description {

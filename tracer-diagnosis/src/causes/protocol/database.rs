@@ -18,10 +18,11 @@ pub fn login(ends: &Ends) -> Words {
     };
     Words {
         headline: format!(
-            "{} refuses the login of {}{}",
+            "{} {refuses} the login of {}{}",
             ends.server,
             ends.client,
-            ends.reason()
+            ends.reason(),
+            refuses = ends.case.tense("refuses", "refused")
         ),
         meaning: meaning.to_owned(),
         unknown: "the user and the database: tracer reads only the error's code",
@@ -38,8 +39,10 @@ pub fn limit(ends: &Ends) -> Words {
     };
     Words {
         headline: format!(
-            "{} is at its connection limit, and refuses new clients",
-            ends.server
+            "{} {is} at its connection limit, and {refuses} new clients",
+            ends.server,
+            is = ends.case.tense("is", "was"),
+            refuses = ends.case.tense("refuses", "refused")
         ),
         meaning: format!("The setting is {setting}"),
         unknown: "the value of the limit, and whether the clients' pools are too large or leak connections",
@@ -49,7 +52,12 @@ pub fn limit(ends: &Ends) -> Words {
 
 pub fn left(ends: &Ends) -> Words {
     Words {
-        headline: format!("{} has no password for its login at {}", ends.client, ends.server),
+        headline: format!(
+            "{} {} no password for its login at {}",
+            ends.client,
+            ends.case.tense("has", "had"),
+            ends.server
+        ),
         meaning: "No query of this client got an answer. A client does this if it has no password, or lacks the server's authentication method".to_owned(),
         unknown: "whether the client wants to log in: a health check such as pg_isready looks the same",
         log: Side::Client,

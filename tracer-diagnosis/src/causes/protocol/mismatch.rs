@@ -13,8 +13,10 @@ const WHICH_END: &str = "which setting is wrong: the client's scheme or port, a 
 pub fn tls_to_plain(ends: &Ends) -> Words {
     Words {
         headline: format!(
-            "{} sends TLS to a plain port of {}",
-            ends.client, ends.server
+            "{} {sends} TLS to a plain port of {}",
+            ends.client,
+            ends.server,
+            sends = ends.case.tense("sends", "sent")
         ),
         meaning: "This happens if a URL has https:// in place of http://".to_owned(),
         unknown: WHICH_END,
@@ -31,8 +33,10 @@ pub fn plain_to_tls(ends: &Ends) -> Words {
     };
     Words {
         headline: format!(
-            "{} sends plain requests to a TLS port of {}",
-            ends.client, ends.server
+            "{} {sends} plain requests to a TLS port of {}",
+            ends.client,
+            ends.server,
+            sends = ends.case.tense("sends", "sent")
         ),
         meaning: format!("{evidence}This happens if a URL has http:// in place of https://"),
         unknown: WHICH_END,

@@ -15,7 +15,10 @@ const ENCRYPTED: &str =
 
 pub fn client_alert(ends: &Ends) -> Words {
     let (Ends { client, server, .. }, alert) = (ends, ends.main().alert());
-    let rejects = format!("{client} rejects the TLS certificate of {server}");
+    let rejects = format!(
+        "{client} {rejects} the TLS certificate of {server}",
+        rejects = ends.case.tense("rejects", "rejected")
+    );
     let (headline, meaning) = match alert {
         Some(45) => (
             rejects + &ends.reason(),
@@ -50,16 +53,25 @@ pub fn client_alert(ends: &Ends) -> Words {
 
 pub fn server_alert(ends: &Ends) -> Words {
     let (Ends { client, server, .. }, alert) = (ends, ends.main().alert());
-    let refuses = format!("{server} refuses the TLS handshake{}", ends.reason());
+    let refuses = format!(
+        "{server} {refuses} the TLS handshake{}",
+        ends.reason(),
+        refuses = ends.case.tense("refuses", "refused")
+    );
     let (headline, meaning) = match (alert, step(ends)) {
         _ if ends.main().lacks_certificate() || alert == Some(116) => (
-            format!("{server} asks for a TLS client certificate; {client} sends none"),
+            format!(
+                "{server} {asks} for a TLS client certificate; {client} {sends} none",
+                asks = ends.case.tense("asks", "asked"),
+                sends = ends.case.tense("sends", "sent")
+            ),
             "",
         ),
         (Some(42..=46 | 48), _) => (
             format!(
-                "{server} rejects the client's TLS certificate{}",
-                ends.reason()
+                "{server} {rejects} the client's TLS certificate{}",
+                ends.reason(),
+                rejects = ends.case.tense("rejects", "rejected")
             ),
             "",
         ),
@@ -88,8 +100,10 @@ pub fn server_alert(ends: &Ends) -> Words {
 pub fn left(ends: &Ends) -> Words {
     Words {
         headline: format!(
-            "{} rejects the TLS certificate of {}",
-            ends.client, ends.server
+            "{} {rejects} the TLS certificate of {}",
+            ends.client,
+            ends.server,
+            rejects = ends.case.tense("rejects", "rejected")
         ),
         meaning: format!(
             "No request of this client got an answer. Some clients close like this for {REASONS}"

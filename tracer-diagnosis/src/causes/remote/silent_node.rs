@@ -279,8 +279,9 @@ fn of_tunnel(
     let node = &case.evidence.counters.snapshot.node;
     Description {
         headline: format!(
-            "nothing comes back through the tunnel to or from node {}",
-            list(suspect.nodes.iter())
+            "nothing {comes} back through the tunnel to or from node {}",
+            list(suspect.nodes.iter()),
+            comes = case.tense("comes", "came")
         ),
         why: format!(
             "{}. Seen from {node}: {}",
@@ -308,7 +309,10 @@ fn describe(case: &Case, suspect: &Suspect, own: Option<Node>) -> Description {
         let pair =
             is_pair.then(|| format!("calls between nodes {callers} and {nodes} get no answer"));
         (
-            pair.unwrap_or(format!("node {nodes} does not answer other nodes")),
+            pair.unwrap_or(format!(
+                "node {nodes} {does} not answer other nodes",
+                does = case.tense("does", "did")
+            )),
             format!("describe node {}", argument(&nodes)),
         )
     } else {

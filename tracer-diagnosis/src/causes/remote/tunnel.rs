@@ -143,7 +143,7 @@ pub(super) fn explain(found: Comparison<'_>) -> Explanation<'_> {
     let explanation = Explanation {
         reached: Some((Hop::Network, "the packets went into the tunnel")),
         scope: "tunnel",
-        ..Explanation::observed(id, hop, Blame::Elsewhere, move |_| describe(found))
+        ..Explanation::observed(id, hop, Blame::Elsewhere, move |case| describe(case, found))
             .seen_on(found.to)
     };
     if found.is_broken() {
@@ -155,6 +155,7 @@ pub(super) fn explain(found: Comparison<'_>) -> Explanation<'_> {
 }
 
 fn describe(
+    case: &Case,
     Comparison {
         from,
         sent,
@@ -164,31 +165,53 @@ fn describe(
 ) -> Description {
     let (headline, seen, command) = match end {
         End::Missing => (
-            format!("node {to} lacks the tunnel device {}", sent.device),
-            format!("{to} has no such device; restart its network plugin, which creates it"),
+            format!(
+                "node {to} {lacks} the tunnel device {}",
+                sent.device,
+                lacks = case.tense("lacks", "lacked")
+            ),
+            format!(
+                "{to} {has} no such device{advice}",
+                advice = case.advice("; restart its network plugin, which creates it"),
+                has = case.tense("has", "had")
+            ),
             Command::check(format!("ip -d link show type {}", argument(&sent.kind))),
         ),
         End::Disabled(end) => (
-            format!("the tunnel device {} of node {to} is down", end.device),
-            format!("{} on {to} is switched off", end.device),
+            format!(
+                "the tunnel device {} of node {to} {is} down",
+                end.device,
+                is = case.tense("is", "was")
+            ),
+            format!(
+                "{} on {to} {is} switched off",
+                end.device,
+                is = case.tense("is", "was")
+            ),
             Command::check(format!("ip -d link show {}", argument(&end.device))),
         ),
         End::WrongMac(end) => (
             format!(
-                "packets reach {} on node {to} with a wrong MAC address",
-                end.device
+                "packets {reach} {} on node {to} with a wrong MAC address",
+                end.device,
+                reach = case.tense("reach", "reached")
             ),
             format!(
-                "{} on {to} dropped {} for another MAC address, and accepted none; restart the network plugin, so that the \
-                 nodes learn the current address",
+                "{} on {to} dropped {} for another MAC address, and accepted none{advice}",
                 end.device,
-                counted(end.for_other_hosts, "packet", "packets")
+                counted(end.for_other_hosts, "packet", "packets"),
+                advice = case.advice(
+                    "; restart the network plugin, so that the nodes learn the current address"
+                )
             ),
             Command::check(format!("ip link show {}", argument(&end.device)))
                 .note("compare it with the output of ip neigh and bridge fdb on another node"),
         ),
         End::Silent(end) => (
-            format!("tunnel packets are lost between nodes {from} and {to}"),
+            format!(
+                "tunnel packets {are} lost between nodes {from} and {to}",
+                are = case.tense("are", "were")
+            ),
             format!(
                 "{} on {to} has received nothing for {}",
                 end.device,

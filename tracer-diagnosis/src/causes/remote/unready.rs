@@ -65,15 +65,21 @@ pub(super) fn explain<'a>(flow: &Flow<'a>, ports: &ClosedPorts<'a>) -> Option<Ex
             all => list(all.iter().map(ToString::to_string)),
         };
         let refuses = format!(
-            "refuses connections at port {port}, which its readiness probe calls, and listens on \
-             {listeners}"
+            "{refuses} connections at port {port}, which its readiness probe calls, and {listens} \
+             on {listeners}",
+            refuses = case.tense("refuses", "refused"),
+            listens = case.tense("listens", "listened")
         );
         if is_on_loopback {
             description.why = format!(
-                "it {refuses}; bind it to 0.0.0.0 or [::]. {}",
-                capital(&description.headline)
+                "it {refuses}{advice}. {}",
+                capital(&description.headline),
+                advice = case.advice("; bind it to 0.0.0.0 or [::]")
             );
-            description.headline = format!("{pod} listens at port {port} on loopback only");
+            description.headline = format!(
+                "{pod} {listens} at port {port} on loopback only",
+                listens = case.tense("listens", "listened")
+            );
         } else {
             description.why = format!("{}. The pod {refuses}", description.why);
         }

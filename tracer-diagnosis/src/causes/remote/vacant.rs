@@ -93,7 +93,10 @@ fn describe(
             None,
         ),
         None => (
-            format!("clients {call} {address}, which no pod has"),
+            format!(
+                "clients {call} {address}, which no pod {has}",
+                has = case.tense("has", "had")
+            ),
             format!(
                 "the address is in the range of node {node}, and none of its pods has it: usually the pod was deleted"
             ),

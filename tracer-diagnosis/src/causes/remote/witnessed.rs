@@ -32,8 +32,12 @@ pub(super) fn explain<'a>(flow: &Flow<'a>, sighting: Sighting<'a>) -> Option<Exp
     let sends = sends.filter(|_| hop == Some(Hop::ServerPod));
     let describe = move |case: &Case| {
         let mut description = there(case, sighting);
-        let sends =
-            sends.map(|(service, to)| format!("Service {service} sends the calls to {to}; "));
+        let sends = sends.map(|(service, to)| {
+            format!(
+                "Service {service} {sends} the calls to {to}; ",
+                sends = case.tense("sends", "sent")
+            )
+        });
         description.why = format!(
             "{}{}. {}",
             sends.unwrap_or_default(),
@@ -65,6 +69,7 @@ fn there(case: &Case, Sighting { witness, .. }: Sighting) -> Description {
     let symptoms: Vec<&Symptom> = witness.fault.symptoms().collect();
     let case = Case {
         is_over: case.is_over,
+        is_repaired: case.is_repaired,
         is_elsewhere: true,
         directory: case.directory,
         ..Case::of(witness.node.evidence, &symptoms)
@@ -202,8 +207,10 @@ fn of_selector<'a>(
         );
         if is_wrong {
             let (selects, port) = (case.tense("selects", "selected"), address.port());
-            description.headline =
-                format!("Service {service} also {selects} {pod}, which lacks port {port}");
+            description.headline = format!(
+                "Service {service} also {selects} {pod}, which {lacks} port {port}",
+                lacks = case.tense("lacks", "lacked")
+            );
             let labels = Command::of_object("get pod", pod, " --show-labels")
                 .map(|of| of.note("narrow the selector, or change these labels"));
             description.commands.splice(0..0, labels);

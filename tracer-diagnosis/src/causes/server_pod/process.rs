@@ -80,16 +80,21 @@ fn describe(
         Some(limit) => (
             format!("the process of {pod} {is} out of file descriptors"),
             format!(
-                "\"{comm}\" (PID {pid}) has reached its limit of {} open files, so it {} accept connections{waiting}",
+                "\"{comm}\" (PID {pid}) {has} reached its limit of {} open files, so it {} accept \
+                 connections{waiting}",
                 count(limit),
-                case.tense("cannot", "could not")
+                case.tense("cannot", "could not"),
+                has = case.tense("has", "had")
             ),
             Command::check(format!("ls -l /proc/{pid}/fd"))
                 .note("find the leak, or raise the limit"),
         ),
         None => (
             format!("the process of {pod} {is} stopped"),
-            format!("a signal or a debugger has stopped \"{comm}\" (PID {pid}){waiting}"),
+            format!(
+                "a signal or a debugger {has} stopped \"{comm}\" (PID {pid}){waiting}",
+                has = case.tense("has", "had")
+            ),
             // By the time of an undo, another process may have the ID.
             Command::change(
                 format!("kill -CONT {pid}"),

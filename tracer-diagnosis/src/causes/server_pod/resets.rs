@@ -62,14 +62,16 @@ fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanat
     let is_fault = known.is_some_and(|(.., is_fault)| is_fault)
         || symptom.are_lasting_resets
         || symptom.is_below_threshold && is_every_try(evidence, symptom);
-    let describe = move |case: &Case| Description {
+    let describe =
+        move |case: &Case| {
+            Description {
         headline: format!(
             "{} {} established connections",
             case.servers(),
             case.tense("resets", "reset")
         ),
         why: known.map_or_else(
-            || format!("its kernel's reason is {reason}"),
+            || format!("its kernel's reason {is} {reason}", is = case.tense("is", "was")),
             |(_, why, _)| why.to_owned(),
         ) + &of_resets(case, local_closer(case.evidence, case.main()).as_deref()),
         unknown: (reason == "tcp_abort_on_close" && is_fault).then(|| {
@@ -79,7 +81,8 @@ fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanat
         }),
         commands: log(case),
         ..Description::default()
-    };
+    }
+        };
     let blame = if is_fault {
         Blame::Involved
     } else {
@@ -101,7 +104,10 @@ fn unknown_connection(case: &Case) -> Description {
             case.tense("resets", "reset"),
             case.tense("does", "did")
         ),
-        why: "its kernel has no socket for them".into(),
+        why: format!(
+            "its kernel {has} no socket for them",
+            has = case.tense("has", "had")
+        ),
         unknown: Some(
             "why: the process has restarted, the packets now reach another backend, or one came \
              with an address that was not translated back"

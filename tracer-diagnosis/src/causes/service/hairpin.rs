@@ -65,9 +65,12 @@ fn of_pod<'a>(
             ),
             Some(link) => (
                 format!(
-                    "the bridge sends no packet back through its port {}, whose hairpin mode is \
-                     off; set hairpinMode in the network plugin",
-                    link.device
+                    "the bridge {sends} no packet back through its port {}, whose hairpin mode \
+                     {is} off{advice}",
+                    link.device,
+                    advice = case.advice("; set hairpinMode in the network plugin"),
+                    sends = case.tense("sends", "sent"),
+                    is = case.tense("is", "was")
                 ),
                 {
                     let set = format!("bridge link set dev {} hairpin", argument(&link.device));
@@ -76,9 +79,11 @@ fn of_pod<'a>(
                 },
             ),
             None => (
-                "the node sends the calls back to the same pod, which takes them only if the node \
-                 also masquerades their source"
-                    .to_owned(),
+                format!(
+                    "the node {sends} the calls back to the same pod, which takes them only if \
+                     the node also masquerades their source",
+                    sends = case.tense("sends", "sent")
+                ),
                 vec![Command::check(
                     plugin::list_rules(
                         case.evidence,

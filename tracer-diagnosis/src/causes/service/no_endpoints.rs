@@ -78,9 +78,13 @@ fn describe(case: &Case, service: &str, state: Option<&ServiceState>) -> Descrip
             labels,
         }) => {
             let selector = selector.join(",");
-            let nearest = pod
-                .as_ref()
-                .map(|pod| format!("; the nearest labels are {}, of {pod}", labels.join(",")));
+            let nearest = pod.as_ref().map(|pod| {
+                format!(
+                    "; the nearest labels {are} {}, of {pod}",
+                    labels.join(","),
+                    are = case.tense("are", "were")
+                )
+            });
             let why =
                 format!("it {has} no ready endpoints, because no pod {has} the labels {selector}");
             if *had_pods {
@@ -103,7 +107,9 @@ fn describe(case: &Case, service: &str, state: Option<&ServiceState>) -> Descrip
                     ),
                     format!(
                         "{why}{}",
-                        nearest.as_deref().unwrap_or("; no pod has similar ones")
+                        nearest.as_deref().unwrap_or(
+                            case.tense("; no pod has similar ones", "; no pod had similar ones")
+                        )
                     ),
                     Some(Command::kubectl(&format!(
                         "get pods -n {namespace} --show-labels"

@@ -109,18 +109,22 @@ fn describe(case: &Case, state: &ServiceState, service: Option<&str>) -> Descrip
                 target.replace(' ', "_")
             ),
             format!(
-                "that name is the targetPort of its port {port}, so the node {has} no port to \
-                 send the calls to"
+                "that name {is} the targetPort of its port {port}, so the node {has} no port to \
+                 send the calls to",
+                is = case.tense("is", "was")
             ),
         ),
         ServiceState::NoLocalPod { external, pods } => (
             format!("the Service {name} {has} no pod on {node}"),
             format!(
-                "its {}TrafficPolicy is Local, so the node {} not use its {} elsewhere; run a pod \
-                 on each node that gets calls, or set the policy to Cluster",
+                "its {}TrafficPolicy {is} Local, so the node {} not use its {} elsewhere{advice}",
                 if *external { "external" } else { "internal" },
                 case.tense("does", "did"),
                 ready(*pods),
+                advice = case.advice(
+                    "; run a pod on each node that gets calls, or set the policy to Cluster"
+                ),
+                is = case.tense("is", "was")
             ),
         ),
         ServiceState::NotTranslated { pods, .. } => {
@@ -135,7 +139,10 @@ fn describe(case: &Case, state: &ServiceState, service: Option<&str>) -> Descrip
                     case.tense("is", "was down or")
                 ),
                 Some(of) => daemons::words(of, &case.evidence.counters.snapshot.node),
-                None => format!("{proxy} on it is down or behind"),
+                None => format!(
+                    "{proxy} on it {is} down or behind",
+                    is = case.tense("is", "was")
+                ),
             };
             let namespaces = if proxy == "kube-proxy" {
                 "-n kube-system"

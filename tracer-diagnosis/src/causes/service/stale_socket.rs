@@ -86,9 +86,9 @@ fn describe(case: &Case, last: &Failure, backend: SocketAddr, port: u16) -> Desc
             case.tense("keeps", "kept")
         ),
         why: format!(
-            "its socket at port {port} still {} to {backend}, {history}{translation}. Reload or restart the application, so \
-             that it opens a new one",
+            "its socket at port {port} still {} to {backend}, {history}{translation}{advice}",
             case.tense("sends", "sent"),
+            advice = case.advice(". Reload or restart the application, so that it opens a new one")
         ),
         commands: show,
         figures: figures([("backend", json!(backend)), ("client_port", json!(port))]),

@@ -14,6 +14,7 @@ use crate::words::{argument, counted, list, parse_time};
 
 /// The parts of the sentences.
 struct Words<'a> {
+    case: &'a Case<'a>,
     fact: &'a MissingName,
     /// `shop/cart asks`.
     asks: String,
@@ -42,6 +43,7 @@ pub(super) fn describe(case: &Case, reason: Reason, fact: &MissingName) -> Descr
     };
     let found = fact.found.as_ref();
     let words = Words {
+        case,
         fact,
         asks: verb("asks", "ask", "asked"),
         gets: verb("gets", "get", "got"),
@@ -91,11 +93,7 @@ pub(super) fn describe(case: &Case, reason: Reason, fact: &MissingName) -> Descr
         headline,
         why,
         unknown: unknown.map(str::to_owned),
-        commands: words
-            .commands(case, reason)
-            .into_iter()
-            .chain([events])
-            .collect(),
+        commands: words.commands(reason).into_iter().chain([events]).collect(),
         figures: figures([
             (
                 "name",
@@ -121,6 +119,7 @@ impl Words<'_> {
     /// The headline and the reason, if a Service explains the failure.
     fn of_service(&self, reason: Reason) -> Option<(String, String)> {
         let Self {
+            case,
             fact,
             asks,
             name,
@@ -141,30 +140,38 @@ impl Words<'_> {
                 (
                     format!("{asks} for a Service in the wrong namespace"),
                     format!(
-                        "{name} does not exist (NXDOMAIN), but there is a Service \
-                         {service}{more}: use {suggestion}"
+                        "{name} {does} not exist (NXDOMAIN), but there {is} a Service \
+                         {service}{more}: use {suggestion}",
+                        does = case.tense("does", "did"),
+                        is = case.tense("is", "was")
                     ),
                 )
             }
             Reason::Misspelled => (
                 format!("{asks} for a Service by a wrong name"),
                 format!(
-                    "{name} does not exist (NXDOMAIN). The nearest is Service {service}: use \
-                     {suggestion}"
+                    "{name} {does} not exist (NXDOMAIN). The nearest is Service {service}: use \
+                     {suggestion}",
+                    does = case.tense("does", "did")
                 ),
             ),
             Reason::NotReady => (
-                format!("{asks} for a headless Service whose pod is not ready"),
+                format!(
+                    "{asks} for a headless Service whose pod {is} not ready",
+                    is = case.tense("is", "was")
+                ),
                 if self.relation == Some(Relation::NoSuchHost) && starts_with_address(&fact.qname) {
                     format!(
-                        "{name} has no address, because Service {service} has no ready pod with \
-                         the address in that name, or that pod has a host name of its own"
+                        "{name} {has} no address, because Service {service} {has} no ready pod \
+                         with the address in that name, or that pod {has} a host name of its own",
+                        has = case.tense("has", "had")
                     )
                 } else if self.relation == Some(Relation::NoSuchHost) {
                     format!(
-                        "{name} has no address, because Service {service} has no ready pod with \
-                         that host name. Such names need a headless Service, and a StatefulSet \
-                         whose serviceName is that Service"
+                        "{name} {has} no address, because Service {service} {has} no ready pod \
+                         with that host name. Such names need a headless Service, and a \
+                         StatefulSet whose serviceName is that Service",
+                        has = case.tense("has", "had")
                     )
                 } else if self
                     .fact
@@ -172,21 +179,26 @@ impl Words<'_> {
                     .as_ref()
                     .is_some_and(|of| of.publishes_unready)
                 {
-                    format!("{name} has no address, because no pod of Service {service} has one")
+                    format!(
+                        "{name} {has} no address, because no pod of Service {service} {has} one",
+                        has = case.tense("has", "had")
+                    )
                 } else {
                     format!(
-                        "{name} has no address, because Service {service} has no ready pod. If \
-                         its pods must find each other before they are ready, set \
-                         publishNotReadyAddresses"
+                        "{name} {has} no address, because Service {service} {has} no ready pod. \
+                         If its pods must find each other before they are ready, set \
+                         publishNotReadyAddresses",
+                        has = case.tense("has", "had")
                     )
                 },
             ),
             Reason::NotSearched if self.relation.is_none() => (
                 format!("{asks} for a short name without the search list"),
                 format!(
-                    "the resolver tried {name} only as it is written, which does not exist \
+                    "the resolver tried {name} only as it is written, which {does} not exist \
                      (NXDOMAIN). nginx does that: use the full name of the Service, with its \
-                     namespace and the cluster's domain"
+                     namespace and the cluster's domain",
+                    does = case.tense("does", "did")
                 ),
             ),
             Reason::NotSearched => (
@@ -198,10 +210,17 @@ impl Words<'_> {
                 ),
             ),
             Reason::UnknownToDns => (
-                "the cluster's DNS does not know a Service that exists".to_owned(),
                 format!(
-                    "the API server has Service {service}, but {server} answers that {name} does \
-                     not exist (NXDOMAIN)"
+                    "the cluster's DNS {does} not know a Service that {exists}",
+                    does = case.tense("does", "did"),
+                    exists = case.tense("exists", "existed")
+                ),
+                format!(
+                    "the API server {has} Service {service}, but {server} {answers} that {name} \
+                     {does} not exist (NXDOMAIN)",
+                    has = case.tense("has", "had"),
+                    answers = case.tense("answers", "answered"),
+                    does = case.tense("does", "did")
                 ),
             ),
             _ => return None,
@@ -211,6 +230,7 @@ impl Words<'_> {
     /// The same for the other reasons.
     fn of_resolver(&self, reason: Reason) -> (String, String) {
         let Self {
+            case,
             fact,
             asks,
             gets,
@@ -231,46 +251,71 @@ impl Words<'_> {
         };
         match reason {
             Reason::OutsideResolver => (
-                format!("{asks} a resolver that does not know cluster names"),
                 format!(
-                    "{name} was asked at {server}, which is not the cluster's DNS. {}",
+                    "{asks} a resolver that {does} not know cluster names",
+                    does = case.tense("does", "did")
+                ),
+                format!(
+                    "{name} was asked at {server}, which {is} not the cluster's DNS. {}",
                     if fact.host_network {
-                        "The pod has hostNetwork: set its dnsPolicy to ClusterFirstWithHostNet"
+                        format!(
+                            "The pod has hostNetwork{}",
+                            case.advice(": set its dnsPolicy to ClusterFirstWithHostNet")
+                        )
                     } else {
-                        "Its resolv.conf lacks the cluster's search domains, as with dnsPolicy \
-                         Default or None: use ClusterFirst, or with hostNetwork \
-                         ClusterFirstWithHostNet"
-                    }
+                        format!(
+                            "Its resolv.conf lacks the cluster's search domains, as with \
+                             dnsPolicy Default or None{}",
+                            case.advice(
+                                ": use ClusterFirst, or with hostNetwork \
+                                 ClusterFirstWithHostNet"
+                            )
+                        )
+                    },
+                    is = case.tense("is", "was")
                 ),
             ),
             Reason::WrongDomain => (
                 format!("{asks} for a Service in the wrong cluster domain"),
                 format!(
-                    "{name} does not exist (NXDOMAIN), and this cluster's domain is {}. {}",
+                    "{name} {does} not exist (NXDOMAIN), and this cluster's domain is {}{}",
                     fact.domain.as_deref().unwrap_or_default(),
                     if fact.form == NameForm::Short {
-                        "The pod's search list has another: correct the kubelet's clusterDomain"
+                        format!(
+                            ". The pod's search list has another{}",
+                            case.advice(": correct the kubelet's clusterDomain")
+                        )
                     } else {
-                        "End the name with that domain, or with \".svc\""
-                    }
+                        case.advice(". End the name with that domain, or with \".svc\"")
+                            .to_owned()
+                    },
+                    does = case.tense("does", "did")
                 ),
             ),
             Reason::SearchStopped => (
                 format!("{gets} an empty answer that ends the search too early"),
                 format!(
-                    "the search domain {} answers {name} with no address instead of NXDOMAIN, so \
-                     the resolver stops before it tries the name itself (musl behaves this way). \
-                     Remove that domain from the node's resolv.conf, or set ndots to 1 in the \
-                     pod's dnsConfig. {WITH_NDOTS_1}",
-                    fact.stopped_at.as_deref().unwrap_or_default()
+                    "the search domain {} {answers} {name} with no address instead of NXDOMAIN, \
+                     so the resolver {stops} before it tries the name itself (musl behaves this \
+                     way){advice}",
+                    fact.stopped_at.as_deref().unwrap_or_default(),
+                    advice = case.advice(&format!(
+                        ". Remove that domain from the node's resolv.conf, or set ndots to 1 in \
+                         the pod's dnsConfig. {WITH_NDOTS_1}"
+                    )),
+                    answers = case.tense("answers", "answered"),
+                    stops = case.tense("stops", "stopped")
                 ),
             ),
             Reason::Truncated => (
                 format!("{gets} truncated answers, with no retry over TCP"),
                 format!(
-                    "the answer of {server} for {names} is too large for UDP and has no records, \
-                     and the resolver does not ask again over TCP. musl retries over TCP since \
-                     1.2.4 (Alpine 3.18)"
+                    "the answer of {server} for {names} {is} too large for UDP and {has} no \
+                     records, and the resolver {does} not ask again over TCP. musl retries over \
+                     TCP since 1.2.4 (Alpine 3.18)",
+                    is = case.tense("is", "was"),
+                    has = case.tense("has", "had"),
+                    does = case.tense("does", "did")
                 ),
             ),
             Reason::Sometimes => (
@@ -279,7 +324,11 @@ impl Words<'_> {
             ),
             Reason::ManyNames => (
                 format!("{gets} no address for many different names"),
-                format!("{server} has none for {names}: {}", fact.answer.label()),
+                format!(
+                    "{server} {has} none for {names}: {}",
+                    fact.answer.label(),
+                    has = case.tense("has", "had")
+                ),
             ),
             // Only the pod's own verdict has these two.
             Reason::Probe => (
@@ -317,6 +366,7 @@ impl Words<'_> {
 
     fn not_found(&self) -> String {
         let Self {
+            case,
             fact,
             name,
             service,
@@ -353,13 +403,14 @@ impl Words<'_> {
             _ => String::new(),
         };
         format!(
-            "{server} has no address for {name}{tried}: {}{of_service}",
-            fact.answer.label()
+            "{server} {has} no address for {name}{tried}: {}{of_service}",
+            fact.answer.label(),
+            has = case.tense("has", "had")
         )
     }
 
-    fn commands(&self, case: &Case, reason: Reason) -> Vec<Command> {
-        let fact = self.fact;
+    fn commands(&self, reason: Reason) -> Vec<Command> {
+        let Self { case, fact, .. } = *self;
         let service = Some(self.service).filter(|of| *of != REDACTED);
         let of_service = |verb| service.and_then(|service| Command::of_object(verb, service, ""));
         let command = match reason {

@@ -69,8 +69,11 @@ pub fn describe(case: &Case, id: &str, closed: Closed) -> Description {
             (
                 format!("{pod} {listens} at port {port} on loopback only"),
                 format!(
-                    "its listener is bound to {same_port}, so it refuses what is sent to its \
-                     address{own}; bind it to 0.0.0.0 or [::]"
+                    "its listener {is} bound to {same_port}, so it {refuses} what {is} sent to \
+                     its address{own}{advice}",
+                    advice = case.advice("; bind it to 0.0.0.0 or [::]"),
+                    is = case.tense("is", "was"),
+                    refuses = case.tense("refuses", "refused")
                 ),
             )
         }
@@ -83,7 +86,10 @@ pub fn describe(case: &Case, id: &str, closed: Closed) -> Description {
             };
             (
                 format!("{pod} {listens} at port {port} {place}"),
-                format!("{why}; its listener is bound to {same_port}"),
+                format!(
+                    "{why}; its listener {is} bound to {same_port}",
+                    is = case.tense("is", "was")
+                ),
             )
         }
         OTHER_PORT => (
@@ -154,9 +160,10 @@ fn general(case: &Case, closed: Closed) -> Description {
                 case.tense("refuse", "refused")
             ),
             why: format!(
-                "the Service has {} and the targetPort {port}, and a reset {} back{mixed}",
+                "the Service {has} {} and the targetPort {port}, and a reset {} back{mixed}",
                 counted(backends.pods as u64, "ready pod", "ready pods"),
-                case.tense("comes", "came")
+                case.tense("comes", "came"),
+                has = case.tense("has", "had")
             ),
             unknown: Some("what the pods listen on: their node knows".into()),
             commands: ask.collect(),
@@ -301,8 +308,9 @@ fn of_service(
             .or(backends.odd_pods.first().map(String::as_str))
             .unwrap_or(pod);
         description.headline = format!(
-            "{called} also {} {odd}, which lacks port {port}",
-            case.tense("selects", "selected")
+            "{called} also {} {odd}, which {lacks} port {port}",
+            case.tense("selects", "selected"),
+            lacks = case.tense("lacks", "lacked")
         );
         description.why = match closed.packet {
             Some(_) => format!(
@@ -338,8 +346,10 @@ fn of_service(
         } else {
             "others".to_owned()
         };
-        description.headline =
-            format!("{called} {sends} to port {port}, but its pods declare {others}");
+        description.headline = format!(
+            "{called} {sends} to port {port}, but its pods {declare} {others}",
+            declare = case.tense("declare", "declared")
+        );
         description.why = format!(
             "{}; their containers declare {}",
             description.why,
