@@ -149,6 +149,8 @@ fn churn(rounds: usize, mut live: impl FnMut(&Agent, &[Pod])) {
     let inodes: BTreeSet<u64> = pods.iter().map(|pod| pod.inode).collect();
     println!("{} pods with {} inodes", pods.len(), inodes.len());
     assert!(inodes.len() < pods.len(), "no inode was reused");
+    // The counters may take 30 s to settle, so the verdicts come first.
+    check_verdicts(&agent, &pods);
     for counter in [LOOKUPS, CONNECTS, DROPS] {
         if counter == DROPS && !has_drop_reasons() {
             tests::skip("drops by reason: kernels before 5.18 have no drop reasons");
@@ -160,7 +162,7 @@ fn churn(rounds: usize, mut live: impl FnMut(&Agent, &[Pod])) {
     earlier.listen(Duration::ZERO);
     events.listen(Duration::ZERO);
     check_events(earlier.seen.iter().chain(&events.seen), &pods, &unseen);
-    check_findings(&agent, &pods);
+    check_timelines(&agent, &pods);
     agent.stop_cleanly();
 }
 
@@ -259,31 +261,40 @@ fn calls_in_timeline(agent: &Agent, pod: &str, from: SystemTime) -> u64 {
     calls.map(|of| of["count"].as_u64().unwrap()).sum()
 }
 
-/// Neither the verdict nor the timeline gives a pod more failed lookups and connects than it made.
-fn check_findings(agent: &Agent, pods: &[Truth]) {
-    let latest: BTreeMap<&str, &Truth> = pods.iter().map(|pod| (&*pod.name, pod)).collect();
-    let mut sums = [0; 2];
-    for (name, pod) in latest {
-        let subject = format!("shop/{name}");
+/// No verdict gives a pod more failed lookups and connects than it made. The newest pods come first, because failures leave the
+/// window after a minute.
+fn check_verdicts(agent: &Agent, pods: &[Truth]) {
+    let mut names = BTreeSet::new();
+    let mut sum = 0;
+    for pod in pods.iter().rev().filter(|pod| names.insert(&pod.name)) {
         // There is no verdict on a pod without any traffic.
-        let verdict = why(agent, &[&subject, "--output=json"]);
-        let live = failed_calls(&serde_json::from_str(&verdict).unwrap_or_default());
-        assert!(live <= 2 * pod.calls, "{pod:?}: {verdict}");
-        let made: u64 = pods
-            .iter()
-            .filter(|of| of.name == name)
-            .map(|of| 2 * of.calls)
-            .sum();
-        let past = calls_in_timeline(agent, name, SystemTime::UNIX_EPOCH);
-        assert!(
-            past <= made,
-            "{name} made {made}: {}",
-            why(agent, &[&subject, "--since=10m"])
-        );
-        sums = [sums[0] + live, sums[1] + past];
+        let verdict = why(agent, &[&format!("shop/{}", pod.name), "--output=json"]);
+        let shown = failed_calls(&serde_json::from_str(&verdict).unwrap_or_default());
+        assert!(shown <= 2 * pod.calls, "{pod:?}: {verdict}");
+        sum += shown;
     }
-    println!("failed calls in the verdicts and in the timelines: {sums:?}");
-    assert!(!sums.contains(&0));
+    println!("failed calls in the verdicts: {sum}");
+    assert!(sum > 0);
+}
+
+/// The same for the timeline, which has all pods with a name.
+fn check_timelines(agent: &Agent, pods: &[Truth]) {
+    let mut made: BTreeMap<&str, u64> = BTreeMap::new();
+    for pod in pods {
+        *made.entry(&pod.name).or_default() += 2 * pod.calls;
+    }
+    let mut sum = 0;
+    for (name, made) in made {
+        let shown = calls_in_timeline(agent, name, SystemTime::UNIX_EPOCH);
+        assert!(
+            shown <= made,
+            "{name} made {made}: {}",
+            why(agent, &[&format!("shop/{name}"), "--since=10m"])
+        );
+        sum += shown;
+    }
+    println!("failed calls in the timelines: {sum}");
+    assert!(sum > 0);
 }
 
 #[test]

@@ -57,24 +57,29 @@ fn policy(span: [u64; 2], host: u8) -> Found {
     found
 }
 
+/// What the agent of a node answers.
+fn history(node: &str, all: &[Found]) -> Value {
+    let own = all.iter().enumerate().filter(|(_, of)| of.node == node);
+    let (entries, open): (Vec<Value>, Vec<Value>) = own
+        .map(|(id, of)| {
+            let [start, mut end] = of.span.map(|second| {
+                let mut entry = of.entry.clone();
+                (entry["finding"], entry["time"]) = (id.into(), at(second).into());
+                entry
+            });
+            end["change"] = if of.has_stopped { "ended" } else { "changed" }.into();
+            end["course"] = of.course.clone();
+            (start, end)
+        })
+        .unzip();
+    json!({"time": at(900), "since": "2026-01-01T00:00:00Z", "entries": entries, "open": open})
+}
+
 fn timeline(about: &str, all: &[Found]) -> Timelines {
     let mut bundle =
         BundleWriter::new(Vec::new(), "it", vec![about.to_owned()], Some("1h")).unwrap();
     for node in ["n1", "n2", "n3"] {
-        let own = all.iter().enumerate().filter(|(_, of)| of.node == node);
-        let (entries, open): (Vec<Value>, Vec<Value>) = own
-            .map(|(id, of)| {
-                let [start, mut end] = of.span.map(|second| {
-                    let mut entry = of.entry.clone();
-                    (entry["finding"], entry["time"]) = (id.into(), at(second).into());
-                    entry
-                });
-                end["change"] = if of.has_stopped { "ended" } else { "changed" }.into();
-                end["course"] = of.course.clone();
-                (start, end)
-            })
-            .unzip();
-        let history = json!({"time": at(900), "since": "2026-01-01T00:00:00Z", "entries": entries, "open": open});
+        let history = history(node, all);
         bundle.answer(node, &[], &format!("{history}\n")).unwrap();
         let history = History::new(serde_json::from_value(history).unwrap(), None).unwrap();
         tracer_reference::schema::assert_fits(
@@ -317,6 +322,12 @@ fn a_client_without_a_count_does_not_get_the_failures_of_others() {
     ] {
         assert_eq!(column(&answer(about, &all)["stories"], "cause").len(), 1);
         assert_eq!(total(about, &all).as_u64(), count, "{about}");
+
+        let stored = serde_json::from_value(history("n1", &all)).unwrap();
+        let history = History::new(stored, about.strip_prefix("pod=")).unwrap();
+        let on_node = json!(since::json(&history, std::time::UNIX_EPOCH));
+        let total = &on_node["stories"][0]["totals"][0]["count"];
+        assert_eq!(total.as_u64(), count, "{about} on its node");
     }
 }
 
