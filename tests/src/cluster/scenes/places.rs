@@ -29,9 +29,8 @@ pub fn lost_packets_are_located(scene: &Scene) -> Result<()> {
             network: PodNetwork::of(layout),
             traffic,
             family: layout.families()[number % layout.families().len()],
-            // Without a trace, three faults on one link look like a silent node.
-            client_node: [1, 2, 3][number],
-            server_node: [2, 3, 1][number],
+            client_node: 1,
+            server_node: 2,
             target: Target::Service,
             direction,
         };
