@@ -119,6 +119,7 @@ pub async fn of_service(api: &Api, service: &Service) -> Directory {
         addresses.iter().map(|address| ServicePort {
             service: service.metadata.full_name(),
             address: address.map(|at| SocketAddr::new(at, port.number)),
+            node_port: port.on_nodes,
             backends: backends(port),
         })
     });

@@ -165,6 +165,10 @@ impl Answers {
                     .map(|of| of.pod)
                     .take(MAIN_PEERS),
             );
+            for stray in cluster.connections.strays.iter().take(MAIN_PEERS) {
+                add(&mut found.services, [stray.service.service.clone()]);
+                found.add_pods(cluster.connections.pod_at(stray.receiver.address.ip()));
+            }
             found
         });
         let mut found = found.unwrap_or_default();

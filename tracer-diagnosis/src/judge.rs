@@ -12,11 +12,11 @@ use crate::evidence::Evidence;
 use crate::explanation::{Blame, Explained};
 use crate::fault::{Scale, Weight, faults};
 use crate::incident::{Incident, Part};
-use crate::locate::{traced::Locator, witness::Witnesses};
+use crate::locate::{contrast, traced::Locator, witness::Witnesses};
 use crate::merge::merge;
 use crate::objects;
 use crate::protocol_errors::ProtocolErrors;
-use crate::symptoms;
+use crate::symptoms::{self, Symptom};
 use crate::trace::{self, Traces};
 use crate::upstream::{self, Upstream};
 use crate::view::{Seen, Views};
@@ -58,7 +58,8 @@ pub fn explain_at<'a>(evidence: &'a Evidence, bar: Bar) -> Views<'a> {
     let snapshot = evidence.counters.snapshot;
     let (node, mut better) = (&*snapshot.node, [Vec::new()]);
     let traces = &trace::Part::all(node, snapshot).collect();
-    let own = explain_on_node(evidence, bar, Locator { node, traces });
+    let symptoms = symptoms::group(evidence);
+    let own = explain_on_node(evidence, symptoms, bar, Locator { node, traces });
     causes::lost::explain(std::slice::from_ref(&own), &mut better);
     let [better] = better;
     if better.is_empty() {
@@ -68,8 +69,13 @@ pub fn explain_at<'a>(evidence: &'a Evidence, bar: Bar) -> Views<'a> {
     }
 }
 
-fn explain_on_node<'a>(evidence: &'a Evidence, bar: Bar, locator: Locator<'_, 'a>) -> Views<'a> {
-    let explained = causes::explain(evidence, symptoms::group(evidence), bar, Some(locator));
+fn explain_on_node<'a>(
+    evidence: &'a Evidence,
+    symptoms: Vec<Symptom<'a>>,
+    bar: Bar,
+    locator: Locator<'_, 'a>,
+) -> Views<'a> {
+    let explained = causes::explain(evidence, symptoms, bar, Some(locator));
     views(evidence, explained, bar)
 }
 
@@ -92,12 +98,14 @@ pub fn judge<T>(cluster: &Cluster, question: &Question, then: impl FnOnce(&Judge
     let traces: &Traces = &(cluster.nodes.iter())
         .flat_map(|of| trace::Part::all(of.name, of.evidence.counters.snapshot))
         .collect();
-    let own: Vec<Views> = cluster
-        .nodes
-        .iter()
-        .map(|node| {
+    let of_nodes = cluster.nodes.iter();
+    let mut symptoms: Vec<Vec<Symptom>> = of_nodes.map(|of| symptoms::group(of.evidence)).collect();
+    contrast::add(cluster, &mut symptoms);
+    let own: Vec<Views> = (cluster.nodes.iter().zip(symptoms))
+        .map(|(node, symptoms)| {
             explain_on_node(
                 node.evidence,
+                symptoms,
                 bar,
                 Locator {
                     node: node.name,

@@ -45,7 +45,9 @@ pub fn parts<'a>(
                 (is_of_node || pods.any(|of| of.node.as_deref() == Some(name)))
                     && !shown.nodes.iter().any(|of| of == name)
             }
-            (None, _) => !shown
+            // These are found only for the subject's Services.
+            (None, Some(_)) => true,
+            (None, None) => !shown
                 .services
                 .iter()
                 .any(|of| Some(&**of) == scope.service()),

@@ -113,6 +113,9 @@ pub struct ServicePort {
     pub service: String,
     /// What clients call. `None` for a headless Service.
     pub address: Option<SocketAddr>,
+    /// The port at which every node takes its calls.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub node_port: Option<u16>,
     /// Its ready endpoints.
     pub backends: Vec<SocketAddr>,
 }

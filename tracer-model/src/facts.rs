@@ -2,6 +2,7 @@
 //! itself.
 
 mod daemons;
+mod destinations;
 mod lifecycle;
 mod load;
 mod names;
@@ -17,6 +18,7 @@ use crate::{change::Change, data_path::DataPath, setting::Setting, trace::Trace}
 
 pub use self::{
     daemons::{DAEMONS, Daemon, DaemonState},
+    destinations::{Destination, Receiver},
     lifecycle::{Lifecycle, PodLife, Vacancy},
     load::{AgentPause, Resource, Shortage},
     names::{
@@ -144,6 +146,9 @@ pub struct NodeFacts {
     /// The node's parts of recent traces, the newest first.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub traces: Vec<Trace>,
+    /// Read only for a recording, and for a question about pods or a Service. The busiest first.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub destinations: Vec<Destination>,
 }
 
 impl NodeFacts {

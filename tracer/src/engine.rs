@@ -12,6 +12,7 @@ mod clues;
 mod collector;
 mod conntrack_full;
 mod conntrack_holders;
+pub(crate) mod destinations;
 mod flows;
 mod follow_ups;
 mod last_owner;

@@ -212,6 +212,8 @@ objects! {
         pub name: String,
         #[serde(rename = "port")]
         pub number: u16,
+        #[serde(rename = "nodePort")]
+        pub on_nodes: Option<u16>,
         pub protocol: String,
     }
 

@@ -74,10 +74,26 @@ pub async fn add(api: &Api, subject: &Subject, answers: &mut Answers) {
     let owners =
         join_all(ports.map(|(namespace, port)| port_owners(&reader, namespace, *port))).await;
     known.port_owners = unique(owners.into_iter().flatten());
+    add_called_services(api, &reader, known).await;
     if involved.has_findings {
         known.changes = super::changes::read(&reader, &services, &pods, &nodes).await;
     }
     known.unread = reader.unread();
+}
+
+/// A proxy calls the endpoints itself, so only their port leads to their Service. Its other endpoints show what works.
+async fn add_called_services(api: &Api, reader: &Reader<'_>, known: &mut Directory) {
+    let owners = known.port_owners.iter().filter_map(|of| of.service.clone());
+    let new = unique(owners.filter(|name| known.services.iter().all(|of| of.service != *name)));
+    let read = async |name: &String| {
+        let service: Service = reader.get(Resource::SERVICES, name).await?;
+        Some(directory::of_service(api, &service).await)
+    };
+    let found = join_all(new.iter().take(MOST_LISTS).map(read)).await;
+    for found in found.into_iter().flatten() {
+        known.services.extend(found.services);
+        known.hosts = unique(known.hosts.drain(..).chain(found.hosts));
+    }
 }
 
 async fn services(reader: &Reader<'_>, involved: &Involved, known: &mut Directory) -> Vec<Service> {

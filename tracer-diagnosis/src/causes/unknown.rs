@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 
 use super::network::{card_losses, large_packets::ping, next_node::way};
 use crate::explanation::UNKNOWN;
+use crate::symptoms::Group;
 use crate::words::{argument, counted};
 
 /// How the other end reacts. Symptoms with different reactions are different faults.
@@ -223,7 +224,7 @@ fn describe(case: &Case, reaction: Reaction) -> Description {
         ),
     };
     let description = Description {
-        headline,
+        headline: contrast(case).unwrap_or(headline),
         why,
         unknown: Some(unknown.to_owned()),
         commands: advice(case, is_here),
@@ -234,6 +235,21 @@ fn describe(case: &Case, reaction: Reaction) -> Description {
     } else {
         description
     }
+}
+
+/// Without a cause, what all failing calls share is the best lead.
+fn contrast(case: &Case) -> Option<String> {
+    let main = case.main();
+    let mut labels = main.groups().iter().filter_map(Group::label);
+    let label = labels.next().filter(|_| !main.is_slow())?;
+    let mut compared = case.symptoms.iter().filter(|of| of.contrast.is_some());
+    compared.all(|of| of.contrast == main.contrast).then(|| {
+        format!(
+            "calls to {} {} only {label}",
+            case.servers(),
+            case.tense("fail", "failed")
+        )
+    })
 }
 
 /// ` from 10.0.0.1 ("host unreachable")`.

@@ -72,14 +72,10 @@ pub(super) fn fit(change: &Change, path: &Path) -> Option<Fit> {
             (may_be_node && !has_arrived && path.policies.is_empty()).then_some(Fit::Node)
         }
         Object::Service { .. } | Object::Endpoints { .. } | Object::Pod { .. } if is_on_way => None,
-        Object::Service { service } => {
-            (path.service == Some(service)).then_some(if is_new { Fit::Server } else { Fit::Calls })
-        }
+        // No call to them can fail before they exist, so their creation says nothing.
+        Object::Service { .. } | Object::Workload { .. } | Object::Pod { .. } if is_new => None,
+        Object::Service { service } => (path.service == Some(service)).then_some(Fit::Calls),
         Object::Endpoints { service, .. } => (path.service == Some(service)).then_some(Fit::Server),
-        // A client's calls cannot fail before it exists, so its creation says nothing.
-        Object::Workload { .. } if is_new => {
-            (lists(&path.servers) && !is_on_way).then_some(Fit::Server)
-        }
         Object::Workload { .. } => {
             (lists(&path.servers) || lists(&path.clients)).then_some(Fit::Workload)
         }

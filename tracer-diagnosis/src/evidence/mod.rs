@@ -16,6 +16,7 @@ pub mod protocol_errors;
 pub mod recoveries;
 pub mod refusals;
 pub mod scanners;
+pub mod workload;
 
 use std::net::{IpAddr, SocketAddr};
 

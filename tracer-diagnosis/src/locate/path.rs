@@ -137,11 +137,14 @@ pub fn span(path: &[Step]) -> Option<[Hop; 2]> {
     Some([first, open.next_back().unwrap_or(first)])
 }
 
-/// False for an inference about a node or the network that the calls are known to have passed. A translated address or an
-/// answer to a lookup may still be wrong.
+/// False for an inference that contradicts a trace or the contrast, or that is about a node or the network which the calls are
+/// known to have passed. A translated address or an answer to a lookup may still be wrong.
 pub fn is_possible(evidence: &Evidence, symptom: &Symptom, cause: &Explanation) -> bool {
     if let Some(fits) = super::traced::fits(symptom, cause) {
         return fits;
+    }
+    if super::contrast::contradicts(symptom, cause) {
+        return false;
     }
     let hop = cause
         .hop

@@ -17,7 +17,6 @@ use crate::incident::{Incident, Part};
 use crate::judge::Question;
 use crate::locate::calls::Calls;
 use crate::locate::client::{self, Client, Hosts};
-use crate::locate::contrast::Population;
 use crate::locate::path::{State, span};
 use crate::symptoms::Symptom;
 use crate::traffic::replicas::Outlier;
@@ -38,7 +37,6 @@ const PODS: usize = 1000;
 pub struct Context<'a> {
     pub cluster: &'a Cluster<'a>,
     pub question: &'a Question<'a>,
-    pub population: &'a Population<'a>,
     pub outliers: &'a [Outlier<'a>],
     /// Few verdicts need them.
     pub hosts: OnceCell<Hosts<'a>>,
@@ -152,15 +150,6 @@ pub fn finding<'a>(chain: &Chain<'a>, context: &Context<'a>) -> Finding {
 pub(super) fn of_incident<'a>(incident: &Incident<'a>, context: &Context<'a>) -> Finding {
     let (lead, counted) = (incident.lead(), incident.counted());
     let is_normal = lead.fault.cause().blame <= Blame::Undecided;
-    let symptoms: Vec<_> = incident
-        .seen()
-        .map(|(node, seen)| (node, seen.symptom))
-        .collect();
-    let groups = if is_normal {
-        Vec::new()
-    } else {
-        context.population.groups(&symptoms)
-    };
     let own: Vec<&Symptom> = lead.fault.symptoms().collect();
     let case = Case {
         pod: lead.pod,
@@ -171,7 +160,13 @@ pub(super) fn of_incident<'a>(incident: &Incident<'a>, context: &Context<'a>) ->
         ..Case::of(lead.node.evidence, &own)
     };
     let mut finding = of_case(&case, &lead.fault);
-    finding.only = only::of(&groups);
+    if !is_normal {
+        finding.only = only::shared(
+            incident
+                .seen()
+                .filter_map(|(_, of)| of.symptom.contrast.as_ref()),
+        );
+    }
     finding.last = incident.parts.iter().filter_map(|of| of.fault.last()).max();
     // The fault has one start, whichever of its pods is asked for.
     let others = incident
@@ -402,6 +397,8 @@ fn line(chain: &Chain) -> Option<String> {
         .chain(servers.values().rev())
         .filter(|of| !of.is_empty());
     let mut hops: Vec<String> = hops.map(|of| list(of.iter())).chain(end).collect();
+    // A sidecar calls its own pod.
+    hops.dedup();
     let Some(upstream) = &chain.upstream else {
         return (!servers.is_empty()).then(|| hops.join(" > "));
     };

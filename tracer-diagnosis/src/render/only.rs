@@ -1,14 +1,30 @@
 //! The group that a fault hits, in words.
 
+use std::collections::HashSet;
+use std::rc::Rc;
+
 use crate::finding::Only;
-use crate::locate::contrast::{Backends, Group};
+use crate::symptoms::{Backends, Group};
 use crate::words::{counted, list, span};
 
 /// Most names that the JSON has of one group.
 const NAMES: usize = 100;
 
-pub(super) fn of(groups: &[Group]) -> Vec<Only> {
-    groups.iter().map(only).collect()
+/// The groups that all these contrasts have. A fault may hit the calls to several Services, which are compared apart.
+pub(super) fn shared<'c, 'a: 'c>(
+    contrasts: impl Iterator<Item = &'c Rc<[Group<'a>]>>,
+) -> Vec<Only> {
+    let mut known = HashSet::new();
+    let distinct = contrasts.filter(|groups| known.insert(Rc::as_ptr(groups).addr()));
+    let all = distinct.map(|groups| groups.iter().map(only).collect::<Vec<_>>());
+    let shared = all.reduce(|mut shared, next| {
+        shared.retain(|own| {
+            next.iter()
+                .any(|of| (of.by, &of.names) == (own.by, &own.names))
+        });
+        shared
+    });
+    shared.unwrap_or_default()
 }
 
 fn successes(counts: Option<Backends>) -> String {
@@ -65,6 +81,26 @@ fn only(group: &Group) -> Only {
                 "pods of the last {}, and none of {}",
                 span(*age),
                 counted(*older as u64, "older pod", "older pods")
+            ),
+        ),
+        Group::FirstSeconds(number, seconds) => (
+            "first_seconds",
+            Vec::new(),
+            format!(
+                "pods in their first {}: {} failed from their first call on, and the older ones then worked",
+                span(*seconds),
+                pods(*number)
+            ),
+        ),
+        Group::BackendOwner(owner, backends, counts) => (
+            "backend_owner",
+            vec![owner.workload],
+            format!(
+                "calls to the {} of {} behind Service {}: {}",
+                pods(*backends),
+                owner.workload,
+                owner.service,
+                successes(Some(*counts))
             ),
         ),
         Group::Device(device, node) => (

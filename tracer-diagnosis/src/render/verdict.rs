@@ -15,7 +15,6 @@ use crate::command::Command;
 use crate::fault::Weight;
 use crate::finding::Finding;
 use crate::judge::{Judgement, Question};
-use crate::locate::contrast::Population;
 use crate::proof::Proof;
 use crate::verdict::{Health, MOST_FINDINGS, Verdict};
 use crate::words::{argument, counted, list};
@@ -31,11 +30,9 @@ pub fn verdict(
     (subject, limits): (Option<&str>, Vec<String>),
 ) -> Verdict {
     let (home, scope, chains) = (question.home, question.scope, &judgement.chains);
-    let population = Population::of(cluster, scope, !chains.is_empty());
     let context = Context {
         cluster,
         question,
-        population: &population,
         hosts: OnceCell::new(),
         outliers: &cluster.connections.outliers(),
     };

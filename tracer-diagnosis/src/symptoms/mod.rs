@@ -5,6 +5,7 @@ mod ended;
 pub mod errors;
 mod established;
 mod flows;
+mod group;
 mod invalid;
 mod packets;
 mod remote;
@@ -12,6 +13,7 @@ pub mod resent;
 mod served;
 pub mod symptom;
 
+pub use self::group::{Backends, Group, Owner};
 use self::packets::Requests;
 pub use self::remote::stays_closed;
 pub use self::symptom::{Symptom, What};

@@ -14,6 +14,7 @@ use tracer_model::{
     snapshot::{DeadEndpoint, Episode},
 };
 
+use super::group::Group;
 use crate::drops::Meaning;
 use crate::evidence::{Events, Evidence, Failure, drops::Dropped, failure::median_wait};
 use crate::thresholds::{FACTS_REREAD, PATTERN, SAME_WAIT, SEARCHED_EVENTS, is_most};
@@ -93,6 +94,8 @@ pub struct Symptom<'a> {
     pub path: Option<&'a BadPath>,
     /// What a trace shows of its packets.
     pub traced: Option<Rc<Traced<'a>>>,
+    /// What it shares with the other failing calls to its Service or address, while comparable calls work.
+    pub contrast: Option<Rc<[Group<'a>]>>,
     /// The error answers or failed handshakes that it consists of.
     pub errors: Option<Rc<Errors<'a>>>,
 }
@@ -122,6 +125,7 @@ impl<'a> Symptom<'a> {
             is_start_unknown: false,
             path: None,
             traced: None,
+            contrast: None,
             errors: None,
         }
     }
@@ -151,6 +155,11 @@ impl<'a> Symptom<'a> {
             .loss
             .as_ref()
             .filter(|of| of.is_harmful || self.path.is_some())
+    }
+
+    /// The groups of its contrast.
+    pub fn groups(&self) -> &[Group<'a>] {
+        self.contrast.as_deref().unwrap_or_default()
     }
 
     /// What [`Self::pod`] is.

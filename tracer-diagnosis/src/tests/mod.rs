@@ -6,6 +6,7 @@ mod changes;
 mod cluster;
 mod commands;
 mod connects;
+mod contrast;
 mod dns_cache;
 mod lookups;
 mod merging;

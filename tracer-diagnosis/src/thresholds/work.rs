@@ -13,5 +13,7 @@ pub const COMPARED_SIGHTINGS: usize = 64;
 pub const COMPARED_PORTS: usize = 8;
 /// Most addresses of one fault at which the other pods of a workload are checked for failures. A scan may have thousands.
 pub const COMPARED_SERVERS: usize = 20;
+/// Most Services and addresses for which failing calls are compared with working ones. Those of the question come first.
+pub const COMPARED_TARGETS: usize = 64;
 /// Most failing calls of one pod that are considered as the cause of its clients' failures. A proxy may have hundreds.
 pub const CHAIN_CANDIDATES: usize = 16;

@@ -3,10 +3,12 @@
 //! - [`peers`] sums them by the other end.
 //! - [`servers`] finds the pods that serve a subject.
 //! - [`replicas`] compares the pods of a Service or workload.
+//! - [`destinations`] compares where the calls to a Service went with its endpoints.
 //! - [`errors`] sorts their error answers and failed handshakes.
 //! - [`links`] compares the pairs of nodes.
 //! - [`working`] finds the pairs of nodes between which calls work.
 
+pub mod destinations;
 pub mod errors;
 pub mod links;
 pub mod peers;
@@ -37,6 +39,8 @@ pub struct Connections<'a> {
     pub scope: &'a Scope,
     /// What the API server has shown.
     pub directory: &'a Directory,
+    /// The connections that went to no ready endpoint of their Service.
+    pub strays: Vec<destinations::Stray<'a>>,
     /// By pod, each with its node. Without those inside a pod.
     flows: BTreeMap<&'a str, Vec<(&'a str, &'a Flow)>>,
     /// The flows of servers, by the pod that is their client.
@@ -66,6 +70,7 @@ impl<'a> Connections<'a> {
         let mut all = Self {
             scope,
             directory,
+            strays: Vec::new(),
             flows: BTreeMap::new(),
             by_client: HashMap::new(),
             probes: HashMap::new(),
@@ -116,6 +121,11 @@ impl<'a> Connections<'a> {
                 all.by_client.entry(client).or_default().push(flow);
             }
         }
+        let strays = nodes
+            .iter()
+            .flat_map(|(node, _, snapshot)| all.strays_of(node, snapshot));
+        all.strays = strays.collect();
+        all.strays.sort_by_key(|of| of.node);
         all
     }
 

@@ -66,8 +66,13 @@ impl<'a> Connections<'a> {
         let unnamed = peers
             .iter()
             .filter(|of| matches!(of.name, Name::Address(_)));
+        let strays = self.strays.iter().map(|of| of.receiver.address.ip());
+        let strays = strays
+            .filter(|at| self.pod_at(*at).is_none())
+            .take(MAIN_PEERS);
         unnamed
             .map(|of| (of.flows[0].side, of.flows[0].address))
+            .chain(strays.map(|at| (Side::Client, at)))
             .collect()
     }
 

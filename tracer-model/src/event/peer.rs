@@ -110,6 +110,9 @@ pub enum ServiceState {
         since: String,
         /// The API server last showed them then. It proves nothing for later calls.
         until: String,
+        /// True if its traffic policy is `Local`, and one of those pods is on this node.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        local: bool,
     },
     /// It has ready pods, and the call was refused.
     Backends(Backends),

@@ -253,6 +253,9 @@ pub struct FirewallRule {
     /// True if its table or chain has a name of kube-proxy.
     #[serde(default)]
     pub of_kube_proxy: bool,
+    /// Its comment, which is text that others choose.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub comment: Option<String>,
 }
 
 /// The program that manages a rule.

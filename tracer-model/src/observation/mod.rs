@@ -35,7 +35,7 @@ pub const LEAST_SHARE: usize = 16 << 10;
 const BYTES_PER_EVENT: usize = 128;
 /// The same for the flows of its snapshot.
 const BYTES_PER_FLOW: usize = 256;
-/// The same for its changes.
+/// The same for its changes, and for its destinations.
 const BYTES_PER_CHANGE: usize = 512;
 /// The same for the packets and sightings of its traces.
 const BYTES_PER_PACKET: usize = 32;
@@ -78,12 +78,14 @@ impl Observation {
         let mut observation = Self::whole(recording);
         if !scope.is_specific() {
             observation.remove_protocol_errors();
+            observation.snapshot.node_facts.destinations.clear();
         }
         thin::remove_unread(&mut observation);
         figures::remove_unread(&mut observation, scope);
         observation.thin(scope, limit / BYTES_PER_EVENT);
         flows::shorten(&mut observation.snapshot, scope, limit / BYTES_PER_FLOW);
         (observation.snapshot.node_facts.changes).truncate(limit / BYTES_PER_CHANGE);
+        (observation.snapshot.node_facts.destinations).truncate(limit / BYTES_PER_CHANGE);
         observation.facts_omitted += traces::shorten(
             &mut observation.snapshot.node_facts.traces,
             scope,
@@ -93,6 +95,7 @@ impl Observation {
         // Failures matter more than what works.
         if size > limit && observation.snapshot.flows.is_some() {
             observation.remove_protocol_errors();
+            observation.snapshot.node_facts.destinations.clear();
             flows::shorten(&mut observation.snapshot, scope, limit / BYTES_PER_FLOW / 4);
             (line, size) = line::with_size(&observation);
         }

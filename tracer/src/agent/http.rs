@@ -36,7 +36,7 @@ use super::{
 use crate::{
     client::{PAST_EVENTS, TRACE},
     config::Api,
-    engine::Engine,
+    engine::{Engine, destinations},
     export::{
         events::Batch,
         negotiate::{self, Format},
@@ -296,8 +296,14 @@ async fn ready(State(service): State<Service>) -> Response {
     }
 }
 
-async fn snapshot(State(service): State<Service>) -> Response {
-    let made = service.make(|engine| Ok(serde_json::to_vec(&engine.snapshot_now()?)?));
+async fn snapshot(State(service): State<Service>, RawQuery(query): RawQuery) -> Response {
+    let made = service.make(move |engine| {
+        let mut snapshot = engine.snapshot_now()?;
+        if query.is_some_and(|query| query.split('&').any(|pair| pair == "destinations=true")) {
+            destinations::add(&mut snapshot);
+        }
+        Ok(serde_json::to_vec(&snapshot)?)
+    });
     match made.await {
         Ok(json) => ([(header::CONTENT_TYPE, "application/json")], json).into_response(),
         Err(error) => failed(&error),
@@ -310,7 +316,11 @@ async fn report(State(service): State<Service>, RawQuery(query): RawQuery) -> Re
         Err(error) => return refused(&error),
     };
     let made = service.make(|engine| {
-        let text = question.answer(engine.recording()?);
+        let mut recording = engine.recording()?;
+        if question.is_specific() {
+            destinations::add(&mut recording.snapshot);
+        }
+        let text = question.answer(recording);
         sys::trim_memory();
         Ok(text)
     });

@@ -48,6 +48,12 @@ impl Question {
         Ok(Self { subjects, limit })
     }
 
+    /// True if it is about pods or a Service.
+    pub fn is_specific(&self) -> bool {
+        let scope: Scope = self.subjects.iter().cloned().collect();
+        scope.is_specific()
+    }
+
     /// The line of the observation, and a line for each lead.
     pub fn answer(self, recording: Recording) -> String {
         let scope = Scope::from_iter(self.subjects);

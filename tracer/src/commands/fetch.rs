@@ -28,14 +28,23 @@ pub struct Fetched {
 
 /// Fetches the snapshot, then the events that the agent holds. `patience` limits the time for the events.
 pub async fn fetch(client: &Client, patience: Duration) -> Result<Fetched, Error> {
-    let mut fetched = Fetched::snapshot(client).await?;
+    fetch_from("/api/v1/snapshot", client, patience).await
+}
+
+/// The same with the node's destinations, which only the plugin compares with the Services.
+pub async fn fetch_all(client: &Client, patience: Duration) -> Result<Fetched, Error> {
+    fetch_from("/api/v1/snapshot?destinations=true", client, patience).await
+}
+
+async fn fetch_from(path: &str, client: &Client, patience: Duration) -> Result<Fetched, Error> {
+    let mut fetched = Fetched::snapshot(client, path).await?;
     fetched.is_complete = fetched.add_events(client, patience).await?;
     Ok(fetched)
 }
 
 impl Fetched {
-    async fn snapshot(client: &Client) -> Result<Self, Error> {
-        let (snapshot, text) = client.get_json_and_text("/api/v1/snapshot").await?;
+    async fn snapshot(client: &Client, path: &str) -> Result<Self, Error> {
+        let (snapshot, text) = client.get_json_and_text(path).await?;
         Ok(Self {
             recording: Recording::of(snapshot),
             raw: Raw {

@@ -7,7 +7,7 @@ use tracer_model::recording::redact;
 
 use crate::{
     client::Client,
-    commands::fetch::{Fetched, fetch},
+    commands::fetch::{Fetched, fetch_all},
     config::RecordConfig,
 };
 
@@ -25,7 +25,7 @@ async fn record(config: &RecordConfig, patience: Duration) -> Result<String> {
         is_complete,
         missed,
         ..
-    } = fetch(&Client::new(config.agent.clone()), patience).await?;
+    } = fetch_all(&Client::new(config.agent.clone()), patience).await?;
     ensure!(
         is_complete,
         "the agent at {} sent {} events but did not finish within {} s, so nothing was recorded; try again",

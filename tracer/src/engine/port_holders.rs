@@ -288,7 +288,8 @@ mod tests {
         let packet = dropped(&json!({})).unwrap();
         let of = |original| Entry {
             is_answered: true,
-            is_half_closed: false,
+            state: None,
+            timeout: 0,
             original,
             reply: packet.answer,
         };

@@ -108,6 +108,7 @@ pub fn of(
             pods,
             since: since_text,
             until: read,
+            local: is_local && endpoints.nodes.is_some(),
         });
     }
     call.is_refused.then(|| {

@@ -55,6 +55,14 @@ pub fn is_liberal() -> Option<bool> {
     Some(value.ok()?? != 0)
 }
 
+/// For how many seconds the kernel keeps a TCP connection in this state. `None` if that cannot be read.
+pub fn tcp_timeout(state: &str) -> Option<u32> {
+    sysctl(&format!(
+        "/proc/sys/net/netfilter/nf_conntrack_tcp_timeout_{state}"
+    ))
+    .ok()?
+}
+
 /// Numbers of include/uapi/linux/netfilter/nfnetlink_conntrack.h.
 const IPCTNL_MSG_CT_GET_STATS_CPU: u16 = 4;
 const CTA_STATS_INVALID: u16 = 4;

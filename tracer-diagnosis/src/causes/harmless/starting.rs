@@ -120,7 +120,11 @@ fn has_started(evidence: &Evidence, refused: &Failure, prober: Prober) -> bool {
             .iter()
             .filter(|at| at.port() == of.address.port());
         match prober {
-            Prober::Itself => !of.address.ip().is_loopback() && same.next().is_some(),
+            // A client of `localhost` may try the other family first.
+            Prober::Itself if of.address.ip().is_loopback() => {
+                same.any(|at| !at.ip().is_loopback() && !at.ip().is_unspecified())
+            }
+            Prober::Itself => same.next().is_some(),
             _ => same.any(|at| !at.ip().is_loopback()),
         }
     })

@@ -2,7 +2,10 @@
 
 mod empty_service;
 mod killed;
+mod misdirected;
 mod stale_rules;
+mod two_workloads;
+mod uneven_load;
 mod unreachable_node;
 mod unready_node;
 
@@ -27,13 +30,18 @@ pub type BadState<'a> = (Option<&'a str>, Explained<'a>);
 pub struct Objects<'a> {
     cluster: &'a Cluster<'a>,
     kills: killed::Kills<'a>,
+    misdirected: Vec<BadState<'a>>,
 }
 
 impl<'a> Objects<'a> {
     /// `own`: what each node has found alone.
     pub fn of(cluster: &'a Cluster<'a>, own: &[Views<'a>]) -> Self {
+        let strays = cluster.connections.strays.iter();
         Self {
             cluster,
+            misdirected: strays
+                .filter_map(|of| misdirected::state(cluster, *of))
+                .collect(),
             kills: killed::Kills::of(cluster, own),
         }
     }
@@ -53,10 +61,15 @@ impl<'a> Objects<'a> {
             better.iter().map(|(at, of)| (*at, of)).collect();
         let found = views.all().filter_map(|seen| {
             let cause = present.get(&seen.place).copied().unwrap_or(seen.cause);
-            let found = stale_rules::explain(directory, node, seen.symptom, cause).or_else(|| {
-                hairpin::without_backend(directory, node.evidence, seen.symptom)
-                    .filter(|_| cause.id == UNKNOWN)
-            });
+            let stale = stale_rules::explain(directory, node, seen.symptom, cause);
+            // The calls that are answered show more of the same rule than those that fail.
+            let stale = stale.map(|stale| self.answered(node, seen.symptom).unwrap_or(stale));
+            let found = stale
+                .or_else(|| two_workloads::explain(seen.symptom, cause))
+                .or_else(|| {
+                    hairpin::without_backend(directory, node.evidence, seen.symptom)
+                        .filter(|_| cause.id == UNKNOWN)
+                });
             Some((
                 seen.place,
                 found.or_else(|| self.kills.explain(node, seen.symptom, cause))?,
@@ -66,12 +79,23 @@ impl<'a> Objects<'a> {
         better.extend(found);
     }
 
+    /// The fault for which other calls of this node to the same Service reach the wrong pod.
+    fn answered(&self, node: Node, symptom: &Symptom) -> Option<Explanation<'a>> {
+        let called = Object::Socket(symptom.called?);
+        let mut all = self.misdirected.iter();
+        let (_, (_, cause)) =
+            all.find(|(at, (_, cause))| *at == Some(node.name) && cause.objects.contains(&called))?;
+        Some(cause.clone())
+    }
+
     /// The states that are faults by themselves.
     pub fn states(&self) -> Vec<BadState<'a>> {
         let mut all = self.kills.states();
         all.extend(unready_node::states(self.cluster));
         all.extend(unreachable_node::states(self.cluster));
         all.extend(empty_service::state(self.cluster));
+        all.extend(self.misdirected.iter().cloned());
+        all.extend(uneven_load::states(self.cluster));
         all
     }
 }

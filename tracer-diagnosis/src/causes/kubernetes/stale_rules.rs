@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 
-use tracer_model::directory::Directory;
+use tracer_model::directory::{Directory, Endpoints};
 use tracer_model::facts::DaemonState;
 
 use crate::causes::prelude::*;
@@ -39,14 +39,44 @@ pub fn explain<'a>(
         Some(_) => is_gone || lag.is_some_and(|lag| lag > 0.0),
         None => is_gone && lag.is_some_and(|lag| lag >= NODE_FOLLOWS_ENDPOINTS),
     };
+    let former = (last.last_owner.as_deref()).filter(|_| last.gone_since.is_some());
+    let to = Target {
+        address: server,
+        called: symptom.called,
+        owner: former.map(Owner::Deleted),
+    };
+    is_stale.then(|| of(node, endpoints, to))
+}
+
+/// The address to which a stale rule sends the calls.
+#[derive(Clone, Copy)]
+pub struct Target<'a> {
+    pub address: SocketAddr,
+    /// That of the Service.
+    pub called: Option<SocketAddr>,
+    pub owner: Option<Owner<'a>>,
+}
+
+/// `NS/NAME` of the pod at that address.
+#[derive(Clone, Copy)]
+pub enum Owner<'a> {
+    Deleted(&'a str),
+    /// It answers in the Service's place.
+    Answers(&'a str),
+}
+
+/// The explanation of such a rule.
+pub fn of<'a>(node: Node<'a>, endpoints: &'a Endpoints, to: Target<'a>) -> Explanation<'a> {
+    let proxy = daemons::kube_proxy(node.evidence);
+    let down = proxy.filter(|of| of.state != DaemonState::Running);
+    let server = to.address;
     let service = &*endpoints.service;
     let describe = move |case: &Case| {
         let (sends, name) = (case.tense("sends", "sent"), node.name);
-        let former = last
-            .last_owner
-            .as_ref()
-            .filter(|_| last.gone_since.is_some());
-        let former = former.map(|pod| format!(", the address of the deleted pod {pod}"));
+        let former = to.owner.map(|owner| match owner {
+            Owner::Deleted(pod) => format!(", the address of the deleted pod {pod}"),
+            Owner::Answers(pod) => format!(", where {pod} answers them"),
+        });
         let listed: Vec<String> = endpoints.listed.iter().map(SocketAddr::to_string).collect();
         let listed = if listed.is_empty() {
             "no endpoint".to_owned()
@@ -55,6 +85,12 @@ pub fn explain<'a>(
         };
         let program = plugin::service_proxy(node.evidence);
         let blame = match (down, proxy) {
+            (Some(of), _) if matches!(to.owner, Some(Owner::Answers(_))) => {
+                format!(
+                    "Nothing updates the rules of any Service, because {}",
+                    daemons::words(of, name)
+                )
+            }
             (Some(_), _) => "Nothing updates the rules of any Service there".to_owned(),
             (None, Some(_)) => format!(
                 "{program} runs there, but {} behind",
@@ -64,9 +100,14 @@ pub fn explain<'a>(
         };
         let selector = argument(&format!("spec.nodeName={name}"));
         Description {
-            headline: match down {
-                Some(of) => format!("stale Service rules: {}", daemons::words(of, name)),
-                None => format!(
+            headline: match (to.owner, down) {
+                (Some(Owner::Answers(pod)), _) => {
+                    format!(
+                        "a stale rule on node {name} {sends} calls for Service {service} to {pod}"
+                    )
+                }
+                (_, Some(of)) => format!("stale Service rules: {}", daemons::words(of, name)),
+                (_, None) => format!(
                     "node {name} {} a stale rule for Service {service}",
                     case.tense("has", "had")
                 ),
@@ -86,10 +127,10 @@ pub fn explain<'a>(
             unknown: None,
         }
     };
-    is_stale.then(|| Explanation {
+    Explanation {
         family: UNCLEAR,
         ..Explanation::observed(RULE, Hop::Service, Blame::Node, describe)
             .of([Object::Name(node.name)])
-            .of(symptom.called.map(Object::Socket))
-    })
+            .of(to.called.map(Object::Socket))
+    }
 }

@@ -130,8 +130,10 @@ fn name(rule: &FirewallRule) -> (String, Command) {
             argument(chain)
         ),
     };
+    let comment =
+        (rule.comment.as_ref()).map_or_else(String::new, |text| format!(", comment {text:?}"));
     (
-        format!("{what} of chain {chain} in table {table} ({kind})"),
+        format!("{what} of chain {chain} in table {table} ({kind}{comment})"),
         Command::check(program.with(arguments)),
     )
 }

@@ -5,6 +5,8 @@ use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::net::{IpAddr, SocketAddr};
 use std::rc::Rc;
 
+use tracer_model::trace::Direction;
+
 use super::Flow;
 use crate::causes::network::next_hop;
 use crate::causes::network::next_node::{NODE, TUNNEL};
@@ -155,6 +157,18 @@ fn edges<'a>(cluster: &Cluster, working: &WorkingPairs, flows: &[Flow<'a>]) -> V
                 .cause_node
                 .filter(|_| has_arrived)
                 .map(|other| (flow.node.name, other)),
+        );
+        // A trace has followed these calls across the link, and they end in a pod.
+        let last = flow.seen.symptom.loss().map(|loss| &loss.place);
+        let has_crossed = last.is_some_and(|place| match place.hop() {
+            Some(Hop::ClientPod) => place.last().way().direction == Direction::Reply,
+            hop => hop == Some(Hop::ServerPod),
+        });
+        passing.extend(
+            flow.calls
+                .node()
+                .filter(|_| has_crossed)
+                .map(|to| (flow.node.name, to)),
         );
         if cause.id == UNKNOWN && flow.seen.symptom.is_client_here(flow.node.evidence) {
             local.extend(flow.calls.server.map(|at| (flow.node.name, at.ip())));

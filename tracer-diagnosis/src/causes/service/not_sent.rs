@@ -11,7 +11,7 @@ const PORT: &str = "service-port-missing";
 const TARGET: &str = "target-port-name-unknown";
 const LOCAL: &str = "service-no-local-pod";
 const DELETED: &str = "service-deleted";
-const NOT_TRANSLATED: &str = "service-not-translated";
+pub const NOT_TRANSLATED: &str = "service-not-translated";
 pub const CAUSE: Cause = Cause {
     ids: &[PORT, TARGET, LOCAL, DELETED, NOT_TRANSLATED],
     explain,
@@ -127,13 +127,34 @@ fn describe(case: &Case, state: &ServiceState, service: Option<&str>) -> Descrip
                 is = case.tense("is", "was")
             ),
         ),
-        ServiceState::NotTranslated { pods, .. } => {
+        ServiceState::NotTranslated { pods, local, .. } => {
             let selector = argument(&format!(
                 "spec.nodeName={}",
                 case.evidence.counters.snapshot.node
             ));
             let proxy = plugin::service_proxy(case.evidence);
+            let rule = rules(case.evidence, main)
+                .iter()
+                .find(|of| of.of_kube_proxy);
+            let comment = rule
+                .and_then(|of| of.comment.as_ref())
+                .map_or_else(String::new, |text| format!(" ({text:?})"));
+            let mut advice = format!("read the log of {proxy}, or restart it");
             let state = match daemons::kube_proxy(case.evidence) {
+                // It has a rule for this Service, so it knows the Service, and only misses the pod.
+                Some(of) if of.state == DaemonState::Running && *local && rule.is_some() => {
+                    let name = &case.evidence.counters.snapshot.node;
+                    advice = format!(
+                        "check that {proxy} has the node name {name} (--hostname-override), then read its log"
+                    );
+                    format!(
+                        "the traffic policy is Local and a ready pod {} on this node, but a rule of {proxy} {} the packets{comment}. \
+                         So {proxy} {} not see that pod as local: it has another name for the node, or is behind",
+                        case.tense("is", "was"),
+                        case.tense("drops", "dropped"),
+                        case.tense("does", "did"),
+                    )
+                }
                 Some(of) if of.state == DaemonState::Running => format!(
                     "{proxy} runs there now, so it {} behind, or its rules were deleted",
                     case.tense("is", "was down or")
@@ -153,7 +174,7 @@ fn describe(case: &Case, state: &ServiceState, service: Option<&str>) -> Descrip
                 Command::kubectl(&format!(
                     "get pods {namespaces} --field-selector {selector}"
                 ))
-                .note(format!("read the log of {proxy}, or restart it")),
+                .note(advice),
             ];
             (
                 format!(

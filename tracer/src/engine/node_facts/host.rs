@@ -192,5 +192,6 @@ fn rule(culprit: &Culprit) -> FirewallRule {
         chain: printable(&culprit.chain).into_owned(),
         number: culprit.number,
         of_kube_proxy: culprit.table == "kube-proxy" || culprit.chain.starts_with("KUBE-"),
+        comment: (culprit.comment.as_deref()).map(|text| printable(text).into_owned()),
     }
 }

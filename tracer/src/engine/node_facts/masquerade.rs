@@ -154,7 +154,8 @@ mod tests {
             original: tuple(client, SERVER),
             reply: tuple(SERVER, seen),
             is_answered,
-            is_half_closed: false,
+            state: None,
+            timeout: 0,
         });
         let call = Call {
             peer: None,

@@ -119,7 +119,7 @@ pub fn nodes_with_unfinished_transfers() -> Vec<IpAddr> {
         .iter()
         .flatten()
         .flatten()
-        .filter(|of| of.is_half_closed)
+        .filter(|of| of.state == Some(conntrack::entries::TcpState::HalfClosed))
     {
         *servers.entry(entry.reply.source.ip()).or_default() += 1;
     }

@@ -19,10 +19,9 @@ const CTA_TUPLE_ORIG: u16 = 1;
 const CTA_TUPLE_REPLY: u16 = 2;
 const CTA_STATUS: u16 = 3;
 const CTA_PROTOINFO: u16 = 4;
+const CTA_TIMEOUT: u16 = 7;
 const CTA_PROTOINFO_TCP: u16 = 1;
 const CTA_PROTOINFO_TCP_STATE: u16 = 1;
-/// `TCP_CONNTRACK_FIN_WAIT` and `TCP_CONNTRACK_CLOSE_WAIT`.
-const HALF_CLOSED: [u8; 2] = [4, 5];
 const CTA_FILTER: u16 = 25;
 const CTA_FILTER_ORIG_FLAGS: u16 = 1;
 /// The protocol and both ports (`CTA_FILTER_F_*` in net/netfilter/nf_internals.h). Not the addresses, because many kernels
@@ -51,6 +50,19 @@ pub struct Tuple {
     pub destination: SocketAddr,
 }
 
+/// The state of a TCP connection (`enum tcp_conntrack`).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum TcpState {
+    /// Both ends may send.
+    Established,
+    /// Only one end has sent its FIN.
+    HalfClosed,
+    /// Both have.
+    TimeWait,
+    /// An end has sent a reset.
+    Reset,
+}
+
 /// A connection that the kernel tracks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Entry {
@@ -60,8 +72,10 @@ pub struct Entry {
     pub reply: Tuple,
     /// True if it has done so.
     pub is_answered: bool,
-    /// True for a TCP connection on which only one end has sent its FIN.
-    pub is_half_closed: bool,
+    /// `None` for other states and protocols.
+    pub state: Option<TcpState>,
+    /// The seconds until the kernel forgets it, unless another packet comes.
+    pub timeout: u32,
 }
 
 /// The connection with these answers, if there is one.
@@ -129,11 +143,17 @@ impl Entry {
             reply: tuple(CTA_TUPLE_REPLY)?,
             is_answered: netlink::bytes(bytes, CTA_STATUS)
                 .is_some_and(|status| u32::from_be_bytes(status) & IPS_SEEN_REPLY != 0),
-            is_half_closed: value(bytes, CTA_PROTOINFO)
-                .and_then(|info| {
-                    netlink::bytes(value(info, CTA_PROTOINFO_TCP)?, CTA_PROTOINFO_TCP_STATE)
-                })
-                .is_some_and(|[state]| HALF_CLOSED.contains(&state)),
+            state: value(bytes, CTA_PROTOINFO).and_then(|info| {
+                let tcp = value(info, CTA_PROTOINFO_TCP)?;
+                match netlink::bytes(tcp, CTA_PROTOINFO_TCP_STATE)? {
+                    [3] => Some(TcpState::Established),
+                    [4 | 5] => Some(TcpState::HalfClosed),
+                    [7] => Some(TcpState::TimeWait),
+                    [8] => Some(TcpState::Reset),
+                    _ => None,
+                }
+            }),
+            timeout: netlink::bytes(bytes, CTA_TIMEOUT).map_or(0, u32::from_be_bytes),
         })
     }
 }
@@ -218,7 +238,8 @@ mod tests {
             original: tuple("10.244.0.6:40130", "192.168.0.9:5432"),
             reply: tuple("192.168.0.9:5432", "192.168.0.1:40052"),
             is_answered: true,
-            is_half_closed: false,
+            state: Some(TcpState::Established),
+            timeout: 59,
         };
         let bytes = recorded();
         assert_eq!(Entry::parse(&bytes), Some(entry));

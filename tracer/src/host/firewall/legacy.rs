@@ -192,8 +192,10 @@ impl Layout {
         let (name, _, data) = extension(entry.get(target..)?)?;
         let mut expressions = self.conditions(entry)?;
         let mut matches = entry.get(self.counters + 16..target)?;
+        let mut comment = None;
         while !matches.is_empty() {
             let (name, revision, info) = extension(matches)?;
+            comment = comment.or(xtables::comment(&name, info));
             expressions.extend(xtables::conditions(&name, revision, info));
             matches = &matches[32 + info.len()..];
         }
@@ -216,6 +218,7 @@ impl Layout {
         Some(Some(Rule {
             expressions,
             packets,
+            comment,
         }))
     }
 

@@ -66,7 +66,9 @@ pub(super) fn read() -> io::Result<Vec<Ruleset>> {
         })?;
         let sets = sets.into_iter().collect();
         let (rules, is_complete) = ask(GET_RULE).all(left, |_, rule| {
-            Some((text(rule, 2)?, parse(value(rule, 4)?, &sets)))
+            let mut parsed = parse(value(rule, 4)?, &sets);
+            parsed.comment = parsed.comment.or(value(rule, 7).and_then(comment));
+            Some((text(rule, 2)?, parsed))
         })?;
         if !is_complete {
             return Err(io::Error::other(format!("there are more than {MOST}")));
@@ -99,11 +101,24 @@ fn packets(counter: &[u8]) -> Option<u64> {
     bytes(counter, 2).map(u64::from_be_bytes)
 }
 
+/// The comment in a rule's user data. Each of its fields has a byte for the type, and one for the length.
+fn comment(mut data: &[u8]) -> Option<String> {
+    loop {
+        let ([kind, length], rest) = data.split_first_chunk()?;
+        let (field, rest) = rest.split_at_checked(usize::from(*length))?;
+        if *kind == 0 {
+            return xtables::comment("comment", field);
+        }
+        data = rest;
+    }
+}
+
 /// `sets`: the length of each set's keys.
 pub(super) fn parse(expressions: &[u8], sets: &HashMap<String, usize>) -> Rule {
     let mut rule = Rule {
         expressions: Vec::new(),
         packets: None,
+        comment: None,
     };
     for (_, expression) in attributes(expressions) {
         let data = value(expression, 2).unwrap_or_default();
@@ -111,11 +126,16 @@ pub(super) fn parse(expressions: &[u8], sets: &HashMap<String, usize>) -> Rule {
         match text(expression, 1).unwrap_or_default().as_str() {
             "counter" => rule.packets = packets(data),
             "log" | "objref" | "notrack" | "flow_offload" => {}
-            "match" => all.extend(xtables::conditions(
-                &text(data, 1).unwrap_or_default(),
-                number(data, 2).unwrap_or_default(),
-                value(data, 3).unwrap_or_default(),
-            )),
+            "match" => {
+                let name = text(data, 1).unwrap_or_default();
+                let info = value(data, 3).unwrap_or_default();
+                all.extend(xtables::conditions(
+                    &name,
+                    number(data, 2).unwrap_or_default(),
+                    info,
+                ));
+                rule.comment = rule.comment.take().or(xtables::comment(&name, info));
+            }
             "target" => all.extend(
                 text(data, 1)
                     .and_then(|name| xtables::verdict(&name))

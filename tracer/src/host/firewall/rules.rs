@@ -24,6 +24,8 @@ pub struct Culprit {
     pub chain: String,
     /// Its place in the chain, from 1. `None` for the chain's policy.
     pub number: Option<usize>,
+    /// Its comment.
+    pub comment: Option<String>,
 }
 
 /// One table.
@@ -55,6 +57,7 @@ pub(super) struct Rule {
     pub expressions: Vec<Expression>,
     /// Those that matched, if they are counted.
     pub packets: Option<u64>,
+    pub comment: Option<String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -176,6 +179,10 @@ impl Ruleset {
             table: self.table.clone(),
             chain: chain.to_owned(),
             number,
+            comment: number.and_then(|number| {
+                let rule = self.chains.get(chain)?.rules.get(number - 1)?;
+                rule.comment.clone()
+            }),
         }
     }
 

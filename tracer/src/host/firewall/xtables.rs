@@ -13,6 +13,12 @@ fn half(info: &[u8], at: usize) -> Option<u16> {
     Some(u16::from_ne_bytes(*info.get(at..)?.first_chunk()?))
 }
 
+/// The text of the match `comment`.
+pub(super) fn comment(name: &str, info: &[u8]) -> Option<String> {
+    let text = info.split(|byte| *byte == 0).next()?;
+    (name == "comment").then(|| String::from_utf8_lossy(text).into_owned())
+}
+
 /// The conditions of a match.
 pub(super) fn conditions(name: &str, revision: u32, info: &[u8]) -> Vec<Expression> {
     let known = match (name, revision) {

@@ -1,0 +1,113 @@
+//! Calls to a Service are answered, but not by one of its endpoints. No call fails in the kernel, so only the comparison with
+//! the EndpointSlices shows this.
+
+use std::time::Duration;
+
+use tracer_model::directory::Endpoints;
+
+use super::{BadState, stale_rules};
+use crate::causes::prelude::*;
+use crate::causes::service::not_sent::NOT_TRANSLATED;
+use crate::cluster::{Cluster, Node};
+use crate::thresholds::{CLIENTS_STOPPED, FEW, NODE_FOLLOWS_ENDPOINTS, PATTERN, STEADY_FAILURES};
+use crate::traffic::destinations::Stray;
+use crate::words::{counted, parse_time};
+
+/// The fault of these connections, if they show one.
+pub fn state<'a>(cluster: &Cluster<'a>, stray: Stray<'a>) -> Option<BadState<'a>> {
+    let node = cluster.node(stray.node)?;
+    let endpoints = cluster.directory().endpoints(&stray.service.service)?;
+    if endpoints.listed.contains(&stray.receiver.address) {
+        return None;
+    }
+    let explained = if stray.receiver.address == stray.destination.called {
+        ends_on_node(node, stray)?
+    } else {
+        reaches_other_pod(cluster, node, stray, endpoints)?
+    };
+    Some((Some(node.name), explained))
+}
+
+/// A process of the node has the node port, and connections to it were not translated.
+fn ends_on_node<'a>(node: Node<'a>, stray: Stray<'a>) -> Option<Explained<'a>> {
+    let Stray {
+        service,
+        destination,
+        receiver,
+        ..
+    } = stray;
+    let (name, called) = (&*service.service, destination.called);
+    let port = service
+        .node_port
+        .filter(|_| service.address != Some(called))?;
+    let describe = move |_: &Case| Description {
+        headline: format!(
+            "connections to node port {port} of Service {name} end on node {} instead of reaching a pod",
+            node.name
+        ),
+        why: format!(
+            "{} to {called} {} not translated, so a process of the node holds that port. {}",
+            counted(receiver.open, "open connection", "open connections"),
+            if receiver.open == 1 { "is" } else { "are" },
+            if destination.receivers.len() > 1 {
+                "Other connections reach the pods, so these are older than the Service's rules, and stay until their clients reconnect"
+            } else {
+                "A connection that is older than the Service's rules stays there until its client reconnects"
+            }
+        ),
+        commands: vec![Command::check(format!("ss -tanp sport = :{port}"))],
+        figures: figures([("service", json!(name))]),
+        unknown: None,
+    };
+    let explanation = Explanation {
+        scope: name,
+        ..Explanation::observed(NOT_TRANSLATED, Hop::Service, Blame::Warning, describe)
+    };
+    let explanation = explanation.of([Object::Name(node.name)]).seen_on(node.name);
+    Some((Symptom::of_object(None, None, None, false), explanation))
+}
+
+/// Connection tracking shows when connections ended, but not when they began. A connection may rightly outlive its endpoint, so
+/// something must show that these are new.
+fn reaches_other_pod<'a>(
+    cluster: &Cluster<'a>,
+    node: Node<'a>,
+    stray: Stray<'a>,
+    endpoints: &'a Endpoints,
+) -> Option<Explained<'a>> {
+    let (counters, receiver) = (&node.evidence.counters, stray.receiver);
+    // A proxy of the node may take calls on purpose, so only another pod counts.
+    let pod = (cluster.connections.pod_at(receiver.address.ip()))
+        .filter(|pod| !endpoints.pods.iter().any(|own| own == pod))?;
+    let changed = counters.age(parse_time(endpoints.changed.as_deref()?)?);
+    let created =
+        (cluster.directory().pod(pod)).and_then(|of| Some(counters.age(parse_time(&of.created)?)));
+    let newer_than = (changed - NODE_FOLLOWS_ENDPOINTS).min(created.unwrap_or(f64::MAX));
+    let closed = receiver.closed_seconds.iter().map(|age| f64::from(*age));
+    let late: Vec<f64> = closed.filter(|age| *age < newer_than).collect();
+    let (last, first) = (*late.first()?, *late.last()?);
+    // A pod cannot have connections that are older than itself.
+    let is_newer_pod = created.is_some_and(|age| age <= changed) && late.len() >= PATTERN;
+    // A pool that gives up its old connections opens new ones to the endpoints, or still has old ones.
+    let is_only_receiver =
+        (stray.destination.receivers.iter()).all(|of| !endpoints.listed.contains(&of.address));
+    let keeps_calling = is_only_receiver
+        && late.len() as u64 >= FEW.max(FEW.saturating_mul(receiver.open))
+        && (first - last >= STEADY_FAILURES || late.len() > 2 * FEW as usize)
+        && last < STEADY_FAILURES;
+    if !(is_newer_pod && last < CLIENTS_STOPPED || keeps_calling) {
+        return None;
+    }
+    let to = stale_rules::Target {
+        address: receiver.address,
+        called: Some(stray.destination.called),
+        owner: Some(stale_rules::Owner::Answers(pod)),
+    };
+    let time = |age: f64| counters.now.checked_sub(Duration::from_secs_f64(age));
+    let symptom = Symptom {
+        is_start_unknown: true,
+        ..Symptom::of_object(None, time(first), time(last), false)
+    };
+    let explanation = stale_rules::of(node, endpoints, to).inferred_if(!is_newer_pod);
+    Some((symptom, explanation.seen_on(node.name)))
+}

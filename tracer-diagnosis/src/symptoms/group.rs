@@ -1,0 +1,88 @@
+//! The result of the contrast, which a symptom carries to the causes.
+
+use std::collections::BTreeSet;
+
+use crate::words::span;
+
+/// What the failing calls share, and working calls do not.
+#[derive(Clone, Debug, PartialEq)]
+pub enum Group<'a> {
+    /// These clients fail, and so many others of their workloads work.
+    Clients(BTreeSet<&'a str>, usize),
+    /// These clients fail, while clients that tracer does not name reach the same server.
+    SingledOut(BTreeSet<&'a str>),
+    /// The clients on this node fail, and those of their workloads on so many other nodes work.
+    ClientNode(&'a str, usize),
+    /// Clients fail that were created in so many seconds, and so many older ones of their workloads work.
+    NewClients(f64, usize),
+    /// So many pods fail from their first call on, for up to so many seconds after their creation, and then work.
+    FirstSeconds(usize, f64),
+    /// The packets that are dropped use this device of this node.
+    Device(&'a str, &'a str),
+    /// The failed calls to a Service were sent to this pod.
+    Backend(&'a str, Option<Backends>),
+    /// They were sent to so many pods on this node.
+    BackendNode(&'a str, usize, Option<Backends>),
+    /// They were sent to so many pods of this workload, and the Service has pods of another.
+    BackendOwner(Owner<'a>, usize, Backends),
+    /// Connections fail that had worked, and new ones work.
+    OldConnections,
+}
+
+impl Group<'_> {
+    /// True if other clients reach the same servers.
+    pub const fn is_of_clients(&self) -> bool {
+        matches!(
+            self,
+            Self::Clients(..)
+                | Self::SingledOut(_)
+                | Self::ClientNode(..)
+                | Self::NewClients(..)
+                | Self::FirstSeconds(..)
+        )
+    }
+
+    /// True if the same clients reach other backends.
+    pub const fn is_of_backends(&self) -> bool {
+        matches!(
+            self,
+            Self::Backend(..) | Self::BackendNode(..) | Self::BackendOwner(..)
+        )
+    }
+
+    /// The group in a few words, to follow "only" in a headline. Headlines are public, so it names nothing but nodes, devices and
+    /// workloads. `None` if the usual headline says as much.
+    pub fn label(&self) -> Option<String> {
+        Some(match self {
+            Self::ClientNode(node, _) => format!("for clients on {node}"),
+            Self::NewClients(..) => "for the newest pods".to_owned(),
+            Self::FirstSeconds(_, seconds) => format!("for pods in their first {}", span(*seconds)),
+            Self::Device(device, _) => format!("through {device}"),
+            Self::BackendNode(node, ..) => format!("at the endpoints on {node}"),
+            Self::BackendOwner(owner, ..) => format!("at the endpoints of {}", owner.workload),
+            Self::Clients(..) | Self::SingledOut(_) | Self::Backend(..) | Self::OldConnections => {
+                return None;
+            }
+        })
+    }
+}
+
+/// One of the workloads behind a Service. Both are `NS/NAME`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Owner<'a> {
+    /// That Service.
+    pub service: &'a str,
+    /// Its Deployment or other controller.
+    pub workload: &'a str,
+}
+
+/// The counts of a Service's pods, if their nodes have sent their flows.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Backends {
+    /// The calls that failed at the bad pods.
+    pub failed: u64,
+    /// The answers of those pods.
+    pub answers: u64,
+    /// The number of other pods that answer, and their answers.
+    pub others: (usize, u64),
+}

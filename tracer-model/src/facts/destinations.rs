@@ -1,0 +1,27 @@
+//! Where connection tracking shows that the node has sent its TCP connections.
+
+use std::net::SocketAddr;
+
+use serde::{Deserialize, Serialize};
+
+/// An address that the node translates, or one of its own with open connections.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Destination {
+    /// What the clients called.
+    pub called: SocketAddr,
+    /// Those with most connections first.
+    pub receivers: Vec<Receiver>,
+}
+
+/// The answered connections to a [`Destination`] that went to one address.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Receiver {
+    /// The address that was called, if the node has not translated it.
+    pub address: SocketAddr,
+    /// Those that are open.
+    #[serde(default)]
+    pub open: u64,
+    /// The seconds since each of the latest ones was closed, the latest first. The kernel forgets them after about 2 minutes.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub closed_seconds: Vec<u32>,
+}

@@ -1,0 +1,74 @@
+//! Reads where the node has sent its connections, also those that work. The kernel walks its whole table for this, so it is
+//! done only when somebody asks.
+
+use std::{cmp::Reverse, collections::BTreeMap, net::SocketAddr};
+
+use tracer_model::{
+    facts::{Destination, Receiver},
+    snapshot::Snapshot,
+};
+
+use crate::host::conntrack::{
+    self,
+    entries::{self, TcpState},
+};
+
+/// Of a larger table, so many entries are a fair sample.
+const MOST_ENTRIES: usize = 16_384;
+const MOST_DESTINATIONS: usize = 256;
+/// Most receivers of each.
+const MOST_RECEIVERS: usize = 8;
+/// Most times of closed connections, for each receiver.
+const MOST_CLOSED: usize = 16;
+
+/// Adds them to a snapshot. There are none if the table cannot be read.
+pub fn add(snapshot: &mut Snapshot) {
+    let Some(Ok(entries)) = conntrack::is_active().then(|| entries::sample(MOST_ENTRIES)) else {
+        return;
+    };
+    let [time_wait, reset] = ["time_wait", "close"].map(conntrack::tcp_timeout);
+    let own = [
+        &snapshot.addresses.node,
+        &snapshot.node_facts.host_addresses,
+    ];
+    let mut all: BTreeMap<SocketAddr, BTreeMap<SocketAddr, Receiver>> = BTreeMap::new();
+    for entry in entries.iter().filter(|entry| entry.is_answered) {
+        let (called, address) = (entry.original.destination, entry.reply.source);
+        let kept_for = match entry.state {
+            Some(TcpState::Established) => None,
+            Some(TcpState::TimeWait) if time_wait.is_some() => time_wait,
+            Some(TcpState::Reset) if reset.is_some() => reset,
+            _ => continue,
+        };
+        let is_served_here = kept_for.is_none() && own.iter().any(|all| all.contains(&called.ip()));
+        if called == address && !is_served_here {
+            continue;
+        }
+        let receiver = (all.entry(called).or_default().entry(address)).or_insert(Receiver {
+            address,
+            open: 0,
+            closed_seconds: Vec::new(),
+        });
+        match kept_for {
+            Some(seconds) => (receiver.closed_seconds).push(seconds.saturating_sub(entry.timeout)),
+            None => receiver.open += 1,
+        }
+    }
+    let connections = |receiver: &Receiver| receiver.open + receiver.closed_seconds.len() as u64;
+    let mut all = Vec::from_iter(all);
+    all.sort_by_cached_key(|(_, receivers)| {
+        Reverse(receivers.values().map(connections).sum::<u64>())
+    });
+    let destination = |(called, receivers): (SocketAddr, BTreeMap<SocketAddr, Receiver>)| {
+        let mut receivers: Vec<Receiver> = receivers.into_values().collect();
+        receivers.sort_by_key(|receiver| Reverse(connections(receiver)));
+        receivers.truncate(MOST_RECEIVERS);
+        for receiver in &mut receivers {
+            receiver.closed_seconds.sort_unstable();
+            receiver.closed_seconds.truncate(MOST_CLOSED);
+        }
+        Destination { called, receivers }
+    };
+    let busiest = all.into_iter().take(MOST_DESTINATIONS);
+    snapshot.node_facts.destinations = busiest.map(destination).collect();
+}
