@@ -1,61 +1,34 @@
-//! What is wrong with a pod, a node or a cluster, from measured figures only. One judge serves one node or thousands, and each
-//! step uses only those before it:
+//! What is wrong with a pod, a node or a cluster, from measured figures only. One [judge](mod@judge) serves one node or
+//! thousands. Each of its stages is a folder:
 //!
-//! 1. [`evidence`] indexes the snapshot and the events of a node, and [`symptoms`] groups its failures by kind, client and
-//!    server.
-//! 2. [`locate`] finds where the calls end, by a [`trace`] or other witnesses on all nodes, and which group of calls fails.
-//! 3. [`causes`] explain each symptom, and `choose` prefers an observation to an inference.
-//! 4. [`merge`] joins the symptoms of a node into faults, and [`fault`] weighs them. [`incident`] joins the faults of all
-//!    nodes.
-//! 5. [`chain`] follows incidents to their root. [`upstream`] adds those at the servers that the [`traffic`] of a subject
-//!    leads to.
-//! 6. [`render`] and [`text`] put the result into words. No decision reads those.
+//! 1. [`evidence`] indexes the snapshots, events, flows and traces of the nodes.
+//! 2. [`symptoms`] groups the failures by kind, client and server.
+//! 3. [`locate`] finds where the calls end, and which group of calls fails.
+//! 4. [`causes`] explain each symptom.
+//! 5. `expected` recognises the failures that need no action.
+//! 6. [`link`] joins symptoms into faults, incidents and chains.
+//! 7. [`render`] puts the result into words, as a [`verdict`]. No decision reads those.
+//!
+//! [`query`] has the ways to ask. [`timeline`] and [`notice`] show findings over time and as Kubernetes Events.
 
-mod alone;
-mod answers;
-pub mod bar;
 pub mod causes;
-pub mod chain;
-mod changes;
-mod choose;
-pub mod cluster;
-pub mod command;
-pub mod drops;
 pub mod evidence;
-pub mod explain;
-pub mod explanation;
-pub mod fault;
-pub mod finding;
-pub mod hop;
-pub mod incident;
+mod expected;
 pub mod judge;
+pub mod link;
 pub mod locate;
-pub mod merge;
-pub mod nodes;
 pub mod notice;
-pub mod now;
-mod objects;
-mod plugin;
-pub mod proof;
-mod protocol_errors;
+pub mod query;
 pub mod recordings;
 pub mod render;
-pub mod saved;
-mod states;
 pub mod symptoms;
 #[cfg(test)]
 mod tests;
-pub mod text;
 pub mod thresholds;
 pub mod timeline;
-pub mod trace;
-pub mod tracing;
-pub mod traffic;
-pub mod upstream;
 pub mod verdict;
-pub mod view;
 pub mod words;
 
-pub use alone::{judge, reported};
-pub use answers::{Answer, Answers, Lead};
+pub use query::answers::{Answer, Answers, Lead};
+pub use query::single_node::{judge, reported};
 pub use verdict::{Health, Verdict};

@@ -65,31 +65,32 @@ const CRATES: &[(&str, &[&str])] = &[
     ("tests/src/cluster", &[]),
 ];
 
-/// The layers of `tracer-diagnosis`, in the same form.
+/// The layers of `tracer-diagnosis`, in the same form. They are the stages of the judge, the last first.
 const DIAGNOSIS: &[&str] = &[
-    "saved",
-    "timeline now explain recordings tracing",
-    "answers alone notice",
-    "text",
+    "query::saved",
+    "timeline query::node_recording query::tracing render::explain recordings",
+    "query notice",
+    "render::text",
     "render",
-    "changes",
+    "link::changes",
     "verdict",
-    "finding proof",
+    "verdict::finding verdict::proof",
     "judge",
-    "objects protocol_errors",
-    "chain",
-    "upstream",
-    "incident",
-    "causes",
-    "locate choose",
-    "fault",
-    "merge",
-    "view",
-    "bar states",
-    "explanation plugin",
-    "symptoms command cluster",
-    "evidence trace traffic",
-    "drops hop nodes thresholds words command::line",
+    "link::objects link::protocol_errors",
+    "link::chain",
+    "link::upstream",
+    "link",
+    "causes expected",
+    "locate causes::choose",
+    // The witnesses and causes of several nodes start from the faults that each node has found by itself.
+    "link::fault",
+    "link::merge",
+    "causes::diagnoses",
+    "causes::sensitivity causes::states",
+    "causes::explanation causes::plugin",
+    "symptoms causes::command evidence::cluster",
+    "evidence",
+    "evidence::drop_reasons locate::hop causes::command::line render::nodes thresholds words",
 ];
 
 /// Crates that must build on macOS and Windows, and stay free of Kubernetes and the terminal.

@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, time::Duration};
 use anyhow::{Result, anyhow};
 use futures_util::future::join_all;
 use tokio::time::{Instant, sleep, timeout_at};
-use tracer_diagnosis::{Answers, Lead, trace::Call, tracing::Tracing};
+use tracer_diagnosis::{Answers, Lead, evidence::trace::Call, query::tracing::Tracing};
 use tracer_model::trace::{Key, Poll, ROUND, Trace};
 
 use super::{Inquiry, Observed, leads, requests::Observe, survey::Survey};

@@ -132,7 +132,7 @@ async fn words_at(args: &Args, word: &str) -> Vec<String> {
     match (&*args.command, &args.names[..], word.split_once('/')) {
         ("", ..) => args::COMMANDS.map(str::to_owned).into(),
         ("explain", [], _) => {
-            let list = tracer_diagnosis::explain::text(None).unwrap_or_default();
+            let list = tracer_diagnosis::render::explain::text(None).unwrap_or_default();
             list.lines()
                 .filter_map(|line| line.strip_prefix("  "))
                 .map(str::to_owned)

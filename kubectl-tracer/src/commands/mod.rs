@@ -43,7 +43,7 @@ pub async fn run(words: &[String]) -> Result<()> {
         "completion" => print(complete::SCRIPT.to_owned()).await,
         "explain" => {
             print(
-                tracer_diagnosis::explain::text(args.names.first().map(String::as_str))
+                tracer_diagnosis::render::explain::text(args.names.first().map(String::as_str))
                     .map_err(Usage)?,
             )
             .await

@@ -10,10 +10,12 @@ use tokio::{
 };
 use tracer_diagnosis::{
     Answers,
-    saved::{self, Evidence},
-    text,
+    query::{
+        saved::{self, Evidence},
+        tracing::{WAITING, lost_calls},
+    },
+    render::text,
     timeline::markdown,
-    tracing::{WAITING, lost_calls},
 };
 use tracer_model::{
     nodes::NoAnswer,

@@ -9,8 +9,8 @@ use std::{
 use schemars::JsonSchema;
 use serde::Serialize;
 use tracer_diagnosis::{
-    explanation::{Certainty, UNKNOWN},
-    finding::{Weight, hop_name},
+    causes::explanation::{Certainty, UNKNOWN},
+    verdict::finding::{Weight, hop_name},
     words::{argument, count, counted, rfc3339},
 };
 

@@ -9,8 +9,8 @@ use std::time::{Duration, SystemTime};
 
 use anyhow::{Context as _, Result};
 use tracer_diagnosis::{
-    explanation::UNKNOWN,
-    hop::Hop,
+    causes::explanation::UNKNOWN,
+    locate::hop::Hop,
     notice::{Name, Target},
 };
 

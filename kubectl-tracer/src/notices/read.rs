@@ -8,7 +8,7 @@ use std::{
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use tracer_diagnosis::{
-    explanation::UNKNOWN,
+    causes::explanation::UNKNOWN,
     notice::{ANNOTATION, Name, Notice, OVER, RENEWAL},
     words::parse_time,
 };

@@ -2,7 +2,7 @@
 
 use tracer_diagnosis::{
     causes,
-    finding::Weight,
+    verdict::finding::Weight,
     words::{counted, list, moment, span},
 };
 use tracer_model::text::{printable, wrap};

@@ -1,7 +1,7 @@
 //! Which nodes are asked, and what becomes of their answers.
 
 use serde_json::{Value, json};
-use tracer_diagnosis::saved::{self, Evidence};
+use tracer_diagnosis::query::saved::{self, Evidence};
 
 use crate::{
     agents,

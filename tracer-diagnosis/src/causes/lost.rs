@@ -7,13 +7,13 @@ use std::collections::{HashMap, HashSet};
 
 use self::shared::Failing;
 use super::network::{bad_path, large_packets, next_node};
+use crate::causes::diagnoses::{Diagnoses, Seen};
+use crate::causes::explanation::{Certainty, UNKNOWN};
 use crate::causes::prelude::*;
-use crate::drops::{KERNEL_DROP, WRONG_MAC};
-use crate::explanation::{Certainty, UNKNOWN};
+use crate::evidence::drop_reasons::{KERNEL_DROP, WRONG_MAC};
+use crate::evidence::trace::End;
 use crate::locate::traced::fits;
 use crate::thresholds::{ALL_LOST, SHARED_TRACES};
-use crate::trace::End;
-use crate::view::{Seen, Views};
 
 const IN_POD: &str = "lost-in-pod";
 const ON_NODE: &str = "lost-on-node";
@@ -62,21 +62,21 @@ pub(super) fn of_resent(symptom: Symptom<'_>) -> Option<Explained<'_>> {
     Some((symptom, cause))
 }
 
-/// Adds to the explanations that are `better` than those in `views`. Both have an entry for each node.
-pub fn explain<'a>(views: &[Views<'a>], better: &mut [Better<'a>]) {
-    if views
+/// Adds to the explanations that are `better` than those in `diagnoses`. Both have an entry for each node.
+pub fn explain<'a>(diagnoses: &[Diagnoses<'a>], better: &mut [Better<'a>]) {
+    if diagnoses
         .iter()
-        .flat_map(Views::explained)
+        .flat_map(Diagnoses::explained)
         .all(|(symptom, _)| symptom.loss().is_none())
     {
         return;
     }
     let mut all: Vec<Failing> = Vec::new();
-    for (node, (views, better)) in views.iter().zip(&*better).enumerate() {
+    for (node, (diagnoses, better)) in diagnoses.iter().zip(&*better).enumerate() {
         let improved: HashMap<usize, &Explanation> =
             better.iter().map(|(at, of)| (*at, of)).collect();
         all.extend(
-            views
+            diagnoses
                 .explained()
                 .iter()
                 .enumerate()

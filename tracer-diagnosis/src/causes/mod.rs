@@ -3,24 +3,23 @@
 //!
 //! A new cause is a file, its `mod` line and an entry in [`CAUSES`]. Tests then ask for a section in `docs/causes.md` and a
 //! recording.
+//!
+//! What all causes share is beside the folders: [`explanation`] is their result, `choose` picks one, [`command`] and `plugin`
+//! make their commands, [`sensitivity`] decides how much must fail, and [`diagnoses`] indexes the explained symptoms.
+
+pub(crate) mod choose;
+pub mod command;
+pub mod diagnoses;
+pub mod explanation;
+pub(crate) mod plugin;
+pub mod sensitivity;
+pub(crate) mod states;
 
 mod client_pod {
     pub mod duplicate_address;
     pub mod local_ports;
     pub mod mesh_proxy;
     pub mod no_route;
-}
-mod harmless {
-    pub mod agent_paused;
-    pub mod fallback;
-    pub mod lifecycle;
-    pub mod port_scan;
-    pub mod restart;
-    pub mod retried;
-    pub mod rollout;
-    pub mod send_only;
-    pub mod starting;
-    pub mod unanswered;
 }
 pub mod kubernetes;
 pub mod lost;
@@ -60,7 +59,7 @@ mod node {
     pub mod routes_deleted;
     pub mod source_ports;
 }
-mod prelude;
+pub(crate) mod prelude;
 pub mod protocol;
 pub mod remote;
 mod server_pod {
@@ -77,7 +76,7 @@ mod server_pod {
     pub mod resets;
     pub mod unread;
 }
-mod service {
+pub(crate) mod service {
     pub mod deleted_backend;
     pub mod dns_backend;
     pub mod hairpin;
@@ -93,14 +92,14 @@ use std::collections::{BTreeSet, HashMap};
 
 use tracer_model::rule::Rule;
 
-pub use self::harmless::lifecycle::stuck_starts;
+use self::choose::choose;
+use self::explanation::{Blame, Case, Cause, Description, Explained, Explanation, UNKNOWN};
 pub use self::node::routes_deleted::context;
+use self::sensitivity::{Sensitivity, counts_if_asked};
 pub use self::server_pod::cpu_bursts::throttling_note;
-use crate::bar::{Bar, passes_low_bar};
-use crate::choose::choose;
-use crate::drops::MEANINGS;
 use crate::evidence::Evidence;
-use crate::explanation::{Blame, Case, Cause, Description, Explained, Explanation, UNKNOWN};
+use crate::evidence::drop_reasons::MEANINGS;
+use crate::expected;
 use crate::locate::{path::is_possible, traced::Locator};
 use crate::symptoms::{Symptom, resent};
 
@@ -110,16 +109,16 @@ const CAUSES: &[Cause] = &[
     name::forwarding_loop::CAUSE,
     node::conntrack_invalid::CAUSE,
     server_pod::cpu_bursts::CAUSE,
-    harmless::agent_paused::CAUSE,
-    harmless::port_scan::CAUSE,
-    harmless::fallback::CAUSE,
+    expected::agent_paused::CAUSE,
+    expected::port_scan::CAUSE,
+    expected::fallback::CAUSE,
     client_pod::mesh_proxy::OUTGOING,
-    harmless::starting::CAUSE,
-    harmless::restart::CAUSE,
-    harmless::rollout::CAUSE,
-    harmless::unanswered::CAUSE,
-    harmless::retried::CAUSE,
-    harmless::send_only::CAUSE,
+    expected::starting::CAUSE,
+    expected::restart::CAUSE,
+    expected::rollout::CAUSE,
+    expected::unanswered::CAUSE,
+    expected::retried::CAUSE,
+    expected::send_only::CAUSE,
     client_pod::mesh_proxy::ACCEPTED,
     client_pod::no_route::CAUSE,
     client_pod::local_ports::CAUSE,
@@ -177,7 +176,7 @@ const CAUSES: &[Cause] = &[
 pub fn ids() -> BTreeSet<&'static str> {
     let of_drops = MEANINGS.iter().filter_map(|of| Some(of.cause.as_ref()?.id));
     let own = CAUSES.iter().flat_map(|cause| cause.ids).copied();
-    own.chain(harmless::lifecycle::IDS)
+    own.chain(expected::lifecycle::IDS)
         .chain(of_drops)
         .chain(kubernetes::IDS)
         .chain(lost::IDS)
@@ -210,7 +209,7 @@ pub fn describe(explanation: &Explanation, case: &Case) -> Description {
 pub fn explain<'a>(
     evidence: &'a Evidence,
     symptoms: Vec<Symptom<'a>>,
-    bar: Bar,
+    sensitivity: Sensitivity,
     locator: Option<Locator<'_, 'a>>,
 ) -> Vec<Explained<'a>> {
     let located = |mut symptom: Symptom<'a>| {
@@ -223,9 +222,9 @@ pub fn explain<'a>(
             .iter()
             .filter_map(|cause| (cause.explain)(evidence, &symptom))
             .filter(|of| {
-                bar == Bar::Usual
-                    || !harmless::rollout::is_refuted(evidence, &symptom, of)
-                        && !harmless::unanswered::may_be_timeouts(evidence, &symptom, of)
+                sensitivity == Sensitivity::Normal
+                    || !expected::rollout::is_refuted(evidence, &symptom, of)
+                        && !expected::unanswered::may_be_timeouts(evidence, &symptom, of)
             });
         let known = choose(candidates, |of| is_possible(evidence, &symptom, of));
         let explanation = known.unwrap_or_else(|| unknown::explain(evidence, &symptom));
@@ -249,12 +248,18 @@ pub fn explain<'a>(
     explained.extend(node::conntrack_full::state(evidence));
     explained.extend(client_pod::duplicate_address::states(evidence));
     // They come last, so that they change no other explanation.
-    explained.extend(small.into_iter().filter(|_| bar == Bar::Low).map(cause));
-    harmless::lifecycle::excuse(evidence, &mut explained, bar);
+    explained.extend(
+        small
+            .into_iter()
+            .filter(|_| sensitivity == Sensitivity::High)
+            .map(cause),
+    );
+    expected::lifecycle::excuse(evidence, &mut explained, sensitivity);
     explained.retain(|(symptom, cause)| {
-        !symptom.is_below_threshold || bar == Bar::Low && passes_low_bar(evidence, symptom, cause)
+        !symptom.is_below_threshold
+            || sensitivity == Sensitivity::High && counts_if_asked(evidence, symptom, cause)
     });
-    if bar == Bar::Low {
+    if sensitivity == Sensitivity::High {
         let is_new = |new: &Symptom| {
             !explained.iter().any(|(of, cause)| {
                 (of.pod, of.called) == (new.pod, new.called)

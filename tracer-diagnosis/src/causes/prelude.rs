@@ -3,17 +3,17 @@
 pub use serde_json::json;
 pub use tracer_common::{dns, tcp::Outcome};
 
-pub use crate::command::{
+pub use crate::causes::command::{
     Command,
     line::{Needs, Program},
 };
-pub use crate::evidence::{Events, Evidence, Failure};
-pub use crate::explanation::{
+pub use crate::causes::explanation::{
     Blame, Case, Cause, Description, Explained, Explanation, Object, blame_of_drop,
     blame_of_filter, figures, hop_of_drop,
 };
-pub use crate::hop::Hop;
-pub(super) use crate::plugin;
+pub(crate) use crate::causes::plugin;
+pub use crate::evidence::{Events, Evidence, Failure};
+pub use crate::locate::hop::Hop;
 pub use crate::symptoms::{Symptom, What};
 pub use crate::thresholds::is_most;
 pub use tracer_model::event::{DropReason, FailureKind};

@@ -6,7 +6,7 @@ use crate::causes::prelude::*;
 use std::collections::BTreeSet;
 
 use super::network::{card_losses, large_packets::ping, next_node::way};
-use crate::explanation::UNKNOWN;
+use crate::causes::explanation::UNKNOWN;
 use crate::symptoms::Group;
 use crate::words::{argument, counted};
 

@@ -10,7 +10,7 @@ use tracer_model::owner::OwnerRef;
 
 use super::events::Events;
 use super::failure::Failure;
-use crate::drops::{MEANINGS, Meaning, meaning, rank};
+use crate::evidence::drop_reasons::{MEANINGS, Meaning, meaning, rank};
 use crate::thresholds::{COMPARED_PACKETS, is_most};
 
 /// Why this node dropped packets of failed calls.

@@ -2,9 +2,11 @@
 //! once, so that judging stays linear in the number of pods and events.
 
 pub mod callers;
+pub mod cluster;
 pub mod counters;
 mod dns_loops;
 pub mod dns_servers;
+pub mod drop_reasons;
 pub mod drops;
 pub mod events;
 pub mod failure;
@@ -16,6 +18,8 @@ pub mod protocol_errors;
 pub mod recoveries;
 pub mod refusals;
 pub mod scanners;
+pub mod trace;
+pub mod traffic;
 pub mod workload;
 
 use std::net::{IpAddr, SocketAddr};

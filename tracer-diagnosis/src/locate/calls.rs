@@ -6,7 +6,7 @@ use std::net::{IpAddr, SocketAddr};
 use tracer_common::{dns, tcp::Outcome};
 use tracer_model::event::DropReason;
 
-use crate::drops::Meaning;
+use crate::evidence::drop_reasons::Meaning;
 use crate::evidence::{Evidence, Failure};
 use crate::symptoms::{Symptom, What};
 use crate::thresholds::{COMPARED_PORTS, NODES_ASKED_WITHIN, is_most};

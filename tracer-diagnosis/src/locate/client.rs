@@ -6,8 +6,8 @@ use std::net::IpAddr;
 use tracer_common::tcp::Outcome;
 
 use super::calls::Calls;
-use crate::cluster::Cluster;
 use crate::evidence::Evidence;
+use crate::evidence::cluster::Cluster;
 use crate::symptoms::{Symptom, What};
 
 /// What is known of a client.

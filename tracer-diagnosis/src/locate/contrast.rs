@@ -16,13 +16,13 @@ use tracer_model::event::Signal;
 use tracer_model::owner::OwnerRef;
 use tracer_model::question::Scope;
 
-use crate::cluster::{Cluster, Node};
+use crate::causes::explanation::{Blame, Explanation};
+use crate::evidence::cluster::{Cluster, Node};
+use crate::evidence::traffic::Connections;
 use crate::evidence::{Failure, workload::workload_by_name};
-use crate::explanation::{Blame, Explanation};
-use crate::hop::Hop;
+use crate::locate::hop::Hop;
 use crate::symptoms::{Group, Symptom, What};
 use crate::thresholds::{COMPARED_TARGETS, CONFIDENCE_Z, OLD_CONNECTION_IDLE, ratio};
-use crate::traffic::Connections;
 
 /// The failed calls of one client, and its node.
 type Call<'a, 's> = (Node<'a>, &'s Symptom<'a>);

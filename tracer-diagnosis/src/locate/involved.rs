@@ -4,11 +4,11 @@ use tracer_common::tcp::Outcome;
 use tracer_model::event::ServiceState;
 use tracer_model::owner::OwnerRef;
 
-use crate::cluster::Node;
-use crate::explanation::{Blame, PORT_CLOSED};
-use crate::hop::Hop;
+use crate::causes::diagnoses::Seen;
+use crate::causes::explanation::{Blame, PORT_CLOSED};
+use crate::evidence::cluster::Node;
+use crate::locate::hop::Hop;
 use crate::symptoms::What;
-use crate::view::Seen;
 
 /// Most objects of each kind.
 const MOST: usize = 64;

@@ -8,6 +8,7 @@
 pub mod calls;
 pub mod client;
 pub mod contrast;
+pub mod hop;
 pub mod involved;
 pub mod path;
 pub mod traced;

@@ -6,11 +6,11 @@ use serde::Serialize;
 use tracer_common::{dns, tcp::Outcome};
 use tracer_model::trace::Direction;
 
+use crate::causes::explanation::{Certainty, Explanation, PORT_CLOSED, hop_of_drop};
 use crate::evidence::Evidence;
-use crate::explanation::{Certainty, Explanation, PORT_CLOSED, hop_of_drop};
-use crate::hop::Hop;
+use crate::evidence::trace::Place;
+use crate::locate::hop::Hop;
 use crate::symptoms::{Symptom, What};
-use crate::trace::Place;
 
 /// What is known of a hop.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, JsonSchema)]

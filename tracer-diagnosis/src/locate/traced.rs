@@ -12,12 +12,12 @@ use tracer_model::{
     trace::Kind,
 };
 
+use crate::causes::explanation::{Blame, Explanation};
 use crate::evidence::Evidence;
-use crate::explanation::{Blame, Explanation};
-use crate::hop::Hop;
+use crate::evidence::trace::{Call, End, Traced, Traces};
+use crate::locate::hop::Hop;
 use crate::symptoms::{Symptom, What};
 use crate::thresholds::CLIENTS_STOPPED;
-use crate::trace::{Call, End, Traced, Traces};
 use crate::words::{parse_time, seconds_between};
 
 fn plain(at: SocketAddr) -> SocketAddr {

@@ -4,14 +4,14 @@ use std::collections::{BTreeSet, HashMap};
 use std::net::{IpAddr, SocketAddr};
 
 use super::calls::{Calls, Reaction};
-use crate::cluster::{Cluster, Node};
+use crate::causes::diagnoses::{Diagnoses, Seen};
+use crate::causes::explanation::{Blame, Certainty, Object, PORT_CLOSED};
 use crate::evidence::Failure;
-use crate::explanation::{Blame, Certainty, Object, PORT_CLOSED};
-use crate::fault::{Fault, Scale, Weight, faults};
-use crate::hop::Hop;
+use crate::evidence::cluster::{Cluster, Node};
+use crate::link::fault::{Fault, Scale, Weight, faults};
+use crate::locate::hop::Hop;
 use crate::symptoms::What;
 use crate::thresholds::{COMPARED_SIGHTINGS, FEW};
-use crate::view::{Seen, Views};
 
 /// The UDP ports of VXLAN, Geneve and WireGuard in network plugins.
 const TUNNELS: [u16; 6] = [4789, 6081, 8472, 51820, 51821, 51871];
@@ -88,8 +88,8 @@ pub struct Witnesses<'a> {
 
 impl<'a> Witnesses<'a> {
     /// Adds those of a node. They need no threshold: a witness counts only if a client fails.
-    pub fn add(&mut self, node: Node<'a>, views: &'a Views<'a>) {
-        let seen = views.all().filter(|seen| victims(node, seen).is_some());
+    pub fn add(&mut self, node: Node<'a>, diagnoses: &'a Diagnoses<'a>) {
+        let seen = diagnoses.all().filter(|seen| victims(node, seen).is_some());
         for fault in faults(node.evidence, seen.collect(), Scale::Node) {
             let victims = victims(node, &fault.seen[0]).unwrap_or(Victims::Clients);
             let place = self.all.len();

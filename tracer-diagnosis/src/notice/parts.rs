@@ -6,7 +6,7 @@ use serde::{Deserialize, Deserializer, Serialize, de::DeserializeOwned};
 use serde_json::Value;
 
 use super::name::Name;
-use crate::{fault::Weight, hop::Hop};
+use crate::{link::fault::Weight, locate::hop::Hop};
 
 /// Most items of each list.
 pub const MOST: usize = 4;

@@ -15,12 +15,14 @@ use super::{
     parts::{Detail, Failed, Hit, MOST, Notice, PodNotice, Target},
 };
 use crate::{
+    causes::{
+        diagnoses::Seen,
+        explanation::{Case, Certainty, PORT_CLOSED},
+    },
     evidence::Evidence,
-    explanation::{Case, Certainty, PORT_CLOSED},
-    fault::{Fault, Weight},
-    hop::Hop,
+    link::fault::{Fault, Weight},
+    locate::hop::Hop,
     symptoms::{Symptom, What},
-    view::Seen,
 };
 
 /// The notices for the first of the fault's `pods`, and for the servers on this node that are at fault.

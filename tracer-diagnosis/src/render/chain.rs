@@ -7,21 +7,21 @@ use tracer_model::{question::Scope, rule::Rule};
 
 use super::tally::{Tally, totals};
 use super::{hits, of_case, only, period, pods, sentence, traffic, upstream, when};
-use crate::chain::{Chain, Effect, Link};
-use crate::cluster::Cluster;
-use crate::explanation::{Blame, Case, Certainty};
-use crate::fault::Weight;
-use crate::finding::{self, Finding, OutsideCaller};
-use crate::hop::Hop;
-use crate::incident::{Incident, Part};
+use crate::causes::diagnoses::Seen;
+use crate::causes::explanation::{Blame, Case, Certainty};
+use crate::evidence::cluster::Cluster;
+use crate::evidence::traffic::replicas::Outlier;
 use crate::judge::Question;
+use crate::link::chain::{Chain, Effect, Link};
+use crate::link::fault::Weight;
+use crate::link::incident::{Incident, Part};
+use crate::link::upstream::Failing;
 use crate::locate::calls::Calls;
 use crate::locate::client::{self, Client, Hosts};
+use crate::locate::hop::Hop;
 use crate::locate::path::{State, span};
 use crate::symptoms::Symptom;
-use crate::traffic::replicas::Outlier;
-use crate::upstream::Failing;
-use crate::view::Seen;
+use crate::verdict::finding::{self, Finding, OutsideCaller};
 use crate::words::{count, counted, list, seconds_between};
 
 /// Most lines on who is hit.

@@ -7,13 +7,13 @@ use tracer_model::{
     text::printable,
 };
 
-use crate::changes::{self, Before};
-use crate::cluster::{Cluster, Node};
 use crate::evidence::Evidence;
-use crate::fault::Fault;
-use crate::finding::{Changed, Finding};
-use crate::incident::Incident;
+use crate::evidence::cluster::{Cluster, Node};
+use crate::link::changes::{self, Before};
+use crate::link::fault::Fault;
+use crate::link::incident::Incident;
 use crate::thresholds::CHANGE_LAGS;
+use crate::verdict::finding::{Changed, Finding};
 use crate::words::{count, later, list, moment, rfc3339, span};
 
 /// Adds what its own node has seen to the finding of a fault.

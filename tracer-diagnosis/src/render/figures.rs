@@ -6,10 +6,10 @@ use serde_json::{Map, Value, json};
 use tracer_model::{event::Signal, rule::Rule};
 
 use super::tally::{Tally, Unit};
+use crate::causes::diagnoses::Seen;
+use crate::causes::explanation::figures;
 use crate::evidence::Evidence;
-use crate::explanation::figures;
 use crate::symptoms::Symptom;
-use crate::view::Seen;
 
 /// The figures of all tallies. If two have the same key, the first one counts.
 pub(super) fn of_tallies(evidence: &Evidence, rule: Rule, tallies: &[Tally]) -> Map<String, Value> {

@@ -3,9 +3,12 @@
 mod blind_spots;
 mod chain;
 mod changed;
+pub mod explain;
 mod figures;
 mod hit;
+pub mod nodes;
 mod only;
+pub mod text;
 
 mod proof;
 mod shortage;
@@ -26,16 +29,16 @@ use tracer_model::rule::Rule;
 
 use self::tally::{Tally, Unit};
 use crate::causes;
-use crate::command::{Action, Command};
+use crate::causes::command::{Action, Command};
+use crate::causes::diagnoses::Seen;
+use crate::causes::explanation::{Blame, Case, Certainty, Description, Explanation};
 use crate::evidence::{Evidence, counters::Counters};
-use crate::explanation::{Blame, Case, Certainty, Description, Explanation};
-use crate::fault::Fault;
-use crate::finding::{Finding, Rival};
-use crate::hop::Hop;
+use crate::link::fault::Fault;
+use crate::locate::hop::Hop;
 use crate::locate::{client::Client, path};
 use crate::symptoms::{Symptom, What};
 use crate::thresholds::{CLIENTS_STOPPED, FIRST_READING, OVER_AFTER};
-use crate::view::Seen;
+use crate::verdict::finding::{Finding, Rival};
 use crate::words::{capital, clock, list, parse_time, seconds_between};
 
 /// A fault of one node, in the present tense.
@@ -219,8 +222,12 @@ fn sentence(of: &Finding, window: f64) -> String {
             .iter()
             .map(|rival| format!("Another possible cause: {}", rival.headline)),
     );
-    parts.extend(of.effects.iter().map(crate::finding::Effect::line));
-    parts.extend(of.changed.iter().map(crate::finding::Changed::sentence));
+    parts.extend(of.effects.iter().map(crate::verdict::finding::Effect::line));
+    parts.extend(
+        of.changed
+            .iter()
+            .map(crate::verdict::finding::Changed::sentence),
+    );
     parts.extend(of.context.iter().map(|line| capital(line)));
     parts.extend(
         of.unchecked

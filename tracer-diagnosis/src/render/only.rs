@@ -3,8 +3,8 @@
 use std::collections::HashSet;
 use std::rc::Rc;
 
-use crate::finding::Only;
 use crate::symptoms::{Backends, Group};
+use crate::verdict::finding::Only;
 use crate::words::{counted, list, span};
 
 /// Most names that the JSON has of one group.

@@ -8,17 +8,17 @@ use tracer_model::{
 
 use super::chain::{Context, of_incident};
 use super::{traffic, unread, upstream};
-use crate::chain::Chain;
-use crate::cluster::Cluster;
-use crate::command::Command;
+use crate::causes::command::Command;
+use crate::causes::states::words::ended;
+use crate::evidence::cluster::Cluster;
 use crate::evidence::counters::Counters;
-use crate::incident::Incident;
+use crate::evidence::traffic::Connections;
+use crate::evidence::traffic::peers::{Name, Peer};
 use crate::judge::Judgement;
-use crate::proof::{self, Proof};
-use crate::states::words::ended;
+use crate::link::chain::Chain;
+use crate::link::incident::Incident;
 use crate::thresholds::{MAIN_PEERS, RECENT_EXIT};
-use crate::traffic::Connections;
-use crate::traffic::peers::{Name, Peer};
+use crate::verdict::proof::{self, Proof};
 use crate::words::{argument, capital, list, moment, parse_time};
 
 /// Most notes of one kind.

@@ -5,12 +5,12 @@ use std::collections::BTreeMap;
 
 use tracer_model::facts::{Resource, Shortage};
 
-use crate::cluster::{Cluster, Node};
+use crate::causes::diagnoses::Seen;
+use crate::causes::explanation::{Blame, UNKNOWN};
+use crate::evidence::cluster::{Cluster, Node};
 use crate::evidence::counters::Counters;
-use crate::explanation::{Blame, UNKNOWN};
-use crate::incident::Incident;
+use crate::link::incident::Incident;
 use crate::thresholds::{SHORTAGE_LINGERS, SHORTAGE_NOTICED};
-use crate::view::Seen;
 use crate::words::{clock, parse_time};
 
 /// Most lines of a finding.

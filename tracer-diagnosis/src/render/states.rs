@@ -6,14 +6,14 @@ use tracer_model::directory::{Directory, PodState, PortOwner};
 use tracer_model::rule::Rule;
 
 use crate::causes::kubernetes;
-use crate::chain::Chain;
-use crate::cluster::Cluster;
-use crate::finding::State;
-use crate::hop::Hop;
-use crate::incident::Incident;
+use crate::causes::states::{daemons, words};
+use crate::evidence::cluster::Cluster;
+use crate::link::chain::Chain;
+use crate::link::incident::Incident;
+use crate::locate::hop::Hop;
 use crate::locate::involved::Involved;
-use crate::states::{daemons, words};
 use crate::thresholds::NOTABLE_CPU_STOPS;
+use crate::verdict::finding::State;
 use crate::words::{list, span};
 
 /// Most lines of each kind.

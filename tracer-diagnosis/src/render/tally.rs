@@ -8,11 +8,11 @@ use tracer_model::{event::FailureKind, rule::Rule};
 
 use crate::evidence::Events;
 
+use crate::causes::diagnoses::Seen;
 use crate::evidence::counters::Counters;
-use crate::fault::attempts_since_first_failure;
-use crate::finding::Total;
+use crate::link::fault::attempts_since_first_failure;
 use crate::symptoms::{Symptom, What};
-use crate::view::Seen;
+use crate::verdict::finding::Total;
 
 /// What is counted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -6,11 +6,11 @@ use tracer_model::{
     trace::{Direction, Point},
 };
 
+use crate::causes::explanation::{Case, Explanation, UNKNOWN};
 use crate::causes::lost::{self, words};
-use crate::explanation::{Case, Explanation, UNKNOWN};
-use crate::finding::TraceReport;
+use crate::evidence::trace::{Stop, Traced};
 use crate::symptoms::Symptom;
-use crate::trace::{Stop, Traced};
+use crate::verdict::finding::TraceReport;
 use crate::words::{counted, parse_time};
 
 /// A way in a routing loop is cut after so many devices.

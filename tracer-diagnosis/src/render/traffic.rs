@@ -5,10 +5,10 @@ use std::net::SocketAddr;
 use tracer_common::ending::Ending;
 use tracer_model::flow::{Side, Traffic};
 
+use crate::evidence::traffic::errors::total;
+use crate::evidence::traffic::peers::{Name, Peer};
+use crate::evidence::traffic::replicas::{Difference, Outlier};
 use crate::thresholds::{FEW, LOSSY_SHARE, ratio};
-use crate::traffic::errors::total;
-use crate::traffic::peers::{Name, Peer};
-use crate::traffic::replicas::{Difference, Outlier};
 use crate::words::{count, counted, seconds, share, span};
 
 /// The longest tick of a kernel, in seconds. Times of answers are rounded to it.

@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use tracer_common::protocol::Protocol;
 use tracer_model::flow::Side;
 
-use crate::cluster::Cluster;
-use crate::traffic::errors::protocols;
+use crate::evidence::cluster::Cluster;
+use crate::evidence::traffic::errors::protocols;
 
 /// `HTTP/2, TLS`. `None` if the status of each answer of the subject was read, or if no agent is able to read any.
 pub(super) fn answers(cluster: &Cluster) -> Option<String> {

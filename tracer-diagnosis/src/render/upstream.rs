@@ -1,9 +1,9 @@
 //! A fault at a server of the subject, in words.
 
 use super::traffic::outcomes;
-use crate::explanation::{Certainty, UNKNOWN};
-use crate::finding::Effect;
-use crate::upstream::{Doubt, Failing, Upstream};
+use crate::causes::explanation::{Certainty, UNKNOWN};
+use crate::link::upstream::{Doubt, Failing, Upstream};
+use crate::verdict::finding::Effect;
 use crate::words::{count, counted, list};
 
 /// What the subject is likely to notice.

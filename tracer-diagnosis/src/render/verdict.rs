@@ -9,13 +9,13 @@ use tracer_model::text::printable;
 use super::chain::{Context, finding};
 use super::proof::{self, sentence};
 use super::{blind_spots, states, unread};
+use crate::causes::command::Command;
 use crate::causes::throttling_note;
-use crate::cluster::{Cluster, Node};
-use crate::command::Command;
-use crate::fault::Weight;
-use crate::finding::Finding;
+use crate::evidence::cluster::{Cluster, Node};
 use crate::judge::{Judgement, Question};
-use crate::proof::Proof;
+use crate::link::fault::Weight;
+use crate::verdict::finding::Finding;
+use crate::verdict::proof::Proof;
 use crate::verdict::{Health, MOST_FINDINGS, Verdict};
 use crate::words::{argument, counted, list};
 
@@ -71,7 +71,10 @@ pub fn verdict(
         .into_iter()
         .chain(findings.iter().map(|of| sentence(&of.sentence)));
     let has_failures = findings.iter().any(|of| of.weight != Weight::Harmless);
-    let mut blind_spots = cluster.asked.map(crate::nodes::missing).unwrap_or_default();
+    let mut blind_spots = cluster
+        .asked
+        .map(crate::render::nodes::missing)
+        .unwrap_or_default();
     blind_spots.extend(limits);
     blind_spots.extend(states::unread(cluster.directory()));
     blind_spots.extend(of_agents(cluster, question, has_failures));

@@ -3,11 +3,11 @@
 use tracer_model::flow::{Side, Traffic};
 
 use super::traffic;
-use crate::explanation::UNKNOWN;
-use crate::hop::Hop;
-use crate::incident::Incident;
+use crate::causes::explanation::UNKNOWN;
+use crate::evidence::traffic::Connections;
+use crate::link::incident::Incident;
+use crate::locate::hop::Hop;
 use crate::thresholds::{CALLS_PER_ANSWER, NOTABLE_WAIT, PATTERN, ratio};
-use crate::traffic::Connections;
 
 pub(super) fn line(incident: &Incident, connections: &Connections) -> Option<String> {
     let fault = &incident.lead().fault;

@@ -3,7 +3,7 @@
 use tracer_common::tcp::Outcome;
 use tracer_model::event::{FailureKind, Signal};
 
-use crate::explanation::Case;
+use crate::causes::explanation::Case;
 use crate::symptoms::{Symptom, What};
 use crate::thresholds::{PATTERN, SKEW};
 use crate::words::{parse_time, seconds_between};

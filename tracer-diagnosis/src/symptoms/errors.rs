@@ -20,11 +20,11 @@ use tracer_model::{
 
 use self::ports::{CLOSED_BY_TLS, Place, Ports};
 use super::symptom::{Period, Symptom, What};
-use crate::cluster::{Cluster, Node};
+use crate::evidence::cluster::{Cluster, Node};
+use crate::evidence::traffic::SIDECAR_PORTS;
+use crate::evidence::traffic::errors::{Errors, Problem, total};
 use crate::evidence::{Events, Failure, protocol_errors::ProtocolErrors};
 use crate::thresholds::{RESTART_GRACE, SAME_COUNT, is_most, ratio};
-use crate::traffic::SIDECAR_PORTS;
-use crate::traffic::errors::{Errors, Problem, total};
 
 /// The ports at which HTTPS is usual.
 const TLS_PORTS: [u16; 4] = [443, 6443, 8443, 9443];

@@ -12,7 +12,7 @@ use tracer_model::{
 use super::flows::is_dns_over_tcp;
 use super::remote::{are_refusals_a_fault, stays_closed};
 use super::symptom::{Symptom, What};
-use crate::drops::{WithoutClient, meaning, rank};
+use crate::evidence::drop_reasons::{WithoutClient, meaning, rank};
 use crate::evidence::{Events, Evidence, Failure, drops::Dropped};
 
 /// Which dropped requests are symptoms.

@@ -15,11 +15,11 @@ use tracer_model::{
 };
 
 use super::group::Group;
-use crate::drops::Meaning;
+use crate::evidence::drop_reasons::Meaning;
+use crate::evidence::trace::{Loss, Traced};
+use crate::evidence::traffic::errors::Errors;
 use crate::evidence::{Events, Evidence, Failure, drops::Dropped, failure::median_wait};
 use crate::thresholds::{FACTS_REREAD, PATTERN, SAME_WAIT, SEARCHED_EVENTS, is_most};
-use crate::trace::{Loss, Traced};
-use crate::traffic::errors::Errors;
 use crate::words::{parse_time, seconds_between};
 
 /// What fails.
@@ -70,7 +70,7 @@ pub struct Symptom<'a> {
     pub is_server_end: bool,
     /// True for resets after the client's last data that go on for longer than a restart takes.
     pub are_lasting_resets: bool,
-    /// True if so little fails that only a question with a [low bar](crate::bar) sees it.
+    /// True if so little fails that only a question with a [high sensitivity](crate::causes::sensitivity) sees it.
     pub is_below_threshold: bool,
     /// The events, oldest first. Some or all may be missing.
     pub events: Events<'a>,

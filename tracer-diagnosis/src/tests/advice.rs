@@ -7,7 +7,7 @@ use tracer_model::{
 };
 
 use super::*;
-use crate::command::Action;
+use crate::causes::command::Action;
 
 #[track_caller]
 fn advises(scene: &Scene, words: &str) {
@@ -150,7 +150,7 @@ fn the_tables_of_a_shared_kernel_are_enlarged_on_the_host() {
         let (mut snapshot, events) = recordings::load(name);
         for is_shared in [false, true] {
             snapshot.shared_kernel = is_shared;
-            let text = crate::text::text(&crate::judge(&snapshot, &events, None));
+            let text = crate::render::text::text(&crate::judge(&snapshot, &events, None));
             assert_eq!(
                 text.contains("on the host of the nodes"),
                 is_shared,

@@ -9,7 +9,7 @@ use tracer_model::{
 };
 
 use super::*;
-use crate::cluster::{Cluster, Node};
+use crate::evidence::cluster::{Cluster, Node};
 use crate::{evidence::Evidence, judge, judge::Question, render};
 
 fn change(second: u64, action: &str, object: &Value, more: &Value) -> Change {

@@ -1,4 +1,4 @@
-//! Questions about several nodes, with recordings of single ones. `saved/tests.rs` has those of a cluster.
+//! Questions about several nodes, with recordings of single ones. `query/saved/tests.rs` has those of a cluster.
 
 use tracer_model::question::Scope;
 use tracer_model::{question::Subject, recording::Recording};
@@ -6,7 +6,7 @@ use tracer_model::{question::Subject, recording::Recording};
 use tracer_model::observation::{LIMIT, Observation};
 
 use super::recorded::{RECORDED, Recorded};
-use crate::{Answer, Answers, Health, Verdict, recordings, text::text};
+use crate::{Answer, Answers, Health, Verdict, recordings, render::text::text};
 
 fn load(name: &str) -> Recording {
     let (snapshot, events) = recordings::text(name);

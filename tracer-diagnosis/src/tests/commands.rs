@@ -10,7 +10,7 @@ use tracer_model::{
 
 use super::output::{in_cluster, with_process};
 use super::*;
-use crate::command::{Action, Command};
+use crate::causes::command::{Action, Command};
 
 const ON_NODE: &str = "kubectl debug node/lab -n kube-system -it --profile=sysadmin --image=docker.io/nicolaka/netshoot:v0.14 -- ";
 

@@ -4,7 +4,7 @@ use serde_json::Value;
 use tracer_model::snapshot::DeadEndpoint;
 
 use super::*;
-use crate::hop::Hop;
+use crate::locate::hop::Hop;
 
 const NONE: &Value = &Value::Null;
 const DB: &str = "10.0.0.9:80";

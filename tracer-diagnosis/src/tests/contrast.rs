@@ -13,7 +13,7 @@ use tracer_model::{
 };
 
 use super::scene::{Scene, time};
-use crate::{Answer, Answers, finding::Finding};
+use crate::{Answer, Answers, verdict::finding::Finding};
 
 const SEEDS: u8 = 12;
 const CLIENTS: usize = 9;

@@ -3,7 +3,7 @@
 use serde_json::Value;
 
 use super::*;
-use crate::hop::Hop;
+use crate::locate::hop::Hop;
 
 const NONE: &Value = &Value::Null;
 const DNS: &str = "10.96.0.10:53";

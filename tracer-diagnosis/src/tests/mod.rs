@@ -1,7 +1,6 @@
 //! The diagnosis on real recordings, and on made-up evidence for what a lab cannot produce at will.
 
 mod advice;
-mod bar;
 mod changes;
 mod cluster;
 mod commands;
@@ -19,6 +18,7 @@ mod repairs;
 mod replaced;
 mod rollouts;
 mod scene;
+mod sensitivity;
 mod served;
 mod shares;
 mod shortages;
@@ -29,7 +29,8 @@ use serde_json::json;
 use tracer_model::rule::Rule;
 
 use self::scene::{Scene, time};
-use super::{Health, Verdict, finding::Weight, recordings};
+use super::{Health, Verdict, recordings};
+use crate::verdict::finding::Weight;
 
 /// The ids of the causes, the worst first.
 fn causes(verdict: &Verdict) -> Vec<&str> {

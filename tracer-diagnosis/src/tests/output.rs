@@ -6,7 +6,10 @@ use tracer_model::snapshot::{DeadEndpoint, Snapshot, Source};
 use tracer_model::facts::NetworkProcess;
 
 use super::*;
-use crate::{hop::Hop, locate::path::State, text::text};
+use crate::{
+    locate::{hop::Hop, path::State},
+    render::text::text,
+};
 
 const NONE: &Value = &Value::Null;
 
@@ -291,7 +294,7 @@ fn a_server_is_not_sick_because_of_a_drop_on_the_way() {
 
 #[test]
 fn a_verdict_with_a_fault_leads_to_the_manual() {
-    use crate::{judge, recordings, text::manual};
+    use crate::{judge, recordings, render::text::manual};
     for (recording, last) in [
         ("fine", ""),
         ("deleted-pod", "\nmore: tracer explain deleted-pod\n"),

@@ -7,8 +7,8 @@ use std::sync::LazyLock;
 use tracer_model::snapshot::Snapshot;
 
 use super::*;
-use crate::explanation::Certainty;
-use crate::{causes::ids, evidence::Failure, judge, locate::path::State, text::text};
+use crate::causes::explanation::Certainty;
+use crate::{causes::ids, evidence::Failure, judge, locate::path::State, render::text::text};
 
 /// A recording of one node.
 pub(super) struct Recorded {
@@ -104,11 +104,11 @@ fn outside_faults_are_distinguished_from_lookalikes() {
 fn every_cause_has_a_recording() {
     let mut seen = BTreeSet::new();
     each_verdict(|_, verdict| seen.extend(verdict.findings.iter().map(|of| of.cause.to_string())));
-    // One node cannot find these. `saved::tests::states` checks their recordings.
+    // One node cannot find these. `query::saved::tests::states` checks their recordings.
     seen.extend(crate::causes::kubernetes::IDS.map(str::to_owned));
     // `tests/recordings/traces.rs` has these.
     seen.extend(crate::causes::lost::IDS.map(str::to_owned));
-    // `saved::tests::lifecycle` has these.
+    // `query::saved::tests::lifecycle` has these.
     seen.extend(["client-shutdown", "first-start", "replica-redial"].map(str::to_owned));
     let seen: BTreeSet<&str> = seen.iter().map(String::as_str).collect();
     let differ: Vec<_> = seen.symmetric_difference(&ids()).copied().collect();

@@ -10,7 +10,7 @@ use serde_json::json;
 use tracer_model::recording::{Raw, Recording, redact};
 
 use super::recorded::{RECORDED, verdicts};
-use crate::{Verdict, evidence::Failure, finding::Finding, recordings};
+use crate::{Verdict, evidence::Failure, recordings, verdict::finding::Finding};
 
 /// The first recording in a file, with at most `last` events.
 fn raw(file: &str, last: usize) -> Raw {

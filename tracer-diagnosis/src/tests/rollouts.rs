@@ -154,7 +154,7 @@ fn a_slow_start_and_an_early_end_are_not_one_long_failure() {
         r#""in_a_row":40,"last_owner":"real-programs-raise-no-alarm/slow-1""#,
     ));
     assert_ne!(never_served.health, Health::Fine);
-    let text = crate::text::text(&never_served);
+    let text = crate::render::text::text(&never_served);
     assert!(text.contains("/slow-1 stopped listening"), "{text}");
 }
 

@@ -2,7 +2,7 @@
 
 use tracer_model::snapshot::{FormerAddress, Snapshot};
 
-use crate::{Verdict, judge, recordings, text::text};
+use crate::{Verdict, judge, recordings, render::text::text};
 
 fn verdict(change: impl FnOnce(&mut Snapshot)) -> Verdict {
     let (mut snapshot, events) = recordings::load("node-port-caller");

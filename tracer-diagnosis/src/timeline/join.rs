@@ -15,9 +15,9 @@ use tracer_model::{
 };
 
 use super::history::PastFinding;
-use crate::explanation::PORT_CLOSED;
-use crate::hop::Hop;
-use crate::merge::Sets;
+use crate::causes::explanation::PORT_CLOSED;
+use crate::link::merge::Sets;
+use crate::locate::hop::Hop;
 use crate::thresholds::{CAUSE_LAGS, EFFECT_FOLLOWS, LONGEST_FLAP};
 use crate::words::seconds_between;
 

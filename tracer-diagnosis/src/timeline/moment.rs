@@ -7,7 +7,7 @@ use tracer_model::history::{Change, Entry};
 use super::history::{History, PastFinding};
 use super::page::{Page, Row, Table};
 use super::times::{date, minute, moment, second};
-use crate::text::figures;
+use crate::render::text::figures;
 use crate::timeline::since::{Event, rows, table};
 
 const SECOND: Duration = Duration::from_secs(1);

@@ -14,7 +14,7 @@ use tracer_model::{
 
 use super::join::{self, Member};
 use super::{changed, totals};
-use crate::explanation::UNKNOWN;
+use crate::causes::explanation::UNKNOWN;
 use crate::thresholds::EFFECT_FOLLOWS;
 use crate::words::{rfc3339, seconds_between};
 

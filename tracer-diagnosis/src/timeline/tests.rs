@@ -7,7 +7,7 @@ use tracer_model::{
 };
 
 use super::{history::History, since, timelines::Timelines};
-use crate::saved::{Evidence, of_bundle};
+use crate::query::saved::{Evidence, of_bundle};
 
 fn at(second: u64) -> String {
     format!("2026-01-01T12:{:02}:{:02}.000Z", second / 60, second % 60)

@@ -25,7 +25,7 @@ use super::{
 };
 use crate::{
     Answers, Health,
-    nodes::missing,
+    render::nodes::missing,
     words::{list, rfc3339},
 };
 

@@ -10,7 +10,7 @@ use std::{
 use serde_json::{Value, json};
 use tracer_diagnosis::{
     Answer, Answers,
-    saved::{self, Evidence},
+    query::saved::{self, Evidence},
 };
 use tracer_model::{
     observation::Observation,

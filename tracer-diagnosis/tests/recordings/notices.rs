@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use serde_json::{Value, json};
 use tracer_diagnosis::{
     evidence::{Evidence, Failure},
-    fault::{Scale, faults},
     judge::explain,
+    link::fault::{Scale, faults},
     notice::{self, Notice, PodNotice},
     render,
 };
@@ -19,8 +19,8 @@ use crate::cases::CASES;
 
 fn notices(snapshot: &Snapshot, failures: &[Failure]) -> Vec<PodNotice> {
     let evidence = &Evidence::of(snapshot, failures);
-    let views = explain(evidence);
-    let faults = faults(evidence, views.node(), Scale::EachPod);
+    let diagnoses = explain(evidence);
+    let faults = faults(evidence, diagnoses.node(), Scale::EachPod);
     let of_fault =
         |fault| notice::of_fault(evidence, fault, &render::finding(evidence, fault).pods);
     faults.iter().flat_map(of_fault).collect()

@@ -162,7 +162,7 @@ fn huge_numbers_do_not_panic_the_judge() {
         }
         let text = answers
             .verdict()
-            .map(|of| tracer_diagnosis::text::text(&of));
+            .map(|of| tracer_diagnosis::render::text::text(&of));
         Vec::from_iter(text.ok().filter(String::is_empty).map(|_| "no text".into()))
     });
 }

@@ -4,8 +4,8 @@
 use std::fs::{self, File};
 
 use serde_json::{Value, json};
-use tracer_diagnosis::{
-    now,
+use tracer_diagnosis::query::{
+    node_recording,
     saved::{self, Evidence},
 };
 use tracer_model::recording::Recording;
@@ -66,7 +66,7 @@ impl Host<'_> {
 /// The findings about current failures of a pod, or of the node.
 fn current(recording: &Recording, pod: Option<&str>) -> Vec<Value> {
     let pod = pod.map(|name| name.parse().unwrap());
-    let verdict = json!(now::verdict(recording, pod.as_ref()).unwrap());
+    let verdict = json!(node_recording::verdict(recording, pod.as_ref()).unwrap());
     let all = findings(&verdict).iter();
     all.filter(|finding| finding["weight"] != "past")
         .cloned()

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use tracer_diagnosis::{Answers, Verdict, finding::Total, words::name};
+use tracer_diagnosis::{Answers, Verdict, verdict::finding::Total, words::name};
 use tracer_model::question::{Scope, Subject};
 use tracer_model::snapshot::Episode;
 

@@ -3,7 +3,7 @@
 
 use serde_json::{Value, from_value};
 use tracer_common::trace::{LANES, lane};
-use tracer_diagnosis::{Answers, hop::Hop, tracing::lost_calls};
+use tracer_diagnosis::{Answers, locate::hop::Hop, query::tracing::lost_calls};
 use tracer_model::trace::{Trace, Way};
 
 use crate::cases::{CASES, verdict};

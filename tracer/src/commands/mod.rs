@@ -18,7 +18,7 @@ use std::{
 };
 
 use anyhow::{Context as _, Result};
-use tracer_diagnosis::explain;
+use tracer_diagnosis::render::explain;
 use tracing_subscriber::{EnvFilter, filter::LevelFilter};
 
 use crate::{

@@ -10,9 +10,9 @@ mod trace;
 use anyhow::Result;
 use serde::Serialize;
 use tracer_diagnosis::{
-    Verdict, now,
-    saved::Evidence,
-    text,
+    Verdict,
+    query::{node_recording, saved::Evidence},
+    render::text,
     timeline::{markdown, moment, page::Page, since},
 };
 use tracer_model::text::plain_json;
@@ -82,7 +82,7 @@ fn of_files(config: &WhyConfig, saved: &Evidence) -> Result<String> {
         (_, WhyOutput::Markdown) => Err(UsageError(
             "output: markdown is for the timeline, which a recording does not have; use text or json".into(),
         ))?,
-        (Evidence::Node(recording), output) => verdict_text(&now::verdict(recording, config.pod.as_ref())?, output),
+        (Evidence::Node(recording), output) => verdict_text(&node_recording::verdict(recording, config.pod.as_ref())?, output),
         (Evidence::Nodes(answers), output) => verdict_text(&answers.verdict()?, output),
     }
 }

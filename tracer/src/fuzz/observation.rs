@@ -4,7 +4,7 @@ use std::io::Write as _;
 
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use flate2::{Compression, write::ZlibEncoder};
-use tracer_diagnosis::{Answer, Answers, text::text};
+use tracer_diagnosis::{Answer, Answers, render::text::text};
 use tracer_model::{
     nodes::NoAnswer,
     observation::{LEAST_LIMIT, Observation},

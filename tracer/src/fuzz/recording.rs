@@ -1,6 +1,6 @@
 //! What `why --from` reads. A recording may come from anybody.
 
-use tracer_diagnosis::{evidence::Failure, judge, text::text};
+use tracer_diagnosis::{evidence::Failure, judge, render::text::text};
 use tracer_model::recording::{Raw, Recording, redact};
 
 use super::{agent::counts, assert_plain};

@@ -11,7 +11,7 @@ use std::{
 };
 
 use serde::{Deserialize, Serialize};
-use tracer_diagnosis::{explanation::UNKNOWN, thresholds::LONGEST_FLAP};
+use tracer_diagnosis::{causes::explanation::UNKNOWN, thresholds::LONGEST_FLAP};
 use tracer_model::{
     event::Field,
     facts::FailingCalls,

@@ -4,10 +4,12 @@ use std::{collections::BTreeMap, net::IpAddr};
 
 use tracer_common::{peers::Kind, tcp::Outcome};
 use tracer_diagnosis::{
+    causes::{
+        diagnoses::{Diagnoses, Seen},
+        explanation::Blame,
+    },
     evidence::Evidence,
-    explanation::Blame,
     symptoms::{Symptom, What},
-    view::{Seen, Views},
 };
 use tracer_model::event::FailureKind;
 
@@ -16,13 +18,13 @@ use crate::export::assessment::{Assessment, Tally};
 /// Assesses the failures of the window. `peer_name` returns the label `peer` of an address.
 pub fn assess(
     evidence: &Evidence,
-    views: &Views,
+    diagnoses: &Diagnoses,
     peer_name: impl Fn(IpAddr) -> String,
 ) -> Assessment {
     let mut assessment = Assessment::default();
     let mut by_address: BTreeMap<(Kind, IpAddr), Tally> = BTreeMap::new();
     let mut without_address: BTreeMap<Kind, u64> = BTreeMap::new();
-    for Seen { symptom, cause, .. } in views.all() {
+    for Seen { symptom, cause, .. } in diagnoses.all() {
         let Some(kind) = kind_of(symptom).filter(|_| symptom.failed > 0) else {
             continue;
         };

@@ -10,7 +10,7 @@ use std::{
 
 use tracer_diagnosis::{
     evidence::{Evidence, Failure},
-    fault::Fault,
+    link::fault::Fault,
     symptoms::{Symptom, What},
     timeline::totals::{DATAGRAMS_LOST, LOOKUPS_FAILED, LOOKUPS_SLOW, QUERIES_UNANSWERED, Words},
 };

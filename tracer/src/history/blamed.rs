@@ -3,7 +3,10 @@
 use std::collections::BTreeSet;
 
 use tracer_diagnosis::{
-    evidence::Evidence, explanation::Blame, fault::Fault, hop::Hop, view::Seen,
+    causes::{diagnoses::Seen, explanation::Blame},
+    evidence::Evidence,
+    link::fault::Fault,
+    locate::hop::Hop,
 };
 
 /// `NS/NAME`. `None` if there are several, or if the calls fail at no pod.

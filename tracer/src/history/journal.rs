@@ -8,7 +8,7 @@ use std::{
 
 use anyhow::Result;
 use tokio::sync::broadcast;
-use tracer_diagnosis::{explanation::UNKNOWN, notice::PodNotice};
+use tracer_diagnosis::{causes::explanation::UNKNOWN, notice::PodNotice};
 use tracer_model::{
     facts::Onset,
     history::{Change, Entry, FindingHistory},

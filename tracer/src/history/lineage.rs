@@ -8,7 +8,7 @@ use std::{
 use serde::{Deserialize, Serialize};
 use tracer_diagnosis::{
     evidence::Evidence,
-    fault::Fault,
+    link::fault::Fault,
     symptoms::Symptom,
     thresholds::SKEW,
     words::{parse_time, seconds_between},

@@ -4,11 +4,10 @@
 use std::{collections::BTreeMap, time::SystemTime};
 
 use tracer_diagnosis::{
+    causes::{diagnoses::Seen, explanation::Object},
     evidence::Evidence,
-    explanation::Object,
-    fault::Fault,
+    link::fault::Fault,
     symptoms::What,
-    view::Seen,
     words::{parse_time, seconds_between},
 };
 use tracer_model::facts::MissingName;

@@ -6,15 +6,13 @@ use std::{
 };
 
 use tracer_diagnosis::{
+    causes::{diagnoses::Diagnoses, explanation::Blame},
     evidence::Evidence,
-    explanation::Blame,
-    fault::{Fault, Scale, Weight, failing_calls, faults},
-    finding::hop_name,
+    link::fault::{Fault, Scale, Weight, failing_calls, faults},
     notice, render,
     symptoms::Symptom,
     thresholds::{CLIENTS_STOPPED, ratio},
-    verdict::MOST_FINDINGS,
-    view::Views,
+    verdict::{MOST_FINDINGS, finding::hop_name},
     words::parse_time,
 };
 use tracer_model::{
@@ -53,14 +51,14 @@ pub struct Observer {
 
 impl Observer {
     /// All findings, the worst first.
-    pub fn observe(&mut self, evidence: &Evidence, views: &Views) -> Vec<Observed> {
-        let mut faults = faults(evidence, views.node(), Scale::EachPod);
+    pub fn observe(&mut self, evidence: &Evidence, diagnoses: &Diagnoses) -> Vec<Observed> {
+        let mut faults = faults(evidence, diagnoses.node(), Scale::EachPod);
         faults.retain(|of| of.weight != Weight::Harmless);
         faults.truncate(MOST_FINDINGS);
         self.uids.tidy(evidence.counters.now);
         let names = self.names.of(evidence, &faults);
         let observed = faults.iter().zip(names).map(|(fault, names)| {
-            let mut of = observed(evidence, views, fault);
+            let mut of = observed(evidence, diagnoses, fault);
             of.subjects = Subjects::of(evidence, fault, &self.uids);
             of.batches = batches::of(evidence, fault);
             of.batches.extend(names.batches);
@@ -118,8 +116,10 @@ impl Observer {
 }
 
 /// The calls that are in no finding for now, although they still fail.
-pub fn excused(evidence: &Evidence, views: &Views) -> Excused {
-    let undecided = views.all().filter(|of| of.cause.blame == Blame::Undecided);
+pub fn excused(evidence: &Evidence, diagnoses: &Diagnoses) -> Excused {
+    let undecided = diagnoses
+        .all()
+        .filter(|of| of.cause.blame == Blame::Undecided);
     undecided
         .filter_map(|of| Some((failing_calls(&of), of.symptom.events.last()?.time)))
         .filter(|(_, last)| evidence.counters.age(*last) < CLIENTS_STOPPED)
@@ -128,8 +128,8 @@ pub fn excused(evidence: &Evidence, views: &Views) -> Excused {
 
 /// The dropped requests that are in none of these findings.
 pub fn witnessed(evidence: &Evidence, findings: &[Observed]) -> Vec<Observed> {
-    let views = witnesses::symptoms(evidence, findings);
-    let faults = faults(evidence, views.all().collect(), Scale::Node);
+    let diagnoses = witnesses::symptoms(evidence, findings);
+    let faults = faults(evidence, diagnoses.all().collect(), Scale::Node);
     let mut of_pods = BTreeMap::new();
     let worst = faults.iter().filter(|of| {
         *of_pods
@@ -141,12 +141,12 @@ pub fn witnessed(evidence: &Evidence, findings: &[Observed]) -> Vec<Observed> {
     worst
         .map(|of| Observed {
             severity: Severity::Info,
-            ..observed(evidence, &views, of)
+            ..observed(evidence, &diagnoses, of)
         })
         .collect()
 }
 
-fn observed(evidence: &Evidence, views: &Views, fault: &Fault) -> Observed {
+fn observed(evidence: &Evidence, diagnoses: &Diagnoses, fault: &Fault) -> Observed {
     // An entry describes its own time, so it is in the present tense.
     let finding = render::finding(evidence, fault);
     let objects: BTreeSet<_> = fault.seen.iter().flat_map(|of| &of.cause.objects).collect();
@@ -208,7 +208,7 @@ fn observed(evidence: &Evidence, views: &Views, fault: &Fault) -> Observed {
             .collect(),
         last: finding.last,
         kind,
-        total: kind.and_then(|kind| total(evidence, views, fault, kind)),
+        total: kind.and_then(|kind| total(evidence, diagnoses, fault, kind)),
         read: read(evidence.counters.snapshot),
         failed: counted.clone().map(|of| of.failed).sum(),
         times: counted
@@ -254,7 +254,12 @@ fn fill(evidence: &Evidence, fault: &Fault) -> f64 {
 }
 
 /// The failures since the fault began, if a counter has them and no others.
-fn total(evidence: &Evidence, views: &Views, fault: &Fault, kind: FailureKind) -> Option<Total> {
+fn total(
+    evidence: &Evidence,
+    diagnoses: &Diagnoses,
+    fault: &Fault,
+    kind: FailureKind,
+) -> Option<Total> {
     let counters = &evidence.counters;
     let dead: BTreeSet<_> = fault
         .symptoms()
@@ -265,7 +270,7 @@ fn total(evidence: &Evidence, views: &Views, fault: &Fault, kind: FailureKind) -
         let failed = counters.dead(dead.parse().ok()?)?.attempts;
         let calls_it = |of: &&Symptom| of.dead.is_some_and(|of| of.destination == **dead);
         // Its first failures may have seemed harmless. They are in no other total.
-        let all = views
+        let all = diagnoses
             .node()
             .into_iter()
             .map(|of| of.symptom)
@@ -279,7 +284,7 @@ fn total(evidence: &Evidence, views: &Views, fault: &Fault, kind: FailureKind) -
         .filter(|of| of.counted() == Some(kind))
         .count();
     let failed = counters.episode(None, kind)?.failed;
-    (own == views.count(kind)).then_some(Total { kind, failed })
+    (own == diagnoses.count(kind)).then_some(Total { kind, failed })
 }
 
 /// When the snapshot's counters were read.

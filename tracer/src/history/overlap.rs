@@ -2,7 +2,7 @@
 
 use std::collections::HashSet;
 
-use tracer_diagnosis::explanation::UNKNOWN;
+use tracer_diagnosis::causes::explanation::UNKNOWN;
 use tracer_model::{event::Field, rule::Rule};
 
 use super::observed::Observed;

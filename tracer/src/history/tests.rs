@@ -11,10 +11,10 @@ use serde_json::Map;
 use tracer_common::tcp::Outcome;
 use tracer_diagnosis::{
     evidence::{Evidence, Failure},
-    finding::Weight,
     judge,
     judge::explain,
     recordings,
+    verdict::finding::Weight,
     words::parse_time,
 };
 use tracer_model::{

@@ -1,11 +1,13 @@
 //! Notes who calls whom in a fault, so that a timeline can join it with the findings of other nodes.
 
 use tracer_diagnosis::{
+    causes::{
+        diagnoses::Seen,
+        explanation::{Certainty, Explanation},
+    },
     evidence::Evidence,
-    explanation::{Certainty, Explanation},
-    fault::Fault,
+    link::fault::Fault,
     locate::calls::Calls,
-    view::Seen,
 };
 use tracer_model::history::Ties;
 

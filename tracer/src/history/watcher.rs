@@ -13,8 +13,8 @@ use anyhow::{Context as _, Result};
 use tracer_diagnosis::{
     evidence::Evidence,
     judge::explain,
+    query::tracing::lasting_targets,
     thresholds::{CONNTRACK_NEARLY_FULL, ratio},
-    tracing::lasting_targets,
 };
 
 use super::{
@@ -116,12 +116,14 @@ fn watch(engine: &Engine, history: &History, mut store: Store, stopped: &Receive
                 .collect();
             looked_at = failures.len();
             let evidence = &Evidence::of(&snapshot, &failures);
-            let views = &explain(evidence);
-            let assessment = assess(evidence, views, |address| engine.peer_name(address));
-            engine.traces().suggest(lasting_targets(evidence, views));
-            let found = observer.observe(evidence, views);
+            let diagnoses = &explain(evidence);
+            let assessment = assess(evidence, diagnoses, |address| engine.peer_name(address));
+            engine
+                .traces()
+                .suggest(lasting_targets(evidence, diagnoses));
+            let found = observer.observe(evidence, diagnoses);
             history.note_witnesses(&observer::witnessed(evidence, &found));
-            (found, observer::excused(evidence, views), assessment)
+            (found, observer::excused(evidence, diagnoses), assessment)
         } else {
             (Vec::new(), Excused::new(), Assessment::default())
         };

@@ -5,12 +5,14 @@ use std::collections::HashSet;
 
 use serde::{Deserialize, Serialize};
 use tracer_diagnosis::{
-    bar::Bar,
-    causes,
+    causes::{
+        self,
+        diagnoses::Diagnoses,
+        explanation::{Blame, Certainty},
+        sensitivity::Sensitivity,
+    },
     evidence::Evidence,
-    explanation::{Blame, Certainty},
     symptoms::{self, What},
-    view::Views,
 };
 use tracer_model::history::{Change, Course, Entry};
 
@@ -27,7 +29,7 @@ const MOST: usize = 100;
 pub const OF_POD: usize = 5;
 
 /// The dropped requests that none of these findings has.
-pub fn symptoms<'a>(evidence: &'a Evidence, findings: &[Observed]) -> Views<'a> {
+pub fn symptoms<'a>(evidence: &'a Evidence, findings: &[Observed]) -> Diagnoses<'a> {
     let requests = evidence
         .events
         .iter()
@@ -35,15 +37,15 @@ pub fn symptoms<'a>(evidence: &'a Evidence, findings: &[Observed]) -> Views<'a> 
     let mut ports: HashSet<_> = requests.filter_map(|of| of.destination).collect();
     ports.retain(|at| !findings.iter().any(|of| of.ties.endpoints.contains(at)));
     if ports.is_empty() {
-        return Views::of(Vec::new());
+        return Diagnoses::of(Vec::new());
     }
     let mut all = symptoms::with_all_requests(evidence);
     all.retain(|of| of.what == What::Packets && of.server.is_some_and(|at| ports.contains(&at)));
-    let mut all = causes::explain(evidence, all, Bar::Usual, None);
+    let mut all = causes::explain(evidence, all, Sensitivity::Normal, None);
     all.retain(|(_, cause)| {
         cause.certainty == Certainty::Observed && cause.blame > Blame::Undecided
     });
-    Views::of(all)
+    Diagnoses::of(all)
 }
 
 /// The first and the last request for each server and cause. The one that was seen last comes last.

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 pub(crate) use super::cluster::fuzz::prometheus;
-use tracer_diagnosis::{evidence::Failure, judge, text};
+use tracer_diagnosis::{evidence::Failure, judge, render::text};
 use tracer_model::snapshot::{Pod, Snapshot};
 
 use super::plain::assert_plain;

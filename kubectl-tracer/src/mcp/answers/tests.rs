@@ -1,8 +1,9 @@
 use std::fs::{self, File};
 
 use tracer_diagnosis::{
-    causes, recordings,
-    saved::{self, Evidence},
+    causes,
+    query::saved::{self, Evidence},
+    recordings,
 };
 
 use super::*;

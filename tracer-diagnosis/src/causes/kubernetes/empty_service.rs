@@ -4,7 +4,7 @@
 use super::BadState;
 use crate::causes::prelude::*;
 use crate::causes::service::no_endpoints::ID;
-use crate::cluster::Cluster;
+use crate::evidence::cluster::Cluster;
 use crate::thresholds::STARTUP_REFUSALS;
 use crate::words::{argument, list, parse_time};
 

@@ -6,14 +6,14 @@ use tracer_model::directory::ProbeKind;
 use tracer_model::owner::OwnerRef;
 
 use super::BadState;
-use crate::causes::harmless::{restart, rollout, starting};
+use crate::causes::diagnoses::Diagnoses;
+use crate::causes::explanation::{Certainty, UNKNOWN};
 use crate::causes::prelude::*;
 use crate::causes::service::no_endpoints::NOT_READY;
-use crate::cluster::{Cluster, Node};
-use crate::explanation::{Certainty, UNKNOWN};
-use crate::states::{kills::Kill, words};
+use crate::causes::states::{kills::Kill, words};
+use crate::evidence::cluster::{Cluster, Node};
+use crate::expected::{restart, rollout, starting};
 use crate::thresholds::{KILL_MATTERS, LONGEST_RESTART, RECENT_EXIT, SKEW};
-use crate::view::Views;
 use crate::words::{argument, counted, list, parse_time};
 
 pub const BY_PROBE: &str = "probe-kills-container";
@@ -36,9 +36,9 @@ pub struct Kills<'a> {
 }
 
 impl<'a> Kills<'a> {
-    pub fn of(cluster: &'a Cluster<'a>, own: &[Views<'a>]) -> Self {
+    pub fn of(cluster: &'a Cluster<'a>, own: &[Diagnoses<'a>]) -> Self {
         // A probe may fail for a reason that the node has seen, such as a wrong port or a CPU limit. That says more.
-        let explained = own.iter().flat_map(Views::all).filter(|of| {
+        let explained = own.iter().flat_map(Diagnoses::all).filter(|of| {
             of.cause.certainty == Certainty::Observed
                 && of.cause.blame > Blame::Minor
                 && of.cause.waits_for.is_none()

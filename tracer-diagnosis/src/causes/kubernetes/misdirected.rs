@@ -8,9 +8,9 @@ use tracer_model::directory::Endpoints;
 use super::{BadState, stale_rules};
 use crate::causes::prelude::*;
 use crate::causes::service::not_sent::NOT_TRANSLATED;
-use crate::cluster::{Cluster, Node};
+use crate::evidence::cluster::{Cluster, Node};
+use crate::evidence::traffic::destinations::Stray;
 use crate::thresholds::{CLIENTS_STOPPED, FEW, NODE_FOLLOWS_ENDPOINTS, PATTERN, STEADY_FAILURES};
-use crate::traffic::destinations::Stray;
 use crate::words::{counted, parse_time};
 
 /// The fault of these connections, if they show one.

@@ -9,11 +9,11 @@ mod uneven_load;
 mod unreachable_node;
 mod unready_node;
 
+use crate::causes::diagnoses::Diagnoses;
+use crate::causes::explanation::UNKNOWN;
 use crate::causes::prelude::*;
 use crate::causes::service::hairpin;
-use crate::cluster::{Cluster, Node};
-use crate::explanation::UNKNOWN;
-use crate::view::Views;
+use crate::evidence::cluster::{Cluster, Node};
 
 /// The ids that only these causes give.
 pub const IDS: [&str; 4] = [
@@ -35,7 +35,7 @@ pub struct Objects<'a> {
 
 impl<'a> Objects<'a> {
     /// `own`: what each node has found alone.
-    pub fn of(cluster: &'a Cluster<'a>, own: &[Views<'a>]) -> Self {
+    pub fn of(cluster: &'a Cluster<'a>, own: &[Diagnoses<'a>]) -> Self {
         let strays = cluster.connections.strays.iter();
         Self {
             cluster,
@@ -46,11 +46,11 @@ impl<'a> Objects<'a> {
         }
     }
 
-    /// Adds to the explanations that are `better` than those in a node's `views`, by the place of the symptom.
+    /// Adds to the explanations that are `better` than those in a node's `diagnoses`, by the place of the symptom.
     pub fn explain(
         &self,
         node: Node<'a>,
-        views: &'a Views<'a>,
+        diagnoses: &'a Diagnoses<'a>,
         better: &mut Vec<(usize, Explanation<'a>)>,
     ) {
         let directory = self.cluster.directory();
@@ -59,7 +59,7 @@ impl<'a> Objects<'a> {
         }
         let present: std::collections::HashMap<usize, &Explanation> =
             better.iter().map(|(at, of)| (*at, of)).collect();
-        let found = views.all().filter_map(|seen| {
+        let found = diagnoses.all().filter_map(|seen| {
             let cause = present.get(&seen.place).copied().unwrap_or(seen.cause);
             let stale = stale_rules::explain(directory, node, seen.symptom, cause);
             // The calls that are answered show more of the same rule than those that fail.

@@ -7,8 +7,8 @@ use tracer_model::facts::DaemonState;
 
 use crate::causes::prelude::*;
 use crate::causes::service::deleted_backend::{RULE, UNCLEAR};
-use crate::cluster::Node;
-use crate::states::daemons;
+use crate::causes::states::daemons;
+use crate::evidence::cluster::Node;
 use crate::thresholds::NODE_FOLLOWS_ENDPOINTS;
 use crate::words::{argument, list, parse_time, seconds_between};
 

@@ -4,9 +4,9 @@
 use super::BadState;
 use crate::causes::prelude::*;
 use crate::causes::server_pod::cpu::THROTTLED;
-use crate::cluster::Cluster;
+use crate::evidence::cluster::Cluster;
+use crate::evidence::traffic::replicas::{Difference, Outlier};
 use crate::thresholds::{CPU_STARVED_SHARE, NOTABLE_CPU_STOPS, SHORTEST_CPU_STOP};
-use crate::traffic::replicas::{Difference, Outlier};
 use crate::words::{counted, seconds, span};
 
 pub fn states<'a>(cluster: &Cluster<'a>) -> Vec<BadState<'a>> {

@@ -6,7 +6,7 @@ use tracer_model::nodes::NoAnswer;
 
 use super::BadState;
 use crate::causes::prelude::*;
-use crate::cluster::Cluster;
+use crate::evidence::cluster::Cluster;
 use crate::words::{argument, list};
 
 pub const ID: &str = "node-unreachable";

@@ -5,8 +5,8 @@ use std::rc::Rc;
 
 use super::BadState;
 use crate::causes::prelude::*;
-use crate::cluster::Cluster;
-use crate::states::words;
+use crate::causes::states::words;
+use crate::evidence::cluster::Cluster;
 use crate::thresholds::NODE_JOINS;
 use crate::words::{argument, count, list, parse_time};
 

@@ -1,8 +1,8 @@
 //! A trace has only a few calls of a fault, and the server's node sees the same calls from the other end. Those share its place.
 
 use crate::causes::prelude::*;
+use crate::evidence::trace::Stop;
 use crate::thresholds::PATTERN;
-use crate::trace::Stop;
 
 /// A symptom with its best explanation so far.
 #[derive(Clone, Copy)]

@@ -3,7 +3,7 @@
 use tracer_model::trace::{Direction, Kind, Point, Tunnel};
 
 use crate::causes::prelude::*;
-use crate::trace::{End, Loss, Stop};
+use crate::evidence::trace::{End, Loss, Stop};
 use crate::words::{argument, count, share};
 
 /// `3 of 6 SYNs (50.0 %)`.

@@ -6,7 +6,7 @@ use tracer_model::facts::WrongDnsAddress;
 
 use crate::causes::network::next_hop;
 use crate::causes::prelude::*;
-use crate::drops::NO_ROUTE;
+use crate::evidence::drop_reasons::NO_ROUTE;
 use crate::words::argument;
 
 const ID: &str = "wrong-dns-address";

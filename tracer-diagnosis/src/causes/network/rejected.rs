@@ -5,8 +5,8 @@ use std::collections::HashMap;
 use tracer_model::event::IcmpError;
 
 use super::next_node::NODE;
+use crate::causes::explanation::{Explained, UNKNOWN};
 use crate::causes::prelude::*;
-use crate::explanation::{Explained, UNKNOWN};
 use crate::thresholds::REJECTION_PAUSE;
 use crate::words::seconds_between;
 

@@ -3,9 +3,9 @@
 use tracer_model::facts::Takeover;
 
 use crate::causes::client_pod::duplicate_address::ID;
+use crate::causes::explanation::PORT_CLOSED;
 use crate::causes::prelude::*;
 use crate::causes::server_pod::resets;
-use crate::explanation::PORT_CLOSED;
 use crate::thresholds::{MAC_CHANGE_EFFECT, MAC_CHANGE_NOTICED, PATTERN, SKEW};
 use crate::words::{parse_time, seconds_between};
 

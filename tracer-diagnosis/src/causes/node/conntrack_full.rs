@@ -4,8 +4,8 @@ use tracer_model::snapshot::{Conntrack, ConntrackHolder};
 
 use tracer_model::setting::CONNTRACK_MAX;
 
+use crate::causes::command::settings::Wanted;
 use crate::causes::prelude::*;
-use crate::command::settings::Wanted;
 use crate::thresholds::{CONNTRACK_LARGE_HOLDER, CONNTRACK_NEARLY_FULL, ratio};
 use crate::words::{count, parse_time};
 

@@ -3,8 +3,8 @@
 
 use tracer_model::{facts::InvalidPackets, setting::BE_LIBERAL};
 
+use crate::causes::command::settings::Wanted;
 use crate::causes::prelude::*;
-use crate::command::settings::Wanted;
 use crate::words::count;
 
 const ID: &str = "conntrack-invalid";

@@ -6,8 +6,8 @@ use tracer_model::{
 };
 
 use super::route::broken;
+use crate::causes::command::settings::Wanted;
 use crate::causes::prelude::*;
-use crate::command::settings::Wanted;
 
 const ID: &str = "forwarding-off";
 pub const CAUSE: Cause = Cause {

@@ -6,8 +6,8 @@ use tracer_model::setting::{DEVICE_RP_FILTER, RP_FILTER, Setting};
 
 use crate::causes::prelude::*;
 
-use crate::command::settings::Wanted;
-use crate::drops::{Advice, DropCause, KERNEL_DROP, Shared, Where};
+use crate::causes::command::settings::Wanted;
+use crate::evidence::drop_reasons::{Advice, DropCause, KERNEL_DROP, Shared, Where};
 use crate::words::argument;
 
 pub const CAUSE: Cause = Cause {

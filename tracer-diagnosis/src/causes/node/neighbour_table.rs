@@ -6,8 +6,8 @@ use tracer_model::{
     snapshot::{Episode, Table},
 };
 
+use crate::causes::command::settings::Wanted;
 use crate::causes::prelude::*;
-use crate::command::settings::Wanted;
 use crate::evidence::counters::Counters;
 use crate::thresholds::{
     NEIGHBOUR_LIMIT_RAISED, NEIGHBOURS_CALM_SHARE, NEIGHBOURS_FULL_REMEMBERED,

@@ -3,7 +3,7 @@
 use tracer_model::facts::RouteDeletion;
 
 use crate::causes::prelude::*;
-use crate::drops::NO_ROUTE;
+use crate::evidence::drop_reasons::NO_ROUTE;
 use crate::thresholds::{FEW, ROUTE_DELETED_BEFORE, ROUTE_MISSED_WITHIN};
 use crate::words::{counted, list, parse_time, seconds_between, span};
 use tracer_model::event::Signal;

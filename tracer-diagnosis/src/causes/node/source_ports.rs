@@ -3,7 +3,7 @@
 use crate::causes::prelude::*;
 use std::collections::HashSet;
 
-use crate::drops::KERNEL_DROP;
+use crate::evidence::drop_reasons::KERNEL_DROP;
 use crate::thresholds::KNOWN_PORT_HOLDERS;
 use crate::words::counted;
 

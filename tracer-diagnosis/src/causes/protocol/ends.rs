@@ -10,7 +10,7 @@ use tracer_model::{
 };
 
 use crate::causes::prelude::*;
-use crate::traffic::errors::Errors;
+use crate::evidence::traffic::errors::Errors;
 use crate::words::{capital, counted, list};
 
 /// Most different errors that a finding spells out.

@@ -12,7 +12,7 @@ use tracer_common::protocol::error::Kind;
 
 use self::ends::{Ends, Words};
 use crate::causes::prelude::*;
-use crate::traffic::errors::Problem;
+use crate::evidence::traffic::errors::Problem;
 
 /// The ids of these causes.
 pub const IDS: [&str; 9] = [

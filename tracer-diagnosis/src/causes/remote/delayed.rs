@@ -3,7 +3,7 @@
 use super::Flow;
 use crate::causes::network::delayed_lookups::explain_with;
 use crate::causes::prelude::*;
-use crate::cluster::Cluster;
+use crate::evidence::cluster::Cluster;
 
 pub(super) fn explain<'a>(cluster: &Cluster<'a>, flow: &Flow<'a>) -> Option<Explanation<'a>> {
     let node = cluster.node(flow.calls.server_node?)?;

@@ -9,24 +9,28 @@ use tracer_model::{
 };
 
 use super::Better;
+use crate::causes::diagnoses::{Diagnoses, Seen};
+use crate::causes::explanation::UNKNOWN;
 use crate::causes::network::bad_path::LOSS;
 use crate::causes::prelude::*;
-use crate::cluster::{Cluster, Node};
-use crate::explanation::UNKNOWN;
+use crate::evidence::cluster::{Cluster, Node};
+use crate::evidence::traffic::{Connections, links::LossyLink};
 use crate::thresholds::ratio;
-use crate::traffic::{Connections, links::LossyLink};
-use crate::view::{Seen, Views};
 
-pub(super) fn explain<'a>(cluster: &Cluster<'a>, views: &'a [Views<'a>], better: &mut Better<'a>) {
+pub(super) fn explain<'a>(
+    cluster: &Cluster<'a>,
+    diagnoses: &'a [Diagnoses<'a>],
+    better: &mut Better<'a>,
+) {
     let connections = &cluster.connections;
     let link = LazyCell::new(|| connections.lossy_link());
-    for (node, views) in cluster.nodes.iter().zip(views) {
+    for (node, diagnoses) in cluster.nodes.iter().zip(diagnoses) {
         let known = better.get(node.name).into_iter().flatten();
         let located: HashSet<usize> = known
             .filter(|(_, of)| of.hop.is_some())
             .map(|(place, _)| *place)
             .collect();
-        for seen in views
+        for seen in diagnoses
             .all()
             .filter(|of| [LOSS, UNKNOWN].contains(&of.cause.id) && !located.contains(&of.place))
         {

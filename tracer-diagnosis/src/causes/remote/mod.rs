@@ -12,15 +12,15 @@ mod witnessed;
 
 use std::collections::HashMap;
 
+use crate::causes::choose::choose;
+use crate::causes::diagnoses::{Diagnoses, Seen};
+use crate::causes::explanation::Certainty;
 use crate::causes::prelude::*;
-use crate::choose::choose;
-use crate::cluster::{Cluster, Node};
-use crate::explanation::Certainty;
-use crate::fault::{Scale, faults};
+use crate::evidence::cluster::{Cluster, Node};
+use crate::link::fault::{Scale, faults};
 use crate::locate::calls::Calls;
 use crate::locate::path::is_possible;
 use crate::locate::witness::{Fit, Witnesses};
-use crate::view::{Seen, Views};
 
 /// The failed calls of one client, and their best explanation so far.
 struct Flow<'a> {
@@ -72,17 +72,17 @@ impl<'a> Flow<'a> {
 /// Explanations for each node, by the place of the symptom. Of two for one place, the later counts.
 type Better<'a> = HashMap<&'a str, Vec<(usize, Explanation<'a>)>>;
 
-/// The explanations that are better than those in `views`.
+/// The explanations that are better than those in `diagnoses`.
 pub fn explain<'a>(
     cluster: &'a Cluster<'a>,
-    views: &'a [Views<'a>],
+    diagnoses: &'a [Diagnoses<'a>],
     witnesses: &'a Witnesses<'a>,
 ) -> Better<'a> {
     let mut flows: Vec<Flow> = cluster
         .nodes
         .iter()
-        .zip(views)
-        .flat_map(|(node, views)| flows(*node, views))
+        .zip(diagnoses)
+        .flat_map(|(node, diagnoses)| flows(*node, diagnoses))
         .collect();
     let starts = tunnel::Starts::of(&flows);
     let closed_ports = unready::ClosedPorts::of(cluster);
@@ -133,14 +133,14 @@ pub fn explain<'a>(
         }
     }
     if cluster.is_simultaneous {
-        lossy_link::explain(cluster, views, &mut better);
+        lossy_link::explain(cluster, diagnoses, &mut better);
     }
     better
 }
 
-fn flows<'a>(node: Node<'a>, views: &'a Views<'a>) -> Vec<Flow<'a>> {
+fn flows<'a>(node: Node<'a>, diagnoses: &'a Diagnoses<'a>) -> Vec<Flow<'a>> {
     let mut flows = Vec::new();
-    for fault in faults(node.evidence, views.node(), Scale::EachPod) {
+    for fault in faults(node.evidence, diagnoses.node(), Scale::EachPod) {
         let is_over = fault.is_over(&node.evidence.counters);
         for &seen in fault.seen.iter().filter(|of| !of.symptom.is_server_end) {
             let calls = Calls::of(node.evidence, seen.symptom)

@@ -4,17 +4,17 @@ use tracer_common::ending::Ending;
 use tracer_model::flow::{Side, Traffic};
 
 use super::Flow;
+use crate::causes::explanation::UNKNOWN;
 use crate::causes::prelude::*;
 use crate::causes::server_pod::{
     closes,
     lost_requests::{closer, of_resets},
     resets,
 };
-use crate::cluster::Cluster;
+use crate::evidence::cluster::Cluster;
 use crate::evidence::failure::median_wait;
-use crate::explanation::UNKNOWN;
+use crate::evidence::traffic::SIDECAR_PORTS;
 use crate::thresholds::{SAME_COUNT, SHORTEST_REQUEST_TIMEOUT, ratio};
-use crate::traffic::SIDECAR_PORTS;
 use crate::words::counted;
 
 pub(super) fn explain<'a>(cluster: &Cluster<'a>, flow: &Flow<'a>) -> Option<Explanation<'a>> {

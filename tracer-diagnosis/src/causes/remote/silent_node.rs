@@ -8,15 +8,15 @@ use std::rc::Rc;
 use tracer_model::trace::Direction;
 
 use super::Flow;
+use crate::causes::explanation::UNKNOWN;
 use crate::causes::network::next_hop;
 use crate::causes::network::next_node::{NODE, TUNNEL};
 use crate::causes::prelude::*;
 use crate::causes::unknown;
-use crate::cluster::{Cluster, Node};
-use crate::explanation::UNKNOWN;
+use crate::evidence::cluster::{Cluster, Node};
+use crate::evidence::traffic::working::WorkingPairs;
 use crate::locate::calls::Reaction;
 use crate::thresholds::PATTERN;
-use crate::traffic::working::WorkingPairs;
 use crate::words::{argument, count, counted, list};
 
 /// Calls from one node that get no answer from another.

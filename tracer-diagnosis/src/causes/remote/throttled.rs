@@ -3,7 +3,7 @@
 use super::Flow;
 use crate::causes::prelude::*;
 use crate::causes::server_pod::cpu_bursts::explain_with;
-use crate::cluster::Cluster;
+use crate::evidence::cluster::Cluster;
 
 /// This compares the times of two nodes, because their answers may be further apart than a burst lasts. If their clocks differ
 /// by seconds, it finds nothing.

@@ -7,11 +7,11 @@ use tracer_model::facts::TunnelDevice;
 
 use super::Flow;
 use super::silent_node::between_nodes;
+use crate::causes::explanation::Certainty;
 use crate::causes::network::next_node::{NODE, TUNNEL, WRONG_MAC, silence};
 use crate::causes::node::{device_down, network_policy::UNSEEN};
 use crate::causes::prelude::*;
-use crate::cluster::Cluster;
-use crate::explanation::Certainty;
+use crate::evidence::cluster::Cluster;
 use crate::thresholds::{NODES_ASKED_WITHIN, PATTERN, TUNNEL_AGE_ROUNDING};
 use crate::words::{argument, counted, parse_time, seconds_between, span};
 

@@ -9,7 +9,7 @@ use super::Flow;
 use crate::causes::prelude::*;
 use crate::causes::server_pod::port_closed::closed::LOOPBACK;
 use crate::causes::service::no_endpoints::NOT_READY;
-use crate::cluster::Cluster;
+use crate::evidence::cluster::Cluster;
 use crate::words::{capital, list};
 
 /// The closed TCP ports of all nodes, by pod and number. Each with its node.

@@ -8,7 +8,7 @@ use crate::causes::network::next_hop;
 use crate::causes::prelude::*;
 use crate::causes::server_pod::deleted_pod;
 use crate::causes::service::deleted_backend::{RULE, UNCLEAR};
-use crate::cluster::Cluster;
+use crate::evidence::cluster::Cluster;
 use crate::locate::calls::Reaction;
 use crate::thresholds::{NODE_FOLLOWS_ENDPOINTS, SKEW};
 use crate::words::parse_time;

@@ -1,11 +1,11 @@
 //! Another node has seen where the calls end, so its cause is theirs.
 
 use super::Flow;
+use crate::causes::explanation::{Certainty, PORT_CLOSED};
 use crate::causes::prelude::*;
 use crate::causes::server_pod::port_closed::closed::{
     Closed, MAY_BE_SIDECAR, NOT_YET, OTHER_PORT, TARGET_PORT, WRONG_POD, answers_none,
 };
-use crate::explanation::{Certainty, PORT_CLOSED};
 use crate::locate::witness::{Fit, Sighting};
 use crate::words::list;
 

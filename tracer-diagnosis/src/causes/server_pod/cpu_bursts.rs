@@ -5,7 +5,7 @@ use tracer_model::{facts::Throttling, question::Scope};
 
 use super::cpu::THROTTLED;
 use crate::causes::prelude::*;
-use crate::cluster::Cluster;
+use crate::evidence::cluster::Cluster;
 use crate::evidence::failure::median_wait;
 use crate::thresholds::{
     BURST_CHANCE, BURST_COVERS, BURST_RESOLUTION, CLIENT_PREPARES, CPU_STARVED_SHARE,

@@ -8,9 +8,9 @@ use self::closed::{
     Closed, LOOPBACK, NOT_YET, OTHER_ADDRESS, OTHER_PORT, STOPPED, TARGET_PORT, WRONG_POD,
 };
 use self::words::describe;
+use crate::causes::explanation::PORT_CLOSED;
 use crate::causes::prelude::*;
 use crate::evidence::workload::workload_by_name;
-use crate::explanation::PORT_CLOSED;
 
 pub const CAUSE: Cause = Cause {
     ids: &[

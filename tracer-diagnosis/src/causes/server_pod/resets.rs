@@ -1,8 +1,8 @@
 //! A server on this node resets established connections, and its kernel reports why (all reasons since Linux 6.11).
 
 use super::lost_requests::{local_closer, of_resets};
-use crate::bar::is_every_try;
 use crate::causes::prelude::*;
+use crate::causes::sensitivity::is_every_try;
 
 pub const UNKNOWN_CONNECTION: &str = "connection-unknown-to-server";
 pub const OTHER: &str = "reset-by-server";

@@ -1,13 +1,13 @@
 //! Packets for a Service are still sent to a pod that no longer exists.
 
+use crate::causes::command::Action;
 use crate::causes::prelude::*;
-use crate::command::Action;
 use std::net::SocketAddr;
 use std::time::SystemTime;
 
 use tracer_model::facts::DaemonState;
 
-use crate::states::daemons;
+use crate::causes::states::daemons;
 use crate::thresholds::NODE_FOLLOWS_ENDPOINTS;
 use crate::words::seconds_between;
 

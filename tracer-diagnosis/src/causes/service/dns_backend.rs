@@ -7,11 +7,11 @@ use std::time::SystemTime;
 
 use tracer_model::owner::OwnerRef;
 
+use crate::causes::explanation::PORT_CLOSED;
 use crate::causes::name::server_error;
 use crate::causes::network::next_hop;
 use crate::causes::prelude::*;
-use crate::drops::NO_ROUTE;
-use crate::explanation::PORT_CLOSED;
+use crate::evidence::drop_reasons::NO_ROUTE;
 use crate::thresholds::{ANSWER_UNDER_WAY, FEW, NEW_LOOKUPS_PER_BACKEND, PATTERN};
 use crate::words::{list, parse_time, seconds_between};
 

@@ -3,8 +3,8 @@
 use tracer_model::{directory::Directory, setting::HAIRPIN};
 
 use super::other_address::UNTRANSLATED;
+use crate::causes::explanation::Certainty;
 use crate::causes::prelude::*;
-use crate::explanation::Certainty;
 use crate::words::argument;
 
 const ID: &str = "hairpin";

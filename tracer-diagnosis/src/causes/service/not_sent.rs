@@ -4,7 +4,7 @@ use tracer_model::{event::ServiceState, facts::DaemonState};
 
 use crate::causes::node::firewall::rules;
 use crate::causes::prelude::*;
-use crate::states::daemons;
+use crate::causes::states::daemons;
 use crate::words::{argument, counted, list, parse_time, seconds_between};
 
 const PORT: &str = "service-port-missing";

@@ -1,7 +1,7 @@
 //! Answers reach the client from another address than it called, so it refuses them.
 
+use crate::causes::command::settings::Wanted;
 use crate::causes::prelude::*;
-use crate::command::settings::Wanted;
 use std::net::SocketAddr;
 
 pub const UNTRANSLATED: &str = "untranslated-answers";

@@ -6,11 +6,11 @@ use std::net::SocketAddr;
 use tracer_model::directory::ServicePort;
 
 use super::{Call, Population, Tally, flows};
-use crate::cluster::Node;
+use crate::evidence::cluster::Node;
+use crate::evidence::traffic::Connections;
 use crate::evidence::{Failure, workload::workload_by_name};
 use crate::symptoms::{Backends, Group, Owner, Symptom};
 use crate::thresholds::{FEW, PATTERN};
-use crate::traffic::Connections;
 
 impl<'a> Population<'a> {
     pub(super) fn backends(&self, calls: &[Call<'a, '_>]) -> Vec<Group<'a>> {

@@ -7,8 +7,8 @@ use std::time::SystemTime;
 use tracer_model::event::Signal;
 
 use super::{Call, Population, Tally, flows};
-use crate::cluster::Node;
 use crate::evidence::Failure;
+use crate::evidence::cluster::Node;
 use crate::symptoms::Group;
 use crate::thresholds::{COMPARED_SERVERS, PATTERN, SAME_POD_AGE};
 use crate::words::{parse_time, seconds_between};

@@ -4,10 +4,10 @@ use tracer_common::protocol::error::Kind;
 use tracer_model::flow::Traffic;
 
 use super::ports::Port;
+use crate::evidence::traffic::errors::{Errors, Problem, total};
 use crate::thresholds::{
     FEW, PATTERN, RESTART_GRACE, SAME_COUNT, SMALL_SHARE, STEADY_FAILURES, is_most, ratio,
 };
-use crate::traffic::errors::{Errors, Problem, total};
 
 /// The requests or the connections, whichever this problem fails.
 pub(super) fn calls(problem: Problem, traffic: &Traffic) -> u64 {

@@ -10,13 +10,13 @@ use tracer_model::{
     protocol::ProtocolError,
 };
 
-use crate::cluster::Cluster;
-use crate::evidence::{Events, Failure};
-use crate::thresholds::{SEARCHED_EVENTS, is_most};
-use crate::traffic::{
+use crate::evidence::cluster::Cluster;
+use crate::evidence::traffic::{
     Connections,
     errors::{protocols, total},
 };
+use crate::evidence::{Events, Failure};
+use crate::thresholds::{SEARCHED_EVENTS, is_most};
 
 /// A TLS server has read a record's header, and closed. Its client sees only a close or a reset.
 pub const CLOSED_BY_TLS: ProtocolError = ProtocolError {

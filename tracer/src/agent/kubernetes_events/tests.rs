@@ -12,7 +12,7 @@ use axum::{
 use serde_json::{Value, json};
 use tokio::net::TcpListener;
 use tracer_diagnosis::{
-    fault::Weight,
+    link::fault::Weight,
     notice::{ANNOTATION, Detail, Name, Notice},
 };
 use tracer_model::rule::Rule;

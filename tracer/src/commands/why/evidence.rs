@@ -10,8 +10,11 @@ use std::{
 use anyhow::{Context as _, Result, anyhow};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use tracer_diagnosis::{
-    Verdict, now,
-    saved::{self, Evidence},
+    Verdict,
+    query::{
+        node_recording,
+        saved::{self, Evidence},
+    },
     timeline::history::History,
 };
 use tracer_model::{history::FindingHistory, question::PodName, snapshot::Snapshot};
@@ -41,7 +44,7 @@ pub(super) async fn verdict(
     {
         fetched = fetch(&client, PATIENCE).await?;
     }
-    let mut verdict = now::verdict(&fetched.recording, pod)?;
+    let mut verdict = node_recording::verdict(&fetched.recording, pod)?;
     if !fetched.is_complete {
         let gap = "the agent did not send its latest events in time";
         let unknown =
@@ -76,7 +79,7 @@ pub(super) async fn history(config: &WhyConfig) -> Result<History> {
     // A name with a typing error has no history either.
     if let Some(pod) = config.pod.as_ref().filter(|_| history.findings.is_empty()) {
         let snapshot: Snapshot = client.get_json("/api/v1/snapshot").await?;
-        now::find(&snapshot, pod)?;
+        node_recording::find(&snapshot, pod)?;
     }
     Ok(history)
 }

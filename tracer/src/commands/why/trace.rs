@@ -10,7 +10,7 @@ use anyhow::Result;
 use tokio::time::{sleep, timeout_at};
 use tracer_diagnosis::{
     Answer, Answers,
-    tracing::{Tracing, WAITING, lost_calls},
+    query::tracing::{Tracing, WAITING, lost_calls},
 };
 use tracer_model::{
     observation::Observation,

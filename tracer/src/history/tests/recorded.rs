@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, fs, path::Path, sync::LazyLock};
 
 use serde_json::Value;
-use tracer_diagnosis::{Answer, Answers, saved as files, timeline::timelines::Timelines};
+use tracer_diagnosis::{Answer, Answers, query::saved as files, timeline::timelines::Timelines};
 use tracer_model::{
     change::{Action, Object},
     history::FindingHistory,

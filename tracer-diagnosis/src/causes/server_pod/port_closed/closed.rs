@@ -4,8 +4,8 @@ use std::net::SocketAddr;
 
 use tracer_model::event::{Backends, ServiceState};
 
+use crate::causes::explanation::PORT_CLOSED;
 use crate::causes::prelude::*;
-use crate::explanation::PORT_CLOSED;
 use crate::thresholds::PORT_CLOSED_LATELY;
 
 pub const LOOPBACK: &str = "listens-on-loopback";

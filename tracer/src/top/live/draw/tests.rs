@@ -10,8 +10,8 @@ use ratatui::style::{Color, Modifier};
 use tracer_common::Hook;
 use tracer_diagnosis::{
     evidence::Failure,
-    finding::{Finding, Weight},
     judge, recordings,
+    verdict::finding::{Finding, Weight},
 };
 use tracer_model::snapshot::{DeadEndpoint, Episode, Snapshot};
 

@@ -1,0 +1,134 @@
+//! Commands for people. Each can be pasted as it is: it has no placeholder, and no comment, which an interactive zsh would
+//! take for arguments.
+
+pub mod line;
+mod place;
+pub mod settings;
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use tracer_model::owner::OwnerRef;
+
+use self::line::Line;
+use crate::evidence::Evidence;
+use crate::words::argument;
+
+/// What a command does.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum Action {
+    /// It only looks.
+    Check,
+    /// It changes something.
+    Change,
+}
+
+/// Where a command runs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum Shell {
+    /// In a root shell on the node of the verdict.
+    Node,
+    /// In a root shell on the machine that runs the nodes as containers, as with kind.
+    Host,
+    /// On any machine that can reach the cluster's API.
+    Workstation,
+}
+
+/// A command to paste into a shell.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Command {
+    /// What it does.
+    pub action: Action,
+    /// Where it runs.
+    #[serde(rename = "where")]
+    pub shell: Shell,
+    /// The whole command.
+    #[serde(rename = "command")]
+    #[schemars(with = "String")]
+    pub line: Line,
+    /// For a change: the command that restores the present state. It runs in the same place. A change without one only removes
+    /// entries that the kernel creates again.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "Option<String>")]
+    pub undo: Option<Line>,
+    /// What to look for, or to do next.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub note: Option<String>,
+}
+
+impl Command {
+    /// A command for the node that only looks.
+    pub fn check(line: impl Into<Line>) -> Self {
+        Self {
+            action: Action::Check,
+            shell: Shell::Node,
+            line: line.into(),
+            undo: None,
+            note: None,
+        }
+    }
+
+    /// A command for the node that changes something, and the one that undoes it.
+    pub fn change(text: String, undo: String) -> Self {
+        Self {
+            action: Action::Change,
+            undo: Some(undo.into()),
+            ..Self::check(text)
+        }
+    }
+
+    /// Sets the note.
+    #[must_use]
+    pub fn note(mut self, note: impl Into<String>) -> Self {
+        self.note = Some(note.into());
+        self
+    }
+
+    /// `kubectl` with these arguments, which only looks.
+    pub fn kubectl(arguments: &str) -> Self {
+        Self::on_workstation(format!("kubectl {arguments}"))
+    }
+
+    /// A command that only looks, and needs the cluster's API.
+    pub fn on_workstation(text: String) -> Self {
+        Self {
+            shell: Shell::Workstation,
+            ..Self::check(text)
+        }
+    }
+
+    /// `kubectl VERB -n NS NAME REST` for an object `NS/NAME`. `None` if it is no object of the cluster.
+    pub fn of_object(verb: &str, object: &str, rest: &str) -> Option<Self> {
+        let (namespace, name) = object
+            .split_once('/')
+            .filter(|_| OwnerRef::of(object).is_pod())?;
+        let (namespace, name) = (argument(namespace), argument(name));
+        Some(Self::kubectl(&format!(
+            "{verb} -n {namespace} {name}{rest}"
+        )))
+    }
+
+    /// A command of tracer that asks this node's agent: through the plugin in a cluster.
+    pub fn tracer(evidence: &Evidence, arguments: &str) -> Self {
+        if evidence.counters.is_in_cluster() {
+            let node = argument(&evidence.counters.snapshot.node);
+            Self::kubectl(&format!("tracer {arguments} --node {node}"))
+        } else {
+            Self::check(format!("tracer {arguments}"))
+        }
+    }
+
+    /// Prints the events of one kind, of a pod or of all.
+    pub fn events(evidence: &Evidence, kind: &str, pod: Option<&str>) -> Self {
+        // The plugin takes `--pod` for a pod of the cluster.
+        let pod =
+            pod.filter(|pod| OwnerRef::of(pod).is_pod() || !evidence.counters.is_in_cluster());
+        let pod = pod.map_or_else(String::new, |pod| format!(" --pod {}", argument(pod)));
+        Self::tracer(
+            evidence,
+            &format!("events --since 5m --for 1s --kind {kind}{pod}"),
+        )
+    }
+}

@@ -1,0 +1,298 @@
+//! The symptoms of a node with their causes, and which of them a verdict is about: those of the node, or those of one pod.
+
+use std::collections::{BTreeMap, HashMap, HashSet};
+use std::net::SocketAddr;
+
+use tracer_common::tcp::Outcome;
+use tracer_model::question::Scope;
+
+use crate::causes::explanation::Certainty;
+use crate::causes::sensitivity::counts_if_asked;
+use crate::evidence::Evidence;
+use tracer_model::{
+    event::{DropReason, FailureKind},
+    rule::Rule,
+};
+
+use super::explanation::{Blame, Explained, Explanation, PORT_CLOSED, UNKNOWN};
+use crate::evidence::drop_reasons::WithoutClient;
+use crate::locate::hop::Hop;
+use crate::symptoms::{Symptom, What};
+use crate::thresholds::FEW;
+
+/// A symptom as the node or one pod sees it.
+#[derive(Clone, Copy)]
+pub struct Seen<'a> {
+    /// What fails.
+    pub symptom: &'a Symptom<'a>,
+    /// Why.
+    pub cause: &'a Explanation<'a>,
+    /// True if the pod that was asked for is the server.
+    pub is_incoming: bool,
+    /// True if it counts however little fails, because the question has a [high sensitivity](crate::causes::sensitivity).
+    pub counts_if_asked: bool,
+    /// Its place among all symptoms of the node.
+    pub place: usize,
+}
+
+impl Seen<'_> {
+    /// True if the client is on this node, and the server's node may know more than this one.
+    pub fn is_open(&self, evidence: &Evidence) -> bool {
+        let symptom = self.symptom;
+        // The node of a pod that is awaited may show that it is stuck.
+        let cause = self.cause.excused.as_ref().map_or(self.cause, |(_, of)| of);
+        let is_unexplained =
+            cause.certainty < Certainty::Observed && cause.reached.is_none() || cause.is_partial;
+        is_unexplained
+            && symptom.errors.is_none()
+            && cause.blame > Blame::Undecided
+            && symptom.called.is_some()
+            && !self.is_incoming
+            && symptom.is_client_here(evidence)
+            && !symptom.is_server_here(evidence)
+    }
+
+    /// Its name in the interface.
+    pub fn rule(&self) -> Rule {
+        let symptom = self.symptom;
+        match symptom.rule {
+            rule if !self.is_incoming => rule,
+            rule @ (Rule::PacketsDropped | Rule::LargePacketsLost | Rule::ConnectionsReset) => rule,
+            _ if symptom.lookup_cause().is_some() && symptom.dropped.is_some() => {
+                Rule::PacketsDropped
+            }
+            _ => Rule::ClientsFail,
+        }
+    }
+}
+
+/// The explained symptoms of a node, with an index by pod.
+pub struct Diagnoses<'a> {
+    all: Vec<Explained<'a>>,
+    /// Places in `all`: of symptoms in which the pod is client or server, and under `None` those of no pod.
+    by_pod: HashMap<Option<&'a str>, Vec<usize>>,
+    /// Places of the symptoms that count only at a high sensitivity, if the question has it.
+    passing: HashSet<usize>,
+    /// By signal and cause.
+    counts: HashMap<(&'static str, &'static str), usize>,
+}
+
+impl<'a> Diagnoses<'a> {
+    /// Builds the index.
+    pub fn of(all: Vec<Explained<'a>>) -> Self {
+        let mut by_pod: HashMap<_, Vec<usize>> = HashMap::new();
+        let mut counts = HashMap::new();
+        for (place, (symptom, _)) in all.iter().enumerate() {
+            if let Some(kind) = symptom.counted() {
+                *counts
+                    .entry((kind.signal().name(), kind.cause().name()))
+                    .or_default() += 1;
+            }
+            by_pod.entry(symptom.pod).or_default().push(place);
+            if symptom.server_pod.is_some() && symptom.server_pod != symptom.pod {
+                by_pod.entry(symptom.server_pod).or_default().push(place);
+            }
+        }
+        Self {
+            all,
+            by_pod,
+            passing: HashSet::new(),
+            counts,
+        }
+    }
+
+    /// Lets small failures count in the verdicts on pods and Services.
+    pub fn raise_sensitivity(&mut self, evidence: &Evidence) {
+        let passing = self
+            .all()
+            .filter(|of| counts_if_asked(evidence, of.symptom, of.cause));
+        self.passing = passing.map(|of| of.place).collect();
+    }
+
+    /// All symptoms, with better explanations for those at these places.
+    pub fn with(&self, better: Vec<(usize, Explanation<'a>)>) -> Vec<Explained<'a>> {
+        let mut all = self.all.clone();
+        for (place, cause) in better {
+            all[place].1 = cause;
+        }
+        all
+    }
+
+    /// All symptoms with their explanations, by place.
+    pub fn explained(&self) -> &[Explained<'a>] {
+        &self.all
+    }
+
+    /// Notes which symptoms are one fault of the node, by their places. A pod alone may have too few of them to show that.
+    pub fn link(&mut self, faults: &[Vec<usize>]) {
+        for (number, places) in faults.iter().enumerate() {
+            for place in places {
+                self.all[*place].1.fault = Some(number);
+            }
+        }
+    }
+
+    fn seen(&self, place: usize) -> Seen<'_> {
+        let (symptom, cause) = &self.all[place];
+        Seen {
+            symptom,
+            cause,
+            is_incoming: false,
+            counts_if_asked: false,
+            place,
+        }
+    }
+
+    /// A symptom that the question is about.
+    pub fn asked(&self, place: usize) -> Seen<'_> {
+        Seen {
+            counts_if_asked: self.passing.contains(&place),
+            ..self.seen(place)
+        }
+    }
+
+    /// How many symptoms have this kind, harmless ones included.
+    pub fn count(&self, kind: FailureKind) -> usize {
+        let (signal, cause) = (kind.signal().name(), kind.cause().name());
+        self.counts
+            .get(&(signal, cause))
+            .copied()
+            .unwrap_or_default()
+    }
+
+    /// What the verdict on the node shows.
+    pub fn node(&self) -> Vec<Seen<'_>> {
+        let all = (0..self.all.len()).map(|place| self.seen(place));
+        all.filter(|Seen { symptom, cause, .. }| match cause.blame {
+            Blame::Harmless | Blame::Undecided => false,
+            // The node has an episode of its own.
+            Blame::Past => symptom.pod.is_none(),
+            _ => symptom.rule != Rule::PacketsDropped || are_packets_a_fault(symptom),
+        })
+        .collect()
+    }
+
+    /// The clients that wait for a first start. Every verdict shows them, but they are no faults of the node.
+    pub fn waits(&self) -> impl Iterator<Item = Seen<'_>> {
+        self.all().filter(|of| of.cause.excused.is_some())
+    }
+
+    /// What the verdict on a pod shows: its own failures, those of its clients, and the state of the node's tables.
+    pub fn pod(&self, pod: &str) -> Vec<Seen<'_>> {
+        let of = |pod| {
+            self.by_pod
+                .get(&pod)
+                .into_iter()
+                .flatten()
+                .map(|place| self.asked(*place))
+        };
+        let own = of(Some(pod)).map(|seen| Seen {
+            is_incoming: seen.symptom.server_pod == Some(pod)
+                && (seen.symptom.pod != Some(pod) || seen.symptom.what == What::Packets),
+            ..seen
+        });
+        let own: Vec<Seen> = own
+            .filter(|seen| !seen.is_incoming || concerns_server(seen))
+            .collect();
+        // Clients on other nodes may lose one packet each.
+        let mut requests: HashMap<(Option<SocketAddr>, &str), u64> = HashMap::new();
+        let is_request = |seen: &Seen| {
+            seen.is_incoming
+                && seen.symptom.what == What::Packets
+                && seen
+                    .symptom
+                    .packet()
+                    .is_some_and(|of| of.is_request() && of.receiver().is_some())
+        };
+        for seen in own.iter().filter(|seen| is_request(seen)) {
+            *requests
+                .entry((seen.symptom.server, seen.cause.id))
+                .or_default() += seen.symptom.failed;
+        }
+        let matters = |seen: &Seen| {
+            if seen.counts_if_asked {
+                true
+            } else if is_request(seen) {
+                requests[&(seen.symptom.server, seen.cause.id)] >= FEW
+            } else {
+                seen.symptom.rule != Rule::PacketsDropped || are_packets_a_fault(seen.symptom)
+            }
+        };
+        let tables = of(None).filter(|of| {
+            of.symptom.what == What::State
+                && of.cause.blame != Blame::Past
+                && of.symptom.rule != Rule::PathDegraded
+        });
+        own.iter().copied().filter(matters).chain(tables).collect()
+    }
+
+    /// What the verdict on several pods or a Service shows: the symptoms of the pods, and those of their clients.
+    pub fn scope(&self, scope: &Scope) -> Vec<Seen<'_>> {
+        let mut selected: BTreeMap<usize, Seen> = BTreeMap::new();
+        let is_caller = |seen: &Seen| {
+            let peer = seen.symptom.peer();
+            peer.is_some_and(|of| {
+                scope.is_called(of) || scope.is_server(of) && concerns_server(seen)
+            })
+        };
+        let own = self
+            .pods()
+            .filter(|pod| scope.has_pod(pod))
+            .flat_map(|pod| self.pod(pod));
+        // What the pods of a Service call themselves is not asked for.
+        let own = own.filter(|seen| {
+            let is_served = seen.is_incoming || seen.symptom.is_server_end;
+            seen.cause.blame > Blame::Past && (scope.service().is_none() || is_served)
+        });
+        let shown = self
+            .node()
+            .into_iter()
+            .chain(self.waits())
+            .map(|of| of.place);
+        let shown = shown
+            .chain(self.passing.iter().copied())
+            .map(|place| self.asked(place));
+        for seen in shown.filter(is_caller).chain(own) {
+            let known = selected.entry(seen.place).or_insert(seen);
+            known.is_incoming &= seen.is_incoming;
+        }
+        selected.into_values().collect()
+    }
+
+    /// The pods that are client or server of a symptom.
+    pub fn pods(&self) -> impl Iterator<Item = &'a str> {
+        self.by_pod.keys().flatten().copied()
+    }
+
+    /// All symptoms, including those that no verdict shows.
+    pub fn all(&self) -> impl Iterator<Item = Seen<'_>> {
+        (0..self.all.len()).map(|place| self.seen(place))
+    }
+}
+
+/// True if these packets of one client and one server are worth a finding, although no failed call is known.
+fn are_packets_a_fault(symptom: &Symptom) -> bool {
+    let meaning = symptom.drop_meaning();
+    // Refused connects have passed a threshold of their own.
+    let is_refused =
+        symptom.is_dropped(&DropReason::NoSocket) && symptom.packet().is_some_and(|of| of.opens);
+    is_refused
+        // These are no packets, but calls that returned an error.
+        || symptom.is_dropped(&DropReason::RefusedAtSocket)
+        || symptom.failed >= FEW
+            && meaning.is_some_and(|of| of.without_client != WithoutClient::Ignored)
+}
+
+/// False for failures of a client that say nothing about its server.
+fn concerns_server(seen: &Seen) -> bool {
+    let Seen { symptom, cause, .. } = seen;
+    let is_vague = symptom.is_slow() || symptom.connect_result() == Some(Outcome::Other);
+    let is_at_client = match cause.hop {
+        // The pod behind a Service must know what it refuses.
+        Some(Hop::Service) => cause.family != PORT_CLOSED,
+        Some(Hop::Name | Hop::ClientPod) => true,
+        Some(_) => false,
+        None => cause.id == UNKNOWN && is_vague,
+    };
+    !is_at_client
+}

@@ -1,0 +1,175 @@
+//! How much must fail to be a finding. Somebody who asks about a pod, a workload or a Service has usually just seen it fail,
+//! perhaps only once and by hand. So such a question raises the sensitivity. Nothing that raises an alarm by itself does.
+
+use tracer_model::event::{DropReason, Signal};
+use tracer_model::flow::Flow;
+use tracer_model::owner::OwnerRef;
+use tracer_model::question::Scope;
+
+use crate::causes::explanation::{Blame, Certainty, Explanation};
+use crate::evidence::{Evidence, refusals::was_ending};
+use crate::symptoms::{Symptom, What};
+use crate::thresholds::{EVENT_DELAY, FEW, RESTART_GRACE, SMALL_SHARE, ratio};
+use crate::words::seconds_between;
+
+/// How much must fail.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Sensitivity {
+    /// For alerts, the timeline, and questions about a node, a namespace or the cluster.
+    Normal,
+    /// For a question about a pod, a workload or a Service: see [`counts_if_asked`].
+    High,
+}
+
+impl Sensitivity {
+    /// The sensitivity of a question.
+    pub fn of(scope: &Scope) -> Self {
+        if scope.is_specific() {
+            Self::High
+        } else {
+            Self::Normal
+        }
+    }
+}
+
+/// True for failed calls that are not harmless, and have an observed cause, are 1 % of the client's calls to this server, or
+/// are all of them.
+pub fn counts_if_asked(evidence: &Evidence, symptom: &Symptom, cause: &Explanation) -> bool {
+    if cause.blame <= Blame::Undecided || symptom.is_slow() || symptom.failed == 0 {
+        return false;
+    }
+    let is_observed = cause.certainty == Certainty::Observed;
+    // A hedged request or a late probe is also seen to be unread or reset.
+    let has_reason = is_observed && !cause.is_partial && cause.waits_for.is_none();
+    let is_large_share = || is_large_share(evidence, symptom);
+    match symptom.what {
+        What::Packets => {
+            let is_scan = symptom
+                .packet()
+                .is_some_and(|of| evidence.callers.is_scan(of));
+            // The event of a local client's connect follows that of its packet, and may show a probe or a fallback.
+            let is_early = symptom.owner().is_some_and(OwnerRef::is_known)
+                && symptom
+                    .first()
+                    .is_some_and(|first| evidence.counters.age(first) < EVENT_DELAY);
+            symptom.are_requests_stopped()
+                && !is_scan
+                && !is_early
+                && !is_rollout(evidence, symptom)
+        }
+        // One connection may have been cancelled.
+        What::Established(_)
+            if symptom.failed == 1 && !symptom.mostly(|of| of.dialogue.is_open()) =>
+        {
+            has_reason || is_large_share() && is_every_try(evidence, symptom)
+        }
+        What::Established(_) => has_reason || is_large_share(),
+        What::Counted(_) if symptom.is_call() => is_observed || is_large_share(),
+        // A lost datagram is no failed call.
+        What::Counted(_) | What::Unresolved | What::State => false,
+    }
+}
+
+/// True if these packets were on their way to a pod that was ending, or that the network plugin had not set up yet.
+fn is_rollout(evidence: &Evidence, symptom: &Symptom) -> bool {
+    let counters = &evidence.counters;
+    symptom.packet().is_some_and(|last| {
+        let pods = [symptom.pod, symptom.server_pod].into_iter().flatten();
+        let created = pods.filter_map(|pod| counters.created(pod)).max();
+        let is_new = created.is_some_and(|at| seconds_between(at, last.time) < RESTART_GRACE);
+        was_ending(counters, last)
+            || is_new && last.policies.is_empty() && !symptom.is_dropped(&DropReason::NoSocket)
+    })
+}
+
+/// True if the failures are 1 % of the client's calls to this server.
+pub fn is_large_share(evidence: &Evidence, symptom: &Symptom) -> bool {
+    Tries::of(evidence, symptom).is_some_and(|of| ratio(symptom.failed, of.calls) >= SMALL_SHARE)
+}
+
+/// True if no call of this client to this server has worked in the window.
+pub fn is_every_try(evidence: &Evidence, symptom: &Symptom) -> bool {
+    Tries::of(evidence, symptom).is_some_and(|of| of.connections <= symptom.failed)
+}
+
+/// True for a few tries, none of which has worked since. That somebody stops trying by hand does not show a repair.
+pub fn was_given_up(evidence: &Evidence, symptom: &Symptom) -> bool {
+    let Some(last) = symptom.packet().filter(|_| symptom.what == What::Packets) else {
+        return symptom.failed < FEW && is_every_try(evidence, symptom);
+    };
+    let mut flows = evidence.counters.snapshot.flows.iter().flatten();
+    let has_worked = flows.any(|flow| {
+        let is_same = match flow.called() {
+            None => Some(&*flow.pod) == symptom.server_pod && Some(flow.address) == last.host(),
+            called => Some(&*flow.pod) == symptom.pod && called == symptom.called,
+        };
+        is_same && flow.traffic.idle_seconds < evidence.counters.age(last.time)
+    });
+    last.opens && !has_worked && !evidence.callers.is_monitor(last)
+}
+
+/// All that a client has tried at a server in the window, failures included.
+struct Tries {
+    connections: u64,
+    /// More if connections carry several requests.
+    calls: u64,
+}
+
+impl Tries {
+    fn of(evidence: &Evidence, symptom: &Symptom) -> Option<Self> {
+        Self::of_flows(evidence, symptom).or_else(|| Self::of_pod(evidence, symptom))
+    }
+
+    fn of_flows(evidence: &Evidence, symptom: &Symptom) -> Option<Self> {
+        let flows = evidence.counters.snapshot.flows.as_ref()?;
+        let called = symptom
+            .called
+            .filter(|_| symptom.lookup_cause().is_none())?;
+        let is_between_ends = |flow: &&Flow| match flow.called() {
+            Some(to) => to == called && !symptom.is_server_end,
+            None if symptom.is_server_end => flow.address == called.ip(),
+            None => {
+                symptom.pod == symptom.server_pod
+                    && flow.port == called.port()
+                    && symptom
+                        .events
+                        .iter()
+                        .any(|of| of.destination.is_some_and(|at| at.ip() == flow.address))
+            }
+        };
+        let own = flows.iter().filter(|of| Some(&*of.pod) == symptom.pod);
+        // A failed connect has no flow.
+        let mut connections = if symptom.is_call() { symptom.failed } else { 0 };
+        let mut answers: u64 = 0;
+        for Flow { traffic, .. } in own.filter(is_between_ends) {
+            connections = connections
+                .saturating_add(traffic.ended())
+                .saturating_add(traffic.open);
+            answers = answers.saturating_add(traffic.answers);
+        }
+        (connections > 0).then_some(Self {
+            connections,
+            calls: connections.max(answers),
+        })
+    }
+
+    /// An upper limit: the client's calls to all servers.
+    fn of_pod(evidence: &Evidence, symptom: &Symptom) -> Option<Self> {
+        let is_client =
+            !symptom.is_server_end && (symptom.is_call() || symptom.pod != symptom.server_pod);
+        let signal = symptom
+            .lookup_cause()
+            .map_or(Signal::Connect, |_| Signal::Dns);
+        let figures = evidence
+            .counters
+            .figures(Some(symptom.pod.filter(|_| is_client)?))?;
+        let counted = figures.recent_attempts.get(signal.name()).copied();
+        let calls = counted
+            .max(symptom.episode.map(|of| of.recent_attempts))
+            .filter(|calls| *calls > 0)?;
+        Some(Self {
+            connections: calls,
+            calls,
+        })
+    }
+}

@@ -1,0 +1,169 @@
+//! Failures that belong to a rollout, a scale-down, a first start or a deletion.
+//!
+//! These rules run after all others, and replace only causes which say that the server is not there. So a policy, a wrong port
+//! or a fault of the node is reported even while everything is new.
+
+mod first_start;
+mod names;
+mod redial;
+mod shutdown;
+mod stuck;
+
+use std::time::SystemTime;
+
+pub use self::stuck::stuck_starts;
+use tracer_model::owner::OwnerRef;
+
+use crate::causes::explanation::{Certainty, PORT_CLOSED, UNKNOWN};
+use crate::causes::prelude::*;
+use crate::causes::sensitivity::Sensitivity;
+use crate::evidence::lifecycle::Life;
+use crate::thresholds::{CLIENTS_STOPPED, MOST_RETRIES, STAGE_KNOWN, STAGE_KNOWN_LATEST};
+use crate::words::seconds_between;
+
+/// The ids of these causes.
+pub const IDS: [&str; 3] = [first_start::ID, redial::ID, shutdown::ID];
+
+/// The observed causes that a pod gives by not being there, or not serving.
+const ABSENT_POD: [&str; 11] = [
+    UNKNOWN,
+    PORT_CLOSED,
+    "closed-before-answer",
+    "connection-unknown-to-server",
+    "deleted-pod",
+    "next-hop-unreachable",
+    "next-node-silent",
+    "not-listening-yet",
+    "requests-unread",
+    "reset-by-server",
+    "stopped-listening",
+];
+
+/// One symptom of a pod with known stages.
+struct Trial<'a, 'b> {
+    evidence: &'a Evidence<'a>,
+    symptom: &'b Symptom<'a>,
+    /// Its cause so far.
+    cause: &'b Explanation<'a>,
+    sensitivity: Sensitivity,
+    /// The pod that the failures count for.
+    own: Life<'a>,
+    /// The first failure that has an event or a fact, and the last.
+    first: SystemTime,
+    last: SystemTime,
+}
+
+/// Replaces the causes of failures that are part of a normal change.
+pub fn excuse<'a>(
+    evidence: &'a Evidence,
+    explained: &mut [Explained<'a>],
+    sensitivity: Sensitivity,
+) {
+    if evidence.facts().lifecycle.is_empty() {
+        return;
+    }
+    let starts = first_start::Starts::of(evidence);
+    let missing = names::Missing::of(evidence);
+    for (symptom, cause) in explained {
+        let Some(trial) = Trial::of(evidence, symptom, cause, sensitivity) else {
+            continue;
+        };
+        let excuse = shutdown::excuse(&trial).or_else(|| match trial.symptom.what {
+            _ if trial.is_flood() => None,
+            What::Unresolved => names::excuse(&trial, &missing),
+            _ if trial.cause.blame == Blame::Undecided => None,
+            _ if trial.symptom.is_through_service(evidence) || starts.has(trial.symptom) => {
+                first_start::excuse(&trial, &starts)
+            }
+            _ => redial::excuse(&trial).or_else(|| first_start::excuse_direct(&trial)),
+        });
+        if let Some(excuse) = excuse {
+            *cause = excuse;
+        }
+    }
+}
+
+impl<'a, 'b> Trial<'a, 'b> {
+    fn of(
+        evidence: &'a Evidence,
+        symptom: &'b Symptom<'a>,
+        cause: &'b Explanation<'a>,
+        sensitivity: Sensitivity,
+    ) -> Option<Self> {
+        if cause.blame < Blame::Undecided
+            || symptom.what == What::State
+            || symptom.lookup_cause().is_some()
+        {
+            return None;
+        }
+        let (first, last) = match symptom.period {
+            Some(period) => (period.first, period.last),
+            None => (symptom.events.first()?.time, symptom.events.last()?.time),
+        };
+        // Packets of another node count for no pod.
+        let pod = symptom
+            .pod
+            .filter(|pod| OwnerRef::of(pod).is_known())
+            .or(symptom.server_pod)?;
+        // The last calls of a replaced pod may end after its successor's creation.
+        let lived = if symptom.is_pod_replaced {
+            symptom.events.first().map_or(first, |of| of.began())
+        } else {
+            last
+        };
+        let own = evidence.lives.named(pod, lived)?;
+        Some(Self {
+            evidence,
+            symptom,
+            cause,
+            sensitivity,
+            own,
+            first,
+            last,
+        })
+    }
+
+    /// `NS/NAME` of the pod that the failures count for.
+    fn pod(&self) -> &'a str {
+        &self.own.fact.pod
+    }
+
+    /// True if the cause so far says no more than that the other end does not serve.
+    fn is_absence(&self) -> bool {
+        ABSENT_POD.contains(&self.cause.id)
+            || self.cause.certainty == Certainty::Inferred && self.cause.hop == Some(Hop::Network)
+    }
+
+    /// True if more fails than a loop that retries would cause.
+    fn is_flood(&self) -> bool {
+        let seconds = seconds_between(self.first, self.last)
+            .min(self.evidence.counters.snapshot.window_seconds);
+        self.symptom.failed as f64 > MOST_RETRIES * (seconds + STAGE_KNOWN)
+    }
+
+    /// True if the agent may not have read the other end's objects yet. Somebody who asks gets what is known.
+    fn is_early(&self) -> bool {
+        self.sensitivity == Sensitivity::Normal
+            && self.evidence.counters.age(self.first) < STAGE_KNOWN
+    }
+
+    /// The same with more patience, for failures that are unlikely to be lost calls.
+    fn may_be_early(&self) -> bool {
+        self.sensitivity == Sensitivity::Normal
+            && self.evidence.counters.age(self.first) < STAGE_KNOWN_LATEST
+    }
+
+    fn has_stopped(&self) -> bool {
+        self.symptom.period.is_some_and(|of| of.is_over)
+            || self.evidence.counters.age(self.last) >= CLIENTS_STOPPED
+    }
+}
+
+/// What goes on may still become a fault.
+const fn blame(is_over: bool) -> Blame {
+    if is_over {
+        Blame::Harmless
+    } else {
+        Blame::Undecided
+    }
+}

@@ -1,0 +1,163 @@
+//! The steps that give each symptom a cause: first with the evidence of its own node, then with that of all nodes.
+
+use crate::causes::{
+    self, diagnoses::Diagnoses, explanation::Explained, kubernetes::Objects,
+    sensitivity::Sensitivity,
+};
+use crate::evidence::Evidence;
+use crate::evidence::cluster::{Cluster, Node};
+use crate::evidence::trace::{self, Traces};
+use crate::expected::lifecycle::stuck_starts;
+use crate::link::merge::merge;
+use crate::locate::{contrast, traced::Locator, witness::Witnesses};
+use crate::symptoms::{self, Symptom};
+
+/// Groups the failures of a node into symptoms, and explains them with the evidence of that node.
+pub fn explain<'a>(evidence: &'a Evidence) -> Diagnoses<'a> {
+    explain_at(evidence, Sensitivity::Normal)
+}
+
+/// The same for a question with this sensitivity.
+pub fn explain_at<'a>(evidence: &'a Evidence, sensitivity: Sensitivity) -> Diagnoses<'a> {
+    let snapshot = evidence.counters.snapshot;
+    let (node, mut better) = (&*snapshot.node, [Vec::new()]);
+    let traces = &trace::Part::all(node, snapshot).collect();
+    let symptoms = symptoms::group(evidence);
+    let own = explain_on_node(evidence, symptoms, sensitivity, Locator { node, traces });
+    causes::lost::explain(std::slice::from_ref(&own), &mut better);
+    let [better] = better;
+    if better.is_empty() {
+        own
+    } else {
+        diagnoses(evidence, own.with(better), sensitivity)
+    }
+}
+
+fn explain_on_node<'a>(
+    evidence: &'a Evidence,
+    symptoms: Vec<Symptom<'a>>,
+    sensitivity: Sensitivity,
+    locator: Locator<'_, 'a>,
+) -> Diagnoses<'a> {
+    let explained = causes::explain(evidence, symptoms, sensitivity, Some(locator));
+    diagnoses(evidence, explained, sensitivity)
+}
+
+fn diagnoses<'a>(
+    evidence: &Evidence,
+    explained: Vec<Explained<'a>>,
+    sensitivity: Sensitivity,
+) -> Diagnoses<'a> {
+    let mut diagnoses = Diagnoses::of(explained);
+    let faults = merge(evidence, diagnoses.node()).into_iter();
+    let places: Vec<Vec<usize>> = faults
+        .map(|fault| fault.iter().map(|seen| seen.place).collect())
+        .collect();
+    diagnoses.link(&places);
+    if sensitivity == Sensitivity::High {
+        diagnoses.raise_sensitivity(evidence);
+    }
+    diagnoses
+}
+
+/// The traces of all nodes.
+pub(super) fn traces<'a>(cluster: &Cluster<'a>) -> Traces<'a> {
+    (cluster.nodes.iter())
+        .flat_map(|of| trace::Part::all(of.name, of.evidence.counters.snapshot))
+        .collect()
+}
+
+/// What each node shows with the help of the traces and the contrast, in the order of the nodes.
+pub(super) fn each_node<'a>(
+    cluster: &'a Cluster<'a>,
+    traces: &Traces<'a>,
+    sensitivity: Sensitivity,
+) -> Vec<Diagnoses<'a>> {
+    let mut all: Vec<Vec<Symptom>> = (cluster.nodes.iter())
+        .map(|node| symptoms::group(node.evidence))
+        .collect();
+    contrast::add(cluster, &mut all);
+    let of_node = |(node, symptoms): (&Node<'a>, _)| {
+        explain_on_node(
+            node.evidence,
+            symptoms,
+            sensitivity,
+            Locator {
+                node: node.name,
+                traces,
+            },
+        )
+    };
+    cluster.nodes.iter().zip(all).map(of_node).collect()
+}
+
+/// A wait for a pod's start is not expected if that pod's node shows that it is stuck.
+pub(super) fn with_stuck_starts<'a>(
+    cluster: &Cluster<'a>,
+    local: Vec<Diagnoses<'a>>,
+    sensitivity: Sensitivity,
+) -> Vec<Diagnoses<'a>> {
+    let stuck = stuck_starts(cluster, &local, sensitivity);
+    (cluster.nodes.iter().zip(local).zip(stuck))
+        .map(|((node, local), stuck)| {
+            if stuck.is_empty() {
+                local
+            } else {
+                diagnoses(node.evidence, local.with(stuck), sensitivity)
+            }
+        })
+        .collect()
+}
+
+/// Drops that are routine for their node matter if a client on another one fails.
+pub(super) fn routine_drops<'a>(
+    cluster: &Cluster<'a>,
+    sensitivity: Sensitivity,
+) -> Vec<(Node<'a>, Diagnoses<'a>)> {
+    let failing = (cluster.nodes.iter())
+        .filter(|node| cluster.nodes.len() > 1 && node.evidence.has_failures());
+    let of_node = |node: &Node<'a>| {
+        let symptoms = symptoms::with_all_requests(node.evidence);
+        (
+            *node,
+            Diagnoses::of(causes::explain(node.evidence, symptoms, sensitivity, None)),
+        )
+    };
+    failing.map(of_node).collect()
+}
+
+/// Indexes what these nodes have seen, so that the calls of another node can be found in it.
+pub(super) fn witnesses<'a>(nodes: &'a [(Node<'a>, Diagnoses<'a>)]) -> Witnesses<'a> {
+    let mut witnesses = Witnesses::default();
+    for (node, diagnoses) in nodes {
+        witnesses.add(*node, diagnoses);
+    }
+    witnesses
+}
+
+/// Adds the causes that other nodes, the states of objects and traces show. `None` for a node to which they add nothing.
+pub(super) fn across_nodes<'a>(
+    cluster: &'a Cluster<'a>,
+    local: &'a [Diagnoses<'a>],
+    (witnesses, objects): (&'a Witnesses<'a>, &Objects<'a>),
+    sensitivity: Sensitivity,
+) -> Vec<Option<Diagnoses<'a>>> {
+    let mut better = if cluster.is_alone() {
+        <_>::default()
+    } else {
+        causes::remote::explain(cluster, local, witnesses)
+    };
+    let mut better: Vec<_> = (cluster.nodes.iter().zip(local))
+        .map(|(node, local)| {
+            let mut better = better.remove(node.name).unwrap_or_default();
+            objects.explain(*node, local, &mut better);
+            better
+        })
+        .collect();
+    causes::lost::explain(local, &mut better);
+    (cluster.nodes.iter().zip(local).zip(better))
+        .map(|((node, local), better)| {
+            (!better.is_empty()).then(|| diagnoses(node.evidence, local.with(better), sensitivity))
+        })
+        .collect()
+}

@@ -1,0 +1,138 @@
+//! Selects the symptoms that a question is about, and makes faults of them and of the rest.
+
+use std::collections::HashSet;
+
+use tracer_model::question::Scope;
+
+use super::question::Question;
+use crate::causes::diagnoses::{Diagnoses, Seen};
+use crate::causes::{explanation::Blame, kubernetes::BadState, sensitivity::was_given_up};
+use crate::evidence::cluster::{Cluster, Node};
+use crate::link::fault::{Scale, Weight, faults};
+use crate::link::{incident::Part, objects, protocol_errors::ProtocolErrors};
+
+/// The faults of all nodes, first those that the question is about, and true if none involves the node that it is about.
+pub(super) fn all_faults<'a>(
+    cluster: &Cluster<'a>,
+    question: &Question<'a>,
+    diagnoses: impl Iterator<Item = &'a Diagnoses<'a>>,
+    states: &'a [BadState<'a>],
+    errors: Option<&'a ProtocolErrors<'a>>,
+) -> (Vec<Part<'a>>, bool) {
+    let (mut asked, mut others, mut is_blameless) = (Vec::new(), Vec::new(), false);
+    for (node, diagnoses) in cluster.nodes.iter().zip(diagnoses) {
+        let [own, rest] = parts(cluster, *node, diagnoses, question, errors);
+        if question.is_home(*node) {
+            let of_node = faults(node.evidence, diagnoses.node(), Scale::Node);
+            let mut all = own.iter().map(|part| &part.fault).chain(&of_node);
+            is_blameless = !all.any(|fault| fault.involves_this_node(node.evidence));
+        }
+        asked.extend(own);
+        others.extend(rest);
+    }
+    asked.extend(objects::parts(cluster, states, &asked));
+    asked.append(&mut others);
+    if let Some(errors) = errors {
+        errors.add(&mut asked, question.scope.only_pod());
+    }
+    (asked, is_blameless)
+}
+
+/// The failures of the subject that seem harmless.
+pub(super) fn harmless<'a>(
+    cluster: &Cluster<'a>,
+    diagnoses: &'a [Diagnoses<'a>],
+    scope: &Scope,
+) -> Vec<(Node<'a>, Seen<'a>)> {
+    let nodes = cluster.nodes.iter().zip(diagnoses);
+    let all = nodes.flat_map(|(node, diagnoses)| diagnoses.all().map(|seen| (*node, seen)));
+    all.filter(|(node, Seen { symptom, cause, .. })| {
+        let mut pods = symptom.pod.into_iter().chain(symptom.called_pod());
+        cause.blame <= Blame::Undecided
+            && (scope.has_node(node.name) || pods.any(|pod| scope.has_pod(pod)))
+    })
+    .collect()
+}
+
+/// The faults of a node that the question is about, the worst first, and its others.
+fn parts<'a>(
+    cluster: &Cluster,
+    node: Node<'a>,
+    diagnoses: &'a Diagnoses<'a>,
+    question: &Question<'a>,
+    errors: Option<&ProtocolErrors<'a>>,
+) -> [Vec<Part<'a>>; 2] {
+    let (scope, is_home) = (question.scope, question.is_home(node));
+    let pod = scope.only_pod().filter(|_| is_home);
+    let (mut seen, scale) = match pod {
+        Some(pod) => (diagnoses.pod(pod), Scale::Pod(pod)),
+        None if is_home || scope.has_node(node.name) => (
+            diagnoses
+                .node()
+                .into_iter()
+                .chain(diagnoses.waits())
+                .collect(),
+            Scale::Node,
+        ),
+        None => (diagnoses.scope(scope), Scale::EachPod),
+    };
+    // A server's counts stand in for the client's events only if the client's node has not answered.
+    seen.retain(|Seen { symptom, .. }| {
+        let client = symptom
+            .called
+            .filter(|_| symptom.is_server_end && symptom.events.is_empty());
+        client.is_none_or(|at| !cluster.connections.has_watched_pod(at.ip()))
+    });
+    // An earlier pod with that name, on this node or on another, is not the one that was asked for.
+    let asked = scope.only_pod().filter(|_| scope.is_one_pod());
+    let home = asked.zip(question.home);
+    // Ages are compared, because the clocks of the nodes may differ.
+    let lifetime = home.and_then(|(pod, home)| {
+        let created = home.evidence.lives.recreated(pod)?;
+        Some(home.evidence.counters.age(created)).filter(|age| *age > 0.0)
+    });
+    let is_of_predecessor = |Seen { symptom, .. }: &Seen| {
+        let is_own = asked.is_some() && symptom.pod == asked;
+        let is_older = lifetime
+            .zip(symptom.last())
+            .is_some_and(|(lifetime, last)| node.evidence.counters.age(last) > lifetime);
+        is_own && (symptom.is_pod_replaced || home.is_some() && !is_home)
+            || is_older && (is_own || symptom.called_pod() == asked)
+    };
+    seen.retain(|of| !is_of_predecessor(of));
+    let places: HashSet<usize> = seen.iter().map(|of| of.place).collect();
+    let mut rest = diagnoses.node();
+    // However few they are, the failures of a proxy may explain its errors.
+    for of in &mut rest {
+        if errors.is_some_and(|errors| errors.is_call_of_gateway(of.symptom)) {
+            *of = diagnoses.asked(of.place);
+        }
+    }
+    rest.retain(|of| {
+        !places.contains(&of.place)
+            && (!of.symptom.is_below_threshold || of.counts_if_asked)
+            && !is_of_predecessor(of)
+    });
+    [(seen, scale, true), (rest, Scale::EachPod, false)].map(|(mut seen, scale, is_asked)| {
+        seen.retain(|of| !errors.is_some_and(|errors| errors.replace(of.symptom)));
+        let faults = faults(node.evidence, seen, scale).into_iter();
+        let parts = faults.map(|mut fault| {
+            // That another node is sick does not make the subject so.
+            if !is_asked || question.home.is_some() && !is_home {
+                fault.weight = fault.weight.min(Weight::Elsewhere);
+            }
+            let is_untested =
+                |of: &Seen| of.counts_if_asked && was_given_up(node.evidence, of.symptom);
+            let is_over =
+                fault.is_over(&node.evidence.counters) && !fault.seen.iter().all(is_untested);
+            Part {
+                node,
+                fault,
+                is_asked,
+                pod: pod.filter(|_| is_asked),
+                is_over,
+            }
+        });
+        parts.collect()
+    })
+}

@@ -1,0 +1,132 @@
+//! The changes that touch the path of a fault shortly before its start. No cause and no weight depends on them.
+
+mod path;
+mod touch;
+
+use std::collections::{BTreeMap, HashSet};
+use std::time::SystemTime;
+
+use tracer_model::change::{Action, Change, Object};
+
+use self::{path::Path, touch::Fit};
+use crate::causes::diagnoses::Seen;
+use crate::causes::explanation::{Blame, Certainty};
+use crate::evidence::cluster::{Cluster, Node};
+use crate::thresholds::{
+    CHANGE_LAGS, CHANGE_PRECEDES, COMPARED_PATHS, FIRST_READING, NOT_READY_LAGS, ROLLOUT_PRECEDES,
+};
+use crate::words::{parse_time, seconds_between};
+
+/// Most changes of one fault.
+const MOST: usize = 3;
+
+/// A change that came before a fault.
+pub struct Before<'a> {
+    /// The change.
+    pub change: &'a Change,
+    /// The node that has seen it. `None` for the API server.
+    pub node: Option<&'a str>,
+    /// Of its times, the one that came before the fault.
+    pub time: SystemTime,
+    /// Seconds from then to the first failure.
+    pub delay: f64,
+}
+
+/// Those of a fault that began at `since`: at most one of each kind, the most specific first. Without a cluster, only those that
+/// the nodes of the symptoms have seen.
+pub fn before<'a>(
+    seen: impl Iterator<Item = (Node<'a>, Seen<'a>)>,
+    cluster: Option<&Cluster<'a>>,
+    since: SystemTime,
+) -> Vec<Before<'a>> {
+    let faulty = seen.filter(|(_, of)| of.cause.blame > Blame::Undecided);
+    let paths: Vec<Path> = (faulty.take(COMPARED_PATHS))
+        .map(|(node, seen)| Path::of(node, seen, cluster))
+        .collect();
+    let mut nodes = BTreeMap::new();
+    for path in &paths {
+        let others = path.nodes.iter().filter_map(|name| cluster?.node(name));
+        nodes.extend(others.chain([path.node]).map(|of| (of.name, of)));
+    }
+    let of_nodes = nodes.values().flat_map(|node| {
+        let changes = node.evidence.facts().changes.iter();
+        changes.map(|of| (Some(node.name), of))
+    });
+    let of_objects = cluster.into_iter().flat_map(|of| &of.directory().changes);
+    let waited = paths.iter().map(|of| of.waited).fold(0.0, f64::max);
+    // A fault that began with the agent may be older than any change before that.
+    let starts = paths
+        .iter()
+        .filter_map(|of| parse_time(of.node.evidence.counters.snapshot.watched_since()));
+    let blind_until = starts
+        .filter(|at| seconds_between(*at, since).abs() < FIRST_READING)
+        .max();
+
+    let mut found = Vec::new();
+    for (node, change) in of_objects.map(|of| (None, of)).chain(of_nodes) {
+        let Some(time) = time_before(change, since, waited).filter(|at| Some(*at) >= blind_until)
+        else {
+            continue;
+        };
+        let on_path = paths
+            .iter()
+            .filter(|of| node.is_none_or(|node| of.nodes.contains(&node)));
+        if let Some(fit) = on_path.filter_map(|of| touch::fit(change, of)).min() {
+            let delay = seconds_between(time, since);
+            found.push((
+                fit,
+                Before {
+                    change,
+                    node,
+                    time,
+                    delay,
+                },
+            ));
+        }
+    }
+    found.sort_by(|(a, of_a), (b, of_b)| {
+        a.cmp(b).then(of_a.delay.abs().total_cmp(&of_b.delay.abs()))
+    });
+    // What is frequent or touches all packets adds nothing to an observed cause with a closer change.
+    let is_observed = paths
+        .first()
+        .is_some_and(|of| of.seen.cause.certainty == Certainty::Observed);
+    if is_observed && found.first().is_some_and(|(fit, _)| *fit < Fit::Server) {
+        found.retain(|(fit, _)| *fit < Fit::Server);
+    }
+    // A rollout changes pods, and those change endpoints. One line says it.
+    let mut kinds = HashSet::new();
+    let is_new = |of: &Before| {
+        kinds.insert(match of.change.object {
+            Object::Workload { .. } | Object::Endpoints { .. } => "pod",
+            ref other => other.kind(),
+        })
+    };
+    found
+        .into_iter()
+        .map(|(_, of)| of)
+        .filter(is_new)
+        .take(MOST)
+        .collect()
+}
+
+/// The time at which it happened shortly before `since`.
+fn time_before(change: &Change, since: SystemTime, waited: f64) -> Option<SystemTime> {
+    let (lag, lead) = match (&change.object, change.action) {
+        (Object::Workload { .. }, Action::Changed) => (CHANGE_LAGS, ROLLOUT_PRECEDES),
+        (Object::Node { .. }, Action::Down) => (NOT_READY_LAGS, CHANGE_PRECEDES),
+        _ => (CHANGE_LAGS, CHANGE_PRECEDES),
+    };
+    let times = std::iter::once(&change.time).chain(&change.again);
+    let times: Vec<SystemTime> = times.filter_map(|of| parse_time(of)).collect();
+    let near = times
+        .iter()
+        .filter(|at| (-lag..=lead + waited).contains(&seconds_between(**at, since)));
+    // Of a long series, only the first and the last times are known. If it is dense, one of the others was near.
+    let (first, last) = (*times.first()?, *times.last()?);
+    let is_amid = change.repeats as usize > change.again.len()
+        && (first..last).contains(&since)
+        && seconds_between(first, last) <= lead * f64::from(change.repeats);
+    // The first that fits: later ones must not change the line.
+    near.min().copied().or(is_amid.then_some(first))
+}

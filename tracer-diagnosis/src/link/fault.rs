@@ -1,0 +1,314 @@
+//! Weighs and ranks faults, and decides whether they are over.
+
+mod onset;
+mod over;
+mod share;
+
+use std::collections::BTreeMap;
+use std::time::SystemTime;
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use tracer_common::tcp::Outcome;
+use tracer_model::{
+    event::{FailureKind, Signal},
+    rule::Rule,
+};
+
+pub use self::{onset::failing_calls, share::attempts_since_first_failure};
+use super::merge::merge;
+use crate::causes::diagnoses::Seen;
+use crate::causes::explanation::{Blame, Certainty, Explanation, UNKNOWN};
+use crate::evidence::{Evidence, counters::Counters};
+use crate::locate::hop::Hop;
+use crate::symptoms::{Symptom, What};
+use crate::thresholds::{CLIENTS_STOPPED, FEW, OUTAGE_SHARE, OVER_AFTER, SMALL_SHARE, ratio};
+
+/// How bad a finding is, and whether this node is the cause.
+#[derive(
+    Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
+)]
+#[serde(rename_all = "snake_case")]
+pub enum Weight {
+    /// It is normal, or has been over for the whole window.
+    #[serde(rename = "past")]
+    Harmless,
+    /// So little fails that nobody needs to act.
+    Few,
+    /// Something fails, and this node works as it should.
+    Elsewhere,
+    /// Calls are slow, or may fail soon.
+    #[serde(rename = "omen")]
+    Warning,
+    /// This node drops packets.
+    Node,
+}
+
+/// Whose attempts decide whether a few failures matter.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Scale<'a> {
+    /// All attempts of the node.
+    Node,
+    /// Those of this pod.
+    Pod(&'a str),
+    /// Those of each pod that fails: what is little for the node may be everything for one pod.
+    EachPod,
+}
+
+/// One fault with all its symptoms.
+pub struct Fault<'a> {
+    /// The most important first. Not empty.
+    pub seen: Vec<Seen<'a>>,
+    /// How bad it is.
+    pub weight: Weight,
+    /// The largest share of lookups, connects or other attempts that fail because of it, 0 to 1.
+    pub share: f64,
+    /// How many failed, of all kinds.
+    pub failed: u64,
+    /// True if it alone makes a large share of the attempts fail, on the question's scale.
+    pub fails_much: bool,
+    /// Its start according to the agent's history.
+    pub onset: Option<SystemTime>,
+    blame: Blame,
+}
+
+/// The faults of these symptoms, the worst first.
+pub fn faults<'a>(evidence: &Evidence, seen: Vec<Seen<'a>>, scale: Scale) -> Vec<Fault<'a>> {
+    let counters = &evidence.counters;
+    let merged = merge(evidence, seen).into_iter();
+    let mut faults: Vec<Fault> = merged
+        .filter_map(|seen| Fault::of(counters, seen, scale))
+        .collect();
+    // Faults that are each too small to matter may matter together.
+    let mut small: BTreeMap<Rule, Vec<&mut Fault>> = BTreeMap::new();
+    for fault in faults
+        .iter_mut()
+        .filter(|of| of.weight == Weight::Few && of.blame >= Blame::Elsewhere)
+    {
+        small.entry(fault.main().rule).or_default().push(fault);
+    }
+    for small in small.into_values() {
+        if small.iter().map(|fault| fault.failed).sum::<u64>() >= FEW {
+            for fault in small {
+                fault.weight = weight_of(fault.blame);
+            }
+        }
+    }
+    faults.sort_by(|a, b| {
+        let order = b.weight.cmp(&a.weight).then(b.share.total_cmp(&a.share));
+        order
+            .then(a.rule().cmp(&b.rule()))
+            .then(b.failed.cmp(&a.failed))
+    });
+    // What has stopped does not hide what fails now, although no success may show that it is over.
+    let is_current = |of: &Fault| {
+        of.weight >= Weight::Elsewhere
+            && of
+                .last()
+                .is_some_and(|last| counters.age(last) < OVER_AFTER)
+    };
+    let has_stopped = |of: &Fault| {
+        of.blame != Blame::Table
+            && of
+                .last()
+                .is_some_and(|last| counters.age(last) >= CLIENTS_STOPPED)
+    };
+    let stopped = faults.iter().take_while(|of| has_stopped(of)).count();
+    if faults.get(stopped).is_some_and(is_current) {
+        faults[..=stopped].rotate_right(1);
+    }
+    // The warning stays next to what is worse, so that both are shown.
+    if faults
+        .first()
+        .is_some_and(|of| of.weight == Weight::Warning)
+        && is_outage(counters, scale)
+        && let Some(worst) = faults.iter().position(|of| of.weight == Weight::Elsewhere)
+    {
+        faults[..=worst].rotate_right(1);
+    }
+    faults
+}
+
+/// True if a large share of all attempts fails. One job that calls a dead address each minute does not hide a table that
+/// fills.
+fn is_outage(counters: &Counters, scale: Scale) -> bool {
+    let pod = if let Scale::Pod(pod) = scale {
+        Some(pod)
+    } else {
+        None
+    };
+    [Signal::Dns, Signal::Connect, Signal::Served]
+        .into_iter()
+        .any(|signal| {
+            let (failed, attempts) = counters.totals(pod, signal);
+            failed >= FEW && ratio(failed, attempts) >= OUTAGE_SHARE
+        })
+}
+
+const fn weight_of(blame: Blame) -> Weight {
+    match blame {
+        Blame::Harmless | Blame::Past => Weight::Harmless,
+        Blame::Undecided | Blame::Minor => Weight::Few,
+        Blame::Elsewhere | Blame::Involved => Weight::Elsewhere,
+        Blame::Warning => Weight::Warning,
+        Blame::Node | Blame::Table => Weight::Node,
+    }
+}
+
+impl<'a> Fault<'a> {
+    /// `None` for what happens now and then on every network.
+    fn of(counters: &Counters, seen: Vec<Seen<'a>>, scale: Scale) -> Option<Self> {
+        let failed = seen
+            .iter()
+            .fold(0, |sum: u64, of| sum.saturating_add(of.symptom.failed));
+        let (share, of_one_pod) = shares(counters, &seen, scale);
+        let is_small_share = of_one_pod.max(share) < SMALL_SHARE;
+        let blame_of = |seen: &Seen| match (seen.cause.blame, seen.symptom.what, scale) {
+            // The table is not known to have harmed this pod.
+            (Blame::Table, What::State, Scale::Pod(_)) => Blame::Warning,
+            // A filter may block a client on purpose, but its server must know.
+            (Blame::Minor, ..) if seen.is_incoming || seen.counts_if_asked => Blame::Involved,
+            // Its server is healthy.
+            (Blame::Node | Blame::Table, ..)
+                if seen.is_incoming && seen.cause.hop != Some(Hop::ServerPod) =>
+            {
+                Blame::Involved
+            }
+            (blame, ..) => blame,
+        };
+        let blame = seen.iter().map(blame_of).max()?;
+        // Some calls are slow on every network. If the cause was observed, the calls of busy neighbours must not hide them.
+        let is_explained = {
+            let cause = seen[0].cause;
+            failed >= FEW && cause.id != UNKNOWN && cause.certainty == Certainty::Observed
+        };
+        let is_usual_delay = failed < 2 || is_small_share && !is_explained;
+        let counts_if_asked = seen.iter().any(|of| of.counts_if_asked);
+        // One connection may have been cancelled, and one packet lost.
+        if seen.iter().all(|of| of.is_incoming) && failed < 2 && !counts_if_asked
+            || seen.iter().all(|of| of.symptom.is_slow()) && is_usual_delay
+        {
+            return None;
+        }
+        // These have passed a threshold of their own.
+        let is_proven = |seen: &Seen| match seen.symptom.rule {
+            Rule::DnsOverTcpBlocked | Rule::DuplicateAddress => true,
+            Rule::ConnectsFail
+            | Rule::DnsKilledHere
+            | Rule::DnsKilledElsewhere
+            | Rule::ReceiveBufferFull => seen.is_incoming && blame != Blame::Node,
+            _ => blame != Blame::Node,
+        };
+        let is_small = failed < FEW && is_small_share && !seen.iter().any(is_proven);
+        let is_small = is_small || seen.iter().all(|of| of.symptom.is_below_threshold);
+        let weight = match blame {
+            // So few failures do not make a node sick.
+            Blame::Node if counts_if_asked && is_small => Weight::Elsewhere,
+            blame if counts_if_asked => weight_of(blame),
+            Blame::Elsewhere
+                if failed == 1
+                    && seen[0].rule() == Rule::ConnectionsUnanswered
+                    && seen[0].symptom.what != What::Established(Outcome::Stalled) =>
+            {
+                Weight::Harmless
+            }
+            Blame::Elsewhere | Blame::Involved | Blame::Node if is_small => Weight::Few,
+            blame => weight_of(blame),
+        };
+        Some(Self {
+            fails_much: failed >= FEW && of_one_pod.max(share) >= OUTAGE_SHARE,
+            onset: onset::remembered(counters, &seen),
+            seen,
+            weight,
+            share,
+            failed,
+            blame,
+        })
+    }
+
+    /// The most important symptom.
+    pub fn main(&self) -> &'a Symptom<'a> {
+        self.seen[0].symptom
+    }
+
+    /// The cause.
+    pub fn cause(&self) -> &'a Explanation<'a> {
+        self.seen[0].cause
+    }
+
+    /// The rule of its finding.
+    pub fn rule(&self) -> Rule {
+        self.cause().rule.unwrap_or_else(|| self.seen[0].rule())
+    }
+
+    /// All symptoms.
+    pub fn symptoms(&self) -> impl Iterator<Item = &'a Symptom<'a>> + Clone {
+        self.seen.iter().map(|seen| seen.symptom)
+    }
+
+    /// True if the cause or the server is on this node, whoever is at fault.
+    pub fn involves_this_node(&self, evidence: &Evidence) -> bool {
+        let is_here = |of: &Symptom| of.is_server_here(evidence) && !of.is_server_end;
+        self.weight > Weight::Few && (self.blame > Blame::Elsewhere || self.symptoms().any(is_here))
+    }
+
+    /// The first failure. It stays the same while the fault lasts.
+    pub fn first(&self) -> Option<SystemTime> {
+        self.first_in_evidence()
+            .map(|own| self.onset.unwrap_or(own))
+    }
+
+    /// False if [`Fault::first`] is only a time by which it had begun.
+    pub fn is_start_known(&self) -> bool {
+        self.onset.is_some() || !self.symptoms().all(|of| of.is_start_unknown)
+    }
+
+    /// The first failure that the events and the counters have now.
+    pub fn first_in_evidence(&self) -> Option<SystemTime> {
+        self.symptoms().filter_map(Symptom::first).min()
+    }
+
+    /// The last failure that is known.
+    pub fn last(&self) -> Option<SystemTime> {
+        self.symptoms().filter_map(Symptom::last).max()
+    }
+}
+
+/// The largest share of any signal that these symptoms fail: on this scale, and for one pod if the scale asks for that.
+fn shares(counters: &Counters, seen: &[Seen], scale: Scale) -> (f64, f64) {
+    let mut of_signals: BTreeMap<&str, (Signal, u64, u64)> = BTreeMap::new();
+    let mut of_pods: BTreeMap<(&str, Option<&str>), (u64, u64)> = BTreeMap::new();
+    for Seen { symptom, .. } in seen {
+        // The number of all datagrams is not known.
+        let signal = symptom.counted().map(FailureKind::signal);
+        let Some(signal) = signal.filter(|signal| *signal != Signal::Receive) else {
+            continue;
+        };
+        let own = of_pods.entry((signal.name(), symptom.pod)).or_default();
+        let attempts = symptom.episode.map_or(0, |of| of.recent_attempts);
+        let all = of_signals.entry(signal.name()).or_insert((signal, 0, 0));
+        all.1 = all.1.saturating_add(symptom.failed);
+        all.2 = all.2.saturating_add(attempts.saturating_sub(own.1));
+        *own = (own.0.saturating_add(symptom.failed), attempts.max(own.1));
+    }
+    let share = |(signal, failed, of_pods): (Signal, u64, u64)| {
+        let of_node = counters.totals(None, signal).1;
+        let is_of_pods = matches!(scale, Scale::Pod(_)) && of_pods > 0;
+        ratio(
+            failed,
+            if is_of_pods {
+                of_pods
+            } else {
+                of_node.max(of_pods)
+            },
+        )
+        .min(1.0)
+    };
+    let of_one = of_pods.into_values().filter(|_| scale == Scale::EachPod);
+    (
+        of_signals.into_values().map(share).fold(0.0, f64::max),
+        of_one
+            .map(|(failed, attempts)| ratio(failed, attempts))
+            .fold(0.0, f64::max),
+    )
+}

@@ -1,0 +1,52 @@
+//! When a fault began. Events leave the window, and a counter also has the failures of earlier faults. But the agent's history
+//! has seen each fault begin, and reports that time with the calls that fail.
+
+use std::time::SystemTime;
+
+use tracer_model::facts::FailingCalls;
+
+use crate::causes::diagnoses::Seen;
+use crate::causes::explanation::Blame;
+use crate::evidence::counters::Counters;
+use crate::symptoms::What;
+use crate::thresholds::{SEARCHED_EVENTS, SKEW};
+use crate::words::{parse_time, seconds_between};
+
+/// How the history knows a symptom. That does not depend on what other nodes know of its cause.
+pub fn failing_calls(Seen { symptom, cause, .. }: &Seen) -> FailingCalls {
+    FailingCalls {
+        pod: symptom.pod.unwrap_or_default().to_owned(),
+        kind: match symptom.what {
+            What::Counted(kind) => format!("{}_{}", kind.signal().name(), kind.cause().name()),
+            What::Established(outcome) => outcome.name().to_owned(),
+            What::Packets => "packets".to_owned(),
+            What::Unresolved | What::State => cause.id.replace('-', "_"),
+        },
+        server: symptom.server,
+    }
+}
+
+/// The start that the history has for these symptoms.
+pub(super) fn remembered(counters: &Counters, seen: &[Seen]) -> Option<SystemTime> {
+    let onsets = &counters.snapshot.node_facts.onsets;
+    let start = |seen: &Seen| {
+        let calls = failing_calls(seen);
+        let own = onsets.iter().filter(|of| of.calls == calls);
+        // A pod may lack several names. The fact of each has its own start, unless the agent was restarted.
+        let period = seen.symptom.period;
+        let starts = own
+            .filter_map(|of| parse_time(&of.since))
+            .filter(|since| period.is_none_or(|of| seconds_between(of.first, *since) < SKEW));
+        // The history's start under the name of a replaced pod may be that of the later one.
+        let first = seen
+            .symptom
+            .first()
+            .filter(|_| seen.symptom.is_pod_replaced);
+        starts.max().into_iter().chain(first).min()
+    };
+    seen.iter()
+        .take(SEARCHED_EVENTS)
+        .filter(|of| !onsets.is_empty() && of.cause.blame > Blame::Undecided)
+        .filter_map(start)
+        .min()
+}

@@ -1,0 +1,123 @@
+//! A fault is no older than the object that has it. Counters and the history know objects by name and address, so their start may
+//! be that of a deleted one.
+
+use std::collections::BTreeSet;
+use std::time::SystemTime;
+
+use tracer_model::change::{Action, Object as Changed};
+use tracer_model::directory::Directory;
+use tracer_model::question::Scope;
+
+use super::Incident;
+use crate::causes::diagnoses::Seen;
+use crate::causes::explanation::{Blame, Object};
+use crate::locate::hop::Hop;
+use crate::symptoms::Symptom;
+use crate::thresholds::CHANGE_LAGS;
+use crate::words::{parse_time, seconds_between};
+
+impl Incident<'_> {
+    /// When its policy, Service or workload, or the pod that is asked for, was created, if that was after `start`.
+    pub fn recreated(
+        &self,
+        directory: &Directory,
+        scope: &Scope,
+        start: SystemTime,
+    ) -> Option<SystemTime> {
+        let seen = self.counted().into_iter().flat_map(|of| &of.fault.seen);
+        // Behind a Service, only the server's node may know the pod.
+        let parts = self.parts.iter().chain(&self.unasked);
+        let servers: BTreeSet<&str> = parts
+            .flat_map(|of| of.fault.symptoms().filter_map(server))
+            .collect();
+        let servers = servers
+            .iter()
+            .map(|pod| workload(directory, pod))
+            .min()
+            .flatten();
+        // `None` is the least: one symptom without a new object keeps the start.
+        let created = seen.map(|of| created(directory, of, servers)).min()?;
+        let created = created.max(self.asked_pod_recreated(scope))?;
+        (seconds_between(start, created) > CHANGE_LAGS).then_some(created)
+    }
+
+    /// The creation of the pod that is asked for, if these are its own failures, and an earlier pod may have had its name.
+    fn asked_pod_recreated(&self, scope: &Scope) -> Option<SystemTime> {
+        let pod = scope.only_pod().filter(|_| scope.is_one_pod())?;
+        let (node, _) = self.seen().find(|(_, of)| of.symptom.pod == Some(pod))?;
+        node.evidence.lives.recreated(pod)
+    }
+
+    /// The first failure from this time on. `None` if its event may be missing.
+    pub fn first_after(&self, time: SystemTime) -> Option<SystemTime> {
+        let mut firsts = Vec::new();
+        for (node, Seen { symptom, .. }) in self.seen() {
+            let counters = &node.evidence.counters;
+            let earlier = symptom.events.only(|of| of.time < time);
+            if counters.age(time) > counters.snapshot.window_seconds
+                || earlier.iter().any(|of| of.count > 1)
+            {
+                return None;
+            }
+            firsts.extend(
+                symptom
+                    .events
+                    .iter()
+                    .map(|of| of.time)
+                    .find(|at| *at >= time),
+            );
+        }
+        firsts.into_iter().min()
+    }
+}
+
+/// Since when all objects exist that the cause of a symptom needs. `servers`: that time for the incident's servers.
+fn created(
+    directory: &Directory,
+    Seen { symptom, cause, .. }: &Seen,
+    servers: Option<SystemTime>,
+) -> Option<SystemTime> {
+    let creation = |is_it: &dyn Fn(&Changed) -> bool| {
+        let all = directory.changes.iter();
+        let own = all.filter(|of| of.action == Action::Created && is_it(&of.object));
+        own.filter_map(|of| parse_time(&of.time)).min()
+    };
+    let policy = creation(
+        &|of| matches!(of, Changed::NetworkPolicy { policy, .. } if cause.objects.contains(&Object::Name(policy))),
+    );
+    let called = symptom.peer().and_then(|of| of.service.as_ref());
+    let service =
+        || creation(&|of| matches!(of, Changed::Service { service } if Some(service) == called));
+    let of_hop = match cause.hop {
+        Some(Hop::Service) => service(),
+        Some(Hop::ServerPod) => servers,
+        Some(Hop::ClientPod | Hop::Name) => symptom.pod.and_then(|pod| workload(directory, pod)),
+        _ => None,
+    };
+    policy
+        .max(of_hop)
+        .filter(|_| cause.blame > Blame::Undecided)
+}
+
+fn server<'a>(symptom: &Symptom<'a>) -> Option<&'a str> {
+    symptom
+        .called_pod()
+        .or(symptom.pod.filter(|_| symptom.is_server_end))
+}
+
+/// The creation of the oldest known pod of this one's workload. `None` after a rollout, which continues the same workload.
+fn workload(directory: &Directory, pod: &str) -> Option<SystemTime> {
+    let own = directory.pod(pod)?;
+    let mut changes = directory.changes.iter();
+    let is_rollout = changes
+        .any(|of| matches!(of.object, Changed::Workload { .. }) && of.pods.contains(&own.pod));
+    let pods = directory.pods.iter();
+    let replicas = pods.filter(|of| {
+        of.pod == pod
+            || of.deleted.is_none() && of.workload.is_some() && of.workload == own.workload
+    });
+    replicas
+        .filter_map(|of| parse_time(&of.created))
+        .min()
+        .filter(|_| !is_rollout)
+}

@@ -1,0 +1,286 @@
+//! A verdict for people: the state, then one block for each finding.
+
+use std::fmt::Write as _;
+
+use serde_json::{Map, Value};
+use tracer_model::text::{printable, wrap};
+
+use crate::causes::command::{Action, Command, Shell};
+use crate::causes::explanation::UNKNOWN;
+use crate::locate::client::Client;
+use crate::locate::hop::Hop;
+use crate::locate::path::{State, Step};
+use crate::verdict::finding::{Finding, Weight};
+use crate::verdict::{Health, Verdict};
+use crate::words::{counted, list};
+
+/// So many findings get a whole block.
+const IN_FULL: usize = 5;
+/// So many get at least their headline, who is hit, and a command.
+const SHOWN: usize = 20;
+
+/// The whole text.
+pub fn text(verdict: &Verdict) -> String {
+    let mut out = String::new();
+    let health = match verdict.health {
+        Health::Fine => "fine",
+        Health::FailsElsewhere
+            if verdict.is_blameless
+                && verdict
+                    .findings
+                    .iter()
+                    .all(|of| of.cause == crate::causes::explanation::UNKNOWN) =>
+        {
+            "fails; no cause seen here"
+        }
+        Health::FailsElsewhere => "fails",
+        Health::Warning => "warning",
+        Health::Sick => "sick",
+    };
+    let of = match (&verdict.subject, &verdict.pod) {
+        (Some(subject), _) if verdict.node.is_empty() => subject.clone(),
+        (_, Some(pod)) => format!("pod {pod} on node {}", verdict.node),
+        (_, None) => format!("node {}", verdict.node),
+    };
+    let gaps = verdict
+        .gaps
+        .as_ref()
+        .map_or_else(String::new, |gaps| format!(" (incomplete: {gaps})"));
+    let is_past = |of: &Finding| of.is_over || of.weight <= Weight::Few;
+    let is_over = verdict.health != Health::Fine && verdict.findings.iter().all(is_past);
+    let over = if is_over { " (over)" } else { "" };
+    let unread = verdict
+        .unread
+        .as_ref()
+        .map_or_else(String::new, |of| format!(" (answers not read: {of})"));
+    wrap(
+        &mut out,
+        "",
+        "  ",
+        &format!("{of}: {health}{over}{gaps}{unread}"),
+    );
+    for line in &verdict.all_clear {
+        wrap(&mut out, "  ", "    ", line);
+    }
+    if let Some(log) = verdict.proof.as_ref().and_then(|of| of.log.as_ref()) {
+        writeln!(out, "  check   {log}").expect("a String takes every text");
+    }
+    for (place, finding) in verdict.findings.iter().take(SHOWN).enumerate() {
+        block(
+            &mut out,
+            verdict,
+            finding,
+            place < IN_FULL && finding.weight > Weight::Few,
+        );
+    }
+    let more = verdict.findings.len().saturating_sub(SHOWN) + verdict.findings_omitted;
+    if more > 0 {
+        let json = if verdict.findings_omitted == 0 {
+            ", or use --output json"
+        } else {
+            ""
+        };
+        let more = counted(more as u64, "more finding is", "more findings are");
+        wrap(
+            &mut out,
+            "\n",
+            "",
+            &format!("{more} not shown: ask for a pod{json}"),
+        );
+    }
+    if let Some(nodes) = verdict.nodes.as_ref().filter(|of| of.asked.len() > 1) {
+        let asked = counted(nodes.asked.len() as u64, "node", "nodes");
+        let names = list(nodes.asked.iter());
+        wrap(&mut out, "\n", "  ", &format!("asked {asked}: {names}"));
+    }
+    if !verdict.blind_spots.is_empty() {
+        out.push_str("\ncannot know:\n");
+        for unknown in &verdict.blind_spots {
+            wrap(&mut out, "  ", "    ", unknown);
+        }
+    }
+    out
+}
+
+/// A last line with the command that explains the worst finding's cause. Empty if nothing is wrong.
+pub fn manual(verdict: &Verdict) -> String {
+    let worst = verdict
+        .findings
+        .first()
+        .filter(|_| verdict.health != Health::Fine);
+    let kubectl = if verdict.nodes.is_some() {
+        "kubectl "
+    } else {
+        ""
+    };
+    worst.map_or_else(String::new, |of| {
+        format!("\nmore: {kubectl}tracer explain {}\n", of.cause)
+    })
+}
+
+fn block(out: &mut String, verdict: &Verdict, finding: &Finding, in_full: bool) {
+    let severity = match finding.weight {
+        Weight::Node => "critical",
+        Weight::Elsewhere | Weight::Warning => "warning",
+        Weight::Few | Weight::Harmless => "info",
+    };
+    if let Some(failed) = finding.harmless {
+        let times = counted(failed, "time", "times");
+        let line = format!(
+            "{severity}[{}]: {} ({times})",
+            finding.cause, finding.headline
+        );
+        return wrap(out, "  ", "    ", &line);
+    }
+    let over = if finding.is_over { " (over)" } else { "" };
+    out.push('\n');
+    wrap(
+        out,
+        "",
+        "    ",
+        &format!("{severity}[{}]: {}{over}", finding.cause, finding.headline),
+    );
+    let mut line =
+        |label: &str, text: &str| wrap(out, &format!("  {label:<8}"), &" ".repeat(10), text);
+    line("why", &finding.why);
+    for (place, text) in finding.trace.iter().flat_map(|of| &of.lines).enumerate() {
+        line(if place == 0 { "trace" } else { "" }, text);
+    }
+    for state in &finding.state {
+        line("state", &state.text);
+    }
+    for rival in &finding.rivals {
+        line("or", &format!("{} [{}]", rival.headline, rival.cause));
+    }
+    finding.chain.iter().for_each(|chain| line("chain", chain));
+    for (place, hit) in finding.hit.iter().enumerate() {
+        line(if place == 0 { "hit" } else { "" }, hit);
+    }
+    if let Some(callers) = crate::render::callers(finding) {
+        line("caller", &callers);
+    }
+    finding
+        .only
+        .iter()
+        .for_each(|only| line("only", &only.text));
+    finding
+        .effects
+        .iter()
+        .take(IN_FULL)
+        .for_each(|effect| line("effect", &effect.line()));
+    if let Some(more @ 1..) = finding.effects.len().checked_sub(IN_FULL) {
+        line("effect", &format!("{more} more: --output json has them"));
+    }
+    for changed in finding
+        .changed
+        .iter()
+        .take(if in_full { usize::MAX } else { 1 })
+    {
+        line("changed", &changed.text);
+    }
+    if in_full {
+        line("path", &path(&finding.path, finding.client));
+        if let Some(place) = crate::render::place(finding) {
+            line("fails", &place);
+        }
+        finding
+            .context
+            .iter()
+            .for_each(|context| line("also", context));
+        if finding.cause == UNKNOWN && !finding.works.is_empty() {
+            line("works", &finding.works.join("; "));
+        }
+        if !finding.when.is_empty() {
+            line(
+                "when",
+                &format!(
+                    "{}; counts cover the last {:.0} s",
+                    finding.when, verdict.window_seconds
+                ),
+            );
+        }
+        if let Some(unknown) = &finding.unknown {
+            line("unclear", unknown);
+        }
+        finding
+            .unchecked
+            .iter()
+            .for_each(|unchecked| line("unseen", unchecked));
+    }
+    let commands = match finding.weight {
+        Weight::Harmless => 0,
+        _ if in_full => usize::MAX,
+        _ => 1,
+    };
+    for command in finding.commands.iter().take(commands) {
+        let node = finding.cause_node.as_ref();
+        command_lines(out, command, node.filter(|node| **node != verdict.node));
+    }
+}
+
+/// `client pod ok > node BROKEN > server pod ?`.
+fn path(steps: &[Step], client: Client) -> String {
+    let has_two_nodes = steps.iter().any(|step| step.hop == Hop::ServerNode);
+    let step = |step: &Step| {
+        let is_only_node =
+            step.hop == Hop::ClientNode && (!has_two_nodes || client == Client::Outside);
+        let state = match step.state {
+            State::NoDrop => "no drop",
+            State::Suspect => "SUSPECT",
+            State::Passed => "ok",
+            State::Broken => "BROKEN",
+            State::Unknown => "?",
+        };
+        format!(
+            "{} {state}",
+            if is_only_node {
+                "node"
+            } else if step.hop == Hop::ClientPod && client == Client::Unknown {
+                "client"
+            } else {
+                step.hop.label()
+            }
+        )
+    };
+    let outside = (client == Client::Outside).then(|| "outside caller".to_owned());
+    outside
+        .into_iter()
+        .chain(steps.iter().map(step))
+        .collect::<Vec<_>>()
+        .join(" > ")
+}
+
+/// A command, its undo and its note. `other_node`: the node of the cause, unless the verdict is about that node.
+fn command_lines(out: &mut String, command: &Command, other_node: Option<&String>) {
+    let label = match command.action {
+        Action::Check => "check",
+        Action::Change => "change",
+    };
+    let undo = command.undo.as_ref().map(|undo| ("undo", undo));
+    for (label, line) in [(label, &command.line)].into_iter().chain(undo) {
+        // Never broken: it is to be copied.
+        writeln!(out, "  {label:<8}{}", printable(&line.to_string()))
+            .expect("a String takes every text");
+    }
+    let place = match command.shell {
+        Shell::Workstation => None,
+        Shell::Host => Some("run it on the host of the nodes".to_owned()),
+        Shell::Node => other_node.map(|node| format!("run it on node {node}")),
+    };
+    for note in place.iter().chain(&command.note) {
+        wrap(out, "  note    ", &" ".repeat(10), note);
+    }
+}
+
+/// `entries=920 limit=1024`.
+pub fn figures(figures: &Map<String, Value>) -> String {
+    let figure = |(name, value): (&String, &Value)| match value {
+        Value::String(text) => format!("{name}={text}"),
+        Value::Number(number) if number.is_f64() => {
+            let rounded = (number.as_f64().unwrap_or_default() * 1e4).round() / 1e4;
+            format!("{name}={rounded:?}")
+        }
+        other => format!("{name}={other}"),
+    };
+    figures.iter().map(figure).collect::<Vec<_>>().join(" ")
+}

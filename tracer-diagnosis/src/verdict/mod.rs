@@ -1,0 +1,96 @@
+//! The verdict on a node or a pod.
+
+pub mod finding;
+pub mod proof;
+
+use schemars::JsonSchema;
+use serde::Serialize;
+use tracer_model::nodes::Nodes;
+
+use crate::link::fault::Weight;
+use crate::verdict::finding::Finding;
+use crate::verdict::proof::Proof;
+
+/// Most findings of a verdict, and most that the history follows.
+pub const MOST_FINDINGS: usize = 200;
+
+/// State of a node or a pod.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum Health {
+    /// Nothing fails, or too little to act on.
+    Fine,
+    /// Something fails, and this node works as it should.
+    FailsElsewhere,
+    /// Calls are slow, or may fail soon. A later finding may show failed calls, if they are fewer than 5 or under 5 % of all.
+    Warning,
+    /// This node drops packets.
+    Sick,
+}
+
+impl Health {
+    /// By the worst finding, which is the first.
+    pub fn of(findings: &[Finding]) -> Self {
+        match findings.first().map(|finding| finding.weight) {
+            Some(Weight::Node) => Self::Sick,
+            Some(Weight::Warning) => Self::Warning,
+            Some(Weight::Elsewhere) => Self::FailsElsewhere,
+            Some(Weight::Few | Weight::Harmless) | None => Self::Fine,
+        }
+    }
+}
+
+/// What people and programs get to know.
+#[derive(Clone, Debug, Serialize, JsonSchema)]
+pub struct Verdict {
+    /// What was asked for, in a verdict from several nodes.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub subject: Option<String>,
+    /// The node's name. Missing if the subject is not on one node.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub node: String,
+    /// `NS/NAME`, if a pod was asked for.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub pod: Option<String>,
+    /// When the figures were taken, RFC 3339, UTC.
+    pub time: String,
+    /// The state in the first line of the text, where `fails_elsewhere` is `fails`.
+    pub health: Health,
+    /// False if a node that may be on the path of the calls has not answered.
+    #[serde(rename = "complete")]
+    pub is_complete: bool,
+    /// One for each finding. If the state is fine, one about what was watched comes first.
+    pub sentences: Vec<String>,
+    /// The command to run next.
+    pub next: String,
+    /// What was seen of a pod, a workload or a Service that is fine.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub proof: Option<Proof>,
+    /// The worst first.
+    pub findings: Vec<Finding>,
+    /// The number of findings beyond those in `findings`.
+    pub findings_omitted: usize,
+    /// What cannot be known from here, or not now.
+    pub unknown: Vec<String>,
+    /// Who was asked, in a verdict from several nodes.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub nodes: Option<Nodes>,
+    /// If the state is fine, the first of `sentences` as lines.
+    #[serde(skip)]
+    pub all_clear: Vec<String>,
+    /// The nodes that keep it from being complete, in words.
+    #[serde(skip)]
+    pub gaps: Option<String>,
+    /// For a `fine`: the protocols of the answers that were not read, or the reason.
+    #[serde(skip)]
+    pub unread: Option<String>,
+    /// The part of `unknown` that is about the agent, and not about a finding.
+    #[serde(skip)]
+    pub blind_spots: Vec<String>,
+    /// True if no finding of the node or the pod involves this node.
+    #[serde(skip)]
+    pub is_blameless: bool,
+    /// The time that the counts cover, in seconds.
+    #[serde(skip)]
+    pub window_seconds: f64,
+}
