@@ -5,8 +5,6 @@ use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::net::{IpAddr, SocketAddr};
 use std::rc::Rc;
 
-use tracer_model::trace::Direction;
-
 use super::Flow;
 use crate::causes::explanation::UNKNOWN;
 use crate::causes::network::next_hop;
@@ -88,8 +86,16 @@ pub(super) fn explain<'a>(cluster: &Cluster<'a>, flows: &mut [Flow<'a>]) {
     }
 }
 
+/// The pairs of nodes between which packets get through.
+struct Working<'a> {
+    /// By the calls that work.
+    pairs: WorkingPairs<'a>,
+    /// By a trace that has followed lost packets across the link and into a pod. The client's node comes first.
+    traced: HashSet<[&'a str; 2]>,
+}
+
 /// Leaves out the calls that have failed themselves, because they also work right after a repair.
-fn working_pairs<'a>(cluster: &Cluster<'a>, flows: &[Flow]) -> WorkingPairs<'a> {
+fn working_pairs<'a>(cluster: &Cluster<'a>, flows: &[Flow<'a>]) -> Working<'a> {
     let mut failed = HashSet::new();
     for Flow { seen, calls, .. } in flows.iter().filter(|of| !of.is_over) {
         if let Some(server) = calls.server {
@@ -97,13 +103,26 @@ fn working_pairs<'a>(cluster: &Cluster<'a>, flows: &[Flow]) -> WorkingPairs<'a> 
             failed.insert((calls.server_pod, calls.client, server.port()));
         }
     }
-    (cluster.connections)
-        .working_pairs(|of| !failed.contains(&(Some(&*of.pod), Some(of.address), of.port)))
+    let crossed = |flow: &Flow<'a>| {
+        let place = &flow.seen.symptom.loss().filter(|_| !flow.is_over)?.place;
+        let receiver = place
+            .last()
+            .way()
+            .direction
+            .order(Hop::ClientPod, Hop::ServerPod)
+            .1;
+        (place.hop() == Some(receiver)).then_some([flow.node.name, flow.calls.node()?])
+    };
+    Working {
+        pairs: (cluster.connections)
+            .working_pairs(|of| !failed.contains(&(Some(&*of.pod), Some(of.address), of.port))),
+        traced: flows.iter().filter_map(crossed).collect(),
+    }
 }
 
 /// True if other calls between the same two nodes have worked while these failed. Flows show only their last activity, so that
 /// is not known for failures that are over.
-fn is_refuted(cluster: &Cluster, working: &WorkingPairs, flow: &Flow) -> bool {
+fn is_refuted(cluster: &Cluster, working: &Working, flow: &Flow) -> bool {
     // A Service may hide the server, but the client's node has named the next node.
     let next_node = || match flow.cause().objects[..] {
         [Object::Host(address)] if flow.cause().id == NODE => {
@@ -113,7 +132,10 @@ fn is_refuted(cluster: &Cluster, working: &WorkingPairs, flow: &Flow) -> bool {
     };
     let to = flow.calls.node().or_else(next_node);
     !flow.is_over
-        && to.is_some_and(|to| working.worked_within([flow.node.name, to], flow.calls.ages[0]))
+        && to.is_some_and(|to| {
+            let pair = [flow.node.name, to];
+            working.traced.contains(&pair) || working.pairs.worked_within(pair, flow.calls.ages[0])
+        })
 }
 
 /// Removes the same inference of the client's node, which does not see where calls through a Service succeed.
@@ -145,7 +167,7 @@ fn withdraw(flow: &mut Flow) {
     });
 }
 
-fn edges<'a>(cluster: &Cluster, working: &WorkingPairs, flows: &[Flow<'a>]) -> Vec<Edge<'a>> {
+fn edges<'a>(cluster: &Cluster, working: &Working, flows: &[Flow<'a>]) -> Vec<Edge<'a>> {
     let current = || flows.iter().enumerate().filter(|(_, of)| !of.is_over);
     // Pairs of nodes between which packets arrive, and servers that are silent for their own node too.
     let (mut passing, mut local) = (HashSet::new(), HashSet::new());
@@ -157,18 +179,6 @@ fn edges<'a>(cluster: &Cluster, working: &WorkingPairs, flows: &[Flow<'a>]) -> V
                 .cause_node
                 .filter(|_| has_arrived)
                 .map(|other| (flow.node.name, other)),
-        );
-        // A trace has followed these calls across the link, and they end in a pod.
-        let last = flow.seen.symptom.loss().map(|loss| &loss.place);
-        let has_crossed = last.is_some_and(|place| match place.hop() {
-            Some(Hop::ClientPod) => place.last().way().direction == Direction::Reply,
-            hop => hop == Some(Hop::ServerPod),
-        });
-        passing.extend(
-            flow.calls
-                .node()
-                .filter(|_| has_crossed)
-                .map(|to| (flow.node.name, to)),
         );
         if cause.id == UNKNOWN && flow.seen.symptom.is_client_here(flow.node.evidence) {
             local.extend(flow.calls.server.map(|at| (flow.node.name, at.ip())));

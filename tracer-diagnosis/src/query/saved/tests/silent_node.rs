@@ -112,3 +112,26 @@ fn a_server_that_has_recovered_is_no_evidence_against_its_node() {
         assert_eq!(cluster.finding("client-1-a").cause, expected);
     }
 }
+
+/// Three clients on node1 lose their packets to node2, each at another place.
+#[test]
+fn a_trace_that_follows_other_calls_into_their_pod_clears_the_node() {
+    use tracer_model::{
+        question::Scope,
+        trace::{Kind, Trace},
+    };
+    let is_blamed = |keep: fn(&Trace) -> bool| {
+        let mut answers = super::traffic::load("three-losses-on-one-link");
+        answers.scope = Scope::from_iter(["namespace=lost-packets-are-located".parse().unwrap()]);
+        for answer in &mut answers.observations {
+            answer.observation.snapshot.node_facts.traces.retain(keep);
+        }
+        causes(&answers.verdict().unwrap()).contains(&SILENT)
+    };
+    assert!(is_blamed(|_| false));
+    assert!(!is_blamed(|trace| !trace.automatic
+        && trace
+            .watches
+            .iter()
+            .any(|of| of.target.kind == Kind::Segments)));
+}
