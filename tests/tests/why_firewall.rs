@@ -15,7 +15,7 @@ fn a_rule_and_a_policy_of_nftables_are_named() {
         let other = case.pick("ipv6", "ipv4");
         let _rules = Rules::named(case.node, table, &format!(
             "set banned {{ type {family}_addr; flags interval; elements = {{ {cart} }}; }}
-             chain guests {{ tcp dport 22 drop; {ip} saddr @banned tcp dport {{ 80, 443 }} drop; }}
+             chain guests {{ tcp dport 22 drop; {ip} saddr @banned tcp dport {{ 80, 443 }} drop comment \"banned\"; }}
              chain never {{ drop; }}
              chain through {{
                  type filter hook forward priority 0; policy drop;
@@ -31,7 +31,8 @@ fn a_rule_and_a_policy_of_nftables_are_named() {
             cart.call(3, api.at(80), TIMEOUT);
             web.call(3, api.at(8080), TIMEOUT);
         };
-        let rule = format!("by rule 2 of chain guests in table {table} (nftables).");
+        let rule =
+            format!("by rule 2 of chain guests in table {table} (nftables, comment \"banned\").");
         case.expect_after(cart, &[FIREWALL, &rule], calls);
         case.expect_after(
             web,
@@ -59,7 +60,8 @@ fn rules_of_iptables_are_named(back_end: &str, shown: &str) {
             ),
             "-A FORWARD -p tcp -m multiport --dports 22,70:90 -j ACCEPT".to_owned(),
             "-A GUESTS -m mark --mark 7 -j DROP".to_owned(),
-            "-A GUESTS -p tcp --syn -m mark --mark 0 -j DROP".to_owned(),
+            "-A GUESTS -p tcp --syn -m mark --mark 0 -m comment --comment banned -j DROP"
+                .to_owned(),
             "-P FORWARD DROP".to_owned(),
         ];
         shell(
@@ -78,7 +80,9 @@ fn rules_of_iptables_are_named(back_end: &str, shown: &str) {
             cart,
             &[
                 FIREWALL,
-                &format!("by rule 2 of chain guests in table filter ({name}{shown})."),
+                &format!(
+                    "by rule 2 of chain guests in table filter ({name}{shown}, comment \"banned\")."
+                ),
             ],
             calls,
         );

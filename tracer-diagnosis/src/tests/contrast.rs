@@ -8,7 +8,7 @@ use proptest::test_runner::{RngAlgorithm, TestRng};
 use serde_json::{Value, from_value, json};
 use tracer_model::{
     observation::Observation,
-    question::{Scope, Subject},
+    question::Subject,
     snapshot::{Figures, Pod},
 };
 
@@ -107,7 +107,6 @@ fn findings(
             namespace: "shop".into(),
             pod: name.clone(),
             figures,
-            ..Pod::default()
         });
         snapshot.new_pods.push(parse(
             json!({"namespace": "shop", "pod": name, "since": time(start)}),
@@ -130,13 +129,13 @@ fn findings(
     };
     let pods = (0..CLIENTS).map(|number| format!("pod=shop/{}", client(number)));
     let answers = Answers {
-        scope: Scope::from_iter(pods.map(|word| word.parse::<Subject>().unwrap())),
+        scope: pods.map(|word| word.parse::<Subject>().unwrap()).collect(),
         observations: nodes,
         were_asked_at_once: true,
         directory: parse(json!({
-            "hosts": Vec::from_iter((0..BACKENDS).map(host)),
+            "hosts": (0..BACKENDS).map(host).collect::<Vec<_>>(),
             "services": [{"service": "shop/api", "address": format!("{SERVICE}:80"),
-                "backends": Vec::from_iter((0..BACKENDS).map(|number| format!("{}:80", backend(number).1)))}],
+                "backends": (0..BACKENDS).map(|number| format!("{}:80", backend(number).1)).collect::<Vec<_>>()}],
         })),
         ..Answers::default()
     };
@@ -155,8 +154,10 @@ fn figures(results: &[(u64, bool)]) -> Figures {
             .filter(move |of| of.1 == failed)
             .map(|of| of.0)
     };
-    let mut figures = Figures::default();
-    figures.recent_attempts = parse(json!({"connect": results.len()}));
+    let mut figures = Figures {
+        recent_attempts: parse(json!({"connect": results.len()})),
+        ..Figures::default()
+    };
     if let Some(first) = seconds(true).next() {
         let (failed, since) = (
             seconds(true).count(),
@@ -253,7 +254,7 @@ fn the_first_seconds_of_each_client_are_named_but_not_an_outage_that_ends() {
         assert!(
             found[0]
                 .headline
-                .ends_with(&format!("fail only for pods in their first {seconds} s")),
+                .ends_with(&format!("only for pods in their first {seconds} s")),
             "{}",
             found[0].headline
         );

@@ -23,5 +23,5 @@ pub struct Receiver {
     pub open: u64,
     /// The seconds since each of the latest ones was closed, the latest first. The kernel forgets them after about 2 minutes.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub closed_seconds: Vec<u32>,
+    pub closed_seconds: Vec<u64>,
 }

@@ -48,6 +48,22 @@ pub(super) fn keep(snapshot: &mut Snapshot, scope: &Scope, named: &HashSet<Strin
     }
 }
 
+/// Keeps at most so many destinations: first those that the subject calls, then those that end on the node, then the busiest.
+pub(super) fn shorten_destinations(snapshot: &mut Snapshot, scope: &Scope, most: usize) {
+    let own = snapshot
+        .flows
+        .iter()
+        .flatten()
+        .filter(|of| scope.has_pod(&of.pod));
+    let called: HashSet<_> = own.filter_map(Flow::called).collect();
+    let all = &mut snapshot.node_facts.destinations;
+    all.sort_by_key(|of| {
+        let ends_here = of.receivers.iter().any(|to| to.address == of.called);
+        Reverse((called.contains(&of.called), ends_here))
+    });
+    all.truncate(most);
+}
+
 /// Keeps at most so many. The least important ones become sums without an address, so that their pods' totals stay right.
 pub(super) fn shorten(snapshot: &mut Snapshot, scope: &Scope, most: usize) {
     let Some(flows) = snapshot.flows.as_mut().filter(|all| all.len() > most) else {

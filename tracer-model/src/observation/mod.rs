@@ -85,7 +85,7 @@ impl Observation {
         observation.thin(scope, limit / BYTES_PER_EVENT);
         flows::shorten(&mut observation.snapshot, scope, limit / BYTES_PER_FLOW);
         (observation.snapshot.node_facts.changes).truncate(limit / BYTES_PER_CHANGE);
-        (observation.snapshot.node_facts.destinations).truncate(limit / BYTES_PER_CHANGE);
+        flows::shorten_destinations(&mut observation.snapshot, scope, limit / BYTES_PER_CHANGE);
         observation.facts_omitted += traces::shorten(
             &mut observation.snapshot.node_facts.traces,
             scope,
@@ -95,7 +95,11 @@ impl Observation {
         // Failures matter more than what works.
         if size > limit && observation.snapshot.flows.is_some() {
             observation.remove_protocol_errors();
-            observation.snapshot.node_facts.destinations.clear();
+            flows::shorten_destinations(
+                &mut observation.snapshot,
+                scope,
+                limit / BYTES_PER_CHANGE / 4,
+            );
             flows::shorten(&mut observation.snapshot, scope, limit / BYTES_PER_FLOW / 4);
             (line, size) = line::with_size(&observation);
         }

@@ -50,7 +50,9 @@ pub fn add(snapshot: &mut Snapshot) {
             closed_seconds: Vec::new(),
         });
         match kept_for {
-            Some(seconds) => (receiver.closed_seconds).push(seconds.saturating_sub(entry.timeout)),
+            Some(seconds) => {
+                (receiver.closed_seconds).push(seconds.saturating_sub(entry.timeout).into())
+            }
             None => receiver.open += 1,
         }
     }

@@ -83,7 +83,7 @@ fn reaches_other_pod<'a>(
     let created =
         (cluster.directory().pod(pod)).and_then(|of| Some(counters.age(parse_time(&of.created)?)));
     let newer_than = (changed - NODE_FOLLOWS_ENDPOINTS).min(created.unwrap_or(f64::MAX));
-    let closed = receiver.closed_seconds.iter().map(|age| f64::from(*age));
+    let closed = receiver.closed_seconds.iter().map(|age| *age as f64);
     let late: Vec<f64> = closed.filter(|age| *age < newer_than).collect();
     let (last, first) = (*late.first()?, *late.last()?);
     // A pod cannot have connections that are older than itself.
@@ -103,7 +103,11 @@ fn reaches_other_pod<'a>(
         called: Some(stray.destination.called),
         owner: Some(stale_rules::Owner::Answers(pod)),
     };
-    let time = |age: f64| counters.now.checked_sub(Duration::from_secs_f64(age));
+    let time = |age: f64| {
+        counters
+            .now
+            .checked_sub(Duration::try_from_secs_f64(age).ok()?)
+    };
     let symptom = Symptom {
         is_start_unknown: true,
         ..Symptom::of_object(None, time(first), time(last), false)

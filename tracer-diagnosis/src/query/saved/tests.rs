@@ -8,6 +8,7 @@ mod few_failures;
 mod lifecycle;
 mod outcomes;
 mod protocol_errors;
+mod services;
 mod shortages;
 mod silent_node;
 mod states;

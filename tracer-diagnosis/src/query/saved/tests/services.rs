@@ -1,0 +1,150 @@
+//! Services whose calls go to the wrong place, and lookalikes. Each recording keeps its own question and namespace.
+
+use tracer_model::facts::{Destination, Receiver};
+
+use super::traffic::{load, with};
+use super::*;
+use crate::Health;
+use crate::causes::explanation::Certainty;
+
+type Change<'a> = &'a dyn Fn(&mut Vec<Receiver>);
+
+fn health(answers: &Answers) -> Health {
+    answers.verdict().unwrap().health
+}
+
+/// Changes the connections of all nodes to the first Service of the directory.
+fn with_receivers(mut answers: Answers, change: impl Fn(&mut Vec<Receiver>)) -> Answers {
+    let service = answers.directory.services[0].address;
+    for answer in &mut answers.observations {
+        let all = answer
+            .observation
+            .snapshot
+            .node_facts
+            .destinations
+            .iter_mut();
+        for Destination { receivers, .. } in all.filter(|of| Some(of.called) == service) {
+            change(receivers);
+        }
+    }
+    answers
+}
+
+/// Only the answered calls of a stale rule.
+fn stale_rule() -> Answers {
+    let mut answers = load("stale-rule-reaches-other-pod");
+    for answer in &mut answers.observations {
+        let observation = &mut answer.observation;
+        observation.events.clear();
+        let figures = observation
+            .snapshot
+            .pods
+            .iter_mut()
+            .map(|pod| &mut pod.figures);
+        for figures in figures.chain([&mut observation.snapshot.total]) {
+            figures.episodes.clear();
+        }
+    }
+    answers
+}
+
+#[test]
+fn verdicts_are_as_reviewed() {
+    for name in [
+        "stale-rule-reaches-other-pod",
+        "node-port-held-by-process",
+        "local-pod-not-seen",
+        "selector-takes-two-workloads",
+        "one-connection-hot-pod",
+        "first-seconds-dropped",
+        "sidecar-calls-loopback",
+    ] {
+        insta::with_settings!({ omit_expression => true, prepend_module_to_snapshot => false }, {
+            insta::assert_snapshot!(name, text(&load(name).verdict().unwrap()));
+        });
+    }
+}
+
+#[test]
+fn a_pod_that_answers_is_wrong_only_if_it_is_no_endpoint() {
+    let mut answers = stale_rule();
+    let finding = answers.verdict().unwrap().findings.remove(0);
+    assert_eq!(
+        (finding.cause, finding.certainty),
+        ("stale-service-rule", Certainty::Observed)
+    );
+    // It terminates, so it is listed but not ready.
+    let blog = answers
+        .directory
+        .hosts
+        .iter()
+        .find(|host| host.pod.as_ref().is_some_and(|pod| pod.contains("blog")));
+    let address = blog.unwrap().addresses[0];
+    answers.directory.endpoints[0]
+        .listed
+        .push((address, 8080).into());
+    assert_eq!(health(&answers), Health::Fine);
+}
+
+#[test]
+fn an_older_pod_is_likely_wrong_unless_its_connections_may_be_old() {
+    let mut answers = stale_rule();
+    for pod in &mut answers.directory.pods {
+        pod.created = "2020-01-01T00:00:00Z".into();
+    }
+    let finding = answers.verdict().unwrap().findings.remove(0);
+    assert_eq!(
+        (finding.cause, finding.certainty),
+        ("stale-service-rule", Certainty::Inferred)
+    );
+
+    let endpoint = answers.directory.endpoints[0].listed[0];
+    let lookalikes: [Change; 3] = [
+        // A pool replaces its connections, keeps most of them, or has closed them a while ago.
+        &|all| {
+            all.push(Receiver {
+                address: endpoint,
+                open: 1,
+                closed_seconds: Vec::new(),
+            });
+        },
+        &|all| all[0].open = 20,
+        &|all| all[0].closed_seconds.retain(|seconds| *seconds > 6),
+    ];
+    for change in lookalikes {
+        assert_eq!(
+            health(&with_receivers(answers.clone(), change)),
+            Health::Fine
+        );
+    }
+}
+
+#[test]
+fn a_switch_to_other_pods_is_fine() {
+    let answers = load("blue-green-switch");
+    assert!(!answers.directory.endpoints.is_empty());
+    assert_eq!(health(&answers), Health::Fine);
+}
+
+#[test]
+fn a_pod_in_the_network_of_its_node_may_have_the_node_port() {
+    let mut answers = load("node-port-held-by-process");
+    answers.directory.endpoints[0]
+        .listed
+        .push("172.30.0.11:30222".parse().unwrap());
+    assert_eq!(health(&answers), Health::Fine);
+}
+
+#[test]
+fn a_leader_with_idle_standbys_is_fine_unless_its_limit_delays_it() {
+    let mut unthrottled = load("one-connection-hot-pod");
+    for answer in &mut unthrottled.observations {
+        answer.observation.snapshot.node_facts.throttling.clear();
+    }
+    assert_eq!(health(&unthrottled), Health::Fine);
+    let side = tracer_model::flow::Side::Server;
+    let quick = with(load("one-connection-hot-pod"), "api", side, |flow| {
+        flow.traffic.answer_seconds = Some(0.01);
+    });
+    assert_eq!(health(&quick), Health::Fine);
+}
