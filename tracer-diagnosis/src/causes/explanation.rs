@@ -84,8 +84,6 @@ pub enum Object<'a> {
     Socket(SocketAddr),
     /// A server's address.
     Host(IpAddr),
-    /// A port of all pods of a workload.
-    Port(&'a str, u16),
     /// A pod in its role as a client.
     Client(&'a str),
     /// The network between two nodes.
@@ -98,7 +96,6 @@ impl fmt::Display for Object<'_> {
             Self::Name(name) | Self::Client(name) => name.fmt(f),
             Self::Socket(socket) => socket.fmt(f),
             Self::Host(host) => host.fmt(f),
-            Self::Port(workload, port) => write!(f, "{workload}:{port}"),
             Self::Link(one, other) => write!(f, "{one} and {other}"),
         }
     }

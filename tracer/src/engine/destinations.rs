@@ -51,7 +51,7 @@ pub fn add(snapshot: &mut Snapshot) {
         });
         match kept_for {
             Some(seconds) => {
-                (receiver.closed_seconds).push(seconds.saturating_sub(entry.timeout).into())
+                (receiver.closed_seconds).push(seconds.saturating_sub(entry.timeout).into());
             }
             None => receiver.open += 1,
         }

@@ -10,7 +10,6 @@ use self::closed::{
 use self::words::describe;
 use crate::causes::explanation::PORT_CLOSED;
 use crate::causes::prelude::*;
-use crate::evidence::workload::workload_by_name;
 
 pub const CAUSE: Cause = Cause {
     ids: &[
@@ -70,15 +69,11 @@ fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanat
     let pod = symptom
         .server_pod
         .filter(|_| matches!(id, PORT_CLOSED | STOPPED | NOT_YET));
-    // The replicas of a workload are configured alike.
-    let workload = (symptom.called_pod().and_then(workload_by_name))
-        .filter(|_| matches!(id, LOOPBACK | OTHER_ADDRESS | OTHER_PORT));
     Some(
         explanation
             // The API server shows only the ports that pods declare.
             .inferred_if(!is_here && id != PORT_CLOSED)
             .of(sockets.map(Object::Socket))
-            .of(workload.map(|workload| Object::Port(workload, server.port())))
             .of(pod.map(Object::Name)),
     )
 }
