@@ -18,7 +18,7 @@ use crate::{change::Change, data_path::DataPath, setting::Setting, trace::Trace}
 
 pub use self::{
     daemons::{DAEMONS, Daemon, DaemonState},
-    destinations::{Destination, Receiver},
+    destinations::{Destination, MOST_RECEIVERS, Receiver},
     lifecycle::{Lifecycle, PodLife, Vacancy},
     load::{AgentPause, Resource, Shortage},
     names::{

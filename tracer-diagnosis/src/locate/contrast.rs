@@ -164,13 +164,17 @@ pub fn add<'a>(cluster: &'a Cluster<'a>, symptoms: &mut [Vec<Symptom<'a>>]) {
 /// True if an inference blames a hop that the working calls pass in the same way.
 pub fn contradicts(symptom: &Symptom, cause: &Explanation) -> bool {
     let groups = || symptom.groups().iter();
-    let by_client = groups().any(Group::is_of_clients);
     let by_backend = groups().any(Group::is_of_backends);
     match cause.hop {
         _ if cause.blame <= Blame::Undecided => false,
-        Some(Hop::ClientPod) => by_backend && !by_client,
+        // A client that chooses the endpoint itself may never call the others.
+        Some(Hop::ClientPod) => {
+            symptom.called != symptom.server && by_backend && groups().all(Group::is_of_backends)
+        }
         // A client that keeps its connection stays with one backend, which may be the only bad one.
-        Some(Hop::ServerPod) => by_client && !by_backend && symptom.connect_result().is_some(),
+        Some(Hop::ServerPod) => {
+            groups().any(Group::clears_servers) && !by_backend && symptom.connect_result().is_some()
+        }
         Some(Hop::Network) => groups().any(|group| matches!(group, Group::FirstSeconds(..))),
         _ => false,
     }

@@ -30,16 +30,9 @@ pub enum Group<'a> {
 }
 
 impl Group<'_> {
-    /// True if other clients reach the same servers.
-    pub const fn is_of_clients(&self) -> bool {
-        matches!(
-            self,
-            Self::Clients(..)
-                | Self::SingledOut(_)
-                | Self::ClientNode(..)
-                | Self::NewClients(..)
-                | Self::FirstSeconds(..)
-        )
+    /// True if calls of other clients, or later ones, are known to reach the same servers. Other replicas may not call them at all.
+    pub const fn clears_servers(&self) -> bool {
+        matches!(self, Self::SingledOut(_) | Self::FirstSeconds(..))
     }
 
     /// True if the same clients reach other backends.
@@ -50,20 +43,19 @@ impl Group<'_> {
         )
     }
 
-    /// The group in a few words, to follow "only" in a headline. Headlines are public, so it names nothing but nodes, devices and
-    /// workloads. `None` if the usual headline says as much.
+    /// The group in a few words, to follow "only" in a headline. Headlines are public, so it names nothing but nodes and
+    /// workloads. `None` if the usual headline says as much, or if the clients that work may not call the same server.
     pub fn label(&self) -> Option<String> {
-        Some(match self {
-            Self::ClientNode(node, _) => format!("for clients on {node}"),
-            Self::NewClients(..) => "for the newest pods".to_owned(),
-            Self::FirstSeconds(_, seconds) => format!("for pods in their first {}", span(*seconds)),
-            Self::Device(device, _) => format!("through {device}"),
-            Self::BackendNode(node, ..) => format!("at the endpoints on {node}"),
-            Self::BackendOwner(owner, ..) => format!("at the endpoints of {}", owner.workload),
-            Self::Clients(..) | Self::SingledOut(_) | Self::Backend(..) | Self::OldConnections => {
-                return None;
+        match self {
+            Self::FirstSeconds(_, seconds) => {
+                Some(format!("for pods in their first {}", span(*seconds)))
             }
-        })
+            Self::BackendNode(node, ..) => Some(format!("at the endpoints on {node}")),
+            Self::BackendOwner(owner, ..) => {
+                Some(format!("at the endpoints of {}", owner.workload))
+            }
+            _ => None,
+        }
     }
 }
 

@@ -4,6 +4,9 @@ use std::net::SocketAddr;
 
 use serde::{Deserialize, Serialize};
 
+/// Most receivers of a [`Destination`]. With so many, others may be missing.
+pub const MOST_RECEIVERS: usize = 8;
+
 /// An address that the node translates, or one of its own with open connections.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Destination {
@@ -21,7 +24,7 @@ pub struct Receiver {
     /// Those that are open.
     #[serde(default)]
     pub open: u64,
-    /// The seconds since each of the latest ones was closed, the latest first. The kernel forgets them after about 2 minutes.
+    /// How many seconds ago others were closed without a reset, each value once and the latest first. The kernel forgets them after about 2 minutes.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub closed_seconds: Vec<u64>,
 }

@@ -4,7 +4,7 @@
 use std::{cmp::Reverse, collections::BTreeMap, net::SocketAddr};
 
 use tracer_model::{
-    facts::{Destination, Receiver},
+    facts::{Destination, MOST_RECEIVERS, Receiver},
     snapshot::Snapshot,
 };
 
@@ -16,8 +16,6 @@ use crate::host::conntrack::{
 /// Of a larger table, so many entries are a fair sample.
 const MOST_ENTRIES: usize = 16_384;
 const MOST_DESTINATIONS: usize = 256;
-/// Most receivers of each.
-const MOST_RECEIVERS: usize = 8;
 /// Most times of closed connections, for each receiver.
 const MOST_CLOSED: usize = 16;
 
@@ -26,7 +24,7 @@ pub fn add(snapshot: &mut Snapshot) {
     let Some(Ok(entries)) = conntrack::is_active().then(|| entries::sample(MOST_ENTRIES)) else {
         return;
     };
-    let [time_wait, reset] = ["time_wait", "close"].map(conntrack::tcp_timeout);
+    let time_wait = conntrack::time_wait();
     let own = [
         &snapshot.addresses.node,
         &snapshot.node_facts.host_addresses,
@@ -37,7 +35,7 @@ pub fn add(snapshot: &mut Snapshot) {
         let kept_for = match entry.state {
             Some(TcpState::Established) => None,
             Some(TcpState::TimeWait) if time_wait.is_some() => time_wait,
-            Some(TcpState::Reset) if reset.is_some() => reset,
+            // A pod that has got the address of an earlier one resets its old connections, so resets prove nothing.
             _ => continue,
         };
         let is_served_here = kept_for.is_none() && own.iter().any(|all| all.contains(&called.ip()));
@@ -67,6 +65,7 @@ pub fn add(snapshot: &mut Snapshot) {
         receivers.truncate(MOST_RECEIVERS);
         for receiver in &mut receivers {
             receiver.closed_seconds.sort_unstable();
+            receiver.closed_seconds.dedup();
             receiver.closed_seconds.truncate(MOST_CLOSED);
         }
         Destination { called, receivers }

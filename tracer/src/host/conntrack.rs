@@ -55,12 +55,9 @@ pub fn is_liberal() -> Option<bool> {
     Some(value.ok()?? != 0)
 }
 
-/// For how many seconds the kernel keeps a TCP connection in this state. `None` if that cannot be read.
-pub fn tcp_timeout(state: &str) -> Option<u32> {
-    sysctl(&format!(
-        "/proc/sys/net/netfilter/nf_conntrack_tcp_timeout_{state}"
-    ))
-    .ok()?
+/// For how many seconds the kernel keeps a TCP connection that both ends have closed. `None` if that cannot be read.
+pub fn time_wait() -> Option<u32> {
+    sysctl("/proc/sys/net/netfilter/nf_conntrack_tcp_timeout_time_wait").ok()?
 }
 
 /// Numbers of include/uapi/linux/netfilter/nfnetlink_conntrack.h.

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use tracer_model::directory::Endpoints;
+use tracer_model::{directory::Endpoints, facts::MOST_RECEIVERS};
 
 use super::{BadState, stale_rules};
 use crate::causes::prelude::*;
@@ -89,11 +89,11 @@ fn reaches_other_pod<'a>(
     // A pod cannot have connections that are older than itself.
     let is_newer_pod = created.is_some_and(|age| age <= changed) && late.len() >= PATTERN;
     // A pool that gives up its old connections opens new ones to the endpoints, or still has old ones.
-    let is_only_receiver =
-        (stray.destination.receivers.iter()).all(|of| !endpoints.listed.contains(&of.address));
+    let is_only_receiver = stray.destination.receivers.len() < MOST_RECEIVERS
+        && (stray.destination.receivers.iter()).all(|of| !endpoints.listed.contains(&of.address));
     let keeps_calling = is_only_receiver
         && late.len() as u64 >= FEW.max(FEW.saturating_mul(receiver.open))
-        && (first - last >= STEADY_FAILURES || late.len() > 2 * FEW as usize)
+        && first - last >= STEADY_FAILURES
         && last < STEADY_FAILURES;
     if !(is_newer_pod && last < CLIENTS_STOPPED || keeps_calling) {
         return None;

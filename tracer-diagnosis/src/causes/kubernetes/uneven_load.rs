@@ -11,7 +11,14 @@ use crate::words::{counted, seconds, span};
 
 pub fn states<'a>(cluster: &Cluster<'a>) -> Vec<BadState<'a>> {
     let mut outliers = cluster.connections.outliers();
-    outliers.retain(|of| of.difference == Difference::Load);
+    // Behind a headless Service, clients choose a pod on purpose, such as a leader.
+    let services = &cluster.directory().services;
+    let is_balanced = |name: &str| {
+        services
+            .iter()
+            .any(|of| of.service == name && of.address.is_some())
+    };
+    outliers.retain(|of| of.difference == Difference::Load && of.service.is_some_and(is_balanced));
     outliers
         .into_iter()
         .filter_map(|of| state(cluster, of))

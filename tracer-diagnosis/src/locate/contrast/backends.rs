@@ -37,7 +37,12 @@ impl<'a> Population<'a> {
             return true;
         };
         let bad: HashSet<SocketAddr> = calls.iter().filter_map(|(_, of)| of.server).collect();
-        let mut others = backends.iter().filter(|at| !bad.contains(at)).peekable();
+        // A pod is listed once for each of its address families and ports.
+        let is_other = |at: &&SocketAddr| {
+            bad.iter().any(|of| of.is_ipv4() == at.is_ipv4())
+                && bad.iter().all(|of| of.ip() != at.ip())
+        };
+        let mut others = backends.iter().filter(is_other).peekable();
         others.peek().is_some() && others.all(|at| !self.failing_at.contains(&(client, *at)))
     }
 }
@@ -124,18 +129,22 @@ fn owner<'a>(
     service: &'a ServicePort,
     bad: &BTreeSet<&'a str>,
 ) -> Option<Owner<'a>> {
-    let workload = |pod: &'a str| {
-        let state = connections.directory.pod(pod);
-        state
-            .and_then(|of| of.workload.as_deref())
-            .or_else(|| workload_by_name(pod))
-    };
-    let own = workload(bad.first()?)?;
     let all = connections
         .backends(service)
         .into_iter()
         .map(|(pod, _)| pod);
     let mut all = all.chain(bad.iter().copied());
+    // The API server and a pod's name may give one workload two names, so all pods need the same source.
+    let declared = |pod: &str| connections.directory.pod(pod)?.workload.as_deref();
+    let are_declared = all.clone().all(|pod| declared(pod).is_some());
+    let workload = |pod: &'a str| {
+        if are_declared {
+            declared(pod)
+        } else {
+            workload_by_name(pod)
+        }
+    };
+    let own = workload(bad.first()?)?;
     all.all(|pod| bad.contains(pod) == (workload(pod) == Some(own)))
         .then_some(Owner {
             service: &service.service,

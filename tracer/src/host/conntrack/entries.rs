@@ -59,8 +59,6 @@ pub enum TcpState {
     HalfClosed,
     /// Both have.
     TimeWait,
-    /// An end has sent a reset.
-    Reset,
 }
 
 /// A connection that the kernel tracks.
@@ -149,7 +147,6 @@ impl Entry {
                     [3] => Some(TcpState::Established),
                     [4 | 5] => Some(TcpState::HalfClosed),
                     [7] => Some(TcpState::TimeWait),
-                    [8] => Some(TcpState::Reset),
                     _ => None,
                 }
             }),

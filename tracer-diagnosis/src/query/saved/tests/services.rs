@@ -99,8 +99,8 @@ fn an_older_pod_is_likely_wrong_unless_its_connections_may_be_old() {
     );
 
     let endpoint = answers.directory.endpoints[0].listed[0];
-    let lookalikes: [Change; 3] = [
-        // A pool replaces its connections, keeps most of them, or has closed them a while ago.
+    let lookalikes: [Change; 4] = [
+        // A pool replaces its connections, keeps most of them, closes all at once, or has closed them a while ago.
         &|all| {
             all.push(Receiver {
                 address: endpoint,
@@ -109,6 +109,7 @@ fn an_older_pod_is_likely_wrong_unless_its_connections_may_be_old() {
             });
         },
         &|all| all[0].open = 20,
+        &|all| all[0].closed_seconds.fill(1),
         &|all| all[0].closed_seconds.retain(|seconds| *seconds > 6),
     ];
     for change in lookalikes {
@@ -142,6 +143,11 @@ fn a_leader_with_idle_standbys_is_fine_unless_its_limit_delays_it() {
         answer.observation.snapshot.node_facts.throttling.clear();
     }
     assert_eq!(health(&unthrottled), Health::Fine);
+    let mut headless = load("one-connection-hot-pod");
+    for service in &mut headless.directory.services {
+        service.address = None;
+    }
+    assert_eq!(health(&headless), Health::Fine);
     let side = tracer_model::flow::Side::Server;
     let quick = with(load("one-connection-hot-pod"), "api", side, |flow| {
         flow.traffic.answer_seconds = Some(0.01);
