@@ -43,7 +43,21 @@ impl Netns {
     /// The same by a command that this wrapper runs.
     pub fn made_by(wrapper: &[&str], label: &str) -> Self {
         let number = COUNTER.fetch_add(1, Ordering::Relaxed);
-        let name = format!("tt{}-{number}-{label}", std::process::id());
+        Self::named(
+            wrapper,
+            format!("tt{}-{number}-{label}", std::process::id()),
+        )
+    }
+
+    /// Deletes it, and makes a new one with the same name.
+    #[must_use]
+    pub fn recreate(self) -> Self {
+        let name = self.name.clone();
+        drop(self);
+        Self::named(&[], name)
+    }
+
+    fn named(wrapper: &[&str], name: String) -> Self {
         let words = [wrapper, &["ip", "netns", "add", &name]].concat();
         check(Command::new(words[0]).args(&words[1..]));
         let netns = Self { name };

@@ -1,6 +1,7 @@
 //! Pod sources: whose name a count gets.
 
 use std::fs;
+use std::net::TcpStream;
 use std::path::Path;
 use std::time::Duration;
 
@@ -225,6 +226,35 @@ fn pods_that_live_for_a_moment_keep_their_counts() {
         }
         Ok::<(), String>(())
     });
+    agent.stop_cleanly();
+}
+
+#[test]
+fn a_recreated_namespace_inherits_no_failures() {
+    let _lab = Lab::new();
+    let mut web = Netns::new("web");
+    let agent = Agent::start(&["--pods", "local"]);
+    let (name, mut all) = (format!("(netns)/{}", web.name()), 0);
+    for (port, calls) in [(81, 14), (81, 6), (82, 9)] {
+        web.run(|| {
+            for _ in 0..calls {
+                TcpStream::connect(("127.0.0.1", port)).expect_err("nothing listens");
+            }
+        });
+        all += calls;
+        eventually(Duration::from_secs(10), || {
+            let labels = [&web.labels()[..], &[("result", "refused")]].concat();
+            let counted = agent.metrics().count("tracer_pod_connects_total", &labels);
+            ensure(counted == all, || format!("{counted} of {all} are counted"))?;
+            let verdict = agent.why(Some(&name));
+            let total = &verdict["findings"][0]["totals"][0];
+            let is_own = total["failed"] == calls && total["attempts"] == calls;
+            ensure(is_own && verdict["findings"][1].is_null(), || {
+                format!("{calls} calls: {verdict:#}")
+            })
+        });
+        web = web.recreate();
+    }
     agent.stop_cleanly();
 }
 

@@ -40,7 +40,12 @@ pub enum Owner {
         uid: Option<String>,
     },
     /// A network namespace with a name under `/run/netns` that is not a pod's.
-    NetworkNamespace(String),
+    NetworkNamespace {
+        /// Its name.
+        name: String,
+        /// Tells it from an earlier namespace with this name, where its cookie is known.
+        uid: Option<String>,
+    },
     /// A systemd unit of the host, or another cgroup there.
     HostUnit(String),
     /// The host's kernel: failures on the host that do not belong to a process.
@@ -139,6 +144,14 @@ impl Owner {
         Self::new(NETNS, name)
     }
 
+    /// The same with the namespace's cookie, which the kernel never reuses. It serves as the uid.
+    pub fn network_namespace_with_cookie(name: &str, cookie: u64) -> Arc<Self> {
+        Arc::new(Self::NetworkNamespace {
+            name: printable(name).into_owned(),
+            uid: Some(format!("netns-{cookie}")),
+        })
+    }
+
     /// The host's unit with this name.
     pub fn host_unit(name: &str) -> Arc<Self> {
         Self::new(HOST, name)
@@ -162,7 +175,7 @@ impl Owner {
         SHARED.clone()
     }
 
-    /// The owner with these labels, unchanged. Only a pod has a uid.
+    /// The owner with these labels, unchanged. Only a pod and a named network namespace have a uid.
     pub fn from_labels(namespace: String, pod: String, uid: Option<String>) -> Self {
         match OwnerKind::of_labels(&namespace, &pod) {
             OwnerKind::Pod => Self::Pod {
@@ -170,7 +183,7 @@ impl Owner {
                 name: pod,
                 uid,
             },
-            OwnerKind::NetworkNamespace => Self::NetworkNamespace(pod),
+            OwnerKind::NetworkNamespace => Self::NetworkNamespace { name: pod, uid },
             // A unit with this name has the same labels, and so the same series.
             OwnerKind::Host if pod == KERNEL => Self::Kernel,
             OwnerKind::Host => Self::HostUnit(pod),
@@ -193,10 +206,10 @@ impl Owner {
         self.labels().1
     }
 
-    /// The pod's uid, where known.
+    /// The uid of the pod or named network namespace, where known.
     pub fn uid(&self) -> Option<&str> {
         match self {
-            Self::Pod { uid, .. } => uid.as_deref(),
+            Self::Pod { uid, .. } | Self::NetworkNamespace { uid, .. } => uid.as_deref(),
             _ => None,
         }
     }
@@ -217,7 +230,7 @@ impl Owner {
                 namespace, name, ..
             }
             | Self::Unrecognized { namespace, name } => (namespace, name),
-            Self::NetworkNamespace(name) => (NETNS, name),
+            Self::NetworkNamespace { name, .. } => (NETNS, name),
             Self::HostUnit(name) => (HOST, name),
             Self::Kernel => (HOST, KERNEL),
             Self::Other => (OTHER, OTHER),
@@ -324,10 +337,16 @@ mod tests {
         let owners = [
             (pod, "shop", "cart", Some("1")),
             (
-                Owner::NetworkNamespace("hub".to_owned()),
+                (*Owner::network_namespace("hub")).clone(),
                 "(netns)",
                 "hub",
                 None,
+            ),
+            (
+                (*Owner::network_namespace_with_cookie("hub", 7)).clone(),
+                "(netns)",
+                "hub",
+                Some("netns-7"),
             ),
             (
                 Owner::HostUnit("ssh.service".to_owned()),

@@ -177,9 +177,9 @@ impl Join {
         self.cookies.get(&cookie)?.first
     }
 
-    /// The pods that have a uid, present and remembered.
+    /// The owners that may have a uid, present and remembered. Some come twice.
     pub(super) fn pods(&self) -> impl Iterator<Item = &Arc<Owner>> {
-        self.uids.values().map(|claim| &claim.owner)
+        (self.uids.values().chain(self.cookies.values())).map(|claim| &claim.owner)
     }
 
     /// The latest pod with this owner's name, if that is another pod.

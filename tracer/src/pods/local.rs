@@ -10,6 +10,7 @@ use std::{
 
 use anyhow::Result;
 use foldhash::{HashMap, HashMapExt as _, HashSet};
+use tracer_model::owner::Owner;
 
 use super::{
     named::{Folder, Named},
@@ -72,12 +73,17 @@ impl PodSource for Local {
             .map(|named| {
                 let known = self.inside.get(&named.inode);
                 let addresses = known.and_then(|known| known.addresses.clone());
+                let net_cookie = known.and_then(|known| known.cookie);
+                let owner = net_cookie.map_or_else(
+                    || named.owner.clone(),
+                    |cookie| Owner::network_namespace_with_cookie(named.owner.pod(), cookie),
+                );
                 PodRecord {
-                    net_cookie: known.and_then(|known| known.cookie),
+                    net_cookie,
                     netns: u32::try_from(named.inode.0).ok(),
                     addresses: addresses.unwrap_or_default(),
                     provisional: is_from_runtime(named.owner.pod()),
-                    ..PodRecord::of(named.owner.clone())
+                    ..PodRecord::of(owner)
                 }
             })
             .collect())
@@ -189,7 +195,6 @@ mod tests {
     use std::cell::{Cell, RefCell};
 
     use super::*;
-    use tracer_model::owner::Owner;
 
     const OWN: &str = "/proc/thread-self/ns/net";
 

@@ -63,11 +63,13 @@ let words = line.in_debug_pod().as_arguments();
         let processes = &evidence.facts().network_processes;
         let process = processes.iter().find(|of| of.pod == pod);
         let enter = match (&*Owner::new(namespace, name), process) {
-            (Owner::NetworkNamespace(name), _) if is_in_cluster => {
+            (Owner::NetworkNamespace { name, .. }, _) if is_in_cluster => {
                 let file = argument(&format!("/host/run/netns/{name}"));
                 format!("nsenter --net={file}")
             }
-            (Owner::NetworkNamespace(name), _) => format!("ip netns exec {}", argument(name)),
+            (Owner::NetworkNamespace { name, .. }, _) => {
+                format!("ip netns exec {}", argument(name))
+            }
             // From the node, this works whatever the pod's user and Pod Security level are, and leaves the pod as it is.
             (Owner::Pod { .. }, Some(process)) => {
                 let (pid, netns) = (process.pid, process.netns);

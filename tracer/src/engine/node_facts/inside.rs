@@ -35,7 +35,7 @@ impl Inside {
         if is_own(netns) {
             return Some(Self::Own);
         }
-        if let Owner::NetworkNamespace(name) = owner {
+        if let Owner::NetworkNamespace { name, .. } = owner {
             let path = Path::new(local::DIRECTORY).join(name);
             if run_inside(&path, || Ok(())).is_ok() {
                 return Some(Self::Named(path));

@@ -61,7 +61,7 @@ impl Routeless {
         let pods = self.next.split_off(self.next.len().saturating_sub(AT_ONCE));
         let has_named = pods
             .iter()
-            .any(|pod| matches!(**pod, Owner::NetworkNamespace(_)));
+            .any(|pod| matches!(**pod, Owner::NetworkNamespace { .. }));
         let look = || {
             for pod in pods {
                 self.look(pod, resolver);

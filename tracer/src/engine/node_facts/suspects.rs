@@ -154,7 +154,7 @@ impl Suspects {
                     suspects.servers.add(owner.clone(), failed, now, ());
                 }
                 // The addresses of the host are not those of its services.
-                if matches!(**owner, Owner::Pod { .. } | Owner::NetworkNamespace(_)) {
+                if matches!(**owner, Owner::Pod { .. } | Owner::NetworkNamespace { .. }) {
                     suspects.failing.add(owner.clone(), failed, now, ());
                 }
             }
