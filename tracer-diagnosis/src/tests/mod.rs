@@ -10,6 +10,7 @@ mod dns_cache;
 mod lookups;
 mod merging;
 mod mesh;
+mod never_fine;
 mod node_facts;
 mod output;
 mod recorded;
