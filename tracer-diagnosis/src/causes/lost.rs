@@ -7,13 +7,13 @@ use std::collections::{HashMap, HashSet};
 
 use self::shared::Failing;
 use super::network::{bad_path, large_packets, next_node};
+use super::veto::fits_trace;
 use crate::causes::diagnoses::{Diagnoses, Seen};
 use crate::causes::explanation::{Certainty, UNKNOWN};
 use crate::causes::prelude::*;
 use crate::evidence::drop_reasons::{KERNEL_DROP, WRONG_MAC};
 use crate::evidence::trace::End;
-use crate::locate::traced::fits;
-use crate::thresholds::{ALL_LOST, SHARED_TRACES};
+use crate::thresholds::{ALL_LOST, MOST_CLUSTER_CANDIDATES};
 
 const IN_POD: &str = "lost-in-pod";
 const ON_NODE: &str = "lost-on-node";
@@ -53,7 +53,7 @@ pub fn needs_trace(evidence: &Evidence, Seen { symptom, cause, .. }: &Seen) -> b
 }
 
 /// The explanation of connections that only [send packets again](crate::symptoms::resent), if a trace has seen those get lost.
-pub(super) fn of_resent(symptom: Symptom<'_>) -> Option<Explained<'_>> {
+pub(crate) fn of_resent(symptom: Symptom<'_>) -> Option<Explained<'_>> {
     let loss = symptom.loss().filter(|of| of.lost >= ALL_LOST)?.clone();
     let cause = Explanation::inferred(bad_path::LOSS, None, Blame::Warning, move |case| {
         words::describe(case, &loss)
@@ -114,7 +114,7 @@ pub fn explain<'a>(diagnoses: &[Diagnoses<'a>], better: &mut [Better<'a>]) {
         .collect();
     // The agents' own traces may be many, and show less.
     models.sort_by_key(|(of, _)| of.symptom.traced.as_ref().map(|of| of.own.automatic));
-    models.truncate(SHARED_TRACES);
+    models.truncate(MOST_CLUSTER_CANDIDATES);
     let models: Vec<_> = models
         .into_iter()
         .map(|(of, cause)| (of, of.agreement(&all), cause))
@@ -183,7 +183,7 @@ fn of_trace<'a>(symptom: &Symptom<'a>, present: &Explanation<'a>) -> Option<Expl
                 && (present.id != bad_path::LOSS || present.cause_node.is_none());
             let is_replaced =
                 is_guess && (hop.is_some() || matches!(place.end, End::NotArrived(_)));
-            fits(symptom, present) == Some(true) && !is_replaced
+            fits_trace(symptom, present) == Some(true) && !is_replaced
         }
     };
     if stays && present.id == next_node::TUNNEL && hop.is_some() {

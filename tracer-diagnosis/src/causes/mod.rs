@@ -4,14 +4,17 @@
 //! A new cause is a file, its `mod` line and an entry in [`CAUSES`]. Tests then ask for a section in `docs/causes.md` and a
 //! recording.
 //!
-//! What all causes share is beside the folders: [`explanation`] is their result, `choose` picks one, [`command`] and `plugin`
-//! make their commands, [`sensitivity`] decides how much must fail, and [`diagnoses`] indexes the explained symptoms.
+//! What all causes share is beside the folders: [`explanation`] is their result, `veto` and `choose` pick one, [`path`] has
+//! the hops that its calls have passed, [`command`] and `plugin` make their commands, [`sensitivity`] decides how much must fail,
+//! and [`diagnoses`] indexes the explained symptoms.
 
 pub(crate) mod choose;
 pub mod command;
 pub mod diagnoses;
 pub mod explanation;
+pub mod path;
 pub(crate) mod plugin;
+pub(crate) mod related;
 pub mod sensitivity;
 pub(crate) mod states;
 
@@ -87,21 +90,27 @@ pub(crate) mod service {
     pub mod stale_socket;
 }
 mod unknown;
+mod veto;
 
-use std::collections::{BTreeSet, HashMap};
-
-use tracer_model::rule::Rule;
+use std::collections::BTreeSet;
 
 use self::choose::choose;
 use self::explanation::{Blame, Case, Cause, Description, Explained, Explanation, UNKNOWN};
 pub use self::node::routes_deleted::context;
-use self::sensitivity::{Sensitivity, counts_if_asked};
 pub use self::server_pod::cpu_bursts::throttling_note;
+use self::veto::is_possible;
 use crate::evidence::Evidence;
 use crate::evidence::drop_reasons::MEANINGS;
 use crate::expected;
-use crate::locate::{path::is_possible, traced::Locator};
-use crate::symptoms::{Symptom, resent};
+use crate::symptoms::Symptom;
+
+/// Causes of a few failures that are never part of normal work.
+pub(crate) const NEVER_EXPECTED: [Cause; 4] = [
+    node::neighbour_table::CAUSE,
+    name::forwarding_loop::CAUSE,
+    node::conntrack_invalid::CAUSE,
+    server_pod::cpu_bursts::CAUSE,
+];
 
 /// The most specific first. That decides between two observations, or two inferences: see [`choose`].
 const CAUSES: &[Cause] = &[
@@ -109,16 +118,7 @@ const CAUSES: &[Cause] = &[
     name::forwarding_loop::CAUSE,
     node::conntrack_invalid::CAUSE,
     server_pod::cpu_bursts::CAUSE,
-    expected::agent_paused::CAUSE,
-    expected::port_scan::CAUSE,
-    expected::fallback::CAUSE,
     client_pod::mesh_proxy::OUTGOING,
-    expected::starting::CAUSE,
-    expected::restart::CAUSE,
-    expected::rollout::CAUSE,
-    expected::unanswered::CAUSE,
-    expected::retried::CAUSE,
-    expected::send_only::CAUSE,
     client_pod::mesh_proxy::ACCEPTED,
     client_pod::no_route::CAUSE,
     client_pod::local_ports::CAUSE,
@@ -176,7 +176,7 @@ const CAUSES: &[Cause] = &[
 pub fn ids() -> BTreeSet<&'static str> {
     let of_drops = MEANINGS.iter().filter_map(|of| Some(of.cause.as_ref()?.id));
     let own = CAUSES.iter().flat_map(|cause| cause.ids).copied();
-    own.chain(expected::lifecycle::IDS)
+    own.chain(expected::ids())
         .chain(of_drops)
         .chain(kubernetes::IDS)
         .chain(lost::IDS)
@@ -205,121 +205,28 @@ pub fn describe(explanation: &Explanation, case: &Case) -> Description {
     description
 }
 
-/// Finds the cause of each symptom, and adds the bad states that no failure shows.
-pub fn explain<'a>(
-    evidence: &'a Evidence,
-    symptoms: Vec<Symptom<'a>>,
-    sensitivity: Sensitivity,
-    locator: Option<Locator<'_, 'a>>,
-) -> Vec<Explained<'a>> {
-    let located = |mut symptom: Symptom<'a>| {
-        locator.inspect(|of| of.locate(evidence, &mut symptom));
-        symptom
-    };
-    let cause = |symptom: Symptom<'a>| {
-        let symptom = located(symptom);
-        let candidates = CAUSES
-            .iter()
-            .filter_map(|cause| (cause.explain)(evidence, &symptom))
-            .filter(|of| {
-                sensitivity == Sensitivity::Normal
-                    || !expected::rollout::is_refuted(evidence, &symptom, of)
-                        && !expected::unanswered::may_be_timeouts(evidence, &symptom, of)
-            });
-        let known = choose(candidates, |of| is_possible(evidence, &symptom, of));
-        let explanation = known.unwrap_or_else(|| unknown::explain(evidence, &symptom));
-        (symptom, explanation)
-    };
-    let (small, symptoms): (Vec<_>, Vec<_>) =
-        symptoms.into_iter().partition(|of| of.is_below_threshold);
-    let mut explained: Vec<Explained> = symptoms.into_iter().map(cause).collect();
-    network::rejected::explain_timeouts(&mut explained);
-    node::network_policy::explain_same_rule(evidence, &mut explained);
-    explain_nameless(&mut explained);
-    client_pod::mesh_proxy::count_once(&mut explained);
-    client_pod::mesh_proxy::join_captured_lookups(&mut explained);
-    excuse_servers(&mut explained);
-    let paths = network::bad_path::states(evidence, &explained).into_iter();
-    explained.extend(paths.map(|(symptom, cause)| (located(symptom), cause)));
-    explained.extend(name::unresolved::symptoms(evidence));
-    explained.extend(name::search_list::states(evidence));
-    explained.extend(client_pod::no_route::states(evidence));
-    explained.extend(node::neighbour_table::states(evidence));
-    explained.extend(node::conntrack_full::state(evidence));
-    explained.extend(client_pod::duplicate_address::states(evidence));
-    // They come last, so that they change no other explanation.
-    explained.extend(
-        small
-            .into_iter()
-            .filter(|_| sensitivity == Sensitivity::High)
-            .map(cause),
-    );
-    expected::lifecycle::excuse(evidence, &mut explained, sensitivity);
-    explained.retain(|(symptom, cause)| {
-        !symptom.is_below_threshold
-            || sensitivity == Sensitivity::High && counts_if_asked(evidence, symptom, cause)
-    });
-    if sensitivity == Sensitivity::High {
-        let is_new = |new: &Symptom| {
-            !explained.iter().any(|(of, cause)| {
-                (of.pod, of.called) == (new.pod, new.called)
-                    && cause.blame > Blame::Undecided
-                    && !of.is_slow()
-            })
-        };
-        let lossy = resent::symptoms(evidence)
-            .map(located)
-            .filter_map(lost::of_resent);
-        explained.extend(
-            lossy
-                .filter(|(symptom, _)| is_new(symptom))
-                .collect::<Vec<_>>(),
-        );
-    }
-    explained
+/// The cause of a symptom, by the evidence of its node.
+pub fn explain<'a>(evidence: &'a Evidence, symptom: Symptom<'a>) -> Explained<'a> {
+    let candidates = CAUSES
+        .iter()
+        .filter_map(|cause| (cause.explain)(evidence, &symptom));
+    let known = choose(candidates, |of| is_possible(evidence, &symptom, of));
+    let explanation = known.unwrap_or_else(|| unknown::explain(evidence, &symptom));
+    (symptom, explanation)
 }
 
-/// A DNS server seems to leave queries unanswered if its answers are dropped on their way out. That is one fault, not two.
-fn excuse_servers(explained: &mut Vec<Explained>) {
-    let mut lost: HashMap<String, u64> = HashMap::new();
-    for (symptom, _) in explained.iter() {
-        let is_lost =
-            symptom.dropped.as_ref().is_some_and(|of| of.is_answer) && !symptom.is_answered_late();
-        if let Some(packet) = symptom.packet().filter(|of| is_lost && of.is_udp) {
-            *lost.entry(packet.pod.clone()).or_default() += symptom.failed;
-        }
-    }
-    explained.retain(|(symptom, cause)| {
-        let is_unanswered = cause.id == UNKNOWN && symptom.rule == Rule::ServerDoesNotAnswer;
-        let lost = symptom.pod.and_then(|pod| lost.get(pod));
-        // A client may send each query several times.
-        !is_unanswered || lost.is_none_or(|lost| 4 * lost < symptom.failed)
-    });
+/// The paths that lose or delay packets, unless these failures show that already.
+pub fn bad_paths<'a>(evidence: &'a Evidence, failures: &[Explained]) -> Vec<Explained<'a>> {
+    network::bad_path::states(evidence, failures)
 }
 
-/// The address behind a Service is not known for every call. Such calls have the cause of the same client's other calls to
-/// that Service, if those are more.
-fn explain_nameless(explained: &mut [Explained]) {
-    let key = |of: &Symptom| (of.pod.map(str::to_owned), of.called, of.rule);
-    let mut known: HashMap<_, usize> = HashMap::new();
-    for (place, (symptom, cause)) in explained.iter().enumerate() {
-        if cause.id != UNKNOWN && cause.blame > Blame::Undecided && symptom.called != symptom.server
-        {
-            let most = known.entry(key(symptom)).or_insert(place);
-            if symptom.failed > explained[*most].0.failed {
-                *most = place;
-            }
-        }
-    }
-    for place in 0..explained.len() {
-        let (symptom, cause) = &explained[place];
-        if cause.id == UNKNOWN
-            && symptom.called == symptom.server
-            && let Some((other, cause)) = known.get(&key(symptom)).map(|at| &explained[*at])
-            && other.what == symptom.what
-            && other.failed >= symptom.failed
-        {
-            explained[place].1 = cause.clone();
-        }
-    }
+/// The missing names and the bad states of a node. They have their causes from the start.
+pub fn of_facts<'a>(evidence: &'a Evidence) -> Vec<Explained<'a>> {
+    let mut all = Vec::from_iter(name::unresolved::symptoms(evidence));
+    all.extend(name::search_list::states(evidence));
+    all.extend(client_pod::no_route::states(evidence));
+    all.extend(node::neighbour_table::states(evidence));
+    all.extend(node::conntrack_full::state(evidence));
+    all.extend(client_pod::duplicate_address::states(evidence));
+    all
 }

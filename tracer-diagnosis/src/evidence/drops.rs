@@ -11,7 +11,7 @@ use tracer_model::owner::OwnerRef;
 use super::events::Events;
 use super::failure::Failure;
 use crate::evidence::drop_reasons::{MEANINGS, Meaning, meaning, rank};
-use crate::thresholds::{COMPARED_PACKETS, is_most};
+use crate::thresholds::{MOST_CANDIDATES, is_most};
 
 /// Why this node dropped packets of failed calls.
 #[derive(Clone, Debug)]
@@ -217,7 +217,7 @@ impl<'a> Drops<'a> {
         alike
             .iter()
             .rev()
-            .take(COMPARED_PACKETS)
+            .take(MOST_CANDIDATES)
             .copied()
             .find(|packet| {
                 packet.opens
@@ -235,7 +235,7 @@ impl<'a> Drops<'a> {
         let sent = call
             .client_port()
             .and_then(|port| by_sender.get(&(&*call.pod, port)));
-        let latest = sent.into_iter().flatten().rev().take(COMPARED_PACKETS);
+        let latest = sent.into_iter().flatten().rev().take(MOST_CANDIDATES);
         latest.copied().filter(|packet| packet.is_during(call))
     }
 
@@ -278,11 +278,7 @@ impl<'a> Drops<'a> {
             let theirs = drop.drop_reason.as_ref();
             theirs == Some(reason) || wanted.is_some() && theirs.and_then(rank) == wanted
         };
-        let latest = same_ports
-            .into_iter()
-            .flatten()
-            .rev()
-            .take(COMPARED_PACKETS);
+        let latest = same_ports.into_iter().flatten().rev().take(MOST_CANDIDATES);
         let candidates = latest.copied().filter(has_reason);
         // Another pod may use the same port. A packet may also count for its receiver.
         let is_to_server = |drop: &Failure| {

@@ -11,8 +11,8 @@ use super::{
     failure::{Failure, median},
 };
 use crate::thresholds::{
-    GOODBYE_WITHIN, IDLE_TOLERANCE, PATTERN, SERVER_CLOSES_ALL, SHORTEST_FORGOTTEN,
-    SHORTEST_IDLE_TIMEOUT, is_most,
+    IDLE_TOLERANCE, PATTERN, SERVER_CLOSES_ALL, SHORTEST_FORGOTTEN, SHORTEST_IDLE_TIMEOUT,
+    UNDER_WAY, is_most,
 };
 use crate::words::{parse_time, seconds_between};
 
@@ -31,7 +31,7 @@ fn met_close(failure: &Failure) -> bool {
     failure.is_interrupted
         && circumstances
             .closed_seconds
-            .is_some_and(|ago| circumstances.crossed || ago >= GOODBYE_WITHIN)
+            .is_some_and(|ago| circumstances.crossed || ago >= UNDER_WAY)
 }
 
 fn is_same(idle: f64, usual: f64) -> bool {

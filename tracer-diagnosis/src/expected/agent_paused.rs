@@ -1,7 +1,7 @@
 //! Probes and scrapes of tracer's own agent get no answer while it does not run.
 
 use crate::causes::prelude::*;
-use crate::thresholds::AGENT_CATCHES_UP;
+use crate::thresholds::AGENT_NOTICES;
 use crate::words::{parse_time, seconds_between};
 
 const ID: &str = "agent-paused";
@@ -22,7 +22,7 @@ fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanat
     let is_in_pause = |event: &Failure| {
         pauses.iter().any(|pause| {
             let after_end = parse_time(&pause.time).map(|end| seconds_between(end, event.time));
-            after_end.is_some_and(|after| (-pause.seconds..=AGENT_CATCHES_UP).contains(&after))
+            after_end.is_some_and(|after| (-pause.seconds..=AGENT_NOTICES).contains(&after))
         })
     };
     // The kernel accepts the connections and acknowledges the requests without the agent.

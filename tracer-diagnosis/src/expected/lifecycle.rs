@@ -1,6 +1,6 @@
 //! Failures that belong to a rollout, a scale-down, a first start or a deletion.
 //!
-//! These rules run after all others, and replace only causes which say that the server is not there. So a policy, a wrong port
+//! These rules replace only causes which say that the server is not there. So a policy, a wrong port
 //! or a fault of the node is reported even while everything is new.
 
 mod first_start;
@@ -53,33 +53,41 @@ struct Trial<'a, 'b> {
     last: SystemTime,
 }
 
-/// Replaces the causes of failures that are part of a normal change.
-pub fn excuse<'a>(
-    evidence: &'a Evidence,
-    explained: &mut [Explained<'a>],
+/// What a node knows of the stages of pods and Services.
+pub struct Lifecycle<'a> {
+    evidence: &'a Evidence<'a>,
     sensitivity: Sensitivity,
-) {
-    if evidence.facts().lifecycle.is_empty() {
-        return;
+    starts: first_start::Starts<'a>,
+    missing: names::Missing<'a>,
+}
+
+impl<'a> Lifecycle<'a> {
+    /// `None` without an API server.
+    pub fn of(evidence: &'a Evidence<'a>, sensitivity: Sensitivity) -> Option<Self> {
+        (!evidence.facts().lifecycle.is_empty()).then(|| Self {
+            evidence,
+            sensitivity,
+            starts: first_start::Starts::of(evidence),
+            missing: names::Missing::of(evidence),
+        })
     }
-    let starts = first_start::Starts::of(evidence);
-    let missing = names::Missing::of(evidence);
-    for (symptom, cause) in explained {
-        let Some(trial) = Trial::of(evidence, symptom, cause, sensitivity) else {
-            continue;
-        };
-        let excuse = shutdown::excuse(&trial).or_else(|| match trial.symptom.what {
+
+    /// The normal change that these failures are part of.
+    pub fn excuse(
+        &self,
+        symptom: &Symptom<'a>,
+        cause: &Explanation<'a>,
+    ) -> Option<Explanation<'a>> {
+        let trial = Trial::of(self.evidence, symptom, cause, self.sensitivity)?;
+        shutdown::excuse(&trial).or_else(|| match symptom.what {
             _ if trial.is_flood() => None,
-            What::Unresolved => names::excuse(&trial, &missing),
-            _ if trial.cause.blame == Blame::Undecided => None,
-            _ if trial.symptom.is_through_service(evidence) || starts.has(trial.symptom) => {
-                first_start::excuse(&trial, &starts)
+            What::Unresolved => names::excuse(&trial, &self.missing),
+            _ if cause.blame == Blame::Undecided => None,
+            _ if symptom.is_through_service(self.evidence) || self.starts.has(symptom) => {
+                first_start::excuse(&trial, &self.starts)
             }
             _ => redial::excuse(&trial).or_else(|| first_start::excuse_direct(&trial)),
-        });
-        if let Some(excuse) = excuse {
-            *cause = excuse;
-        }
+        })
     }
 }
 
@@ -90,10 +98,7 @@ impl<'a, 'b> Trial<'a, 'b> {
         cause: &'b Explanation<'a>,
         sensitivity: Sensitivity,
     ) -> Option<Self> {
-        if cause.blame < Blame::Undecided
-            || symptom.what == What::State
-            || symptom.lookup_cause().is_some()
-        {
+        if cause.blame < Blame::Undecided || symptom.lookup_cause().is_some() {
             return None;
         }
         let (first, last) = match symptom.period {

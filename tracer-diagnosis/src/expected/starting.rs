@@ -5,8 +5,8 @@ use tracer_model::owner::{OwnerKind, OwnerRef};
 
 use crate::causes::prelude::*;
 use crate::thresholds::{
-    FEW, KUBELET_PROBE_PAUSE, MONITOR_PAUSE, NEW_POD_PROBED, OWN_PORT_POLL_PAUSE, PATTERN,
-    PROBE_JITTER, RESTART_GRACE, ROUTINE_REFUSALS,
+    FEW, KUBELET_PROBE_PAUSE, MONITOR_PAUSE, NEW_POD, OWN_PORT_POLL_PAUSE, PATTERN, PROBE_JITTER,
+    RESTART_GRACE, ROUTINE_REFUSALS,
 };
 use crate::words::{parse_time, seconds_between};
 
@@ -157,7 +157,7 @@ fn refusals<'a>(
     let allowed = match prober {
         Prober::Node => startup,
         Prober::Itself if is_single || is_over => startup,
-        _ if seconds_between(counters.created(server)?, first) >= NEW_POD_PROBED => return None,
+        _ if seconds_between(counters.created(server)?, first) >= NEW_POD => return None,
         // An exec probe calls from inside the pod.
         Prober::Itself
             if evidence
@@ -167,7 +167,7 @@ fn refusals<'a>(
         {
             startup
         }
-        Prober::Itself => NEW_POD_PROBED,
+        Prober::Itself => NEW_POD,
         Prober::Other => startup,
     };
     (seconds_between(first, last) < allowed).then_some(if is_over {

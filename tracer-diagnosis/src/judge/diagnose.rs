@@ -1,5 +1,6 @@
 //! The steps that give each symptom a cause: first with the evidence of its own node, then with that of all nodes.
 
+use super::node::explain_symptoms;
 use crate::causes::{
     self, diagnoses::Diagnoses, explanation::Explained, kubernetes::Objects,
     sensitivity::Sensitivity,
@@ -39,7 +40,7 @@ fn explain_on_node<'a>(
     sensitivity: Sensitivity,
     locator: Locator<'_, 'a>,
 ) -> Diagnoses<'a> {
-    let explained = causes::explain(evidence, symptoms, sensitivity, Some(locator));
+    let explained = explain_symptoms(evidence, symptoms, sensitivity, Some(locator));
     diagnoses(evidence, explained, sensitivity)
 }
 
@@ -120,7 +121,7 @@ pub(super) fn routine_drops<'a>(
         let symptoms = symptoms::with_all_requests(node.evidence);
         (
             *node,
-            Diagnoses::of(causes::explain(node.evidence, symptoms, sensitivity, None)),
+            Diagnoses::of(explain_symptoms(node.evidence, symptoms, sensitivity, None)),
         )
     };
     failing.map(of_node).collect()

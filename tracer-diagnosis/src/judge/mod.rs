@@ -1,10 +1,12 @@
 //! The judge: from the evidence of one node or many to the chains of incidents that a question is about. It is a pure function.
 
 mod diagnose;
+mod node;
 mod question;
 mod select;
 
 pub use self::diagnose::{explain, explain_at};
+pub use self::node::explain_symptoms;
 pub use self::question::Question;
 use crate::causes::{diagnoses::Seen, kubernetes::Objects, sensitivity::Sensitivity};
 use crate::evidence::cluster::{Cluster, Node};

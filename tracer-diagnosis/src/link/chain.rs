@@ -20,8 +20,8 @@ use crate::link::incident::Incident;
 use crate::link::upstream::Upstream;
 use crate::symptoms::Symptom;
 use crate::thresholds::{
-    CALLS_PER_ANSWER, CAUSE_LAGS, CHAIN_CANDIDATES, EFFECT_FOLLOWS, FIRST_READING,
-    MOST_CALLS_PER_ANSWER, SKEW, UPSTREAM_SILENT_SHARE, ratio,
+    AGENT_NOTICES, CALLS_PER_ANSWER, CAUSE_LAGS, EFFECT_FOLLOWS, MOST_CALLS_PER_ANSWER,
+    MOST_CANDIDATES, SKEW, UPSTREAM_SILENT_SHARE, ratio,
 };
 use crate::words::parse_time;
 
@@ -103,7 +103,7 @@ impl Onset {
             Some(counted) => [first, counted.max(first)],
             None => [first, f64::INFINITY],
         };
-        let is_older_than_agent = most + FIRST_READING >= watched;
+        let is_older_than_agent = most + AGENT_NOTICES >= watched;
         Self([
             least + waited,
             if is_older_than_agent {
@@ -260,7 +260,7 @@ impl<'a> Index<'a> {
             .copied();
         let servers = std::iter::once(main.cause.waits_for?)
             .chain(others)
-            .take(CHAIN_CANDIDATES);
+            .take(MOST_CANDIDATES);
         servers
             .filter_map(|server| self.cause_at(incidents, place, server))
             .min_by_key(Result::is_err)
@@ -280,7 +280,7 @@ impl<'a> Index<'a> {
         let has_worked = has_worked(node, main.symptom, least);
         let is_lookup =
             main.symptom.lookup_cause().is_some() || main.symptom.rule == Rule::ServerDoesNotAnswer;
-        let candidates = self.calls.get(server)?.iter().take(CHAIN_CANDIDATES);
+        let candidates = self.calls.get(server)?.iter().take(MOST_CANDIDATES);
         let candidates = candidates.filter(|of| {
             of.incident != place && (effect.is_over() || !incidents[of.incident].is_over())
         });

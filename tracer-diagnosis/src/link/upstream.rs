@@ -18,8 +18,8 @@ use crate::link::incident::Incident;
 use crate::locate::witness::fails_all_clients;
 use crate::symptoms::{Symptom, What};
 use crate::thresholds::{
-    CALLS_PER_ANSWER, FAILED_WITHOUT_WAITING, MOST_CALLS_PER_ANSWER, PATTERN, SAME_COUNT,
-    SHORTEST_REQUEST_TIMEOUT, SKEW, SMALL_SHARE, STEADY_FAILURES, ratio,
+    CALLS_PER_ANSWER, FAILED_WITHOUT_WAITING, MOST_CALLS_PER_ANSWER, NEARLY_ALL, PATTERN,
+    SHORTEST_TIMEOUT, SKEW, SMALL_SHARE, STEADY_FAILURES, ratio,
 };
 use crate::words::parse_time;
 
@@ -185,7 +185,7 @@ fn doubt(
             if symptoms
                 .iter()
                 .all(|of| of.rule == Rule::ConnectionsUnanswered)
-                && ratio(served.count(Ending::GivenUp), *failed) >= SAME_COUNT
+                && ratio(served.count(Ending::GivenUp), *failed) >= NEARLY_ALL
                 && calls.failed() == 0 =>
         {
             Some(Doubt::Answered)
@@ -213,7 +213,7 @@ fn doubt(
                 let is_retried = |of: &&Symptom| {
                     let working = working_calls(connections, server.pod, of);
                     requests.saturating_sub(working) as f64
-                        <= (1.0 - SAME_COUNT) * requests.min(*failed) as f64
+                        <= (1.0 - NEARLY_ALL) * requests.min(*failed) as f64
                 };
                 symptoms.iter().all(is_retried).then_some(Doubt::Retried)
             }
@@ -224,7 +224,7 @@ fn doubt(
 /// True if the answers take too little time to include the waits of these calls. `rate`: the failures for each request.
 fn is_prompt(served: &Traffic, rate: f64, symptoms: &[&Symptom]) -> bool {
     let wait = median_wait(symptoms.iter().flat_map(|of| of.events.iter().copied()));
-    let wait = wait.unwrap_or_default().min(SHORTEST_REQUEST_TIMEOUT);
+    let wait = wait.unwrap_or_default().min(SHORTEST_TIMEOUT);
     let least = CALLS_PER_ANSWER * rate.min(1.0) * wait;
     served.waiting == 0
         && least > FAILED_WITHOUT_WAITING

@@ -16,13 +16,11 @@ use tracer_model::event::Signal;
 use tracer_model::owner::OwnerRef;
 use tracer_model::question::Scope;
 
-use crate::causes::explanation::{Blame, Explanation};
 use crate::evidence::cluster::{Cluster, Node};
 use crate::evidence::traffic::Connections;
 use crate::evidence::{Failure, workload::workload_by_name};
-use crate::locate::hop::Hop;
 use crate::symptoms::{Group, Symptom, What};
-use crate::thresholds::{COMPARED_TARGETS, CONFIDENCE_Z, OLD_CONNECTION_IDLE, ratio};
+use crate::thresholds::{CONFIDENCE_Z, MOST_CLUSTER_CANDIDATES, SOCKET_KEPT, ratio};
 
 /// The failed calls of one client, and its node.
 type Call<'a, 's> = (Node<'a>, &'s Symptom<'a>);
@@ -150,7 +148,7 @@ pub fn add<'a>(cluster: &'a Cluster<'a>, symptoms: &mut [Vec<Symptom<'a>>]) {
         ))
     });
     let population = Population::of(cluster);
-    for places in targets.iter().take(COMPARED_TARGETS) {
+    for places in targets.iter().take(MOST_CLUSTER_CANDIDATES) {
         let call =
             |(node, index): &(usize, usize)| (cluster.nodes[*node], &symptoms[*node][*index]);
         let calls: Vec<Call> = places.iter().map(call).collect();
@@ -158,25 +156,6 @@ pub fn add<'a>(cluster: &'a Cluster<'a>, symptoms: &mut [Vec<Symptom<'a>>]) {
         for (node, index) in places {
             symptoms[*node][*index].contrast = Some(Rc::clone(&groups));
         }
-    }
-}
-
-/// True if an inference blames a hop that the working calls pass in the same way.
-pub fn contradicts(symptom: &Symptom, cause: &Explanation) -> bool {
-    let groups = || symptom.groups().iter();
-    let by_backend = groups().any(Group::is_of_backends);
-    match cause.hop {
-        _ if cause.blame <= Blame::Undecided => false,
-        // A client that chooses the endpoint itself may never call the others.
-        Some(Hop::ClientPod) => {
-            symptom.called != symptom.server && by_backend && groups().all(Group::is_of_backends)
-        }
-        // A client that keeps its connection stays with one backend, which may be the only bad one.
-        Some(Hop::ServerPod) => {
-            groups().any(Group::clears_servers) && !by_backend && symptom.connect_result().is_some()
-        }
-        Some(Hop::Network) => groups().any(|group| matches!(group, Group::FirstSeconds(..))),
-        _ => false,
     }
 }
 
@@ -206,7 +185,7 @@ fn are_old_connections(calls: &[Call]) -> bool {
             .pod
             .and_then(|pod| node.evidence.counters.failure_ratio(pod, Signal::Connect));
         matches!(of.what, What::Established(Outcome::Silent | Outcome::Reset))
-            && of.mostly(|of| of.circumstances.idle_seconds >= Some(OLD_CONNECTION_IDLE))
+            && of.mostly(|of| of.circumstances.idle_seconds >= Some(SOCKET_KEPT))
             && connects == Some(0.0)
     })
 }

@@ -1,7 +1,6 @@
 //! Where calls fail, whatever the cause is.
 //!
 //! - [`traced`] gives a symptom the place at which a trace has seen its packets end.
-//! - [`path`] follows the witnesses: the hops that a call is known to have passed, and the one at which it ended.
 //! - [`witness`] finds the same calls in the evidence of other nodes, by their form in [`calls`].
 //! - [`contrast`] finds the smallest group that fails while the rest works.
 
@@ -10,6 +9,5 @@ pub mod client;
 pub mod contrast;
 pub mod hop;
 pub mod involved;
-pub mod path;
 pub mod traced;
 pub mod witness;

@@ -1,4 +1,4 @@
-//! Finds the trace of a symptom, before any cause is looked for, and rejects the causes that contradict it.
+//! Finds the trace of a symptom, before any cause is looked for.
 
 use std::net::SocketAddr;
 use std::rc::Rc;
@@ -12,10 +12,8 @@ use tracer_model::{
     trace::Kind,
 };
 
-use crate::causes::explanation::{Blame, Explanation};
 use crate::evidence::Evidence;
-use crate::evidence::trace::{Call, End, Traced, Traces};
-use crate::locate::hop::Hop;
+use crate::evidence::trace::{Call, Traced, Traces};
 use crate::symptoms::{Symptom, What};
 use crate::thresholds::CLIENTS_STOPPED;
 use crate::words::{parse_time, seconds_between};
@@ -142,19 +140,4 @@ impl<'a> Locator<'_, 'a> {
                 });
         }
     }
-}
-
-/// Whether an inference fits the place at which a trace has seen the packets end. `None` without such a place.
-pub fn fits(symptom: &Symptom, cause: &Explanation) -> Option<bool> {
-    let place = &symptom.loss()?.place;
-    Some(match cause.hop {
-        _ if cause.blame <= Blame::Undecided => true,
-        _ if matches!(place.end, End::Diverted(_) | End::WrongMac) => false,
-        _ if cause.misdirects => true,
-        // These are about what the server does with a request.
-        None | Some(Hop::Name | Hop::Service | Hop::ServerPod) => {
-            place.has(Hop::ServerPod) && (place.hop().is_none() || place.end == End::Unanswered)
-        }
-        Some(hop) => place.has(hop),
-    })
 }

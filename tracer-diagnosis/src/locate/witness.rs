@@ -11,7 +11,7 @@ use crate::evidence::cluster::{Cluster, Node};
 use crate::link::fault::{Fault, Scale, Weight, faults};
 use crate::locate::hop::Hop;
 use crate::symptoms::What;
-use crate::thresholds::{COMPARED_SIGHTINGS, FEW};
+use crate::thresholds::{FEW, MOST_CLUSTER_CANDIDATES};
 
 /// The UDP ports of VXLAN, Geneve and WireGuard in network plugins.
 const TUNNELS: [u16; 6] = [4789, 6081, 8472, 51820, 51821, 51871];
@@ -116,7 +116,9 @@ impl<'a> Witnesses<'a> {
                     .chain(server.filter(|_| victims == Victims::Server))
                 {
                     let known = self.index.entry(key).or_default();
-                    known.extend((known.len() < COMPARED_SIGHTINGS).then_some(self.calls.len()));
+                    known.extend(
+                        (known.len() < MOST_CLUSTER_CANDIDATES).then_some(self.calls.len()),
+                    );
                 }
                 self.calls.push((place, calls));
             }

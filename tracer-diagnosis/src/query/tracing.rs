@@ -15,7 +15,9 @@ use crate::link::incident::Incident;
 use crate::locate::traced::call;
 use crate::query::answers::{Answer, Answers, Lead};
 use crate::symptoms::{Symptom, resent};
-use crate::thresholds::{CLIENTS_STOPPED, TRACE_AFTER, TRACE_REUSED, TRACED_CALLS, TRACED_NODES};
+use crate::thresholds::{
+    CLIENTS_STOPPED, STEADY_FAILURES, TRACE_REUSED, TRACED_CALLS, TRACED_NODES,
+};
 use crate::words::{counted, parse_time};
 
 /// The progress line of a user who has asked for a trace before any call has failed.
@@ -72,7 +74,7 @@ pub fn lasting_targets(evidence: &Evidence, diagnoses: &Diagnoses) -> Vec<Target
             && !of.is_over(counters)
             && of
                 .first()
-                .is_none_or(|first| counters.age(first) >= TRACE_AFTER)
+                .is_none_or(|first| counters.age(first) >= STEADY_FAILURES)
     });
     let calls = take_turns(lasting.map(|of| {
         of.seen

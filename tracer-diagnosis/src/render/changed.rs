@@ -12,7 +12,7 @@ use crate::evidence::cluster::{Cluster, Node};
 use crate::link::changes::{self, Before};
 use crate::link::fault::Fault;
 use crate::link::incident::Incident;
-use crate::thresholds::CHANGE_LAGS;
+use crate::thresholds::AGENT_NOTICES;
 use crate::verdict::finding::{Changed, Finding};
 use crate::words::{count, later, list, moment, rfc3339, span};
 
@@ -63,7 +63,7 @@ fn line(
     let what = printable(&(what(change, node.unwrap_or_default()) + &by)).into_owned();
     let when = match delay {
         1.0.. => format!("{} after", span(delay)),
-        _ if delay < -CHANGE_LAGS => format!("{} before", span(-delay)),
+        _ if delay < -AGENT_NOTICES => format!("{} before", span(-delay)),
         // The times are not exact enough for an order.
         _ => "at about the time that".to_owned(),
     };

@@ -32,12 +32,13 @@ use crate::causes;
 use crate::causes::command::{Action, Command};
 use crate::causes::diagnoses::Seen;
 use crate::causes::explanation::{Blame, Case, Certainty, Description, Explanation};
+use crate::causes::path;
 use crate::evidence::{Evidence, counters::Counters};
 use crate::link::fault::Fault;
+use crate::locate::client::Client;
 use crate::locate::hop::Hop;
-use crate::locate::{client::Client, path};
 use crate::symptoms::{Symptom, What};
-use crate::thresholds::{CLIENTS_STOPPED, FIRST_READING, OVER_AFTER};
+use crate::thresholds::{AGENT_NOTICES, CLIENTS_STOPPED, OVER_AFTER};
 use crate::verdict::finding::{Finding, Rival};
 use crate::words::{capital, clock, list, parse_time, seconds_between};
 
@@ -313,7 +314,7 @@ fn when(counters: &Counters, fault: &Fault, last: Option<SystemTime>, is_over: b
     let is_counted = fault
         .symptoms()
         .any(|of| of.is_whole() || of.is_from_flows());
-    let began_with = |at: SystemTime| seconds_between(at, first) < FIRST_READING;
+    let began_with = |at: SystemTime| seconds_between(at, first) < AGENT_NOTICES;
     // The history may be from an earlier agent.
     let watched = match watched {
         Some(at) if fault.onset.is_some_and(|onset| onset < at) => {

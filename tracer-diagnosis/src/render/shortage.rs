@@ -10,7 +10,7 @@ use crate::causes::explanation::{Blame, UNKNOWN};
 use crate::evidence::cluster::{Cluster, Node};
 use crate::evidence::counters::Counters;
 use crate::link::incident::Incident;
-use crate::thresholds::{SHORTAGE_LINGERS, SHORTAGE_NOTICED};
+use crate::thresholds::{BEGAN_TOGETHER, CLIENTS_STOPPED};
 use crate::words::{clock, parse_time};
 
 /// Most lines of a finding.
@@ -101,8 +101,8 @@ fn late_node<'a>(
 /// True if it lasted from the first failure to the last. Nodes are compared by ages, because their clocks may differ.
 fn covers(shortage: &Shortage, counters: &Counters, [first, last]: [f64; 2]) -> bool {
     let age = |time: &str| parse_time(time).map(|at| counters.age(at));
-    age(&shortage.since).is_some_and(|since| first <= since + SHORTAGE_NOTICED)
-        && age(&shortage.time).is_some_and(|end| end <= last + SHORTAGE_LINGERS)
+    age(&shortage.since).is_some_and(|since| first <= since + BEGAN_TOGETHER)
+        && age(&shortage.time).is_some_and(|end| end <= last + CLIENTS_STOPPED)
 }
 
 fn line(node: Node, shortage: &Shortage) -> Option<String> {
@@ -123,7 +123,7 @@ fn line(node: Node, shortage: &Shortage) -> Option<String> {
         clock(parse_time(&shortage.since)?, counters.now),
         parse_time(&shortage.time)?,
     );
-    let state = if counters.age(end) > SHORTAGE_LINGERS {
+    let state = if counters.age(end) > CLIENTS_STOPPED {
         format!(
             "was short of {what} from {since} until {}",
             clock(end, counters.now)

@@ -7,9 +7,9 @@ use tracer_model::text::{printable, wrap};
 
 use crate::causes::command::{Action, Command, Shell};
 use crate::causes::explanation::UNKNOWN;
+use crate::causes::path::{State, Step};
 use crate::locate::client::Client;
 use crate::locate::hop::Hop;
-use crate::locate::path::{State, Step};
 use crate::verdict::finding::{Finding, Weight};
 use crate::verdict::{Health, Verdict};
 use crate::words::{counted, list};

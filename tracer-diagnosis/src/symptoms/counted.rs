@@ -13,7 +13,7 @@ use tracer_model::{
 use super::flows::{by_server, is_dns_over_tcp, kind_of};
 use super::symptom::{Symptom, What};
 use crate::evidence::{Events, Evidence};
-use crate::thresholds::{THRASHING_ENTRIES, THRASHING_SHARE, ratio};
+use crate::thresholds::{ENOUGH_FOR_SHARE, THRASHING_SHARE, ratio};
 
 pub(super) fn symptoms<'a>(evidence: &'a Evidence) -> Vec<Symptom<'a>> {
     let results = [
@@ -68,7 +68,7 @@ fn of_kind<'a>(evidence: &'a Evidence, kind: FailureKind) -> Vec<Symptom<'a>> {
     if let FailureKind::Recreated(_) = kind {
         // Some entries are created again on every node.
         let thrashes = |of: &Episode| {
-            of.recent_failed >= THRASHING_ENTRIES
+            of.recent_failed >= ENOUGH_FOR_SHARE
                 && ratio(of.recent_failed, of.recent_attempts) >= THRASHING_SHARE
         };
         if !of_node.is_some_and(thrashes) {

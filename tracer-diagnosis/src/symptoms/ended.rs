@@ -14,8 +14,8 @@ use crate::evidence::idle::{Idle, idle_at_close, met_nothing};
 use crate::evidence::refusals::was_ending;
 use crate::evidence::{Events, Evidence, Failure};
 use crate::thresholds::{
-    CLOSED_TOGETHER, FAILED_WITHOUT_WAITING, FEW, FIRST_ANSWER, GOODBYE_WITHIN, PATTERN,
-    RESTART_GRACE, SERVER_CLOSES_ALL,
+    CLOSED_TOGETHER, FAILED_WITHOUT_WAITING, FEW, FIRST_ANSWER, PATTERN, RESTART_GRACE,
+    SERVER_CLOSES_ALL, UNDER_WAY,
 };
 
 /// The clients' events, one for each connection.
@@ -38,7 +38,7 @@ fn is_interrupted(event: &Failure) -> bool {
     } else {
         // A server that never answers may confirm a short message by closing.
         event.result == Some(Outcome::Closed)
-            && event.waited < Some(GOODBYE_WITHIN)
+            && event.waited < Some(UNDER_WAY)
             && dialogue.bytes_sent < Some(REQUEST)
     };
     event.is_interrupted
@@ -130,7 +130,7 @@ fn were_closed_together(evidence: &Evidence, events: &Events) -> bool {
         let before = of
             .circumstances
             .closed_seconds
-            .filter(|ago| *ago >= GOODBYE_WITHIN)?;
+            .filter(|ago| *ago >= UNDER_WAY)?;
         Some(evidence.counters.age(of.time) + before)
     };
     let ages: Option<Vec<f64>> = events.iter().map(age).collect();

@@ -24,7 +24,7 @@ use crate::evidence::cluster::{Cluster, Node};
 use crate::evidence::traffic::SIDECAR_PORTS;
 use crate::evidence::traffic::errors::{Errors, Problem, total};
 use crate::evidence::{Events, Failure, protocol_errors::ProtocolErrors};
-use crate::thresholds::{RESTART_GRACE, SAME_COUNT, is_most, ratio};
+use crate::thresholds::{NEARLY_ALL, RESTART_GRACE, is_most, ratio};
 
 /// The ports at which HTTPS is usual.
 const TLS_PORTS: [u16; 4] = [443, 6443, 8443, 9443];
@@ -119,7 +119,7 @@ impl<'a, 'p> Finder<'a, 'p> {
         places
             .sort_by_key(|of| Reverse(self.ports.get(*of).map(|port| total(&port.traffic.errors))));
         let port = places.first().and_then(|of| self.ports.get(*of));
-        let is_always = |answers: u64, count: u64| ratio(count, answers.max(1)) >= SAME_COUNT;
+        let is_always = |answers: u64, count: u64| ratio(count, answers.max(1)) >= NEARLY_ALL;
         // A port that gives other plain answers is a plain port, whatever its number.
         let is_usual = places
             .iter()

@@ -92,7 +92,10 @@ impl Case {
             Lookup("server"),
             Lookup("port_unreachable"),
         ];
-        let client = pick(random, &[Unknown, Ready, Unready, Initializing, StatefulSet]);
+        let client = pick(
+            random,
+            &[Unknown, Ready, Unready, Initializing, StatefulSet],
+        );
         let longest_wait = match client {
             StatefulSet => 300,
             Initializing => 120,
@@ -100,7 +103,10 @@ impl Case {
         };
         Self {
             kind: pick(random, &kinds),
-            peer: pick(random, &[Service, LocalPod, RemotePod, DeletedPod, Outside, OwnPod]),
+            peer: pick(
+                random,
+                &[Service, LocalPod, RemotePod, DeletedPod, Outside, OwnPod],
+            ),
             client,
             period: pick(random, &[1, 2, 5, 10, 15, 30, 50]),
             duration: longest_wait + pick(random, &[55, 120, 900]),
@@ -123,7 +129,11 @@ impl Case {
     }
 
     const fn port(&self) -> u16 {
-        if matches!(self.kind, Kind::Lookup(_)) { 53 } else { 80 }
+        if matches!(self.kind, Kind::Lookup(_)) {
+            53
+        } else {
+            80
+        }
     }
 
     const fn address(&self) -> &'static str {
@@ -149,7 +159,10 @@ impl Case {
     }
 
     fn event(&self, number: usize, second: u64) -> Failure {
-        let (port, to) = (30_000 + number, format!("{}:{}", self.address(), self.port()));
+        let (port, to) = (
+            30_000 + number,
+            format!("{}:{}", self.address(), self.port()),
+        );
         let peer = match self.peer {
             Peer::Service => json!({"service": "shop/api"}),
             Peer::RemotePod => json!({"pod": "shop/api", "node": "other"}),
@@ -164,11 +177,19 @@ impl Case {
             "side": "client", "protocol": "http", "requested": true, "bytes_sent": 120, "bytes_received": 0, "turns": 0, "answers": 0,
         });
         let parts = match self.kind {
-            Kind::Connect(result, waited) => vec![json!({"result": result, "waited_seconds": waited})],
-            Kind::Unanswered(waited, is_closed) => vec![request, json!({
-                "result": "unanswered", "ending": "given_up", "ended_by": "client", "waited_seconds": waited, "server_closed": is_closed,
-            })],
-            Kind::Dropped(result) => vec![request, json!({"result": result, "ending": result, "ended_by": "server"})],
+            Kind::Connect(result, waited) => {
+                vec![json!({"result": result, "waited_seconds": waited})]
+            }
+            Kind::Unanswered(waited, is_closed) => vec![
+                request,
+                json!({
+                    "result": "unanswered", "ending": "given_up", "ended_by": "client", "waited_seconds": waited, "server_closed": is_closed,
+                }),
+            ],
+            Kind::Dropped(result) => vec![
+                request,
+                json!({"result": result, "ending": result, "ended_by": "server"}),
+            ],
             Kind::Lookup(cause) => vec![json!({
                 "kind": "dns_failure", "server": to, "cause": cause, "client_port": port, "qname": "a.test",
             })],
@@ -182,7 +203,11 @@ impl Case {
     fn figures(&self) -> Figures {
         let (all, recent) = (self.failures().count() as u64, self.recent());
         // Lookups that work would have gone to a replacement.
-        let others = if self.is_busy && self.port() == 80 { 600 } else { 0 };
+        let others = if self.is_busy && self.port() == 80 {
+            600
+        } else {
+            0
+        };
         let (signal, cause) = match self.kind {
             Kind::Connect(result, _) => ("connect", result),
             Kind::Lookup(cause) => ("dns", cause),
@@ -221,12 +246,17 @@ impl Case {
             Kind::Dropped(result) => Some(result),
             _ => None,
         };
-        let failing = ending.map(|ending| flow("client", self.address(), 80, ending, self.recent()));
+        let failing =
+            ending.map(|ending| flow("client", self.address(), 80, ending, self.recent()));
         let working = [
             flow("client", "10.244.2.9", 5432, "answered", 600),
             flow("server", "10.244.2.3", 8080, "answered", 600),
         ];
-        working.into_iter().filter(|_| self.is_busy).chain(failing).collect()
+        working
+            .into_iter()
+            .filter(|_| self.is_busy)
+            .chain(failing)
+            .collect()
     }
 
     fn snapshot(&self, mut snapshot: Snapshot) -> Snapshot {
@@ -240,12 +270,16 @@ impl Case {
             figures: self.figures(),
         });
         if let Some(since) = self.gone_since() {
-            snapshot.vacant_addresses.insert(self.address().parse().unwrap(), since);
+            snapshot
+                .vacant_addresses
+                .insert(self.address().parse().unwrap(), since);
         }
         if self.client != Client::Unknown {
             let is_ready = matches!(self.client, Client::Ready | Client::StatefulSet);
             let service = (self.client == Client::StatefulSet).then_some("shop/cart");
-            snapshot.new_pods.push(parse(json!({"namespace": "shop", "pod": "cart", "since": created})));
+            snapshot.new_pods.push(parse(
+                json!({"namespace": "shop", "pod": "cart", "since": created}),
+            ));
             snapshot.node_facts.lifecycle.pods = parse(json!([{
                 "pod": "shop/cart", "addresses": ["10.244.1.2"], "created": created, "service": service, "ports": [80],
                 "initialized": (self.client != Client::Initializing).then_some(&created), "ready": is_ready.then_some(&created),
@@ -269,7 +303,9 @@ fn a_pod_whose_calls_to_a_peer_all_keep_failing_is_not_fine() {
         let snapshot = case.snapshot(empty.clone());
         let failures = case.failures().enumerate();
         let kept = failures.filter(|(_, second)| second + 3 * WINDOW > NOW);
-        let events: Vec<Failure> = kept.map(|(number, second)| case.event(number, second)).collect();
+        let events: Vec<Failure> = kept
+            .map(|(number, second)| case.event(number, second))
+            .collect();
         let verdict = judge(&snapshot, &events, snapshot.pods.first());
         if verdict.health == Health::Fine {
             let key = format!("{:?} {:?}", case.kind, super::causes(&verdict));

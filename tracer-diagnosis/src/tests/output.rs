@@ -6,10 +6,7 @@ use tracer_model::snapshot::{DeadEndpoint, Snapshot, Source};
 use tracer_model::facts::NetworkProcess;
 
 use super::*;
-use crate::{
-    locate::{hop::Hop, path::State},
-    render::text::text,
-};
+use crate::{causes::path::State, locate::hop::Hop, render::text::text};
 
 const NONE: &Value = &Value::Null;
 

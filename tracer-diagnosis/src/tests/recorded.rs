@@ -8,7 +8,12 @@ use tracer_model::snapshot::Snapshot;
 
 use super::*;
 use crate::causes::explanation::Certainty;
-use crate::{causes::ids, evidence::Failure, judge, locate::path::State, render::text::text};
+use crate::{
+    causes::{ids, path::State},
+    evidence::Failure,
+    judge,
+    render::text::text,
+};
 
 /// A recording of one node.
 pub(super) struct Recorded {

@@ -18,11 +18,7 @@ pub const SHORTEST_FORGOTTEN: f64 = 3.0;
 pub const IDLE_TOLERANCE: (f64, f64) = (0.03, 0.05);
 /// A server that ends closes all its connections within so many seconds. An idle timeout closes each at its own time.
 pub const SERVER_CLOSES_ALL: f64 = 0.25;
-/// What a client sends within so many seconds after the server has closed is a goodbye, as in TLS, and no request.
-pub const GOODBYE_WITHIN: f64 = 0.1;
-/// A connection that was idle for so many seconds before it failed was kept from an earlier call.
-pub const OLD_CONNECTION_IDLE: f64 = 1.0;
-/// A socket that is used so many seconds after it was connected is kept for more than one call.
+/// A socket that is used after a pause of so many seconds was kept from an earlier call.
 pub const SOCKET_KEPT: f64 = 1.0;
 /// An attempt that ends within so many seconds has not waited for an answer.
 pub const FAILED_WITHOUT_WAITING: f64 = 0.01;

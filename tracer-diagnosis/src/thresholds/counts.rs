@@ -13,6 +13,13 @@ pub const OUTAGE_SHARE: f64 = 0.05;
 /// Three or four failures during a rollout are few if they are less than this share of the client's connects. A client that
 /// seldom calls has a high share after one unlucky moment.
 pub const ROLLOUT_SHARE: f64 = 0.1;
+/// From this share on, a count is that of all calls. Two counts of the same calls have windows that differ by a few seconds, and
+/// random choice between two replicas seldom gives one so many.
+pub const NEARLY_ALL: f64 = 0.9;
+/// A share means something from so many answers or entries on. A quiet node reaches any share with one or two.
+pub const ENOUGH_FOR_SHARE: u64 = 20;
+/// So many failures stand for all: the latest for their pace, and those that the agent has looked up for their cause.
+pub const SAMPLE: usize = 10;
 /// The standard deviations for a confidence of 95 %, with which two groups of calls are compared.
 pub const CONFIDENCE_Z: f64 = 1.96;
 /// A client that fails at so many ports of one host looks for open ones. An application calls a few.

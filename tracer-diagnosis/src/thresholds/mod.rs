@@ -2,7 +2,6 @@
 //!
 //! Facts of a protocol, such as ports, and limits of what is displayed stay next to the code that uses them.
 
-mod changes;
 mod connections;
 mod counts;
 mod names;
@@ -13,7 +12,6 @@ mod traces;
 mod traffic;
 mod work;
 
-pub use changes::*;
 pub use connections::*;
 pub use counts::*;
 pub use names::*;

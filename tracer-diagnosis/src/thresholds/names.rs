@@ -18,12 +18,8 @@ pub const MANY_MISSING_NAMES: u64 = 100;
 pub const DNS_LOOP_ROUNDS: Duration = Duration::from_millis(300);
 /// Seconds within which a prompt DNS server answers. The kernel's programs count slow answers by the same limit.
 pub const PROMPT_ANSWER: f64 = PROMPT_NS as f64 / 1e9;
-/// A node knows within so many seconds that a DNS server was slow. Until then, the lack of that fact proves nothing.
-pub const SLOW_SERVER_NOTICED: f64 = 3.0;
 /// If new lookups reach the failing backend too, the chance that this many for each other backend all miss it is below 2 %.
 pub const NEW_LOOKUPS_PER_BACKEND: usize = 6;
-/// An answer within so many seconds after the first failure may belong to a query from before it.
-pub const ANSWER_UNDER_WAY: f64 = 0.1;
 /// A DNS server answers from its cache and for the cluster's own names, so its clients wait only if at least this share of
 /// its own lookups fails.
 pub const UPSTREAM_SILENT_SHARE: f64 = 0.5;

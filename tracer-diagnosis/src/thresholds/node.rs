@@ -6,8 +6,6 @@ pub const CONNTRACK_NEARLY_FULL: f64 = 0.95;
 pub const CONNTRACK_LARGE_HOLDER: f64 = 0.2;
 /// A table thrashes if at least this share of its new entries had been evicted just before. Some always return by chance.
 pub const THRASHING_SHARE: f64 = 0.05;
-/// The least number of such entries in the window. A quiet node reaches the share with one or two.
-pub const THRASHING_ENTRIES: u64 = 20;
 /// A neighbour table that was full is reported for so many seconds, because the next burst fills it again.
 pub const NEIGHBOURS_FULL_REMEMBERED: f64 = 3600.0;
 /// Below this share of the limit there is no pressure, unless the table will be full within [`NEIGHBOURS_FULL_SOON`].
@@ -16,22 +14,11 @@ pub const NEIGHBOURS_CALM_SHARE: f64 = 0.6;
 pub const NEIGHBOURS_FULL_SOON: f64 = 600.0;
 /// A table is full when it refuses. If it never held this share of its present limit, the limit has been raised since.
 pub const NEIGHBOUR_LIMIT_RAISED: f64 = 0.7;
-/// A deletion of routes is mentioned if failures begin within so many seconds after it. Some clients call once a minute.
-pub const ROUTE_DELETED_BEFORE: f64 = 60.0;
-/// A deleted route fails the next call. If the kernel finds no route only later than so many seconds, another one is missing.
-pub const ROUTE_MISSED_WITHIN: f64 = 10.0;
 /// A closed socket sends at most so many packets. Rules against invalid packets drop them, which harms nobody.
 pub const CLOSING_PACKETS: usize = 10;
-/// A firewall reloads its rules within so many seconds. Drops that last longer come from a rule that stays.
-pub const FIREWALL_RELOAD: f64 = 5.0;
 /// A firewall that still rejects a client's calls sends it an error at least once in so many seconds. It may limit the rate
 /// of its errors.
 pub const REJECTION_PAUSE: f64 = 10.0;
-/// So many packets whose source port has a known holder explain the others too. The agent does not look up all.
-pub const KNOWN_PORT_HOLDERS: usize = 10;
-/// The agent notices within so many seconds that an address has another MAC address, so failures may seem to begin that much
-/// earlier.
-pub const MAC_CHANGE_NOTICED: f64 = 2.0;
 /// Failures that begin more seconds after the change of a MAC address have another cause.
 pub const MAC_CHANGE_EFFECT: f64 = 30.0;
 /// A tunnel is silent after so many seconds in which it sends and receives nothing. Answers to a shorter burst may be on
@@ -39,10 +26,3 @@ pub const MAC_CHANGE_EFFECT: f64 = 30.0;
 pub const TUNNEL_SILENT: f64 = 2.0;
 /// The ages of calls and of a device's counters are rounded by up to so many seconds.
 pub const TUNNEL_AGE_ROUNDING: f64 = 1.5;
-/// A shortage is measured every 5 s, and its node may answer later than the client's. So failures may seem to begin so many
-/// seconds before it.
-pub const SHORTAGE_NOTICED: f64 = 10.0;
-/// Calls may fail for so many seconds after a shortage was last measured: until the next measurement, and then their timeouts.
-pub const SHORTAGE_LINGERS: f64 = 20.0;
-/// After a pause, the agent answers the requests that have waited within so many seconds.
-pub const AGENT_CATCHES_UP: f64 = 3.0;

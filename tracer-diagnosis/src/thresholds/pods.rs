@@ -2,8 +2,8 @@
 
 /// Fewer refusals than this by one pod may be normal: a restart or a rollout causes some.
 pub const ROUTINE_REFUSALS: u64 = 20;
-/// Seconds that a server gets to listen again, and the agent to notice the end of its pod. Refusals or resets that end within
-/// them may come from a single restart.
+/// Seconds that a server gets to listen again, a firewall to reload its rules, and the agent to notice the end of a pod. Failures
+/// that end within them may come from a single restart.
 pub const RESTART_GRACE: f64 = 5.0;
 /// A server that starts or restarts refuses connections for up to so many seconds. Longer refusals are an outage.
 pub const LONGEST_RESTART: f64 = 30.0;
@@ -13,15 +13,13 @@ pub const TERMINATION_GRACE: f64 = 30.0;
 pub const CLIENTS_NOTICE_END: f64 = 3.0;
 /// A node learns within so many seconds that a pod has left a Service. Until then, a few packets to it are normal.
 pub const NODE_FOLLOWS_ENDPOINTS: f64 = 10.0;
-/// Seconds without a refusal that end a burst. Clients that retry do so sooner.
+/// Failures within so many seconds of each other are one burst. Clients that retry do so sooner.
 pub const BURST_PAUSE: f64 = 2.0;
 /// Seconds without a refusal that end a series. Probes come every 10 s by default, and some every 30 s.
 pub const SERIES_PAUSE: f64 = 35.0;
 /// Seconds for which a pod may refuse probes, unless its startup probes allow more. Just under a minute, so that the seventh
 /// of probes that come every 10 s exceeds it.
 pub const STARTUP_REFUSALS: f64 = 59.0;
-/// A new pod is probed within so many seconds. It may wait for its own port for as long again before that is a failure.
-pub const NEW_POD_PROBED: f64 = 30.0;
 /// A monitor calls at most once in so many seconds: once a second, with some jitter. Faster calls are an application's work.
 pub const MONITOR_PAUSE: f64 = 0.9;
 /// A few calls at a fixed period of so many seconds or more are a monitor's: 10 s, with some jitter. A person retries sooner.
@@ -32,9 +30,6 @@ pub const KUBELET_PROBE_PAUSE: f64 = 0.2;
 pub const OWN_PORT_POLL_PAUSE: f64 = 0.05;
 /// Three quarters of a monitor's probes come within this share of its period. An application's calls are less regular.
 pub const PROBE_JITTER: f64 = 0.15;
-/// A port that was closed longer ago than so many seconds is no reason if the pod listens on others: it has worked without it
-/// since.
-pub const PORT_CLOSED_LATELY: f64 = 600.0;
 /// Seconds for which a client may redial the address of a deleted pod. DNS keeps the address for 30 s, and gRPC asks again only
 /// after another 30 s.
 pub const REDIALS_END: f64 = 65.0;

@@ -10,8 +10,9 @@ pub const EVENT_DELAY: f64 = 3.0;
 pub const EVENTS_AFTER_SNAPSHOT: f64 = 10.0;
 /// The events of a call and of its packet are at most so many seconds apart from what they describe.
 pub const CALL_TO_PACKET: f64 = 2.0;
-/// The first reading of the counters comes within so many seconds of the agent's start.
-pub const FIRST_READING: f64 = 3.0;
+/// The agent reads a counter, a fact or a change within so many seconds, also after its start or a pause. Until then, the lack of
+/// that evidence proves nothing, and its effects may seem to come first.
+pub const AGENT_NOTICES: f64 = 3.0;
 /// The agent learns of all existing pods within so many seconds of its start. A pod that appears later is new.
 pub const FIRST_POD_LIST: f64 = 1.0;
 /// The agent reads its facts again within so many seconds while something fails.
@@ -23,8 +24,8 @@ pub const NODES_ASKED_WITHIN: f64 = 30.0;
 /// Observations whose times differ by more seconds were made at different times, or by clocks that differ. It leaves a margin
 /// over [`NODES_ASKED_WITHIN`].
 pub const OBSERVED_TOGETHER: f64 = 45.0;
-/// Failures that begin within so many seconds began together. Clients call at different times, and wait up to 5 s for an
-/// answer.
+/// Failures, and the states behind them, that begin within so many seconds began together. Clients call at different times and wait
+/// up to 5 s for an answer, and a shortage is measured every 5 s.
 pub const BEGAN_TOGETHER: f64 = 10.0;
 /// Failures are over after at least so many seconds without one. Most clients have tried again by then.
 pub const OVER_AFTER: f64 = 5.0;
@@ -35,15 +36,19 @@ pub const CLIENTS_STOPPED: f64 = 20.0;
 pub const PAUSE_VARIES: f64 = 1.25;
 /// A fault that comes in bursts is over after so many seconds without one, so that a repair shows within half a minute.
 pub const LONGEST_FLAP: f64 = 25.0;
-/// So many of the last failures show how often they come. Older ones may have come at another pace.
-pub const PACE_SAMPLE: usize = 10;
 /// An effect begins within so many seconds of its cause. A readiness probe with the defaults takes 30 s, and the timeouts of
 /// the calls add to that.
 pub const EFFECT_FOLLOWS: f64 = 90.0;
 /// A cause may seem to begin so many seconds after its effect, because a server notices a stall later than its clients do.
 pub const CAUSE_LAGS: f64 = 15.0;
-/// Pods that were created within so many seconds are of the same age. The replicas of one step of a rollout start that close
-/// together.
-pub const SAME_POD_AGE: f64 = 30.0;
-/// Failures that go on for so many seconds are in several readings of the counters, and so have a share of their own time.
-pub const LONGER_THAN_BURST: f64 = 2.0;
+/// A pod is new for so many seconds: it gets its first probe, and the other replicas of the same step of a rollout start.
+pub const NEW_POD: f64 = 30.0;
+/// A message within so many seconds after a close or a failure was already under way, or is only the reaction to it.
+pub const UNDER_WAY: f64 = 0.1;
+/// A fault may begin this long after a change, plus the time that its calls wait. A readiness probe takes 30 s by default, and some
+/// clients call once a minute.
+pub const CHANGE_PRECEDES: f64 = 60.0;
+/// The same after the start of a rollout, which pulls images and replaces its pods one by one.
+pub const ROLLOUT_PRECEDES: f64 = 300.0;
+/// Kubernetes marks a node as not ready 40 to 55 s after its last heartbeat.
+pub const NOT_READY_LAGS: f64 = 60.0;

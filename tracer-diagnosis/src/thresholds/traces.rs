@@ -8,8 +8,6 @@ pub const SLOW_TRANSIT_ROUNDS: u32 = 3;
 pub const LONGEST_QUEUE: f64 = 3.4;
 /// A trace can stop once so many packets were lost at one place, and none got through. One alone may be chance.
 pub const ALL_LOST: u64 = 2;
-/// The same if others get through, so that the share means something.
-pub const SOME_LOST: u64 = 5;
 /// A trace can stop once so many packets got through, and none was lost. A loss of 5 % would show in 99 of 100 such traces.
 pub const NONE_LOST: u64 = 90;
 /// TCP hides a smaller share of lost segments, so it explains no failure if their retransmissions arrive.
@@ -18,8 +16,6 @@ pub const HARMFUL_LOSS: f64 = 0.05;
 pub const SMALL_PACKET: u16 = 576;
 /// A question reuses a trace that ended so many seconds ago.
 pub const TRACE_REUSED: f64 = 3.0;
-/// The agent traces calls that have been failing for so long.
-pub const TRACE_AFTER: f64 = 5.0;
 /// Most pairs of a client and a server in a trace. Others with the same fault share the result.
 pub const TRACED_CALLS: usize = 8;
 /// Most nodes of a trace.
@@ -28,5 +24,3 @@ pub const TRACED_NODES: usize = 12;
 pub const RESENT_PACKETS: u64 = 10;
 /// With so many packets a second, a client may fill the path itself. TCP finds its rate by causing losses.
 pub const BULK_PACKETS: f64 = 2000.0;
-/// Most traced calls with which the others are compared. It bounds the work for thousands of nodes.
-pub const SHARED_TRACES: usize = 64;

@@ -11,16 +11,8 @@ pub const FOLLOWED_PODS: usize = 100;
 pub const CALLS_PER_ANSWER: f64 = 0.25;
 /// With more failures than this for each answer, a loop in the background makes the calls. Retries and search lists make fewer.
 pub const MOST_CALLS_PER_ANSWER: f64 = 10.0;
-/// A request that needs a call which times out waits as long as that, or at least so many seconds.
-pub const SHORTEST_REQUEST_TIMEOUT: f64 = 1.0;
-/// Failures that go on for so many seconds have a rate. A shorter burst may be one run of a periodic job.
+/// Failures that go on for so many seconds have a rate, and are worth a trace. A shorter burst may be one run of a periodic job.
 pub const STEADY_FAILURES: f64 = 5.0;
-/// Two counts are of the same calls if the smaller is this share of the larger. Their windows differ by a few seconds.
-pub const SAME_COUNT: f64 = 0.9;
-/// Replicas are compared from so many answers on.
-pub const COMPARED_ANSWERS: u64 = 20;
-/// A replica gets all the load if it gives this share of the answers. Random choice between two seldom does that.
-pub const ALL_THE_LOAD: f64 = 0.9;
 /// A replica is slow if it takes so many times as long as the others, and so many seconds longer: times are rounded to 10 ms.
 pub const SLOW_REPLICA: (f64, f64) = (5.0, 0.05);
 /// The loss between two nodes is judged from so many packets on.
@@ -29,7 +21,7 @@ pub const COMPARED_LINK_PACKETS: u64 = 100;
 pub const LOSSY_SHARE: f64 = 0.02;
 /// It is clean below this share. TCP also resends a packet whose acknowledgement is only late.
 pub const CLEAN_SHARE: f64 = 0.005;
-/// A container that runs again is mentioned for so many seconds after its exit. Kubernetes resets its back-off after that time.
+/// The end of a container or a listener is recent for so many seconds. Kubernetes resets a container's back-off after that time.
 pub const RECENT_EXIT: f64 = 600.0;
 
 /// Answers that take this long on average, in seconds, may delay their client. It is twice the coarsest tick of the kernel.

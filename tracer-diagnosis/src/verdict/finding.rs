@@ -11,10 +11,10 @@ use tracer_model::{rule::Rule, trace::Direction};
 
 use crate::causes::command::Command;
 use crate::causes::explanation::{Certainty, UNKNOWN};
+use crate::causes::path::Step;
 pub use crate::link::fault::Weight;
 use crate::locate::client::Client;
 use crate::locate::hop::Hop;
-use crate::locate::path::Step;
 use crate::words::rfc3339;
 
 /// One fault.

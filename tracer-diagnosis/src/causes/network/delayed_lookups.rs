@@ -2,7 +2,7 @@
 
 use super::bad_path::DELAY;
 use crate::causes::prelude::*;
-use crate::thresholds::{PATTERN, PROMPT_ANSWER, SLOW_SERVER_NOTICED};
+use crate::thresholds::{AGENT_NOTICES, PATTERN, PROMPT_ANSWER};
 
 pub const CAUSE: Cause = Cause {
     ids: &[DELAY],
@@ -14,7 +14,7 @@ fn are_answers_late(evidence: &Evidence, symptom: &Symptom) -> bool {
     let is_late = |of: &&&Failure| {
         !of.over_tcp
             && of.waited >= Some(2.0 * PROMPT_ANSWER)
-            && evidence.counters.age(of.time) >= SLOW_SERVER_NOTICED
+            && evidence.counters.age(of.time) >= AGENT_NOTICES
     };
     // Behind a Service, the server may have a port at which its answers are not timed.
     let ports = [symptom.called, symptom.server].map(|at| at.map(|at| at.port()));

@@ -3,7 +3,7 @@
 use crate::causes::prelude::*;
 use crate::causes::server_pod::resets::UNKNOWN_CONNECTION;
 use crate::evidence::idle::Idle;
-use crate::thresholds::GOODBYE_WITHIN;
+use crate::thresholds::UNDER_WAY;
 use crate::words::{seconds, span};
 
 const TIMEOUT: &str = "server-idle-timeout";
@@ -47,9 +47,9 @@ fn timeout(case: &Case, idle: f64) -> Description {
         },
         case.tense("are", "were"),
     );
-    let requests = if main.mostly(|of| {
-        of.circumstances.crossed || of.circumstances.closed_seconds < Some(GOODBYE_WITHIN)
-    }) {
+    let requests = if main
+        .mostly(|of| of.circumstances.crossed || of.circumstances.closed_seconds < Some(UNDER_WAY))
+    {
         format!(
             "requests that {were} sent at that moment {} the close",
             case.tense("cross", "crossed")

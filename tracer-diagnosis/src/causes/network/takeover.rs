@@ -6,7 +6,7 @@ use crate::causes::client_pod::duplicate_address::ID;
 use crate::causes::explanation::PORT_CLOSED;
 use crate::causes::prelude::*;
 use crate::causes::server_pod::resets;
-use crate::thresholds::{MAC_CHANGE_EFFECT, MAC_CHANGE_NOTICED, PATTERN, SKEW};
+use crate::thresholds::{AGENT_NOTICES, MAC_CHANGE_EFFECT, PATTERN, SKEW};
 use crate::words::{parse_time, seconds_between};
 
 pub const CAUSE: Cause = Cause {
@@ -41,8 +41,7 @@ fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanat
         .iter()
         .filter(|of| seconds_between(changed, of.time) - waited(of) > SKEW);
     // Connections to the first host end in a failover too.
-    let follows =
-        symptom.is_call() && began > -MAC_CHANGE_NOTICED && later.count() >= PATTERN as u64;
+    let follows = symptom.is_call() && began > -AGENT_NOTICES && later.count() >= PATTERN as u64;
     let alternates = takeover.changes as usize >= PATTERN;
     let is_pod = symptom
         .peer()

@@ -9,7 +9,7 @@ use tracer_model::{
 };
 
 use crate::causes::prelude::*;
-use crate::thresholds::{CLOSING_PACKETS, FIREWALL_RELOAD};
+use crate::thresholds::{CLOSING_PACKETS, RESTART_GRACE};
 use crate::words::argument;
 
 const ID: &str = "firewall-rule";
@@ -77,7 +77,7 @@ fn cuts_off_api_server(evidence: &Evidence, symptom: &Symptom) -> bool {
         }
     }
     connections.values().any(|packets| {
-        packets.total_until_last() > CLOSING_PACKETS as u64 && packets.duration() >= FIREWALL_RELOAD
+        packets.total_until_last() > CLOSING_PACKETS as u64 && packets.duration() >= RESTART_GRACE
     })
 }
 

@@ -4,7 +4,7 @@ use tracer_model::facts::RouteDeletion;
 
 use crate::causes::prelude::*;
 use crate::evidence::drop_reasons::NO_ROUTE;
-use crate::thresholds::{FEW, ROUTE_DELETED_BEFORE, ROUTE_MISSED_WITHIN};
+use crate::thresholds::{BEGAN_TOGETHER, CHANGE_PRECEDES, FEW};
 use crate::words::{counted, list, parse_time, seconds_between, span};
 use tracer_model::event::Signal;
 
@@ -33,7 +33,7 @@ fn deletion<'a>(evidence: &Evidence<'a>, symptom: &Symptom) -> Option<(&'a Route
         .filter(concerns);
     let delays =
         deletions.filter_map(|of| Some((of, seconds_between(parse_time(&of.time)?, began))));
-    let recent = delays.filter(|(_, delay)| (0.0..=ROUTE_DELETED_BEFORE).contains(delay));
+    let recent = delays.filter(|(_, delay)| (0.0..=CHANGE_PRECEDES).contains(delay));
     recent.min_by_key(|(of, _)| !names_end(of, symptom))
 }
 
@@ -68,7 +68,7 @@ fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanat
         .and_then(|of| of.waited)
         .unwrap_or_default();
     let misses_route =
-        symptom.is_dropped(&DropReason::IpOutnoroutes) && delay - waited <= ROUTE_MISSED_WITHIN;
+        symptom.is_dropped(&DropReason::IpOutnoroutes) && delay - waited <= BEGAN_TOGETHER;
     let is_named = names_end(deletion, symptom);
     let failed =
         [Signal::Dns, Signal::Connect].map(|signal| evidence.counters.totals(None, signal).0);

@@ -4,7 +4,7 @@ use crate::causes::prelude::*;
 use std::collections::HashSet;
 
 use crate::evidence::drop_reasons::KERNEL_DROP;
-use crate::thresholds::KNOWN_PORT_HOLDERS;
+use crate::thresholds::SAMPLE;
 use crate::words::counted;
 
 const TAKEN: &str = "snat-ports-exhausted";
@@ -27,8 +27,7 @@ fn explain<'a>(_: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanation<'a>
         .count();
     let (masqueraded, held) = (masqueraded.count(), held.count());
     let is_masqueraded = is_most(masqueraded, packets.total());
-    let has_holders =
-        is_masqueraded && (is_most(held, masqueraded) || held >= KNOWN_PORT_HOLDERS as u64);
+    let has_holders = is_masqueraded && (is_most(held, masqueraded) || held >= SAMPLE as u64);
     // Otherwise a rule drops them. Only a lookup shows by itself that its entry could not be inserted.
     if !has_holders && !symptom.is_dropped(&DropReason::ConntrackInsertFailed) {
         return None;

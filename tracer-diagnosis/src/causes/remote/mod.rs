@@ -16,10 +16,10 @@ use crate::causes::choose::choose;
 use crate::causes::diagnoses::{Diagnoses, Seen};
 use crate::causes::explanation::Certainty;
 use crate::causes::prelude::*;
+use crate::causes::veto::is_possible;
 use crate::evidence::cluster::{Cluster, Node};
 use crate::link::fault::{Scale, faults};
 use crate::locate::calls::Calls;
-use crate::locate::path::is_possible;
 use crate::locate::witness::{Fit, Witnesses};
 
 /// The failed calls of one client, and their best explanation so far.

@@ -14,7 +14,7 @@ use crate::causes::server_pod::{
 use crate::evidence::cluster::Cluster;
 use crate::evidence::failure::median_wait;
 use crate::evidence::traffic::SIDECAR_PORTS;
-use crate::thresholds::{SAME_COUNT, SHORTEST_REQUEST_TIMEOUT, ratio};
+use crate::thresholds::{NEARLY_ALL, SHORTEST_TIMEOUT, ratio};
 use crate::words::counted;
 
 pub(super) fn explain<'a>(cluster: &Cluster<'a>, flow: &Flow<'a>) -> Option<Explanation<'a>> {
@@ -72,12 +72,12 @@ pub(super) fn explain<'a>(cluster: &Cluster<'a>, flow: &Flow<'a>) -> Option<Expl
         .reduce(u64::saturating_add);
     let lost = received.map_or(0, |received| seen.answers.saturating_sub(received));
     // An answer that leaves after the client has given up does not arrive either.
-    let waited = median_wait(symptom.events.iter().copied()).unwrap_or(SHORTEST_REQUEST_TIMEOUT);
+    let waited = median_wait(symptom.events.iter().copied()).unwrap_or(SHORTEST_TIMEOUT);
     let is_in_time = seen
         .answer_seconds
         .is_some_and(|mean| mean < ratio(lost, seen.answers) * waited / 2.0);
     let are_lost =
-        !is_sidecar && is_in_time && covers(lost) && ratio(lost, seen.answers) > 1.0 - SAME_COUNT;
+        !is_sidecar && is_in_time && covers(lost) && ratio(lost, seen.answers) > 1.0 - NEARLY_ALL;
     let (hop, how, why, unknown) = match (covers(unanswered), are_lost) {
         (true, false) if symptom.rule == Rule::ConnectionsUnanswered => (
             Some(Hop::ServerPod),

@@ -5,7 +5,7 @@ use tracer_common::{ending::Ending, protocol::Protocol};
 use super::closes::{blame, server};
 use super::lost_requests::{LostRequests, Stage, local_closer};
 use crate::causes::prelude::*;
-use crate::thresholds::{FEW, SAME_COUNT, ratio};
+use crate::thresholds::{FEW, NEARLY_ALL, ratio};
 use crate::words::{count, counted};
 
 const ID: &str = "closes-after-each-answer";
@@ -31,7 +31,7 @@ fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanat
         || !has_served
         || !closes_anyway
         || ended < FEW
-        || ratio(traffic.ended_by_server, ended) < SAME_COUNT
+        || ratio(traffic.ended_by_server, ended) < NEARLY_ALL
         || traffic.answers > traffic.connections().saturating_add(1)
     {
         return None;

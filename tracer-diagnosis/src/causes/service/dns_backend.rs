@@ -12,7 +12,7 @@ use crate::causes::name::server_error;
 use crate::causes::network::next_hop;
 use crate::causes::prelude::*;
 use crate::evidence::drop_reasons::NO_ROUTE;
-use crate::thresholds::{ANSWER_UNDER_WAY, FEW, NEW_LOOKUPS_PER_BACKEND, PATTERN};
+use crate::thresholds::{FEW, NEW_LOOKUPS_PER_BACKEND, PATTERN, UNDER_WAY};
 use crate::words::{list, parse_time, seconds_between};
 
 const REPLICA: &str = "dns-replica-fails";
@@ -65,7 +65,7 @@ impl<'a> Backend<'a> {
         {
             let times = fact.times.iter().filter_map(|time| parse_time(time));
             let answered = times
-                .filter(|time| seconds_between(began, *time) > ANSWER_UNDER_WAY)
+                .filter(|time| seconds_between(began, *time) > UNDER_WAY)
                 .count();
             let failed = failing
                 .get(&(service, fact.backend))

@@ -9,7 +9,7 @@ use super::fate::{Fate, Fates};
 use super::journey::{self, Journey, Stop};
 use super::place::{End, Place};
 use crate::thresholds::{
-    ALL_LOST, HARMFUL_LOSS, LONGEST_QUEUE, NONE_LOST, SMALL_PACKET, SOME_LOST, ratio,
+    ALL_LOST, FEW, HARMFUL_LOSS, LONGEST_QUEUE, NONE_LOST, SMALL_PACKET, ratio,
 };
 
 /// Packets of one kind and direction that end at one place.
@@ -149,7 +149,7 @@ impl<'a> Traced<'a> {
     pub fn is_conclusive(&self) -> bool {
         match &self.loss {
             Some(loss) if loss.sizes.is_some() || loss.lost == loss.sent => loss.lost >= ALL_LOST,
-            Some(loss) => loss.lost >= SOME_LOST,
+            Some(loss) => loss.lost >= FEW,
             None => self.own.message.is_some() || self.arrived >= NONE_LOST && self.undecided == 0,
         }
     }

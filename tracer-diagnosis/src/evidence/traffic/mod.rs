@@ -28,7 +28,7 @@ use tracer_model::{
     snapshot::Snapshot,
 };
 
-use crate::thresholds::{SAME_COUNT, ratio};
+use crate::thresholds::{NEARLY_ALL, ratio};
 
 /// The ports to which Istio and Linkerd redirect a pod's incoming connections.
 pub const SIDECAR_PORTS: [u16; 2] = [15_006, 4143];
@@ -182,7 +182,7 @@ impl<'a> Connections<'a> {
         flow.side == Side::Server
             && !self.pods.contains_key(&flow.address)
             && (self.node_at(flow.address)).is_none_or(|at| Some(at) == self.node_of(&flow.pod))
-            && probes.is_some_and(|made| ratio(calls.min(*made), calls.max(*made)) >= SAME_COUNT)
+            && probes.is_some_and(|made| ratio(calls.min(*made), calls.max(*made)) >= NEARLY_ALL)
     }
 
     /// The pods that are asked for and known to exist. Empty unless the question is about pods or a Service.

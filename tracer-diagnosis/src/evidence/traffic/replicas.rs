@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use tracer_model::flow::Traffic;
 
 use super::Connections;
-use crate::thresholds::{ALL_THE_LOAD, COMPARED_ANSWERS, FEW, SLOW_REPLICA, ratio};
+use crate::thresholds::{ENOUGH_FOR_SHARE, FEW, NEARLY_ALL, SLOW_REPLICA, ratio};
 
 /// How a replica differs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -72,14 +72,14 @@ fn outlier<'a>(
         .sum();
     let all = own.answers.saturating_add(others.answers);
     let differs = match difference {
-        Difference::Load => ratio(own.answers, all) >= ALL_THE_LOAD,
+        Difference::Load => ratio(own.answers, all) >= NEARLY_ALL,
         Difference::Time => {
             let usual = others.answer_seconds?;
             own.answers.min(others.answers) >= FEW
                 && figure(own) >= (SLOW_REPLICA.0 * usual).max(usual + SLOW_REPLICA.1)
         }
     };
-    (differs && served.len() > 1 && all >= COMPARED_ANSWERS).then(|| Outlier {
+    (differs && served.len() > 1 && all >= ENOUGH_FOR_SHARE).then(|| Outlier {
         pod,
         service,
         difference,

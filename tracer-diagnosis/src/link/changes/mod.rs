@@ -13,7 +13,7 @@ use crate::causes::diagnoses::Seen;
 use crate::causes::explanation::{Blame, Certainty};
 use crate::evidence::cluster::{Cluster, Node};
 use crate::thresholds::{
-    CHANGE_LAGS, CHANGE_PRECEDES, COMPARED_PATHS, FIRST_READING, NOT_READY_LAGS, ROLLOUT_PRECEDES,
+    AGENT_NOTICES, CHANGE_PRECEDES, MOST_CANDIDATES, NOT_READY_LAGS, ROLLOUT_PRECEDES,
 };
 use crate::words::{parse_time, seconds_between};
 
@@ -40,7 +40,7 @@ pub fn before<'a>(
     since: SystemTime,
 ) -> Vec<Before<'a>> {
     let faulty = seen.filter(|(_, of)| of.cause.blame > Blame::Undecided);
-    let paths: Vec<Path> = (faulty.take(COMPARED_PATHS))
+    let paths: Vec<Path> = (faulty.take(MOST_CANDIDATES))
         .map(|(node, seen)| Path::of(node, seen, cluster))
         .collect();
     let mut nodes = BTreeMap::new();
@@ -59,7 +59,7 @@ pub fn before<'a>(
         .iter()
         .filter_map(|of| parse_time(of.node.evidence.counters.snapshot.watched_since()));
     let blind_until = starts
-        .filter(|at| seconds_between(*at, since).abs() < FIRST_READING)
+        .filter(|at| seconds_between(*at, since).abs() < AGENT_NOTICES)
         .max();
 
     let mut found = Vec::new();
@@ -113,9 +113,9 @@ pub fn before<'a>(
 /// The time at which it happened shortly before `since`.
 fn time_before(change: &Change, since: SystemTime, waited: f64) -> Option<SystemTime> {
     let (lag, lead) = match (&change.object, change.action) {
-        (Object::Workload { .. }, Action::Changed) => (CHANGE_LAGS, ROLLOUT_PRECEDES),
+        (Object::Workload { .. }, Action::Changed) => (AGENT_NOTICES, ROLLOUT_PRECEDES),
         (Object::Node { .. }, Action::Down) => (NOT_READY_LAGS, CHANGE_PRECEDES),
-        _ => (CHANGE_LAGS, CHANGE_PRECEDES),
+        _ => (AGENT_NOTICES, CHANGE_PRECEDES),
     };
     let times = std::iter::once(&change.time).chain(&change.again);
     let times: Vec<SystemTime> = times.filter_map(|of| parse_time(of)).collect();

@@ -6,9 +6,7 @@ use tracer_model::event::{FailureKind, Signal};
 use super::Fault;
 use crate::evidence::{Events, counters::Counters, failure::median_wait};
 use crate::symptoms::{Symptom, What};
-use crate::thresholds::{
-    CLIENTS_STOPPED, LONGEST_FLAP, OVER_AFTER, PACE_SAMPLE, PATTERN, PAUSE_VARIES,
-};
+use crate::thresholds::{CLIENTS_STOPPED, LONGEST_FLAP, OVER_AFTER, PATTERN, PAUSE_VARIES, SAMPLE};
 use crate::words::parse_time;
 
 impl Fault<'_> {
@@ -24,10 +22,10 @@ impl Fault<'_> {
         };
         let events = self
             .symptoms()
-            .flat_map(|of| of.events.iter().rev().take(PACE_SAMPLE))
+            .flat_map(|of| of.events.iter().rev().take(SAMPLE))
             .copied();
         let latest = events.clone().collect::<Events>().sorted();
-        let gaps = latest.pauses().into_iter().rev().take(PACE_SAMPLE);
+        let gaps = latest.pauses().into_iter().rev().take(SAMPLE);
         let gap = gaps.fold(0.0, f64::max);
         let pace = (2.0 * gap)
             .clamp(OVER_AFTER, CLIENTS_STOPPED)

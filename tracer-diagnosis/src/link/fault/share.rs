@@ -6,7 +6,7 @@ use tracer_model::{event::Signal, snapshot::Episode};
 
 use crate::evidence::counters::Counters;
 use crate::symptoms::Symptom;
-use crate::thresholds::{LONGER_THAN_BURST, SKEW};
+use crate::thresholds::{BURST_PAUSE, SKEW};
 use crate::words::{parse_time, seconds_between};
 
 /// The attempts in the window since the first failure of these symptoms, which are all that one pod and signal have in a fault.
@@ -42,7 +42,7 @@ pub fn attempts_since_first_failure(
     // Calls are counted when they end. Of one burst, those that fail may all end after the others.
     if !episodes
         .clone()
-        .any(|of| own(of) > 0 && is_after(&of.last, LONGER_THAN_BURST))
+        .any(|of| own(of) > 0 && is_after(&of.last, BURST_PAUSE))
     {
         return None;
     }

@@ -13,7 +13,7 @@ use crate::causes::diagnoses::Seen;
 use crate::causes::explanation::{Blame, Object};
 use crate::locate::hop::Hop;
 use crate::symptoms::Symptom;
-use crate::thresholds::CHANGE_LAGS;
+use crate::thresholds::AGENT_NOTICES;
 use crate::words::{parse_time, seconds_between};
 
 impl Incident<'_> {
@@ -38,7 +38,7 @@ impl Incident<'_> {
         // `None` is the least: one symptom without a new object keeps the start.
         let created = seen.map(|of| created(directory, of, servers)).min()?;
         let created = created.max(self.asked_pod_recreated(scope))?;
-        (seconds_between(start, created) > CHANGE_LAGS).then_some(created)
+        (seconds_between(start, created) > AGENT_NOTICES).then_some(created)
     }
 
     /// The creation of the pod that is asked for, if these are its own failures, and an earlier pod may have had its name.

@@ -10,7 +10,7 @@ use super::{Call, Population, Tally, flows};
 use crate::evidence::Failure;
 use crate::evidence::cluster::Node;
 use crate::symptoms::Group;
-use crate::thresholds::{COMPARED_SERVERS, PATTERN, SAME_POD_AGE};
+use crate::thresholds::{MOST_CANDIDATES, NEW_POD, PATTERN};
 use crate::words::{parse_time, seconds_between};
 
 impl<'a> Population<'a> {
@@ -45,7 +45,7 @@ impl<'a> Population<'a> {
             let fails = node.evidence.counters.totals(Some(pod), signal).0;
             if called
                 .iter()
-                .take(COMPARED_SERVERS)
+                .take(MOST_CANDIDATES)
                 .any(|to| self.failing.contains(&(pod, *to)))
             {
                 failing.insert(pod, node);
@@ -68,9 +68,9 @@ impl<'a> Population<'a> {
         let oldest = ages
             .and_then(|ages| ages.into_iter().reduce(f64::max))
             .filter(|oldest| {
-                working.iter().all(|(node, pod, _)| {
-                    age(*node, pod).is_none_or(|age| age > oldest + SAME_POD_AGE)
-                })
+                working
+                    .iter()
+                    .all(|(node, pod, _)| age(*node, pod).is_none_or(|age| age > oldest + NEW_POD))
             });
         let nodes: BTreeSet<&str> = failing.values().map(|node| node.name).collect();
         let others: BTreeSet<&str> = working.iter().map(|(node, ..)| node.name).collect();
@@ -131,12 +131,12 @@ pub(super) fn first_seconds<'a>(calls: &[Call<'a, '_>], signal: Signal) -> Optio
         let first = episodes
             .filter(|of| of.signal == signal)
             .min_by_key(|of| &of.since)?;
-        if age > SAME_POD_AGE || first.attempts < first.recent_attempts {
+        if age > NEW_POD || first.attempts < first.recent_attempts {
             return None;
         }
         match first.last_success.as_deref().and_then(parse_time) {
             Some(success) if success > *last => recovered.push((*last, age)),
-            _ if age + counters.age(*last) <= SAME_POD_AGE => {}
+            _ if age + counters.age(*last) <= NEW_POD => {}
             _ => return None,
         }
     }

@@ -6,7 +6,7 @@ use tracer_model::flow::Traffic;
 use super::ports::Port;
 use crate::evidence::traffic::errors::{Errors, Problem, total};
 use crate::thresholds::{
-    FEW, PATTERN, RESTART_GRACE, SAME_COUNT, SMALL_SHARE, STEADY_FAILURES, is_most, ratio,
+    FEW, NEARLY_ALL, PATTERN, RESTART_GRACE, SMALL_SHARE, STEADY_FAILURES, is_most, ratio,
 };
 
 /// The requests or the connections, whichever this problem fails.
@@ -67,7 +67,7 @@ pub(super) fn is_locked_out(errors: &Errors, seconds: Option<f64>) -> bool {
     let main = errors.counts[0];
     (main.error.kind, main.error.code) == (Kind::HttpStatus, 403)
         && main.count >= FEW
-        && ratio(main.count, errors.calls) >= SAME_COUNT
+        && ratio(main.count, errors.calls) >= NEARLY_ALL
         && seconds >= Some(STEADY_FAILURES)
 }
 

@@ -6,7 +6,7 @@ use tracer_model::event::{Backends, ServiceState};
 
 use crate::causes::explanation::PORT_CLOSED;
 use crate::causes::prelude::*;
-use crate::thresholds::PORT_CLOSED_LATELY;
+use crate::thresholds::RECENT_EXIT;
 
 pub const LOOPBACK: &str = "listens-on-loopback";
 pub const OTHER_ADDRESS: &str = "listens-on-other-address";
@@ -118,7 +118,7 @@ impl<'a> Closed<'a> {
         } else if packet
             .port
             .closed_seconds
-            .is_some_and(|ago| ago < PORT_CLOSED_LATELY || !has_others)
+            .is_some_and(|ago| ago < RECENT_EXIT || !has_others)
         {
             STOPPED
         } else if is_meant && is_starting {

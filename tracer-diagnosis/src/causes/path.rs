@@ -137,21 +137,6 @@ pub fn span(path: &[Step]) -> Option<[Hop; 2]> {
     Some([first, open.next_back().unwrap_or(first)])
 }
 
-/// False for an inference that contradicts a trace or the contrast, or that is about a node or the network which the calls are
-/// known to have passed. A translated address or an answer to a lookup may still be wrong.
-pub fn is_possible(evidence: &Evidence, symptom: &Symptom, cause: &Explanation) -> bool {
-    if let Some(fits) = super::traced::fits(symptom, cause) {
-        return fits;
-    }
-    if super::contrast::contradicts(symptom, cause) {
-        return false;
-    }
-    let hop = cause
-        .hop
-        .filter(|hop| (Hop::ClientNode..=Hop::ServerNode).contains(hop));
-    hop.is_none_or(|hop| state(evidence, symptom, cause, hop).0 != State::Passed)
-}
-
 fn hops(evidence: &Evidence, symptom: &Symptom, cause: &Explanation) -> Vec<Hop> {
     let is_call = symptom.is_call() || matches!(symptom.what, What::Established(_) | What::Packets);
     let mut hops = Vec::from_iter(cause.hop);
@@ -181,7 +166,7 @@ fn hops(evidence: &Evidence, symptom: &Symptom, cause: &Explanation) -> Vec<Hop>
     hops
 }
 
-fn state(
+pub(super) fn state(
     evidence: &Evidence,
     symptom: &Symptom,
     cause: &Explanation,
