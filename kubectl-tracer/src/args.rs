@@ -43,6 +43,7 @@ const FOR_SEVERAL_NODES: [&str; 13] = [
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Format {
     Text,
+    Wide,
     Json,
     Yaml,
     Markdown,
@@ -137,7 +138,7 @@ impl Args {
                     refuse!("--trace needs a duration of up to 5m, such as 30s, or 0")
                 }
                 "--output" if format(value).is_none() => {
-                    refuse!("--output is text, json, yaml or markdown, not {value}")
+                    refuse!("--output is text, wide, json, yaml or markdown, not {value}")
                 }
                 name if is_switch(name) && boolean(value).is_none() => {
                     refuse!("{name} is true or false, not {value}")
@@ -220,6 +221,7 @@ fn boolean(value: &str) -> Option<bool> {
 fn format(value: &str) -> Option<Format> {
     match value {
         "text" => Some(Format::Text),
+        "wide" => Some(Format::Wide),
         "json" => Some(Format::Json),
         "yaml" => Some(Format::Yaml),
         "markdown" => Some(Format::Markdown),

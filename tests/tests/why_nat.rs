@@ -1,5 +1,8 @@
 //! `tracer why` on failures of address translation and connection tracking, and on their lookalikes.
 
+use std::net::TcpStream;
+
+use serde_json::{Value, json};
 use tests::Family;
 use tests::field::apps::{Call, LONG, SHORT, Seen, TIMEOUT, await_answer, send_query};
 use tests::field::causes::{
@@ -246,5 +249,40 @@ fn a_firewall_behind_the_masquerade_is_not_a_lack_of_ports() {
         assert_eq!(conntrack(Some(case.node)).insert_failed, 0);
         case.expect(cart, &[FIREWALL, &failed(6)]);
         case.expect_not(cart, "insert_failed grows:");
+    });
+}
+
+#[test]
+fn the_agent_reads_where_working_connections_went_only_if_asked() {
+    replay(["cart", "old", "new"], |case, [cart, old, new]| {
+        let _servers = [old.serve(80), new.serve(80)];
+        let (old_rules, service) = case.service(80, &[old]);
+        let open = |count: usize| {
+            let connect = |_| TcpStream::connect_timeout(&service, LONG).expect("it listens");
+            cart.netns
+                .run(|| (0..count).map(connect).collect::<Vec<_>>())
+        };
+        let _kept = open(3);
+        let _new_rules = case.service(80, &[new]);
+        drop(old_rules);
+        let _later = open(2);
+
+        let destinations = |target: &str| {
+            let snapshot: Value =
+                serde_json::from_str(&case.agent.api("GET", target).body).expect("it is JSON");
+            snapshot["node_facts"]["destinations"].clone()
+        };
+        let all = destinations("/api/v1/snapshot?destinations=true");
+        let own = all
+            .as_array()
+            .into_iter()
+            .flatten()
+            .find(|of| of["called"] == json!(service));
+        let receivers = &own.unwrap_or_else(|| panic!("{all:#}"))["receivers"];
+        for (place, (host, open)) in [(&old, 3), (&new, 2)].into_iter().enumerate() {
+            assert_eq!(receivers[place]["address"], json!(host.at(80)), "{all:#}");
+            assert_eq!(receivers[place]["open"], open, "{all:#}");
+        }
+        assert_eq!(destinations("/api/v1/snapshot"), Value::Null);
     });
 }

@@ -81,7 +81,7 @@ pub async fn run(words: &[String]) -> Result<()> {
 
 async fn values(args: &Args, flag: &str) -> Result<Vec<String>> {
     Ok(match flag {
-        "--output" => ["json", "markdown", "text", "yaml"]
+        "--output" => ["json", "markdown", "text", "wide", "yaml"]
             .map(str::to_owned)
             .into(),
         "--context" => config::read_files(args)?

@@ -72,6 +72,7 @@ fn check(args: &Args) -> Result<()> {
             refuse!("{command} has no --output")
         }
         ("why", _) | (_, Format::Text | Format::Json | Format::Yaml) => {}
+        (_, Format::Wide) => refuse!("--output wide is for why"),
         (_, Format::Markdown) => refuse!("--output markdown is for why"),
     }
     if args.duration("--trace").is_some_and(|time| !time.is_zero())

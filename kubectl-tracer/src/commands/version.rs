@@ -58,7 +58,7 @@ pub async fn run(args: &Args) -> Result<()> {
     let text = match args.format() {
         Format::Json => formats::json(&versions)?,
         Format::Yaml => formats::yaml(&versions)?,
-        Format::Text | Format::Markdown => {
+        Format::Text | Format::Wide | Format::Markdown => {
             let mut text = format!("plugin: {}\n", versions.plugin);
             for Build {
                 version,

@@ -63,7 +63,13 @@ pub async fn run(mut inquiry: Inquiry<'_>) -> Result<()> {
     }
     // In another thread, so that Ctrl-C works meanwhile.
     let verdict = spawn_blocking(move || answers.verdict()).await??;
-    let text = text::text(&verdict) + &text::manual(&verdict);
+    // A document has room for everything.
+    let write = if format == Format::Text {
+        text::text
+    } else {
+        text::wide
+    };
+    let text = write(&verdict) + &text::manual(&verdict);
     print(shown(
         format,
         &verdict,
@@ -114,7 +120,7 @@ pub(super) fn shown(
     match format {
         Format::Json => formats::json(data),
         Format::Yaml => formats::yaml(data),
-        Format::Text => Ok(text()),
+        Format::Text | Format::Wide => Ok(text()),
         Format::Markdown => Ok(markdown()),
     }
 }

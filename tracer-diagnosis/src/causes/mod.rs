@@ -222,7 +222,7 @@ pub fn bad_paths<'a>(evidence: &'a Evidence, failures: &[Explained]) -> Vec<Expl
 
 /// The missing names and the bad states of a node. They have their causes from the start.
 pub fn of_facts<'a>(evidence: &'a Evidence) -> Vec<Explained<'a>> {
-    let mut all = Vec::from_iter(name::unresolved::symptoms(evidence));
+    let mut all: Vec<Explained> = name::unresolved::symptoms(evidence).collect();
     all.extend(name::search_list::states(evidence));
     all.extend(client_pod::no_route::states(evidence));
     all.extend(node::neighbour_table::states(evidence));

@@ -9,7 +9,7 @@ use tracer_model::event::LONG_POLL;
 use crate::causes::prelude::*;
 use crate::causes::sensitivity::is_large_share;
 use crate::thresholds::{
-    ANSWERS_PER_UNANSWERED, CLOSED_TOGETHER, EARLIER_ANSWERS, FEW, PATTERN, RELIABLE_ANSWERS,
+    ANSWERS_PER_UNANSWERED, CLOSED_TOGETHER, EARLIER_ANSWERS, FEW, RELIABLE_ANSWERS,
     SHORTEST_TIMEOUT,
 };
 use crate::words::seconds_between;
@@ -32,10 +32,10 @@ fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanat
     {
         return None;
     }
-    let is_alive = closes_its_end(evidence, symptom);
     let has_exited = symptom.mostly(|of| of.circumstances.exited);
     let is_poll = |of: &Failure| of.waited.is_some_and(|wait| wait >= LONG_POLL);
     let is_long = symptom.mostly(is_poll);
+    let is_alive = closes_its_end(evidence, symptom, is_long);
     // The kernel counts by the address that was called, whichever pods are behind it.
     let all = evidence.unanswered(pod, symptom.called?);
     // After an answer, the client's last data may be a message that needs none.
@@ -71,7 +71,7 @@ fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanat
             "only sends to, or polls,",
             "the server never answers it, and closes its end as soon as the client does",
         )
-    } else if is_long && (is_alive || closes_late(events)) {
+    } else if is_long && is_alive {
         (
             CANCELLED,
             "ends long polls at",
@@ -124,9 +124,11 @@ fn is_timeout(event: &Failure) -> bool {
         .is_some_and(|wait| (SHORTEST_TIMEOUT..LONG_POLL).contains(&wait))
 }
 
-/// True if the server closed at least half of the connections after the client did, or one of three. A busy server closes late,
-/// but so does one that kills a hung worker. So late closes count only if it answers most requests.
-fn closes_its_end(evidence: &Evidence, symptom: &Symptom) -> bool {
+/// True if the server closes its end when the client does. A worker that hangs never does, and a busy server does it only
+/// sometimes. So one close is enough if there is another sign of polling: long waits, or answers to most requests.
+///
+/// A server that kills a hung worker closes late, so late closes count only if it answers most requests.
+fn closes_its_end(evidence: &Evidence, symptom: &Symptom, is_long: bool) -> bool {
     let flows = evidence.counters.snapshot.flows.iter().flatten();
     let answers = flows
         .filter(|flow| Some(&*flow.pod) == symptom.pod && flow.called() == symptom.called)
@@ -135,24 +137,11 @@ fn closes_its_end(evidence: &Evidence, symptom: &Symptom) -> bool {
     let is_closed = |of: &Failure| {
         of.circumstances.server_closed || answers_most && of.circumstances.server_closed_late
     };
-    let is_one_of_few =
-        symptom.failed <= PATTERN as u64 && symptom.events.iter().any(|of| is_closed(of));
-    symptom.mostly(is_closed) || answers_most && is_one_of_few
-}
-
-/// True if a busy server has closed its end at once only sometimes, and has answered on the same pool while the first request
-/// waited. A worker that hangs never closes its end.
-fn closes_late(events: &Events) -> bool {
-    let mut later = events.iter();
-    let Some(first) = later.next() else {
-        return false;
-    };
-    let asked = |of: &Failure| seconds_between(first.time, of.time) - of.waited.unwrap_or_default();
-    let was_answered_meanwhile = |of: &&Failure| {
-        let idle = of.dialogue.reused_seconds.map(f64::from);
-        idle.is_some_and(|idle| asked(of) - idle - asked(first) >= LONG_POLL)
-    };
-    events.iter().any(|of| of.circumstances.server_closed) && later.any(was_answered_meanwhile)
+    if is_long || answers_most {
+        symptom.events.iter().any(|of| is_closed(of))
+    } else {
+        symptom.mostly(is_closed)
+    }
 }
 
 fn answered_before(event: &Failure) -> u64 {

@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 use std::net::SocketAddr;
 use std::rc::Rc;
 
-use tracer_common::tcp::Outcome;
+use tracer_common::{ending::Ending, tcp::Outcome};
 use tracer_model::event::Signal;
 use tracer_model::owner::OwnerRef;
 use tracer_model::question::Scope;
@@ -109,7 +109,10 @@ impl<'a> Population<'a> {
             groups = vec![group];
         }
         groups.extend(self.backends(calls));
-        groups.extend(are_old_connections(calls).then_some(Group::OldConnections));
+        groups.extend(
+            are_old_connections(calls)
+                .then(|| Group::OldConnections(calls.iter().all(works_since))),
+        );
         groups
     }
 }
@@ -187,6 +190,19 @@ fn are_old_connections(calls: &[Call]) -> bool {
         matches!(of.what, What::Established(Outcome::Silent | Outcome::Reset))
             && of.mostly(|of| of.circumstances.idle_seconds >= Some(SOCKET_KEPT))
             && connects == Some(0.0)
+    })
+}
+
+/// True if another connection of the client to this server was answered and closed, and the last one was used after the first failure.
+fn works_since((node, symptom): &Call) -> bool {
+    let counters = &node.evidence.counters;
+    let Some(first) = symptom.events.first() else {
+        return false;
+    };
+    counters.snapshot.flows.iter().flatten().any(|flow| {
+        (Some(&*flow.pod), flow.called()) == (symptom.pod, symptom.called)
+            && flow.traffic.count(Ending::Answered) > 0
+            && flow.traffic.idle_seconds < counters.age(first.time)
     })
 }
 

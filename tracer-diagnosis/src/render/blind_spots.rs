@@ -6,6 +6,7 @@ use tracer_common::Hook;
 use tracer_model::{event::Signal, question::Scope};
 
 use crate::evidence::{Evidence, counters::Counters};
+use crate::thresholds::OUTAGE_SHARE;
 use crate::thresholds::RESTART_GRACE;
 use crate::words::{count, counted, later, list, moment, span};
 
@@ -61,6 +62,14 @@ pub fn all_clear(counters: &Counters, pod: Option<&str>) -> String {
         "no lookups and no outgoing TCP connects were seen".to_owned()
     } else if failed.is_empty() {
         format!("no {} failed", made.join(" or "))
+    } else if signals
+        .iter()
+        .any(|(ratio, _)| *ratio >= Some(OUTAGE_SHARE))
+    {
+        format!(
+            "nothing seems to need action so far, although {} failed",
+            failed.join(" and ")
+        )
     } else {
         format!("nothing needs action: {} failed", failed.join(" and "))
     };

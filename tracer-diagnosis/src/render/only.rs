@@ -125,7 +125,7 @@ fn only(group: &Group) -> Only {
                 successes(*counts)
             ),
         ),
-        Group::OldConnections => (
+        Group::OldConnections(_) => (
             "old_connections",
             Vec::new(),
             "connections that had worked: no new connect failed".into(),

@@ -13,7 +13,7 @@ use crate::causes::states::words::ended;
 use crate::evidence::cluster::Cluster;
 use crate::evidence::counters::Counters;
 use crate::evidence::traffic::Connections;
-use crate::evidence::traffic::peers::{Name, Peer};
+use crate::evidence::traffic::peers::{Name, Peer, by_workload};
 use crate::judge::Judgement;
 use crate::link::chain::Chain;
 use crate::link::incident::Incident;
@@ -36,7 +36,7 @@ pub(super) fn of<'a>(judgement: &Judgement<'a>, context: &Context<'a>) -> Option
     // What the pods of a Service call themselves is not asked for.
     let is_asked = |side: &Side| *side == Side::Server || scope.service().is_none();
     for side in Side::ALL.into_iter().filter(is_asked) {
-        let mut main = connections.peers(&subject, side);
+        let mut main = by_workload(connections.peers(&subject, side));
         let rest = main.split_off(MAIN_PEERS.min(main.len()));
         peers.extend(main.iter().map(peer));
         peers_omitted += rest.len();
@@ -122,6 +122,7 @@ fn peer(peer: &Peer) -> proof::Peer {
     let (kind, name) = match peer.name {
         Name::Service(name) => ("service", Some(name)),
         Name::Pod(name) => ("pod", Some(name)),
+        Name::Workload(name, _) => ("workload", Some(name)),
         Name::Node(name) => ("node", Some(name)),
         Name::Address(_) => ("address", None),
         Name::Probes => ("own_node", None),
@@ -145,6 +146,7 @@ fn peer(peer: &Peer) -> proof::Peer {
         answer_seconds: sum.answer_seconds.map(to_microseconds),
         round_trip_seconds: sum.round_trip_seconds.map(to_microseconds),
         text: sentence(&traffic::peer(peer)),
+        has_failures: peer.has_failures(),
     }
 }
 

@@ -6,12 +6,12 @@ use serde_json::{Map, Value};
 use tracer_model::text::{printable, wrap};
 
 use crate::causes::command::{Action, Command, Shell};
-use crate::causes::explanation::UNKNOWN;
+use crate::causes::explanation::{Certainty, UNKNOWN};
 use crate::causes::path::{State, Step};
 use crate::locate::client::Client;
 use crate::locate::hop::Hop;
 use crate::verdict::finding::{Finding, Weight};
-use crate::verdict::{Health, Verdict};
+use crate::verdict::{Health, Verdict, proof::Peer};
 use crate::words::{counted, list};
 
 /// So many findings get a whole block.
@@ -19,8 +19,37 @@ const IN_FULL: usize = 5;
 /// So many get at least their headline, who is hit, and a command.
 const SHOWN: usize = 20;
 
-/// The whole text.
+/// A longer block leaves out its details, unless the text is wide.
+const BLOCK_LINES: usize = 12;
+/// A longer `fine` leaves out peers without failures, likewise.
+const FINE_LINES: usize = 8;
+
+/// The usual text. Its last line says how much [`wide`] adds.
 pub fn text(verdict: &Verdict) -> String {
+    let (mut short, all) = (write(verdict, false), wide(verdict));
+    // That line must save more than it takes.
+    if let more @ 3.. = lines(&all).saturating_sub(lines(&short)) {
+        wrap(
+            &mut short,
+            "",
+            "",
+            &format!("--output wide shows {more} more lines"),
+        );
+        return short;
+    }
+    all
+}
+
+/// The text with all details.
+pub fn wide(verdict: &Verdict) -> String {
+    write(verdict, true)
+}
+
+fn lines(text: &str) -> usize {
+    text.lines().filter(|line| !line.is_empty()).count()
+}
+
+fn write(verdict: &Verdict, is_wide: bool) -> String {
     let mut out = String::new();
     let health = match verdict.health {
         Health::Fine => "fine",
@@ -59,19 +88,19 @@ pub fn text(verdict: &Verdict) -> String {
         "  ",
         &format!("{of}: {health}{over}{gaps}{unread}"),
     );
-    for line in &verdict.all_clear {
-        wrap(&mut out, "  ", "    ", line);
-    }
+    let room = FINE_LINES.saturating_sub(lines(&out));
+    out += &all_clear(verdict, if is_wide { usize::MAX } else { room });
     if let Some(log) = verdict.proof.as_ref().and_then(|of| of.log.as_ref()) {
         writeln!(out, "  check   {log}").expect("a String takes every text");
     }
     for (place, finding) in verdict.findings.iter().take(SHOWN).enumerate() {
-        block(
-            &mut out,
-            verdict,
-            finding,
-            place < IN_FULL && finding.weight > Weight::Few,
-        );
+        let in_full = place < IN_FULL && finding.weight > Weight::Few;
+        let whole = block(verdict, finding, in_full, &Limits::NONE);
+        out += &if is_wide || lines(&whole) <= BLOCK_LINES {
+            whole
+        } else {
+            block(verdict, finding, in_full, &Limits::SHORT)
+        };
     }
     let more = verdict.findings.len().saturating_sub(SHOWN) + verdict.findings_omitted;
     if more > 0 {
@@ -118,7 +147,58 @@ pub fn manual(verdict: &Verdict) -> String {
     })
 }
 
-fn block(out: &mut String, verdict: &Verdict, finding: &Finding, in_full: bool) {
+/// What a `fine` rests on. If that takes more lines than there is `room`, it keeps only the main server and client of the peers
+/// without failures.
+fn all_clear(verdict: &Verdict, room: usize) -> String {
+    let peers = verdict.proof.as_ref().map_or(&[][..], |of| &of.peers);
+    let is_main = |peer: &Peer| {
+        let mut same_side = peers.iter().filter(|of| of.side == peer.side);
+        peer.kind != "own_node"
+            && same_side
+                .next()
+                .is_some_and(|first| first.text == peer.text)
+    };
+    let mut optional = peers
+        .iter()
+        .rev()
+        .filter(|of| !of.has_failures && !is_main(of));
+    let mut shown = Vec::from_iter(&verdict.all_clear);
+    loop {
+        let mut out = String::new();
+        for line in &shown {
+            wrap(&mut out, "  ", "    ", line);
+        }
+        match optional.next().filter(|_| lines(&out) > room) {
+            Some(peer) => shown.retain(|line| **line != peer.text),
+            None => return out,
+        }
+    }
+}
+
+/// How many lines of each kind a block has.
+struct Limits {
+    effects: usize,
+    changes: usize,
+    /// Twice as many if the cause is not observed, because the checks must find it.
+    checks: usize,
+}
+
+impl Limits {
+    const NONE: Self = Self {
+        effects: IN_FULL,
+        changes: usize::MAX,
+        checks: usize::MAX,
+    };
+    const SHORT: Self = Self {
+        effects: 2,
+        changes: 1,
+        checks: 1,
+    };
+}
+
+fn block(verdict: &Verdict, finding: &Finding, in_full: bool, limits: &Limits) -> String {
+    let mut text = String::new();
+    let out = &mut text;
     let severity = match finding.weight {
         Weight::Node => "critical",
         Weight::Elsewhere | Weight::Warning => "warning",
@@ -127,10 +207,11 @@ fn block(out: &mut String, verdict: &Verdict, finding: &Finding, in_full: bool) 
     if let Some(failed) = finding.harmless {
         let times = counted(failed, "time", "times");
         let line = format!(
-            "{severity}[{}]: {} ({times})",
+            "{severity}[{}]: {}, {times}",
             finding.cause, finding.headline
         );
-        return wrap(out, "  ", "    ", &line);
+        wrap(out, "  ", "    ", &line);
+        return text;
     }
     let over = if finding.is_over { " (over)" } else { "" };
     out.push('\n');
@@ -166,15 +247,15 @@ fn block(out: &mut String, verdict: &Verdict, finding: &Finding, in_full: bool) 
     finding
         .effects
         .iter()
-        .take(IN_FULL)
+        .take(limits.effects)
         .for_each(|effect| line("effect", &effect.line()));
-    if let Some(more @ 1..) = finding.effects.len().checked_sub(IN_FULL) {
+    if let Some(more @ 1..) = finding.effects.len().checked_sub(limits.effects) {
         line("effect", &format!("{more} more: --output json has them"));
     }
     for changed in finding
         .changed
         .iter()
-        .take(if in_full { usize::MAX } else { 1 })
+        .take(if in_full { limits.changes } else { 1 })
     {
         line("changed", &changed.text);
     }
@@ -212,13 +293,22 @@ fn block(out: &mut String, verdict: &Verdict, finding: &Finding, in_full: bool) 
         _ if in_full => usize::MAX,
         _ => 1,
     };
-    for command in finding.commands.iter().take(commands) {
+    let mut checks = 0..limits
+        .checks
+        .saturating_mul(if finding.certainty == Certainty::Observed {
+            1
+        } else {
+            2
+        });
+    let shown = finding.commands.iter().take(commands);
+    for command in shown.filter(|of| of.action == Action::Change || checks.next().is_some()) {
         let node = finding.cause_node.as_ref();
         command_lines(out, command, node.filter(|node| **node != verdict.node));
     }
+    text
 }
 
-/// `client pod ok > node BROKEN > server pod ?`.
+/// `client pod ok > node BROKEN`.
 fn path(steps: &[Step], client: Client) -> String {
     let has_two_nodes = steps.iter().any(|step| step.hop == Hop::ServerNode);
     let step = |step: &Step| {
@@ -241,6 +331,12 @@ fn path(steps: &[Step], client: Client) -> String {
                 step.hop.label()
             }
         )
+    };
+    // The calls did not get further than the broken hop.
+    let known = steps.iter().rposition(|step| step.state != State::Unknown);
+    let steps = match known {
+        Some(last) if steps[last].state == State::Broken => &steps[..=last],
+        _ => steps,
     };
     let outside = (client == Client::Outside).then(|| "outside caller".to_owned());
     outside

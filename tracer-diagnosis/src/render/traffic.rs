@@ -21,6 +21,7 @@ pub(super) fn peer(peer: &Peer) -> String {
     let name = match peer.name {
         Name::Service(name) => format!("Service {name} (port {port})"),
         Name::Pod(name) => format!("{name} (port {port})"),
+        Name::Workload(name, pods) => format!("{pods} pods of {name} (port {port})"),
         Name::Node(name) => format!("node {name} (port {port})"),
         Name::Address(address) if is_client => SocketAddr::new(address, port).to_string(),
         Name::Address(address) => format!("{address} (port {port})"),

@@ -25,8 +25,8 @@ pub enum Group<'a> {
     BackendNode(&'a str, usize, Option<Backends>),
     /// They were sent to so many pods of this workload, and the Service has pods of another.
     BackendOwner(Owner<'a>, usize, Backends),
-    /// Connections fail that had worked, and new ones work.
-    OldConnections,
+    /// Connections fail that had worked, and no new connect does. True if new ones to the same server are known to get answers.
+    OldConnections(bool),
 }
 
 impl Group<'_> {
@@ -54,6 +54,7 @@ impl Group<'_> {
             Self::BackendOwner(owner, ..) => {
                 Some(format!("at the endpoints of {}", owner.workload))
             }
+            Self::OldConnections(true) => Some("on connections that had worked".into()),
             _ => None,
         }
     }

@@ -301,3 +301,85 @@ fn the_workload_of_the_backends_is_named() {
         );
     }
 }
+
+/// The findings on a pod without replicas, whose calls end with this result. `fields` gives those of each event and its drop.
+fn findings_of_one_pod(
+    seed: u8,
+    result: &'static str,
+    fields: impl Fn(u64) -> [Value; 2],
+) -> Vec<Finding> {
+    let mut random = TestRng::from_seed(RngAlgorithm::ChaCha, &[seed; 32]);
+    let (calls, mut scene) = (random.random_range(6..40), Scene::new());
+    for number in 1..=calls {
+        let [more, drop] = fields(number);
+        scene = scene.connects(
+            ("cart", "203.0.113.7:80", result),
+            [59 - calls + number],
+            [&more, &drop],
+        );
+    }
+    let scene = scene.succeed("cart", "connect", random.random_range(1..1000), 59);
+    let flow = json!([{"pod": "shop/cart", "side": "client", "address": "203.0.113.7", "port": 80, "outcomes": {"answered": 1}, "answers": 1}]);
+    let scene = scene.with(|snapshot| snapshot.flows = parse(flow));
+    scene.pod("cart").findings
+}
+
+#[test]
+fn a_client_is_named_if_unknown_clients_reach_its_server() {
+    for (seed, _) in seeds() {
+        let found = |others_connect: bool| {
+            findings_of_one_pod(seed, "timeout", |run| {
+                [
+                    json!({"in_a_row": run + 1, "others_connect": others_connect}),
+                    Value::Null,
+                ]
+            })
+        };
+        assert_named(&found(true), &["client_pod shop/cart"]);
+        assert_named(&found(false), &[]);
+    }
+}
+
+#[test]
+fn the_device_of_the_dropped_packets_is_named() {
+    for (seed, _) in seeds() {
+        let device = format!("eth{}", seed % 3);
+        let found = |others_connect: bool| {
+            findings_of_one_pod(seed, "unreachable", |run| {
+                [
+                    json!({"in_a_row": run + 1, "others_connect": others_connect}),
+                    json!({"reason": "neigh_failed", "device": device}),
+                ]
+            })
+        };
+        assert_named(
+            &found(true),
+            &["client_pod shop/cart", &format!("device {device}")],
+        );
+        assert_named(&found(false), &[]);
+    }
+}
+
+#[test]
+fn connections_that_had_worked_are_named() {
+    for (seed, _) in seeds() {
+        let found = |one_of: u64| {
+            findings_of_one_pod(seed, "silent", |number| {
+                [
+                    json!({"idle_seconds": (number % one_of == 0).then_some(1.0 + (number % 2) as f64)}),
+                    Value::Null,
+                ]
+            })
+        };
+        let old = found(1);
+        assert_named(&old, &["old_connections"]);
+        assert!(
+            old[0]
+                .headline
+                .ends_with("only on connections that had worked"),
+            "{}",
+            old[0].headline
+        );
+        assert_named(&found(3), &[]);
+    }
+}

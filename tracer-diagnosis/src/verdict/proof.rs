@@ -28,9 +28,9 @@ pub struct Proof {
 pub struct Peer {
     /// The end that the subject is.
     pub side: Side,
-    /// `service`, `pod`, `node`, `address`, `own_node` or `others`.
+    /// `service`, `pod`, `workload`, `node`, `address`, `own_node` or `others`.
     pub kind: &'static str,
-    /// The name of the Service, pod or node.
+    /// The name of the Service, pod or node, or the workload of several pods.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub name: Option<String>,
     /// The peer's address, if it has only one.
@@ -61,6 +61,9 @@ pub struct Peer {
     pub round_trip_seconds: Option<f64>,
     /// These figures in a sentence.
     pub text: String,
+    /// True if answers are missing, or are errors.
+    #[serde(skip)]
+    pub has_failures: bool,
 }
 
 impl Proof {

@@ -90,6 +90,7 @@ fn of_files(config: &WhyConfig, saved: &Evidence) -> Result<String> {
 fn verdict_text(verdict: &Verdict, output: WhyOutput) -> Result<String> {
     match output {
         WhyOutput::Json => json(verdict),
+        WhyOutput::Wide => Ok(text::wide(verdict) + &text::manual(verdict)),
         WhyOutput::Text | WhyOutput::Markdown => Ok(text::text(verdict) + &text::manual(verdict)),
     }
 }
@@ -101,7 +102,7 @@ fn json(answer: &impl Serialize) -> Result<String> {
 fn shown(page: &Page, output: WhyOutput) -> String {
     match output {
         WhyOutput::Markdown => markdown::text(page),
-        WhyOutput::Text | WhyOutput::Json => page.text(),
+        WhyOutput::Text | WhyOutput::Wide | WhyOutput::Json => page.text(),
     }
 }
 

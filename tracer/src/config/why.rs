@@ -55,6 +55,8 @@ pub enum WhyOutput {
     /// Readable text.
     #[default]
     Text,
+    /// Readable text with all details.
+    Wide,
     /// JSON, for programs.
     Json,
     /// A Markdown table, to paste into a document.

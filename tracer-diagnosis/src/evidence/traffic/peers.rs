@@ -7,6 +7,7 @@ use std::net::IpAddr;
 use tracer_model::flow::{Flow, Side, Traffic};
 
 use super::Connections;
+use crate::evidence::workload::workload_by_name;
 
 /// The other end, as exactly as it is known.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -15,6 +16,8 @@ pub enum Name<'a> {
     Service(&'a str),
     /// A pod.
     Pod(&'a str),
+    /// So many pods of a workload. Only [`by_workload`] gives this.
+    Workload(&'a str, usize),
     /// A node, or clients that it masquerades.
     Node(&'a str),
     /// Only its address is known.
@@ -35,6 +38,55 @@ pub struct Peer<'a> {
     pub traffic: Traffic,
 }
 
+impl Peer<'_> {
+    /// True if answers are missing, or are errors.
+    pub fn has_failures(&self) -> bool {
+        self.traffic.failed() > 0 || self.traffic.waiting > 0 || !self.traffic.errors.is_empty()
+    }
+}
+
+/// First the peers with failures, then the busiest.
+fn sort(peers: &mut [Peer]) {
+    peers.sort_by_cached_key(|peer| {
+        let is_named = !matches!(peer.name, Name::Probes | Name::Others);
+        Reverse((is_named, peer.has_failures(), peer.traffic.calls()))
+    });
+}
+
+/// Joins the pods of a workload. One with failures keeps its name.
+pub fn by_workload(peers: Vec<Peer<'_>>) -> Vec<Peer<'_>> {
+    let (mut all, mut groups) = (Vec::new(), BTreeMap::<_, Vec<Peer>>::new());
+    for peer in peers {
+        let workload = match peer.name {
+            Name::Pod(pod) if !peer.has_failures() => workload_by_name(pod),
+            _ => None,
+        };
+        let Flow {
+            port, via_proxy, ..
+        } = *peer.flows[0];
+        match workload {
+            Some(workload) => groups
+                .entry((workload, port, via_proxy))
+                .or_default()
+                .push(peer),
+            None => all.push(peer),
+        }
+    }
+    for ((workload, ..), mut pods) in groups {
+        if pods.len() == 1 {
+            all.append(&mut pods);
+            continue;
+        }
+        all.push(Peer {
+            name: Name::Workload(workload, pods.len()),
+            traffic: pods.iter().map(|of| &of.traffic).sum(),
+            flows: pods.into_iter().flat_map(|of| of.flows).collect(),
+        });
+    }
+    sort(&mut all);
+    all
+}
+
 impl<'a> Connections<'a> {
     /// The peers of pods that are this end: first those with missing answers or errors, then the busiest.
     pub fn peers(&self, pods: &BTreeSet<&str>, side: Side) -> Vec<Peer<'a>> {
@@ -49,13 +101,7 @@ impl<'a> Connections<'a> {
             flows,
         });
         let mut peers: Vec<Peer> = peers.filter(|of| of.traffic.calls() > 0).collect();
-        peers.sort_by_cached_key(|Peer { name, traffic, .. }| {
-            Reverse((
-                !matches!(name, Name::Probes | Name::Others),
-                traffic.failed() > 0 || traffic.waiting > 0 || !traffic.errors.is_empty(),
-                traffic.calls(),
-            ))
-        });
+        sort(&mut peers);
         peers
     }
 
