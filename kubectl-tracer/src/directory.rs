@@ -4,7 +4,7 @@ pub mod states;
 
 use std::net::{IpAddr, SocketAddr};
 
-use tracer_model::directory::{Directory, Endpoints, Exit, Host, ServicePort};
+use tracer_model::directory::{Directory, Endpoints, Exit, Host, ServicePort, Slice};
 
 use crate::api::{
     Api, Resource,
@@ -130,6 +130,26 @@ pub async fn of_service(api: &Api, service: &Service) -> Directory {
     }
 }
 
+fn slice(slice: &EndpointSlice) -> Slice {
+    let manager = slice
+        .metadata
+        .labels
+        .get("endpointslice.kubernetes.io/managed-by");
+    let ready = slice
+        .endpoints
+        .iter()
+        .flatten()
+        .filter(|of| of.conditions.ready != Some(false));
+    Slice {
+        slice: slice.metadata.full_name(),
+        follows_selector: manager.is_some_and(|name| name == "endpointslice-controller.k8s.io"),
+        manager: manager.cloned(),
+        ready: ready
+            .filter_map(|of| of.addresses.first()?.parse().ok())
+            .collect(),
+    }
+}
+
 /// `None` for a Service that is only a name.
 pub fn endpoints(service: &Service, slices: &[EndpointSlice]) -> Option<Endpoints> {
     let mut all: Vec<&Endpoint> = slices
@@ -169,6 +189,12 @@ pub fn endpoints(service: &Service, slices: &[EndpointSlice]) -> Option<Endpoint
             .take(MOST_ENDPOINTS)
             .collect(),
         has_ready: all.iter().any(is_ready),
+        publishes_unready: service.spec.publish_not_ready_addresses,
+        slices: slices
+            .iter()
+            .map(slice)
+            .filter(|of| !of.ready.is_empty())
+            .collect(),
         is_global: service
             .metadata
             .annotations

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 pub use self::states::{
     Condition, ContainerState, Endpoints, NodeState, PodState, PortOwner, Probe, ProbeKind, Series,
-    Unread,
+    Slice, Unread,
 };
 use crate::change::Change;
 

@@ -93,6 +93,7 @@ objects! {
 
     pub struct ContainerPort {
         pub container_port: u16,
+        pub host_port: Option<u16>,
     }
 
     pub struct Probe {
@@ -200,6 +201,7 @@ objects! {
 
     pub struct ServiceSpec {
         pub external_name: String,
+        pub publish_not_ready_addresses: bool,
         selector: BTreeMap<String, String>,
         #[serde(rename = "clusterIPs")]
         cluster_ips: Vec<String>,

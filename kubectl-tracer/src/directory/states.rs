@@ -73,6 +73,9 @@ pub fn of_pod(pod: &Pod, events: &[Event]) -> PodState {
             .cloned()
             .collect(),
         serves_node: serves_node(pod),
+        host_ports: (pod.spec.containers.iter().flat_map(|of| &of.ports))
+            .filter_map(|of| of.host_port)
+            .collect(),
         containers: containers
             .take(MOST_CONTAINERS)
             .map(|(of, is_init)| container(pod, of, is_init, &events))

@@ -193,6 +193,9 @@ pub fn describe(explanation: &Explanation, case: &Case) -> Description {
     {
         description.why = format!("{}. {note}", description.why);
     }
+    if let Some(note) = node::network_policy::note(case, explanation) {
+        description.why = format!("{}. {note}", description.why);
+    }
     if case.main().mostly(|event| event.dialogue.unsure) {
         description.unknown = Some("whether the server's only record after each TLS handshake is a session ticket, as tracer assumes, or the answer: the client's log shows that".into());
     } else if explanation.blame > Blame::Undecided

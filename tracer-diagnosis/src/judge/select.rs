@@ -30,7 +30,16 @@ pub(super) fn all_faults<'a>(
         asked.extend(own);
         others.extend(rest);
     }
-    asked.extend(objects::parts(cluster, states, &asked));
+    for mut part in objects::parts(cluster, states, &asked) {
+        // That another node is sick does not make the subject so.
+        if question.home.is_some()
+            && !question.is_home(part.node)
+            && part.fault.weight == Weight::Node
+        {
+            part.fault.weight = Weight::Elsewhere;
+        }
+        asked.push(part);
+    }
     asked.append(&mut others);
     if let Some(errors) = errors {
         errors.add(&mut asked, question.scope.only_pod());

@@ -192,7 +192,7 @@ impl<'a> Fault<'a> {
         }
         // These have passed a threshold of their own.
         let is_proven = |seen: &Seen| match seen.symptom.rule {
-            Rule::DnsOverTcpBlocked | Rule::DuplicateAddress => true,
+            Rule::DnsOverTcpBlocked | Rule::DuplicateAddress | Rule::ObjectState => true,
             Rule::ConnectsFail
             | Rule::DnsKilledHere
             | Rule::DnsKilledElsewhere

@@ -1,6 +1,6 @@
 //! What Kubernetes says about pods, nodes and Services. Times are RFC 3339, UTC. Every `message` is text that others choose.
 
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 
 use serde::{Deserialize, Serialize};
 
@@ -26,6 +26,9 @@ pub struct PodState {
     pub gates: Vec<String>,
     /// True for a pod of kube-proxy or of a network plugin.
     pub serves_node: bool,
+    /// The ports of its node that it takes (`hostPort`).
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub host_ports: Vec<u16>,
     /// The init containers first.
     pub containers: Vec<ContainerState>,
 }
@@ -148,9 +151,29 @@ pub struct Endpoints {
     pub pods: Vec<String>,
     /// True if an endpoint is ready.
     pub has_ready: bool,
+    /// True if pods count as ready whatever their state is (`publishNotReadyAddresses`).
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub publishes_unready: bool,
+    /// The slices that have ready endpoints.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub slices: Vec<Slice>,
     /// True if pods of other clusters serve it too. The slices need not list those.
     #[serde(rename = "global", skip_serializing_if = "std::ops::Not::not")]
     pub is_global: bool,
+}
+
+/// One EndpointSlice.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Slice {
+    /// `NS/NAME`.
+    pub slice: String,
+    /// True if Kubernetes keeps it in step with the Service's selector.
+    pub follows_selector: bool,
+    /// Its label `endpointslice.kubernetes.io/managed-by`.
+    pub manager: Option<String>,
+    /// The addresses of its ready endpoints.
+    pub ready: Vec<IpAddr>,
 }
 
 /// A Service or a container that has a port which a client looks for elsewhere.

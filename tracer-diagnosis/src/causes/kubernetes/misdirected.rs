@@ -1,7 +1,7 @@
 //! Calls to a Service are answered, but not by one of its endpoints. No call fails in the kernel, so only the comparison with
 //! the EndpointSlices shows this.
 
-use std::time::Duration;
+use std::{net::SocketAddr, time::Duration};
 
 use tracer_model::{directory::Endpoints, facts::MOST_RECEIVERS};
 
@@ -12,6 +12,8 @@ use crate::evidence::cluster::{Cluster, Node};
 use crate::evidence::traffic::destinations::Stray;
 use crate::thresholds::{CLIENTS_STOPPED, FEW, NODE_FOLLOWS_ENDPOINTS, PATTERN, STEADY_FAILURES};
 use crate::words::{counted, parse_time};
+
+pub const HOST_PORT: &str = "host-port-takes-calls";
 
 /// The fault of these connections, if they show one.
 pub fn state<'a>(cluster: &Cluster<'a>, stray: Stray<'a>) -> Option<BadState<'a>> {
@@ -112,6 +114,43 @@ fn reaches_other_pod<'a>(
         is_start_unknown: true,
         ..Symptom::of_object(None, time(first), time(last), false)
     };
-    let explanation = stale_rules::of(node, endpoints, to).inferred_if(!is_newer_pod);
+    let called = stray.destination.called;
+    let has_port = (cluster.directory().pod(pod)).is_some_and(|of| {
+        of.node.as_deref() == Some(node.name) && of.host_ports.contains(&called.port())
+    });
+    let explanation = if has_port {
+        host_port(node, &endpoints.service, called, pod)
+    } else {
+        stale_rules::of(node, endpoints, to).inferred_if(!is_newer_pod)
+    };
     Some((symptom, explanation.seen_on(node.name)))
+}
+
+/// A `hostPort` takes the calls to that port at all addresses of its node. With IPVS, those of all Services are among them.
+fn host_port<'a>(
+    node: Node<'a>,
+    service: &'a str,
+    called: SocketAddr,
+    pod: &'a str,
+) -> Explanation<'a> {
+    let (name, port) = (node.name, called.port());
+    let describe = move |case: &Case| Description {
+        headline: format!(
+            "the hostPort of {pod} {} calls for Service {service}",
+            case.tense("takes", "took")
+        ),
+        why: format!(
+            "node {name} {} calls for {called} to that pod, which is no endpoint but has hostPort {port}. Its rule covers every address \
+             of the node{}",
+            case.tense("sends", "sent"),
+            case.advice("; give it a hostIP, or change one of the two ports"),
+        ),
+        commands: vec![Command::check(
+            plugin::list_rules(node.evidence, called.is_ipv6()).pipe(&format!("grep -w {port}")),
+        )],
+        figures: figures([("service", json!(service))]),
+        unknown: None,
+    };
+    Explanation::observed(HOST_PORT, Hop::Service, Blame::Node, describe)
+        .of([Object::Name(pod), Object::Socket(called)])
 }

@@ -8,6 +8,7 @@ mod two_workloads;
 mod uneven_load;
 mod unreachable_node;
 mod unready_node;
+mod wrong_endpoints;
 
 use crate::causes::diagnoses::Diagnoses;
 use crate::causes::explanation::UNKNOWN;
@@ -16,7 +17,10 @@ use crate::causes::service::hairpin;
 use crate::evidence::cluster::{Cluster, Node};
 
 /// The ids that only these causes give.
-pub const IDS: [&str; 4] = [
+pub const IDS: [&str; 7] = [
+    misdirected::HOST_PORT,
+    wrong_endpoints::STALE,
+    wrong_endpoints::UNREADY,
     unreachable_node::ID,
     killed::BY_PROBE,
     killed::FOR_MEMORY,
@@ -65,6 +69,7 @@ impl<'a> Objects<'a> {
             // The calls that are answered show more of the same rule than those that fail.
             let stale = stale.map(|stale| self.answered(node, seen.symptom).unwrap_or(stale));
             let found = stale
+                .or_else(|| wrong_endpoints::explain(directory, seen.symptom, cause))
                 .or_else(|| two_workloads::explain(seen.symptom, cause))
                 .or_else(|| {
                     hairpin::without_backend(directory, node.evidence, seen.symptom)

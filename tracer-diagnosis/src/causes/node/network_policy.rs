@@ -8,6 +8,7 @@ use super::firewall::{self, rules};
 use crate::causes::prelude::*;
 use crate::thresholds::SEARCHED_EVENTS;
 use crate::words::{argument, list};
+use tracer_model::owner::OwnerRef;
 
 const ID: &str = "network-policy";
 pub const UNSEEN: &str = "network-policy-would-deny";
@@ -182,4 +183,14 @@ fn hint(case: &Case) -> &'static str {
     } else {
         ""
     }
+}
+
+/// Why no policy knows the client as a pod. Only the client's node can tell, and the server's node may have found the cause.
+pub fn note(case: &Case, explanation: &Explanation) -> Option<&'static str> {
+    let (main, host) = (case.main(), case.evidence.counters.snapshot.netns);
+    let is_on_host_network = [ID, UNSEEN].contains(&explanation.id)
+        && main.is_call()
+        && main.owner().is_some_and(OwnerRef::is_pod)
+        && main.mostly(|call| Some(call.netns) == host);
+    is_on_host_network.then_some("The client uses its node's network (hostNetwork), so its calls come from the node, and no pod selector matches them")
 }

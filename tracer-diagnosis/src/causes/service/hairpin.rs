@@ -94,17 +94,25 @@ fn of_pod<'a>(
             ),
         };
         Description {
-            headline: format!(
-                "{pod} {} reach itself through a Service",
-                case.tense("cannot", "could not")
-            ),
+            headline: match (case.pods().len(), case.tense("cannot", "could not")) {
+                (..=1, cannot) => format!("{pod} {cannot} reach itself through a Service"),
+                (pods, cannot) => {
+                    format!("{pods} pods {cannot} reach themselves through a Service")
+                }
+            },
             why,
             commands,
             ..Description::default()
         }
     };
-    let explanation =
-        Explanation::observed(ID, Hop::Service, Blame::Node, describe).of([Object::Name(pod)]);
+    // Each port of a bridge has a setting of its own, but one rule masquerades for all pods of a Service.
+    let service = symptom
+        .called
+        .filter(|_| link.is_none())
+        .map(Object::Socket);
+    let explanation = Explanation::observed(ID, Hop::Service, Blame::Node, describe)
+        .of([Object::Name(pod)])
+        .of(service);
     (is_lost || is_own_source).then(|| {
         explanation
             .inferred_if(link.is_none() && !is_own_source)

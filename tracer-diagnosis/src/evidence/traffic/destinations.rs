@@ -44,9 +44,9 @@ impl<'a> Connections<'a> {
                     self.pod_at(at.ip())
                         .is_some_and(|pod| self.scope.has_pod(pod))
                 })
-                || self
-                    .all()
-                    .any(|(at, flow)| at == node && flow.called() == Some(called))
+                || (self.all()).any(|(at, flow)| {
+                    at == node && flow.called() == Some(called) && self.scope.has_pod(&flow.pod)
+                })
         };
         let mut strays = Vec::new();
         for destination in &snapshot.node_facts.destinations {

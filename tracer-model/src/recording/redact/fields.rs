@@ -155,6 +155,7 @@ impl Redactor {
                 "pod" | "pods" | "last_owner" | "dropped_in" | "port_holder_pod" | "odd_pods"
                 | "sender" | "receiver" | "sandboxes" | "prompt_dns_servers",
             ) => self.namespaced("pod", text),
+            (_, "slice") => self.namespaced("slice", text),
             (_, "service") => self.namespaced("service", text),
             (_, "policy" | "policies" | "would_deny") => self.namespaced("policy", text),
             (_, "comm" | "by") => self.name("process", text),

@@ -1,5 +1,6 @@
 //! Services whose calls go to the wrong place, and lookalikes. Each recording keeps its own question and namespace.
 
+use tracer_model::directory::{Directory, Endpoints};
 use tracer_model::facts::{Destination, Receiver};
 
 use super::traffic::{load, with};
@@ -58,6 +59,8 @@ fn verdicts_are_as_reviewed() {
         "one-connection-hot-pod",
         "first-seconds-dropped",
         "sidecar-calls-loopback",
+        "hairpin-of-replicas",
+        "policy-misses-host-network",
     ] {
         insta::with_settings!({ omit_expression => true, prepend_module_to_snapshot => false }, {
             insta::assert_snapshot!(name, text(&load(name).verdict().unwrap()));
@@ -73,6 +76,7 @@ fn a_pod_that_answers_is_wrong_only_if_it_is_no_endpoint() {
         (finding.cause, finding.certainty),
         ("stale-service-rule", Certainty::Observed)
     );
+    assert_ne!(health(&answers), Health::Fine);
     // It terminates, so it is listed but not ready.
     let blog = answers
         .directory
@@ -153,4 +157,55 @@ fn a_leader_with_idle_standbys_is_fine_unless_its_limit_delays_it() {
         flow.traffic.answer_seconds = Some(0.01);
     });
     assert_eq!(health(&quick), Health::Fine);
+}
+
+/// The first cause of a recording, after a change to what the API server has shown.
+fn cause_with(name: &str, change: impl Fn(&mut Directory)) -> &'static str {
+    let mut answers = load(name);
+    change(&mut answers.directory);
+    answers.verdict().unwrap().findings[0].cause
+}
+
+#[test]
+fn a_slice_is_stale_only_if_it_had_the_address_as_ready_when_the_calls_failed() {
+    let cause = |change: &dyn Fn(&mut Endpoints)| {
+        cause_with("slice-lists-deleted-pod", |all| {
+            all.endpoints.iter_mut().for_each(change);
+        })
+    };
+    assert_eq!(cause(&|_| {}), "stale-endpoint");
+    assert_eq!(
+        cause(&|of| of.slices.retain(|slice| slice.follows_selector)),
+        "stale-service-rule"
+    );
+    assert_eq!(
+        cause(&|of| of.changed = Some("2030-01-01T00:00:00Z".into())),
+        "stale-service-rule"
+    );
+}
+
+#[test]
+fn a_service_is_blamed_for_unready_pods_only_if_it_publishes_them() {
+    let name = "service-publishes-unready-pods";
+    assert_eq!(cause_with(name, |_| {}), name);
+    let lookalikes: [fn(&mut Directory); 2] = [
+        |all| {
+            all.endpoints
+                .iter_mut()
+                .for_each(|of| of.publishes_unready = false);
+        },
+        |all| all.pods.iter_mut().for_each(|of| of.unready_since = None),
+    ];
+    for change in lookalikes {
+        assert_eq!(cause_with(name, change), "not-listening-yet");
+    }
+}
+
+#[test]
+fn a_host_port_is_blamed_only_if_it_is_the_called_port() {
+    let name = "host-port-takes-calls";
+    assert_eq!(cause_with(name, |_| {}), name);
+    let other_port =
+        |all: &mut Directory| all.pods.iter_mut().for_each(|of| of.host_ports = vec![80]);
+    assert_eq!(cause_with(name, other_port), "stale-service-rule");
 }

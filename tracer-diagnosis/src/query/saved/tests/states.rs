@@ -28,6 +28,9 @@ fn verdicts_are_as_reviewed() {
         "server-waits-for-tokens",
         "small-pool",
         "two-slow-replicas",
+        "service-publishes-unready-pods",
+        "slice-lists-deleted-pod",
+        "host-port-takes-calls",
     ] {
         let verdict = load(name).verdict().unwrap();
         found.push(verdict.findings[0].cause);
