@@ -207,3 +207,26 @@ fn a_call_that_is_cancelled_at_once_is_over_unless_that_goes_on() {
         Some(Stall::Overdue)
     );
 }
+
+/// Only sizes show the frames, as inside TLS.
+#[test]
+fn a_late_window_update_is_no_call_but_a_short_request_is() {
+    let outcome = |script: &str| {
+        let mut exchange = Exchange {
+            flags: flag::FRAMED,
+            ..Exchange::default()
+        };
+        let mut now = 0;
+        for step in script.split(' ') {
+            let number: u32 = step.trim_matches(['<', '>']).parse().unwrap();
+            match step.as_bytes()[0] {
+                sign @ (b'<' | b'>') => exchange.skip_segment(sign == b'<', number, now),
+                _ => now += number,
+            }
+        }
+        exchange.outcome(Socket { flags: 0, now })
+    };
+    let download = ">90 <65000 100 >26 <65000 1000 >90 <9000";
+    assert_eq!(outcome(&[download, "100 >26 2000"].join(" ")), Answered);
+    assert_eq!(outcome(">90 <200 100 >26 <200 100 >26 2000"), GivenUp);
+}

@@ -144,7 +144,9 @@ impl Exchange {
         {
             Role::Data
         } else {
-            self.last_control = if self.has(WAITING | UNASKED) { 0 } else { len };
+            // During a download, more data also follows a WINDOW_UPDATE, and a busy client sends that late.
+            let may_be_call = !self.has(WAITING | UNASKED) && self.reply < sizes::RECORDS[0];
+            self.last_control = if may_be_call { len } else { 0 };
             Role::Control
         }
     }

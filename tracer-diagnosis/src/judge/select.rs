@@ -8,7 +8,7 @@ use super::question::Question;
 use crate::causes::diagnoses::{Diagnoses, Seen};
 use crate::causes::{explanation::Blame, kubernetes::BadState, sensitivity::was_given_up};
 use crate::evidence::cluster::{Cluster, Node};
-use crate::link::fault::{Scale, Weight, faults};
+use crate::link::fault::{Scale, Weight, faults, faults_of_verdict};
 use crate::link::{incident::Part, objects, protocol_errors::ProtocolErrors};
 
 /// The faults of all nodes, first those that the question is about, and true if none involves the node that it is about.
@@ -124,7 +124,7 @@ fn parts<'a>(
     });
     [(seen, scale, true), (rest, Scale::EachPod, false)].map(|(mut seen, scale, is_asked)| {
         seen.retain(|of| !errors.is_some_and(|errors| errors.replace(of.symptom)));
-        let faults = faults(node.evidence, seen, scale).into_iter();
+        let faults = faults_of_verdict(node.evidence, seen, scale).into_iter();
         let parts = faults.map(|mut fault| {
             // That another node is sick does not make the subject so.
             if !is_asked || question.home.is_some() && !is_home {

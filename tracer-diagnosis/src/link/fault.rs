@@ -16,7 +16,7 @@ use tracer_model::{
 };
 
 pub use self::{onset::failing_calls, share::attempts_since_first_failure};
-use super::merge::merge;
+use super::merge::{join_missing_names, merge};
 use crate::causes::diagnoses::Seen;
 use crate::causes::explanation::{Blame, Certainty, Explanation, UNKNOWN};
 use crate::evidence::{Evidence, counters::Counters};
@@ -74,9 +74,25 @@ pub struct Fault<'a> {
 
 /// The faults of these symptoms, the worst first.
 pub fn faults<'a>(evidence: &Evidence, seen: Vec<Seen<'a>>, scale: Scale) -> Vec<Fault<'a>> {
-    let counters = &evidence.counters;
-    let merged = merge(evidence, seen).into_iter();
+    rank(&evidence.counters, merge(evidence, seen), scale)
+}
+
+/// The same for a verdict, which has one finding for the missing names of a pod.
+pub fn faults_of_verdict<'a>(
+    evidence: &Evidence,
+    seen: Vec<Seen<'a>>,
+    scale: Scale,
+) -> Vec<Fault<'a>> {
+    rank(
+        &evidence.counters,
+        join_missing_names(merge(evidence, seen)),
+        scale,
+    )
+}
+
+fn rank<'a>(counters: &Counters, merged: Vec<Vec<Seen<'a>>>, scale: Scale) -> Vec<Fault<'a>> {
     let mut faults: Vec<Fault> = merged
+        .into_iter()
         .filter_map(|seen| Fault::of(counters, seen, scale))
         .collect();
     // Faults that are each too small to matter may matter together.

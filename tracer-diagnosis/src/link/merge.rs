@@ -43,6 +43,33 @@ pub fn merge<'a>(evidence: &Evidence, seen: Vec<Seen<'a>>) -> Vec<Vec<Seen<'a>>>
     faults.into_values().collect()
 }
 
+/// Joins the names that a pod cannot resolve for no more specific reason. The history needs them apart, because each name has its
+/// own start and end.
+pub fn join_missing_names(faults: Vec<Vec<Seen<'_>>>) -> Vec<Vec<Seen<'_>>> {
+    let is_missing = |Seen { cause, .. }: &Seen| {
+        cause.id == "name-not-found" && cause.blame > Blame::Undecided
+            || cause.id == "many-names-not-found"
+    };
+    let (mut sets, mut first_with) = (Sets::new(faults.len()), HashMap::new());
+    for (place, fault) in faults.iter().enumerate() {
+        for seen in fault.iter().filter(|of| is_missing(of)) {
+            sets.join(*first_with.entry(seen.symptom.pod).or_insert(place), place);
+        }
+    }
+    let join = |mut group: Vec<Vec<_>>| {
+        let rank = |first: &Seen| {
+            (
+                Reverse(first.cause.blame),
+                first.symptom.missing_name.is_none(),
+                importance(first),
+            )
+        };
+        group.sort_by_key(|fault| rank(&fault[0]));
+        group.concat()
+    };
+    sets.groups(faults).into_values().map(join).collect()
+}
+
 /// The order of a fault's symptoms: the most exact cause first, then what is closest to the applications.
 fn importance(seen: &Seen) -> impl Ord + use<> {
     let Seen { symptom, cause, .. } = seen;

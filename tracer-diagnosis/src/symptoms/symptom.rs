@@ -86,6 +86,8 @@ pub struct Symptom<'a> {
     pub dead: Option<&'a DeadEndpoint>,
     /// Why this node dropped the packets, if it did.
     pub dropped: Option<Dropped<'a>>,
+    /// The name that has no address, unless it is hidden or one of many.
+    pub missing_name: Option<&'a str>,
     /// When it happened, if a fact shows that.
     pub period: Option<Period>,
     /// True if the first failure may be any time before that of `period`.
@@ -108,6 +110,7 @@ impl<'a> Symptom<'a> {
             rule,
             pod,
             is_pod_replaced: false,
+            missing_name: None,
             called: None,
             server: None,
             server_pod: None,

@@ -133,7 +133,9 @@ fn of_fact<'a>(evidence: &'a Evidence, fact: &'a MissingName) -> Option<Explaine
         _ => Blame::Undecided,
     };
     let pause = lasted / fact.total.saturating_sub(1).max(1) as f64;
+    let is_shown = !fact.qname.is_empty() && fact.qname != REDACTED;
     let symptom = Symptom {
+        missing_name: is_shown.then_some(&fact.qname),
         failed: fact.failed,
         is_sampled: fact.is_incomplete,
         period: Some(Period {
@@ -144,7 +146,6 @@ fn of_fact<'a>(evidence: &'a Evidence, fact: &'a MissingName) -> Option<Explaine
         ..Symptom::new(What::Unresolved, Rule::NameUnresolved, Some(&fact.pod))
     };
     let describe = move |case: &Case| words::describe(case, reason, fact);
-    let is_shown = !fact.qname.is_empty() && fact.qname != REDACTED;
     // These are settings of the pod, whichever names it asks for.
     let is_of_pod = matches!(
         reason,

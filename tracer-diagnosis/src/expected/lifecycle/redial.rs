@@ -11,6 +11,7 @@ use tracer_model::flow::{Flow, Side};
 use super::{Trial, blame};
 use crate::causes::prelude::*;
 use crate::causes::sensitivity::Sensitivity;
+use crate::evidence::workload::workload_by_name;
 use crate::expected::restart::awaited;
 use crate::thresholds::{
     CALLS_PER_REDIAL, CONFIDENCE_Z, FEW, MEMBER_REDIALS_END, PATTERN, REDIALS_END, RESTART_GRACE,
@@ -54,7 +55,12 @@ fn of_server<'a>(trial: &Trial<'a, '_>, client: IpAddr) -> Option<Explanation<'a
         .any(|of| of.side == Side::Client && of.address == client);
     // No Service sends calls to a pod that is not ready.
     let is_starting = own.is_new(last) && own.is_unready(trial.first) && own.deleted.is_none();
+    // The connections of a deleted pod leave the window before its last failures, and its object is gone. The events have its name.
+    let has_sibling_name = own.fact.service.is_some()
+        && (trial.symptom.peer().and_then(|peer| peer.pod.as_deref()))
+            .is_some_and(|peer| workload_by_name(peer) == workload_by_name(trial.pod()));
     let is_member = is_called
+        || has_sibling_name
         || is_sibling(trial, client)
         || is_starting && own.fact.service.is_some() && trial.is_absence();
     let ends = [own.deleted, evidence.lives.left(client, last)]

@@ -1,6 +1,6 @@
 //! The words for names without an address. Headlines become labels of metrics, so they never have the name.
 
-use std::net::IpAddr;
+use std::{collections::BTreeSet, net::IpAddr};
 
 use tracer_model::{
     event::{NoAddress, question::REDACTED},
@@ -11,6 +11,9 @@ use super::Reason;
 use crate::causes::name::search_list::WITH_NDOTS_1;
 use crate::causes::prelude::*;
 use crate::words::{argument, counted, list, parse_time};
+
+/// Most names that a finding has beside its main one.
+const OTHER_NAMES: usize = 8;
 
 /// The parts of the sentences.
 struct Words<'a> {
@@ -57,7 +60,7 @@ pub(super) fn describe(case: &Case, reason: Reason, fact: &MissingName) -> Descr
             .server
             .map_or_else(|| "the DNS server".to_owned(), |of| of.ip().to_string()),
     };
-    let (headline, mut why) = words
+    let (mut headline, mut why) = words
         .of_service(reason)
         .unwrap_or_else(|| words.of_resolver(reason));
     let resolved = fact.resolved.as_deref().and_then(parse_time);
@@ -65,6 +68,28 @@ pub(super) fn describe(case: &Case, reason: Reason, fact: &MissingName) -> Descr
         why = format!(
             "{why}. Another lookup of it got an address at {}",
             case.clock(time)
+        );
+    }
+    let names: BTreeSet<&str> = case
+        .symptoms
+        .iter()
+        .filter_map(|of| of.missing_name)
+        .collect();
+    let others: Vec<String> = names
+        .iter()
+        .filter(|name| **name != fact.qname)
+        .map(|name| format!("\"{name}\""))
+        .collect();
+    if reason == Reason::NotFound && !others.is_empty() {
+        headline = format!("{} no address for several names", words.gets);
+        let more = if others.len() > OTHER_NAMES {
+            " and others"
+        } else {
+            ""
+        };
+        why = format!(
+            "{why}. No address either: {}{more}",
+            others[..others.len().min(OTHER_NAMES)].join(", ")
         );
     }
     let unknown = match reason {

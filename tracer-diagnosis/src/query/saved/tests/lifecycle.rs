@@ -257,3 +257,16 @@ fn servers_in_the_next_network_are_replicas_only_if_a_pod_is_known_there() {
         );
     }
 }
+
+/// The last packets to a deleted member are 58 s old then.
+#[test]
+fn a_member_is_recognised_after_its_connections_have_left_the_window() {
+    let mut answers = super::traffic::load("etcd-restart-ends");
+    for answer in &mut answers.observations {
+        let snapshot = &mut answer.observation.snapshot;
+        snapshot.time = "2026-12-30T22:18:33Z".into();
+        let flows = snapshot.flows.as_mut().unwrap();
+        flows.retain(|flow| flow.address.to_string() != "10.244.3.19");
+    }
+    assert_eq!(answers.verdict().unwrap().health, Health::Fine);
+}
