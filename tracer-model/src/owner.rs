@@ -1,5 +1,7 @@
 //! The owner of a failure: a pod, or what stands for something that is not a pod.
 
+mod workload;
+
 use std::{
     borrow::Cow,
     cmp::Ordering,
@@ -10,6 +12,7 @@ use std::{
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
+pub use self::workload::workload_by_name;
 use crate::text::printable;
 
 /// Namespace label of named network namespaces.
@@ -43,7 +46,7 @@ pub enum Owner {
     NetworkNamespace {
         /// Its name.
         name: String,
-        /// Tells it from an earlier namespace with this name, where its cookie is known.
+        /// Distinguishes it from an earlier namespace with this name, where its cookie is known.
         uid: Option<String>,
     },
     /// A systemd unit of the host, or another cgroup there.

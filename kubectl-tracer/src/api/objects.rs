@@ -92,8 +92,12 @@ objects! {
     }
 
     pub struct ContainerPort {
-        pub container_port: u16,
+        #[serde(rename = "containerPort")]
+        pub number: u16,
         pub host_port: Option<u16>,
+        #[serde(rename = "hostIP")]
+        pub host_ip: String,
+        pub protocol: String,
     }
 
     pub struct Probe {

@@ -208,7 +208,7 @@ async fn port_owners(reader: &Reader<'_>, namespace: &str, port: u16) -> Vec<Por
             .spec
             .containers
             .iter()
-            .find(|of| of.ports.iter().any(|of| of.container_port == port))?;
+            .find(|of| of.ports.iter().any(|of| of.number == port))?;
         Some(PortOwner {
             port,
             pod: Some(pod.metadata.full_name()),

@@ -67,9 +67,9 @@ impl Command {
             (Format::Yaml, _) => (Some("json"), Conversion::Yaml),
             (Format::Markdown, "why") if is_timeline => (Some("markdown"), Conversion::Tables),
             (Format::Markdown, _) => (Some("text"), Conversion::CodeBlock),
-            (Format::Text | Format::Wide | Format::Json, _) => {
-                (args.value("--output"), Conversion::None)
-            }
+            // An older agent has no wide text, and a timeline needs none.
+            (Format::Wide, _) => (Some("text"), Conversion::None),
+            (Format::Text | Format::Json, _) => (args.value("--output"), Conversion::None),
         };
         let is_live = matches!(name, "top" | "events") && conversion == Conversion::None;
         let has_terminal = is_live && io::stdin().is_terminal() && io::stdout().is_terminal();

@@ -63,7 +63,7 @@ pub async fn run(mut inquiry: Inquiry<'_>) -> Result<()> {
     }
     // In another thread, so that Ctrl-C works meanwhile.
     let verdict = spawn_blocking(move || answers.verdict()).await??;
-    // A document has room for everything.
+    // Markdown gets the wide text.
     let write = if format == Format::Text {
         text::text
     } else {

@@ -74,6 +74,7 @@ pub fn of_pod(pod: &Pod, events: &[Event]) -> PodState {
             .collect(),
         serves_node: serves_node(pod),
         host_ports: (pod.spec.containers.iter().flat_map(|of| &of.ports))
+            .filter(|of| of.protocol == "TCP" && matches!(&*of.host_ip, "" | "0.0.0.0" | "::"))
             .filter_map(|of| of.host_port)
             .collect(),
         containers: containers

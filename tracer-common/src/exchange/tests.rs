@@ -229,4 +229,5 @@ fn a_late_window_update_is_no_call_but_a_short_request_is() {
     let download = ">90 <65000 100 >26 <65000 1000 >90 <9000";
     assert_eq!(outcome(&[download, "100 >26 2000"].join(" ")), Answered);
     assert_eq!(outcome(">90 <200 100 >26 <200 100 >26 2000"), GivenUp);
+    assert_eq!(outcome(">90 <20000 1000 >26 <20000 1000 >26 2000"), GivenUp);
 }

@@ -115,7 +115,7 @@ impl Exchange {
             return if is_reaction {
                 Role::Control
             } else {
-                self.control_or_call(len)
+                self.control_or_call(len, now)
             };
         }
         if len < sizes::SHORTEST_REQUEST {
@@ -134,7 +134,7 @@ impl Exchange {
 
     /// A repeated request of HTTP/2 may be as short as a control frame. Only its answer shows that.
     #[inline(always)]
-    const fn control_or_call(&mut self, len: u32) -> Role {
+    const fn control_or_call(&mut self, len: u32, now: u32) -> Role {
         let is_pending = self.flags & (WAITING | GOODBYE) == WAITING;
         if len == sizes::RST_STREAM && is_pending {
             Role::Cancel
@@ -145,7 +145,9 @@ impl Exchange {
             Role::Data
         } else {
             // During a download, more data also follows a WINDOW_UPDATE, and a busy client sends that late.
-            let may_be_call = !self.has(WAITING | UNASKED) && self.reply < sizes::RECORDS[0];
+            let is_in_download =
+                self.reply >= sizes::RECORDS[0] && since(now, self.heard_at) < PROMPT_MS;
+            let may_be_call = !self.has(WAITING | UNASKED) && !is_in_download;
             self.last_control = if may_be_call { len } else { 0 };
             Role::Control
         }

@@ -20,7 +20,6 @@ pub mod refusals;
 pub mod scanners;
 pub mod trace;
 pub mod traffic;
-pub mod workload;
 
 use std::net::{IpAddr, SocketAddr};
 

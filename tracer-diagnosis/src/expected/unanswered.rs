@@ -125,7 +125,7 @@ fn is_timeout(event: &Failure) -> bool {
 }
 
 /// True if the server closes its end when the client does. A worker that hangs never does, and a busy server does it only
-/// sometimes. So one close is enough if there is another sign of polling: long waits, or answers to most requests.
+/// sometimes. So one close in [`FEW`] is enough if there is another sign of polling: long waits, or answers to most requests.
 ///
 /// A server that kills a hung worker closes late, so late closes count only if it answers most requests.
 fn closes_its_end(evidence: &Evidence, symptom: &Symptom, is_long: bool) -> bool {
@@ -138,7 +138,7 @@ fn closes_its_end(evidence: &Evidence, symptom: &Symptom, is_long: bool) -> bool
         of.circumstances.server_closed || answers_most && of.circumstances.server_closed_late
     };
     if is_long || answers_most {
-        symptom.events.iter().any(|of| is_closed(of))
+        FEW * symptom.events.count(is_closed) >= symptom.events.total()
     } else {
         symptom.mostly(is_closed)
     }

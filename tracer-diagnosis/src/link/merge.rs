@@ -1,7 +1,7 @@
 //! Merges symptoms into faults: one fault is one finding, however many pods, destinations and kinds of failure it has.
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::time::SystemTime;
 
 use tracer_model::event::FailureKind;
@@ -43,27 +43,25 @@ pub fn merge<'a>(evidence: &Evidence, seen: Vec<Seen<'a>>) -> Vec<Vec<Seen<'a>>>
     faults.into_values().collect()
 }
 
-/// Joins the names that a pod cannot resolve for no more specific reason. The history needs them apart, because each name has its
+/// Joins the names that the same pods cannot resolve, unless they have a more specific cause. The history needs them apart, because each name has its
 /// own start and end.
 pub fn join_missing_names(faults: Vec<Vec<Seen<'_>>>) -> Vec<Vec<Seen<'_>>> {
     let is_missing = |Seen { cause, .. }: &Seen| {
-        cause.id == "name-not-found" && cause.blame > Blame::Undecided
-            || cause.id == "many-names-not-found"
+        matches!(cause.id, "name-not-found" | "many-names-not-found")
+            && cause.blame > Blame::Undecided
     };
     let (mut sets, mut first_with) = (Sets::new(faults.len()), HashMap::new());
     for (place, fault) in faults.iter().enumerate() {
-        for seen in fault.iter().filter(|of| is_missing(of)) {
-            sets.join(*first_with.entry(seen.symptom.pod).or_insert(place), place);
+        if is_missing(&fault[0]) {
+            let pods: BTreeSet<_> = fault.iter().map(|of| of.symptom.pod).collect();
+            let is_over = fault
+                .iter()
+                .all(|of| of.symptom.period.is_some_and(|of| of.is_over));
+            sets.join(*first_with.entry((pods, is_over)).or_insert(place), place);
         }
     }
     let join = |mut group: Vec<Vec<_>>| {
-        let rank = |first: &Seen| {
-            (
-                Reverse(first.cause.blame),
-                first.symptom.missing_name.is_none(),
-                importance(first),
-            )
-        };
+        let rank = |first: &Seen| (first.symptom.missing_name.is_none(), importance(first));
         group.sort_by_key(|fault| rank(&fault[0]));
         group.concat()
     };

@@ -14,11 +14,12 @@ use std::rc::Rc;
 use tracer_common::{ending::Ending, tcp::Outcome};
 use tracer_model::event::Signal;
 use tracer_model::owner::OwnerRef;
+use tracer_model::owner::workload_by_name;
 use tracer_model::question::Scope;
 
+use crate::evidence::Failure;
 use crate::evidence::cluster::{Cluster, Node};
 use crate::evidence::traffic::Connections;
-use crate::evidence::{Failure, workload::workload_by_name};
 use crate::symptoms::{Group, Symptom, What};
 use crate::thresholds::{CONFIDENCE_Z, MOST_CLUSTER_CANDIDATES, SOCKET_KEPT, ratio};
 

@@ -88,8 +88,8 @@ fn write(verdict: &Verdict, is_wide: bool) -> String {
         "  ",
         &format!("{of}: {health}{over}{gaps}{unread}"),
     );
-    let room = FINE_LINES.saturating_sub(lines(&out));
-    out += &all_clear(verdict, if is_wide { usize::MAX } else { room });
+    let max_lines = FINE_LINES.saturating_sub(lines(&out));
+    out += &all_clear(verdict, if is_wide { usize::MAX } else { max_lines });
     if let Some(log) = verdict.proof.as_ref().and_then(|of| of.log.as_ref()) {
         writeln!(out, "  check   {log}").expect("a String takes every text");
     }
@@ -147,9 +147,8 @@ pub fn manual(verdict: &Verdict) -> String {
     })
 }
 
-/// What a `fine` rests on. If that takes more lines than there is `room`, it keeps only the main server and client of the peers
-/// without failures.
-fn all_clear(verdict: &Verdict, room: usize) -> String {
+/// The evidence for `fine`. Above `max_lines`, it leaves out peers without failures, except the main server and client.
+fn all_clear(verdict: &Verdict, max_lines: usize) -> String {
     let peers = verdict.proof.as_ref().map_or(&[][..], |of| &of.peers);
     let is_main = |peer: &Peer| {
         let mut same_side = peers.iter().filter(|of| of.side == peer.side);
@@ -168,7 +167,7 @@ fn all_clear(verdict: &Verdict, room: usize) -> String {
         for line in &shown {
             wrap(&mut out, "  ", "    ", line);
         }
-        match optional.next().filter(|_| lines(&out) > room) {
+        match optional.next().filter(|_| lines(&out) > max_lines) {
             Some(peer) => shown.retain(|line| **line != peer.text),
             None => return out,
         }
@@ -179,7 +178,7 @@ fn all_clear(verdict: &Verdict, room: usize) -> String {
 struct Limits {
     effects: usize,
     changes: usize,
-    /// Twice as many if the cause is not observed, because the checks must find it.
+    /// Twice as many if something is unclear, because the checks must show it.
     checks: usize,
 }
 
@@ -293,13 +292,13 @@ fn block(verdict: &Verdict, finding: &Finding, in_full: bool, limits: &Limits) -
         _ if in_full => usize::MAX,
         _ => 1,
     };
-    let mut checks = 0..limits
-        .checks
-        .saturating_mul(if finding.certainty == Certainty::Observed {
+    let mut checks = 0..limits.checks.saturating_mul(
+        if finding.certainty == Certainty::Observed && finding.unknown.is_none() {
             1
         } else {
             2
-        });
+        },
+    );
     let shown = finding.commands.iter().take(commands);
     for command in shown.filter(|of| of.action == Action::Change || checks.next().is_some()) {
         let node = finding.cause_node.as_ref();

@@ -26,7 +26,7 @@ pub struct PodState {
     pub gates: Vec<String>,
     /// True for a pod of kube-proxy or of a network plugin.
     pub serves_node: bool,
-    /// The ports of its node that it takes (`hostPort`).
+    /// The TCP ports that it takes at all addresses of its node (`hostPort`).
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub host_ports: Vec<u16>,
     /// The init containers first.

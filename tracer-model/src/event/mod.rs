@@ -117,7 +117,7 @@ mod labels {
         namespace: &'a str,
         /// The pod's name.
         name: &'a str,
-        /// Its uid, if known. A named network namespace has `netns-` and its cookie.
+        /// Its uid, if known. For a named network namespace, it is `netns-COOKIE`.
         #[serde(skip_serializing_if = "Option::is_none")]
         uid: Option<&'a str>,
     }

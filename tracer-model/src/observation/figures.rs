@@ -9,6 +9,7 @@ use super::{
 use crate::{
     event::{FailureKind, Family, PressureState, Signal},
     facts::PodLife,
+    owner::workload_by_name,
     question::Scope,
     snapshot::{Dns, Figures, History, Neighbour, Pod, Snapshot},
 };
@@ -53,6 +54,7 @@ pub(super) fn remove_unread(observation: &mut Observation, scope: &Scope) {
     // Pods that work are compared with those that fail.
     let has_failures =
         recent_failures(&snapshot.total) > 0 || events.iter().any(|of| Ends::is_call(&of.details));
+    let workload = scope.only_pod().and_then(workload_by_name);
     snapshot.pods.retain_mut(|pod| {
         let name = name(pod);
         let is_holder = holders.contains(&name);
@@ -64,7 +66,8 @@ pub(super) fn remove_unread(observation: &mut Observation, scope: &Scope) {
             || has_failures
             || figures.dns.received > 0
             || !figures.server_failures_since.is_empty()
-            || scope.has_pod(&name);
+            || scope.has_pod(&name)
+            || workload.is_some() && workload_by_name(&name) == workload;
         if is_kept {
             remove_zeros(figures);
             figures

@@ -115,9 +115,12 @@ fn reaches_other_pod<'a>(
         ..Symptom::of_object(None, time(first), time(last), false)
     };
     let called = stray.destination.called;
-    let has_port = (cluster.directory().pod(pod)).is_some_and(|of| {
-        of.node.as_deref() == Some(node.name) && of.host_ports.contains(&called.port())
-    });
+    let snapshot = counters.snapshot;
+    let mut own = (snapshot.addresses.node.iter()).chain(&snapshot.node_facts.host_addresses);
+    let has_port = own.any(|address| *address == called.ip())
+        && (cluster.directory().pod(pod)).is_some_and(|of| {
+            of.node.as_deref() == Some(node.name) && of.host_ports.contains(&called.port())
+        });
     let explanation = if has_port {
         host_port(node, &endpoints.service, called, pod)
     } else {
@@ -126,7 +129,7 @@ fn reaches_other_pod<'a>(
     Some((symptom, explanation.seen_on(node.name)))
 }
 
-/// A `hostPort` takes the calls to that port at all addresses of its node. With IPVS, those of all Services are among them.
+/// A `hostPort` takes the calls to that port at all addresses of its node. With IPVS, these include the Service addresses.
 fn host_port<'a>(
     node: Node<'a>,
     service: &'a str,
@@ -140,7 +143,7 @@ fn host_port<'a>(
             case.tense("takes", "took")
         ),
         why: format!(
-            "node {name} {} calls for {called} to that pod, which is no endpoint but has hostPort {port}. Its rule covers every address \
+            "node {name} {} calls for {called} to that pod, which is not an endpoint but has hostPort {port}. Its rule covers every address \
              of the node{}",
             case.tense("sends", "sent"),
             case.advice("; give it a hostIP, or change one of the two ports"),

@@ -69,16 +69,15 @@ impl<'a> Objects<'a> {
             // The calls that are answered show more of the same rule than those that fail.
             let stale = stale.map(|stale| self.answered(node, seen.symptom).unwrap_or(stale));
             let found = stale
-                .or_else(|| wrong_endpoints::explain(directory, seen.symptom, cause))
                 .or_else(|| two_workloads::explain(seen.symptom, cause))
                 .or_else(|| {
                     hairpin::without_backend(directory, node.evidence, seen.symptom)
                         .filter(|_| cause.id == UNKNOWN)
                 });
-            Some((
-                seen.place,
-                found.or_else(|| self.kills.explain(node, seen.symptom, cause))?,
-            ))
+            let found = found
+                .or_else(|| self.kills.explain(node, seen.symptom, cause))
+                .or_else(|| wrong_endpoints::explain(directory, seen.symptom, cause));
+            Some((seen.place, found?))
         });
         let found: Vec<_> = found.collect();
         better.extend(found);

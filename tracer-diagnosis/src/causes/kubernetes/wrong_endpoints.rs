@@ -7,7 +7,7 @@ use tracer_model::directory::{Directory, Endpoints};
 use crate::causes::explanation::PORT_CLOSED;
 use crate::causes::prelude::*;
 use crate::causes::service::deleted_backend::RULE;
-use crate::words::{counted, list, parse_time};
+use crate::words::{list, parse_time};
 
 pub const STALE: &str = "stale-endpoint";
 pub const UNREADY: &str = "service-publishes-unready-pods";
@@ -35,6 +35,8 @@ pub fn explain<'a>(
         stale(endpoints, symptom)?
     } else if cause.family == PORT_CLOSED
         && endpoints.publishes_unready
+        // Without a ready pod, the calls would fail anyway.
+        && endpoints.pods.iter().any(|pod| !is_unready(directory, pod))
         && cause.objects.iter().any(is_unready_endpoint)
     {
         unready(directory, endpoints)
@@ -62,10 +64,10 @@ fn stale<'a>(endpoints: &'a Endpoints, symptom: &Symptom<'a>) -> Option<Explanat
     }
     let pod = symptom
         .called_pod()
-        .map_or_else(String::new, |pod| format!(", which was that of {pod},"));
+        .map_or_else(String::new, |pod| format!(", which belonged to {pod},"));
     let describe = move |case: &Case| {
         let keeper = match &slice.manager {
-            _ if slice.follows_selector => "Kubernetes keeps this slice, so the pod's object is out of date, or the controller manager is behind".to_owned(),
+            _ if slice.follows_selector => "Kubernetes manages this slice, so the pod's object is out of date, or the controller manager is behind".to_owned(),
             Some(manager) => format!("This slice does not follow the Service's selector: it is managed by {manager}"),
             None => "This slice does not follow the Service's selector, and names no manager".to_owned(),
         };
@@ -111,9 +113,8 @@ fn unready<'a>(directory: &'a Directory, endpoints: &'a Endpoints) -> Explanatio
                 case.tense("sends", "sent")
             ),
             why: format!(
-                "it has publishNotReadyAddresses, so readiness probes keep no calls away, and nobody {} at the port in {}: {}{}",
-                case.tense("listens", "listened"),
-                counted(pods.len() as u64, "unready pod", "unready pods"),
+                "it has publishNotReadyAddresses, so unready pods get calls too, and {} them. Not ready: {}{}",
+                case.tense("refuse", "refused"),
                 list(pods.iter()),
                 case.advice(". Remove that field, or give the clients a Service without it"),
             ),

@@ -185,7 +185,7 @@ fn hint(case: &Case) -> &'static str {
     }
 }
 
-/// Why no policy knows the client as a pod. Only the client's node can tell, and the server's node may have found the cause.
+/// Why no policy knows the client as a pod. Only the client's node knows this, and the server's node may have found the cause.
 pub fn note(case: &Case, explanation: &Explanation) -> Option<&'static str> {
     let (main, host) = (case.main(), case.evidence.counters.snapshot.netns);
     let is_on_host_network = [ID, UNSEEN].contains(&explanation.id)

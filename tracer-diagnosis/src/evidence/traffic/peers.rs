@@ -5,9 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 use tracer_model::flow::{Flow, Side, Traffic};
+use tracer_model::owner::workload_by_name;
 
 use super::Connections;
-use crate::evidence::workload::workload_by_name;
 
 /// The other end, as exactly as it is known.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

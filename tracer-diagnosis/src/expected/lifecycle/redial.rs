@@ -7,11 +7,11 @@ use std::time::SystemTime;
 
 use tracer_common::ending::Ending;
 use tracer_model::flow::{Flow, Side};
+use tracer_model::owner::workload_by_name;
 
 use super::{Trial, blame};
 use crate::causes::prelude::*;
 use crate::causes::sensitivity::Sensitivity;
-use crate::evidence::workload::workload_by_name;
 use crate::expected::restart::awaited;
 use crate::thresholds::{
     CALLS_PER_REDIAL, CONFIDENCE_Z, FEW, MEMBER_REDIALS_END, PATTERN, REDIALS_END, RESTART_GRACE,
@@ -58,7 +58,8 @@ fn of_server<'a>(trial: &Trial<'a, '_>, client: IpAddr) -> Option<Explanation<'a
     // The connections of a deleted pod leave the window before its last failures, and its object is gone. The events have its name.
     let has_sibling_name = own.fact.service.is_some()
         && (trial.symptom.peer().and_then(|peer| peer.pod.as_deref()))
-            .is_some_and(|peer| workload_by_name(peer) == workload_by_name(trial.pod()));
+            .and_then(workload_by_name)
+            .is_some_and(|workload| Some(workload) == workload_by_name(trial.pod()));
     let is_member = is_called
         || has_sibling_name
         || is_sibling(trial, client)

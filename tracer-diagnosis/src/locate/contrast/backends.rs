@@ -4,11 +4,12 @@ use std::collections::{BTreeSet, HashSet};
 use std::net::SocketAddr;
 
 use tracer_model::directory::ServicePort;
+use tracer_model::owner::workload_by_name;
 
 use super::{Call, Population, Tally, flows};
+use crate::evidence::Failure;
 use crate::evidence::cluster::Node;
 use crate::evidence::traffic::Connections;
-use crate::evidence::{Failure, workload::workload_by_name};
 use crate::symptoms::{Backends, Group, Owner, Symptom};
 use crate::thresholds::{FEW, PATTERN};
 

@@ -88,7 +88,8 @@ pub(super) fn describe(case: &Case, reason: Reason, fact: &MissingName) -> Descr
             ""
         };
         why = format!(
-            "{why}. No address either: {}{more}",
+            "{why}. These names also {} no address: {}{more}",
+            case.tense("have", "had"),
             others[..others.len().min(OTHER_NAMES)].join(", ")
         );
     }
@@ -124,6 +125,7 @@ pub(super) fn describe(case: &Case, reason: Reason, fact: &MissingName) -> Descr
                 "name",
                 json!(Some(&fact.qname).filter(|name| !name.is_empty())),
             ),
+            ("names", json!(Some(&names).filter(|names| names.len() > 1))),
             ("answer", json!(fact.answer)),
             ("server", json!(fact.server)),
             ("service", json!(found.and_then(|of| of.service.as_ref()))),

@@ -60,6 +60,7 @@ fn verdicts_are_as_reviewed() {
         "first-seconds-dropped",
         "sidecar-calls-loopback",
         "hairpin-of-replicas",
+        "six-missing-names",
         "policy-misses-host-network",
     ] {
         insta::with_settings!({ omit_expression => true, prepend_module_to_snapshot => false }, {
@@ -188,7 +189,11 @@ fn a_slice_is_stale_only_if_it_had_the_address_as_ready_when_the_calls_failed() 
 fn a_service_is_blamed_for_unready_pods_only_if_it_publishes_them() {
     let name = "service-publishes-unready-pods";
     assert_eq!(cause_with(name, |_| {}), name);
-    let lookalikes: [fn(&mut Directory); 2] = [
+    let lookalikes: [fn(&mut Directory); 3] = [
+        |all| {
+            let unready = all.pods.iter().filter(|of| of.unready_since.is_some());
+            all.endpoints[0].pods = unready.map(|of| of.pod.clone()).collect();
+        },
         |all| {
             all.endpoints
                 .iter_mut()
@@ -208,4 +213,18 @@ fn a_host_port_is_blamed_only_if_it_is_the_called_port() {
     let other_port =
         |all: &mut Directory| all.pods.iter_mut().for_each(|of| of.host_ports = vec![80]);
     assert_eq!(cause_with(name, other_port), "stale-service-rule");
+    // Without IPVS, the Service's address is none of the node's.
+    let mut answers = load(name);
+    for answer in &mut answers.observations {
+        answer
+            .observation
+            .snapshot
+            .node_facts
+            .host_addresses
+            .clear();
+    }
+    assert_eq!(
+        answers.verdict().unwrap().findings[0].cause,
+        "stale-service-rule"
+    );
 }

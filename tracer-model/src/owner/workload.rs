@@ -2,7 +2,7 @@
 
 use std::ops::RangeInclusive;
 
-use tracer_model::owner::OwnerRef;
+use super::OwnerRef;
 
 /// The letters of the suffixes that Kubernetes generates for names.
 const GENERATED: &str = "bcdfghjklmnpqrstvwxz2456789";
