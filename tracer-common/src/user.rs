@@ -24,6 +24,8 @@ unsafe impl Pod for drops::Key {}
 // SAFETY: see above.
 unsafe impl Pod for drops::Reason {}
 // SAFETY: see above.
+unsafe impl Pod for drops::ThisCpu {}
+// SAFETY: see above.
 unsafe impl Pod for drops::ReceiverKey {}
 // SAFETY: see above.
 unsafe impl Pod for drops::ReceiverValue {}

@@ -12,6 +12,7 @@ pub(crate) mod choose;
 pub mod command;
 pub mod diagnoses;
 pub mod explanation;
+pub(crate) mod never_expected;
 pub mod path;
 pub(crate) mod plugin;
 pub(crate) mod related;
@@ -103,14 +104,6 @@ use crate::evidence::Evidence;
 use crate::evidence::drop_reasons::MEANINGS;
 use crate::expected;
 use crate::symptoms::Symptom;
-
-/// Causes of a few failures that are never part of normal work.
-pub(crate) const NEVER_EXPECTED: [Cause; 4] = [
-    node::neighbour_table::CAUSE,
-    name::forwarding_loop::CAUSE,
-    node::conntrack_invalid::CAUSE,
-    server_pod::cpu_bursts::CAUSE,
-];
 
 /// The most specific first. That decides between two observations, or two inferences: see [`choose`].
 const CAUSES: &[Cause] = &[

@@ -15,7 +15,7 @@ mod unanswered;
 
 use self::lifecycle::Lifecycle;
 use crate::causes::explanation::{Cause, Certainty, Explanation};
-use crate::causes::{NEVER_EXPECTED, sensitivity::Sensitivity};
+use crate::causes::{never_expected, sensitivity::Sensitivity};
 use crate::evidence::Evidence;
 use crate::locate::hop::Hop;
 use crate::symptoms::{Symptom, What};
@@ -59,7 +59,9 @@ impl<'a> Expected<'a> {
     /// Why the failures need no action, or else their cause.
     pub fn recognise(&self, symptom: &Symptom<'a>, cause: Explanation<'a>) -> Explanation<'a> {
         let is_observed = cause.certainty == Certainty::Observed;
-        let is_fault = NEVER_EXPECTED.iter().any(|of| of.ids.contains(&cause.id));
+        let is_fault = never_expected::CAUSES
+            .iter()
+            .any(|of| of.ids.contains(&cause.id));
         if is_observed && is_fault || symptom.what == What::State {
             return cause;
         }

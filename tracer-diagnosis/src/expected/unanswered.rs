@@ -56,7 +56,7 @@ fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanat
             "ended while it waited for",
             "its process closed the connections by exiting",
         )
-    } else if may_send && (is_alive || is_long && is_together) {
+    } else if may_send && is_alive {
         (
             ONE_WAY,
             "only sends to, or polls,",

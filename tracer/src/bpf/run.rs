@@ -116,7 +116,7 @@ impl Loaded {
         matches!(self.ebpf.program(name), Some(Program::RawTracePoint(p)) if p.fd().is_ok())
     }
 
-    fn read_map(&self, name: &str) -> Result<&Map> {
+    pub(super) fn read_map(&self, name: &str) -> Result<&Map> {
         let map = self.ebpf.map(name);
         map.ok_or_else(|| anyhow!("the eBPF object has no map {name}"))
     }

@@ -79,11 +79,7 @@ impl<'a> Starts<'a> {
 /// Calls through a Service.
 pub(super) fn excuse<'a>(trial: &Trial<'a, '_>, starts: &Starts<'a>) -> Option<Explanation<'a>> {
     let Trial {
-        symptom,
-        cause,
-        own,
-        last,
-        ..
+        symptom, own, last, ..
     } = *trial;
     let has_connected = has_connected(trial)?;
     let known = starts.0.get(&symptom.called?);
@@ -93,7 +89,7 @@ pub(super) fn excuse<'a>(trial: &Trial<'a, '_>, starts: &Starts<'a>) -> Option<E
                 || trial.may_be_early()
                     && symptom.service_state().is_none()
                     && (own.is_unready(last) || known.is_some_and(|of| of.unready.is_some())))
-            && (trial.is_absence() || cause.family == no_endpoints::ID || is_rejected(trial));
+            && lacks_server(trial);
         return may_wait.then(awaited);
     }
     let known = known?;
@@ -101,7 +97,7 @@ pub(super) fn excuse<'a>(trial: &Trial<'a, '_>, starts: &Starts<'a>) -> Option<E
         .unready
         .is_some_and(|at| seconds_between(at, last) < NODE_FOLLOWS_ENDPOINTS || is_rejected(trial));
     let is_wait = if is_unready {
-        cause.family == no_endpoints::ID || trial.is_absence() || is_rejected(trial)
+        lacks_server(trial)
     } else {
         // Without a readiness probe, a pod that starts refuses calls just as one with a wrong port does.
         is_refused(trial) && (has_connected || own.is_unready(last))
@@ -126,6 +122,11 @@ pub(super) fn excuse_direct<'a>(trial: &Trial<'a, '_>) -> Option<Explanation<'a>
         extra_seconds: 0.0,
     };
     (is_starting && is_wait && is_refused(trial)).then(|| wait.explain(trial, has_connected))?
+}
+
+/// True if the calls fail as they do while a Service has no pod that serves.
+fn lacks_server(trial: &Trial) -> bool {
+    trial.is_absence() || trial.cause.family == no_endpoints::ID || is_rejected(trial)
 }
 
 fn is_refused(trial: &Trial) -> bool {

@@ -60,10 +60,7 @@ fn of_server<'a>(trial: &Trial<'a, '_>, client: IpAddr) -> Option<Explanation<'a
         && (trial.symptom.peer().and_then(|peer| peer.pod.as_deref()))
             .and_then(workload_by_name)
             .is_some_and(|workload| Some(workload) == workload_by_name(trial.pod()));
-    let is_member = is_called
-        || has_sibling_name
-        || is_sibling(trial, client)
-        || is_starting && own.fact.service.is_some() && trial.is_absence();
+    let is_member = is_called || has_sibling_name || is_starting && own.fact.service.is_some();
     let ends = [own.deleted, evidence.lives.left(client, last)]
         .into_iter()
         .flatten();
@@ -114,13 +111,9 @@ fn of_client<'a>(trial: &Trial<'a, '_>, called: SocketAddr) -> Option<Explanatio
         let has_connected = lives.flows(trial.pod()).any(|of| {
             of.address == called.ip()
                 && of.port == called.port()
-                && (of.traffic.open > 0
-                    || of.traffic.answers > 0
-                        && of.traffic.idle_seconds < evidence.counters.age(last))
+                && (of.traffic.open > 0 || of.traffic.idle_seconds < evidence.counters.age(last))
         });
-        return match server
-            .filter(|of| has_connected || trial.is_absence() && of.is_unready(trial.first))
-        {
+        return match server.filter(|of| has_connected || of.is_unready(trial.first)) {
             Some(server) => Some(explain(
                 trial,
                 format!("{} was starting, and {sign}", server.fact.pod),
@@ -278,17 +271,13 @@ fn idle_share(trial: &Trial) -> f64 {
 /// True for the first few attempts, and for attempts with growing pauses. Calls come at a steady pace.
 fn backs_off(trial: &Trial) -> bool {
     let symptom = trial.symptom;
-    let is_brief =
-        symptom.failed < FEW && seconds_between(trial.first, trial.last) <= RESTART_GRACE;
     let pauses = symptom.events.pauses();
     let grows = pauses.is_sorted()
         && pauses
             .first()
             .zip(pauses.last())
             .is_some_and(|(first, last)| *last >= 2.0 * first);
-    symptom.failed < PATTERN as u64
-        || is_brief
-        || grows && symptom.failed <= symptom.events.total() + 1
+    symptom.failed < FEW || grows && symptom.failed <= symptom.events.total() + 1
 }
 
 /// True if the pod's own clients give up, or get more answers than it does, which are then errors. A member has its own data,

@@ -46,9 +46,8 @@ pub(super) fn excuse<'a>(trial: &Trial<'a, '_>) -> Option<Explanation<'a>> {
     // The first calls are refused before the agent sees that the Service has changed.
     let is_brief =
         symptom.is_through_service(evidence) && seconds_between(first, trial.last) < STAGE_KNOWN;
-    let is_deleted = DELETED.contains(&cause.family)
-        || DELETED.contains(&cause.id)
-        || trial.is_absence() && (has_left || is_brief);
+    let is_deleted =
+        DELETED.contains(&cause.family) || trial.is_absence() && (has_left || is_brief);
     if !is_deleted {
         return trial.may_be_early().then(awaited);
     }

@@ -1,9 +1,11 @@
 //! Starts a hook: its programs are loaded, then attached. If the kernel refuses a program that the hook can do without, the
 //! hook goes on and reports what is lost.
 
-use anyhow::{Result, anyhow};
-use aya::util::online_cpus;
-use tracer_common::Hook;
+use std::{thread, time::Duration};
+
+use anyhow::{Result, anyhow, bail};
+use aya::{maps::PerCpuArray, util::online_cpus};
+use tracer_common::{Hook, drops::ThisCpu};
 use tracer_model::hook::State;
 
 use super::{HookStatus, Loaded, expected};
@@ -119,13 +121,31 @@ impl Loaded {
     fn begin_conntrack(&mut self) -> Result<()> {
         let online = || online_cpus().map_err(|(file, error)| anyhow!("{file}: {error}"));
         for cpu in online()? {
-            let run = self.run_on("conntrack_begin", Some(cpu));
+            let run = self.begin_conntrack_on(cpu);
             // It may have gone offline meanwhile.
             if run.is_err() && online()?.contains(&cpu) {
                 run?;
             }
         }
         Ok(())
+    }
+
+    /// The program starts from the network namespace of the task that it interrupts. A task that is exiting has none.
+    fn begin_conntrack_on(&self, cpu: u32) -> Result<()> {
+        const TRIES: usize = 50;
+        let cpus: PerCpuArray<_, ThisCpu> = self.read_map("THIS_CPU")?.try_into()?;
+        for _ in 0..TRIES {
+            self.run_on("conntrack_begin", Some(cpu))?;
+            if cpus
+                .get(&0, 0)?
+                .get(cpu as usize)
+                .is_none_or(|this| this.ready != 0)
+            {
+                return Ok(());
+            }
+            thread::sleep(Duration::from_millis(2));
+        }
+        bail!("conntrack_begin found no network namespace on CPU {cpu}")
     }
 
     /// Goes on without a program that failed so, or fails where the hook cannot.
