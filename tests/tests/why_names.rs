@@ -138,12 +138,16 @@ fn each_resolver_fails_as_often_as_it_is_counted() {
                 expect_count(case, app.host, 24);
                 case.expect_after_all(
                     app.host,
-                    &[
-                        &[NO_NAME, "\"kafka\"", "nxdomain", "6 lookups"],
-                        &[NO_NAME, "\"kafka.default.svc.cluster.local\"", "6 lookups"],
-                        &[NO_NAME, "\"empty.example\"", "nodata", "6 lookups"],
-                        &[NO_NAME, "\"gone.example\"", "6 lookups"],
-                    ],
+                    &[&[
+                        NO_NAME,
+                        "\"kafka\" (6 lookups",
+                        "\"kafka.default.svc.cluster.local\" (6 lookups",
+                        "\"empty.example\" (6 lookups",
+                        "\"gone.example\" (6 lookups",
+                        "nxdomain",
+                        "nodata",
+                        " 24 lookups",
+                    ]],
                 );
             }
             expect_count(case, web, 0);
@@ -296,11 +300,11 @@ fn a_name_that_stops_resolving_is_counted_from_its_first_failure() {
         deleted.store(true, Ordering::Relaxed);
         assert_eq!(cart.fails(glibc, &names, 6), 18);
         expect_count(case, cart.host, 18);
-        let findings = names.map(|name| format!("\"{name}\""));
-        let findings = findings
-            .each_ref()
-            .map(|name| [NO_NAME, name, " 6 lookups"]);
-        case.expect_after_all(cart.host, &findings.each_ref().map(|words| &words[..]));
+        let [api, kafka, orders] = names.map(|name| format!("\"{name}\" (6 lookups)"));
+        case.expect_after_all(
+            cart.host,
+            &[&[NO_NAME, &api, &kafka, &orders, " 18 lookups"]],
+        );
     });
 }
 

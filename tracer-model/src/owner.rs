@@ -12,8 +12,8 @@ use std::{
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-pub use self::workload::workload_by_name;
 use crate::text::printable;
+pub use workload::workload_by_name;
 
 /// Namespace label of named network namespaces.
 const NETNS: &str = "(netns)";

@@ -6,6 +6,8 @@ use std::time::SystemTime;
 
 use tracer_model::event::FailureKind;
 
+use tracer_model::facts::Relation;
+
 use crate::causes::diagnoses::Seen;
 use crate::causes::explanation::{Blame, UNKNOWN};
 use crate::evidence::Evidence;
@@ -46,9 +48,12 @@ pub fn merge<'a>(evidence: &Evidence, seen: Vec<Seen<'a>>) -> Vec<Vec<Seen<'a>>>
 /// Joins the names that the same pods cannot resolve, unless they have a more specific cause. The history needs them apart, because each name has its
 /// own start and end.
 pub fn join_missing_names(faults: Vec<Vec<Seen<'_>>>) -> Vec<Vec<Seen<'_>>> {
-    let is_missing = |Seen { cause, .. }: &Seen| {
+    let is_missing = |Seen { cause, symptom, .. }: &Seen| {
+        // A name that resembles a Service has advice of its own.
+        let found = symptom.missing_name.and_then(|name| name.found.as_ref());
         matches!(cause.id, "name-not-found" | "many-names-not-found")
             && cause.blame > Blame::Undecided
+            && found.is_none_or(|found| found.relation == Relation::Nothing)
     };
     let (mut sets, mut first_with) = (Sets::new(faults.len()), HashMap::new());
     for (place, fault) in faults.iter().enumerate() {

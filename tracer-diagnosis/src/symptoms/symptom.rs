@@ -9,7 +9,7 @@ use tracer_common::{dns, tcp::Outcome};
 use tracer_model::owner::OwnerRef;
 use tracer_model::{
     event::{DropReason, FailureKind, Peer, ServiceState},
-    facts::BadPath,
+    facts::{BadPath, MissingName},
     rule::Rule,
     snapshot::{DeadEndpoint, Episode},
 };
@@ -87,7 +87,7 @@ pub struct Symptom<'a> {
     /// Why this node dropped the packets, if it did.
     pub dropped: Option<Dropped<'a>>,
     /// The name that has no address, unless it is hidden or one of many.
-    pub missing_name: Option<&'a str>,
+    pub missing_name: Option<&'a MissingName>,
     /// When it happened, if a fact shows that.
     pub period: Option<Period>,
     /// True if the first failure may be any time before that of `period`.

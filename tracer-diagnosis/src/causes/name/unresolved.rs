@@ -135,7 +135,7 @@ fn of_fact<'a>(evidence: &'a Evidence, fact: &'a MissingName) -> Option<Explaine
     let pause = lasted / fact.total.saturating_sub(1).max(1) as f64;
     let is_shown = !fact.qname.is_empty() && fact.qname != REDACTED;
     let symptom = Symptom {
-        missing_name: is_shown.then_some(&fact.qname),
+        missing_name: is_shown.then_some(fact),
         failed: fact.failed,
         is_sampled: fact.is_incomplete,
         period: Some(Period {

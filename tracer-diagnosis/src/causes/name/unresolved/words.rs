@@ -1,6 +1,6 @@
 //! The words for names without an address. Headlines become labels of metrics, so they never have the name.
 
-use std::{collections::BTreeSet, net::IpAddr};
+use std::{collections::BTreeMap, net::IpAddr};
 
 use tracer_model::{
     event::{NoAddress, question::REDACTED},
@@ -12,8 +12,8 @@ use crate::causes::name::search_list::WITH_NDOTS_1;
 use crate::causes::prelude::*;
 use crate::words::{argument, counted, list, parse_time};
 
-/// Most names that a finding has beside its main one.
-const OTHER_NAMES: usize = 8;
+/// Most names in the text of a finding.
+const SHOWN_NAMES: usize = 8;
 
 /// The parts of the sentences.
 struct Words<'a> {
@@ -70,28 +70,24 @@ pub(super) fn describe(case: &Case, reason: Reason, fact: &MissingName) -> Descr
             case.clock(time)
         );
     }
-    let names: BTreeSet<&str> = case
-        .symptoms
-        .iter()
-        .filter_map(|of| of.missing_name)
-        .collect();
-    let others: Vec<String> = names
-        .iter()
-        .filter(|name| **name != fact.qname)
-        .map(|name| format!("\"{name}\""))
-        .collect();
-    if reason == Reason::NotFound && !others.is_empty() {
+    let names = missing_names(case);
+    if reason == Reason::NotFound && names.len() > 1 {
         headline = format!("{} no address for several names", words.gets);
-        let more = if others.len() > OTHER_NAMES {
+        let name = |(name, (answer, failed)): (&&str, &(NoAddress, u64))| {
+            let lookups = counted(*failed, "lookup", "lookups");
+            if *answer == fact.answer {
+                format!("\"{name}\" ({lookups})")
+            } else {
+                format!("\"{name}\" ({lookups}: {})", answer.label())
+            }
+        };
+        let shown: Vec<String> = names.iter().take(SHOWN_NAMES).map(name).collect();
+        let more = if names.len() > SHOWN_NAMES {
             " and others"
         } else {
             ""
         };
-        why = format!(
-            "{why}. These names also {} no address: {}{more}",
-            case.tense("have", "had"),
-            others[..others.len().min(OTHER_NAMES)].join(", ")
-        );
+        why = format!("{why}. The names: {}{more}", shown.join(", "));
     }
     let unknown = match reason {
         Reason::NotFound
@@ -125,13 +121,26 @@ pub(super) fn describe(case: &Case, reason: Reason, fact: &MissingName) -> Descr
                 "name",
                 json!(Some(&fact.qname).filter(|name| !name.is_empty())),
             ),
-            ("names", json!(Some(&names).filter(|names| names.len() > 1))),
+            (
+                "names",
+                json!((names.len() > 1).then(|| names.keys().collect::<Vec<_>>())),
+            ),
             ("answer", json!(fact.answer)),
             ("server", json!(fact.server)),
             ("service", json!(found.and_then(|of| of.service.as_ref()))),
             ("suggestion", json!(fact.suggestion)),
         ]),
     }
+}
+
+/// Each with its answer and its failed lookups.
+fn missing_names<'a>(case: &Case<'a>) -> BTreeMap<&'a str, (NoAddress, u64)> {
+    let mut names = BTreeMap::new();
+    for fact in case.symptoms.iter().filter_map(|of| of.missing_name) {
+        let (_, failed) = names.entry(&*fact.qname).or_insert((fact.answer, 0));
+        *failed = fact.failed.saturating_add(*failed);
+    }
+    names
 }
 
 /// True for `10-0-0-5.db`.
