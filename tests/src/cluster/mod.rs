@@ -16,6 +16,7 @@ mod lab;
 mod layout;
 mod lifeline;
 mod machine;
+mod neighbours;
 mod network;
 mod node;
 mod objects;

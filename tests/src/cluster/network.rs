@@ -19,6 +19,8 @@ use crate::sh;
 pub const TUNNEL: &str = "vxlan0";
 /// The bridge for the pods of each node, with [`Network::Bridge`].
 pub const BRIDGE: &str = "cni0";
+/// The MAC address of the control plane.
+pub const UNDERLAY_MAC: &str = "02:00:00:00:00:01";
 /// The UDP port of the tunnel.
 pub const TUNNEL_PORT: u16 = 4789;
 
@@ -27,7 +29,7 @@ pub fn make_underlay(control_plane: &Machine, layout: Layout) -> Result<()> {
     let mut script = sysctls(false);
     script.push("ip link add eth0 type bridge mcast_snooping 0".to_owned());
     // Else it takes the lowest address of its ports, which changes while nodes are added.
-    script.push("ip link set eth0 address 02:00:00:00:00:01".to_owned());
+    script.push(format!("ip link set eth0 address {UNDERLAY_MAC}"));
     script.extend(addresses(layout, CONTROL_PLANE));
     if layout.network() == Network::Vpc {
         script.extend(vpc::router());

@@ -13,11 +13,11 @@ use super::{
     cell::{Cell, Direction, Method},
     filter::{Filter, Hook, TC_DROP, TC_STEAL, XDP_DROP},
     pair::{Pair, word_after},
-    path::{Card, Device, Host, Point, Side},
+    path::{Card, Device, Point, Side},
 };
 use crate::{
     cluster::{layout::CONTROL_PLANE, network, platforms::vpc},
-    disk, sh,
+    disk,
 };
 
 /// No device has this address.
@@ -170,23 +170,14 @@ impl Site<'_> {
         Ok(format!("obj {path} sec program"))
     }
 
-    /// The path of the network namespace on its machine.
-    fn netns(&self) -> &str {
-        match self.point.host {
-            Host::Pod(end) => &self.pair.member(end).netns,
-            Host::Node(_) | Host::Underlay => "/proc/1/ns/net",
-        }
-    }
-
     fn shell(&self, script: &str) -> Result<String> {
-        let mut command = self.pair.machine(self.point.host).command("nsenter");
-        sh::output(command.args([&format!("--net={}", self.netns()), "sh", "-ec", script]))
+        self.pair.shell(self.point.host, script)
     }
 
     /// The queue of the device holds all packets of a cell, so the kernel drops none.
     fn open_tap(&self) -> Result<File> {
         let (machine, name) = (self.pair.machine(self.point.host), tap_name(self.cell));
-        let netns = File::open(machine.file(self.netns()))?;
+        let netns = File::open(machine.file(self.pair.netns(self.point.host)))?;
         let tap = machine.in_network(|| {
             move_into_link_name_space(netns.as_fd(), None)?;
             let tap = File::open("/dev/net/tun").context("cannot open /dev/net/tun")?;

@@ -6,11 +6,11 @@ mod fault;
 mod filter;
 mod flow;
 pub mod grade;
-mod pair;
-mod path;
+pub mod pair;
+pub mod path;
 pub mod play;
 mod report;
-mod sample;
+pub mod sample;
 mod truth;
 
 use std::{

@@ -20,6 +20,7 @@ use crate::cluster::{
     wait,
     workload::{DNS_PORT, TCP_PORT, steady::Traffic},
 };
+use crate::sh;
 
 /// So many calls in a row must work before the fault.
 const HEALTHY_CALLS: usize = 6;
@@ -134,6 +135,20 @@ impl<'a> Pair<'a> {
             Host::Node(node) => cluster.node(node),
             Host::Underlay => &cluster.control_plane,
         }
+    }
+
+    /// The path of a network namespace on its machine.
+    pub fn netns(&self, host: Host) -> &str {
+        match host {
+            Host::Pod(end) => &self.member(end).netns,
+            Host::Node(_) | Host::Underlay => "/proc/1/ns/net",
+        }
+    }
+
+    /// Runs a script in a network namespace, with the programs of its machine.
+    pub fn shell(&self, host: Host, script: &str) -> Result<String> {
+        let mut command = self.machine(host).command("nsenter");
+        sh::output(command.args([&format!("--net={}", self.netns(host)), "sh", "-ec", script]))
     }
 
     pub fn device(&self, device: Device) -> String {

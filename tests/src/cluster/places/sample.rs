@@ -9,7 +9,7 @@ use crate::cluster::layout::{Family, NODES};
 const TRIES: usize = 500;
 
 /// SplitMix64, so that a seed gives the same cells in every build.
-struct Random(u64);
+pub struct Random(pub u64);
 
 impl Random {
     fn below(&mut self, limit: usize) -> usize {
@@ -19,7 +19,7 @@ impl Random {
         (mixed ^ (mixed >> 31)) as usize % limit
     }
 
-    fn pick<T: Copy>(&mut self, values: &[T]) -> T {
+    pub fn pick<T: Copy>(&mut self, values: &[T]) -> T {
         values[self.below(values.len())]
     }
 

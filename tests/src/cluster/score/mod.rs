@@ -27,7 +27,7 @@ use self::{
 use super::{
     lab::Cluster,
     layout::{Layout, Platform},
-    lifeline, places,
+    lifeline, neighbours, places,
     programs::Programs,
 };
 use crate::{setup, sh, tests_lock};
@@ -74,6 +74,8 @@ pub struct Options {
 enum Grid {
     /// Lose packets at places that a seed draws, and grade where tracer locates each loss
     Places(places::Options),
+    /// Break ARP, NDP and forwarding entries that a seed draws, and grade whether tracer names each
+    Neighbours(neighbours::Options),
 }
 
 /// A fault, with its place among all faults.
@@ -82,6 +84,9 @@ type Numbered = (usize, &'static Fault);
 pub fn run(options: &Options) -> Result<()> {
     if let Some(Grid::Places(options)) = &options.grid {
         return places::run(options);
+    }
+    if let Some(Grid::Neighbours(options)) = &options.grid {
+        return neighbours::run(options);
     }
     let all: Vec<&Fault> = SETS.iter().flat_map(|set| set.1).collect();
     let chosen = choose(options);
