@@ -8,6 +8,7 @@ mod hash;
 mod lookup;
 mod names;
 mod packets;
+mod samples;
 mod seen;
 mod served;
 mod server;
@@ -15,8 +16,8 @@ mod slots;
 mod socket;
 
 pub use self::{
-    answers::*, counters::*, drops::*, failure::*, lookup::*, names::*, packets::*, seen::*,
-    served::*, server::*, slots::*, socket::*,
+    answers::*, counters::*, drops::*, failure::*, lookup::*, names::*, packets::*, samples::*,
+    seen::*, served::*, server::*, slots::*, socket::*,
 };
 
 #[cfg(test)]

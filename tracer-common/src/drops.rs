@@ -197,7 +197,7 @@ pub struct Dropped {
     pub source_port: u16,
     /// As `source_port`.
     pub destination_port: u16,
-    /// IP protocol number.
+    /// IP protocol number, or [`ARP`].
     pub protocol: u8,
     /// Not 0: it opens a TCP connection.
     pub is_request: u8,
@@ -224,6 +224,9 @@ pub struct Dropped {
     /// Cookie of the namespace `dropped_in`. Earlier programs end the record before it.
     pub dropped_in_cookie: u64,
 }
+
+/// The protocol of an ARP packet in [`Dropped`]. Its family is 0, and its addresses are those of the sender and the target.
+pub const ARP: u8 = 0xff;
 
 /// What happened at the port of a dropped packet.
 #[repr(C)]

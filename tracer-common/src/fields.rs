@@ -34,6 +34,9 @@ macro_rules! kernel_fields {
                 OFF_NEIGH_TABLE_NHT, "neigh_table", "nht", [Neigh];
                 OFF_NEIGH_TABLE_GC_WORK_FUNC, "neigh_table", "gc_work.work.func", [Neigh];
                 OFF_NEIGH_HASH_TABLE_SHIFT, "neigh_hash_table", "hash_shift", [Neigh];
+                OFF_NEIGH_HASH_TABLE_RANDOM, "neigh_hash_table", "hash_rnd", [];
+                OFF_NEIGHBOUR_STATE, "neighbour", "nud_state", [];
+                OFF_NEIGHBOUR_MAC, "neighbour", "ha", [];
                 OFF_NEIGHBOUR_DEV, "neighbour", "dev", [Neigh, Gc];
                 OFF_NEIGHBOUR_TBL, "neighbour", "tbl", [Gc];
                 OFF_NEIGHBOUR_PRIMARY_KEY, "neighbour", "primary_key", [Gc];

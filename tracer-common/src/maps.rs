@@ -101,6 +101,10 @@ pub const MAPS: &[MapInfo] = &[
     map("NAMES", Discard),
     map("NAMES_MISSED", ALL),
     map("MUTED", Discard),
+    map("SAMPLES", Discard),
+    map("SAMPLING", Discard),
+    map("SAMPLED", Discard),
+    map("SAMPLED_IDS", Discard),
     // Dropped packets.
     map("DROPS", counters::<u64>(offset_of!(drops::Value, dropped))),
     map("DROPS_NODE", ALL),

@@ -268,6 +268,10 @@ pub struct Table {
     pub gc_thresh3: u32,
 }
 
+/// Set in the result of the program `neighbour_entry` if there is one. The six lowest bytes are its MAC address, and the next is
+/// its state (`NUD_…`).
+pub const ENTRY_FOUND: u64 = 1 << 56;
+
 impl Counters for Counts {}
 
 impl Counts {

@@ -16,6 +16,10 @@ unsafe impl Pod for dns::CountedSend {}
 // SAFETY: see above.
 unsafe impl Pod for dns::Muted {}
 // SAFETY: see above.
+unsafe impl Pod for dns::Sampled {}
+// SAFETY: see above.
+unsafe impl Pod for dns::Sampling {}
+// SAFETY: see above.
 unsafe impl Pod for dns::Served {}
 // SAFETY: see above.
 unsafe impl Pod for dns::Value {}

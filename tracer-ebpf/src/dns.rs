@@ -15,6 +15,7 @@ mod names;
 pub mod packets;
 mod question;
 mod refused;
+mod samples;
 pub mod sends;
 mod served;
 pub mod slots;
@@ -24,7 +25,10 @@ mod stream;
 mod unsent;
 
 use aya_ebpf::{EbpfContext as _, macros::cgroup_skb, programs::SkBuffContext};
-use tracer_common::dns::Server;
+use tracer_common::dns::{
+    Server,
+    sample::{ANSWER, AT_SERVER, OVER_TCP},
+};
 
 use self::{
     answers::dns_take,
@@ -53,12 +57,14 @@ pub fn dns_egress(ctx: SkBuffContext) -> i32 {
     if let Some(carrier) = packet::carrier::<true>(&ctx, || (), |of| segment = of) {
         let mut query = Query::default();
         if carrier.over_tcp {
+            samples::report(&ctx, carrier.message, OVER_TCP);
             stream::on_egress(&ctx, &carrier, &mut query);
         } else {
             let _ = on_egress(&ctx, &carrier, &mut query); // what cannot be read is no DNS
         }
     } else {
         segments::note::<true>(ctx.skb.skb, segment);
+        sample_at_server(&ctx, segment.len, ANSWER);
     }
     1 // pass, always
 }
@@ -72,14 +78,25 @@ pub fn dns_ingress(ctx: SkBuffContext) -> i32 {
     if let Some(carrier) = packet::carrier::<false>(&ctx, on_syn, |of| segment = of) {
         let mut answer = Answer::default();
         if carrier.over_tcp {
+            samples::report(&ctx, carrier.message, OVER_TCP | ANSWER);
             stream::on_ingress(&ctx, &carrier, &mut answer);
         } else {
             let _ = on_ingress(&ctx, &carrier, &mut answer); // what cannot be read is no DNS
         }
     } else {
         segments::note::<false>(ctx.skb.skb, segment);
+        sample_at_server(&ctx, segment.len, 0);
     }
     1 // pass, always
+}
+
+/// Only the samples have the TCP segments of a server. `len`: the bytes of data in the packet.
+#[inline(always)]
+fn sample_at_server(ctx: &SkBuffContext, len: u32, flags: u8) {
+    if len >= message::HEADER && packet::is_dns_port(own_port(ctx)) {
+        let start = ctx.len().wrapping_sub(len);
+        samples::report(ctx, start, flags | AT_SERVER | OVER_TCP);
+    }
 }
 
 #[inline(always)]
@@ -90,6 +107,7 @@ fn on_egress(ctx: &SkBuffContext, carrier: &Carrier, query: &mut Query) -> Optio
         let header = Header::load(ctx, carrier)?;
         if header.is_response() {
             served::answered(ctx, carrier, &header);
+            samples::report(ctx, carrier.message, AT_SERVER | ANSWER);
             return Some(());
         }
     }
@@ -129,6 +147,7 @@ fn on_egress(ctx: &SkBuffContext, carrier: &Carrier, query: &mut Query) -> Optio
     // SAFETY: the verifier knows the context's fields.
     query.segments = unsafe { (*ctx.skb.skb).gso_segs } as u16;
     dns_ask(ctx.skb.skb, query);
+    samples::report(ctx, query.start, 0);
     Some(())
 }
 
@@ -184,11 +203,13 @@ fn on_ingress(ctx: &SkBuffContext, carrier: &Carrier, answer: &mut Answer) -> Op
             answer.read(ctx, carrier, &header)?;
             answer.question = question(ctx, carrier.message, header.questions != 0);
             dns_take(ctx.skb.skb, answer);
+            samples::report(ctx, answer.start, ANSWER);
         }
         return Some(());
     }
     if to_server && header.is_query() {
         served::received(ctx, carrier, &header);
+        samples::report(ctx, carrier.message, AT_SERVER);
     }
     Some(())
 }

@@ -21,6 +21,7 @@ mod layout;
 mod log;
 mod maps;
 mod neigh;
+mod neighbour_entry;
 mod netns;
 mod node;
 mod packet;

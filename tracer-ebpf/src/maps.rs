@@ -198,6 +198,22 @@ pub static NAMES_MISSED: PerCpuArray<u64> = PerCpuArray::with_max_entries(2, 0);
 #[map]
 pub static MUTED: Array<dns::Muted> = Array::with_max_entries(dns::MUTED_LEN, 0);
 
+/// Samples of DNS messages, for user space.
+#[map]
+pub static SAMPLES: RingBuf = RingBuf::with_byte_size(dns::SAMPLES_BYTES, 0);
+
+/// How many of them user space wants.
+#[map]
+pub static SAMPLING: Array<dns::Sampling> = Array::with_max_entries(1, 0);
+
+/// How many it has got, by [`dns::share_of`].
+#[map]
+pub static SAMPLED: Array<dns::Sampled> = Array::with_max_entries(dns::SHARES + 1, 0);
+
+/// By transaction id: the low byte of the last period in which such a query was reported.
+#[map]
+pub static SAMPLED_IDS: Array<[u8; 256]> = Array::with_max_entries(256, 0);
+
 /// Resets that this node sent, by receiver.
 #[map]
 pub static RESETS_SENT: LruHashMap<tcp::ResetKey, tcp::ResetSent> =

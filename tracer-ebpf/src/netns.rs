@@ -18,11 +18,13 @@ use crate::{
 pub fn netns_cookie(ctx: *mut c_void) -> u32 {
     let ctx = RawTracePointContext::new(ctx);
     let (descriptor, inode, shift): (u64, u64, u64) = (ctx.arg(0), ctx.arg(1), ctx.arg(2));
-    (cookie_of_file(descriptor as u32, inode as u32).unwrap_or_default() >> (shift & 63)) as u32
+    let cookie = net_of_file(descriptor as u32, inode as u32).and_then(net_cookie);
+    (cookie.unwrap_or_default() >> (shift & 63)) as u32
 }
 
+/// The `struct net` of a file of the current process, if that has this inode number.
 #[inline(always)]
-fn cookie_of_file(descriptor: u32, number: u32) -> Option<u64> {
+pub fn net_of_file(descriptor: u32, number: u32) -> Option<u64> {
     // SAFETY: the helper has no precondition.
     let task = unsafe { bpf_get_current_task() };
     let files = read::<u64>(task, OFF_TASK_FILES.load())?;
@@ -32,8 +34,5 @@ fn cookie_of_file(descriptor: u32, number: u32) -> Option<u64> {
     let inode = read::<u64>(file, OFF_FILE_INODE.load())?;
     let common = read::<u64>(inode, OFF_INODE_PRIVATE.load())?;
     let net = common.wrapping_sub(OFF_NET_NS.load() as u64);
-    if read::<u32>(net, OFF_NET_NS_INUM.load())? != number {
-        return None;
-    }
-    net_cookie(net)
+    (read::<u32>(net, OFF_NET_NS_INUM.load())? == number).then_some(net)
 }

@@ -1,12 +1,14 @@
 //! What the kubectl plugin has read in the API server for one question. Agents name only the addresses of failures, so the
 //! names of working peers come from here. Pods and Services are `NS/NAME`.
 
+mod corefile;
 mod states;
 
 use std::net::{IpAddr, SocketAddr};
 
 use serde::{Deserialize, Serialize};
 
+pub use self::corefile::{Corefile, ServerBlock, is_in_zone};
 pub use self::states::{
     Condition, ContainerState, Endpoints, NodeState, PodState, PortOwner, Probe, ProbeKind, Series,
     Slice, Unread,
@@ -39,6 +41,9 @@ pub struct Directory {
     /// Of the objects on the paths of failing calls.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub changes: Vec<Change>,
+    /// Of the DNS servers at which lookups fail.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub corefiles: Vec<Corefile>,
 }
 
 impl Directory {

@@ -8,13 +8,16 @@ mod load;
 mod names;
 mod network;
 mod onset;
+mod queries;
 mod servers;
 
 use std::net::IpAddr;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{change::Change, data_path::DataPath, setting::Setting, trace::Trace};
+use crate::{
+    change::Change, data_path::DataPath, neighbours::Neighbours, setting::Setting, trace::Trace,
+};
 
 pub use self::{
     daemons::{DAEMONS, Daemon, DaemonState},
@@ -31,6 +34,7 @@ pub use self::{
         Silence, StuckTransfers, Takeover, Tunnel, TunnelDevice, Tunnels,
     },
     onset::{FailingCalls, Onset},
+    queries::{Forwarded, QueryGroup, QueryLoad, QueryResult, QuerySample},
     servers::{
         AcceptQueue, Burst, ClosedPort, ProcessState, StalledServer, Throttling, TroubledProcess,
     },
@@ -88,6 +92,9 @@ pub struct NodeFacts {
     /// Neighbours of the node whose MAC address has changed in the last hour.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub takeovers: Vec<Takeover>,
+    /// The neighbour entries for calls that fail.
+    #[serde(skip_serializing_if = "Neighbours::is_empty")]
+    pub neighbours: Neighbours,
     /// Ports at which packets found no socket.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub closed_ports: Vec<ClosedPort>,

@@ -12,6 +12,7 @@ pub mod flow;
 pub mod history;
 pub mod hook;
 pub mod neighbour_limits;
+pub mod neighbours;
 pub mod nodes;
 pub mod observation;
 pub mod owner;

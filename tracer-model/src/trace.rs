@@ -14,7 +14,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use tracer_common::trace::lane;
 
-use crate::event::DropReason;
+use crate::{event::DropReason, neighbours::Neighbours};
 
 /// Least time between two rounds.
 pub const ROUND: Duration = Duration::from_millis(200);
@@ -106,6 +106,9 @@ pub struct Trace {
     /// The node's network cards with a native XDP program, which gets packets before they can be seen.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub xdp_devices: Vec<String>,
+    /// The neighbour entries for the traced calls.
+    #[serde(skip_serializing_if = "Neighbours::is_empty")]
+    pub neighbours: Neighbours,
 }
 
 impl Trace {

@@ -41,7 +41,7 @@ const CRATES: &[(&str, &[&str])] = &[
             "facts",
             "trace",
             "event",
-            "owner data_path directory flow hook neighbour_limits nodes platform",
+            "owner data_path directory flow hook neighbour_limits neighbours nodes platform",
             "change",
             "protocol range setting text",
         ],

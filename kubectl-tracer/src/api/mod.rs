@@ -281,6 +281,7 @@ impl Resource {
     pub const NODES: Self = Self("/api/v1", "nodes");
     pub const NAMESPACES: Self = Self("/api/v1", "namespaces");
     pub const SERVICES: Self = Self("/api/v1", "services");
+    pub const CONFIG_MAPS: Self = Self("/api/v1", "configmaps");
     pub const EVENTS: Self = Self("/api/v1", "events");
     pub const DAEMONSETS: Self = Self("/apis/apps/v1", "daemonsets");
     pub const REPLICA_SETS: Self = Self("/apis/apps/v1", "replicasets");

@@ -73,6 +73,25 @@ objects! {
         pub host_network: bool,
         pub containers: Vec<Container>,
         pub image_pull_secrets: Vec<Metadata>,
+        pub dns_config: DnsConfig,
+        pub volumes: Vec<Volume>,
+    }
+
+    pub struct DnsConfig {
+        pub searches: Vec<String>,
+    }
+
+    pub struct Volume {
+        pub config_map: Option<Box<Metadata>>,
+    }
+
+    pub struct ConfigMap {
+        pub data: ConfigData,
+    }
+
+    pub struct ConfigData {
+        #[serde(rename = "Corefile")]
+        pub corefile: Option<String>,
     }
 
     pub struct Container {

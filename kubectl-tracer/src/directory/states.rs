@@ -77,6 +77,13 @@ pub fn of_pod(pod: &Pod, events: &[Event]) -> PodState {
             .filter(|of| of.protocol == "TCP" && matches!(&*of.host_ip, "" | "0.0.0.0" | "::"))
             .filter_map(|of| of.host_port)
             .collect(),
+        search: pod
+            .spec
+            .dns_config
+            .searches
+            .iter()
+            .map(|of| short(of.trim_end_matches('.')))
+            .collect(),
         containers: containers
             .take(MOST_CONTAINERS)
             .map(|(of, is_init)| container(pod, of, is_init, &events))

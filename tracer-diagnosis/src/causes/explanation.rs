@@ -31,6 +31,9 @@ pub const UNKNOWN: &str = "unknown";
 /// The family of the causes for which packets reach a pod that has no socket for them.
 pub const PORT_CLOSED: &str = "port-closed";
 
+/// The causes that know nothing about a name but that it has no address.
+pub const VAGUE_NAMES: [&str; 2] = ["name-not-found", "many-names-not-found"];
+
 /// A cause that tracer can name.
 #[derive(Clone, Copy, Debug)]
 pub struct Cause {

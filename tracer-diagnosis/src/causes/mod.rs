@@ -30,6 +30,7 @@ pub mod lost;
 mod name {
     pub mod dns_cache;
     pub mod forwarding_loop;
+    pub mod origin;
     pub mod search_list;
     pub mod server_error;
     pub mod silent_upstream;
@@ -44,6 +45,7 @@ mod network {
     pub mod idle;
     pub mod large_packets;
     pub mod lost_flows;
+    pub mod neighbour_entry;
     pub mod next_hop;
     pub mod next_node;
     pub mod rejected;
@@ -116,6 +118,7 @@ const CAUSES: &[Cause] = &[
     client_pod::no_route::CAUSE,
     client_pod::local_ports::CAUSE,
     client_pod::duplicate_address::CAUSE,
+    network::neighbour_entry::CAUSE,
     service::stale_socket::CAUSE,
     service::deleted_backend::CAUSE,
     service::dns_backend::STALE_ENTRY,
@@ -157,9 +160,10 @@ const CAUSES: &[Cause] = &[
     server_pod::no_keep_alive::CAUSE,
     server_pod::closes::CAUSE,
     server_pod::resets::CAUSE,
+    name::unresolved::CAUSE,
+    name::origin::CAUSE,
     name::silent_upstream::CAUSE,
     name::slow_upstream::CAUSE,
-    name::unresolved::CAUSE,
     service::dns_backend::ONE_REPLICA,
     name::server_error::CAUSE,
     name::search_list::CAUSE,
@@ -189,6 +193,9 @@ pub fn describe(explanation: &Explanation, case: &Case) -> Description {
     if let Some(note) = node::network_policy::note(case, explanation) {
         description.why = format!("{}. {note}", description.why);
     }
+    if explanation.blame > Blame::Undecided {
+        name::origin::words::add(case, explanation, &mut description);
+    }
     if case.main().mostly(|event| event.dialogue.unsure) {
         description.unknown = Some("whether the server's only record after each TLS handshake is a session ticket, as tracer assumes, or the answer: the client's log shows that".into());
     } else if explanation.blame > Blame::Undecided
@@ -217,8 +224,11 @@ pub fn bad_paths<'a>(evidence: &'a Evidence, failures: &[Explained]) -> Vec<Expl
 }
 
 /// The missing names and the bad states of a node. They have their causes from the start.
-pub fn of_facts<'a>(evidence: &'a Evidence) -> Vec<Explained<'a>> {
-    let mut all: Vec<Explained> = name::unresolved::symptoms(evidence).collect();
+pub fn of_facts<'a>(
+    evidence: &'a Evidence,
+    locate: impl Fn(Symptom<'a>) -> Symptom<'a>,
+) -> Vec<Explained<'a>> {
+    let mut all: Vec<Explained> = name::unresolved::symptoms(evidence, locate).collect();
     all.extend(name::search_list::states(evidence));
     all.extend(client_pod::no_route::states(evidence));
     all.extend(node::neighbour_table::states(evidence));

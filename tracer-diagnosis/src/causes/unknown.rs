@@ -245,7 +245,12 @@ fn contrast(case: &Case) -> Option<String> {
     let mut compared = case.symptoms.iter().filter(|of| of.contrast.is_some());
     compared.all(|of| of.contrast == main.contrast).then(|| {
         format!(
-            "calls to {} {} only {label}",
+            "{} {} {} only {label}",
+            if main.lookup_cause().is_some() {
+                "lookups at"
+            } else {
+                "calls to"
+            },
             case.servers(),
             case.tense("fail", "failed")
         )

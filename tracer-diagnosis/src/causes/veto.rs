@@ -1,6 +1,7 @@
 //! Rejects an inference that contradicts what `locate` has found.
 
 use super::explanation::{Blame, Explanation};
+use super::network::next_node;
 use super::path::{State, state};
 use crate::evidence::{Evidence, trace::End};
 use crate::locate::hop::Hop;
@@ -42,6 +43,13 @@ fn contradicts_contrast(symptom: &Symptom, cause: &Explanation) -> bool {
     let by_backend = groups().any(Group::is_of_backends);
     match cause.hop {
         _ if cause.blame <= Blame::Undecided => false,
+        // A node or a tunnel that passes nothing would stop the other ports too. Those of a Service may lead to other nodes.
+        _ if [next_node::NODE, next_node::TUNNEL].contains(&cause.id)
+            && symptom.called == symptom.server
+            && groups().any(|group| matches!(group, Group::Port(..))) =>
+        {
+            true
+        }
         // A client that chooses the endpoint itself may never call the others.
         Some(Hop::ClientPod) => {
             symptom.called != symptom.server && by_backend && groups().all(Group::is_of_backends)

@@ -89,6 +89,9 @@ pub const KERNEL_DROP: &str = "kernel-drop";
 /// The id of packets that arrive with the MAC address of another host.
 pub const WRONG_MAC: &str = "wrong-mac-address";
 
+/// The id of a tunnel without an entry for another node.
+pub const ENTRY_MISSING: &str = "tunnel-entry-missing";
+
 /// The id of a route that is missing or forbids the packets.
 pub const NO_ROUTE: &str = "no-route";
 
@@ -307,7 +310,7 @@ pub const MEANINGS: &[Meaning] = &[
         reasons: &[DropReason::NoTxTarget, DropReason::VxlanNoRemote],
         without_client: WithoutClient::Minor,
         cause: Some(DropCause {
-            id: "tunnel-entry-missing",
+            id: ENTRY_MISSING,
             shared: Shared::Device,
             headline: "the tunnel {device} on {place} {has|had} no entry for another node",
             why: "its forwarding table {does|did} not say where to send packets for {to}; the network plugin writes that table",

@@ -97,6 +97,8 @@ pub struct Failure {
     pub opens: bool,
     /// True if the dropped packet is a UDP datagram.
     pub is_udp: bool,
+    /// True if it is of ARP or ICMPv6.
+    pub finds_neighbours: bool,
     /// What happened at the port of a dropped packet.
     pub port: PortHistory,
     /// Why the other end reset the connection, if that end is on this node.
@@ -156,6 +158,7 @@ impl Default for Failure {
             is_established: false,
             opens: false,
             is_udp: false,
+            finds_neighbours: false,
             port: PortHistory::default(),
             reset_reason: None,
             is_interrupted: false,
@@ -451,6 +454,7 @@ impl Failure {
                 ..
             } => Self {
                 is_udp: *protocol == Protocol::Ip(UDP),
+                finds_neighbours: protocol.known().is_some_and(|of| of.finds_neighbours()),
                 port: *port,
                 drop_reason: Some(reason.clone()),
                 source: address(source),

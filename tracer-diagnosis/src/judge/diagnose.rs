@@ -7,10 +7,9 @@ use crate::causes::{
 };
 use crate::evidence::Evidence;
 use crate::evidence::cluster::{Cluster, Node};
-use crate::evidence::trace::{self, Traces};
 use crate::expected::lifecycle::stuck_starts;
 use crate::link::merge::merge;
-use crate::locate::{contrast, traced::Locator, witness::Witnesses};
+use crate::locate::{contrast, locator::Locator, witness::Witnesses};
 use crate::symptoms::{self, Symptom};
 
 /// Groups the failures of a node into symptoms, and explains them with the evidence of that node.
@@ -20,11 +19,18 @@ pub fn explain<'a>(evidence: &'a Evidence) -> Diagnoses<'a> {
 
 /// The same for a question with this sensitivity.
 pub fn explain_at<'a>(evidence: &'a Evidence, sensitivity: Sensitivity) -> Diagnoses<'a> {
-    let snapshot = evidence.counters.snapshot;
-    let (node, mut better) = (&*snapshot.node, [Vec::new()]);
-    let traces = &trace::Part::all(node, snapshot).collect();
-    let symptoms = symptoms::group(evidence);
-    let own = explain_on_node(evidence, symptoms, sensitivity, Locator { node, traces });
+    let node = Node {
+        name: &evidence.counters.snapshot.node,
+        addresses: &[],
+        evidence,
+    };
+    let own = explain_on_node(
+        node,
+        symptoms::group(evidence),
+        sensitivity,
+        &Locator::of(&[node], None),
+    );
+    let mut better = [Vec::new()];
     causes::lost::explain(std::slice::from_ref(&own), &mut better);
     let [better] = better;
     if better.is_empty() {
@@ -35,13 +41,13 @@ pub fn explain_at<'a>(evidence: &'a Evidence, sensitivity: Sensitivity) -> Diagn
 }
 
 fn explain_on_node<'a>(
-    evidence: &'a Evidence,
+    node: Node<'a>,
     symptoms: Vec<Symptom<'a>>,
     sensitivity: Sensitivity,
-    locator: Locator<'_, 'a>,
+    locator: &Locator<'a>,
 ) -> Diagnoses<'a> {
-    let explained = explain_symptoms(evidence, symptoms, sensitivity, Some(locator));
-    diagnoses(evidence, explained, sensitivity)
+    let explained = explain_symptoms(node.evidence, symptoms, sensitivity, Some((locator, node)));
+    diagnoses(node.evidence, explained, sensitivity)
 }
 
 fn diagnoses<'a>(
@@ -61,34 +67,18 @@ fn diagnoses<'a>(
     diagnoses
 }
 
-/// The traces of all nodes.
-pub(super) fn traces<'a>(cluster: &Cluster<'a>) -> Traces<'a> {
-    (cluster.nodes.iter())
-        .flat_map(|of| trace::Part::all(of.name, of.evidence.counters.snapshot))
-        .collect()
-}
-
 /// What each node shows with the help of the traces and the contrast, in the order of the nodes.
 pub(super) fn each_node<'a>(
     cluster: &'a Cluster<'a>,
-    traces: &Traces<'a>,
     sensitivity: Sensitivity,
 ) -> Vec<Diagnoses<'a>> {
     let mut all: Vec<Vec<Symptom>> = (cluster.nodes.iter())
         .map(|node| symptoms::group(node.evidence))
         .collect();
     contrast::add(cluster, &mut all);
-    let of_node = |(node, symptoms): (&Node<'a>, _)| {
-        explain_on_node(
-            node.evidence,
-            symptoms,
-            sensitivity,
-            Locator {
-                node: node.name,
-                traces,
-            },
-        )
-    };
+    let locator = Locator::of(&cluster.nodes, Some(cluster.directory()));
+    let of_node =
+        |(node, symptoms): (&Node<'a>, _)| explain_on_node(*node, symptoms, sensitivity, &locator);
     cluster.nodes.iter().zip(all).map(of_node).collect()
 }
 

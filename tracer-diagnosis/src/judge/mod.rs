@@ -31,8 +31,7 @@ pub fn judge<T>(cluster: &Cluster, question: &Question, then: impl FnOnce(&Judge
     let sensitivity = Sensitivity::of(question.scope);
 
     // Each node by itself: its symptoms, their places, their causes, and which of them are expected.
-    let traces = diagnose::traces(cluster);
-    let local = diagnose::each_node(cluster, &traces, sensitivity);
+    let local = diagnose::each_node(cluster, sensitivity);
     let local = diagnose::with_stuck_starts(cluster, local, sensitivity);
 
     // All nodes together: the witnesses of the same calls, and the causes that need them or the API server.

@@ -4,8 +4,9 @@ use crate::causes::explanation::{Blame, Explained};
 use crate::causes::sensitivity::{Sensitivity, counts_if_asked};
 use crate::causes::{self, lost, related};
 use crate::evidence::Evidence;
+use crate::evidence::cluster::Node;
 use crate::expected::Expected;
-use crate::locate::traced::Locator;
+use crate::locate::locator::Locator;
 use crate::symptoms::{Symptom, resent};
 
 /// Locates and explains these symptoms, and adds the bad states that no failure shows.
@@ -13,11 +14,11 @@ pub fn explain_symptoms<'a>(
     evidence: &'a Evidence,
     symptoms: Vec<Symptom<'a>>,
     sensitivity: Sensitivity,
-    locator: Option<Locator<'_, 'a>>,
+    locator: Option<(&Locator<'a>, Node<'a>)>,
 ) -> Vec<Explained<'a>> {
     let rules = Expected::of(evidence, sensitivity);
     let locate = |mut symptom: Symptom<'a>| {
-        locator.inspect(|of| of.locate(evidence, &mut symptom));
+        locator.inspect(|(locator, node)| locator.locate(*node, &mut symptom));
         symptom
     };
     let expected = |(symptom, cause): Explained<'a>| {
@@ -31,7 +32,7 @@ pub fn explain_symptoms<'a>(
     let mut all = related::join(evidence, large.into_iter().map(explain).collect());
     let paths = causes::bad_paths(evidence, &all).into_iter();
     all.extend(paths.map(|(symptom, cause)| (locate(symptom), cause)));
-    all.extend(causes::of_facts(evidence).into_iter().map(expected));
+    all.extend(causes::of_facts(evidence, locate).into_iter().map(expected));
     if sensitivity == Sensitivity::Normal {
         all.retain(|(symptom, _)| !symptom.is_below_threshold);
         return all;

@@ -9,7 +9,7 @@ use tracer_model::event::FailureKind;
 use tracer_model::facts::Relation;
 
 use crate::causes::diagnoses::Seen;
-use crate::causes::explanation::{Blame, UNKNOWN};
+use crate::causes::explanation::{Blame, UNKNOWN, VAGUE_NAMES};
 use crate::evidence::Evidence;
 use crate::symptoms::{Symptom, What};
 use crate::thresholds::{BEGAN_TOGETHER, PATTERN};
@@ -51,7 +51,7 @@ pub fn join_missing_names(faults: Vec<Vec<Seen<'_>>>) -> Vec<Vec<Seen<'_>>> {
     let is_missing = |Seen { cause, symptom, .. }: &Seen| {
         // A name that resembles a Service has advice of its own.
         let found = symptom.missing_name.and_then(|name| name.found.as_ref());
-        matches!(cause.id, "name-not-found" | "many-names-not-found")
+        VAGUE_NAMES.contains(&cause.id)
             && cause.blame > Blame::Undecided
             && found.is_none_or(|found| found.relation == Relation::Nothing)
     };

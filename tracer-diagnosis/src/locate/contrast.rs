@@ -5,6 +5,7 @@
 
 mod backends;
 mod clients;
+mod flows;
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap, HashSet};
@@ -17,38 +18,15 @@ use tracer_model::owner::OwnerRef;
 use tracer_model::owner::workload_by_name;
 use tracer_model::question::Scope;
 
+use super::tally::Tally;
 use crate::evidence::Failure;
 use crate::evidence::cluster::{Cluster, Node};
 use crate::evidence::traffic::Connections;
 use crate::symptoms::{Group, Symptom, What};
-use crate::thresholds::{CONFIDENCE_Z, MOST_CLUSTER_CANDIDATES, SOCKET_KEPT, ratio};
+use crate::thresholds::{MOST_CLUSTER_CANDIDATES, SOCKET_KEPT, ratio};
 
 /// The failed calls of one client, and its node.
 type Call<'a, 's> = (Node<'a>, &'s Symptom<'a>);
-
-/// Calls of one side of a comparison.
-#[derive(Clone, Copy, Default)]
-struct Tally {
-    failed: u64,
-    all: u64,
-}
-
-impl Tally {
-    /// The range in which the true share of failures lies, with a confidence of 95 % (Wilson's score interval).
-    fn interval(self) -> [f64; 2] {
-        const Z: f64 = CONFIDENCE_Z;
-        let all = self.all.max(self.failed).max(1) as f64;
-        let share = self.failed as f64 / all;
-        let middle = share + Z * Z / (2.0 * all);
-        let spread = Z * (share * (1.0 - share) / all + Z * Z / (4.0 * all * all)).sqrt();
-        [middle - spread, middle + spread].map(|of| of / (1.0 + Z * Z / all))
-    }
-
-    /// True if chance does not explain that these fail more often than the others.
-    fn fails_more_than(self, others: Self) -> bool {
-        self.interval()[0] > others.interval()[1]
-    }
-}
 
 /// The pods of all nodes by workload, and where their calls fail.
 struct Population<'a> {
@@ -110,6 +88,9 @@ impl<'a> Population<'a> {
             groups = vec![group];
         }
         groups.extend(self.backends(calls));
+        if groups.is_empty() {
+            groups.extend(self.beside_flows(calls));
+        }
         groups.extend(
             are_old_connections(calls)
                 .then(|| Group::OldConnections(calls.iter().all(works_since))),
@@ -205,23 +186,4 @@ fn works_since((node, symptom): &Call) -> bool {
             && flow.traffic.count(Ending::Answered) > 0
             && flow.traffic.idle_seconds < counters.age(first.time)
     })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_difference_counts_only_if_chance_does_not_explain_it() {
-        let differs = |[failed, all]: [u64; 2], working| {
-            Tally { failed, all }.fails_more_than(Tally {
-                failed: 0,
-                all: working,
-            })
-        };
-        assert!(differs([12, 12], 20));
-        assert!(differs([50, 1000], 2000));
-        assert!(!differs([12, 12], 1));
-        assert!(!differs([5, 1000], 200));
-    }
 }

@@ -2,13 +2,14 @@
 
 use tracer_common::tcp::Outcome;
 use tracer_model::event::ServiceState;
+use tracer_model::facts::NameForm;
 use tracer_model::owner::OwnerRef;
 
 use crate::causes::diagnoses::Seen;
 use crate::causes::explanation::{Blame, PORT_CLOSED};
 use crate::evidence::cluster::Node;
 use crate::locate::hop::Hop;
-use crate::symptoms::What;
+use crate::symptoms::{Symptom, What, lookups::Origin};
 
 /// Most objects of each kind.
 const MOST: usize = 64;
@@ -26,6 +27,8 @@ pub struct Involved {
     pub suspect_nodes: Vec<String>,
     /// Ports that a client may look for in the wrong place, each with the namespace that may have it.
     pub ports: Vec<(String, u16)>,
+    /// The pods that fail lookups by themselves.
+    pub dns_servers: Vec<String>,
     /// False if all failures are harmless.
     pub has_findings: bool,
 }
@@ -38,6 +41,14 @@ impl Involved {
             let Seen { symptom, cause, .. } = seen;
             let peer = symptom.peer();
             found.add_pods(symptom.called_pod().into_iter().chain(symptom.pod));
+            found.add_pods(named_pod(symptom).as_deref());
+            if let Some(Origin::Pod { pods, .. }) = symptom.followed.as_ref().map(|of| &of.origin) {
+                found.add_pods(pods.first().copied());
+                add(
+                    &mut found.dns_servers,
+                    pods.first().map(|of| (*of).to_owned()),
+                );
+            }
             add(&mut found.services, peer.and_then(|of| of.service.clone()));
             add(
                 &mut found.ports,
@@ -72,6 +83,19 @@ impl Involved {
         let pods = pods.into_iter().filter(|of| OwnerRef::of(of).is_pod());
         add(&mut self.pods, pods.map(str::to_owned));
     }
+}
+
+/// `NS/NAME` of the pod that a missing name would stand for, if it were a pod's: `NAME`, `NAME.NS`, or more of a Service's name.
+pub fn named_pod(symptom: &Symptom) -> Option<String> {
+    let fact = symptom
+        .missing_name
+        .filter(|of| of.form != NameForm::Outside && of.form != NameForm::Probe)?;
+    let mut labels = fact.qname.split('.');
+    let name = labels.next()?;
+    let namespace = labels
+        .next()
+        .or(fact.pod.split_once('/').map(|(namespace, _)| namespace))?;
+    Some(format!("{namespace}/{name}"))
 }
 
 /// Adds those that are new, up to the limit.

@@ -3,11 +3,17 @@
 //! - [`traced`] gives a symptom the place at which a trace has seen its packets end.
 //! - [`witness`] finds the same calls in the evidence of other nodes, by their form in [`calls`].
 //! - [`contrast`] finds the smallest group that fails while the rest works.
+//! - [`lookups`] follows a lookup to the server that first fails it.
+//! - [`next_hops`] checks the neighbour entries on the way.
 
 pub mod calls;
 pub mod client;
 pub mod contrast;
 pub mod hop;
 pub mod involved;
+pub mod locator;
+pub mod lookups;
+pub mod next_hops;
+mod tally;
 pub mod traced;
 pub mod witness;

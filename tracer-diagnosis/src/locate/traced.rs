@@ -114,30 +114,21 @@ fn start(evidence: &Evidence, symptom: &Symptom) -> Option<SystemTime> {
         })
 }
 
-/// The traces, as the symptoms of one node need them.
-#[derive(Clone, Copy)]
-pub struct Locator<'t, 'a> {
-    /// That node.
-    pub node: &'t str,
-    /// Those of all nodes.
-    pub traces: &'t Traces<'a>,
-}
-
-impl<'a> Locator<'_, 'a> {
-    /// Sets [`Symptom::traced`].
-    pub fn locate(self, evidence: &Evidence, symptom: &mut Symptom<'a>) {
-        if self.traces.has_node(self.node)
-            && let Some(call) = call(self.node, evidence, symptom)
-        {
-            symptom.traced = self
-                .traces
-                .of(&call, start(evidence, symptom))
-                .map(|traced| {
-                    let last = symptom.last().unwrap_or(evidence.counters.now);
-                    let is_old = parse_time(&traced.own.time)
-                        .is_some_and(|ended| seconds_between(ended, last) > CLIENTS_STOPPED);
-                    Rc::new(Traced { is_old, ..traced })
-                });
-        }
+/// Sets [`Symptom::traced`].
+pub(super) fn locate<'a>(
+    traces: &Traces<'a>,
+    node: &str,
+    evidence: &Evidence,
+    symptom: &mut Symptom<'a>,
+) {
+    if traces.has_node(node)
+        && let Some(call) = call(node, evidence, symptom)
+    {
+        symptom.traced = traces.of(&call, start(evidence, symptom)).map(|traced| {
+            let last = symptom.last().unwrap_or(evidence.counters.now);
+            let is_old = parse_time(&traced.own.time)
+                .is_some_and(|ended| seconds_between(ended, last) > CLIENTS_STOPPED);
+            Rc::new(Traced { is_old, ..traced })
+        });
     }
 }

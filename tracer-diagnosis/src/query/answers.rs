@@ -5,7 +5,12 @@ use std::net::IpAddr;
 
 use anyhow::{Result, bail};
 use tracer_model::{
-    directory::Directory, flow::Side, nodes::Nodes, observation::Observation, question::Scope,
+    directory::Directory,
+    facts::{MissingName, Relation},
+    flow::Side,
+    nodes::Nodes,
+    observation::Observation,
+    question::Scope,
     text::printable,
 };
 
@@ -119,6 +124,7 @@ impl Answers {
             let passed = traced
                 .flat_map(|of| &of.departures)
                 .filter_map(|of| of.way().next_node.clone());
+            let dns_servers = seen.clone().flat_map(|(node, of)| dns_servers(node, of));
             let open = seen.filter(|(node, seen)| seen.is_open(node.evidence));
             let lead = |(node, seen): (Node, Seen)| {
                 let calls = Calls::of(node.evidence, seen.symptom).pop()?;
@@ -131,6 +137,7 @@ impl Answers {
             let mut known = HashSet::new();
             open.filter_map(lead)
                 .chain(passed.map(Lead::Node))
+                .chain(dns_servers)
                 .filter(|lead| known.insert(lead.clone()))
                 .collect()
         });
@@ -335,4 +342,26 @@ impl Answers {
             ),
         }
     }
+}
+
+/// The replicas of a DNS server that fails lookups. Their nodes show whether the failure is their own.
+fn dns_servers(node: Node, Seen { symptom, .. }: Seen) -> Vec<Lead> {
+    let is_forwarded = |of: &&MissingName| {
+        of.qname.contains('.')
+            && of
+                .found
+                .as_ref()
+                .is_none_or(|of| of.relation == Relation::Nothing)
+    };
+    let called = match symptom.missing_name {
+        Some(name) => Some(name).filter(is_forwarded).and_then(|of| of.server),
+        None => symptom.called.filter(|_| symptom.followed.is_some()),
+    };
+    let service = symptom.peer().and_then(|of| of.service.clone());
+    if let Some(service) = service.filter(|_| called.is_some()) {
+        return vec![Lead::Service(service)];
+    }
+    let answering = node.evidence.facts().names.answering.iter();
+    let backends = answering.filter(|of| Some(of.server) == called);
+    backends.map(|of| Lead::Address(of.backend.ip())).collect()
 }

@@ -3,9 +3,10 @@
 use std::collections::HashSet;
 use std::rc::Rc;
 
+use crate::symptoms::lookups::{Property, Shared, is_reverse};
 use crate::symptoms::{Backends, Group};
 use crate::verdict::finding::Only;
-use crate::words::{counted, list, span};
+use crate::words::{count, counted, list, span};
 
 /// Most names that the JSON has of one group.
 const NAMES: usize = 100;
@@ -45,9 +46,114 @@ fn successes(counts: Option<Backends>) -> String {
     )
 }
 
+fn of_queries(shared: &Shared) -> Only {
+    let one = |name: &dyn ToString| vec![name.to_string()];
+    let (by, names, which) = match &shared.property {
+        Property::Zone(zone) if is_reverse(zone) => {
+            ("zone", one(zone), format!("reverse lookups in {zone}"))
+        }
+        Property::Zone(zone) => ("zone", one(zone), format!("names in {zone}")),
+        Property::SearchDomain(domain) => (
+            "search_domain",
+            one(domain),
+            format!("names in the search domain {domain}"),
+        ),
+        Property::Outside(None) => ("zone", Vec::new(), "names outside the cluster".into()),
+        Property::Outside(Some(zone)) => (
+            "zone",
+            one(zone),
+            format!("names outside the cluster, which are all in {zone}"),
+        ),
+        Property::Type(kind) => ("query_type", one(kind), format!("queries of type {kind}")),
+        Property::Transport(over_tcp) => {
+            let transport = if *over_tcp { "TCP" } else { "UDP" };
+            (
+                "transport",
+                one(&transport),
+                format!("queries over {transport}"),
+            )
+        }
+        Property::Large => (
+            "size",
+            Vec::new(),
+            "queries whose answers are larger than 512 bytes".into(),
+        ),
+        Property::Clients(all) => (
+            "client_pod",
+            all.iter().cloned().collect(),
+            format!("the queries of {}", list(all.iter())),
+        ),
+        Property::Replica(pod) => (
+            "backend",
+            one(pod),
+            format!("queries that reach the replica {pod}"),
+        ),
+        Property::Server(address) => (
+            "upstream",
+            one(address),
+            format!("queries that are sent to {address}"),
+        ),
+        Property::Rate(rate) => ("rate", one(rate), format!("queries beyond {rate} a second")),
+        Property::InFlight(queries) => (
+            "in_flight",
+            one(queries),
+            format!("queries that come while {queries} are in flight"),
+        ),
+    };
+    let ([failed, all], [other_failed, others]) =
+        (shared.inside.map(count), shared.outside.map(count));
+    let text = match shared.property {
+        Property::Rate(_) => format!("{which}: {failed} of {all} failed"),
+        _ => format!("{which}: {failed} of {all} failed, and {other_failed} of {others} others"),
+    };
+    Only { by, names, text }
+}
+
 fn only(group: &Group) -> Only {
     let pods = |number: usize| counted(number as u64, "pod", "pods");
     let (by, names, text): (_, Vec<&str>, _) = match group {
+        Group::Queries(shared) => return of_queries(shared),
+        Group::Port(port, others) => {
+            let others: Vec<String> = others.iter().map(u16::to_string).collect();
+            return Only {
+                by: "port",
+                names: vec![port.to_string()],
+                text: format!(
+                    "port {port}: the same clients get answers at port {}",
+                    list(others.iter())
+                ),
+            };
+        }
+        Group::Family(is_ipv6) => {
+            let (own, other) = if *is_ipv6 {
+                ("IPv6", "IPv4")
+            } else {
+                ("IPv4", "IPv6")
+            };
+            (
+                "family",
+                vec![own],
+                format!("{own}: the same clients get answers over {other}"),
+            )
+        }
+        Group::Pods(true) => (
+            "pod_network",
+            Vec::new(),
+            "the pod network: the host network of the same nodes gets answers".into(),
+        ),
+        Group::Pods(false) => (
+            "host_network",
+            Vec::new(),
+            "the host network: pods on the same nodes get answers".into(),
+        ),
+        Group::LaterRequests(first) => (
+            "later_requests",
+            Vec::new(),
+            format!(
+                "requests on reused connections: all {} first requests were answered",
+                count(*first)
+            ),
+        ),
         Group::Clients(failing, working) => (
             "client_pod",
             failing.iter().copied().collect(),

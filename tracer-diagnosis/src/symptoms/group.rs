@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use super::lookups::Shared;
 use crate::words::span;
 
 /// What the failing calls share, and working calls do not.
@@ -27,6 +28,16 @@ pub enum Group<'a> {
     BackendOwner(Owner<'a>, usize, Backends),
     /// Connections fail that had worked, and no new connect does. True if new ones to the same server are known to get answers.
     OldConnections(bool),
+    /// Calls to this port get no answer, while the same clients get answers at these ports of the same server.
+    Port(u16, BTreeSet<u16>),
+    /// The same for an address family. True for IPv6.
+    Family(bool),
+    /// Pods fail, while the host network of their nodes gets answers from the same address. False for the reverse.
+    Pods(bool),
+    /// Requests fail that are not the first of their connections, and so many first ones were answered.
+    LaterRequests(u64),
+    /// These DNS queries fail.
+    Queries(Shared<'a>),
 }
 
 impl Group<'_> {
@@ -55,6 +66,12 @@ impl Group<'_> {
                 Some(format!("at the endpoints of {}", owner.workload))
             }
             Self::OldConnections(true) => Some("on connections that had worked".into()),
+            Self::Port(port, _) => Some(format!("at port {port}")),
+            Self::Family(is_ipv6) => Some(format!("over IPv{}", if *is_ipv6 { 6 } else { 4 })),
+            Self::Pods(true) => Some("from the pod network".into()),
+            Self::Pods(false) => Some("from the host network".into()),
+            Self::LaterRequests(_) => Some("on reused connections".into()),
+            Self::Queries(shared) => Some(shared.property.label()),
             _ => None,
         }
     }

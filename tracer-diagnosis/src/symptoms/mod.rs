@@ -1,5 +1,6 @@
 //! Groups the failures of a node into symptoms. Nothing here looks for a cause.
 
+pub mod bad_hop;
 mod counted;
 mod ended;
 pub mod errors;
@@ -7,6 +8,7 @@ mod established;
 mod flows;
 mod group;
 mod invalid;
+pub mod lookups;
 mod packets;
 mod remote;
 pub mod resent;

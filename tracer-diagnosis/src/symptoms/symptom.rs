@@ -14,7 +14,7 @@ use tracer_model::{
     snapshot::{DeadEndpoint, Episode},
 };
 
-use super::group::Group;
+use super::{bad_hop::BadHop, group::Group, lookups::Followed};
 use crate::evidence::drop_reasons::Meaning;
 use crate::evidence::trace::{Loss, Traced};
 use crate::evidence::traffic::errors::Errors;
@@ -98,6 +98,10 @@ pub struct Symptom<'a> {
     pub traced: Option<Rc<Traced<'a>>>,
     /// What it shares with the other failing calls to its Service or address, while comparable calls work.
     pub contrast: Option<Rc<[Group<'a>]>>,
+    /// Who first fails its lookups.
+    pub followed: Option<Rc<Followed<'a>>>,
+    /// The neighbour entry that stops its packets.
+    pub bad_hop: Option<Rc<BadHop<'a>>>,
     /// The error answers or failed handshakes that it consists of.
     pub errors: Option<Rc<Errors<'a>>>,
 }
@@ -129,6 +133,8 @@ impl<'a> Symptom<'a> {
             path: None,
             traced: None,
             contrast: None,
+            followed: None,
+            bad_hop: None,
             errors: None,
         }
     }

@@ -383,3 +383,112 @@ fn connections_that_had_worked_are_named() {
         assert_named(&found(3), &[]);
     }
 }
+
+/// The findings on a pod whose connects to `to` all time out, beside these flows: the pod, the address and the port of each.
+/// They have had answers during the failures, or only before.
+fn findings_beside(
+    seed: u8,
+    to: &str,
+    others: &[(&str, &str, u16)],
+    are_new: bool,
+) -> Vec<Finding> {
+    let mut random = TestRng::from_seed(RngAlgorithm::ChaCha, &[seed; 32]);
+    let seconds = NOW - random.random_range(15..40)..NOW;
+    let event = |(run, second): (usize, u64)| {
+        parse(json!({
+            "time": time(second), "kind": "connect_failure", "result": "timeout", "in_a_row": run + 1, "node": "lab",
+            "pod": {"namespace": "shop", "name": "cart"}, "source": format!("10.244.1.7:{}", 30_000 + run), "destination": to,
+        }))
+    };
+    let mut snapshot = Scene::new().at(NOW).snapshot;
+    let figures = figures(&Vec::from_iter(seconds.clone().map(|of| (of, true))));
+    snapshot.total.episodes.clone_from(&figures.episodes);
+    snapshot.pods.push(Pod {
+        namespace: "shop".into(),
+        pod: "cart".into(),
+        figures,
+    });
+    let flow = |(pod, address, port): &(&str, &str, u16)| {
+        let answers: u64 = random.random_range(20..500);
+        parse(json!({
+            "pod": pod, "side": "client", "address": address, "port": port, "outcomes": {"answered": answers},
+            "answers": answers, "idle_seconds": if are_new { 0.5 } else { 55.0 },
+        }))
+    };
+    snapshot.flows = Some(others.iter().map(flow).collect());
+    let service = |address| json!({"service": "shop/api", "address": address, "backends": []});
+    let answers = Answers {
+        scope: ["pod=shop/cart".parse::<Subject>().unwrap()]
+            .into_iter()
+            .collect(),
+        observations: vec![Answer::of(Observation {
+            snapshot,
+            events: seconds.enumerate().map(event).collect(),
+            ..Observation::default()
+        })],
+        directory: parse(
+            json!({"services": [service("10.96.0.1:80"), service("[fd00:96::1]:80")]}),
+        ),
+        ..Answers::default()
+    };
+    answers.verdict().unwrap().findings
+}
+
+#[test]
+fn the_port_is_named_if_another_port_of_the_server_answers() {
+    for (seed, _) in seeds() {
+        let port = 8000 + u16::from(seed);
+        let found = |other, are_new| {
+            let to = format!("203.0.113.7:{port}");
+            findings_beside(seed, &to, &[("shop/cart", other, 443)], are_new)
+        };
+        assert_named(&found("203.0.113.7", true), &[&format!("port {port}")]);
+        assert_named(&found("203.0.113.7", false), &[]);
+        assert_named(&found("203.0.113.8", true), &[]);
+    }
+}
+
+#[test]
+fn the_family_is_named_if_the_service_answers_in_the_other() {
+    for (seed, _) in seeds() {
+        let found = |other, are_new| {
+            findings_beside(seed, "10.96.0.1:80", &[("shop/cart", other, 80)], are_new)
+        };
+        assert_named(&found("fd00:96::1", true), &["family IPv4"]);
+        assert_named(&found("fd00:96::1", false), &[]);
+        assert_named(&found("fd00:96::2", true), &[]);
+    }
+}
+
+#[test]
+fn the_pod_network_is_named_if_the_host_reaches_the_server() {
+    for (seed, _) in seeds() {
+        let found = |pods: &[&str], are_new| {
+            let flows: Vec<_> = pods.iter().map(|pod| (*pod, "203.0.113.7", 80)).collect();
+            groups(&findings_beside(seed, "203.0.113.7:80", &flows, are_new))
+        };
+        assert!(found(&["(host)/kubelet"], true).contains("pod_network"));
+        assert!(!found(&["(host)/kubelet"], false).contains("pod_network"));
+        assert!(!found(&["(host)/kubelet", "shop/search"], true).contains("pod_network"));
+    }
+}
+
+#[test]
+fn later_requests_are_named_if_chance_does_not_explain_them() {
+    for (seed, _) in seeds() {
+        let closed = 20 + u64::from(seed);
+        let found = |answers_of_each: u64, turns: u64| {
+            let more = json!({"side": "client", "ending": "closed", "ended_by": "server", "turns": turns, "requested": true});
+            let call = ("cart", "203.0.113.7:80", "reset");
+            let scene = Scene::new().connects(call, 59 - closed..59, [&more, &Value::Null]);
+            let flow = json!([{
+                "pod": "shop/cart", "side": "client", "address": "203.0.113.7", "port": 80,
+                "outcomes": {"answered": 20, "reset": closed}, "answers": (20 + closed) * answers_of_each,
+            }]);
+            groups(&scene.with(|of| of.flows = parse(flow)).pod("cart").findings)
+        };
+        assert!(found(1, 1).contains("later_requests"));
+        assert!(!found(1, 0).contains("later_requests"));
+        assert!(!found(200, 200).contains("later_requests"));
+    }
+}

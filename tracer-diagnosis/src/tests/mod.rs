@@ -13,6 +13,7 @@ mod mesh;
 mod never_fine;
 mod node_facts;
 mod output;
+mod queries;
 mod recorded;
 mod redaction;
 mod repairs;

@@ -204,7 +204,7 @@ pub struct Total {
 pub struct Only {
     /// Its kind, such as `client_pod` or `backend_node`.
     pub by: &'static str,
-    /// The pods, the workload, the node or the device.
+    /// The pods, the workload, the node, the device, or the value that its kind has.
     pub names: Vec<String>,
     /// The same for people, after the word "only".
     pub text: String,

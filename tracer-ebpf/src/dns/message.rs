@@ -34,6 +34,17 @@ impl Header {
         } else {
             packet::load_linear(ctx, carrier.message)?
         };
+        Self::of(words)
+    }
+
+    /// The header at this offset.
+    #[inline(always)]
+    pub fn at(ctx: &SkBuffContext, offset: u32) -> Option<Self> {
+        Self::of(packet::load(ctx, offset)?)
+    }
+
+    #[inline(always)]
+    fn of(words: [u32; 3]) -> Option<Self> {
         let [first, second, third] = words.map(u32::from_be);
         let header = Self {
             id: (first >> 16) as u16,

@@ -9,7 +9,7 @@ use aya_ebpf::{
 use tracer_common::{
     AF_INET, AF_INET6, Hook,
     dns::Cause,
-    drops::{Dropped, Key, MAX_REASONS, PortHistory, Value},
+    drops::{ARP, Dropped, Key, MAX_REASONS, PortHistory, Value},
     event,
     quota::ByAddress,
     tcp::{DnatBackend, DnatKey},
@@ -35,6 +35,7 @@ use crate::{
 };
 
 const IPPROTO_TCP: u8 = 6;
+const ETH_P_ARP: u16 = 0x0806;
 const HOP_BY_HOP: u8 = 0;
 const ROUTING: u8 = 43;
 const FRAGMENT: u8 = 44;
@@ -136,7 +137,7 @@ fn try_count(ctx: &RawTracePointContext) -> Option<()> {
     Some(())
 }
 
-/// Addresses and ports of a packet; all 0 if it is neither IPv4 nor IPv6.
+/// Addresses and ports of a packet; all 0 if it is none of IPv4, IPv6 and ARP.
 #[repr(C)]
 #[derive(Default)]
 pub struct Packet {
@@ -190,10 +191,14 @@ extern "C" fn drops_packet(skb: u64, packet: *mut Packet) -> u64 {
 fn try_packet(skb: u64, packet: &mut Packet) -> Option<()> {
     let head = read::<u64>(skb, OFF_SK_BUFF_HEAD.load())?;
     let outer = head + read::<u16>(skb, OFF_SK_BUFF_NETWORK_HEADER.load())? as u64;
-    if !matches!(
-        u16::from_be(read(skb, OFF_SK_BUFF_PROTOCOL.load())?),
-        ETH_P_IP | ETH_P_IPV6
-    ) {
+    let kind = u16::from_be(read(skb, OFF_SK_BUFF_PROTOCOL.load())?);
+    if kind == ETH_P_ARP {
+        // RFC 826, for Ethernet. The family stays 0, because these addresses show no owner.
+        packet.source[0] = read(outer, 14)?;
+        packet.destination[0] = read(outer, 24)?;
+        packet.protocol = ARP;
+    }
+    if !matches!(kind, ETH_P_IP | ETH_P_IPV6) {
         return None;
     }
     let inner = tunnelled(skb, head, outer);
@@ -339,6 +344,9 @@ fn try_owner(skb: u64, socket: u64, packet: &Packet, key: &mut Key) -> Option<u3
         } else {
             packet.source
         };
+        if packet.family == 0 {
+            key.address[0] = 0;
+        }
         let device = read::<u64>(skb, OFF_SK_BUFF_DEV.load())?;
         read(device, OFF_NET_DEVICE_ND_NET.load())?
     };

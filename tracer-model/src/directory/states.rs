@@ -29,6 +29,9 @@ pub struct PodState {
     /// The TCP ports that it takes at all addresses of its node (`hostPort`).
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub host_ports: Vec<u16>,
+    /// The search domains of its `dnsConfig`.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub search: Vec<String>,
     /// The init containers first.
     pub containers: Vec<ContainerState>,
 }

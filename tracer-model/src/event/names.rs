@@ -122,7 +122,9 @@ impl FromStr for ResetReason {
 pub enum Protocol {
     /// By its number in the IP header (IANA's protocol numbers).
     Ip(u8),
-    /// Neither IPv4 nor IPv6.
+    /// Its addresses are those of the sender and the target.
+    Arp,
+    /// None of IPv4, IPv6 and ARP.
     Other,
 }
 
@@ -135,12 +137,20 @@ const PROTOCOLS: [(u8, &str); 5] = [
     (132, "sctp"),
 ];
 
+const ARP: &str = "arp";
 const OTHER: &str = "other";
+
+impl Protocol {
+    /// True for ARP, and for ICMPv6, which neighbour discovery is a part of.
+    pub const fn finds_neighbours(self) -> bool {
+        matches!(self, Self::Arp | Self::Ip(58))
+    }
+}
 
 impl fmt::Display for Protocol {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self::Ip(number) = self else {
-            return f.write_str(OTHER);
+            return f.write_str(if *self == Self::Arp { ARP } else { OTHER });
         };
         match PROTOCOLS.iter().find(|(known, _)| known == number) {
             Some((_, name)) => f.write_str(name),
@@ -153,8 +163,10 @@ impl FromStr for Protocol {
     type Err = std::num::ParseIntError;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        if text == OTHER {
-            return Ok(Self::Other);
+        match text {
+            ARP => return Ok(Self::Arp),
+            OTHER => return Ok(Self::Other),
+            _ => {}
         }
         match PROTOCOLS.iter().find(|(_, name)| *name == text) {
             Some((number, _)) => Ok(Self::Ip(*number)),

@@ -4,6 +4,7 @@ use std::net::{IpAddr, SocketAddr};
 
 use serde::{Deserialize, Serialize};
 
+use super::queries::QuerySample;
 use crate::event::{NoAddress, Start, question::REDACTED};
 
 /// The facts of the window.
@@ -25,6 +26,9 @@ pub struct NameFacts {
     /// Addresses that are asked for cluster names in vain, while the cluster's DNS has another.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub wrong_addresses: Vec<WrongDnsAddress>,
+    /// The queries of pods whose lookups fail, and of DNS servers. Those with most failures first.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub queries: Vec<QuerySample>,
 }
 
 impl NameFacts {
@@ -36,7 +40,8 @@ impl NameFacts {
     /// Takes out what pods asked for, and all that shows a part of it.
     pub fn redact(&mut self) {
         for name in &mut self.missing {
-            let service = name.found.iter_mut().flat_map(|of| &mut of.service);
+            let found = name.found.iter_mut();
+            let service = found.flat_map(|of| of.service.iter_mut().chain(&mut of.alias));
             let texts = [&mut name.suggestion, &mut name.stopped_at, &mut name.domain];
             for text in texts
                 .into_iter()
@@ -60,12 +65,17 @@ impl NameFacts {
         for capture in &mut self.captures {
             REDACTED.clone_into(&mut capture.domain);
         }
+        for sample in &mut self.queries {
+            sample.search.clear();
+            sample.groups.iter_mut().for_each(|of| of.domain.clear());
+        }
     }
 }
 
 /// The failed lookups of one name by one pod, or of all its other names together.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent")]
 pub struct MissingName {
     /// `NS/NAME`.
     pub pod: String,
@@ -103,6 +113,9 @@ pub struct MissingName {
     pub stopped_at: Option<String>,
     /// Whether the pod's search list has the cluster's domain. `None`: not known.
     pub has_cluster_search: Option<bool>,
+    /// True if the pod's `/etc/hosts` has it.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub in_hosts_file: bool,
     /// True if the pod uses the node's network.
     pub host_network: bool,
     /// Whether the server is the cluster's DNS. `None`: not known.
@@ -141,6 +154,9 @@ pub struct FoundService {
     pub relation: Relation,
     /// `NS/NAME`.
     pub service: Option<String>,
+    /// Its `externalName`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub alias: Option<String>,
     /// In how many more namespaces a Service has that name.
     pub others: usize,
     /// When it, or the endpoints of a headless one, last changed. RFC 3339, UTC.

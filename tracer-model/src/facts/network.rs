@@ -242,7 +242,7 @@ pub struct FirewallMatch {
 pub struct FirewallRule {
     /// Its program.
     pub kind: RuleKind,
-    /// `ip`, `ip6` or `inet`.
+    /// As `nft` names it, such as `ip` or `arp`.
     pub family: String,
     /// Its table.
     pub table: String,

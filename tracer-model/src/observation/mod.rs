@@ -37,6 +37,8 @@ const BYTES_PER_EVENT: usize = 128;
 const BYTES_PER_FLOW: usize = 256;
 /// The same for its changes, and for its destinations.
 const BYTES_PER_CHANGE: usize = 512;
+/// The same for its samples of DNS queries.
+const BYTES_PER_SAMPLE: usize = 4096;
 /// The same for the packets and sightings of its traces.
 const BYTES_PER_PACKET: usize = 32;
 /// A connection attempt may go on for so many seconds after its first packets were dropped.
@@ -86,6 +88,9 @@ impl Observation {
         flows::shorten(&mut observation.snapshot, scope, limit / BYTES_PER_FLOW);
         (observation.snapshot.node_facts.changes).truncate(limit / BYTES_PER_CHANGE);
         flows::shorten_destinations(&mut observation.snapshot, scope, limit / BYTES_PER_CHANGE);
+        let samples = &mut observation.snapshot.node_facts.names.queries;
+        samples.sort_by_key(|of| !scope.has_pod(&of.pod));
+        samples.truncate(limit / BYTES_PER_SAMPLE);
         observation.facts_omitted += traces::shorten(
             &mut observation.snapshot.node_facts.traces,
             scope,

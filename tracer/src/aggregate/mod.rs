@@ -10,6 +10,7 @@ pub mod peers;
 pub mod pressure;
 #[cfg(test)]
 mod properties;
+pub mod queries;
 pub mod retire;
 pub mod route_deletions;
 pub mod searches;

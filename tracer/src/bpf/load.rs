@@ -26,7 +26,7 @@ use super::{
     exchange, linkage,
     maps::Maps,
     mechanisms::{self, Plan, is_periodic_work, mechanism, programs},
-    memlock, netns_cookie, object_maps, obstacle,
+    memlock, neighbour_entry, netns_cookie, object_maps, obstacle,
     offsets::Offsets,
     reasons::Reasons,
     refusal,
@@ -194,6 +194,11 @@ impl Loaded {
         if let Err(why) = programs.identify_namespaces() {
             programs.degrade(Hook::Cgroups, &format!("{}: {why:#}", netns_cookie::LOST));
         }
+        if programs.hooks[Hook::Neigh as usize].state != State::Unavailable
+            && let Err(why) = programs.read_neighbour_entries()
+        {
+            programs.degrade(Hook::Neigh, &format!("{}: {why:#}", neighbour_entry::LOST));
+        }
         programs.watch_sends(offsets);
         programs.watch_socket_calls(&offsets.features, attach);
         for (program, instructions) in programs.hooks.iter().flat_map(|status| &status.verified) {
@@ -244,12 +249,21 @@ impl Loaded {
 
     /// Loads the program that reads the cookies of namespaces, even if the rest of its hook cannot run.
     fn identify_namespaces(&mut self) -> Result<()> {
-        let name = netns_cookie::NAME;
+        netns_cookie::install(self.load_shared(netns_cookie::NAME, Hook::Cgroups)?)
+    }
+
+    fn read_neighbour_entries(&mut self) -> Result<()> {
+        neighbour_entry::install(self.load_shared(neighbour_entry::NAME, Hook::Neigh)?);
+        Ok(())
+    }
+
+    /// Loads a program that any thread may run.
+    fn load_shared(&mut self, name: &str, hook: Hook) -> Result<std::os::fd::OwnedFd> {
         let instructions = self.load_program(name)?;
-        let verified = &mut self.hooks[Hook::Cgroups as usize].verified;
+        let verified = &mut self.hooks[hook as usize].verified;
         verified.extend(instructions.map(|count| (name.to_owned(), count)));
         let program: &mut RawTracePoint = self.program(name)?;
-        netns_cookie::install(program.fd()?.as_fd().try_clone_to_owned()?)
+        Ok(program.fd()?.as_fd().try_clone_to_owned()?)
     }
 
     /// Loads the programs of traces. They are not pinned, and not attached yet.

@@ -8,6 +8,7 @@ mod hints;
 mod pod_addresses;
 mod pod_namespaces;
 mod reading;
+mod samples;
 mod translations;
 
 use std::{
@@ -42,6 +43,7 @@ pub use filling::Filling;
 pub use flows::FlowMap;
 pub use hints::Hints;
 pub use reading::Reading;
+pub use samples::Samples;
 pub use translations::Translations;
 
 /// The ring of events, in the form that the reader takes.
@@ -211,6 +213,11 @@ impl Maps {
                 take(ebpf, "NAMES")?,
                 take(ebpf, "NAMES_MISSED")?,
                 take(ebpf, "MUTED")?,
+                Samples {
+                    ring: take(ebpf, "SAMPLES")?,
+                    sampling: take(ebpf, "SAMPLING")?,
+                    sampled: take(ebpf, "SAMPLED")?,
+                },
             )?),
             flows: Some(FlowMap {
                 flows: take(ebpf, "FLOWS")?,

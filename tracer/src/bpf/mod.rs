@@ -13,6 +13,7 @@ pub mod load;
 pub mod maps;
 pub mod mechanisms;
 pub mod memlock;
+pub mod neighbour_entry;
 pub mod netns_cookie;
 mod object_maps;
 pub mod obstacle;

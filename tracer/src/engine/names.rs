@@ -1,11 +1,13 @@
 //! A thread that reads the answers to lookups, and finds the names that do not resolve ([`crate::aggregate::searches`]).
-//! [`pods`] counts them, [`services`] looks for what was meant, and [`servers`] notes which DNS servers work.
+//! [`pods`] counts them, [`services`] looks for what was meant, and [`servers`] notes which DNS servers work. [`sampler`]
+//! counts all kinds of queries while lookups fail.
 
 mod clients;
 mod clock;
 mod pods;
 mod recent;
 mod replicas;
+mod sampler;
 mod servers;
 mod services;
 mod wildcards;
@@ -21,7 +23,7 @@ use anyhow::{Context as _, Result};
 use tokio::sync::watch;
 use tracer_common::dns::{Key, LOST, Reply, SKIPPED};
 use tracer_model::{
-    event::{Details, Event, KernelName, Unresolved},
+    event::{Details, Event, KernelName, NoAddress, Unresolved},
     owner::Owner,
 };
 
@@ -29,6 +31,7 @@ use self::{
     clients::Clients,
     clock::{now_ns, time_of},
     pods::Pods,
+    sampler::Sampler,
     servers::Servers,
 };
 use super::{clues::Clues, locks::lock, memory::Memory};
@@ -92,7 +95,7 @@ pub fn first_report(memory: Option<&Memory>) -> Arc<NameReport> {
 
 impl Parts {
     /// Starts the thread.
-    pub fn start(self, config: &Config) -> Result<()> {
+    pub fn start(mut self, config: &Config) -> Result<()> {
         let earlier = self.report.borrow().clone();
         let worker = Worker {
             node: config.node.as_str().into(),
@@ -102,6 +105,7 @@ impl Parts {
             clients: Clients::new(self.resolver.clone()),
             pods: Pods::new(config.window, &earlier.counts),
             servers: Servers::new(config.window),
+            sampler: Sampler::new(config, &mut self.answers.samples),
             lost: self.answers.missed(LOST),
             mutes_left: MUTES,
             started_ns: now_ns(),
@@ -124,6 +128,7 @@ struct Worker {
     clients: Clients,
     pods: Pods,
     servers: Servers,
+    sampler: Sampler,
     /// Records that did not fit into the ring.
     lost: u64,
     /// Questions that may still be muted in this step.
@@ -147,6 +152,7 @@ impl Worker {
                 .wait(step.saturating_sub(stepped.elapsed()));
             let began = thread_time();
             let read_until_ns = self.read();
+            self.sampler.read(&mut self.parts.answers.samples);
             // A lost record is newer than those that were in the ring.
             let lost = self.parts.answers.missed(LOST);
             let has_lost = std::mem::replace(&mut self.lost, lost) != lost;
@@ -238,6 +244,13 @@ impl Worker {
                 }
                 Decided::Miss(miss) if self.is_ignored(&miss.name) => {}
                 Decided::Miss(miss) => {
+                    if miss.answer != NoAddress::Nxdomain {
+                        self.sampler.note_failure(now_ns());
+                    }
+                    // A name without a dot is not forwarded.
+                    if miss.name.count() > 1 {
+                        self.servers.note_miss(miss.server, now_ns());
+                    }
                     let owner = self.clients.owner(key);
                     let report = self.parts.reports.borrow().clone();
                     if self.pods.add(&owner, &miss, &report) {
@@ -315,6 +328,8 @@ impl Worker {
             .pods
             .report(&report, &mut self.servers, directory, now_ns);
         self.servers.add_facts(&mut names.facts, now_ns);
+        let samples = &mut self.parts.answers.samples;
+        names.facts.queries = self.sampler.step(samples, &report, &mut self.clients);
         names.skipped = self.parts.answers.missed(SKIPPED) + self.lost;
         if self.redact_names {
             names.facts.redact();

@@ -16,6 +16,7 @@ mod kept;
 mod links;
 mod listeners;
 mod masquerade;
+pub(super) mod next_hops;
 mod paths;
 mod port_range;
 mod routeless;
@@ -278,7 +279,9 @@ impl Failing {
         self.servers.read(servers, resolver, now, window);
         self.listeners.read(suspects, resolver);
         self.transfers.read(suspects, resolver);
-        let needs_devices = !suspects.cut_off.is_empty() || !suspects.filtered.is_empty();
+        let needs_devices = !suspects.ends.is_empty()
+            || !suspects.cut_off.is_empty()
+            || !suspects.filtered.is_empty();
         let devices = needs_devices
             .then(|| routing::devices().ok())
             .flatten()

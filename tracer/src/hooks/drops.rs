@@ -7,7 +7,10 @@ use std::{
     process::ExitStatus,
 };
 
-use tracer_common::drops::{Dropped, Key};
+use tracer_common::{
+    AF_INET,
+    drops::{ARP, Dropped, Key},
+};
 use tracer_model::event::{Details, DropReason, Field, KernelName, PortHistory, Protocol};
 
 use crate::{
@@ -22,6 +25,8 @@ pub fn details(record: &Dropped, reasons: &Reasons) -> Details {
     let at = |words, port| {
         if has_address {
             SocketAddr::new(address(record.family, words), port).into()
+        } else if record.protocol == ARP {
+            SocketAddr::new(address(AF_INET, words), 0).into()
         } else {
             Field::Text(Box::default())
         }
@@ -43,6 +48,8 @@ pub fn details(record: &Dropped, reasons: &Reasons) -> Details {
         reason,
         protocol: if has_address {
             Protocol::Ip(record.protocol).into()
+        } else if record.protocol == ARP {
+            Protocol::Arp.into()
         } else {
             Protocol::Other.into()
         },

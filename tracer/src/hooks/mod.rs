@@ -5,6 +5,7 @@ pub mod answers;
 pub mod dns;
 pub mod drops;
 pub mod neigh;
+pub mod samples;
 pub mod tcp;
 
 use anyhow::{Result, bail};

@@ -41,6 +41,11 @@ impl Neighbour {
     }
 }
 
+/// As `ip` writes it.
+pub fn mac_text(mac: [u8; 6]) -> String {
+    mac.map(|byte| format!("{byte:02x}")).join(":")
+}
+
 /// At most so many of the present entries.
 pub fn present(most: usize) -> io::Result<Vec<Neighbour>> {
     let question = Question {

@@ -1,4 +1,4 @@
-//! A process's `/etc/resolv.conf`. Its pod controls that file: it may be a pipe, a device, a link to the host's files, or huge.
+//! A process's `/etc/resolv.conf` and `/etc/hosts`. Its pod controls those files: each may be a pipe, a device, a link to the host's files, or huge.
 
 use std::{fs::File, io::Read as _, net::IpAddr, os::fd::AsRawFd as _, path::Path};
 
@@ -11,6 +11,9 @@ const MOST_DOMAINS: usize = 32;
 /// Most servers that are kept.
 const MOST_SERVERS: usize = 8;
 
+/// Most names of the hosts file that are kept.
+const MOST_HOSTS: usize = 64;
+
 /// The settings that decide which names a resolver tries.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ResolvConf {
@@ -20,28 +23,22 @@ pub struct ResolvConf {
     pub search: Vec<String>,
     /// A name with fewer dots is tried with the search domains first.
     pub ndots: u8,
+    /// The names in `/etc/hosts`, in lower case.
+    pub hosts: Vec<String>,
 }
 
 impl ResolvConf {
     /// Reads it below a root folder, such as `/proc/PID/root`. A network file system may block this for ever.
     pub fn read(root: &Path) -> Option<Self> {
-        let path_only = OFlags::PATH | OFlags::CLOEXEC;
-        let root = open(root, path_only | OFlags::DIRECTORY, Mode::empty()).ok()?;
-        let inside = ResolveFlags::IN_ROOT | ResolveFlags::NO_MAGICLINKS;
-        let path = openat2(&root, "/etc/resolv.conf", path_only, Mode::empty(), inside).ok()?;
-        // Opening a device has side effects. So does reading some files in /proc, which report size 0.
-        let status = fstat(&path).ok()?;
-        if FileType::from_raw_mode(status.st_mode) != FileType::RegularFile
-            || !(1..=MOST_BYTES).contains(&status.st_size)
-        {
-            return None;
-        }
-        let same = format!("/proc/self/fd/{}", path.as_raw_fd());
-        let flags = OFlags::RDONLY | OFlags::NONBLOCK | OFlags::CLOEXEC;
-        let file = File::from(open(same, flags, Mode::empty()).ok()?);
-        let mut bytes = Vec::new();
-        file.take(MOST_BYTES as u64).read_to_end(&mut bytes).ok()?;
-        Some(Self::parse(&String::from_utf8_lossy(&bytes)))
+        let conf = Self::parse(&read(root, "/etc/resolv.conf")?);
+        let hosts = read(root, "/etc/hosts").unwrap_or_default();
+        let lines = hosts.lines().filter_map(|line| line.split('#').next());
+        let names = lines.flat_map(|line| line.split_ascii_whitespace().skip(1));
+        let names = names.filter(|name| is_domain(name)).take(MOST_HOSTS);
+        Some(Self {
+            hosts: names.map(str::to_ascii_lowercase).collect(),
+            ..conf
+        })
     }
 
     /// Ignores what it does not understand, as resolvers do.
@@ -50,6 +47,7 @@ impl ResolvConf {
             servers: Vec::new(),
             search: Vec::new(),
             ndots: 1,
+            hosts: Vec::new(),
         };
         for line in text.lines() {
             let mut words = line.split_ascii_whitespace();
@@ -85,6 +83,26 @@ impl ResolvConf {
         let mut domains = self.search.iter();
         domains.find_map(|domain| domain.strip_prefix("svc."))
     }
+}
+
+fn read(root: &Path, file: &str) -> Option<String> {
+    let path_only = OFlags::PATH | OFlags::CLOEXEC;
+    let root = open(root, path_only | OFlags::DIRECTORY, Mode::empty()).ok()?;
+    let inside = ResolveFlags::IN_ROOT | ResolveFlags::NO_MAGICLINKS;
+    let path = openat2(&root, file, path_only, Mode::empty(), inside).ok()?;
+    // Opening a device has side effects. So does reading some files in /proc, which report size 0.
+    let status = fstat(&path).ok()?;
+    if FileType::from_raw_mode(status.st_mode) != FileType::RegularFile
+        || !(1..=MOST_BYTES).contains(&status.st_size)
+    {
+        return None;
+    }
+    let same = format!("/proc/self/fd/{}", path.as_raw_fd());
+    let flags = OFlags::RDONLY | OFlags::NONBLOCK | OFlags::CLOEXEC;
+    let file = File::from(open(same, flags, Mode::empty()).ok()?);
+    let mut bytes = Vec::new();
+    file.take(MOST_BYTES as u64).read_to_end(&mut bytes).ok()?;
+    Some(String::from_utf8_lossy(&bytes).into_owned())
 }
 
 fn is_domain(text: &str) -> bool {

@@ -16,6 +16,7 @@ use super::netlink::{self, Question, bytes, octets, text, value};
 const RTM_GETNSID: u16 = 90;
 const NETNSA_NSID: u16 = 1;
 const NETNSA_FD: u16 = 3;
+const NDA_MASTER: u16 = 9;
 const RTM_F_FIB_MATCH: u32 = 0x2000;
 const RTPROT_RA: u8 = 9;
 const RTA_VIA: u16 = 18;
@@ -169,6 +170,17 @@ impl Routed {
     }
 }
 
+/// The device and the gateway for an address that is reserved for documentation, and so has no route of its own.
+pub fn default_gateway(is_ipv6: bool) -> Option<(u32, IpAddr)> {
+    let to = if is_ipv6 {
+        [0x2001, 0xdb8, 0xffff, 0, 0, 0, 0, 1].into()
+    } else {
+        [198, 51, 100, 255].into()
+    };
+    let route = ask_route(to, None, 0)?;
+    route.device.zip(route.gateway)
+}
+
 /// True if packets to this address stay on the node.
 pub fn is_local(address: IpAddr) -> bool {
     route(address).is_some_and(|route| route.is_local)
@@ -244,6 +256,10 @@ pub struct Device {
     pub mtu: u32,
     /// The [`namespace_id`] of its other end.
     pub peer_namespace: Option<u32>,
+    /// The index of that end.
+    pub peer: Option<u32>,
+    /// Its MAC address, if it has one and finds its neighbours by theirs.
+    pub mac: Option<[u8; 6]>,
     /// Of a bridge's port: true if packets may leave where they came in.
     pub hairpin: Option<bool>,
     /// The index of the bridge, switch or other device that it belongs to.
@@ -297,6 +313,9 @@ impl Device {
             is_up: has(libc::IFF_UP) && has(libc::IFF_LOWER_UP),
             mtu: bytes(attributes, libc::IFLA_MTU).map_or(0, u32::from_ne_bytes),
             peer_namespace: bytes(attributes, libc::IFLA_LINK_NETNSID).map(u32::from_ne_bytes),
+            peer: bytes(attributes, libc::IFLA_LINK).map(u32::from_ne_bytes),
+            mac: (value(attributes, libc::IFLA_ADDRESS).and_then(|mac| mac.try_into().ok()))
+                .filter(|_| !has(libc::IFF_NOARP) && !has(libc::IFF_LOOPBACK)),
             hairpin: port
                 .and_then(|port| bytes(port, IFLA_BRPORT_MODE))
                 .map(|[mode]| mode != 0),
@@ -348,6 +367,44 @@ pub fn device(name: &str) -> Option<Device> {
     let name = DefaultNla::new(libc::IFLA_IFNAME, [name.as_bytes(), &[0]].concat());
     question(libc::RTM_GETLINK, vec![0; 16], vec![name])
         .first(Device::parse)
+        .ok()?
+}
+
+/// The device with this index in the namespace with this [`namespace_id`].
+pub fn device_in(namespace: u32, index: u32) -> Option<Device> {
+    let target = DefaultNla::new(libc::IFLA_TARGET_NETNSID, namespace.to_ne_bytes().to_vec());
+    let header = [[0; 4], index.to_ne_bytes(), [0; 4], [0; 4]].concat();
+    (question(libc::RTM_GETLINK, header, vec![target]).first(Device::parse)).ok()?
+}
+
+/// The addresses of the devices with their indexes. Link-local ones are among them.
+pub fn addresses() -> Vec<(u32, IpAddr)> {
+    let read = |header: &[u8], attributes: &[u8]| {
+        let own = value(attributes, libc::IFA_LOCAL).or(value(attributes, libc::IFA_ADDRESS));
+        Some((word(header, 4)?, netlink::address(own?)?))
+    };
+    let all = question(libc::RTM_GETADDR, vec![0; 8], Vec::new()).all(MOST, read);
+    all.unwrap_or_default().0
+}
+
+/// The port to which a bridge sends frames with this MAC address, and whether a program has set that.
+pub fn bridge_port(bridge: u32, mac: [u8; 6]) -> Option<(u32, bool)> {
+    let asked = vec![
+        DefaultNla::new(libc::NDA_LLADDR, mac.to_vec()),
+        DefaultNla::new(NDA_MASTER, bridge.to_ne_bytes().to_vec()),
+    ];
+    // `struct ndmsg`
+    let mut header = vec![0; 12];
+    header[0] = libc::AF_BRIDGE as u8;
+    let read = |header: &[u8], _: &[u8]| {
+        let state = u16::from_ne_bytes(*header.get(8..)?.first_chunk()?);
+        Some((
+            word(header, 4)?,
+            state & (libc::NUD_NOARP | libc::NUD_PERMANENT) != 0,
+        ))
+    };
+    question(libc::RTM_GETNEIGH, header, asked)
+        .first(read)
         .ok()?
 }
 

@@ -185,6 +185,52 @@ pub fn ipv4_routes(net: &Path) -> Option<Vec<Ipv4Route>> {
     )
 }
 
+/// The device and the next hop for packets to an address, by the longest route. Routing rules are left out.
+pub fn next_hop(net: &Path, to: IpAddr) -> Option<(String, IpAddr)> {
+    let number = |address: IpAddr| match address {
+        IpAddr::V4(of) => u128::from(of.to_bits()) << 96,
+        IpAddr::V6(of) => of.to_bits(),
+    };
+    let parse = |row: String| {
+        let columns: Vec<&str> = row.split_whitespace().collect();
+        let (device, first, bits, gateway, metric) = match columns[..] {
+            [device, first, gateway, _, _, _, metric, mask, ..] if to.is_ipv4() => {
+                let bits = number(parse_address(mask)?).count_ones();
+                (
+                    device,
+                    parse_address(first)?,
+                    bits,
+                    parse_address(gateway)?,
+                    metric.parse().ok()?,
+                )
+            }
+            [first, bits, _, _, gateway, metric, _, _, _, device] => {
+                let address = |text| {
+                    Some(std::net::Ipv6Addr::from_bits(u128::from_str_radix(text, 16).ok()?).into())
+                };
+                let hex = |text| u32::from_str_radix(text, 16).ok();
+                (
+                    device,
+                    address(first)?,
+                    hex(bits)?,
+                    address(gateway)?,
+                    hex(metric)?,
+                )
+            }
+            _ => return None,
+        };
+        let hop = if gateway.is_unspecified() {
+            to
+        } else {
+            gateway
+        };
+        ((number(first) ^ number(to)).leading_zeros() >= bits)
+            .then(|| ((bits, std::cmp::Reverse(metric)), (device.to_owned(), hop)))
+    };
+    let table = rows(&net.join(if to.is_ipv4() { "route" } else { "ipv6_route" }))?;
+    Some(table.filter_map(parse).max_by_key(|(rank, _)| *rank)?.1)
+}
+
 /// A row of the main table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Ipv4Route {

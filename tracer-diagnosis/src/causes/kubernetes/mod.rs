@@ -3,6 +3,7 @@
 mod empty_service;
 mod killed;
 mod misdirected;
+mod pod_name;
 mod stale_rules;
 mod two_workloads;
 mod uneven_load;
@@ -17,7 +18,8 @@ use crate::causes::service::hairpin;
 use crate::evidence::cluster::{Cluster, Node};
 
 /// The ids that only these causes give.
-pub const IDS: [&str; 7] = [
+pub const IDS: [&str; 8] = [
+    pod_name::ID,
     misdirected::HOST_PORT,
     wrong_endpoints::STALE,
     wrong_endpoints::UNREADY,
@@ -69,6 +71,7 @@ impl<'a> Objects<'a> {
             // The calls that are answered show more of the same rule than those that fail.
             let stale = stale.map(|stale| self.answered(node, seen.symptom).unwrap_or(stale));
             let found = stale
+                .or_else(|| pod_name::explain(directory, seen.symptom, cause))
                 .or_else(|| two_workloads::explain(seen.symptom, cause))
                 .or_else(|| {
                     hairpin::without_backend(directory, node.evidence, seen.symptom)

@@ -16,14 +16,7 @@ fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanat
     if symptom.counted() != Some(FailureKind::Dns(dns::Cause::Server)) {
         return None;
     }
-    // A server on this node shows whether the answers are its own.
-    let served = symptom
-        .server_pod
-        .and_then(|pod| evidence.counters.figures(Some(pod)));
-    if evidence.data_path().is(Plugin::Cilium)
-        && symptom.mostly(|of| of.outcome == Some(dns::Outcome::Refused))
-        && served.is_none_or(|of| of.dns.served.get("refused").is_none_or(|n| *n == 0))
-    {
+    if may_be_proxy(evidence, symptom) {
         let explanation = Explanation::inferred(PROXY, Hop::Name, Blame::Involved, by_proxy);
         return Some(explanation.of(symptom.called.map(Object::Socket)));
     }
@@ -31,6 +24,16 @@ fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanat
         .partial()
         .may_wait(symptom);
     Some(explanation.of(symptom.called.map(Object::Socket)))
+}
+
+pub(super) fn may_be_proxy(evidence: &Evidence, symptom: &Symptom) -> bool {
+    // A server on this node shows whether the answers are its own.
+    let served = symptom
+        .server_pod
+        .and_then(|pod| evidence.counters.figures(Some(pod)));
+    evidence.data_path().is(Plugin::Cilium)
+        && symptom.mostly(|of| of.outcome == Some(dns::Outcome::Refused))
+        && served.is_none_or(|of| of.dns.served.get("refused").is_none_or(|n| *n == 0))
 }
 
 fn by_proxy(case: &Case) -> Description {

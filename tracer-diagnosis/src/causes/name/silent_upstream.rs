@@ -7,7 +7,7 @@ use crate::evidence::dns_servers::Forwarder;
 use crate::thresholds::FEW;
 use crate::words::share;
 
-const ID: &str = "dns-upstream-silent";
+pub const ID: &str = "dns-upstream-silent";
 pub const CAUSE: Cause = Cause {
     ids: &[ID],
     explain,

@@ -2,7 +2,7 @@
 
 use crate::causes::prelude::*;
 
-const ID: &str = "dns-upstream-slow";
+pub const ID: &str = "dns-upstream-slow";
 pub const CAUSE: Cause = Cause {
     ids: &[ID],
     explain,

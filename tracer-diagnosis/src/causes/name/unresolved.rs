@@ -3,10 +3,12 @@
 mod words;
 
 use tracer_model::{
+    directory::is_in_zone,
     event::{NoAddress, question::REDACTED},
-    facts::{MissingName, NameForm, Relation},
+    facts::{MissingName, NameForm, QueryResult, Relation},
 };
 
+use crate::causes::explanation::VAGUE_NAMES;
 use crate::causes::prelude::*;
 use crate::evidence::failure::DNS_PORT;
 use crate::symptoms::symptom::Period;
@@ -17,7 +19,7 @@ use crate::thresholds::{
 use crate::words::{parse_time, seconds_between};
 
 macro_rules! reasons {
-    ($($reason:ident = $id:literal,)*) => {
+    ($($reason:ident = $id:expr,)*) => {
         /// Why a name has no address. `docs/causes.md` describes them.
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
         enum Reason {
@@ -31,9 +33,9 @@ macro_rules! reasons {
 }
 
 reasons! {
-    NotFound = "name-not-found",
+    NotFound = VAGUE_NAMES[0],
     Sometimes = "name-resolves-sometimes",
-    ManyNames = "many-names-not-found",
+    ManyNames = VAGUE_NAMES[1],
     OtherNamespace = "service-in-other-namespace",
     Misspelled = "service-name-misspelled",
     NotReady = "headless-service-not-ready",
@@ -43,9 +45,14 @@ reasons! {
     UnknownToDns = "service-unknown-to-dns",
     SearchStopped = "search-ends-early",
     Truncated = "truncated-answer-not-retried",
+    Malformed = "name-malformed",
+    InHostsFile = "hosts-file-ignored",
     Probe = "optional-name",
     Late = "name-appeared-late",
 }
+
+/// The cause that guesses which Service was meant.
+pub const MISSPELLED: &str = Reason::IDS[Reason::Misspelled as usize];
 
 pub const CAUSE: Cause = Cause {
     ids: Reason::IDS,
@@ -71,15 +78,22 @@ fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanat
                 .is_some_and(|name| name.eq_ignore_ascii_case(&fact.qname))
         })
     })?;
-    Some(of_fact(evidence, fact)?.1)
+    Some(of_fact(evidence, fact, |symptom| symptom)?.1)
 }
 
-pub fn symptoms<'a>(evidence: &'a Evidence) -> impl Iterator<Item = Explained<'a>> {
+pub fn symptoms<'a>(
+    evidence: &'a Evidence,
+    locate: impl Fn(Symptom<'a>) -> Symptom<'a>,
+) -> impl Iterator<Item = Explained<'a>> {
     let facts = evidence.facts().names.missing.iter();
-    facts.filter_map(|fact| of_fact(evidence, fact))
+    facts.filter_map(move |fact| of_fact(evidence, fact, &locate))
 }
 
-fn of_fact<'a>(evidence: &'a Evidence, fact: &'a MissingName) -> Option<Explained<'a>> {
+fn of_fact<'a>(
+    evidence: &'a Evidence,
+    fact: &'a MissingName,
+    locate: impl Fn(Symptom<'a>) -> Symptom<'a>,
+) -> Option<Explained<'a>> {
     let counters = &evidence.counters;
     let (first, last) = (parse_time(&fact.since)?, parse_time(&fact.time)?);
     // The client does ask again over TCP. What happens to that has a finding of its own.
@@ -145,6 +159,29 @@ fn of_fact<'a>(evidence: &'a Evidence, fact: &'a MissingName) -> Option<Explaine
         }),
         ..Symptom::new(What::Unresolved, Rule::NameUnresolved, Some(&fact.pod))
     };
+    let symptom = locate(symptom);
+    // The samples have the pod's other names too. A Service says more about its own.
+    let is_sampled = symptom.followed.as_ref().is_some_and(|of| {
+        of.example.is_empty()
+            || of.example.contains(&fact.qname)
+            || is_in_zone(&fact.qname, of.example)
+            || of.result == QueryResult::Empty
+    });
+    let symptom = if is_sampled {
+        symptom
+    } else {
+        Symptom {
+            followed: None,
+            contrast: None,
+            ..symptom
+        }
+    };
+    if matches!(reason, Reason::NotFound | Reason::Sometimes)
+        && relation.is_none_or(|of| of == Relation::Nothing)
+        && let Some(better) = super::origin::of_missing_name(&symptom, blame)
+    {
+        return Some((symptom, better));
+    }
     let describe = move |case: &Case| words::describe(case, reason, fact);
     // These are settings of the pod, whichever names it asks for.
     let is_of_pod = matches!(
@@ -187,6 +224,8 @@ fn reason(fact: &MissingName, last: std::time::SystemTime) -> Reason {
         _ if fact.form == NameForm::Probe => Reason::Probe,
         _ if fact.answer == NoAddress::Truncated => Reason::Truncated,
         _ if fact.qname.is_empty() => Reason::ManyNames,
+        _ if fact.qname != REDACTED && words::flaw(&fact.qname).is_some() => Reason::Malformed,
+        _ if fact.in_hosts_file => Reason::InHostsFile,
         _ if fact.recoveries >= 2 && relation != Some(Relation::NotReady) => Reason::Sometimes,
         _ if is_of_cluster
             && is_outside

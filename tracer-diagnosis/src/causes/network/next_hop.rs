@@ -1,9 +1,11 @@
 //! The next host on the way does not answer ARP or neighbour discovery.
 
 use tracer_model::event::Family;
+use tracer_model::neighbours::{EntryState, NextHop};
 
 use crate::causes::prelude::*;
 use crate::causes::unknown::only_node;
+use crate::symptoms::bad_hop::HopFault;
 use crate::words::argument;
 
 pub const ID: &str = "next-hop-unreachable";
@@ -13,7 +15,11 @@ pub const CAUSE: Cause = Cause {
 };
 
 fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanation<'a>> {
-    if !symptom.is_dropped(&DropReason::NeighFailed) {
+    // The pod's own kernel reports "unreachable" then, and not a router.
+    let lacks_own = unanswered(symptom)
+        .is_some_and(|of| of.pod.is_some() && of.pod.as_deref() == symptom.pod)
+        && symptom.is_cut_off();
+    if !symptom.is_dropped(&DropReason::NeighFailed) && !lacks_own {
         return None;
     }
     // All clients share a device's neighbour entries. If others reach the server, they use another device.
@@ -34,7 +40,7 @@ fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanat
     // A pod's next host is its gateway, unless the server is on the same bridge.
     let client = symptom
         .pod
-        .filter(|_| hop_of_drop(evidence, symptom) == Hop::ClientPod);
+        .filter(|_| lacks_own || hop_of_drop(evidence, symptom) == Hop::ClientPod);
     let hop = match client {
         Some(_) => Hop::ClientPod,
         None if symptom.is_server_here(evidence) => Hop::ServerPod,
@@ -55,6 +61,12 @@ fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanat
             .of(symptom.server.map(|to| Object::Host(to.ip())))
             .of(client.map(Object::Client))
     })
+}
+
+/// The entry without a MAC address, if it was read.
+fn unanswered<'a>(symptom: &Symptom<'a>) -> Option<&'a NextHop> {
+    let bad = symptom.bad_hop.as_deref()?;
+    matches!(bad.fault, HopFault::Unanswered).then_some(bad.entry)
 }
 
 fn describe(case: &Case) -> Description {
@@ -86,11 +98,26 @@ fn describe(case: &Case) -> Description {
     if let Some(node) = node.filter(|node| !servers.contains(node)) {
         servers = format!("{servers} on node {node}");
     }
+    // The node of a witness has only its own entries.
+    let mut entries = case.evidence.facts().neighbours.next_hops.iter();
+    let destination = case.packet().and_then(|of| Some(of.destination?.ip()));
+    let entry = entries.find(|of| {
+        of.state == EntryState::Unanswered
+            && Some(of.to) == destination
+            && of.pod.as_deref() == dropped_in
+    });
+    let entry = entry.or_else(|| unanswered(case.main()).filter(|_| destination.is_none()));
+    let (place, which) = match entry {
+        Some(of) => (
+            of.pod.clone().unwrap_or_else(|| case.node()),
+            format!("{} on {}", of.address, of.device),
+        ),
+        None => (case.place(), "that gateway or server".to_owned()),
+    };
     Description {
         headline: format!("the next host towards {servers} {does} not answer {protocol}"),
         why: format!(
-            "{} learned no MAC address for that gateway or server, so the packets were not sent{full}",
-            case.place()
+            "{place} learned no MAC address for {which}, so the packets were not sent{full}"
         ),
         unknown: Some("whether that host is gone or cut off".into()),
         commands: Command::check("ip neigh show").inside(case.evidence, dropped_in),

@@ -92,7 +92,7 @@ pub fn rules<'a>(evidence: &Evidence<'a>, symptom: &Symptom) -> &'a [FirewallRul
 }
 
 /// `rule 3 of chain FORWARD in table filter (iptables)`, and the command that shows that chain.
-fn name(rule: &FirewallRule) -> (String, Command) {
+pub fn name(rule: &FirewallRule) -> (String, Command) {
     let FirewallRule {
         family,
         table,

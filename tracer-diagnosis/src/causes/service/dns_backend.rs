@@ -15,7 +15,7 @@ use crate::evidence::drop_reasons::NO_ROUTE;
 use crate::thresholds::{FEW, NEW_LOOKUPS_PER_BACKEND, PATTERN, UNDER_WAY};
 use crate::words::{list, parse_time, seconds_between};
 
-const REPLICA: &str = "dns-replica-fails";
+pub const REPLICA: &str = "dns-replica-fails";
 const ENTRY: &str = "stale-conntrack-entry";
 pub const ONE_REPLICA: Cause = Cause {
     ids: &[REPLICA],

@@ -129,7 +129,7 @@ impl Redactor {
             | ("hooks" | "sources", "name")
             | ("service_state", "unready")
             | ("data_path", "dns_cache_kind")
-            | (_, "awaited_probe" | "memory_limit")
+            | (_, "awaited_probe" | "memory_limit" | "plugins")
                 if is_word(text) =>
             {
                 text.to_owned()
@@ -139,10 +139,13 @@ impl Redactor {
             // Error messages can quote anything: paths, URLs, names of users.
             ("hooks" | "sources", "reason" | "detail" | "mechanism")
             | (_, "message" | "comment") => REDACTED.to_owned(),
-            (_, "qname" | "examples" | "suggestion" | "domain" | "stopped_at") => {
-                self.names.dns_name(text)
-            }
-            (_, "device" | "disabled_bridge" | "xdp_devices") => self.names.device(text),
+            (
+                _,
+                "qname" | "examples" | "suggestion" | "domain" | "stopped_at" | "search" | "alias"
+                | "zones",
+            ) => self.names.dns_name(text),
+            (_, "device" | "disabled_bridge" | "xdp_devices")
+            | ("owner" | "forwarding", "port") => self.names.device(text),
             ("addresses", "pods") => self.address_or_name("name", text),
             ("changes", "ranges" | "except") | ("object", "range") | ("packets", _) => {
                 self.range(text)
@@ -155,6 +158,7 @@ impl Redactor {
                 "pod" | "pods" | "last_owner" | "dropped_in" | "port_holder_pod" | "odd_pods"
                 | "sender" | "receiver" | "sandboxes" | "prompt_dns_servers",
             ) => self.namespaced("pod", text),
+            (_, "config_map") => self.namespaced("configmap", text),
             (_, "slice") => self.namespaced("slice", text),
             (_, "service") => self.namespaced("service", text),
             (_, "policy" | "policies" | "would_deny") => self.namespaced("policy", text),

@@ -51,6 +51,16 @@ impl DnsName {
         Self(self.0[..length.sum()].into())
     }
 
+    /// The name itself and each of its parents, as on the wire, the longest first.
+    pub fn ends(&self) -> impl Iterator<Item = &[u8]> {
+        let mut start = 0;
+        self.labels().map(move |label| {
+            let end = &self.0[start..];
+            start += 1 + label.len();
+            end
+        })
+    }
+
     /// How many labels stand before this domain, if it ends with it and has some.
     pub fn before(&self, domain: &str) -> Option<usize> {
         // Most names differ in their last label.

@@ -9,8 +9,12 @@ use rustix::event::{
 };
 use tracer_common::dns::Muted;
 
+use super::samples::Samples;
+
 /// The maps `NAMES`, `NAMES_MISSED` and `MUTED`.
 pub struct Answers {
+    /// Their ring wakes the same reader.
+    pub samples: Samples,
     ring: RingBuf<MapData>,
     /// Edge-triggered, because `poll()` would return for every record, and not only when the programs ask for a reader.
     wakeups: OwnedFd,
@@ -25,15 +29,15 @@ impl Answers {
         ring: RingBuf<MapData>,
         missed: PerCpuArray<MapData, u64>,
         muted: Array<MapData, Muted>,
+        samples: Samples,
     ) -> io::Result<Self> {
         let wakeups = epoll::create(epoll::CreateFlags::CLOEXEC)?;
-        epoll::add(
-            &wakeups,
-            &ring,
-            epoll::EventData::new_u64(0),
-            EventFlags::IN | EventFlags::ET,
-        )?;
+        for ring in [&ring, &samples.ring] {
+            let flags = EventFlags::IN | EventFlags::ET;
+            epoll::add(&wakeups, ring, epoll::EventData::new_u64(0), flags)?;
+        }
         Ok(Self {
+            samples,
             ring,
             wakeups,
             missed,

@@ -14,6 +14,7 @@ use tracer_model::owner::Owner;
 
 use super::{recent::SECOND_NS, wildcards::Captures};
 use crate::{
+    aggregate::queries::Asker,
     engine::locks::lock,
     hooks::answers::Answer,
     host::{processes, resolv_conf::ResolvConf},
@@ -50,6 +51,8 @@ pub struct Client {
     pub sampled_ns: u64,
     /// Outside names that got an address below a search domain.
     pub captures: Captures,
+    /// Its `resolv.conf`, whichever server it asks, and when that was read.
+    file: (Option<Arc<ResolvConf>>, u64),
     owner: Option<Arc<Owner>>,
     /// When the settings were read, and for which process.
     read: Option<(u64, u32)>,
@@ -92,6 +95,32 @@ impl Clients {
             client.read_settings(answer, &self.resolver, &self.readers);
         }
         client
+    }
+
+    /// The `resolv.conf` of a client.
+    pub fn file(&mut self, asker: Asker, now_ns: u64) -> Option<Arc<ResolvConf>> {
+        let client = self.known.entry(asker.key).or_default();
+        (client.netns, client.last_ns) = (asker.netns, now_ns);
+        let (file, read_ns) = &client.file;
+        let kept_ns = if file.is_some() {
+            SETTINGS_NS
+        } else {
+            10 * RETRY_NS
+        };
+        if (*read_ns == 0 || now_ns >= read_ns + kept_ns)
+            && Arc::strong_count(&self.readers) <= MOST_STUCK
+        {
+            let (readers, key) = (&self.readers, asker.key);
+            let file = (client.read_from(key, asker.pid, readers))
+                .or_else(|| client.read_from_pod(key, &self.resolver, readers, |_| true));
+            client.file = (file.map(Arc::new), now_ns);
+        }
+        client.file.0.clone()
+    }
+
+    /// True if a later pod has the name of this one.
+    pub fn is_replaced(&self, owner: &Arc<Owner>) -> bool {
+        lock(&self.resolver).is_replaced(owner)
     }
 
     /// Its pod.
@@ -172,40 +201,50 @@ impl Client {
     /// From the process that asked. If that has ended, or has another ID for the agent, from another one of its pod.
     fn read_settings(&mut self, answer: &Answer, resolver: &Mutex<Resolver>, readers: &Arc<()>) {
         let server = answer.server().ip().to_canonical();
-        let read = |client: &mut Self, pid: u32| {
-            // Another pod may have the process ID and the inode by now.
-            let is_inside = identify_process(pid).is_some_and(|of| {
-                of.inode == client.netns
-                    && of.cookie.is_none_or(|of| of == answer.head.key.net_cookie)
-            });
-            if client.is_stuck || !is_inside {
-                return None;
-            }
-            let (sender, result) = mpsc::channel();
-            let (root, reader) = (PathBuf::from(format!("/proc/{pid}/root")), readers.clone());
-            let work = move || {
-                // The receiver may have timed out.
-                let _ = sender.send(ResolvConf::read(&root));
-                drop(reader);
-            };
-            thread::Builder::new().spawn(work).ok()?;
-            let conf = result.recv_timeout(PATIENCE);
-            client.is_stuck = conf.is_err();
-            // An application that asks another server has settings of its own.
-            conf.ok()?.filter(|conf| conf.servers.contains(&server))
-        };
-        if let Some(conf) = read(self, answer.head.pid) {
+        // An application that asks another server has settings of its own.
+        let fits = |conf: &ResolvConf| conf.servers.contains(&server);
+        let key = answer.head.key;
+        if let Some(conf) = self.read_from(key, answer.head.pid, readers).filter(fits) {
             self.conf = Some(conf.into());
-        } else if self
-            .conf
-            .as_ref()
-            .is_none_or(|conf| !conf.servers.contains(&server))
-        {
-            let owner = self.owner(answer.head.key, resolver);
-            let place = owner.and_then(|owner| lock(resolver).place(&owner));
-            let others = place.and_then(|place| processes::find(slice::from_ref(&place)).pop());
-            let mut others = others.into_iter().flatten().take(MOST_TRIED);
-            self.conf = others.find_map(|pid| read(self, pid)).map(Arc::new);
+        } else if self.conf.as_deref().is_none_or(|conf| !fits(conf)) {
+            self.conf = self
+                .read_from_pod(key, resolver, readers, fits)
+                .map(Arc::new);
         }
+    }
+
+    fn read_from_pod(
+        &mut self,
+        key: Key,
+        resolver: &Mutex<Resolver>,
+        readers: &Arc<()>,
+        fits: impl Fn(&ResolvConf) -> bool,
+    ) -> Option<ResolvConf> {
+        let owner = self.owner(key, resolver)?;
+        let place = lock(resolver).place(&owner)?;
+        let others = processes::find(slice::from_ref(&place)).pop()?;
+        (others.into_iter().take(MOST_TRIED))
+            .find_map(|pid| self.read_from(key, pid, readers).filter(&fits))
+    }
+
+    fn read_from(&mut self, key: Key, pid: u32, readers: &Arc<()>) -> Option<ResolvConf> {
+        // Another pod may have the process ID and the inode by now.
+        let is_inside = identify_process(pid).is_some_and(|of| {
+            of.inode == self.netns && of.cookie.is_none_or(|of| of == key.net_cookie)
+        });
+        if self.is_stuck || !is_inside {
+            return None;
+        }
+        let (sender, result) = mpsc::channel();
+        let (root, reader) = (PathBuf::from(format!("/proc/{pid}/root")), readers.clone());
+        let work = move || {
+            // The receiver may have timed out.
+            let _ = sender.send(ResolvConf::read(&root));
+            drop(reader);
+        };
+        thread::Builder::new().spawn(work).ok()?;
+        let conf = result.recv_timeout(PATIENCE);
+        self.is_stuck = conf.is_err();
+        conf.ok()?
     }
 }

@@ -152,6 +152,13 @@ impl Servers {
         }
     }
 
+    /// A search has got no address from this server. Its backends lead to the nodes that may know why.
+    pub fn note_miss(&mut self, server: SocketAddr, now_ns: u64) {
+        if !server.ip().to_canonical().is_loopback() {
+            put(&mut self.failing, server, now_ns, ());
+        }
+    }
+
     /// Finds the backends of samples, while lookups fail at their server.
     pub fn step(&mut self, clients: &mut Clients, directory: Option<&Directory>, now_ns: u64) {
         let from_ns = now_ns.saturating_sub(self.window_ns);

@@ -99,7 +99,7 @@ impl Meant {
             match (&named.service, named.elsewhere.first(), &named.similar) {
                 (Some(service), ..) => {
                     let relation = match (&service.ready_hosts, &self.host) {
-                        _ if service.is_alias => Relation::Alias,
+                        _ if service.alias.is_some() => Relation::Alias,
                         (Some(ready), _) if ready.is_empty() => Relation::NotReady,
                         (Some(ready), Some(host)) if !ready.contains(host) => Relation::NoSuchHost,
                         // Only headless Services are sure to have names for their pods.
@@ -122,6 +122,7 @@ impl Meant {
         let found = FoundService {
             relation,
             service: Some(format!("{namespace}/{name}")),
+            alias: named.service.as_ref().and_then(|of| of.alias.clone()),
             others: named.elsewhere.len().saturating_sub(1),
             since: since.map(|since| since.to_string()),
             publishes_unready: named

@@ -1,9 +1,9 @@
-//! What stops packets on the node itself: its firewall, a switch for forwarding, or a pod's device.
+//! What stops packets on the node itself: its firewall, a switch for forwarding, a pod's device, or a neighbour entry.
 
 use std::{
     net::{IpAddr, SocketAddr},
     sync::{Arc, Mutex},
-    time::Duration,
+    time::{Duration, SystemTime},
 };
 
 use tracer_model::{
@@ -11,6 +11,7 @@ use tracer_model::{
         FirewallMatch, FirewallRule, ForwardingOff, NodeFacts, PathFilter, PodLink, PortRange,
         RuleKind,
     },
+    neighbours::{Interface, Neighbours, NextHop},
     owner::Owner,
     text::printable,
 };
@@ -18,7 +19,8 @@ use tracer_model::{
 use super::{
     inside,
     kept::{Kept, now},
-    links, port_range,
+    links, next_hops, port_range,
+    schedule::INTERVAL,
     suspects::{Filtered, Place, Suspects},
 };
 use crate::{
@@ -41,6 +43,9 @@ pub struct Host {
     path_filters: Kept<(Place, String), PathFilter>,
     links: Kept<Arc<Owner>, PodLink>,
     port_ranges: Kept<Arc<Owner>, PortRange>,
+    /// By pod, destination and device.
+    next_hops: Kept<(Option<String>, IpAddr, String), NextHop>,
+    interfaces: Vec<Interface>,
 }
 
 impl Host {
@@ -66,7 +71,7 @@ impl Host {
             self.firewall.read();
         }
         for ((_, source, destination), failures) in filtered {
-            let packet = packet(*source, *destination, failures.details, devices);
+            let packet = packet(*source, *destination, &failures.details, devices);
             let rules: Vec<FirewallRule> = self
                 .firewall
                 .culprits(&packet)
@@ -132,10 +137,48 @@ impl Host {
                 self.links.put(pod.clone(), link);
             }
         }
+        self.read_next_hops(suspects, devices, resolver);
+    }
+
+    /// Only for calls that have failed since the last reading, so that a fault keeps its entry after the repair.
+    fn read_next_hops(
+        &mut self,
+        suspects: &Suspects,
+        devices: &[Device],
+        resolver: &Mutex<Resolver>,
+    ) {
+        let is_current = |last: SystemTime| last.elapsed().is_ok_and(|age| age < INTERVAL);
+        let of_calls = suspects
+            .ends
+            .worst()
+            .into_iter()
+            .filter(|(_, of)| is_current(of.last));
+        let mut pairs: Vec<(IpAddr, IpAddr)> = of_calls.map(|(ends, _)| *ends).collect();
+        for ((pod, server), _) in suspects
+            .asked
+            .worst()
+            .into_iter()
+            .filter(|(_, of)| is_current(of.last))
+        {
+            let own = lock(resolver).addresses_of(pod);
+            pairs.extend(own.into_iter().map(|own| (own, *server)));
+        }
+        let read = next_hops::read(pairs, devices, resolver);
+        if !read.is_empty() {
+            self.interfaces = read.interfaces;
+        }
+        for hop in read.next_hops {
+            self.next_hops
+                .put((hop.pod.clone(), hop.to, hop.device.clone()), hop);
+        }
     }
 
     pub fn facts(&self, window: Duration) -> NodeFacts {
         NodeFacts {
+            neighbours: Neighbours {
+                next_hops: self.next_hops.within(window),
+                interfaces: self.interfaces.clone(),
+            },
             firewall_matches: self.matches.within(window),
             forwarding_off: self.forwarding.within(window),
             path_filters: self.path_filters.within(window),
@@ -149,7 +192,7 @@ impl Host {
 fn packet(
     source: IpAddr,
     destination: SocketAddr,
-    dropped: Filtered,
+    dropped: &Filtered,
     devices: &[Device],
 ) -> Packet {
     let [back, onward] = [source, destination.ip()].map(routing::route);
@@ -160,6 +203,13 @@ fn packet(
             .find(|of| Some(of.index) == route.and_then(|route| route.device))?;
         Some((device.index, device.name.clone()))
     };
+    // ARP and neighbour discovery stay on their link.
+    let link = dropped
+        .device
+        .as_ref()
+        .and_then(|name| devices.iter().find(|of| of.name == *name));
+    let link = link.map(|of| (of.index, of.name.clone()));
+    let is_own = || routing::addresses().iter().any(|(_, own)| *own == source);
     Packet {
         source: (source, dropped.source_port).into(),
         destination,
@@ -168,17 +218,19 @@ fn packet(
         opens: dropped.opens,
         is_established: dropped.is_established,
         way: match (is_local(back), is_local(onward)) {
+            _ if dropped.device.is_some() && is_own() => Way::Out,
+            _ if dropped.device.is_some() => Way::In,
             (_, true) => Way::In,
             (true, false) => Way::Out,
             (false, false) => Way::Through,
         },
-        input: device(back),
-        output: device(onward),
+        input: link.clone().or_else(|| device(back)),
+        output: link.or_else(|| device(onward)),
     }
 }
 
 fn rule(culprit: &Culprit) -> FirewallRule {
-    let is_iptables = culprit.family != "inet"
+    let is_iptables = ["ip", "ip6"].contains(&culprit.family)
         && IPTABLES.contains(&&*culprit.table)
         && !culprit.chain.starts_with(char::is_lowercase);
     FirewallRule {

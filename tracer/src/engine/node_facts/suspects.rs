@@ -9,7 +9,7 @@ use std::{
 };
 
 use foldhash::{HashMap, HashMapExt as _};
-use tracer_common::{dns::Cause, tcp::Outcome};
+use tracer_common::{dns::Cause, drops::ARP, tcp::Outcome};
 use tracer_model::{
     event::{Connection, Details, DropReason, Event, Field, Lookup, Peer, Protocol, Signal},
     owner::Owner,
@@ -23,6 +23,7 @@ const MOST: usize = 8;
 const MOST_SERVERS: usize = 32;
 pub const TCP: u8 = 6;
 pub const UDP: u8 = 17;
+const ICMPV6: u8 = 58;
 
 /// The failures of one suspect.
 #[derive(Clone, Debug)]
@@ -102,13 +103,15 @@ pub struct Call {
 }
 
 /// A packet that netfilter has dropped.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub struct Filtered {
     pub source_port: u16,
     pub called: SocketAddr,
     pub protocol: u8,
     pub opens: bool,
     pub is_established: bool,
+    /// The device of an ARP or ICMPv6 packet. No route shows it.
+    pub device: Option<String>,
 }
 
 /// Where the cause of failures may be found.
@@ -128,6 +131,10 @@ pub struct Suspects {
     pub unanswered: Tally<IpAddr, Call, MOST_SERVERS>,
     /// The pods at both ends of such calls.
     pub cut_off: Tally<Arc<Owner>>,
+    /// The ends of calls and packets that may have gone to the wrong neighbour, or to none.
+    pub ends: Tally<(IpAddr, IpAddr), (), MOST_SERVERS>,
+    /// The same for lookups, whose events lack the client's address.
+    pub asked: Tally<(Arc<Owner>, IpAddr)>,
     /// Pods whose connects get no local port.
     pub portless: Tally<Arc<Owner>>,
     /// Pods that get no acknowledgements on established connections.
@@ -183,6 +190,7 @@ impl Suspects {
             || self.closed.has_new(&earlier.closed)
             || self.unanswered.has_new(&earlier.unanswered)
             || self.cut_off.has_new(&earlier.cut_off)
+            || self.ends.has_new(&earlier.ends)
             || self.portless.has_new(&earlier.portless)
             || self.resending.has_new(&earlier.resending)
             || self.idle.has_new(&earlier.idle)
@@ -238,6 +246,20 @@ impl Suspects {
         );
         if result == Outcome::Other && connection.source.known().is_some_and(|at| at.port() == 0) {
             self.portless.add(event.pod.clone(), 1, time, ());
+        }
+        // Another host that has the address refuses the calls.
+        if matches!(
+            result,
+            Outcome::Timeout | Outcome::Unreachable | Outcome::Silent | Outcome::Refused
+        ) && let Some(source) = connection
+            .source
+            .known()
+            .filter(|_| !called.ip().is_loopback())
+        {
+            let backend = connection.backend.as_ref().and_then(Field::known);
+            for to in backend.into_iter().chain([&called]) {
+                self.ends.add((source.ip(), to.ip()), 1, time, ());
+            }
         }
         if result == Outcome::Silent {
             self.resending.add(event.pod.clone(), 1, time, ());
@@ -298,6 +320,9 @@ impl Suspects {
             )
         {
             let server = lookup.backend.as_deref().and_then(Field::known);
+            for to in server.into_iter().chain(lookup.server.known()) {
+                self.asked.add((event.pod.clone(), to.ip()), 1, time, ());
+            }
             self.add_call(
                 event,
                 time,
@@ -350,10 +375,25 @@ impl Suspects {
             return None;
         };
         let (from, to) = (*source.known()?, *destination.known()?);
-        let Protocol::Ip(protocol @ (TCP | UDP)) = *protocol.known()? else {
-            return None;
-        };
         let place = dropped_in.as_ref().and_then(Field::known).cloned();
+        let (protocol, is_of_link) = match *protocol.known()? {
+            Protocol::Ip(protocol @ (TCP | UDP)) => (protocol, false),
+            Protocol::Ip(ICMPV6) => (ICMPV6, true),
+            Protocol::Arp => (ARP, true),
+            _ => return None,
+        };
+        if is_of_link && *reason != DropReason::NetfilterDrop {
+            return None;
+        }
+        if matches!(
+            reason,
+            DropReason::NeighFailed
+                | DropReason::Otherhost
+                | DropReason::NoTxTarget
+                | DropReason::VxlanNoRemote
+        ) {
+            self.ends.add((from.ip(), to.ip()), 1, time, ());
+        }
         match reason {
             // A late answer finds no socket either.
             DropReason::NoSocket if *opens || protocol == UDP && to.port() < from.port() => {
@@ -378,6 +418,7 @@ impl Suspects {
                     protocol,
                     opens: *opens,
                     is_established: *established,
+                    device: device.text().filter(|_| is_of_link),
                 };
                 self.filtered.add((place, from.ip(), to), 1, time, packet);
             }

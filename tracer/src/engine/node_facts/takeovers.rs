@@ -68,7 +68,7 @@ impl Takeovers {
         let mac = mac.filter(|_| self.macs.len() < MOST)?;
         self.macs.insert((device, address), mac);
         let before = before.filter(|before| *before != mac && !is_pod(address))?;
-        let [from, to] = [before, mac].map(|mac| mac.map(|byte| format!("{byte:02x}")).join(":"));
+        let [from, to] = [before, mac].map(neighbour_changes::mac_text);
         let earlier = self
             .facts
             .get(&address)

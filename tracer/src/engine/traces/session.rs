@@ -2,18 +2,21 @@
 
 use std::{
     net::{IpAddr, Ipv6Addr},
-    time::{Instant, SystemTime},
+    time::{Duration, Instant, SystemTime},
 };
 
 use anyhow::Result;
 use tracer_common::trace::{Filter, Record, kind};
-use tracer_model::trace::{Key, Kind, MOST_TARGETS, Target, Trace, Watch};
+use tracer_model::{
+    neighbours::Neighbours,
+    trace::{Key, Kind, MOST_TARGETS, Target, Trace, Watch, Way},
+};
 
 use super::{
     packets::{Now, Packets, hash},
     ways::{Names, Ways},
 };
-use crate::{bpf::trace::Probe, host::routing};
+use crate::{bpf::trace::Probe, engine::node_facts::next_hops, host::routing};
 
 pub struct Session {
     pub key: Key,
@@ -28,7 +31,12 @@ pub struct Session {
     own_addresses: Vec<IpAddr>,
     packets: Packets,
     ways: Ways,
+    /// With the time and the number of pairs at their reading.
+    neighbours: Option<(Instant, usize, Neighbours)>,
 }
+
+/// The neighbour entries are read again after this time.
+const NEIGHBOURS_KEPT: Duration = Duration::from_secs(2);
 
 fn filter(target: &Target) -> Filter {
     let words = |address: IpAddr| -> [u32; 4] {
@@ -64,6 +72,7 @@ impl Session {
             own_addresses: Vec::new(),
             packets: Packets::default(),
             ways: Ways::new(),
+            neighbours: None,
         }
     }
 
@@ -122,7 +131,9 @@ impl Session {
             watch.closed_lanes = probe.closed(&filter(&watch.target))?;
         }
         self.packets.forget_closed(&self.watches);
+        let ways = self.ways.of(self.packets.all(), self.key, names);
         Ok(Trace {
+            neighbours: self.neighbours(&ways, names),
             id: hash(self.key, &[]),
             time: humantime::format_rfc3339_millis(SystemTime::now()).to_string(),
             seconds: self.started.elapsed().as_millis() as f64 / 1e3,
@@ -131,10 +142,38 @@ impl Session {
             message: None,
             watches: self.watches.clone(),
             own_addresses: self.own_addresses.clone(),
-            ways: self.ways.of(self.packets.all(), self.key, names),
+            ways,
             opaque: probe.is_opaque()?,
             xdp_devices: self.ways.xdp_devices.clone(),
         })
+    }
+
+    /// For the targets, and for the addresses that their packets have had on this node.
+    fn neighbours(&mut self, ways: &[Way], names: &Names) -> Neighbours {
+        let seen = ways
+            .iter()
+            .flat_map(|of| &of.sightings)
+            .map(|of| (of.client, of.server.ip()));
+        let targets = self.watches.iter().map(|of| &of.target);
+        let mut pairs = Vec::new();
+        for pair in targets
+            .filter_map(|of| Some((of.client?, of.server.ip())))
+            .chain(seen)
+        {
+            if !pairs.contains(&pair) {
+                pairs.push(pair);
+            }
+        }
+        self.neighbours
+            .take_if(|(read, known, _)| read.elapsed() >= NEIGHBOURS_KEPT || *known < pairs.len());
+        let (.., neighbours) = self.neighbours.get_or_insert_with(|| {
+            (
+                Instant::now(),
+                pairs.len(),
+                next_hops::read(pairs, &self.ways.devices, &names.resolver),
+            )
+        });
+        neighbours.clone()
     }
 
     /// Removes all of its filters, even if one fails.

@@ -82,7 +82,7 @@ impl Names {
 
 /// What one trace has read of the node.
 pub struct Ways {
-    devices: Vec<Device>,
+    pub devices: Vec<Device>,
     pub xdp_devices: Vec<String>,
     /// By cookie. A pod keeps its name if it is deleted during the trace.
     namespaces: HashMap<u64, Option<String>>,

@@ -160,6 +160,7 @@ impl Layout {
                 chain.base = Some(Base {
                     hook,
                     priority,
+                    devices: Vec::new(),
                     drops,
                     packets: policy.packets,
                 });

@@ -9,15 +9,13 @@ use super::{
     rules::{Base, Chain, Expression, Rule, Ruleset, Source, Tool, Verdict},
     xtables,
 };
-use crate::host::netlink::{Question, attributes, bytes, nested, text, value};
+use crate::host::netlink::{Question, attributes, bytes, c_text, nested, text, value};
 
 pub(super) const SUBSYSTEM: u16 = 10;
 pub(super) const GET_CHAIN: u16 = 4;
 const GET_RULE: u16 = 7;
 const GET_SET: u16 = 10;
 const GET_ELEMENT: u16 = 13;
-/// `NFPROTO_INET`, `NFPROTO_IPV4` and `NFPROTO_IPV6`.
-const FAMILIES: [u8; 3] = [1, 2, 10];
 /// Most chains, and most rules of all tables together.
 pub(super) const MOST: usize = 30_000;
 
@@ -43,10 +41,7 @@ pub(super) fn read() -> io::Result<Vec<Ruleset>> {
     let mut tables: HashMap<(u8, String), HashMap<String, Chain>> = HashMap::new();
     let chains = Question::netfilter(SUBSYSTEM, GET_CHAIN, 0, Vec::new());
     chains.all(MOST, |header, chain| {
-        let family = header
-            .first()
-            .copied()
-            .filter(|family| FAMILIES.contains(family))?;
+        let family = *header.first()?;
         let table = tables.entry((family, text(chain, 1)?)).or_default();
         table.insert(
             text(chain, 3)?,
@@ -89,7 +84,9 @@ pub(super) fn read() -> io::Result<Vec<Ruleset>> {
 
 pub(super) fn base(chain: &[u8]) -> Option<Base> {
     let hook = value(chain, 4).filter(|_| text(chain, 7).is_none_or(|kind| kind != "nat"))?;
+    let several = attributes(value(hook, 4).unwrap_or_default()).map(|(_, name)| c_text(name));
     Some(Base {
+        devices: several.chain(text(hook, 3)).collect(),
         hook: number(hook, 1)?,
         priority: number(hook, 2)?.cast_signed(),
         drops: number(chain, 5) == Some(0),
@@ -186,6 +183,7 @@ fn known(kind: &str, data: &[u8], sets: &HashMap<String, usize>) -> Option<Expre
         "payload" => {
             let offset = number(data, 3)? as usize;
             let source = match number(data, 2)? {
+                0 if offset == 12 => Source::FrameType,
                 1 => Source::Network(offset),
                 2 => Source::Transport(offset),
                 _ => Source::Unknown,
@@ -194,6 +192,7 @@ fn known(kind: &str, data: &[u8], sets: &HashMap<String, usize>) -> Option<Expre
         }
         "meta" => load(
             match number(data, 2)? {
+                1 => Source::FrameType,
                 4 => Source::InputIndex,
                 5 => Source::OutputIndex,
                 6 => Source::InputName,

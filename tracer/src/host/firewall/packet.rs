@@ -2,6 +2,9 @@
 
 use std::net::SocketAddr;
 
+use tracer_common::drops::ARP;
+
+use super::rules::{Base, family};
 use crate::host::netlink::octets;
 
 /// Some bytes, of which each may be unknown.
@@ -29,7 +32,7 @@ impl Way {
     }
 }
 
-/// A TCP or UDP packet.
+/// A packet of TCP, UDP, ICMPv6 or ARP.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Packet {
     /// Its sender.
@@ -38,7 +41,7 @@ pub struct Packet {
     pub destination: SocketAddr,
     /// Before it.
     pub called: SocketAddr,
-    /// Number of the IP protocol.
+    /// Number of the IP protocol, or [`ARP`].
     pub protocol: u8,
     /// True for a TCP SYN.
     pub opens: bool,
@@ -56,6 +59,10 @@ pub struct Packet {
 const ESTABLISHED: u32 = 2;
 const NEW: u32 = 8;
 const SYN: u8 = 2;
+const ICMPV6: u8 = 58;
+const NEIGHBOUR_SOLICITATION: u8 = 135;
+/// `NFPROTO_INET`.
+const BOTH_FAMILIES: u8 = 1;
 
 pub fn known(bytes: &[u8]) -> Bytes {
     bytes.iter().copied().map(Some).collect()
@@ -67,6 +74,36 @@ impl Packet {
         if self.source.is_ipv4() { 2 } else { 10 }
     }
 
+    /// True if it passes this chain of a table of this family.
+    pub(super) fn meets(&self, of_table: u8, chain: &Base) -> bool {
+        let is_of_link = matches!(self.protocol, ARP | ICMPV6);
+        let mut own = self.input.iter().chain(&self.output);
+        match of_table {
+            family::BRIDGE => is_of_link,
+            // Both have the hooks 0 and 1, for the two directions.
+            family::ARP | family::NETDEV => {
+                (self.protocol == ARP || is_of_link && of_table == family::NETDEV)
+                    && chain.hook == u32::from(self.way == Way::Out)
+                    && (chain.devices.is_empty()
+                        || own.any(|(_, name)| chain.devices.contains(name)))
+            }
+            _ => {
+                self.protocol != ARP
+                    && [BOTH_FAMILIES, self.family()].contains(&of_table)
+                    && self.way.hooks().contains(&chain.hook)
+            }
+        }
+    }
+
+    /// The type of its Ethernet frame.
+    pub(super) const fn frame_type(&self) -> u16 {
+        (match self.protocol {
+            ARP => libc::ETH_P_ARP,
+            _ if self.source.is_ipv4() => libc::ETH_P_IP,
+            _ => libc::ETH_P_IPV6,
+        }) as u16
+    }
+
     /// Its state in connection tracking. `None` for a TCP packet that may be invalid.
     pub(super) fn state(&self) -> Option<u32> {
         if self.is_established {
@@ -76,8 +113,16 @@ impl Packet {
         }
     }
 
-    /// The IP header.
+    /// The IP header, or all of an ARP packet.
     pub(super) fn network_header(&self) -> Bytes {
+        if self.protocol == ARP {
+            let mut header = known(&[0, 1, 8, 0, 6, 4, 0]);
+            header.push(None);
+            for end in [self.source, self.destination] {
+                header.extend([None; 6].into_iter().chain(known(&octets(end.ip()))));
+            }
+            return header;
+        }
         let (protocol, addresses) = if self.source.is_ipv4() {
             (9, 12)
         } else {
@@ -91,8 +136,12 @@ impl Packet {
         header
     }
 
-    /// The TCP or UDP header.
+    /// The header after that.
     pub(super) fn transport_header(&self) -> Bytes {
+        if matches!(self.protocol, ARP | ICMPV6) {
+            let is_solicitation = self.protocol == ICMPV6 && self.destination.ip().is_multicast();
+            return vec![is_solicitation.then_some(NEIGHBOUR_SOLICITATION)];
+        }
         let ports = [self.source, self.destination].map(|end| end.port().to_be_bytes());
         let mut header = known(ports.as_flattened());
         header.resize(13, None);

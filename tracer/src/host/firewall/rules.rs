@@ -16,7 +16,7 @@ pub enum Tool {
 pub struct Culprit {
     /// Its program.
     pub tool: Tool,
-    /// `ip`, `ip6` or `inet`.
+    /// As `nft` names it, such as `ip` or `arp`.
     pub family: &'static str,
     /// Its table.
     pub table: String,
@@ -26,6 +26,13 @@ pub struct Culprit {
     pub number: Option<usize>,
     /// Its comment.
     pub comment: Option<String>,
+}
+
+/// Of `NFPROTO_…`, those that only ARP and neighbour discovery are followed through.
+pub(super) mod family {
+    pub const ARP: u8 = 3;
+    pub const NETDEV: u8 = 5;
+    pub const BRIDGE: u8 = 7;
 }
 
 /// One table.
@@ -47,6 +54,8 @@ pub(super) struct Chain {
 pub(super) struct Base {
     pub hook: u32,
     pub priority: i32,
+    /// The only devices for which it is called. Empty for all.
+    pub devices: Vec<String>,
     /// True if its policy is to drop.
     pub drops: bool,
     /// Those that met the policy, if they are counted.
@@ -77,6 +86,8 @@ pub(super) enum Source {
     /// Offset in the TCP or UDP header.
     Transport(usize),
     Family,
+    /// The type of the Ethernet frame.
+    FrameType,
     Protocol,
     InputIndex,
     OutputIndex,
@@ -173,6 +184,9 @@ impl Ruleset {
             tool: self.tool,
             family: match self.family {
                 2 => "ip",
+                family::ARP => "arp",
+                family::NETDEV => "netdev",
+                family::BRIDGE => "bridge",
                 10 => "ip6",
                 _ => "inet",
             },

@@ -15,8 +15,6 @@ const MOST_LOOKUPS: usize = 100;
 const DEEPEST: usize = 16;
 /// Bytes of all registers.
 const REGISTERS: usize = 64;
-/// `NFPROTO_INET`.
-const BOTH_FAMILIES: u8 = 1;
 
 /// A rule that may drop the packet.
 pub(super) struct Suspect {
@@ -28,15 +26,12 @@ pub(super) struct Suspect {
 
 /// The rules that may drop the packet, in their order.
 pub(super) fn suspects(rulesets: &[Ruleset], packet: &Packet) -> Vec<Suspect> {
-    let own = rulesets
-        .iter()
-        .filter(|of| [BOTH_FAMILIES, packet.family()].contains(&of.family));
-    let chains = own.flat_map(|ruleset| {
+    let chains = rulesets.iter().flat_map(|ruleset| {
         let chains = ruleset.chains.iter();
         chains.filter_map(move |(name, chain)| Some((ruleset, name, chain.base.as_ref()?)))
     });
     let mut chains: Vec<_> = chains
-        .filter(|(.., base)| packet.way.hooks().contains(&base.hook))
+        .filter(|(ruleset, _, base)| packet.meets(ruleset.family, base))
         .collect();
     chains.sort_by_key(|(ruleset, name, base)| (base.hook, base.priority, &ruleset.table, *name));
     let mut walk = Walk {
@@ -201,6 +196,7 @@ impl Walk<'_> {
             Source::Network(offset) => Some(packet.network_header().get(*offset..)?.to_vec()),
             Source::Transport(offset) => Some(packet.transport_header().get(*offset..)?.to_vec()),
             Source::Family => Some(known(&[packet.family(), 0, 0, 0])),
+            Source::FrameType => Some(known(&[packet.frame_type().to_be_bytes(), [0; 2]].concat())),
             Source::Protocol => Some(known(&[packet.protocol, 0, 0, 0])),
             Source::InputIndex => index(&packet.input),
             Source::OutputIndex => index(&packet.output),

@@ -143,6 +143,26 @@ fn missing_names<'a>(case: &Case<'a>) -> BTreeMap<&'a str, (NoAddress, u64)> {
     names
 }
 
+/// What no host name has.
+pub(super) fn flaw(name: &str) -> Option<&'static str> {
+    let has_port = name
+        .rsplit_once(':')
+        .is_some_and(|(_, port)| port.parse::<u16>().is_ok());
+    Some(match name {
+        _ if name.contains("://") => "a scheme such as http://",
+        _ if name.parse::<IpAddr>().is_ok() => return None,
+        _ if has_port => "a port",
+        _ if name.contains('/') => "a path",
+        _ if name.contains(['$', '{', '<']) => "a variable that was not replaced",
+        _ if name.contains(',') => "a list of names",
+        // These are escaped.
+        _ if name.contains(['\\', '\'', ':', '=', '[']) => {
+            "a quote, a space or another such character"
+        }
+        _ => return None,
+    })
+}
+
 /// True for `10-0-0-5.db`.
 fn starts_with_address(name: &str) -> bool {
     let label = name.split('.').next().unwrap_or_default();
@@ -354,6 +374,25 @@ impl Words<'_> {
                     does = case.tense("does", "did")
                 ),
             ),
+            Reason::Malformed => (
+                format!("{asks} for a name that is no host name"),
+                format!(
+                    "{name} {has} {}{}",
+                    flaw(&fact.qname).unwrap_or_default(),
+                    case.advice(": give the application only the host name"),
+                    has = case.tense("has", "had")
+                ),
+            ),
+            Reason::InHostsFile => (
+                format!("{asks} DNS for a name of its hosts file"),
+                format!(
+                    "{name} {is} in the pod's /etc/hosts, but the application {ignores} that file and {server} {has} no address for it. \
+                     The resolver of nginx does that, and Go's without /etc/nsswitch.conf before Go 1.16",
+                    is = case.tense("is", "was"),
+                    ignores = case.tense("ignores", "ignored"),
+                    has = case.tense("has", "had")
+                ),
+            ),
             Reason::Sometimes => (
                 format!("{gets} an address for a name only sometimes"),
                 self.sometimes(),
@@ -423,9 +462,15 @@ impl Words<'_> {
             Some(Relation::Namesake) => {
                 format!(". If Service {service} was meant, use {}", self.suggestion)
             }
-            Some(Relation::Alias) => {
-                format!(". Service {service} is an alias: check its externalName")
-            }
+            Some(Relation::Alias) => match fact.found.as_ref().and_then(|of| of.alias.as_deref()) {
+                Some(target) if target.parse::<IpAddr>().is_ok() => format!(
+                    ". The externalName of Service {service} is the IP address {target}, which DNS takes for a name"
+                ),
+                Some(target) => format!(
+                    ". Service {service} is an alias, and its externalName \"{target}\" has no address"
+                ),
+                None => format!(". Service {service} is an alias: check its externalName"),
+            },
             Some(Relation::Same) if fact.answer == NoAddress::Empty => {
                 format!(
                     ". Service {service} has no address of the family that the application asks \

@@ -5,6 +5,7 @@ use std::{collections::BTreeSet, net::IpAddr, time::SystemTime};
 use anyhow::Result;
 use k8s_openapi::api::{core::v1::Service, discovery::v1::Endpoint};
 use kube::{Api, api::ListParams};
+use tracer_model::text::printable;
 
 use super::{Kind, Requests, select};
 use crate::pods::kubernetes::{
@@ -40,8 +41,8 @@ pub struct Named {
 pub struct NamedService {
     /// Its addresses in the cluster.
     pub addresses: Vec<IpAddr>,
-    /// True for the type `ExternalName`.
-    pub is_alias: bool,
+    /// Its target, if its type is `ExternalName`.
+    pub alias: Option<String>,
     /// Of a headless one: the host names of its ready pods.
     pub ready_hosts: Option<BTreeSet<String>>,
     /// Nothing of this has changed since then.
@@ -88,7 +89,8 @@ impl Requests {
         let addresses = spec.cluster_ips.iter().flatten().chain(&spec.cluster_ip);
         let mut service = NamedService {
             addresses: addresses.filter_map(|of| of.parse().ok()).collect(),
-            is_alias: spec.type_.as_deref() == Some("ExternalName"),
+            alias: (spec.type_.as_deref() == Some("ExternalName"))
+                .then(|| printable(spec.external_name.as_deref().unwrap_or_default()).into_owned()),
             ready_hosts: None,
             publishes_unready: spec.publish_not_ready_addresses == Some(true),
             pods: None,

@@ -1,0 +1,114 @@
+//! `tracer why` follows failing lookups through real DNS servers, and says what a missing name is. Each has a lookalike.
+
+use std::fs;
+
+use tests::dns::programs::{Dnsmasq, Resolver, run_in};
+use tests::dns::zone::{Entry, Zone};
+use tests::field::apps::Seen;
+use tests::field::causes::{
+    DNS_ERROR, FIRST_SILENT, HOSTS_FILE, MALFORMED, NO_NAME, UPSTREAM_ERROR,
+};
+use tests::field::{Host, replay};
+use tests::process::Reaped;
+
+fn zone(name: &str) -> Entry {
+    match name.rsplit('.').next() {
+        Some("test") => Entry::Refused,
+        Some("example") => Entry::Address,
+        _ => Entry::Missing,
+    }
+}
+
+/// Without a server for a zone, dnsmasq refuses its names itself.
+#[test]
+fn an_error_is_that_of_the_server_that_first_returns_it() {
+    replay(
+        ["cart", "web", "dns", "own", "upstream"],
+        |case, [cart, web, dns, own, upstream]| {
+            let _zone = Zone::serve(&upstream.netns, upstream.at(53), zone);
+            let servers = ["", "/example/"].map(|of| format!("--server={of}{}", upstream.ip));
+            let _servers = [(&*dns, &servers[0]), (&*own, &servers[1])]
+                .map(|(host, server)| Dnsmasq::start(&host.netns, &[host.ip], &[server]));
+            let mut number = 0;
+            let mut ask = |client: &Host, server: &Host| {
+                for (zone, seen) in [
+                    ("shop.example", Seen::Answer),
+                    ("corp.test", Seen::ServerError),
+                ] {
+                    number += 1;
+                    client.look_up(1, server.at(53), &format!("host-{number}.{zone}"), seen);
+                }
+            };
+            let words = [
+                UPSTREAM_ERROR,
+                &dns.name,
+                &upstream.name,
+                "refused",
+                "corp.test",
+            ];
+            case.expect_after(cart, &words, || ask(cart, dns));
+            let words = [DNS_ERROR, &own.name, "did not forward", "corp.test"];
+            case.expect_after(web, &words, || ask(web, own));
+        },
+    );
+}
+
+/// A pod with this `resolv.conf` and this hosts file, and a process that stays.
+fn pod(host: &Host, conf: &str, hosts: &str) -> (Reaped, Resolver) {
+    let resolver = Resolver::new(conf);
+    let file = resolver.path("hosts");
+    fs::write(&file, hosts).expect("the file can be written");
+    let script = r#"mount --bind "$0" /etc/hosts; exec sleep 600"#;
+    let mut sleep = resolver.command("sh", &["-ec", script, &file.to_string_lossy()]);
+    let sleep = host.netns.run(|| sleep.spawn());
+    (Reaped(sleep.expect("sleep is installed")), resolver)
+}
+
+#[test]
+fn a_silent_first_nameserver_is_named() {
+    replay(["cart", "dead", "dns"], |case, [cart, dead, dns]| {
+        let _zone = Zone::serve(&dns.netns, dns.at(53), zone);
+        let _loss = case.lose(dead, "udp dport 53");
+        let conf = format!(
+            "nameserver {}\nnameserver {}\noptions timeout:1\n",
+            dead.ip, dns.ip
+        );
+        let (_sandbox, resolver) = pod(cart, &conf, "");
+        case.expect_after(cart, &[FIRST_SILENT, &dead.ip.to_string()], || {
+            cart.at_once(3, || {
+                run_in(
+                    &cart.netns,
+                    &mut resolver.command("getent", &["ahosts", "api.example"]),
+                );
+                Seen::Answer
+            });
+        });
+    });
+}
+
+/// dig does not read the hosts file, and sends any text as a name.
+#[test]
+fn a_name_with_a_port_or_in_the_hosts_file_is_not_just_missing() {
+    replay(
+        ["cart", "web", "api", "dns"],
+        |case, [cart, web, api, dns]| {
+            let _zone = Zone::serve(&dns.netns, dns.at(53), zone);
+            let conf = format!("nameserver {}\n", dns.ip);
+            let clients = [
+                (&*cart, "db.corp:5432", [MALFORMED, "a port"]),
+                (&*web, "legacy.corp", [HOSTS_FILE, "/etc/hosts"]),
+                (&*api, "other.corp", [NO_NAME, "other.corp"]),
+            ];
+            let pods = clients.map(|(host, ..)| pod(host, &conf, "192.0.2.7 legacy.corp\n"));
+            for ((host, name, _), (_, resolver)) in clients.iter().zip(&pods) {
+                for _ in 0..6 {
+                    let answer = run_in(&host.netns, &mut resolver.command("dig", &[name]));
+                    assert!(answer.contains("NXDOMAIN"), "the lab failed: {answer}");
+                }
+            }
+            for (host, _, words) in clients {
+                case.expect_after_all(host, &[&words]);
+            }
+        },
+    );
+}

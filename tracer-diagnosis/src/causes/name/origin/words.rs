@@ -1,0 +1,382 @@
+//! A followed lookup in words. Headlines become labels of metrics, so they never have a name or a zone.
+
+use tracer_model::facts::QueryResult;
+
+use super::{DISAGREE, FIRST_SILENT, LIMIT, REPLICA, TRUNCATED};
+use crate::causes::explanation::UNKNOWN;
+use crate::causes::name::search_list::WITH_NDOTS_1;
+use crate::causes::network::card_losses;
+use crate::causes::prelude::*;
+use crate::evidence::failure::DNS_PORT;
+use crate::symptoms::lookups::{Followed, Forwards, Origin, Property};
+use crate::thresholds::{NEARLY_ALL, ratio};
+use crate::words::{capital, count, list};
+
+/// The plugins of CoreDNS that pass questions on.
+const FORWARDING: [&str; 4] = ["forward", "proxy", "grpc", "unbound"];
+/// Those that do not decide what an answer is.
+const PASSIVE: [&str; 12] = [
+    "bind",
+    "cache",
+    "debug",
+    "errors",
+    "health",
+    "loadbalance",
+    "log",
+    "loop",
+    "pprof",
+    "prometheus",
+    "ready",
+    "reload",
+];
+
+/// What the origin does with a query.
+fn does(case: &Case, result: QueryResult) -> &'static str {
+    let (present, past) = match result {
+        QueryResult::Silent => ("gives no answer", "gave no answer"),
+        QueryResult::Slow => ("answers slowly", "answered slowly"),
+        QueryResult::Servfail => ("returns SERVFAIL", "returned SERVFAIL"),
+        QueryResult::Refused => ("returns REFUSED", "returned REFUSED"),
+        QueryResult::Empty => ("returns empty answers", "returned empty answers"),
+        QueryResult::Truncated => ("truncates its answers", "truncated its answers"),
+        QueryResult::Contradicted => ("returns NXDOMAIN", "returned NXDOMAIN"),
+        QueryResult::Error | QueryResult::Answer | QueryResult::Negative => {
+            ("returns errors", "returned errors")
+        }
+    };
+    case.tense(present, past)
+}
+
+/// The origin in one word, and all of it.
+fn origin(case: &Case, followed: &Followed) -> [String; 2] {
+    let all: Vec<String> = match &followed.origin {
+        Origin::Pod { pods, .. } => pods.iter().map(|of| (*of).to_owned()).collect(),
+        Origin::Addresses(all) => all.iter().map(ToString::to_string).collect(),
+    };
+    let service = case
+        .main()
+        .peer()
+        .and_then(|of| of.service.clone())
+        .filter(|_| followed.forwarders.is_empty());
+    let is_behind = matches!(followed.origin, Origin::Addresses(_)) || all.len() > 1;
+    let first = service.filter(|_| is_behind).or(all.first().cloned());
+    [first.unwrap_or_default(), list(all.iter())]
+}
+
+/// The way of the queries, and what becomes of them.
+fn way(case: &Case, followed: &Followed) -> String {
+    let ([_, origin], does) = (origin(case, followed), does(case, followed.result));
+    let [failed, all] = followed.counts.map(count);
+    let example = match followed.example {
+        "" => String::new(),
+        name if matches!(followed.result, QueryResult::Empty | QueryResult::Truncated) => {
+            format!(", such as those in {name}")
+        }
+        name => format!(", such as \"{name}\""),
+    };
+    let forwards = case.tense("forwards", "forwarded");
+    let through = match &followed.forwarders[..] {
+        [] => format!(
+            "the queries {} {origin}, which",
+            case.tense("go to", "went to")
+        ),
+        all => format!(
+            "{} {forwards} the queries to {origin}, which",
+            all.join(&format!(" {forwards} the queries, and "))
+        ),
+    };
+    let own = match followed.origin {
+        Origin::Addresses(_) => String::new(),
+        Origin::Pod {
+            forwards: Forwards::To(upstream),
+            ..
+        } => {
+            format!(". Its upstream server {upstream} has answered them, so the failure is its own")
+        }
+        Origin::Pod {
+            forwards: Forwards::Others,
+            ..
+        } => ". It did not forward them, so the failure is its own".into(),
+        Origin::Pod {
+            forwards: Forwards::Nothing,
+            ..
+        } => ". It did not forward them, and sent no query to any upstream server at a DNS port"
+            .into(),
+    };
+    format!("{through} {does} for {failed} of {all} sampled queries{example}{own}")
+}
+
+/// The name that the application wanted, and where the search domain comes from.
+fn search(case: &Case, followed: &Followed) -> Option<String> {
+    let domain = followed.properties().find_map(|of| match of {
+        Property::SearchDomain(domain) => Some(*domain),
+        _ => None,
+    })?;
+    let client = followed.client;
+    let wanted = followed
+        .example
+        .strip_suffix(domain)
+        .and_then(|of| of.strip_suffix('.'));
+    let wanted =
+        wanted.filter(|_| !matches!(followed.result, QueryResult::Empty | QueryResult::Truncated));
+    let wanted = wanted.map_or_else(|| "another name".to_owned(), |name| format!("\"{name}\""));
+    let spec = case.directory.and_then(|of| of.pod(&client.pod));
+    let source = match spec.map(|of| of.search.iter().any(|of| of.eq_ignore_ascii_case(domain))) {
+        Some(true) => "the pod's dnsConfig",
+        _ if domain
+            .split('.')
+            .any(|label| label == "svc" || label == "cluster") =>
+        {
+            "the kubelet's clusterDomain"
+        }
+        Some(false) => "the node's resolv.conf",
+        None => "the pod's dnsConfig or the node's resolv.conf",
+    };
+    Some(format!(
+        "the application {wants} {wanted}, and its resolver {tries} the search domain {domain} first, which {comes} from {source}{advice}",
+        wants = case.tense("wants", "wanted"),
+        tries = case.tense("tries", "tried"),
+        comes = case.tense("comes", "came"),
+        advice = case.advice(". musl (Alpine) and others then give up before the name itself: remove that domain, or end the name with a dot")
+    ))
+}
+
+/// What the server's own configuration says about these names.
+fn corefile(case: &Case, followed: &Followed) -> Option<(String, bool)> {
+    let Origin::Pod { pods, .. } = &followed.origin else {
+        return None;
+    };
+    let file = case
+        .directory?
+        .corefiles
+        .iter()
+        .find(|of| pods.contains(&&*of.pod))?;
+    let name = &file.config_map;
+    let Some((block, zone)) = file.block(followed.example) else {
+        let text = format!("its Corefile (ConfigMap {name}) has no block for these names");
+        return (!followed.example.is_empty()).then_some((text, true));
+    };
+    let zone = if zone.is_empty() { "." } else { zone };
+    let plugins: Vec<&str> = block
+        .plugins
+        .iter()
+        .map(String::as_str)
+        .filter(|of| !PASSIVE.contains(of))
+        .collect();
+    let is_outside = followed.has(|of| matches!(of, Property::Outside(_)));
+    if is_outside && plugins.iter().all(|of| *of == "kubernetes") {
+        let advice = case.advice(": add one, such as \"forward . /etc/resolv.conf\"");
+        return Some((
+            format!(
+                "its Corefile (ConfigMap {name}) has no forward plugin for the zone {zone}{advice}"
+            ),
+            true,
+        ));
+    }
+    // tracer sees no query at another port.
+    let unseen = block.upstreams.iter().filter(|of| of.port() != DNS_PORT);
+    let unseen: Vec<String> = unseen.map(ToString::to_string).collect();
+    let unseen = if unseen.is_empty() || !plugins.iter().any(|of| FORWARDING.contains(of)) {
+        String::new()
+    } else {
+        format!(
+            ", and forwards to {}, which tracer does not see",
+            list(unseen.iter())
+        )
+    };
+    Some((
+        format!(
+            "its Corefile (ConfigMap {name}) has the plugins {} for the zone {zone}{unseen}",
+            list(plugins.iter())
+        ),
+        false,
+    ))
+}
+
+fn headline(case: &Case, id: &str, followed: &Followed) -> String {
+    let ([origin, _], does) = (origin(case, followed), does(case, followed.result));
+    let kind = if followed.is_upstream() {
+        "upstream DNS server"
+    } else {
+        "DNS server"
+    };
+    let label = followed.properties().next().map(Property::label);
+    match (id, label, followed.forwarders.last()) {
+        (LIMIT, Some(label), _) => {
+            format!("{kind} {origin} {} {label}", case.tense("fails", "failed"))
+        }
+        (FIRST_SILENT, ..) => format!("the first nameserver {origin} {does}"),
+        (REPLICA, ..) => format!(
+            "one DNS replica {} while the others {}: {origin}",
+            case.tense("fails", "failed"),
+            case.tense("answer", "answered")
+        ),
+        (DISAGREE, _, Some(pod)) => format!(
+            "the upstream DNS servers of {pod} {} about a name",
+            case.tense("disagree", "disagreed")
+        ),
+        (_, Some(label), _) => format!("{kind} {origin} {does} {label}"),
+        (_, None, Some(pod))
+            if matches!(followed.result, QueryResult::Silent | QueryResult::Slow)
+                && followed.is_upstream() =>
+        {
+            format!(
+                "{pod} {} {} answers from its upstream DNS server {origin}",
+                case.tense("gets", "got"),
+                if followed.result == QueryResult::Slow {
+                    "slow"
+                } else {
+                    "no"
+                }
+            )
+        }
+        (_, None, _) => format!("{kind} {origin} {does}"),
+    }
+}
+
+/// What usually lies behind such failures.
+fn hint(case: &Case, id: &str, followed: &Followed) -> Option<String> {
+    Some(match (id, followed.properties().next()) {
+        (LIMIT, Some(Property::Rate(rate))) => {
+            let wasted = if followed.are_most_negative {
+                format!(". Most of its answers have no record, as for the names of a search list{}", case.advice(&format!(": end outside names with a dot, cache them, or lower ndots. {WITH_NDOTS_1}")))
+            } else {
+                String::new()
+            };
+            format!("the answers {} at about {rate} a second however many queries {}, so this is a rate limit{wasted}", case.tense("stay", "stayed"), case.tense("come", "came"))
+        }
+        (LIMIT, Some(Property::InFlight(queries))) => format!(
+            "queries {} while about {queries} are in flight, so this is a limit such as max_concurrent of CoreDNS or --dns-forward-max of dnsmasq",
+            case.tense("fail", "failed")
+        ),
+        (FIRST_SILENT, _) => format!("each lookup {} for it before it asks the next one in resolv.conf", case.tense("waits", "waited")),
+        (DISAGREE, _) => format!("another of its upstream servers has an address for the same name{}", case.advice(". CoreDNS picks one at random and caches NXDOMAIN, so forward a private zone only to servers that know it")),
+        (TRUNCATED, _) => "no whole answer follows over TCP".to_owned(),
+        (_, None | Some(Property::Clients(_))) if followed.result == QueryResult::Refused && followed.forwarders.is_empty() && fail_nearly_all(followed) => format!(
+            "it refuses every name from the source address {}, as an access list does that allows only other sources",
+            list(followed.client.addresses.iter().map(ToString::to_string))
+        ),
+        _ => return None,
+    })
+}
+
+/// True if nearly all queries of the first group fail, or of the origin.
+fn fail_nearly_all(followed: &Followed) -> bool {
+    let [failed, all] = followed
+        .shared
+        .first()
+        .map_or(followed.counts, |of| of.inside);
+    ratio(failed, all) >= NEARLY_ALL
+}
+
+pub(super) fn describe(case: &Case, id: &str, followed: &Followed) -> Description {
+    let [name, _] = origin(case, followed);
+    let corefile = corefile(case, followed);
+    let is_explained = corefile.as_ref().is_some_and(|(_, is_cause)| *is_cause) || id == DISAGREE;
+    let more = [
+        hint(case, id, followed),
+        search(case, followed),
+        corefile.map(|(text, _)| text),
+    ];
+    let why = more
+        .into_iter()
+        .flatten()
+        .fold(way(case, followed), |why, more| {
+            format!("{why}. {}", capital(&more))
+        });
+    let server = match &followed.origin {
+        Origin::Pod { pods, .. } => pods.first().copied(),
+        Origin::Addresses(_) => followed
+            .forwarders
+            .last()
+            .copied()
+            .or(case.main().called_pod()),
+    };
+    let is_wait = matches!(followed.result, QueryResult::Silent | QueryResult::Slow);
+    let unknown = match &followed.origin {
+        _ if is_explained => None,
+        Origin::Pod { forwards: Forwards::Nothing, .. } => Some("why: read its log and its configuration. tracer does not see queries that it forwards over TLS or to another port".to_owned()),
+        Origin::Pod { .. } => Some("why: read its log and its configuration".to_owned()),
+        Origin::Addresses(_) if id == LIMIT => Some(format!("whether {name} has the limit, or something before it (on AWS, `ethtool -S` counts that as linklocal_allowance_exceeded)")),
+        Origin::Addresses(_) if id == TRUNCATED => Some(format!("whether {name} does not serve TCP, or a filter blocks it")),
+        Origin::Addresses(_) if is_wait && !followed.has(Property::is_in_question) => Some(format!("whether {name} or the path to it is at fault")),
+        Origin::Addresses(_) => Some(format!("whether {name} fails these queries itself, or a server behind it does")),
+    };
+    let log = server.and_then(|pod| Command::of_object("logs", pod, " --tail=50"));
+    let description = Description {
+        headline: headline(case, id, followed),
+        why,
+        unknown,
+        commands: log.into_iter().chain([case.events()]).take(1).collect(),
+        figures: figures([
+            ("origin", json!(name)),
+            ("forwarder", json!(followed.forwarders.last())),
+            ("upstream", json!(upstream(followed))),
+        ]),
+    };
+    if followed.result == QueryResult::Silent && followed.is_upstream() {
+        card_losses::add(case, followed.counts[0], description)
+    } else {
+        description
+    }
+}
+
+fn upstream(followed: &Followed) -> Option<std::net::SocketAddr> {
+    match &followed.origin {
+        Origin::Addresses(all) if followed.is_upstream() => Some((*all.first()?, DNS_PORT).into()),
+        _ => None,
+    }
+}
+
+/// Adds to the words of another cause what the samples show: who fails the queries, and whether the pod asks its own nameserver.
+pub fn add(case: &Case, explanation: &Explanation, description: &mut Description) {
+    let main = case.main();
+    let mut notes = Vec::new();
+    let is_own = description.figures.contains_key("origin");
+    if let Some(followed) = main.followed.as_deref().filter(|_| !is_own) {
+        let is_seen = matches!(followed.origin, Origin::Pod { .. }) || followed.is_upstream();
+        let is_of_answers = matches!(followed.result, QueryResult::Empty | QueryResult::Truncated);
+        if is_seen && (explanation.id == UNKNOWN || is_of_answers) {
+            notes.push(way(case, followed));
+        } else if explanation.id == UNKNOWN
+            && main.loss().is_none()
+            && followed.counts[0] < followed.counts[1] / 2
+        {
+            let [failed, all] = followed.counts;
+            notes.push(format!(
+                "the server answered {} of {} sampled queries, so it is not down",
+                count(all - failed),
+                count(all)
+            ));
+            description.unknown =
+                Some("whether the server drops the others, or they are lost on the way".into());
+        }
+    }
+    let called = main
+        .called
+        .filter(|_| main.lookup_cause().is_some())
+        .or_else(|| main.missing_name?.server);
+    // A load balancer at the socket may have chosen a pod in place of the nameserver.
+    let called = called.filter(|_| main.called_pod().is_none() || main.called != main.server);
+    let mut samples = case.evidence.facts().names.queries.iter();
+    let own = samples.find(|of| Some(&*of.pod) == main.pod && !of.nameservers.is_empty());
+    let is_server = |pod: &str| {
+        case.evidence
+            .counters
+            .figures(Some(pod))
+            .is_some_and(|of| !of.dns.served.is_empty())
+    };
+    if let Some((own, called)) = own.zip(called)
+        && !own.nameservers.contains(&called.ip().to_canonical())
+        && !is_server(&own.pod)
+    {
+        notes.push(format!(
+            "{} is not the pod's nameserver, which is {}: the application has a setting of its own",
+            called.ip(),
+            list(own.nameservers.iter().map(ToString::to_string))
+        ));
+    }
+    for note in notes {
+        description.why = format!("{}. {}", description.why, capital(&note));
+    }
+}

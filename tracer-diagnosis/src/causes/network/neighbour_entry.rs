@@ -1,0 +1,256 @@
+//! A neighbour entry or a forwarding entry on the way is wrong, or the packets that would make it are dropped.
+
+use tracer_model::neighbours::{EntryState, NextHop};
+
+use super::{next_hop, next_node, rejected};
+use crate::causes::client_pod::duplicate_address;
+use crate::causes::explanation::PORT_CLOSED;
+use crate::causes::node::firewall;
+use crate::causes::prelude::*;
+use crate::evidence::drop_reasons::{ENTRY_MISSING, WRONG_MAC};
+use crate::symptoms::bad_hop::{BadHop, Filter, HopFault, HopOwner};
+use crate::words::argument;
+
+const FILTERED: &str = "neighbour-discovery-blocked";
+const FORWARDING: &str = "wrong-forwarding-entry";
+pub const CAUSE: Cause = Cause {
+    ids: &[FILTERED, FORWARDING],
+    explain,
+};
+
+fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanation<'a>> {
+    let bad = symptom.bad_hop.clone()?;
+    let entry = bad.entry;
+    let (id, object, node) = match bad.fault {
+        HopFault::Unanswered => return None,
+        HopFault::Filtered(filter) => (
+            FILTERED,
+            Object::Name(filter.packet.dropped_in.as_deref().unwrap_or(filter.node)),
+            filter.node,
+        ),
+        HopFault::WrongMac(owner) if entry.in_tunnel => {
+            (next_node::WRONG_MAC, Object::Name(owner.node), bad.node)
+        }
+        HopFault::WrongMac(_) => (WRONG_MAC, Object::Host(entry.address), bad.node),
+        HopFault::Contested(..) => (duplicate_address::ID, Object::Host(entry.address), bad.node),
+        HopFault::Forwarding(_) if is_missing(entry) => {
+            (ENTRY_MISSING, Object::Name(&entry.device), bad.node)
+        }
+        HopFault::Forwarding(_) => (FORWARDING, Object::Host(entry.address), bad.node),
+    };
+    let is_here = node == evidence.counters.snapshot.node;
+    let blame = match (is_here, &entry.pod) {
+        _ if symptom.what == What::Packets => blame_of_drop(symptom),
+        (true, None) if id != duplicate_address::ID => Blame::Node,
+        (true, _) => Blame::Involved,
+        (false, _) => Blame::Elsewhere,
+    };
+    let (hop, is_confirmed) = (bad.hop, bad.is_confirmed);
+    let explanation = Explanation::observed(id, hop, blame, move |case| describe(case, &bad));
+    let explanation = Explanation {
+        // Each pod has an entry of its own for the same gateway.
+        scope: match id {
+            next_node::WRONG_MAC => "tunnel",
+            WRONG_MAC => entry.pod.as_deref().unwrap_or_default(),
+            _ => "",
+        },
+        cause_node: (!is_here).then_some(node),
+        ..explanation.of([object]).inferred_if(!is_confirmed)
+    };
+    Some(
+        explanation
+            .misdirecting()
+            .builds_on(&[next_hop::ID, rejected::ID, PORT_CLOSED]),
+    )
+}
+
+fn is_missing(entry: &NextHop) -> bool {
+    entry
+        .forwarding
+        .as_ref()
+        .is_some_and(|of| of.port.is_none() && of.next_node.is_none())
+}
+
+/// `ARP` or `NDP`.
+pub(super) const fn protocol(entry: &NextHop) -> &'static str {
+    if entry.address.is_ipv4() {
+        "ARP"
+    } else {
+        "NDP"
+    }
+}
+
+/// `shop/web` or `node n1`.
+fn holder(pod: Option<&str>, node: &str) -> String {
+    pod.map_or_else(|| format!("node {node}"), str::to_owned)
+}
+
+fn show(case: &Case, bad: &BadHop) -> Vec<Command> {
+    let line = format!(
+        "ip neigh show {} dev {}",
+        bad.entry.address,
+        argument(&bad.entry.device)
+    );
+    match bad.entry.pod.as_deref() {
+        Some(pod) if bad.node != case.evidence.counters.snapshot.node => {
+            Vec::from_iter(Command::check(line).in_debug_container(pod))
+        }
+        pod => Command::check(line).inside(case.evidence, pod),
+    }
+}
+
+fn describe(case: &Case, bad: &BadHop) -> Description {
+    let entry = bad.entry;
+    let NextHop {
+        address, device, ..
+    } = entry;
+    let (who, protocol) = (holder(entry.pod.as_deref(), bad.node), protocol(entry));
+    let (mac, has) = (
+        entry.mac.as_deref().unwrap_or_default(),
+        case.tense("has", "had"),
+    );
+    let real = |HopOwner { node, interface }: HopOwner| {
+        format!(
+            "{} of {} {has} {}",
+            interface.device,
+            holder(interface.pod.as_deref(), node),
+            interface.mac
+        )
+    };
+    let mut description = match bad.fault {
+        HopFault::Filtered(filter) => filtered(case, bad, filter),
+        HopFault::Contested(owner, port) => Description {
+            headline: format!(
+                "two hosts {} for the address {address}",
+                case.tense("answer", "answered")
+            ),
+            why: format!(
+                "by {protocol}, {who} has learned the MAC address {mac} of another host{} for it, but its owner's device {}",
+                port.map_or_else(String::new, |port| format!(
+                    " behind the bridge port {port}"
+                )),
+                real(owner)
+            ),
+            unknown: Some("why the other host has the address, or answers for it".into()),
+            ..Description::default()
+        },
+        HopFault::Forwarding(owner) => forwarding(case, bad, owner),
+        HopFault::WrongMac(owner) => {
+            let (kind, remedy) = match entry.state {
+                EntryState::Permanent => ("permanent", case.advice(". The kernel never renews it: correct what sets it, usually the network plugin")),
+                _ => ("stale", ""),
+            };
+            Description {
+                headline: format!("{who} {has} a wrong MAC address for {address}"),
+                why: format!(
+                    "its {kind} neighbour entry ({protocol}) on {device} {has} {mac}, but {}{remedy}",
+                    real(owner)
+                ),
+                unknown: (entry.state == EntryState::Confirmed)
+                    .then(|| "whether another host answers for the address".into()),
+                ..Description::default()
+            }
+        }
+        HopFault::Unanswered => Description::default(),
+    };
+    if description.commands.is_empty() {
+        description.commands = show(case, bad);
+    }
+    description.figures.extend(figures([
+        ("address", json!(address)),
+        ("device", json!(device)),
+        ("mac", json!(entry.mac)),
+    ]));
+    description
+}
+
+fn forwarding(case: &Case, bad: &BadHop, HopOwner { node, interface }: HopOwner) -> Description {
+    let (entry, owner) = (bad.entry, holder(interface.pod.as_deref(), node));
+    let table = entry.forwarding.clone().unwrap_or_default();
+    let (device, mac, sends) = (&table.device, &interface.mac, case.tense("sends", "sent"));
+    let kind = if table.is_static { "static " } else { "" };
+    let why = match (&table.port, table.next_node) {
+        (Some(port), _) => format!(
+            "a {kind}entry in its forwarding table {sends} frames for {mac} ({}) to the port {port}, but {owner} {is} behind {}",
+            entry.address,
+            interface.port.as_deref().unwrap_or_default(),
+            is = case.tense("is", "was")
+        ),
+        (None, Some(end)) => format!(
+            "the entry in its forwarding table {sends} frames for {mac} ({}) to {end}, which is no address of {owner}",
+            entry.address
+        ),
+        (None, None) => format!(
+            "its forwarding table {} the MAC address {mac} of {owner} ({})",
+            case.tense("lacks", "lacked"),
+            entry.address
+        ),
+    };
+    Description {
+        headline: if is_missing(entry) {
+            format!(
+                "the tunnel {device} on node {} {} no entry for {owner}",
+                bad.node,
+                case.tense("has", "had")
+            )
+        } else {
+            format!(
+                "{device} on node {} {} a wrong forwarding entry for {owner}",
+                bad.node,
+                case.tense("has", "had")
+            )
+        },
+        why: why + case.advice("; the network plugin writes that table"),
+        commands: vec![Command::check(
+            Program("bridge", Needs::Nothing).with(format!("fdb show | grep -F {}", argument(mac))),
+        )],
+        ..Description::default()
+    }
+}
+
+fn filtered(case: &Case, bad: &BadHop, filter: Filter) -> Description {
+    let (entry, packet) = (bad.entry, filter.packet);
+    let (who, protocol) = (holder(entry.pod.as_deref(), bad.node), protocol(entry));
+    let place = match &packet.dropped_in {
+        Some(pod) => format!("in {pod}"),
+        None => format!("on node {}", filter.node),
+    };
+    let is_answer = packet.host() == Some(filter.address);
+    let packets = match (filter.address.is_ipv4(), is_answer) {
+        (true, false) => "ARP requests",
+        (true, true) => "ARP replies",
+        (false, false) => "neighbour solicitations (ICMPv6)",
+        (false, true) => "neighbour advertisements (ICMPv6)",
+    };
+    let (names, commands): (Vec<String>, Vec<Command>) =
+        filter.rules.iter().map(firewall::name).unzip();
+    let by = match &packet.drop_reason {
+        _ if !names.is_empty() => names.join(" or "),
+        Some(DropReason::NetfilterDrop) => "a netfilter rule".to_owned(),
+        _ => "a tc filter or BPF program".to_owned(),
+    };
+    let at = packet
+        .device
+        .as_deref()
+        .filter(|of| !of.is_empty())
+        .map_or_else(String::new, |device| format!(" at {device}"));
+    Description {
+        headline: format!(
+            "a filter {place} {} {protocol} for {}",
+            case.tense("blocks", "blocked"),
+            filter.address
+        ),
+        why: format!(
+            "the calls {wait} for the neighbour entry of {who} for {} on {}, and {by} {drops} the {packets}{at} {place}",
+            filter.address,
+            entry.device,
+            wait = case.tense("wait", "waited"),
+            drops = case.tense("drops", "dropped")
+        ),
+        unknown: names
+            .is_empty()
+            .then(|| "which rule or program it is".into()),
+        commands,
+        figures: figures([("rules", json!((!names.is_empty()).then_some(filter.rules)))]),
+    }
+}

@@ -1,0 +1,220 @@
+//! Finds the smallest group of queries that has the failures, while the others work.
+
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+
+use tracer_model::{
+    directory::is_in_zone,
+    facts::{QueryGroup, QueryResult, QuerySample},
+    flow::Side,
+};
+
+use super::{Class, Placed, ceiling, ranked, sum};
+use crate::evidence::cluster::Node;
+use crate::locate::tally::Tally;
+use crate::symptoms::lookups::{Property, Shared};
+use crate::thresholds::{NEARLY_ALL, PATTERN, ratio};
+
+/// Queries that are alike, in one sample.
+#[derive(Clone, Copy)]
+pub(super) struct Row<'a> {
+    pub node: Node<'a>,
+    pub sample: &'a QuerySample,
+    pub group: &'a QueryGroup,
+    /// True if they fail in the way that is looked at.
+    pub fails: bool,
+}
+
+impl<'a> Row<'a> {
+    /// Those that fail in this way, or could and do not.
+    pub fn all((node, sample): Placed<'a>, class: Class) -> impl Iterator<Item = Self> {
+        let is_compared = move |of: &&QueryGroup| match (class, Class::of(of.result)) {
+            // For other types, these results are not told from usual ones.
+            (Class::Empty | Class::Contradicted, _) if of.qtype != "A" => {
+                of.result == QueryResult::Answer
+            }
+            (Class::Truncated, _) if of.over_tcp => false,
+            (_, other @ Some(Class::Errors | Class::Waits)) => other == Some(class),
+            _ => true,
+        };
+        (sample.groups.iter().filter(is_compared)).map(move |group| Self {
+            node,
+            sample,
+            group,
+            fails: class.has(group),
+        })
+    }
+
+    /// The server that gets them. `None` if it has no name here.
+    pub fn place(&self) -> Option<Property<'a>> {
+        match self.sample.side {
+            Side::Server => Some(Property::Replica(&self.sample.pod)),
+            Side::Client => self.group.peer.map(Property::Server),
+        }
+    }
+}
+
+fn tally<'r, 'a: 'r>(rows: impl Iterator<Item = &'r Row<'a>> + Clone) -> Tally {
+    Tally {
+        failed: sum(rows.clone().filter(|of| of.fails).map(|of| of.group.count)),
+        all: sum(rows.map(|of| of.group.count)),
+    }
+}
+
+/// The group, if it has nearly all failures, and chance does not explain that.
+fn split<'a>(
+    rows: &[Row<'a>],
+    property: Property<'a>,
+    has: impl Fn(&Row<'a>) -> bool,
+) -> Option<Shared<'a>> {
+    let inside = tally(rows.iter().filter(|of| has(of)));
+    let outside = tally(rows.iter().filter(|of| !has(of)));
+    let share = ratio(inside.failed, inside.failed.saturating_add(outside.failed));
+    (inside.failed >= PATTERN as u64
+        && outside.all > 0
+        && share >= NEARLY_ALL
+        && inside.fails_more_than(outside))
+    .then_some(Shared {
+        property,
+        inside: [inside.failed, inside.all],
+        outside: [outside.failed, outside.all],
+    })
+}
+
+/// Whether these queries have a property of the question or the transport.
+fn has(property: &Property, row: &Row) -> bool {
+    let group = row.group;
+    match *property {
+        Property::Zone(zone) | Property::SearchDomain(zone) => is_in_zone(&group.domain, zone),
+        Property::Outside(_) => !group.of_cluster,
+        Property::Type(kind) => group.qtype == kind,
+        Property::Transport(over_tcp) => group.over_tcp == over_tcp,
+        Property::Large => group.is_large,
+        _ => true,
+    }
+}
+
+/// `rows`: some of them fail. `search`: the client's search domains. `name`: that of a client.
+pub(super) fn shared<'a>(
+    rows: &[Row<'a>],
+    search: &'a [String],
+    name: &dyn Fn(IpAddr) -> String,
+) -> Vec<Shared<'a>> {
+    let places: Vec<_> = rows.iter().filter(|of| of.fails).map(Row::place).collect();
+    let at_origin: Vec<Row> = rows
+        .iter()
+        .copied()
+        .filter(|of| places.contains(&of.place()))
+        .collect();
+    let (mut found, mut inside) = (Vec::new(), at_origin.clone());
+    let mut comparable = rows.to_vec();
+    // Each further property must leave out queries that work.
+    while let Some((group, clients)) = smallest(&inside, search, name) {
+        let is_inside = |row: &Row| {
+            has(&group.property, row)
+                && clients
+                    .as_ref()
+                    .is_none_or(|all| all.contains(&row.group.peer))
+        };
+        inside.retain(is_inside);
+        comparable.retain(is_inside);
+        found.push(group);
+    }
+    let own = tally(inside.iter());
+    // A limit hits some kinds of queries more than others, but not all queries of a kind.
+    if (ratio(own.failed, own.all) < NEARLY_ALL || found.is_empty())
+        && let Some(limit) = ceiling::find(&at_origin)
+    {
+        return vec![limit];
+    }
+    let worst = ranked(
+        inside
+            .iter()
+            .filter(|of| of.fails)
+            .map(|of| ((&of.sample.pod, of.group.peer), of.group.count)),
+    );
+    let worst = inside.iter().find(|of| {
+        worst
+            .first()
+            .is_some_and(|(key, _)| *key == (&of.sample.pod, of.group.peer))
+    });
+    if let Some(place) = worst.and_then(Row::place) {
+        found.extend(split(&comparable, place.clone(), |of| {
+            of.place().as_ref() == Some(&place)
+        }));
+    }
+    found
+}
+
+type Clients = BTreeSet<Option<IpAddr>>;
+
+/// Of groups with the same queries, the first counts. A group of clients comes with their addresses.
+fn smallest<'a>(
+    rows: &[Row<'a>],
+    search: &'a [String],
+    name: &dyn Fn(IpAddr) -> String,
+) -> Option<(Shared<'a>, Option<Clients>)> {
+    let failed = || rows.iter().filter(|of| of.fails).map(|of| of.group);
+    let ends = |name: &'a str| {
+        let parents = name.match_indices('.').map(|(dot, _)| &name[dot + 1..]);
+        std::iter::once(name)
+            .chain(parents)
+            .filter(|of| !of.is_empty())
+    };
+    let zones: BTreeSet<&str> = failed().flat_map(|of| ends(&of.domain)).collect();
+    let mut zones = Vec::from_iter(zones);
+    zones.sort_by_key(|zone| std::cmp::Reverse(zone.len()));
+    let searched = search
+        .iter()
+        .filter(|domain| zones.contains(&domain.as_str()));
+    let types: BTreeSet<&str> = failed().map(|of| &*of.qtype).collect();
+    let properties = (searched.map(|domain| Property::SearchDomain(domain)))
+        .chain(zones.iter().copied().map(Property::Zone))
+        .chain([Property::Outside(None)])
+        .chain(types.into_iter().map(Property::Type))
+        .chain([
+            Property::Transport(true),
+            Property::Transport(false),
+            Property::Large,
+        ]);
+    let groups = properties.filter_map(|property| {
+        Some((
+            split(rows, property.clone(), |of| has(&property, of))?,
+            None,
+        ))
+    });
+    let clients: Clients = failed().map(|of| of.peer).collect();
+    let names: Option<BTreeSet<String>> = clients.iter().map(|of| of.map(name)).collect();
+    let of_clients = names
+        .filter(|_| rows.iter().all(|of| of.sample.side == Side::Server))
+        .and_then(|names| {
+            split(rows, Property::Clients(names), |of| {
+                clients.contains(&of.group.peer)
+            })
+        });
+    let all = groups.chain(of_clients.map(|group| (group, Some(clients.clone()))));
+    // What a group has of working queries, and what it lacks of failing ones.
+    let (mut best, clients) =
+        all.min_by_key(|(of, _)| (of.inside[1] - of.inside[0]).saturating_add(of.outside[0]))?;
+    // No other zone outside the cluster is known to work.
+    if let Property::Zone(zone) = best.property
+        && rows
+            .iter()
+            .all(|of| of.group.of_cluster != is_in_zone(&of.group.domain, zone))
+    {
+        best.property = Property::Outside(Some(zone));
+    }
+    Some((best, clients))
+}
+
+/// The pods that fail, if other pods work. `rows`: the queries of clients to one server.
+pub(super) fn clients<'a>(rows: &[Row<'a>]) -> Option<Shared<'a>> {
+    let failing: BTreeSet<String> = rows
+        .iter()
+        .filter(|of| of.fails)
+        .map(|of| of.sample.pod.clone())
+        .collect();
+    split(rows, Property::Clients(failing.clone()), |of| {
+        failing.contains(&of.sample.pod)
+    })
+}

@@ -1,0 +1,397 @@
+//! Checks the neighbour entries and forwarding entries on the way of failing calls, in both directions and on all nodes.
+
+use std::collections::{BTreeSet, HashMap};
+use std::net::IpAddr;
+use std::rc::Rc;
+
+use tracer_common::tcp::Outcome;
+use tracer_model::{
+    event::DropReason,
+    neighbours::{EntryState, Interface, NextHop},
+};
+
+use super::hop::Hop;
+use crate::evidence::Failure;
+use crate::evidence::{cluster::Node, trace::Stop};
+use crate::symptoms::bad_hop::{BadHop, Filter, HopFault, HopOwner};
+use crate::symptoms::{Symptom, What};
+use crate::thresholds::{FACTS_REREAD, MOST_CANDIDATES, PATTERN};
+use crate::words::parse_time;
+
+/// An entry, and its node.
+type Placed<'a> = (Node<'a>, &'a NextHop);
+
+/// What all nodes have read, while calls failed and during traces.
+#[derive(Default)]
+pub struct NextHops<'a> {
+    nodes: HashMap<&'a str, Node<'a>>,
+    /// By node, and the destination of their packets.
+    entries: HashMap<(&'a str, IpAddr), Vec<&'a NextHop>>,
+    /// The nodes that have an entry for this destination.
+    senders: HashMap<IpAddr, BTreeSet<&'a str>>,
+    /// By address. `None` if several nodes have it.
+    interfaces: HashMap<IpAddr, Option<(Node<'a>, &'a Interface)>>,
+    /// The addresses for which a node has a MAC address.
+    answered_for: HashMap<(&'a str, &'a str), BTreeSet<IpAddr>>,
+    /// Dropped packets of ARP and ICMPv6, by [`tail`] of their source and their destination.
+    dropped: HashMap<u32, Vec<(Node<'a>, &'a Failure)>>,
+}
+
+/// The last three bytes of an address. A neighbour solicitation goes to a multicast address that has only those of its target.
+fn tail(address: IpAddr) -> u32 {
+    let bits = match address {
+        IpAddr::V4(of) => of.to_bits(),
+        IpAddr::V6(of) => of.to_bits() as u32,
+    };
+    bits & 0xff_ffff
+}
+
+fn is_link_local(address: IpAddr) -> bool {
+    matches!(address, IpAddr::V6(of) if of.is_unicast_link_local())
+}
+
+impl<'a> NextHops<'a> {
+    /// Builds the indexes.
+    pub fn of(nodes: &[Node<'a>]) -> Self {
+        let mut all = Self::default();
+        for node in nodes {
+            let facts = node.evidence.facts();
+            all.nodes.insert(node.name, *node);
+            // The newest first.
+            for read in std::iter::once(&facts.neighbours)
+                .chain(facts.traces.iter().map(|of| &of.neighbours))
+            {
+                for entry in &read.next_hops {
+                    all.entries
+                        .entry((node.name, entry.to))
+                        .or_default()
+                        .push(entry);
+                    all.senders.entry(entry.to).or_default().insert(node.name);
+                    if let Some(mac) = entry
+                        .mac
+                        .as_deref()
+                        .filter(|_| entry.pod.is_none() && entry.state != EntryState::Permanent)
+                    {
+                        all.answered_for
+                            .entry((node.name, mac))
+                            .or_default()
+                            .insert(entry.address);
+                    }
+                }
+                for interface in &read.interfaces {
+                    for address in &interface.addresses {
+                        let known = all
+                            .interfaces
+                            .entry(*address)
+                            .or_insert(Some((*node, interface)));
+                        known.take_if(|(other, _)| other.name != node.name);
+                    }
+                }
+            }
+            let is_filtered = |of: &&&Failure| {
+                of.finds_neighbours
+                    && of.drop_reason.as_ref().is_some_and(|reason| {
+                        reason.may_be_policy() || *reason == DropReason::TcEgress
+                    })
+            };
+            for packet in node.evidence.events.iter().filter(is_filtered) {
+                for end in [packet.source, packet.destination].into_iter().flatten() {
+                    all.dropped
+                        .entry(tail(end.ip()))
+                        .or_default()
+                        .push((*node, *packet));
+                }
+            }
+        }
+        all
+    }
+
+    /// Sets [`Symptom::bad_hop`].
+    pub fn locate(&self, node: &str, symptom: &mut Symptom<'a>) {
+        let may_be_astray = symptom.is_cut_off()
+            || symptom.is_slow()
+            || symptom.what == What::Packets
+            || symptom.connect_result() == Some(Outcome::Refused);
+        let Some(node) = self
+            .nodes
+            .get(node)
+            .filter(|_| may_be_astray && !self.entries.is_empty())
+        else {
+            return;
+        };
+        let found = self
+            .on_path(*node, symptom)
+            .into_iter()
+            .filter_map(|placed| self.check(*node, symptom, placed));
+        // An entry without an answer may follow from a wrong one at the other end.
+        let rank = |of: &BadHop| (matches!(of.fault, HopFault::Unanswered), !of.is_confirmed);
+        symptom.bad_hop = found.min_by_key(rank).map(Rc::new);
+    }
+
+    /// The entries that the calls or packets may use, as they were during the failures. Those of the client come first.
+    fn on_path(&self, node: Node<'a>, symptom: &Symptom<'a>) -> Vec<Placed<'a>> {
+        let stops = || symptom.loss().into_iter().flat_map(|of| &of.place.stops);
+        let event = symptom.events.last();
+        let ends = [
+            symptom.called,
+            symptom.server,
+            event.and_then(|of| of.source),
+        ]
+        .into_iter()
+        .flatten();
+        let mut ends: Vec<IpAddr> = ends.map(|of| of.ip().to_canonical()).collect();
+        let server_node = symptom.peer().and_then(|of| of.node.as_deref());
+        let mut nodes: Vec<&str> = [node.name]
+            .into_iter()
+            .chain(server_node)
+            .chain(stops().map(Stop::node))
+            .collect();
+        let mut pods: Vec<&str> = [symptom.pod, symptom.called_pod()]
+            .into_iter()
+            .flatten()
+            .collect();
+        if let Some(packet) = symptom.packet().filter(|_| symptom.what == What::Packets) {
+            let destination = packet.destination.map(|of| of.ip());
+            // It is known only of the packet's own direction which entries it has met.
+            ends = Vec::from_iter(destination);
+            let senders = destination.and_then(|to| self.senders.get(&to));
+            nodes.extend(senders.into_iter().flatten().take(MOST_CANDIDATES));
+            pods.extend(
+                packet
+                    .dropped_in
+                    .as_deref()
+                    .into_iter()
+                    .chain(packet.host().and_then(|of| node.evidence.owner(of))),
+            );
+            if packet.finds_neighbours {
+                return self.waiting_for(packet, node);
+            }
+        }
+        ends.extend(stops().flat_map(|of| [of.at.server.ip(), of.at.client]));
+        pods.extend(stops().filter_map(|of| of.at.pod.as_deref()));
+        let age = |time| node.evidence.counters.age(time);
+        let [first, last] = [symptom.first(), symptom.last()].map(|time| time.map_or(0.0, age));
+        let waited = symptom
+            .events
+            .first()
+            .and_then(|of| of.waited)
+            .unwrap_or_default();
+        let mut found: Vec<(Placed, f64)> = Vec::new();
+        let mut known = BTreeSet::new();
+        for key in nodes
+            .iter()
+            .flat_map(|node| ends.iter().map(move |to| (*node, *to)))
+            .filter(|key| known.insert(*key))
+        {
+            let Some((node, entries)) = self.nodes.get(key.0).zip(self.entries.get(&key)) else {
+                continue;
+            };
+            for entry in entries
+                .iter()
+                .filter(|of| of.pod.as_deref().is_none_or(|pod| pods.contains(&pod)))
+            {
+                let Some(read) = parse_time(&entry.time)
+                    .map(|time| node.evidence.counters.age(time))
+                    .filter(|read| *read <= first + waited)
+                else {
+                    continue;
+                };
+                // A reading after the last failure may show the repair.
+                let distance = if read < last {
+                    last - read + FACTS_REREAD
+                } else {
+                    read - last
+                };
+                let is_same = |((other, of), _): &&mut (Placed, f64)| {
+                    other.name == node.name
+                        && (&of.pod, &of.device, of.address)
+                            == (&entry.pod, &entry.device, entry.address)
+                };
+                match found.iter_mut().find(is_same) {
+                    Some(known) if distance < known.1 => *known = ((*node, entry), distance),
+                    Some(_) => {}
+                    None => found.push(((*node, entry), distance)),
+                }
+            }
+        }
+        found.into_iter().map(|(placed, _)| placed).collect()
+    }
+
+    /// The entries that lack their answer because this packet of ARP or ICMPv6 was dropped.
+    fn waiting_for(&self, packet: &'a Failure, dropper: Node<'a>) -> Vec<Placed<'a>> {
+        let all = self.entries.iter().take(MOST_CANDIDATES * MOST_CANDIDATES);
+        let all =
+            all.flat_map(|((node, _), entries)| entries.iter().map(|of| (self.nodes[node], *of)));
+        let mut all: Vec<Placed> = all
+            .filter(|(node, of)| {
+                of.state == EntryState::Unanswered && is_for((*node, of), dropper, packet)
+            })
+            .collect();
+        all.sort_by_key(|(node, of)| (node.name, &of.pod, of.to));
+        all
+    }
+
+    fn check(
+        &self,
+        own: Node<'a>,
+        symptom: &Symptom<'a>,
+        (node, entry): Placed<'a>,
+    ) -> Option<BadHop<'a>> {
+        let is_client = entry.pod.as_deref().map_or(
+            node.name == own.name && symptom.is_client_here(own.evidence),
+            |pod| Some(pod) == symptom.pod && Some(pod) != symptom.server_pod,
+        );
+        let bad = |fault, is_confirmed| BadHop {
+            node: node.name,
+            entry,
+            hop: match (entry.pod.is_some(), is_client) {
+                (true, true) => Hop::ClientPod,
+                (true, false) => Hop::ServerPod,
+                (false, true) => Hop::ClientNode,
+                (false, false) => Hop::ServerNode,
+            },
+            fault,
+            is_confirmed,
+        };
+        let is_refused = symptom.connect_result() == Some(Outcome::Refused);
+        let Some(mac) = entry.mac.as_deref() else {
+            let fault = self
+                .filter((node, entry))
+                .map_or(HopFault::Unanswered, HopFault::Filtered);
+            let lacks_it = |reason: &DropReason| {
+                matches!(reason, DropReason::NeighFailed | DropReason::NeighQueuefull)
+            };
+            let other_drop = symptom
+                .packet()
+                .filter(|of| !of.finds_neighbours)
+                .and_then(|of| of.drop_reason.as_ref());
+            return (!is_refused && other_drop.is_none_or(lacks_it)).then(|| bad(fault, true));
+        };
+        let (owner_node, interface) = match &entry.owner {
+            Some(owner) => (node, owner),
+            None => {
+                (*self.interfaces.get(&entry.address)?).filter(|_| !is_link_local(entry.address))?
+            }
+        };
+        let owner = HopOwner {
+            node: owner_node.name,
+            interface,
+        };
+        let forwarding = entry.forwarding.as_ref();
+        let port = forwarding.and_then(|of| of.port.as_deref());
+        let fault = if mac == interface.mac {
+            let is_wrong = match (port, forwarding?.next_node) {
+                (Some(port), _) => interface.port.as_deref().is_some_and(|own| own != port),
+                (None, Some(end)) => {
+                    let has_it = |(other, _): &(Node, _)| other.name == owner.node;
+                    owner_node.own_addresses().all(|own| own != end)
+                        && !self
+                            .interfaces
+                            .get(&end)
+                            .is_some_and(|of| of.as_ref().is_none_or(has_it))
+                }
+                (None, None) => true,
+            };
+            is_wrong.then_some(HopFault::Forwarding(owner))?
+        } else if entry.owner.is_none()
+            && (entry.is_routers
+                || self
+                    .answered_for
+                    .get(&(node.name, mac))
+                    .is_some_and(|of| of.len() > 1))
+        {
+            return None;
+        } else {
+            // A bridge has learned that address from another host's frames.
+            let other = port.filter(|port| {
+                interface.port.as_deref() != Some(port)
+                    && forwarding.is_some_and(|of| !of.is_static)
+            });
+            let mut takeovers = node.evidence.facts().takeovers.iter();
+            let alternates =
+                takeovers.any(|of| of.address == entry.address && of.changes as usize >= PATTERN);
+            if entry.state != EntryState::Permanent && (other.is_some() || alternates) {
+                HopFault::Contested(owner, other)
+            } else {
+                HopFault::WrongMac(owner)
+            }
+        };
+        let is_confirmed = match (symptom.loss(), &fault) {
+            // The outer packets have other MAC addresses.
+            (Some(loss), HopFault::Forwarding(_)) if entry.in_tunnel => {
+                let last = loss.place.last();
+                (last.at.tunnel.map(|of| of.to) == forwarding?.next_node
+                    || last.at.device == entry.device)
+                    .then_some(true)?
+            }
+            (Some(loss), _) => {
+                let stops = loss.place.stops.iter().rev();
+                let mut stops = stops.filter(|of| !entry.in_tunnel || of.at.tunnel.is_none());
+                (stops.find_map(|of| of.at.mac.as_deref()) == Some(mac)).then_some(true)?
+            }
+            (None, HopFault::Contested(..)) => true,
+            (None, _)
+                if symptom.is_dropped(&DropReason::Otherhost)
+                    || entry.in_tunnel && symptom.is_dropped(&DropReason::NoTxTarget) =>
+            {
+                true
+            }
+            // A BPF program may deliver packets whatever their MAC address is.
+            (None, _) => (symptom.is_cut_off() && symptom.dropped.is_none()).then_some(false)?,
+        };
+        // Whoever has confirmed it may be a router that answers for other hosts.
+        let may_be_router = entry.owner.is_none()
+            && entry.state == EntryState::Confirmed
+            && matches!(fault, HopFault::WrongMac(_))
+            && !entry.in_tunnel;
+        Some(bad(fault, is_confirmed && !may_be_router))
+    }
+
+    /// The last dropped packet that asks or answers for an entry.
+    fn filter(&self, placed @ (_, entry): Placed<'a>) -> Option<Filter<'a>> {
+        let mut dropped = self.dropped.get(&tail(entry.address))?.iter().rev();
+        let (node, packet) = dropped.find(|(node, packet)| is_for(placed, *node, packet))?;
+        let mut matches = node.evidence.facts().firewall_matches.iter();
+        let found = matches.find(|of| {
+            (Some(of.source), Some(of.destination)) == (packet.host(), packet.destination)
+        });
+        Some(Filter {
+            node: node.name,
+            packet,
+            rules: found.map_or(&[], |of| &of.rules),
+            address: entry.address,
+        })
+    }
+}
+
+/// True if a packet that this node has dropped is a question of the entry's host for its address, or the answer.
+fn is_for((node, entry): Placed, dropper: Node, packet: &Failure) -> bool {
+    let Some((source, destination)) = packet.host().zip(packet.destination.map(|of| of.ip()))
+    else {
+        return false;
+    };
+    let asks = destination == entry.address
+        || destination.is_multicast()
+            && entry.address.is_ipv6()
+            && tail(destination) == tail(entry.address);
+    let asker = match (asks, source == entry.address && !destination.is_multicast()) {
+        (true, _) => source,
+        (_, true) => destination,
+        _ => return false,
+    };
+    let is_same_node = dropper.name == node.name;
+    // The gateway has the same address for all pods.
+    if let Some(pod) = entry.pod.as_deref() {
+        let pods = [
+            node.evidence.owner(asker),
+            Some(&*packet.pod),
+            packet.dropped_in.as_deref(),
+            packet.last_owner.as_deref(),
+        ];
+        return is_same_node && pods.contains(&Some(pod));
+    }
+    let mut interfaces = node.evidence.facts().neighbours.interfaces.iter();
+    node.own_addresses().any(|own| own == asker)
+        || interfaces.any(|of| of.addresses.contains(&asker))
+        || is_same_node && is_link_local(asker)
+}

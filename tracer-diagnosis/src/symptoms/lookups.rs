@@ -1,0 +1,133 @@
+//! What the samples of queries show of failing lookups. A symptom carries it to the causes.
+
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+
+use tracer_model::facts::{QueryResult, QuerySample};
+
+/// A failing lookup, followed to the server that first fails it.
+#[derive(Clone, Debug)]
+pub struct Followed<'a> {
+    /// The sample of the pod that asks.
+    pub client: &'a QuerySample,
+    /// `NS/NAME` of the DNS servers that pass the failure on, the nearest first.
+    pub forwarders: Vec<&'a str>,
+    /// Who fails it.
+    pub origin: Origin<'a>,
+    /// How most of those queries fail there.
+    pub result: QueryResult,
+    /// The queries that fail there in that way, and all queries.
+    pub counts: [u64; 2],
+    /// The most frequent name or domain among them. Empty if it is hidden.
+    pub example: &'a str,
+    /// True if most of those that work get no records.
+    pub are_most_negative: bool,
+    /// What the failing queries share, while the others work.
+    pub shared: Vec<Shared<'a>>,
+}
+
+/// The server that first fails a lookup.
+#[derive(Clone, Debug)]
+pub enum Origin<'a> {
+    /// Its own socket shows that.
+    Pod {
+        /// `NS/NAME` of the replicas that do, the worst first.
+        pods: Vec<&'a str>,
+        /// What it does with these questions.
+        forwards: Forwards,
+    },
+    /// Only the queries to these addresses are seen. The worst first.
+    Addresses(Vec<IpAddr>),
+}
+
+/// Whether a server forwards the questions that it fails.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Forwards {
+    /// Yes, and this server answers them.
+    To(IpAddr),
+    /// No, but it forwards others.
+    Others,
+    /// It sends no query to a DNS port.
+    Nothing,
+}
+
+/// A group that has the failing queries.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Shared<'a> {
+    /// What its queries have in common.
+    pub property: Property<'a>,
+    /// Those that fail, and all of them.
+    pub inside: [u64; 2],
+    /// The same for the other queries.
+    pub outside: [u64; 2],
+}
+
+/// A property of queries.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Property<'a> {
+    /// Their names are this one, or are below it.
+    Zone(&'a str),
+    /// The same for a search domain of the client.
+    SearchDomain(&'a str),
+    /// Their names are outside the cluster. All that were asked may be in one zone.
+    Outside(Option<&'a str>),
+    /// Their type.
+    Type(&'a str),
+    /// True for TCP.
+    Transport(bool),
+    /// Their answers have more than 512 bytes.
+    Large,
+    /// Their clients, by `NS/NAME` or by address.
+    Clients(BTreeSet<String>),
+    /// `NS/NAME` of the replica that gets them.
+    Replica(&'a str),
+    /// The one of several servers that they are sent to.
+    Server(IpAddr),
+    /// They come beyond so many a second.
+    Rate(u64),
+    /// They come while so many are in flight.
+    InFlight(u64),
+}
+
+impl Property<'_> {
+    /// True if only a DNS server or a proxy can tell such queries from others.
+    pub const fn is_in_question(&self) -> bool {
+        matches!(
+            self,
+            Self::Zone(_) | Self::SearchDomain(_) | Self::Outside(_) | Self::Type(_)
+        )
+    }
+
+    /// A few words for the end of a headline. Headlines are public, so it names no zone.
+    pub fn label(&self) -> String {
+        match self {
+            Self::Zone(zone) if is_reverse(zone) => "for reverse lookups".into(),
+            Self::Zone(_) => "for one zone".into(),
+            Self::SearchDomain(_) => "for one search domain".into(),
+            Self::Outside(_) => "for outside names".into(),
+            Self::Type(kind) => format!("for {kind} queries"),
+            Self::Transport(true) => "over TCP".into(),
+            Self::Transport(false) => "over UDP".into(),
+            Self::Large => "for large answers".into(),
+            Self::Clients(_) => "for some clients".into(),
+            Self::Replica(_) => "at one replica".into(),
+            Self::Server(_) => "while others work".into(),
+            Self::Rate(rate) => format!("beyond {rate} queries a second"),
+            Self::InFlight(queries) => format!("beyond {queries} queries in flight"),
+        }
+    }
+}
+
+/// True for the names by which addresses are looked up.
+pub fn is_reverse(name: &str) -> bool {
+    ["in-addr.arpa", "ip6.arpa"]
+        .iter()
+        .any(|zone| name.ends_with(zone))
+}
+
+impl<'a> Followed<'a> {
+    /// The properties of its groups.
+    pub fn properties(&self) -> impl Iterator<Item = &Property<'a>> + Clone {
+        self.shared.iter().map(|of| &of.property)
+    }
+}

@@ -1,0 +1,82 @@
+//! Finds the query that a DNS server has sent upstream for one that it has failed.
+
+use foldhash::HashMap;
+use tracer_model::facts::{Forwarded, QueryResult};
+
+use super::{Queries, Query, Question};
+
+/// CoreDNS repeats an answer from its cache for up to this time. Nanoseconds.
+const CACHED_NS: u64 = 30_000_000_000;
+/// Of a frequent question, so many queries before a client's are compared with it.
+const MOST_COMPARED: usize = 32;
+
+/// The queries that the node's DNS servers have sent, by question, the oldest first.
+pub(super) struct Upstream<'a> {
+    log: &'a Queries,
+    sent: HashMap<Question, Vec<&'a Query>>,
+}
+
+impl<'a> Upstream<'a> {
+    pub fn of(log: &'a Queries) -> Self {
+        let mut sent: HashMap<Question, Vec<&Query>> = HashMap::default();
+        let served = log.ended.iter().filter(|of| of.is_at_server());
+        for query in served.filter(|of| log.result(of).is_failure()) {
+            sent.entry(query.question()).or_default();
+        }
+        // A server may give up on its own query sooner than tracer does.
+        for query in log.ended.iter().chain(log.waiting.values().flatten()) {
+            if let Some(all) = sent
+                .get_mut(&query.question())
+                .filter(|_| !query.is_at_server())
+            {
+                all.push(query);
+            }
+        }
+        for all in sent.values_mut() {
+            all.sort_unstable_by_key(|of| of.at_ns);
+        }
+        Self { log, sent }
+    }
+
+    /// `None` if the server has not forwarded it, or not in a way that explains its result.
+    pub fn find(&self, served: &Query) -> Option<Forwarded> {
+        let (all, own) = (self.sent.get(&served.question())?, self.log.result(served));
+        let earlier = all[..all.partition_point(|of| of.at_ns <= served.end_ns)].iter();
+        let mut earlier = earlier.rev().take(MOST_COMPARED).peekable();
+        let forwarded = |of: &Query| Forwarded {
+            address: of.peer,
+            result: self.log.result(of),
+        };
+        let last = **earlier.peek()?;
+        // A server may join the queries of several clients.
+        let meanwhile: Vec<&Query> = earlier
+            .copied()
+            .filter(|of| of.end_ns >= served.at_ns)
+            .collect();
+        let own_ones = meanwhile.iter().filter(|of| of.at_ns >= served.at_ns);
+        let mut explaining = (own_ones.clone().chain(&meanwhile))
+            .map(|of| forwarded(of))
+            .filter(|of| explains(of.result, own));
+        let is_cached = forwarded(last).result == own && served.at_ns < last.end_ns + CACHED_NS;
+        let answered = own_ones
+            .map(|of| forwarded(of))
+            .find(|of| !of.result.is_failure());
+        match answered {
+            // It has waited for one server, and then asked another.
+            Some(_) if own == QueryResult::Slow => explaining.next().or(answered),
+            Some(_) => answered,
+            None => explaining.next().or(is_cached.then(|| forwarded(last))),
+        }
+    }
+}
+
+/// True if a server gives its client this result because its own query had that one.
+fn explains(upstream: QueryResult, served: QueryResult) -> bool {
+    use QueryResult::{Contradicted, Empty, Servfail, Silent, Slow};
+    match served {
+        Servfail | Silent | Slow => {
+            upstream.is_failure() && !matches!(upstream, Empty | Contradicted)
+        }
+        _ => upstream == served,
+    }
+}

@@ -1,0 +1,111 @@
+//! Counts queries by their second, and by the number of others in flight. A limit shows as a ceiling in one of the two.
+
+use std::{
+    cmp::Reverse,
+    collections::{BTreeMap, BTreeSet, BinaryHeap},
+    net::IpAddr,
+};
+
+use tracer_common::dns::share_of;
+use tracer_model::facts::{QueryLoad, QueryResult};
+
+use super::{Queries, groups::Counted};
+
+const SECOND_NS: u64 = 1_000_000_000;
+/// Most servers of a client whose load is counted.
+const MOST_SERVERS: usize = 3;
+/// Most counts by queries in flight. They are the highest.
+const MOST_STEPS: usize = 64;
+
+/// A server's own failures, or all of a client.
+fn is_failed(of: &Counted) -> bool {
+    of.result.is_failure()
+        && of.result != QueryResult::Contradicted
+        && of.forwarded.is_none_or(|of| !of.result.is_failure())
+}
+
+impl Queries {
+    /// `queries`: those of one pod and side, the oldest first.
+    pub(super) fn loads(&self, queries: &[Counted], unix_ns: u64) -> Vec<QueryLoad> {
+        let peer = |of: &Counted| (!of.query.is_at_server()).then_some(of.query.peer);
+        let failing: BTreeSet<Option<IpAddr>> = queries
+            .iter()
+            .filter(|of| is_failed(of))
+            .map(peer)
+            .collect();
+        let load = |at: Option<IpAddr>| {
+            let own: Vec<&Counted> = queries.iter().filter(|of| peer(of) == at).collect();
+            QueryLoad {
+                peer: at,
+                seconds: self.seconds(&own, unix_ns),
+                in_flight: in_flight(&own),
+            }
+        };
+        failing.into_iter().take(MOST_SERVERS).map(load).collect()
+    }
+
+    fn seconds(&self, queries: &[&Counted], unix_ns: u64) -> Vec<[u64; 3]> {
+        let mut seconds = Steps::default();
+        for of in queries {
+            seconds.add((of.query.at_ns + unix_ns) / SECOND_NS, of);
+        }
+        let share = share_of(queries[0].query.asker.key.net_cookie);
+        // Queries that still wait are missing too.
+        let own = (self.waiting.values().flatten())
+            .filter(|of| of.asker.key == queries[0].query.asker.key)
+            .filter(|of| of.is_at_server() == queries[0].query.is_at_server());
+        let decided_ns = own
+            .map(|of| of.at_ns)
+            .fold(queries[queries.len() - 1].query.at_ns, u64::min);
+        let gaps = self
+            .gaps
+            .iter()
+            .filter(|(of, _)| of.is_none_or(|of| of == share));
+        let is_whole = |[second, ..]: &[u64; 3]| {
+            let start = (second * SECOND_NS).saturating_sub(unix_ns);
+            let end = start + SECOND_NS;
+            start >= queries[0].query.at_ns
+                && end <= decided_ns
+                && gaps
+                    .clone()
+                    .all(|(_, gap)| gap.end <= start || gap.start >= end)
+        };
+        seconds.rows().filter(is_whole).collect()
+    }
+}
+
+fn in_flight(queries: &[&Counted]) -> Vec<[u64; 3]> {
+    let (mut steps, mut ends) = (Steps::default(), BinaryHeap::new());
+    for of in queries {
+        while ends
+            .peek()
+            .is_some_and(|Reverse(end)| *end <= of.query.at_ns)
+        {
+            ends.pop();
+        }
+        steps.add(ends.len() as u64, of);
+        if !is_failed(of) {
+            ends.push(Reverse(of.query.end_ns));
+        }
+    }
+    let mut rows: Vec<[u64; 3]> = steps.rows().collect();
+    // The lowest ones become one.
+    let lowest = rows.len().saturating_sub(MOST_STEPS);
+    let sum = |all: [u64; 3], of: [u64; 3]| [0, all[1] + of[1], all[2] + of[2]];
+    let sum = rows.drain(..lowest).reduce(sum);
+    sum.into_iter().chain(rows).collect()
+}
+
+/// The queries that worked and those that failed, by a number.
+#[derive(Default)]
+struct Steps(BTreeMap<u64, [u64; 2]>);
+
+impl Steps {
+    fn add(&mut self, step: u64, query: &Counted) {
+        self.0.entry(step).or_default()[usize::from(is_failed(query))] += 1;
+    }
+
+    fn rows(self) -> impl Iterator<Item = [u64; 3]> {
+        (self.0.into_iter()).map(|(step, [worked, failed])| [step, worked, failed])
+    }
+}

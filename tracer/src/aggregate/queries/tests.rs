@@ -1,0 +1,212 @@
+use tracer_common::{
+    AF_INET,
+    dns::{Sample, sample::ANSWER},
+};
+use tracer_model::{facts::QuerySample, flow::Side, owner::Owner};
+
+use super::*;
+
+const MS: u64 = 1_000_000;
+const CLIENT: u8 = 1;
+const SERVER: u8 = 2;
+const UPSTREAM: u8 = 3;
+
+/// The socket of one pod, and the last byte of the address at its other end.
+#[derive(Clone, Copy)]
+enum End {
+    Served,
+    Sent(u8),
+}
+
+struct Lab(Queries, u16);
+
+impl Lab {
+    fn new() -> Self {
+        let mut log = Queries::new(1000 * MS, 5000 * MS);
+        log.end_gaps(0);
+        Self(log, 0)
+    }
+
+    /// A query at this millisecond, and its answer after so many more.
+    fn ask(&mut self, end: End, name: &str, at: u64, answer: Option<(Outcome, u64)>) {
+        let host = |last: u8| Server {
+            address: [u32::from_ne_bytes([10, 0, 0, last]), 0, 0, 0],
+            port: 53,
+            family: AF_INET,
+        };
+        let (flags, client, server) = match end {
+            End::Served => (AT_SERVER, CLIENT, SERVER),
+            End::Sent(to) => (0, SERVER, to),
+        };
+        self.1 += 1;
+        let mut head = Sample {
+            ktime_ns: at * MS,
+            client: host(client),
+            server: host(server),
+            id: self.1,
+            flags,
+            ..Sample::default()
+        };
+        let label = |label: &str| [&[label.len() as u8], label.as_bytes()].concat();
+        let wire: Vec<u8> = name.split('.').flat_map(label).collect();
+        let question = Some((&wire[..], TYPE_A));
+        self.0.add(&Message { head, question });
+        if let Some((outcome, after)) = answer {
+            head.ktime_ns += after * MS;
+            (head.flags, head.outcome) = (flags | ANSWER, outcome as u8);
+            self.0.add(&Message {
+                head,
+                question: None,
+            });
+        }
+    }
+
+    fn sample(&mut self, side: Side) -> QuerySample {
+        self.0.expire(60_000 * MS, 0);
+        let mut all = (self.0.samples(0, |_, _| Some(Owner::new("a", "dns")))).into_iter();
+        all.find(|(of, _)| of.side == side).unwrap().0
+    }
+
+    /// The domain, the result, that of the forwarded query, and the count of each group.
+    fn groups(&mut self, side: Side) -> Vec<String> {
+        let groups = self.sample(side).groups.into_iter();
+        let mut all: Vec<String> = groups
+            .map(|of| {
+                format!(
+                    "{} {:?} {:?} {}",
+                    of.domain,
+                    of.result,
+                    of.forwarded.map(|of| of.result),
+                    of.count
+                )
+            })
+            .collect();
+        all.sort();
+        all
+    }
+}
+
+#[test]
+fn a_name_that_works_shows_only_what_it_shares_with_a_failing_one() {
+    let mut lab = Lab::new();
+    for name in ["secret.corp.example", "secret.other.example", "secret.test"] {
+        lab.ask(End::Sent(UPSTREAM), name, 0, Some((Outcome::NoError, 1)));
+    }
+    lab.ask(End::Sent(UPSTREAM), "db.corp.example", 0, None);
+    lab.ask(
+        End::Sent(UPSTREAM),
+        "secret.lab",
+        0,
+        Some((Outcome::NoData, 1)),
+    );
+    assert_eq!(
+        lab.groups(Side::Client),
+        [
+            " Answer None 1",
+            "corp.example Answer None 1",
+            "db.corp.example Silent None 1",
+            "example Answer None 1",
+            "lab Empty None 1"
+        ]
+    );
+}
+
+#[test]
+fn a_servers_failure_is_its_own_unless_its_query_or_its_cache_has_the_same() {
+    let mut lab = Lab::new();
+    let fails = Some((Outcome::ServFail, 20));
+    for name in ["own", "passed", "waited", "spoiled"] {
+        lab.ask(End::Served, name, 0, fails);
+    }
+    lab.ask(
+        End::Sent(UPSTREAM),
+        "passed",
+        1,
+        Some((Outcome::ServFail, 5)),
+    );
+    lab.ask(End::Sent(UPSTREAM), "waited", 1, None);
+    lab.ask(
+        End::Sent(UPSTREAM),
+        "spoiled",
+        1,
+        Some((Outcome::NoError, 5)),
+    );
+    lab.ask(End::Served, "passed", 900, fails);
+    // It is at its limit while the first query waits.
+    lab.ask(End::Served, "waited", 900, Some((Outcome::Refused, 0)));
+    assert_eq!(
+        lab.groups(Side::Server),
+        [
+            "own Servfail None 1",
+            "passed Servfail Some(Servfail) 2",
+            "spoiled Servfail Some(Answer) 1",
+            "waited Refused None 1",
+            "waited Servfail Some(Silent) 1"
+        ]
+    );
+}
+
+#[test]
+fn nxdomain_is_a_failure_only_if_the_same_question_got_an_address() {
+    let mut lab = Lab::new();
+    for name in ["db.corp", "db.corp.search"] {
+        lab.ask(End::Sent(UPSTREAM), name, 0, Some((Outcome::NxDomain, 1)));
+    }
+    lab.ask(
+        End::Sent(UPSTREAM + 1),
+        "db.corp",
+        500,
+        Some((Outcome::NoError, 1)),
+    );
+    assert_eq!(
+        lab.groups(Side::Client),
+        [
+            " Negative None 1",
+            "db.corp Answer None 1",
+            "db.corp Contradicted None 1"
+        ]
+    );
+}
+
+#[test]
+fn only_whole_seconds_count_and_lost_answers_are_no_silence() {
+    let mut lab = Lab::new();
+    for at in (0..6000).step_by(100) {
+        let outcome = if at % 1000 < 300 {
+            Outcome::Refused
+        } else {
+            Outcome::NoError
+        };
+        lab.ask(End::Served, "a", at, (at != 2500).then_some((outcome, 150)));
+        if at == 2500 {
+            lab.0.give_up(2600 * MS);
+            lab.0.end_gaps(3100 * MS);
+        }
+    }
+    let sample = lab.sample(Side::Server);
+    assert!(
+        sample
+            .groups
+            .iter()
+            .all(|of| of.result != QueryResult::Silent)
+    );
+    assert_eq!(sample.loads[0].seconds, [[0, 7, 3], [1, 7, 3], [4, 7, 3]]);
+    assert_eq!(sample.loads[0].in_flight.last().unwrap()[0], 1);
+}
+
+#[test]
+fn a_flood_of_names_stays_within_the_limits() {
+    let mut lab = Lab::new();
+    for n in 0..20_000_u64 {
+        let answer = (n % 4 != 0).then_some((Outcome::ServFail, 1));
+        lab.ask(
+            End::Sent(n as u8),
+            &format!("{n}.{}.example", n % 500),
+            n,
+            answer,
+        );
+    }
+    assert!(lab.0.waiting.len() <= MOST_WAITING);
+    let sample = lab.sample(Side::Client);
+    assert!(sample.groups.len() <= 96 && sample.failed() == MOST as u64);
+}
