@@ -401,7 +401,7 @@ fn findings_beside(
         }))
     };
     let mut snapshot = Scene::new().at(NOW).snapshot;
-    let figures = figures(&Vec::from_iter(seconds.clone().map(|of| (of, true))));
+    let figures = figures(&seconds.clone().map(|of| (of, true)).collect::<Vec<_>>());
     snapshot.total.episodes.clone_from(&figures.episodes);
     snapshot.pods.push(Pod {
         namespace: "shop".into(),
