@@ -15,6 +15,7 @@ mod kube_proxy;
 mod lab;
 mod layout;
 mod lifeline;
+mod lookups;
 mod machine;
 mod neighbours;
 mod network;

@@ -6,6 +6,7 @@
 //! packages are a hundred. Where it cannot be reached the distribution's packages do it all.
 
 pub mod cluster_programs;
+mod compiled;
 pub mod conda;
 pub mod cross;
 pub mod kubernetes;
@@ -15,6 +16,7 @@ mod llvm;
 pub mod mcp_sdk;
 mod packaged_std;
 pub mod real_programs;
+pub mod resolvers;
 pub mod root_folder;
 mod rustc;
 pub mod servers;

@@ -1,16 +1,12 @@
 //! The programs that the cluster's healthy scene runs: Debian's packages with all their libraries, and the compiled clients.
 
-use std::{
-    path::{Path, PathBuf},
-    process::Command,
-};
+use std::path::PathBuf;
 
 use anyhow::Result;
 
 use crate::{
-    apt, disk,
-    setup::{root_folder, unpacked},
-    sh,
+    apt,
+    setup::{compiled, root_folder},
 };
 
 /// Why [`ensure`] returns `None`.
@@ -36,7 +32,7 @@ const PACKAGES: &[&str] = &[
 pub const POSTGRES_USER: u32 = 999;
 
 /// What an installed system has in `/etc`. The container runtime mounts its own files on the empty ones.
-const SETTINGS: &[(&str, &str)] = &[
+pub(super) const SETTINGS: &[(&str, &str)] = &[
     (
         "etc/passwd",
         "root:x:0:0::/tmp:/bin/sh\npostgres:x:999:999::/tmp:/bin/sh\nnobody:x:65534:65534::/tmp:/bin/sh\n",
@@ -77,31 +73,6 @@ pub fn ensure() -> Result<Option<RealPrograms>> {
         return Ok(None);
     }
     let root = root_folder::ensure("real-programs", PACKAGES, SETTINGS)?;
-    // All clones share the cache, and their sources may differ.
-    let version = sh::sha256(format!("{COMPILE}{SOURCES:?}").as_bytes())?;
-    let clients = format!("usr/clients-{version:.12}");
-    let folder = root.join(&clients);
-    if !folder.exists() {
-        compile(&root, &folder)?;
-    }
-    let clients = format!("/{clients}");
+    let clients = compiled::ensure(&root, "clients", COMPILE, &SOURCES)?;
     Ok(Some(RealPrograms { root, clients }))
-}
-
-fn compile(root: &Path, folder: &Path) -> Result<()> {
-    let _lock = unpacked::lock()?;
-    // Another xtask may have compiled them meanwhile.
-    if folder.exists() {
-        return Ok(());
-    }
-    sh::step("compiling the clients of the cluster's healthy scene");
-    let build = root.join("build");
-    unpacked::fresh(&build)?;
-    for (name, source) in SOURCES {
-        disk::write(build.join(name), source)?;
-    }
-    let mut shell = Command::new("unshare");
-    shell.args(["--mount", "--net", "sh", "-ec", COMPILE]);
-    sh::quietly(shell.current_dir(root))?;
-    disk::rename(build, folder)
 }

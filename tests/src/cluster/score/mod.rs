@@ -27,7 +27,7 @@ use self::{
 use super::{
     lab::Cluster,
     layout::{Layout, Platform},
-    lifeline, neighbours, places,
+    lifeline, lookups, neighbours, places,
     programs::Programs,
 };
 use crate::{setup, sh, tests_lock};
@@ -72,6 +72,8 @@ pub struct Options {
 
 #[derive(Subcommand)]
 enum Grid {
+    /// Break DNS lookups in ways that a seed draws, and grade how tracer describes each fault
+    Lookups(lookups::Options),
     /// Lose packets at places that a seed draws, and grade where tracer locates each loss
     Places(places::Options),
     /// Break ARP, NDP and forwarding entries that a seed draws, and grade whether tracer names each
@@ -82,6 +84,9 @@ enum Grid {
 type Numbered = (usize, &'static Fault);
 
 pub fn run(options: &Options) -> Result<()> {
+    if let Some(Grid::Lookups(options)) = &options.grid {
+        return lookups::run(options);
+    }
     if let Some(Grid::Places(options)) = &options.grid {
         return places::run(options);
     }

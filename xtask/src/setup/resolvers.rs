@@ -1,0 +1,50 @@
+//! The programs of `cargo xtask score lookups`: dnsmasq, nginx, and a compiled client for each resolver library.
+
+use anyhow::{Context as _, Result};
+
+use super::{
+    compiled,
+    real_programs::{self, RealPrograms},
+    root_folder,
+};
+
+const PACKAGES: &[&str] = &[
+    "dash",
+    "dnsmasq-base",
+    "gcc",
+    "libc-ares-dev",
+    "libc6-dev",
+    "musl-tools",
+    "nginx",
+];
+
+/// The name and the content of one of the grid's files.
+macro_rules! source {
+    ($name:literal) => {
+        (
+            $name,
+            include_str!(concat!("../../../tests/src/cluster/lookups/files/", $name)),
+        )
+    };
+}
+
+pub struct Resolvers {
+    /// Has dnsmasq, nginx and the clients in C.
+    pub c: RealPrograms,
+    /// Has the clients in Go and Java. The healthy scene uses the same packages.
+    pub go_and_java: RealPrograms,
+}
+
+/// Downloads and compiles what is not in the cache. Needs root.
+pub fn ensure() -> Result<Resolvers> {
+    let build = |root: std::path::PathBuf, sources: &[(&str, &str)]| {
+        let clients = compiled::ensure(&root, "lookups", source!("compile.sh").1, sources)?;
+        anyhow::Ok(RealPrograms { root, clients })
+    };
+    let shared = real_programs::ensure()?.context(real_programs::UNAVAILABLE)?;
+    let own = root_folder::ensure("resolvers", PACKAGES, real_programs::SETTINGS)?;
+    Ok(Resolvers {
+        c: build(own, &[source!("client.c")])?,
+        go_and_java: build(shared.root, &[source!("client.go"), source!("Client.java")])?,
+    })
+}
