@@ -47,7 +47,7 @@ fn an_error_is_that_of_the_server_that_first_returns_it() {
                 "corp.test",
             ];
             case.expect_after(cart, &words, || ask(cart, dns));
-            let words = [DNS_ERROR, &own.name, "did not forward", "corp.test"];
+            let words = [DNS_ERROR, &own.name, "none of these", "corp.test"];
             case.expect_after(web, &words, || ask(web, own));
         },
     );

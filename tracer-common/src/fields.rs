@@ -35,6 +35,8 @@ macro_rules! kernel_fields {
                 OFF_NEIGH_TABLE_GC_WORK_FUNC, "neigh_table", "gc_work.work.func", [Neigh];
                 OFF_NEIGH_HASH_TABLE_SHIFT, "neigh_hash_table", "hash_shift", [Neigh];
                 OFF_NEIGH_HASH_TABLE_RANDOM, "neigh_hash_table", "hash_rnd", [];
+                OFF_NET_DEVICE_NEIGHBOURS, "net_device", "neighbours", [];
+                OFF_NEIGHBOUR_DEVICE_LIST, "neighbour", "dev_list", [];
                 OFF_NEIGHBOUR_STATE, "neighbour", "nud_state", [];
                 OFF_NEIGHBOUR_MAC, "neighbour", "ha", [];
                 OFF_NEIGHBOUR_DEV, "neighbour", "dev", [Neigh, Gc];

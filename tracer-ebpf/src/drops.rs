@@ -158,7 +158,7 @@ fn try_kfree_skb(ctx: &RawTracePointContext) -> Option<()> {
         }
         _ => (datagram.by_endpoint(skb)?, Found::Endpoint),
     };
-    note(&datagram, &mut key, found, &drop);
+    note(&datagram, &mut key, found, &drop, skb);
     Some(())
 }
 
@@ -174,7 +174,7 @@ fn receiver(ctx: &RawTracePointContext) -> u64 {
 
 /// Notes the drop in the lookup, if it still waits. Not inlined: it needs its own stack frame.
 #[inline(never)]
-fn note(datagram: &Datagram, key: &mut LookupKey, found: Found, drop: &Drop) -> u64 {
+fn note(datagram: &Datagram, key: &mut LookupKey, found: Found, drop: &Drop, skb: u64) -> u64 {
     let own = key.slot;
     let mut slot = 0;
     while slot < 2 {
@@ -197,7 +197,14 @@ fn note(datagram: &Datagram, key: &mut LookupKey, found: Found, drop: &Drop) -> 
                     Found::Endpoint => datagram.asks_as(lookup),
                 }
             {
-                if drop.detail == Detail::NoSocket as u8 && datagram.is_from_server(lookup) {
+                let lacks_socket = drop.detail == Detail::NoSocket as u8;
+                // Another host has the client's address, so this says nothing of the client's socket.
+                if lacks_socket
+                    && skb::device_net_cookie(skb).is_some_and(|of| of != lookup.key.net_cookie)
+                {
+                    return 0;
+                }
+                if lacks_socket && datagram.is_from_server(lookup) {
                     lookup.abandoned(now_ns);
                     // Of a client that gave up, it is the reason.
                     lookup.dropped(true, *drop);

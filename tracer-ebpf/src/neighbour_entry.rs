@@ -1,4 +1,4 @@
-//! Reads one neighbour entry of any network namespace. User space runs this program, because netlink shows a pod's entries only
+//! Reads one neighbour entry of a pod. User space runs this program, because netlink shows a pod's entries only
 //! to a process inside it, and `/proc` has none for IPv6.
 
 use core::ffi::c_void;
@@ -14,8 +14,10 @@ use crate::{
 
 /// `NETDEV_HASHENTRIES`.
 const DEVICE_BUCKETS: u32 = 256;
-/// Most devices or entries of one bucket that are looked at.
+/// Most devices of one bucket that are looked at.
 const CHAIN: u32 = 24;
+/// Most entries that are looked at. A pod on a bridge may have one for each other pod of its node.
+const ENTRIES: u32 = 256;
 
 /// The arguments are a file descriptor of the namespace and its inode number, the index of a device, 1 for IPv6, the two words
 /// of the address, and a shift. Returns 32 bits of the entry (see [`ENTRY_FOUND`]), or 0. It is declared without aya's macro,
@@ -47,9 +49,10 @@ fn device(net: u64, index: u32) -> Option<u64> {
     None
 }
 
-/// Finds it as `___neigh_lookup_noref` does (include/net/neighbour.h).
+/// The first entry of the bucket in which `___neigh_lookup_noref` looks (include/net/neighbour.h). The hash is that of kernels
+/// before 6.13; later ones have changed it.
 #[inline(always)]
-fn entry(device: u64, is_ipv6: bool, address: [u64; 2]) -> Option<u64> {
+fn bucket(device: u64, is_ipv6: bool, address: [u64; 2]) -> Option<u64> {
     let (of_family, parameters) = if is_ipv6 {
         (OFF_NET_DEVICE_IP6_PTR.load(), OFF_INET6_DEV_ND_PARMS.load())
     } else {
@@ -68,10 +71,23 @@ fn entry(device: u64, is_ipv6: bool, address: [u64; 2]) -> Option<u64> {
     let shift = read::<u32>(hashes, OFF_NEIGH_HASH_TABLE_SHIFT.load())?;
     let bucket = hash >> (32u32.wrapping_sub(shift) & 31);
     let buckets = read::<u64>(hashes, OFF_NEIGH_HASH_TABLE_BUCKETS.load())?;
-    let mut node = read::<u64>(buckets, bucket.wrapping_mul(8))?;
+    read(buckets, bucket.wrapping_mul(8))
+}
+
+#[inline(always)]
+fn entry(device: u64, is_ipv6: bool, address: [u64; 2]) -> Option<u64> {
+    // Since Linux 6.13, a device has a list of its entries for each family. Its nodes begin with the pointer to the next.
+    let lists = OFF_NET_DEVICE_NEIGHBOURS.load();
+    let (mut node, link, next) = if lists == ABSENT {
+        let first = bucket(device, is_ipv6, address)?;
+        (first, OFF_NEIGHBOUR_NODE.load(), OFF_NEIGHBOUR_NEXT.load())
+    } else {
+        let link = OFF_NEIGHBOUR_DEVICE_LIST.load();
+        (read(device, lists + 8 * is_ipv6 as u32)?, link, link)
+    };
     let mut i = 0;
-    while i < CHAIN && node != 0 {
-        let neighbour = node.wrapping_sub(OFF_NEIGHBOUR_NODE.load() as u64);
+    while i < ENTRIES && node != 0 {
+        let neighbour = node.wrapping_sub(link as u64);
         let key = OFF_NEIGHBOUR_PRIMARY_KEY.load();
         let key = if is_ipv6 {
             read::<[u64; 2]>(neighbour, key)?
@@ -86,7 +102,7 @@ fn entry(device: u64, is_ipv6: bool, address: [u64; 2]) -> Option<u64> {
             let state = read::<u8>(neighbour, OFF_NEIGHBOUR_STATE.load())?;
             return Some(ENTRY_FOUND | (state as u64) << 48 | mac);
         }
-        node = hide_from_verifier(read(neighbour, OFF_NEIGHBOUR_NEXT.load())?, device);
+        node = hide_from_verifier(read(neighbour, next)?, device);
         i += 1;
     }
     None

@@ -96,7 +96,7 @@ pub struct Interface {
 pub struct Forwarding {
     /// That bridge or tunnel.
     pub device: String,
-    /// The bridge's port.
+    /// The bridge's port. `None` if it has no entry, and does not flood the frames to their owner.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub port: Option<String>,
     /// True if a program has set it.

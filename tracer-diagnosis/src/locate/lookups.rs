@@ -136,7 +136,14 @@ impl<'a> Lookups<'a> {
                 Side::Server
             };
             let own = *self.samples.get(&(node, pod, side))?;
-            self.follow(own, called, class).map(Rc::new)
+            let mut followed = self.follow(own, called, class)?;
+            followed.called = called;
+            if let Some(clients) =
+                called.and_then(|to| self.passed_on_for(own, to, class, &followed))
+            {
+                followed.shared = vec![clients];
+            }
+            Some(Rc::new(followed))
         };
         let mut known = self.known.borrow_mut();
         symptom
@@ -154,6 +161,24 @@ impl<'a> Lookups<'a> {
                     .collect(),
             );
         }
+    }
+
+    /// The only clients to which the first server passes failures on. Its upstream server sees all of them as one.
+    fn passed_on_for(
+        &self,
+        client: Placed<'a>,
+        called: IpAddr,
+        class: Class,
+        followed: &Followed,
+    ) -> Option<Shared<'a>> {
+        if followed.forwarders.is_empty() || !followed.properties().all(Property::is_limit) {
+            return None;
+        }
+        let servers = self.servers(client, called).into_iter();
+        let rows: Vec<Row> = servers.flat_map(|of| Row::all(of, class)).collect();
+        // A limit may hit only the busy client, but not each of its queries.
+        let (group, _) = compare::by_client(&rows, &|address| self.name(address))?;
+        (followed.shared.is_empty() || group.fail_nearly_all()).then_some(group)
     }
 
     fn follow(
@@ -178,6 +203,21 @@ impl<'a> Lookups<'a> {
                 let rows = self.rows_of_askers(&askers, called?, class)?;
                 return self.compare(start.1, forwarders, &rows, class);
             };
+            // A truncated answer has sent the client to TCP, and the server cannot ask that way either.
+            let lacks_tcp =
+                |(place, of): &(usize, &QueryGroup)| of.over_tcp && cannot_connect(servers[*place]);
+            let truncates = |(_, of): &Placed| {
+                of.groups
+                    .iter()
+                    .any(|of| Class::passed_on(of) == Some(Class::Truncated))
+            };
+            if failing.iter().all(lacks_tcp)
+                && servers.iter().any(truncates)
+                && class != Class::Truncated
+            {
+                class = Class::Truncated;
+                continue;
+            }
             let all = sum(failing.iter().map(|(_, of)| of.count));
             let passed = failing.iter().filter_map(|(place, of)| {
                 Some((
@@ -341,6 +381,7 @@ impl<'a> Lookups<'a> {
         let names = ranked(failed().map(|of| (&*of.group.domain, of.group.count)));
         Some(Followed {
             client,
+            called: None,
             forwarders,
             origin,
             result,
@@ -457,6 +498,16 @@ fn failing<'a>(
     }
     found.sort_by_key(|(_, of)| Reverse(of.count));
     found
+}
+
+/// True if a server's connects to a DNS port fail.
+fn cannot_connect((node, server): Placed) -> bool {
+    let mut events = node.evidence.events.iter();
+    events.any(|of| {
+        of.pod == server.pod
+            && of.result.is_some()
+            && of.destination.is_some_and(|to| to.port() == DNS_PORT)
+    })
 }
 
 /// What a server passes on is not its own.

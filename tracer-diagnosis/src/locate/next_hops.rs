@@ -4,7 +4,7 @@ use std::collections::{BTreeSet, HashMap};
 use std::net::IpAddr;
 use std::rc::Rc;
 
-use tracer_common::tcp::Outcome;
+use tracer_common::{dns, tcp::Outcome};
 use tracer_model::{
     event::DropReason,
     neighbours::{EntryState, Interface, NextHop},
@@ -15,7 +15,7 @@ use crate::evidence::Failure;
 use crate::evidence::{cluster::Node, trace::Stop};
 use crate::symptoms::bad_hop::{BadHop, Filter, HopFault, HopOwner};
 use crate::symptoms::{Symptom, What};
-use crate::thresholds::{FACTS_REREAD, MOST_CANDIDATES, PATTERN};
+use crate::thresholds::{CLIENTS_STOPPED, FACTS_REREAD, MOST_CANDIDATES, PATTERN};
 use crate::words::parse_time;
 
 /// An entry, and its node.
@@ -44,6 +44,12 @@ fn tail(address: IpAddr) -> u32 {
         IpAddr::V6(of) => of.to_bits() as u32,
     };
     bits & 0xff_ffff
+}
+
+/// Another host that has the address does that.
+fn is_refused(symptom: &Symptom) -> bool {
+    symptom.connect_result() == Some(Outcome::Refused)
+        || symptom.lookup_cause() == Some(dns::Cause::PortUnreachable)
 }
 
 fn is_link_local(address: IpAddr) -> bool {
@@ -111,7 +117,7 @@ impl<'a> NextHops<'a> {
         let may_be_astray = symptom.is_cut_off()
             || symptom.is_slow()
             || symptom.what == What::Packets
-            || symptom.connect_result() == Some(Outcome::Refused);
+            || is_refused(symptom);
         let Some(node) = self
             .nodes
             .get(node)
@@ -202,19 +208,24 @@ impl<'a> NextHops<'a> {
                 } else {
                     read - last
                 };
-                let is_same = |((other, of), _): &&mut (Placed, f64)| {
-                    other.name == node.name
-                        && (&of.pod, &of.device, of.address)
-                            == (&entry.pod, &entry.device, entry.address)
-                };
-                match found.iter_mut().find(is_same) {
-                    Some(known) if distance < known.1 => *known = ((*node, entry), distance),
-                    Some(_) => {}
-                    None => found.push(((*node, entry), distance)),
-                }
+                found.push(((*node, entry), distance));
             }
         }
-        found.into_iter().map(|(placed, _)| placed).collect()
+        // An entry that keeps changing has been read with each of its MAC addresses.
+        let key = |(node, of): Placed<'a>| (node.name, &of.pod, &of.device, of.address);
+        let is_nearest = |(placed, distance): &&(Placed<'a>, f64)| {
+            let mut others = found.iter().filter(|(of, _)| key(*of) == key(*placed));
+            others.all(|((_, other), nearer)| {
+                let has_other_mac =
+                    other.mac.is_some() && placed.1.mac.is_some() && other.mac != placed.1.mac;
+                *distance <= nearer + if has_other_mac { CLIENTS_STOPPED } else { 0.0 }
+            })
+        };
+        found
+            .iter()
+            .filter(is_nearest)
+            .map(|(placed, _)| *placed)
+            .collect()
     }
 
     /// The entries that lack their answer because this packet of ARP or ICMPv6 was dropped.
@@ -253,7 +264,7 @@ impl<'a> NextHops<'a> {
             fault,
             is_confirmed,
         };
-        let is_refused = symptom.connect_result() == Some(Outcome::Refused);
+        let is_refused = is_refused(symptom);
         let Some(mac) = entry.mac.as_deref() else {
             let fault = self
                 .filter((node, entry))
@@ -267,11 +278,14 @@ impl<'a> NextHops<'a> {
                 .and_then(|of| of.drop_reason.as_ref());
             return (!is_refused && other_drop.is_none_or(lacks_it)).then(|| bad(fault, true));
         };
-        let (owner_node, interface) = match &entry.owner {
-            Some(owner) => (node, owner),
-            None => {
-                (*self.interfaces.get(&entry.address)?).filter(|_| !is_link_local(entry.address))?
-            }
+        let remote =
+            || (*self.interfaces.get(&entry.address)?).filter(|_| !is_link_local(entry.address));
+        let Some((owner_node, interface)) =
+            entry.owner.as_ref().map(|of| (node, of)).or_else(remote)
+        else {
+            let lacks_end = entry.in_tunnel && entry.forwarding.as_ref()?.next_node.is_none();
+            let is_dropped = symptom.is_dropped(&DropReason::NoTxTarget);
+            return (lacks_end && is_dropped).then(|| bad(HopFault::Forwarding(None), true));
         };
         let owner = HopOwner {
             node: owner_node.name,
@@ -292,7 +306,7 @@ impl<'a> NextHops<'a> {
                 }
                 (None, None) => true,
             };
-            is_wrong.then_some(HopFault::Forwarding(owner))?
+            is_wrong.then_some(HopFault::Forwarding(Some(owner)))?
         } else if entry.owner.is_none()
             && (entry.is_routers
                 || self

@@ -353,15 +353,17 @@ fn dns_servers(node: Node, Seen { symptom, .. }: Seen) -> Vec<Lead> {
                 .as_ref()
                 .is_none_or(|of| of.relation == Relation::Nothing)
     };
-    let called = match symptom.missing_name {
-        Some(name) => Some(name).filter(is_forwarded).and_then(|of| of.server),
-        None => symptom.called.filter(|_| symptom.followed.is_some()),
+    let called = match (symptom.followed.as_deref(), symptom.missing_name) {
+        (Some(followed), _) => followed.called,
+        (None, name) => name
+            .filter(is_forwarded)
+            .and_then(|of| Some(of.server?.ip())),
     };
     let service = symptom.peer().and_then(|of| of.service.clone());
     if let Some(service) = service.filter(|_| called.is_some()) {
         return vec![Lead::Service(service)];
     }
     let answering = node.evidence.facts().names.answering.iter();
-    let backends = answering.filter(|of| Some(of.server) == called);
+    let backends = answering.filter(|of| Some(of.server.ip().to_canonical()) == called);
     backends.map(|of| Lead::Address(of.backend.ip())).collect()
 }

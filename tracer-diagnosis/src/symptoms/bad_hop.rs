@@ -36,8 +36,9 @@ pub enum HopFault<'a> {
     WrongMac(HopOwner<'a>),
     /// Another host on the link answers for the address. It is behind this port of a bridge, if that is known.
     Contested(HopOwner<'a>, Option<&'a str>),
-    /// A bridge or a tunnel sends frames for the owner's MAC address elsewhere, or nowhere.
-    Forwarding(HopOwner<'a>),
+    /// A bridge or a tunnel sends frames for the owner's MAC address elsewhere, or nowhere. The owner's node may not
+    /// have been asked.
+    Forwarding(Option<HopOwner<'a>>),
 }
 
 /// The device that should get the packets.

@@ -5,11 +5,15 @@ use std::net::IpAddr;
 
 use tracer_model::facts::{QueryResult, QuerySample};
 
+use crate::thresholds::{NEARLY_ALL, ratio};
+
 /// A failing lookup, followed to the server that first fails it.
 #[derive(Clone, Debug)]
 pub struct Followed<'a> {
     /// The sample of the pod that asks.
     pub client: &'a QuerySample,
+    /// The address that it asks. `None` if it is the server.
+    pub called: Option<IpAddr>,
     /// `NS/NAME` of the DNS servers that pass the failure on, the nearest first.
     pub forwarders: Vec<&'a str>,
     /// Who fails it.
@@ -62,6 +66,13 @@ pub struct Shared<'a> {
     pub outside: [u64; 2],
 }
 
+impl Shared<'_> {
+    /// True if hardly any of its queries works.
+    pub fn fail_nearly_all(&self) -> bool {
+        ratio(self.inside[0], self.inside[1]) >= NEARLY_ALL
+    }
+}
+
 /// A property of queries.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Property<'a> {
@@ -90,6 +101,11 @@ pub enum Property<'a> {
 }
 
 impl Property<'_> {
+    /// True for a ceiling.
+    pub const fn is_limit(&self) -> bool {
+        matches!(self, Self::Rate(_) | Self::InFlight(_))
+    }
+
     /// True if only a DNS server or a proxy can tell such queries from others.
     pub const fn is_in_question(&self) -> bool {
         matches!(
@@ -126,6 +142,18 @@ pub fn is_reverse(name: &str) -> bool {
 }
 
 impl<'a> Followed<'a> {
+    /// True if the same questions work at another server, for another client or with less load.
+    pub fn is_uneven(&self) -> bool {
+        use Property::{Clients, InFlight, Rate, Replica, Server};
+        let mut all = self.properties();
+        all.any(|of| {
+            matches!(
+                of,
+                Clients(_) | Replica(_) | Server(_) | Rate(_) | InFlight(_)
+            )
+        })
+    }
+
     /// The properties of its groups.
     pub fn properties(&self) -> impl Iterator<Item = &Property<'a>> + Clone {
         self.shared.iter().map(|of| &of.property)

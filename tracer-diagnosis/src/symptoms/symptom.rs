@@ -410,6 +410,12 @@ impl<'a> Symptom<'a> {
         times.is_some_and(|(seen, last)| seconds_between(seen, last) < FACTS_REREAD)
     }
 
+    /// True if a trace has seen this node drop the calls' packets for this reason.
+    pub fn is_dropped_in_trace(&self, node: &str, reason: &DropReason) -> bool {
+        let last = self.loss().map(|of| of.place.last());
+        last.is_some_and(|of| of.node() == node && of.at.drop_reason.as_ref() == Some(reason))
+    }
+
     /// True if the calls went through a Service.
     pub fn is_through_service(&self, evidence: &Evidence) -> bool {
         let called = self.called.filter(|_| !self.is_server_end);

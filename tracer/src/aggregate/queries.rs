@@ -11,7 +11,7 @@ use std::{collections::VecDeque, hash::BuildHasher as _, net::IpAddr, ops::Range
 
 use foldhash::{HashMap, fast::RandomState};
 use tracer_common::dns::{
-    Key, Outcome, Server, TYPE_A,
+    Key, Outcome, SHARES, Server, TYPE_A,
     sample::{AT_SERVER, LAST, MORE, OVER_TCP, TRUNCATED},
     share_of,
 };
@@ -26,6 +26,8 @@ const MOST: usize = 12_288;
 const MOST_WAITING: usize = 4096;
 /// Most copies of one query that wait.
 const MOST_COPIES: usize = 8;
+/// An answer may come so much later than usual without a fault. Nanoseconds.
+const JITTER_NS: u64 = 100_000_000;
 /// Most holes in the sample that are kept.
 const MOST_GAPS: usize = 256;
 /// So many of a name's last labels can form a domain.
@@ -75,6 +77,8 @@ pub struct Queries {
     timeout_ns: u64,
     hasher: RandomState,
     waiting: HashMap<Exchange, Vec<Query>>,
+    /// For each share, the time that the last answers took, if their queries were sent only once.
+    usual_ns: Vec<u64>,
     /// In the order in which they were decided.
     ended: VecDeque<Query>,
     /// Whether a question of those has got records, and whether it has got NXDOMAIN.
@@ -97,6 +101,7 @@ impl Queries {
             timeout_ns,
             hasher: RandomState::default(),
             waiting: HashMap::default(),
+            usual_ns: vec![0; SHARES as usize],
             ended: VecDeque::new(),
             answers: HashMap::default(),
             gaps: VecDeque::from([(None, 0..u64::MAX)]),
@@ -161,15 +166,37 @@ impl Queries {
         self.hasher.hash_one(name) as u32
     }
 
-    /// It belongs to the last copy, because a client repeats a query that was lost. NAT may have changed the peer.
+    /// The copy of a query that an answer belongs to. NAT may have changed the peer.
+    fn answered(&mut self, exchange: Exchange, peer: IpAddr, at_ns: u64) -> Option<Query> {
+        let mut copies = self.waiting.remove(&exchange)?;
+        let place = copies.iter().rposition(|of| of.peer == peer);
+        let last = copies.remove(place.unwrap_or(copies.len() - 1));
+        let took_ns = at_ns.saturating_sub(last.at_ns);
+        let usual_ns = &mut self.usual_ns[share_of(exchange.0) as usize];
+        let query = match copies.iter().position(|of| of.peer == last.peer) {
+            // The first copy was not lost, and the client has only repeated it while it waited.
+            Some(first) if took_ns > JITTER_NS + 2 * *usual_ns => {
+                let first = copies.remove(first);
+                copies.retain(|of| of.peer != last.peer);
+                first
+            }
+            Some(_) => last,
+            None => {
+                if took_ns < self.slow_ns {
+                    *usual_ns = usual_ns.midpoint(took_ns);
+                }
+                last
+            }
+        };
+        if !copies.is_empty() {
+            self.waiting.insert(exchange, copies);
+        }
+        Some(query)
+    }
+
     fn answer(&mut self, exchange: Exchange, peer: IpAddr, message: &Message) {
         let head = &message.head;
-        if let Some(copies) = self.waiting.get_mut(&exchange) {
-            let place = copies.iter().rposition(|of| of.peer == peer);
-            let query = copies.remove(place.unwrap_or(copies.len() - 1));
-            if copies.is_empty() {
-                self.waiting.remove(&exchange);
-            }
+        if let Some(query) = self.answered(exchange, peer, head.ktime_ns) {
             let is_slow = head.ktime_ns >= query.at_ns + self.slow_ns;
             let outcome = Outcome::ALL.get(usize::from(head.outcome)).copied();
             let result = match outcome {

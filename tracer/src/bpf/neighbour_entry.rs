@@ -1,4 +1,4 @@
-//! One neighbour entry of any network namespace, read by an eBPF program (`tracer-ebpf/src/neighbour_entry.rs`).
+//! One neighbour entry of a pod, read by an eBPF program (`tracer-ebpf/src/neighbour_entry.rs`).
 
 use std::{
     fs::File,
@@ -18,7 +18,7 @@ use crate::sys;
 /// The program's name.
 pub(super) const NAME: &str = "neighbour_entry";
 /// What is lost without it.
-pub(super) const LOST: &str = "the neighbour entries of failing calls are not checked";
+pub(super) const LOST: &str = "the neighbour entries inside pods are not checked";
 
 /// It has no state, so all threads share it like a system call.
 static PROGRAM: OnceLock<OwnedFd> = OnceLock::new();

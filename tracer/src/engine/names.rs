@@ -248,7 +248,7 @@ impl Worker {
                         self.sampler.note_failure(now_ns());
                     }
                     // A name without a dot is not forwarded.
-                    if miss.name.count() > 1 {
+                    if miss.name.count() > 1 || miss.answer != NoAddress::Nxdomain {
                         self.servers.note_miss(miss.server, now_ns());
                     }
                     let owner = self.clients.owner(key);

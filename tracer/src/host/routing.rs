@@ -31,6 +31,7 @@ const IFLA_VXLAN_PORT: u16 = 15;
 const IFLA_VXLAN_GROUP6: u16 = 16;
 const IFLA_GENEVE_PORT: u16 = 5;
 const IFLA_BRPORT_MODE: u16 = 4;
+const IFLA_BRPORT_UNICAST_FLOOD: u16 = 9;
 /// Kinds of devices that wrap packets for other nodes.
 const TUNNELS: [&str; 7] = [
     "vxlan",
@@ -262,6 +263,8 @@ pub struct Device {
     pub mac: Option<[u8; 6]>,
     /// Of a bridge's port: true if packets may leave where they came in.
     pub hairpin: Option<bool>,
+    /// True for a bridge's port that gets no frames for unknown MAC addresses.
+    pub needs_entry: bool,
     /// The index of the bridge, switch or other device that it belongs to.
     pub master: Option<u32>,
     /// True for one of a netkit pair.
@@ -319,6 +322,7 @@ impl Device {
             hairpin: port
                 .and_then(|port| bytes(port, IFLA_BRPORT_MODE))
                 .map(|[mode]| mode != 0),
+            needs_entry: port.and_then(|port| bytes(port, IFLA_BRPORT_UNICAST_FLOOD)) == Some([0]),
             master: bytes(attributes, libc::IFLA_MASTER).map(u32::from_ne_bytes),
             is_netkit: text(info, libc::IFLA_INFO_KIND).is_some_and(|kind| kind == "netkit"),
             has_native_xdp: value(attributes, libc::IFLA_XDP)
@@ -398,10 +402,7 @@ pub fn bridge_port(bridge: u32, mac: [u8; 6]) -> Option<(u32, bool)> {
     header[0] = libc::AF_BRIDGE as u8;
     let read = |header: &[u8], _: &[u8]| {
         let state = u16::from_ne_bytes(*header.get(8..)?.first_chunk()?);
-        Some((
-            word(header, 4)?,
-            state & (libc::NUD_NOARP | libc::NUD_PERMANENT) != 0,
-        ))
+        Some((word(header, 4)?, is_static(state)))
     };
     question(libc::RTM_GETNEIGH, header, asked)
         .first(read)
@@ -422,31 +423,52 @@ pub fn namespace_id(namespace: BorrowedFd) -> Option<u32> {
     question(RTM_GETNSID, vec![0; 4], asked).first(read).ok()?
 }
 
+/// The state (`NUD_…`) of the entry that a device has for `key`, and the attribute that is `wanted`.
+fn ask_neighbour(
+    (family, flags): (u8, u8),
+    device: u32,
+    key: DefaultNla,
+    wanted: u16,
+) -> Option<(u16, Vec<u8>)> {
+    // `struct ndmsg`
+    let mut header = vec![family, 0, 0, 0];
+    header.extend(device.to_ne_bytes());
+    header.extend([0, 0, flags, 0]);
+    let read = |header: &[u8], attributes: &[u8]| {
+        let state = u16::from_ne_bytes(*header.get(8..)?.first_chunk()?);
+        Some((
+            state,
+            value(attributes, wanted).unwrap_or_default().to_vec(),
+        ))
+    };
+    question(libc::RTM_GETNEIGH, header, vec![key])
+        .first(read)
+        .ok()?
+}
+
+/// The state (`NUD_…`) of a neighbour entry, and its MAC address. That is zero if it has none.
+pub fn neighbour(device: u32, address: IpAddr) -> Option<(u16, [u8; 6])> {
+    let key = DefaultNla::new(libc::NDA_DST, octets(address));
+    let (state, mac) = ask_neighbour((family(address), 0), device, key, libc::NDA_LLADDR)?;
+    Some((state, mac.try_into().unwrap_or_default()))
+}
+
+/// The host to which a VXLAN device sends frames with this MAC address, and whether a program has set that.
+pub fn tunnel_entry(device: u32, mac: [u8; 6]) -> Option<(IpAddr, bool)> {
+    let key = DefaultNla::new(libc::NDA_LLADDR, mac.to_vec());
+    let table = (libc::AF_BRIDGE as u8, libc::NTF_SELF);
+    let (state, end) = ask_neighbour(table, device, key, libc::NDA_DST)?;
+    Some((netlink::address(&end)?, is_static(state)))
+}
+
+const fn is_static(state: u16) -> bool {
+    state & (libc::NUD_NOARP | libc::NUD_PERMANENT) != 0
+}
+
 /// The host to which a VXLAN device sends what is meant for this gateway.
 pub fn tunnel_end(device: u32, gateway: IpAddr) -> Option<IpAddr> {
-    let ask = |family: u8, flags: u8, asked: DefaultNla, wanted: u16| {
-        // `struct ndmsg`
-        let mut header = vec![family, 0, 0, 0];
-        header.extend(device.to_ne_bytes());
-        header.extend([0, 0, flags, 0]);
-        let read = |_: &[u8], attributes: &[u8]| value(attributes, wanted).map(<[u8]>::to_vec);
-        question(libc::RTM_GETNEIGH, header, vec![asked])
-            .first(read)
-            .ok()?
-    };
-    let mac = ask(
-        family(gateway),
-        0,
-        DefaultNla::new(libc::NDA_DST, octets(gateway)),
-        libc::NDA_LLADDR,
-    )?;
-    let mac = DefaultNla::new(libc::NDA_LLADDR, mac);
-    netlink::address(&ask(
-        libc::AF_BRIDGE as u8,
-        libc::NTF_SELF,
-        mac,
-        libc::NDA_DST,
-    )?)
+    let (_, mac) = neighbour(device, gateway).filter(|(_, mac)| *mac != [0; 6])?;
+    Some(tunnel_entry(device, mac)?.0)
 }
 
 /// The mode of the reverse path filter of a device, or of `all`: 0 is off, 1 strict and 2 loose.

@@ -43,7 +43,7 @@ impl<'a> Followed<'a> {
     }
 
     fn has_limit(&self) -> bool {
-        self.has(|of| matches!(of, Property::Rate(_) | Property::InFlight(_)))
+        self.has(Property::is_limit)
     }
 }
 

@@ -149,7 +149,7 @@ fn of_fact<'a>(
     let pause = lasted / fact.total.saturating_sub(1).max(1) as f64;
     let is_shown = !fact.qname.is_empty() && fact.qname != REDACTED;
     let symptom = Symptom {
-        missing_name: is_shown.then_some(fact),
+        missing_name: Some(fact),
         failed: fact.failed,
         is_sampled: fact.is_incomplete,
         period: Some(Period {
@@ -159,13 +159,16 @@ fn of_fact<'a>(
         }),
         ..Symptom::new(What::Unresolved, Rule::NameUnresolved, Some(&fact.pod))
     };
-    let symptom = locate(symptom);
+    let symptom = Symptom {
+        missing_name: is_shown.then_some(fact),
+        ..locate(symptom)
+    };
     // The samples have the pod's other names too. A Service says more about its own.
     let is_sampled = symptom.followed.as_ref().is_some_and(|of| {
         of.example.is_empty()
             || of.example.contains(&fact.qname)
             || is_in_zone(&fact.qname, of.example)
-            || of.result == QueryResult::Empty
+            || matches!(of.result, QueryResult::Empty | QueryResult::Truncated)
     });
     let symptom = if is_sampled {
         symptom
@@ -176,9 +179,18 @@ fn of_fact<'a>(
             ..symptom
         }
     };
-    if matches!(reason, Reason::NotFound | Reason::Sometimes)
-        && relation.is_none_or(|of| of == Relation::Nothing)
-        && let Some(better) = super::origin::of_missing_name(&symptom, blame)
+    // A name that others get is not an optional one.
+    let is_uneven = symptom.followed.as_ref().is_some_and(|of| of.is_uneven());
+    let of_origin = if is_uneven && counters.age(first) >= patience {
+        Blame::Elsewhere
+    } else {
+        blame
+    };
+    if matches!(
+        reason,
+        Reason::NotFound | Reason::Sometimes | Reason::ManyNames
+    ) && relation.is_none_or(|of| of == Relation::Nothing)
+        && let Some(better) = super::origin::of_missing_name(&symptom, of_origin)
     {
         return Some((symptom, better));
     }

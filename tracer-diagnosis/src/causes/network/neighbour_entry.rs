@@ -8,6 +8,7 @@ use crate::causes::explanation::PORT_CLOSED;
 use crate::causes::node::firewall;
 use crate::causes::prelude::*;
 use crate::evidence::drop_reasons::{ENTRY_MISSING, WRONG_MAC};
+use crate::evidence::trace::Stop;
 use crate::symptoms::bad_hop::{BadHop, Filter, HopFault, HopOwner};
 use crate::words::argument;
 
@@ -22,6 +23,10 @@ fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanat
     let bad = symptom.bad_hop.clone()?;
     let entry = bad.entry;
     let (id, object, node) = match bad.fault {
+        // A node reports no drop of a reply that waits for its entry.
+        HopFault::Unanswered if ends_at(symptom, &bad) => {
+            (next_hop::ID, Object::Host(entry.address), bad.node)
+        }
         HopFault::Unanswered => return None,
         HopFault::Filtered(filter) => (
             FILTERED,
@@ -33,7 +38,7 @@ fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanat
         }
         HopFault::WrongMac(_) => (WRONG_MAC, Object::Host(entry.address), bad.node),
         HopFault::Contested(..) => (duplicate_address::ID, Object::Host(entry.address), bad.node),
-        HopFault::Forwarding(_) if is_missing(entry) => {
+        HopFault::Forwarding(_) if is_missing(entry) && entry.in_tunnel => {
             (ENTRY_MISSING, Object::Name(&entry.device), bad.node)
         }
         HopFault::Forwarding(_) => (FORWARDING, Object::Host(entry.address), bad.node),
@@ -41,7 +46,7 @@ fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanat
     let is_here = node == evidence.counters.snapshot.node;
     let blame = match (is_here, &entry.pod) {
         _ if symptom.what == What::Packets => blame_of_drop(symptom),
-        (true, None) if id != duplicate_address::ID => Blame::Node,
+        (true, None) if ![duplicate_address::ID, next_hop::ID].contains(&id) => Blame::Node,
         (true, _) => Blame::Involved,
         (false, _) => Blame::Elsewhere,
     };
@@ -62,6 +67,17 @@ fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanat
             .misdirecting()
             .builds_on(&[next_hop::ID, rejected::ID, PORT_CLOSED]),
     )
+}
+
+/// True if only a trace shows that the packets end at the entry's device.
+fn ends_at(symptom: &Symptom, bad: &BadHop) -> bool {
+    let last = symptom.loss().map(|of| of.place.last());
+    let is_there = |last: &Stop| {
+        last.node() == bad.node
+            && last.at.pod == bad.entry.pod
+            && last.at.device == bad.entry.device
+    };
+    !symptom.is_dropped(&DropReason::NeighFailed) && last.is_some_and(|last| is_there(&last))
 }
 
 fn is_missing(entry: &NextHop) -> bool {
@@ -151,7 +167,17 @@ fn describe(case: &Case, bad: &BadHop) -> Description {
                 ..Description::default()
             }
         }
-        HopFault::Unanswered => Description::default(),
+        HopFault::Unanswered => Description {
+            headline: format!(
+                "{who} {} no answer to {protocol} for {address}",
+                case.tense("gets", "got")
+            ),
+            why: format!(
+                "its neighbour entry on {device} {has} no MAC address, so the packets were not sent"
+            ),
+            unknown: Some("whether that host is gone or cut off".into()),
+            ..Description::default()
+        },
     };
     if description.commands.is_empty() {
         description.commands = show(case, bad);
@@ -164,21 +190,31 @@ fn describe(case: &Case, bad: &BadHop) -> Description {
     description
 }
 
-fn forwarding(case: &Case, bad: &BadHop, HopOwner { node, interface }: HopOwner) -> Description {
-    let (entry, owner) = (bad.entry, holder(interface.pod.as_deref(), node));
+fn forwarding(case: &Case, bad: &BadHop, owner: Option<HopOwner>) -> Description {
+    let own_port = owner
+        .and_then(|of| of.interface.port.as_deref())
+        .unwrap_or_default();
+    let owner = owner.map(|of| holder(of.interface.pod.as_deref(), of.node));
+    let (entry, owner) = (bad.entry, owner.unwrap_or_else(|| "another node".into()));
     let table = entry.forwarding.clone().unwrap_or_default();
-    let (device, mac, sends) = (&table.device, &interface.mac, case.tense("sends", "sent"));
-    let kind = if table.is_static { "static " } else { "" };
+    let mac = entry.mac.as_deref().unwrap_or_default();
+    let (device, sends) = (&table.device, case.tense("sends", "sent"));
+    let kind = if table.is_static { "a static" } else { "an" };
     let why = match (&table.port, table.next_node) {
         (Some(port), _) => format!(
-            "a {kind}entry in its forwarding table {sends} frames for {mac} ({}) to the port {port}, but {owner} {is} behind {}",
+            "{kind} entry in its forwarding table {sends} frames for {mac} ({}) to the port {port}, but {owner} {is} behind {own_port}",
             entry.address,
-            interface.port.as_deref().unwrap_or_default(),
             is = case.tense("is", "was")
         ),
         (None, Some(end)) => format!(
-            "the entry in its forwarding table {sends} frames for {mac} ({}) to {end}, which is no address of {owner}",
+            "{kind} entry in its forwarding table {sends} frames for {mac} ({}) to {end}, which is no address of {owner}",
             entry.address
+        ),
+        (None, None) if !entry.in_tunnel => format!(
+            "its forwarding table {} the MAC address {mac} ({}), and it {} no frames to the port {own_port}",
+            case.tense("lacks", "lacked"),
+            entry.address,
+            case.tense("floods", "flooded")
         ),
         (None, None) => format!(
             "its forwarding table {} the MAC address {mac} of {owner} ({})",
@@ -189,7 +225,8 @@ fn forwarding(case: &Case, bad: &BadHop, HopOwner { node, interface }: HopOwner)
     Description {
         headline: if is_missing(entry) {
             format!(
-                "the tunnel {device} on node {} {} no entry for {owner}",
+                "the {} {device} on node {} {} no entry for {owner}",
+                if entry.in_tunnel { "tunnel" } else { "bridge" },
                 bad.node,
                 case.tense("has", "had")
             )

@@ -30,13 +30,18 @@ fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanat
             .active(None, FailureKind::TableFull(family))
             .is_some()
     };
+    // The refusal of a reply belongs to no call of its client.
+    let is_refused_in_trace = Family::ALL.into_iter().any(is_full)
+        && symptom.is_dropped_in_trace(&counters.snapshot.node, &DropReason::NeighCreatefail);
     let family = match symptom.counted() {
         Some(FailureKind::TableFull(family)) => family,
         Some(FailureKind::Recreated(family)) if is_full(family) => family,
         Some(FailureKind::Recreated(family)) => {
             return Some(explanation(THRASHES, family, Blame::Table, thrashes));
         }
-        _ if symptom.is_dropped(&DropReason::NeighCreatefail) => family_of(counters, symptom),
+        _ if symptom.is_dropped(&DropReason::NeighCreatefail) || is_refused_in_trace => {
+            family_of(counters, symptom)
+        }
         _ => return None,
     };
     Some(explanation(FULL, family, Blame::Table, full).with_rule(Rule::TableFull))

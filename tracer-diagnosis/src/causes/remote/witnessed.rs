@@ -46,6 +46,10 @@ pub(super) fn explain<'a>(flow: &Flow<'a>, sighting: Sighting<'a>) -> Option<Exp
         );
         description
     };
+    let is_traced = flow
+        .seen
+        .symptom
+        .is_dropped_in_trace(witness.node.name, &DropReason::NeighCreatefail);
     let explanation = Explanation {
         hop,
         cause_node: Some(witness.node.name),
@@ -56,7 +60,7 @@ pub(super) fn explain<'a>(flow: &Flow<'a>, sighting: Sighting<'a>) -> Option<Exp
         rivals: Vec::new(),
         ..theirs.described(describe)
     };
-    let explanation = explanation.inferred_if(fit == Fit::Node);
+    let explanation = explanation.inferred_if(fit == Fit::Node && !is_traced);
     Some(if matches!(own.id, TARGET_PORT | WRONG_POD) {
         of_service(own, sighting, explanation)
     } else {

@@ -52,6 +52,7 @@ fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanat
         return None;
     }
     let is_udp = symptom.lookup_cause().is_some()
+        || symptom.is_dropped(&DropReason::SocketRcvbuff)
         || matches!(
             symptom.rule,
             Rule::ServerDoesNotAnswer | Rule::ReceiveBufferFull
@@ -92,8 +93,9 @@ fn describe(
         None => (
             format!("the process of {pod} {is} stopped"),
             format!(
-                "a signal or a debugger {has} stopped \"{comm}\" (PID {pid}){waiting}",
-                has = case.tense("has", "had")
+                "a signal or a debugger {has} stopped \"{comm}\" (PID {pid}), so it {does} not answer{waiting}",
+                has = case.tense("has", "had"),
+                does = case.tense("does", "did")
             ),
             // By the time of an undo, another process may have the ID.
             Command::change(

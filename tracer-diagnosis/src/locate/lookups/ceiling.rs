@@ -46,9 +46,11 @@ pub(super) fn find<'a>(rows: &[Row<'a>]) -> Option<Shared<'a>> {
         .into_values()
         .filter(|(loads, _)| *loads == sharing.clone().count());
     let together: Vec<Step> = together.map(|(_, step)| step).collect();
-    in_flight(&worst.in_flight)
-        .or_else(|| rate(&worst.seconds))
-        .or_else(|| rate(&together))
+    let rates = [rate(&worst.seconds), rate(&together)]
+        .into_iter()
+        .flatten();
+    let best = || Some(rates.min_by(|one, other| one.0.total_cmp(&other.0))?.1);
+    in_flight(&worst.in_flight).or_else(best)
 }
 
 fn tally<'s>(steps: impl Iterator<Item = &'s Step> + Clone) -> Tally {
@@ -83,31 +85,39 @@ fn in_flight<'a>(steps: &[Step]) -> Option<Shared<'a>> {
     )
 }
 
-/// Compares two models of the queries that work in each second: up to a ceiling, and the same share.
-fn rate<'a>(seconds: &[Step]) -> Option<Shared<'a>> {
-    let failing = seconds.iter().filter(|of| of[2] > 0);
-    let mut worked: Vec<u64> = failing.map(|of| of[1]).collect();
+/// Compares two models of the queries that work in each second: up to a ceiling, and the same share. Returns the error of the
+/// first as a part of the other's.
+fn rate<'a>(seconds: &[Step]) -> Option<(f64, Shared<'a>)> {
+    let failing: Vec<Step> = seconds.iter().copied().filter(|of| of[2] > 0).collect();
+    let mut worked: Vec<u64> = failing.iter().map(|of| of[1]).collect();
     worked.sort_unstable();
     let ceiling = *worked
         .get(worked.len() / 2)
         .filter(|_| worked.len() >= PATTERN)?;
-    let all = tally(seconds.iter());
-    let share = 1.0 - ratio(all.failed, all.all);
-    let error = |expected: &dyn Fn(f64) -> f64| -> f64 {
-        let of_second = |[_, worked, failed]: &Step| {
-            (*worked as f64 - expected(*worked as f64 + *failed as f64)).abs()
-        };
-        seconds.iter().map(of_second).sum()
+    let surplus = |expected: &dyn Fn(f64) -> f64, [_, worked, failed]: &Step| {
+        *worked as f64 - expected(*worked as f64 + *failed as f64)
     };
-    let (limited, lossy) = (
-        error(&|sent| sent.min(ceiling as f64)),
-        error(&|sent| sent * share),
-    );
+    // A load that hardly passes the ceiling shows it only by how the failing seconds differ.
+    let is_pressed = failing.iter().any(|of| of[2] >= ceiling / 2);
+    let compared = if is_pressed { seconds } else { &failing };
+    let own = tally(compared.iter());
+    let share = 1.0 - ratio(own.failed, own.all);
+    let lossy = compared
+        .iter()
+        .map(|of| surplus(&|sent| sent * share, of).abs());
+    let lossy: f64 = lossy.sum();
+    // A limit has its own seconds, so a burst can use up a part of the next one. A shortfall says less than a surplus.
+    let limited = seconds
+        .iter()
+        .map(|of| surplus(&|sent| sent.min(ceiling as f64), of));
+    let limited: f64 = limited.map(|of| of.max(-of / 2.0)).sum();
     // Counts by second are off by one.
     let fits = (limited * CEILING_FITS_BETTER).max(worked.len() as f64) < lossy;
-    (fits && ceiling > 0 && all.failed >= FEW).then_some(Shared {
+    let all = tally(seconds.iter());
+    let group = Shared {
         property: Property::Rate(ceiling),
         inside: [all.failed, all.all],
         outside: [0, 0],
-    })
+    };
+    (fits && ceiling > 0 && all.failed >= FEW).then_some((limited / lossy, group))
 }

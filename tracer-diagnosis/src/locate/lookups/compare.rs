@@ -13,7 +13,7 @@ use super::{Class, Placed, ceiling, ranked, sum};
 use crate::evidence::cluster::Node;
 use crate::locate::tally::Tally;
 use crate::symptoms::lookups::{Property, Shared};
-use crate::thresholds::{NEARLY_ALL, PATTERN, ratio};
+use crate::thresholds::{FEW, NEARLY_ALL, PATTERN, ratio};
 
 /// Queries that are alike, in one sample.
 #[derive(Clone, Copy)]
@@ -33,7 +33,8 @@ impl<'a> Row<'a> {
             (Class::Empty | Class::Contradicted, _) if of.qtype != "A" => {
                 of.result == QueryResult::Answer
             }
-            (Class::Truncated, _) if of.over_tcp => false,
+            // An answer without records is small.
+            (Class::Truncated, _) if of.over_tcp || of.result == QueryResult::Negative => false,
             (_, other @ Some(Class::Errors | Class::Waits)) => other == Some(class),
             _ => true,
         };
@@ -71,7 +72,7 @@ fn split<'a>(
     let outside = tally(rows.iter().filter(|of| !has(of)));
     let share = ratio(inside.failed, inside.failed.saturating_add(outside.failed));
     (inside.failed >= PATTERN as u64
-        && outside.all > 0
+        && outside.all >= FEW
         && share >= NEARLY_ALL
         && inside.fails_more_than(outside))
     .then_some(Shared {
@@ -85,7 +86,11 @@ fn split<'a>(
 fn has(property: &Property, row: &Row) -> bool {
     let group = row.group;
     match *property {
-        Property::Zone(zone) | Property::SearchDomain(zone) => is_in_zone(&group.domain, zone),
+        // The cluster's names are a zone of their own, even below a domain such as `local`.
+        Property::Zone(zone) | Property::SearchDomain(zone) => {
+            is_in_zone(&group.domain, zone)
+                && group.of_cluster == zone.split('.').any(|of| ["svc", "cluster"].contains(&of))
+        }
         Property::Outside(_) => !group.of_cluster,
         Property::Type(kind) => group.qtype == kind,
         Property::Transport(over_tcp) => group.over_tcp == over_tcp,
@@ -138,6 +143,13 @@ pub(super) fn shared<'a>(
             .first()
             .is_some_and(|(key, _)| *key == (&of.sample.pod, of.group.peer))
     });
+    // A Service sends a client's datagrams and its connections to different replicas.
+    let fails_over = |over_tcp| {
+        inside
+            .iter()
+            .any(|of| of.fails && of.group.over_tcp == over_tcp)
+    };
+    comparable.retain(|of| fails_over(of.group.over_tcp));
     if let Some(place) = worst.and_then(Row::place) {
         found.extend(split(&comparable, place.clone(), |of| {
             of.place().as_ref() == Some(&place)
@@ -183,16 +195,7 @@ fn smallest<'a>(
             None,
         ))
     });
-    let clients: Clients = failed().map(|of| of.peer).collect();
-    let names: Option<BTreeSet<String>> = clients.iter().map(|of| of.map(name)).collect();
-    let of_clients = names
-        .filter(|_| rows.iter().all(|of| of.sample.side == Side::Server))
-        .and_then(|names| {
-            split(rows, Property::Clients(names), |of| {
-                clients.contains(&of.group.peer)
-            })
-        });
-    let all = groups.chain(of_clients.map(|group| (group, Some(clients.clone()))));
+    let all = groups.chain(by_client(rows, name).map(|(group, all)| (group, Some(all))));
     // What a group has of working queries, and what it lacks of failing ones.
     let (mut best, clients) =
         all.min_by_key(|(of, _)| (of.inside[1] - of.inside[0]).saturating_add(of.outside[0]))?;
@@ -205,6 +208,29 @@ fn smallest<'a>(
         best.property = Property::Outside(Some(zone));
     }
     Some((best, clients))
+}
+
+/// The clients that fail at some servers, and their addresses, if other clients work.
+pub(super) fn by_client<'a>(
+    rows: &[Row<'a>],
+    name: &dyn Fn(IpAddr) -> String,
+) -> Option<(Shared<'a>, Clients)> {
+    rows.iter()
+        .all(|of| of.sample.side == Side::Server)
+        .then_some(())?;
+    let clients: Clients = rows
+        .iter()
+        .filter(|of| of.fails)
+        .map(|of| of.group.peer)
+        .collect();
+    let names = clients
+        .iter()
+        .map(|of| of.map(name))
+        .collect::<Option<_>>()?;
+    let group = split(rows, Property::Clients(names), |of| {
+        clients.contains(&of.group.peer)
+    })?;
+    Some((group, clients))
 }
 
 /// The pods that fail, if other pods work. `rows`: the queries of clients to one server.

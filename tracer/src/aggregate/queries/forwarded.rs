@@ -54,19 +54,14 @@ impl<'a> Upstream<'a> {
             .filter(|of| of.end_ns >= served.at_ns)
             .collect();
         let own_ones = meanwhile.iter().filter(|of| of.at_ns >= served.at_ns);
-        let mut explaining = (own_ones.clone().chain(&meanwhile))
-            .map(|of| forwarded(of))
-            .filter(|of| explains(of.result, own));
+        let own_ones = own_ones.map(|of| forwarded(of));
+        let explains = |of: &Forwarded| explains(of.result, own);
         let is_cached = forwarded(last).result == own && served.at_ns < last.end_ns + CACHED_NS;
-        let answered = own_ones
-            .map(|of| forwarded(of))
-            .find(|of| !of.result.is_failure());
-        match answered {
-            // It has waited for one server, and then asked another.
-            Some(_) if own == QueryResult::Slow => explaining.next().or(answered),
-            Some(_) => answered,
-            None => explaining.next().or(is_cached.then(|| forwarded(last))),
-        }
+        // It may have waited for one query in vain, before another got an answer.
+        (own_ones.clone().find(explains))
+            .or_else(|| own_ones.clone().find(|of| !of.result.is_failure()))
+            .or_else(|| meanwhile.iter().map(|of| forwarded(of)).find(explains))
+            .or_else(|| is_cached.then(|| forwarded(last)))
     }
 }
 

@@ -87,6 +87,25 @@ impl Lab {
 }
 
 #[test]
+fn a_repeated_query_is_slow_unless_its_answer_follows_at_once() {
+    for (after, expected) in [
+        (300, &["a.test Slow None 1"][..]),
+        (2, &["a.test Answer None 1", "a.test Silent None 1"]),
+    ] {
+        let mut lab = Lab::new();
+        lab.ask(End::Sent(UPSTREAM), "a.test", 0, None);
+        lab.1 -= 1;
+        lab.ask(
+            End::Sent(UPSTREAM),
+            "a.test",
+            1000,
+            Some((Outcome::NoError, after)),
+        );
+        assert_eq!(lab.groups(Side::Client), expected);
+    }
+}
+
+#[test]
 fn a_name_that_works_shows_only_what_it_shares_with_a_failing_one() {
     let mut lab = Lab::new();
     for name in ["secret.corp.example", "secret.other.example", "secret.test"] {

@@ -44,7 +44,8 @@ pub struct Host {
     links: Kept<Arc<Owner>, PodLink>,
     port_ranges: Kept<Arc<Owner>, PortRange>,
     /// By pod, destination and device.
-    next_hops: Kept<(Option<String>, IpAddr, String), NextHop>,
+    /// An address with two owners has an entry for each.
+    next_hops: Kept<(Option<String>, IpAddr, String, Option<String>), NextHop>,
     interfaces: Vec<Interface>,
 }
 
@@ -168,8 +169,10 @@ impl Host {
             self.interfaces = read.interfaces;
         }
         for hop in read.next_hops {
-            self.next_hops
-                .put((hop.pod.clone(), hop.to, hop.device.clone()), hop);
+            self.next_hops.put(
+                (hop.pod.clone(), hop.to, hop.device.clone(), hop.mac.clone()),
+                hop,
+            );
         }
     }
 

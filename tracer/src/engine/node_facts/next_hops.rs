@@ -42,7 +42,6 @@ struct Link {
 struct Reader<'a> {
     devices: &'a [Device],
     addresses: Vec<(u32, IpAddr)>,
-    namespace: File,
     /// By the pod's address.
     links: BTreeMap<IpAddr, Link>,
 }
@@ -63,15 +62,13 @@ pub fn read(
         .flat_map(|(one, other)| [(one, other), (other, one)])
         .collect();
     let ends: BTreeSet<IpAddr> = pairs.iter().map(|(from, _)| *from).collect();
-    let Some(Ok(namespace)) = (!ends.is_empty()).then(|| File::open("/proc/thread-self/ns/net"))
-    else {
+    if ends.is_empty() {
         return Neighbours::default();
-    };
+    }
     let link = |address: &IpAddr| Some((*address, Link::of(*address, devices, resolver)?));
     let reader = Reader {
         devices,
         addresses: routing::addresses(),
-        namespace,
         links: ends.iter().filter_map(link).collect(),
     };
     let in_pods = pairs
@@ -120,15 +117,18 @@ impl Link {
     }
 }
 
-/// The entry with its MAC address. `None` if there is none, or the device needs none.
+/// The entry with its MAC address. `None` if there is none, or the device needs none. `namespace`: a pod's.
 fn entry(
-    namespace: &File,
+    namespace: Option<&File>,
     device: &Device,
     address: IpAddr,
     to: IpAddr,
 ) -> Option<(NextHop, Option<[u8; 6]>)> {
     device.mac?;
-    let (state, mac) = neighbour_entry::of(namespace, device.index, address)?;
+    let (state, mac) = match namespace {
+        Some(namespace) => neighbour_entry::of(namespace, device.index, address),
+        None => routing::neighbour(device.index, address),
+    }?;
     let state = match state {
         0 => return None,
         libc::NUD_INCOMPLETE | libc::NUD_FAILED => EntryState::Unanswered,
@@ -177,7 +177,7 @@ impl Reader<'_> {
     fn in_pod(&self, link: &Link, to: IpAddr) -> Option<NextHop> {
         let (name, address) = link.inside.read(|net| sockets::next_hop(net, to))?;
         let (port, own) = link.ends.iter().find(|(_, own)| own.name == name)?;
-        let (hop, mac) = entry(&link.namespace, own, address, to)?;
+        let (hop, mac) = entry(Some(&link.namespace), own, address, to)?;
         let bridge = port
             .master
             .filter(|_| port.hairpin.is_some())
@@ -196,21 +196,36 @@ impl Reader<'_> {
         };
         Some(NextHop {
             pod: Some(link.pod.clone()),
-            owner,
             forwarding: bridge
                 .zip(mac)
-                .and_then(|(bridge, mac)| self.in_bridge(bridge, mac)),
+                .and_then(|(bridge, mac)| self.in_bridge(bridge, mac, owner.as_ref())),
+            owner,
             ..hop
         })
     }
 
-    fn in_bridge(&self, bridge: &Device, mac: [u8; 6]) -> Option<Forwarding> {
-        let (port, is_static) = routing::bridge_port(bridge.index, mac)?;
-        Some(Forwarding {
+    /// A missing entry counts only if the bridge does not flood the frames to the owner.
+    fn in_bridge(
+        &self,
+        bridge: &Device,
+        mac: [u8; 6],
+        owner: Option<&Interface>,
+    ) -> Option<Forwarding> {
+        let table = Forwarding {
             device: bridge.name.clone(),
+            ..Forwarding::default()
+        };
+        let Some((port, is_static)) = routing::bridge_port(bridge.index, mac) else {
+            let port = owner?.port.as_ref()?;
+            let mut devices = self.devices.iter();
+            return devices
+                .any(|of| of.name == *port && of.needs_entry)
+                .then_some(table);
+        };
+        Some(Forwarding {
             port: Some(self.device(port)?.name.clone()),
             is_static,
-            next_node: None,
+            ..table
         })
     }
 
@@ -229,7 +244,7 @@ impl Reader<'_> {
             Some(_) => routing::tunnel_end(device.index, address).or(tunnel.remote),
             None => tunnel.remote.or(route.gateway),
         });
-        let hop = entry(&self.namespace, device, address, to).map(|(hop, mac)| {
+        let hop = entry(None, device, address, to).map(|(hop, mac)| {
             let is_bridge = self
                 .devices
                 .iter()
@@ -238,24 +253,28 @@ impl Reader<'_> {
                 (device.tunnel.as_ref().filter(|of| of.kind == "vxlan")).map(|_| Forwarding {
                     device: device.name.clone(),
                     next_node: end,
+                    is_static: mac
+                        .and_then(|mac| routing::tunnel_entry(device.index, mac))
+                        .is_some_and(|(_, is_static)| is_static),
                     ..Forwarding::default()
                 });
             let router = routing::default_gateway(address.is_ipv6())
                 .filter(|(index, router)| *index == device.index && *router != address)
-                .and_then(|(_, router)| entry(&self.namespace, device, router, to)?.1);
+                .and_then(|(_, router)| entry(None, device, router, to)?.1);
+            let owner = self
+                .links
+                .get(&address)
+                .and_then(|of| of.behind(device.index));
             NextHop {
                 is_routers: mac.is_some() && router == mac,
-                owner: self
-                    .links
-                    .get(&address)
-                    .and_then(|of| of.behind(device.index)),
                 forwarding: mac.and_then(|mac| {
                     if is_bridge {
-                        self.in_bridge(device, mac)
+                        self.in_bridge(device, mac, owner.as_ref())
                     } else {
                         of_tunnel
                     }
                 }),
+                owner,
                 ..hop
             }
         });

@@ -316,7 +316,11 @@ impl Suspects {
             && lookup.drop_reason != Some(DropReason::RefusedAtSocket)
             && matches!(
                 cause,
-                Cause::NoAnswer | Cause::Dropped | Cause::NeighbourUnresolved | Cause::NoRoute
+                Cause::NoAnswer
+                    | Cause::Dropped
+                    | Cause::NeighbourUnresolved
+                    | Cause::NoRoute
+                    | Cause::PortUnreachable
             )
         {
             let server = lookup.backend.as_deref().and_then(Field::known);

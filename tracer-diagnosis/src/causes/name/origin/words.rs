@@ -96,12 +96,11 @@ fn way(case: &Case, followed: &Followed) -> String {
         Origin::Pod {
             forwards: Forwards::Others,
             ..
-        } => ". It did not forward them, so the failure is its own".into(),
+        } => ". It was seen to forward other queries, but none of these".into(),
         Origin::Pod {
             forwards: Forwards::Nothing,
             ..
-        } => ". It did not forward them, and sent no query to any upstream server at a DNS port"
-            .into(),
+        } => ". It was seen to forward no query at all".into(),
     };
     format!("{through} {does} for {failed} of {all} sampled queries{example}{own}")
 }
@@ -252,7 +251,7 @@ fn hint(case: &Case, id: &str, followed: &Followed) -> Option<String> {
         (FIRST_SILENT, _) => format!("each lookup {} for it before it asks the next one in resolv.conf", case.tense("waits", "waited")),
         (DISAGREE, _) => format!("another of its upstream servers has an address for the same name{}", case.advice(". CoreDNS picks one at random and caches NXDOMAIN, so forward a private zone only to servers that know it")),
         (TRUNCATED, _) => "no whole answer follows over TCP".to_owned(),
-        (_, None | Some(Property::Clients(_))) if followed.result == QueryResult::Refused && followed.forwarders.is_empty() && fail_nearly_all(followed) => format!(
+        (_, group @ (None | Some(Property::Clients(_)))) if (group.is_some() || matches!(followed.origin, Origin::Addresses(_))) && followed.result == QueryResult::Refused && followed.forwarders.is_empty() && fail_nearly_all(followed) => format!(
             "it refuses every name from the source address {}, as an access list does that allows only other sources",
             list(followed.client.addresses.iter().map(ToString::to_string))
         ),
@@ -295,7 +294,7 @@ pub(super) fn describe(case: &Case, id: &str, followed: &Followed) -> Descriptio
     let is_wait = matches!(followed.result, QueryResult::Silent | QueryResult::Slow);
     let unknown = match &followed.origin {
         _ if is_explained => None,
-        Origin::Pod { forwards: Forwards::Nothing, .. } => Some("why: read its log and its configuration. tracer does not see queries that it forwards over TLS or to another port".to_owned()),
+        Origin::Pod { forwards: Forwards::Nothing | Forwards::Others, .. } => Some("why: read its log and its configuration. tracer does not see queries that it forwards over TLS or to another port".to_owned()),
         Origin::Pod { .. } => Some("why: read its log and its configuration".to_owned()),
         Origin::Addresses(_) if id == LIMIT => Some(format!("whether {name} has the limit, or something before it (on AWS, `ethtool -S` counts that as linklocal_allowance_exceeded)")),
         Origin::Addresses(_) if id == TRUNCATED => Some(format!("whether {name} does not serve TCP, or a filter blocks it")),
@@ -357,7 +356,9 @@ pub fn add(case: &Case, explanation: &Explanation, description: &mut Description
         .filter(|_| main.lookup_cause().is_some())
         .or_else(|| main.missing_name?.server);
     // A load balancer at the socket may have chosen a pod in place of the nameserver.
-    let called = called.filter(|_| main.called_pod().is_none() || main.called != main.server);
+    let called = called.filter(|at| {
+        at.ip().is_loopback() || main.called_pod().is_none() || main.called != main.server
+    });
     let mut samples = case.evidence.facts().names.queries.iter();
     let own = samples.find(|of| Some(&*of.pod) == main.pod && !of.nameservers.is_empty());
     let is_server = |pod: &str| {
