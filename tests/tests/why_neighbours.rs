@@ -5,7 +5,7 @@ use std::io::ErrorKind;
 use tests::field::apps::{Call, SHORT, Seen, TIMEOUT};
 use tests::field::causes::{ARP_BLOCKED, CLOSED_PORT, WRONG_MAC};
 use tests::field::{Host, replay, shell};
-use tests::netns::DEVICE;
+use tests::netns::{DEVICE, Netns};
 
 fn pin(host: &Host, mac: &str) {
     let gateway = host.gateway;
@@ -36,29 +36,42 @@ fn a_wrong_permanent_entry_in_a_pod_is_named() {
     });
 }
 
+/// The rule is on the node, or inside the pod that is asked for.
 #[test]
 fn a_rule_that_drops_arp_or_neighbour_discovery_is_named() {
-    replay(["cart", "api"], |case, [cart, api]| {
-        let _server = api.serve(80);
-        let (family, kind) = case.pick(
-            ("arp", "arp operation request"),
-            ("ip6", "icmpv6 type nd-neighbor-solicit"),
-        );
-        shell(
-            case.node,
-            &format!(
-                "nft add table {family} guard
-             nft 'add chain {family} guard screen {{ type filter hook input priority 0; }}'
-             nft add rule {family} guard screen iifname {} {kind} drop",
-                cart.link
-            ),
-        );
-        cart.netns.ip(&format!("neigh flush dev {DEVICE} nud all"));
-        let words = [ARP_BLOCKED, "screen", &cart.gateway.to_string()];
-        case.expect_after(cart, &words, || {
-            let seen = cart.at_once(3, || Call::new(api.at(80), SHORT).run());
-            assert!(!seen.contains(&Seen::Answer), "the lab failed");
-        });
-        shell(case.node, &format!("nft delete table {family} guard"));
-    });
+    replay(
+        ["cart", "web", "api", "db"],
+        |case, [cart, web, api, db]| {
+            let _servers = (api.serve(80), db.serve(80));
+            let (family, kind) = case.pick(
+                ("arp", "arp operation request"),
+                ("ip6", "icmpv6 type nd-neighbor-solicit"),
+            );
+            let block = |netns: &Netns, chain: &str, device: &str| {
+                shell(
+                    netns,
+                    &format!(
+                        "nft add table {family} guard
+                 nft 'add chain {family} guard {chain} {{ type filter hook input priority 0; }}'
+                 nft add rule {family} guard {chain} iifname {device} {kind} drop"
+                    ),
+                );
+            };
+            block(case.node, "outer", &cart.link);
+            block(&db.netns, "inner", DEVICE);
+            cart.netns.ip(&format!("neigh flush dev {DEVICE} nud all"));
+            case.node
+                .ip(&format!("neigh flush dev {} nud all", db.link));
+            for (client, server, chain, address) in [
+                (&*cart, &*api, "outer", cart.gateway),
+                (&*web, &*db, "inner", db.ip),
+            ] {
+                case.expect_after(client, &[ARP_BLOCKED, chain, &address.to_string()], || {
+                    let seen = client.at_once(3, || Call::new(server.at(80), SHORT).run());
+                    assert!(!seen.contains(&Seen::Answer), "the lab failed");
+                });
+            }
+            shell(case.node, &format!("nft delete table {family} guard"));
+        },
+    );
 }

@@ -57,6 +57,10 @@ macro_rules! kernel_fields {
                 OFF_NET_NET_COOKIE, "net", "net_cookie", [Neigh, Dns, Drops, Gc, Tcp];
                 OFF_NET_NS_INUM, "net", "ns.inum", [Neigh, Dns, Drops, Gc, Tcp];
                 OFF_NET_LOOPBACK_DEV, "net", "loopback_dev", [Neigh];
+                OFF_NET_ARP_HOOKS, "net", "nf.hooks_arp", [];
+                OFF_NET_IPV6_HOOKS, "net", "nf.hooks_ipv6", [];
+                OFF_NF_HOOK_OPS_FAMILY, "nf_hook_ops", "pf", [];
+                OFF_NF_HOOK_OPS_PRIVATE, "nf_hook_ops", "priv", [];
                 OFF_NET_HASH_MIX, "net", "hash_mix", [];
                 OFF_NET_LIST, "net", "list", [];
                 OFF_NET_DEV_INDEX_HEAD, "net", "dev_index_head", [];
@@ -162,6 +166,9 @@ macro_rules! kernel_fields {
                 OFF_NEIGH_HASH_TABLE_BUCKETS
                 OFF_NEIGHBOUR_NODE
                 OFF_NEIGHBOUR_NEXT
+                OFF_NFT_CHAIN_NAME
+                OFF_NFT_CHAIN_TABLE
+                OFF_NFT_TABLE_NAME
                 OFF_NF_CONN_STATUS
                 OFF_NF_CONN_ORIGINAL_SOURCE
                 OFF_NF_CONN_ORIGINAL_SOURCE_PORT

@@ -77,6 +77,7 @@ pub const PROGRAMS: &[ProgramInfo] = &[
     needs("walk", Hook::Neigh, Nothing, &["bpf_loop"]),
     program("walk_round", Hook::Neigh, Nothing),
     program("neighbour_entry", Hook::Neigh, Nothing),
+    program("netfilter_chain", Hook::Neigh, Nothing),
     program("dns_ingress", Hook::Dns, Ingress),
     program("dns_egress", Hook::Dns, Egress),
     needs("dns_age", Hook::Dns, Nothing, &["bpf_for_each_map_elem"]),

@@ -9,6 +9,29 @@ use tracer_model::snapshot::Snapshot;
 
 use super::evidence::Failure;
 
+/// The recordings of the cluster with failing lookups and wrong neighbour entries, each with its true cause.
+pub const OF_GRIDS: &[(&str, &str)] = &[
+    ("corefile-without-forward", "dns-server-error"),
+    ("dns-limit-in-flight", "dns-limit"),
+    ("full-table-hits-replies", "neighbour-table-full"),
+    ("old-mac-of-remote-pod", "wrong-mac-address"),
+    ("pinned-old-mac", "wrong-mac-address"),
+    ("replica-answers-empty", "dns-empty-answer"),
+    ("reply-lacks-entry", "next-hop-unreachable"),
+    ("search-domain-fails", "dns-server-error"),
+    ("server-ignores-zone", "dns-server-silent"),
+    ("server-refuses-source", "dns-server-error"),
+    ("solicitations-rejected", "neighbour-discovery-blocked"),
+    ("tunnel-entry-leads-elsewhere", "wrong-forwarding-entry"),
+    ("two-hosts-for-a-node", "duplicate-address"),
+    ("upstream-fails-over-udp", "dns-upstream-error"),
+    ("upstream-slow-for-one-client", "dns-upstream-slow"),
+    ("upstream-throttles", "dns-limit"),
+    ("upstream-truncates", "dns-upstream-truncates"),
+    ("upstreams-disagree", "dns-upstreams-disagree"),
+    ("wrong-service-name", "pod-without-dns-record"),
+];
+
 fn folder() -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("recordings/node")
 }

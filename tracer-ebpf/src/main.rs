@@ -22,6 +22,7 @@ mod log;
 mod maps;
 mod neigh;
 mod neighbour_entry;
+mod netfilter_chain;
 mod netns;
 mod node;
 mod packet;

@@ -26,10 +26,10 @@ pub use self::{
     load::{AgentPause, Resource, Shortage},
     names::{
         AnsweringBackend, Capture, ClusterDns, Detours, FoundService, MissingName, NameFacts,
-        NameForm, Relation, Replicas, WrongDnsAddress,
+        NameFlaw, NameForm, Relation, Replicas, WrongDnsAddress,
     },
     network::{
-        BadPath, BrokenRoute, FirewallMatch, FirewallRule, ForwardingOff, InvalidPackets,
+        BadPath, BrokenRoute, Chain, FirewallMatch, FirewallRule, ForwardingOff, InvalidPackets,
         LastConnect, NetworkProcess, PodLink, PodWithoutRoute, PortRange, RouteFault, RuleKind,
         Silence, StuckTransfers, Takeover, Tunnel, TunnelDevice, Tunnels,
     },

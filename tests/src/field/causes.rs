@@ -97,6 +97,7 @@ causes! {
     UNKNOWN_CONNECTION = "connection-unknown-to-server",
     UNREAD = "requests-unread",
     UNTRANSLATED = "untranslated-answers",
+    SLOW_SERVER = "dns-server-slow",
     SLOW_UPSTREAM = "dns-upstream-slow",
     UPSTREAM = "dns-upstream-silent",
     UPSTREAM_ERROR = "dns-upstream-error",

@@ -3,7 +3,7 @@
 use super::explanation::{Blame, Explanation};
 use super::network::next_node;
 use super::path::{State, state};
-use crate::evidence::{Evidence, trace::End};
+use crate::evidence::{Evidence, drop_reasons::WRONG_MAC, trace::End};
 use crate::locate::hop::Hop;
 use crate::symptoms::{Group, Symptom};
 
@@ -27,6 +27,8 @@ pub(super) fn fits_trace(symptom: &Symptom, cause: &Explanation) -> Option<bool>
     let place = &symptom.loss()?.place;
     Some(match cause.hop {
         _ if cause.blame <= Blame::Undecided => true,
+        // The trace has seen the packets leave with the entry's MAC address.
+        _ if cause.id == WRONG_MAC => true,
         _ if matches!(place.end, End::Diverted(_) | End::WrongMac) => false,
         _ if cause.misdirects => true,
         // These are about what the server does with a request.
@@ -47,6 +49,15 @@ fn contradicts_contrast(symptom: &Symptom, cause: &Explanation) -> bool {
         _ if [next_node::NODE, next_node::TUNNEL].contains(&cause.id)
             && symptom.called == symptom.server
             && groups().any(|group| matches!(group, Group::Port(..))) =>
+        {
+            true
+        }
+        // The server's own socket has seen the failing queries.
+        _ if [next_node::NODE, next_node::TUNNEL].contains(&cause.id)
+            && symptom
+                .followed
+                .as_ref()
+                .is_some_and(|of| of.reaches_server()) =>
         {
             true
         }

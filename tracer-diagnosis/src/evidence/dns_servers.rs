@@ -88,8 +88,17 @@ impl<'a> DnsServers<'a> {
         let cache = &counters.snapshot.node_facts.data_path.dns_cache;
         for error in failed(Cause::Server).chain(failed(Cause::NoAnswer)) {
             let same_name = error.name.as_deref().and_then(|name| candidates.get(name));
+            // A Service may have sent it to a pod on another node, which fails the same names.
+            let is_own = |at: SocketAddr| counters.snapshot.addresses.node.contains(&at.ip());
+            let may_be_here = error.backend.is_none_or(is_own)
+                && error.peer.as_ref().is_none_or(|of| {
+                    of.node
+                        .as_ref()
+                        .or(of.range_node.as_ref())
+                        .is_none_or(|node| *node == counters.snapshot.node)
+                });
             let is_server = |of: &&Forwarder| {
-                of.pod != error.pod && error.owner().is_none_or(|owner| owner == of.pod)
+                of.pod != error.pod && error.owner().map_or(may_be_here, |owner| owner == of.pod)
             };
             let is_cache = |at: SocketAddr| cache.contains(&at.ip());
             let by_address = |of: &&Forwarder| {

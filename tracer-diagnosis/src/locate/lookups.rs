@@ -23,7 +23,9 @@ use crate::evidence::cluster::Node;
 use crate::evidence::failure::DNS_PORT;
 use crate::symptoms::lookups::{Followed, Forwards, Origin, Property, Shared};
 use crate::symptoms::{Group, Symptom};
-use crate::thresholds::{MOST_CANDIDATES, MOST_FORWARDERS, is_most};
+use crate::thresholds::{
+    MOST_CANDIDATES, MOST_FOLLOWED, MOST_FORWARDERS, NEARLY_ALL, is_most, ratio,
+};
 
 /// Results that one fault gives side by side.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -51,6 +53,14 @@ impl Class {
         Self::of(group.result) == Some(self)
     }
 
+    /// True if a server's client gets such a result when these queries of the server fail.
+    fn may_follow(self, own: &QueryGroup) -> bool {
+        matches!(
+            (self, Self::of(own.result)),
+            (Self::Errors, Some(Self::Errors)) | (Self::Errors | Self::Waits, Some(Self::Waits))
+        )
+    }
+
     /// That of the forwarded query, if its failure is what the server passes on.
     fn passed_on(group: &QueryGroup) -> Option<Self> {
         Self::of(group.forwarded?.result)
@@ -74,7 +84,12 @@ pub struct Lookups<'a> {
     /// By the side of the sample, and an address at its other end.
     with: HashMap<(Side, IpAddr), Vec<Placed<'a>>>,
     known: RefCell<HashMap<Start<'a>, Option<Rc<Followed<'a>>>>>,
+    /// What the clients of an address have in common, for those beyond [`MOST_FOLLOWED`].
+    shared: RefCell<HashMap<Server, Rc<Followed<'a>>>>,
 }
+
+/// An address that is asked, and how it fails.
+type Server = (Option<IpAddr>, Class);
 
 /// The sums of some counts by key, the largest first.
 fn ranked<T: Ord>(counts: impl Iterator<Item = (T, u64)>) -> Vec<(T, u64)> {
@@ -100,7 +115,8 @@ impl<'a> Lookups<'a> {
             ..Self::default()
         };
         for node in nodes {
-            for sample in &node.evidence.facts().names.queries {
+            let samples = node.evidence.facts().names.queries.iter();
+            for sample in samples.filter(|of| of.is_within_limits()) {
                 all.samples
                     .insert((node.name, &sample.pod, sample.side), (*node, sample));
                 for address in &sample.addresses {
@@ -129,6 +145,7 @@ impl<'a> Lookups<'a> {
         else {
             return;
         };
+        let are_many = self.known.borrow().len() >= MOST_FOLLOWED;
         let follow = || {
             let side = if called.is_some() {
                 Side::Client
@@ -136,6 +153,11 @@ impl<'a> Lookups<'a> {
                 Side::Server
             };
             let own = *self.samples.get(&(node, pod, side))?;
+            let mut shared = self.shared.borrow_mut();
+            if let Some(alike) = shared.get(&(called, class)).filter(|_| are_many) {
+                let (client, alike) = (own.1, Followed::clone(alike));
+                return Some(Rc::new(Followed { client, ..alike }));
+            }
             let mut followed = self.follow(own, called, class)?;
             followed.called = called;
             if let Some(clients) =
@@ -143,7 +165,13 @@ impl<'a> Lookups<'a> {
             {
                 followed.shared = vec![clients];
             }
-            Some(Rc::new(followed))
+            let followed = Rc::new(followed);
+            if followed.is_of_any_client() {
+                shared
+                    .entry((called, class))
+                    .or_insert_with(|| followed.clone());
+            }
+            Some(followed)
         };
         let mut known = self.known.borrow_mut();
         symptom
@@ -199,7 +227,9 @@ impl<'a> Lookups<'a> {
         while forwarders.len() <= MOST_FORWARDERS {
             let servers = called.map_or_else(|| vec![start], |to| self.servers(askers[0], to));
             let failing = failing(&servers, called.map(|_| askers[0]), class);
-            let Some((_, first)) = failing.first() else {
+            let is_theirs =
+                called.is_none_or(|to| accounts_for(&servers, &failing, askers[0].1, to, class));
+            let Some((_, first)) = failing.first().filter(|_| is_theirs) else {
                 let rows = self.rows_of_askers(&askers, called?, class)?;
                 return self.compare(start.1, forwarders, &rows, class);
             };
@@ -226,7 +256,25 @@ impl<'a> Lookups<'a> {
                 ))
                 .filter(|_| Class::passed_on(of).is_some())
             });
-            let passed = ranked(passed);
+            let mut passed = ranked(passed);
+            let as_client = |(node, of): &Placed<'a>| {
+                self.samples
+                    .get(&(node.name, &*of.pod, Side::Client))
+                    .copied()
+            };
+            if passed.is_empty() && first.forwarded.is_none() {
+                // A server that follows an alias or a search list asks for other names than its client.
+                let own = servers
+                    .iter()
+                    .enumerate()
+                    .filter_map(|(place, of)| Some((place, as_client(of)?.1)));
+                let own =
+                    own.flat_map(|(place, of)| of.groups.iter().map(move |group| (place, group)));
+                let own = own.filter(|(_, of)| class.may_follow(of));
+                passed = ranked(
+                    own.filter_map(|(place, of)| Some(((place, of.peer?, of.result), of.count))),
+                );
+            }
             if !is_most(sum(passed.iter().map(|(_, count)| *count)), all) {
                 let class = if class.has(first) {
                     class
@@ -241,11 +289,6 @@ impl<'a> Lookups<'a> {
                 );
             }
             let ((place, upstream, result), _) = passed[0];
-            let as_client = |(node, of): &Placed<'a>| {
-                self.samples
-                    .get(&(node.name, &*of.pod, Side::Client))
-                    .copied()
-            };
             askers = vec![as_client(&servers[place])?];
             let others = servers
                 .iter()
@@ -368,7 +411,8 @@ impl<'a> Lookups<'a> {
         if result == QueryResult::Silent && failed().any(is_answered_late) {
             result = QueryResult::Slow;
         }
-        let is_at_origin = |row: &&Row| failed().any(|of| of.place() == row.place());
+        let places = compare::failing_places(rows);
+        let is_at_origin = |row: &&Row| places.contains(&row.place());
         let at_origin = || rows.iter().filter(is_at_origin);
         let count =
             |is: fn(&Row) -> bool| sum(at_origin().filter(|of| is(of)).map(|of| of.group.count));
@@ -498,6 +542,23 @@ fn failing<'a>(
     }
     found.sort_by_key(|(_, of)| Reverse(of.count));
     found
+}
+
+/// False if the servers fail far fewer of a client's queries than the client sees fail. The others are lost on the way.
+fn accounts_for(
+    servers: &[Placed],
+    failing: &[(usize, &QueryGroup)],
+    client: &QuerySample,
+    called: IpAddr,
+    class: Class,
+) -> bool {
+    let sent = || client.groups.iter().filter(|of| of.peer == Some(called));
+    let failed = sum(sent().filter(|of| class.has(of)).map(|of| of.count));
+    let peers: BTreeSet<Option<IpAddr>> = failing.iter().map(|(_, of)| of.peer).collect();
+    let got = servers.iter().flat_map(|(_, of)| &of.groups);
+    let got = sum(got.filter(|of| peers.contains(&of.peer)).map(|of| of.count));
+    let at_servers = ratio(sum(failing.iter().map(|(_, of)| of.count)), got);
+    at_servers >= ratio(failed, sum(sent().map(|of| of.count))) * (1.0 - NEARLY_ALL)
 }
 
 /// True if a server's connects to a DNS port fail.

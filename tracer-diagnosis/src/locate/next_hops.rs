@@ -1,11 +1,12 @@
 //! Checks the neighbour entries and forwarding entries on the way of failing calls, in both directions and on all nodes.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeSet, HashMap, HashSet};
 use std::net::IpAddr;
 use std::rc::Rc;
 
 use tracer_common::{dns, tcp::Outcome};
 use tracer_model::{
+    change,
     event::DropReason,
     neighbours::{EntryState, Interface, NextHop},
 };
@@ -15,7 +16,7 @@ use crate::evidence::Failure;
 use crate::evidence::{cluster::Node, trace::Stop};
 use crate::symptoms::bad_hop::{BadHop, Filter, HopFault, HopOwner};
 use crate::symptoms::{Symptom, What};
-use crate::thresholds::{CLIENTS_STOPPED, FACTS_REREAD, MOST_CANDIDATES, PATTERN};
+use crate::thresholds::{CLIENTS_STOPPED, FACTS_REREAD, MOST_CANDIDATES, MOST_CLUSTER_CANDIDATES};
 use crate::words::parse_time;
 
 /// An entry, and its node.
@@ -27,10 +28,16 @@ pub struct NextHops<'a> {
     nodes: HashMap<&'a str, Node<'a>>,
     /// By node, and the destination of their packets.
     entries: HashMap<(&'a str, IpAddr), Vec<&'a NextHop>>,
+    /// The node of each address of a pod.
+    homes: HashMap<IpAddr, Node<'a>>,
+    /// By node and pod.
+    addresses: HashMap<(&'a str, &'a str), BTreeSet<IpAddr>>,
     /// The nodes that have an entry for this destination.
     senders: HashMap<IpAddr, BTreeSet<&'a str>>,
     /// By address. `None` if several nodes have it.
     interfaces: HashMap<IpAddr, Option<(Node<'a>, &'a Interface)>>,
+    /// The MAC addresses of each node. Linux takes packets for its addresses on any of its cards.
+    macs: HashSet<(&'a str, &'a str)>,
     /// The addresses for which a node has a MAC address.
     answered_for: HashMap<(&'a str, &'a str), BTreeSet<IpAddr>>,
     /// Dropped packets of ARP and ICMPv6, by [`tail`] of their source and their destination.
@@ -68,10 +75,14 @@ impl<'a> NextHops<'a> {
                 .chain(facts.traces.iter().map(|of| &of.neighbours))
             {
                 for entry in &read.next_hops {
-                    all.entries
-                        .entry((node.name, entry.to))
-                        .or_default()
-                        .push(entry);
+                    let known = all.entries.entry((node.name, entry.to)).or_default();
+                    known.extend((known.len() < MOST_CLUSTER_CANDIDATES).then_some(entry));
+                    let owner = entry.owner.as_ref().and_then(|of| of.pod.as_deref());
+                    if let Some(pod) = owner.filter(|_| entry.address == entry.to) {
+                        all.homes.insert(entry.to, *node);
+                        let own = all.addresses.entry((node.name, pod)).or_default();
+                        own.extend((own.len() < MOST_CANDIDATES).then_some(entry.to));
+                    }
                     all.senders.entry(entry.to).or_default().insert(node.name);
                     if let Some(mac) = entry
                         .mac
@@ -85,6 +96,7 @@ impl<'a> NextHops<'a> {
                     }
                 }
                 for interface in &read.interfaces {
+                    all.macs.insert((node.name, &interface.mac));
                     for address in &interface.addresses {
                         let known = all
                             .interfaces
@@ -118,10 +130,19 @@ impl<'a> NextHops<'a> {
             || symptom.is_slow()
             || symptom.what == What::Packets
             || is_refused(symptom);
+        // A filter that drops the calls themselves explains them, whatever the entries are.
+        let own = symptom
+            .packet()
+            .filter(|of| !of.finds_neighbours)
+            .and_then(|of| of.drop_reason.as_ref());
+        let traced = symptom
+            .loss()
+            .and_then(|of| of.place.last().at.drop_reason.as_ref());
+        let is_filtered = own.into_iter().chain(traced).any(DropReason::may_be_policy);
         let Some(node) = self
             .nodes
             .get(node)
-            .filter(|_| may_be_astray && !self.entries.is_empty())
+            .filter(|_| may_be_astray && !is_filtered && !self.entries.is_empty())
         else {
             return;
         };
@@ -173,8 +194,23 @@ impl<'a> NextHops<'a> {
                 return self.waiting_for(packet, node);
             }
         }
+        if symptom.what != What::Packets {
+            // A lookup does not show its client's address.
+            let own = symptom
+                .pod
+                .and_then(|pod| self.addresses.get(&(node.name, pod)));
+            let family = ends.first().map(IpAddr::is_ipv4);
+            ends.extend(
+                own.into_iter()
+                    .flatten()
+                    .filter(|of| Some(of.is_ipv4()) == family),
+            );
+        }
         ends.extend(stops().flat_map(|of| [of.at.server.ip(), of.at.client]));
         pods.extend(stops().filter_map(|of| of.at.pod.as_deref()));
+        // The pod on the bridge that has sent a misaddressed packet may not be known.
+        let is_any_sender =
+            symptom.what == What::Packets && symptom.is_dropped(&DropReason::Otherhost);
         let age = |time| node.evidence.counters.age(time);
         let [first, last] = [symptom.first(), symptom.last()].map(|time| time.map_or(0.0, age));
         let waited = symptom
@@ -192,10 +228,9 @@ impl<'a> NextHops<'a> {
             let Some((node, entries)) = self.nodes.get(key.0).zip(self.entries.get(&key)) else {
                 continue;
             };
-            for entry in entries
-                .iter()
-                .filter(|of| of.pod.as_deref().is_none_or(|pod| pods.contains(&pod)))
-            {
+            for entry in entries.iter().filter(|of| {
+                is_any_sender || of.pod.as_deref().is_none_or(|pod| pods.contains(&pod))
+            }) {
                 let Some(read) = parse_time(&entry.time)
                     .map(|time| node.evidence.counters.age(time))
                     .filter(|read| *read <= first + waited)
@@ -278,10 +313,11 @@ impl<'a> NextHops<'a> {
                 .and_then(|of| of.drop_reason.as_ref());
             return (!is_refused && other_drop.is_none_or(lacks_it)).then(|| bad(fault, true));
         };
-        let remote =
-            || (*self.interfaces.get(&entry.address)?).filter(|_| !is_link_local(entry.address));
-        let Some((owner_node, interface)) =
-            entry.owner.as_ref().map(|of| (node, of)).or_else(remote)
+        let Some((owner_node, interface)) = entry
+            .owner
+            .as_ref()
+            .map(|of| (node, of))
+            .or_else(|| self.remote(node, entry))
         else {
             let lacks_end = entry.in_tunnel && entry.forwarding.as_ref()?.next_node.is_none();
             let is_dropped = symptom.is_dropped(&DropReason::NoTxTarget);
@@ -309,6 +345,7 @@ impl<'a> NextHops<'a> {
             is_wrong.then_some(HopFault::Forwarding(Some(owner)))?
         } else if entry.owner.is_none()
             && (entry.is_routers
+                || !entry.in_tunnel && self.macs.contains(&(owner.node, mac))
                 || self
                     .answered_for
                     .get(&(node.name, mac))
@@ -321,9 +358,11 @@ impl<'a> NextHops<'a> {
                 interface.port.as_deref() != Some(port)
                     && forwarding.is_some_and(|of| !of.is_static)
             });
-            let mut takeovers = node.evidence.facts().takeovers.iter();
-            let alternates =
-                takeovers.any(|of| of.address == entry.address && of.changes as usize >= PATTERN);
+            // It has changed to this MAC address more than once, so another has come in between.
+            let alternates = node.evidence.facts().changes.iter().any(|of| {
+                matches!(&of.object, change::Object::Neighbour { address, mac: new } if *address == entry.address && new == mac)
+                    && of.repeats > 0
+            });
             if entry.state != EntryState::Permanent && (other.is_some() || alternates) {
                 HopFault::Contested(owner, other)
             } else {
@@ -361,6 +400,22 @@ impl<'a> NextHops<'a> {
         Some(bad(fault, is_confirmed && !may_be_router))
     }
 
+    /// The device of another node that should get the packets for an entry.
+    fn remote(&self, node: Node, entry: &NextHop) -> Option<(Node<'a>, &'a Interface)> {
+        let at = |address: IpAddr| *self.interfaces.get(&address)?;
+        // Without a tunnel, a node answers for its pods on the link.
+        let of_pod = || {
+            let home = self
+                .homes
+                .get(&entry.address)
+                .filter(|of| of.name != node.name && entry.pod.is_none() && !entry.in_tunnel)?;
+            home.own_addresses().find_map(at)
+        };
+        at(entry.address)
+            .filter(|_| !is_link_local(entry.address))
+            .or_else(of_pod)
+    }
+
     /// The last dropped packet that asks or answers for an entry.
     fn filter(&self, placed @ (_, entry): Placed<'a>) -> Option<Filter<'a>> {
         let mut dropped = self.dropped.get(&tail(entry.address))?.iter().rev();
@@ -373,6 +428,7 @@ impl<'a> NextHops<'a> {
             node: node.name,
             packet,
             rules: found.map_or(&[], |of| &of.rules),
+            chains: found.map_or(&[], |of| &of.chains),
             address: entry.address,
         })
     }
@@ -384,10 +440,11 @@ fn is_for((node, entry): Placed, dropper: Node, packet: &Failure) -> bool {
     else {
         return false;
     };
-    let asks = destination == entry.address
-        || destination.is_multicast()
-            && entry.address.is_ipv6()
-            && tail(destination) == tail(entry.address);
+    // Other ICMPv6 packets go to the address itself.
+    let asks = match entry.address {
+        IpAddr::V4(_) => destination == entry.address,
+        IpAddr::V6(_) => destination.is_multicast() && tail(destination) == tail(entry.address),
+    };
     let asker = match (asks, source == entry.address && !destination.is_multicast()) {
         (true, _) => source,
         (_, true) => destination,

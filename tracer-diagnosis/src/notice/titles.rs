@@ -48,6 +48,7 @@ const TITLES: &[(&str, Extent, &str)] = &[
     ("hosts-file-ignored", AllServers, "the pod asks DNS for a name of its hosts file"),
     ("local-ports-exhausted", EachServer, "the pod has no free local port for {server}"),
     ("local-port-in-use", AllServers, "the pod's fixed local port is already in use"),
+    ("pod-without-dns-record", AllServers, "the pod asks for a pod without a DNS record"),
     ("pod-without-route", AllServers, "a pod has no default route"),
     ("duplicate-address", AllServers, "two hosts have the same address"),
     ("stale-socket", AllServers, "the pod keeps a socket connected to a former backend"),

@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 
 use tracer_model::{
-    facts::FirewallRule,
+    facts::{Chain, FirewallRule},
     neighbours::{Interface, NextHop},
 };
 
@@ -59,6 +59,8 @@ pub struct Filter<'a> {
     pub packet: &'a Failure,
     /// The rule that drops them, or the few that may.
     pub rules: &'a [FirewallRule],
+    /// Inside a pod, only the chains that they pass are known.
+    pub chains: &'a [Chain],
     /// The address that they ask or answer for.
     pub address: IpAddr,
 }

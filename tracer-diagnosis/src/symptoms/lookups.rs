@@ -114,22 +114,23 @@ impl Property<'_> {
         )
     }
 
-    /// A few words for the end of a headline. Headlines are public, so it names no zone.
+    /// A few words for the end of a headline. Headlines are labels of metrics, so it has no zone and no figure.
     pub fn label(&self) -> String {
         match self {
             Self::Zone(zone) if is_reverse(zone) => "for reverse lookups".into(),
             Self::Zone(_) => "for one zone".into(),
             Self::SearchDomain(_) => "for one search domain".into(),
             Self::Outside(_) => "for outside names".into(),
-            Self::Type(kind) => format!("for {kind} queries"),
+            Self::Type(kind @ ("A" | "AAAA" | "PTR" | "SRV")) => format!("for {kind} queries"),
+            Self::Type(_) => "for one query type".into(),
             Self::Transport(true) => "over TCP".into(),
             Self::Transport(false) => "over UDP".into(),
             Self::Large => "for large answers".into(),
             Self::Clients(_) => "for some clients".into(),
             Self::Replica(_) => "at one replica".into(),
             Self::Server(_) => "while others work".into(),
-            Self::Rate(rate) => format!("beyond {rate} queries a second"),
-            Self::InFlight(queries) => format!("beyond {queries} queries in flight"),
+            Self::Rate(_) => "beyond a rate limit".into(),
+            Self::InFlight(_) => "beyond a limit of concurrent queries".into(),
         }
     }
 }
@@ -152,6 +153,27 @@ impl<'a> Followed<'a> {
                 Clients(_) | Replica(_) | Server(_) | Rate(_) | InFlight(_)
             )
         })
+    }
+
+    /// True if the queries have reached a server whose own socket is seen.
+    pub const fn reaches_server(&self) -> bool {
+        !self.forwarders.is_empty() || matches!(self.origin, Origin::Pod { .. })
+    }
+
+    /// True if it holds for the other clients of the address too. Each node has its own server at a local one.
+    pub fn is_of_any_client(&self) -> bool {
+        let is_local =
+            |at: IpAddr| at.is_loopback() || matches!(at, IpAddr::V4(at) if at.is_link_local());
+        let mut all = self.properties();
+        self.called.is_some_and(|at| !is_local(at))
+            && self.forwarders.first() != Some(&&*self.client.pod)
+            && !all.any(|of| matches!(of, Property::Clients(_) | Property::SearchDomain(_)))
+    }
+
+    /// True if nearly all queries of the smallest group fail, or of the origin.
+    pub fn fail_nearly_all(&self) -> bool {
+        let [failed, all] = self.shared.last().map_or(self.counts, |of| of.inside);
+        ratio(failed, all) >= NEARLY_ALL
     }
 
     /// The properties of its groups.

@@ -483,7 +483,7 @@ fn later_requests_are_named_if_chance_does_not_explain_them() {
             let scene = Scene::new().connects(call, 59 - closed..59, [&more, &Value::Null]);
             let flow = json!([{
                 "pod": "shop/cart", "side": "client", "address": "203.0.113.7", "port": 80,
-                "outcomes": {"answered": 20, "reset": closed}, "answers": (20 + closed) * answers_of_each,
+                "protocols": ["http"], "outcomes": {"answered": 20, "reset": closed}, "answers": (20 + closed) * answers_of_each,
             }]);
             groups(&scene.with(|of| of.flows = parse(flow)).pod("cart").findings)
         };

@@ -115,6 +115,11 @@ fn every_cause_has_a_recording() {
     seen.extend(crate::causes::lost::IDS.map(str::to_owned));
     // `query::saved::tests::lifecycle` has these.
     seen.extend(["client-shutdown", "first-start", "replica-redial"].map(str::to_owned));
+    seen.extend(
+        recordings::OF_GRIDS
+            .iter()
+            .map(|(_, cause)| (*cause).to_owned()),
+    );
     let seen: BTreeSet<&str> = seen.iter().map(String::as_str).collect();
     let differ: Vec<_> = seen.symmetric_difference(&ids()).copied().collect();
     assert_eq!(differ, [""; 0]);

@@ -11,3 +11,5 @@ pub const MOST_CANDIDATES: usize = 32;
 pub const MOST_CLUSTER_CANDIDATES: usize = 64;
 /// So many client ports stand for all. Both ends take the lowest, so they pick the same ones however many calls fail.
 pub const COMPARED_PORTS: usize = 8;
+/// Most clients whose lookups are followed each by itself. In an outage of the cluster's DNS, all pods fail alike.
+pub const MOST_FOLLOWED: usize = 256;

@@ -72,6 +72,43 @@ impl NameFacts {
     }
 }
 
+/// What no host name has.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum NameFlaw {
+    /// `http://db`.
+    Scheme,
+    /// `db:5432`.
+    Port,
+    /// `db/orders`.
+    Path,
+    /// `${DB_HOST}`.
+    Variable,
+    /// `db-0,db-1`.
+    List,
+    /// A quote, a space or the like.
+    #[serde(other)]
+    Character,
+}
+
+impl NameFlaw {
+    /// That of a name as events have it. `None` for an address.
+    pub fn of(name: &str) -> Option<Self> {
+        let port = name.rsplit_once(':').map(|(_, port)| port.parse::<u16>());
+        Some(match name {
+            _ if name.contains("://") => Self::Scheme,
+            _ if name.parse::<IpAddr>().is_ok() => return None,
+            _ if matches!(port, Some(Ok(_))) => Self::Port,
+            _ if name.contains('/') => Self::Path,
+            _ if name.contains(['$', '{', '<']) => Self::Variable,
+            _ if name.contains(',') => Self::List,
+            // Spaces and double quotes are escaped.
+            _ if name.contains(['\\', '\'', ':', '=', '[']) => Self::Character,
+            _ => return None,
+        })
+    }
+}
+
 /// The failed lookups of one name by one pod, or of all its other names together.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
@@ -113,6 +150,9 @@ pub struct MissingName {
     pub stopped_at: Option<String>,
     /// Whether the pod's search list has the cluster's domain. `None`: not known.
     pub has_cluster_search: Option<bool>,
+    /// What makes it no host name.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub flaw: Option<NameFlaw>,
     /// True if the pod's `/etc/hosts` has it.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub in_hosts_file: bool,
@@ -164,6 +204,9 @@ pub struct FoundService {
     /// True if it has `publishNotReadyAddresses`.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub publishes_unready: bool,
+    /// True if the name is that of one of its ready pods, which has no host name in it.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_pod_nameless: bool,
     /// The pods of a headless one, if they were read.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub replicas: Option<Replicas>,

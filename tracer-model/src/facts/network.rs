@@ -233,8 +233,20 @@ pub struct FirewallMatch {
     pub destination: SocketAddr,
     /// The rule that drops them, or the few that may.
     pub rules: Vec<FirewallRule>,
+    /// For ARP and ICMPv6 inside a pod, whose rules cannot be read: the base chains that the packets pass.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub chains: Vec<Chain>,
     /// When it was last seen.
     pub time: String,
+}
+
+/// A chain of nftables.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Chain {
+    /// Its table.
+    pub table: String,
+    /// Its name.
+    pub chain: String,
 }
 
 /// A rule, or the policy of a chain.

@@ -30,6 +30,22 @@ pub struct QuerySample {
 }
 
 impl QuerySample {
+    /// False if it is far larger than any that an agent makes.
+    pub fn is_within_limits(&self) -> bool {
+        const MOST: usize = 256;
+        // An escaped byte has four characters.
+        self.groups.iter().all(|of| of.domain.len() <= 4 * MOST)
+            && self.loads.iter().all(|of| of.in_flight.len() <= MOST)
+            && [
+                self.groups.len(),
+                self.loads.len(),
+                self.search.len(),
+                self.addresses.len(),
+            ]
+            .iter()
+            .all(|of| *of <= MOST)
+    }
+
     /// How many of its queries have failed.
     pub fn failed(&self) -> u64 {
         let failed = self.groups.iter().filter(|of| of.result.is_failure());

@@ -26,7 +26,7 @@ use super::{
     exchange, linkage,
     maps::Maps,
     mechanisms::{self, Plan, is_periodic_work, mechanism, programs},
-    memlock, neighbour_entry, netns_cookie, object_maps, obstacle,
+    memlock, neighbour_entry, netfilter_chain, netns_cookie, object_maps, obstacle,
     offsets::Offsets,
     reasons::Reasons,
     refusal,
@@ -254,6 +254,7 @@ impl Loaded {
 
     fn read_neighbour_entries(&mut self) -> Result<()> {
         neighbour_entry::install(self.load_shared(neighbour_entry::NAME, Hook::Neigh)?);
+        netfilter_chain::install(self.load_shared(netfilter_chain::NAME, Hook::Neigh)?);
         Ok(())
     }
 

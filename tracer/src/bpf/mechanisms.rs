@@ -256,7 +256,12 @@ pub fn dispensable(name: &str) -> Option<&'static str> {
 /// True for programs that are not loaded with the others of their hook, but only where they are needed, or possible.
 fn is_extra(name: &str) -> bool {
     is_periodic_work(name)
-        || [super::netns_cookie::NAME, super::neighbour_entry::NAME].contains(&name)
+        || [
+            super::netns_cookie::NAME,
+            super::neighbour_entry::NAME,
+            super::netfilter_chain::NAME,
+        ]
+        .contains(&name)
         || sends()
             .chain(socket_calls())
             .any(|(program, _)| program == name)

@@ -14,6 +14,7 @@ pub mod maps;
 pub mod mechanisms;
 pub mod memlock;
 pub mod neighbour_entry;
+pub mod netfilter_chain;
 pub mod netns_cookie;
 mod object_maps;
 pub mod obstacle;

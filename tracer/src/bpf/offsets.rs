@@ -84,6 +84,7 @@ impl Offsets {
                 offsets.set(global, ABSENT);
             }
         }
+        offsets.nftables(btf);
         offsets.sender(btf);
         if let Err(why) = offsets.hash_layout(btf) {
             offsets.missing.push((Hook::Neigh, format!("{why:#}")));
@@ -184,6 +185,26 @@ impl Offsets {
         let bridged = btf.enumeration("skb_ext_id").ok();
         let bridged = bridged.and_then(|ids| ids.get("SKB_EXT_BRIDGE_NF").copied());
         self.set("SKB_EXT_BRIDGE_NF", bridged.unwrap_or(ABSENT));
+    }
+
+    /// The names of chains and tables: all or none. nftables may be a module too.
+    fn nftables(&mut self, btf: &Btf) {
+        let fields = |btf: &Btf| -> Result<[u32; 3]> {
+            Ok([
+                btf.offset("nft_chain", "name")?,
+                btf.offset("nft_chain", "table")?,
+                btf.offset("nft_table", "name")?,
+            ])
+        };
+        let found = fields(btf).or_else(|_| fields(&btf.module("nf_tables")?));
+        let globals = [
+            "OFF_NFT_CHAIN_NAME",
+            "OFF_NFT_CHAIN_TABLE",
+            "OFF_NFT_TABLE_NAME",
+        ];
+        for (global, offset) in globals.into_iter().zip(found.unwrap_or([ABSENT; 3])) {
+            self.set(global, offset);
+        }
     }
 
     /// The hash table of neighbours: since 6.13 an array of hlist heads that runs through

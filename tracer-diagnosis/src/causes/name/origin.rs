@@ -129,7 +129,8 @@ pub(super) fn of_missing_name<'a>(symptom: &Symptom<'a>, blame: Blame) -> Option
     let followed = symptom.followed.as_deref()?;
     let id = match followed.result {
         QueryResult::Empty if followed.has_limit() => LIMIT,
-        QueryResult::Empty => EMPTY,
+        // A typo in a zone that never answers NXDOMAIN is one empty answer among good ones.
+        QueryResult::Empty if followed.is_uneven() || followed.fail_nearly_all() => EMPTY,
         QueryResult::Contradicted
             if followed.is_upstream() && followed.has(|of| matches!(of, Property::Server(_))) =>
         {

@@ -5,7 +5,7 @@ mod words;
 use tracer_model::{
     directory::is_in_zone,
     event::{NoAddress, question::REDACTED},
-    facts::{MissingName, NameForm, QueryResult, Relation},
+    facts::{MissingName, NameForm, Relation},
 };
 
 use crate::causes::explanation::VAGUE_NAMES;
@@ -39,6 +39,7 @@ reasons! {
     OtherNamespace = "service-in-other-namespace",
     Misspelled = "service-name-misspelled",
     NotReady = "headless-service-not-ready",
+    NoRecord = "pod-without-dns-record",
     OutsideResolver = "resolver-outside-cluster",
     WrongDomain = "wrong-cluster-domain",
     NotSearched = "search-list-unused",
@@ -164,11 +165,24 @@ fn of_fact<'a>(
         ..locate(symptom)
     };
     // The samples have the pod's other names too. A Service says more about its own.
-    let is_sampled = symptom.followed.as_ref().is_some_and(|of| {
-        of.example.is_empty()
-            || of.example.contains(&fact.qname)
-            || is_in_zone(&fact.qname, of.example)
-            || matches!(of.result, QueryResult::Empty | QueryResult::Truncated)
+    let is_sampled = symptom.followed.as_ref().is_some_and(|followed| {
+        let mut failing = followed
+            .client
+            .groups
+            .iter()
+            .filter(|of| of.result.is_failure());
+        !is_shown
+            || failing.any(|of| {
+                of.domain.is_empty()
+                    || of.domain.contains(&fact.qname)
+                    || is_in_zone(&fact.qname, &of.domain)
+                    || fact.searched
+                        && followed
+                            .client
+                            .search
+                            .iter()
+                            .any(|domain| is_in_zone(&of.domain, domain))
+            })
     });
     let symptom = if is_sampled {
         symptom
@@ -236,7 +250,7 @@ fn reason(fact: &MissingName, last: std::time::SystemTime) -> Reason {
         _ if fact.form == NameForm::Probe => Reason::Probe,
         _ if fact.answer == NoAddress::Truncated => Reason::Truncated,
         _ if fact.qname.is_empty() => Reason::ManyNames,
-        _ if fact.qname != REDACTED && words::flaw(&fact.qname).is_some() => Reason::Malformed,
+        _ if fact.flaw.is_some() => Reason::Malformed,
         _ if fact.in_hosts_file => Reason::InHostsFile,
         _ if fact.recoveries >= 2 && relation != Some(Relation::NotReady) => Reason::Sometimes,
         _ if is_of_cluster
@@ -253,6 +267,9 @@ fn reason(fact: &MissingName, last: std::time::SystemTime) -> Reason {
         Some(Relation::OtherNamespace) => Reason::OtherNamespace,
         Some(Relation::Similar) => Reason::Misspelled,
         _ if exists && fact.form == NameForm::Malformed => Reason::Misspelled,
+        Some(Relation::NoSuchHost) if found.is_some_and(|of| of.is_pod_nameless) => {
+            Reason::NoRecord
+        }
         Some(Relation::NotReady | Relation::NoSuchHost) => Reason::NotReady,
         _ if fact.stopped_at.is_some() && !is_of_cluster => Reason::SearchStopped,
         _ if (exists || is_lone_label)

@@ -7,6 +7,7 @@ use crate::causes::client_pod::duplicate_address;
 use crate::causes::explanation::PORT_CLOSED;
 use crate::causes::node::firewall;
 use crate::causes::prelude::*;
+use crate::causes::unknown::only_node;
 use crate::evidence::drop_reasons::{ENTRY_MISSING, WRONG_MAC};
 use crate::evidence::trace::Stop;
 use crate::symptoms::bad_hop::{BadHop, Filter, HopFault, HopOwner};
@@ -195,7 +196,14 @@ fn forwarding(case: &Case, bad: &BadHop, owner: Option<HopOwner>) -> Description
         .and_then(|of| of.interface.port.as_deref())
         .unwrap_or_default();
     let owner = owner.map(|of| holder(of.interface.pod.as_deref(), of.node));
-    let (entry, owner) = (bad.entry, owner.unwrap_or_else(|| "another node".into()));
+    let called = case.main().server.is_some_and(|at| at.ip() == bad.entry.to);
+    let node = only_node(case)
+        .filter(|_| called)
+        .map(|node| holder(None, node));
+    let (entry, owner) = (
+        bad.entry,
+        owner.or(node).unwrap_or_else(|| "another node".into()),
+    );
     let table = entry.forwarding.clone().unwrap_or_default();
     let mac = entry.mac.as_deref().unwrap_or_default();
     let (device, sends) = (&table.device, case.tense("sends", "sent"));
@@ -259,10 +267,23 @@ fn filtered(case: &Case, bad: &BadHop, filter: Filter) -> Description {
         (false, false) => "neighbour solicitations (ICMPv6)",
         (false, true) => "neighbour advertisements (ICMPv6)",
     };
-    let (names, commands): (Vec<String>, Vec<Command>) =
+    let (names, mut commands): (Vec<String>, Vec<Command>) =
         filter.rules.iter().map(firewall::name).unzip();
+    let is_here = filter.node == case.evidence.counters.snapshot.node;
+    if names.is_empty() && is_here && packet.drop_reason == Some(DropReason::NetfilterDrop) {
+        let list = plugin::list_rules(case.evidence, filter.address.is_ipv6());
+        commands = Command::check(list).inside(case.evidence, packet.dropped_in.as_deref());
+    }
+    let chains = filter.chains.iter();
+    let chains: Vec<String> = chains
+        .map(|of| format!("chain {} of table {}", of.chain, of.table))
+        .collect();
     let by = match &packet.drop_reason {
         _ if !names.is_empty() => names.join(" or "),
+        _ if !chains.is_empty() => format!(
+            "a netfilter rule (the packets pass {})",
+            chains.join(" and ")
+        ),
         Some(DropReason::NetfilterDrop) => "a netfilter rule".to_owned(),
         _ => "a tc filter or BPF program".to_owned(),
     };

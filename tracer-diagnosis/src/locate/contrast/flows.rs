@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
-use tracer_common::tcp::Outcome;
+use tracer_common::{protocol::Protocol, tcp::Outcome};
 use tracer_model::{flow::Flow, owner::OwnerRef};
 
 use super::{Call, Population, Tally, flows};
@@ -160,17 +160,15 @@ fn only<T: Ord + Copy>(calls: &[Call], part: impl Fn(SocketAddr) -> T) -> Option
 fn later_requests<'a>(calls: &[Call<'a, '_>]) -> Option<Group<'a>> {
     let (mut first, mut later) = (Tally::default(), Tally::default());
     for (node, of) in calls {
-        matches!(
-            of.what,
-            What::Established(Outcome::Closed | Outcome::Reset | Outcome::Unanswered)
-        )
-        .then_some(())?;
+        matches!(of.what, What::Established(Outcome::Closed | Outcome::Reset)).then_some(())?;
         let failed_later = of.events.count(|event| event.dialogue.is_later());
         (failed_later == of.events.total()).then_some(())?;
         later.failed = later.failed.saturating_add(failed_later);
         let flows = node.evidence.counters.snapshot.flows.iter().flatten();
         let own = flows.filter(|flow| Some(&*flow.pod) == of.pod && flow.called() == of.called);
         for traffic in own.map(|flow| &flow.traffic) {
+            // In other protocols, a handshake or a greeting comes before the first request.
+            traffic.protocols.has(Protocol::Http).then_some(())?;
             let answered = traffic.connections().min(traffic.answers);
             first.all = first.all.saturating_add(answered);
             later.all = later.all.saturating_add(traffic.answers - answered);

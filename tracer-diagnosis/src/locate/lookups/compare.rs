@@ -13,7 +13,7 @@ use super::{Class, Placed, ceiling, ranked, sum};
 use crate::evidence::cluster::Node;
 use crate::locate::tally::Tally;
 use crate::symptoms::lookups::{Property, Shared};
-use crate::thresholds::{FEW, NEARLY_ALL, PATTERN, ratio};
+use crate::thresholds::{MOST_CANDIDATES, NEARLY_ALL, PATTERN, ratio};
 
 /// Queries that are alike, in one sample.
 #[derive(Clone, Copy)]
@@ -72,7 +72,7 @@ fn split<'a>(
     let outside = tally(rows.iter().filter(|of| !has(of)));
     let share = ratio(inside.failed, inside.failed.saturating_add(outside.failed));
     (inside.failed >= PATTERN as u64
-        && outside.all >= FEW
+        && outside.all >= PATTERN as u64
         && share >= NEARLY_ALL
         && inside.fails_more_than(outside))
     .then_some(Shared {
@@ -99,13 +99,24 @@ fn has(property: &Property, row: &Row) -> bool {
     }
 }
 
+/// The servers at which some of these queries fail.
+pub(super) fn failing_places<'a>(rows: &[Row<'a>]) -> Vec<Option<Property<'a>>> {
+    let mut places = Vec::new();
+    for place in rows.iter().filter(|of| of.fails).map(Row::place) {
+        if places.len() < MOST_CANDIDATES && !places.contains(&place) {
+            places.push(place);
+        }
+    }
+    places
+}
+
 /// `rows`: some of them fail. `search`: the client's search domains. `name`: that of a client.
 pub(super) fn shared<'a>(
     rows: &[Row<'a>],
     search: &'a [String],
     name: &dyn Fn(IpAddr) -> String,
 ) -> Vec<Shared<'a>> {
-    let places: Vec<_> = rows.iter().filter(|of| of.fails).map(Row::place).collect();
+    let places = failing_places(rows);
     let at_origin: Vec<Row> = rows
         .iter()
         .copied()
@@ -113,6 +124,12 @@ pub(super) fn shared<'a>(
         .collect();
     let (mut found, mut inside) = (Vec::new(), at_origin.clone());
     let mut comparable = rows.to_vec();
+    // Servers can disagree only about the same names.
+    let disputed = rows
+        .iter()
+        .filter(|of| of.fails && of.group.result == QueryResult::Contradicted);
+    let disputed: BTreeSet<&str> = disputed.map(|of| &*of.group.domain).collect();
+    comparable.retain(|of| disputed.is_empty() || disputed.contains(&*of.group.domain));
     // Each further property must leave out queries that work.
     while let Some((group, clients)) = smallest(&inside, search, name) {
         let is_inside = |row: &Row| {
@@ -173,17 +190,18 @@ fn smallest<'a>(
             .chain(parents)
             .filter(|of| !of.is_empty())
     };
-    let zones: BTreeSet<&str> = failed().flat_map(|of| ends(&of.domain)).collect();
-    let mut zones = Vec::from_iter(zones);
+    let zones = failed().flat_map(|of| ends(&of.domain).map(|zone| (zone, of.count)));
+    let zones = ranked(zones).into_iter().take(MOST_CANDIDATES);
+    let mut zones: Vec<&str> = zones.map(|(zone, _)| zone).collect();
     zones.sort_by_key(|zone| std::cmp::Reverse(zone.len()));
     let searched = search
         .iter()
         .filter(|domain| zones.contains(&domain.as_str()));
-    let types: BTreeSet<&str> = failed().map(|of| &*of.qtype).collect();
+    let types = ranked(failed().map(|of| (&*of.qtype, of.count)));
     let properties = (searched.map(|domain| Property::SearchDomain(domain)))
         .chain(zones.iter().copied().map(Property::Zone))
         .chain([Property::Outside(None)])
-        .chain(types.into_iter().map(Property::Type))
+        .chain(types.first().map(|(kind, _)| Property::Type(kind)))
         .chain([
             Property::Transport(true),
             Property::Transport(false),

@@ -6,6 +6,7 @@ mod changes;
 mod contrast;
 mod few_failures;
 mod lifecycle;
+mod lookups;
 mod outcomes;
 mod protocol_errors;
 mod services;

@@ -23,6 +23,8 @@ pub(super) struct Addresses {
     v4: Networks<u32, u8>,
     v4_multicast: Networks<u32, u8>,
     v6: Networks<u64, u64>,
+    /// The last three bytes, which an address shares with the group at which its neighbours ask for it.
+    v6_tails: HashMap<u64, u32>,
 }
 
 impl Addresses {
@@ -70,7 +72,9 @@ impl Addresses {
         let prefix = (address.to_bits() >> 64) as u64;
         let (network, hosts) = self.v6.get(prefix);
         // Link-local and multicast addresses are replaced too: they can contain a MAC address or part of another address.
-        let host = u64::from(number(hosts, address.to_bits() as u64));
+        let own = address.to_bits() as u64;
+        let tail = number(&mut self.v6_tails, own & 0xff_ffff);
+        let host = u64::from(number(hosts, own >> 24) - 1) << 24 | u64::from(tail);
         let prefix = if prefix == V6_LINK_LOCAL {
             prefix
         } else if address.is_multicast() || address.is_unicast_link_local() {

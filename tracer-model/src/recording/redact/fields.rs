@@ -129,7 +129,7 @@ impl Redactor {
             | ("hooks" | "sources", "name")
             | ("service_state", "unready")
             | ("data_path", "dns_cache_kind")
-            | (_, "awaited_probe" | "memory_limit" | "plugins")
+            | (_, "awaited_probe" | "memory_limit" | "plugins" | "flaw")
                 if is_word(text) =>
             {
                 text.to_owned()

@@ -8,7 +8,7 @@ use std::{
 };
 
 use tracer_model::{
-    facts::{Capture, Detours, MissingName, NameFacts},
+    facts::{Capture, Detours, MissingName, NameFacts, NameFlaw},
     owner::Owner,
 };
 
@@ -386,6 +386,7 @@ impl Missing {
             searched: miss.searched,
             stopped_at: miss.stopped_at.clone(),
             has_cluster_search: conf.map(|_| searched_in.is_some()),
+            flaw: NameFlaw::of(&miss.name.to_string()),
             in_hosts_file: conf.is_some_and(|conf| conf.hosts.contains(&miss.name.to_string())),
             host_network: is_in_cluster && processes::network_namespace(1) == Some(miss.head.netns),
             is_cluster_dns: look.servers.is_cluster_dns(server),

@@ -5,7 +5,7 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use tracer_common::dns::{Outcome, SHARES, Sampling, share_of};
+use tracer_common::dns::{Outcome, SHARES, Sampling, sample::MORE, share_of};
 use tracer_model::{event::Signal, facts::QuerySample, flow::Side};
 
 use super::{clients::Clients, clock::now_ns, recent::SECOND_NS};
@@ -91,7 +91,7 @@ impl Sampler {
             let message = Message::decode(bytes);
             if let Some(message) = message.filter(|of| of.head.ktime_ns >= self.started_ns) {
                 let share = share_of(message.head.key.net_cookie) as usize;
-                self.used[share] += u32::from(message.question.is_some());
+                self.used[share] += u32::from(message.question.is_some() || message.has(MORE));
                 last_ns = message.head.ktime_ns;
                 self.log.add(&message);
             }
@@ -105,14 +105,12 @@ impl Sampler {
         if left < BATCH {
             let lost = maps.lost();
             let has_lost = std::mem::replace(&mut self.lost, lost) != lost;
-            if has_lost {
-                self.log.give_up(until_ns);
-            }
             // Many pods have become busy at once.
             let is_over = self.used.iter().sum::<u32>() > 2 * self.budget;
-            if (has_lost || is_over) && self.sampling.limit > 0 {
-                self.log.begin_gap(None, until_ns);
-                self.sampling.limit = 0;
+            if has_lost || is_over && self.budget > 0 {
+                // The kernel reports no answers either until the next period.
+                self.log.give_up(until_ns);
+                self.sampling.period = 0;
                 maps.set(self.sampling);
             }
         }
@@ -130,7 +128,9 @@ impl Sampler {
         self.log
             .expire(now_ns, now_ns.saturating_sub(self.window_ns));
         let budget = self.budget(report, now_ns);
-        if budget > self.budget || self.sampling.period != 0 && now_ns >= self.period_ns + PERIOD_NS
+        if budget > self.budget
+            || (self.budget > 0 || self.sampling.period != 0)
+                && now_ns >= self.period_ns + PERIOD_NS
         {
             self.begin_period(budget, now_ns);
             maps.set(self.sampling);

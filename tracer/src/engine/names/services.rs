@@ -129,6 +129,8 @@ impl Meant {
                 .service
                 .as_ref()
                 .is_some_and(|of| of.publishes_unready),
+            is_pod_nameless: (named.service.as_ref().zip(self.host.as_ref()))
+                .is_some_and(|(of, host)| of.nameless_pods.contains(host)),
             replicas: None,
         };
         let host = self

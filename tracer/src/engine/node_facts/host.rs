@@ -24,6 +24,7 @@ use super::{
     suspects::{Filtered, Place, Suspects},
 };
 use crate::{
+    bpf::netfilter_chain,
     engine::locks::lock,
     host::{
         firewall::{Culprit, Firewall, Packet, Tool, Way},
@@ -43,8 +44,7 @@ pub struct Host {
     path_filters: Kept<(Place, String), PathFilter>,
     links: Kept<Arc<Owner>, PodLink>,
     port_ranges: Kept<Arc<Owner>, PortRange>,
-    /// By pod, destination and device.
-    /// An address with two owners has an entry for each.
+    /// By pod, destination, device and MAC address: an address with two owners has an entry for each.
     next_hops: Kept<(Option<String>, IpAddr, String, Option<String>), NextHop>,
     interfaces: Vec<Interface>,
 }
@@ -66,8 +66,18 @@ impl Host {
                     .elapsed()
                     .is_ok_and(|last| last > at.elapsed())
             });
-            !is_explained && is_here(place)
+            !is_explained && (is_here(place) || failures.details.device.is_some())
         });
+        for ((place, source, destination), _) in
+            filtered.extract_if(.., |((place, ..), _)| !is_here(place))
+        {
+            if let Some(found) = place
+                .as_ref()
+                .and_then(|pod| in_pod(pod, *source, *destination, resolver))
+            {
+                self.matches.put((*source, *destination), found);
+            }
+        }
         if !filtered.is_empty() {
             self.firewall.read();
         }
@@ -87,6 +97,7 @@ impl Host {
                         source,
                         destination,
                         rules,
+                        chains: Vec::new(),
                         time: now(),
                     },
                 );
@@ -190,6 +201,31 @@ impl Host {
             ..NodeFacts::default()
         }
     }
+}
+
+/// The chains that may drop a packet of ARP or ICMPv6 inside a pod.
+fn in_pod(
+    pod: &Owner,
+    source: IpAddr,
+    destination: SocketAddr,
+    resolver: &Mutex<Resolver>,
+) -> Option<FirewallMatch> {
+    let namespace = inside::Inside::of(pod, resolver)?.open()?;
+    let own = lock(resolver).addresses_of(pod);
+    let chains = match (own.contains(&source), own.contains(&destination.ip())) {
+        // A link-local address does not show whose it is.
+        (false, false) => [false, true]
+            .map(|is_sent| netfilter_chain::of(&namespace, source.is_ipv6(), is_sent))
+            .concat(),
+        (is_sent, _) => netfilter_chain::of(&namespace, source.is_ipv6(), is_sent),
+    };
+    (!chains.is_empty()).then(|| FirewallMatch {
+        source,
+        destination,
+        rules: Vec::new(),
+        chains,
+        time: now(),
+    })
 }
 
 fn packet(

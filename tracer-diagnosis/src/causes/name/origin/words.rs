@@ -9,7 +9,6 @@ use crate::causes::network::card_losses;
 use crate::causes::prelude::*;
 use crate::evidence::failure::DNS_PORT;
 use crate::symptoms::lookups::{Followed, Forwards, Origin, Property};
-use crate::thresholds::{NEARLY_ALL, ratio};
 use crate::words::{capital, count, list};
 
 /// The plugins of CoreDNS that pass questions on.
@@ -251,21 +250,12 @@ fn hint(case: &Case, id: &str, followed: &Followed) -> Option<String> {
         (FIRST_SILENT, _) => format!("each lookup {} for it before it asks the next one in resolv.conf", case.tense("waits", "waited")),
         (DISAGREE, _) => format!("another of its upstream servers has an address for the same name{}", case.advice(". CoreDNS picks one at random and caches NXDOMAIN, so forward a private zone only to servers that know it")),
         (TRUNCATED, _) => "no whole answer follows over TCP".to_owned(),
-        (_, group @ (None | Some(Property::Clients(_)))) if (group.is_some() || matches!(followed.origin, Origin::Addresses(_))) && followed.result == QueryResult::Refused && followed.forwarders.is_empty() && fail_nearly_all(followed) => format!(
+        (_, group @ (None | Some(Property::Clients(_)))) if (group.is_some() || matches!(followed.origin, Origin::Addresses(_))) && followed.result == QueryResult::Refused && followed.forwarders.is_empty() && followed.fail_nearly_all() => format!(
             "it refuses every name from the source address {}, as an access list does that allows only other sources",
             list(followed.client.addresses.iter().map(ToString::to_string))
         ),
         _ => return None,
     })
-}
-
-/// True if nearly all queries of the first group fail, or of the origin.
-fn fail_nearly_all(followed: &Followed) -> bool {
-    let [failed, all] = followed
-        .shared
-        .first()
-        .map_or(followed.counts, |of| of.inside);
-    ratio(failed, all) >= NEARLY_ALL
 }
 
 pub(super) fn describe(case: &Case, id: &str, followed: &Followed) -> Description {
@@ -333,7 +323,7 @@ pub fn add(case: &Case, explanation: &Explanation, description: &mut Description
     let mut notes = Vec::new();
     let is_own = description.figures.contains_key("origin");
     if let Some(followed) = main.followed.as_deref().filter(|_| !is_own) {
-        let is_seen = matches!(followed.origin, Origin::Pod { .. }) || followed.is_upstream();
+        let is_seen = followed.reaches_server();
         let is_of_answers = matches!(followed.result, QueryResult::Empty | QueryResult::Truncated);
         if is_seen && (explanation.id == UNKNOWN || is_of_answers) {
             notes.push(way(case, followed));
@@ -356,16 +346,15 @@ pub fn add(case: &Case, explanation: &Explanation, description: &mut Description
         .filter(|_| main.lookup_cause().is_some())
         .or_else(|| main.missing_name?.server);
     // A load balancer at the socket may have chosen a pod in place of the nameserver.
-    let called = called.filter(|at| {
-        at.ip().is_loopback() || main.called_pod().is_none() || main.called != main.server
-    });
+    let called =
+        called.filter(|at| at.ip().is_loopback() || !case.evidence.data_path().socket_programs);
     let mut samples = case.evidence.facts().names.queries.iter();
     let own = samples.find(|of| Some(&*of.pod) == main.pod && !of.nameservers.is_empty());
     let is_server = |pod: &str| {
         case.evidence
             .counters
             .figures(Some(pod))
-            .is_some_and(|of| !of.dns.served.is_empty())
+            .is_some_and(|of| of.dns.served.values().any(|count| *count > 0))
     };
     if let Some((own, called)) = own.zip(called)
         && !own.nameservers.contains(&called.ip().to_canonical())

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, net::IpAddr};
 
 use tracer_model::{
     event::{NoAddress, question::REDACTED},
-    facts::{MissingName, NameForm, Relation},
+    facts::{MissingName, NameFlaw, NameForm, Relation},
 };
 
 use super::Reason;
@@ -143,24 +143,15 @@ fn missing_names<'a>(case: &Case<'a>) -> BTreeMap<&'a str, (NoAddress, u64)> {
     names
 }
 
-/// What no host name has.
-pub(super) fn flaw(name: &str) -> Option<&'static str> {
-    let has_port = name
-        .rsplit_once(':')
-        .is_some_and(|(_, port)| port.parse::<u16>().is_ok());
-    Some(match name {
-        _ if name.contains("://") => "a scheme such as http://",
-        _ if name.parse::<IpAddr>().is_ok() => return None,
-        _ if has_port => "a port",
-        _ if name.contains('/') => "a path",
-        _ if name.contains(['$', '{', '<']) => "a variable that was not replaced",
-        _ if name.contains(',') => "a list of names",
-        // These are escaped.
-        _ if name.contains(['\\', '\'', ':', '=', '[']) => {
-            "a quote, a space or another such character"
-        }
-        _ => return None,
-    })
+const fn flaw(flaw: NameFlaw) -> &'static str {
+    match flaw {
+        NameFlaw::Scheme => "a scheme such as http://",
+        NameFlaw::Port => "a port",
+        NameFlaw::Path => "a path",
+        NameFlaw::Variable => "a variable that was not replaced",
+        NameFlaw::List => "a list of names",
+        NameFlaw::Character => "a quote, a space or another such character",
+    }
 }
 
 /// True for `10-0-0-5.db`.
@@ -209,6 +200,15 @@ impl Words<'_> {
                     "{name} {does} not exist (NXDOMAIN). The nearest is Service {service}: use \
                      {suggestion}",
                     does = case.tense("does", "did")
+                ),
+            ),
+            Reason::NoRecord => (
+                format!("{asks} for a pod without a DNS record"),
+                format!(
+                    "{name} {has} no address. That pod {is} a ready endpoint of Service {service}, but its subdomain {is} not that Service{}",
+                    case.advice(": set the StatefulSet's serviceName to it, or the pod's hostname and subdomain"),
+                    has = case.tense("has", "had"),
+                    is = case.tense("is", "was")
                 ),
             ),
             Reason::NotReady => (
@@ -378,7 +378,7 @@ impl Words<'_> {
                 format!("{asks} for a name that is no host name"),
                 format!(
                     "{name} {has} {}{}",
-                    flaw(&fact.qname).unwrap_or_default(),
+                    fact.flaw.map_or("", flaw),
                     case.advice(": give the application only the host name"),
                     has = case.tense("has", "had")
                 ),
@@ -498,7 +498,7 @@ impl Words<'_> {
             Reason::OtherNamespace | Reason::Misspelled | Reason::NotSearched => {
                 of_service("get service")
             }
-            Reason::NotReady => of_service("describe service"),
+            Reason::NotReady | Reason::NoRecord => of_service("describe service"),
             Reason::UnknownToDns => return plugin::show_dns_log(case.evidence),
             Reason::OutsideResolver => {
                 Command::of_object("get pod", &fact.pod, " -o jsonpath='{.spec.dnsPolicy}'")

@@ -31,6 +31,7 @@ fn verdicts_are_as_reviewed() {
         "service-publishes-unready-pods",
         "slice-lists-deleted-pod",
         "host-port-takes-calls",
+        "name-of-a-pod",
     ] {
         let verdict = load(name).verdict().unwrap();
         found.push(verdict.findings[0].cause);

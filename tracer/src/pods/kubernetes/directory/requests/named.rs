@@ -45,6 +45,8 @@ pub struct NamedService {
     pub alias: Option<String>,
     /// Of a headless one: the host names of its ready pods.
     pub ready_hosts: Option<BTreeSet<String>>,
+    /// Of a headless one: the names of its ready pods that have no host name in it.
+    pub nameless_pods: BTreeSet<String>,
     /// Nothing of this has changed since then.
     pub since: SystemTime,
     /// True if it has `publishNotReadyAddresses`.
@@ -92,6 +94,7 @@ impl Requests {
             alias: (spec.type_.as_deref() == Some("ExternalName"))
                 .then(|| printable(spec.external_name.as_deref().unwrap_or_default()).into_owned()),
             ready_hosts: None,
+            nameless_pods: BTreeSet::new(),
             publishes_unready: spec.publish_not_ready_addresses == Some(true),
             pods: None,
             has_first_pods: false,
@@ -102,10 +105,15 @@ impl Requests {
                 return Ok(None);
             };
             // Not known means ready.
-            let endpoints = slices.iter().flat_map(|slice| &slice.endpoints);
-            let ready = endpoints
-                .filter(|of| of.conditions.as_ref().and_then(|of| of.ready) != Some(false));
-            service.ready_hosts = Some(ready.map(host_name).collect());
+            let ready = || {
+                let endpoints = slices.iter().flat_map(|slice| &slice.endpoints);
+                endpoints.filter(|of| of.conditions.as_ref().and_then(|of| of.ready) != Some(false))
+            };
+            let nameless = ready().filter(|of| of.hostname.is_none());
+            service.nameless_pods = nameless
+                .filter_map(|of| of.target_ref.as_ref()?.name.clone())
+                .collect();
+            service.ready_hosts = Some(ready().map(host_name).collect());
             let changes = slices.iter().map(|slice| changed(&slice.metadata, now));
             service.since = changes.fold(service.since, SystemTime::max);
             service.has_first_pods = has_first_pods(&slices.items);
