@@ -6,9 +6,7 @@ use tests::Family;
 use tests::dns::programs::{Dnsmasq, Resolver, run_in};
 use tests::dns::zone::{Entry, Zone};
 use tests::field::apps::{LONG, Seen};
-use tests::field::causes::{
-    DNS_ERROR, FIRST_SILENT, HOSTS_FILE, MALFORMED, NO_NAME, SLOW_SERVER, UPSTREAM_ERROR,
-};
+use tests::field::causes::{DNS_ERROR, FIRST_SILENT, HOSTS_FILE, MALFORMED, NO_NAME, SLOW_SERVER};
 use tests::field::{Host, replay, replay_with};
 use tests::process::Reaped;
 
@@ -40,13 +38,8 @@ fn an_error_is_that_of_the_server_that_first_returns_it() {
                     client.look_up(1, server.at(53), &format!("host-{number}.{zone}"), seen);
                 }
             };
-            let words = [
-                UPSTREAM_ERROR,
-                &dns.name,
-                &upstream.name,
-                "refused",
-                "corp.test",
-            ];
+            let forwards = format!("{} forwards the queries to {}", dns.name, upstream.name);
+            let words = [DNS_ERROR, &forwards, "refused", "corp.test"];
             case.expect_after(cart, &words, || ask(cart, dns));
             let words = [DNS_ERROR, &own.name, "none of these", "corp.test"];
             case.expect_after(web, &words, || ask(web, own));
@@ -76,10 +69,8 @@ fn a_server_that_is_slow_for_one_zone_is_named() {
 /// A pod with this `resolv.conf` and this hosts file, and a process that stays.
 fn pod(host: &Host, conf: &str, hosts: &str) -> (Reaped, Resolver) {
     let resolver = Resolver::new(conf);
-    let file = resolver.path("hosts");
-    fs::write(&file, hosts).expect("the file can be written");
-    let script = r#"mount --bind "$0" /etc/hosts; exec sleep 600"#;
-    let mut sleep = resolver.command("sh", &["-ec", script, &file.to_string_lossy()]);
+    fs::write(resolver.path("hosts"), hosts).expect("the file can be written");
+    let mut sleep = resolver.command("sleep", &["600"]);
     let sleep = host.netns.run(|| sleep.spawn());
     (Reaped(sleep.expect("sleep is installed")), resolver)
 }

@@ -3,7 +3,7 @@
 use std::io::ErrorKind;
 
 use tests::field::apps::{Call, SHORT, Seen, TIMEOUT};
-use tests::field::causes::{ARP_BLOCKED, CLOSED_PORT, WRONG_MAC};
+use tests::field::causes::{ARP_BLOCKED, OTHER_PORT, WRONG_MAC};
 use tests::field::{Host, replay, shell};
 use tests::netns::{DEVICE, Netns};
 
@@ -32,7 +32,7 @@ fn a_wrong_permanent_entry_in_a_pod_is_named() {
         );
         let words = [WRONG_MAC, "permanent", MAC, &cart.gateway.to_string()];
         case.expect_after(cart, &words, || cart.call(3, api.at(80), TIMEOUT));
-        case.expect(web, &[CLOSED_PORT]);
+        case.expect(web, &[OTHER_PORT]);
     });
 }
 

@@ -11,6 +11,7 @@ use super::evidence::Failure;
 
 /// The recordings of the cluster with failing lookups and wrong neighbour entries, each with its true cause.
 pub const OF_GRIDS: &[(&str, &str)] = &[
+    ("bridge-entry-missing", "bridge-entry-missing"),
     ("corefile-without-forward", "dns-server-error"),
     ("dns-limit-in-flight", "dns-limit"),
     ("full-table-hits-replies", "neighbour-table-full"),
@@ -22,6 +23,7 @@ pub const OF_GRIDS: &[(&str, &str)] = &[
     ("server-ignores-zone", "dns-server-silent"),
     ("server-refuses-source", "dns-server-error"),
     ("solicitations-rejected", "neighbour-discovery-blocked"),
+    ("tunnel-entry-missing-for-replies", "tunnel-entry-missing"),
     ("tunnel-entry-leads-elsewhere", "wrong-forwarding-entry"),
     ("two-hosts-for-a-node", "duplicate-address"),
     ("upstream-fails-over-udp", "dns-upstream-error"),

@@ -92,9 +92,10 @@ impl Resolver {
     }
 
     /// A program that has it as its `/etc/resolv.conf`, in a mount namespace of its own. The host's plugins for names, such as
-    /// `resolve` and `mdns`, are turned off.
+    /// `resolve` and `mdns`, are turned off. A file `hosts` beside it becomes `/etc/hosts`.
     pub fn command(&self, program: &str, arguments: &[&str]) -> Command {
         let script = r#"[ ! -e /etc/nsswitch.conf ] || mount --bind "$0/nsswitch.conf" /etc/nsswitch.conf
+[ ! -e "$0/hosts" ] || mount --bind "$0/hosts" /etc/hosts
 mount --bind "$0/resolv.conf" /etc/resolv.conf; exec "$@""#;
         let mut command = Command::new("unshare");
         command

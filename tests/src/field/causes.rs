@@ -100,7 +100,6 @@ causes! {
     SLOW_SERVER = "dns-server-slow",
     SLOW_UPSTREAM = "dns-upstream-slow",
     UPSTREAM = "dns-upstream-silent",
-    UPSTREAM_ERROR = "dns-upstream-error",
     WILDCARD = "wildcard-search-domain",
     WRONG_DNS = "wrong-dns-address",
     WRONG_MAC = "wrong-mac-address",

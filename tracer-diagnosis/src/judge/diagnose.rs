@@ -46,7 +46,7 @@ fn explain_on_node<'a>(
     sensitivity: Sensitivity,
     locator: &Locator<'a>,
 ) -> Diagnoses<'a> {
-    let explained = explain_symptoms(node.evidence, symptoms, sensitivity, Some((locator, node)));
+    let explained = explain_symptoms(node, symptoms, sensitivity, locator);
     diagnoses(node.evidence, explained, sensitivity)
 }
 
@@ -102,16 +102,17 @@ pub(super) fn with_stuck_starts<'a>(
 
 /// Drops that are routine for their node matter if a client on another one fails.
 pub(super) fn routine_drops<'a>(
-    cluster: &Cluster<'a>,
+    cluster: &'a Cluster<'a>,
     sensitivity: Sensitivity,
 ) -> Vec<(Node<'a>, Diagnoses<'a>)> {
     let failing = (cluster.nodes.iter())
         .filter(|node| cluster.nodes.len() > 1 && node.evidence.has_failures());
+    let locator = Locator::of(&cluster.nodes, Some(cluster.directory()));
     let of_node = |node: &Node<'a>| {
         let symptoms = symptoms::with_all_requests(node.evidence);
         (
             *node,
-            Diagnoses::of(explain_symptoms(node.evidence, symptoms, sensitivity, None)),
+            Diagnoses::of(explain_symptoms(*node, symptoms, sensitivity, &locator)),
         )
     };
     failing.map(of_node).collect()

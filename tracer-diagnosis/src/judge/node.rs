@@ -3,7 +3,6 @@
 use crate::causes::explanation::{Blame, Explained};
 use crate::causes::sensitivity::{Sensitivity, counts_if_asked};
 use crate::causes::{self, lost, related};
-use crate::evidence::Evidence;
 use crate::evidence::cluster::Node;
 use crate::expected::Expected;
 use crate::locate::locator::Locator;
@@ -11,14 +10,15 @@ use crate::symptoms::{Symptom, resent};
 
 /// Locates and explains these symptoms, and adds the bad states that no failure shows.
 pub fn explain_symptoms<'a>(
-    evidence: &'a Evidence,
+    node: Node<'a>,
     symptoms: Vec<Symptom<'a>>,
     sensitivity: Sensitivity,
-    locator: Option<(&Locator<'a>, Node<'a>)>,
+    locator: &Locator<'a>,
 ) -> Vec<Explained<'a>> {
+    let evidence = node.evidence;
     let rules = Expected::of(evidence, sensitivity);
     let locate = |mut symptom: Symptom<'a>| {
-        locator.inspect(|(locator, node)| locator.locate(*node, &mut symptom));
+        locator.locate(node, &mut symptom);
         symptom
     };
     let expected = |(symptom, cause): Explained<'a>| {

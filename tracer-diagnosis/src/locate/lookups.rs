@@ -566,7 +566,7 @@ fn cannot_connect((node, server): Placed) -> bool {
     let mut events = node.evidence.events.iter();
     events.any(|of| {
         of.pod == server.pod
-            && of.result.is_some()
+            && of.is_failed_connect()
             && of.destination.is_some_and(|to| to.port() == DNS_PORT)
     })
 }

@@ -459,7 +459,9 @@ fn is_for((node, entry): Placed, dropper: Node, packet: &Failure) -> bool {
             packet.dropped_in.as_deref(),
             packet.last_owner.as_deref(),
         ];
-        return is_same_node && pods.contains(&Some(pod));
+        let link = entry.owner.as_ref().filter(|of| of.pod.is_none());
+        let is_on_link = link.is_some_and(|of| packet.device.as_deref() == Some(&of.device));
+        return is_same_node && (is_on_link || pods.contains(&Some(pod)));
     }
     let mut interfaces = node.evidence.facts().neighbours.interfaces.iter();
     node.own_addresses().any(|own| own == asker)

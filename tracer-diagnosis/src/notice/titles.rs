@@ -14,6 +14,7 @@ pub(super) enum Extent {
 
 #[rustfmt::skip]
 const TITLES: &[(&str, Extent, &str)] = &[
+    ("bridge-entry-missing", EachServer, "a bridge has no entry for calls to {server}"),
     ("name-not-found", AllServers, "a name that the pod looks up has no address"),
     ("name-resolves-sometimes", AllServers, "a name has an address only sometimes"),
     ("many-names-not-found", AllServers, "the pod gets no address for many different names"),

@@ -143,16 +143,10 @@ pub fn is_reverse(name: &str) -> bool {
 }
 
 impl<'a> Followed<'a> {
-    /// True if the same questions work at another server, for another client or with less load.
+    /// True if the same questions work at another server, for another client, over the other transport or with less load.
     pub fn is_uneven(&self) -> bool {
-        use Property::{Clients, InFlight, Rate, Replica, Server};
-        let mut all = self.properties();
-        all.any(|of| {
-            matches!(
-                of,
-                Clients(_) | Replica(_) | Server(_) | Rate(_) | InFlight(_)
-            )
-        })
+        self.properties()
+            .any(|of| !of.is_in_question() && *of != Property::Large)
     }
 
     /// True if the queries have reached a server whose own socket is seen.

@@ -328,6 +328,11 @@ impl Worker {
             .pods
             .report(&report, &mut self.servers, directory, now_ns);
         self.servers.add_facts(&mut names.facts, now_ns);
+        // Servers may disagree about a name that has come back.
+        let mut missing = names.facts.missing.iter();
+        if missing.any(|of| of.recoveries > 0 && of.failed > 0) {
+            self.sampler.note_failure(now_ns);
+        }
         let samples = &mut self.parts.answers.samples;
         names.facts.queries = self.sampler.step(samples, &report, &mut self.clients);
         names.skipped = self.parts.answers.missed(SKIPPED) + self.lost;

@@ -15,8 +15,9 @@ use crate::words::argument;
 
 const FILTERED: &str = "neighbour-discovery-blocked";
 const FORWARDING: &str = "wrong-forwarding-entry";
+const NOT_IN_BRIDGE: &str = "bridge-entry-missing";
 pub const CAUSE: Cause = Cause {
-    ids: &[FILTERED, FORWARDING],
+    ids: &[FILTERED, FORWARDING, NOT_IN_BRIDGE],
     explain,
 };
 
@@ -41,6 +42,9 @@ fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanat
         HopFault::Contested(..) => (duplicate_address::ID, Object::Host(entry.address), bad.node),
         HopFault::Forwarding(_) if is_missing(entry) && entry.in_tunnel => {
             (ENTRY_MISSING, Object::Name(&entry.device), bad.node)
+        }
+        HopFault::Forwarding(_) if is_missing(entry) => {
+            (NOT_IN_BRIDGE, Object::Host(entry.address), bad.node)
         }
         HopFault::Forwarding(_) => (FORWARDING, Object::Host(entry.address), bad.node),
     };

@@ -30,6 +30,10 @@ pub(super) fn explain<'a>(flow: &Flow<'a>, sighting: Sighting<'a>) -> Option<Exp
             .or(sighting.calls.and_then(|of| of.server)),
     );
     let sends = sends.filter(|_| hop == Some(Hop::ServerPod));
+    let is_traced = flow
+        .seen
+        .symptom
+        .is_dropped_in_trace(witness.node.name, &DropReason::NeighCreatefail);
     let describe = move |case: &Case| {
         let mut description = there(case, sighting);
         let sends = sends.map(|(service, to)| {
@@ -42,14 +46,10 @@ pub(super) fn explain<'a>(flow: &Flow<'a>, sighting: Sighting<'a>) -> Option<Exp
             "{}{}. {}",
             sends.unwrap_or_default(),
             description.why,
-            proof(sighting)
+            proof(sighting, is_traced)
         );
         description
     };
-    let is_traced = flow
-        .seen
-        .symptom
-        .is_dropped_in_trace(witness.node.name, &DropReason::NeighCreatefail);
     let explanation = Explanation {
         hop,
         cause_node: Some(witness.node.name),
@@ -93,7 +93,7 @@ fn there(case: &Case, Sighting { witness, .. }: Sighting) -> Description {
     description
 }
 
-fn proof(Sighting { witness, fit, .. }: Sighting) -> String {
+fn proof(Sighting { witness, fit, .. }: Sighting, is_traced: bool) -> String {
     let name = witness.node.name;
     match fit {
         Fit::Calls => format!("Node {name} has seen the same calls"),
@@ -102,6 +102,7 @@ fn proof(Sighting { witness, fit, .. }: Sighting) -> String {
         Fit::Tunnel => {
             format!("These packets are the tunnel from the client's node to node {name}")
         }
+        Fit::Node if is_traced => format!("A trace has seen node {name} drop these calls"),
         Fit::Node => format!("The server is on node {name}, which has not shown these very calls"),
     }
 }

@@ -140,7 +140,12 @@ pub(super) fn shared<'a>(
         };
         inside.retain(is_inside);
         comparable.retain(is_inside);
+        // Its few queries that work may be from before the fault.
+        let is_whole = group.fail_nearly_all();
         found.push(group);
+        if is_whole {
+            break;
+        }
     }
     let own = tally(inside.iter());
     // A limit hits some kinds of queries more than others, but not all queries of a kind.

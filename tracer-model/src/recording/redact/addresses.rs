@@ -73,8 +73,10 @@ impl Addresses {
         let (network, hosts) = self.v6.get(prefix);
         // Link-local and multicast addresses are replaced too: they can contain a MAC address or part of another address.
         let own = address.to_bits() as u64;
+        // Real link-local addresses may be as short as `fe80::2`.
+        let first = u32::from(prefix != V6_LINK_LOCAL);
         let tail = number(&mut self.v6_tails, own & 0xff_ffff);
-        let host = u64::from(number(hosts, own >> 24) - 1) << 24 | u64::from(tail);
+        let host = u64::from(number(hosts, own >> 24) - first) << 24 | u64::from(tail);
         let prefix = if prefix == V6_LINK_LOCAL {
             prefix
         } else if address.is_multicast() || address.is_unicast_link_local() {

@@ -125,9 +125,7 @@ fn address(text: &str) -> Option<IpAddr> {
 fn is_same_everywhere(address: IpAddr) -> bool {
     let text = address.to_string();
     let prefixes = ["169.254.", "224.0.0.", "255.255.255.255", "ff02::"];
-    // Many routers have this address, and it is also the first pseudonym of its class.
-    text == "fe80::1"
-        || address.is_loopback()
+    address.is_loopback()
         || address.is_unspecified()
         || prefixes.iter().any(|p| text.starts_with(p))
 }
@@ -281,7 +279,7 @@ fn addresses_keep_their_class() {
         ("224.0.0.251", "224.0.0.251"),
         ("233.7.7.7", "239.0.1.1"),
         ("fd00:1::9", "2001:db8:0:1::1"),
-        ("fe80::a8bb:ccff:fedd:eeff", "fe80::2"),
+        ("fe80::a8bb:ccff:fedd:eeff", "fe80::100:2"),
         ("ff02::1:ffdd:eeff", "ff02:0:0:3::2"),
         ("ff02::2", "ff02::2"),
         ("::1", "::1"),

@@ -9,7 +9,7 @@ use std::{
 use tracer_common::dns::share_of;
 use tracer_model::facts::{QueryLoad, QueryResult};
 
-use super::{Queries, groups::Counted};
+use super::{DEPTH, Queries, groups::Counted};
 
 const SECOND_NS: u64 = 1_000_000_000;
 /// Most servers of a client whose load is counted.
@@ -45,9 +45,17 @@ impl Queries {
     }
 
     fn seconds(&self, queries: &[&Counted], unix_ns: u64) -> Vec<[u64; 3]> {
+        let second = |of: &Counted| (of.query.at_ns + unix_ns) / SECOND_NS;
+        // An empty answer for AAAA is usual, but not beside an empty one for A.
+        let question = |of: &Counted| (second(of), of.query.ends[DEPTH]);
+        let empty = queries
+            .iter()
+            .filter(|of| is_failed(of) && of.result == QueryResult::Empty);
+        let empty: BTreeSet<_> = empty.map(|of| question(of)).collect();
         let mut seconds = Steps::default();
         for of in queries {
-            seconds.add((of.query.at_ns + unix_ns) / SECOND_NS, of);
+            let is_empty = of.result == QueryResult::Negative && empty.contains(&question(of));
+            seconds.add(second(of), is_failed(of) || is_empty);
         }
         let share = share_of(queries[0].query.asker.key.net_cookie);
         // Queries that still wait are missing too.
@@ -83,7 +91,7 @@ fn in_flight(queries: &[&Counted]) -> Vec<[u64; 3]> {
         {
             ends.pop();
         }
-        steps.add(ends.len() as u64, of);
+        steps.add(ends.len() as u64, is_failed(of));
         if !is_failed(of) {
             ends.push(Reverse(of.query.end_ns));
         }
@@ -101,8 +109,8 @@ fn in_flight(queries: &[&Counted]) -> Vec<[u64; 3]> {
 struct Steps(BTreeMap<u64, [u64; 2]>);
 
 impl Steps {
-    fn add(&mut self, step: u64, query: &Counted) {
-        self.0.entry(step).or_default()[usize::from(is_failed(query))] += 1;
+    fn add(&mut self, step: u64, is_failed: bool) {
+        self.0.entry(step).or_default()[usize::from(is_failed)] += 1;
     }
 
     fn rows(self) -> impl Iterator<Item = [u64; 3]> {

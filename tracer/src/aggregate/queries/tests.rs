@@ -90,7 +90,7 @@ impl Lab {
 fn a_repeated_query_is_slow_unless_its_answer_follows_at_once() {
     for (after, expected) in [
         (300, &["a.test Slow None 1"][..]),
-        (2, &["a.test Answer None 1", "a.test Silent None 1"]),
+        (2, &["a.test Silent None 1"]),
     ] {
         let mut lab = Lab::new();
         lab.ask(End::Sent(UPSTREAM), "a.test", 0, None);

@@ -165,7 +165,7 @@ mod tests {
         let sum = format!("{:016x}", hasher.finish());
         assert_eq!(
             (tracer_common::SCHEMA, sum.as_str()),
-            (7, "083b1caa806e6e5c")
+            (7, "2716fc65efa21546")
         );
     }
 

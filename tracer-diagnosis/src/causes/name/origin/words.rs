@@ -348,6 +348,11 @@ pub fn add(case: &Case, explanation: &Explanation, description: &mut Description
     // A load balancer at the socket may have chosen a pod in place of the nameserver.
     let called =
         called.filter(|at| at.ip().is_loopback() || !case.evidence.data_path().socket_programs);
+    // A fault on the way would hit the calls to any server.
+    let is_on_way = explanation
+        .hop
+        .is_some_and(|hop| (Hop::ClientNode..=Hop::ServerNode).contains(&hop));
+    let called = called.filter(|_| !case.is_elsewhere && !is_on_way);
     let mut samples = case.evidence.facts().names.queries.iter();
     let own = samples.find(|of| Some(&*of.pod) == main.pod && !of.nameservers.is_empty());
     let is_server = |pod: &str| {
