@@ -19,11 +19,7 @@ pub fn explain<'a>(evidence: &'a Evidence) -> Diagnoses<'a> {
 
 /// The same for a question with this sensitivity.
 pub fn explain_at<'a>(evidence: &'a Evidence, sensitivity: Sensitivity) -> Diagnoses<'a> {
-    let node = Node {
-        name: &evidence.counters.snapshot.node,
-        addresses: &[],
-        evidence,
-    };
+    let node = alone(evidence);
     let own = explain_on_node(
         node,
         symptoms::group(evidence),
@@ -37,6 +33,25 @@ pub fn explain_at<'a>(evidence: &'a Evidence, sensitivity: Sensitivity) -> Diagn
         own
     } else {
         diagnoses(evidence, own.with(better), sensitivity)
+    }
+}
+
+/// Explains some symptoms of a node with only its own evidence.
+pub fn explain_some<'a>(evidence: &'a Evidence, symptoms: Vec<Symptom<'a>>) -> Vec<Explained<'a>> {
+    let node = alone(evidence);
+    explain_symptoms(
+        node,
+        symptoms,
+        Sensitivity::Normal,
+        &Locator::of(&[node], None),
+    )
+}
+
+fn alone<'a>(evidence: &'a Evidence) -> Node<'a> {
+    Node {
+        name: &evidence.counters.snapshot.node,
+        addresses: &[],
+        evidence,
     }
 }
 

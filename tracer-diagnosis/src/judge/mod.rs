@@ -5,8 +5,8 @@ mod node;
 mod question;
 mod select;
 
+pub use self::diagnose::explain_some;
 pub use self::diagnose::{explain, explain_at};
-pub use self::node::explain_symptoms;
 pub use self::question::Question;
 use crate::causes::{diagnoses::Seen, kubernetes::Objects, sensitivity::Sensitivity};
 use crate::evidence::cluster::{Cluster, Node};

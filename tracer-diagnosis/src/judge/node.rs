@@ -9,7 +9,7 @@ use crate::locate::locator::Locator;
 use crate::symptoms::{Symptom, resent};
 
 /// Locates and explains these symptoms, and adds the bad states that no failure shows.
-pub fn explain_symptoms<'a>(
+pub(super) fn explain_symptoms<'a>(
     node: Node<'a>,
     symptoms: Vec<Symptom<'a>>,
     sensitivity: Sensitivity,

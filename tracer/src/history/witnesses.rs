@@ -8,10 +8,9 @@ use tracer_diagnosis::{
     causes::{
         diagnoses::Diagnoses,
         explanation::{Blame, Certainty},
-        sensitivity::Sensitivity,
     },
     evidence::Evidence,
-    judge::explain_symptoms,
+    judge::explain_some,
     symptoms::{self, What},
 };
 use tracer_model::history::{Change, Course, Entry};
@@ -41,7 +40,7 @@ pub fn symptoms<'a>(evidence: &'a Evidence, findings: &[Observed]) -> Diagnoses<
     }
     let mut all = symptoms::with_all_requests(evidence);
     all.retain(|of| of.what == What::Packets && of.server.is_some_and(|at| ports.contains(&at)));
-    let mut all = explain_symptoms(evidence, all, Sensitivity::Normal, None);
+    let mut all = explain_some(evidence, all);
     all.retain(|(_, cause)| {
         cause.certainty == Certainty::Observed && cause.blame > Blame::Undecided
     });

@@ -402,6 +402,8 @@ impl Suspects {
             // A late answer finds no socket either.
             DropReason::NoSocket if *opens || protocol == UDP && to.port() < from.port() => {
                 self.closed.add((place, to, protocol == UDP), 1, time, ());
+                // Another host may have the address.
+                self.ends.add((from.ip(), to.ip()), 1, time, ());
             }
             // The client may be on another node.
             DropReason::NeighFailed if owner_gone_since.is_none() => {

@@ -284,6 +284,7 @@ pub(super) fn describe(case: &Case, id: &str, followed: &Followed) -> Descriptio
     let is_wait = matches!(followed.result, QueryResult::Silent | QueryResult::Slow);
     let unknown = match &followed.origin {
         _ if is_explained => None,
+        Origin::Pod { .. } if id == LIMIT => None,
         Origin::Pod { forwards: Forwards::Nothing | Forwards::Others, .. } => Some("why: read its log and its configuration. tracer does not see queries that it forwards over TLS or to another port".to_owned()),
         Origin::Pod { .. } => Some("why: read its log and its configuration".to_owned()),
         Origin::Addresses(_) if id == LIMIT => Some(format!("whether {name} has the limit, or something before it (on AWS, `ethtool -S` counts that as linklocal_allowance_exceeded)")),

@@ -384,7 +384,7 @@ impl Words<'_> {
                 ),
             ),
             Reason::InHostsFile => (
-                format!("{asks} DNS for a name of its hosts file"),
+                format!("{asks} DNS for a name in /etc/hosts"),
                 format!(
                     "{name} {is} in the pod's /etc/hosts, but the application {ignores} that file and {server} {has} no address for it. \
                      The resolver of nginx does that, and Go's without /etc/nsswitch.conf before Go 1.16",
