@@ -202,7 +202,12 @@ impl<'a> Lookups<'a> {
         if followed.forwarders.is_empty() || !followed.properties().all(Property::is_limit) {
             return None;
         }
-        let servers = self.servers(client, called).into_iter();
+        let itself = self
+            .samples
+            .get(&(client.0.name, &*client.1.pod, Side::Server));
+        let servers = itself
+            .map_or_else(|| self.servers(client, called), |of| vec![*of])
+            .into_iter();
         let rows: Vec<Row> = servers.flat_map(|of| Row::all(of, class)).collect();
         // A limit may hit only the busy client, but not each of its queries.
         let (group, _) = compare::by_client(&rows, &|address| self.name(address))?;
