@@ -20,8 +20,9 @@ pub const LIMIT: u32 = 1_000_000;
 const PERCENT: u32 = 20;
 /// And so many instructions in any case.
 const AT_LEAST: u32 = 200;
-/// Programs that another LLVM changes by more, and how far they may be away, per cent: it made `walk` 3,892 of 2,324.
-const MORE: [(&str, u32); 1] = [("walk", 75)];
+/// Programs that change by more, and how far they may be away, per cent. Another LLVM made `walk` 3,892 of 2,324. Most of
+/// `netfilter_chain` is left out unless the module of nftables is loaded.
+const MORE: [(&str, u32); 2] = [("walk", 75), ("netfilter_chain", 100)];
 /// So many times what is recorded of another series a program may come to: the verifier of 6.12 walks through 2.8
 /// times as much of `walk` as that of 6.1.
 const TIMES: u32 = 4;

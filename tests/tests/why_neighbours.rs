@@ -14,7 +14,8 @@ fn pin(host: &Host, mac: &str) {
     ));
 }
 
-/// The other pod's entry is permanent too, and right.
+/// The other pod's entry is permanent too, and right. Before Linux 6.13, a pod's entries are found in another way, so run
+/// this with `cargo xtask vm` too after a change to that program.
 #[test]
 fn a_wrong_permanent_entry_in_a_pod_is_named() {
     replay(["cart", "web", "api"], |case, [cart, web, api]| {
@@ -25,14 +26,10 @@ fn a_wrong_permanent_entry_in_a_pod_is_named() {
         pin(cart, MAC);
         pin(web, MAC);
         web.call(1, api.at(80), Seen::Answer);
-        web.call(
-            6,
-            api.at(81),
-            Seen::NoConnection(ErrorKind::ConnectionRefused),
-        );
         let words = [WRONG_MAC, "permanent", MAC, &cart.gateway.to_string()];
         case.expect_after(cart, &words, || cart.call(3, api.at(80), TIMEOUT));
-        case.expect(web, &[OTHER_PORT]);
+        let refused = Seen::NoConnection(ErrorKind::ConnectionRefused);
+        case.expect_after(web, &[OTHER_PORT], || web.call(6, api.at(81), refused));
     });
 }
 

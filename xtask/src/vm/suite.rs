@@ -12,8 +12,6 @@ const CORE: &[&str] = &[
     "every_hook::all_hooks_attribute_failures_to_the_right_pod",
     "why_data_paths::drops_of_netkit_open_vswitch_and_ipvs_are_explained",
     "trace_sightings",
-    // A pod's entries are found in another way before Linux 6.13.
-    "why_neighbours::a_wrong_permanent_entry_in_a_pod_is_named",
     STEPS_OLDEST,
     STEPS_BETWEEN,
 ];
