@@ -58,7 +58,16 @@ fn origin(case: &Case, followed: &Followed) -> [String; 2] {
         .and_then(|of| of.service.clone())
         .filter(|_| followed.forwarders.is_empty());
     let is_behind = matches!(followed.origin, Origin::Addresses(_)) || all.len() > 1;
-    let first = service.filter(|_| is_behind).or(all.first().cloned());
+    // A node's cache runs in the host network, where its socket may have no pod's name.
+    let is_cache = |at| followed.forwarders.is_empty() && case.evidence.is_dns_cache(at);
+    let cache = case
+        .main()
+        .server
+        .is_some_and(is_cache)
+        .then(|| case.servers());
+    let first = cache
+        .or(service.filter(|_| is_behind))
+        .or(all.first().cloned());
     [first.unwrap_or_default(), list(all.iter())]
 }
 
