@@ -16,6 +16,7 @@ pub const OF_GRIDS: &[(&str, &str)] = &[
     ("dns-limit-in-flight", "dns-limit"),
     ("full-table-hits-replies", "neighbour-table-full"),
     ("old-mac-of-remote-pod", "wrong-mac-address"),
+    ("one-upstream-answers-empty", "dns-empty-answer"),
     ("pinned-old-mac", "wrong-mac-address"),
     ("replica-answers-empty", "dns-empty-answer"),
     ("reply-lacks-entry", "next-hop-unreachable"),

@@ -147,13 +147,6 @@ pub(super) fn shared<'a>(
             break;
         }
     }
-    let own = tally(inside.iter());
-    // A limit hits some kinds of queries more than others, but not all queries of a kind.
-    if (ratio(own.failed, own.all) < NEARLY_ALL || found.is_empty())
-        && let Some(limit) = ceiling::find(&at_origin)
-    {
-        return vec![limit];
-    }
     let worst = ranked(
         inside
             .iter()
@@ -177,7 +170,11 @@ pub(super) fn shared<'a>(
             of.place().as_ref() == Some(&place)
         }));
     }
-    found
+    // A limit hits some kinds of queries or some servers more than others, but not all of their queries.
+    let own = tally(inside.iter());
+    let may_be_limit = ratio(own.failed, own.all) < NEARLY_ALL || found.is_empty();
+    let limit = may_be_limit.then(|| ceiling::find(&at_origin)).flatten();
+    limit.map_or(found, |limit| vec![limit])
 }
 
 type Clients = BTreeSet<Option<IpAddr>>;
