@@ -17,7 +17,6 @@ use tracer_common::dns::{
 };
 use tracer_model::facts::QueryResult;
 
-pub use self::groups::Asker;
 use super::searches::DnsName;
 use crate::{bpf::address::address, hooks::samples::Message};
 
@@ -34,6 +33,17 @@ const MOST_GAPS: usize = 256;
 const DEPTH: usize = 8;
 /// An answer with more bytes needs EDNS or TCP.
 const LARGE: u16 = 512;
+
+/// The owner of a socket.
+#[derive(Clone, Copy, Debug)]
+pub struct Asker {
+    /// Its cgroup and namespace.
+    pub key: Key,
+    /// Inode of that namespace.
+    pub netns: u32,
+    /// The process that has sent a query.
+    pub pid: u32,
+}
 
 /// One transmission of a query.
 #[derive(Clone, Debug)]

@@ -8,7 +8,7 @@ use std::{
 };
 
 use foldhash::HashMap;
-use tracer_common::dns::{Key, sample::OVER_TCP};
+use tracer_common::dns::sample::OVER_TCP;
 use tracer_model::{
     event::question,
     facts::{Forwarded, QueryGroup, QueryResult, QuerySample},
@@ -16,7 +16,7 @@ use tracer_model::{
     owner::Owner,
 };
 
-use super::{DnsName, Queries, Query, forwarded::Upstream};
+use super::{Asker, DnsName, Queries, Query, forwarded::Upstream};
 
 /// Most samples of a node.
 const MOST_SAMPLES: usize = 48;
@@ -28,17 +28,6 @@ const MOST_DOMAINS: usize = 24;
 const MOST_ADDRESSES: usize = 4;
 /// The queries within this time of the first and the last failure are compared with them. Nanoseconds.
 const MARGIN_NS: u64 = 1_000_000_000;
-
-/// The owner of a socket.
-#[derive(Clone, Copy, Debug)]
-pub struct Asker {
-    /// Its cgroup and namespace.
-    pub key: Key,
-    /// Inode of that namespace.
-    pub netns: u32,
-    /// The process that has sent a query.
-    pub pid: u32,
-}
 
 /// A query with all that is known of it.
 pub(super) struct Counted<'a> {
