@@ -18,7 +18,7 @@ use tracer_common::dns::{
 use tracer_model::facts::QueryResult;
 
 use super::searches::DnsName;
-use crate::{bpf::address::address, hooks::samples::Message};
+use crate::{bpf::address::address, config::NamePattern, hooks::samples::Message};
 
 /// Most queries that are kept, and most that wait for their answers.
 const MOST: usize = 12_288;
@@ -85,6 +85,7 @@ type Exchange = (u64, bool, u16, u16);
 pub struct Queries {
     slow_ns: u64,
     timeout_ns: u64,
+    ignored: Vec<NamePattern>,
     hasher: RandomState,
     waiting: HashMap<Exchange, Vec<Query>>,
     /// For each share, the time that the last answers took, if their queries were sent only once.
@@ -104,11 +105,12 @@ fn ip(end: Server) -> IpAddr {
 }
 
 impl Queries {
-    /// The limits are `--dns-slow` and `--dns-timeout`.
-    pub fn new(slow_ns: u64, timeout_ns: u64) -> Self {
+    /// The arguments are `--dns-slow`, `--dns-timeout` and `--ignore-name`.
+    pub fn new(slow_ns: u64, timeout_ns: u64, ignored: Vec<NamePattern>) -> Self {
         Self {
             slow_ns,
             timeout_ns,
+            ignored,
             hasher: RandomState::default(),
             waiting: HashMap::default(),
             usual_ns: vec![0; SHARES as usize],
@@ -216,6 +218,7 @@ impl Queries {
                 _ if is_slow => QueryResult::Slow,
                 _ if message.has(TRUNCATED) => QueryResult::Truncated,
                 Some(Outcome::NoError) => QueryResult::Answer,
+                _ if self.is_ignored(&query) => QueryResult::Answer,
                 Some(Outcome::NoData) if query.kind == TYPE_A => QueryResult::Empty,
                 _ => QueryResult::Negative,
             };
@@ -231,6 +234,13 @@ impl Queries {
                 |of: &Exchange| (of.0, of.1, of.2) == (exchange.0, exchange.1, exchange.2);
             (self.waiting).retain(|of, copies| !is_same(of) || copies[0].flags & OVER_TCP == 0);
         }
+    }
+
+    /// True if its name needs no address. A search domain may follow that name.
+    fn is_ignored(&self, query: &Query) -> bool {
+        let name = query.name.iter().filter(|_| !self.ignored.is_empty());
+        name.flat_map(|name| (1..=name.count()).map(|labels| name.first(labels).to_string()))
+            .any(|name| self.ignored.iter().any(|pattern| pattern.matches(&name)))
     }
 
     fn end(&mut self, mut query: Query) {

@@ -26,7 +26,7 @@ const MOST_GROUPS: usize = 96;
 const MOST_DOMAINS: usize = 24;
 /// Most own addresses.
 const MOST_ADDRESSES: usize = 4;
-/// The queries within this time of the first and the last failure are compared with them. Nanoseconds.
+/// The load counts from so long before the first failure until so long after the last. Nanoseconds.
 const MARGIN_NS: u64 = 1_000_000_000;
 
 /// A query with all that is known of it.
@@ -82,11 +82,20 @@ impl Queries {
         let sample = |((pod, is_server), mut queries): ((Arc<Owner>, bool), Vec<Counted>)| {
             let failed = queries.iter().filter(|of| of.result.is_failure());
             let times = failed.map(|of| of.query.at_ns);
-            if let Some((first, last)) = times.clone().min().zip(times.max()) {
-                let period = first.saturating_sub(MARGIN_NS)..last + MARGIN_NS;
-                queries.retain(|of| period.contains(&of.query.at_ns));
-            }
+            let period = times.clone().min().zip(times.max());
+            let keep = |queries: &mut Vec<Counted>, margin_ns: u64| {
+                if let Some((first, last)) = period {
+                    let period = first.saturating_sub(margin_ns)..=last + margin_ns;
+                    // An answer keeps its name only if it contradicts another.
+                    queries
+                        .retain(|of| period.contains(&of.query.at_ns) || of.query.name.is_some());
+                }
+            };
             queries.sort_by_key(|of| of.query.at_ns);
+            keep(&mut queries, MARGIN_NS);
+            let loads = self.loads(&queries, unix_ns);
+            // What works before the fault or after it does not show which queries it spares.
+            keep(&mut queries, 0);
             let addresses: BTreeSet<IpAddr> = queries.iter().map(|of| of.query.own).collect();
             let sample = QuerySample {
                 pod: pod.to_string(),
@@ -99,7 +108,7 @@ impl Queries {
                 nameservers: Vec::new(),
                 search: Vec::new(),
                 groups: self.groups(&queries),
-                loads: self.loads(&queries, unix_ns),
+                loads,
             };
             (sample, queries[queries.len() - 1].query.asker)
         };

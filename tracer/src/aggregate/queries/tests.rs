@@ -22,7 +22,7 @@ struct Lab(Queries, u16);
 
 impl Lab {
     fn new() -> Self {
-        let mut log = Queries::new(1000 * MS, 5000 * MS);
+        let mut log = Queries::new(1000 * MS, 5000 * MS, vec!["*.tracing".parse().unwrap()]);
         log.end_gaps(0);
         Self(log, 0)
     }
@@ -184,6 +184,44 @@ fn nxdomain_is_a_failure_only_if_the_same_question_got_an_address() {
             "db.corp Answer None 1",
             "db.corp Contradicted None 1"
         ]
+    );
+}
+
+#[test]
+fn an_ignored_name_needs_no_address() {
+    let mut lab = Lab::new();
+    for outcome in [Outcome::NoData, Outcome::NxDomain, Outcome::NoError] {
+        let answer = Some((outcome, 1));
+        lab.ask(End::Sent(UPSTREAM), "agent.tracing.search", 10, answer);
+    }
+    assert_eq!(lab.0.failed_ns, 0);
+    lab.ask(
+        End::Sent(UPSTREAM),
+        "db.corp",
+        10,
+        Some((Outcome::NoData, 1)),
+    );
+    assert_eq!(
+        lab.groups(Side::Client),
+        [" Answer None 3", "corp Empty None 1"]
+    );
+}
+
+#[test]
+fn answers_before_and_after_the_failures_are_not_compared_with_them() {
+    let mut lab = Lab::new();
+    for (at, outcome) in [
+        (900, Outcome::NoError),
+        (1000, Outcome::ServFail),
+        (1500, Outcome::NoError),
+        (2000, Outcome::ServFail),
+        (2100, Outcome::NoError),
+    ] {
+        lab.ask(End::Sent(UPSTREAM), "a", at, Some((outcome, 1)));
+    }
+    assert_eq!(
+        lab.groups(Side::Client),
+        ["a Answer None 1", "a Servfail None 2"]
     );
 }
 

@@ -62,6 +62,7 @@ impl Sampler {
             log: Queries::new(
                 nanoseconds(config.dns_slow),
                 nanoseconds(config.dns_timeout),
+                config.ignored_names.clone(),
             ),
             window_ns: nanoseconds(config.window),
             started_ns,
