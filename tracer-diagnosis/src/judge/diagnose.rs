@@ -1,5 +1,10 @@
 //! The steps that give each symptom a cause: first with the evidence of its own node, then with that of all nodes.
 
+use tracer_model::{
+    directory::Directory,
+    question::{Scope, Subject},
+};
+
 use super::node::explain_symptoms;
 use crate::causes::{
     self, diagnoses::Diagnoses, explanation::Explained, kubernetes::Objects,
@@ -12,28 +17,56 @@ use crate::link::merge::merge;
 use crate::locate::{contrast, locator::Locator, witness::Witnesses};
 use crate::symptoms::{self, Symptom};
 
-/// Groups the failures of a node into symptoms, and explains them with the evidence of that node.
-pub fn explain<'a>(evidence: &'a Evidence) -> Diagnoses<'a> {
-    explain_at(evidence, Sensitivity::Normal)
+/// The symptoms of all nodes with their causes, in the order of the nodes.
+pub(super) struct Diagnosed<'a> {
+    /// With the evidence of each node alone.
+    pub local: &'a [Diagnoses<'a>],
+    /// With all evidence.
+    pub best: Vec<&'a Diagnoses<'a>>,
+    pub objects: &'a Objects<'a>,
+}
+
+/// Runs the stages before the links, and passes the result to `then`, because it borrows from each of them.
+pub(super) fn diagnose<T>(
+    cluster: &Cluster,
+    sensitivity: Sensitivity,
+    then: impl FnOnce(Diagnosed) -> T,
+) -> T {
+    // Each node by itself: its symptoms, their places, their causes, and which of them are expected.
+    let locator = Locator::of(&cluster.nodes, Some(cluster.directory()));
+    let local = each_node(cluster, &locator, sensitivity);
+    let local = with_stuck_starts(cluster, local, sensitivity);
+
+    // All nodes together: the witnesses of the same calls, and the causes that need them or the API server.
+    let routine = routine_drops(cluster, &locator, sensitivity);
+    let witnesses = witnesses(&routine);
+    let objects = Objects::of(cluster, &local);
+    let improved = across_nodes(cluster, &local, (&witnesses, &objects), sensitivity);
+    let best =
+        (improved.iter().zip(&local)).map(|(better, local)| better.as_ref().unwrap_or(local));
+    then(Diagnosed {
+        local: &local,
+        best: best.collect(),
+        objects: &objects,
+    })
+}
+
+/// Explains the failures of one node with the same stages as a verdict. The timeline, the metrics and the Events use this.
+pub fn explain<T>(evidence: &Evidence, then: impl FnOnce(&Diagnoses) -> T) -> T {
+    explain_at(evidence, Sensitivity::Normal, then)
 }
 
 /// The same for a question with this sensitivity.
-pub fn explain_at<'a>(evidence: &'a Evidence, sensitivity: Sensitivity) -> Diagnoses<'a> {
+pub fn explain_at<T>(
+    evidence: &Evidence,
+    sensitivity: Sensitivity,
+    then: impl FnOnce(&Diagnoses) -> T,
+) -> T {
     let node = alone(evidence);
-    let own = explain_on_node(
-        node,
-        symptoms::group(evidence),
-        sensitivity,
-        &Locator::of(&[node], None),
-    );
-    let mut better = [Vec::new()];
-    causes::lost::explain(std::slice::from_ref(&own), &mut better);
-    let [better] = better;
-    if better.is_empty() {
-        own
-    } else {
-        diagnoses(evidence, own.with(better), sensitivity)
-    }
+    let scope = Scope::from_iter([Subject::Node(node.name.to_owned())]);
+    let directory = Directory::default();
+    let cluster = Cluster::of(vec![node], None, true, (&scope, &directory));
+    diagnose(&cluster, sensitivity, |of| then(of.best[0]))
 }
 
 /// Explains some symptoms of a node with only its own evidence.
@@ -55,16 +88,6 @@ fn alone<'a>(evidence: &'a Evidence) -> Node<'a> {
     }
 }
 
-fn explain_on_node<'a>(
-    node: Node<'a>,
-    symptoms: Vec<Symptom<'a>>,
-    sensitivity: Sensitivity,
-    locator: &Locator<'a>,
-) -> Diagnoses<'a> {
-    let explained = explain_symptoms(node, symptoms, sensitivity, locator);
-    diagnoses(node.evidence, explained, sensitivity)
-}
-
 fn diagnoses<'a>(
     evidence: &Evidence,
     explained: Vec<Explained<'a>>,
@@ -83,22 +106,24 @@ fn diagnoses<'a>(
 }
 
 /// What each node shows with the help of the traces and the contrast, in the order of the nodes.
-pub(super) fn each_node<'a>(
+fn each_node<'a>(
     cluster: &'a Cluster<'a>,
+    locator: &Locator<'a>,
     sensitivity: Sensitivity,
 ) -> Vec<Diagnoses<'a>> {
     let mut all: Vec<Vec<Symptom>> = (cluster.nodes.iter())
         .map(|node| symptoms::group(node.evidence))
         .collect();
     contrast::add(cluster, &mut all);
-    let locator = Locator::of(&cluster.nodes, Some(cluster.directory()));
-    let of_node =
-        |(node, symptoms): (&Node<'a>, _)| explain_on_node(*node, symptoms, sensitivity, &locator);
+    let of_node = |(node, symptoms): (&Node<'a>, _)| {
+        let explained = explain_symptoms(*node, symptoms, sensitivity, locator);
+        diagnoses(node.evidence, explained, sensitivity)
+    };
     cluster.nodes.iter().zip(all).map(of_node).collect()
 }
 
 /// A wait for a pod's start is not expected if that pod's node shows that it is stuck.
-pub(super) fn with_stuck_starts<'a>(
+fn with_stuck_starts<'a>(
     cluster: &Cluster<'a>,
     local: Vec<Diagnoses<'a>>,
     sensitivity: Sensitivity,
@@ -116,25 +141,25 @@ pub(super) fn with_stuck_starts<'a>(
 }
 
 /// Drops that are routine for their node matter if a client on another one fails.
-pub(super) fn routine_drops<'a>(
+fn routine_drops<'a>(
     cluster: &'a Cluster<'a>,
+    locator: &Locator<'a>,
     sensitivity: Sensitivity,
 ) -> Vec<(Node<'a>, Diagnoses<'a>)> {
     let failing = (cluster.nodes.iter())
         .filter(|node| cluster.nodes.len() > 1 && node.evidence.has_failures());
-    let locator = Locator::of(&cluster.nodes, Some(cluster.directory()));
     let of_node = |node: &Node<'a>| {
         let symptoms = symptoms::with_all_requests(node.evidence);
         (
             *node,
-            Diagnoses::of(explain_symptoms(*node, symptoms, sensitivity, &locator)),
+            Diagnoses::of(explain_symptoms(*node, symptoms, sensitivity, locator)),
         )
     };
     failing.map(of_node).collect()
 }
 
 /// Indexes what these nodes have seen, so that the calls of another node can be found in it.
-pub(super) fn witnesses<'a>(nodes: &'a [(Node<'a>, Diagnoses<'a>)]) -> Witnesses<'a> {
+fn witnesses<'a>(nodes: &'a [(Node<'a>, Diagnoses<'a>)]) -> Witnesses<'a> {
     let mut witnesses = Witnesses::default();
     for (node, diagnoses) in nodes {
         witnesses.add(*node, diagnoses);
@@ -143,7 +168,7 @@ pub(super) fn witnesses<'a>(nodes: &'a [(Node<'a>, Diagnoses<'a>)]) -> Witnesses
 }
 
 /// Adds the causes that other nodes, the states of objects and traces show. `None` for a node to which they add nothing.
-pub(super) fn across_nodes<'a>(
+fn across_nodes<'a>(
     cluster: &'a Cluster<'a>,
     local: &'a [Diagnoses<'a>],
     (witnesses, objects): (&'a Witnesses<'a>, &Objects<'a>),

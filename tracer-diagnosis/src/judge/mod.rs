@@ -5,10 +5,9 @@ mod node;
 mod question;
 mod select;
 
-pub use self::diagnose::explain_some;
-pub use self::diagnose::{explain, explain_at};
+pub use self::diagnose::{explain, explain_at, explain_some};
 pub use self::question::Question;
-use crate::causes::{diagnoses::Seen, kubernetes::Objects, sensitivity::Sensitivity};
+use crate::causes::{diagnoses::Seen, sensitivity::Sensitivity};
 use crate::evidence::cluster::{Cluster, Node};
 use crate::link::chain::{self, Chain};
 use crate::link::upstream::{self, Upstream};
@@ -30,34 +29,28 @@ pub struct Judgement<'a> {
 pub fn judge<T>(cluster: &Cluster, question: &Question, then: impl FnOnce(&Judgement) -> T) -> T {
     let sensitivity = Sensitivity::of(question.scope);
 
-    // Each node by itself: its symptoms, their places, their causes, and which of them are expected.
-    let local = diagnose::each_node(cluster, sensitivity);
-    let local = diagnose::with_stuck_starts(cluster, local, sensitivity);
+    diagnose::diagnose(cluster, sensitivity, |diagnosed| {
+        // Links: from symptoms to faults, incidents and chains.
+        let states = diagnosed.objects.states();
+        let errors = (sensitivity == Sensitivity::High)
+            .then(|| ProtocolErrors::of(cluster))
+            .flatten();
+        let diagnoses = diagnosed.best.into_iter();
+        let (faults, is_blameless) =
+            select::all_faults(cluster, question, diagnoses, &states, errors.as_ref());
+        let mut incidents = Incident::all(faults);
+        if sensitivity == Sensitivity::High {
+            Incident::put_outage_first(&mut incidents);
+        }
+        let upstreams = upstream::find(cluster, &incidents);
+        let mut chains = chain::follow(&incidents, &upstreams);
+        objects::rank(&mut chains);
 
-    // All nodes together: the witnesses of the same calls, and the causes that need them or the API server.
-    let routine = diagnose::routine_drops(cluster, sensitivity);
-    let witnesses = diagnose::witnesses(&routine);
-    let objects = Objects::of(cluster, &local);
-    let improved = diagnose::across_nodes(cluster, &local, (&witnesses, &objects), sensitivity);
-    let diagnoses =
-        (improved.iter().zip(&local)).map(|(improved, local)| improved.as_ref().unwrap_or(local));
-
-    // Links: from symptoms to faults, incidents and chains.
-    let states = objects.states();
-    let errors = (sensitivity == Sensitivity::High)
-        .then(|| ProtocolErrors::of(cluster))
-        .flatten();
-    let (faults, is_blameless) =
-        select::all_faults(cluster, question, diagnoses, &states, errors.as_ref());
-    let incidents = Incident::all(faults);
-    let upstreams = upstream::find(cluster, &incidents);
-    let mut chains = chain::follow(&incidents, &upstreams);
-    objects::rank(&mut chains);
-
-    then(&Judgement {
-        chains,
-        harmless: select::harmless(cluster, &local, question.scope),
-        upstreams,
-        is_blameless,
+        then(&Judgement {
+            chains,
+            harmless: select::harmless(cluster, diagnosed.local, question.scope),
+            upstreams,
+            is_blameless,
+        })
     })
 }

@@ -11,6 +11,7 @@ use crate::causes::explanation::{Certainty, Explanation};
 use crate::evidence::cluster::Node;
 use crate::link::fault::{Fault, Weight};
 use crate::link::merge::Sets;
+use crate::thresholds::FEW;
 
 /// A fault as one node has seen it.
 pub struct Part<'a> {
@@ -74,6 +75,23 @@ impl<'a> Incident<'a> {
             }
         }
         incidents
+    }
+
+    /// Whoever asks about some pods wants the known cause of their outage before a few failures, however bad those are for the node.
+    pub fn put_outage_first(incidents: &mut [Self]) {
+        let is_explained = |of: &Self| {
+            of.is_asked()
+                && matches!(of.weight(), Weight::Elsewhere | Weight::Node)
+                && of.fails_much()
+                && of.lead().fault.cause().certainty == Certainty::Observed
+        };
+        if incidents
+            .first()
+            .is_some_and(|of| (1..FEW).contains(&of.failed()))
+            && let Some(outage) = incidents.iter().position(is_explained)
+        {
+            incidents[..=outage].rotate_right(1);
+        }
     }
 
     fn of(mut parts: Vec<Part<'a>>) -> Self {
@@ -143,9 +161,12 @@ impl<'a> Incident<'a> {
     }
 
     /// True if it still makes a large share of the calls fail on some node.
+    fn fails_much(&self) -> bool {
+        (self.parts.iter()).any(|part| part.fault.fails_much && !part.is_over)
+    }
+
     fn is_outage(&self) -> bool {
-        let fails_much = |part: &Part| part.fault.fails_much && !part.is_over;
-        self.is_asked() && self.weight() == Weight::Elsewhere && self.parts.iter().any(fails_much)
+        self.is_asked() && self.weight() == Weight::Elsewhere && self.fails_much()
     }
 
     fn failed(&self) -> u64 {

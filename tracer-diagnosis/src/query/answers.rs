@@ -276,9 +276,9 @@ impl Answers {
         // A server that no packet reaches has no figures, nor has a pod above `--max-pods`. Events still name them.
         let has_events = |node: &Node| {
             node.evidence.has_failures()
-                && explain_at(node.evidence, Sensitivity::High)
-                    .pods()
-                    .any(|of| of == pod)
+                && explain_at(node.evidence, Sensitivity::High, |all| {
+                    all.pods().any(|of| of == pod)
+                })
         };
         nodes()
             .find(has_figures)

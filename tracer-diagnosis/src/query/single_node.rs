@@ -20,17 +20,18 @@ pub fn reported<'a, 's>(
     pods: impl IntoIterator<Item = &'s Pod>,
 ) -> Vec<&'s Pod> {
     let evidence = Evidence::of(snapshot, Vec::from_iter(failures));
-    let diagnoses = explain_at(&evidence, Sensitivity::High);
-    let fails = |pod: &&Pod| {
-        let pod = name(pod);
-        let mut seen = diagnoses.pod(&pod);
-        seen.retain(|of| of.is_incoming || !of.symptom.is_pod_replaced);
-        let faults = faults(&evidence, seen, Scale::Pod(&pod));
-        faults
-            .iter()
-            .any(|fault| matches!(fault.weight, Weight::Node | Weight::Elsewhere))
-    };
-    pods.into_iter().filter(fails).collect()
+    explain_at(&evidence, Sensitivity::High, |diagnoses| {
+        let fails = |pod: &&Pod| {
+            let pod = name(pod);
+            let mut seen = diagnoses.pod(&pod);
+            seen.retain(|of| of.is_incoming || !of.symptom.is_pod_replaced);
+            let faults = faults(&evidence, seen, Scale::Pod(&pod));
+            faults
+                .iter()
+                .any(|fault| matches!(fault.weight, Weight::Node | Weight::Elsewhere))
+        };
+        pods.into_iter().filter(fails).collect()
+    })
 }
 
 /// Judges one node alone, or a pod of it. `failures`: those that the agent holds, of all pods.

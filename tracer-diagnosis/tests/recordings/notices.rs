@@ -19,11 +19,12 @@ use crate::cases::CASES;
 
 fn notices(snapshot: &Snapshot, failures: &[Failure]) -> Vec<PodNotice> {
     let evidence = &Evidence::of(snapshot, failures);
-    let diagnoses = explain(evidence);
-    let faults = faults(evidence, diagnoses.node(), Scale::EachPod);
-    let of_fault =
-        |fault| notice::of_fault(evidence, fault, &render::finding(evidence, fault).pods);
-    faults.iter().flat_map(of_fault).collect()
+    explain(evidence, |diagnoses| {
+        let faults = faults(evidence, diagnoses.node(), Scale::EachPod);
+        let of_fault =
+            |fault| notice::of_fault(evidence, fault, &render::finding(evidence, fault).pods);
+        faults.iter().flat_map(of_fault).collect()
+    })
 }
 
 /// Moves each pod, Service and policy into a namespace of its own, `of-NAME`.

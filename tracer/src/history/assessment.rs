@@ -100,7 +100,7 @@ mod tests {
         let (mut snapshot, failures) = recordings::load(recording);
         change(&mut snapshot);
         let evidence = &Evidence::of(&snapshot, Vec::from_iter(&failures));
-        assess(evidence, &explain(evidence), |_| "n2".to_owned())
+        explain(evidence, |of| assess(evidence, of, |_| "n2".to_owned()))
     }
 
     fn towards_n2(assessment: &Assessment) -> Tally {

@@ -490,7 +490,7 @@ fn a_finding_that_changes_all_day_does_not_fill_the_history() {
 /// What a new observer finds.
 fn first_look(snapshot: &Snapshot, failures: &[Failure]) -> Vec<Observed> {
     let evidence = &Evidence::of(snapshot, Vec::from_iter(failures));
-    Observer::default().observe(evidence, &explain(evidence))
+    explain(evidence, |of| Observer::default().observe(evidence, of))
 }
 
 /// The history follows the same faults that `tracer why` shows.

@@ -116,14 +116,15 @@ fn watch(engine: &Engine, history: &History, mut store: Store, stopped: &Receive
                 .collect();
             looked_at = failures.len();
             let evidence = &Evidence::of(&snapshot, &failures);
-            let diagnoses = &explain(evidence);
-            let assessment = assess(evidence, diagnoses, |address| engine.peer_name(address));
-            engine
-                .traces()
-                .suggest(lasting_targets(evidence, diagnoses));
-            let found = observer.observe(evidence, diagnoses);
-            history.note_witnesses(&observer::witnessed(evidence, &found));
-            (found, observer::excused(evidence, diagnoses), assessment)
+            explain(evidence, |diagnoses| {
+                let assessment = assess(evidence, diagnoses, |address| engine.peer_name(address));
+                engine
+                    .traces()
+                    .suggest(lasting_targets(evidence, diagnoses));
+                let found = observer.observe(evidence, diagnoses);
+                history.note_witnesses(&observer::witnessed(evidence, &found));
+                (found, observer::excused(evidence, diagnoses), assessment)
+            })
         } else {
             (Vec::new(), Excused::new(), Assessment::default())
         };

@@ -96,7 +96,7 @@ fn missing_names_add_up_to_the_lookups_of_their_pod() {
             snapshot.time = text(node.now());
             observer.names.lookups = [("shop/a".into(), count * total)].into();
             let evidence = &Evidence::of(&snapshot, Vec::<&Failure>::new());
-            observer.observe(evidence, &explain(evidence))
+            explain(evidence, |of| observer.observe(evidence, of))
         });
         assert_eq!(
             totals(&node).iter().sum::<u64>(),

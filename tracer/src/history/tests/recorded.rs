@@ -65,7 +65,7 @@ fn watch(
 ) -> (FindingHistory, Vec<OpenFinding>) {
     let failures: Vec<Failure> = observation.events.iter().map(Failure::of).collect();
     let evidence = &Evidence::of(&observation.snapshot, &failures);
-    let found = Observer::default().observe(evidence, &explain(evidence));
+    let found = explain(evidence, |of| Observer::default().observe(evidence, of));
     let (up, time) = (Duration::from_secs(DAY), evidence.counters.now);
     let mut clock = Clock::at(1, up, time);
     let [first, now] = [2, 7]
@@ -330,4 +330,30 @@ fn the_log_of_changes_shows_a_recreated_service_or_server() {
             "{object:?} {actions:?}"
         );
     }
+}
+
+/// The nodes' records lack what needs the evidence of two nodes or of the API server. The snapshot lists those cases.
+#[test]
+fn stories_have_the_first_cause_of_the_verdict_except_in_these_recordings() {
+    let (mut lines, mut compared) = (BTreeSet::new(), 0);
+    for replay in ALL.iter().filter(|of| of.answers.observations.len() > 1) {
+        let findings = replay.answers.verdict().unwrap().findings;
+        let Some(live) = findings.first() else {
+            continue;
+        };
+        compared += 1;
+        let stories = replay.stories();
+        let causes = stories.iter().filter_map(|of| of["cause"].as_str());
+        let causes: BTreeSet<&str> = causes.collect();
+        if !causes.contains(live.cause) {
+            let name = replay.name.split('.').next().unwrap();
+            lines.insert(format!("{name}: {} -> {causes:?}", live.cause));
+        }
+    }
+    let same = compared - lines.len();
+    let lines = Vec::from_iter(lines).join("\n");
+    insta::assert_snapshot!(
+        "causes_that_stories_lack",
+        format!("{same} of {compared} agree\n{lines}")
+    );
 }
