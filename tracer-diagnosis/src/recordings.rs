@@ -11,6 +11,8 @@ use super::evidence::Failure;
 
 /// The recordings of the cluster with failing lookups and wrong neighbour entries, each with its true cause.
 pub const OF_GRIDS: &[(&str, &str)] = &[
+    ("arp-replies-go-astray", "wrong-forwarding-entry"),
+    ("both-tables-full", "neighbour-table-full"),
     ("bridge-entry-missing", "bridge-entry-missing"),
     ("corefile-without-forward", "dns-server-error"),
     ("dns-limit-in-flight", "dns-limit"),
@@ -27,6 +29,7 @@ pub const OF_GRIDS: &[(&str, &str)] = &[
     ("tunnel-entry-missing-for-replies", "tunnel-entry-missing"),
     ("tunnel-entry-leads-elsewhere", "wrong-forwarding-entry"),
     ("two-hosts-for-a-node", "duplicate-address"),
+    ("upstream-fails-beside-busy-cpus", "dns-upstream-truncates"),
     ("upstream-fails-over-udp", "dns-upstream-error"),
     ("upstream-slow-for-one-client", "dns-upstream-slow"),
     ("upstream-throttles", "dns-limit"),

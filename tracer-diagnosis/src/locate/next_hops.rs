@@ -16,7 +16,9 @@ use crate::evidence::Failure;
 use crate::evidence::{cluster::Node, trace::Stop};
 use crate::symptoms::bad_hop::{BadHop, Filter, HopFault, HopOwner};
 use crate::symptoms::{Symptom, What};
-use crate::thresholds::{CLIENTS_STOPPED, FACTS_REREAD, MOST_CANDIDATES, MOST_CLUSTER_CANDIDATES};
+use crate::thresholds::{
+    CLIENTS_STOPPED, FACTS_REREAD, MOST_CANDIDATES, MOST_CLUSTER_CANDIDATES, PATTERN,
+};
 use crate::words::parse_time;
 
 /// An entry, and its node.
@@ -57,6 +59,17 @@ fn tail(address: IpAddr) -> u32 {
 fn is_refused(symptom: &Symptom) -> bool {
     symptom.connect_result() == Some(Outcome::Refused)
         || symptom.lookup_cause() == Some(dns::Cause::PortUnreachable)
+}
+
+/// How often an address has come back to this MAC address, after another one in between.
+fn returns(node: Node, address: IpAddr, mac: &str) -> u64 {
+    let changes = node.evidence.facts().changes.iter().filter(|of| {
+        matches!(&of.object, change::Object::Neighbour { address: at, mac: new } if *at == address && new == mac)
+    });
+    changes
+        .map(|of| u64::from(of.repeats))
+        .max()
+        .unwrap_or_default()
 }
 
 fn is_link_local(address: IpAddr) -> bool {
@@ -129,6 +142,7 @@ impl<'a> NextHops<'a> {
         let may_be_astray = symptom.is_cut_off()
             || symptom.is_slow()
             || symptom.what == What::Packets
+            || symptom.loss().is_some()
             || is_refused(symptom);
         // A filter that drops the calls themselves explains them, whatever the entries are.
         let own = symptom
@@ -146,10 +160,11 @@ impl<'a> NextHops<'a> {
         else {
             return;
         };
-        let found = self
-            .on_path(*node, symptom)
-            .into_iter()
-            .filter_map(|placed| self.check(*node, symptom, placed));
+        let path = self.on_path(*node, symptom);
+        let found = path.iter().filter_map(|placed| {
+            let is_awaited = path.iter().any(|other| self.waits_for(*other, *placed));
+            self.check(*node, symptom, *placed, is_awaited)
+        });
         // An entry without an answer may follow from a wrong one at the other end.
         let rank = |of: &BadHop| (matches!(of.fault, HopFault::Unanswered), !of.is_confirmed);
         symptom.bad_hop = found.min_by_key(rank).map(Rc::new);
@@ -277,11 +292,24 @@ impl<'a> NextHops<'a> {
         all
     }
 
+    /// True if the first entry lacks an answer that the host of the second would send by that one.
+    fn waits_for(&self, asking: Placed<'a>, answering: Placed<'a>) -> bool {
+        let leads_to = |(node, entry): Placed<'a>, (other, of): Placed<'a>| {
+            self.owner(node, entry)
+                .is_some_and(|(at, owner)| (at.name, &owner.pod) == (other.name, &of.pod))
+        };
+        asking.1.state == EntryState::Unanswered
+            && leads_to(asking, answering)
+            && leads_to(answering, asking)
+    }
+
+    /// `is_awaited`: the entry's owner waits for an answer of ARP or NDP from the entry's host.
     fn check(
         &self,
         own: Node<'a>,
         symptom: &Symptom<'a>,
         (node, entry): Placed<'a>,
+        is_awaited: bool,
     ) -> Option<BadHop<'a>> {
         let is_client = entry.pod.as_deref().map_or(
             node.name == own.name && symptom.is_client_here(own.evidence),
@@ -290,7 +318,11 @@ impl<'a> NextHops<'a> {
         let bad = |fault, is_confirmed| BadHop {
             node: node.name,
             entry,
-            hop: match (entry.pod.is_some(), is_client) {
+            // A bridge is the node's, even if a pod's entry leads through it.
+            hop: match (
+                entry.pod.is_some() && !matches!(fault, HopFault::Forwarding(_)),
+                is_client,
+            ) {
                 (true, true) => Hop::ClientPod,
                 (true, false) => Hop::ServerPod,
                 (false, true) => Hop::ClientNode,
@@ -313,12 +345,7 @@ impl<'a> NextHops<'a> {
                 .and_then(|of| of.drop_reason.as_ref());
             return (!is_refused && other_drop.is_none_or(lacks_it)).then(|| bad(fault, true));
         };
-        let Some((owner_node, interface)) = entry
-            .owner
-            .as_ref()
-            .map(|of| (node, of))
-            .or_else(|| self.remote(node, entry))
-        else {
+        let Some((owner_node, interface)) = self.owner(node, entry) else {
             let lacks_end = entry.in_tunnel && entry.forwarding.as_ref()?.next_node.is_none();
             let is_dropped = symptom.is_dropped(&DropReason::NoTxTarget);
             return (lacks_end && is_dropped).then(|| bad(HopFault::Forwarding(None), true));
@@ -329,6 +356,7 @@ impl<'a> NextHops<'a> {
         };
         let forwarding = entry.forwarding.as_ref();
         let port = forwarding.and_then(|of| of.port.as_deref());
+        let returns = returns(node, entry.address, mac);
         let fault = if mac == interface.mac {
             let is_wrong = match (port, forwarding?.next_node) {
                 (Some(port), _) => interface.port.as_deref().is_some_and(|own| own != port),
@@ -358,18 +386,22 @@ impl<'a> NextHops<'a> {
                 interface.port.as_deref() != Some(port)
                     && forwarding.is_some_and(|of| !of.is_static)
             });
-            // It has changed to this MAC address more than once, so another has come in between.
-            let alternates = node.evidence.facts().changes.iter().any(|of| {
-                matches!(&of.object, change::Object::Neighbour { address, mac: new } if *address == entry.address && new == mac)
-                    && of.repeats > 0
-            });
-            if entry.state != EntryState::Permanent && (other.is_some() || alternates) {
+            if entry.state != EntryState::Permanent && (other.is_some() || returns > 0) {
                 HopFault::Contested(owner, other)
             } else {
                 HopFault::WrongMac(owner)
             }
         };
         let is_confirmed = match (symptom.loss(), &fault) {
+            // An ARP reply goes to the MAC address in the request, but one of NDP follows a permanent entry.
+            (_, HopFault::Forwarding(_)) if is_awaited => true,
+            (_, HopFault::WrongMac(_))
+                if is_awaited
+                    && entry.address.is_ipv6()
+                    && entry.state == EntryState::Permanent =>
+            {
+                true
+            }
             // The outer packets have other MAC addresses.
             (Some(loss), HopFault::Forwarding(_)) if entry.in_tunnel => {
                 let last = loss.place.last();
@@ -382,7 +414,8 @@ impl<'a> NextHops<'a> {
                 let mut stops = stops.filter(|of| !entry.in_tunnel || of.at.tunnel.is_none());
                 (stops.find_map(|of| of.at.mac.as_deref()) == Some(mac)).then_some(true)?
             }
-            (None, HopFault::Contested(..)) => true,
+            // Without the other host's port, a virtual address may have moved twice.
+            (None, HopFault::Contested(_, port)) => port.is_some() || returns + 1 >= PATTERN as u64,
             (None, _)
                 if symptom.is_dropped(&DropReason::Otherhost)
                     || entry.in_tunnel && symptom.is_dropped(&DropReason::NoTxTarget) =>
@@ -398,6 +431,12 @@ impl<'a> NextHops<'a> {
             && matches!(fault, HopFault::WrongMac(_))
             && !entry.in_tunnel;
         Some(bad(fault, is_confirmed && !may_be_router))
+    }
+
+    /// The device that should get the packets for an entry, and its node.
+    fn owner(&self, node: Node<'a>, entry: &'a NextHop) -> Option<(Node<'a>, &'a Interface)> {
+        let own = entry.owner.as_ref().map(|of| (node, of));
+        own.or_else(|| self.remote(node, entry))
     }
 
     /// The device of another node that should get the packets for an entry.

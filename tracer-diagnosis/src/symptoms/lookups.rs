@@ -154,6 +154,13 @@ impl<'a> Followed<'a> {
         !self.forwarders.is_empty() || matches!(self.origin, Origin::Pod { .. })
     }
 
+    /// True if a lack of CPU time cannot explain it: the first server has sent the queries on, or their question decides which fail.
+    pub fn clears_first_server(&self) -> bool {
+        let first = self.forwarders.first();
+        first.is_some_and(|pod| *pod != self.client.pod)
+            || self.properties().any(Property::is_in_question)
+    }
+
     /// True if it holds for the other clients of the address too. Each node has its own server at a local one.
     pub fn is_of_any_client(&self) -> bool {
         let is_local =

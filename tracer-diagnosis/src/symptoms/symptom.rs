@@ -390,6 +390,11 @@ impl<'a> Symptom<'a> {
             .filter(|device| !device.is_empty())
     }
 
+    /// See [`Followed::clears_first_server`].
+    pub fn clears_dns_server(&self) -> bool {
+        (self.followed.as_deref()).is_some_and(Followed::clears_first_server)
+    }
+
     /// True if no packet comes from the server.
     pub fn is_cut_off(&self) -> bool {
         use dns::Cause::{Dropped, NeighbourUnresolved, NoAnswer, NoRoute};

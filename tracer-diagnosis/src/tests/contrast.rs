@@ -53,6 +53,18 @@ fn findings(
     probability: f64,
     is_hit: impl Fn(Call) -> bool,
 ) -> Vec<Finding> {
+    answers(seed, created, probability, is_hit)
+        .verdict()
+        .unwrap()
+        .findings
+}
+
+fn answers(
+    seed: u8,
+    created: impl Fn(usize) -> u64,
+    probability: f64,
+    is_hit: impl Fn(Call) -> bool,
+) -> Answers {
     let mut random = TestRng::from_seed(RngAlgorithm::ChaCha, &[seed; 32]);
     let answer = |number: usize| {
         let mut snapshot = Scene::new().at(NOW).snapshot;
@@ -128,7 +140,7 @@ fn findings(
         json!({"pod": pod, "node": format!("node{}", node_of_backend(number)), "addresses": [address]})
     };
     let pods = (0..CLIENTS).map(|number| format!("pod=shop/{}", client(number)));
-    let answers = Answers {
+    Answers {
         scope: pods.map(|word| word.parse::<Subject>().unwrap()).collect(),
         observations: nodes,
         were_asked_at_once: true,
@@ -138,8 +150,7 @@ fn findings(
                 "backends": (0..BACKENDS).map(|number| format!("{}:80", backend(number).1)).collect::<Vec<_>>()}],
         })),
         ..Answers::default()
-    };
-    answers.verdict().unwrap().findings
+    }
 }
 
 fn parse<T: serde::de::DeserializeOwned>(value: Value) -> T {
@@ -205,6 +216,25 @@ fn seeds() -> impl Iterator<Item = (u8, f64)> {
 fn evenly_spread_failures_name_no_group() {
     for (seed, share) in (0..2 * SEEDS).zip([0.05, 0.2, 0.5, 1.0].into_iter().cycle()) {
         assert_named(&findings(seed, old, share, |_| true), &[]);
+    }
+}
+
+#[test]
+fn replicas_that_call_only_another_server_do_not_count_as_working() {
+    for (seed, share) in seeds() {
+        let found = |server: &str| {
+            let mut answers = answers(seed, old, share, |call| call.client == 0);
+            for number in 1..CLIENTS {
+                let flows = &mut answers.observations[number % 3].observation.snapshot.flows;
+                flows.get_or_insert_default().push(parse(json!({
+                    "pod": format!("shop/{}", client(number)), "side": "client", "address": server, "port": 80,
+                    "outcomes": {"answered": 120}, "answers": 120,
+                })));
+            }
+            groups(&answers.verdict().unwrap().findings)
+        };
+        assert!(found(SERVICE).contains("client_pod shop/web-0"));
+        assert!(!found("10.96.0.2").contains("client_pod shop/web-0"));
     }
 }
 
@@ -392,6 +422,13 @@ fn findings_beside(
     others: &[(&str, &str, u16)],
     are_new: bool,
 ) -> Vec<Finding> {
+    answers_beside(seed, to, others, are_new)
+        .verdict()
+        .unwrap()
+        .findings
+}
+
+fn answers_beside(seed: u8, to: &str, others: &[(&str, &str, u16)], are_new: bool) -> Answers {
     let mut random = TestRng::from_seed(RngAlgorithm::ChaCha, &[seed; 32]);
     let seconds = NOW - random.random_range(15..40)..NOW;
     let event = |(run, second): (usize, u64)| {
@@ -417,7 +454,7 @@ fn findings_beside(
     };
     snapshot.flows = Some(others.iter().map(flow).collect());
     let service = |address| json!({"service": "shop/api", "address": address, "backends": []});
-    let answers = Answers {
+    Answers {
         scope: ["pod=shop/cart".parse::<Subject>().unwrap()]
             .into_iter()
             .collect(),
@@ -430,8 +467,7 @@ fn findings_beside(
             json!({"services": [service("10.96.0.1:80"), service("[fd00:96::1]:80")]}),
         ),
         ..Answers::default()
-    };
-    answers.verdict().unwrap().findings
+    }
 }
 
 #[test]
@@ -470,6 +506,23 @@ fn the_pod_network_is_named_if_the_host_reaches_the_server() {
         assert!(found(&["(host)/kubelet"], true).contains("pod_network"));
         assert!(!found(&["(host)/kubelet"], false).contains("pod_network"));
         assert!(!found(&["(host)/kubelet", "shop/search"], true).contains("pod_network"));
+    }
+}
+
+#[test]
+fn the_host_network_is_named_if_pods_reach_the_server() {
+    for (seed, _) in seeds() {
+        let found = |pods: &[&str], are_new| {
+            let flows: Vec<_> = pods.iter().map(|pod| (*pod, "203.0.113.7", 80)).collect();
+            let mut answers = answers_beside(seed, "203.0.113.7:80", &flows, are_new);
+            // The failing pod has the node's address.
+            let snapshot = &mut answers.observations[0].observation.snapshot;
+            snapshot.addresses.node = parse(json!(["10.244.1.7"]));
+            groups(&answers.verdict().unwrap().findings)
+        };
+        assert!(found(&["shop/search"], true).contains("host_network"));
+        assert!(!found(&["shop/search"], false).contains("host_network"));
+        assert!(!found(&["(host)/kubelet", "shop/search"], true).contains("host_network"));
     }
 }
 

@@ -7,7 +7,7 @@ use proptest::prelude::RngExt as _;
 use proptest::test_runner::{RngAlgorithm, TestRng};
 use serde_json::{Value, json};
 use tracer_model::{
-    facts::{QueryGroup, QueryLoad, QueryResult, QuerySample},
+    facts::{Forwarded, QueryGroup, QueryLoad, QueryResult, QuerySample},
     flow::Side,
 };
 
@@ -23,6 +23,8 @@ const CLIENTS: [&str; 3] = ["cart", "search", "web"];
 struct Query {
     client: usize,
     replica: usize,
+    /// The one of two servers to which the replica forwards it, if it does.
+    upstream: usize,
     domain: &'static str,
     qtype: &'static str,
     over_tcp: bool,
@@ -58,8 +60,14 @@ fn count(sample: &mut QuerySample, group: QueryGroup) {
     }
 }
 
-/// The findings on the first client. A query that `is_hit` gets SERVFAIL with this probability.
-fn findings(seed: u8, probability: f64, is_hit: impl Fn(Query) -> bool) -> Vec<Finding> {
+/// The findings on the first client. A query that `is_hit` gets SERVFAIL with this probability: from the upstream server if
+/// it `is_forwarded`, and else from the replica.
+fn findings(
+    seed: u8,
+    probability: f64,
+    is_hit: fn(Query) -> bool,
+    is_forwarded: fn(Query) -> bool,
+) -> Vec<Finding> {
     let mut random = TestRng::from_seed(RngAlgorithm::ChaCha, &[seed; 32]);
     let client = |at: usize| sample(CLIENTS[at], Side::Client, &format!("10.244.1.{at}"));
     let replica = |at: usize| {
@@ -70,14 +78,19 @@ fn findings(seed: u8, probability: f64, is_hit: impl Fn(Query) -> bool) -> Vec<F
         )
     };
     let (mut clients, mut replicas) = ([0, 1, 2].map(client), [0, 1].map(replica));
+    let mut forwarders = replicas.clone().map(|of| QuerySample {
+        side: Side::Client,
+        ..of
+    });
     let (mut scene, mut answered) = (Scene::new(), 0);
     for (at, server) in replicas.iter_mut().enumerate() {
         let (mut seconds, mut in_flight) = (BTreeMap::new(), BTreeMap::new());
         for second in 30..59 {
             for in_second in 0..random.random_range(5..60) {
-                let query = Query {
+                let mut query = Query {
                     client: random.random_range(0..CLIENTS.len()),
                     replica: at,
+                    upstream: (in_second % 2) as usize,
                     domain: DOMAINS[random.random_range(0..DOMAINS.len())],
                     qtype: ["A", "AAAA"][random.random_range(0..2)],
                     over_tcp: random.random_bool(0.3),
@@ -85,6 +98,8 @@ fn findings(seed: u8, probability: f64, is_hit: impl Fn(Query) -> bool) -> Vec<F
                     in_second,
                     in_flight: random.random_range(0..=8),
                 };
+                // More kinds would exceed the groups of a sample.
+                query.is_large &= !is_forwarded(query);
                 let fails = is_hit(query) && random.random_bool(probability);
                 let group = QueryGroup {
                     peer: Some(clients[query.client].addresses[0]),
@@ -109,7 +124,21 @@ fn findings(seed: u8, probability: f64, is_hit: impl Fn(Query) -> bool) -> Vec<F
                         ..group.clone()
                     },
                 );
-                count(server, group);
+                let address = [198, 51, 100, query.upstream as u8].into();
+                if is_forwarded(query) {
+                    let peer = Some(address);
+                    count(
+                        &mut forwarders[at],
+                        QueryGroup {
+                            peer,
+                            ..group.clone()
+                        },
+                    );
+                }
+                let result = group.result;
+                let forwarded =
+                    (fails && is_forwarded(query)).then_some(Forwarded { address, result });
+                count(server, QueryGroup { forwarded, ..group });
                 for (steps, step) in [(&mut seconds, second), (&mut in_flight, query.in_flight)] {
                     steps.entry(step).or_insert([step, 0, 0])[1 + usize::from(fails)] += 1;
                 }
@@ -130,7 +159,8 @@ fn findings(seed: u8, probability: f64, is_hit: impl Fn(Query) -> bool) -> Vec<F
     scene
         .events
         .sort_by_cached_key(|of| json!(of.time).to_string());
-    let samples = clients.into_iter().chain(replicas).collect();
+    let samples = clients.into_iter().chain(replicas).chain(forwarders);
+    let samples = samples.filter(|of| !of.groups.is_empty()).collect();
     let scene = scene.with(|snapshot| snapshot.node_facts.names.queries = samples);
     scene
         .succeed(CLIENTS[0], "dns", answered, 59)
@@ -142,7 +172,7 @@ fn findings(seed: u8, probability: f64, is_hit: impl Fn(Query) -> bool) -> Vec<F
 #[track_caller]
 fn assert_named(shares: &[f64], is_hit: fn(Query) -> bool, expected: &[&str]) {
     for (seed, share) in (0..6).zip(shares.iter().cycle()) {
-        let found = findings(seed, *share, is_hit);
+        let found = findings(seed, *share, is_hit, |_| false);
         let groups = found.iter().flat_map(|finding| &finding.only);
         let groups: BTreeSet<String> = groups
             .map(|of| {
@@ -201,4 +231,29 @@ fn two_properties_together_are_both_named() {
 fn a_ceiling_is_named_with_its_value() {
     assert_named(&[1.0], |of| of.in_second >= 20, &["rate 20"]);
     assert_named(&[1.0], |of| of.in_flight == 8, &["in_flight 8"]);
+}
+
+#[test]
+fn the_upstream_server_is_named_if_the_other_one_works() {
+    for (seed, share) in (0..6).zip(SHARES.iter().cycle()) {
+        let named = |is_hit| {
+            let found = &findings(seed, *share, is_hit, |_| true)[0];
+            assert_eq!(found.cause, "dns-upstream-error", "seed {seed}");
+            let groups = found.only.iter();
+            groups
+                .map(|of| format!("{} {}", of.by, of.names.join(" ")))
+                .collect::<Vec<_>>()
+        };
+        assert_eq!(named(|of| of.upstream == 1), ["upstream 198.51.100.1"]);
+        assert_eq!(named(|_| true), [""; 0]);
+    }
+}
+
+#[test]
+fn a_servers_own_error_is_not_blamed_on_an_upstream_that_fails_other_names() {
+    for seed in 0..6 {
+        let is_hit = |of: Query| of.domain == [DOMAINS[0], "partner.test"][of.client.min(1)];
+        let found = findings(seed, 1.0, is_hit, |of| of.domain != DOMAINS[0]);
+        assert_eq!(found[0].cause, "dns-server-error", "seed {seed}");
+    }
 }

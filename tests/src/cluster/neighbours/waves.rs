@@ -47,6 +47,10 @@ fn disturbs(cell: &Cell, other: &Cell) -> bool {
         && matches!(other.kind, Kind::Missing | Kind::Filtered | Kind::Stale)
         && other.stations()[1].is_shared()
         && cell.stations().contains(&other.stations()[1]);
+    // A device announces its address by setting its MAC address, which deletes all its entries, even permanent ones.
+    let owner = cell.stations()[1];
+    let flushes =
+        cell.kind == Kind::Contested && owner.is_shared() && other.stations().contains(&owner);
     let has_own_entry = cell.site == Site::Inner && families[0] != families[1];
     match cell.kind {
         // All cells of such a wave have the same fault.
@@ -54,7 +58,9 @@ fn disturbs(cell: &Cell, other: &Cell) -> bool {
         // These change the link between the nodes.
         Kind::Router | Kind::Moved => other.site == Site::OtherNode,
         _ => {
-            repairs || cell.site.is_between_nodes() && !has_own_entry && nodes(cell) == nodes(other)
+            repairs
+                || flushes
+                || cell.site.is_between_nodes() && !has_own_entry && nodes(cell) == nodes(other)
         }
     }
 }

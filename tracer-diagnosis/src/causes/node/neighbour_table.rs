@@ -237,6 +237,7 @@ fn fills(case: &Case, family: Family) -> Description {
             "nothing was refused in the last {:.0} s",
             counters.snapshot.window_seconds
         ),
+        None if counters.snapshot.shared_kernel => "nothing of this node is refused yet".to_owned(),
         None => "nothing is refused yet".to_owned(),
     };
     Description {

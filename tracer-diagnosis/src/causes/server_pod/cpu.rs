@@ -22,6 +22,7 @@ fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanat
     starved.peek()?;
     // Packets that are dropped on the way never reach the server.
     let is_waiting = symptom.lacks_answer()
+        && !symptom.clears_dns_server()
         && (symptom.dropped.is_none() || symptom.is_answered_late())
         || symptom.is_dropped(&DropReason::TcpListenOverflow);
     let (pod, address) = match receive_buffer::reader(evidence, symptom) {

@@ -49,7 +49,9 @@ pub fn explain_with<'a>(
         What::Established(Outcome::Unanswered | Outcome::Unread) => {
             symptom.dropped.is_none() && symptom.rule != Rule::LargePacketsLost
         }
-        _ if symptom.lookup_cause().is_some() => symptom.lacks_answer() && !symptom.is_slow(),
+        _ if symptom.lookup_cause().is_some() => {
+            symptom.lacks_answer() && !symptom.is_slow() && !symptom.clears_dns_server()
+        }
         _ => symptom.is_dropped(&DropReason::TcpListenOverflow),
     };
     let mut facts = evidence.facts().throttling.iter();

@@ -4,7 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::time::SystemTime;
 
-use tracer_model::event::Signal;
+use tracer_model::{
+    event::Signal,
+    flow::{Flow, Side},
+};
 
 use super::{Call, Population, Tally, flows};
 use crate::evidence::Failure;
@@ -49,7 +52,10 @@ impl<'a> Population<'a> {
                 .any(|to| self.failing.contains(&(pod, *to)))
             {
                 failing.insert(pod, node);
-            } else if !failing.contains_key(pod) && attempts(pod, node) > 0 {
+            } else if !failing.contains_key(pod)
+                && attempts(pod, node) > 0
+                && (signal == Signal::Dns || self.may_call(pod, &called))
+            {
                 working.push((node, pod, fails));
             }
         }
@@ -82,6 +88,13 @@ impl<'a> Population<'a> {
         groups.extend(node.map(|node| Group::ClientNode(node, others.len())));
         groups.extend(oldest.map(|age| Group::NewClients(age, working.len())));
         Some(groups)
+    }
+
+    /// False if the pod's flows show that it calls only other addresses.
+    fn may_call(&self, pod: &str, called: &BTreeSet<SocketAddr>) -> bool {
+        let flows = self.connections.of_pod(pod, Side::Client);
+        let mut own = flows.filter_map(Flow::called).peekable();
+        own.peek().is_none() || own.any(|to| called.contains(&to))
     }
 }
 

@@ -376,7 +376,7 @@ pub fn add(case: &Case, explanation: &Explanation, description: &mut Description
         && !is_server(&own.pod)
     {
         notes.push(format!(
-            "{} is not the pod's nameserver, which is {}: the application has a setting of its own",
+            "{} is not the pod's nameserver, which is {}, so the application probably has a setting of its own",
             called.ip(),
             list(own.nameservers.iter().map(ToString::to_string))
         ));
