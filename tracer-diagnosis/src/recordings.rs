@@ -16,6 +16,7 @@ pub const OF_GRIDS: &[(&str, &str)] = &[
     ("bridge-entry-missing", "bridge-entry-missing"),
     ("corefile-without-forward", "dns-server-error"),
     ("dns-limit-in-flight", "dns-limit"),
+    ("entry-fails-during-trace", "wrong-forwarding-entry"),
     ("full-table-hits-replies", "neighbour-table-full"),
     ("old-mac-of-remote-pod", "wrong-mac-address"),
     ("one-upstream-answers-empty", "dns-empty-answer"),

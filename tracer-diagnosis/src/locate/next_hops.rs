@@ -228,6 +228,10 @@ impl<'a> NextHops<'a> {
             symptom.what == What::Packets && symptom.is_dropped(&DropReason::Otherhost);
         let age = |time| node.evidence.counters.age(time);
         let [first, last] = [symptom.first(), symptom.last()].map(|time| time.map_or(0.0, age));
+        // The packets that a trace has seen get lost are failures too, and the calls report them only later.
+        let traced = symptom.traced.as_ref().filter(|_| symptom.loss().is_some());
+        let traced = traced.and_then(|of| parse_time(&of.own.time));
+        let last = traced.map_or(last, |time| age(time).min(last));
         let waited = symptom
             .events
             .first()
@@ -311,22 +315,21 @@ impl<'a> NextHops<'a> {
         (node, entry): Placed<'a>,
         is_awaited: bool,
     ) -> Option<BadHop<'a>> {
-        let is_client = entry.pod.as_deref().map_or(
-            node.name == own.name && symptom.is_client_here(own.evidence),
-            |pod| Some(pod) == symptom.pod && Some(pod) != symptom.server_pod,
-        );
+        let is_clients_node = node.name == own.name && symptom.is_client_here(own.evidence);
+        let is_client = |pod| Some(pod) == symptom.pod && Some(pod) != symptom.server_pod;
         let bad = |fault, is_confirmed| BadHop {
             node: node.name,
             entry,
             // A bridge is the node's, even if a pod's entry leads through it.
-            hop: match (
-                entry.pod.is_some() && !matches!(fault, HopFault::Forwarding(_)),
-                is_client,
-            ) {
-                (true, true) => Hop::ClientPod,
-                (true, false) => Hop::ServerPod,
-                (false, true) => Hop::ClientNode,
-                (false, false) => Hop::ServerNode,
+            hop: match entry
+                .pod
+                .as_deref()
+                .filter(|_| !matches!(fault, HopFault::Forwarding(_)))
+            {
+                Some(pod) if is_client(pod) => Hop::ClientPod,
+                Some(_) => Hop::ServerPod,
+                None if is_clients_node => Hop::ClientNode,
+                None => Hop::ServerNode,
             },
             fault,
             is_confirmed,
@@ -343,7 +346,10 @@ impl<'a> NextHops<'a> {
                 .packet()
                 .filter(|of| !of.finds_neighbours)
                 .and_then(|of| of.drop_reason.as_ref());
-            return (!is_refused && other_drop.is_none_or(lacks_it)).then(|| bad(fault, true));
+            // IPv6 gives no reason for this drop.
+            let fits =
+                other_drop.is_none_or(lacks_it) || symptom.is_dropped(&DropReason::NeighFailed);
+            return (!is_refused && fits).then(|| bad(fault, true));
         };
         let Some((owner_node, interface)) = self.owner(node, entry) else {
             let lacks_end = entry.in_tunnel && entry.forwarding.as_ref()?.next_node.is_none();
