@@ -49,8 +49,8 @@ fn device(net: u64, index: u32) -> Option<u64> {
     None
 }
 
-/// The first entry of the bucket in which `___neigh_lookup_noref` looks (include/net/neighbour.h). The hash is that of kernels
-/// before 6.13; later ones have changed it.
+/// The first entry of the bucket in which `___neigh_lookup_noref` looks (include/net/neighbour.h). The hash is that of Linux 6.1
+/// and 6.12. On 7.3, it does not find IPv6 entries.
 #[inline(always)]
 fn bucket(device: u64, is_ipv6: bool, address: [u64; 2]) -> Option<u64> {
     let (of_family, parameters) = if is_ipv6 {
