@@ -9,6 +9,8 @@ pub struct OpenFinding {
     pub other_rules: Vec<String>,
     /// The id of its cause.
     pub cause: String,
+    /// How much the cause explains, as in [`tracer_model::history::Ties::rank`].
+    pub rank: u8,
     /// Where the path is broken.
     pub hop: String,
     /// The cause in a few words.
@@ -23,4 +25,42 @@ pub struct OpenFinding {
     pub blamed_pod: String,
     /// `info`, `warning` or `critical`.
     pub severity: &'static str,
+    /// False once its failures have stopped.
+    pub is_failing: bool,
+    /// Where its fault is.
+    pub about: About,
+    /// The pods that it affects.
+    pub affected: Vec<AffectedPod>,
+}
+
+/// The workloads or Services that a finding is about: its subjects. All nodes that see one fault give it the same subject.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct About {
+    /// `NS/NAME` of each. Empty for a fault of a node, or of the network between nodes.
+    pub subjects: Vec<String>,
+    /// True if they are the servers of the failing calls, and not the clients.
+    pub are_servers: bool,
+    /// The node of these servers, if there is only one.
+    pub server_node: String,
+}
+
+/// Links a pod's failures to a subject.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct AffectedPod {
+    /// `NS/NAME`.
+    pub pod: String,
+    /// `ip:port` of the dead endpoint that it calls, or empty.
+    pub destination: String,
+    /// One of [`About::subjects`], or empty.
+    pub subject: String,
+}
+
+impl OpenFinding {
+    /// Its subject, if it has exactly one.
+    pub fn only_subject(&self) -> &str {
+        match &*self.about.subjects {
+            [only] => only,
+            _ => "",
+        }
+    }
 }

@@ -2,9 +2,10 @@
 
 mod counts;
 mod records;
+mod shown;
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     mem,
     sync::LazyLock,
     time::{Duration, SystemTime},
@@ -15,10 +16,11 @@ use tracer_diagnosis::{causes::explanation::UNKNOWN, thresholds::LONGEST_FLAP};
 use tracer_model::{
     event::Field,
     facts::FailingCalls,
-    history::{Entry, PathChange, Severity, Ties, TracedLoss},
+    history::{PathChange, Severity, Ties, TracedLoss},
     rule::Rule,
 };
 
+pub use self::shown::Shown;
 use super::{
     batches::Batch,
     clock::{Clock, Moment},
@@ -74,6 +76,9 @@ pub struct ActiveFinding {
     /// Its latest symptoms.
     pub calls: Vec<FailingCalls>,
     ties: Ties,
+    /// The last [`Observed::backends`] that were known.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    backends: BTreeSet<String>,
     /// How many looks have found each cause. Each counts as much as its rank.
     looks: BTreeMap<String, u64>,
     changed: Vec<PathChange>,
@@ -254,16 +259,6 @@ impl ActiveFinding {
         Some(&self.recorded.as_ref()?.record)
     }
 
-    /// What was last recorded of it, with the severity, the pods and the rules of now.
-    pub fn shown(&self) -> Option<(&Entry, Severity, &[String], &[Rule])> {
-        let entry = &self.last_record()?.entry;
-        // This agent may not have seen it yet.
-        Some(match &self.observed {
-            None => (entry, entry.severity, &*entry.pods, &[]),
-            Some(now) => (entry, self.worst.0, &*now.pods, &now.rules),
-        })
-    }
-
     /// True if this is the same fault again.
     pub fn is_same(&self, of: &Observed) -> bool {
         if self.subject == OTHER {
@@ -344,6 +339,9 @@ impl ActiveFinding {
                 self.changed.clear();
             }
             self.note_changes(&of.changed);
+        }
+        if !of.backends.is_empty() || self.cause != of.cause {
+            self.backends.clone_from(&of.backends);
         }
         self.trace = of.trace.take().or(self.trace.take());
         self.destination = of.destination.map(|at| at.to_string());

@@ -8,7 +8,7 @@ use std::{
 
 use anyhow::Result;
 use tokio::sync::broadcast;
-use tracer_diagnosis::{causes::explanation::UNKNOWN, notice::PodNotice};
+use tracer_diagnosis::notice::PodNotice;
 use tracer_model::{
     facts::Onset,
     history::{Change, Entry, FindingHistory},
@@ -17,7 +17,7 @@ use tracer_model::{
 use super::{
     archive::Archive,
     clock::{Clock, Moment},
-    log,
+    labels, log,
     observed::{Excused, Observed},
     record::Record,
     saved::{self, Head},
@@ -125,7 +125,7 @@ impl History {
 
     /// The findings that last, for the metrics.
     pub fn shown(&self) -> Vec<OpenFinding> {
-        shown(&self.state().tracker)
+        labels::of_open(&self.state().tracker)
     }
 
     /// When the findings that last began, for verdicts.
@@ -257,30 +257,6 @@ impl State {
             ..record.entry
         }
     }
-}
-
-/// The labels of the findings that last.
-pub fn shown(tracker: &Tracker) -> Vec<OpenFinding> {
-    let shown = tracker.shown().map(|(entry, severity, pods, rules)| {
-        let only = if let [only] = pods { only.as_str() } else { "" };
-        let (namespace, pod) = only.split_once('/').unwrap_or_default();
-        let blamed = entry.blamed_pod.as_ref().and_then(|of| of.split_once('/'));
-        let (blamed_namespace, blamed_pod) = blamed.unwrap_or_default();
-        let or_unknown = |text: &str| if text.is_empty() { UNKNOWN } else { text }.to_owned();
-        OpenFinding {
-            rule: entry.rule.to_string(),
-            other_rules: rules.iter().map(ToString::to_string).collect(),
-            cause: or_unknown(&entry.cause),
-            hop: or_unknown(&entry.hop),
-            headline: entry.headline.clone(),
-            namespace: namespace.to_owned(),
-            pod: pod.to_owned(),
-            blamed_namespace: blamed_namespace.to_owned(),
-            blamed_pod: blamed_pod.to_owned(),
-            severity: severity.name(),
-        }
-    });
-    shown.collect()
 }
 
 /// Puts records in the order in which they happened. They come a little later, by the time that shows whether a finding

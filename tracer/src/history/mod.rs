@@ -9,6 +9,7 @@
 //! Each look also gives the metrics an `assessment`: which of the counted failures are harmless. And it gives the
 //! snapshot the start of each fault, so that verdicts and the timeline agree.
 
+mod about;
 mod active;
 mod archive;
 mod assessment;
@@ -18,6 +19,7 @@ mod clock;
 mod failures;
 mod file;
 mod journal;
+mod labels;
 mod ledger;
 mod lineage;
 mod log;

@@ -1,6 +1,10 @@
 //! A finding as it is at one moment.
 
-use std::{collections::BTreeMap, net::SocketAddr, time::SystemTime};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::SocketAddr,
+    time::SystemTime,
+};
 
 use serde_json::{Map, Value};
 use tracer_diagnosis::notice::PodNotice;
@@ -76,12 +80,27 @@ pub struct Observed {
     pub is_over: bool,
     /// Its symptoms, the most important first.
     pub calls: Vec<FailingCalls>,
+    /// Its calls to dead endpoints.
+    pub dead_calls: Vec<DeadCalls>,
+    /// One pod of each Service that has refused its calls. A refused connect does not show which pod it reached.
+    pub backends: BTreeSet<String>,
     /// Who calls whom.
     pub ties: Ties,
     /// What changed on its path.
     pub changed: Vec<PathChange>,
     /// Where a trace saw its packets end.
     pub trace: Option<TracedLoss>,
+}
+
+/// The calls of one pod to a dead endpoint.
+#[derive(Clone, Debug)]
+pub struct DeadCalls {
+    /// `NS/NAME` of the client.
+    pub pod: String,
+    /// `ip:port`, as in the metrics of dead endpoints.
+    pub destination: String,
+    /// `NS/NAME` of the pod behind it, or else of the Service.
+    pub server: Option<String>,
 }
 
 /// A counter of failures.

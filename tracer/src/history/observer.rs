@@ -16,7 +16,7 @@ use tracer_diagnosis::{
     words::parse_time,
 };
 use tracer_model::{
-    event::FailureKind,
+    event::{FailureKind, ServiceState},
     history::{OTHER_NAMES, PathChange, Severity},
     rule::Rule,
     snapshot::Snapshot,
@@ -27,7 +27,7 @@ use super::{
     blamed,
     lineage::{Subjects, Uids},
     names::Names,
-    observed::{Excused, Observed, Total},
+    observed::{DeadCalls, Excused, Observed, Total},
     ties, witnesses,
 };
 
@@ -196,6 +196,12 @@ fn observed(evidence: &Evidence, diagnoses: &Diagnoses, fault: &Fault) -> Observ
         subjects: Subjects::default(),
         blamed_pod: blamed::pod(evidence, fault).map(str::to_owned),
         calls: fault.seen.iter().take(CALLS).map(failing_calls).collect(),
+        dead_calls: (fault.symptoms().filter_map(dead_calls))
+            .take(CALLS)
+            .collect(),
+        backends: (fault.symptoms().take(OBJECTS).filter_map(backend))
+            .map(str::to_owned)
+            .collect(),
         ties: ties::of(evidence, fault),
         trace: fault.symptoms().find_map(render::trace::for_history),
         changed: (finding.changed.into_iter())
@@ -216,6 +222,26 @@ fn observed(evidence: &Evidence, diagnoses: &Diagnoses, fault: &Fault) -> Observ
             .map(|of| of.time)
             .collect(),
     }
+}
+
+/// A pod of the Service that has refused the calls, if it is clear which of the Service's workloads did.
+fn backend<'a>(symptom: &Symptom<'a>) -> Option<&'a str> {
+    match symptom.service_state()?.0 {
+        ServiceState::Backends(of) if of.workloads.is_empty() => of.pod.as_deref(),
+        ServiceState::Backends(of) => of.odd_pods.first().map(String::as_str),
+        _ => None,
+    }
+}
+
+fn dead_calls(symptom: &Symptom) -> Option<DeadCalls> {
+    let service = || symptom.peer()?.service.as_deref();
+    Some(DeadCalls {
+        destination: symptom.dead?.destination.clone(),
+        pod: symptom.pod?.to_owned(),
+        server: (symptom.called_pod().or_else(|| backend(symptom)))
+            .or_else(service)
+            .map(str::to_owned),
+    })
 }
 
 /// The first event of a fault whose counter began before the window, if the window begins without failures.

@@ -40,6 +40,7 @@ use super::{
 
 mod counts;
 mod course;
+mod labels;
 mod persistence;
 mod recorded;
 
@@ -171,6 +172,8 @@ fn observed(rule: Rule) -> Observed {
         first_event: None,
         is_over: false,
         calls: Vec::new(),
+        dead_calls: Vec::new(),
+        backends: [].into(),
         ties: Ties::default(),
         changed: Vec::new(),
         trace: None,
@@ -282,7 +285,7 @@ fn a_finding_names_the_pods_that_it_affects_now() {
     let mut node = Node::new();
     let shown = |node: &Node| -> Vec<String> {
         let shown = node.tracker.shown();
-        shown.flat_map(|(_, _, pods, _)| pods.to_vec()).collect()
+        shown.flat_map(|of| of.pods.to_vec()).collect()
     };
     node.looks(600, |node| vec![calls("10.0.0.9:80", "shop/a", node)]);
     assert_eq!(shown(&node), ["shop/a"]);

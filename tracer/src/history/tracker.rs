@@ -7,14 +7,10 @@ use std::{
 };
 
 use tracer_diagnosis::notice::PodNotice;
-use tracer_model::{
-    facts::Onset,
-    history::{Entry, Severity},
-    rule::Rule,
-};
+use tracer_model::{facts::Onset, rule::Rule};
 
 use super::{
-    active::{ActiveFinding, JUST_NOW, OTHER},
+    active::{ActiveFinding, JUST_NOW, OTHER, Shown},
     batches::first_since,
     clock::{Clock, Moment},
     ledger::Ledger,
@@ -95,9 +91,10 @@ impl Tracker {
         self.open.iter().filter_map(ActiveFinding::last_record)
     }
 
-    /// What was last recorded of each finding that lasts, with the severity, the pods and the rules of now.
-    pub fn shown(&self) -> impl Iterator<Item = (&Entry, Severity, &[String], &[Rule])> {
-        self.open.iter().filter_map(ActiveFinding::shown)
+    /// Each recorded finding that lasts, for the metrics.
+    pub fn shown(&self) -> impl Iterator<Item = Shown<'_>> {
+        let looked = self.looked.unwrap_or_default();
+        self.open.iter().filter_map(move |open| open.shown(looked))
     }
 
     /// The notices of all findings. Each with true if its finding still fails, so long after its first failure.

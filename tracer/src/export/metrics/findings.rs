@@ -1,6 +1,8 @@
 //! The findings that last.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
+
+use tracer_model::{flow::Side, history::Severity, owner::OwnerRef};
 
 use super::{
     families::{Families, Samples as _},
@@ -11,43 +13,45 @@ use crate::export::findings::OpenFinding;
 /// Most series of each metric. The last one stands for what is above that.
 const MOST: usize = 100;
 
-/// Adds one series for each rule of a finding, and one for its cause.
+/// Adds the series of each finding.
 pub(super) fn add(out: &mut Families, findings: &[OpenFinding]) {
-    let rules = findings.iter().flat_map(|of| {
+    rules(out, findings);
+    causes(out, findings);
+    let harmful = findings
+        .iter()
+        .filter(|of| of.severity != Severity::Info.name());
+    subjects(out, harmful.clone());
+    pods(out, harmful);
+}
+
+fn rules(out: &mut Families, findings: &[OpenFinding]) {
+    let mut gauge = Gauge::new([
+        "rule",
+        "namespace",
+        "pod",
+        "blamed_namespace",
+        "blamed_pod",
+        "subject",
+    ]);
+    for of in findings {
         let rules = [&of.rule].into_iter().chain(&of.other_rules);
-        rules.map(|rule| {
-            (
-                of.severity,
-                [
-                    &**rule,
-                    &of.namespace,
-                    &of.pod,
-                    &of.blamed_namespace,
-                    &of.blamed_pod,
-                ],
-            )
-        })
-    });
-    let help = "1 while the finding lasts.";
-    let labels = ["rule", "namespace", "pod", "blamed_namespace", "blamed_pod"];
-    gauges(out, "finding", help, labels, rules);
-    let causes = findings.iter().map(|of| {
-        (
-            of.severity,
+        let series = rules.map(|rule| {
             [
-                &*of.cause,
-                &of.hop,
-                &of.rule,
+                &**rule,
                 &of.namespace,
                 &of.pod,
                 &of.blamed_namespace,
                 &of.blamed_pod,
-                &of.headline,
-            ],
-        )
-    });
-    let help = "1 while the finding lasts, with its cause.";
-    let labels = [
+                of.only_subject(),
+            ]
+        });
+        gauge.extend(of.severity, true, series);
+    }
+    gauge.write(out, "finding", "1 while the finding lasts.");
+}
+
+fn causes(out: &mut Families, findings: &[OpenFinding]) {
+    let mut gauge = Gauge::new([
         "cause",
         "hop",
         "rule",
@@ -55,48 +59,143 @@ pub(super) fn add(out: &mut Families, findings: &[OpenFinding]) {
         "pod",
         "blamed_namespace",
         "blamed_pod",
+        "subject",
         "headline",
-    ];
-    gauges(out, "finding_cause", help, labels, causes);
+    ]);
+    for of in findings {
+        let series = [
+            &*of.cause,
+            &of.hop,
+            &of.rule,
+            &of.namespace,
+            &of.pod,
+            &of.blamed_namespace,
+            &of.blamed_pod,
+            of.only_subject(),
+            &of.headline,
+        ];
+        gauge.extend(of.severity, true, [series]);
+    }
+    let help = "1 while the finding lasts, with its cause.";
+    gauge.write(out, "finding_cause", help);
 }
 
-/// Adds the series with these severities and label values, the worst first.
-fn gauges<'a, const N: usize>(
-    out: &mut Families,
-    name: &'static str,
-    help: &'static str,
-    labels: [&'static str; N],
-    series: impl Iterator<Item = (&'static str, [&'a str; N])>,
-) {
-    let rank = |severity| {
-        ["critical", "warning"]
-            .iter()
-            .position(|of| *of == severity)
-            .unwrap_or(2)
-    };
-    // Two findings may have the same labels.
-    let series: BTreeSet<_> = series
-        .map(|(severity, values)| (rank(severity), severity, values))
-        .collect();
-    let has_rest = series.len() > MOST;
-    for (place, (_, severity, values)) in series.into_iter().take(MOST).enumerate() {
-        let values = if has_rest && place == MOST - 1 {
-            [OTHER; N]
-        } else {
-            values
+fn subjects<'a>(out: &mut Families, findings: impl Iterator<Item = &'a OpenFinding>) {
+    let mut gauge = Gauge::new([
+        "subject",
+        "side",
+        "server_node",
+        "cause",
+        "rank",
+        "rule",
+        "headline",
+    ]);
+    for of in findings {
+        let about = &of.about;
+        let side = match (about.subjects.is_empty(), about.are_servers) {
+            (true, _) => "",
+            (_, true) => Side::Server.name(),
+            (_, false) => Side::Client.name(),
         };
-        let labels = labels
-            .into_iter()
-            .zip(values)
-            .chain([("severity", severity)]);
-        out.gauge(name, help, &labels.collect::<Vec<_>>(), 1.0);
+        let rank = ["0", "1", "2"].get(usize::from(of.rank)).unwrap_or(&"2");
+        let subjects = about.subjects.iter().map(String::as_str);
+        let subjects = subjects.chain(about.subjects.is_empty().then_some(""));
+        let series = subjects.map(|subject| {
+            [
+                subject,
+                side,
+                &about.server_node,
+                &of.cause,
+                rank,
+                &of.rule,
+                &of.headline,
+            ]
+        });
+        gauge.extend(of.severity, of.is_failing, series);
+    }
+    let help = "For each workload or Service that a finding is about: 1 while calls fail, then 0 until the finding ends.";
+    gauge.write(out, "finding_subject", help);
+}
+
+fn pods<'a>(out: &mut Families, findings: impl Iterator<Item = &'a OpenFinding>) {
+    let mut gauge = Gauge::new([
+        "namespace",
+        "pod",
+        "destination",
+        "subject",
+        "cause",
+        "rule",
+    ]);
+    for of in findings {
+        let series = of.affected.iter().map(|affected| {
+            let pod = OwnerRef::of(&affected.pod);
+            [
+                pod.namespace,
+                pod.name,
+                &affected.destination,
+                &affected.subject,
+                &of.cause,
+                &of.rule,
+            ]
+        });
+        gauge.extend(of.severity, true, series);
+    }
+    let help = "1 for each pod that a finding affects, with the finding's subject.";
+    gauge.write(out, "finding_pod", help);
+}
+
+/// The series of one metric. Each also has the label `severity`.
+struct Gauge<'a, const N: usize> {
+    labels: [&'static str; N],
+    /// The place of each among the series of its finding, and whether it is 1. Two findings may have the same labels.
+    series: BTreeMap<(&'static str, [&'a str; N]), (usize, bool)>,
+}
+
+impl<'a, const N: usize> Gauge<'a, N> {
+    fn new(labels: [&'static str; N]) -> Self {
+        let series = BTreeMap::new();
+        Self { labels, series }
+    }
+
+    /// Adds the series of one finding, by their label values.
+    fn extend(
+        &mut self,
+        severity: &'static str,
+        is_one: bool,
+        series: impl IntoIterator<Item = [&'a str; N]>,
+    ) {
+        for (place, values) in series.into_iter().take(MOST + 1).enumerate() {
+            let known = self.series.entry((severity, values));
+            let known = known.or_insert((place, false));
+            *known = (known.0.min(place), known.1 || is_one);
+        }
+    }
+
+    /// Writes the worst first. Findings take turns, so that a large one does not crowd out the others.
+    fn write(self, out: &mut Families, name: &'static str, help: &'static str) {
+        let mut series: Vec<_> = self.series.into_iter().collect();
+        series.sort_by_key(|((severity, _), (place, _))| {
+            (*severity != "critical", *severity != "warning", *place)
+        });
+        let has_rest = series.len() > MOST;
+        if has_rest {
+            let is_one = series[MOST - 1..].iter().any(|(_, (_, is_one))| *is_one);
+            series.truncate(MOST);
+            let ((_, values), last) = &mut series[MOST - 1];
+            (*values, last.1) = ([OTHER; N], is_one);
+        }
+        for ((severity, values), (_, is_one)) in series {
+            let labels = self.labels.into_iter().zip(values);
+            let labels: Vec<_> = labels.chain([("severity", severity)]).collect();
+            out.gauge(name, help, &labels, u8::from(is_one).into());
+        }
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::export::negotiate::Format;
+    use crate::export::{findings::AffectedPod, negotiate::Format};
 
     #[test]
     fn findings_are_capped_at_100_series_and_keep_the_worst() {
@@ -125,5 +224,25 @@ mod tests {
             many[0].contains("cart-700") && many[99].contains(OTHER),
             "{many:?}"
         );
+    }
+
+    #[test]
+    fn a_finding_with_many_pods_leaves_series_for_the_others() {
+        let finding = |subject: &str, pods: usize| OpenFinding {
+            severity: "warning",
+            affected: (0..pods)
+                .map(|n| AffectedPod {
+                    pod: format!("{subject}-{n}"),
+                    destination: String::new(),
+                    subject: subject.to_owned(),
+                })
+                .collect(),
+            ..OpenFinding::default()
+        };
+        let mut out = Families::new("n1", Format::Text);
+        add(&mut out, &[finding("a/web", 250), finding("z/db", 1)]);
+        let text = out.finish().unwrap();
+        assert_eq!(text.matches("tracer_finding_pod{").count(), MOST);
+        assert!(text.contains("subject=\"z/db\""), "{text}");
     }
 }

@@ -13,7 +13,7 @@ use crate::{
     },
     export::{
         assessment::Tally,
-        findings::OpenFinding,
+        findings::{About, AffectedPod, OpenFinding},
         report::{AgentInfo, TableReport},
     },
     host::{
@@ -129,6 +129,18 @@ pub(super) fn report() -> NodeReport {
             blamed_namespace: "shop".to_owned(),
             blamed_pod: "db-0".to_owned(),
             severity: "warning",
+            rank: 2,
+            is_failing: true,
+            about: About {
+                subjects: vec!["shop/db".to_owned()],
+                are_servers: true,
+                server_node: "n2".to_owned(),
+            },
+            affected: vec![AffectedPod {
+                pod: "shop/cart".to_owned(),
+                destination: "10.0.0.2:5432".to_owned(),
+                subject: "shop/db".to_owned(),
+            }],
         }]),
         ..NodeReport::before_first_reading(agent.into())
     }

@@ -108,16 +108,19 @@ impl ActiveFinding {
 
     /// What has failed so far. It is an end if the failures had stopped at the last look.
     pub fn so_far(&self, looked: Moment) -> Option<Record> {
-        let has_stopped = match &self.observed {
-            _ if self.is_excused => false,
-            Some(of) => of.is_over || self.seen != looked,
-            None => self.resumed.is_some_and(|at| looked.since(at) >= PAUSE),
-        };
-        self.sum_up(if has_stopped {
+        self.sum_up(if !self.is_excused && self.has_stopped(looked) {
             Change::Ended
         } else {
             Change::Changed
         })
+    }
+
+    /// True if the last look has not found its failures going on.
+    pub(super) fn has_stopped(&self, looked: Moment) -> bool {
+        match &self.observed {
+            Some(of) => of.is_over || self.seen != looked,
+            None => self.resumed.is_some_and(|at| looked.since(at) >= PAUSE),
+        }
     }
 
     /// An entry with the time of the last failure, and with all that failed until then.

@@ -16,7 +16,7 @@ use tracer_model::{
 use super::*;
 use crate::{
     export::findings::OpenFinding,
-    history::{journal::shown, lineage::Lineage, observer::witnessed, witnesses::Witnesses},
+    history::{labels, lineage::Lineage, observer::witnessed, witnesses::Witnesses},
 };
 
 #[derive(Clone)]
@@ -91,7 +91,7 @@ fn watch(
         open: tracker.so_far().map(dated).collect(),
         witnesses: witnesses.entries(&clock, |_| true),
     };
-    (history, shown(&tracker))
+    (history, labels::of_open(&tracker))
 }
 
 impl Replay {
@@ -165,13 +165,12 @@ fn the_metric_of_a_finding_has_a_pod_if_its_headline_has() {
                 .collect();
             let affected = format!("{}/{}", of.namespace, of.pod);
             let blamed = format!("{}/{}", of.blamed_namespace, of.blamed_pod);
-            let is_unknown = affected == Owner::Unknown.to_string();
-            let needs_label = is_unknown || of.hop == "server_pod";
-            if named.is_empty() || !needs_label {
+            if named.is_empty() {
                 continue;
             }
-            causes.extend(is_unknown.then_some(&*of.cause));
-            if !named.contains(&&*blamed) && !named.contains(&&*affected) {
+            causes.extend((affected == blamed).then_some(&*of.cause));
+            let has_label = named.contains(&&*blamed) || named.contains(&&*affected);
+            if affected == Owner::Unknown.to_string() || of.hop == "server_pod" && !has_label {
                 wrong.push(format!("{}: {of:?}", replay.name));
             }
         }
@@ -181,6 +180,49 @@ fn the_metric_of_a_finding_has_a_pod_if_its_headline_has() {
         causes.contains("network-policy") && causes.contains("listens-on-loopback"),
         "{causes:?}"
     );
+}
+
+/// The subjects are where the faults were injected.
+#[test]
+fn both_ends_of_a_fault_have_the_same_subject() {
+    for (name, subject, findings) in [
+        (
+            "lasting-target_port",
+            "trial-98/server",
+            &["node1 wrong-target-port", "node2 listens-on-other-port"][..],
+        ),
+        (
+            "nika-k8s_networkpolicy_deny",
+            "trial-13/server",
+            &["node1 network-policy-would-deny", "node2 network-policy"],
+        ),
+        (
+            "connection-stays-silent",
+            "s115/pooler",
+            &["node1 unknown", "node2 out-of-file-descriptors"],
+        ),
+        (
+            "lasting-missing_name",
+            "trial-100/client",
+            &["node1 name-not-found"],
+        ),
+        (
+            "kubeskoop-flannel_vxlan_cni0_down",
+            "",
+            &["node1 device-down"],
+        ),
+    ] {
+        let file = format!("{name}.recording");
+        let replay = ALL.iter().find(|of| of.name.starts_with(&file)).unwrap();
+        let mut found = BTreeSet::new();
+        for (history, shown) in &replay.histories {
+            let own = shown
+                .iter()
+                .filter(|of| of.severity != "info" && of.only_subject() == subject);
+            found.extend(own.map(|of| format!("{} {}", history.node, of.cause)));
+        }
+        assert_eq!(Vec::from_iter(found), findings, "{name}");
+    }
 }
 
 /// The servers' nodes have no findings of their own in these.

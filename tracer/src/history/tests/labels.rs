@@ -1,0 +1,54 @@
+//! What the metrics show of a finding while it lasts.
+
+use super::*;
+use crate::history::labels::of_open;
+
+/// A client's calls to the Service `shop/orders`. `server` is the pod behind it, if the agent has its name.
+fn unanswered(node: &Node, client: &str, server: Option<&str>) -> Vec<Observed> {
+    vec![Observed {
+        ties: Ties {
+            services: ["shop/orders".to_owned()].into(),
+            servers: server.into_iter().map(str::to_owned).collect(),
+            ..Ties::default()
+        },
+        ..calls("10.96.0.9:80", client, node)
+    }]
+}
+
+/// The subject of the only finding, and whether it is failing.
+fn state(node: &Node) -> (String, bool) {
+    let [only] = &of_open(&node.tracker)[..] else {
+        panic!("{}", node.story());
+    };
+    (only.only_subject().to_owned(), only.is_failing)
+}
+
+#[test]
+fn the_subject_outlasts_replaced_pods_missing_names_and_a_restart() {
+    let mut node = Node::new();
+    let failing = ("shop/db".to_owned(), true);
+    for (client, server) in [
+        ("web/front-0", Some("shop/db-7d9f8b6c5d-x2x4k")),
+        ("web/front-0", None),
+        ("web/front-1", Some("shop/db-5c4b7f9d8b-q7r2m")),
+    ] {
+        node.looks(30, |node| unanswered(node, client, server));
+        assert_eq!(state(&node), failing);
+    }
+
+    let (last, open) = node.tracker.saved();
+    let open = serde_json::from_value(serde_json::to_value(open).unwrap()).unwrap();
+    let up = Duration::from_secs(DAY + node.second);
+    let now = node.clock.read(up, node.now());
+    node.tracker = Tracker::restore(last, open, now);
+    assert_eq!(state(&node), failing);
+}
+
+#[test]
+fn a_finding_is_not_failing_once_its_failures_stop() {
+    let mut node = Node::new();
+    node.looks(30, |node| unanswered(node, "web/front-0", None));
+    assert_eq!(state(&node), ("shop/orders".to_owned(), true));
+    node.looks(1, |_| Vec::new());
+    assert_eq!(state(&node), ("shop/orders".to_owned(), false));
+}
