@@ -6,6 +6,11 @@
 route:
   receiver: default
   routes:
+    - matchers: [alertname = TracerCallsFailing]
+      receiver: default
+      # One notification for each workload. Route it to its team by `namespace`.
+      group_by: [cluster, namespace, subject]
+      group_wait: 30s
     - matchers: [alertname =~ "Tracer.*"]
       receiver: default
       # One notification for what happens to a node, however many of its pods have an alert.
@@ -15,12 +20,34 @@ receivers:
   - name: default
 
 inhibit_rules:
-  # A node that is sick: not its pods one by one, and not what is less urgent about it.
+  # One fault is one alert: not one for each node, pod or address. Nothing silences TracerCallsFailing itself.
+  - source_matchers: [alertname = TracerCallsFailing]
+    target_matchers: [alertname = TracerFailureLasts]
+    equal: [cluster, namespace, subject, cause]
+  - source_matchers: [alertname = TracerCallsFailing]
+    target_matchers: [alertname = TracerDNSNameNotFound]
+    equal: [cluster, subject, cause]
+  # Add `namespace` to this `equal` if callers in other namespaces should keep their own alerts.
+  - source_matchers: [alertname = TracerCallsFailing, scope = workload]
+    target_matchers: [alertname =~ "TracerDeadEndpointTraffic|TracerDNSFailingForPod|TracerManyNodesFailTowardsPeer|TracerFinding"]
+    equal: [cluster, subject]
+  # A node that is sick: not its pods one by one, and not what is less urgent about it. These alerts count failures
+  # of any cause. Those that report a finding are left out, because it may be another fault.
   - source_matchers: [alertname =~ "Tracer.*", severity = critical, scope = node]
-    target_matchers: [alertname =~ "Tracer.*", scope = pod]
+    target_matchers: [alertname =~ "Tracer.*", alertname != TracerDNSNameNotFound, scope = pod]
     equal: [cluster, node]
   - source_matchers: [alertname =~ "Tracer.*", severity = critical, scope = node]
-    target_matchers: [alertname =~ "Tracer.*", severity =~ "warning|info", scope = node]
+    target_matchers: [alertname =~ "Tracer.*", alertname !~ "TracerFailureLasts|TracerFinding", severity =~ "warning|info", scope = node]
+    equal: [cluster, node]
+  # The symptoms of a node's own fault.
+  - source_matchers: [alertname =~ "TracerNeighbourTableFull|TracerConntrackTableFull|TracerNodeDropsCalls"]
+    target_matchers: [alertname = TracerFinding, subject = ""]
+    equal: [cluster, node]
+  - source_matchers: [alertname = TracerDNSFailingOnNode]
+    target_matchers: [alertname = TracerFinding, rule = dns-killed-here]
+    equal: [cluster, node]
+  - source_matchers: [alertname =~ "TracerConntrackTableFull|TracerNodeDropsCalls"]
+    target_matchers: [alertname = TracerDNSFailingOnNode, cause != server]
     equal: [cluster, node]
   # The table is full: that lookups die of it is the same trouble.
   - source_matchers: [alertname = TracerNeighbourTableFull]

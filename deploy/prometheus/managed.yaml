@@ -188,6 +188,12 @@ spec:
             * 0
             + on (cluster, node, namespace, pod) group_left () pod:tracer_dns_failing:ratio
           )
+          * on (cluster, node, namespace, pod) group_left (subject) (
+            topk by (cluster, node, namespace, pod) (1,
+              group by (cluster, node, namespace, pod, subject) (pod:tracer_finding_pod:max{rule=~"dns-killed-here|dns-killed-elsewhere"})
+            )
+            or on (cluster, node, namespace, pod) group by (cluster, node, namespace, pod) (pod:tracer_dns_failing:ratio)
+          )
           and on (cluster, node, namespace, pod) pod:tracer_dns_failing:ratio offset 1m
           unless on (cluster) max_over_time(cluster:tracer_dns_failing_nodes:ratio[2m])
           unless on (cluster, node) (
@@ -208,7 +214,7 @@ spec:
             query -}} {{ . | sortByLabel "headline" | first | label "headline" }}. {{
             end -}} A name does not resolve on node {{ $labels.node }}: cause {{ $labels.cause
             }}'
-        expr: max by (cluster, node, namespace, pod, cause) (pod:tracer_finding_headline:max{rule="name-unresolved",
+        expr: max by (cluster, node, namespace, pod, subject, cause) (pod:tracer_finding_headline:max{rule="name-unresolved",
           severity="warning"}) > 0
         for: 10m
         labels:
@@ -369,8 +375,17 @@ spec:
             $services) 1 }} (Service {{ $services | first | label "service" }}){{ end
             }}, which answers nobody'
         expr: |
-          pod:tracer_relevant_dead_endpoint_attempts:rate3m * 180 >= 3
-          unless pod:tracer_relevant_dead_endpoint_attempts:rate3m{namespace="(host)", pod=~"(kubelet|k3s|k3s-agent|rke2-server|rke2-agent|k0scontroller|k0sworker|snap.microk8s.daemon-kubelite).service"}
+          (
+            pod:tracer_relevant_dead_endpoint_attempts:rate3m * 180 >= 3
+            unless pod:tracer_relevant_dead_endpoint_attempts:rate3m{namespace="(host)", pod=~"(kubelet|k3s|k3s-agent|rke2-server|rke2-agent|k0scontroller|k0sworker|snap.microk8s.daemon-kubelite).service"}
+          )
+          * on (cluster, node, namespace, pod, destination) group_left (subject) (
+            topk by (cluster, node, namespace, pod, destination) (1,
+              group by (cluster, node, namespace, pod, destination, subject) (pod:tracer_finding_pod:max{destination!=""})
+            )
+            or on (cluster, node, namespace, pod, destination)
+            group by (cluster, node, namespace, pod, destination) (pod:tracer_relevant_dead_endpoint_attempts:rate3m)
+          )
         for: 4m
         labels:
           scope: pod
@@ -463,6 +478,10 @@ spec:
             >= on (cluster) group_left ()
             clamp_max(clamp_min(0.25 * count by (cluster) (node:tracer_agents:count), 2), 20)
           )
+          * on (cluster, peer) group_left (subject) (
+            peer:tracer_subject:count and on (cluster, peer) count by (cluster, peer) (peer:tracer_subject:count) == 1
+            or on (cluster, peer) group by (cluster, peer) (peer:tracer_failing_nodes:count)
+          )
           unless on (cluster, peer) peer:tracer_nodes:count
         for: 3m
         labels:
@@ -503,6 +522,73 @@ spec:
     - interval: 30s
       name: tracer-findings
       rules:
+      - alert: TracerCallsFailing
+        annotations:
+          description: '{{ with printf "count(group by (node) (finding:tracer_leading:max{cluster=%q,subject=%q,cause=%q}))"
+            $labels.cluster $labels.subject $labels.cause | query -}} Nodes that report
+            it: {{ . | first | value }}. {{ end -}} {{ with printf "topk(5, count by (namespace)
+            (group by (namespace, pod) (pod:tracer_finding_pod:max{cluster=%q,subject=%q})))"
+            $labels.cluster $labels.subject | query -}} Affected pods by namespace:{{
+            range . | sortByLabel "namespace" }} {{ .Labels.namespace }} {{ .Value }};{{
+            end }} {{ end -}} kubectl tracer why -n {{ $labels.namespace }} explains the
+            fault and prints the next command.'
+          runbook_url: https://tracer.example/docs/runbooks/TracerCallsFailing.md
+          summary: '{{ with printf "topk(1, count by (headline) (finding:tracer_leading:max{cluster=%q,subject=%q,cause=%q,headline!=''''}))"
+            $labels.cluster $labels.subject $labels.cause | query -}} {{ . | first | label
+            "headline" }}. {{ end -}} Calls of or to {{ $labels.subject }} keep failing:
+            cause {{ $labels.cause }}'
+        expr: |
+          sum_over_time(subject:tracer_failing:max{subject!=""}[15m:30s]) >= 7
+          and max_over_time(subject:tracer_failing:max[5m]) > 0
+        labels:
+          scope: workload
+          severity: warning
+      - alert: TracerCallsFailing
+        annotations:
+          description: '{{ with printf "count(group by (node) (finding:tracer_leading:max{cluster=%q,subject=%q,cause=%q}))"
+            $labels.cluster $labels.subject $labels.cause | query -}} Nodes that report
+            it: {{ . | first | value }}. {{ end -}} The fault belongs to no single workload.
+            kubectl tracer why -A explains it and prints the next command.'
+          runbook_url: https://tracer.example/docs/runbooks/TracerCallsFailing.md
+          summary: '{{ with printf "topk(1, count by (headline) (finding:tracer_leading:max{cluster=%q,subject=%q,cause=%q,headline!=''''}))"
+            $labels.cluster $labels.subject $labels.cause | query -}} {{ . | first | label
+            "headline" }}. {{ end -}} Calls keep failing on or between nodes: cause {{
+            $labels.cause }}'
+        expr: |
+          sum_over_time(subject:tracer_failing:max{subject=""}[15m:30s]) >= 7
+          and max_over_time(subject:tracer_failing:max[5m]) > 0
+        labels:
+          scope: cluster
+          severity: warning
+      - alert: TracerConntrackTableFull
+        annotations:
+          description: The kernel of {{ $labels.node }} drops the first packet of new
+            connections and lookups, for all of its pods. Raise net.netfilter.nf_conntrack_max
+            now; it takes effect at once.
+          runbook_url: https://tracer.example/docs/runbooks/TracerConntrackTableFull.md
+          summary: 'Node {{ $labels.node }}: the connection tracking table is full'
+        expr: |
+          sum_over_time((max by (cluster, node) (node:tracer_node_fault:max{rule="conntrack-full"}))[15m:30s]) >= 7
+          and max by (cluster, node) (max_over_time(node:tracer_node_fault:max{rule="conntrack-full"}[5m])) > 0
+        labels:
+          scope: node
+          severity: critical
+      - alert: TracerNodeDropsCalls
+        annotations:
+          description: More than a tenth of the lookups or connects on {{ $labels.node
+            }} fail. kubectl tracer why --node {{ $labels.node }} explains the fault and
+            prints the next command.
+          runbook_url: https://tracer.example/docs/runbooks/TracerNodeDropsCalls.md
+          summary: '{{ with printf "topk(1, count by (headline) (node:tracer_finding_subject:max{cluster=%q,node=%q,cause=%q,severity=''critical''}))"
+            $labels.cluster $labels.node $labels.cause | query -}} {{ . | first | label
+            "headline" }}. {{ end -}} Node {{ $labels.node }} drops the calls of several
+            pods: cause {{ $labels.cause }}'
+        expr: |
+          sum_over_time((max by (cluster, node, cause) (node:tracer_node_fault:max{rule!~"table-full|conntrack-full"}))[15m:30s]) >= 7
+          and max by (cluster, node, cause) (max_over_time(node:tracer_node_fault:max{rule!~"table-full|conntrack-full"}[5m])) > 0
+        labels:
+          scope: node
+          severity: critical
       - alert: TracerFinding
         annotations:
           description: '{{ range printf "count by (cause, headline) (pod:tracer_finding_headline:max{cluster=%q,node=%q,severity=''critical'',rule=%q,headline!=''''})"
@@ -514,7 +600,8 @@ spec:
             $labels.cluster $labels.node $labels.rule | query -}} {{ . | sortByLabel "headline"
             | first | label "headline" }}. {{ end -}} Node {{ $labels.node }} drops packets:
             finding {{ $labels.rule }}'
-        expr: max by (cluster, node, rule) (tracer_finding{severity="critical"}) > 0
+        expr: max by (cluster, node, rule, subject) (tracer_finding{severity="critical"})
+          > 0
         for: 10m
         labels:
           scope: node
@@ -524,13 +611,18 @@ spec:
           description: tracer why on {{ $labels.node }} shows who is hit, and prints the
             next command.
           runbook_url: https://tracer.example/docs/runbooks/TracerFailureLasts.md
-          summary: '{{ with printf "count by (headline) (pod:tracer_finding_headline:max{cluster=%q,node=%q,severity=''warning'',cause=%q})"
-            $labels.cluster $labels.node $labels.cause | query -}} {{ . | sortByLabel
-            "headline" | first | label "headline" }}. {{ end -}} Calls keep failing on
-            node {{ $labels.node }}: cause {{ $labels.cause }}'
+          summary: '{{ $subject := "=~''.*''" }}{{ with $labels.subject }}{{ $subject
+            = printf "=%q" . }}{{ end -}} {{ with printf "count by (headline) (node:tracer_finding_subject:max{cluster=%q,node=%q,severity=''warning'',cause=%q,namespace=%q,subject%s})"
+            $labels.cluster $labels.node $labels.cause $labels.namespace $subject | query
+            -}} {{ . | sortByLabel "headline" | first | label "headline" }}. {{ end -}}
+            Calls keep failing on node {{ $labels.node }}: cause {{ $labels.cause }}'
         expr: |
-          max by (cluster, node, cause) (pod:tracer_finding_headline:max{severity="warning", cause!="", rule!~"table-fills|conntrack-full|name-unresolved"}) > 0
-          unless on (cluster, node) ALERTS{alertname=~"Tracer(DNSFailing|DNSSlow|DeadEndpoint|NeighbourTable|NodeOutlier|Finding).*"}
+          group by (cluster, node, namespace, subject, cause) (finding:tracer_warnings:max)
+          or group by (cluster, node, namespace, cause) (
+            finding:tracer_warnings:max
+            unless finding:tracer_warnings:max offset 14m
+            unless on (cluster, subject, cause) ALERTS{alertname="TracerCallsFailing"}
+          )
         for: 15m
         labels:
           scope: node
@@ -711,6 +803,13 @@ spec:
       - expr: node:tracer_failures:rate3m / (node:tracer_attempts:rate3m > 0)
         record: node:tracer_failures:ratio_rate3m
       - expr: |
+          sum by (cluster, node) (rate(tracer_node_connections_total{side="client",outcome=~"closed|reset|cut_off|given_up|stalled"}[3m]))
+          / (sum by (cluster, node) (rate(tracer_node_connections_total{side="client",outcome!="unused"}[3m])) > 0)
+        record: node:tracer_request_failures:ratio_rate3m
+      - expr: sum by (cluster, node, service, kind) (rate(tracer_node_service_failures_total{service!="(other)",kind!="retransmit"}[3m]))
+          > 0
+        record: node:tracer_service_failures:rate3m
+      - expr: |
           max by (cluster, node, family) (tracer_node_neighbour_entries_peak)
             / (max by (cluster, node, family) (tracer_node_neighbour_entries_limit{threshold="3"}) > 0)
         record: node:tracer_neighbour_entries:ratio
@@ -866,7 +965,21 @@ spec:
           ) == 1
         record: pod:tracer_relevant_dead_endpoint_attempts:rate3m
       - expr: |
-          max by (cluster, node, namespace, pod, blamed_namespace, blamed_pod, severity, rule, cause, headline) (
+          sum by (cluster, node, namespace, workload, signal) (
+            label_replace(label_replace(label_replace(label_replace(
+              label_replace(pod:tracer_dns_failures:rate3m, "signal", "dns", "", "")
+              or label_replace(rate(tracer_pod_dns_unresolved_total[3m]) > 0, "signal", "dns", "", "")
+              or label_replace(rate(tracer_pod_connects_total{result!="established"}[3m]) > 0, "signal", "connect", "", "")
+              or label_replace(
+                rate(tracer_pod_connections_total{side="client",outcome=~"closed|reset|cut_off|given_up|stalled"}[3m]) > 0,
+                "signal", "request", "", ""),
+              "namespace", "$1", "exported_namespace", "(.+)"), "pod", "$1", "exported_pod", "(.+)"),
+              "workload", "$1", "pod", "(.+)"),
+              "workload", "$1", "pod", "(.+?)(?:(?:-[b-df-hj-np-tv-xz24-9]{6,10}|-[0-9]{8})?-[b-df-hj-np-tv-xz24-9]{5}|-[0-9]{1,4})")
+          )
+        record: node:tracer_workload_failures:rate3m
+      - expr: |
+          max by (cluster, node, namespace, pod, blamed_namespace, blamed_pod, subject, severity, rule, cause, headline) (
             label_replace(label_replace(
               tracer_finding_cause
               or ignoring (cause, hop, headline) (
@@ -880,6 +993,41 @@ spec:
               "namespace", "$1", "exported_namespace", "(.+)"), "pod", "$1", "exported_pod", "(.+)")
           )
         record: pod:tracer_finding_headline:max
+      - expr: |
+          label_replace(
+            max by (cluster, node, subject, side, server_node, severity, rule, cause, rank, headline) (
+              tracer_finding_subject
+              or on (cluster, node) 0.3 * (
+                pod:tracer_finding_headline:max{severity="critical"}
+                or label_replace(label_replace(
+                  label_join(pod:tracer_finding_headline:max{severity="warning"}, "subject", "/", "namespace", "pod", "blamed_namespace", "blamed_pod"),
+                  "subject", "$1$2", "subject", ".*/([^(/][^/]*/[^/]+)|([^(/][^/]*/[^/]+)//|.*"),
+                  "subject", "$1", "subject", "(.+?)(?:(?:-[b-df-hj-np-tv-xz24-9]{6,10}|-[0-9]{8})?-[b-df-hj-np-tv-xz24-9]{5}|-[0-9]{1,4})")
+              )
+            ),
+            "namespace", "$1", "subject", "([^/]*).*")
+        record: node:tracer_finding_subject:max
+      - expr: |
+          max by (cluster, node, namespace, pod, destination, subject, severity, rule, cause) (
+            label_replace(label_replace(
+              last_over_time(tracer_finding_pod[3m]),
+              "namespace", "$1", "exported_namespace", "(.+)"), "pod", "$1", "exported_pod", "(.+)")
+          )
+        record: pod:tracer_finding_pod:max
+      - expr: |
+          max by (cluster, node, rule, cause) (
+            node:tracer_finding_subject:max{severity="critical", rule=~"table-full|conntrack-full", cause!="conntrack-nearly-full"}
+            or node:tracer_finding_subject:max{severity="critical", subject="", rule!~"table-.*|conntrack-full"}
+            and on (cluster, node, cause) (
+              count by (cluster, node, cause) (
+                group by (cluster, node, cause, namespace, pod) (pod:tracer_finding_pod:max{severity="critical", subject=""})
+              ) >= 3
+            )
+            and on (cluster, node) (
+              node:tracer_relevant_failures:rate3m{signal=~"dns|connect"} > 0.1 * node:tracer_relevant_attempts:rate3m
+            )
+          )
+        record: node:tracer_node_fault:max
     - interval: 30s
       name: tracer-cluster
       rules:
@@ -890,6 +1038,48 @@ spec:
           ) > 0.5
           and on (cluster) (count by (cluster) (node:tracer_dns_failing:ratio) >= 2)
         record: cluster:tracer_dns_failing_nodes:ratio
+      - expr: |
+          node:tracer_finding_subject:max{cause!=""}
+          unless (
+            node:tracer_finding_subject:max{side="server", rank="0"}
+            and on (cluster, subject) node:tracer_finding_subject:max{side="server", rank="1"}
+          )
+          unless (
+            node:tracer_finding_subject:max{side="server", rank=~"0|1"}
+            and on (cluster, subject) node:tracer_finding_subject:max{side="server", rank="2"}
+          )
+          unless (
+            node:tracer_finding_subject:max{cause=~"listens-on-other-port|port-closed"}
+            and on (cluster, subject) node:tracer_finding_subject:max{cause=~"wrong-target-port|service-selects-wrong-pod", rank="2"}
+          )
+          unless (node:tracer_finding_subject:max{cause="unknown"} and on (cluster, node) node:tracer_node_fault:max > 0)
+          unless (
+            node:tracer_finding_subject:max{cause="unknown"}
+            and on (cluster, server_node) label_replace(node:tracer_node_fault:max > 0, "server_node", "$1", "node", "(.+)")
+          )
+        record: finding:tracer_leading:max
+      - expr: |
+          max by (cluster, node, namespace, subject, cause) (
+            finding:tracer_leading:max{severity="warning", rule!~"table-fills|conntrack-full|name-unresolved"}
+            unless (
+              finding:tracer_leading:max{rank!="2", rule=~"dns-killed-here|dns-killed-elsewhere"}
+              and on (cluster, node) node:tracer_dns_failing:ratio
+            )
+            unless (finding:tracer_leading:max{rank!="2", rule="dns-slow"} and on (cluster, node) node:tracer_dns_slow:ratio)
+          )
+        record: finding:tracer_warnings:max
+      - expr: |
+          max by (cluster, namespace, subject, cause) (
+            finding:tracer_leading:max{rule!~"table-.*|conntrack-full"}
+            unless finding:tracer_leading:max{severity="critical", subject=""}
+            unless finding:tracer_leading:max{rank!="2", rule=~"dns-killed-here|dns-killed-elsewhere|dns-slow"}
+          )
+        record: subject:tracer_failing:max
+      - expr: |
+          group by (cluster, peer, subject) (
+            label_replace(pod:tracer_finding_pod:max{destination!=""}, "peer", "$1", "destination", "[[]?([^]]+)[]]?:[0-9]+")
+          )
+        record: peer:tracer_subject:count
       - expr: |
           count by (cluster) (
             sum by (cluster, node, namespace, pod) (pod:tracer_relevant_dead_endpoint_attempts:rate3m{namespace!="(host)"} * 180 >= 3)

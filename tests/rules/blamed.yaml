@@ -23,7 +23,7 @@ tests:
       - alertname: TracerFailureLasts
         eval_time: 17m
         exp_alerts:
-          - exp_labels: {node: n1, cause: network-policy, scope: node, severity: warning}
+          - exp_labels: {node: n1, namespace: shop, cause: network-policy, scope: node, severity: warning}
             exp_annotations:
               summary: "A policy blocks shop/db-b. Calls keep failing on node n1: cause network-policy"
               description: "tracer why on n1 shows who is hit, and prints the next command."

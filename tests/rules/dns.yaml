@@ -124,6 +124,7 @@ tests:
       - expr: count by (alertname, pod) (max_over_time(ALERTS{alertstate="firing",alertname!="TracerAbsent"}[25m]))
         eval_time: 25m
         exp_samples:
+          - {labels: '{alertname="TracerCallsFailing"}', value: 1}
           - {labels: '{alertname="TracerDNSNameNotFound",pod="cart"}', value: 1}
     alert_rule_test:
       - alertname: TracerDNSNameNotFound

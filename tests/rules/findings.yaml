@@ -23,24 +23,6 @@ tests:
               summary: "Node n1 drops packets: finding conntrack-full"
               description: "tracer why on n1 explains the finding and prints the next command."
               runbook_url: "https://tracer.example/docs/runbooks/TracerFinding.md"
-  - name: a failure that lasts, one that is over soon, one that has another alert, a table that fills, and few failures
-    interval: 60s
-    input_series:
-      - {series: 'pod:tracer_finding_headline:max{node="n1",rule="connects-fail",severity="warning",cause="network-policy",headline="NetworkPolicy shop/deny blocks calls to shop/api"}', values: '1x20'}
-      - {series: 'pod:tracer_finding_headline:max{node="n2",rule="connects-fail",severity="warning",cause="port-closed"}', values: '1x12 stale'}
-      - {series: 'pod:tracer_finding_headline:max{node="n3",rule="dead-endpoint",severity="warning",cause="deleted-pod"}', values: '1x20'}
-      - {series: 'pod:tracer_relevant_dead_endpoint_attempts:rate3m{node="n3",namespace="shop",pod="cart",destination="10.0.0.9:80"}', values: '1x20'}
-      - {series: 'pod:tracer_finding_headline:max{node="n4",rule="table-fills",severity="warning",cause="neighbour-table-filling"}', values: '1x20'}
-      - {series: 'pod:tracer_finding_headline:max{node="n4",rule="connects-fail",severity="info",cause="unknown"}', values: '1x20'}
-    alert_rule_test:
-      - alertname: TracerFailureLasts
-        eval_time: 17m
-        exp_alerts:
-          - exp_labels: {node: n1, cause: network-policy, scope: node, severity: warning}
-            exp_annotations:
-              summary: "NetworkPolicy shop/deny blocks calls to shop/api. Calls keep failing on node n1: cause network-policy"
-              description: "tracer why on n1 shows who is hit, and prints the next command."
-              runbook_url: "https://tracer.example/docs/runbooks/TracerFailureLasts.md"
   - name: an outlier gets the headline of a finding about its signal
     interval: 60s
     input_series:

@@ -262,7 +262,7 @@ pub fn agents_job(agents: &[(&str, SocketAddr)]) -> String {
 }
 
 /// Copies the chart's rules into a folder, to be evaluated every second. With `wait`, alerts are pending for that long
-/// instead of minutes. The time ranges of the queries stay as they are.
+/// instead of minutes, and subqueries have a step each second. The time ranges of the queries stay as they are.
 pub fn hurried_rules(folder: &Path, wait: Option<Duration>) -> [PathBuf; 2] {
     ["recording.yaml", "alerts.yaml"].map(|name| {
         let text = kubernetes::read(&format!("deploy/helm/tracer/files/rules/{name}"));
@@ -271,7 +271,8 @@ pub fn hurried_rules(folder: &Path, wait: Option<Duration>) -> [PathBuf; 2] {
             Some(wait) if line.starts_with("        for: ") => {
                 format!("        for: {}s", wait.as_secs())
             }
-            _ => line.to_owned(),
+            Some(_) => line.replace(":30s]", ":1s]"),
+            None => line.to_owned(),
         });
         let lines: Vec<String> = lines.collect();
         let copy = folder.join(name);

@@ -203,7 +203,13 @@ fn alerts_agree_with_why() {
         repeat(0, call_service);
         let dead = format!("TracerDeadEndpointTraffic {}", clients[0].netns.name());
         let towards_service = format!("TracerManyNodesFailTowardsPeer {SERVICE}");
-        let expected = [dead.as_str(), &towards_service, outlier];
+        let expected = [
+            dead.as_str(),
+            &towards_service,
+            outlier,
+            "TracerCallsFailing",
+            "TracerFailureLasts",
+        ];
         let alerts = await_alerts(&prometheus, "current", &expected);
         let all: BTreeSet<String> = alerts.iter().map(in_short).collect();
         assert_eq!(all, expected.map(str::to_owned).into());

@@ -253,7 +253,7 @@ fn each_alert_has_severity_scope_and_runbook() {
         );
         let scope = text(&labels["scope"]);
         assert!(
-            ["pod", "node", "cluster"].contains(&scope),
+            ["pod", "workload", "node", "cluster"].contains(&scope),
             "{name}: {scope}"
         );
         assert!(
@@ -267,6 +267,7 @@ fn each_alert_has_severity_scope_and_runbook() {
         );
         let subject: &[&str] = match scope {
             "pod" => &["$labels.namespace", "$labels.pod", "$labels.node"],
+            "workload" => &["$labels.namespace", "$labels.subject"],
             "node" => &["$labels.node"],
             _ => &[],
         };
@@ -405,7 +406,7 @@ fn federation_covers_the_series_that_other_groups_read() {
     }
     // What these groups record is there.
     asked.retain(|name| {
-        !["cluster:", "peer:"]
+        !["cluster:", "peer:", "finding:", "subject:"]
             .iter()
             .any(|own| name.starts_with(own))
     });
@@ -482,12 +483,76 @@ fn dead_endpoint_callers_page_only_above_baseline_on_1000_nodes() {
     each_case_holds(test, |group| groups.contains(&text(&group["name"])));
 }
 
-/// A node's trouble is one page, not one for each of its pods.
-#[test]
-fn a_wider_alert_silences_the_narrower() {
+/// Fires alerts, each given as its name, severity, scope and other labels. Returns these labels of those that are not silenced.
+fn notified(fired: &[&str], shown: &[&str]) -> Vec<String> {
     let config = workspace("deploy/alertmanager/inhibit.yaml");
     succeed(amtool().arg("check-config").arg(&config));
     let alertmanager = Alertmanager::start(&config);
+    for alert in fired {
+        let words: Vec<&str> = alert.split(' ').collect();
+        let mut labels = vec![
+            ("alertname", words[0]),
+            ("severity", words[1]),
+            ("scope", words[2]),
+        ];
+        labels.extend(words[3..].iter().filter_map(|word| word.split_once('=')));
+        alertmanager.fire(&labels);
+    }
+    let notified = alertmanager.not_inhibited(fired.len());
+    let mut notified: Vec<String> = (notified.iter())
+        .map(|labels| {
+            let values = shown.iter().filter_map(|name| labels.get(*name));
+            values.cloned().collect::<Vec<_>>().join(" ")
+        })
+        .collect();
+    notified.sort();
+    notified
+}
+
+#[test]
+fn only_an_alert_about_the_same_fault_silences_a_finding() {
+    let fired = [
+        // One fault, and all that it fires.
+        "TracerCallsFailing warning workload namespace=shop subject=shop/db cause=network-policy",
+        "TracerFailureLasts warning node node=n3 namespace=shop subject=shop/db cause=network-policy",
+        "TracerDeadEndpointTraffic warning pod node=n2 namespace=web pod=front subject=shop/db",
+        "TracerDNSFailingForPod warning pod node=n2 namespace=web pod=front subject=shop/db",
+        "TracerManyNodesFailTowardsPeer warning cluster peer=10.96.0.7 subject=shop/db",
+        "TracerFinding warning node node=n3 rule=packets-dropped subject=shop/db",
+        // Other faults of the same pod, workload and node.
+        "TracerDeadEndpointTraffic warning pod node=n2 namespace=web pod=front",
+        "TracerDNSNameNotFound warning pod node=n1 namespace=shop subject=shop/db cause=name-not-found",
+        "TracerFailureLasts warning node node=n3 namespace=shop subject=shop/api cause=network-policy",
+        // A fault between nodes.
+        "TracerCallsFailing warning cluster cause=tunnel-silent",
+        "TracerFailureLasts warning node node=n2 cause=tunnel-silent",
+        // A page silences its own symptoms, and no other finding on its node.
+        "TracerConntrackTableFull critical node node=n1",
+        "TracerFinding warning node node=n1 rule=conntrack-full",
+        "TracerDNSFailingOnNode critical node node=n1 cause=netfilter",
+        "TracerFailureLasts warning node node=n1 namespace=bank subject=bank/api cause=port-closed",
+        "TracerNeighbourTableFilling critical node node=n4 family=ipv4",
+        "TracerFinding warning node node=n4 rule=connects-fail",
+    ];
+    assert_eq!(
+        notified(&fired, &["alertname", "node", "subject"]),
+        [
+            "TracerCallsFailing",
+            "TracerCallsFailing shop/db",
+            "TracerConntrackTableFull n1",
+            "TracerDNSNameNotFound n1 shop/db",
+            "TracerDeadEndpointTraffic n2",
+            "TracerFailureLasts n1 bank/api",
+            "TracerFailureLasts n3 shop/api",
+            "TracerFinding n4",
+            "TracerNeighbourTableFilling n4",
+        ]
+    );
+}
+
+/// A node's trouble is one page, not one for each of its pods.
+#[test]
+fn a_wider_alert_silences_the_narrower() {
     let fired = [
         // n1 is sick; all but the first are consequences.
         "TracerNeighbourTableFull critical node node=n1 family=ipv4",
@@ -523,32 +588,7 @@ fn a_wider_alert_silences_the_narrower() {
         // Of somebody else.
         "KubePodCrashLooping warning pod node=n1 namespace=shop pod=cart",
     ];
-    for alert in fired {
-        let words: Vec<&str> = alert.split(' ').collect();
-        let mut labels = vec![
-            ("alertname", words[0]),
-            ("severity", words[1]),
-            ("scope", words[2]),
-        ];
-        labels.extend(words[3..].iter().filter_map(|word| word.split_once('=')));
-        alertmanager.fire(&labels);
-    }
-    let mut told: Vec<String> = alertmanager
-        .not_inhibited(fired.len())
-        .iter()
-        .map(|labels| {
-            let of = |name: &str| labels.get(name).map_or("", String::as_str);
-            format!(
-                "{} {} {} {}",
-                of("alertname"),
-                of("cluster"),
-                of("node"),
-                of("family")
-            )
-        })
-        .map(|told| told.split_whitespace().collect::<Vec<_>>().join(" "))
-        .collect();
-    told.sort();
+    let told = notified(&fired, &["alertname", "cluster", "node", "family"]);
     assert_eq!(
         told,
         [

@@ -2,6 +2,9 @@
 # `scope`: whose trouble it is; deploy/alertmanager/inhibit.yaml keeps the narrower ones quiet
 # while a wider one fires. What to do: docs/runbooks/, one page each.
 #
+# `subject`: the workload or Service at which a fault is. Alerts with the same subject are about the same
+# fault, and TracerCallsFailing silences the others.
+#
 # `cause` is a label, so that it can be routed by. An alert that has it has no `for`: the pending
 # time would begin anew when the leading cause changes. What it rests on holds for minutes instead.
 #
@@ -142,6 +145,12 @@ groups:
             * 0
             + on (cluster, node, namespace, pod) group_left () pod:tracer_dns_failing:ratio
           )
+          * on (cluster, node, namespace, pod) group_left (subject) (
+            topk by (cluster, node, namespace, pod) (1,
+              group by (cluster, node, namespace, pod, subject) (pod:tracer_finding_pod:max{rule=~"dns-killed-here|dns-killed-elsewhere"})
+            )
+            or on (cluster, node, namespace, pod) group by (cluster, node, namespace, pod) (pod:tracer_dns_failing:ratio)
+          )
           and on (cluster, node, namespace, pod) pod:tracer_dns_failing:ratio offset 1m
           unless on (cluster) max_over_time(cluster:tracer_dns_failing_nodes:ratio[2m])
           unless on (cluster, node) (
@@ -160,7 +169,7 @@ groups:
           runbook_url: https://tracer.example/docs/runbooks/TracerDNSFailingForPod.md
       - alert: TracerDNSNameNotFound
         # A finding stays for 5 minutes after its last failure, so a name that failed for a moment does not fire this.
-        expr: max by (cluster, node, namespace, pod, cause) (pod:tracer_finding_headline:max{rule="name-unresolved", severity="warning"}) > 0
+        expr: max by (cluster, node, namespace, pod, subject, cause) (pod:tracer_finding_headline:max{rule="name-unresolved", severity="warning"}) > 0
         for: 10m
         labels: {severity: warning, scope: pod}
         annotations:
@@ -286,8 +295,17 @@ groups:
       - alert: TracerDeadEndpointTraffic
         # Longer than a roll-out leaves stale addresses behind. The kubelet probes pods that start, or do not.
         expr: |
-          pod:tracer_relevant_dead_endpoint_attempts:rate3m * 180 >= 3
-          unless pod:tracer_relevant_dead_endpoint_attempts:rate3m{namespace="(host)", pod=~"(kubelet|k3s|k3s-agent|rke2-server|rke2-agent|k0scontroller|k0sworker|snap.microk8s.daemon-kubelite).service"}
+          (
+            pod:tracer_relevant_dead_endpoint_attempts:rate3m * 180 >= 3
+            unless pod:tracer_relevant_dead_endpoint_attempts:rate3m{namespace="(host)", pod=~"(kubelet|k3s|k3s-agent|rke2-server|rke2-agent|k0scontroller|k0sworker|snap.microk8s.daemon-kubelite).service"}
+          )
+          * on (cluster, node, namespace, pod, destination) group_left (subject) (
+            topk by (cluster, node, namespace, pod, destination) (1,
+              group by (cluster, node, namespace, pod, destination, subject) (pod:tracer_finding_pod:max{destination!=""})
+            )
+            or on (cluster, node, namespace, pod, destination)
+            group by (cluster, node, namespace, pod, destination) (pod:tracer_relevant_dead_endpoint_attempts:rate3m)
+          )
         for: 4m
         labels: {severity: warning, scope: pod}
         annotations:
@@ -390,6 +408,10 @@ groups:
             >= on (cluster) group_left ()
             clamp_max(clamp_min(0.25 * count by (cluster) (node:tracer_agents:count), 2), 20)
           )
+          * on (cluster, peer) group_left (subject) (
+            peer:tracer_subject:count and on (cluster, peer) count by (cluster, peer) (peer:tracer_subject:count) == 1
+            or on (cluster, peer) group by (cluster, peer) (peer:tracer_failing_nodes:count)
+          )
           unless on (cluster, peer) peer:tracer_nodes:count
         for: 3m
         labels: {severity: warning, scope: cluster}
@@ -431,10 +453,72 @@ groups:
   - name: tracer-findings
     interval: 30s
     rules:
+      - alert: TracerCallsFailing
+        # Calls failed for 3 minutes within the last 15, and also within the last 5. A sum instead of `for` outlasts a
+        # restarted agent, a replaced pod and pauses between the failures.
+        expr: |
+          sum_over_time(subject:tracer_failing:max{subject!=""}[15m:30s]) >= 7
+          and max_over_time(subject:tracer_failing:max[5m]) > 0
+        labels: {severity: warning, scope: workload}
+        annotations:
+          summary: >-
+            {{ with printf "topk(1, count by (headline) (finding:tracer_leading:max{cluster=%q,subject=%q,cause=%q,headline!=''}))" $labels.cluster $labels.subject $labels.cause | query -}}
+            {{ . | first | label "headline" }}. {{ end -}}
+            Calls of or to {{ $labels.subject }} keep failing: cause {{ $labels.cause }}
+          description: >-
+            {{ with printf "count(group by (node) (finding:tracer_leading:max{cluster=%q,subject=%q,cause=%q}))" $labels.cluster $labels.subject $labels.cause | query -}}
+            Nodes that report it: {{ . | first | value }}. {{ end -}}
+            {{ with printf "topk(5, count by (namespace) (group by (namespace, pod) (pod:tracer_finding_pod:max{cluster=%q,subject=%q})))" $labels.cluster $labels.subject | query -}}
+            Affected pods by namespace:{{ range . | sortByLabel "namespace" }} {{ .Labels.namespace }} {{ .Value }};{{ end }} {{ end -}}
+            kubectl tracer why -n {{ $labels.namespace }} explains the fault and prints the next command.
+          runbook_url: https://tracer.example/docs/runbooks/TracerCallsFailing.md
+      - alert: TracerCallsFailing
+        # The same for faults without a subject: one alert for each cause.
+        expr: |
+          sum_over_time(subject:tracer_failing:max{subject=""}[15m:30s]) >= 7
+          and max_over_time(subject:tracer_failing:max[5m]) > 0
+        labels: {severity: warning, scope: cluster}
+        annotations:
+          summary: >-
+            {{ with printf "topk(1, count by (headline) (finding:tracer_leading:max{cluster=%q,subject=%q,cause=%q,headline!=''}))" $labels.cluster $labels.subject $labels.cause | query -}}
+            {{ . | first | label "headline" }}. {{ end -}}
+            Calls keep failing on or between nodes: cause {{ $labels.cause }}
+          description: >-
+            {{ with printf "count(group by (node) (finding:tracer_leading:max{cluster=%q,subject=%q,cause=%q}))" $labels.cluster $labels.subject $labels.cause | query -}}
+            Nodes that report it: {{ . | first | value }}. {{ end -}}
+            The fault belongs to no single workload. kubectl tracer why -A explains it and prints the next command.
+          runbook_url: https://tracer.example/docs/runbooks/TracerCallsFailing.md
+      - alert: TracerConntrackTableFull
+        # The finding, because the kernel's count of drops also has those of harmless races.
+        expr: |
+          sum_over_time((max by (cluster, node) (node:tracer_node_fault:max{rule="conntrack-full"}))[15m:30s]) >= 7
+          and max by (cluster, node) (max_over_time(node:tracer_node_fault:max{rule="conntrack-full"}[5m])) > 0
+        labels: {severity: critical, scope: node}
+        annotations:
+          summary: 'Node {{ $labels.node }}: the connection tracking table is full'
+          description: >-
+            The kernel of {{ $labels.node }} drops the first packet of new connections and lookups, for all of its pods.
+            Raise net.netfilter.nf_conntrack_max now; it takes effect at once.
+          runbook_url: https://tracer.example/docs/runbooks/TracerConntrackTableFull.md
+      - alert: TracerNodeDropsCalls
+        # Any other fault of a node that does as much harm as a full table.
+        expr: |
+          sum_over_time((max by (cluster, node, cause) (node:tracer_node_fault:max{rule!~"table-full|conntrack-full"}))[15m:30s]) >= 7
+          and max by (cluster, node, cause) (max_over_time(node:tracer_node_fault:max{rule!~"table-full|conntrack-full"}[5m])) > 0
+        labels: {severity: critical, scope: node}
+        annotations:
+          summary: >-
+            {{ with printf "topk(1, count by (headline) (node:tracer_finding_subject:max{cluster=%q,node=%q,cause=%q,severity='critical'}))" $labels.cluster $labels.node $labels.cause | query -}}
+            {{ . | first | label "headline" }}. {{ end -}}
+            Node {{ $labels.node }} drops the calls of several pods: cause {{ $labels.cause }}
+          description: >-
+            More than a tenth of the lookups or connects on {{ $labels.node }} fail.
+            kubectl tracer why --node {{ $labels.node }} explains the fault and prints the next command.
+          runbook_url: https://tracer.example/docs/runbooks/TracerNodeDropsCalls.md
       # Whatever the agent finds to be this node's fault. The other alerts say more where they know the trouble.
       - alert: TracerFinding
         # The metric is 1 until 5 minutes after the last failure.
-        expr: max by (cluster, node, rule) (tracer_finding{severity="critical"}) > 0
+        expr: max by (cluster, node, rule, subject) (tracer_finding{severity="critical"}) > 0
         for: 10m
         labels: {severity: warning, scope: node}
         annotations:
@@ -449,15 +533,21 @@ groups:
             tracer why on {{ $labels.node }} explains the finding and prints the next command.
           runbook_url: https://tracer.example/docs/runbooks/TracerFinding.md
       - alert: TracerFailureLasts
-        # For what no other alert about the node or its pods covers.
+        # The second part has no subject, and is for pods that keep getting new names. A subject is in it for at most
+        # 14 minutes, so only a series of them fires it.
         expr: |
-          max by (cluster, node, cause) (pod:tracer_finding_headline:max{severity="warning", cause!="", rule!~"table-fills|conntrack-full|name-unresolved"}) > 0
-          unless on (cluster, node) ALERTS{alertname=~"Tracer(DNSFailing|DNSSlow|DeadEndpoint|NeighbourTable|NodeOutlier|Finding).*"}
+          group by (cluster, node, namespace, subject, cause) (finding:tracer_warnings:max)
+          or group by (cluster, node, namespace, cause) (
+            finding:tracer_warnings:max
+            unless finding:tracer_warnings:max offset 14m
+            unless on (cluster, subject, cause) ALERTS{alertname="TracerCallsFailing"}
+          )
         for: 15m
         labels: {severity: warning, scope: node}
         annotations:
           summary: >-
-            {{ with printf "count by (headline) (pod:tracer_finding_headline:max{cluster=%q,node=%q,severity='warning',cause=%q})" $labels.cluster $labels.node $labels.cause | query -}}
+            {{ $subject := "=~'.*'" }}{{ with $labels.subject }}{{ $subject = printf "=%q" . }}{{ end -}}
+            {{ with printf "count by (headline) (node:tracer_finding_subject:max{cluster=%q,node=%q,severity='warning',cause=%q,namespace=%q,subject%s})" $labels.cluster $labels.node $labels.cause $labels.namespace $subject | query -}}
             {{ . | sortByLabel "headline" | first | label "headline" }}. {{ end -}}
             Calls keep failing on node {{ $labels.node }}: cause {{ $labels.cause }}
           description: tracer why on {{ $labels.node }} shows who is hit, and prints the next command.

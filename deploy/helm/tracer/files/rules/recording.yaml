@@ -14,6 +14,7 @@
 # - Groups tracer-nodes, tracer-pods and tracer-hours need one node at a time: a Prometheus that scrapes
 #   a part of the nodes runs them for its part. Groups tracer-cluster and tracer-outliers need what
 #   those recorded, of all nodes.
+# - The subject of a finding is the workload or Service at which its fault is: docs/reference/alerts.md.
 groups:
   - name: tracer-nodes
     interval: 30s
@@ -50,6 +51,14 @@ groups:
       # No series without attempts: nothing divided by nothing is no ratio.
       - record: node:tracer_failures:ratio_rate3m
         expr: node:tracer_failures:rate3m / (node:tracer_attempts:rate3m > 0)
+
+      # The share of the clients' used connections that ended without a complete answer. A node has series once one has.
+      - record: node:tracer_request_failures:ratio_rate3m
+        expr: |
+          sum by (cluster, node) (rate(tracer_node_connections_total{side="client",outcome=~"closed|reset|cut_off|given_up|stalled"}[3m]))
+          / (sum by (cluster, node) (rate(tracer_node_connections_total{side="client",outcome!="unused"}[3m])) > 0)
+      - record: node:tracer_service_failures:rate3m
+        expr: sum by (cluster, node, service, kind) (rate(tracer_node_service_failures_total{service!="(other)",kind!="retransmit"}[3m])) > 0
 
       # The neighbour tables.
       - record: node:tracer_neighbour_entries:ratio
@@ -228,12 +237,27 @@ groups:
               min_over_time(tracer_pod_dead_endpoint_harmless_ratio[3m]),
               "namespace", "$1", "exported_namespace", "(.+)"), "pod", "$1", "exported_pod", "(.+)")
           ) == 1
+      # Failures a second by workload: the pod's name without its generated suffix. Lookups include names without an address.
+      - record: node:tracer_workload_failures:rate3m
+        expr: |
+          sum by (cluster, node, namespace, workload, signal) (
+            label_replace(label_replace(label_replace(label_replace(
+              label_replace(pod:tracer_dns_failures:rate3m, "signal", "dns", "", "")
+              or label_replace(rate(tracer_pod_dns_unresolved_total[3m]) > 0, "signal", "dns", "", "")
+              or label_replace(rate(tracer_pod_connects_total{result!="established"}[3m]) > 0, "signal", "connect", "", "")
+              or label_replace(
+                rate(tracer_pod_connections_total{side="client",outcome=~"closed|reset|cut_off|given_up|stalled"}[3m]) > 0,
+                "signal", "request", "", ""),
+              "namespace", "$1", "exported_namespace", "(.+)"), "pod", "$1", "exported_pod", "(.+)"),
+              "workload", "$1", "pod", "(.+)"),
+              "workload", "$1", "pod", "(.+?)(?:(?:-[b-df-hj-np-tv-xz24-9]{6,10}|-[0-9]{8})?-[b-df-hj-np-tv-xz24-9]{5}|-[0-9]{1,4})")
+          )
       # For the texts of alerts: each series of tracer_finding, with the cause and headline of its finding.
       # tracer_finding_cause has only the main rule of a finding. The other rules get its headline if no other
       # finding has the same pod and severity. The rest, and the findings of older agents, have no headline.
       - record: pod:tracer_finding_headline:max
         expr: |
-          max by (cluster, node, namespace, pod, blamed_namespace, blamed_pod, severity, rule, cause, headline) (
+          max by (cluster, node, namespace, pod, blamed_namespace, blamed_pod, subject, severity, rule, cause, headline) (
             label_replace(label_replace(
               tracer_finding_cause
               or ignoring (cause, hop, headline) (
@@ -245,6 +269,47 @@ groups:
               )
               or ignoring (cause, hop, headline) tracer_finding,
               "namespace", "$1", "exported_namespace", "(.+)"), "pod", "$1", "exported_pod", "(.+)")
+          )
+      # The findings above info, by subject and its namespace. The value is 1 while calls fail, and 0 after that.
+      # Older agents show neither. For them, the subject of a warning is its blamed or its affected pod's workload, and
+      # the value is 0.3: one burst of failures keeps their series for 5 minutes, and must not count as lasting.
+      - record: node:tracer_finding_subject:max
+        expr: |
+          label_replace(
+            max by (cluster, node, subject, side, server_node, severity, rule, cause, rank, headline) (
+              tracer_finding_subject
+              or on (cluster, node) 0.3 * (
+                pod:tracer_finding_headline:max{severity="critical"}
+                or label_replace(label_replace(
+                  label_join(pod:tracer_finding_headline:max{severity="warning"}, "subject", "/", "namespace", "pod", "blamed_namespace", "blamed_pod"),
+                  "subject", "$1$2", "subject", ".*/([^(/][^/]*/[^/]+)|([^(/][^/]*/[^/]+)//|.*"),
+                  "subject", "$1", "subject", "(.+?)(?:(?:-[b-df-hj-np-tv-xz24-9]{6,10}|-[0-9]{8})?-[b-df-hj-np-tv-xz24-9]{5}|-[0-9]{1,4})")
+              )
+            ),
+            "namespace", "$1", "subject", "([^/]*).*")
+      # Gives the alerts about pods their subject. It outlasts a lost scrape for as long as their rates do.
+      - record: pod:tracer_finding_pod:max
+        expr: |
+          max by (cluster, node, namespace, pod, destination, subject, severity, rule, cause) (
+            label_replace(label_replace(
+              last_over_time(tracer_finding_pod[3m]),
+              "namespace", "$1", "exported_namespace", "(.+)"), "pod", "$1", "exported_pod", "(.+)")
+          )
+      # Faults that harm a whole node: a full table, or another fault of the node that hits three pods while a tenth
+      # of its lookups or connects fail. The value is that of the finding.
+      - record: node:tracer_node_fault:max
+        expr: |
+          max by (cluster, node, rule, cause) (
+            node:tracer_finding_subject:max{severity="critical", rule=~"table-full|conntrack-full", cause!="conntrack-nearly-full"}
+            or node:tracer_finding_subject:max{severity="critical", subject="", rule!~"table-.*|conntrack-full"}
+            and on (cluster, node, cause) (
+              count by (cluster, node, cause) (
+                group by (cluster, node, cause, namespace, pod) (pod:tracer_finding_pod:max{severity="critical", subject=""})
+              ) >= 3
+            )
+            and on (cluster, node) (
+              node:tracer_relevant_failures:rate3m{signal=~"dns|connect"} > 0.1 * node:tracer_relevant_attempts:rate3m
+            )
           )
 
   - name: tracer-cluster
@@ -258,6 +323,56 @@ groups:
             / count by (cluster) (node:tracer_attempts:rate3m{signal="dns"} * 180 >= 5)
           ) > 0.5
           and on (cluster) (count by (cluster) (node:tracer_dns_failing:ratio) >= 2)
+      # The findings without those that another finding explains better. These are left out:
+      # 1. and 2. what a client's node reports about a server, if another node knows more about that server;
+      # 3. the closed port behind a Service that is known to send the calls there;
+      # 4. and 5. failures without a known cause, if their client's or server's node has a fault as a whole.
+      - record: finding:tracer_leading:max
+        expr: |
+          node:tracer_finding_subject:max{cause!=""}
+          unless (
+            node:tracer_finding_subject:max{side="server", rank="0"}
+            and on (cluster, subject) node:tracer_finding_subject:max{side="server", rank="1"}
+          )
+          unless (
+            node:tracer_finding_subject:max{side="server", rank=~"0|1"}
+            and on (cluster, subject) node:tracer_finding_subject:max{side="server", rank="2"}
+          )
+          unless (
+            node:tracer_finding_subject:max{cause=~"listens-on-other-port|port-closed"}
+            and on (cluster, subject) node:tracer_finding_subject:max{cause=~"wrong-target-port|service-selects-wrong-pod", rank="2"}
+          )
+          unless (node:tracer_finding_subject:max{cause="unknown"} and on (cluster, node) node:tracer_node_fault:max > 0)
+          unless (
+            node:tracer_finding_subject:max{cause="unknown"}
+            and on (cluster, server_node) label_replace(node:tracer_node_fault:max > 0, "server_node", "$1", "node", "(.+)")
+          )
+      # The warnings among them that are not about tables, nor about lookups that have a DNS alert and no exact cause.
+      - record: finding:tracer_warnings:max
+        expr: |
+          max by (cluster, node, namespace, subject, cause) (
+            finding:tracer_leading:max{severity="warning", rule!~"table-fills|conntrack-full|name-unresolved"}
+            unless (
+              finding:tracer_leading:max{rank!="2", rule=~"dns-killed-here|dns-killed-elsewhere"}
+              and on (cluster, node) node:tracer_dns_failing:ratio
+            )
+            unless (finding:tracer_leading:max{rank!="2", rule="dns-slow"} and on (cluster, node) node:tracer_dns_slow:ratio)
+          )
+      # One series for each fault, on however many nodes. Tables and sick nodes have their own alerts. So have failed
+      # lookups without an exact cause, which would be a fault of each client in an outage of DNS.
+      - record: subject:tracer_failing:max
+        expr: |
+          max by (cluster, namespace, subject, cause) (
+            finding:tracer_leading:max{rule!~"table-.*|conntrack-full"}
+            unless finding:tracer_leading:max{severity="critical", subject=""}
+            unless finding:tracer_leading:max{rank!="2", rule=~"dns-killed-here|dns-killed-elsewhere|dns-slow"}
+          )
+      # The subjects of the findings about dead endpoints, by the address alone.
+      - record: peer:tracer_subject:count
+        expr: |
+          group by (cluster, peer, subject) (
+            label_replace(pod:tracer_finding_pod:max{destination!=""}, "peer", "$1", "destination", "[[]?([^]]+)[]]?:[0-9]+")
+          )
       # Pods that call addresses where nobody answers, and these addresses; 0 where there are none, so that
       # the usual of a day can be told. Without units of the host: each node's kubelet probes what starts.
       # Without harmless attempts.
