@@ -19,6 +19,7 @@ pub mod containerd;
 pub mod cri;
 pub mod crowd;
 pub mod daemonset;
+pub mod dashboard;
 pub mod dns;
 pub mod doctor;
 pub mod entries;

@@ -1,13 +1,12 @@
 //! The dashboard and the rules on real figures: a real Prometheus scrapes a real agent that has seen
 //! real failures, every query of the dashboard has an answer, and the rules record and accuse.
 
-use std::fs;
-use std::io::Write as _;
+use std::io::{Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream, UdpSocket};
-use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use serde_json::Value;
+use tests::dashboard::{self, Query, panels, queries, substituted};
 use tests::metrics::Labels;
 use tests::neigh::table_fulls;
 use tests::nft::Rules;
@@ -23,38 +22,6 @@ const PATIENCE: Duration = Duration::from_secs(2);
 /// Until figures of what happened have been read, scraped and make a rate.
 const SOON: Duration = Duration::from_secs(15);
 const SPAN: Duration = Duration::from_mins(1);
-
-/// A query of a panel, as Grafana sends it.
-struct Query {
-    panel: String,
-    expr: String,
-    instant: bool,
-}
-
-fn workspace(path: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(path)
-}
-
-fn dashboard() -> Value {
-    let path = workspace("deploy/helm/tracer/files/dashboard.json");
-    let text = fs::read_to_string(&path).unwrap_or_else(|e| panic!("{}: {e}", path.display()));
-    serde_json::from_str(&text).expect("the dashboard is JSON")
-}
-
-/// What Grafana makes of `$NAME`, for these variables and its own ones.
-fn substituted(text: &str, variables: &[(String, String)]) -> String {
-    let mut all = text
-        .replace("$__rate_interval", "10s")
-        .replace("$__range", "1m");
-    for (name, value) in variables {
-        all = all.replace(&format!("${name}"), value);
-    }
-    assert!(
-        !all.contains('$') || all.contains("\"$1\""),
-        "unknown variable in {all}"
-    );
-    all
-}
 
 /// Several values of a variable, as Grafana's Prometheus data source writes them into a regular
 /// expression inside quotes.
@@ -116,45 +83,11 @@ fn variables(dashboard: &Value, prometheus: &Prometheus, all: bool) -> Vec<(Stri
     known
 }
 
-/// Panels of rows that are open, or closed.
-fn panels(dashboard: &Value, closed: bool) -> Vec<&Value> {
-    let all = dashboard["panels"].as_array().expect("panels").iter();
-    let (rows, open): (Vec<_>, Vec<_>) = all.partition(|panel| panel["type"] == "row");
-    if !closed {
-        return open;
-    }
-    rows.into_iter()
-        .flat_map(|row| row["panels"].as_array().expect("panels"))
-        .collect()
-}
-
-fn queries(dashboard: &Value, variables: &[(String, String)]) -> Vec<Query> {
-    let mut queries = Vec::new();
-    for panel in [false, true]
-        .map(|closed| panels(dashboard, closed))
-        .concat()
-    {
-        let title = panel["title"].as_str().expect("a title");
-        let targets = panel["targets"].as_array().expect("targets");
-        assert!(!targets.is_empty(), "{title} asks for nothing");
-        for target in targets {
-            assert_eq!(target["datasource"]["uid"], "${datasource}", "{title}");
-            queries.push(Query {
-                panel: title.to_owned(),
-                expr: substituted(target["expr"].as_str().expect("an expression"), variables),
-                instant: target["instant"] == true,
-            });
-        }
-    }
-    assert!(queries.len() > 30, "{} queries", queries.len());
-    queries
-}
-
 /// What is asked as soon as it is opened, for all nodes, does not read a series of each pod over time, and
 /// draws no line for each node.
 #[test]
 fn expanded_dashboard_rows_scale_to_thousands_of_nodes() {
-    let dashboard = dashboard();
+    let dashboard = dashboard::read();
     let open = panels(&dashboard, false);
     assert!(open.len() > 20 && panels(&dashboard, true).len() > 5);
     for panel in open {
@@ -166,7 +99,13 @@ fn expanded_dashboard_rows_scale_to_thousands_of_nodes() {
             let expr = target["expr"].as_str().expect("an expression");
             assert!(!expr.contains("tracer_pod_"), "{title}: {expr}");
             let legend = target["legendFormat"].as_str().expect("a legend");
-            let lines = ["{{node}}", "{{pod}}", "{{peer}}"];
+            let lines = [
+                "{{node}}",
+                "{{pod}}",
+                "{{peer}}",
+                "{{workload}}",
+                "{{service}}",
+            ];
             if lines.iter().any(|line| legend.contains(line)) {
                 assert!(
                     expr.contains("topk(") || expr.contains("bottomk("),
@@ -260,6 +199,18 @@ fn no_panel_is_empty_and_no_rule_fails() {
     let prometheus = Prometheus::of_agents(&agents, &[&files[0], &files[1]]);
     prometheus.await_up("tracer", 1);
 
+    // Requests that get no answer. Their counters have series from the first one on.
+    let give_up = || {
+        let mut stream = victim.netns.run(|| connect(also_open));
+        stream.write_all(&[0; 100]).expect("the kernel takes it");
+        let waits = stream.set_read_timeout(Some(Duration::from_millis(600)));
+        waits.expect("it is no zero");
+        assert!(stream.read(&mut [0]).is_err(), "the lab failed");
+    };
+    give_up();
+    let counter = "tracer_pod_connections_total{outcome=\"given_up\"}";
+    prometheus.await_query(SOON, counter, |found| !found.is_empty());
+    give_up();
     // An established connection that nobody hears any more.
     let _silence = Rules::drop(&lab.hub, "input", &format!("tcp dport {OPEN}"));
     stream
@@ -296,12 +247,14 @@ fn no_panel_is_empty_and_no_rule_fails() {
     scene.look_up_well();
     assert!(table_fulls(Family::V4) > before, "the lab failed");
 
-    let dashboard = dashboard();
+    let dashboard = dashboard::read();
     for all in [true, false] {
         let mut left = None;
         eventually(SOON, || {
             let variables = variables(&dashboard, &prometheus, all);
             let left = left.get_or_insert_with(|| queries(&dashboard, &variables));
+            // This lab has no Services. The cluster's scene about alerts checks that panel.
+            left.retain(|query| query.panel != "Failed calls by Service");
             left.retain(|query| answer(&prometheus, query).is_empty());
             ensure(left.is_empty(), || {
                 let left: Vec<String> = left
@@ -318,21 +271,24 @@ fn no_panel_is_empty_and_no_rule_fails() {
     let (greedy, victim) = (greedy.netns.name(), victim.netns.name());
     let destination = closed.to_string();
     let shown = [
-        ("Pods that are refused", vec![pod("pod", greedy)]),
-        ("Pods with most entries", vec![pod("pod", greedy)]),
+        ("Failed lookups by workload", vec![pod("workload", greedy)]),
+        ("Failed connects by workload", vec![pod("workload", victim)]),
+        ("Failed requests by workload", vec![pod("workload", victim)]),
+        ("Refused neighbour entries by pod", vec![pod("pod", greedy)]),
+        ("Neighbour entries by pod", vec![pod("pod", greedy)]),
         (
-            "Pods whose lookups fail, by cause",
+            "Failed lookups by pod and cause",
             vec![pod("pod", greedy), pod("cause", "neighbour_table_full")],
         ),
         (
-            "Pods whose connects fail, by result",
+            "Failed connects by pod and result",
             vec![pod("pod", victim), pod("result", "refused")],
         ),
         (
             "Calls to unreachable destinations",
             vec![pod("pod", victim), pod("destination", &destination)],
         ),
-        ("Pods that send segments again", vec![pod("pod", greedy)]),
+        ("Retransmissions by pod", vec![pod("pod", greedy)]),
         (
             "Datagrams lost in full receive buffers",
             vec![pod("pod", victim), pod("port", &OPEN.to_string())],

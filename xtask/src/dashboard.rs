@@ -115,6 +115,12 @@ struct Panel {
     /// A table's columns, by the field of the answer; any other field is hidden.
     #[serde(default)]
     columns: BTreeMap<String, String>,
+    /// The order of a table's columns, by the field of the answer.
+    #[serde(default)]
+    order: Vec<String>,
+    /// Widths of a table's columns in pixels. The others share the rest.
+    #[serde(default)]
+    widths: BTreeMap<String, u32>,
     /// Units of a table's columns.
     #[serde(default)]
     units: BTreeMap<String, String>,
@@ -381,16 +387,23 @@ impl Panel {
                 let matcher = json!({"id": "byFrameRefID", "options": letter.to_string()});
                 Some(unit(matcher, name, true))
             });
-        columns.chain(queries).collect()
+        let widths = self.widths.iter().map(|(column, pixels)| {
+            json!({
+                "matcher": {"id": "byName", "options": column},
+                "properties": [{"id": "custom.width", "value": pixels}],
+            })
+        });
+        columns.chain(queries).chain(widths).collect()
     }
 
     /// The queries' answers side by side, and only the named columns.
     fn transformations(&self) -> Value {
         let names: Vec<&String> = self.columns.keys().collect();
+        let places: BTreeMap<&String, usize> = self.order.iter().zip(0..).collect();
         json!([
             {"id": "merge", "options": {}},
             {"id": "filterFieldsByName", "options": {"include": {"names": names}}},
-            {"id": "organize", "options": {"renameByName": self.columns, "indexByName": {}, "excludeByName": {}}},
+            {"id": "organize", "options": {"renameByName": self.columns, "indexByName": places, "excludeByName": {}}},
         ])
     }
 }
