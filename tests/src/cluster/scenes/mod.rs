@@ -1,5 +1,6 @@
 //! The scenes. Each is a function, and a line in [`ALL`].
 
+mod alerts;
 mod api_server;
 mod attribution;
 mod events;
@@ -13,6 +14,7 @@ mod own_node;
 mod peers;
 mod places;
 mod plugin;
+mod prometheus;
 mod questions;
 mod servers;
 mod services;
@@ -95,6 +97,7 @@ pub const ALL: &[Entry] = scenes![
     Disruptive api_server::watch_survives_a_cut_connection,
     Disruptive overload::overloaded_node_gives_its_verdict,
     Disruptive install::manifests_replace_the_helm_release,
+    Disruptive alerts::each_fault_has_one_row_and_one_alert,
     Disruptive teams::viewer_is_not_told_fine_without_events,
     // Last, because the daemons of the paused node then wait up to a minute before they call the API server again.
     Disruptive questions::a_blocked_tunnel_and_a_paused_node_are_named,
@@ -104,7 +107,7 @@ pub const ALL: &[Entry] = scenes![
 pub fn prepare(chosen: &[&Entry]) -> Result<()> {
     if chosen
         .iter()
-        .any(|entry| [healthy::NAME, names::REAL_PROGRAMS].contains(&entry.name))
+        .any(|entry| [healthy::NAME, names::REAL_PROGRAMS, alerts::NAME].contains(&entry.name))
     {
         healthy::programs::ensure()?;
     }

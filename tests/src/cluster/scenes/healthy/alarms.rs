@@ -13,12 +13,12 @@ use std::{
 use anyhow::{Context as _, Result};
 use serde_json::Value;
 
-use super::prometheus::Prometheus;
 use crate::{
     cluster::{
         api::{elements, text},
         layout::{NODES, node_name},
         scene::Scene,
+        scenes::prometheus::Prometheus,
     },
     disk, sh,
 };

@@ -5,7 +5,6 @@ mod calls;
 mod changes;
 mod clients;
 pub mod pods;
-mod prometheus;
 mod servers;
 
 use std::{
@@ -18,7 +17,8 @@ use anyhow::{Result, anyhow, bail, ensure};
 
 pub use crate::setup::real_programs as programs;
 
-use self::{alarms::Alarms, calls::Calls, pods::Pods, prometheus::Prometheus};
+use self::{alarms::Alarms, calls::Calls, pods::Pods};
+use super::prometheus::Prometheus;
 use crate::{
     cluster::{
         layout::Family,

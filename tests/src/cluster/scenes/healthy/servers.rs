@@ -3,11 +3,8 @@
 use anyhow::{Context as _, Result};
 use serde_json::{Map, Value, json};
 
-use super::{
-    pods::{self, Pods},
-    prometheus,
-};
-use crate::cluster::{objects, scene::Pod};
+use super::pods::{self, Pods};
+use crate::cluster::{objects, scene::Pod, scenes::prometheus};
 use crate::setup::real_programs::POSTGRES_USER;
 
 macro_rules! files {
@@ -81,7 +78,7 @@ const BACKENDS: &[Server] = &[
     Server {
         name: "prometheus",
         node: 3,
-        command: "prometheus --config.file=/files/prometheus.yaml --storage.tsdb.path=/tmp/data",
+        command: prometheus::COMMAND,
         ports: &[("TCP", prometheus::PORT)],
         probe: (prometheus::PORT, Some("/-/ready")),
     },

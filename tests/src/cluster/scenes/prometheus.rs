@@ -1,4 +1,4 @@
-//! The application's Prometheus, which also scrapes the agents and evaluates the chart's rules.
+//! A Prometheus in a pod, which scrapes the agents and evaluates the chart's rules.
 
 use std::{
     fmt::Write as _,
@@ -23,6 +23,9 @@ use crate::{
 };
 
 pub const PORT: u16 = 9090;
+/// Its pod needs the real programs, `prometheus.yaml` and the [`files`].
+pub const COMMAND: &str =
+    "prometheus --config.file=/files/prometheus.yaml --storage.tsdb.path=/tmp/data";
 
 /// The files that `prometheus.yaml` refers to, as name and content.
 pub fn files(layout: Layout) -> Result<Vec<(String, Value)>> {
@@ -35,11 +38,12 @@ pub fn files(layout: Layout) -> Result<Vec<(String, Value)>> {
         let file = file?;
         let rules = String::from_utf8(disk::read(file.path())?)?;
         // Without its own interval of 30 s or more, a group has the short one of `prometheus.yaml`. Alerts that
-        // count evaluations then fire sooner.
+        // count evaluations or steps then fire sooner.
         let lines = rules
             .lines()
             .filter(|line| !line.starts_with("    interval:"));
         let rules = lines.collect::<Vec<_>>().join("\n");
+        let rules = rules.replace(":30s]", ":]");
         files.push((
             format!("rules-{}", file.file_name().display()),
             rules.into(),
@@ -115,7 +119,8 @@ impl<'a> Prometheus<'a> {
         Ok(elements(&self.get("rules")?["groups"]).to_vec())
     }
 
-    fn query(&self, query: &str) -> Result<Vec<Value>> {
+    /// The series of an instant query.
+    pub fn query(&self, query: &str) -> Result<Vec<Value>> {
         let mut path = "query?query=".to_owned();
         for byte in query.bytes() {
             write!(path, "%{byte:02x}")?;
