@@ -163,7 +163,8 @@ fn both_modes_give_the_same_answers_and_a_healthy_node_has_few_series() {
     for query in queries {
         let query = query
             .replace("$__rate_interval", "15s")
-            .replace("$__range", "15s");
+            .replace("$__range", "15s")
+            .replace("$namespace", ".*");
         same_in_both(
             &prometheus,
             &query.replace("$node", "lab").replace("$pod", "tt.*"),
