@@ -82,7 +82,7 @@ impl Args {
             let (name, attached) = split(word);
             if name == "--from" {
                 refuse!(
-                    "the node cannot read your files. Run this without kubectl: tracer why --from FILE"
+                    "the node cannot read your files. Run this without kubectl: tracer why --from FILE, or tracer top --from FILE"
                 );
             }
             let is_own = is_own(name);
@@ -152,6 +152,12 @@ impl Args {
     /// The name and the value of each flag.
     pub fn flags(&self) -> impl Iterator<Item = (&str, &str)> {
         self.flags.iter().map(|flag| (&*flag.name, &*flag.value))
+    }
+
+    /// The first flag for tracer that is none of these.
+    pub fn passed_except(&self, names: &[&str]) -> Option<&str> {
+        let mut given = self.flags().map(|(name, _)| name);
+        given.find(|name| !is_own(name) && !names.contains(name))
     }
 
     /// All values of a flag.

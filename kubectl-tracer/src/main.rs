@@ -14,6 +14,7 @@ mod notices;
 mod output;
 mod question;
 mod subject;
+mod watch;
 
 use std::{env, path::Path, process};
 

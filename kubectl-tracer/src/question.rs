@@ -11,7 +11,6 @@ use crate::{
         objects::{EndpointSlice, Pod, Service, Workload},
     },
     directory,
-    error::refuse,
     output::say,
     subject::Subject,
 };
@@ -150,20 +149,13 @@ impl Question {
         }
     }
 
-    /// For the commands that look at one node: replaces a workload or a Service by its only pod.
-    pub async fn about_one_node(self, command: &str, api: &Api) -> Result<Self> {
-        if self.subject.is_on_one_node() {
+    /// For the commands that one agent can answer: replaces a workload or a Service by its pod, if it has only one.
+    pub async fn about_only_pod(self, api: &Api) -> Result<Self> {
+        let pods = unique(self.pods.iter().filter_map(|placed| placed.pod.as_deref()));
+        let (Subject::Workload { .. } | Subject::Service { .. }, &[pod]) =
+            (&self.subject, &pods[..])
+        else {
             return Ok(self);
-        }
-        let subject = &self.subject;
-        let pod = match unique(self.pods.iter().filter_map(|placed| placed.pod.as_deref()))[..] {
-            [] => bail!("found no pod for: {subject}"),
-            [only] => only,
-            ref all => refuse!(
-                "{command} is for one pod or node, and {subject} has {} pods. Name one, such as: kubectl tracer {command} {}",
-                all.len(),
-                all[0]
-            ),
         };
         let node = self
             .pods

@@ -117,8 +117,6 @@ impl fmt::Display for Subject {
 impl Subject {
     /// `None` if the command line has no subject.
     pub async fn read(args: &Args, api: &Api) -> Result<Option<Self>> {
-        let command = &args.command;
-        let takes_several = command == "why" || command == "record";
         let (node, selector) = (args.value("--node"), args.value("--selector"));
         let mut namespace = args.value("--namespace");
         let mut named = read_names(args, api).await?;
@@ -143,11 +141,6 @@ impl Subject {
             if named.is_some() || node.is_some() {
                 refuse!("-A and -l cannot be combined with a name or with --node");
             }
-            if !takes_several {
-                refuse!(
-                    "{command} is for one pod or node, so it has no -A and no -l. They work with why and record"
-                );
-            }
             return Ok(Some(selector.map_or(Self::Cluster, |selector| {
                 Self::Selector {
                     selector: selector.to_owned(),
@@ -156,9 +149,7 @@ impl Subject {
             })));
         }
         let Some((kind, name)) = named else {
-            let whole = namespace
-                .filter(|_| takes_several)
-                .map(|name| Self::Namespace(name.to_owned()));
+            let whole = namespace.map(|name| Self::Namespace(name.to_owned()));
             return Ok(node.map(|name| Self::Node(name.to_owned())).or(whole));
         };
         let (namespace, name) = (or_default, name.to_owned());

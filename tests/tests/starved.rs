@@ -157,6 +157,8 @@ fn first_verdict_after_a_pause_has_the_true_counts_times_and_causes() {
             });
             assert_eq!(agent.api("GET", "/api/v1/report?subject=all").status, 200);
             assert_eq!(agent.api("GET", "/api/v1/report?subject=pod").status, 400);
+            assert_eq!(agent.api("GET", "/api/v1/watch?subject=all").status, 200);
+            assert_eq!(agent.api("GET", "/api/v1/watch?pods=x").status, 400);
         },
     );
 }

@@ -51,7 +51,15 @@ fn an_overflow_shows_with_pod_cause_and_since_when() {
     start(&terminal, &scene.agent, "");
     // All is well, and says so.
     let [greedy, victim] = [&scene.greedy, &scene.victim].map(|pod| tail(pod.netns.name()));
-    terminal.wait_for(&["FINE", "live", "IPv4", "IPv6", "MAIN CAUSE", greedy, victim]);
+    terminal.wait_for(&[
+        "FINE",
+        "live",
+        "IPv4",
+        "IPv6",
+        "FAIL% TREND",
+        greedy,
+        victim,
+    ]);
     keep(&terminal, "idle-80x24");
 
     let limits = Thresholds::set(lab.lock(), LIMITS);
@@ -59,7 +67,8 @@ fn an_overflow_shows_with_pod_cause_and_since_when() {
     terminal.wait_for(&["SICK", "IPv4 neighbour table is full (since", "holds"]);
     // Whose lookups died of it is marked, and nobody else.
     let expected = lost.iter().filter(|lost| **lost > 0).count();
-    let is_marked = |row: &&str| row.starts_with(['★', '●']) && row.contains(" table full ");
+    let is_marked =
+        |row: &&str| row.starts_with(['★', '●']) && row.contains(" neighbour-table-full");
     let pane = terminal.wait(
         |pane| pane.lines().filter(is_marked).count() == expected,
         "marked pods",
@@ -68,24 +77,27 @@ fn an_overflow_shows_with_pod_cause_and_since_when() {
     keep(&terminal, "incident-80x24");
 
     terminal.resize(200, 60);
-    let pane = terminal.wait_for(&["SINCE", "OVERFLOWS", "LAST MINUTE", "newest first"]);
+    let pane = terminal.wait_for(&["SINCE", "OVERFLOWS", "newest first"]);
     assert!(pane.lines().any(|l| l.chars().count() > 150), "{pane}");
     keep(&terminal, "incident-200x60");
 
     // Detail of the worst pod.
     terminal.press(&["Enter"]);
     terminal.wait_for(&[
-        "failures, by cause",
+        "critical[neighbour-table-full]",
+        "failed lookups, by cause",
         "latency of answers",
         "ok-cold-",
         "last failures",
     ]);
     keep(&terminal, "detail-200x60");
     terminal.resize(80, 24);
-    terminal.wait_for(&["failures, by cause", "last failures"]);
+    terminal.wait_for(&["critical[neighbour-table-full]", "last failures"]);
+    terminal.press(&["G"]);
+    terminal.wait_for(&["failed lookups, by cause", "last failures"]);
     keep(&terminal, "detail-80x24");
     terminal.press(&["Escape"]);
-    terminal.wait_for(&["MAIN CAUSE"]);
+    terminal.wait_for(&["FAIL% TREND"]);
 
     // Events, filtered.
     terminal.press(&["e"]);
@@ -108,7 +120,7 @@ fn an_overflow_shows_with_pod_cause_and_since_when() {
         "events without a filter",
     );
     terminal.press(&["Escape"]);
-    terminal.wait_for(&["MAIN CAUSE"]);
+    terminal.wait_for(&["FAIL% TREND"]);
 
     terminal.press(&["?"]);
     terminal.wait_for(&["gc_thresh3", "suspend;"]);
@@ -134,6 +146,16 @@ fn an_overflow_shows_with_pod_cause_and_since_when() {
     assert_eq!(seen["verdict"]["health"], "sick");
     assert_eq!(seen["pods"][0]["main_cause"], "neighbour_table_full");
 
+    // A recording shows the same finding without the agent.
+    terminal.press(&["R"]);
+    terminal.wait_for(&["recorded in"]);
+    terminal.press(&["q"]);
+    assert_given_back(&terminal, 0);
+    terminal.type_line(&format!(
+        "clear; {} top --from *.recording; echo ended=$?",
+        tracer_path().display()
+    ));
+    terminal.wait_for(&["RECORDING", "SICK", "neighbour-table-full"]);
     terminal.press(&["q"]);
     assert_given_back(&terminal, 0);
     drop(limits);

@@ -26,3 +26,4 @@ pub mod setting;
 pub mod snapshot;
 pub mod text;
 pub mod trace;
+pub mod watch;

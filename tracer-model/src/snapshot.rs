@@ -66,6 +66,9 @@ pub struct Snapshot {
     /// Pods that became known in the last 15 minutes: they may not listen yet.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub new_pods: Vec<NewPod>,
+    /// `NS/NAME` of those of `pods` that no longer exist, sorted. An older agent does not report them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub deleted_pods: Vec<String>,
     /// What other nodes may call here. An older agent does not report it.
     #[serde(default)]
     pub addresses: Addresses,

@@ -6,6 +6,7 @@ mod kubernetes_events;
 mod panics;
 pub mod report;
 mod serve;
+pub mod watch;
 
 use std::{
     io::Write as _,

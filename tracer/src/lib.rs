@@ -12,7 +12,6 @@ pub mod engine;
 pub mod export;
 #[cfg(any(test, fuzzing))]
 pub mod fuzz;
-pub mod held_log;
 pub mod history;
 pub mod hooks;
 pub mod host;

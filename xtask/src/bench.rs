@@ -70,12 +70,14 @@ pub enum Subject {
     Agent,
     /// The agent on a full node and on one ten times as large, and in a flood of failures; needs 8 GiB of memory; also takes `TRACER_BASELINE`
     Scale,
-    /// One question to an agent on an idle node and on a saturated one; takes `TRACER_BASELINE` too
+    /// One question to an agent on an idle node and on a saturated one, and the cost of a viewer; takes `TRACER_BASELINE` too
     Question,
     /// One verdict on up to 5,000 nodes; needs neither root nor an agent
     Judge,
     /// `kubectl tracer why -A` against a simulated API server with 5,000 nodes; needs neither root nor an agent
     Plugin,
+    /// The live view of `kubectl tracer top` with 1,000 simulated nodes; needs neither root nor an agent
+    Top,
 }
 
 /// Format of the results.
@@ -91,7 +93,7 @@ pub fn run(subject: Option<Subject>, output: Output) -> Result<()> {
     let subjects = subject.map_or_else(|| Subject::value_variants().to_vec(), |one| vec![one]);
     let needs_agent = subjects
         .iter()
-        .any(|s| !matches!(s, Subject::Judge | Subject::Plugin));
+        .any(|s| !matches!(s, Subject::Judge | Subject::Plugin | Subject::Top));
     let binary = needs_agent.then(|| prepare_agent(&subjects)).transpose()?;
     let output = match output {
         Output::Text => "text",
@@ -111,6 +113,7 @@ pub fn run(subject: Option<Subject>, output: Output) -> Result<()> {
             Subject::Question => ("tests", "question"),
             Subject::Judge => ("tracer-diagnosis", "judge"),
             Subject::Plugin => (build::PLUGIN, "nodes"),
+            Subject::Top => (build::PLUGIN, "top"),
         };
         let mut cargo = sh::cargo();
         cargo

@@ -28,14 +28,14 @@ const CRATES: &[(&str, &[&str])] = &[
             "client moment promql",
             "bpf config",
             "host",
-            "sys output held_log keep_alive",
+            "sys output keep_alive",
         ],
     ),
     ("tracer-diagnosis/src", DIAGNOSIS),
     (
         "tracer-model/src",
         &[
-            "observation",
+            "observation watch",
             "recording history question",
             "snapshot rule",
             "facts",
@@ -50,12 +50,21 @@ const CRATES: &[(&str, &[&str])] = &[
         "kubectl-tracer/src",
         &[
             "commands",
+            "watch",
             "ask mcp notices",
             "agents question",
             "subject directory",
             "api",
             "args output interrupt",
             "error flags",
+        ],
+    ),
+    (
+        "tracer-top/src",
+        &[
+            "live",
+            "overview screen",
+            "table column grid held_log numbers plain",
         ],
     ),
     ("tracer-common/src", &[]),

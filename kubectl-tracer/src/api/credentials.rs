@@ -11,6 +11,7 @@ use base64::{Engine as _, prelude::BASE64_STANDARD};
 use kube::config::{AuthInfo, ExecConfig, ExecInteractiveMode};
 use serde::Deserialize;
 use serde_json::json;
+use tracer_top::held_log;
 
 /// Most output that is read.
 const MAX_BYTES: u64 = 1 << 20;
@@ -64,8 +65,11 @@ async fn run(helper: &ExecConfig) -> Result<Status> {
         .command
         .as_deref()
         .context("the kubeconfig's credential helper has no command: correct it")?;
-    let is_interactive =
-        io::stdin().is_terminal() && helper.interactive_mode != Some(ExecInteractiveMode::Never);
+    // The live view reads the keys, and nothing else may write on its screen.
+    let has_view = held_log::is_holding();
+    let is_interactive = io::stdin().is_terminal()
+        && !has_view
+        && helper.interactive_mode != Some(ExecInteractiveMode::Never);
     ensure!(
         is_interactive || helper.interactive_mode != Some(ExecInteractiveMode::Always),
         "the credential helper {program} needs a terminal: run this in one"
@@ -86,6 +90,11 @@ async fn run(helper: &ExecConfig) -> Result<Status> {
             Stdio::null()
         })
         .stdout(Stdio::piped())
+        .stderr(if has_view {
+            Stdio::null()
+        } else {
+            Stdio::inherit()
+        })
         .spawn();
     let mut child = Running(child.map_err(|error| {
         let hint = helper

@@ -2,17 +2,17 @@
 //! those of its main servers.
 
 mod changes;
-mod leads;
+pub mod leads;
 mod names;
 mod pace;
 mod patience;
 mod reader;
-mod readiness;
+pub mod readiness;
 pub mod requests;
 mod share;
-mod states;
+pub mod states;
 pub mod survey;
-mod suspects;
+pub mod suspects;
 mod trace;
 
 use std::{collections::HashMap, time::Duration};
@@ -45,8 +45,8 @@ pub const FURTHER_NODES: usize = 32;
 const SERVER_NODES: usize = 8;
 /// Most bytes of all observations or timelines.
 const MAX_BYTES: usize = 48 << 20;
-const NODE_TIMEOUT: Duration = Duration::from_secs(15);
-const TIME_LIMIT: Duration = Duration::from_mins(1);
+pub const NODE_TIMEOUT: Duration = Duration::from_secs(15);
+pub const TIME_LIMIT: Duration = Duration::from_mins(1);
 
 /// A question on its way to the nodes.
 pub struct Inquiry<'a> {
@@ -203,7 +203,17 @@ impl<'a> Inquiry<'a> {
             .await?;
         observed.answers.nodes = survey.nodes().await;
         observed.sort(&survey.split().0);
-        states::add(self.api, &question.subject, &mut observed.answers).await;
+        let (is_cluster, involved) = (
+            question.subject == Subject::Cluster,
+            observed.answers.involved(),
+        );
+        states::read(
+            self.api,
+            is_cluster,
+            &involved,
+            &mut observed.answers.directory,
+        )
+        .await;
         Ok(observed.answers)
     }
 

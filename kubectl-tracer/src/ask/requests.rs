@@ -43,6 +43,18 @@ pub enum Failure {
     Final(NoAnswer),
 }
 
+impl Failure {
+    /// For a command that goes on without this node.
+    pub fn reason(self) -> NoAnswer {
+        match self {
+            Self::Throttled(pause) => NoAnswer::Failed(ApiError::Throttled(pause).to_string()),
+            Self::Forbidden(message) => NoAnswer::Failed(message),
+            Self::Unauthorized(error) => NoAnswer::Failed(error.to_string()),
+            Self::Passing(reason) | Self::Final(reason) => reason,
+        }
+    }
+}
+
 impl From<ApiError> for Failure {
     fn from(error: ApiError) -> Self {
         match error {
@@ -84,7 +96,8 @@ impl Call<'_> {
     }
 }
 
-fn stdout(output: Output) -> Result<String, Failure> {
+/// The output of a command that has succeeded.
+pub fn stdout(output: Output) -> Result<String, Failure> {
     match output.code {
         0 => Ok(output.stdout),
         2 if output.stderr.contains("unrecognized subcommand") => {
@@ -210,6 +223,15 @@ impl Text {
         }
     }
 
+    pub fn doctor(flags: &[String]) -> Self {
+        let arguments = ["doctor", "--output=json"].map(str::to_owned);
+        Self {
+            arguments: [&arguments, flags].concat(),
+            limit: MIB,
+            concurrency: pace::MOST,
+        }
+    }
+
     pub fn recording(redacts_names: bool) -> Self {
         let arguments = ["record"]
             .into_iter()
@@ -226,7 +248,15 @@ impl Request for Text {
     type Answer = String;
 
     async fn ask(&self, call: &Call<'_>) -> Result<(String, usize), Failure> {
-        let text = stdout(call.run(&self.arguments, self.limit).await?)?;
+        let output = call.run(&self.arguments, self.limit).await?;
+        // `doctor` ends with 1 if its report is bad.
+        let is_report =
+            self.arguments[0] == "doctor" && output.code == 1 && !output.stdout.is_empty();
+        let text = if is_report {
+            output.stdout
+        } else {
+            stdout(output)?
+        };
         let bytes = text.len();
         Ok((text, bytes))
     }

@@ -1,7 +1,7 @@
 //! Reads what Kubernetes says about the objects on the paths of failing calls, with the user's rights.
 
 use futures_util::future::join_all;
-use tracer_diagnosis::{Answers, locate::involved::Involved};
+use tracer_diagnosis::locate::involved::Involved;
 use tracer_model::directory::{Corefile, Directory, PortOwner, ServerBlock};
 
 use super::reader::Reader;
@@ -12,7 +12,7 @@ use crate::{
     },
     directory::{self, states},
     question::unique,
-    subject::{Subject, is_name},
+    subject::is_name,
 };
 
 /// Most objects of each kind that one question reads.
@@ -26,12 +26,11 @@ const MOST_EVENT_LISTS: usize = 8;
 /// Most nodes whose pods are listed, and most namespaces in which a port is searched.
 const MOST_LISTS: usize = 3;
 
-/// Adds the states to the directory.
-pub async fn add(api: &Api, subject: &Subject, answers: &mut Answers) {
-    let (reader, involved) = (Reader::new(api), answers.involved());
-    let known = &mut answers.directory;
-    let services = services(&reader, &involved, known).await;
-    let pods = pods(&reader, &involved, known).await;
+/// Adds the states to the directory. With `lists_nodes`, it also looks for other nodes that are not ready.
+pub async fn read(api: &Api, lists_nodes: bool, involved: &Involved, known: &mut Directory) {
+    let reader = Reader::new(api);
+    let services = services(&reader, involved, known).await;
+    let pods = pods(&reader, involved, known).await;
 
     let names = unique(
         involved
@@ -41,7 +40,7 @@ pub async fn add(api: &Api, subject: &Subject, answers: &mut Answers) {
             .chain(known.troubled_pods().filter_map(|of| of.node.clone())),
     );
     let mut nodes: Vec<Node> = Vec::new();
-    if matches!(subject, Subject::Cluster) {
+    if lists_nodes {
         nodes = reader
             .list(Resource::NODES, None, &[])
             .await

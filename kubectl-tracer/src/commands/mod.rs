@@ -3,9 +3,12 @@
 pub mod complete;
 mod debug_pod;
 mod direct;
+mod doctor;
+mod events;
 mod record;
 mod redact;
 mod stream;
+mod top;
 mod version;
 mod why;
 mod without_exec;
@@ -118,8 +121,8 @@ async fn ask_agents(
         Some(subject) => subject,
         None => default_subject(args, &mut agents).await?,
     };
-    let takes_several = command == "why" || command == "record";
-    if takes_several && !subject.is_on_one_node() {
+    let needs_verdict = command == "why" || command == "record";
+    if needs_verdict && !subject.is_on_one_node() {
         check_flags_for_several_nodes(args)?;
     }
     let is_timeline =
@@ -133,21 +136,32 @@ async fn ask_agents(
         Ok(question) => question,
         Err(error) => return without_exec::about_missing_pods(api, args, &subject, error).await,
     };
-    if !takes_several {
-        question = question.about_one_node(command, api).await?;
+    let is_live = command == "top" && top::is_live(args);
+    if !needs_verdict && !is_live {
+        question = question.about_only_pod(api).await?;
     }
     if question.subject.is_on_one_node() && !question.pods.is_empty() {
         let nodes = question.nodes();
         agents.find(&nodes).await?;
         agents.check_releases()?;
-        let has_agent = agents.on(&nodes[0]).is_some_and(|agent| agent.is_running);
-        if !takes_several
-            || !has_agent
+        let agent = agents.on(&nodes[0]).filter(|agent| agent.is_running);
+        if let Some(agent) = agent.filter(|_| is_live)
+            && top::one_node(api, args, agent).await?
+        {
+            return Ok(());
+        }
+        if !needs_verdict
+            || agent.is_none()
             || args.one_node_flag.is_some()
             || args.value("--since").is_some()
         {
             return direct::on_node(api, args, &agents, &question.subject, &nodes[0]).await;
         }
+    }
+    match command {
+        "top" => return top::several_nodes(api, args, agents, question).await,
+        "events" => return events::run(api, args, agents, &question).await,
+        _ => {}
     }
     let inquiry = Inquiry {
         api,
@@ -156,10 +170,10 @@ async fn ask_agents(
         question: &question,
         started,
     };
-    if command == "why" {
-        why::run(inquiry).await
-    } else {
-        record::run(inquiry).await
+    match command {
+        "why" => why::run(inquiry).await,
+        "doctor" => doctor::run(inquiry).await,
+        _ => record::run(inquiry).await,
     }
 }
 
@@ -190,11 +204,11 @@ fn flags_for_prometheus(args: &Args, subject: Option<&Subject>) -> Result<Option
     })
 }
 
-/// For `why` the cluster, else the only node.
+/// The only node, else the cluster. A recording and a past moment need a choice.
 async fn default_subject(args: &Args, agents: &mut Agents<'_>) -> Result<Subject> {
     agents.find_all().await?;
     let first = agents.any_running()?.node.clone();
-    if args.command == "why" && args.value("--at").is_none() && agents.nodes().len() > 1 {
+    if args.command != "record" && args.value("--at").is_none() && agents.nodes().len() > 1 {
         return Ok(Subject::Cluster);
     }
     if unique(agents.running().map(|agent| &agent.node)).len() > 1 {

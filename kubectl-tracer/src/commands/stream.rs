@@ -34,7 +34,7 @@ const PING: Duration = Duration::from_secs(20);
 /// Most output that is held for a conversion.
 const MAX_HELD: usize = 64 << 20;
 /// Makes `tracer events` end with its connection. Agents of the first release do not know it.
-const END_WITH_STDIN: &str = "--end-with-stdin";
+pub const END_WITH_STDIN: &str = "--end-with-stdin";
 
 /// What happens to stdout.
 #[derive(Clone, Copy, PartialEq)]

@@ -11,6 +11,7 @@ use std::{
 
 use anyhow::{Context as _, Result};
 use tracer_model::text::printable;
+use tracer_top::held_log;
 
 use crate::error::Exit;
 
@@ -25,9 +26,10 @@ pub fn say(message: impl Display) {
     ));
 }
 
+/// While the live view is on the terminal, the text waits for its end.
 pub fn to_stderr(text: &str) {
     // There is no other place to report the failure.
-    let _ = io::stderr().write_all(text.as_bytes());
+    let _ = held_log::Stderr.write_all(text.as_bytes());
 }
 
 /// Writes to stdout in another thread, so that Ctrl-C works while the reader is stuck.

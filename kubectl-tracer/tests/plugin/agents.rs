@@ -1,11 +1,16 @@
 //! What the simulated agents print. They use the code of real agents, on recordings.
 
-use std::{collections::BTreeMap, fs::File};
+use std::{
+    collections::BTreeMap,
+    fs::File,
+    sync::{Arc, Mutex},
+};
 
 use tracer_model::{
     observation::Observation,
     question::Subject,
     recording::{Bundle, Recording, Saved},
+    watch::{NodeCalls, Request},
 };
 
 use crate::standin::{End, Exec, Reply};
@@ -47,7 +52,40 @@ pub fn answer(exec: &Exec, recording: &str) -> Reply {
                 End::Code(0),
             )
         }
+        ["watch"] => {
+            let (recording, known) = (recording.to_owned(), Mutex::new(BTreeMap::new()));
+            let answer = move |request: &str| {
+                let mut known = known.lock().unwrap();
+                let answer: &String = known
+                    .entry(request.to_owned())
+                    .or_insert_with(|| watch(request, &recording));
+                answer.clone()
+            };
+            Reply::new("", End::Answers(Arc::new(answer)))
+        }
         ["record"] | ["record", "--redact-names=true"] => Reply::new(recording, End::Code(0)),
         _ => Reply::new(arguments.join("\n") + "\n", End::Code(7)),
     }
+}
+
+/// What `tracer watch` prints for a line of its input.
+pub fn watch(request: &str, recording: &str) -> String {
+    let recording = Recording::parse(recording).unwrap();
+    let Request::Report {
+        subjects,
+        limit,
+        pods,
+    } = serde_json::from_str(request).unwrap()
+    else {
+        return serde_json::to_string(&recording.snapshot).unwrap() + "\n";
+    };
+    let scope = subjects
+        .iter()
+        .map(|word| word.parse::<Subject>().unwrap())
+        .collect();
+    let calls = serde_json::to_string(&NodeCalls::of(&recording.snapshot, &scope, pods)).unwrap();
+    format!(
+        "{}\n{calls}\n",
+        Observation::with_line(recording, &scope, limit).1
+    )
 }

@@ -15,4 +15,9 @@ mod record;
 mod several_nodes;
 mod standin;
 mod states;
+mod streams;
+#[cfg(target_os = "linux")]
+mod terminal;
+#[cfg(target_os = "linux")]
+mod top;
 mod viewer;

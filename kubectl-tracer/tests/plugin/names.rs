@@ -147,9 +147,7 @@ fn commands_for_one_node_take_a_node_or_an_only_pod() {
     add_workload(&cluster, "deployments", "cart");
     cluster.passed("doctor node/n2");
     assert_eq!(cluster.execs(), ["n2: doctor"]);
-    cluster
-        .run("top deploy/web")
-        .fails(2, "kubectl tracer top shop/web-1");
+    assert_eq!(cluster.passed("top deploy/cart --once"), "top --once");
     assert_eq!(
         cluster.passed("events deploy/cart"),
         "events --for=1h --pod=shop/cart"
@@ -166,10 +164,12 @@ fn impossible_questions_are_refused() {
     );
     for (line, code, message) in [
         ("agent", 2, "unknown command agent"),
-        ("events -A", 2, "no -A and no -l"),
-        ("top -l a=b", 2, "no -A and no -l"),
+        ("top -A --sort p99", 2, "--sort is for one pod or node"),
+        ("top -A --interval 1ms", 2, "from 100ms to 1h"),
+        ("top -A --color pink", 2, "auto, always or never"),
+        ("top -A -o json", 2, "use why"),
         (
-            "top",
+            "record",
             2,
             "which node? Name a pod, or a node, such as node/n1",
         ),

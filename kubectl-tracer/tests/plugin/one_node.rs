@@ -134,25 +134,38 @@ fn piped_events_end_with_the_connection_if_the_agent_can_do_that() {
 /// util-linux's `script` runs a command at a terminal of its own.
 #[cfg(target_os = "linux")]
 #[test]
-fn on_a_terminal_top_gets_its_size_and_the_keys() {
+fn on_a_terminal_top_of_an_older_agent_gets_its_size_and_the_keys() {
     let cluster = with_nodes(1);
-    cluster.answer_with(|_| Reply {
-        stdout: "\x1b[?1049h\x1b]52;c;eA==\x07".into(),
-        ..hanging()
+    cluster.answer_with(|exec| match &*exec.arguments[0] {
+        "watch" => failing(2, "error: unrecognized subcommand 'watch'"),
+        _ => Reply {
+            stdout: "\x1b[?1049h\x1b]52;c;eA==\x07".into(),
+            ..hanging()
+        },
     });
     let line = format!("stty cols 90 rows 30; exec {PLUGIN} top");
     let mut script = cluster
         .command("script")
         .args(["-qec", &line, "/dev/null"])
+        .env("TERM", "xterm")
         .spawn()
         .unwrap();
-    until(|| !cluster.state().input.is_empty());
-    let size: serde_json::Value = serde_json::from_slice(&cluster.state().input[0][1..]).unwrap();
+    let resize = || {
+        cluster
+            .state()
+            .input
+            .iter()
+            .find(|of| of.first() == Some(&4))
+            .cloned()
+    };
+    until(|| resize().is_some());
+    let size: serde_json::Value = serde_json::from_slice(&resize().unwrap()[1..]).unwrap();
     assert_eq!(size, serde_json::json!({"Width": 90, "Height": 30}));
     let mut keys = script.stdin.take().unwrap();
     keys.write_all(b"\x03").unwrap();
     let shown = Ended::wait(script).assert(130, "").stdout;
-    assert!(cluster.state().execs[0].has_terminal);
+    assert!(cluster.state().execs[1].has_terminal);
+    assert!(shown.contains("older release"), "{shown:?}");
     assert!(!shown.contains("\x1b]"), "{shown:?}");
     assert_eq!(
         shown.contains("\x1b[?1049h"),

@@ -45,6 +45,15 @@ pub fn wide(verdict: &Verdict) -> String {
     write(verdict, true)
 }
 
+/// The whole block of one finding, with one line for each item. It is for a view that wraps the lines itself.
+pub fn unwrapped(verdict: &Verdict, finding: &Finding) -> String {
+    let limits = Limits {
+        wrap: |out, first, _, text| out.extend([first, &printable(text), "\n"]),
+        ..Limits::NONE
+    };
+    block(verdict, finding, true, &limits)
+}
+
 fn lines(text: &str) -> usize {
     text.lines().filter(|line| !line.is_empty()).count()
 }
@@ -180,6 +189,8 @@ struct Limits {
     changes: usize,
     /// Twice as many if something is unclear, because the checks must show it.
     checks: usize,
+    /// Appends an item, as [`wrap`] does.
+    wrap: fn(&mut String, &str, &str, &str),
 }
 
 impl Limits {
@@ -187,17 +198,19 @@ impl Limits {
         effects: IN_FULL,
         changes: usize::MAX,
         checks: usize::MAX,
+        wrap,
     };
     const SHORT: Self = Self {
         effects: 2,
         changes: 1,
         checks: 1,
+        wrap,
     };
 }
 
 fn block(verdict: &Verdict, finding: &Finding, in_full: bool, limits: &Limits) -> String {
     let mut text = String::new();
-    let out = &mut text;
+    let (out, wrap) = (&mut text, limits.wrap);
     let severity = match finding.weight {
         Weight::Node => "critical",
         Weight::Elsewhere | Weight::Warning => "warning",

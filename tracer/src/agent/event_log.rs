@@ -10,11 +10,11 @@ use tracer_model::{
     event::{Event, Field, sentence},
     text::printable,
 };
+use tracer_top::held_log;
 
 use crate::{
     config::LogFormat,
     export::events::{Batch, Follower},
-    held_log,
 };
 
 /// Logs all events from now on until cancelled. On a thread of its own: whoever reads the log may be slow.

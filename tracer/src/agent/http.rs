@@ -32,6 +32,7 @@ use super::{
     panics,
     report::{self, Question},
     serve::{self, Client, Socket, Source},
+    watch,
 };
 use crate::{
     client::{PAST_EVENTS, TRACE},
@@ -223,7 +224,7 @@ fn metrics_router(engine: Arc<Engine>) -> Router {
         .with_state(Service::new(engine, MAKERS))
 }
 
-/// `/api/v1/snapshot`, `/api/v1/events`, `/api/v1/findings`, `/api/v1/report`, `/api/v1/trace`.
+/// `/api/v1/snapshot`, `/api/v1/events`, `/api/v1/findings`, `/api/v1/report`, `/api/v1/watch`, `/api/v1/trace`.
 fn api_router(engine: Arc<Engine>, history: Arc<History>) -> Router {
     // One report at a time, because each copies the events.
     let reports = Service::new(engine.clone(), 1);
@@ -231,7 +232,8 @@ fn api_router(engine: Arc<Engine>, history: Arc<History>) -> Router {
         .route("/api/v1/snapshot", only(get(snapshot)))
         .route("/api/v1/events", only(get(events)))
         .route("/api/v1/findings", only(get(findings)))
-        .route(report::PATH, only(get(report)).with_state(reports))
+        .route(report::PATH, only(get(report)).with_state(reports.clone()))
+        .route(watch::PATH, only(get(watch)).with_state(reports))
         .route(
             TRACE,
             post(trace)
@@ -324,6 +326,19 @@ async fn report(State(service): State<Service>, RawQuery(query): RawQuery) -> Re
         sys::trim_memory();
         Ok(text)
     });
+    match made.await {
+        Ok(text) => text.into_response(),
+        Err(error) => failed(&error),
+    }
+}
+
+async fn watch(State(service): State<Service>, RawQuery(query): RawQuery) -> Response {
+    let query = query.unwrap_or_default();
+    let (question, pods) = match (Question::from_query(&query), watch::most_pods(&query)) {
+        (Ok(question), Ok(pods)) => (question, pods),
+        (Err(error), _) | (_, Err(error)) => return refused(&error),
+    };
+    let made = service.make(move |engine| watch::answer(engine, question, pods));
     match made.await {
         Ok(text) => text.into_response(),
         Err(error) => failed(&error),

@@ -10,6 +10,7 @@ mod report;
 mod top;
 mod trace;
 mod usage;
+mod watch;
 mod why;
 
 use std::{
@@ -19,6 +20,7 @@ use std::{
 
 use anyhow::{Context as _, Result};
 use tracer_diagnosis::render::explain;
+use tracer_top::held_log;
 use tracing_subscriber::{EnvFilter, filter::LevelFilter};
 
 use crate::{
@@ -28,7 +30,7 @@ use crate::{
         WhyConfig,
         args::{Cli, Command},
     },
-    held_log, sys,
+    sys,
 };
 
 /// Runs the command that the process's arguments name.
@@ -94,6 +96,7 @@ fn run(cli: Cli) -> Result<ExitCode> {
             )?;
         }
         Command::Trace(args) => trace::run(args.agent(&file), &runtime()?)?,
+        Command::Watch(args) => watch::run(args.agent(&file), &runtime()?)?,
         Command::Doctor(args) => {
             let (text, code) = doctor::run(&args, &file, &runtime()?)?;
             print(text.as_bytes())?;
@@ -133,7 +136,7 @@ fn log_to_stderr(logging: Logging) {
     ));
     let builder = tracing_subscriber::fmt()
         .with_env_filter(filter)
-        .with_writer(held_log::Stderr)
+        .with_writer(|| held_log::Stderr)
         // Reporting a closed stderr on stderr would panic.
         .log_internal_errors(false)
         .with_target(false);

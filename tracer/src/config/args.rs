@@ -101,7 +101,7 @@ pub enum Command {
     /// Trace this node: load the eBPF programs, serve metrics and API
     #[command(after_help = help::OF_AGENT, mut_args(help::group))]
     Agent(Box<AgentArgs>),
-    /// Show what fails now, one row per pod
+    /// Show what fails now: findings, workloads and pods
     Top(Box<TopArgs>),
     /// Stream failures, one per line
     #[command(after_help = help::OF_EVENTS)]
@@ -124,6 +124,9 @@ pub enum Command {
     /// Run this node's part of a trace, for `kubectl tracer`
     #[command(hide = true)]
     Trace(PollArgs),
+    /// Answer the requests on standard input, for `kubectl tracer top`
+    #[command(hide = true)]
+    Watch(PollArgs),
     /// Print the completion script for a shell
     #[command(hide = true)]
     Completions {
@@ -321,6 +324,9 @@ pub struct TopArgs {
     /// answers there and you are root, top loads the eBPF programs itself]
     #[arg(long, value_name = "ADDR", env = "TRACER_AGENT")]
     pub agent: Option<AgentAddr>,
+    /// Show a file of `tracer record` or `kubectl tracer record` instead of asking an agent
+    #[arg(long, value_name = "FILE", env = "TRACER_FROM")]
+    pub from: Option<PathBuf>,
     /// Print one table after one interval, then exit
     #[arg(
         long,
@@ -499,7 +505,7 @@ pub struct WhyArgs {
     pub flags: HashSet<String>,
 }
 
-/// Arguments of `tracer trace`.
+/// Arguments of `tracer trace` and `tracer watch`.
 #[derive(Clone, Debug, Default, Args)]
 pub struct PollArgs {
     /// Address of the agent: unix:PATH [default: unix:/run/tracer.sock]

@@ -326,6 +326,8 @@ pub fn runtime_of(file: &File) -> Option<&CriEndpoint> {
 pub struct TopConfig {
     /// Address of the agent; `None` tries the default address, and without an agent there traces in this process.
     pub agent: Option<AgentAddr>,
+    /// The recording to show instead of an agent.
+    pub from: Option<PathBuf>,
     /// Print one table, then exit.
     pub once: bool,
     /// Time between two tables, and time range of the rates.
@@ -354,6 +356,7 @@ impl TopConfig {
         };
         Ok(Self {
             agent: args.agent.clone().or(file.agent.clone()),
+            from: Self::recording(args, file)?,
             once: args.once.or(file.once).unwrap_or_default(),
             interval: interval.map_or(Duration::from_secs(1), |i| i.0),
             color: args
@@ -365,6 +368,20 @@ impl TopConfig {
             cluster,
             trace: Config::in_process(&args.trace, file)?,
         })
+    }
+
+    /// As for `tracer why`, a flag wins over a setting of the environment or the file.
+    fn recording(args: &TopArgs, file: &File) -> Result<Option<PathBuf>, UsageError> {
+        match ["agent", "prometheus"]
+            .into_iter()
+            .find(|flag| args.is_flag(flag))
+        {
+            Some(flag) if args.is_flag("from") => Err(UsageError(format!(
+                "from: --{flag} is given too, but a recording is shown without asking anything else; leave one of them out"
+            ))),
+            Some(_) => Ok(None),
+            None => Ok(args.from.clone().or(file.from.clone())),
+        }
     }
 }
 

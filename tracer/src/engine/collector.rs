@@ -532,6 +532,7 @@ impl Collector {
             report.gone = resolver.gone_addresses();
             report.vacant = resolver.vacant_addresses(report.agent.window + ENDED_BEFORE);
             report.new_pods = resolver.new_pods(NEW_POD, report.agent.started);
+            report.deleted = resolver.deleted(report.figures.owners.keys());
             report.sandboxes = resolver.sandboxes();
             report.pod_addresses = resolver.all_pod_addresses();
             report.node_addresses = resolver.node_addresses();

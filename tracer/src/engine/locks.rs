@@ -16,7 +16,7 @@
 //!    together with another of these.
 //! 5. The programs that are still to be verified (`bpf/load/verify.rs`), at the start only. Held while the next one is
 //!    taken.
-//! 6. Log lines that are held back (`held_log.rs`): a thread may log whatever it holds.
+//! 6. Log lines that are held back (`tracer_top::held_log`): a thread may log whatever it holds.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 

@@ -121,6 +121,8 @@ pub struct NodeReport {
     pub vacant: Vec<(IpAddr, Instant)>,
     /// Pods that may still be starting.
     pub new_pods: Vec<crate::pods::NewPod>,
+    /// Pods that have figures, and no longer exist.
+    pub deleted: Vec<Arc<Owner>>,
     /// Pods whose runtime has its own network stack.
     pub sandboxes: Vec<Arc<Owner>>,
     /// The addresses of all pods, if they are known.
@@ -171,6 +173,7 @@ impl NodeReport {
             vacant: Vec::new(),
             new_pods: Vec::new(),
             pod_addresses: None,
+            deleted: Vec::new(),
             sandboxes: Vec::new(),
             node_addresses: None,
             pod_ranges: Vec::new(),

@@ -75,6 +75,8 @@ pub fn snapshot(report: &NodeReport) -> Snapshot {
             earlier_vacancies.entry(*address).or_default().push(earlier);
         }
     }
+    let mut deleted_pods: Vec<String> = report.deleted.iter().map(ToString::to_string).collect();
+    deleted_pods.sort_unstable();
     Snapshot {
         // Taken together: the history computes the time of the reading from these two.
         time: time(SystemTime::now()),
@@ -100,6 +102,7 @@ pub fn snapshot(report: &NodeReport) -> Snapshot {
         vacant_addresses,
         earlier_vacancies,
         new_pods: report.new_pods.iter().map(new_pod).collect(),
+        deleted_pods,
         addresses: addresses(report),
         netns: own_netns(),
         peers: peers(&report.peers),

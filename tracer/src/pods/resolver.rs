@@ -296,6 +296,16 @@ impl Resolver {
             .flat_map(|pod| pod.addresses.iter().copied())
     }
 
+    /// Those of these pods that no source reports any more.
+    pub fn deleted<'a>(&self, owners: impl Iterator<Item = &'a Arc<Owner>>) -> Vec<Arc<Owner>> {
+        if !self.have_sources_answered() {
+            return Vec::new();
+        }
+        let present = self.owners();
+        let deleted = owners.filter(|owner| owner.is_pod() && !present.contains(owner));
+        deleted.cloned().collect()
+    }
+
     /// The owners that a source still reports.
     pub fn owners(&self) -> HashSet<&Arc<Owner>> {
         let records = self.sources.iter().flat_map(|s| &s.records);

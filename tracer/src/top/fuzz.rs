@@ -5,8 +5,8 @@ use std::time::Duration;
 pub(crate) use super::cluster::fuzz::prometheus;
 use tracer_diagnosis::{evidence::Failure, judge, render::text};
 use tracer_model::snapshot::{Pod, Snapshot};
+use tracer_top::plain::assert_plain;
 
-use super::plain::assert_plain;
 use super::print::one_table;
 use crate::config::Column;
 
@@ -22,5 +22,5 @@ pub(crate) fn agent(before: &Snapshot, after: &Snapshot, failures: &[Failure]) {
         assert_plain(&text::text(&verdict));
         serde_json::to_string(&verdict).expect("a verdict is JSON");
     }
-    super::live::fuzz::agent(before, after, failures);
+    tracer_top::live::fuzz::agent(before, after, failures);
 }

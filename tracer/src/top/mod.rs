@@ -1,32 +1,34 @@
-//! `tracer top`: what fails now, a row for each pod. A [`Source`] gives snapshots. Two of them, one interval apart,
-//! make a table ([`table`]). It is printed as text for scripts ([`print`]), or shown in the live view ([`live`]) on a
-//! terminal. [`cluster`] shows all nodes.
+//! `tracer top`: what fails now. A [`Source`] gives the snapshots and events of a node. They are printed as text for scripts
+//! ([`print`]), or shown in the live view of `tracer_top` on a terminal. [`saved`] shows a recording, and [`cluster`] the nodes
+//! of a Prometheus.
 
 mod cluster;
-mod columns;
+mod feed;
 #[cfg(any(test, fuzzing))]
 pub(crate) mod fuzz;
-mod grid;
-mod live;
-#[cfg(any(test, fuzzing))]
-mod plain;
 mod print;
+mod saved;
 mod screen;
 mod source;
-mod table;
 mod text;
 
 use anyhow::{Context as _, anyhow};
 
-use screen::terminal::is_interactive;
 use source::Agent;
 pub use source::{Source, Stream};
-pub use table::{Row, rows};
+use tokio::sync::mpsc;
 use tracer_model::snapshot::Snapshot;
+use tracer_top::{
+    live::{Origin, Top},
+    screen::terminal::is_interactive,
+};
 
 use crate::client::Client;
 use crate::config::{Config, TopConfig};
 use crate::output::{Output, Signals};
+
+/// Updates that may wait to be drawn.
+const QUEUE: usize = 1024;
 
 /// Shows the live view on a terminal, else prints tables. The figures come from the agent. If none answers at the
 /// default address and the user is root, `trace` starts tracing in this process.
@@ -34,6 +36,9 @@ pub async fn run<S: Source>(
     config: TopConfig,
     trace: impl AsyncFnOnce(&Config) -> anyhow::Result<S>,
 ) -> anyhow::Result<()> {
+    if let Some(path) = &config.from {
+        return saved::run(path, &config).await;
+    }
     let mut signals = Signals::of_terminal()?;
     let output = Output::stdout()?;
     if let Some(cluster) = &config.cluster {
@@ -74,7 +79,15 @@ async fn show(
         return print::watch(config, source, output, signals).await;
     }
     drop(output);
-    let result = live::run(config, &source, signals).await;
+    let (to, updates) = mpsc::channel(QUEUE);
+    let tasks = feed::start(&source, config.interval, &to);
+    let origin = if source.in_process() {
+        Origin::InProcess
+    } else {
+        Origin::Agent
+    };
+    let view = Top::new(origin, config.sort);
+    let result = screen::show(view, config.color, updates, tasks, signals).await;
     source.stop().await;
     result
 }

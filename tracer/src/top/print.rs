@@ -6,9 +6,9 @@ use std::time::Duration;
 use tokio::time::{Instant, MissedTickBehavior, interval_at};
 use tracer_diagnosis::{evidence::Failure, words};
 use tracer_model::{snapshot::Snapshot, text::printable};
+use tracer_top::table::{rows, total};
 
 use super::source::{Source, Stream};
-use super::table::{rows, total};
 use super::text::text;
 use crate::config::{Column, TopConfig};
 use crate::output::{Output, Signals};

@@ -7,9 +7,12 @@ use tracer_model::{
     snapshot::{Figures, Hook, Snapshot, Table},
     text::{printable, seconds, until_full},
 };
+use tracer_top::{
+    grid::table,
+    numbers::{figure, percent},
+    table::Row,
+};
 
-use super::grid::table;
-use super::table::Row;
 use crate::config::Column;
 
 /// The state of the node in a few lines, then a row for each pod.
@@ -160,26 +163,6 @@ fn cell(row: &Row, column: Column) -> String {
     }
 }
 
-/// Formats a rate: large ones without a fraction.
-pub(super) fn figure(rate: f64) -> String {
-    match rate {
-        r if r <= 0.0 => "0".into(),
-        r if r < 100.0 => format!("{r:.1}"),
-        r => format!("{r:.0}"),
-    }
-}
-
-/// Formats a share in per cent. A very small share must not look like 0, nor an almost complete one like 100.
-pub(super) fn percent(ratio: Option<f64>) -> String {
-    match ratio {
-        None => "-".into(),
-        Some(r) if r <= 0.0 => "0".into(),
-        Some(r) if r < 0.001 => "<0.1".into(),
-        Some(r) if r >= 1.0 => "100".into(),
-        Some(r) => format!("{:.1}", (r * 100.0).min(99.9)),
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -309,19 +292,5 @@ shop       cart        120     25.0        30.0  0.70ms  250ms  neighbour_table_
         let plain = |c: char| c == '\n' || c == ' ' || c.is_ascii_graphic();
         assert!(text.chars().all(plain), "{text}");
         assert!(super::text(&snapshot, &row("x"), &[]).ends_with("no pod has had traffic yet\n"));
-    }
-
-    #[test]
-    fn small_percentages_are_not_rounded_to_zero() {
-        let texts = [
-            None,
-            Some(0.0),
-            Some(1e-6),
-            Some(0.5),
-            Some(0.9999),
-            Some(1.0),
-        ]
-        .map(percent);
-        assert_eq!(texts, ["-", "0", "<0.1", "50.0", "99.9", "100"]);
     }
 }

@@ -50,6 +50,7 @@ pub fn features() -> Result<()> {
         "--package=tracer-common",
         "--package=tracer-diagnosis",
         "--package=tracer-model",
+        "--package=tracer-top",
         "--edges=normal",
     ])?;
     let tested = dependencies(&build::WORKSPACE)?;

@@ -21,6 +21,7 @@ const OFFLINE: &[&str] = &[
     "tracer-common/",
     "tracer-diagnosis/",
     "tracer-model/",
+    "tracer-top/",
     "tracer/tests/manual/",
     "manifests::",
     "release::",
@@ -31,12 +32,7 @@ const OFFLINE: &[&str] = &[
 /// The agent's unit tests, and those of its slow modules that only compute. These get a job of their own.
 const AGENT: &str = "tracer/src/lib.rs";
 const AGENT_OFFLINE: &str = "tracer/src/lib.rs::offline";
-const OFFLINE_MODULES: [&str; 4] = [
-    "aggregate::",
-    "fuzz::",
-    "history::tests::",
-    "top::live::draw::",
-];
+const OFFLINE_MODULES: [&str; 3] = ["aggregate::", "fuzz::", "history::tests::"];
 
 /// True if the job may run in the idle time beside a test that needs the whole kernel.
 pub fn is_offline(name: &str) -> bool {

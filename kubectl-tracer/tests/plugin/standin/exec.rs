@@ -1,6 +1,6 @@
 //! Commands in pods.
 
-use std::{future, time::Duration};
+use std::{future, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use futures_util::{SinkExt as _, StreamExt as _};
@@ -8,6 +8,7 @@ use http_body_util::Full;
 use hyper::{Request, Response, body::Incoming};
 use hyper_util::rt::TokioIo;
 use serde_json::json;
+use tokio::sync::mpsc;
 use tokio_tungstenite::{
     WebSocketStream,
     tungstenite::{Message, handshake::derive_accept_key, protocol::Role},
@@ -40,6 +41,8 @@ pub enum End {
     Error(&'static str),
     /// It runs until the client leaves or sends Ctrl-C.
     Never,
+    /// The same, and it answers each line of its input.
+    Answers(Arc<dyn Fn(&str) -> String + Send + Sync>),
 }
 
 impl Reply {
@@ -120,6 +123,7 @@ async fn play(
         .await
         .split();
     let message = |channel: u8, bytes: &[u8]| Message::binary([&[channel], bytes].concat());
+    let (requests, mut pending) = mpsc::unbounded_channel::<Bytes>();
     let output = async {
         sender.send(message(1, b"")).await.ok()?;
         for (delay, channel, text) in [
@@ -135,6 +139,15 @@ async fn play(
         }
         match reply.end {
             End::Never => future::pending().await,
+            End::Answers(answer) => loop {
+                let request = pending.recv().await?;
+                if let Some(line) = str::from_utf8(&request).ok().filter(|line| *line != "\n") {
+                    sender
+                        .send(message(1, answer(line).as_bytes()))
+                        .await
+                        .ok()?;
+                }
+            },
             end => Some(end),
         }
     };
@@ -144,6 +157,9 @@ async fn play(
             state.lock().unwrap().input.push(input.clone());
             if input[..] == [0, 3] {
                 return Some(End::Code(130));
+            }
+            if input.first() == Some(&0) {
+                requests.send(input.slice(1..)).ok()?;
             }
         }
     };
@@ -156,7 +172,7 @@ async fn play(
         End::Error(message) => {
             json!({"status": "Failure", "reason": "InternalError", "message": message})
         }
-        End::Never => return None,
+        End::Never | End::Answers(_) => return None,
     };
     Some(async move {
         // The client may have left.

@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::{columns::sorted, json, pods::NodePods, ranking::Cluster, text};
 use crate::config::NodeColumn;
 use crate::promql::{self, Answers};
-use crate::top::plain::assert_plain;
+use tracer_top::plain::assert_plain;
 
 const RANGE: Duration = Duration::from_mins(5);
 const BASE: &str = "http://prometheus:9090";

@@ -24,9 +24,9 @@ use tracer_model::text::plain_json;
 
 use self::columns::sorted;
 use self::source::Source;
-use super::screen::terminal::is_interactive;
 use crate::config::{ClusterConfig, OutputFormat, TopConfig};
 use crate::output::{Output, Signals};
+use tracer_top::screen::terminal::is_interactive;
 
 /// Shows the live view on a terminal, else prints tables.
 pub(super) async fn run(

@@ -11,7 +11,7 @@ use super::pods::{NodePods, Pod};
 use super::ranking::Cluster;
 use super::reason::{self, percent};
 use crate::config::NodeColumn;
-use crate::top::grid::table;
+use tracer_top::grid::table;
 
 /// A few lines about all nodes, then a row for each node.
 pub(super) fn nodes(base: &str, range: Duration, cluster: &Cluster, rows: &[&Node]) -> String {

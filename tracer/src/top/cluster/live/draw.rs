@@ -13,8 +13,8 @@ use crate::top::cluster::node::{Node, NodeState, Signal};
 use crate::top::cluster::pods::NodePods;
 use crate::top::cluster::reason;
 use crate::top::cluster::text::{POD_COLUMNS, pod_cells};
-use crate::top::screen::theme::{Theme, Tone};
-use crate::top::screen::widgets::{self, put, rule, shorten, shorten_end};
+use tracer_top::screen::theme::{Theme, Tone};
+use tracer_top::screen::widgets::{self, put, rule, shorten, shorten_end};
 
 /// Lines for the full reason of the node under the cursor, including its title.
 const REASON_LINES: u16 = 4;

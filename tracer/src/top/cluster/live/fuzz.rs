@@ -6,11 +6,8 @@ use super::{
     draw,
     state::{ClusterView, Update},
 };
-use crate::top::{
-    cluster::{pods::NodePods, ranking::Cluster},
-    plain::assert_drawn,
-    screen::theme::Theme,
-};
+use crate::top::cluster::{pods::NodePods, ranking::Cluster};
+use tracer_top::{plain::assert_drawn, screen::theme::Theme};
 
 pub(in crate::top::cluster) fn prometheus(cluster: &Cluster, pods: &NodePods) {
     let theme = Theme {

@@ -4,7 +4,7 @@ use ratatui::crossterm::event::KeyCode;
 
 use super::state::ClusterView;
 use crate::config::NodeColumn;
-use crate::top::screen::keys::next_column;
+use tracer_top::screen::keys::next_column;
 
 /// Handles a key; false if the view does not have it.
 pub(super) fn press(state: &mut ClusterView, key: KeyCode) -> bool {

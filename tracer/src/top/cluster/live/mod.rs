@@ -23,10 +23,10 @@ use super::json;
 use super::source::Source;
 use crate::config::ClusterConfig;
 use crate::output::Signals;
-use crate::top::screen::event_loop;
-use crate::top::screen::export::save;
-use crate::top::screen::theme::Theme;
-use crate::top::screen::view::{Controls, View};
+use crate::top::screen::show;
+use tracer_top::screen::export::save;
+use tracer_top::screen::theme::Theme;
+use tracer_top::screen::view::{Controls, View};
 
 /// Updates that may wait to be drawn.
 const QUEUE: usize = 16;
@@ -48,7 +48,7 @@ pub(super) async fn run(
     let mut tasks = JoinSet::new();
     let open = view.opened.subscribe();
     tasks.spawn(feed::run(source.clone(), config.interval, open, to));
-    event_loop::run(view, Theme::of_terminal(color), updates, tasks, signals).await
+    show(view, color, updates, tasks, signals).await
 }
 
 impl View for ClusterView {

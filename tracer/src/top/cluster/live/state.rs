@@ -10,7 +10,7 @@ use crate::top::cluster::node::Node;
 use crate::top::cluster::pods::NodePods;
 use crate::top::cluster::ranking::Cluster;
 use crate::top::cluster::reason;
-use crate::top::screen::view::Controls;
+use tracer_top::screen::view::Controls;
 
 /// An update from the server.
 #[derive(Debug)]

@@ -1,0 +1,204 @@
+//! `kubectl tracer events` for several nodes: one stream of all their events, or of those of the subject.
+
+use std::io::{self, IsTerminal as _};
+
+use anyhow::{Result, ensure};
+use futures_util::{StreamExt as _, stream::FuturesUnordered};
+use serde_json::Value;
+use tokio::sync::mpsc::{self, Sender};
+use tracer_model::{
+    event::{Event, Line, sentence},
+    nodes::NoAnswer,
+    question::{Scope, Subject as Word},
+    text::{plain_json, printable},
+};
+
+use super::stream::END_WITH_STDIN;
+use crate::{
+    agents::{self, Agent, Agents},
+    api::Api,
+    args::{Args, Format},
+    ask::{NODE_TIMEOUT, requests::Failure},
+    error::refuse,
+    output::{formats, print, say},
+    question::Question,
+    subject::Subject,
+    watch::{
+        self,
+        link::{Link, Next},
+        one_node::MAX_EVENT,
+        ramp::{Ramp, most_links},
+    },
+};
+
+/// Lines that may wait for the reader.
+const QUEUE: usize = 256;
+
+struct Stream<'a> {
+    api: &'a Api,
+    args: &'a Args,
+    ramp: Ramp,
+    /// `None` for all events.
+    scope: Option<Scope>,
+    /// The length of the longest node name.
+    width: usize,
+}
+
+/// Prints the events as they arrive, until all nodes have ended. A node that fails is reported, and the others go on.
+pub async fn run(
+    api: &Api,
+    args: &Args,
+    mut agents: Agents<'_>,
+    question: &Question,
+) -> Result<()> {
+    agents.find_all().await?;
+    agents.any_running()?;
+    agents.check_releases()?;
+    let (mut nodes, most) = (watch::nodes(question, &agents), most_links());
+    if nodes.len() > most {
+        say(format!(
+            "only the first {most} of {} nodes are followed",
+            nodes.len()
+        ));
+        nodes.truncate(most);
+    }
+    let stream = &Stream {
+        api,
+        args,
+        ramp: Ramp::new(),
+        scope: scope(question),
+        width: nodes.iter().map(String::len).max().unwrap_or(0),
+    };
+    let (sender, mut lines) = mpsc::channel(QUEUE);
+    let mut running = FuturesUnordered::new();
+    for node in &nodes {
+        match agents.on(node).filter(|agent| agent.is_running) {
+            Some(agent) => running.push(stream.follow(agent, sender.clone())),
+            None => say(format!("no events from node {node}: no agent runs there")),
+        }
+    }
+    drop(sender);
+    let follow = async {
+        let mut has_ended_well = false;
+        while let Some(ended) = running.next().await {
+            has_ended_well |= ended?;
+        }
+        Ok(has_ended_well)
+    };
+    let write = async {
+        let mut batch = Vec::new();
+        while lines.recv_many(&mut batch, QUEUE).await > 0 {
+            print(batch.drain(..).collect()).await?;
+        }
+        anyhow::Ok(())
+    };
+    let (has_ended_well, ()) = tokio::try_join!(follow, write)?;
+    ensure!(has_ended_well, "no node sends events any more");
+    Ok(())
+}
+
+/// The later pods of a workload are recognised by their names.
+fn scope(question: &Question) -> Option<Scope> {
+    let mut words = question.words();
+    match &question.subject {
+        Subject::Cluster => return None,
+        Subject::Workload {
+            kind,
+            namespace,
+            name,
+        } => {
+            words.push(format!("workload={}/{namespace}/{name}", kind.name));
+        }
+        _ => {}
+    }
+    Some(
+        words
+            .iter()
+            .filter_map(|word| word.parse::<Word>().ok())
+            .collect(),
+    )
+}
+
+impl Stream<'_> {
+    /// True if the node has sent its events until the end of `--for`. An error would be the same on all nodes.
+    async fn follow(&self, agent: &Agent, lines: Sender<String>) -> Result<bool> {
+        let mut arguments = ["events", END_WITH_STDIN, "--output=json"]
+            .map(str::to_owned)
+            .to_vec();
+        // A later --for wins.
+        arguments.extend((!io::stdout().is_terminal()).then(|| "--for=1h".to_owned()));
+        arguments.extend_from_slice(&self.args.passed);
+        let reason = loop {
+            self.ramp.turn().await;
+            match self.copy(agent, &arguments, &lines).await {
+                Ok((0, _)) => return Ok(true),
+                // An agent of the first release would run on after the plugin has ended.
+                Ok((2, error))
+                    if error.contains(END_WITH_STDIN) && arguments[1] == END_WITH_STDIN =>
+                {
+                    arguments.retain(|word| word != "--for=1h");
+                    "--for=1h".clone_into(&mut arguments[1]);
+                }
+                Ok((2, error)) => refuse!("{error}"),
+                Ok((_, error)) => break NoAnswer::Failed(error),
+                Err(Failure::Throttled(pause)) => self.ramp.pause(pause),
+                Err(Failure::Unauthorized(error)) => return Err(error.into()),
+                Err(Failure::Forbidden(why)) => return Err(agents::cannot_exec(&agent.pod, &why)),
+                Err(failure) => break failure.reason(),
+            }
+        };
+        say(format!("no events from node {}: {reason}", agent.node));
+        Ok(false)
+    }
+
+    /// Returns the command's exit code and its error.
+    async fn copy(
+        &self,
+        agent: &Agent,
+        arguments: &[String],
+        lines: &Sender<String>,
+    ) -> Result<(i32, String), Failure> {
+        let patience = self.args.duration("--node-timeout").unwrap_or(NODE_TIMEOUT);
+        let mut command = Link::open(self.api, &agent.pod, arguments, patience).await?;
+        loop {
+            let line = match command.next(MAX_EVENT).await? {
+                Next::Line(line) => line,
+                Next::Exit(output) => return Ok((output.code, output.error())),
+            };
+            for warning in command.take_stderr().lines() {
+                say(format!("node {}: {warning}", agent.node));
+            }
+            if let Some(text) = self.text(&agent.node, line) {
+                // If the reader has gone, this is cancelled.
+                let _ = lines.send(text).await;
+            }
+        }
+    }
+
+    fn is_wanted(&self, event: &Event) -> bool {
+        self.scope.as_ref().is_none_or(|scope| {
+            let is_called = event.peer.as_ref().is_some_and(|of| scope.is_called(of));
+            is_called || scope.has_pod(&event.pod.to_string())
+        })
+    }
+
+    fn text(&self, node: &str, line: String) -> Option<String> {
+        let event = match Line::read(&line)? {
+            Line::Event(event) if self.is_wanted(&event) => event,
+            _ => return None,
+        };
+        Some(match self.args.format() {
+            Format::Json => plain_json(line) + "\n",
+            Format::Yaml => {
+                let value: Value = serde_json::from_str(&line).ok()?;
+                format!("---\n{}", formats::yaml(&value).ok()?)
+            }
+            _ => format!(
+                "{:2$}  {}\n",
+                printable(node),
+                sentence::line(&event),
+                self.width
+            ),
+        })
+    }
+}

@@ -1,0 +1,100 @@
+//! `events` and `doctor` for several nodes.
+
+use serde_json::{Value, json};
+
+use crate::{
+    cluster::{failing, with_nodes},
+    standin::{End, Exec, Reply},
+};
+
+/// Each node has an event of `shop/web-1`, and one of `other/db`.
+fn events(exec: &Exec) -> Reply {
+    let line = |(namespace, name)| {
+        let pod = json!({"namespace": namespace, "name": name});
+        json!({"kind": "drop", "node": exec.pod, "pod": pod}).to_string() + "\n"
+    };
+    Reply::new(
+        [("shop", "web-1"), ("other", "db")].map(line).concat(),
+        End::Code(0),
+    )
+}
+
+#[test]
+fn events_of_all_nodes_are_filtered_by_the_subject() {
+    let cluster = with_nodes(2);
+    cluster.answer_with(events);
+    let all = cluster.text("events");
+    let mut nodes: Vec<&str> = all.lines().map(|line| &line[..2]).collect();
+    nodes.sort_unstable();
+    assert_eq!(nodes, ["n1", "n1", "n2", "n2"], "{all}");
+    for subject in ["-n shop", "-l app=web"] {
+        let own = cluster.text(&format!("events {subject} -o json --for 5s"));
+        let pod = |line| serde_json::from_str::<Value>(line).unwrap()["pod"]["name"].clone();
+        assert_eq!(own.lines().map(pod).collect::<Vec<_>>(), ["web-1", "web-1"]);
+        assert!(cluster.execs()[0].ends_with("--for=1h --for 5s"));
+    }
+}
+
+#[test]
+fn events_go_on_beside_a_broken_node_and_with_an_older_agent() {
+    let cluster = with_nodes(2);
+    cluster.answer_with(|exec| match (&*exec.pod, &*exec.arguments[1]) {
+        ("n1", _) => failing(1, "error: no agent answers"),
+        (_, "--end-with-stdin") => {
+            failing(2, "error: unexpected argument '--end-with-stdin' found")
+        }
+        _ => events(exec),
+    });
+    let ended = cluster
+        .run("events -A")
+        .assert(0, "no events from node n1: error: no agent");
+    assert_eq!(ended.stdout.lines().count(), 2);
+    cluster.answer_with(|_| failing(2, "error: unexpected argument '--knid' found"));
+    cluster.run("events -A --knid drop").fails(2, "--knid");
+    cluster.answer_with(|_| failing(1, "error: no agent answers"));
+    cluster.run("events -A").assert(1, "no node sends events");
+}
+
+fn doctor(exec: &Exec) -> Reply {
+    let can_run = exec.pod != "n3";
+    let report = json!({
+        "main_job_can_run": can_run, "version": "0.1.0", "kernel": "6.1\u{1b}[2J",
+        "hooks": [{"name": "dns", "state": if can_run { "attached" } else { "unavailable" }}],
+        "next": [{"why": "raise the limit", "command": "sysctl -w a=1"}],
+    });
+    Reply::new(report.to_string(), End::Code((!can_run).into()))
+}
+
+#[test]
+fn doctor_lists_the_worst_node_first_and_each_step_once() {
+    let cluster = with_nodes(2);
+    cluster.answer_with(doctor);
+    assert!(
+        cluster
+            .text("doctor")
+            .contains("on 2 nodes (n1 and n2): raise the limit\n    sysctl")
+    );
+
+    let cluster = with_nodes(4);
+    cluster.answer_with(|exec| match &*exec.pod {
+        "n4" => failing(1, "error: broken"),
+        _ => doctor(exec),
+    });
+    let text = cluster.run("doctor").assert(1, "").stdout;
+    let rows = text.lines().skip(1).take(4);
+    let states: Vec<Vec<&str>> = rows
+        .map(|row| row.split_whitespace().take(2).collect())
+        .collect();
+    assert_eq!(
+        states,
+        [["n3", "NO"], ["n4", "?"], ["n1", "ok"], ["n2", "ok"]]
+    );
+    assert!(
+        text.contains("dns unavailable") && !text.contains('\u{1b}'),
+        "{text}"
+    );
+    let json = cluster.run("doctor -A -o json").assert(1, "").stdout;
+    let json: Value = serde_json::from_str(&json).unwrap();
+    assert_eq!(json["reports"]["n3"]["main_job_can_run"], false);
+    assert_eq!(json["nodes"]["unanswered"][0]["node"], "n4");
+}

@@ -1,0 +1,157 @@
+//! `top` for several nodes, and its live view on this machine.
+
+use std::{
+    fs::{self, File},
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+};
+
+use tracer_diagnosis::query::saved::{self, Evidence};
+
+use crate::{
+    agents,
+    cluster::{failing, hanging, quiet, until, with_nodes},
+    standin::{End, Exec, Reply, Standin, agent},
+    terminal::Terminal,
+};
+
+/// Three nodes with the evidence of the recording `ten-faults`. `other` may answer in their place.
+fn with_faults(other: impl Fn(&Exec) -> Option<Reply> + Send + 'static) -> Standin {
+    let recordings = agents::recordings(&agents::bundle("ten-faults"));
+    let cluster = Standin::start(move |exec| {
+        other(exec).unwrap_or_else(|| agents::answer(exec, &recordings[&exec.pod]))
+    });
+    cluster.add(
+        "pods",
+        (1..=3).map(|n| agent(&format!("node{n}"), &format!("172.30.0.1{n}"))),
+    );
+    cluster
+}
+
+fn older(exec: &Exec) -> Option<Reply> {
+    (exec.arguments[0] == "watch").then(|| failing(2, "error: unrecognized subcommand 'watch'"))
+}
+
+fn causes(verdict: &serde_json::Value) -> Vec<&str> {
+    let findings = verdict["findings"].as_array().unwrap().iter();
+    findings.map(|of| of["cause"].as_str().unwrap()).collect()
+}
+
+#[test]
+fn table_has_the_findings_of_why_also_with_an_older_agent() {
+    let cluster = with_faults(|exec| older(exec).filter(|_| exec.pod == "node2"));
+    let (table, verdict) = (cluster.text("top"), cluster.verdict("-A"));
+    let rows = table
+        .lines()
+        .skip_while(|line| !line.starts_with("WORKLOAD"))
+        .skip(1);
+    let rows = rows.take_while(|line| !line.is_empty());
+    let shown: Vec<&str> = rows
+        .map(|row| row.split_whitespace().nth(3).unwrap())
+        .collect();
+    assert_eq!(shown, causes(&verdict), "{table}");
+    assert!(
+        shown.len() > 5 && table.contains("1 older agent: "),
+        "{table}"
+    );
+}
+
+#[test]
+fn refreshes_start_no_process_and_the_saved_recording_has_the_findings() {
+    let cluster = with_faults(|_| None);
+    let mut terminal = Terminal::open(&cluster, "top --interval 100ms --node-timeout 120");
+    terminal.wait_for(&["UTC  3 nodes", "listens-on-loopback", "process-stopped"]);
+    until(|| cluster.state().input.len() >= 9);
+    assert_eq!(
+        cluster.execs(),
+        ["node1: watch", "node2: watch", "node3: watch"]
+    );
+    terminal.press("/loopback\r\r");
+    terminal.wait_for(&[
+        "bound to",
+        "127.0.0.1:8080",
+        "last failures",
+        "shop/to-inward",
+    ]);
+    terminal.press("R");
+    let screen = terminal.wait_for(&["recorded in ./", ".recording"]);
+    let name = screen.split("recorded in ").nth(1).unwrap().trim();
+    terminal.press("q");
+    assert_eq!(terminal.end().0, Some(0));
+    until(|| cluster.state().running == 0);
+
+    let file = [(name.to_owned(), File::open(cluster.path(name)))];
+    let Evidence::Nodes(answers) = saved::read(file.into_iter(), None).unwrap() else {
+        panic!("it has one node");
+    };
+    let saved = serde_json::to_value(answers.verdict().unwrap()).unwrap();
+    assert_eq!(causes(&saved), causes(&cluster.verdict("-A")));
+}
+
+#[test]
+fn silent_node_blocks_nothing_and_is_asked_again() {
+    let cluster = with_nodes(3);
+    let is_down = Arc::new(AtomicBool::new(true));
+    let down = Arc::clone(&is_down);
+    cluster.answer_with(move |exec| match &*exec.pod {
+        "n2" => hanging(),
+        "n3" if down.load(Ordering::Relaxed) => Reply::new("", End::Error("the kubelet is away")),
+        _ => quiet(exec),
+    });
+    let mut terminal = Terminal::open(&cluster, "top -A --node-timeout 600");
+    terminal.wait_for(&["1 of 3 nodes", "no answer from n3: the kubelet is away"]);
+    is_down.store(false, Ordering::Relaxed);
+    terminal.wait_for(&["2 of 3 nodes"]);
+    terminal.press("2");
+    terminal.wait_for(&["NEIGHBOURS", "~ n2", "it has not answered yet"]);
+    terminal.press("\x03");
+    assert_eq!(terminal.end().0, Some(0));
+}
+
+#[test]
+fn expired_token_stops_only_new_connections() {
+    let cluster = with_nodes(2);
+    cluster.answer_with(|exec| match &*exec.pod {
+        "n2" => failing(1, "error: no agent answers"),
+        _ => quiet(exec),
+    });
+    let terminal = Terminal::open(&cluster, "top --interval 100ms --node-timeout 120");
+    terminal.wait_for(&["1 of 2 nodes", "no answer from n2"]);
+    cluster.refuse(401, &["/"]);
+    terminal.wait_for(&["1 of 2 nodes", "no answer from n2: the API server"]);
+    let asked = cluster.state().input.len();
+    until(|| cluster.state().input.len() > asked + 2);
+}
+
+#[test]
+fn missing_right_ends_the_view_with_its_name() {
+    let cluster = with_nodes(2);
+    cluster.refuse(403, &["/exec"]);
+    let (code, message) = Terminal::open(&cluster, "top").end();
+    assert!(
+        code == Some(1) && message.contains("pods/exec"),
+        "{message}"
+    );
+}
+
+#[test]
+fn namespace_in_a_large_cluster_asks_only_its_nodes() {
+    let cluster = with_nodes(40);
+    let table = cluster.text("top -n shop --once");
+    assert!(table.starts_with("namespace shop  "), "{table}");
+    assert_eq!(cluster.execs(), ["n1: watch", "n2: watch"]);
+}
+
+#[test]
+fn view_of_one_node_saves_its_files_on_this_machine() {
+    let cluster = with_faults(|exec| (exec.arguments[0] == "events").then(hanging));
+    let mut terminal = Terminal::open(&cluster, "top node/node1 --node-timeout 120");
+    terminal.wait_for(&["IPv4 neighbours", "shop/to-inward", "CONN%"]);
+    terminal.press("x");
+    let screen = terminal.wait_for(&["exported to ./", ".json"]);
+    let name = screen.split("exported to ").nth(1).unwrap().trim();
+    let exported = fs::read_to_string(cluster.path(name)).unwrap();
+    assert!(exported.contains("\"node\": \"node1\""), "{exported}");
+}

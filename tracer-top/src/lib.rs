@@ -1,0 +1,14 @@
+//! The live view of `tracer top` and `kubectl tracer top`. It draws a node, a cluster and a recording, and asks nobody itself.
+//!
+//! A source sends [`live::Update`]s: the snapshots and events of one node, or an [`overview::Overview`] of several. The crate
+//! builds on Linux, macOS and Windows.
+
+pub mod column;
+pub mod grid;
+pub mod held_log;
+pub mod live;
+pub mod numbers;
+pub mod overview;
+pub mod plain;
+pub mod screen;
+pub mod table;

@@ -1,0 +1,127 @@
+//! Draws the view. Drawing only depends on the state.
+
+mod cells;
+mod detail;
+mod events;
+mod figures;
+mod head;
+mod list;
+mod names;
+mod node;
+
+use ratatui::Frame;
+use ratatui::layout::{Constraint, Layout};
+
+use super::state::{Origin, Page, Top};
+use crate::overview::List;
+use crate::screen::theme::Theme;
+use crate::screen::widgets::{self, put};
+
+/// A screen of at least this height shows the events below a list.
+const HEIGHT_FOR_EVENTS: u16 = 36;
+
+const HELP: [(&str, &str); 16] = [
+    ("1 2 3 4, Tab", "findings, nodes, workloads, pods"),
+    ("up down, j k", "move; PgUp PgDn, g G, mouse wheel too"),
+    ("Enter, l", "the verdict of a row; again: its pods"),
+    ("Esc", "back; clears the filter"),
+    ("e", "events: all, or those of the open row"),
+    ("/", "filter the rows or the events by typing"),
+    ("s S, < >, arrows", "sort by the next or previous column"),
+    ("w, r", "worst first; reverse the order"),
+    ("h", "hide healthy rows, or show them"),
+    ("Space, f", "freeze the screen (to copy), or go on"),
+    ("x", "export what is seen to a JSON file"),
+    ("R", "save a recording, for top --from and why --from"),
+    ("Ctrl-L, Ctrl-Z", "redraw; suspend; fg comes back"),
+    ("q, Ctrl-C", "quit"),
+    ("FAIL%", "failed lookups, connects and requests, of all"),
+    ("TREND", "FAIL% since top started, 5 s for each cell"),
+];
+
+/// Draws the whole screen.
+pub(super) fn draw(frame: &mut Frame, state: &Top, theme: Theme) {
+    if widgets::is_too_small(frame) {
+        return;
+    }
+    let area = frame.area();
+    let theme = Theme {
+        old: state.silent.is_some(),
+        ..theme
+    };
+    let head = head::lines(state, theme, area);
+    let tall = area.height >= HEIGHT_FOR_EVENTS && state.page == Page::List;
+    let [top, middle, below, bottom] = Layout::vertical([
+        Constraint::Length(head.len() as u16),
+        Constraint::Min(3),
+        Constraint::Length(if tall { area.height / 4 } else { 0 }),
+        Constraint::Length(1),
+    ])
+    .areas(area);
+    put(frame, top, head);
+    match state.page {
+        Page::List => list::draw(frame, middle, state, theme),
+        Page::Detail => detail::draw(frame, middle, state, theme),
+        Page::Events => events::draw(frame, middle, state, theme),
+    }
+    if tall {
+        events::draw(frame, below, state, theme);
+    }
+    let filter = match state.page {
+        Page::Events => &state.event_filter,
+        Page::List | Page::Detail => &state.row_filter,
+    };
+    let footer = widgets::footer(&state.controls, filter, &keys(state), bottom.width, theme);
+    put(frame, bottom, vec![footer]);
+    if state.controls.help {
+        let marks = (
+            theme.sign("★ ●", "* !"),
+            "failing for less than 60 s, failing",
+        );
+        let others = (
+            theme.sign("○", "~"),
+            "slow, few failures, over, or silent: see Enter",
+        );
+        let thresholds = (
+            theme.sign("│ in a bar", "| in a bar"),
+            "gc_thresh1, gc_thresh2; its end is gc_thresh3",
+        );
+        let keys = [&HELP[..], &[marks, others, thresholds]].concat();
+        widgets::help(frame, area, 68, &keys, theme);
+    }
+}
+
+/// The keys of this page, the most useful first.
+fn keys(state: &Top) -> Vec<(&'static str, &'static str)> {
+    let freeze = if state.controls.frozen {
+        ("Space", "go on")
+    } else {
+        ("Space", "freeze")
+    };
+    let healthy = if state.hide_healthy {
+        ("h", "show all")
+    } else {
+        ("h", "hide healthy")
+    };
+    let (back, events, filter) = (("Esc", "back"), ("e", "events"), ("/", "filter"));
+    let mut keys = vec![("q", "quit"), ("?", "help")];
+    match state.page {
+        Page::List => {
+            keys.extend(state.within.is_some().then_some(back));
+            keys.extend([("Enter", "verdict"), events, filter, ("s", "sort"), freeze]);
+            keys.extend([healthy, ("r", "reverse")]);
+        }
+        Page::Detail => {
+            keys.push(back);
+            keys.extend((state.list != List::Pods).then_some(("Enter", "pods")));
+            keys.extend([events, freeze]);
+        }
+        Page::Events => keys.extend([back, filter, ("Down", "older"), ("g", "newest"), freeze]),
+    }
+    keys.extend((state.origin != Origin::Recording).then_some(("R", "record")));
+    keys.push(("x", "export"));
+    keys
+}
+
+#[cfg(test)]
+mod tests;

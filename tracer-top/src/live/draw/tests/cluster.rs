@@ -1,0 +1,240 @@
+//! The view of several nodes, with recordings of the test cluster.
+
+use std::fs::{self, File};
+
+use tracer_diagnosis::query::saved::{self, Evidence};
+use tracer_model::{
+    nodes::{NoAnswer, Unanswered},
+    recording::Recording,
+    watch::NodeCalls,
+};
+
+use super::*;
+use crate::column::Column;
+use crate::live::export;
+use crate::overview::{self, Overview, cluster::Cluster};
+use crate::plain::{assert_drawn, assert_plain};
+
+fn file(name: &str) -> File {
+    File::open(recordings::cluster_folder().join(format!("{name}.recording.gz"))).unwrap()
+}
+
+fn view(origin: Origin, overview: Overview) -> Top {
+    let mut state = Top::new(origin, Column::Worst);
+    state.update(Update::Overview(Box::new(overview), None));
+    state
+}
+
+fn recorded(name: &str) -> Top {
+    view(
+        Origin::Recording,
+        overview::saved::read(file(name)).unwrap(),
+    )
+}
+
+/// The nodes of a recording as if they had just answered, each after this change.
+fn cluster(name: &str, change: impl Fn(&mut Snapshot)) -> Cluster {
+    let files = [(name.to_owned(), Ok(file(name)))].into_iter();
+    let Evidence::Nodes(mut answers) = saved::read(files, None).unwrap() else {
+        panic!("{name} has one node");
+    };
+    let (observations, mut cluster) = (
+        std::mem::take(&mut answers.observations),
+        Cluster::default(),
+    );
+    cluster.answers = answers;
+    cluster.want(observations.iter().map(|of| of.name.clone()).collect());
+    for mut answer in observations {
+        change(&mut answer.observation.snapshot);
+        let calls = NodeCalls::of(&answer.observation.snapshot, &cluster.answers.scope, 100);
+        cluster.answered(answer, calls, "");
+    }
+    cluster
+}
+
+fn live(cluster: &mut Cluster) -> Top {
+    view(Origin::Cluster, cluster.overview(&[]).unwrap())
+}
+
+/// The words of the line that has this text.
+fn row<'a>(screen: &'a str, text: &str) -> Vec<&'a str> {
+    let line = screen.lines().find(|line| line.contains(text));
+    let line = line.unwrap_or_else(|| panic!("no {text} in\n{screen}"));
+    line.trim_matches('"').split_whitespace().collect()
+}
+
+#[test]
+fn each_list_and_a_verdict_are_drawn() {
+    let mut state = live(&mut cluster("ten-faults", |_| {}));
+    for (name, keys) in [
+        ("findings", "1"),
+        ("nodes", "2"),
+        ("workloads", "3"),
+        ("pods", "4"),
+        ("verdict", "1j\n"),
+    ] {
+        press(&mut state, keys);
+        insta::assert_snapshot!(format!("{name}-80x24"), screen(&state, 80, 24));
+    }
+    press(&mut state, "1");
+    insta::assert_snapshot!("findings-160x50", screen(&state, 160, 50));
+}
+
+#[test]
+fn enter_shows_every_word_of_each_finding() {
+    let mut state = recorded("ten-faults");
+    let verdict = state.overview().unwrap().verdict.clone();
+    let letters = |text: &str| text.replace([' ', '"', '\n'], "");
+    for finding in &verdict.findings {
+        press(&mut state, "\n");
+        let page = letters(&screen(&state, 80, 60));
+        let commands = finding.commands.iter().map(|of| of.line.to_string());
+        for text in commands
+            .chain(finding.hit.clone())
+            .chain([finding.why.clone()])
+        {
+            assert!(page.contains(&letters(&text)), "{text}\n{page}");
+        }
+        assert!(!state.visible_events().is_empty(), "{}", finding.cause);
+        press(&mut state, "\x1bj");
+    }
+}
+
+#[test]
+fn refused_connects_and_unanswered_requests_count_as_failed_calls() {
+    let mut state = recorded("ten-faults");
+    press(&mut state, "4");
+    let screen = screen(&state, 80, 24);
+    assert_eq!(
+        row(&screen, "shop/to-inward")[2..4],
+        ["100", "listens-on-loopback"]
+    );
+    assert_eq!(
+        row(&screen, "shop/to-blocked")[2..4],
+        ["100", "requests-unread"]
+    );
+}
+
+#[test]
+fn enter_leads_from_a_node_to_its_pods_and_escape_back() {
+    let mut state = recorded("ten-faults");
+    press(&mut state, "2j\n\n");
+    let pods = state.visible_rows();
+    assert!(
+        pods.len() > 1 && pods.iter().all(|of| of.node == "node2"),
+        "{pods:?}"
+    );
+    press(&mut state, "\ne");
+    let events = state.visible_events();
+    assert!(
+        !events.is_empty()
+            && events
+                .iter()
+                .all(|of| of.failure.pod == "shop/everywhere-442rn")
+    );
+    press(&mut state, "\x1b\x1b\x1b");
+    let nodes = state.visible_rows();
+    assert_eq!(nodes[state.cursor(&nodes)].name, "node2");
+}
+
+#[test]
+fn filter_and_sort_apply_to_the_findings() {
+    let mut state = recorded("ten-faults");
+    press(&mut state, "/LOOPBACK\n");
+    assert_eq!(state.visible_rows().len(), 1);
+    press(&mut state, "\x1bs");
+    assert!(state.visible_rows().is_sorted_by_key(|of| &of.name));
+}
+
+#[test]
+fn deleted_pod_is_marked_and_comes_last() {
+    let mut state = live(&mut cluster("ten-faults", |of| {
+        of.deleted_pods = vec!["shop/gone".into()];
+    }));
+    press(&mut state, "4G");
+    assert_eq!(state.visible_rows().last().unwrap().name, "shop/gone");
+    let screen = screen(&state, 80, 24);
+    assert!(
+        screen.contains("shop/gone (deleted)") && screen.contains(", 1 deleted"),
+        "{screen}"
+    );
+}
+
+#[test]
+fn silent_node_keeps_its_old_figures_and_a_full_table_stands_out() {
+    let mut cluster = cluster("ten-faults", |of| {
+        if of.node == "node2" {
+            of.tables[0].entries = Some(of.tables[0].limits[2] * 87 / 100);
+        }
+    });
+    cluster.unanswered(Unanswered::new("node3", NoAnswer::Late { seconds: 15 }));
+    let mut state = live(&mut cluster);
+    press(&mut state, "2");
+    let screen = screen(&state, 80, 24);
+    assert!(
+        screen.contains("no answer from node3: it did not answer within 15 s"),
+        "{screen}"
+    );
+    assert!(
+        screen.contains("2 of 3 nodes") && screen.contains("87 % full"),
+        "{screen}"
+    );
+    assert!(row(&screen, " old)").contains(&"node3"), "{screen}");
+    assert!(row(&screen, " 87% ").contains(&"node2"), "{screen}");
+}
+
+#[test]
+fn trend_follows_the_failed_share() {
+    let mut state = live(&mut cluster("ten-faults", |_| {}));
+    state.tick(Duration::from_secs(5));
+    let mut better = cluster("ten-faults", |of| {
+        for pod in &mut of.pods {
+            pod.figures
+                .recent_attempts
+                .insert("connect".into(), 4 * 301);
+        }
+    });
+    state.update(Update::Overview(
+        Box::new(better.overview(&[]).unwrap()),
+        None,
+    ));
+    press(&mut state, "4");
+    assert_eq!(
+        row(&screen(&state, 80, 24), "shop/to-inward")[2..4],
+        ["25.0", "█▂"]
+    );
+}
+
+#[test]
+fn control_characters_from_nodes_do_not_reach_the_screen() {
+    let mut cluster = cluster("ten-faults", |of| {
+        for pod in &mut of.pods {
+            pod.pod += "\u{1b}[2J\u{202e}\né";
+        }
+    });
+    cluster.unanswered(Unanswered::new(
+        "node3",
+        NoAnswer::Failed("\u{9b}2J".into()),
+    ));
+    let mut state = live(&mut cluster);
+    assert_plain(&overview::text::text(state.overview().unwrap()));
+    for keys in ["1", "\n", "2", "G\n", "3", "\n", "4", "\n", "e"] {
+        press(&mut state, keys);
+        for (width, height) in [(40, 10), (57, 17), (160, 50)] {
+            assert_drawn(&buffer(&state, THEME, width, height));
+        }
+    }
+}
+
+#[test]
+fn recording_of_the_view_of_one_node_gives_its_verdict() {
+    let (state, folder) = (incident(), tempfile::tempdir().unwrap());
+    let path = export::recording(&state, folder.path()).unwrap();
+    let recording = Recording::parse(&fs::read_to_string(&path).unwrap()).unwrap();
+    assert_eq!(recording.events.len(), state.log.iter().count());
+    let saved = overview::saved::read(File::open(path).unwrap()).unwrap();
+    assert_eq!(
+        saved.verdict.findings[0].why,
+        state.overview().unwrap().verdict.findings[0].why
+    );
+}

@@ -1,0 +1,94 @@
+//! The columns of the lists, and the orders that they give.
+
+use std::cmp::Ordering;
+
+use crate::column::Column;
+use crate::overview::{Entry, List, Share};
+
+/// A column, or the order that puts the worst row first.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum Field {
+    #[default]
+    Worst,
+    Name,
+    /// The failed share of all calls.
+    Share,
+    Trend,
+    Cause,
+    Node,
+    /// The failed share of the lookups.
+    Lookups,
+    /// The failed share of the TCP calls.
+    Tcp,
+    /// The number of calls.
+    Calls,
+    /// A node's part of all failed calls.
+    Gathered,
+    /// How full a node's neighbour table is.
+    Table,
+    Pods,
+    Since,
+    /// A figure that only the view of one node has.
+    Figure(Column),
+}
+
+impl Field {
+    /// The order of `--sort`.
+    pub const fn of(column: Column) -> Self {
+        match column {
+            Column::Worst => Self::Worst,
+            Column::Cause => Self::Cause,
+            Column::Since => Self::Since,
+            column => Self::Figure(column),
+        }
+    }
+
+    /// The orders of a list, each with its name.
+    pub fn orders(list: List, has_figures: bool) -> Vec<(Self, &'static str)> {
+        let share = (Self::Share, "fail%");
+        if list == List::Pods && has_figures {
+            let figures = Column::ALL.map(|(column, name)| (Self::of(column), name));
+            return [&figures[..], &[share]].concat();
+        }
+        let own: &[(Self, &str)] = match list {
+            List::Nodes => &[(Self::Table, "neighbours"), (Self::Gathered, "failures")],
+            List::Findings | List::Workloads => &[(Self::Node, "node"), (Self::Pods, "pods")],
+            List::Pods => &[(Self::Node, "node")],
+        };
+        let common = [(Self::Worst, "worst"), (Self::Name, "name"), share];
+        let rest = [
+            (Self::Cause, "cause"),
+            (Self::Calls, "calls"),
+            (Self::Since, "since"),
+        ];
+        [&common[..], own, &rest].concat()
+    }
+
+    /// Names in ascending, figures in descending order. The lists come with the worst first, which decides between equal rows.
+    pub fn compare(self, a: &Entry, b: &Entry) -> Ordering {
+        let falling = |a: Option<f64>, b: Option<f64>| {
+            let value = |of: Option<f64>| of.unwrap_or(f64::NEG_INFINITY);
+            value(b).total_cmp(&value(a))
+        };
+        let by_share = |of: fn(&Entry) -> Share| falling(of(a).ratio(), of(b).ratio());
+        match self {
+            Self::Worst => Ordering::Equal,
+            Self::Name => a.name.cmp(&b.name),
+            Self::Share | Self::Trend => by_share(Entry::calls),
+            Self::Cause => (a.cause.is_empty(), &a.cause).cmp(&(b.cause.is_empty(), &b.cause)),
+            Self::Node => a.node.cmp(&b.node),
+            Self::Lookups => by_share(|of| of.lookups),
+            Self::Tcp => by_share(|of| of.tcp),
+            Self::Calls => b.calls().all.cmp(&a.calls().all),
+            Self::Gathered => b.calls().failed.cmp(&a.calls().failed),
+            Self::Table => falling(a.table, b.table),
+            Self::Pods => (b.pods.failed, b.pods.all).cmp(&(a.pods.failed, a.pods.all)),
+            // The most recent failures are at the top.
+            Self::Since => b.since.cmp(&a.since),
+            Self::Figure(column) => match (&a.figures, &b.figures) {
+                (Some(a), Some(b)) => column.compare(a, b),
+                (a, b) => b.is_some().cmp(&a.is_some()),
+            },
+        }
+    }
+}

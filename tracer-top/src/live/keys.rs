@@ -1,0 +1,76 @@
+//! The keys of the lists and their pages. Those of every view are in [`crate::screen::keys`].
+
+use std::path::Path;
+
+use ratatui::crossterm::event::KeyCode;
+
+use super::export;
+use super::field::Field;
+use super::state::{Page, Top};
+use crate::overview::List;
+use crate::screen::keys::next_column;
+
+/// Handles a key; false if the view does not have it.
+pub(super) fn press(state: &mut Top, key: KeyCode) -> bool {
+    let orders = Field::orders(state.list, state.is_of_one_node());
+    let (sort, is_reversed) = state.sort();
+    let list_after = |by: usize| List::ALL[(state.list as usize + by) % List::ALL.len()];
+    match key {
+        KeyCode::Char(digit @ '1'..='4') => {
+            state.switch_to(List::ALL[digit as usize - '1' as usize]);
+        }
+        KeyCode::Tab => state.switch_to(list_after(1)),
+        KeyCode::BackTab => state.switch_to(list_after(List::ALL.len() - 1)),
+        KeyCode::Char(' ' | 'f') => state.toggle_frozen(),
+        KeyCode::Char('/') if state.page != Page::Detail => state.controls.editing = true,
+        KeyCode::Char('e') if state.page == Page::Events => leave_events(state),
+        KeyCode::Char('e') => state.turn_to(Page::Events),
+        KeyCode::Esc | KeyCode::Backspace => back(state),
+        KeyCode::Enter | KeyCode::Char('l') if state.page == Page::List => state.open(),
+        KeyCode::Enter | KeyCode::Char('l')
+            if state.page == Page::Detail && state.list != List::Pods =>
+        {
+            let opened = state.opened.take();
+            state.switch_to(List::Pods);
+            state.row_filter.clear();
+            state.within = opened;
+        }
+        KeyCode::Char('h') if state.page == Page::List => state.hide_healthy = !state.hide_healthy,
+        KeyCode::Char('s' | '>') | KeyCode::Right => {
+            state.sort_mut().0 = next_column(&orders, sort, 1);
+        }
+        KeyCode::Char('S' | '<') | KeyCode::Left => {
+            state.sort_mut().0 = next_column(&orders, sort, orders.len() - 1);
+        }
+        KeyCode::Char('w') => state.sort_mut().0 = Field::Worst,
+        KeyCode::Char('r') => state.sort_mut().1 = !is_reversed,
+        KeyCode::Char('R') => {
+            state.controls.message = Some(match export::recording(state, Path::new(".")) {
+                Ok(path) => format!("recorded in {}", path.display()),
+                Err(error) => format!("cannot save a recording: {error:#}"),
+            });
+        }
+        _ => return false,
+    }
+    true
+}
+
+fn leave_events(state: &mut Top) {
+    let is_open = state.opened.is_some();
+    state.turn_to(if is_open { Page::Detail } else { Page::List });
+}
+
+/// One step back towards the whole list.
+fn back(state: &mut Top) {
+    if state.page != Page::Detail && !state.filter().is_empty() {
+        state.filter().clear();
+    } else if state.page == Page::Events {
+        leave_events(state);
+    } else if state.page == Page::Detail {
+        state.turn_to(Page::List);
+    } else if let Some(row) = state.within.take() {
+        (state.list, state.selected) = (row.list, Some(row.key));
+    } else {
+        state.selected = None;
+    }
+}

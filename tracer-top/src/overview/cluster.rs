@@ -1,0 +1,213 @@
+//! Keeps the latest answer of each node, and judges them together.
+
+use std::{
+    collections::{BTreeMap, HashMap, HashSet},
+    net::IpAddr,
+    sync::Arc,
+    time::Instant,
+};
+
+use anyhow::Result;
+use tracer_diagnosis::{
+    Answer, Answers, evidence::Failure, locate::involved::Involved, words::counted,
+};
+use tracer_model::{
+    directory::Directory,
+    event::sentence::sentence,
+    nodes::{Nodes, Unanswered},
+    recording::BundleWriter,
+    watch::NodeCalls,
+};
+
+use super::{Logged, Overview, fullest, lists};
+
+/// The events that all pods share. A pod gets at least one, and at most a hundredth of them.
+const EVENTS: usize = 5_000;
+
+/// The figures of a node's last answer. They stay when the node falls silent.
+#[derive(Debug)]
+struct Figures {
+    calls: NodeCalls,
+    table: Option<f64>,
+    received: Instant,
+    /// The answer as the node has sent it.
+    text: Arc<str>,
+}
+
+/// See the module.
+#[derive(Debug, Default)]
+pub struct Cluster {
+    /// The question and the evidence. The methods keep its observations and its nodes.
+    pub answers: Answers,
+    /// The question as words of `tracer report`.
+    pub words: Vec<String>,
+    /// The nodes to show.
+    wanted: Vec<String>,
+    figures: HashMap<String, Figures>,
+    silent: BTreeMap<String, Unanswered>,
+}
+
+impl Cluster {
+    /// Sets the nodes to show, and forgets all others.
+    pub fn want(&mut self, mut nodes: Vec<String>) {
+        nodes.sort_unstable();
+        let is_wanted = |name: &String| nodes.binary_search(name).is_ok();
+        self.figures.retain(|name, _| is_wanted(name));
+        self.silent.retain(|name, _| is_wanted(name));
+        self.answers.observations.retain(|of| is_wanted(&of.name));
+        self.wanted = nodes;
+    }
+
+    /// Takes a node's answer. `text` goes into recordings.
+    pub fn answered(&mut self, answer: Answer, calls: NodeCalls, text: &str) {
+        if self.wanted.binary_search(&answer.name).is_err() {
+            return;
+        }
+        let figures = Figures {
+            calls,
+            table: fullest(&answer.observation.snapshot.tables),
+            received: Instant::now(),
+            text: text.into(),
+        };
+        self.silent.remove(&answer.name);
+        self.figures.insert(answer.name.clone(), figures);
+        // Answers arrive in any order, and the verdict must not depend on it.
+        let all = &mut self.answers.observations;
+        match all.binary_search_by(|of| of.name.cmp(&answer.name)) {
+            Ok(at) => all[at] = answer,
+            Err(at) => all.insert(at, answer),
+        }
+    }
+
+    /// Notes that a node gives no answer. Its old evidence is no longer judged.
+    pub fn unanswered(&mut self, silent: Unanswered) {
+        if self.wanted.binary_search(&silent.node).is_ok() {
+            (self.answers.observations).retain(|of| of.name != silent.node);
+            self.silent.insert(silent.node.clone(), silent);
+        }
+    }
+
+    /// True if a node gives no answer.
+    pub fn has_silent(&self) -> bool {
+        !self.silent.is_empty()
+    }
+
+    /// True if the node has answered or failed.
+    pub fn has_heard_of(&self, node: &str) -> bool {
+        self.figures.contains_key(node) || self.silent.contains_key(node)
+    }
+
+    fn update_nodes(&mut self) {
+        let (asked, left_out) = (self.wanted.iter().cloned()).partition(|of| self.has_heard_of(of));
+        self.answers.nodes = Nodes {
+            asked,
+            unanswered: self.silent.values().cloned().collect(),
+            left_out,
+        };
+    }
+
+    /// The objects whose states the verdict may need.
+    pub fn involved(&mut self) -> Involved {
+        self.update_nodes();
+        self.answers.involved()
+    }
+
+    /// Judges. It is an error if nothing is known about the subject.
+    pub fn overview(&mut self, more_notes: &[String]) -> Result<Overview> {
+        self.update_nodes();
+        let nothing = NodeCalls::default();
+        let nodes = self.wanted.iter().map(|name| {
+            let (figures, silent) = (self.figures.get(name), self.silent.get(name));
+            let waiting = figures
+                .is_none()
+                .then(|| "it has not answered yet".to_owned());
+            lists::Node {
+                name,
+                calls: figures.map_or(&nothing, |of| &of.calls),
+                table: figures.and_then(|of| of.table),
+                silence: silent.map(|of| of.reason.to_string()).or(waiting),
+                old: silent.and(figures).map(|of| of.received.elapsed()),
+            }
+        });
+        let verdict = self.answers.verdict()?;
+        let mut overview = lists::overview(verdict, &nodes.collect::<Vec<_>>(), HashMap::new());
+        overview.notes = self.silence().into_iter().collect();
+        overview.notes.extend_from_slice(more_notes);
+        overview.events = self.events();
+        Ok(overview)
+    }
+
+    fn silence(&self) -> Option<String> {
+        let first = self.silent.values().next()?;
+        let others = match self.silent.len() - 1 {
+            0 => String::new(),
+            more => format!(" and {}", counted(more as u64, "other node", "other nodes")),
+        };
+        Some(format!(
+            "no answer from {}{others}: {}",
+            first.node, first.reason
+        ))
+    }
+
+    /// The newest events of each pod, so that a loud pod does not displace the others.
+    fn events(&self) -> Vec<Logged> {
+        let all = self.answers.observations.iter();
+        let all = all.flat_map(|of| of.observation.events.iter().map(|event| (&of.name, event)));
+        let pods: HashSet<_> = all.clone().map(|(node, of)| (node, &of.pod)).collect();
+        let each = (EVENTS / pods.len().max(1)).clamp(1, EVENTS / 100);
+        let mut taken = HashMap::new();
+        let newest = all.rev().filter(|(node, of)| {
+            let count: &mut usize = taken.entry((*node, &of.pod)).or_default();
+            *count += 1;
+            *count <= each
+        });
+        let logged = newest.take(EVENTS).map(|(node, event)| Logged {
+            node: node.clone(),
+            failure: Failure {
+                sentence: sentence(event),
+                ..Failure::of(event)
+            },
+            line: String::new(),
+        });
+        let mut events: Vec<Logged> = logged.collect();
+        events.sort_by_cached_key(|of| of.failure.time);
+        events
+    }
+
+    /// The evidence of the last overview.
+    pub fn evidence(&self) -> Evidence {
+        let answers = self.answers.observations.iter().filter_map(|of| {
+            let text = Arc::clone(&self.figures.get(&of.name)?.text);
+            Some((of.name.clone(), of.addresses.clone(), text))
+        });
+        Evidence {
+            subject: self.answers.subject.clone(),
+            words: self.words.clone(),
+            answers: answers.collect(),
+            directory: self.answers.directory.clone(),
+            nodes: self.answers.nodes.clone(),
+        }
+    }
+}
+
+/// What an overview was made of.
+#[derive(Debug)]
+pub struct Evidence {
+    subject: String,
+    words: Vec<String>,
+    answers: Vec<(String, Vec<IpAddr>, Arc<str>)>,
+    directory: Directory,
+    nodes: Nodes,
+}
+
+impl Evidence {
+    /// As a file for `--from`.
+    pub(crate) fn recording(&self) -> Result<String> {
+        let mut bundle = BundleWriter::new(Vec::new(), &self.subject, &self.words, None)?;
+        for (node, addresses, text) in &self.answers {
+            bundle.answer(node, addresses, text)?;
+        }
+        bundle.directory(&self.directory)?;
+        Ok(String::from_utf8(bundle.finish(&self.nodes)?)?)
+    }
+}

@@ -1,0 +1,195 @@
+//! What fails, where and why: a verdict, and a row for each finding, node, workload and pod.
+
+pub mod cluster;
+pub(crate) mod lists;
+pub mod saved;
+pub mod text;
+
+use std::{
+    collections::BTreeSet,
+    hash::{DefaultHasher, Hash as _, Hasher as _},
+    time::{Duration, SystemTime},
+};
+
+use tracer_diagnosis::{
+    Verdict,
+    evidence::Failure,
+    verdict::finding::{Finding, Total, Weight},
+};
+use tracer_model::{owner::workload_by_name, snapshot::Table};
+
+use crate::table::Row;
+
+/// A kind of row.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+pub(crate) enum List {
+    #[default]
+    Findings,
+    Nodes,
+    Workloads,
+    Pods,
+}
+
+impl List {
+    /// In the order of their keys, 1 to 4.
+    pub const ALL: [Self; 4] = [Self::Findings, Self::Nodes, Self::Workloads, Self::Pods];
+
+    /// What one row is.
+    pub const fn singular(self) -> &'static str {
+        match self {
+            Self::Findings => "finding",
+            Self::Nodes => "node",
+            Self::Workloads => "workload",
+            Self::Pods => "pod",
+        }
+    }
+}
+
+/// How many calls of the window have failed.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Share {
+    pub failed: u64,
+    /// 0 if there were none, or if they are not counted.
+    pub all: u64,
+}
+
+impl Share {
+    pub fn ratio(self) -> Option<f64> {
+        (self.all > 0).then(|| self.failed as f64 / self.all as f64)
+    }
+
+    pub const fn plus(self, other: Self) -> Self {
+        Self {
+            failed: self.failed.saturating_add(other.failed),
+            all: self.all.saturating_add(other.all),
+        }
+    }
+}
+
+/// How bad a row is.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum State {
+    #[default]
+    Healthy,
+    /// Calls are slow, few have failed, the fault is over, or the node does not answer.
+    Troubled,
+    Failing,
+}
+
+impl State {
+    pub fn of(finding: &Finding) -> Self {
+        let is_slow = !finding.totals.is_empty() && finding.totals.iter().all(is_of_slow_calls);
+        match finding.weight {
+            Weight::Harmless => Self::Healthy,
+            Weight::Node | Weight::Elsewhere if !finding.is_over && !is_slow => Self::Failing,
+            _ => Self::Troubled,
+        }
+    }
+}
+
+/// A row of any list. Its texts are printable.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Entry {
+    /// Identifies it in its list, also in the next overview.
+    pub key: String,
+    /// For a finding: the workload with the most failures, or the node.
+    pub name: String,
+    /// For a finding: how many other workloads it affects.
+    pub others: usize,
+    /// Where it fails or runs: one node, or their number.
+    pub node: String,
+    pub state: State,
+    pub lookups: Share,
+    /// Failed connects, and requests. A connection without a request counts as one.
+    pub tcp: Share,
+    /// Places in the verdict, the worst first.
+    pub findings: Vec<usize>,
+    /// The id of the worst finding's cause, else what fails.
+    pub cause: String,
+    pub since: Option<SystemTime>,
+    pub is_deleted: bool,
+    /// The age of its figures, if its node no longer answers.
+    pub old: Option<Duration>,
+    /// Its pods that fail, and all that exist.
+    pub pods: Share,
+    /// For a node: its fullest neighbour table, 0 to 1.
+    pub table: Option<f64>,
+    /// For a node: why it has no current figures.
+    pub silence: Option<String>,
+    /// The failed share while the view is open, oldest first. Empty if nothing has failed.
+    pub trend: Vec<f64>,
+    /// For a pod, if the view has the snapshots of its node.
+    pub figures: Option<Box<Row>>,
+}
+
+impl Entry {
+    /// Calls of all kinds.
+    pub const fn calls(&self) -> Share {
+        self.lookups.plus(self.tcp)
+    }
+}
+
+/// An event, and the node that has reported it. The node is empty in the view of one node.
+#[derive(Clone, Debug)]
+pub(crate) struct Logged {
+    pub node: String,
+    pub failure: Failure,
+    /// As the agent has sent it, for a recording of one node.
+    pub line: String,
+}
+
+/// See the module.
+#[derive(Debug)]
+pub struct Overview {
+    pub(crate) verdict: Verdict,
+    /// In the order of [`List::ALL`], each with the worst first.
+    pub(crate) lists: [Vec<Entry>; 4],
+    /// The number of pods that have no row.
+    pub(crate) pods_omitted: u64,
+    /// Why the figures are incomplete.
+    pub(crate) notes: Vec<String>,
+    /// Of several nodes: a sample of their events, oldest first.
+    pub(crate) events: Vec<Logged>,
+}
+
+impl Overview {
+    /// A number that changes when a finding begins or ends, or a node falls silent.
+    pub fn signature(&self) -> u64 {
+        let findings = self.list(List::Findings).iter().map(|of| &of.key);
+        let silent = self.verdict.nodes.iter().flat_map(|of| &of.unanswered);
+        let mut hasher = DefaultHasher::new();
+        let names: BTreeSet<&String> = findings.chain(silent.map(|of| &of.node)).collect();
+        names.hash(&mut hasher);
+        hasher.finish()
+    }
+
+    pub(crate) fn list(&self, list: List) -> &[Entry] {
+        &self.lists[list as usize]
+    }
+
+    /// The row's worst finding.
+    pub(crate) fn worst(&self, entry: &Entry) -> Option<&Finding> {
+        self.verdict.findings.get(*entry.findings.first()?)
+    }
+
+    /// What was asked for.
+    pub(crate) fn subject(&self) -> &str {
+        self.verdict.subject.as_ref().unwrap_or(&self.verdict.node)
+    }
+}
+
+fn is_of_slow_calls(total: &Total) -> bool {
+    total.kind.ends_with("_slow")
+}
+
+/// `NS/NAME` of the workload of a pod. A pod without a controller is its own workload.
+pub(crate) fn workload(pod: &str) -> &str {
+    workload_by_name(pod).unwrap_or(pod)
+}
+
+/// The entries of the fullest table ÷ its limit.
+pub(crate) fn fullest(tables: &[Table]) -> Option<f64> {
+    let limited = tables.iter().filter(|of| of.limits[2] > 0);
+    let shares = limited.filter_map(|of| Some(of.entries? as f64 / of.limits[2] as f64));
+    shares.max_by(f64::total_cmp)
+}

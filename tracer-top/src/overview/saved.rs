@@ -1,0 +1,68 @@
+//! The overview of a recording, of one node or of several.
+
+use std::{collections::HashMap, io::Read, mem};
+
+use anyhow::{Result, bail};
+use tracer_diagnosis::{
+    Answer, Answers,
+    query::saved::{Evidence, of_bundle},
+};
+use tracer_model::{
+    observation::Observation,
+    question::{Scope, Subject},
+    recording::{Bundle, Saved},
+    watch::NodeCalls,
+};
+
+use super::{Overview, cluster::Cluster};
+
+/// Reads a file. An error is one line that calls the file "it".
+pub fn read(file: impl Read) -> Result<Overview> {
+    let mut calls: HashMap<String, NodeCalls> = HashMap::new();
+    let mut answers = match Saved::read(file)? {
+        Saved::Node(recording) => {
+            let answer = Answer::of(Observation::whole(*recording));
+            Answers {
+                subject: format!("node {}", answer.name),
+                scope: Scope::from_iter([Subject::Node(answer.name.clone())]),
+                observations: vec![answer],
+                ..Answers::default()
+            }
+        }
+        Saved::Bundle(text) => {
+            let bundle = Bundle::parse(&text)?;
+            // In a recording that `top` has saved, the calls follow the observation.
+            let observed = bundle.answers.iter();
+            let observed = observed.filter(|of| Observation::is_in(of.text));
+            calls.extend(observed.filter_map(|of| {
+                let line = of.text.lines().nth(1)?;
+                Some((of.node.to_owned(), serde_json::from_str(line).ok()?))
+            }));
+            match of_bundle(&bundle, None)? {
+                Evidence::Nodes(answers) => answers,
+                _ => bail!("it has a timeline, which only `tracer why --from` shows"),
+            }
+        }
+    };
+    let (observations, nodes) = (
+        mem::take(&mut answers.observations),
+        mem::take(&mut answers.nodes),
+    );
+    let mut cluster = Cluster::default();
+    cluster.answers = answers;
+    let answered = observations.iter().map(|of| of.name.clone());
+    let mut wanted: Vec<String> = answered.chain(nodes.asked).chain(nodes.left_out).collect();
+    wanted.sort_unstable();
+    wanted.dedup();
+    cluster.want(wanted);
+    for answer in observations {
+        let snapshot = &answer.observation.snapshot;
+        let counted = || NodeCalls::of(snapshot, &cluster.answers.scope, usize::MAX);
+        let calls = calls.remove(&answer.name).unwrap_or_else(counted);
+        cluster.answered(answer, calls, "");
+    }
+    for silent in nodes.unanswered {
+        cluster.unanswered(silent);
+    }
+    cluster.overview(&[])
+}
