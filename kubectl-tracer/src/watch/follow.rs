@@ -64,6 +64,9 @@ pub async fn run(shared: &Shared<'_>, agent: &Agent) -> Result<Infallible> {
         let reason = match failure {
             Failure::Throttled(pause) => {
                 shared.ramp.pause(pause);
+                if !shared.cluster.borrow().has_heard_of(&agent.node) {
+                    continue;
+                }
                 failure.reason()
             }
             Failure::Final(NoAnswer::OlderAgent) if !is_older => {
