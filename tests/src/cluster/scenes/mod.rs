@@ -82,7 +82,7 @@ pub const ALL: &[Entry] = scenes![
     Shared network::nodes_are_separate_containers,
     Shared install::helm_test_passes,
     Faulty names::names_that_do_not_resolve_are_explained,
-    Faulty top::six_faults_are_on_the_first_screen_of_top,
+    Faulty top::top_shows_six_faults,
     Faulty servers::servers_name_their_own_faults,
     Faulty services::services_without_a_pod_to_call_are_told_apart,
     Faulty services::wrong_ports_and_addresses_are_told_apart,

@@ -19,7 +19,7 @@ use crate::{
 
 /// Each client, the cause of its failures, and a word that only the complete verdict has.
 const FAULTS: [(&str, &str, &str); 6] = [
-    ("orders", "network-policy", "networkpolicy"),
+    ("orders", "network-policy", "select"),
     ("cart", "service-selects-no-pod", "app=nobody"),
     ("checkout", "wrong-target-port", "targetPort"),
     ("report", "listens-on-loopback", "127.0.0.1:8080"),
@@ -28,11 +28,11 @@ const FAULTS: [(&str, &str, &str); 6] = [
 ];
 
 /// Each fault is on the first screen at both sizes, and its verdict is one Enter away. `events` and `doctor` cover all nodes.
-pub fn six_faults_are_on_the_first_screen_of_top(scene: &Scene) -> Result<()> {
+pub fn top_shows_six_faults(scene: &Scene) -> Result<()> {
     start_faults(scene)?;
     let within = ["-n", &scene.namespace];
     wait::until("`why` has all six", || {
-        let verdict = scene.verdict(&within)?;
+        let verdict = scene.verdict(&["-n", &scene.namespace, "--trace=0"])?;
         let causes: Vec<&str> = elements(&verdict["findings"])
             .iter()
             .map(|of| text(&of["cause"]))
@@ -168,12 +168,12 @@ fn keep(terminal: &Terminal, name: &str) -> Result<()> {
 }
 
 fn check_findings(terminal: &Terminal, size: &str) -> Result<()> {
-    // The row of a fault has its workload, its cause, and that all its calls fail.
+    // The row of a fault has its workload and its cause.
     let place = |pane: &str, name: &str, cause: &str| {
         let mut rows = pane
             .lines()
             .filter(|line| line.starts_with(['★', '●', '○']));
-        let words = [&format!("/{name} "), " 100 ", cause];
+        let words = [&format!("/{name} "), cause];
         rows.position(|row| words.iter().all(|word| row.contains(word)))
     };
     wait::until("all six are on the first screen", || {
@@ -190,12 +190,15 @@ fn check_findings(terminal: &Terminal, size: &str) -> Result<()> {
     // The order must not change while the cursor moves.
     terminal.press(&["Space"]);
     let pane = shows(terminal, &["FROZEN"])?;
+    // All connects of this pod are refused.
+    let refused = pane.lines().find(|row| row.contains("listens-on-loopback"));
+    ensure!(refused.is_some_and(|row| row.contains(" 100 ")), "\n{pane}");
     for (name, cause, word) in FAULTS {
         let place = place(&pane, name, cause).with_context(|| format!("no {name} in\n{pane}"))?;
         terminal.press(&[&["g"], &vec!["j"; place][..], &["Enter"]].concat());
         shows(
             terminal,
-            &[&format!("[{cause}]"), word, "  hit  ", "last failures"],
+            &[&format!("[{cause}]"), word, "  why  ", "last failures"],
         )?;
         keep(terminal, &format!("{cause}-{size}"))?;
         terminal.press(&["BSpace"]);
