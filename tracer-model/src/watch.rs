@@ -1,7 +1,11 @@
 //! What `kubectl tracer top` and `tracer watch` send each other. The command runs as long as the view is open, and answers
 //! each line of its input. `docs/reference/api.md` describes the lines.
 
-use std::{cmp::Reverse, collections::BTreeMap, ops::Not};
+use std::{
+    cmp::Reverse,
+    collections::{BTreeMap, HashSet},
+    ops::Not,
+};
 
 use serde::{Deserialize, Serialize};
 
@@ -127,12 +131,13 @@ impl NodeCalls {
                 calls.requests = calls.requests.saturating_add(narrow(flow.traffic.calls()));
             }
         }
+        let deleted: HashSet<&String> = snapshot.deleted_pods.iter().collect();
         let has_all = scope.has_node(&snapshot.node) || scope.asks_all_nodes();
         let mut pods: Vec<PodCalls> = by_name
             .into_iter()
             .filter(|(pod, _)| has_all || scope.has_pod(pod))
             .map(|(pod, calls)| PodCalls {
-                deleted: snapshot.deleted_pods.binary_search(&pod).is_ok(),
+                deleted: deleted.contains(&pod),
                 pod,
                 calls,
             })
