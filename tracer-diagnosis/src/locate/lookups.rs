@@ -4,102 +4,33 @@
 mod ceiling;
 mod class;
 mod compare;
+mod counts;
 mod follow;
+mod index;
 mod origin;
-mod servers;
+mod row;
 
-use std::cell::RefCell;
-use std::cmp::Reverse;
-use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::net::IpAddr;
 use std::rc::Rc;
 
 use tracer_common::dns;
 use tracer_model::{
-    directory::Directory,
     event::{FailureKind, NoAddress},
-    facts::QuerySample,
     flow::Side,
 };
 
-use self::{class::Class, compare::Row};
-use crate::evidence::cluster::Node;
+pub use self::index::Lookups;
+use self::{
+    class::Class,
+    index::Start,
+    row::{Placed, Row},
+};
 use crate::evidence::failure::DNS_PORT;
 use crate::symptoms::lookups::{Followed, Property, Shared};
 use crate::symptoms::{Group, Symptom};
 use crate::thresholds::MOST_FOLLOWED;
 
-/// A sample, and the node of its pod.
-type Placed<'a> = (Node<'a>, &'a QuerySample);
-
-/// The node, the pod, the server that it asks, and how it fails. A server's own symptom has no server.
-type Start<'a> = (&'a str, &'a str, Option<IpAddr>, Class);
-
-/// The samples of all nodes.
-#[derive(Default)]
-pub struct Lookups<'a> {
-    directory: Option<&'a Directory>,
-    /// By node, pod and side.
-    samples: HashMap<(&'a str, &'a str, Side), Placed<'a>>,
-    /// By the side of the sample, and its own address.
-    at: HashMap<(Side, IpAddr), Vec<Placed<'a>>>,
-    /// By the side of the sample, and an address at its other end.
-    with: HashMap<(Side, IpAddr), Vec<Placed<'a>>>,
-    known: RefCell<HashMap<Start<'a>, Option<Rc<Followed<'a>>>>>,
-    /// What the clients of an address have in common, for those beyond [`MOST_FOLLOWED`].
-    shared: RefCell<HashMap<Server, Rc<Followed<'a>>>>,
-}
-
-/// An address that is asked, and how it fails.
-type Server = (Option<IpAddr>, Class);
-
-/// The sums of some counts by key, the largest first.
-fn ranked<T: Ord>(counts: impl Iterator<Item = (T, u64)>) -> Vec<(T, u64)> {
-    let mut sums = BTreeMap::new();
-    for (key, count) in counts {
-        let sum: &mut u64 = sums.entry(key).or_default();
-        *sum = sum.saturating_add(count);
-    }
-    let mut sums = Vec::from_iter(sums);
-    sums.sort_by_key(|(_, sum)| Reverse(*sum));
-    sums
-}
-
-fn sum(counts: impl Iterator<Item = u64>) -> u64 {
-    counts.fold(0, u64::saturating_add)
-}
-
 impl<'a> Lookups<'a> {
-    /// Builds the indexes.
-    pub fn of(nodes: &[Node<'a>], directory: Option<&'a Directory>) -> Self {
-        let mut all = Self {
-            directory,
-            ..Self::default()
-        };
-        for node in nodes {
-            let samples = node.evidence.facts().names.queries.iter();
-            for sample in samples.filter(|of| of.is_within_limits()) {
-                all.samples
-                    .insert((node.name, &sample.pod, sample.side), (*node, sample));
-                for address in &sample.addresses {
-                    all.at
-                        .entry((sample.side, *address))
-                        .or_default()
-                        .push((*node, sample));
-                }
-                let peers: BTreeSet<IpAddr> =
-                    sample.groups.iter().filter_map(|of| of.peer).collect();
-                for peer in peers {
-                    all.with
-                        .entry((sample.side, peer))
-                        .or_default()
-                        .push((*node, sample));
-                }
-            }
-        }
-        all
-    }
-
     /// Sets [`Symptom::followed`], and adds its groups to the contrast.
     pub fn locate(&self, node: &'a str, symptom: &mut Symptom<'a>) {
         let Some(start @ (_, pod, called, class)) =

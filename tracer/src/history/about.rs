@@ -12,7 +12,7 @@ use tracer_model::{
     rule::Rule,
 };
 
-use super::active::Shown;
+use super::active::shown::Shown;
 use crate::export::findings::{About, AffectedPod};
 
 /// A fault of more workloads on one node is not that of any of them.

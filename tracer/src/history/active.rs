@@ -2,7 +2,7 @@
 
 mod counts;
 mod records;
-mod shown;
+pub mod shown;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -20,7 +20,6 @@ use tracer_model::{
     rule::Rule,
 };
 
-pub use self::shown::Shown;
 use super::{
     batches::Batch,
     clock::{Clock, Moment},

@@ -3,7 +3,7 @@
 use tracer_diagnosis::{causes::explanation::UNKNOWN, locate::hop::Hop};
 use tracer_model::{history::Ties, owner::OwnerRef};
 
-use super::{about, active::Shown, tracker::Tracker};
+use super::{about, active::shown::Shown, tracker::Tracker};
 use crate::export::findings::OpenFinding;
 
 /// Those of each recorded finding.

@@ -10,7 +10,7 @@ use tracer_diagnosis::notice::PodNotice;
 use tracer_model::{facts::Onset, rule::Rule};
 
 use super::{
-    active::{ActiveFinding, JUST_NOW, OTHER, Shown},
+    active::{ActiveFinding, JUST_NOW, OTHER, shown::Shown},
     batches::first_since,
     clock::{Clock, Moment},
     ledger::Ledger,

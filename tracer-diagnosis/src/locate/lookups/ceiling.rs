@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use tracer_model::facts::QueryLoad;
 
-use super::{compare::Row, sum};
+use super::{counts::sum, row::Row};
 use crate::locate::tally::Tally;
 use crate::symptoms::lookups::{Property, Shared};
 use crate::thresholds::{CEILING_FITS_BETTER, FEW, NEARLY_ALL, PATTERN, ratio};

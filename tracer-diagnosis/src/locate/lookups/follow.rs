@@ -9,7 +9,12 @@ use tracer_model::{
     flow::Side,
 };
 
-use super::{Class, Lookups, Placed, compare::Row, ranked, sum};
+use super::{
+    class::Class,
+    counts::{ranked, sum},
+    index::Lookups,
+    row::{Placed, Row},
+};
 use crate::evidence::failure::DNS_PORT;
 use crate::symptoms::lookups::Followed;
 use crate::thresholds::{MOST_FORWARDERS, NEARLY_ALL, is_most, ratio};

@@ -9,8 +9,13 @@ use tracer_model::{
     flow::Side,
 };
 
-use super::compare::{self, Row};
-use super::{Class, Lookups, ranked, sum};
+use super::{
+    class::Class,
+    compare,
+    counts::{ranked, sum},
+    index::Lookups,
+    row::Row,
+};
 use crate::symptoms::lookups::{Followed, Forwards, Origin, Property, Shared};
 use crate::thresholds::{MOST_CANDIDATES, is_most};
 

@@ -1,15 +1,69 @@
-//! Finds the pods behind the addresses in the samples.
+//! Indexes the samples of all nodes, and finds the pods behind their addresses.
 
-use std::collections::BTreeSet;
+use std::cell::RefCell;
+use std::collections::{BTreeSet, HashMap};
 use std::net::IpAddr;
+use std::rc::Rc;
 
-use tracer_model::flow::Side;
+use tracer_model::{directory::Directory, flow::Side};
 
-use super::{Lookups, Placed};
+use super::{class::Class, row::Placed};
 use crate::evidence::cluster::Node;
+use crate::symptoms::lookups::Followed;
 use crate::thresholds::MOST_CANDIDATES;
 
+/// The node, the pod, the server that it asks, and how it fails. A server's own symptom has no server.
+pub(super) type Start<'a> = (&'a str, &'a str, Option<IpAddr>, Class);
+
+/// The samples of all nodes.
+#[derive(Default)]
+pub struct Lookups<'a> {
+    pub(super) directory: Option<&'a Directory>,
+    /// By node, pod and side.
+    pub(super) samples: HashMap<(&'a str, &'a str, Side), Placed<'a>>,
+    /// By the side of the sample, and its own address.
+    pub(super) at: HashMap<(Side, IpAddr), Vec<Placed<'a>>>,
+    /// By the side of the sample, and an address at its other end.
+    pub(super) with: HashMap<(Side, IpAddr), Vec<Placed<'a>>>,
+    pub(super) known: RefCell<HashMap<Start<'a>, Option<Rc<Followed<'a>>>>>,
+    /// What the clients of an address have in common, for those beyond `MOST_FOLLOWED`.
+    pub(super) shared: RefCell<HashMap<Server, Rc<Followed<'a>>>>,
+}
+
+/// An address that is asked, and how it fails.
+pub(super) type Server = (Option<IpAddr>, Class);
+
 impl<'a> Lookups<'a> {
+    /// Builds the indexes.
+    pub fn of(nodes: &[Node<'a>], directory: Option<&'a Directory>) -> Self {
+        let mut all = Self {
+            directory,
+            ..Self::default()
+        };
+        for node in nodes {
+            let samples = node.evidence.facts().names.queries.iter();
+            for sample in samples.filter(|of| of.is_within_limits()) {
+                all.samples
+                    .insert((node.name, &sample.pod, sample.side), (*node, sample));
+                for address in &sample.addresses {
+                    all.at
+                        .entry((sample.side, *address))
+                        .or_default()
+                        .push((*node, sample));
+                }
+                let peers: BTreeSet<IpAddr> =
+                    sample.groups.iter().filter_map(|of| of.peer).collect();
+                for peer in peers {
+                    all.with
+                        .entry((sample.side, peer))
+                        .or_default()
+                        .push((*node, sample));
+                }
+            }
+        }
+        all
+    }
+
     /// The servers that get the queries which a client sends to this address.
     pub(super) fn servers(&self, (node, client): Placed<'a>, called: IpAddr) -> Vec<Placed<'a>> {
         let at = |address: IpAddr| {
