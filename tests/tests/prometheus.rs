@@ -169,9 +169,18 @@ fn sample(series: &Value) -> (Key, f64) {
 /// The same series with the same values, as far as they stood still meanwhile.
 fn same(before: &Metrics, has: &BTreeMap<Key, f64>, after: &Metrics) -> Result<(), String> {
     let still = |(name, _): &Key| !MOVING.iter().any(|moving| name.starts_with(moving));
+    // Prometheus does not store a label without a value.
+    let [before, after] = [before, after].map(|metrics| -> BTreeMap<Key, f64> {
+        let stored = |((name, labels), value): (&Key, &f64)| {
+            let mut labels = labels.clone();
+            labels.retain(|_, text| !text.is_empty());
+            ((name.clone(), labels), *value)
+        };
+        metrics.samples.iter().map(stored).collect()
+    });
     let (mut compared, mut moved) = (0, 0);
-    for (key, value) in before.samples.iter().filter(|(key, _)| still(key)) {
-        if after.samples.get(key) != Some(value) {
+    for (key, value) in before.iter().filter(|(key, _)| still(key)) {
+        if after.get(key) != Some(value) {
             moved += 1;
             continue;
         }
@@ -181,7 +190,7 @@ fn same(before: &Metrics, has: &BTreeMap<Key, f64>, after: &Metrics) -> Result<(
         })?;
     }
     for key in has.keys().filter(|key| still(key)) {
-        ensure(before.samples.contains_key(key), || {
+        ensure(before.contains_key(key), || {
             format!("Prometheus has {key:?}, which is not there")
         })?;
     }
