@@ -90,6 +90,38 @@ tests:
         eval_time: 15m
         exp_samples:
           - {labels: '{pod="toy"}', value: 1}
+  - name: a blocked client and an ended fault hide no outage of the same server
+    interval: 30s
+    input_series:
+      - {series: 'tracer_finding_subject{node="n2",subject="shop/db",side="server",cause="network-policy",rank="2",rule="packets-dropped",severity="warning"}', values: '1x9'}
+      - {series: 'tracer_finding_subject{node="n1",subject="shop/db",side="server",cause="port-closed",rank="1",rule="dead-endpoint",severity="warning"}', values: '1x9'}
+      - {series: 'tracer_finding_subject{node="n3",subject="shop/db",side="server",cause="unknown",rank="0",rule="connections-unanswered",severity="warning"}', values: '1x9'}
+      - {series: 'tracer_finding_subject{node="n2",subject="shop/api",side="server",cause="process-stopped",rank="2",rule="requests-unread",severity="warning"}', values: '0x9'}
+      - {series: 'tracer_finding_subject{node="n1",subject="shop/api",side="server",cause="unknown",rank="0",rule="dead-endpoint",severity="warning"}', values: '1x9'}
+      - {series: 'tracer_finding_subject{node="n2",subject="shop/web",side="server",cause="firewall-rule",rank="2",rule="packets-dropped",severity="warning"}', values: '1x9'}
+      - {series: 'tracer_finding_subject{node="n1",subject="shop/web",side="server",cause="unknown",rank="0",rule="connections-unanswered",severity="warning"}', values: '1x9'}
+    promql_expr_test:
+      - expr: group by (subject, cause) (ALERTS{alertname="TracerCallsFailing",alertstate="firing"})
+        eval_time: 3m
+        exp_samples:
+          - {labels: '{subject="shop/db",cause="network-policy"}', value: 1}
+          - {labels: '{subject="shop/db",cause="port-closed"}', value: 1}
+          - {labels: '{subject="shop/api",cause="unknown"}', value: 1}
+          - {labels: '{subject="shop/web",cause="firewall-rule"}', value: 1}
+          - {labels: '{subject="shop/web",cause="unknown"}', value: 1}
+  - name: findings that differ only in their subject each get an alert
+    interval: 30s
+    input_series:
+      - {series: 'tracer_finding_cause{node="n1",subject="a/web",rule="name-unresolved",severity="warning",cause="name-not-found",headline="2 pods get no address for a name"}', values: '1x9'}
+      - {series: 'tracer_finding_cause{node="n1",subject="b/web",rule="name-unresolved",severity="warning",cause="name-not-found",headline="2 pods get no address for a name"}', values: '1x9'}
+      - {series: 'tracer_finding_subject{node="n1",subject="a/web",side="client",cause="name-not-found",rank="2",rule="name-unresolved",severity="warning"}', values: '1x9'}
+      - {series: 'tracer_finding_subject{node="n1",subject="b/web",side="client",cause="name-not-found",rank="2",rule="name-unresolved",severity="warning"}', values: '1x9'}
+    promql_expr_test:
+      - expr: group by (subject) (ALERTS{alertname="TracerCallsFailing",alertstate="firing"})
+        eval_time: 3m
+        exp_samples:
+          - {labels: '{subject="a/web"}', value: 1}
+          - {labels: '{subject="b/web"}', value: 1}
   - name: a restarted agent, a moved pod and pauses do not restart the wait, and a short failure fires nothing
     interval: 30s
     input_series:

@@ -281,7 +281,9 @@ groups:
               or on (cluster, node) 0.3 * (
                 pod:tracer_finding_headline:max{severity="critical"}
                 or label_replace(label_replace(
-                  label_join(pod:tracer_finding_headline:max{severity="warning"}, "subject", "/", "namespace", "pod", "blamed_namespace", "blamed_pod"),
+                  label_join(
+                    max without (subject) (pod:tracer_finding_headline:max{severity="warning"}),
+                    "subject", "/", "namespace", "pod", "blamed_namespace", "blamed_pod"),
                   "subject", "$1$2", "subject", ".*/([^(/][^/]*/[^/]+)|([^(/][^/]*/[^/]+)//|.*"),
                   "subject", "$1", "subject", "(.+?)(?:(?:-[b-df-hj-np-tv-xz24-9]{6,10}|-[0-9]{8})?-[b-df-hj-np-tv-xz24-9]{5}|-[0-9]{1,4})")
               )
@@ -324,7 +326,8 @@ groups:
           ) > 0.5
           and on (cluster) (count by (cluster) (node:tracer_dns_failing:ratio) >= 2)
       # The findings without those that another finding explains better. These are left out:
-      # 1. and 2. what a client's node reports about a server, if another node knows more about that server;
+      # 1. and 2. what a client's node reports about a server, if another node knows more about that server. A filter may
+      #    block only some clients, so it explains no closed port and no hang. An ended fault explains no running one;
       # 3. the closed port behind a Service that is known to send the calls there;
       # 4. and 5. failures without a known cause, if their client's or server's node has a fault as a whole.
       - record: finding:tracer_leading:max
@@ -336,6 +339,10 @@ groups:
           )
           unless (
             node:tracer_finding_subject:max{side="server", rank=~"0|1"}
+            and on (cluster, subject) node:tracer_finding_subject:max{side="server", rank="2", cause!~"network-policy|firewall-rule"} > 0
+            or node:tracer_finding_subject:max{side="server", rank=~"0|1", cause!="port-closed", rule!="connections-unanswered"}
+            and on (cluster, subject) node:tracer_finding_subject:max{side="server", rank="2"} > 0
+            or node:tracer_finding_subject:max{side="server", rank=~"0|1"} == 0
             and on (cluster, subject) node:tracer_finding_subject:max{side="server", rank="2"}
           )
           unless (
