@@ -191,6 +191,26 @@ impl Question {
         })
     }
 
+    /// For a command that keeps running: the word by which a workload's deleted and later pods are recognised.
+    pub fn workload_word(&self) -> Option<String> {
+        match &self.subject {
+            Subject::Workload {
+                kind,
+                namespace,
+                name,
+            } => Some(format!("workload={}/{namespace}/{name}", kind.name)),
+            _ => None,
+        }
+    }
+
+    /// Its scope with that word.
+    pub fn lasting_scope(&self) -> Scope {
+        let words = self.words().into_iter().chain(self.workload_word());
+        words
+            .filter_map(|word| word.parse::<tracer_model::question::Subject>().ok())
+            .collect()
+    }
+
     fn words_about(&self, is_wanted: impl Fn(&Placed) -> bool) -> Vec<String> {
         let first = match &self.subject {
             Subject::Cluster => Some("all".to_owned()),

@@ -9,7 +9,7 @@ use tokio::sync::mpsc::{self, Sender};
 use tracer_model::{
     event::{Event, Line, sentence},
     nodes::NoAnswer,
-    question::{Scope, Subject as Word},
+    question::Scope,
     text::{plain_json, printable},
 };
 
@@ -97,26 +97,9 @@ pub async fn run(
     Ok(())
 }
 
-/// The later pods of a workload are recognised by their names.
+/// `None` for all events.
 fn scope(question: &Question) -> Option<Scope> {
-    let mut words = question.words();
-    match &question.subject {
-        Subject::Cluster => return None,
-        Subject::Workload {
-            kind,
-            namespace,
-            name,
-        } => {
-            words.push(format!("workload={}/{namespace}/{name}", kind.name));
-        }
-        _ => {}
-    }
-    Some(
-        words
-            .iter()
-            .filter_map(|word| word.parse::<Word>().ok())
-            .collect(),
-    )
+    (question.subject != Subject::Cluster).then(|| question.lasting_scope())
 }
 
 impl Stream<'_> {

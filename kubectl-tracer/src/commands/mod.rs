@@ -117,7 +117,17 @@ async fn ask_agents(
         return direct::through_any_agent(api, args, &flags).await;
     }
     let mut agents = Agents::new(api, args);
+    let is_live = command == "top" && top::is_live(args);
     let subject = match subject {
+        // Scripts for a cluster with one node get the output of its agent.
+        Some(namespace @ Subject::Namespace(_))
+            if command == "doctor" || command == "top" && !is_live =>
+        {
+            match default_subject(args, &mut agents).await? {
+                Subject::Cluster => namespace,
+                node => node,
+            }
+        }
         Some(subject) => subject,
         None => default_subject(args, &mut agents).await?,
     };
@@ -136,8 +146,8 @@ async fn ask_agents(
         Ok(question) => question,
         Err(error) => return without_exec::about_missing_pods(api, args, &subject, error).await,
     };
-    let is_live = command == "top" && top::is_live(args);
-    if !needs_verdict && !is_live {
+    // Only the view of one node has the columns of `--sort`.
+    if !needs_verdict && (!is_live || args.value("--sort").is_some()) {
         question = question.about_only_pod(api).await?;
     }
     if question.subject.is_on_one_node() && !question.pods.is_empty() {

@@ -155,3 +155,10 @@ fn view_of_one_node_saves_its_files_on_this_machine() {
     let exported = fs::read_to_string(cluster.path(name)).unwrap();
     assert!(exported.contains("\"node\": \"node1\""), "{exported}");
 }
+
+#[test]
+fn with_one_node_a_namespace_keeps_the_output_of_its_agent() {
+    let cluster = with_nodes(1);
+    assert_eq!(cluster.passed("top -n shop --once"), "top --once");
+    assert_eq!(cluster.passed("doctor -n shop"), "doctor");
+}

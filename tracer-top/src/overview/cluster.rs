@@ -13,7 +13,7 @@ use tracer_diagnosis::{
 };
 use tracer_model::{
     directory::Directory,
-    event::sentence::sentence,
+    event::{Event, sentence::sentence},
     nodes::{Nodes, Unanswered},
     recording::BundleWriter,
     watch::NodeCalls,
@@ -115,7 +115,31 @@ impl Cluster {
     /// Judges. It is an error if nothing is known about the subject.
     pub fn overview(&mut self, more_notes: &[String]) -> Result<Overview> {
         self.update_nodes();
-        let nothing = NodeCalls::default();
+        let (nothing, verdict) = (NodeCalls::default(), self.answers.verdict()?);
+        let scope = &self.answers.scope;
+        let affected: HashSet<&String> = verdict.findings.iter().flat_map(|of| &of.pods).collect();
+        let is_shown = |pod: &String| scope.has_pod(pod) || affected.contains(pod);
+        // Any pod may call a Service, so each node reports all of them.
+        let of_service = self.figures.iter().filter(|_| scope.service().is_some());
+        let of_service: HashMap<&String, NodeCalls> = of_service
+            .map(|(node, figures)| {
+                let pods = figures.calls.pods.iter().filter(|of| is_shown(&of.pod));
+                let pods = pods.cloned().collect();
+                (
+                    node,
+                    NodeCalls {
+                        pods,
+                        ..NodeCalls::default()
+                    },
+                )
+            })
+            .collect();
+        let events = self.events(|node, event| {
+            let peer = event.peer.as_ref();
+            scope.has_node(node)
+                || is_shown(&event.pod.to_string())
+                || peer.is_some_and(|of| scope.is_called(of) || scope.is_server(of))
+        });
         let nodes = self.wanted.iter().map(|name| {
             let (figures, silent) = (self.figures.get(name), self.silent.get(name));
             let waiting = figures
@@ -123,17 +147,19 @@ impl Cluster {
                 .then(|| "it has not answered yet".to_owned());
             lists::Node {
                 name,
-                calls: figures.map_or(&nothing, |of| &of.calls),
+                calls: of_service
+                    .get(name)
+                    .or(figures.map(|of| &of.calls))
+                    .unwrap_or(&nothing),
                 table: figures.and_then(|of| of.table),
                 silence: silent.map(|of| of.reason.to_string()).or(waiting),
                 old: silent.and(figures).map(|of| of.received.elapsed()),
             }
         });
-        let verdict = self.answers.verdict()?;
         let mut overview = lists::overview(verdict, &nodes.collect::<Vec<_>>(), HashMap::new());
         overview.notes = self.silence().into_iter().collect();
         overview.notes.extend_from_slice(more_notes);
-        overview.events = self.events();
+        overview.events = events;
         Ok(overview)
     }
 
@@ -150,9 +176,10 @@ impl Cluster {
     }
 
     /// The newest events of each pod, so that a loud pod does not displace the others.
-    fn events(&self) -> Vec<Logged> {
+    fn events(&self, is_shown: impl Fn(&str, &Event) -> bool + Copy) -> Vec<Logged> {
         let all = self.answers.observations.iter();
         let all = all.flat_map(|of| of.observation.events.iter().map(|event| (&of.name, event)));
+        let all = all.filter(move |(node, event)| is_shown(node, event));
         let pods: HashSet<_> = all.clone().map(|(node, of)| (node, &of.pod)).collect();
         let each = (EVENTS / pods.len().max(1)).clamp(1, EVENTS / 100);
         let mut taken = HashMap::new();

@@ -325,7 +325,7 @@ pub struct TopArgs {
     #[arg(long, value_name = "ADDR", env = "TRACER_AGENT")]
     pub agent: Option<AgentAddr>,
     /// Show a file of `tracer record` or `kubectl tracer record` instead of asking an agent
-    #[arg(long, value_name = "FILE", env = "TRACER_FROM")]
+    #[arg(long, value_name = "FILE")]
     pub from: Option<PathBuf>,
     /// Print one table after one interval, then exit
     #[arg(

@@ -356,7 +356,7 @@ impl TopConfig {
         };
         Ok(Self {
             agent: args.agent.clone().or(file.agent.clone()),
-            from: Self::recording(args, file)?,
+            from: Self::recording(args)?,
             once: args.once.or(file.once).unwrap_or_default(),
             interval: interval.map_or(Duration::from_secs(1), |i| i.0),
             color: args
@@ -370,8 +370,8 @@ impl TopConfig {
         })
     }
 
-    /// As for `tracer why`, a flag wins over a setting of the environment or the file.
-    fn recording(args: &TopArgs, file: &File) -> Result<Option<PathBuf>, UsageError> {
+    /// Only the flag counts, because `TRACER_FROM` and the key `from` are settings of `tracer why`.
+    fn recording(args: &TopArgs) -> Result<Option<PathBuf>, UsageError> {
         match ["agent", "prometheus"]
             .into_iter()
             .find(|flag| args.is_flag(flag))
@@ -379,8 +379,7 @@ impl TopConfig {
             Some(flag) if args.is_flag("from") => Err(UsageError(format!(
                 "from: --{flag} is given too, but a recording is shown without asking anything else; leave one of them out"
             ))),
-            Some(_) => Ok(None),
-            None => Ok(args.from.clone().or(file.from.clone())),
+            _ => Ok(args.from.clone()),
         }
     }
 }

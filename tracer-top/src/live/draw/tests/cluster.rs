@@ -238,3 +238,25 @@ fn recording_of_the_view_of_one_node_gives_its_verdict() {
         state.overview().unwrap().verdict.findings[0].why
     );
 }
+
+#[test]
+fn a_finding_with_effects_has_the_failed_share_of_all_its_pods() {
+    let overview = overview::saved::read(file("stopped-database-later")).unwrap();
+    let [findings, _, _, pods] = &overview.lists;
+    let affected = pods.iter().filter(|of| of.findings.contains(&0));
+    let failed: u64 = affected.map(|of| of.calls().failed).sum();
+    assert_eq!(findings[0].calls().failed, failed);
+}
+
+#[test]
+fn the_view_of_a_service_has_no_pod_and_no_event_of_other_namespaces() {
+    let overview = overview::saved::read(file("hangs-for-outsider")).unwrap();
+    let pods = overview.lists[3].iter().map(|of| &of.name);
+    let all = pods.chain(overview.events.iter().map(|of| &of.failure.pod));
+    let namespaces = all.filter_map(|pod| Some(pod.split_once('/')?.0));
+    let namespaces: Vec<&str> = namespaces.filter(|of| !of.starts_with('(')).collect();
+    assert!(
+        !namespaces.is_empty() && namespaces.iter().all(|of| *of == "s821"),
+        "{namespaces:?}"
+    );
+}
