@@ -1000,7 +1000,9 @@ spec:
               or on (cluster, node) 0.3 * (
                 pod:tracer_finding_headline:max{severity="critical"}
                 or label_replace(label_replace(
-                  label_join(pod:tracer_finding_headline:max{severity="warning"}, "subject", "/", "namespace", "pod", "blamed_namespace", "blamed_pod"),
+                  label_join(
+                    max without (subject) (pod:tracer_finding_headline:max{severity="warning"}),
+                    "subject", "/", "namespace", "pod", "blamed_namespace", "blamed_pod"),
                   "subject", "$1$2", "subject", ".*/([^(/][^/]*/[^/]+)|([^(/][^/]*/[^/]+)//|.*"),
                   "subject", "$1", "subject", "(.+?)(?:(?:-[b-df-hj-np-tv-xz24-9]{6,10}|-[0-9]{8})?-[b-df-hj-np-tv-xz24-9]{5}|-[0-9]{1,4})")
               )
@@ -1046,6 +1048,10 @@ spec:
           )
           unless (
             node:tracer_finding_subject:max{side="server", rank=~"0|1"}
+            and on (cluster, subject) node:tracer_finding_subject:max{side="server", rank="2", cause!~"network-policy|firewall-rule"} > 0
+            or node:tracer_finding_subject:max{side="server", rank=~"0|1", cause!="port-closed", rule!="connections-unanswered"}
+            and on (cluster, subject) node:tracer_finding_subject:max{side="server", rank="2"} > 0
+            or node:tracer_finding_subject:max{side="server", rank=~"0|1"} == 0
             and on (cluster, subject) node:tracer_finding_subject:max{side="server", rank="2"}
           )
           unless (
