@@ -58,6 +58,7 @@ pub fn paste(cluster: &Cluster, command: &str) -> Result<Pasted> {
         let name = output.split_once(start)?.1.split_whitespace().next()?;
         Some(name.trim_end_matches('.'))
     };
+    let mut log = String::new();
     let code = match (&words[..], ran.status.code().unwrap_or(-1)) {
         (["kubectl", "debug", "-n", namespace, pod, ..], 0) => {
             let container = word_after("container name to ").context(output.clone())?;
@@ -68,12 +69,19 @@ pub fn paste(cluster: &Cluster, command: &str) -> Result<Pasted> {
             let pod = word_after("Creating debugging pod ").context(output.clone())?;
             let path = format!("/api/v1/namespaces/{namespace}/pods/{pod}");
             let code = exit_code(cluster, &path, "containerStatuses", "debugger")?;
+            // A short command may end while kubectl attaches, and before its log can be read.
+            if output.contains("couldn't attach") {
+                log = paste(cluster, &format!("kubectl logs -n {namespace} {pod}"))?.output;
+            }
             cluster.api.delete(&path)?;
             code
         }
         (_, code) => code.into(),
     };
-    Ok(Pasted { code, output })
+    Ok(Pasted {
+        code,
+        output: output + &log,
+    })
 }
 
 fn exit_code(cluster: &Cluster, pod: &str, list: &str, container: &str) -> Result<i64> {

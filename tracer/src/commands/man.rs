@@ -58,7 +58,9 @@ mod tests {
                 };
                 let variable = format!("TRACER_{}", flag.to_uppercase().replace('-', "_"));
                 let env = arg.get_env().map(|e| e.to_string_lossy().into_owned());
-                assert_eq!(env, Some(variable), "--{flag}");
+                // A released `TRACER_FROM` for `why` must not turn `top` into the view of a file.
+                let has_one = (command.get_name(), flag) != ("top", "from");
+                assert_eq!(env, has_one.then_some(variable), "--{flag}");
             }
         }
     }
