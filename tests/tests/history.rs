@@ -1,5 +1,6 @@
 //! The history of findings: what fails is in it with its time, and goes on as one story when the agent is killed.
 
+mod observations;
 mod totals;
 
 use std::fs;

@@ -41,6 +41,16 @@ pub struct FindingHistory {
     pub witnesses: Vec<Entry>,
 }
 
+/// The evidence of a node during a fault. A timeline judges those of the same time together.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct PastObservation {
+    /// When it was due, RFC 3339, UTC, or `now`. All nodes use the same times.
+    pub time: String,
+    /// One line, as `tracer report` prints it.
+    pub observation: String,
+}
+
 /// One line of the history.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]

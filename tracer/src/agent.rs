@@ -23,7 +23,7 @@ use crate::{
     bpf::state::{Contents, StateDir},
     config::{Api, Config, LogFormat, UsageError},
     engine::Engine,
-    history::{Store, Watcher},
+    history::{Observations, Store, Watcher},
     host::capabilities,
     output::Signals,
 };
@@ -72,9 +72,12 @@ pub async fn run(config: Config, log_format: LogFormat) -> Result<()> {
     let api = http::bind_api(&config.api).await?;
     let findings = state.as_ref().map(StateDir::findings);
     let store = Store::new(findings, config.history_file.clone());
+    let observations = Arc::new(Observations::open(
+        state.as_ref().map(StateDir::observations),
+    ));
     let engine = Engine::start(&config, state)?;
 
-    let watcher = Watcher::start(Arc::clone(&engine), store)?;
+    let watcher = Watcher::start(Arc::clone(&engine), store, Arc::clone(&observations))?;
 
     if config.log_events {
         event_log::start(engine.follow(None), log_format, engine.stopping())?;
@@ -91,7 +94,12 @@ pub async fn run(config: Config, log_format: LogFormat) -> Result<()> {
         });
     }
     if let Some(api) = api {
-        services.spawn(http::serve_api(api, Arc::clone(&engine), watcher.history()));
+        services.spawn(http::serve_api(
+            api,
+            Arc::clone(&engine),
+            watcher.history(),
+            observations,
+        ));
     }
     say_ready(&config, listen, &engine, log_format);
 

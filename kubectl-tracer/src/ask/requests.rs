@@ -28,6 +28,8 @@ const MIB: usize = 1 << 20;
 /// The largest recording that `tracer why --from` reads.
 const MAX_RECORDING: usize = 64 * MIB;
 const MAX_TIMELINE: usize = 4 * MIB;
+/// Most bytes of the observations in all timelines together.
+const PAST_OBSERVATIONS: usize = 16 * MIB;
 /// Most `ask` lines of one node that count.
 const MOST_HINTS: usize = 16;
 
@@ -207,17 +209,24 @@ fn hint(line: &str) -> Option<Lead> {
 /// Asks for the output of a command.
 pub struct Text {
     arguments: Vec<String>,
+    /// One more, which older agents do not know.
+    newer_flag: Option<String>,
     limit: usize,
     concurrency: usize,
 }
 
 impl Text {
-    pub fn timeline(since: &str) -> Self {
+    /// For one of so many nodes.
+    pub fn timeline(since: &str, nodes: usize) -> Self {
         let arguments = ["why", "--since", since, "--output", "json"]
             .map(str::to_owned)
             .into();
         Self {
             arguments,
+            newer_flag: Some(format!(
+                "--observations={}",
+                PAST_OBSERVATIONS / nodes.max(1)
+            )),
             limit: MAX_TIMELINE,
             concurrency: pace::MOST,
         }
@@ -227,6 +236,7 @@ impl Text {
         let arguments = ["doctor", "--output=json"].map(str::to_owned);
         Self {
             arguments: [&arguments, flags].concat(),
+            newer_flag: None,
             limit: MIB,
             concurrency: pace::MOST,
         }
@@ -238,6 +248,7 @@ impl Text {
             .chain(redacts_names.then_some("--redact-names=true"));
         Self {
             arguments: arguments.map(str::to_owned).collect(),
+            newer_flag: None,
             limit: MAX_RECORDING,
             concurrency: pace::FIRST,
         }
@@ -248,7 +259,16 @@ impl Request for Text {
     type Answer = String;
 
     async fn ask(&self, call: &Call<'_>) -> Result<(String, usize), Failure> {
-        let output = call.run(&self.arguments, self.limit).await?;
+        let all: Vec<String> = self
+            .arguments
+            .iter()
+            .chain(&self.newer_flag)
+            .cloned()
+            .collect();
+        let mut output = call.run(&all, self.limit).await?;
+        if output.code == 2 && self.newer_flag.is_some() {
+            output = call.run(&self.arguments, self.limit).await?;
+        }
         // `doctor` ends with 1 if its report is bad.
         let is_report =
             self.arguments[0] == "doctor" && output.code == 1 && !output.stdout.is_empty();

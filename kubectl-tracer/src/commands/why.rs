@@ -159,7 +159,7 @@ async fn timelines(inquiry: &mut Inquiry<'_>, since: &str) -> Result<String> {
         .ask(
             &inquiry.agents,
             &nodes,
-            &Text::timeline(since),
+            &Text::timeline(since, nodes.len()),
             inquiry.limit(),
             &mut bundle,
         )

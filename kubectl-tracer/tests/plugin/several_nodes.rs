@@ -307,7 +307,10 @@ fn timelines_of_several_nodes_are_joined() {
         .all(|of| text.contains(of)),
         "{text}"
     );
-    assert_eq!(cluster.execs()[0], "n1: why --since 2h --output json");
+    assert_eq!(
+        cluster.execs()[0],
+        "n1: why --since 2h --output json --observations=5592405"
+    );
     assert!(
         cluster
             .text("why -A --since 2h -o markdown")
@@ -316,6 +319,29 @@ fn timelines_of_several_nodes_are_joined() {
     assert_eq!(
         cluster.verdict("-A --since 2h")["findings"][1]["node"],
         "n2"
+    );
+}
+
+#[test]
+fn an_agent_that_keeps_no_observations_is_asked_again_without_them() {
+    let cluster = with_nodes(2);
+    cluster.answer_with(|exec| {
+        if exec
+            .arguments
+            .iter()
+            .any(|of| of.starts_with("--observations"))
+        {
+            return Reply::new(String::new(), End::Code(2));
+        }
+        let entry =
+            json!({"time": "2026-01-01T11:30:00Z", "subject": exec.pod, "sentence": "it fails"});
+        let history = json!({"time": NOW, "since": "2026-01-01T00:00:00Z", "entries": [entry]});
+        Reply::new(format!("{history:#}\n"), End::Code(0))
+    });
+    let text = cluster.text("why -A --since 2h");
+    assert!(
+        text.contains("n1: it fails") && text.contains("n2: it fails"),
+        "{text}"
     );
 }
 

@@ -13,6 +13,7 @@ use serde_json::{Map, Value};
 use tracer_model::owner::OwnerRef;
 use tracer_model::{
     directory::{ContainerState, Directory},
+    history::Ties,
     rule::Rule,
 };
 
@@ -260,6 +261,23 @@ impl<'a> Explanation<'a> {
         let objects = self.objects.iter().copied().map(Some);
         let objects = objects.chain(self.objects.is_empty().then_some(None));
         objects.map(|object| (self.family, self.scope, object))
+    }
+
+    /// The same as text, for [`Ties::faults`].
+    pub fn key_texts(&self) -> impl Iterator<Item = String> {
+        self.keys().map(|(family, scope, object)| {
+            let object = object.map(|of| of.to_string()).unwrap_or_default();
+            format!("{family} {scope} {object}")
+        })
+    }
+
+    /// How much it explains, as [`Ties::rank`].
+    pub fn rank(&self) -> u8 {
+        match self.certainty {
+            Certainty::Unknown => 0,
+            Certainty::Observed if !self.is_partial => Ties::EXPLAINED,
+            _ => 1,
+        }
     }
 
     /// Makes it one fault for each of these objects.

@@ -1,5 +1,6 @@
 //! The agent's history of findings, one finding after the other.
 
+use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime};
 
 use anyhow::{Context as _, Result};
@@ -40,6 +41,8 @@ pub struct PastFinding {
     pub entries: Vec<(SystemTime, Entry)>,
     /// How it stands now, if it has no entry for its end yet.
     pub so_far: Option<(SystemTime, Entry)>,
+    /// For each verdict on past observations that has it: the number of its chain.
+    pub chains: BTreeMap<usize, usize>,
 }
 
 impl PastFinding {
@@ -91,6 +94,7 @@ impl History {
                 so_far: so_far.and_then(|of| Some((parse_time(&of.time)?, of.clone()))),
                 start: is_start.then_some(entry.0),
                 entries: vec![entry],
+                chains: BTreeMap::new(),
             });
         }
         for finding in &mut findings {
@@ -115,6 +119,7 @@ impl History {
                 start: parse_time(&pair[0].time),
                 entries: entries?,
                 so_far: None,
+                chains: BTreeMap::new(),
             })
         };
         Ok(Self {

@@ -1,6 +1,9 @@
 //! Finds the findings of one fault. Each node has judged alone, so one fault may be a dropped packet on one node, a timeout
 //! without a cause on another, and an unready Service on a third.
 //!
+//! The verdicts of that time decide first (`judged`). The rules here continue a fault over time, and join findings for which the
+//! nodes have kept no observations.
+//!
 //! A finding joins at most one other. So one that fits two faults does not make one of them.
 
 use std::borrow::Cow;
@@ -175,6 +178,14 @@ impl<'a> Member<'a> {
             .chain(ties.clients.iter().copied().map(Key::Client))
     }
 
+    /// True if some verdicts have both findings, and none has them in one chain.
+    fn is_judged_apart(&self, other: &Self) -> bool {
+        let chains = self.finding.chains.iter();
+        let is_same =
+            chains.filter_map(|(verdict, own)| Some(other.finding.chains.get(verdict)? == own));
+        is_same.max() == Some(false)
+    }
+
     /// How it follows from another finding, if it does.
     fn link(&self, other: &Self) -> Option<Link> {
         let (own, others) = (self.ties(), other.ties());
@@ -216,6 +227,8 @@ impl<'a> Member<'a> {
             || self.best.rule == Rule::ConnectsSlow;
         if is_here && self.course.part_of == Some(other.best.finding) {
             Some(Link::TakenOver)
+        } else if self.is_judged_apart(other) {
+            None
         } else if is_weaker && same_client && (same_endpoint || same_service || are_both_ends) {
             Some(Link::SameCalls)
         } else if is_open

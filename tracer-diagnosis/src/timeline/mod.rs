@@ -1,9 +1,11 @@
 //! What was wrong in the past, from the [`history`] of one agent ([`since`], [`moment`]) or of several ([`timelines`]).
-//! `join` finds the findings of one fault, `story` sums them up, and `lines` puts that into words.
+//! `judged` gives the findings the causes of the verdicts of their time, `join` finds the findings of one fault,
+//! `story` sums them up, and `lines` puts that into words.
 
 mod changed;
 pub mod history;
 mod join;
+mod judged;
 mod lines;
 pub mod markdown;
 pub mod moment;

@@ -5,7 +5,7 @@ use std::time::{Duration, SystemTime};
 use schemars::JsonSchema;
 use serde::Serialize;
 use tracer_model::{
-    history::{Change, Entry, FindingHistory},
+    history::{Change, Entry, FindingHistory, PastObservation},
     question::{Scope, Subject},
 };
 
@@ -46,14 +46,18 @@ pub struct Json<'a> {
     history: FindingHistory,
     /// One for each fault.
     stories: Vec<Story<'a>>,
+    /// Only with `--observations`: the evidence during the faults, newest first.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    observations: Vec<PastObservation>,
 }
 
 /// The same as [`page`] for programs.
-pub fn json(history: &History, from: SystemTime) -> Json<'_> {
+pub fn json(history: &History, from: SystemTime, observations: Vec<PastObservation>) -> Json<'_> {
     let range = [from, history.now];
     Json {
         history: history.between(range),
         stories: stories(history, range),
+        observations,
     }
 }
 

@@ -84,7 +84,7 @@ fn timeline(about: &str, all: &[Found]) -> Timelines {
         let history = History::new(serde_json::from_value(history).unwrap(), None).unwrap();
         tracer_reference::schema::assert_fits(
             "node-timeline",
-            [since::json(&history, std::time::UNIX_EPOCH)],
+            [since::json(&history, std::time::UNIX_EPOCH, Vec::new())],
         );
     }
     read(&String::from_utf8(bundle.finish(&Nodes::default()).unwrap()).unwrap())
@@ -325,7 +325,7 @@ fn a_client_without_a_count_does_not_get_the_failures_of_others() {
 
         let stored = serde_json::from_value(history("n1", &all)).unwrap();
         let history = History::new(stored, about.strip_prefix("pod=")).unwrap();
-        let on_node = json!(since::json(&history, std::time::UNIX_EPOCH));
+        let on_node = json!(since::json(&history, std::time::UNIX_EPOCH, Vec::new()));
         let total = &on_node["stories"][0]["totals"][0]["count"];
         assert_eq!(total.as_u64(), count, "{about} on its node");
     }

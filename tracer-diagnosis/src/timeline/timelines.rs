@@ -16,7 +16,7 @@ use tracer_model::{
 use super::{
     history::{History, PastFinding},
     join::Member,
-    lines,
+    judged, lines,
     page::Page,
     since,
     story::{self, Story},
@@ -95,6 +95,7 @@ impl Timelines {
                     .push(Unanswered::new(&node, NoAnswer::Malformed));
             }
         }
+        judged::revise(&mut histories, &bundle.answers);
         let mut times: Vec<SystemTime> = histories.iter().map(|(_, of)| of.now).collect();
         times.sort_unstable();
         // One clock may be wrong.

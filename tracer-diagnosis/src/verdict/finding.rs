@@ -7,7 +7,7 @@ use std::time::SystemTime;
 use schemars::JsonSchema;
 use serde::{Serialize, Serializer};
 use serde_json::{Map, Value};
-use tracer_model::{rule::Rule, trace::Direction};
+use tracer_model::{history::PathChange, rule::Rule, trace::Direction};
 
 use crate::causes::command::Command;
 use crate::causes::explanation::{Certainty, UNKNOWN};
@@ -241,6 +241,17 @@ impl Changed {
     /// The line as a sentence.
     pub fn sentence(&self) -> String {
         format!("This {}", self.text)
+    }
+}
+
+impl From<&Changed> for PathChange {
+    fn from(of: &Changed) -> Self {
+        Self {
+            time: of.time.clone(),
+            kind: of.kind.to_owned(),
+            what: of.what.clone(),
+            text: of.text.clone(),
+        }
     }
 }
 

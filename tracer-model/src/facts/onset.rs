@@ -26,4 +26,7 @@ pub struct Onset {
     pub calls: FailingCalls,
     /// The fault's first failure on this node, RFC 3339, UTC.
     pub since: String,
+    /// The number of its finding in the history. Older agents did not write it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub finding: Option<u64>,
 }

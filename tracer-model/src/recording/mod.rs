@@ -1,7 +1,7 @@
 //! The evidence of one agent at one moment: all that a verdict is made of. It comes from the agent or from a
 //! file of `tracer record` ([`Recording::read`]). The format is described in `docs/reference/recordings.md`.
 
-mod bundle;
+pub mod bundle;
 mod encoding;
 mod format;
 mod parsed;

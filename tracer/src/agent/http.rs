@@ -42,7 +42,7 @@ use crate::{
         events::Batch,
         negotiate::{self, Format},
     },
-    history::History,
+    history::{History, Observations},
     sys,
 };
 
@@ -182,9 +182,20 @@ pub async fn serve_metrics(listener: Listener, engine: Arc<Engine>) {
 }
 
 /// Serves the API until cancelled.
-pub async fn serve_api(listener: Listener, engine: Arc<Engine>, history: Arc<History>) {
+pub async fn serve_api(
+    listener: Listener,
+    engine: Arc<Engine>,
+    history: Arc<History>,
+    observations: Arc<Observations>,
+) {
     let stop = engine.stopping();
-    serve::serve(&listener.socket, api_router(engine, history), None, stop).await;
+    serve::serve(
+        &listener.socket,
+        api_router(engine, history, observations),
+        None,
+        stop,
+    )
+    .await;
 }
 
 /// What the handlers of one service share.
@@ -224,14 +235,23 @@ fn metrics_router(engine: Arc<Engine>) -> Router {
         .with_state(Service::new(engine, MAKERS))
 }
 
-/// `/api/v1/snapshot`, `/api/v1/events`, `/api/v1/findings`, `/api/v1/report`, `/api/v1/watch`, `/api/v1/trace`.
-fn api_router(engine: Arc<Engine>, history: Arc<History>) -> Router {
+/// `/api/v1/snapshot`, `/api/v1/events`, `/api/v1/findings`, `/api/v1/observations`, `/api/v1/report`, `/api/v1/watch`,
+/// `/api/v1/trace`.
+fn api_router(
+    engine: Arc<Engine>,
+    history: Arc<History>,
+    observations: Arc<Observations>,
+) -> Router {
     // One report at a time, because each copies the events.
     let reports = Service::new(engine.clone(), 1);
     Router::new()
         .route("/api/v1/snapshot", only(get(snapshot)))
         .route("/api/v1/events", only(get(events)))
         .route("/api/v1/findings", only(get(findings)))
+        .route(
+            "/api/v1/observations",
+            only(get(past_observations)).with_state(reports.clone()),
+        )
         .route(report::PATH, only(get(report)).with_state(reports.clone()))
         .route(watch::PATH, only(get(watch)).with_state(reports))
         .route(
@@ -241,6 +261,7 @@ fn api_router(engine: Arc<Engine>, history: Arc<History>) -> Router {
                 .layer(middleware::from_fn(only_local)),
         )
         .layer(Extension(history))
+        .layer(Extension(observations))
         .with_state(Service::new(engine, MAKERS))
 }
 
@@ -399,6 +420,31 @@ async fn findings(
     });
     match made.await {
         Ok(json) => ([(header::CONTENT_TYPE, "application/json")], json).into_response(),
+        Err(error) => failed(&error),
+    }
+}
+
+#[derive(Deserialize)]
+struct ObservationsQuery {
+    since: Option<String>,
+    /// Most bytes.
+    limit: Option<usize>,
+}
+
+async fn past_observations(
+    State(service): State<Service>,
+    Extension(observations): Extension<Arc<Observations>>,
+    Query(query): Query<ObservationsQuery>,
+) -> Response {
+    let from = match read_since(query.since.as_deref()) {
+        Ok(since) => since.and_then(|since| std::time::SystemTime::now().checked_sub(since)),
+        Err(error) => return refused(&error),
+    };
+    let limit = query.limit.unwrap_or(usize::MAX);
+    let made =
+        service.make(move |engine| Ok(observations.with_present(engine.recording()?, from, limit)));
+    match made.await {
+        Ok(all) => Json(all).into_response(),
         Err(error) => failed(&error),
     }
 }

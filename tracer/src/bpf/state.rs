@@ -7,6 +7,7 @@
 //! DIR/schema-N/links/BUILD/NAME     the attachments: counting goes on when an agent ends
 //! DIR/schema-N/programs/BUILD/NAME  the programs: the next agent of the same build takes them over
 //! DIR/schema-N/memory               the owners of the counters (`engine/memory.rs`), see [`blob`]
+//! DIR/schema-N/observations         the evidence of the latest faults (`history/observations.rs`), likewise
 //! DIR/findings                      what was wrong, and when (`history/`), see [`blob`]
 //! DIR/findings_seen                 when an agent last looked, likewise
 //! DIR/resets                        how often any of it was unusable
@@ -256,6 +257,11 @@ impl StateDir {
     /// Where the history of findings is: its file, and that of the time at which an agent last looked.
     pub fn findings(&self) -> [PathBuf; 2] {
         FINDINGS.map(|name| self.root.join(name))
+    }
+
+    /// Where the evidence of the latest faults is. Every version removes this folder when it detaches.
+    pub fn observations(&self) -> PathBuf {
+        self.folder.join("observations")
     }
 
     /// Takes everything out of the kernel that any agent left there. `None`: there was nothing.

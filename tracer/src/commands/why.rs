@@ -60,7 +60,10 @@ async fn answer(config: &WhyConfig, saved: Option<Evidence>) -> Result<String> {
             let history = evidence::history(config).await?;
             let from = history.now - span;
             match config.output {
-                WhyOutput::Json => json(&since::json(&history, from)),
+                WhyOutput::Json => {
+                    let observations = evidence::observations(config, span).await;
+                    json(&since::json(&history, from, observations))
+                }
                 _ => Ok(shown(&since::page(&history, from), config.output)),
             }
         }

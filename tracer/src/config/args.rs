@@ -488,6 +488,9 @@ pub struct WhyArgs {
     /// Output format: sentences, one JSON object or, with --since or --at, Markdown tables [default: text]
     #[arg(long, value_enum, value_name = "FORMAT", env = "TRACER_OUTPUT")]
     pub output: Option<WhyOutput>,
+    /// With --since and --output json: add up to so many bytes of the evidence that the agent has kept, for kubectl tracer [default: 0]
+    #[arg(long, value_name = "BYTES", env = "TRACER_OBSERVATIONS")]
+    pub observations: Option<usize>,
     /// URL of a Prometheus, Thanos or Mimir that scrapes the agents: print the timeline of all nodes; needs --since
     #[arg(
         long,

@@ -77,6 +77,7 @@ pub struct File {
     pub(super) event_rate: Option<u64>,
     pub(super) max_pods: Option<usize>,
     pub(super) limit: Option<usize>,
+    pub(super) observations: Option<usize>,
     #[serde(deserialize_with = "text")]
     pub(super) agent: Option<AgentAddr>,
     pub(super) once: Option<bool>,

@@ -25,6 +25,8 @@ pub struct WhyConfig {
     pub time: WhyTime,
     /// How long to wait for lost packets, if the user has set that.
     pub trace: Option<Duration>,
+    /// Most bytes of past observations in a timeline for programs.
+    pub observations: usize,
     /// Output format.
     pub output: WhyOutput,
 }
@@ -107,6 +109,7 @@ impl WhyConfig {
             cluster: cluster(args, file, time)?,
             pod: args.pod.clone(),
             time,
+            observations: args.observations.or(file.observations).unwrap_or_default(),
             output,
         })
     }

@@ -7,7 +7,8 @@
 //! ```
 //!
 //! Each look also gives the metrics an `assessment`: which of the counted failures are harmless. And it gives the
-//! snapshot the start of each fault, so that verdicts and the timeline agree.
+//! snapshot the start of each fault, so that verdicts and the timeline agree. During a fault, some looks also
+//! keep `observations`.
 
 mod about;
 mod active;
@@ -24,11 +25,13 @@ mod ledger;
 mod lineage;
 mod log;
 mod names;
+mod observations;
 mod observed;
 mod observer;
 mod overlap;
 mod record;
 mod saved;
+mod schedule;
 mod store;
 #[cfg(test)]
 mod tests;
@@ -38,4 +41,4 @@ mod tracker;
 mod watcher;
 mod witnesses;
 
-pub use self::{journal::History, store::Store, watcher::Watcher};
+pub use self::{journal::History, observations::Observations, store::Store, watcher::Watcher};

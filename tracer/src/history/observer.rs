@@ -204,14 +204,7 @@ fn observed(evidence: &Evidence, diagnoses: &Diagnoses, fault: &Fault) -> Observ
             .collect(),
         ties: ties::of(evidence, fault),
         trace: fault.symptoms().find_map(render::trace::for_history),
-        changed: (finding.changed.into_iter())
-            .map(|of| PathChange {
-                time: of.time,
-                kind: of.kind.to_owned(),
-                what: of.what,
-                text: of.text,
-            })
-            .collect(),
+        changed: finding.changed.iter().map(PathChange::from).collect(),
         last: finding.last,
         kind,
         total: kind.and_then(|kind| total(evidence, diagnoses, fault, kind)),

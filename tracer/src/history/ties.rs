@@ -1,13 +1,7 @@
 //! Notes who calls whom in a fault, so that a timeline can join it with the findings of other nodes.
 
 use tracer_diagnosis::{
-    causes::{
-        diagnoses::Seen,
-        explanation::{Certainty, Explanation},
-    },
-    evidence::Evidence,
-    link::fault::Fault,
-    locate::calls::Calls,
+    causes::diagnoses::Seen, evidence::Evidence, link::fault::Fault, locate::calls::Calls,
 };
 use tracer_model::history::Ties;
 
@@ -21,13 +15,12 @@ pub fn of(evidence: &Evidence, fault: &Fault) -> Ties {
     let main = fault.cause();
     let mut ties = Ties {
         cause: main.id.to_owned(),
-        rank: rank(main),
+        rank: main.rank(),
         ..Ties::default()
     };
     for Seen { symptom, cause, .. } in fault.seen.iter().take(SYMPTOMS) {
-        for (family, scope, object) in cause.keys().filter(|_| cause.family == main.family) {
-            let object = object.map(|of| of.to_string()).unwrap_or_default();
-            ties.faults.insert(format!("{family} {scope} {object}"));
+        if cause.family == main.family {
+            ties.faults.extend(cause.key_texts());
         }
         // The missing names of a pod are one story.
         if let Some(pod) = symptom.pod.filter(|_| NOT_FOUND.contains(&cause.id)) {
@@ -62,12 +55,4 @@ pub fn of(evidence: &Evidence, fault: &Fault) -> Ties {
         }
     }
     ties
-}
-
-fn rank(cause: &Explanation) -> u8 {
-    match cause.certainty {
-        Certainty::Unknown => 0,
-        Certainty::Observed if !cause.is_partial => Ties::EXPLAINED,
-        _ => 1,
-    }
 }

@@ -158,6 +158,7 @@ impl Tracker {
             .map(|(open, _, calls)| Onset {
                 calls: calls.clone(),
                 since: clock.text(open.onset_of(&calls.pod)),
+                finding: Some(open.id),
             })
             .collect()
     }

@@ -6,7 +6,7 @@ use std::{
         mpsc::{Receiver, RecvTimeoutError, Sender, channel},
     },
     thread::{self, JoinHandle},
-    time::{Duration, Instant},
+    time::{Duration, Instant, SystemTime},
 };
 
 use anyhow::{Context as _, Result};
@@ -21,8 +21,10 @@ use super::{
     assessment::assess,
     failures::Failures,
     journal::History,
+    observations::Observations,
     observed::Excused,
     observer::{self, Observer},
+    schedule::{Failing, Schedule},
     store::{Store, Unsaved},
 };
 use crate::{
@@ -56,7 +58,11 @@ pub struct Watcher {
 
 impl Watcher {
     /// Starts the thread. The history goes on with what the store has of an earlier agent.
-    pub fn start(engine: Arc<Engine>, mut store: Store) -> Result<Self> {
+    pub fn start(
+        engine: Arc<Engine>,
+        mut store: Store,
+        observations: Arc<Observations>,
+    ) -> Result<Self> {
         let earlier = store.load(engine.node());
         let history = Arc::new(History::new(engine.node(), earlier));
         engine.show_onsets(history.onsets());
@@ -64,7 +70,7 @@ impl Watcher {
         let (stop, stopped) = channel();
         let thread = thread::Builder::new()
             .name("tracer-history".to_owned())
-            .spawn(move || watch(&engine, &watched, store, &stopped))
+            .spawn(move || watch(&engine, (&watched, &observations), store, &stopped))
             .context("cannot start a thread")?;
         Ok(Self {
             history,
@@ -87,10 +93,16 @@ impl Watcher {
     }
 }
 
-fn watch(engine: &Engine, history: &History, mut store: Store, stopped: &Receiver<()>) {
+fn watch(
+    engine: &Engine,
+    (history, observations): (&History, &Observations),
+    mut store: Store,
+    stopped: &Receiver<()>,
+) {
     let window = engine.report().agent.window;
     let mut failures = Failures::new(engine.follow(Some(window)), window);
     let mut observer = Observer::default();
+    let mut schedule = Schedule::default();
     let mut pause = INTERVAL;
     let mut judged = Instant::now();
     loop {
@@ -107,6 +119,8 @@ fn watch(engine: &Engine, history: &History, mut store: Store, stopped: &Receive
         judged = start;
         let report = engine.report();
         let mut looked_at = 0;
+        let begins_slot = !is_last && schedule.begins_slot(SystemTime::now());
+        let mut failing = None;
         let (found, excused, assessment) = if is_wrong(&report) || failures.are_recent() {
             let snapshot = engine.snapshot_of(&report);
             let failures = failures.all(&mut observer.uids);
@@ -115,6 +129,7 @@ fn watch(engine: &Engine, history: &History, mut store: Store, stopped: &Receive
                 .map(|(pod, count)| (pod.to_string(), *count))
                 .collect();
             looked_at = failures.len();
+            failing = begins_slot.then(|| Failing::of_drops(&failures));
             let evidence = &Evidence::of(&snapshot, &failures);
             explain(evidence, |diagnoses| {
                 let assessment = assess(evidence, diagnoses, |address| engine.peer_name(address));
@@ -128,13 +143,23 @@ fn watch(engine: &Engine, history: &History, mut store: Store, stopped: &Receive
         } else {
             (Vec::new(), Excused::new(), Assessment::default())
         };
-        if looked_at >= MANY_EVENTS {
-            sys::trim_memory();
-        }
         engine.show_assessment(assessment);
         let is_new = (!found.is_empty() || history.lasts()) && history.update(found, &excused);
         engine.show_findings(history.shown());
-        engine.show_onsets(history.onsets());
+        let onsets = history.onsets();
+        let failing = failing.map(|of| of.with(&onsets));
+        engine.show_onsets(onsets);
+        if begins_slot
+            && let Some(time) = schedule.due(failing.unwrap_or_default())
+            && let Err(error) = engine
+                .recording()
+                .and_then(|of| observations.keep(time, of))
+        {
+            tracing::debug!("cannot keep an observation: {error:#}");
+        }
+        if looked_at >= MANY_EVENTS {
+            sys::trim_memory();
+        }
         let unsaved = match (is_last, is_new) {
             (true, _) => Unsaved::Shutdown,
             (_, true) => Unsaved::Entry,

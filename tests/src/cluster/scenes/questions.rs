@@ -186,6 +186,17 @@ pub fn causes_on_other_nodes_are_named(scene: &Scene) -> Result<()> {
         Ok(())
     })?;
 
+    wait::until("the stories have the causes of the verdict", || {
+        let timeline = scene.ask(&["why", "-n", namespace, "--since", "10m"])?;
+        for (_, cause, ..) in FAULTS {
+            ensure!(
+                timeline.contains(&format!("[{cause}]")),
+                "{cause}: {timeline}"
+            );
+        }
+        Ok(())
+    })?;
+
     let file = scene.cluster.folder().join("cluster.recording");
     let agent = scene.cluster.agent(2)?.pod;
     wait::until("a recording has the cause", || {

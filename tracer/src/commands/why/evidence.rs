@@ -17,7 +17,11 @@ use tracer_diagnosis::{
     },
     timeline::history::History,
 };
-use tracer_model::{history::FindingHistory, question::PodName, snapshot::Snapshot};
+use tracer_model::{
+    history::{FindingHistory, PastObservation},
+    question::PodName,
+    snapshot::Snapshot,
+};
 
 use crate::{
     client::Client,
@@ -82,6 +86,17 @@ pub(super) async fn history(config: &WhyConfig) -> Result<History> {
         node_recording::find(&snapshot, pod)?;
     }
     Ok(history)
+}
+
+/// The evidence that the agent has kept in this time. An older agent keeps none, and a timeline is useful without it.
+pub(super) async fn observations(config: &WhyConfig, since: Duration) -> Vec<PastObservation> {
+    let (seconds, limit) = (since.as_secs(), config.observations);
+    if limit == 0 {
+        return Vec::new();
+    }
+    let path = format!("/api/v1/observations?since={seconds}s&limit={limit}");
+    let client = Client::new(config.agent.clone());
+    client.get_json(&path).await.unwrap_or_default()
 }
 
 /// Reads the files, or standard input for `-`. `pod` replaces the question that a file was made for.

@@ -6,17 +6,23 @@ use serde_json::Value;
 use tracer_diagnosis::{Answer, Answers, query::saved as files, timeline::timelines::Timelines};
 use tracer_model::{
     change::{Action, Object},
-    history::FindingHistory,
+    history::{FindingHistory, PastObservation},
     nodes::Nodes,
     observation::Observation,
     owner::Owner,
-    recording::{Bundle, BundleWriter},
+    recording::{Bundle, BundleWriter, Recording},
 };
 
 use super::*;
 use crate::{
     export::findings::OpenFinding,
-    history::{labels, lineage::Lineage, observer::witnessed, witnesses::Witnesses},
+    history::{
+        Observations, labels,
+        lineage::Lineage,
+        observer::witnessed,
+        schedule::{Failing, Schedule},
+        witnesses::Witnesses,
+    },
 };
 
 #[derive(Clone)]
@@ -24,8 +30,11 @@ struct Replay {
     name: String,
     answers: Answers,
     /// By node.
-    histories: Vec<(FindingHistory, Vec<OpenFinding>)>,
+    histories: Vec<Watched>,
 }
+
+/// What an agent has: its history, the findings of its metrics, and the observations that it has kept.
+type Watched = (FindingHistory, Vec<OpenFinding>, Vec<PastObservation>);
 
 static ALL: LazyLock<Vec<Replay>> =
     LazyLock::new(|| replays(recordings::cluster_folder().parent().unwrap()));
@@ -62,7 +71,7 @@ fn watch(
     Answer {
         name, observation, ..
     }: &Answer,
-) -> (FindingHistory, Vec<OpenFinding>) {
+) -> Watched {
     let failures: Vec<Failure> = observation.events.iter().map(Failure::of).collect();
     let evidence = &Evidence::of(&observation.snapshot, &failures);
     let found = explain(evidence, |of| Observer::default().observe(evidence, of));
@@ -91,20 +100,33 @@ fn watch(
         open: tracker.so_far().map(dated).collect(),
         witnesses: witnesses.entries(&clock, |_| true),
     };
-    (history, labels::of_open(&tracker))
+    let mut recording = Recording::of(observation.snapshot.clone());
+    recording.events.clone_from(&observation.events);
+    // Only a question starts a trace on the server's node.
+    recording.snapshot.node_facts.traces.clear();
+    let onsets = tracker.onsets(&clock);
+    let failing = Failing::of_drops(&failures).with(&onsets);
+    recording.snapshot.node_facts.onsets = onsets;
+    let kept = Observations::default();
+    if let Some(time) = Schedule::default().due(failing) {
+        kept.keep(time, recording.clone()).unwrap();
+    }
+    (
+        history,
+        labels::of_open(&tracker),
+        kept.with_present(recording, None, usize::MAX),
+    )
 }
 
 impl Replay {
     /// The stories for its own question.
     fn stories(&self) -> Vec<Value> {
         let mut bundle = BundleWriter::new(Vec::new(), "it", ["all"], Some("1h")).unwrap();
-        for (history, _) in &self.histories {
+        for ((history, _, kept), node) in self.histories.iter().zip(&self.answers.observations) {
+            let mut text = serde_json::to_value(history).unwrap();
+            text["observations"] = serde_json::to_value(kept).unwrap();
             bundle
-                .answer(
-                    &history.node,
-                    &[],
-                    &(serde_json::to_string(history).unwrap() + "\n"),
-                )
+                .answer(&node.name, &node.addresses, &format!("{text}\n"))
                 .unwrap();
         }
         let bundle = String::from_utf8(bundle.finish(&Nodes::default()).unwrap()).unwrap();
@@ -152,7 +174,7 @@ fn the_metric_of_a_finding_has_a_pod_if_its_headline_has() {
     let (mut wrong, mut causes) = (Vec::new(), BTreeSet::new());
     for replay in &*ALL {
         let pods = replay.pods();
-        for of in replay.histories.iter().flat_map(|(_, shown)| shown) {
+        for of in replay.histories.iter().flat_map(|(_, shown, _)| shown) {
             let words: Vec<&str> = of.headline.split([' ', ',', ':', '\'']).collect();
             // A pod may have the name of its Service or its policy.
             let is_pod = |at: &usize| {
@@ -215,7 +237,7 @@ fn both_ends_of_a_fault_have_the_same_subject() {
         let file = format!("{name}.recording");
         let replay = ALL.iter().find(|of| of.name.starts_with(&file)).unwrap();
         let mut found = BTreeSet::new();
-        for (history, shown) in &replay.histories {
+        for (history, shown, _) in &replay.histories {
             let own = shown
                 .iter()
                 .filter(|of| of.severity != "info" && of.only_subject() == subject);
@@ -241,7 +263,12 @@ fn a_story_has_the_cause_that_only_the_node_of_the_server_sees() {
         );
         assert_eq!(stories[0]["headline"], live.headline, "{name}");
         let mut alone = replay.clone();
-        for (history, _) in &mut alone.histories {
+        // Observations are removed sooner than witnesses.
+        for (_, _, kept) in &mut alone.histories {
+            kept.clear();
+        }
+        assert_eq!(alone.stories()[0]["headline"], live.headline, "{name}");
+        for (history, ..) in &mut alone.histories {
             history.witnesses.clear();
         }
         let alone = alone.stories();
@@ -302,7 +329,7 @@ fn a_new_fault_has_the_count_of_its_verdict_and_none_of_an_earlier_one() {
             episode.since = tracer_diagnosis::words::rfc3339(now - Duration::from_mins(4));
         }
         let window = Some(now - Duration::from_secs_f64(snapshot.window_seconds));
-        let (history, _) = watch(&node);
+        let (history, ..) = watch(&node);
         for (live, entry) in first_look(&snapshot, &failures).iter().zip(history.open) {
             let is_new = live.first > window
                 && live.total.is_some()
@@ -374,28 +401,37 @@ fn the_log_of_changes_shows_a_recreated_service_or_server() {
     }
 }
 
-/// The nodes' records lack what needs the evidence of two nodes or of the API server. The snapshot lists those cases.
+/// The nodes' records lack what needs the API server, a trace on two nodes, or a question about a pod. After a fault, they also
+/// lack the nodes on which nothing failed. The snapshot lists these known misses, with the stories' causes during the fault
+/// and after it.
 #[test]
 fn stories_have_the_first_cause_of_the_verdict_except_in_these_recordings() {
-    let (mut lines, mut compared) = (BTreeSet::new(), 0);
+    let (mut lines, mut compared, mut same) = (BTreeSet::new(), 0, [0; 2]);
     for replay in ALL.iter().filter(|of| of.answers.observations.len() > 1) {
         let findings = replay.answers.verdict().unwrap().findings;
         let Some(live) = findings.first() else {
             continue;
         };
         compared += 1;
-        let stories = replay.stories();
-        let causes = stories.iter().filter_map(|of| of["cause"].as_str());
-        let causes: BTreeSet<&str> = causes.collect();
-        if !causes.contains(live.cause) {
-            let name = replay.name.split('.').next().unwrap();
-            lines.insert(format!("{name}: {} -> {causes:?}", live.cause));
+        let mut past = replay.clone();
+        for (_, _, kept) in &mut past.histories {
+            kept.remove(0);
+        }
+        let causes = [replay, &past].map(|of| -> BTreeSet<String> {
+            let stories = of.stories();
+            let causes = stories.iter().filter_map(|of| of["cause"].as_str());
+            causes.map(str::to_owned).collect()
+        });
+        let has_it = causes.each_ref().map(|of| of.contains(live.cause));
+        same = [0, 1].map(|at| same[at] + usize::from(has_it[at]));
+        if has_it.contains(&false) {
+            let (name, [during, after]) = (replay.name.split('.').next().unwrap(), causes);
+            lines.insert(format!("{name}: {} -> {during:?}, {after:?}", live.cause));
         }
     }
-    let same = compared - lines.len();
-    let lines = Vec::from_iter(lines).join("\n");
+    let ([during, after], lines) = (same, Vec::from_iter(lines).join("\n"));
     insta::assert_snapshot!(
         "causes_that_stories_lack",
-        format!("{same} of {compared} agree\n{lines}")
+        format!("of {compared}, {during} agree during the fault and {after} after it\n{lines}")
     );
 }

@@ -1,0 +1,224 @@
+//! Each node has recorded its findings alone, but some causes need the evidence of two nodes. So the judge of live verdicts gets
+//! the observations that the nodes have kept for the same time, and its causes and links replace those of single nodes.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+
+use serde::Deserialize;
+use tracer_model::{
+    history::{Entry, PastObservation, PathChange},
+    nodes::Nodes,
+    observation::Observation,
+    question::{Scope, Subject},
+    recording::bundle,
+    text::printable,
+};
+
+use super::history::{History, PastFinding};
+use crate::causes::explanation::{Explanation, UNKNOWN};
+use crate::link::chain::{Chain, Link};
+use crate::link::fault::{Weight, failing_calls};
+use crate::link::incident::Incident;
+use crate::verdict::finding::{Finding, hop_name};
+use crate::{Answer, Answers, render};
+
+/// A node, and the number of a finding in its history.
+type Id = (String, u64);
+
+/// What a verdict says about a finding.
+enum Ruling {
+    Cause(Box<Cause>),
+    /// It fails because this pod's own calls do.
+    EffectOf(String),
+}
+
+struct Cause {
+    /// As in the ties of a finding.
+    rank: u8,
+    keys: BTreeSet<String>,
+    is_over: bool,
+    /// Only the fields that describe the cause.
+    words: Entry,
+    changed: Vec<PathChange>,
+}
+
+impl Ruling {
+    /// Of the verdicts during a finding, the one that knows most counts. One that is not over is in the present tense.
+    fn merit(&self) -> (u8, bool) {
+        match self {
+            Self::Cause(of) => (of.rank, !of.is_over),
+            Self::EffectOf(_) => (u8::MAX, true),
+        }
+    }
+}
+
+/// Revises the findings in the histories. `answers`: the texts that the histories were read from.
+pub(super) fn revise(histories: &mut [(String, History)], answers: &[bundle::Answer]) {
+    let mut best: HashMap<Id, Ruling> = HashMap::new();
+    let mut chains: HashMap<Id, BTreeMap<usize, usize>> = HashMap::new();
+    let times = by_time(answers).into_values().filter(|of| of.len() > 1);
+    for (verdict, nodes) in times.enumerate() {
+        for (id, chain, ruling) in judge(&nodes) {
+            chains.entry(id.clone()).or_default().insert(verdict, chain);
+            if best.get(&id).is_none_or(|of| of.merit() <= ruling.merit()) {
+                best.insert(id, ruling);
+            }
+        }
+    }
+    for (node, history) in histories {
+        for finding in &mut history.findings {
+            let id = (node.clone(), finding.entries[0].1.finding);
+            finding.chains = chains.remove(&id).unwrap_or_default();
+            match best.get(&id) {
+                Some(Ruling::Cause(cause)) => cause.apply(finding),
+                Some(Ruling::EffectOf(pod)) => {
+                    for course in entries(finding).filter_map(|of| of.course.as_mut()) {
+                        course.ties.servers.insert(pod.clone());
+                        course.ties.waits_for.insert(pod.clone());
+                    }
+                }
+                None => {}
+            }
+        }
+    }
+}
+
+/// A node with the line of an observation.
+type Kept<'a> = (&'a bundle::Answer<'a>, String);
+
+fn by_time<'a>(answers: &'a [bundle::Answer<'a>]) -> BTreeMap<String, Vec<Kept<'a>>> {
+    #[derive(Default, Deserialize)]
+    #[serde(default)]
+    struct Text {
+        observations: Vec<PastObservation>,
+    }
+    let mut all: BTreeMap<String, Vec<Kept>> = BTreeMap::new();
+    for answer in answers {
+        let text: Text = serde_json::from_str(answer.text).unwrap_or_default();
+        for PastObservation { time, observation } in text.observations {
+            let nodes = all.entry(time).or_default();
+            // A restarted agent may repeat a time.
+            if nodes.last().is_none_or(|(of, _)| of.node != answer.node) {
+                nodes.push((answer, observation));
+            }
+        }
+    }
+    all
+}
+
+/// The verdict on the observations of one time. Each finding has the number of its chain.
+fn judge(nodes: &[Kept]) -> Vec<(Id, usize, Ruling)> {
+    let read = |(answer, line): &Kept| {
+        Some(Answer {
+            name: answer.node.to_owned(),
+            addresses: answer.addresses.clone(),
+            observation: Observation::read(line).ok()?,
+        })
+    };
+    let observations: Vec<Answer> = nodes.iter().filter_map(read).collect();
+    let answers = Answers {
+        scope: Scope::from_iter([Subject::All]),
+        nodes: Nodes {
+            asked: observations.iter().map(|of| of.name.clone()).collect(),
+            ..Nodes::default()
+        },
+        observations,
+        were_asked_at_once: true,
+        ..Answers::default()
+    };
+    let rulings = answers.judge(|cluster, question, judgement| {
+        let verdict = render::verdict::verdict(cluster, question, judgement, (None, Vec::new()));
+        let ruling = |(id, (number, place)): (Id, Place)| {
+            let (chain, finding) = (&judgement.chains[number], verdict.findings.get(number)?);
+            let ruling = match place.checked_sub(1).map(|at| chain.effects[at].link) {
+                _ if chain.weight() == Weight::Harmless => return None,
+                None => Ruling::Cause(Box::new(Cause::of(chain.root, finding))),
+                Some(Link::Server(pod)) => Ruling::EffectOf(pod.to_owned()),
+                Some(Link::Address) => return None,
+            };
+            Some((id, number, ruling))
+        };
+        places(&judgement.chains).filter_map(ruling).collect()
+    });
+    rulings.unwrap_or_default()
+}
+
+/// A chain, and one of its incidents.
+type Place = (usize, usize);
+
+/// For each finding, the incident that has most of its calls. A node without a cause may have put two faults into one finding.
+fn places(chains: &[Chain]) -> impl Iterator<Item = (Id, Place)> + use<> {
+    let mut votes: BTreeMap<Id, BTreeMap<Place, usize>> = BTreeMap::new();
+    for (number, chain) in chains.iter().enumerate() {
+        for (place, incident) in chain.incidents().enumerate() {
+            for (node, seen) in incident.seen() {
+                let calls = failing_calls(&seen);
+                let onsets = node.evidence.facts().onsets.iter();
+                for finding in onsets.filter_map(|of| of.finding.filter(|_| of.calls == calls)) {
+                    let votes = votes.entry((node.name.to_owned(), finding)).or_default();
+                    *votes.entry((number, place)).or_default() += 1;
+                }
+            }
+        }
+    }
+    votes.into_iter().filter_map(|(id, votes)| {
+        let all: usize = votes.values().sum();
+        let (place, _) = votes.into_iter().find(|(_, count)| 2 * count > all)?;
+        Some((id, place))
+    })
+}
+
+impl Cause {
+    fn of(root: &Incident, finding: &Finding) -> Self {
+        let cause = root.lead().fault.cause();
+        let causes = root.seen().map(|(_, of)| of.cause);
+        Self {
+            rank: cause.rank(),
+            keys: causes
+                .filter(|of| of.family == cause.family)
+                .flat_map(Explanation::key_texts)
+                .collect(),
+            is_over: finding.is_over,
+            words: Entry {
+                cause: finding.cause.to_owned(),
+                hop: hop_name(finding.hop).to_owned(),
+                headline: printable(&finding.headline).into_owned(),
+                sentence: printable(&finding.statement).into_owned(),
+                next: printable(&finding.next).into_owned(),
+                ..Entry::default()
+            },
+            changed: finding.changed.iter().map(PathChange::from).collect(),
+        }
+    }
+
+    fn apply(&self, finding: &mut PastFinding) {
+        let course = finding.summary().and_then(|(_, of)| of.course.as_ref());
+        let Some((own, rank)) = course.map(|of| (of.ties.cause.clone(), of.ties.rank)) else {
+            return;
+        };
+        // If the node has named this cause too, but another one for longer, the fault has changed.
+        let was_known = entries(finding).any(|of| of.cause == self.words.cause);
+        if was_known || self.rank < rank.max(1) {
+            return;
+        }
+        for entry in entries(finding) {
+            if entry.cause == own || entry.cause == UNKNOWN {
+                entry.cause.clone_from(&self.words.cause);
+                entry.hop.clone_from(&self.words.hop);
+                entry.headline.clone_from(&self.words.headline);
+                entry.sentence.clone_from(&self.words.sentence);
+                entry.next.clone_from(&self.words.next);
+            }
+            if let Some(course) = &mut entry.course {
+                course.ties.cause.clone_from(&self.words.cause);
+                course.ties.rank = self.rank;
+                course.ties.faults.clone_from(&self.keys);
+                course.changed.clone_from(&self.changed);
+            }
+        }
+    }
+}
+
+fn entries(finding: &mut PastFinding) -> impl Iterator<Item = &mut Entry> {
+    let all = finding.entries.iter_mut().chain(&mut finding.so_far);
+    all.map(|(_, entry)| entry)
+}
