@@ -65,6 +65,7 @@ mod neigh_networks;
 mod node_list;
 mod node_problem_detector;
 mod outcomes;
+mod outcomes_crowded;
 mod outcomes_hangs;
 mod outcomes_healthy;
 mod peer_names;

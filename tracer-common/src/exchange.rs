@@ -15,7 +15,7 @@ use zerocopy::{FromBytes, Immutable, IntoBytes, KnownLayout};
 
 use crate::protocol::Reader;
 
-/// Connections that are followed at a time. Above that, those that have been idle longest lose their history.
+/// Connections that are followed at a time. Above that, some lose their history: see [`Exchange::eviction_rank`].
 pub const EXCHANGES: u32 = 16_384;
 
 /// Segments within this time belong together, and one that follows the other end's so soon is a reaction to it.
@@ -23,9 +23,12 @@ const BURST_MS: u32 = 40;
 /// A program that does not wait for anything reacts within this time, even if it has just started.
 const PROMPT_MS: u32 = 500;
 /// [`Exchange::streak`] from which the server is expected to answer every request.
-const RELIABLE: u32 = 16;
+pub const RELIABLE: u32 = 16;
 /// Handshakes are over after so many answers.
 const EARLY: u32 = 4;
+/// A connection that waits is evicted last for so long. That is more than usual timeouts, and more than the time between two
+/// reports of a stall. It is limited because a connection whose last message needs no answer waits forever.
+const PROTECTED_MS: u32 = 120_000;
 
 /// Bits of [`Exchange::flags`].
 pub mod flag {
@@ -85,6 +88,10 @@ pub mod flag {
     pub const AFTER_CLOSE: u32 = 1 << 26;
     /// Inside TLS, the last request has a reply that may be a control frame of HTTP/2, or a very short answer.
     pub const SHORT: u32 = 1 << 27;
+    /// The client has announced its close, as with `close_notify` of TLS.
+    pub const ANNOUNCED: u32 = 1 << 28;
+    /// Any of these may turn into a stall.
+    pub const SUSPECT: u32 = WAITING | BLOCKED | HOLE | MORE | UNACCEPTED;
 }
 use flag::{ADOPTED, ASKS, BLOCKED, CANCELLED, FRAMED, POLLS, WAITING};
 
@@ -186,6 +193,26 @@ impl Exchange {
     #[inline(always)]
     pub const fn has(&self, flags: u32) -> bool {
         self.flags & flags != 0
+    }
+
+    /// True if it may be hanging now.
+    #[inline(always)]
+    pub const fn is_protected(&self, now: u32) -> bool {
+        let is_recent = since(now, self.active_at) < PROTECTED_MS
+            || self.reported_at != 0 && since(now, self.reported_at) < PROTECTED_MS;
+        self.has(flag::SUSPECT) && !self.has(flag::ENDED) && is_recent
+    }
+
+    /// Of the connections in a full set, the one with the highest rank is evicted. A hung connection is idle, so its age alone
+    /// would make it the first.
+    #[inline(always)]
+    pub const fn eviction_rank(&self, now: u32) -> u32 {
+        if self.is_protected(now) {
+            // The header of a request, or a stall, shows that it needs an answer.
+            (!self.has(ASKS) && self.reported_at == 0) as u32
+        } else {
+            since(now, self.active_at) + 2
+        }
     }
 
     /// Takes over a connection on which client and server have sent so many bytes unseen.

@@ -144,6 +144,7 @@ pub const MAPS: &[MapInfo] = &[
     map("TCP_ZERO", Discard),
     map("EXCHANGE_SETS", Discard),
     map("EXCHANGES", Discard),
+    map("EXCHANGES_LOST", ALL),
     map("FLOW_SETS", Discard),
     map("FLOWS", Discard),
     map("ERROR_SETS", Discard),

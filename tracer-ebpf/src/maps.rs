@@ -375,6 +375,10 @@ pub static RING_STATS: PerCpuArray<event::RingStats> =
 #[map(name = "RATE")]
 pub static RATE_WINDOWS: Array<event::RateWindow> = Array::with_max_entries(Hook::COUNT, 0);
 
+/// Open connections that were evicted from `EXCHANGES`: those that did not wait, and those that did.
+#[map]
+pub static EXCHANGES_LOST: PerCpuArray<u64> = PerCpuArray::with_max_entries(2, 0);
+
 /// New keys that found their map full and were counted elsewhere, by [`ClientMap`].
 #[map(name = "FULL")]
 pub static MAP_FULL: PerCpuArray<u64> = PerCpuArray::with_max_entries(ClientMap::COUNT, 0);

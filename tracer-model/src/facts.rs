@@ -23,7 +23,7 @@ pub use self::{
     daemons::{DAEMONS, Daemon, DaemonState},
     destinations::{Destination, MOST_RECEIVERS, Receiver},
     lifecycle::{Lifecycle, PodLife, Vacancy},
-    load::{AgentPause, Resource, Shortage},
+    load::{AgentPause, Evictions, Resource, Shortage},
     names::{
         AnsweringBackend, Capture, ClusterDns, Detours, FoundService, MissingName, NameFacts,
         NameFlaw, NameForm, Relation, Replicas, WrongDnsAddress,
@@ -77,6 +77,9 @@ pub struct NodeFacts {
     /// The agent's own pauses that ended in the window, oldest first.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub agent_pauses: Vec<AgentPause>,
+    /// Set if open connections were evicted from tracer's cache in the window.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub evictions: Option<Evictions>,
     /// Packets that conntrack held invalid, if established connections have failed too.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub invalid_packets: Option<InvalidPackets>,

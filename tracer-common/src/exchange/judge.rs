@@ -3,8 +3,8 @@
 use super::{
     EARLY, Exchange, PROMPT_MS,
     flag::{
-        ADOPTED, ASKS, BLOCKED, BY_SERVER, CANCELLED, CLOSING, FRAMED, GOODBYE, GREETED, HOLE,
-        LATE, LONE, MORE, POLLS, REACTED, SHORT, UNACCEPTED, UNASKED, UNSURE, WAITING,
+        ADOPTED, ANNOUNCED, ASKS, BLOCKED, BY_SERVER, CANCELLED, CLOSING, FRAMED, GOODBYE, GREETED,
+        HOLE, LATE, LONE, MORE, POLLS, REACTED, SHORT, UNACCEPTED, UNASKED, UNSURE, WAITING,
     },
     since, sizes,
 };
@@ -49,8 +49,12 @@ pub mod socket {
     pub const ARRIVING: u32 = 1 << 6;
     /// The server has read nothing of the request.
     pub const UNREAD: u32 = 1 << 7;
+    /// The server has answered many requests of the client, on any connection.
+    pub const HAS_ANSWERED: u32 = 1 << 8;
 }
-use socket::{ANSWERS_OTHERS, ARRIVING, FULL, GREETS, POLLED, RESET, TIMED_OUT, UNREAD};
+use socket::{
+    ANSWERS_OTHERS, ARRIVING, FULL, GREETS, HAS_ANSWERED, POLLED, RESET, TIMED_OUT, UNREAD,
+};
 
 /// What the socket and the client's other connections show.
 #[derive(Clone, Copy, Debug)]
@@ -113,7 +117,10 @@ impl Exchange {
     #[inline(always)]
     pub const fn close(&mut self, is_by_server: bool, now: u32) {
         let is_by_server = match self.closer(now) {
-            Some(is_server) => is_server,
+            Some(is_server) => {
+                self.flags |= !is_server as u32 * ANNOUNCED;
+                is_server
+            }
             None => is_by_server,
         };
         let quiet = since(now, self.active_at);
@@ -318,7 +325,10 @@ impl Exchange {
             || self.bursts >= STREAM
             || self.request >= REQUEST && !socket.has(ANSWERS_OTHERS | POLLED);
         let lacks_greeting = !self.has(WAITING);
-        if self.has_waited_long(socket) && (lacks_greeting || is_overdue && self.expects_answer()) {
+        // An evicted connection has lost its own answers.
+        let is_expected = self.expects_answer()
+            || self.flags & (ADOPTED | ASKS) == ADOPTED | ASKS && socket.has(HAS_ANSWERED);
+        if self.has_waited_long(socket) && (lacks_greeting || is_overdue && is_expected) {
             return Some(Stall::Overdue);
         }
         let is_first = self.turns + self.has(WAITING) as u32 == 1 && self.bursts == 1;

@@ -68,6 +68,46 @@ fn stall(parts: &[&str], flags: u32) -> Option<Stall> {
 }
 
 #[test]
+fn a_connection_that_may_hang_is_evicted_last_but_not_protected_forever() {
+    let rank = |script: &str| {
+        let (exchange, now) = play(&[script]);
+        exchange.eviction_rank(now)
+    };
+    let order = [
+        ">90:GET_/ 60000",
+        ">90 60000",
+        ">90 <200",
+        ">90 <200 1000",
+        ">90 600000",
+    ];
+    assert!(order.map(rank).is_sorted_by(|a, b| a < b));
+}
+
+#[test]
+fn an_evicted_connection_expects_an_answer_if_its_flow_has_had_many() {
+    let stall = |request: &str, flags: u32| {
+        let (mut exchange, now) = play(&[request, "11000"]);
+        exchange.flags |= flag::ADOPTED;
+        exchange.stall(Socket { flags, now })
+    };
+    let answered = socket::HAS_ANSWERED;
+    assert_eq!(stall(">90:GET_/", answered), Some(Stall::Overdue));
+    assert_eq!(stall(">90:GET_/", 0), None);
+    assert_eq!(stall(">90:GET_/", answered | socket::POLLED), None);
+    assert_eq!(stall(">90", answered), None);
+}
+
+#[test]
+fn only_the_clients_own_close_message_counts_as_announced() {
+    for (is_of_server, is_announced) in [(false, true), (true, false)] {
+        let (mut exchange, now) = play(&[">90 2000"]);
+        exchange.note(is_of_server, crate::protocol::Role::Close, 24, now);
+        exchange.close(false, now);
+        assert_eq!(exchange.has(flag::ANNOUNCED), is_announced);
+    }
+}
+
+#[test]
 fn the_last_exchange_decides() {
     assert_eq!(client_closes(&[POOL, "30000"]), Answered);
     assert_eq!(client_closes(&[POOL, ">90 2000"]), GivenUp);

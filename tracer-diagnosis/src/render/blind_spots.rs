@@ -161,6 +161,14 @@ pub fn of_agent(evidence: &Evidence, scope: &Scope, has_failures: bool) -> Vec<S
             moment(&pause.time, &snapshot.time)
         )
     }));
+    unknown.extend(snapshot.node_facts.evictions.iter().map(|of| {
+        let what = if of.waiting {
+            "every request that hangs"
+        } else {
+            "the full counts of requests and bytes"
+        };
+        format!("{what}: the node has more connections than tracer can follow")
+    }));
     for hook in snapshot.hooks.iter().filter(|hook| !hook.is_attached()) {
         let what = match hook.name.known() {
             Some(Hook::Neigh) => "entries and overflows",

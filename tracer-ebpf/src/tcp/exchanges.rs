@@ -3,15 +3,15 @@
 //! The functions with C linkage are global: see [`crate::util`].
 
 use aya_ebpf::helpers::generated::bpf_jiffies64;
-use tracer_common::exchange::{EXCHANGES as LEN, Exchange, flag, since};
+use tracer_common::exchange::{EXCHANGES as LEN, Exchange, flag};
 
 use super::socket::{age_ms, has_fields, is_accepted};
 use crate::{
     layout::*,
-    maps::{EXCHANGE_SETS, EXCHANGES},
+    maps::{EXCHANGE_SETS, EXCHANGES, EXCHANGES_LOST},
     node,
     sets::{Places, clear, oldest},
-    util::read_fast,
+    util::{add, read_fast},
 };
 
 /// No entry has this place.
@@ -55,7 +55,7 @@ pub fn follow(sk: u64) -> Option<u32> {
     if sk == 0 || !has_fields() || !node::has_socket(sk) {
         return None;
     }
-    let place = places(sk)?.claim(|first| tcp_longest_idle(first as u64) as u32);
+    let place = places(sk)?.claim(|first| tcp_evict(first as u64) as u32);
     let exchange = at(place)?;
     clear(exchange);
     (exchange.flags, exchange.active_at) = (is_accepted(sk) as u32 * flag::SERVER, now());
@@ -63,13 +63,28 @@ pub fn follow(sk: u64) -> Option<u32> {
     Some(place)
 }
 
+/// Chooses a place in the full set that begins at `first`, and counts that.
 #[unsafe(no_mangle)]
 #[inline(never)]
-extern "C" fn tcp_longest_idle(first: u64) -> u64 {
+extern "C" fn tcp_evict(first: u64) -> u64 {
     let now = now();
-    oldest(first as u32, |place| {
-        at(place).map_or(0, |of| since(now, of.active_at))
-    }) as u64
+    let place = oldest(first as u32, |place| {
+        tcp_eviction_rank(place as u64, now as u64) as u32
+    });
+    if let Some(exchange) = at(place).filter(|of| !of.has(flag::ENDED))
+        && let Some(count) = EXCHANGES_LOST.get_ptr_mut(exchange.is_protected(now) as u32)
+    {
+        // SAFETY: a per-CPU array's value, added to atomically.
+        add(unsafe { &mut *count }, 1);
+    }
+    place as u64
+}
+
+/// Global, so that the verifier walks its branches once, and not for each combination of places.
+#[unsafe(no_mangle)]
+#[inline(never)]
+extern "C" fn tcp_eviction_rank(place: u64, now: u64) -> u64 {
+    at(place as u32).map_or(0, |of| of.eviction_rank(now as u32) as u64)
 }
 
 /// Takes what the socket knows of segments that were not seen: the connection is older than the agent or was evicted, or the

@@ -1,7 +1,7 @@
 //! Reads what a socket shows of a connection that may have failed.
 
 use tracer_common::{
-    exchange::{Exchange, flag, judge::socket, since},
+    exchange::{Exchange, RELIABLE, flag, judge::socket, since},
     flow::Flow,
     tcp::Dialogue,
 };
@@ -91,6 +91,7 @@ fn of_flow(exchange: &Exchange, flow: &Flow) -> u32 {
     let answers = since(flow.answered_at, exchange.asked_at) > IN_FLIGHT_MS;
     ((flow.greetings >= GREETINGS) as u32 * socket::GREETS)
         | (answers as u32 * socket::ANSWERS_OTHERS)
+        | ((flow.counts.answers >= RELIABLE as u64) as u32 * socket::HAS_ANSWERED)
         | ((flow.polls != 0) as u32 * socket::POLLED)
 }
 

@@ -90,10 +90,9 @@ extern "C" fn tcp_watch_socket(round: u64, sk: u64, place: u64) -> u64 {
 
 #[inline(always)]
 fn look(round: u32, sk: u64, place: u64) -> Option<u64> {
-    const SUSPECT: u32 = flag::WAITING | flag::BLOCKED | flag::HOLE | flag::MORE | flag::UNACCEPTED;
     let (exchange, now) = (exchanges::at(place as u32)?, exchanges::now());
     let quiet = since(now, exchange.active_at);
-    let is_suspect = exchange.has(SUSPECT);
+    let is_suspect = exchange.has(flag::SUSPECT);
     if exchange.has(flag::ENDED) || quiet >= if is_suspect { WATCHED_MS } else { IDLE_MS } {
         return None;
     }

@@ -65,6 +65,9 @@ pub struct Dialogue {
     /// The only reply to the first request was taken for a session ticket of TLS. It may have been the answer.
     #[serde(skip_serializing_if = "Not::not", deserialize_with = "lenient")]
     pub unsure: bool,
+    /// The client announced its close, as with `close_notify` of TLS.
+    #[serde(skip_serializing_if = "Not::not", deserialize_with = "lenient")]
+    pub close_announced: bool,
     /// The reset came after one end had closed the connection, and no request was lost.
     #[serde(skip_serializing_if = "Not::not", deserialize_with = "lenient")]
     pub after_close: bool,

@@ -45,3 +45,13 @@ pub struct AgentPause {
     /// The port of `--listen`, at which probes and scrapes had to wait.
     pub port: u16,
 }
+
+/// The node has more connections than tracer can follow.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Evictions {
+    /// When the agent last noticed an eviction, RFC 3339, UTC.
+    pub time: String,
+    /// True if some of the evicted connections were waiting for an answer.
+    pub waiting: bool,
+}

@@ -47,6 +47,7 @@ pub(super) fn variant(event: &Event, is_followed: bool) -> u64 {
                 dialogue.halfway,
                 dialogue.requested,
                 dialogue.unsure,
+                dialogue.close_announced,
                 dialogue.after_close,
                 dialogue.answers > Some(0),
                 dialogue.unacknowledged,

@@ -265,6 +265,8 @@ pub struct NodeFigures {
     pub dead_endpoints: Vec<DeadEndpoint>,
     /// The ring, by hook.
     pub ring: [RingStats; HOOKS],
+    /// Open connections that were evicted: those that did not wait, and those that did.
+    pub evicted: [u64; 2],
     /// Events that wait for a pod's name, by hook index.
     pub pending: [u64; HOOKS],
 }

@@ -285,6 +285,7 @@ impl Aggregate {
         let mut node = NodeFigures {
             drops: reading.drops_node.clone(),
             ring: reading.ring,
+            evicted: reading.evicted,
             ..NodeFigures::default()
         };
         node.pending[Hook::Neigh as usize] = self.neigh.pending() + self.forwarded.pending();

@@ -93,6 +93,7 @@ pub struct Maps {
     drops_node: PerCpuArray<MapData, u64>,
     ring_stats: PerCpuArray<MapData, RingStats>,
     full: PerCpuArray<MapData, u64>,
+    evicted: PerCpuArray<MapData, u64>,
     ring: Option<RingBuf<MapData>>,
     cgroups: Option<RingBuf<MapData>>,
     hints: Option<Hints>,
@@ -207,6 +208,7 @@ impl Maps {
             drops_node: take(ebpf, "DROPS_NODE")?,
             ring_stats: take(ebpf, "RING_STATS")?,
             full: take(ebpf, "FULL")?,
+            evicted: take(ebpf, "EXCHANGES_LOST")?,
             ring: Some(take(ebpf, "RING")?),
             cgroups: Some(take(ebpf, "CGROUPS")?),
             answers: Some(Answers::new(

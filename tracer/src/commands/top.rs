@@ -10,5 +10,6 @@ use crate::{
 
 /// Runs until the user quits, or until the tables are printed.
 pub async fn run(config: TopConfig) -> Result<()> {
-    top::run(config, async |config: &Config| Engine::start(config, None)).await
+    let start = async |config: &Config| Engine::start(config, None);
+    Box::pin(top::run(config, start)).await
 }

@@ -461,6 +461,11 @@ impl Collector {
                 *at = Some(now);
             }
         }
+        for (waited, at) in self.report.evicted_at.iter_mut().enumerate() {
+            if figures.evicted[waited] > self.report.figures.evicted[waited] {
+                *at = Some(now);
+            }
+        }
         self.report.figures = figures;
         Ok(())
     }

@@ -255,6 +255,14 @@ fn own(out: &mut Families, report: &NodeReport) {
             f64::from(u8::from(status.is_impaired())),
         );
     }
+    for (state, count) in ["idle", "waiting"].into_iter().zip(report.figures.evicted) {
+        out.counter(
+            "connections_evicted_total",
+            "Open connections that lost their history in a full cache. If one was waiting for an answer, a hang may be missed.",
+            &[("state", state)],
+            count,
+        );
+    }
     for hook in Hook::ALL {
         let labels = [("hook", hook.name())];
         let ring = report.figures.ring[hook as usize];

@@ -109,6 +109,8 @@ pub struct NodeReport {
     pub conntrack_holders: Vec<ConntrackHolder>,
     /// When details of failures were last lost or held back, by hook.
     pub details_lost: [Option<Instant>; HOOKS],
+    /// When the counts of evicted connections last grew.
+    pub evicted_at: [Option<Instant>; 2],
     /// Runs that the kernel skipped, by hook.
     pub misses: Vec<(Hook, u64)>,
     /// The eBPF maps that can become full.
@@ -166,6 +168,7 @@ impl NodeReport {
             conntrack: None,
             conntrack_holders: Vec::new(),
             details_lost: [None; HOOKS],
+            evicted_at: [None; 2],
             misses: Vec::new(),
             fillings: Vec::new(),
             sources: Vec::new(),

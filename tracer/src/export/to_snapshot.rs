@@ -6,7 +6,7 @@ use tracer_common::{Hook, dns, ending::Ending, neigh, peers::Kind, tcp};
 use tracer_model::{
     data_path::DataPath,
     event::Family,
-    facts::NodeFacts,
+    facts::{Evictions, NodeFacts},
     flow::Side,
     snapshot::{self, Snapshot},
 };
@@ -52,6 +52,15 @@ fn new_pod(pod: &crate::pods::NewPod) -> snapshot::NewPod {
         since: time_of(pod.since).to_string(),
         startup_seconds: pod.startup.map(|startup| startup.as_secs()),
     }
+}
+
+fn evictions(report: &NodeReport) -> Option<Evictions> {
+    let is_recent = |at: &std::time::Instant| at.elapsed() <= report.agent.window;
+    let [others, waiting] = report.evicted_at.map(|at| at.filter(is_recent));
+    Some(Evictions {
+        time: time_of(others.max(waiting)?).to_string(),
+        waiting: waiting.is_some(),
+    })
 }
 
 fn own_netns() -> Option<u32> {
@@ -108,6 +117,7 @@ pub fn snapshot(report: &NodeReport) -> Snapshot {
         peers: peers(&report.peers),
         node_facts: NodeFacts {
             conntrack_full_at: report.conntrack_full_at.map(|at| time_of(at).to_string()),
+            evictions: evictions(report),
             names: report.names.facts.clone(),
             data_path: DataPath {
                 socket_programs: agent.hooks.iter().any(|hook| hook.has_socket_programs),

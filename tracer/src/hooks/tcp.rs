@@ -97,6 +97,7 @@ fn dialogue(of: &tcp::Dialogue) -> Option<Dialogue> {
         expected: has(flag::EXPECTED),
         requested: has(flag::ASKS),
         unsure: has(flag::UNSURE),
+        close_announced: has(flag::ANNOUNCED),
         after_close: has(flag::AFTER_CLOSE),
         halfway: has(flag::HALFWAY),
         unacknowledged: has(flag::UNACKNOWLEDGED),

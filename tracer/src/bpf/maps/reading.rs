@@ -64,6 +64,8 @@ pub struct Reading {
     pub ring: [RingStats; HOOKS],
     /// Keys that found their map full, by hook.
     pub full: [u64; ClientMap::COUNT as usize],
+    /// Open connections that were evicted: those that did not wait, and those that did.
+    pub evicted: [u64; 2],
     /// Keys ever made for unknown sources, by map, read before the other figures.
     pub unknown_sources: [u64; ByAddress::COUNT as usize],
 }
@@ -97,6 +99,9 @@ impl Maps {
             ..Reading::default()
         };
         self.add_totals(&mut reading)?;
+        for (waited, count) in (0..).zip(&mut reading.evicted) {
+            *count = self.evicted.get(&waited, 0)?.iter().sum();
+        }
         for map in 0..ClientMap::COUNT {
             reading.full[map as usize] = self.full.get(&map, 0)?.iter().sum();
         }
