@@ -198,12 +198,11 @@ pub fn describe(explanation: &Explanation, case: &Case) -> Description {
     }
     if case.main().mostly(|event| event.dialogue.unsure) {
         description.unknown = Some("whether the server's only record after each TLS handshake is a session ticket, as tracer assumes, or the answer: the client's log shows that".into());
-    } else if explanation.blame > Blame::Undecided
-        && case.main().mostly(|event| {
-            event.may_be_message() && event.circumstances.request_read != Some(false)
-        })
+    } else if case
+        .main()
+        .mostly(|event| event.may_be_message() && event.circumstances.request_read != Some(false))
     {
-        description.unknown = Some("whether the client needs an answer, which TLS hides: one that only sends, such as a log shipper, looks the same at an idle timeout".into());
+        description.unknown = Some("whether the client needs an answer, which TLS hides: the idle timeout of a client that only sends looks like the timeout of a request".into());
     }
     description
 }

@@ -20,6 +20,8 @@ const UDP: u8 = 17;
 
 /// The port of DNS servers.
 pub const DNS_PORT: u16 = 53;
+/// The ports at which HTTPS is usual.
+pub const HTTPS_PORTS: [u16; 4] = [443, 6443, 8443, 9443];
 
 /// A failed lookup, a failed connection or a dropped packet.
 #[derive(Clone, Debug, PartialEq)]
@@ -311,6 +313,15 @@ impl Failure {
             && !dialogue.waits()
             && self.circumstances.answered_before.is_none()
             && self.waited >= Some(crate::thresholds::SHORTEST_TIMEOUT)
+    }
+
+    /// True if data inside TLS was probably a request. A client that only sends closes TLS in order, so that its last data
+    /// arrives. Many clients do that after a timeout too, so then only the port shows a difference.
+    pub fn seems_encrypted_request(&self) -> bool {
+        let mut servers = self.destination.into_iter().chain(self.backend);
+        self.dialogue.protocol == Some(tracer_common::protocol::Protocol::Tls)
+            && (!self.dialogue.close_announced
+                || servers.any(|of| HTTPS_PORTS.contains(&of.port())))
     }
 
     /// True if a new connection waits, and nothing shows whether that is a long poll.

@@ -3,7 +3,7 @@
 //! Only a header shows that data is a request. Three more things distinguish such clients from those of a server that hangs: the
 //! server closes its end at once, it answers the client's other connections, or the client's process has ended.
 
-use tracer_common::{protocol::Protocol, tcp::REQUEST};
+use tracer_common::tcp::REQUEST;
 use tracer_model::event::LONG_POLL;
 
 use crate::causes::prelude::*;
@@ -110,8 +110,7 @@ pub fn may_be_timeouts(evidence: &Evidence, symptom: &Symptom, cause: &Explanati
         // A tool such as nc also waits after its short message.
         dialogue.expected
             || dialogue.requested
-            // TLS hides whether it is a request.
-            || dialogue.protocol == Some(Protocol::Tls) && has_same_waits
+            || of.seems_encrypted_request() && has_same_waits
             || dialogue.blocked && dialogue.bytes_sent >= Some(REQUEST)
             || dialogue.turns == Some(0) && answered_before(of) > 0 && !of.circumstances.exited
     };

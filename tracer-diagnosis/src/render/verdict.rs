@@ -1,7 +1,7 @@
 //! The verdict of a judgement.
 
 use std::cell::OnceCell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use tracer_model::nodes::Nodes;
 use tracer_model::text::printable;
@@ -78,6 +78,10 @@ pub fn verdict(
     blind_spots.extend(limits);
     blind_spots.extend(states::unread(cluster.directory()));
     blind_spots.extend(of_agents(cluster, question, has_failures));
+    // The line of a harmless finding has no place for its doubt.
+    let harmless = findings.iter().filter(|of| of.harmless.is_some());
+    let doubts: BTreeSet<&String> = harmless.flat_map(|of| &of.unknown).collect();
+    blind_spots.extend(doubts.into_iter().cloned());
     let mut unknown = blind_spots.clone();
     let of_findings = findings
         .iter()

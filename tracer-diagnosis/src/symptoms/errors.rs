@@ -21,13 +21,11 @@ use tracer_model::{
 use self::ports::{CLOSED_BY_TLS, Place, Ports};
 use super::symptom::{Period, Symptom, What};
 use crate::evidence::cluster::{Cluster, Node};
+use crate::evidence::failure::HTTPS_PORTS;
 use crate::evidence::traffic::SIDECAR_PORTS;
 use crate::evidence::traffic::errors::{Errors, Problem, total};
 use crate::evidence::{Events, Failure, protocol_errors::ProtocolErrors};
 use crate::thresholds::{NEARLY_ALL, RESTART_GRACE, is_most, ratio};
-
-/// The ports at which HTTPS is usual.
-const TLS_PORTS: [u16; 4] = [443, 6443, 8443, 9443];
 
 /// What nginx and Go answer to plain HTTP at a TLS port.
 const BAD_REQUEST: ProtocolError = ProtocolError {
@@ -125,7 +123,7 @@ impl<'a, 'p> Finder<'a, 'p> {
             .iter()
             .map(|(_, port)| port)
             .chain([&flow.port])
-            .any(|of| TLS_PORTS.contains(of))
+            .any(|of| HTTPS_PORTS.contains(of))
             && port.is_none_or(|of| is_always(of.traffic.answers, total(&of.traffic.errors)));
         if main.error == BAD_REQUEST
             && is_always(flow.traffic.answers, main.count)

@@ -73,6 +73,19 @@ fn current(recording: &Recording, pod: Option<&str>) -> Vec<Value> {
         .collect()
 }
 
+/// A recording, and its text.
+fn read(file: &str) -> (Box<Recording>, String) {
+    let path = format!(
+        "{}/recordings/replays/{file}.recording",
+        env!("CARGO_MANIFEST_DIR")
+    );
+    let files = [(file.to_owned(), File::open(&path))];
+    let Evidence::Node(recording) = saved::read(files.into_iter(), None).unwrap() else {
+        panic!("{file} is not the recording of a node");
+    };
+    (recording, fs::read_to_string(path).unwrap())
+}
+
 /// Checks the IPv4 pods and the IPv6 pods. The names are in the order of the live replay, which decides their addresses.
 fn replay<const N: usize>(file: &str, names: [&str; N], check: impl Fn([Host; N])) {
     replay_over(&["ipv4", "ipv6"], file, names, check);
@@ -84,16 +97,8 @@ fn replay_over<const N: usize>(
     names: [&str; N],
     check: impl Fn([Host; N]),
 ) {
-    let path = format!(
-        "{}/recordings/replays/{file}.recording",
-        env!("CARGO_MANIFEST_DIR")
-    );
-    let files = [(file.to_owned(), File::open(&path))];
-    let Evidence::Node(recording) = saved::read(files.into_iter(), None).unwrap() else {
-        panic!("{file} is not the recording of a node");
-    };
     // A pod that no packet reaches is named only in events.
-    let text = fs::read_to_string(path).unwrap();
+    let (recording, text) = read(file);
     let mut index = 0;
     for &family in families {
         check(names.map(|name| {
@@ -289,4 +294,20 @@ fn a_large_answer_that_is_lost_after_small_ones_is_named() {
         db.expect("large-packets-lost", &[&failed(5)]);
         cart.expect("large-packets-lost", &[&failed(5)]);
     });
+}
+
+/// Each client sent one message inside TLS, and closed after 2 s without an answer. `shipper` (Node.js) and `script` (Python)
+/// closed TLS in order at port 6514, and `browser` at port 443. `cart` aborted the connection at port 9000.
+#[test]
+fn a_client_that_only_sends_inside_tls_is_told_from_one_that_times_out() {
+    let recording = &read("messages-and-requests-inside-tls").0;
+    let cause = |pod: &str| current(recording, Some(&format!("(netns)/{pod}")))[0]["cause"].clone();
+    assert_eq!(["shipper", "script"].map(cause), ["one-way-client"; 2]);
+    assert_eq!(["browser", "cart"].map(cause), ["unknown"; 2]);
+    let verdict = node_recording::verdict(recording, "(netns)/shipper".parse().ok().as_ref());
+    let unseen = verdict.unwrap().blind_spots;
+    assert!(
+        unseen.iter().any(|of| of.contains("TLS hides")),
+        "{unseen:?}"
+    );
 }
