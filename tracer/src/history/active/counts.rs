@@ -70,7 +70,8 @@ impl ActiveFinding {
         count.recount(batch, [had, has], is_of_earlier_pod);
         if is_after_counter {
             count.before += has.saturating_sub(had);
-            count.is_lower_bound |= batch.is_sampled;
+            // An agent that was killed has not saved its last events.
+            count.is_lower_bound |= batch.is_sampled || self.resumed.is_some();
         }
     }
 
