@@ -9,8 +9,6 @@ use std::{
 
 use anyhow::{Result, anyhow};
 use futures_util::future::try_join_all;
-use hyper::Method;
-use serde_json::{Value, json};
 
 use crate::{
     api::{
@@ -258,14 +256,8 @@ pub async fn check_access(api: &Api, args: &Args) -> Result<()> {
     let Some(Agent { pod, .. }) = agent else {
         return Ok(());
     };
-    let right = json!({"namespace": pod.namespace, "verb": "get", "resource": "pods", "subresource": "exec"});
-    let review = json!({"spec": {"resourceAttributes": right}}).to_string();
-    let path = "/apis/authorization.k8s.io/v1/selfsubjectaccessreviews";
-    let answer = api
-        .request(Method::POST, path, review.into())
-        .await
-        .unwrap_or_default();
-    if serde_json::from_slice::<Value>(&answer).is_ok_and(|of| of["status"]["allowed"] == false) {
+    let is_denied = async |verb| api.may_exec(&pod.namespace, verb).await == Some(false);
+    if is_denied("get").await && is_denied("create").await {
         return Err(cannot_exec(&pod, "forbidden"));
     }
     Ok(())

@@ -9,6 +9,8 @@ use kube::{
     config::{AuthInfo, Cluster, Context, ExecAuthCluster, Kubeconfig},
 };
 use rustls::pki_types::{CertificateDer, pem::PemObject as _};
+use serde::{Serialize, de::DeserializeOwned};
+use serde_json::Value;
 
 use super::proxy;
 use crate::{args::Args, error::refuse};
@@ -101,6 +103,20 @@ pub(super) fn load(args: &Args) -> Result<(Config, Option<String>)> {
     Ok((config, name.map(str::to_owned)))
 }
 
+/// As for kubectl, an empty field is a missing one, and Base64 may have line breaks.
+fn tidied<T: Serialize + DeserializeOwned>(entry: T) -> T {
+    let Ok(Value::Object(mut fields)) = serde_json::to_value(&entry) else {
+        return entry;
+    };
+    for (name, value) in &mut fields {
+        if let (true, Value::String(base64)) = (name.ends_with("-data"), value) {
+            base64.retain(|c| c != '\r' && c != '\n');
+        }
+    }
+    fields.retain(|_, value| *value != "");
+    serde_json::from_value(fields.into()).unwrap_or(entry)
+}
+
 fn unknown(kind: &str, name: &str) -> anyhow::Error {
     anyhow!("the kubeconfig has no {kind} \"{name}\": choose one from `kubectl config get-{kind}s`")
 }
@@ -108,7 +124,7 @@ fn unknown(kind: &str, name: &str) -> anyhow::Error {
 fn cluster(args: &Args, files: &Kubeconfig, context: &Context) -> Result<Cluster> {
     let name = args.value("--cluster").unwrap_or(&context.cluster);
     let mut cluster = match files.clusters.iter().find(|cluster| cluster.name == name) {
-        Some(found) => found.cluster.clone().unwrap_or_default(),
+        Some(found) => tidied(found.cluster.clone().unwrap_or_default()),
         None if name.is_empty() => Cluster::default(),
         None => return Err(unknown("cluster", name)),
     };
@@ -137,7 +153,7 @@ fn user(args: &Args, files: &Kubeconfig, context: &Context) -> Result<AuthInfo> 
         .iter()
         .find(|user| Some(&*user.name) == name)
     {
-        Some(found) => found.auth_info.clone().unwrap_or_default(),
+        Some(found) => tidied(found.auth_info.clone().unwrap_or_default()),
         None => match args.value("--user") {
             Some(name) => return Err(unknown("user", name)),
             None => AuthInfo::default(),
@@ -174,7 +190,7 @@ fn user(args: &Args, files: &Kubeconfig, context: &Context) -> Result<AuthInfo> 
     Ok(user)
 }
 
-fn server_url(server: &str) -> Result<Uri> {
+pub(super) fn server_url(server: &str) -> Result<Uri> {
     let url = if server.contains("://") {
         server.to_owned()
     } else {

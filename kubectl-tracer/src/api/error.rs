@@ -13,12 +13,14 @@ pub enum ApiError {
     Unauthorized(String),
     /// No answer over HTTP. `server` names the server and the context.
     Unreachable { server: String, cause: String },
-    /// 403.
+    /// 403 of the API server.
     Forbidden(String),
     /// 404.
     NotFound(String),
     /// 429, with the pause that the server asks for.
     Throttled(Duration),
+    /// An error page of a gateway or a firewall before the API server.
+    Gateway(String),
     /// Any other failure.
     Failed(String),
 }
@@ -30,18 +32,27 @@ impl ApiError {
         struct Status {
             message: String,
         }
-        let message = match serde_json::from_slice::<Status>(body) {
-            Ok(status) => one_line(&status.message),
-            Err(_) => one_line(&format!(
+        let status = serde_json::from_slice::<Status>(body).map(|of| one_line(&of.message));
+        let page = || {
+            one_line(&format!(
                 "HTTP status {code} {}",
                 String::from_utf8_lossy(body)
-            )),
+            ))
         };
-        match code {
-            403 => Self::Forbidden(message),
-            404 => Self::NotFound(message),
-            _ => Self::Failed(message),
+        match (code, status) {
+            (403, Ok(message)) => Self::Forbidden(message),
+            (404, status) => Self::NotFound(status.unwrap_or_else(|_| page())),
+            (_, Ok(message)) => Self::Failed(message),
+            (_, Err(_)) => Self::Gateway(page()),
         }
+    }
+
+    /// A 401 of this server.
+    pub(super) fn unauthorized(server: &str) -> Self {
+        Self::Unauthorized(format!(
+            "{server} does not accept your credentials, which may have expired: log in again, and check \
+             with `kubectl auth whoami`"
+        ))
     }
 
     /// True if every other request would fail too. The error then needs no context.
@@ -63,6 +74,7 @@ impl fmt::Display for ApiError {
                 f,
                 "{message}; ask the cluster's administrator for this right"
             ),
+            Self::Gateway(page) => write!(f, "a gateway before the API server answered: {page}"),
             Self::Throttled(_) => {
                 f.write_str("the API server has too many requests (429); try again later")
             }

@@ -1,60 +1,12 @@
-//! Runs tracer in a pod, over a WebSocket. The first byte of each message is its channel (`v5.channel.k8s.io`).
-//!
-//! kube's `exec` hides the `Retry-After` of a 429, and takes 128 KiB for each connection.
+//! Runs tracer in a pod: over a WebSocket, else with `kubectl exec`, which also speaks the older SPDY.
 
 use std::cell::Cell;
 
-use bytes::Bytes;
-use futures_util::{SinkExt as _, StreamExt as _};
-use hyper::{Request, StatusCode, header, upgrade::Upgraded};
-use hyper_util::rt::TokioIo;
-use serde_json::{Value, json};
-use tokio_tungstenite::{
-    WebSocketStream,
-    tungstenite::{
-        Message,
-        handshake::client::generate_key,
-        protocol::{Role, WebSocketConfig},
-    },
-};
+pub use super::remote::{CONTAINER, Event, Input, PodName};
+use super::{Api, ApiError, ThroughKubectl, kubectl::Process, one_line, websocket::Socket};
 
-use super::{Api, ApiError, Resource, error::root_cause, one_line, with_query};
-
-/// The name of the container, in an agent's pod and in a debug pod.
-pub const CONTAINER: &str = "tracer";
-
-const STDIN: u8 = 0;
-const STDOUT: u8 = 1;
-const STDERR: u8 = 2;
-const STATUS: u8 = 3;
-const RESIZE: u8 = 4;
-
-/// A kubelet sends up to 32 KiB at a time.
-const MAX_MESSAGE: usize = 1 << 20;
 /// Most of stderr that [`Session::output`] keeps.
 const MAX_STDERR: usize = 4096;
-
-/// A pod that runs tracer.
-#[derive(Clone, Debug)]
-pub struct PodName {
-    pub namespace: String,
-    pub name: String,
-}
-
-/// What the command's standard input is.
-#[derive(Clone, Copy, PartialEq)]
-pub enum Input {
-    None,
-    Pipe,
-    /// Its stderr then arrives as stdout.
-    Terminal,
-}
-
-pub enum Event {
-    Stdout(Bytes),
-    Stderr(Bytes),
-    Exit(i32),
-}
 
 /// What a command has printed.
 pub struct Output {
@@ -64,79 +16,54 @@ pub struct Output {
 }
 
 /// A running command.
-pub struct Session(WebSocketStream<TokioIo<Upgraded>>);
+pub struct Session(Transport);
+
+enum Transport {
+    Socket(Box<Socket>),
+    Kubectl(Box<Process>),
+}
 
 impl Session {
-    /// Starts `tracer ARGUMENTS`. It does not try again after a 429.
+    /// Starts `tracer ARGUMENTS`. It does not try again after a 429. Through kubectl, a refusal comes from [`Self::next`].
     pub async fn start(
         api: &Api,
         pod: &PodName,
         arguments: &[String],
         input: Input,
     ) -> Result<Self, ApiError> {
-        let mut query = vec![("container", CONTAINER), ("stdout", "true")];
-        query.push((
-            if input == Input::Terminal {
-                "tty"
+        if let Some(direct) = api.direct_for(ThroughKubectl::Commands) {
+            let error = match Socket::start(direct, pod, arguments, input).await {
+                Ok(socket) => {
+                    api.has_websockets.set(true);
+                    return Ok(Self(Transport::Socket(Box::new(socket))));
+                }
+                Err(error) => error,
+            };
+            let what = if direct.may_be_at_fault(&error) {
+                ThroughKubectl::Everything
+            } else if Box::pin(api.may_be_only_for_websockets(&error, pod)).await {
+                ThroughKubectl::Commands
             } else {
-                "stderr"
-            },
-            "true",
-        ));
-        query.extend((input != Input::None).then_some(("stdin", "true")));
-        query.push(("command", "tracer"));
-        query.extend(arguments.iter().map(|word| ("command", word.as_str())));
-        let path = Resource::PODS.one(Some(&pod.namespace), &pod.name) + "/exec";
-        let request = Request::get(with_query(&path, &query))
-            .header(header::CONNECTION, "Upgrade")
-            .header(header::UPGRADE, "websocket")
-            .header(header::SEC_WEBSOCKET_VERSION, "13")
-            .header(header::SEC_WEBSOCKET_KEY, generate_key())
-            .header(
-                header::SEC_WEBSOCKET_PROTOCOL,
-                "v5.channel.k8s.io, v4.channel.k8s.io",
-            )
-            .body(Vec::new());
-        let response = api
-            .send(&request.map_err(|error| ApiError::Failed(error.to_string()))?)
-            .await?;
-        if response.status() != StatusCode::SWITCHING_PROTOCOLS {
-            return Err(ApiError::Failed(
-                "the API server, or a proxy before it, does not allow WebSockets".into(),
-            ));
+                return Err(error);
+            };
+            if !api.switch(what, &error) {
+                return Err(error);
+            }
         }
-        let stream = hyper::upgrade::on(response)
-            .await
-            .map_err(|error| broken(&error))?;
-        let config = WebSocketConfig::default()
-            .read_buffer_size(8 << 10)
-            .max_frame_size(Some(MAX_MESSAGE))
-            .max_message_size(Some(MAX_MESSAGE));
-        Ok(Self(
-            WebSocketStream::from_raw_socket(TokioIo::new(stream), Role::Client, Some(config))
-                .await,
-        ))
+        let process = api.kubectl()?.exec(&api.target, pod, arguments, input)?;
+        Ok(Self(Transport::Kubectl(Box::new(process))))
+    }
+
+    /// True if kubectl runs it. With [`Input::Terminal`], kubectl then uses the user's terminal itself.
+    pub fn is_through_kubectl(&self) -> bool {
+        matches!(self.0, Transport::Kubectl(_))
     }
 
     /// The next output, or the end. It can be cancelled without losing any.
     pub async fn next(&mut self) -> Result<Event, ApiError> {
-        loop {
-            let message = match self.0.next().await {
-                Some(Ok(Message::Binary(message))) if message.len() > 1 => message,
-                Some(Ok(Message::Close(_))) | None => {
-                    return Err(ApiError::Failed(
-                        "the connection was closed before tracer had ended".into(),
-                    ));
-                }
-                Some(Ok(_)) => continue,
-                Some(Err(error)) => return Err(broken(&error)),
-            };
-            match message[0] {
-                STDOUT => return Ok(Event::Stdout(message.slice(1..))),
-                STDERR => return Ok(Event::Stderr(message.slice(1..))),
-                STATUS => return exit_code(&message[1..]).map(Event::Exit),
-                _ => {}
-            }
+        match &mut self.0 {
+            Transport::Socket(socket) => socket.next().await,
+            Transport::Kubectl(process) => process.next().await,
         }
     }
 
@@ -171,27 +98,40 @@ impl Session {
     }
 
     pub async fn write(&mut self, bytes: &[u8]) {
-        self.send(Message::binary([&[STDIN], bytes].concat())).await;
+        match &mut self.0 {
+            Transport::Socket(socket) => socket.write(bytes).await,
+            Transport::Kubectl(process) => process.write(bytes).await,
+        }
     }
 
-    pub async fn resize(&mut self, (width, height): (u16, u16)) {
-        let size = json!({"Width": width, "Height": height}).to_string();
-        self.send(Message::binary([&[RESIZE], size.as_bytes()].concat()))
-            .await;
+    pub async fn resize(&mut self, size: (u16, u16)) {
+        if let Transport::Socket(socket) = &mut self.0 {
+            socket.resize(size).await;
+        }
     }
 
-    /// Keeps load balancers from closing a quiet connection.
+    /// Keeps load balancers from closing a quiet connection. kubectl sends its own pings.
     pub async fn ping(&mut self) {
-        self.send(Message::Ping(Bytes::new())).await;
-    }
-
-    async fn send(&mut self, message: Message) {
-        // If the connection has ended, `next` returns the exit code or the error.
-        let _ = self.0.send(message).await;
+        if let Transport::Socket(socket) = &mut self.0 {
+            socket.ping().await;
+        }
     }
 }
 
 impl Api {
+    /// True if the same command may start over SPDY. That is a POST, so it needs the verb `create` instead of `get`.
+    async fn may_be_only_for_websockets(&self, error: &ApiError, pod: &PodName) -> bool {
+        let may_create = async || self.may_exec(&pod.namespace, "create").await == Some(true);
+        match error {
+            _ if self.has_websockets.get() => false,
+            ApiError::Gateway(_) => true,
+            // "Upgrade request required": a gateway has removed the header.
+            ApiError::Failed(message) => message.to_ascii_lowercase().contains("upgrade"),
+            ApiError::Forbidden(_) => *self.may_create_exec.get_or_init(may_create).await,
+            _ => false,
+        }
+    }
+
     /// Runs `tracer ARGUMENTS`, for a command with little output.
     pub async fn run(
         &self,
@@ -228,20 +168,4 @@ impl Output {
 fn text(bytes: Vec<u8>) -> String {
     String::from_utf8(bytes)
         .unwrap_or_else(|error| String::from_utf8_lossy(error.as_bytes()).into_owned())
-}
-
-fn broken(error: &dyn std::error::Error) -> ApiError {
-    ApiError::Failed(format!("the connection broke: {}", root_cause(error)))
-}
-
-/// Reads the `Status` that ends a command. It also reports that the API server could not reach the kubelet.
-fn exit_code(message: &[u8]) -> Result<i32, ApiError> {
-    let status: Value = serde_json::from_slice(message).unwrap_or_default();
-    if status["status"] == "Success" {
-        return Ok(0);
-    }
-    let mut causes = status["details"]["causes"].as_array().into_iter().flatten();
-    let code = causes.find(|cause| cause["reason"] == "ExitCode");
-    let code = code.and_then(|cause| cause["message"].as_str()?.parse().ok());
-    code.ok_or_else(|| ApiError::of_status(500, message))
 }

@@ -1,27 +1,36 @@
-//! The client of the API server. It authenticates once for all requests.
+//! The client of the API server. It connects by itself, and runs the user's kubectl where only that works.
 
 pub mod config;
 mod credentials;
+mod direct;
 mod error;
 pub mod exec;
+mod kubectl;
 pub mod objects;
 mod proxy;
+mod remote;
+mod target;
+mod websocket;
 
-use std::{
-    cell::{Cell, RefCell},
-    time::{Duration, Instant},
-};
+use std::{cell::Cell, time::Duration};
 
-use anyhow::{Result, anyhow};
+use anyhow::Result;
 use bytes::Bytes;
-use http_body_util::{BodyExt as _, Limited};
-use hyper::{Method, Request, Response, StatusCode, header};
-use kube::{Client, Config, client::Body};
+use hyper::{Method, Request, header};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::de::DeserializeOwned;
+use serde_json::{Value, json};
+use tokio::sync::OnceCell;
 
-pub use self::error::{ApiError, one_line};
-use self::objects::List;
+use self::{
+    direct::{Direct, Unsupported},
+    kubectl::Kubectl,
+    objects::List,
+};
+pub use self::{
+    error::{ApiError, one_line},
+    target::Target,
+};
 use crate::{args::Args, output::say};
 
 /// Objects in one page of a list. Only one page is in memory as JSON.
@@ -31,20 +40,27 @@ const MAX_BYTES: usize = 256 << 20;
 const REQUEST_TIMEOUT: Duration = Duration::from_mins(1);
 /// How often a request is sent while the server answers 429.
 const TRIES: usize = 6;
-/// Longest pause after a 429.
-const MAX_PAUSE: Duration = Duration::from_secs(10);
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_');
 
+/// What goes through kubectl. It only ever grows.
+#[derive(Clone, Copy, PartialEq, PartialOrd)]
+enum ThroughKubectl {
+    Nothing,
+    Commands,
+    Everything,
+}
+
 pub struct Api {
-    /// With the credential helper, if there is one.
-    config: Config,
-    /// Such as `the API server https://10.0.0.1:6443 of context prod`.
-    name: String,
-    /// The client, and how often it was replaced.
-    client: RefCell<(Client, u32)>,
-    /// True if the server has accepted the client's credentials. A 401 then means that they have expired since.
-    was_accepted: Cell<bool>,
-    renewal: tokio::sync::Mutex<()>,
+    target: Target,
+    /// `None` if only kubectl can use the kubeconfig.
+    direct: Option<Direct>,
+    /// `None` if it is not installed.
+    kubectl: Option<Kubectl>,
+    through_kubectl: Cell<ThroughKubectl>,
+    /// True once a command has started over a WebSocket.
+    has_websockets: Cell<bool>,
+    /// Whether the user may `create` on `pods/exec`. It is asked after a refused `get`.
+    may_create_exec: OnceCell<bool>,
     timeout: Duration,
     logs_requests: bool,
 }
@@ -52,41 +68,93 @@ pub struct Api {
 impl Api {
     /// Reads the kubeconfig and gets the credentials. It sends no request.
     pub async fn connect(args: &Args) -> Result<Self> {
-        let (config, context) = config::load(args)?;
-        let url = &config.cluster_url;
-        let host = url
-            .authority()
-            .and_then(|all| all.as_str().rsplit('@').next())
-            .unwrap_or_default();
-        let context = context
-            .map(|name| format!(" of context {name}"))
-            .unwrap_or_default();
+        let (target, config) = Target::read(args).await?;
+        let logs_requests = args.value("--v").and_then(|level| level.parse::<u8>().ok()) >= Some(6);
+        let kubectl = Kubectl::find(args);
+        let direct = match config {
+            Some(config) => match Direct::new(config, target.name(), logs_requests).await {
+                Err(error) if error.is::<Unsupported>() && kubectl.is_some() => None,
+                direct => Some(direct?),
+            },
+            None => None,
+        };
         let timeout = args
             .duration("--request-timeout")
             .unwrap_or(REQUEST_TIMEOUT);
-        Ok(Self {
-            name: format!("the API server {host}{context}"),
-            client: RefCell::new((client(&config).await?, 0)),
-            config,
-            was_accepted: Cell::new(false),
-            renewal: tokio::sync::Mutex::default(),
+        let api = Self {
+            target,
+            direct,
+            kubectl,
+            through_kubectl: Cell::new(ThroughKubectl::Nothing),
+            has_websockets: Cell::new(false),
+            may_create_exec: OnceCell::new(),
             timeout: if timeout.is_zero() {
                 Duration::MAX
             } else {
                 timeout
             },
-            logs_requests: args.value("--v").and_then(|level| level.parse::<u8>().ok()) >= Some(6),
-        })
+            logs_requests,
+        };
+        if api.direct.is_none() {
+            api.switch(ThroughKubectl::Everything, "the kubeconfig needs it");
+        }
+        Ok(api)
+    }
+
+    /// The cluster that it talks to.
+    pub fn target(&self) -> &Target {
+        &self.target
     }
 
     /// Names the server and the context.
-    pub fn name(&self) -> &str {
-        &self.name
+    pub fn name(&self) -> String {
+        self.target.name()
     }
 
     /// The namespace of the context.
     pub fn namespace(&self) -> &str {
-        &self.config.default_namespace
+        &self.target.namespace
+    }
+
+    /// Most commands that should run at a time.
+    pub fn concurrency(&self) -> usize {
+        match self.through_kubectl.get() {
+            ThroughKubectl::Nothing => usize::MAX,
+            _ => kubectl::CONCURRENCY,
+        }
+    }
+
+    /// From now on, this goes through kubectl. False if there is no kubectl.
+    fn switch(&self, what: ThroughKubectl, reason: impl std::fmt::Display) -> bool {
+        if self.kubectl.is_some() && self.through_kubectl.get() < what {
+            self.through_kubectl.set(what);
+            if self.logs_requests {
+                say(format!("continuing through kubectl: {reason}"));
+            }
+        }
+        self.kubectl.is_some()
+    }
+
+    /// The own client, unless this goes through kubectl.
+    fn direct_for(&self, what: ThroughKubectl) -> Option<&Direct> {
+        self.direct
+            .as_ref()
+            .filter(|_| self.through_kubectl.get() < what)
+    }
+
+    fn kubectl(&self) -> Result<&Kubectl, ApiError> {
+        self.kubectl
+            .as_ref()
+            .ok_or_else(|| ApiError::Failed("kubectl is not in your PATH".into()))
+    }
+
+    /// Whether the user has this verb on `pods/exec`. `None` if the API server does not show it.
+    pub async fn may_exec(&self, namespace: &str, verb: &str) -> Option<bool> {
+        let right = json!({"namespace": namespace, "verb": verb, "resource": "pods", "subresource": "exec"});
+        let review = json!({"spec": {"resourceAttributes": right}}).to_string();
+        let path = "/apis/authorization.k8s.io/v1/selfsubjectaccessreviews";
+        let answer = self.request(Method::POST, path, review.into()).await.ok()?;
+        serde_json::from_slice::<Value>(&answer).ok()?["status"]["allowed"].as_bool()
     }
 
     pub async fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T, ApiError> {
@@ -94,7 +162,7 @@ impl Api {
         serde_json::from_slice(&body).map_err(|error| {
             ApiError::Failed(format!(
                 "{} sent no Kubernetes object ({})",
-                self.name,
+                self.name(),
                 one_line(&error.to_string())
             ))
         })
@@ -143,8 +211,19 @@ impl Api {
         let request = request
             .body(body)
             .map_err(|error| ApiError::Failed(error.to_string()))?;
-        self.patiently(async || self.body(self.send(&request).await?).await)
-            .await
+        self.patiently(async || self.send(&request).await).await
+    }
+
+    async fn send(&self, request: &Request<Vec<u8>>) -> Result<Bytes, ApiError> {
+        if let Some(direct) = self.direct_for(ThroughKubectl::Everything) {
+            match direct.request(request).await {
+                Err(error)
+                    if direct.may_be_at_fault(&error)
+                        && self.switch(ThroughKubectl::Everything, &error) => {}
+                answer => return answer,
+            }
+        }
+        Box::pin(self.kubectl()?.request(&self.target, request)).await
     }
 
     /// Applies `--request-timeout`, and tries again after a 429.
@@ -165,100 +244,12 @@ impl Api {
                         "no answer within {}",
                         humantime::format_duration(self.timeout)
                     );
-                    return Err(self.unreachable(cause));
+                    let server = self.name();
+                    return Err(ApiError::Unreachable { server, cause });
                 }
             }
         }
     }
-
-    /// Sends a request, and again with new credentials if they have expired. An HTTP status from 300 on is an error.
-    async fn send(&self, request: &Request<Vec<u8>>) -> Result<Response<Body>, ApiError> {
-        loop {
-            let (client, generation) = self.client.borrow().clone();
-            let started = Instant::now();
-            let response = client.send(request.clone().map(Body::from)).await;
-            let response = response.map_err(|error| self.unreachable(error::root_cause(&error)))?;
-            let status = response.status();
-            if self.logs_requests {
-                let path = request.uri().path();
-                say(format!(
-                    "{} {path} {status} in {} ms",
-                    request.method(),
-                    started.elapsed().as_millis()
-                ));
-            }
-            if status == StatusCode::UNAUTHORIZED {
-                self.renew(generation).await?;
-                continue;
-            }
-            if generation == self.client.borrow().1 {
-                self.was_accepted.set(true);
-            }
-            return match status.as_u16() {
-                ..300 => Ok(response),
-                429 => Err(ApiError::Throttled(retry_after(&response))),
-                code => Err(ApiError::of_status(code, &self.body(response).await?)),
-            };
-        }
-    }
-
-    /// Runs the credential helper again, once for all requests that were refused with the same credentials.
-    async fn renew(&self, refused: u32) -> Result<(), ApiError> {
-        let _only_one = self.renewal.lock().await;
-        if self.client.borrow().1 != refused {
-            return Ok(());
-        }
-        if self.config.auth_info.exec.is_none() || !self.was_accepted.replace(false) {
-            return Err(ApiError::Unauthorized(format!(
-                "{} does not accept your credentials, which may have expired: log in again, and check \
-                 with `kubectl auth whoami`",
-                self.name
-            )));
-        }
-        let client = client(&self.config)
-            .await
-            .map_err(|error| ApiError::Unauthorized(error.to_string()))?;
-        self.client.replace((client, refused + 1));
-        Ok(())
-    }
-
-    async fn body(&self, response: Response<Body>) -> Result<Bytes, ApiError> {
-        let body = Limited::new(response.into_body(), MAX_BYTES)
-            .collect()
-            .await;
-        Ok(body
-            .map_err(|error| self.unreachable(error::root_cause(&*error)))?
-            .to_bytes())
-    }
-
-    fn unreachable(&self, cause: String) -> ApiError {
-        let through = if self.config.proxy_url.is_some() {
-            " through the proxy"
-        } else {
-            ""
-        };
-        let server = format!("{}{through}", self.name);
-        ApiError::Unreachable { server, cause }
-    }
-}
-
-async fn client(config: &Config) -> Result<Client> {
-    let mut config = config.clone();
-    credentials::resolve(&mut config.auth_info).await?;
-    Client::try_from(config).map_err(|error| {
-        anyhow!(
-            "cannot use the kubeconfig ({}): correct it",
-            one_line(&error.to_string())
-        )
-    })
-}
-
-fn retry_after(response: &Response<Body>) -> Duration {
-    let seconds = response
-        .headers()
-        .get(header::RETRY_AFTER)
-        .and_then(|value| value.to_str().ok()?.parse().ok());
-    Duration::from_secs(seconds.unwrap_or(1)).clamp(Duration::from_millis(100), MAX_PAUSE)
 }
 
 fn escaped(text: &str) -> String {

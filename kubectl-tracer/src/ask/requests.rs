@@ -65,6 +65,7 @@ impl From<ApiError> for Failure {
             ApiError::Unreachable { cause, .. } => Self::Passing(NoAnswer::Failed(format!(
                 "the connection to the API server failed: {cause}"
             ))),
+            ApiError::Gateway(_) => Self::Passing(NoAnswer::of_error(error.to_string())),
             ApiError::Failed(message) => Self::Passing(if message.contains("No agent available") {
                 NoAnswer::Failed(
                     "the API server's tunnel to the nodes (Konnectivity) is down".into(),

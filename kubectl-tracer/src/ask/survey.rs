@@ -111,7 +111,12 @@ impl<'a> Survey<'a> {
                     && !is_refused
                     && !self.pace.has_given_up()
             };
-            while running.len() < self.pace.window().min(request.concurrency())
+            while running.len()
+                < self
+                    .pace
+                    .window()
+                    .min(request.concurrency())
+                    .min(self.api.concurrency())
                 && let Some((place, agent)) = queue.pop_front_if(|(place, _)| may_ask(*place))
             {
                 running.push(Box::pin(async move {

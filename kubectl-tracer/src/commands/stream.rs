@@ -117,7 +117,11 @@ impl Command {
             .patiently(async || Session::start(api, pod, &arguments, input).await)
             .await;
         let mut session = session.map_err(|error| failed(pod, error))?;
-        let code = if self.has_terminal {
+        let code = if self.has_terminal && session.is_through_kubectl() {
+            // It restores the terminal if a signal ends kubectl.
+            let _screen = Screen::new(false)?;
+            self.piped(&mut session).await
+        } else if self.has_terminal {
             self.on_terminal(&mut session).await
         } else {
             self.piped(&mut session).await

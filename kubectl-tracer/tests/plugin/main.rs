@@ -5,6 +5,7 @@ mod access;
 mod agents;
 mod cluster;
 mod debug_pod;
+mod kubeconfigs;
 mod late;
 mod local;
 mod mcp;

@@ -1,9 +1,9 @@
 //! Commands in pods.
 
-use std::{future, sync::Arc, time::Duration};
+use std::{future, pin::Pin, sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use futures_util::{SinkExt as _, StreamExt as _};
+use futures_util::{Sink, SinkExt as _, Stream, StreamExt as _};
 use http_body_util::Full;
 use hyper::{Request, Response, body::Incoming};
 use hyper_util::rt::TokioIo;
@@ -11,10 +11,17 @@ use serde_json::json;
 use tokio::sync::mpsc;
 use tokio_tungstenite::{
     WebSocketStream,
-    tungstenite::{Message, handshake::derive_accept_key, protocol::Role},
+    tungstenite::{
+        Message,
+        handshake::derive_accept_key,
+        protocol::{CloseFrame, Role, frame::coding::CloseCode},
+    },
 };
 
-use super::Shared;
+use super::{Shared, spdy};
+
+type Sender = Pin<Box<dyn Sink<Message, Error = ()> + Send>>;
+type Receiver = Pin<Box<dyn Stream<Item = Message> + Send>>;
 
 #[derive(Clone, Debug)]
 pub struct Exec {
@@ -88,40 +95,53 @@ pub(super) fn start(
         state.execs.push(exec);
         reply
     };
-    let accept = derive_accept_key(request.headers()["sec-websocket-key"].as_bytes());
+    let response = Response::builder()
+        .status(101)
+        .header("connection", "Upgrade");
+    let response = match request.headers().get("sec-websocket-key") {
+        Some(key) => response
+            .header("upgrade", "websocket")
+            .header("sec-websocket-protocol", "v5.channel.k8s.io")
+            .header("sec-websocket-accept", derive_accept_key(key.as_bytes())),
+        None => response
+            .header("upgrade", "SPDY/3.1")
+            .header("x-stream-protocol-version", "v4.channel.k8s.io"),
+    };
     tokio::spawn(async move {
-        let ended = play(&state, request, reply).await;
+        let ended = play(&state, request, has_stdin, reply).await;
         state.lock().unwrap().running -= 1;
         if let Some(last) = ended {
             last.await;
         }
     });
-    let headers = [
-        ("connection", "Upgrade"),
-        ("upgrade", "websocket"),
-        ("sec-websocket-protocol", "v5.channel.k8s.io"),
-    ];
-    let response = headers
-        .iter()
-        .fold(Response::builder().status(101), |all, (name, value)| {
-            all.header(*name, *value)
-        });
-    response
-        .header("sec-websocket-accept", accept)
-        .body(Full::default())
-        .unwrap()
+    response.body(Full::default()).unwrap()
+}
+
+async fn upgrade(request: Request<Incoming>, has_stdin: bool) -> Option<(Sender, Receiver)> {
+    let is_websocket = request.headers()["upgrade"] == "websocket";
+    let stream = TokioIo::new(hyper::upgrade::on(request).await.ok()?);
+    if !is_websocket {
+        let (sender, receiver) = spdy::accept(stream, has_stdin).await?;
+        return Some((
+            Box::pin(sender.sink_map_err(drop)),
+            Box::pin(receiver.fuse()),
+        ));
+    }
+    let (sender, receiver) = WebSocketStream::from_raw_socket(stream, Role::Server, None)
+        .await
+        .split();
+    let receiver = receiver.scan((), |(), message| future::ready(message.ok()));
+    Some((Box::pin(sender.sink_map_err(drop)), Box::pin(receiver)))
 }
 
 /// Returns what sends the status, so that the command has ended before the client learns it.
 async fn play(
     state: &Shared,
     request: Request<Incoming>,
+    has_stdin: bool,
     reply: Reply,
 ) -> Option<impl Future<Output = ()> + use<>> {
-    let stream = TokioIo::new(hyper::upgrade::on(request).await.ok()?);
-    let (mut sender, mut receiver) = WebSocketStream::from_raw_socket(stream, Role::Server, None)
-        .await
-        .split();
+    let (mut sender, mut receiver) = upgrade(request, has_stdin).await?;
     let message = |channel: u8, bytes: &[u8]| Message::binary([&[channel], bytes].concat());
     let (requests, mut pending) = mpsc::unbounded_channel::<Bytes>();
     let output = async {
@@ -153,7 +173,7 @@ async fn play(
     };
     let input = async {
         loop {
-            let input = receiver.next().await?.ok()?.into_data();
+            let input = receiver.next().await?.into_data();
             state.lock().unwrap().input.push(input.clone());
             if input[..] == [0, 3] {
                 return Some(End::Code(130));
@@ -177,7 +197,12 @@ async fn play(
     Some(async move {
         // The client may have left.
         let _ = sender.send(message(3, status.to_string().as_bytes())).await;
+        let normal = CloseFrame {
+            code: CloseCode::Normal,
+            reason: "".into(),
+        };
+        let _ = sender.send(Message::Close(Some(normal))).await;
         // Closing with unread input would reset the connection.
-        while let Some(Ok(_)) = receiver.next().await {}
+        while receiver.next().await.is_some() {}
     })
 }

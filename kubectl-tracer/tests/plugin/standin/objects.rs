@@ -14,6 +14,7 @@ pub fn pod(name: &str, node: &str) -> Value {
 /// The running agent of a node. Its pod has the node's name.
 pub fn agent(node: &str, address: &str) -> Value {
     json!({
+        "kind": "Pod", "apiVersion": "v1",
         "metadata": {"namespace": "tracer", "name": node, "labels": {"app.kubernetes.io/name": "tracer"}},
         "spec": {"nodeName": node, "containers": [{"name": "tracer", "image": "registry/tracer:1"}]},
         "status": {

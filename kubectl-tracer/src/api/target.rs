@@ -1,0 +1,69 @@
+//! The cluster that the kubeconfig and the flags choose.
+
+use anyhow::Result;
+use hyper::Uri;
+use kube::Config;
+
+use super::{config, kubectl::Kubectl};
+use crate::{args::Args, error::Usage};
+
+pub struct Target {
+    /// `None` in a pod, or with only `--server`.
+    pub context: Option<String>,
+    /// The default namespace.
+    pub namespace: String,
+    pub(super) url: Uri,
+}
+
+impl Target {
+    /// Also returns the settings for the plugin's own client, unless only kubectl understands the kubeconfig.
+    pub(super) async fn read(args: &Args) -> Result<(Self, Option<Config>)> {
+        match config::load(args) {
+            Ok((config, context)) => {
+                let target = Self {
+                    context,
+                    namespace: config.default_namespace.clone(),
+                    url: config.cluster_url.clone(),
+                };
+                Ok((target, Some(config)))
+            }
+            Err(error) if error.is::<Usage>() => Err(error),
+            Err(error) => Ok((Self::of_kubectl(args).await.ok_or(error)?, None)),
+        }
+    }
+
+    async fn of_kubectl(args: &Args) -> Option<Self> {
+        let view = Kubectl::find(args)?.current_config().await?;
+        let server = view["clusters"][0]["cluster"]["server"].as_str();
+        let namespace = view["contexts"][0]["context"]["namespace"].as_str();
+        let server = args
+            .value("--server")
+            .or(server.filter(|of| !of.is_empty()))?;
+        Some(Self {
+            context: view["current-context"].as_str().map(str::to_owned),
+            namespace: namespace.unwrap_or("default").to_owned(),
+            url: config::server_url(server).ok()?,
+        })
+    }
+
+    /// The API server's host and port, without a password that its URL may have.
+    pub fn host(&self) -> &str {
+        let authority = self.url.authority();
+        authority
+            .and_then(|all| all.as_str().rsplit('@').next())
+            .unwrap_or_default()
+    }
+
+    /// Such as `the API server 10.0.0.1:6443 of context prod`.
+    pub(super) fn name(&self) -> String {
+        let context = self
+            .context
+            .as_ref()
+            .map(|name| format!(" of context {name}"));
+        format!(
+            "the API server {}{}",
+            self.host(),
+            context.unwrap_or_default()
+        )
+    }
+}
