@@ -5,22 +5,7 @@ use std::time::Duration;
 use anyhow::Result;
 use tracer_model::question::TraceTime;
 
-use crate::{error::refuse, flags};
-
-/// The text of `--help`.
-pub const USAGE: &str = include_str!("usage.txt");
-
-pub const COMMANDS: [&str; 9] = [
-    "why",
-    "events",
-    "top",
-    "doctor",
-    "record",
-    "explain",
-    "mcp",
-    "version",
-    "completion",
-];
+use crate::{error::refuse, flags, help, typo};
 
 /// Flags of tracer that also work in a question about several nodes.
 const FOR_SEVERAL_NODES: [&str; 13] = [
@@ -39,6 +24,9 @@ const FOR_SEVERAL_NODES: [&str; 13] = [
     "--trace",
 ];
 
+/// The values of `--output`.
+pub const FORMATS: [&str; 5] = ["json", "markdown", "text", "wide", "yaml"];
+
 /// The value of `--output`.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Format {
@@ -50,13 +38,13 @@ pub enum Format {
 }
 
 /// A flag by its long name. A switch without `=` has the value `true`.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 struct Flag {
     name: String,
     value: String,
 }
 
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct Args {
     /// The first word that is not a flag.
     pub command: String,
@@ -93,8 +81,9 @@ impl Args {
                 None => {
                     let Some(value) = words.next() else {
                         refuse!(
-                            "{word} needs a value{}",
-                            if is_own { "" } else { ", or is no flag" }
+                            "{word} needs a value{}{}",
+                            if is_own { "" } else { ", or is no flag" },
+                            typo::hint(typo::closest(name, help::flags()))
                         );
                     };
                     typed.push(value.clone());
@@ -134,11 +123,17 @@ impl Args {
                 "--request-timeout" if duration(value).is_none() => {
                     refuse!("{name} needs a duration, such as 30s")
                 }
+                "--since" | "--for" if seconds(value).is_some_and(|time| !time.is_zero()) => {
+                    refuse!("{name} needs a unit, such as {value}m or {value}h")
+                }
                 "--trace" if value.parse::<TraceTime>().is_err() => {
                     refuse!("--trace needs a duration of up to 5m, such as 30s, or 0")
                 }
                 "--output" if format(value).is_none() => {
-                    refuse!("--output is text, wide, json, yaml or markdown, not {value}")
+                    refuse!(
+                        "--output is text, wide, json, yaml or markdown, not {value}{}",
+                        typo::hint(typo::closest(value, FORMATS))
+                    )
                 }
                 name if is_switch(name) && boolean(value).is_none() => {
                     refuse!("{name} is true or false, not {value}")
@@ -158,6 +153,16 @@ impl Args {
     pub fn passed_except(&self, names: &[&str]) -> Option<&str> {
         let mut given = self.flags().map(|(name, _)| name);
         given.find(|name| !is_own(name) && !names.contains(name))
+    }
+
+    /// A flag for tracer that may be a typo, and the flag that may be meant. Only the agent can show that it is wrong.
+    pub fn misspelled_flag(&self) -> Option<(&str, &'static str)> {
+        let mut known = help::flags();
+        known.extend(FOR_SEVERAL_NODES);
+        // An agent's setting that is close to `--pod`.
+        known.insert("--pods");
+        self.flags()
+            .find_map(|(name, _)| Some((name, *typo::closest(name, &known)?)))
     }
 
     /// All values of a flag.

@@ -7,13 +7,16 @@ mod ask;
 mod commands;
 mod directory;
 mod error;
+mod explain;
 mod flags;
+mod help;
 mod interrupt;
 mod mcp;
 mod notices;
 mod output;
 mod question;
 mod subject;
+mod typo;
 mod watch;
 
 use std::{env, path::Path, process};

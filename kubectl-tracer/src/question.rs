@@ -1,5 +1,7 @@
 //! A subject with its pods and their nodes.
 
+pub mod workload;
+
 use std::collections::HashSet;
 
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
@@ -8,11 +10,12 @@ use tracer_model::{directory::Directory, question::Scope};
 use crate::{
     api::{
         Api, ApiError, Resource,
-        objects::{EndpointSlice, Pod, Service, Workload},
+        objects::{EndpointSlice, Pod, Service},
     },
     directory,
     output::say,
-    subject::Subject,
+    subject::{Kind, Subject},
+    typo,
 };
 
 /// Above this, a node gets only the names of its own pods, so that the request stays short.
@@ -39,10 +42,13 @@ impl Question {
     /// Looks up the pods of the subject.
     pub async fn about(subject: Subject, api: &Api) -> Result<Self> {
         let mut directory = Directory::default();
-        let mut selected = async |namespace, selector| {
-            let pods = list_pods(api, namespace, selector)
-                .await
-                .with_context(|| format!("cannot list the pods for {subject}"))?;
+        let mut selected = |pods: Result<Vec<Pod>, ApiError>| {
+            let pods = pods.with_context(|| match &subject {
+                Subject::Workload { kind, name, .. } => {
+                    format!("cannot get the {} {name} with its pods", kind.name)
+                }
+                _ => format!("cannot list the pods for {subject}"),
+            })?;
             ensure!(!pods.is_empty(), "found no pod for: {subject}");
             ensure!(
                 pods.iter().any(|pod| pod.spec.node_name.is_some()),
@@ -54,7 +60,6 @@ impl Question {
             }
             Ok(placed(&pods))
         };
-        let selector;
         let pods = match &subject {
             Subject::Cluster => Vec::new(),
             Subject::Node(name) => vec![Placed {
@@ -91,9 +96,34 @@ impl Question {
                         Vec::new()
                     })
             }
+            Subject::Ingress {
+                namespace,
+                services,
+                ..
+            } => {
+                let mut all = Vec::new();
+                for name in services {
+                    let pods = service_pods(api, namespace, name).await;
+                    let pods = pods.with_context(|| {
+                        format!("cannot find the pods of the Service {name} of the {subject}")
+                    })?;
+                    // Only a question about the Service itself finds out why.
+                    if pods.is_empty() {
+                        say(format!(
+                            "the Service {name} of the {subject} has no pods, so this is only about it. All its Services: {}",
+                            services.join(", ")
+                        ));
+                        let (namespace, name) = (namespace.clone(), name.clone());
+                        return Box::pin(Self::about(Subject::Service { namespace, name }, api))
+                            .await;
+                    }
+                    all.extend(pods);
+                }
+                unique(all)
+            }
             Subject::Namespace(name) => {
                 // The question includes all pods of the namespace, also the deleted ones.
-                let pods = selected(Some(name), "").await?;
+                let pods = selected(list_pods(api, Some(name), "").await)?;
                 unique(pods.into_iter().map(|placed| Placed {
                     pod: None,
                     ..placed
@@ -102,23 +132,12 @@ impl Question {
             Subject::Selector {
                 selector,
                 namespace,
-            } => selected(namespace.as_deref(), selector).await?,
+            } => selected(list_pods(api, namespace.as_deref(), selector).await)?,
             Subject::Workload {
                 kind,
                 namespace,
                 name,
-            } => {
-                let workload = api
-                    .get::<Workload>(&kind.resource.one(Some(namespace), name))
-                    .await;
-                selector = workload
-                    .with_context(|| format!("cannot get the {} {name}", kind.name))?
-                    .spec
-                    .selector
-                    .text();
-                ensure!(!selector.is_empty(), "the {subject} has no selector");
-                selected(Some(namespace), &selector).await?
-            }
+            } => selected(workload::pods(api, kind, namespace, name).await)?,
         };
         Ok(Self {
             subject,
@@ -130,7 +149,7 @@ impl Question {
     /// The same for a timeline, whose subject may have been deleted. It has no pods then.
     pub async fn about_the_past(subject: Subject, api: &Api) -> Result<Self> {
         // The history has the names of pods, but not their labels.
-        let has_name = !matches!(subject, Subject::Selector { .. });
+        let has_name = !matches!(subject, Subject::Selector { .. } | Subject::Ingress { .. });
         match Self::about(subject.clone(), api).await {
             Err(error)
                 if has_name
@@ -193,22 +212,14 @@ impl Question {
 
     /// For a command that keeps running: the word by which a workload's deleted and later pods are recognised.
     pub fn workload_word(&self) -> Option<String> {
-        match &self.subject {
-            Subject::Workload {
-                kind,
-                namespace,
-                name,
-            } => Some(format!("workload={}/{namespace}/{name}", kind.name)),
-            _ => None,
-        }
+        self.subject
+            .lasting_word()
+            .filter(|_| !self.subject.is_on_one_node())
     }
 
     /// Its scope with that word.
     pub fn lasting_scope(&self) -> Scope {
-        let words = self.words().into_iter().chain(self.workload_word());
-        words
-            .filter_map(|word| word.parse::<tracer_model::question::Subject>().ok())
-            .collect()
+        scope_of(self.words().into_iter().chain(self.workload_word()))
     }
 
     fn words_about(&self, is_wanted: impl Fn(&Placed) -> bool) -> Vec<String> {
@@ -217,7 +228,10 @@ impl Question {
             Subject::Node(name) => Some(format!("node={name}")),
             Subject::Namespace(name) => Some(format!("namespace={name}")),
             Subject::Service { namespace, name } => Some(format!("service={namespace}/{name}")),
-            Subject::Pod { .. } | Subject::Workload { .. } | Subject::Selector { .. } => None,
+            Subject::Pod { .. }
+            | Subject::Ingress { .. }
+            | Subject::Workload { .. }
+            | Subject::Selector { .. } => None,
         };
         let pods = self
             .pods
@@ -232,11 +246,15 @@ impl Question {
     }
 
     pub fn scope(&self) -> Scope {
-        self.words()
-            .iter()
-            .filter_map(|word| word.parse::<tracer_model::question::Subject>().ok())
-            .collect()
+        scope_of(self.words())
     }
+}
+
+fn scope_of(words: impl IntoIterator<Item = String>) -> Scope {
+    let subjects = words
+        .into_iter()
+        .map(|word| word.parse::<tracer_model::question::Subject>());
+    subjects.flatten().collect()
 }
 
 /// Each item once, in the order of the input.
@@ -256,7 +274,9 @@ async fn find_pod(api: &Api, namespace: &str, name: &str) -> Result<(String, Pod
     {
         Err(ApiError::NotFound(_)) => {
             bail!(
-                "there is no pod {name} in the namespace {namespace}. If the pod was deleted, name the node: --node NODE"
+                "there is no pod {name} in the namespace {namespace}{} at {}. If the pod was deleted, name the node: --node NODE",
+                typo::hint(similar(api, namespace, name).await),
+                api.name()
             )
         }
         pod => pod.with_context(|| format!("cannot find the node of pod {name}"))?,
@@ -267,6 +287,26 @@ async fn find_pod(api: &Api, namespace: &str, name: &str) -> Result<(String, Pod
              --namespace={namespace}"
         )
     })
+}
+
+/// What the user may have meant by a pod that does not exist: another pod, a workload, or a type instead of the namespace.
+async fn similar(api: &Api, namespace: &str, name: &str) -> Option<String> {
+    let pods = api
+        .first_page(&Resource::PODS.all(Some(namespace)), &[])
+        .await;
+    let pods: Vec<Pod> = pods.unwrap_or_default();
+    if pods.is_empty() {
+        return Kind::similar(namespace).map(|kind| format!("{kind}/{name}"));
+    }
+    let workloads = || pods.iter().filter_map(Pod::workload);
+    let meant = |(_, own): &(&str, &str)| *own == name;
+    let workload = workloads().find(meant).or_else(|| {
+        let closest = typo::closest(name, workloads().map(|(_, own)| own))?;
+        workloads().find(|(_, own)| *own == closest)
+    });
+    workload
+        .map(|(kind, name)| format!("{}/{name}", kind.to_ascii_lowercase()))
+        .or_else(|| typo::closest(name, pods.iter().map(|pod| &pod.metadata.name)).cloned())
 }
 
 async fn list_pods(

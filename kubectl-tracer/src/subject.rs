@@ -1,64 +1,20 @@
 //! What the command line asks about, named as with kubectl.
 
+mod kind;
+mod names;
+
 use std::fmt;
 
-use anyhow::Result;
+use anyhow::{Context as _, Result, bail};
 
+pub use self::kind::{KINDS, Kind};
+use self::names::Named;
 use crate::{
-    api::{Api, Resource, objects::Object},
+    api::{Api, Resource, objects::Ingress},
     args::Args,
     error::refuse,
+    typo,
 };
-
-/// A type of object that can be a subject.
-#[derive(Debug, PartialEq)]
-pub struct Kind {
-    pub name: &'static str,
-    short: &'static str,
-    pub resource: Resource,
-}
-
-pub const KINDS: [Kind; 8] = [
-    Kind::new("pod", "po", Resource::PODS),
-    Kind::new("node", "no", Resource::NODES),
-    Kind::new("service", "svc", Resource::SERVICES),
-    Kind::new(
-        "deployment",
-        "deploy",
-        Resource("/apis/apps/v1", "deployments"),
-    ),
-    Kind::new(
-        "statefulset",
-        "sts",
-        Resource("/apis/apps/v1", "statefulsets"),
-    ),
-    Kind::new("daemonset", "ds", Resource::DAEMONSETS),
-    Kind::new("replicaset", "rs", Resource("/apis/apps/v1", "replicasets")),
-    Kind::new("job", "job", Resource("/apis/batch/v1", "jobs")),
-];
-const POD: &Kind = &KINDS[0];
-
-impl Kind {
-    const fn new(name: &'static str, short: &'static str, resource: Resource) -> Self {
-        Self {
-            name,
-            short,
-            resource,
-        }
-    }
-
-    /// The kind that kubectl calls so.
-    pub fn named(word: &str) -> Option<&'static Self> {
-        let word = word.to_ascii_lowercase().replace(".v1.", ".");
-        let word = word
-            .strip_suffix(".apps")
-            .or(word.strip_suffix(".batch"))
-            .unwrap_or(&word);
-        KINDS
-            .iter()
-            .find(|kind| [kind.name, kind.short, kind.resource.1].contains(&word))
-    }
-}
 
 #[derive(Clone, Debug, PartialEq)]
 pub enum Subject {
@@ -72,6 +28,12 @@ pub enum Subject {
     Service {
         namespace: String,
         name: String,
+    },
+    /// One with several Services. It stands for their pods.
+    Ingress {
+        namespace: String,
+        name: String,
+        services: Vec<String>,
     },
     Workload {
         kind: &'static Kind,
@@ -95,6 +57,9 @@ impl fmt::Display for Subject {
             } => write!(f, "pod {namespace}/{name}"),
             Self::Node(name) => write!(f, "node {name}"),
             Self::Service { namespace, name } => write!(f, "Service {namespace}/{name}"),
+            Self::Ingress {
+                namespace, name, ..
+            } => write!(f, "Ingress {namespace}/{name}"),
             Self::Workload {
                 kind,
                 namespace,
@@ -119,14 +84,29 @@ impl Subject {
     pub async fn read(args: &Args, api: &Api) -> Result<Option<Self>> {
         let (node, selector) = (args.value("--node"), args.value("--selector"));
         let mut namespace = args.value("--namespace");
-        let mut named = read_names(args, api).await?;
+        let mut named = match names::read(args, api).await? {
+            Named::Nothing => None,
+            Named::One(kind, name) => Some((kind, name)),
+            Named::All(kind) => match kind.resource {
+                Resource::NODES | Resource::NAMESPACES => return Ok(Some(Self::Cluster)),
+                Resource::PODS => {
+                    namespace = namespace.or(Some(api.namespace()));
+                    None
+                }
+                _ => refuse!("which {0}? Name one, as in {0}/NAME", kind.name),
+            },
+        };
         if let Some((kind, name)) = &mut named {
             if let Some((prefix, rest)) = name.split_once('/') {
                 if prefix.is_empty() || rest.is_empty() || rest.contains('/') {
                     refuse!("{name} is no {}: use NAME or NAMESPACE/NAME", kind.name);
                 }
                 if let Some(other) = namespace.filter(|other| *other != prefix) {
-                    refuse!("{name} is not in the namespace {other}");
+                    let meant = Kind::similar(prefix).map(|kind| format!("{kind}/{rest}"));
+                    refuse!(
+                        "{name} is not in the namespace {other}, and {prefix} is no type{}",
+                        typo::hint(meant)
+                    );
                 }
                 (namespace, *name) = (Some(prefix), rest);
             }
@@ -167,7 +147,9 @@ impl Subject {
                 "--node cannot be combined with a {}. For a deleted pod: --pod NAMESPACE/NAME",
                 kind.name
             ),
+            (Resource::NAMESPACES, None) => Self::Namespace(name),
             (Resource::SERVICES, None) => Self::Service { namespace, name },
+            (Resource::INGRESSES, None) => Self::of_ingress(api, namespace, name).await?,
             (_, None) => Self::Workload {
                 kind,
                 namespace,
@@ -176,11 +158,49 @@ impl Subject {
         }))
     }
 
+    async fn of_ingress(api: &Api, namespace: String, name: String) -> Result<Self> {
+        let ingress = api
+            .get::<Ingress>(&Resource::INGRESSES.one(Some(&namespace), &name))
+            .await;
+        let mut services = ingress
+            .with_context(|| format!("cannot get the Ingress {name}"))?
+            .services();
+        services.retain(|name| is_name(name));
+        Ok(match &services[..] {
+            [] => bail!("the Ingress {namespace}/{name} leads to no Service"),
+            [only] => Self::Service {
+                namespace,
+                name: only.clone(),
+            },
+            _ => Self::Ingress {
+                namespace,
+                name,
+                services,
+            },
+        })
+    }
+
+    /// The word by which the pod or the workload is recognised after its pods were deleted, or replaced.
+    pub fn lasting_word(&self) -> Option<String> {
+        match self {
+            Self::Pod {
+                namespace, name, ..
+            } => Some(format!("pod={namespace}/{name}")),
+            Self::Workload {
+                kind,
+                namespace,
+                name,
+            } => Some(format!("workload={}/{namespace}/{name}", kind.name)),
+            _ => None,
+        }
+    }
+
     /// `None` for all namespaces.
     pub fn namespace(&self) -> Option<&str> {
         match self {
             Self::Pod { namespace, .. }
             | Self::Service { namespace, .. }
+            | Self::Ingress { namespace, .. }
             | Self::Workload { namespace, .. }
             | Self::Namespace(namespace) => Some(namespace),
             Self::Selector { namespace, .. } => namespace.as_deref(),
@@ -192,48 +212,13 @@ impl Subject {
         matches!(self, Self::Pod { .. } | Self::Node(_))
     }
 
-    /// True for the cluster, and for a Service, because its callers can be anywhere.
+    /// True for the cluster, and for Services, because their callers can be anywhere.
     pub fn is_on_all_nodes(&self) -> bool {
-        matches!(self, Self::Cluster | Self::Service { .. })
+        matches!(
+            self,
+            Self::Cluster | Self::Service { .. } | Self::Ingress { .. }
+        )
     }
-}
-
-/// The kind of the subject, and its name, which may begin with a namespace.
-async fn read_names<'a>(args: &'a Args, api: &Api) -> Result<Option<(&'static Kind, &'a str)>> {
-    Ok(match (args.value("--pod"), &args.names[..]) {
-        (Some(pod), []) => Some((POD, pod.strip_prefix("pod/").unwrap_or(pod))),
-        (Some(pod), [other, ..]) => refuse!("{pod} and {other} are two pods"),
-        (None, []) => None,
-        (None, [first, second, ..]) => match Kind::named(first) {
-            Some(kind) => Some((kind, second)),
-            None => refuse!("{first} and {second} are two pods"),
-        },
-        // As in `kubectl get pods -l app=cart`.
-        (None, [only]) if args.value("--selector").is_some() && Kind::named(only) == Some(POD) => {
-            None
-        }
-        (None, [only]) => {
-            let (prefix, name) = only.split_once('/').unwrap_or_default();
-            match Kind::named(prefix) {
-                Some(kind) if !is_existing_pod(args, api, prefix, name).await => Some((kind, name)),
-                _ => Some((POD, only)),
-            }
-        }
-    })
-}
-
-/// True if what reads as TYPE/NAME is also NAMESPACE/POD of a pod that exists.
-async fn is_existing_pod(args: &Args, api: &Api, namespace: &str, name: &str) -> bool {
-    namespace != "pod"
-        && namespace.bytes().all(|byte| byte.is_ascii_lowercase())
-        && is_name(name)
-        && args
-            .value("--namespace")
-            .is_none_or(|named| named == namespace)
-        && api
-            .get::<Object>(&Resource::PODS.one(Some(namespace), name))
-            .await
-            .is_ok()
 }
 
 /// True for a Kubernetes name. Names become parts of URLs, words of commands and lines of recordings.

@@ -56,7 +56,8 @@ const CRATES: &[(&str, &[&str])] = &[
             "subject directory",
             "api",
             "args output interrupt",
-            "error flags",
+            "help explain",
+            "error flags typo",
         ],
     ),
     (

@@ -12,7 +12,10 @@ mod remote;
 mod target;
 mod websocket;
 
-use std::{cell::Cell, time::Duration};
+use std::{
+    cell::{Cell, RefCell},
+    time::Duration,
+};
 
 use anyhow::Result;
 use bytes::Bytes;
@@ -61,6 +64,8 @@ pub struct Api {
     has_websockets: Cell<bool>,
     /// Whether the user may `create` on `pods/exec`. It is asked after a refused `get`.
     may_create_exec: OnceCell<bool>,
+    /// The path and the answer of the last [`Self::prefetch`], until it is used.
+    prefetched: RefCell<Option<(String, Bytes)>>,
     timeout: Duration,
     logs_requests: bool,
 }
@@ -88,6 +93,7 @@ impl Api {
             through_kubectl: Cell::new(ThroughKubectl::Nothing),
             has_websockets: Cell::new(false),
             may_create_exec: OnceCell::new(),
+            prefetched: RefCell::default(),
             timeout: if timeout.is_zero() {
                 Duration::MAX
             } else {
@@ -157,8 +163,19 @@ impl Api {
         serde_json::from_slice::<Value>(&answer).ok()?["status"]["allowed"].as_bool()
     }
 
+    /// Shows whether an object exists. The next [`Self::get`] of it then needs no request.
+    pub async fn prefetch(&self, path: String) -> Result<(), ApiError> {
+        let body = self.request(Method::GET, &path, Vec::new()).await?;
+        self.prefetched.replace(Some((path, body)));
+        Ok(())
+    }
+
     pub async fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T, ApiError> {
-        let body = self.request(Method::GET, path, Vec::new()).await?;
+        let prefetched = self.prefetched.take().filter(|(other, _)| other == path);
+        let body = match prefetched {
+            Some((_, body)) => body,
+            None => self.request(Method::GET, path, Vec::new()).await?,
+        };
         serde_json::from_slice(&body).map_err(|error| {
             ApiError::Failed(format!(
                 "{} sent no Kubernetes object ({})",
@@ -215,15 +232,29 @@ impl Api {
     }
 
     async fn send(&self, request: &Request<Vec<u8>>) -> Result<Bytes, ApiError> {
+        let mut own_error = None;
         if let Some(direct) = self.direct_for(ThroughKubectl::Everything) {
             match direct.request(request).await {
                 Err(error)
                     if direct.may_be_at_fault(&error)
-                        && self.switch(ThroughKubectl::Everything, &error) => {}
+                        && self.switch(ThroughKubectl::Everything, &error) =>
+                {
+                    own_error = Some(error);
+                }
                 answer => return answer,
             }
         }
-        Box::pin(self.kubectl()?.request(&self.target, request)).await
+        let answer = Box::pin(self.kubectl()?.request(&self.target, request)).await;
+        match (own_error, answer) {
+            (
+                Some(ApiError::Unreachable { server, cause }),
+                Err(ApiError::Unreachable { cause: other, .. }),
+            ) => {
+                let cause = format!("{cause}; {other}");
+                Err(ApiError::Unreachable { server, cause })
+            }
+            (_, answer) => answer,
+        }
     }
 
     /// Applies `--request-timeout`, and tries again after a 429.
@@ -277,6 +308,7 @@ impl Resource {
     pub const DAEMONSETS: Self = Self("/apis/apps/v1", "daemonsets");
     pub const REPLICA_SETS: Self = Self("/apis/apps/v1", "replicasets");
     pub const REVISIONS: Self = Self("/apis/apps/v1", "controllerrevisions");
+    pub const INGRESSES: Self = Self("/apis/networking.k8s.io/v1", "ingresses");
     pub const NETWORK_POLICIES: Self = Self("/apis/networking.k8s.io/v1", "networkpolicies");
     pub const ENDPOINT_SLICES: Self = Self("/apis/discovery.k8s.io/v1", "endpointslices");
 

@@ -1,9 +1,18 @@
 //! The fields of Kubernetes objects that the plugin reads. Whole pods would take ten times the memory.
 
-use std::{collections::BTreeMap, net::IpAddr};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::IpAddr,
+};
 
 use serde::{Deserialize, de::IgnoredAny};
 use serde_json::Value;
+
+/// The kinds that own `ReplicaSet`s, each with the label that ends their names.
+const TEMPLATE_HASHES: [(&str, &str); 2] = [
+    ("Deployment", "pod-template-hash"),
+    ("Rollout", "rollouts-pod-template-hash"),
+];
 
 /// Defines structs in which every field is optional.
 macro_rules! objects {
@@ -44,6 +53,12 @@ objects! {
     pub struct Annotations {
         #[serde(rename = "deployment.kubernetes.io/revision")]
         pub revision: String,
+        #[serde(rename = "deployment.kubernetes.io/revision-history")]
+        pub earlier_revisions: String,
+        #[serde(rename = "rollout.argoproj.io/revision")]
+        pub argo_revision: String,
+        #[serde(rename = "rollout.argoproj.io/revision-history")]
+        pub earlier_argo_revisions: String,
         #[serde(rename = "service.cilium.io/global")]
         pub cilium_global: String,
     }
@@ -187,8 +202,40 @@ objects! {
     }
 
     pub struct WorkloadSpec {
-        pub selector: LabelSelector,
         pub template: Pod,
+    }
+
+    /// An object of any type that may own pods.
+    pub struct Owner {
+        pub metadata: Metadata,
+        spec: Value,
+    }
+
+    pub struct Ingress {
+        spec: Value,
+    }
+
+    pub struct ApiGroups {
+        pub groups: Vec<ApiGroup>,
+    }
+
+    pub struct ApiGroup {
+        pub preferred_version: GroupVersion,
+    }
+
+    pub struct GroupVersion {
+        pub group_version: String,
+    }
+
+    pub struct ApiResources {
+        pub resources: Vec<ApiResource>,
+    }
+
+    pub struct ApiResource {
+        pub name: String,
+        pub kind: String,
+        pub short_names: Vec<String>,
+        pub namespaced: bool,
     }
 
     pub struct Revision {
@@ -261,6 +308,7 @@ objects! {
 
     pub struct Reference {
         pub uid: String,
+        pub api_version: String,
         pub field_path: String,
         pub kind: String,
         pub namespace: String,
@@ -318,16 +366,48 @@ impl Metadata {
 }
 
 impl Pod {
-    /// The kind and the name of its controller. A Deployment names its `ReplicaSet`s after itself.
+    /// The kind and the name of its controller. A Deployment and an Argo Rollout name their `ReplicaSet`s after themselves.
     pub fn workload(&self) -> Option<(&str, &str)> {
         let owner = self
             .metadata
             .owner_references
             .iter()
             .find(|of| of.kind != "Node")?;
-        let hash = self.metadata.labels.get("pod-template-hash");
-        let deployment = hash.and_then(|hash| owner.name.strip_suffix(hash)?.strip_suffix('-'));
-        Some(deployment.map_or((&owner.kind, &owner.name), |name| ("Deployment", name)))
+        let above = TEMPLATE_HASHES.into_iter().find_map(|(kind, label)| {
+            let name = owner.name.strip_suffix(self.metadata.labels.get(label)?)?;
+            Some((kind, name.strip_suffix('-')?))
+        });
+        above.or(Some((&owner.kind, &owner.name)))
+    }
+}
+
+impl Owner {
+    /// As for `kubectl --selector`. Empty if it has none, as a CronJob.
+    pub fn selector(&self) -> String {
+        let selector = &self.spec["selector"];
+        match BTreeMap::deserialize(selector) {
+            Ok(plain) => labels(&plain).collect::<Vec<_>>().join(","),
+            Err(_) => LabelSelector::deserialize(selector)
+                .unwrap_or_default()
+                .text(),
+        }
+    }
+}
+
+impl Ingress {
+    /// The names of its Services, sorted and each once.
+    pub fn services(&self) -> Vec<String> {
+        let rules = self.spec["rules"].as_array().into_iter().flatten();
+        let paths = rules
+            .filter_map(|rule| rule["http"]["paths"].as_array())
+            .flatten();
+        let backends = paths
+            .map(|path| &path["backend"])
+            .chain([&self.spec["defaultBackend"]]);
+        let names: BTreeSet<&str> = backends
+            .filter_map(|of| of["service"]["name"].as_str())
+            .collect();
+        names.into_iter().map(str::to_owned).collect()
     }
 }
 

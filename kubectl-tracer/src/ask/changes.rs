@@ -120,15 +120,19 @@ async fn policies(reader: &Reader<'_>, pods: &[Pod]) -> Vec<Change> {
     changes
 }
 
-/// A rollout begins when its revision is created. The first revision is no rollout.
+/// A rollout begins when its revision is created. The first revision is no rollout. A rollback reuses an earlier
+/// `ReplicaSet`, so it is dated by the oldest pod.
 async fn rollouts(reader: &Reader<'_>, pods: &[Pod]) -> Vec<Change> {
     let revisions = pods.iter().filter_map(|pod| {
         let ((kind, name), labels) = (pod.workload()?, &pod.metadata.labels);
         let (resource, revision) = match kind {
-            "Deployment" => (
-                Resource::REPLICA_SETS,
-                format!("{name}-{}", labels.get("pod-template-hash")?),
-            ),
+            "Deployment" | "Rollout" => {
+                let mut owners = pod.metadata.owner_references.iter();
+                (
+                    Resource::REPLICA_SETS,
+                    owners.find(|of| of.kind == "ReplicaSet")?.name.clone(),
+                )
+            }
             "DaemonSet" => (
                 Resource::REVISIONS,
                 format!("{name}-{}", labels.get("controller-revision-hash")?),
@@ -146,7 +150,24 @@ async fn rollouts(reader: &Reader<'_>, pods: &[Pod]) -> Vec<Change> {
     let revisions: BTreeMap<String, (Resource, &Pod)> = revisions.collect();
     let read = async |(name, (resource, pod)): (String, (Resource, &Pod))| {
         let Revision { metadata, revision } = reader.get(resource, &name).await?;
-        let number: u64 = revision.or_else(|| metadata.annotations.revision.parse().ok())?;
+        let notes = &metadata.annotations;
+        let annotated = [&notes.revision, &notes.argo_revision]
+            .into_iter()
+            .find_map(|of| of.parse().ok());
+        let number: u64 = revision.or(annotated)?;
+        let began = if notes.earlier_revisions.is_empty() && notes.earlier_argo_revisions.is_empty()
+        {
+            metadata.creation_timestamp.clone()
+        } else {
+            let its = pods.iter().map(|of| &of.metadata).filter(|of| {
+                of.namespace == metadata.namespace
+                    && of
+                        .owner_references
+                        .iter()
+                        .any(|owner| owner.name == metadata.name)
+            });
+            its.filter_map(|of| of.creation_timestamp.clone()).min()
+        };
         let (kind, name) = pod.workload().filter(|_| number > 1)?;
         let own = pods.iter().filter(|of| {
             of.metadata.namespace == metadata.namespace && of.workload() == pod.workload()
@@ -157,7 +178,7 @@ async fn rollouts(reader: &Reader<'_>, pods: &[Pod]) -> Vec<Change> {
         };
         Some(Change {
             pods: own.map(|of| of.metadata.full_name()).collect(),
-            ..Change::new(metadata.creation_timestamp?, workload, Action::Changed)
+            ..Change::new(began?, workload, Action::Changed)
         })
     };
     join_all(revisions.into_iter().take(MOST_REVISIONS).map(read))

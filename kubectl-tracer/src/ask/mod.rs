@@ -133,7 +133,10 @@ impl<'a> Inquiry<'a> {
         if nodes.len() <= MANY_NODES {
             return nodes;
         }
-        let is_service = matches!(self.question.subject, Subject::Service { .. });
+        let is_service = matches!(
+            self.question.subject,
+            Subject::Service { .. } | Subject::Ingress { .. }
+        );
         let first = if is_service {
             self.question.nodes()
         } else {

@@ -1,13 +1,13 @@
 //! Tab completion. kubectl runs `kubectl_complete-tracer WORDS`, and reads a candidate from each line, then a directive.
 
-use std::{collections::BTreeSet, time::Duration};
+use std::time::Duration;
 
 use anyhow::Result;
 
 use crate::{
     api::{Api, Resource, config, objects::Object},
     args::{self, Args},
-    flags,
+    help,
     output::print,
     subject::{KINDS, Kind, is_name},
 };
@@ -81,9 +81,7 @@ pub async fn run(words: &[String]) -> Result<()> {
 
 async fn values(args: &Args, flag: &str) -> Result<Vec<String>> {
     Ok(match flag {
-        "--output" => ["json", "markdown", "text", "wide", "yaml"]
-            .map(str::to_owned)
-            .into(),
+        "--output" => args::FORMATS.map(str::to_owned).into(),
         "--context" => config::read_files(args)?
             .contexts
             .into_iter()
@@ -109,28 +107,10 @@ async fn values(args: &Args, flag: &str) -> Result<Vec<String>> {
 /// A flag, a command, a cause or a subject.
 async fn words_at(args: &Args, word: &str) -> Vec<String> {
     if word.starts_with('-') {
-        let in_help = args::USAGE
-            .split([' ', ',', '\n'])
-            .filter(|word| word.starts_with("--"));
-        let known = [
-            &flags::OWN[..],
-            &flags::KUBECTL,
-            &flags::SWITCHES,
-            &flags::TRACER_SWITCHES,
-            &["--at", "--kind"],
-        ]
-        .concat();
-        let all = in_help
-            .map(|flag| flag.trim_end_matches(|c: char| !c.is_ascii_alphabetic()))
-            .chain(known);
-        return all
-            .collect::<BTreeSet<_>>()
-            .into_iter()
-            .map(str::to_owned)
-            .collect();
+        return help::flags().into_iter().map(str::to_owned).collect();
     }
     match (&*args.command, &args.names[..], word.split_once('/')) {
-        ("", ..) => args::COMMANDS.map(str::to_owned).into(),
+        ("", ..) => help::commands().map(str::to_owned).collect(),
         ("explain", [], _) => {
             let list = tracer_diagnosis::render::explain::text(None).unwrap_or_default();
             list.lines()

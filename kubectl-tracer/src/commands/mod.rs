@@ -20,12 +20,14 @@ use tracer_model::question::Span;
 use crate::{
     agents::{Agents, NoAccess},
     api::Api,
-    args::{self, Args, Format},
+    args::{Args, Format},
     ask::Inquiry,
     error::{Exit, Usage, refuse},
-    output::{print, to_stderr},
+    explain, help,
+    output::{print, say, to_stderr},
     question::{Question, unique},
     subject::Subject,
+    typo,
 };
 
 pub async fn run(words: &[String]) -> Result<()> {
@@ -33,8 +35,33 @@ pub async fn run(words: &[String]) -> Result<()> {
         return complete::run(&words[1..]).await;
     }
     let args = &Args::parse(words)?;
+    let Err(error) = run_command(args).await else {
+        return Ok(());
+    };
+    let Some((typed, meant)) = args.misspelled_flag() else {
+        return Err(error);
+    };
+    let hint = format!("did you mean {meant} instead of {typed}?");
+    match (error.downcast_ref(), error.downcast_ref()) {
+        // The agent has refused it, but does not know the plugin's flags.
+        (Some(Exit(2)), _) | (None, None) => say(hint),
+        (_, Some(Usage(message))) => refuse!("{message} ({hint})"),
+        _ => {}
+    }
+    Err(error)
+}
+
+async fn run_command(args: &Args) -> Result<()> {
     if args.is_on("--help") || args.command == "help" {
-        return print(args::USAGE.to_owned()).await;
+        let command = match (&*args.command, args.names.first()) {
+            ("help", name) => name.map_or("", String::as_str),
+            (command, _) => command,
+        };
+        return match help::of(command) {
+            Some(text) => print(text).await,
+            None if matches!(command, "" | "help") => print(help::USAGE.to_owned()).await,
+            None => Err(unknown_command(command)),
+        };
     }
     if args.is_on("--version") {
         return version::run(args).await;
@@ -45,29 +72,34 @@ pub async fn run(words: &[String]) -> Result<()> {
         "mcp" => crate::mcp::run(args).await,
         "completion" => print(complete::SCRIPT.to_owned()).await,
         "explain" => {
-            print(
-                tracer_diagnosis::render::explain::text(args.names.first().map(String::as_str))
-                    .map_err(Usage)?,
-            )
-            .await
+            print(explain::text(args.names.first().map(String::as_str)).map_err(Usage)?).await
         }
         _ => ask(&Api::connect(args).await?, args).await,
     }
+}
+
+fn unknown_command(command: &str) -> anyhow::Error {
+    let hint = typo::hint(typo::closest(command, help::commands()));
+    Usage(format!("unknown command {command}{hint}")).into()
 }
 
 /// The mistakes that need no cluster to be found.
 fn check(args: &Args) -> Result<()> {
     let command = args.command.as_str();
     if command.is_empty() {
-        to_stderr(args::USAGE);
+        to_stderr(help::USAGE);
         return Exit::with(2);
     }
-    if !args::COMMANDS.contains(&command) {
-        refuse!("unknown command {command}");
+    if help::of(command).is_none() {
+        return Err(unknown_command(command));
     }
-    if let ("explain", [_, name]) | ("mcp" | "version" | "completion", [name, ..]) =
-        (command, &args.names[..])
-    {
+    if let ("completion", [_, ..]) = (command, &args.names[..]) {
+        refuse!(
+            "completion needs no shell, because one script serves all. Save its output in your PATH as the executable {}",
+            complete::PROGRAM
+        );
+    }
+    if let ("explain", [_, name]) | ("mcp" | "version", [name, ..]) = (command, &args.names[..]) {
         refuse!("{name} is one name too many");
     }
     match (command, args.format()) {
@@ -202,7 +234,7 @@ fn flags_for_prometheus(args: &Args, subject: Option<&Subject>) -> Result<Option
         ) => Some(vec![format!("--node={node}")]),
         ("top", ..) | ("why", Some(_), None | Some(Subject::Cluster)) => Some(Vec::new()),
         ("why", Some(_), Some(Subject::Namespace(_))) => {
-            crate::output::say("the timeline of Prometheus covers all namespaces");
+            say("the timeline of Prometheus covers all namespaces");
             Some(Vec::new())
         }
         ("why", Some(_), Some(subject)) if !subject.is_on_one_node() => {
@@ -241,7 +273,7 @@ fn check_flags_for_several_nodes(args: &Args) -> Result<()> {
         .value("--since")
         .is_some_and(|since| args.command == "record" || since.parse::<Span>().is_err())
     {
-        refuse!("--since is for why and events, with a time range such as 2h");
+        refuse!("--since is for why and events, with a time range such as 2h, and at most 30d");
     }
     Ok(())
 }

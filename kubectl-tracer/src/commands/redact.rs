@@ -38,6 +38,16 @@ pub fn question(redactor: &mut Redactor, question: &Question) -> (String, Vec<St
             let (namespace, name) = pair("service", namespace, name);
             Subject::Service { namespace, name }
         }
+        Subject::Ingress {
+            namespace, name, ..
+        } => {
+            let (namespace, name) = pair("service", namespace, name);
+            Subject::Ingress {
+                namespace,
+                name,
+                services: Vec::new(),
+            }
+        }
         Subject::Workload {
             kind,
             namespace,

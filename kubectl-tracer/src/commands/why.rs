@@ -36,7 +36,6 @@ use crate::{
         progress::{self, Progress},
     },
     question::unique,
-    subject::Subject,
 };
 
 /// Least time between two questions while no call has failed yet.
@@ -138,17 +137,7 @@ async fn timelines(inquiry: &mut Inquiry<'_>, since: &str) -> Result<String> {
     let nodes = unique(first.into_iter().chain(inquiry.agents.nodes()));
     let (question, mut survey) = (inquiry.question, inquiry.survey());
     let mut words = question.words();
-    words.extend(match &question.subject {
-        Subject::Pod {
-            namespace, name, ..
-        } => Some(format!("pod={namespace}/{name}")),
-        Subject::Workload {
-            kind,
-            namespace,
-            name,
-        } => Some(format!("workload={}/{namespace}/{name}", kind.name)),
-        _ => None,
-    });
+    words.extend(question.subject.lasting_word());
     let mut bundle = BundleWriter::new(
         Vec::new(),
         &question.subject.to_string(),

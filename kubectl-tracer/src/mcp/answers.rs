@@ -103,7 +103,7 @@ pub fn events(printed: &Printed, limit: usize) -> Result<Value> {
 }
 
 pub fn explanation(cause: Option<&str>) -> Result<Value> {
-    let text = tracer_diagnosis::render::explain::text(cause).map_err(|error| anyhow!(error))?;
+    let text = crate::explain::text(cause).map_err(|error| anyhow!(error))?;
     Ok(json!({"text": text}))
 }
 

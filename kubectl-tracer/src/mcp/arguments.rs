@@ -6,7 +6,10 @@ use serde_json::{Map, Value};
 use tracer_model::{event, question::Span};
 
 use super::tools::{DEFAULT_EVENTS, MOST_EVENTS, Tool};
-use crate::subject::{Kind, is_name};
+use crate::{
+    api::Resource,
+    subject::{Kind, is_name},
+};
 
 /// Longest value.
 const LONGEST: usize = 1000;
@@ -91,8 +94,12 @@ impl Arguments {
             _ => ("why", None),
         };
         let parts = subject.and_then(|subject| subject.split_once('/'));
-        let has_namespace =
-            parts.is_some_and(|(first, rest)| Kind::named(first).is_none() || rest.contains('/'));
+        // A custom type needs its group here, as in `rollout.argoproj.io/cart`, or the argument `namespace`.
+        let has_namespace = parts.is_some_and(|(first, rest)| match Kind::named(first) {
+            Some(kind) if kind.resource == Resource::NAMESPACES => true,
+            None if !first.contains('.') => true,
+            _ => rest.contains('/'),
+        });
         let flags = [
             (
                 "namespace",

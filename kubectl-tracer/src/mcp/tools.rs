@@ -105,7 +105,7 @@ impl Tool {
                 text("POD, NAMESPACE/POD, node/NAME, or a workload with one pod")
             }
             "subject" => text(
-                "POD, NAMESPACE/POD or TYPE/NAME. TYPE is pod, deploy, sts, ds, rs, job, svc or node",
+                "POD, NAMESPACE/POD or TYPE/NAME. TYPE is pod, svc, ingress, ns, node, or any type that owns pods, such as deploy",
             ),
             "namespace" => text(
                 "The subject's namespace; by default that of the context. Without a subject: all its pods",

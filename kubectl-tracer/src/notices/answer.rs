@@ -141,7 +141,7 @@ impl Answer {
             (true, "You may not ask the agents (pods/exec), so this answer has only their Kubernetes Events: what a pod's own node \
               saw of a fault that lasted 30 s. Other namespaces are left out.".to_owned()),
             (!findings.is_empty(), "Events are not verified: anyone who may write them in the namespace can forge one.".to_owned()),
-            (matches!(subject, Subject::Service { .. }), "Callers in other namespaces have their Events there.".to_owned()),
+            (matches!(subject, Subject::Service { .. } | Subject::Ingress { .. }), "Callers in other namespaces have their Events there.".to_owned()),
             (since.is_some(), "An Event has only the latest state of its fault, and Kubernetes deletes it after an hour by \
               default.".to_owned()),
             (has_older_agent, "An Event of another version of tracer shows only its cause, and may not show the end of the fault. \
@@ -244,6 +244,7 @@ fn question(subject: &Subject, range: Option<Duration>) -> String {
         Subject::Pod { name, .. } => format!(" pod/{name}"),
         Subject::Node(name) => format!(" node/{name}"),
         Subject::Service { name, .. } => format!(" service/{name}"),
+        Subject::Ingress { name, .. } => format!(" ingress/{name}"),
         Subject::Workload { kind, name, .. } => format!(" {}/{name}", kind.name),
         Subject::Selector { selector, .. } => format!(" -l {}", argument(selector)),
         Subject::Namespace(_) | Subject::Cluster => String::new(),

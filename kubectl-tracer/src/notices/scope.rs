@@ -5,19 +5,14 @@ use std::collections::{HashMap, HashSet};
 use anyhow::{Context as _, Result};
 use serde::Deserialize;
 use tracer_diagnosis::notice::Target;
+use tracer_model::question::is_named_like_pod_of;
 
 use super::read::{Metadata, Report};
 use crate::{
-    api::{
-        Api, ApiError, Resource,
-        objects::{Object, Workload},
-    },
-    question::service_pods,
+    api::{Api, ApiError, Resource, objects::Object},
+    question::{service_pods, workload},
     subject::Subject,
 };
-
-/// The characters of the random parts in the names of pods.
-const GENERATED: &str = "bcdfghjklmnpqrstvwxz2456789";
 
 #[derive(Deserialize)]
 struct Pod {
@@ -63,15 +58,19 @@ impl<'a> Scope<'a> {
                 namespace,
                 name,
             } => {
-                let suffix = report.pod.strip_prefix(&format!("{namespace}/{name}-"));
-                is_member
-                    || report.is_pod_gone && suffix.is_some_and(|of| is_generated(kind.name, of))
+                let workload = format!("{}/{namespace}/{name}", kind.name);
+                is_member || report.is_pod_gone && is_named_like_pod_of(&workload, &report.pod)
             }
-            Subject::Service { namespace, name } => {
-                let hits = &report.notice.hits;
+            Subject::Service { .. } | Subject::Ingress { .. } => {
+                let (hits, namespace) = (
+                    &report.notice.hits,
+                    self.subject.namespace().unwrap_or_default(),
+                );
                 is_member && hits.is_empty()
                     || hits.iter().any(|hit| match &hit.to {
-                        Target::Service(called) => called.as_ref() == format!("{namespace}/{name}"),
+                        Target::Service(called) => services(self.subject)
+                            .iter()
+                            .any(|name| called.as_ref() == format!("{namespace}/{name}")),
                         Target::Pod(called) => self.members.contains(called.as_ref()),
                         Target::ThisPod => is_member,
                         _ => false,
@@ -81,30 +80,42 @@ impl<'a> Scope<'a> {
     }
 }
 
+fn services(subject: &Subject) -> &[String] {
+    match subject {
+        Subject::Service { name, .. } => std::slice::from_ref(name),
+        Subject::Ingress { services, .. } => services,
+        _ => &[],
+    }
+}
+
 async fn members(api: &Api, subject: &Subject) -> Result<HashSet<String>, ApiError> {
-    let selector = match subject {
-        Subject::Selector { selector, .. } => selector.clone(),
+    let mut members = HashSet::new();
+    match subject {
+        Subject::Selector {
+            selector,
+            namespace,
+        } => {
+            let path = Resource::PODS.all(namespace.as_deref());
+            let pods: Vec<Object> = api.list(&path, &[("labelSelector", selector)]).await?;
+            members.extend(pods.iter().map(|pod| pod.metadata.full_name()));
+        }
         Subject::Workload {
             kind,
             namespace,
             name,
         } => {
-            let workload: Workload = api.get(&kind.resource.one(Some(namespace), name)).await?;
-            workload.spec.selector.text()
+            let pods = workload::pods(api, kind, namespace, name).await?;
+            members.extend(pods.iter().map(|pod| pod.metadata.full_name()));
         }
-        Subject::Service { namespace, name } => {
-            // The Events of its callers count even if it was deleted.
-            let pods = service_pods(api, namespace, name).await.unwrap_or_default();
-            return Ok(pods.into_iter().filter_map(|of| of.pod).collect());
+        _ => {
+            for name in services(subject) {
+                // The Events of its callers count even if it was deleted.
+                let pods = service_pods(api, subject.namespace().unwrap_or_default(), name).await;
+                members.extend(pods.unwrap_or_default().into_iter().filter_map(|of| of.pod));
+            }
         }
-        _ => String::new(),
-    };
-    if selector.is_empty() {
-        return Ok(HashSet::new());
     }
-    let path = Resource::PODS.all(subject.namespace());
-    let pods: Vec<Object> = api.list(&path, &[("labelSelector", &selector)]).await?;
-    Ok(pods.iter().map(|pod| pod.metadata.full_name()).collect())
+    Ok(members)
 }
 
 async fn existing(api: &Api, subject: &Subject) -> Result<HashMap<String, String>, ApiError> {
@@ -124,18 +135,4 @@ async fn existing(api: &Api, subject: &Subject) -> Result<HashMap<String, String
         )
     };
     Ok(pods.into_iter().map(entry).collect())
-}
-
-/// True if a workload of this kind gives its pods such a suffix.
-fn is_generated(kind: &str, suffix: &str) -> bool {
-    let is_random = |part: &str| part.chars().all(|c| GENERATED.contains(c));
-    let is_last = |part: &str| part.len() == 5 && is_random(part);
-    let is_number = |part: &str| part.parse::<u32>().is_ok();
-    match (kind, suffix.split_once('-')) {
-        ("deployment", Some((hash, last))) => hash.len() > 5 && is_random(hash) && is_last(last),
-        ("job", Some((index, last))) => is_number(index) && is_last(last),
-        ("statefulset", None) => is_number(suffix),
-        ("job" | "daemonset" | "replicaset", None) => is_last(suffix),
-        _ => false,
-    }
 }

@@ -26,6 +26,29 @@ fn causes_are_explained_without_a_cluster() {
 }
 
 #[test]
+fn each_command_has_its_own_help_with_examples() {
+    let cluster = with_nodes(0);
+    let usage = cluster.text("--help");
+    let commands = usage
+        .lines()
+        .skip_while(|line| *line != "Commands:")
+        .skip(1);
+    let commands: Vec<&str> = commands
+        .map_while(|line| line.split_whitespace().next())
+        .collect();
+    assert!(commands.len() >= 9, "{usage}");
+    for command in commands {
+        let help = cluster.text(&format!("{command} --help"));
+        assert!(
+            help.contains(&format!("Examples:\n  kubectl tracer {command}")),
+            "{help}"
+        );
+        assert_eq!(help, cluster.text(&format!("help {command}")));
+    }
+    assert_eq!(cluster.count(""), 0);
+}
+
+#[test]
 fn version_asks_one_agent_of_each_image() {
     let (cluster, mut newer) = (with_nodes(2), agent("n3", "10.0.0.3"));
     newer["spec"]["containers"][0]["image"] = "registry/tracer:2".into();

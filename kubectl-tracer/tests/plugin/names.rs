@@ -1,9 +1,9 @@
 //! The subject of a question is named as with kubectl.
 
-use serde_json::json;
+use serde_json::{Value, json};
 
 use crate::{
-    cluster::{service, slice, with_nodes, words},
+    cluster::{node, service, slice, with_nodes, words},
     standin::{Standin, pod},
 };
 
@@ -152,6 +152,170 @@ fn commands_for_one_node_take_a_node_or_an_only_pod() {
         cluster.passed("events deploy/cart"),
         "events --for=1h --pod=shop/cart"
     );
+}
+
+/// An object of the namespace `shop`, whose uid is its name. `owner` is `APIVERSION KIND NAME`.
+fn owned(mut object: Value, name: &str, owner: &str) -> Value {
+    let owner = match owner.split(' ').collect::<Vec<_>>()[..] {
+        [version, kind, name] => {
+            json!([{"apiVersion": version, "kind": kind, "name": name, "uid": name}])
+        }
+        _ => json!([]),
+    };
+    object["metadata"] =
+        json!({"namespace": "shop", "name": name, "uid": name, "ownerReferences": owner});
+    object
+}
+
+#[test]
+fn any_type_that_owns_pods_is_a_subject() {
+    let cluster = with_nodes(2);
+    let started = json!({"spec": {"nodeName": "n1"}, "status": {"podIPs": [{"ip": "10.244.1.9"}]}});
+    let add = |plural, name, owner| cluster.add(plural, [owned(started.clone(), name, owner)]);
+    add("cronjobs", "report", "");
+    add("jobs", "report-1", "batch/v1 CronJob report");
+    add("pods", "report-1-a", "batch/v1 Job report-1");
+    add("databases", "orders", "");
+    add("statefulsets", "pg", "db.test/v1 Database orders");
+    add("pods", "pg-0", "apps/v1 StatefulSet pg");
+    add("pods", "report-2-a", "apps/../v1 Job other");
+    add_workload(&cluster, "rollouts", "web");
+    let plain = json!({"spec": {"selector": {"app": "web"}}});
+    cluster.add("replicationcontrollers", [owned(plain, "old", "")]);
+    let web = "pod=shop/web-1 pod=shop/web-2";
+    for (lines, subject, words) in [
+        (
+            "cronjob/report,cj report,report",
+            "cronjob shop/report",
+            "pod=shop/report-1-a",
+        ),
+        (
+            "database/orders,db orders,databases.db.test/orders",
+            "database shop/orders",
+            "pod=shop/pg-0",
+        ),
+        (
+            "rollout/web -n shop,ro/web,Rollout/shop/web",
+            "rollout shop/web",
+            web,
+        ),
+        ("rc/old", "replicationcontroller shop/old", web),
+    ] {
+        for line in lines.split(',') {
+            let (found, arguments, _) = asked(&cluster, line);
+            assert_eq!((&*found, &*arguments), (subject, words), "{line}");
+        }
+    }
+    assert_eq!(cluster.count("/../"), 0);
+    cluster
+        .run("why rollout/gone")
+        .fails(1, "cannot get the rollout gone");
+    cluster.refuse(403, &["/jobs?"]);
+    cluster
+        .run("why cj/report")
+        .fails(1, "jobs is refused; ask the cluster's administrator");
+}
+
+#[test]
+fn name_without_a_type_is_a_pod_first() {
+    let cluster = with_nodes(2);
+    cluster.add("nodes", [node("n1", "True")]);
+    cluster.add("namespaces", [json!({"metadata": {"name": "shop"}})]);
+    cluster.add(
+        "services",
+        [service("web"), service("cart"), service("prices")],
+    );
+    add_workload(&cluster, "deployments", "web");
+    for (lines, subject) in [
+        ("cart", "pod shop/cart"),
+        ("web", "deployment shop/web"),
+        ("prices", "Service shop/prices"),
+        ("n1", "node n1"),
+        ("shop,ns/shop,namespace shop,pods", "namespace shop"),
+        ("nodes", "the cluster"),
+    ] {
+        for line in lines.split(',') {
+            assert_eq!(asked(&cluster, line).0, subject, "{line}");
+        }
+    }
+    cluster.run("why web").assert(
+        0,
+        "no pod web, so this is about deployment/web; there is also service/web",
+    );
+    cluster.run("why pod/web").fails(1, "there is no pod web");
+}
+
+#[test]
+fn ingress_stands_for_its_services() {
+    let cluster = with_nodes(2);
+    cluster.add("services", ["web", "cart", "empty"].map(service));
+    for (name, services) in [
+        ("one", ["web", "web"]),
+        ("two", ["web", "cart"]),
+        ("broken", ["web", "empty"]),
+    ] {
+        let [first, second] = services.map(|name| json!({"service": {"name": name}}));
+        let spec = json!({"defaultBackend": first, "rules": [{"host": "a"}, {"http": {"paths": [{"backend": second}]}}]});
+        cluster.add("ingresses", [owned(json!({"spec": spec}), name, "")]);
+    }
+    assert_eq!(asked(&cluster, "ing/one").0, "Service shop/web");
+    let (subject, words, _) = asked(&cluster, "ingresses.networking.k8s.io/two");
+    assert_eq!(
+        (&*subject, &*words),
+        (
+            "Ingress shop/two",
+            "pod=shop/cart pod=shop/web-1 pod=shop/web-2"
+        )
+    );
+    let ended = cluster.run("why ingress broken").assert(
+        0,
+        "the Service empty of the Ingress shop/broken has no pods",
+    );
+    assert!(
+        ended.stdout.starts_with("Service shop/empty: "),
+        "{ended:?}"
+    );
+}
+
+#[test]
+fn typo_gets_a_suggestion() {
+    let cluster = with_nodes(2);
+    let mut replica = owned(
+        pod("shop/any", "n1"),
+        "search-5f9-a",
+        "apps/v1 ReplicaSet search-5f9",
+    );
+    replica["metadata"]["labels"] = json!({"rollouts-pod-template-hash": "5f9"});
+    cluster.add("pods", [replica]);
+    for (line, code, message) in [
+        ("wyh", 2, "did you mean why?"),
+        ("help evnts", 2, "did you mean events?"),
+        ("explain network-polcy", 2, "did you mean network-policy?"),
+        (
+            "why -A --sinse 5m",
+            2,
+            "did you mean --since instead of --sinse?",
+        ),
+        ("top --onec", 2, "did you mean --once?"),
+        ("why -o jsno", 2, "did you mean json?"),
+        ("why -A --since 5", 2, "needs a unit, such as 5m"),
+        ("why deploymnt web", 2, "did you mean deployment?"),
+        (
+            "why deploymnt/web -n shop",
+            2,
+            "did you mean deployment/web?",
+        ),
+        ("why deploymnt/web", 1, "did you mean deployment/web?"),
+        ("why crat", 1, "did you mean cart?"),
+        ("why serach", 1, "did you mean rollout/search?"),
+        ("why deploy", 2, "which deployment?"),
+        ("completion bash", 2, "needs no shell"),
+    ] {
+        cluster.run(line).fails(code, message);
+    }
+    cluster
+        .run("why n1 --namespce tracer")
+        .assert(1, "did you mean --namespace instead of --namespce?");
 }
 
 #[test]

@@ -3,8 +3,9 @@
 use serde_json::{Value, json};
 
 use crate::{
+    agents,
     cluster::{NOW, with_nodes, words},
-    several_nodes::{causes, judged},
+    several_nodes::{causes, judged, replaying},
     standin::{Standin, pod},
 };
 
@@ -129,5 +130,51 @@ fn a_service_without_endpoints_is_a_warning_unless_it_is_global() {
         cluster.add("services", [prices]);
         let verdict = cluster.verdict("svc/prices");
         assert_eq!(verdict["health"], health, "{verdict:#}");
+    }
+}
+
+#[test]
+fn rollout_is_dated_by_its_revision_and_a_rollback_by_its_pods() {
+    let (of_revision, of_pod) = ("2026-01-01T11:57:00Z", "2026-01-01T11:59:00Z");
+    let deployment = (
+        "Deployment",
+        "pod-template-hash",
+        "deployment.kubernetes.io",
+    );
+    let argo = (
+        "Rollout",
+        "rollouts-pod-template-hash",
+        "rollout.argoproj.io",
+    );
+    let cases = [
+        ("prices", deployment, "", of_revision),
+        ("inward", deployment, "1", of_pod),
+        ("to-prices", argo, "", of_revision),
+        ("to-inward", argo, "1", of_pod),
+    ];
+    let cluster = replaying(&agents::bundle("ten-faults"), &[]);
+    for (name, (_, label, prefix), history, _) in cases {
+        let (mut pod, revision) = (pod(&format!("shop/{name}"), "node2"), format!("{name}-5f9"));
+        pod["metadata"]["labels"][label] = "5f9".into();
+        pod["metadata"]["ownerReferences"] = json!([{"kind": "ReplicaSet", "name": revision}]);
+        pod["metadata"]["creationTimestamp"] = of_pod.into();
+        cluster.add("pods", [pod]);
+        let annotations = json!({format!("{prefix}/revision"): "3", format!("{prefix}/revision-history"): history});
+        let metadata = json!({"namespace": "shop", "name": revision, "creationTimestamp": of_revision, "annotations": annotations});
+        cluster.add("replicasets", [json!({"metadata": metadata})]);
+    }
+    let bundle = cluster.text("record -n shop");
+    let directory = bundle
+        .lines()
+        .find_map(|line| line.strip_prefix("directory "));
+    let directory: Value = serde_json::from_str(directory.unwrap()).unwrap();
+    for (name, (kind, ..), _, time) in cases {
+        let object =
+            json!({"kind": "workload", "workload_kind": kind, "workload": format!("shop/{name}")});
+        let mut changes = directory["changes"].as_array().unwrap().iter();
+        assert!(
+            changes.any(|of| of["object"] == object && of["time"] == time),
+            "{name}: {directory:#}"
+        );
     }
 }

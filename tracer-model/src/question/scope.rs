@@ -54,7 +54,7 @@ impl Scope {
         let namespace = pod.split_once('/').map(|(namespace, _)| namespace);
         self.pods.contains(pod)
             || namespace.is_some() && namespace == self.namespace.as_deref()
-            || (self.workload.as_ref()).is_some_and(|of| workload::has_pod(of, pod))
+            || (self.workload.as_ref()).is_some_and(|of| workload::is_named_like_pod_of(of, pod))
     }
 
     /// True if these calls went to the Service that is asked for.

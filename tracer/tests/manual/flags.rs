@@ -100,4 +100,18 @@ fn reference_of_commands() {
     );
     let usage = "kubectl-tracer/src/usage.txt";
     files::expect_block(page, usage, &format!("```text\n{}```", files::read(usage)));
+    let names = "why events top doctor record explain mcp version completion subjects".split(' ');
+    let sections = names.map(|name| {
+        let text = files::read(&format!("kubectl-tracer/src/help/{name}.txt"));
+        let title = match name {
+            "subjects" => "Subjects of the plugin".to_owned(),
+            _ => format!("`kubectl tracer {name}`"),
+        };
+        format!("### {title}\n\n```text\n{text}```")
+    });
+    files::expect_block(
+        page,
+        "kubectl-tracer/src/help",
+        &sections.collect::<Vec<_>>().join("\n\n"),
+    );
 }
