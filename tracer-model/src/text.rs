@@ -1,6 +1,6 @@
 //! Text for a terminal: escaping of what others chose, line breaks and durations.
 
-use std::{borrow::Cow, fmt::Write as _};
+use std::{borrow::Cow, cell::Cell, fmt::Write as _};
 
 /// Escapes everything in the JSON except printable ASCII and line ends, because it can contain text from others and be
 /// read on a terminal.
@@ -44,15 +44,35 @@ pub fn printable(text: &str) -> Cow<'_, str> {
     out.into()
 }
 
-/// Width at which sentences are broken, so that they read well on any terminal.
+/// Width at which sentences are broken. Longer lines are hard to read.
 const WIDTH: usize = 100;
+/// Below this, little would be left beside the indentation.
+const LEAST_WIDTH: usize = 40;
 
-/// Appends `first` and a text, broken into lines of at most [`WIDTH`]. `rest` begins each line after the first.
+thread_local! {
+    static CURRENT_WIDTH: Cell<usize> = const { Cell::new(WIDTH) };
+}
+
+/// The width at which [`wrap`] breaks lines.
+pub fn width() -> usize {
+    CURRENT_WIDTH.get()
+}
+
+/// Runs `write` with the [`width`] for a terminal with so many columns.
+pub fn with_width<T>(columns: usize, write: impl FnOnce() -> T) -> T {
+    let before = CURRENT_WIDTH.replace(columns.clamp(LEAST_WIDTH, WIDTH));
+    let written = write();
+    CURRENT_WIDTH.set(before);
+    written
+}
+
+/// Appends `first` and a text, broken into lines of at most [`width`]. `rest` begins each line after the first.
 pub fn wrap(out: &mut String, first: &str, rest: &str, text: &str) {
+    let width = width();
     let mut column = first.len();
     out.push_str(first);
     for (i, word) in printable(text).split(' ').enumerate() {
-        if i > 0 && column + 1 + word.len() > WIDTH {
+        if i > 0 && column + 1 + word.len() > width {
             out.push('\n');
             out.push_str(rest);
             column = rest.len();

@@ -3,16 +3,19 @@
 mod blind_spots;
 mod chain;
 mod changed;
+pub mod colour;
 pub mod explain;
 mod figures;
 mod hit;
 pub mod nodes;
 mod only;
+mod order;
 pub mod text;
 
 mod proof;
 mod shortage;
 mod states;
+mod summary;
 mod tally;
 pub mod trace;
 mod traffic;

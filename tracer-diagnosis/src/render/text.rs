@@ -1,10 +1,11 @@
-//! A verdict for people: the state, then one block for each finding.
+//! A verdict for people: the state, a summary if there are many findings, then one block for each finding.
 
 use std::fmt::Write as _;
 
 use serde_json::{Map, Value};
 use tracer_model::text::{printable, wrap};
 
+use super::summary;
 use crate::causes::command::{Action, Command, Shell};
 use crate::causes::explanation::{Certainty, UNKNOWN};
 use crate::causes::path::{State, Step};
@@ -102,6 +103,7 @@ fn write(verdict: &Verdict, is_wide: bool) -> String {
     if let Some(log) = verdict.proof.as_ref().and_then(|of| of.log.as_ref()) {
         writeln!(out, "  check   {log}").expect("a String takes every text");
     }
+    out += &summary::text(verdict, severity);
     for (place, finding) in verdict.findings.iter().take(SHOWN).enumerate() {
         let in_full = place < IN_FULL && finding.weight > Weight::Few;
         let whole = block(verdict, finding, in_full, &Limits::NONE);
@@ -208,14 +210,18 @@ impl Limits {
     };
 }
 
-fn block(verdict: &Verdict, finding: &Finding, in_full: bool, limits: &Limits) -> String {
-    let mut text = String::new();
-    let (out, wrap) = (&mut text, limits.wrap);
-    let severity = match finding.weight {
+fn severity(finding: &Finding) -> &'static str {
+    match finding.weight {
         Weight::Node => "critical",
         Weight::Elsewhere | Weight::Warning => "warning",
         Weight::Few | Weight::Harmless => "info",
-    };
+    }
+}
+
+fn block(verdict: &Verdict, finding: &Finding, in_full: bool, limits: &Limits) -> String {
+    let mut text = String::new();
+    let (out, wrap) = (&mut text, limits.wrap);
+    let severity = severity(finding);
     if let Some(failed) = finding.harmless {
         let times = counted(failed, "time", "times");
         let line = format!(

@@ -8,7 +8,7 @@ use tracer_model::text::printable;
 
 use super::chain::{Context, finding};
 use super::proof::{self, sentence};
-use super::{blind_spots, states, unread};
+use super::{blind_spots, order, states, unread};
 use crate::causes::command::Command;
 use crate::causes::throttling_note;
 use crate::evidence::cluster::{Cluster, Node};
@@ -36,11 +36,12 @@ pub fn verdict(
         hosts: OnceCell::new(),
         outliers: &cluster.connections.outliers(),
     };
-    let findings: Vec<Finding> = chains
+    let mut findings: Vec<Finding> = chains
         .iter()
         .take(MOST_FINDINGS)
         .map(|chain| finding(chain, &context))
         .collect();
+    order::sort(&mut findings, scope.is_specific());
     let health = Health::of(&findings);
     let unread = unread::answers(cluster).filter(|_| health == Health::Fine);
     let but = unread.as_ref().map_or_else(String::new, |of| {

@@ -239,6 +239,45 @@ fn findings_that_are_left_out_are_counted() {
     let text = text(&node);
     assert_eq!(text.matches("warning[network-policy]").count(), 20);
     assert!(text.contains("210 more findings are not shown"), "{text}");
+    assert!(
+        text.contains("\n230 findings: 200 running, 30 not shown\n"),
+        "{text}"
+    );
+    assert!(text.contains("\n  and 170 more\n"), "{text}");
+}
+
+/// Pod `cart-N` is blocked by a policy of its own in these seconds. So many of its other connects succeed.
+fn with_policies(faults: &[(std::ops::Range<u64>, u64)]) -> Scene {
+    faults
+        .iter()
+        .zip(0..)
+        .fold(Scene::new(), |scene, ((seconds, working), n)| {
+            let policy =
+                json!({"reason": "netfilter_drop", "policies": [format!("shop/deny-{n}")]});
+            let (pod, server) = (format!("cart-{n}"), format!("10.0.0.{n}:80"));
+            scene
+                .blocked(&pod, &server, seconds.clone(), &policy)
+                .succeed(&pod, "connect", *working, 58)
+        })
+}
+
+#[test]
+fn many_findings_begin_with_a_line_for_each_and_the_most_harmful_first() {
+    let faults = [(0..25, 9), (30..60, 200), (50..60, 1), (40..60, 1)];
+    let text = text(&with_policies(&faults).node());
+    let lines: Vec<&str> = text.lines().take(7).collect();
+    assert_eq!(lines[2], "4 findings: 3 running, 1 over", "{text}");
+    for (line, policy) in lines[3..]
+        .iter()
+        .zip(["deny-3", "deny-2", "deny-1", "deny-0"])
+    {
+        assert!(
+            line.starts_with("  warning ") && line.contains(policy),
+            "{text}"
+        );
+    }
+    assert!(lines[6].ends_with("(over)"), "{text}");
+    assert!(!self::text(&with_policies(&faults[1..]).node()).contains(" findings: "));
 }
 
 #[test]
