@@ -3,19 +3,28 @@
 use anyhow::Result;
 use hyper::Uri;
 use kube::Config;
+use tracer_model::{question::OfCluster, text::printable};
 
 use super::{config, kubectl::Kubectl};
 use crate::{args::Args, error::Usage};
 
 pub struct Target {
     /// `None` in a pod, or with only `--server`.
-    pub context: Option<String>,
+    context: Option<String>,
     /// The default namespace.
     pub namespace: String,
     pub(super) url: Uri,
 }
 
 impl Target {
+    /// How [`Self::line`] begins.
+    pub const LABEL: &str = "context: ";
+
+    /// It gets no credentials, and sends no request.
+    pub async fn of(args: &Args) -> Result<Self> {
+        Ok(Self::read(args).await?.0)
+    }
+
     /// Also returns the settings for the plugin's own client, unless only kubectl understands the kubeconfig.
     pub(super) async fn read(args: &Args) -> Result<(Self, Option<Config>)> {
         match config::load(args) {
@@ -47,11 +56,26 @@ impl Target {
     }
 
     /// The API server's host and port, without a password that its URL may have.
-    pub fn host(&self) -> &str {
+    fn host(&self) -> &str {
         let authority = self.url.authority();
         authority
             .and_then(|all| all.as_str().rsplit('@').next())
             .unwrap_or_default()
+    }
+
+    /// Such as `context: prod (10.0.0.1:6443)`. Many clusters have a context called `default`, so it has the server too.
+    pub fn line(&self) -> String {
+        let context = printable(self.context.as_deref().unwrap_or("none"));
+        format!("{}{context} ({})", Self::LABEL, self.host())
+    }
+
+    /// The same as fields of an answer.
+    pub fn with<T>(&self, answer: T) -> OfCluster<T> {
+        OfCluster {
+            answer,
+            context: self.context.clone(),
+            api_server: Some(self.host().to_owned()),
+        }
     }
 
     /// Such as `the API server 10.0.0.1:6443 of context prod`.

@@ -23,7 +23,7 @@ use crate::{
     args::Args,
     error::Exit,
     interrupt::Cleanup,
-    output::{filter::plain, say, to_stderr},
+    output::{announce, filter::plain, say, to_stderr},
 };
 
 /// Ctrl-C cannot end the creation or the deletion, so they must end by themselves.
@@ -49,6 +49,8 @@ pub async fn run(api: &Api, args: &Args, node: &str, command: &Command) -> Resul
         return Err(error.into());
     }
     let pod = DebugPod::plan(api, args, node).await?;
+    // The user must know the cluster before consenting.
+    announce();
     pod.ask_for_consent().await?;
     // An agent may be unable to run there, and doctor shows why.
     let is_doctor = args.command == "doctor";

@@ -12,12 +12,11 @@ use tracer_model::{
 };
 use tracer_top::grid::table;
 
-use super::why::shown;
+use super::answer::Printer;
 use crate::{
     agents::Agent,
     ask::{Inquiry, requests::Text, survey::Collector},
     error::Exit,
-    output::print,
 };
 
 /// What the summary needs of the JSON of `tracer doctor`.
@@ -77,8 +76,10 @@ pub async fn run(mut inquiry: Inquiry<'_>) -> Result<()> {
         .map(|(node, (_, whole))| (node, whole))
         .collect();
     let data = json!({"reports": whole, "nodes": asked});
-    let text = || text(&reports, &asked);
-    print(shown(inquiry.args.format(), &data, text, text)?).await?;
+    let (target, format) = (inquiry.api.target(), inquiry.args.format());
+    Printer { target, format }
+        .print(&data, || text(&reports, &asked))
+        .await?;
     let working = reports.0.values().filter(|(of, _)| of.main_job_can_run);
     Exit::with((working.count() < nodes.len()).into())
 }

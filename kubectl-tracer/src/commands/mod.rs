@@ -1,5 +1,6 @@
 //! Decides who answers a command: the plugin itself, one agent, or several.
 
+mod answer;
 pub mod complete;
 mod debug_pod;
 mod direct;
@@ -24,7 +25,7 @@ use crate::{
     ask::Inquiry,
     error::{Exit, Usage, refuse},
     explain, help,
-    output::{print, say, to_stderr},
+    output::{self, print, say, to_stderr},
     question::{Question, unique},
     subject::Subject,
     typo,
@@ -74,7 +75,12 @@ async fn run_command(args: &Args) -> Result<()> {
         "explain" => {
             print(explain::text(args.names.first().map(String::as_str)).map_err(Usage)?).await
         }
-        _ => ask(&Api::connect(args).await?, args).await,
+        _ => {
+            let api = Api::connect(args).await?;
+            output::announce_later(api.target().line());
+            // Also if there was no output.
+            ask(&api, args).await.map(|()| output::announce())
+        }
     }
 }
 

@@ -23,7 +23,7 @@ use crate::{
     args::{Args, Format},
     error::Exit,
     interrupt::Cleanup,
-    output::{filter::Filter, formats, print, to_stderr},
+    output::{announce, filter::Filter, formats, print, to_stderr},
 };
 
 const CTRL_C: u8 = 3;
@@ -217,6 +217,7 @@ impl Screen {
     fn new(may_draw: bool) -> Result<Self> {
         #[cfg(windows)]
         crossterm::ansi_support::supports_ansi();
+        announce();
         terminal::enable_raw_mode().context("cannot use the terminal")?;
         Ok(Self(Filter::for_terminal(may_draw)))
     }

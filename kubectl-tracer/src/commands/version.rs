@@ -7,6 +7,7 @@ use futures_util::{StreamExt as _, stream};
 use schemars::JsonSchema;
 use serde::Serialize;
 use tracer_diagnosis::words::counted;
+use tracer_model::question::OfCluster;
 
 use crate::{
     agents::{Agent, Agents},
@@ -42,22 +43,29 @@ struct Build {
 /// As kubectl does, it prints its own version even if the cluster cannot be asked.
 pub async fn run(args: &Args) -> Result<()> {
     let is_local = args.is_on("--client") || args.is_on("--version");
-    let (agents, error) = match if is_local {
-        None
-    } else {
-        Some(builds(args).await)
-    } {
-        Some(Ok(builds)) => (Some(builds), None),
-        Some(Err(error)) => (None, Some(error)),
-        None => (None, None),
+    let asked = async {
+        let api = Api::connect(args).await?;
+        anyhow::Ok((builds(&api, args).await?, api))
     };
+    let (agents, api, error) = match if is_local { None } else { Some(asked.await) } {
+        Some(Ok((builds, api))) => (Some(builds), Some(api), None),
+        Some(Err(error)) => (None, None, Some(error)),
+        None => (None, None, None),
+    };
+    let target = api.as_ref().map(Api::target);
     let versions = Versions {
         plugin: env!("CARGO_PKG_VERSION"),
         agents,
     };
+    let of_no_cluster = OfCluster {
+        answer: &versions,
+        context: None,
+        api_server: None,
+    };
+    let data = target.map_or(of_no_cluster, |target| target.with(&versions));
     let text = match args.format() {
-        Format::Json => formats::json(&versions)?,
-        Format::Yaml => formats::yaml(&versions)?,
+        Format::Json => formats::json(&data)?,
+        Format::Yaml => formats::yaml(&data)?,
         Format::Text | Format::Wide | Format::Markdown => {
             let mut text = format!("plugin: {}\n", versions.plugin);
             for Build {
@@ -72,6 +80,7 @@ pub async fn run(args: &Args) -> Result<()> {
                 );
                 writeln!(text, "agents: {version} on {nodes} ({image})")?;
             }
+            text.extend(target.map(|target| target.line() + "\n"));
             plain(&text)
         }
     };
@@ -79,8 +88,7 @@ pub async fn run(args: &Args) -> Result<()> {
     error.map_or(Ok(()), Err)
 }
 
-async fn builds(args: &Args) -> Result<Vec<Build>> {
-    let api = &Api::connect(args).await?;
+async fn builds(api: &Api, args: &Args) -> Result<Vec<Build>> {
     let mut agents = Agents::new(api, args);
     agents.find_all().await?;
     agents.any_running()?;
@@ -116,6 +124,6 @@ mod tests {
     #[test]
     fn reference_of_the_json() {
         let command = "`kubectl tracer version`";
-        tracer_reference::schema::expect::<super::Versions>("version", command);
+        tracer_reference::schema::expect::<super::OfCluster<super::Versions>>("version", command);
     }
 }

@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use anyhow::{Result, bail};
-use serde::Serialize;
 use tokio::{
     task::spawn_blocking,
     time::{Instant, sleep},
@@ -15,14 +14,14 @@ use tracer_diagnosis::{
         tracing::{WAITING, lost_calls},
     },
     render::text,
-    timeline::markdown,
+    timeline::{markdown, timelines::Timelines},
 };
 use tracer_model::{
     nodes::NoAnswer,
     recording::{Bundle, BundleWriter},
 };
 
-use super::direct;
+use super::{answer::Printer, direct};
 use crate::{
     agents::Agent,
     args::Format,
@@ -31,10 +30,7 @@ use crate::{
         requests::Text,
         survey::{Collector, Survey},
     },
-    output::{
-        formats, print,
-        progress::{self, Progress},
-    },
+    output::progress::{self, Progress},
     question::unique,
 };
 
@@ -42,10 +38,20 @@ use crate::{
 const WAIT: Duration = Duration::from_secs(1);
 
 pub async fn run(mut inquiry: Inquiry<'_>) -> Result<()> {
-    let format = inquiry.args.format();
+    let (target, format) = (inquiry.api.target(), inquiry.args.format());
+    let printer = Printer { target, format };
     if let Some(since) = inquiry.args.value("--since") {
         let bundle = timelines(&mut inquiry, since).await?;
-        return print(spawn_blocking(move || timeline(&bundle, format)).await??).await;
+        let timelines = spawn_blocking(move || joined(&bundle)).await??;
+        return if format == Format::Markdown {
+            printer
+                .print_markdown(&markdown::text(&timelines.page()))
+                .await
+        } else {
+            printer
+                .print(&timelines.json(), || timelines.page().text())
+                .await
+        };
     }
     let (survey, answers) = evidence(&mut inquiry).await?;
     let Inquiry {
@@ -68,14 +74,9 @@ pub async fn run(mut inquiry: Inquiry<'_>) -> Result<()> {
     } else {
         text::wide
     };
-    let text = write(&verdict) + &text::manual(&verdict);
-    print(shown(
-        format,
-        &verdict,
-        || text.clone(),
-        || formats::fenced(&text),
-    )?)
-    .await
+    printer
+        .print(&verdict, || write(&verdict) + &text::manual(&verdict))
+        .await
 }
 
 /// The observations, with a trace if calls are being lost. With `--trace`, it waits for a first failure.
@@ -107,20 +108,6 @@ async fn evidence<'a>(inquiry: &mut Inquiry<'a>) -> Result<(Survey<'a>, Answers)
         progress.show(|| WAITING.to_owned());
         sleep(pause).await;
         inquiry.started = Instant::now();
-    }
-}
-
-pub(super) fn shown(
-    format: Format,
-    data: &impl Serialize,
-    text: impl Fn() -> String,
-    markdown: impl Fn() -> String,
-) -> Result<String> {
-    match format {
-        Format::Json => formats::json(data),
-        Format::Yaml => formats::yaml(data),
-        Format::Text | Format::Wide => Ok(text()),
-        Format::Markdown => Ok(markdown()),
     }
 }
 
@@ -156,17 +143,12 @@ async fn timelines(inquiry: &mut Inquiry<'_>, since: &str) -> Result<String> {
     Ok(String::from_utf8(bundle.finish(&survey.nodes().await)?)?)
 }
 
-fn timeline(bundle: &str, format: Format) -> Result<String> {
+fn joined(bundle: &str) -> Result<Timelines> {
     let mut bundle = Bundle::parse(bundle)?;
     // They have arrived in any order.
     bundle.answers.sort_by_key(|answer| answer.node);
     let Evidence::Past(timelines) = saved::of_bundle(&bundle, None)? else {
         bail!("the answers have no timeline");
     };
-    shown(
-        format,
-        &timelines.json(),
-        || timelines.page().text(),
-        || markdown::text(&timelines.page()),
-    )
+    Ok(timelines)
 }

@@ -3,14 +3,13 @@
 use anyhow::{Error, Result, anyhow, bail};
 use tracer_model::question::Span;
 
-use super::why::shown;
+use super::answer::Printer;
 use crate::{
     agents::{self, NoAccess},
     api::{Api, ApiError},
     args::Args,
     error::refuse,
     notices::{self, Answer},
-    output::{formats, print},
     subject::Subject,
 };
 
@@ -41,7 +40,7 @@ pub async fn run(
             "{refusal}. {ADVICE}, but only in namespaces that you may read: kubectl tracer why -n NAMESPACE"
         ),
     })?;
-    show(args, &found).await
+    show(api, args, &found).await
 }
 
 /// The subject's pods were not found, which `error` describes. Deleted pods may still have Events.
@@ -59,7 +58,7 @@ pub async fn about_missing_pods(
         && !found.findings.is_empty()
         && agents::check_access(api, args).await.is_err()
     {
-        return show(args, &found).await;
+        return show(api, args, &found).await;
     }
     Err(error)
 }
@@ -76,10 +75,9 @@ async fn answer(api: &Api, args: &Args, subject: &Subject) -> Result<Answer> {
     notices::answer(api, subject, since.map(|span| span.0)).await
 }
 
-async fn show(args: &Args, answer: &Answer) -> Result<()> {
-    let text = || answer.text();
-    print(shown(args.format(), answer, text, || {
-        formats::fenced(&text())
-    })?)
-    .await
+async fn show(api: &Api, args: &Args, answer: &Answer) -> Result<()> {
+    let (target, format) = (api.target(), args.format());
+    Printer { target, format }
+        .print(answer, || answer.text())
+        .await
 }

@@ -145,6 +145,9 @@ fn finish(
             nodes.insert(key.to_owned(), all.into());
         }
     }
+    if !answer.contains_key("api_server") {
+        answer.extend(printed.cluster.clone());
+    }
     if !printed.warnings.is_empty() {
         answer.insert("warnings".to_owned(), json!(printed.warnings));
     }

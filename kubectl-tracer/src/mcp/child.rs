@@ -3,6 +3,7 @@
 use std::{env, path::PathBuf, process::Stdio, time::Duration};
 
 use anyhow::{Context as _, Result, bail, ensure};
+use serde_json::{Map, Value};
 use tokio::{
     io::{AsyncRead, AsyncReadExt as _},
     process::Command,
@@ -10,7 +11,7 @@ use tokio::{
     time::timeout,
 };
 
-use crate::{args::Args, error::refuse, flags};
+use crate::{api::Target, args::Args, error::refuse, flags};
 
 /// Most commands at a time. Further calls wait.
 const CONCURRENCY: usize = 4;
@@ -43,6 +44,8 @@ pub struct Printed {
     pub stdout: String,
     /// The lines of stderr.
     pub warnings: Vec<String>,
+    /// The fields that name the cluster, for output that lacks them.
+    pub cluster: Map<String, Value>,
 }
 
 impl Plugin {
@@ -91,9 +94,15 @@ impl Plugin {
             line.trim_end_matches("; see kubectl tracer --help")
                 .to_owned()
         });
-        let warnings: Vec<String> = lines.collect();
+        let warnings: Vec<String> = lines
+            .filter(|line| !line.starts_with(Target::LABEL))
+            .collect();
         match &warnings[warnings.len().saturating_sub(3)..] {
-            _ if status.success() => Ok(Printed { stdout, warnings }),
+            _ if status.success() => Ok(Printed {
+                stdout,
+                warnings,
+                ..Printed::default()
+            }),
             [] => bail!("the command ended with {status}"),
             last => bail!("{}", last.join("; ")),
         }

@@ -156,6 +156,10 @@ fn answer(required: &[&str], mut properties: Value) -> Value {
     properties["shortened"] = flag(
         "True if items, fields or text were left out to fit the size. Ask a narrower question",
     );
+    properties["context"] = text(
+        "The kubeconfig's context that was asked. Check that it is the cluster that the user means",
+    );
+    properties["api_server"] = text("Its API server");
     properties["warnings"] = texts("What the command printed to stderr");
     record(required, &properties)
 }

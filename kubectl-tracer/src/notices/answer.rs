@@ -270,6 +270,9 @@ mod tests {
     #[test]
     fn reference_of_the_json() {
         let command = "`kubectl tracer why` if it answers from Kubernetes Events";
-        tracer_reference::schema::expect::<super::Answer>("verdict-from-events", command);
+        tracer_reference::schema::expect::<tracer_model::question::OfCluster<super::Answer>>(
+            "verdict-from-events",
+            command,
+        );
     }
 }

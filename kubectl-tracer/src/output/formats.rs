@@ -26,10 +26,7 @@ pub fn yaml(value: &impl Serialize) -> Result<String> {
 pub fn fenced(text: &str) -> String {
     let text = plain(text);
     let (first, rest) = text.split_once('\n').unwrap_or((&text, ""));
-    let mut heading = String::new();
-    printable(first)
-        .chars()
-        .for_each(|character| push_escaped(character, &mut heading));
+    let heading = escaped(first);
     let rest = rest.trim_matches('\n');
     if rest.is_empty() {
         return format!("### {heading}\n");
@@ -41,6 +38,15 @@ pub fn fenced(text: &str) -> String {
         .unwrap_or_default();
     let fence = "`".repeat(longest.max(2) + 1);
     format!("### {heading}\n\n{fence}text\n{rest}\n{fence}\n")
+}
+
+/// One line of Markdown that shows this text.
+pub fn escaped(text: &str) -> String {
+    let mut out = String::new();
+    printable(text)
+        .chars()
+        .for_each(|character| push_escaped(character, &mut out));
+    out
 }
 
 /// Keeps of an agent's Markdown only what tracer writes: bold type, tables and escaped text.

@@ -3,10 +3,12 @@
 pub mod filter;
 pub mod formats;
 pub mod progress;
+pub mod terminal;
 
 use std::{
     fmt::Display,
     io::{self, Write as _},
+    sync::Mutex,
 };
 
 use anyhow::{Context as _, Result};
@@ -17,6 +19,28 @@ use crate::error::Exit;
 
 /// The exit code of a program that SIGPIPE has ended.
 const BROKEN_PIPE: i32 = 141;
+
+/// The line that names the cluster, until it is printed.
+static ANNOUNCEMENT: Mutex<Option<String>> = Mutex::new(None);
+
+/// Writes this line to stderr before the first output. It is for streams, and for the output of agents.
+pub fn announce_later(line: String) {
+    if let Ok(mut pending) = ANNOUNCEMENT.lock() {
+        *pending = Some(line);
+    }
+}
+
+/// Writes that line now, unless it was written or cancelled.
+pub fn announce() {
+    if let Some(line) = cancel_announcement() {
+        say(line);
+    }
+}
+
+/// For an answer that names the cluster itself.
+pub fn cancel_announcement() -> Option<String> {
+    ANNOUNCEMENT.lock().ok()?.take()
+}
 
 /// Writes one line to stderr.
 pub fn say(message: impl Display) {
@@ -34,6 +58,7 @@ pub fn to_stderr(text: &str) {
 
 /// Writes to stdout in another thread, so that Ctrl-C works while the reader is stuck.
 pub async fn print(text: String) -> Result<()> {
+    announce();
     let written = tokio::task::spawn_blocking(move || {
         let mut stdout = io::stdout().lock();
         stdout

@@ -44,6 +44,15 @@ fn debug_pod_needs_consent() {
 }
 
 #[test]
+fn debug_pod_is_created_and_deleted_through_kubectl() {
+    let cluster = without_agent();
+    crate::kubeconfigs::serve_ca(&cluster);
+    let ended = Ended::wait(cluster.spawn("top cart --once", "y\n"));
+    assert_eq!(ended.assert(7, "context: test").stdout, "top\n--once\n");
+    assert_deleted(&cluster);
+}
+
+#[test]
 fn debug_pod_is_deleted_afterwards() {
     let cluster = without_agent();
     let ended = Ended::wait(cluster.spawn("events cart --debug-image my\"image\"", "y\n"));

@@ -58,7 +58,9 @@ fn version_asks_one_agent_of_each_image() {
     assert_eq!(
         cluster.text("version"),
         format!(
-            "plugin: {VERSION}\nagents: 0.1.0 on 2 nodes (registry/tracer:1)\nagents: 0.3.0 on 1 node (registry/tracer:2)\n"
+            "plugin: {VERSION}\nagents: 0.1.0 on 2 nodes (registry/tracer:1)\nagents: 0.3.0 on 1 node (registry/tracer:2)\n\
+             context: test ({})\n",
+            cluster.address
         )
     );
     assert_eq!(cluster.execs(), ["n1: --version", "n3: --version"]);
@@ -94,7 +96,7 @@ fn kubectl_gets_candidates_and_a_directive() {
         ("why -o y", "yaml :4"),
         ("why --node-", "--node-timeout :4"),
         ("why --kubeconfig ", ":0"),
-        ("why --context none c", ":4"),
+        ("why --context none ca", ":4"),
         ("explain conntrack-fu", "conntrack-full :4"),
     ] {
         let output = cluster

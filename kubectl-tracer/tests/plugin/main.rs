@@ -4,6 +4,7 @@
 mod access;
 mod agents;
 mod cluster;
+mod context;
 mod debug_pod;
 mod kubeconfigs;
 mod late;

@@ -8,8 +8,8 @@ use std::{
 use serde_json::{Value, json};
 
 use crate::{
-    cluster::{Ended, hanging, node, until, with_nodes},
-    standin::Standin,
+    cluster::{Ended, hanging, node, quiet, until, with_nodes},
+    standin::{End, Reply, Standin},
 };
 
 struct Session(Child, Lines<BufReader<ChildStdout>>);
@@ -106,6 +106,36 @@ fn wrong_arguments_reach_no_command_and_the_server_goes_on() {
     assert_eq!(result["structuredContent"]["health"], "fine", "{result}");
     session.end();
     cluster.run("mcp --redact").fails(2, "mcp has no --redact");
+}
+
+#[test]
+fn each_answer_and_error_names_the_cluster() {
+    let cluster = with_nodes(1);
+    cluster.answer_with(|exec| match &*exec.arguments[0] {
+        "report" => quiet(exec),
+        _ => Reply::new("{}", End::Code(0)),
+    });
+    let mut session = Session::start(&cluster, "");
+    for (tool, subject) in [
+        ("why", "cart"),
+        ("timeline", "cart"),
+        ("events", "cart"),
+        ("why", "gone"),
+    ] {
+        let result = session.call(tool, &json!({"subject": subject}));
+        let answer: Value =
+            serde_json::from_str(result["content"][0]["text"].as_str().unwrap()).unwrap();
+        assert_eq!(result["isError"], subject == "gone", "{result}");
+        assert_eq!(
+            [
+                &answer["context"],
+                &answer["api_server"],
+                &answer["warnings"]
+            ],
+            [&json!("test"), &json!(cluster.address), &Value::Null]
+        );
+    }
+    session.end();
 }
 
 #[test]

@@ -176,6 +176,31 @@ fn on_a_terminal_top_of_an_older_agent_gets_its_size_and_the_keys() {
 
 #[cfg(target_os = "linux")]
 #[test]
+fn kubectl_gets_the_terminal_if_the_command_needs_one() {
+    let cluster = with_nodes(1);
+    crate::kubeconfigs::serve_ca(&cluster);
+    cluster.answer_with(|_| Reply::new("an event\n", End::Never));
+    let line = format!("stty cols 90 rows 30; exec {PLUGIN} events cart");
+    let mut script = cluster.command("script");
+    let mut script = script.args(["-qec", &line, "/dev/null"]).spawn().unwrap();
+    until(|| {
+        cluster
+            .state()
+            .input
+            .iter()
+            .any(|of| of.first() == Some(&4))
+    });
+    let mut keys = script.stdin.take().unwrap();
+    keys.write_all(b"\x03").unwrap();
+    let shown = Ended::wait(script).assert(130, "").stdout;
+    assert!(
+        cluster.state().execs[0].has_terminal && shown.contains("an event"),
+        "{shown:?}"
+    );
+}
+
+#[cfg(target_os = "linux")]
+#[test]
 fn progress_is_shown_only_on_a_terminal() {
     let cluster = with_nodes(2);
     cluster.answer_with(|exec| {

@@ -12,8 +12,9 @@ use tracer_diagnosis::query::saved::{self, Evidence};
 
 use crate::{
     agents,
-    cluster::{failing, hanging, quiet, until, with_nodes},
-    standin::{End, Exec, Reply, Standin, agent},
+    cluster::{Ended, failing, hanging, quiet, until, with_nodes},
+    kubeconfigs::refuse_websockets,
+    standin::{End, Exec, PLUGIN, Reply, Standin, agent},
     terminal::Terminal,
 };
 
@@ -88,6 +89,60 @@ fn refreshes_start_no_process_and_the_saved_recording_has_the_findings() {
     };
     let saved = serde_json::to_value(answers.verdict().unwrap()).unwrap();
     assert_eq!(causes(&saved), causes(&cluster.verdict("-A")));
+}
+
+#[test]
+fn verdict_fits_the_terminal_and_has_colour_only_there() {
+    let cluster = with_faults(|_| None);
+    let on_terminal = |no_colour: &str| {
+        let line = format!(
+            "stty cols 60 rows 24; exec {PLUGIN} why -A --trace 0 --node-timeout 120 2>/dev/null"
+        );
+        let mut script = cluster.command("script");
+        script
+            .args(["-qec", &line, "/dev/null"])
+            .envs([("TERM", "xterm"), ("NO_COLOR", no_colour)]);
+        let mut script = script.spawn().unwrap();
+        let _keys = script.stdin.take();
+        Ended::wait(script).assert(0, "").stdout
+    };
+    let (coloured, plain) = (on_terminal(""), on_terminal("1"));
+    assert!(
+        coloured.contains("\x1b[1;31mfails") && coloured.contains("\x1b[1;31mBROKEN"),
+        "{coloured}"
+    );
+    let mut pieces = coloured.split("\x1b[");
+    let first = pieces.next().unwrap().to_owned();
+    assert_eq!(
+        pieces.fold(first, |all, piece| all + piece.split_once('m').unwrap().1),
+        plain
+    );
+    let is_command = |line: &&str| {
+        ["  check ", "  change ", "  undo "]
+            .iter()
+            .any(|of| line.starts_with(of))
+    };
+    let longest = |text: &str| {
+        text.lines()
+            .filter(|line| !is_command(line))
+            .map(str::len)
+            .max()
+            .unwrap()
+    };
+    assert!(longest(&plain) <= 60, "{plain}");
+    let piped = cluster.text("why -A --trace 0");
+    assert!(longest(&piped) > 90 && !piped.contains('\x1b'), "{piped}");
+}
+
+#[test]
+fn live_view_works_through_kubectl() {
+    let cluster = with_faults(|_| None);
+    refuse_websockets(&cluster);
+    let mut terminal = Terminal::open(&cluster, "top --node-timeout 120");
+    terminal.wait_for(&["UTC  3 nodes", "listens-on-loopback"]);
+    terminal.press("q");
+    assert_eq!(terminal.end().0, Some(0));
+    until(|| cluster.state().running == 0);
 }
 
 #[test]

@@ -1,5 +1,6 @@
 //! What the user asks about.
 
+mod cluster;
 mod pod_name;
 mod scope;
 mod span;
@@ -7,7 +8,8 @@ mod subject;
 mod workload;
 
 pub use self::{
-    pod_name::PodName, scope::Scope, span::Span, subject::Subject, workload::is_named_like_pod_of,
+    cluster::OfCluster, pod_name::PodName, scope::Scope, span::Span, subject::Subject,
+    workload::is_named_like_pod_of,
 };
 
 /// The value of `--trace`.

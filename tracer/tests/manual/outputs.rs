@@ -8,7 +8,9 @@ use tracer_diagnosis::{
     Verdict, recordings,
     timeline::{since, timelines},
 };
-use tracer_model::{event::Event, history::FindingHistory, snapshot::Snapshot};
+use tracer_model::{
+    event::Event, history::FindingHistory, question::OfCluster, snapshot::Snapshot,
+};
 use tracer_reference::{files, schema};
 
 fn why(recording: &str, output: &str) -> String {
@@ -47,8 +49,11 @@ enum Note {
 
 #[test]
 fn reference_of_outputs() {
-    schema::expect::<Verdict>("verdict", "`tracer why` and `kubectl tracer why`");
-    schema::expect::<timelines::Json>("timeline", "`kubectl tracer why --since` for several nodes");
+    schema::expect::<OfCluster<Verdict>>("verdict", "`tracer why` and `kubectl tracer why`");
+    schema::expect::<OfCluster<timelines::Json>>(
+        "timeline",
+        "`kubectl tracer why --since` for several nodes",
+    );
     schema::expect::<since::Json>("node-timeline", "`why --since` for one node or pod");
     schema::expect::<FindingHistory>("history", "`why --at` and `/api/v1/findings`");
     schema::expect::<Line>(

@@ -1,0 +1,30 @@
+//! Fits an answer to the terminal. Pipes and files always get the same plain text.
+
+use std::{
+    env,
+    io::{self, IsTerminal as _},
+};
+
+use tracer_diagnosis::render::colour::coloured;
+use tracer_model::text::with_width;
+
+/// The text that `write` makes, as stdout should get it.
+pub fn styled(write: impl FnOnce() -> String) -> String {
+    if !io::stdout().is_terminal() {
+        return write();
+    }
+    let text = match crossterm::terminal::size() {
+        Ok((columns @ 1.., _)) => with_width(columns.into(), write),
+        _ => write(),
+    };
+    if has_colours() { coloured(&text) } else { text }
+}
+
+fn has_colours() -> bool {
+    #[cfg(windows)]
+    if !crossterm::ansi_support::supports_ansi() {
+        return false;
+    }
+    env::var_os("NO_COLOR").is_none_or(|value| value.is_empty())
+        && env::var_os("TERM").is_none_or(|name| name != "dumb")
+}
