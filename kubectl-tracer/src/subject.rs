@@ -2,13 +2,17 @@
 
 mod kind;
 mod names;
+mod syntax;
 
 use std::fmt;
 
 use anyhow::{Context as _, Result, bail};
 
-pub use self::kind::{KINDS, Kind};
 use self::names::Named;
+pub use self::{
+    kind::{KINDS, Kind},
+    syntax::is_name,
+};
 use crate::{
     api::{Api, Resource, objects::Ingress},
     args::Args,
@@ -219,16 +223,6 @@ impl Subject {
             Self::Cluster | Self::Service { .. } | Self::Ingress { .. }
         )
     }
-}
-
-/// True for a Kubernetes name. Names become parts of URLs, words of commands and lines of recordings.
-pub fn is_name(name: &str) -> bool {
-    let is_alphanumeric = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit();
-    name.len() <= 253
-        && name.starts_with(is_alphanumeric)
-        && name
-            .chars()
-            .all(|c| is_alphanumeric(c) || c == '.' || c == '-')
 }
 
 fn check_name(kind: &str, name: &str) -> Result<()> {

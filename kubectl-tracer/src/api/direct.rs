@@ -14,9 +14,14 @@ use hyper::{
 };
 use kube::{Client, Config, client::Body};
 
-use super::{ApiError, MAX_BYTES, credentials, error::root_cause, one_line};
+use super::{
+    credentials,
+    error::{ApiError, one_line, root_cause},
+};
 use crate::output::say;
 
+/// Largest body of an answer.
+const MAX_BYTES: usize = 256 << 20;
 /// Longest pause after a 429.
 const MAX_PAUSE: Duration = Duration::from_secs(10);
 /// Web firewalls refuse requests without these.

@@ -50,7 +50,7 @@ impl Session {
                 return Err(error);
             }
         }
-        let process = api.kubectl()?.exec(&api.target, pod, arguments, input)?;
+        let process = api.kubectl()?.exec(pod, arguments, input, api.name())?;
         Ok(Self(Transport::Kubectl(Box::new(process))))
     }
 

@@ -7,6 +7,7 @@ mod error;
 pub mod exec;
 mod kubectl;
 pub mod objects;
+mod paths;
 mod proxy;
 mod remote;
 mod target;
@@ -20,7 +21,6 @@ use std::{
 use anyhow::Result;
 use bytes::Bytes;
 use hyper::{Method, Request, header};
-use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use tokio::sync::OnceCell;
@@ -32,18 +32,16 @@ use self::{
 };
 pub use self::{
     error::{ApiError, one_line},
+    paths::{Resource, with_query},
     target::Target,
 };
 use crate::{args::Args, output::say};
 
 /// Objects in one page of a list. Only one page is in memory as JSON.
 const PAGE: usize = 500;
-/// Largest body of an answer.
-const MAX_BYTES: usize = 256 << 20;
 const REQUEST_TIMEOUT: Duration = Duration::from_mins(1);
 /// How often a request is sent while the server answers 429.
 const TRIES: usize = 6;
-const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_');
 
 /// What goes through kubectl. It only ever grows.
 #[derive(Clone, Copy, PartialEq, PartialOrd)]
@@ -244,7 +242,8 @@ impl Api {
                 answer => return answer,
             }
         }
-        let answer = Box::pin(self.kubectl()?.request(&self.target, request)).await;
+        let (prefix, server) = (self.target.url.path(), self.name());
+        let answer = Box::pin(self.kubectl()?.request(request, prefix, &server)).await;
         match (own_error, answer) {
             (
                 Some(ApiError::Unreachable { server, cause }),
@@ -280,48 +279,5 @@ impl Api {
                 }
             }
         }
-    }
-}
-
-fn escaped(text: &str) -> String {
-    utf8_percent_encode(text, ESCAPED).to_string()
-}
-
-pub fn with_query(path: &str, query: &[(&str, &str)]) -> String {
-    let pairs = query
-        .iter()
-        .map(|(key, value)| format!("{key}={}", escaped(value)));
-    format!("{path}?{}", pairs.collect::<Vec<_>>().join("&"))
-}
-
-/// A type of object: the path of its API group, and its plural.
-#[derive(Clone, Copy, Debug, PartialEq)]
-pub struct Resource(pub &'static str, pub &'static str);
-
-impl Resource {
-    pub const PODS: Self = Self("/api/v1", "pods");
-    pub const NODES: Self = Self("/api/v1", "nodes");
-    pub const NAMESPACES: Self = Self("/api/v1", "namespaces");
-    pub const SERVICES: Self = Self("/api/v1", "services");
-    pub const CONFIG_MAPS: Self = Self("/api/v1", "configmaps");
-    pub const EVENTS: Self = Self("/api/v1", "events");
-    pub const DAEMONSETS: Self = Self("/apis/apps/v1", "daemonsets");
-    pub const REPLICA_SETS: Self = Self("/apis/apps/v1", "replicasets");
-    pub const REVISIONS: Self = Self("/apis/apps/v1", "controllerrevisions");
-    pub const INGRESSES: Self = Self("/apis/networking.k8s.io/v1", "ingresses");
-    pub const NETWORK_POLICIES: Self = Self("/apis/networking.k8s.io/v1", "networkpolicies");
-    pub const ENDPOINT_SLICES: Self = Self("/apis/discovery.k8s.io/v1", "endpointslices");
-
-    /// The path of the list in one namespace, or in the whole cluster.
-    pub fn all(self, namespace: Option<&str>) -> String {
-        match namespace {
-            Some(namespace) => format!("{}/namespaces/{}/{}", self.0, escaped(namespace), self.1),
-            None => format!("{}/{}", self.0, self.1),
-        }
-    }
-
-    /// The path of one object.
-    pub fn one(self, namespace: Option<&str>, name: &str) -> String {
-        format!("{}/{}", self.all(namespace), escaped(name))
     }
 }

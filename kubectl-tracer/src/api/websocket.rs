@@ -17,11 +17,10 @@ use tokio_tungstenite::{
 };
 
 use super::{
-    ApiError, Resource,
     direct::Direct,
-    error::root_cause,
+    error::{ApiError, root_cause},
+    paths::{Resource, with_query},
     remote::{CONTAINER, Event, Input, PodName},
-    with_query,
 };
 
 const STDIN: u8 = 0;

@@ -5,6 +5,7 @@ use std::time::Duration;
 use futures_util::{StreamExt as _, stream};
 use tokio::time::timeout;
 
+use super::syntax::is_name;
 use crate::{
     api::{
         Api, Resource,
@@ -120,7 +121,7 @@ impl Kind {
         is_wanted: impl Fn(&ApiResource) -> bool,
     ) -> Option<&'static Self> {
         // Both become parts of URLs, and the author of an object chooses the `apiVersion` of its owners.
-        let is_safe = |text: &str| text.split('/').all(super::is_name);
+        let is_safe = |text: &str| text.split('/').all(is_name);
         if !is_safe(&path[1..]) {
             return None;
         }
@@ -129,7 +130,7 @@ impl Kind {
             .ok()?
             .ok()?;
         let mut all = all.resources.into_iter();
-        let found = all.find(|of| of.namespaced && super::is_name(&of.name) && is_wanted(of))?;
+        let found = all.find(|of| of.namespaced && is_name(&of.name) && is_wanted(of))?;
         let name: &str = found.kind.to_ascii_lowercase().leak();
         // A command looks up only a few types.
         Some(Box::leak(Box::new(Self::new(

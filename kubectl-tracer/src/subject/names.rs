@@ -4,8 +4,8 @@ use anyhow::Result;
 use futures_util::future::join_all;
 
 use super::{
-    is_name,
     kind::{Kind, NAMESPACE, POD},
+    syntax::is_name,
 };
 use crate::{
     api::{Api, ApiError, Resource},

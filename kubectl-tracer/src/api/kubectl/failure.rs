@@ -2,7 +2,7 @@
 
 use std::{io, time::Duration};
 
-use crate::api::{ApiError, one_line};
+use crate::api::error::{ApiError, one_line};
 
 /// How kubectl's errors begin.
 const STARTS: [&str; 5] = [

@@ -19,7 +19,7 @@ use tokio::{
 
 pub(super) use self::process::Process;
 use super::{
-    ApiError, Target,
+    error::ApiError,
     remote::{CONTAINER, Input, PodName},
 };
 use crate::{args::Args, flags};
@@ -103,8 +103,8 @@ impl Kubectl {
     }
 
     /// The path in the server's URL, as Rancher has one, if this kubectl leaves it out with `--raw`.
-    async fn missing_prefix<'a>(&self, target: &'a Target) -> &'a str {
-        let prefix = target.url.path().trim_end_matches('/');
+    async fn missing_prefix<'a>(&self, prefix: &'a str) -> &'a str {
+        let prefix = prefix.trim_end_matches('/');
         let read = async || {
             let output = self
                 .command(&["version", "--client", "--output=json"])
@@ -127,17 +127,18 @@ impl Kubectl {
         if is_missing { prefix } else { "" }
     }
 
-    /// Returns the body of the answer.
+    /// Returns the body of the answer. `prefix` is the path in the server's URL, and `server` its name for errors.
     pub async fn request(
         &self,
-        target: &Target,
         request: &Request<Vec<u8>>,
+        prefix: &str,
+        server: &str,
     ) -> Result<Bytes, ApiError> {
         let _turn = self.requests.acquire().await;
         let first = Some(self.has_run.lock().await).filter(|has_run| !**has_run);
         let raw = format!(
             "--raw={}{}",
-            self.missing_prefix(target).await,
+            self.missing_prefix(prefix).await,
             request.uri()
         );
         let mut command = match *request.method() {
@@ -166,17 +167,17 @@ impl Kubectl {
         }
         Err(failure::read(
             &String::from_utf8_lossy(&output.stderr),
-            &target.name(),
+            server,
         ))
     }
 
     /// Starts `tracer ARGUMENTS` in a pod.
     pub fn exec(
         &self,
-        target: &Target,
         pod: &PodName,
         arguments: &[String],
         input: Input,
+        server: String,
     ) -> Result<Process, ApiError> {
         let turn = Arc::clone(&self.commands)
             .try_acquire_owned()
@@ -202,7 +203,7 @@ impl Kubectl {
         let child = command.args(["--", "tracer"]).args(arguments).spawn();
         Ok(Process::new(
             child.map_err(|error| failure::cannot_run(&error))?,
-            target.name(),
+            server,
             turn,
         ))
     }

@@ -10,7 +10,7 @@ use tokio::{
 };
 
 use super::failure;
-use crate::api::{ApiError, remote::Event};
+use crate::api::{error::ApiError, remote::Event};
 
 /// Most bytes that are read at a time, and most of stderr that is held back.
 const CHUNK: usize = 32 << 10;
