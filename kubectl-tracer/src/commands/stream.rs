@@ -23,7 +23,7 @@ use crate::{
     args::{Args, Format},
     error::Exit,
     interrupt::Cleanup,
-    output::{filter::Filter, formats, print, to_stderr},
+    output::{announce, filter::Filter, formats, print, to_stderr},
 };
 
 const CTRL_C: u8 = 3;
@@ -117,7 +117,11 @@ impl Command {
             .patiently(async || Session::start(api, pod, &arguments, input).await)
             .await;
         let mut session = session.map_err(|error| failed(pod, error))?;
-        let code = if self.has_terminal {
+        let code = if self.has_terminal && session.is_through_kubectl() {
+            // It restores the terminal if a signal ends kubectl.
+            let _screen = Screen::new(false)?;
+            self.piped(&mut session).await
+        } else if self.has_terminal {
             self.on_terminal(&mut session).await
         } else {
             self.piped(&mut session).await
@@ -213,6 +217,7 @@ impl Screen {
     fn new(may_draw: bool) -> Result<Self> {
         #[cfg(windows)]
         crossterm::ansi_support::supports_ansi();
+        announce();
         terminal::enable_raw_mode().context("cannot use the terminal")?;
         Ok(Self(Filter::for_terminal(may_draw)))
     }

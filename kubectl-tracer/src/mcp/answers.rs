@@ -103,7 +103,7 @@ pub fn events(printed: &Printed, limit: usize) -> Result<Value> {
 }
 
 pub fn explanation(cause: Option<&str>) -> Result<Value> {
-    let text = tracer_diagnosis::render::explain::text(cause).map_err(|error| anyhow!(error))?;
+    let text = crate::explain::text(cause).map_err(|error| anyhow!(error))?;
     Ok(json!({"text": text}))
 }
 
@@ -144,6 +144,9 @@ fn finish(
             all.truncate(5);
             nodes.insert(key.to_owned(), all.into());
         }
+    }
+    if !answer.contains_key("api_server") {
+        answer.extend(printed.cluster.clone());
     }
     if !printed.warnings.is_empty() {
         answer.insert("warnings".to_owned(), json!(printed.warnings));

@@ -105,7 +105,7 @@ impl Tool {
                 text("POD, NAMESPACE/POD, node/NAME, or a workload with one pod")
             }
             "subject" => text(
-                "POD, NAMESPACE/POD or TYPE/NAME. TYPE is pod, deploy, sts, ds, rs, job, svc or node",
+                "POD, NAMESPACE/POD or TYPE/NAME. TYPE is pod, svc, ingress, ns, node, or any type that owns pods, such as deploy",
             ),
             "namespace" => text(
                 "The subject's namespace; by default that of the context. Without a subject: all its pods",
@@ -156,6 +156,10 @@ fn answer(required: &[&str], mut properties: Value) -> Value {
     properties["shortened"] = flag(
         "True if items, fields or text were left out to fit the size. Ask a narrower question",
     );
+    properties["context"] = text(
+        "The kubeconfig's context that was asked. Check that it is the cluster that the user means",
+    );
+    properties["api_server"] = text("Its API server");
     properties["warnings"] = texts("What the command printed to stderr");
     record(required, &properties)
 }

@@ -4,7 +4,9 @@
 mod access;
 mod agents;
 mod cluster;
+mod context;
 mod debug_pod;
+mod kubeconfigs;
 mod late;
 mod local;
 mod mcp;
