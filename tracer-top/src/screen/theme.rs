@@ -1,8 +1,8 @@
 //! Colours, bars and sparklines. Colour is never the only sign: there is always a word, a symbol or bold text too. Green
-//! is not used, because many people cannot distinguish it from red. Nor are yellow and light cyan, which are hard to read on white.
+//! is not used, because many people cannot distinguish it from red. Nor are yellow and cyan, which are hard to read on white.
 
 use ratatui::style::{Color, Modifier, Style};
-use ratatui::text::Span;
+use ratatui::text::{Line, Span};
 
 /// Colours and characters of the screen.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -58,7 +58,7 @@ impl Theme {
         match tone {
             Tone::Plain => style,
             Tone::Faint => style.add_modifier(Modifier::DIM),
-            Tone::Title => fg(Color::Cyan).add_modifier(Modifier::BOLD),
+            Tone::Title => fg(Color::LightBlue).add_modifier(Modifier::BOLD),
             Tone::Good => fg(Color::LightBlue),
             Tone::Warn => fg(Color::Magenta).add_modifier(Modifier::BOLD),
             Tone::Bad => fg(Color::LightRed).add_modifier(Modifier::BOLD),
@@ -83,6 +83,21 @@ impl Theme {
     /// Style of the row under the cursor.
     pub fn cursor(style: Style) -> Style {
         style.add_modifier(Modifier::REVERSED)
+    }
+
+    /// The row under the cursor, in one style, because reversed cells of several colours would look like a patchwork. Bars and
+    /// sparklines are not reversed, because a full one would look empty.
+    pub fn cursor_row(mut row: Line<'_>, width: usize, style: Style) -> Line<'_> {
+        row.push_span(" ".repeat(width.saturating_sub(row.width())));
+        for span in &mut row.spans {
+            let has_blocks = span.content.chars().any(|c| ('▁'..='░').contains(&c));
+            span.style = if has_blocks {
+                style
+            } else {
+                Self::cursor(style)
+            };
+        }
+        row
     }
 
     /// The one of two signs that the terminal can show.
@@ -149,6 +164,16 @@ fn speaks_unicode(variable: impl Fn(&str) -> Option<String>) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_cursor_reverses_its_row_but_no_bar() {
+        let row = Line::from_iter(["node1 ", "███", "░░", " 60%"]);
+        let row = Theme::cursor_row(row, 20, Style::new());
+        let is_reversed = |of: &Span| of.style.add_modifier.contains(Modifier::REVERSED);
+        let reversed: Vec<bool> = row.iter().map(is_reversed).collect();
+        assert_eq!(reversed, [true, false, false, true, true]);
+        assert_eq!(row.width(), 20);
+    }
 
     #[test]
     fn unicode_is_used_only_in_a_utf8_locale() {

@@ -85,7 +85,8 @@ fn fitted<'a>(mut trouble: Vec<String>, most: usize, theme: Theme) -> Vec<Line<'
 
 fn tabs<'a>(state: &Top, theme: Theme) -> Line<'a> {
     let tab = |list: List| {
-        let text = format!(" {} {}s ", list as usize + 1, list.singular());
+        // Without the colon, the key would look like a count.
+        let text = format!(" {}:{}s ", list as usize + 1, list.singular());
         let style = if list == state.list {
             theme.fresh().badge(Tone::Title)
         } else {

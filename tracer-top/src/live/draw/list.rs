@@ -78,9 +78,7 @@ pub(super) fn draw(frame: &mut Frame, area: Rect, state: &Top, theme: Theme) {
         }
         let line = Line::from(spans);
         lines.push(if place == cursor {
-            // One style, because reversed cells of several colours would look like a patchwork.
-            let style = Theme::cursor(theme.style(tone(entry.state)));
-            Line::styled(format!("{:<width$}", line.to_string()), style)
+            Theme::cursor_row(line, width, theme.style(tone(entry.state)))
         } else {
             line
         });
