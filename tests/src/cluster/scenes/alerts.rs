@@ -7,6 +7,7 @@ use serde_json::{Map, Value, json};
 use tests::dashboard;
 
 use super::{
+    faults::{Fault, Servers, calls_by_name},
     healthy::{
         pods::{FILES, Pods},
         programs,
@@ -17,10 +18,9 @@ use crate::cluster::{
     agent::Agent,
     api::text,
     layout::NODES,
-    objects::{deployment, job, pod, server, service},
+    objects::pod,
     scene::{Scene, Skipped},
     wait,
-    workload::{TCP_PORT, calls, connects, serve},
 };
 
 pub const NAME: &str = "each_fault_has_one_row_and_one_alert";
@@ -124,37 +124,24 @@ fn queries(namespace: &str) -> Vec<dashboard::Query> {
 }
 
 fn start_faults(scene: &Scene) -> Result<()> {
-    let on_loopback = format!("{} --tcp 127.0.0.1:{TCP_PORT}", serve());
-    for server in [
-        server("db", SERVER_NODE),
-        server("prices", SERVER_NODE),
-        job("inward", SERVER_NODE, &on_loopback),
-        job("hung", SERVER_NODE, "xtask cluster-workload stall"),
-    ] {
-        scene.apply(&deployment(&server, 1))?;
-    }
-    // No Service has the name of its workload, so the names alone do not join the two ends.
-    let calls_to = |app: &str, target_port: u16, pods: usize| -> Result<String> {
-        for pod in scene.pods(app, pods)? {
-            scene.wait_for_log(&pod, "listening")?;
-        }
-        let mut service = service(&format!("{app}-service"), app);
-        service["spec"]["ports"] = json!([{"port": TCP_PORT, "targetPort": target_port}]);
-        Ok(calls(scene.service(&service, pods)?.tcp()))
+    let servers = Servers {
+        node: SERVER_NODE,
+        are_deployments: true,
     };
-    let lookups = ["smtp", "imap", "relay"].map(|name| connects(format!("{name}.invalid:25"), 1));
-    let commands = [
-        calls_to("db", TCP_PORT, 1)?,
-        calls_to("catalog", TCP_PORT, 0)?,
-        calls_to("prices", TCP_PORT + 1, 1)?,
-        calls_to("inward", TCP_PORT, 1)?,
-        calls_to("hung", TCP_PORT, 1)?,
-        format!(
-            "for _ in $(seq 600); do {}; sleep 1; done",
-            lookups.join("; ")
-        ),
+    // No Service has the name of its workload, so the names alone do not join the two ends.
+    let faults = [
+        ("db-service", "db", Fault::Policy),
+        ("catalog-service", "catalog", Fault::NoPod),
+        ("prices-service", "prices", Fault::OtherPort),
+        ("inward-service", "inward", Fault::Loopback),
+        ("hung-service", "hung", Fault::Hang),
     ];
-    scene.policy("no-callers", "db", json!({"policyTypes": ["Ingress"]}))?;
+    let mut commands = servers.start(scene, &faults)?;
+    commands.push(calls_by_name(&[
+        "smtp.invalid:25",
+        "imap.invalid:25",
+        "relay.invalid:25",
+    ]));
     for ((client, ..), command) in FAULTS.iter().zip(commands) {
         for node in CLIENT_NODES {
             scene.apply(&pod(&format!("{client}-{node}"), node, &command))?;

@@ -4,6 +4,7 @@ mod alerts;
 mod api_server;
 mod attribution;
 mod events;
+mod faults;
 mod findings;
 pub mod healthy;
 mod install;

@@ -3,16 +3,16 @@
 use std::{env, ffi::OsStr, fmt::Write as _, path::Path};
 
 use anyhow::{Context as _, Result, ensure};
-use serde_json::{Value, json};
+use serde_json::Value;
 use tests::tmux::Terminal;
 
+use super::faults::{Fault, Servers, calls_by_name};
 use crate::{
     cluster::{
         api::{elements, text},
-        objects::{deployment, job, pod, server, service},
+        objects::{deployment, pod},
         scene::Scene,
         wait,
-        workload::{TCP_PORT, calls, connects, keeps_connecting, serve},
     },
     disk,
 };
@@ -86,36 +86,19 @@ pub fn top_shows_six_faults(scene: &Scene) -> Result<()> {
 }
 
 fn start_faults(scene: &Scene) -> Result<()> {
-    let mut prices = server("prices", 2);
-    prices["spec"]["containers"][0]["ports"] = json!([{"containerPort": TCP_PORT}]);
-    let servers = scene.start([
-        server("database", 2),
-        prices,
-        job(
-            "archive",
-            2,
-            &format!("{} --tcp 127.0.0.1:{TCP_PORT}", serve()),
-        ),
-        job("smtp", 2, "xtask cluster-workload stall"),
-    ])?;
-    for server in &servers {
-        scene.wait_for_log(server, "listening")?;
-    }
-    let behind = |name| scene.service(&service(name, name), 1).map(|of| of.tcp());
-    let mut wrong_port = service("prices", "prices");
-    wrong_port["spec"]["ports"] = json!([{"port": TCP_PORT, "targetPort": 8000}]);
-    let clients = [
-        keeps_connecting(behind("database")?),
-        calls(scene.service(&service("payments", "nobody"), 0)?.tcp()),
-        calls(scene.service(&wrong_port, 1)?.tcp()),
-        calls(behind("archive")?),
-        calls(behind("smtp")?),
-        format!(
-            "for _ in $(seq 600); do {}; sleep 1; done",
-            connects("databsae:80", 1)
-        ),
+    let servers = Servers {
+        node: 2,
+        are_deployments: false,
+    };
+    let faults = [
+        ("database", "database", Fault::Policy),
+        ("payments", "nobody", Fault::NoPod),
+        ("prices", "prices", Fault::WrongTargetPort),
+        ("archive", "archive", Fault::Loopback),
+        ("smtp", "smtp", Fault::Hang),
     ];
-    scene.policy("deny-all", "database", json!({"policyTypes": ["Ingress"]}))?;
+    let mut clients = servers.start(scene, &faults)?;
+    clients.push(calls_by_name(&["databsae:80"]));
     for (place, ((name, ..), command)) in FAULTS.iter().zip(&clients).enumerate() {
         let node = if place < 2 { 3 } else { 1 };
         scene.apply(&deployment(&pod(name, node, command), 1))?;
