@@ -8,11 +8,16 @@ use std::{
     },
 };
 
+use serde_json::json;
 use tracer_diagnosis::query::saved::{self, Evidence};
+use tracer_model::{
+    recording::{Raw, Recording},
+    snapshot::Pod,
+};
 
 use crate::{
     agents,
-    cluster::{failing, hanging, quiet, until, with_nodes},
+    cluster::{failing, hanging, quiet, quiet_recording, until, with_nodes},
     standin::{End, Exec, Reply, Standin, agent},
     terminal::Terminal,
 };
@@ -161,4 +166,58 @@ fn with_one_node_a_namespace_keeps_the_output_of_its_agent() {
     let cluster = with_nodes(1);
     assert_eq!(cluster.passed("top -n shop --once"), "top --once");
     assert_eq!(cluster.passed("doctor -n shop"), "doctor");
+}
+
+/// Two nodes with the Deployments `shop/cart` (one pod, on n1) and `shop/web`. The agent of n1 has figures of these pods of `shop`.
+fn with_deployments(pods: &[&str], deleted: &[&str]) -> Standin {
+    let mut snapshot = Recording::parse(&quiet_recording("n1")).unwrap().snapshot;
+    let pod = |name: &&str| Pod {
+        namespace: "shop".into(),
+        pod: (*name).into(),
+        ..Pod::default()
+    };
+    snapshot.pods = pods.iter().chain(deleted).map(pod).collect();
+    snapshot.deleted_pods = deleted.iter().map(|of| format!("shop/{of}")).collect();
+    let raw = Raw {
+        snapshot: serde_json::to_string(&snapshot).unwrap(),
+        ..Raw::default()
+    };
+    let (cluster, recording) = (with_nodes(2), raw.to_file().unwrap());
+    cluster.answer_with(move |exec| match (&*exec.pod, &*exec.arguments[0]) {
+        (_, "events") => hanging(),
+        ("n1", _) => agents::answer(exec, &recording),
+        _ => quiet(exec),
+    });
+    let deployment = |app| {
+        let spec = json!({"selector": {"matchLabels": {"app": app}}});
+        json!({"metadata": {"namespace": "shop", "name": app}, "spec": spec})
+    };
+    cluster.add("deployments", ["cart", "web"].map(deployment));
+    cluster
+}
+
+#[test]
+fn sort_with_a_workload_needs_one_pod_and_shows_its_node() {
+    let cluster = with_deployments(&["cart"], &[]);
+    let words = "top deploy/cart -n shop --sort p99 --node-timeout 120";
+    Terminal::open(&cluster, words).wait_for(&["n1", "shop/cart", "by p99"]);
+    assert_eq!(
+        cluster.passed("top deploy/cart -n shop --sort p99 --once"),
+        "top --sort p99 --once"
+    );
+    (cluster.run("top deploy/web -n shop --sort p99")).assert(2, "is for one pod or node");
+}
+
+#[test]
+fn view_of_a_workload_keeps_its_deleted_pods() {
+    let deleted = ["web-7d9f844775-mc688", "web-api-5c4b7f9d8b-q7r2m"];
+    let cluster = with_deployments(&["cart", "web-1"], &deleted);
+    let mut terminal = Terminal::open(&cluster, "top deploy/web -n shop --node-timeout 120");
+    terminal.wait_for(&["UTC  2 nodes"]);
+    terminal.press("4");
+    let screen = terminal.wait_for(&["  POD  ", "shop/web-1 ", "mc688 (deleted)"]);
+    assert!(
+        screen.matches("(deleted)").count() == 1 && !screen.contains("cart"),
+        "{screen}"
+    );
 }
