@@ -190,7 +190,10 @@ spec:
           )
           * on (cluster, node, namespace, pod) group_left (subject) (
             topk by (cluster, node, namespace, pod) (1,
-              group by (cluster, node, namespace, pod, subject) (pod:tracer_finding_pod:max{rule=~"dns-killed-here|dns-killed-elsewhere"})
+              group by (cluster, node, namespace, pod, subject) (
+                pod:tracer_finding_pod:max{rule=~"dns-killed-here|dns-killed-elsewhere"}
+                and on (cluster, subject, cause) subject:tracer_failing:max
+              )
             )
             or on (cluster, node, namespace, pod) group by (cluster, node, namespace, pod) (pod:tracer_dns_failing:ratio)
           )
@@ -535,8 +538,8 @@ spec:
           runbook_url: https://tracer.example/docs/runbooks/TracerCallsFailing.md
           summary: '{{ with printf "topk(1, count by (headline) (finding:tracer_leading:max{cluster=%q,subject=%q,cause=%q,headline!=''''}))"
             $labels.cluster $labels.subject $labels.cause | query -}} {{ . | first | label
-            "headline" }}. {{ end -}} Calls of or to {{ $labels.subject }} keep failing:
-            cause {{ $labels.cause }}'
+            "headline" }}. {{ end -}} Calls keep failing at {{ $labels.subject }}: cause
+            {{ $labels.cause }}'
         expr: |
           sum_over_time(subject:tracer_failing:max{subject!=""}[15m:30s]) >= 7
           and max_over_time(subject:tracer_failing:max[5m]) > 0
@@ -1016,6 +1019,8 @@ spec:
               "namespace", "$1", "exported_namespace", "(.+)"), "pod", "$1", "exported_pod", "(.+)")
           )
         record: pod:tracer_finding_pod:max
+      - expr: max by (cluster, node, subject, rule, cause, rank, client) (tracer_finding_client)
+        record: node:tracer_finding_client:max
       - expr: |
           max by (cluster, node, rule, cause) (
             node:tracer_finding_subject:max{severity="critical", rule=~"table-full|conntrack-full", cause!="conntrack-nearly-full"}
@@ -1041,23 +1046,26 @@ spec:
           and on (cluster) (count by (cluster) (node:tracer_dns_failing:ratio) >= 2)
         record: cluster:tracer_dns_failing_nodes:ratio
       - expr: |
+          (
+            node:tracer_finding_client:max{rank="0"}
+            <= on (cluster, subject, client) group_left ()
+            max by (cluster, subject, client) (node:tracer_finding_client:max{rank="1"})
+            or node:tracer_finding_client:max{rank=~"0|1"}
+            <= on (cluster, subject, client) group_left ()
+            max by (cluster, subject, client) (node:tracer_finding_client:max{rank="2"})
+            or node:tracer_finding_client:max{cause=~"listens-on-other-port|port-closed"}
+            <= on (cluster, subject, client) group_left ()
+            max by (cluster, subject, client) (node:tracer_finding_client:max{cause=~"wrong-target-port|service-selects-wrong-pod", rank="2"})
+          )
+          unless node:tracer_finding_client:max{client="(unknown)", rule!~"dns-killed-here|dns-killed-elsewhere|dns-slow"}
+        record: finding:tracer_explained_client:max
+      - expr: |
           node:tracer_finding_subject:max{cause!=""}
-          unless (
-            node:tracer_finding_subject:max{side="server", rank="0"}
-            and on (cluster, subject) node:tracer_finding_subject:max{side="server", rank="1"}
-          )
-          unless (
-            node:tracer_finding_subject:max{side="server", rank=~"0|1"}
-            and on (cluster, subject) node:tracer_finding_subject:max{side="server", rank="2", cause!~"network-policy|firewall-rule"} > 0
-            or node:tracer_finding_subject:max{side="server", rank=~"0|1", cause!="port-closed", rule!="connections-unanswered"}
-            and on (cluster, subject) node:tracer_finding_subject:max{side="server", rank="2"} > 0
-            or node:tracer_finding_subject:max{side="server", rank=~"0|1"} == 0
-            and on (cluster, subject) node:tracer_finding_subject:max{side="server", rank="2"}
-          )
-          unless (
-            node:tracer_finding_subject:max{cause=~"listens-on-other-port|port-closed"}
-            and on (cluster, subject) node:tracer_finding_subject:max{cause=~"wrong-target-port|service-selects-wrong-pod", rank="2"}
-          )
+          unless on (cluster, node, subject, rule, cause, rank, side) label_replace(
+            finding:tracer_explained_client:max
+            unless on (cluster, node, subject, rule, cause, rank) (node:tracer_finding_client:max unless finding:tracer_explained_client:max)
+            unless on (cluster, node) node:tracer_finding_client:max{client="(other)"},
+            "side", "server", "", "")
           unless (node:tracer_finding_subject:max{cause="unknown"} and on (cluster, node) node:tracer_node_fault:max > 0)
           unless (
             node:tracer_finding_subject:max{cause="unknown"}

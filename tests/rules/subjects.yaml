@@ -21,6 +21,18 @@ tests:
       - {series: 'tracer_finding_subject{node="n1",subject="shop/hung",side="server",cause="unknown",rank="0",rule="connections-unanswered",severity="warning"}', values: '1x11 0x9 stale'}
       - {series: 'tracer_finding_subject{node="n3",subject="shop/hung",side="server",cause="requests-unread",rank="2",rule="requests-unread",severity="warning"}', values: '1x11 0x9 stale'}
       - {series: 'tracer_finding_subject{node="n1",subject="shop/mailer",side="client",cause="name-not-found",rank="2",rule="name-unresolved",severity="warning"}', values: '1x11 0x9 stale'}
+      - {series: 'tracer_finding_client{node="n1",subject="shop/db",cause="unknown",rank="0",rule="dead-endpoint",severity="warning",client="10.0.1.1"}', values: '1x11 0x9 stale'}
+      - {series: 'tracer_finding_client{node="n2",subject="shop/db",cause="unknown",rank="0",rule="dead-endpoint",severity="warning",client="10.0.2.1"}', values: '1x11 0x9 stale'}
+      - {series: 'tracer_finding_client{node="n3",subject="shop/db",cause="network-policy",rank="2",rule="packets-dropped",severity="warning",client="10.0.1.1"}', values: '1x11 0x9 stale'}
+      - {series: 'tracer_finding_client{node="n3",subject="shop/db",cause="network-policy",rank="2",rule="packets-dropped",severity="warning",client="10.0.2.1"}', values: '1x11 0x9 stale'}
+      - {series: 'tracer_finding_client{node="n1",subject="shop/prices",cause="wrong-target-port",rank="2",rule="dead-endpoint",severity="warning",client="10.0.1.1"}', values: '1x11 0x9 stale'}
+      - {series: 'tracer_finding_client{node="n3",subject="shop/prices",cause="listens-on-other-port",rank="2",rule="packets-dropped",severity="warning",client="10.0.1.1"}', values: '1x11 0x9 stale'}
+      - {series: 'tracer_finding_client{node="n1",subject="shop/inward",cause="port-closed",rank="1",rule="dead-endpoint",severity="warning",client="10.0.1.1"}', values: '1x11 0x9 stale'}
+      - {series: 'tracer_finding_client{node="n2",subject="shop/inward",cause="unknown",rank="0",rule="connects-fail",severity="warning",client="10.0.2.1"}', values: '1x11 0x9 stale'}
+      - {series: 'tracer_finding_client{node="n3",subject="shop/inward",cause="listens-on-loopback",rank="2",rule="packets-dropped",severity="warning",client="10.0.1.1"}', values: '1x11 0x9 stale'}
+      - {series: 'tracer_finding_client{node="n3",subject="shop/inward",cause="listens-on-loopback",rank="2",rule="packets-dropped",severity="warning",client="10.0.2.1"}', values: '1x11 0x9 stale'}
+      - {series: 'tracer_finding_client{node="n1",subject="shop/hung",cause="unknown",rank="0",rule="connections-unanswered",severity="warning",client="10.0.1.1"}', values: '1x11 0x9 stale'}
+      - {series: 'tracer_finding_client{node="n3",subject="shop/hung",cause="requests-unread",rank="2",rule="requests-unread",severity="warning",client="10.0.1.1"}', values: '1x11 0x9 stale'}
     promql_expr_test:
       - expr: group by (namespace, subject, cause) (ALERTS{alertname="TracerCallsFailing",alertstate="firing"})
         eval_time: 2m30s
@@ -90,25 +102,91 @@ tests:
         eval_time: 15m
         exp_samples:
           - {labels: '{pod="toy"}', value: 1}
-  - name: a blocked client and an ended fault hide no outage of the same server
+  - name: a fault of one client hides no failures of other clients at the same server
     interval: 30s
     input_series:
-      - {series: 'tracer_finding_subject{node="n2",subject="shop/db",side="server",cause="network-policy",rank="2",rule="packets-dropped",severity="warning"}', values: '1x9'}
-      - {series: 'tracer_finding_subject{node="n1",subject="shop/db",side="server",cause="port-closed",rank="1",rule="dead-endpoint",severity="warning"}', values: '1x9'}
-      - {series: 'tracer_finding_subject{node="n3",subject="shop/db",side="server",cause="unknown",rank="0",rule="connections-unanswered",severity="warning"}', values: '1x9'}
-      - {series: 'tracer_finding_subject{node="n2",subject="shop/api",side="server",cause="process-stopped",rank="2",rule="requests-unread",severity="warning"}', values: '0x9'}
+      # The other client is on another node, or in the same finding.
+      - {series: 'tracer_finding_subject{node="n3",subject="shop/db",side="server",cause="network-policy",rank="2",rule="packets-dropped",severity="warning"}', values: '1x9'}
+      - {series: 'tracer_finding_client{node="n3",subject="shop/db",cause="network-policy",rank="2",rule="packets-dropped",severity="warning",client="10.0.1.1"}', values: '1x9'}
+      - {series: 'tracer_finding_subject{node="n1",subject="shop/db",side="server",cause="unknown",rank="0",rule="dead-endpoint",severity="warning"}', values: '1x9'}
+      - {series: 'tracer_finding_client{node="n1",subject="shop/db",cause="unknown",rank="0",rule="dead-endpoint",severity="warning",client="10.0.1.1"}', values: '1x9'}
+      - {series: 'tracer_finding_subject{node="n2",subject="shop/db",side="server",cause="unknown",rank="0",rule="dead-endpoint",severity="warning"}', values: '1x9'}
+      - {series: 'tracer_finding_client{node="n2",subject="shop/db",cause="unknown",rank="0",rule="dead-endpoint",severity="warning",client="10.0.2.1"}', values: '1x9'}
+      - {series: 'tracer_finding_subject{node="n3",subject="shop/api",side="server",cause="network-policy",rank="2",rule="packets-dropped",severity="warning"}', values: '1x9'}
+      - {series: 'tracer_finding_client{node="n3",subject="shop/api",cause="network-policy",rank="2",rule="packets-dropped",severity="warning",client="10.0.1.1"}', values: '1x9'}
       - {series: 'tracer_finding_subject{node="n1",subject="shop/api",side="server",cause="unknown",rank="0",rule="dead-endpoint",severity="warning"}', values: '1x9'}
-      - {series: 'tracer_finding_subject{node="n2",subject="shop/web",side="server",cause="firewall-rule",rank="2",rule="packets-dropped",severity="warning"}', values: '1x9'}
-      - {series: 'tracer_finding_subject{node="n1",subject="shop/web",side="server",cause="unknown",rank="0",rule="connections-unanswered",severity="warning"}', values: '1x9'}
+      - {series: 'tracer_finding_client{node="n1",subject="shop/api",cause="unknown",rank="0",rule="dead-endpoint",severity="warning",client="10.0.1.1"}', values: '1x9'}
+      - {series: 'tracer_finding_client{node="n1",subject="shop/api",cause="unknown",rank="0",rule="dead-endpoint",severity="warning",client="10.0.1.2"}', values: '1x9'}
+      # The same holds for any cause.
+      - {series: 'tracer_finding_subject{node="n3",subject="shop/web",side="server",cause="listens-on-other-port",rank="2",rule="packets-dropped",severity="warning"}', values: '1x9'}
+      - {series: 'tracer_finding_client{node="n3",subject="shop/web",cause="listens-on-other-port",rank="2",rule="packets-dropped",severity="warning",client="10.0.1.1"}', values: '1x9'}
+      - {series: 'tracer_finding_subject{node="n2",subject="shop/web",side="server",cause="unknown",rank="0",rule="dead-endpoint",severity="warning"}', values: '1x9'}
+      - {series: 'tracer_finding_client{node="n2",subject="shop/web",cause="unknown",rank="0",rule="dead-endpoint",severity="warning",client="10.0.2.1"}', values: '1x9'}
+      - {series: 'tracer_finding_subject{node="n1",subject="shop/cache",side="server",cause="port-closed",rank="1",rule="dead-endpoint",severity="warning"}', values: '1x9'}
+      - {series: 'tracer_finding_client{node="n1",subject="shop/cache",cause="port-closed",rank="1",rule="dead-endpoint",severity="warning",client="10.0.1.1"}', values: '1x9'}
+      - {series: 'tracer_finding_subject{node="n2",subject="shop/cache",side="server",cause="unknown",rank="0",rule="dead-endpoint",severity="warning"}', values: '1x9'}
+      - {series: 'tracer_finding_client{node="n2",subject="shop/cache",cause="unknown",rank="0",rule="dead-endpoint",severity="warning",client="10.0.2.1"}', values: '1x9'}
+      - {series: 'tracer_finding_subject{node="n1",subject="shop/prices",side="server",cause="wrong-target-port",rank="2",rule="dead-endpoint",severity="warning"}', values: '1x9'}
+      - {series: 'tracer_finding_client{node="n1",subject="shop/prices",cause="wrong-target-port",rank="2",rule="dead-endpoint",severity="warning",client="10.0.1.1"}', values: '1x9'}
+      - {series: 'tracer_finding_subject{node="n2",subject="shop/prices",side="server",cause="port-closed",rank="1",rule="dead-endpoint",severity="warning"}', values: '1x9'}
+      - {series: 'tracer_finding_client{node="n2",subject="shop/prices",cause="port-closed",rank="1",rule="dead-endpoint",severity="warning",client="10.0.2.1"}', values: '1x9'}
     promql_expr_test:
       - expr: group by (subject, cause) (ALERTS{alertname="TracerCallsFailing",alertstate="firing"})
         eval_time: 3m
         exp_samples:
           - {labels: '{subject="shop/db",cause="network-policy"}', value: 1}
-          - {labels: '{subject="shop/db",cause="port-closed"}', value: 1}
+          - {labels: '{subject="shop/db",cause="unknown"}', value: 1}
+          - {labels: '{subject="shop/api",cause="network-policy"}', value: 1}
           - {labels: '{subject="shop/api",cause="unknown"}', value: 1}
-          - {labels: '{subject="shop/web",cause="firewall-rule"}', value: 1}
+          - {labels: '{subject="shop/web",cause="listens-on-other-port"}', value: 1}
           - {labels: '{subject="shop/web",cause="unknown"}', value: 1}
+          - {labels: '{subject="shop/cache",cause="port-closed"}', value: 1}
+          - {labels: '{subject="shop/cache",cause="unknown"}', value: 1}
+          - {labels: '{subject="shop/prices",cause="wrong-target-port"}', value: 1}
+          - {labels: '{subject="shop/prices",cause="port-closed"}', value: 1}
+  - name: a finding keeps its alert if its clients are unknown or too many, or if the better finding has ended
+    interval: 30s
+    input_series:
+      - {series: 'tracer_finding_subject{node="n3",subject="shop/db",side="server",cause="network-policy",rank="2",rule="packets-dropped",severity="warning"}', values: '1x9'}
+      - {series: 'tracer_finding_client{node="n3",subject="shop/db",cause="network-policy",rank="2",rule="packets-dropped",severity="warning",client="(unknown)"}', values: '1x9'}
+      - {series: 'tracer_finding_subject{node="n1",subject="shop/db",side="server",cause="unknown",rank="0",rule="dead-endpoint",severity="warning"}', values: '1x9'}
+      - {series: 'tracer_finding_client{node="n1",subject="shop/db",cause="unknown",rank="0",rule="dead-endpoint",severity="warning",client="(unknown)"}', values: '1x9'}
+      - {series: 'tracer_finding_subject{node="n3",subject="shop/web",side="server",cause="network-policy",rank="2",rule="packets-dropped",severity="warning"}', values: '1x9'}
+      - {series: 'tracer_finding_client{node="n3",subject="shop/web",cause="network-policy",rank="2",rule="packets-dropped",severity="warning",client="10.0.2.1"}', values: '1x9'}
+      - {series: 'tracer_finding_subject{node="n2",subject="shop/web",side="server",cause="unknown",rank="0",rule="dead-endpoint",severity="warning"}', values: '1x9'}
+      - {series: 'tracer_finding_client{node="n2",subject="shop/web",cause="unknown",rank="0",rule="dead-endpoint",severity="warning",client="10.0.2.1"}', values: '1x9'}
+      - {series: 'tracer_finding_client{node="n2",subject="(other)",cause="(other)",rank="(other)",rule="(other)",severity="warning",client="(other)"}', values: '1x9'}
+      - {series: 'tracer_finding_subject{node="n3",subject="shop/api",side="server",cause="process-stopped",rank="2",rule="requests-unread",severity="warning"}', values: '0x9'}
+      - {series: 'tracer_finding_client{node="n3",subject="shop/api",cause="process-stopped",rank="2",rule="requests-unread",severity="warning",client="10.0.1.1"}', values: '0x9'}
+      - {series: 'tracer_finding_subject{node="n1",subject="shop/api",side="server",cause="unknown",rank="0",rule="dead-endpoint",severity="warning"}', values: '1x9'}
+      - {series: 'tracer_finding_client{node="n1",subject="shop/api",cause="unknown",rank="0",rule="dead-endpoint",severity="warning",client="10.0.1.1"}', values: '1x9'}
+    promql_expr_test:
+      - expr: group by (subject, cause) (ALERTS{alertname="TracerCallsFailing",alertstate="firing"})
+        eval_time: 3m
+        exp_samples:
+          - {labels: '{subject="shop/db",cause="network-policy"}', value: 1}
+          - {labels: '{subject="shop/db",cause="unknown"}', value: 1}
+          - {labels: '{subject="shop/web",cause="network-policy"}', value: 1}
+          - {labels: '{subject="shop/web",cause="unknown"}', value: 1}
+          - {labels: '{subject="shop/api",cause="unknown"}', value: 1}
+  - name: failed lookups have no client, and are explained by a fault of their server but not by a blocked client
+    interval: 30s
+    input_series:
+      - {series: 'tracer_finding_subject{node="n3",subject="shop/dns",side="server",cause="dns-forwarding-loop",rank="2",rule="server-does-not-answer",severity="warning"}', values: '1x9'}
+      - {series: 'tracer_finding_client{node="n3",subject="shop/dns",cause="dns-forwarding-loop",rank="2",rule="server-does-not-answer",severity="warning",client="(unknown)"}', values: '1x9'}
+      - {series: 'tracer_finding_subject{node="n1",subject="shop/dns",side="server",cause="unknown",rank="0",rule="dns-killed-elsewhere",severity="warning"}', values: '1x9'}
+      - {series: 'tracer_finding_client{node="n1",subject="shop/dns",cause="unknown",rank="0",rule="dns-killed-elsewhere",severity="warning",client="(unknown)"}', values: '1x9'}
+      - {series: 'tracer_finding_subject{node="n3",subject="shop/guarded",side="server",cause="network-policy",rank="2",rule="packets-dropped",severity="warning"}', values: '1x9'}
+      - {series: 'tracer_finding_client{node="n3",subject="shop/guarded",cause="network-policy",rank="2",rule="packets-dropped",severity="warning",client="10.0.1.1"}', values: '1x9'}
+      - {series: 'tracer_finding_subject{node="n2",subject="shop/guarded",side="server",cause="unknown",rank="0",rule="dns-killed-elsewhere",severity="warning"}', values: '1x9'}
+      - {series: 'tracer_finding_client{node="n2",subject="shop/guarded",cause="unknown",rank="0",rule="dns-killed-elsewhere",severity="warning",client="(unknown)"}', values: '1x9'}
+    promql_expr_test:
+      - expr: group by (subject, cause) (finding:tracer_leading:max)
+        eval_time: 3m
+        exp_samples:
+          - {labels: '{subject="shop/dns",cause="dns-forwarding-loop"}', value: 1}
+          - {labels: '{subject="shop/guarded",cause="network-policy"}', value: 1}
+          - {labels: '{subject="shop/guarded",cause="unknown"}', value: 1}
   - name: findings that differ only in their subject each get an alert
     interval: 30s
     input_series:
@@ -188,7 +266,7 @@ tests:
         exp_alerts:
           - exp_labels: {cause: service-selects-no-pod, namespace: shop, subject: shop/db, scope: workload, severity: warning}
             exp_annotations:
-              summary: "Service shop/db selects no pod. Calls of or to shop/db keep failing: cause service-selects-no-pod"
+              summary: "Service shop/db selects no pod. Calls keep failing at shop/db: cause service-selects-no-pod"
               description: "Nodes that report it: 2. Affected pods by namespace: shop 1; web 1; kubectl tracer why -n shop explains the fault and prints the next command."
               runbook_url: "https://tracer.example/docs/runbooks/TracerCallsFailing.md"
   - name: a policy that blocks a pod's lookups gives the DNS alert its subject
@@ -204,6 +282,20 @@ tests:
         exp_samples:
           - {labels: '{alertname="TracerCallsFailing",subject="shop/cart"}', value: 1}
           - {labels: '{alertname="TracerDNSFailingForPod",subject="shop/cart"}', value: 1}
+  - name: another fault of a workload does not give the DNS alert of its pod a subject
+    interval: 30s
+    input_series:
+      - {series: 'tracer_finding_subject{node="n1",subject="shop/cart",side="server",cause="port-closed",rank="1",rule="dead-endpoint",severity="warning"}', values: '1x12'}
+      - {series: 'tracer_finding_subject{node="n1",subject="shop/cart",side="client",cause="unknown",rank="0",rule="dns-killed-elsewhere",severity="warning"}', values: '1x12'}
+      - {series: 'tracer_finding_pod{node="n1",namespace="shop",pod="cart-0",subject="shop/cart",cause="unknown",rule="dns-killed-elsewhere",severity="warning"}', values: '1x12'}
+      - {series: 'tracer_pod_dns_failures_total{node="n1",namespace="shop",pod="cart-0",cause="no_answer"}', values: '0+10x12'}
+      - {series: 'tracer_pod_dns_lookups_total{node="n1",namespace="shop",pod="cart-0",outcome="timeout"}', values: '0+10x12'}
+    promql_expr_test:
+      - expr: group by (alertname, subject) (ALERTS{alertname=~"TracerDNS.*|TracerCallsFailing",alertstate="firing"})
+        eval_time: 6m
+        exp_samples:
+          - {labels: '{alertname="TracerCallsFailing",subject="shop/cart"}', value: 1}
+          - {labels: '{alertname="TracerDNSFailingForPod"}', value: 1}
   - name: a fault between nodes is one alert without a namespace
     interval: 30s
     input_series:

@@ -1,5 +1,7 @@
 //! The findings that last, as metrics show them.
 
+use std::{collections::BTreeSet, net::IpAddr};
+
 /// A finding that lasts.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct OpenFinding {
@@ -31,6 +33,8 @@ pub struct OpenFinding {
     pub about: About,
     /// The pods that it affects.
     pub affected: Vec<AffectedPod>,
+    /// The addresses of the clients of the failing calls, as far as this node has seen them.
+    pub clients: BTreeSet<IpAddr>,
 }
 
 /// The workloads or Services that a finding is about: its subjects. All nodes that see one fault give it the same subject.

@@ -45,6 +45,7 @@ fn of(finding: &Shown) -> OpenFinding {
         severity: finding.severity.name(),
         is_failing: finding.is_failing,
         affected: about::affected(finding, &about),
+        clients: finding.ties.clients.clone(),
         about,
     }
 }

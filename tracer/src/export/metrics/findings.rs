@@ -12,6 +12,8 @@ use crate::export::findings::OpenFinding;
 
 /// Most series of each metric. The last one stands for what is above that.
 const MOST: usize = 100;
+/// Stands for the clients of a finding that has no address of any.
+const UNKNOWN: &str = "(unknown)";
 
 /// Adds the series of each finding.
 pub(super) fn add(out: &mut Families, findings: &[OpenFinding]) {
@@ -21,7 +23,8 @@ pub(super) fn add(out: &mut Families, findings: &[OpenFinding]) {
         .iter()
         .filter(|of| of.severity != Severity::Info.name());
     subjects(out, harmful.clone());
-    pods(out, harmful);
+    pods(out, harmful.clone());
+    clients(out, harmful.filter(|of| of.about.are_servers));
 }
 
 fn rules(out: &mut Families, findings: &[OpenFinding]) {
@@ -97,7 +100,6 @@ fn subjects<'a>(out: &mut Families, findings: impl Iterator<Item = &'a OpenFindi
             (_, true) => Side::Server.name(),
             (_, false) => Side::Client.name(),
         };
-        let rank = ["0", "1", "2"].get(usize::from(of.rank)).unwrap_or(&"2");
         let subjects = about.subjects.iter().map(String::as_str);
         let subjects = subjects.chain(about.subjects.is_empty().then_some(""));
         let series = subjects.map(|subject| {
@@ -106,7 +108,7 @@ fn subjects<'a>(out: &mut Families, findings: impl Iterator<Item = &'a OpenFindi
                 side,
                 &about.server_node,
                 &of.cause,
-                rank,
+                rank(of),
                 &of.rule,
                 &of.headline,
             ]
@@ -142,6 +144,31 @@ fn pods<'a>(out: &mut Families, findings: impl Iterator<Item = &'a OpenFinding>)
     }
     let help = "1 for each pod that a finding affects, with the finding's subject.";
     gauge.write(out, "finding_pod", help);
+}
+
+fn rank(finding: &OpenFinding) -> &'static str {
+    ["0", "1", "2"][usize::from(finding.rank.min(2))]
+}
+
+/// Both ends of a call know its client's address, so the rules can check whether the findings of two nodes are about the same
+/// calls. Ports would not do: the client's node may know only the port of a Service.
+fn clients<'a>(out: &mut Families, findings: impl Iterator<Item = &'a OpenFinding>) {
+    let addresses = |of: &OpenFinding| -> Vec<String> {
+        let known = of.clients.iter().map(|at| at.to_canonical().to_string());
+        let unknown = of.clients.is_empty().then(|| UNKNOWN.to_owned());
+        known.chain(unknown).collect()
+    };
+    let findings: Vec<_> = findings.map(|of| (of, addresses(of))).collect();
+    let mut gauge = Gauge::new(["client", "subject", "cause", "rank", "rule"]);
+    for (of, addresses) in &findings {
+        let series = addresses.iter().flat_map(|client| {
+            let subjects = of.about.subjects.iter();
+            subjects.map(move |subject| [&**client, subject, &of.cause, rank(of), &of.rule])
+        });
+        gauge.extend(of.severity, of.is_failing, series);
+    }
+    let help = "For each client address of a finding about a server: 1 while calls fail, then 0 until the finding ends.";
+    gauge.write(out, "finding_client", help);
 }
 
 /// The series of one metric. Each also has the label `severity`.
@@ -195,7 +222,10 @@ impl<'a, const N: usize> Gauge<'a, N> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::export::{findings::AffectedPod, negotiate::Format};
+    use crate::export::{
+        findings::{About, AffectedPod},
+        negotiate::Format,
+    };
 
     #[test]
     fn findings_are_capped_at_100_series_and_keep_the_worst() {
@@ -224,6 +254,34 @@ mod tests {
             many[0].contains("cart-700") && many[99].contains(OTHER),
             "{many:?}"
         );
+    }
+
+    #[test]
+    fn a_finding_about_a_server_lists_its_clients() {
+        let series = |clients: &[&str], are_servers| {
+            let finding = OpenFinding {
+                severity: "warning",
+                about: About {
+                    subjects: vec!["shop/db".to_owned()],
+                    are_servers,
+                    ..About::default()
+                },
+                clients: clients.iter().map(|of| of.parse().unwrap()).collect(),
+                ..OpenFinding::default()
+            };
+            let mut out = Families::new("n1", Format::Text);
+            add(&mut out, &[finding]);
+            let text = out.finish().unwrap();
+            let labels = text.split(['{', ',', '}']);
+            let labels = labels.filter(|of| of.starts_with("client="));
+            labels.collect::<Vec<_>>().join(" ").replace('"', "")
+        };
+        assert_eq!(
+            series(&["10.0.0.1", "::ffff:10.0.0.2"], true),
+            "client=10.0.0.1 client=10.0.0.2"
+        );
+        assert_eq!(series(&[], true), "client=(unknown)");
+        assert_eq!(series(&["10.0.0.1"], false), "");
     }
 
     #[test]

@@ -141,6 +141,7 @@ pub(super) fn report() -> NodeReport {
                 destination: "10.0.0.2:5432".to_owned(),
                 subject: "shop/db".to_owned(),
             }],
+            clients: [[10, 0, 0, 3].into()].into(),
         }]),
         ..NodeReport::before_first_reading(agent.into())
     }

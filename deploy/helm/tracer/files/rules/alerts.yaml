@@ -137,6 +137,7 @@ groups:
             pods:{{ range printf "topk(3, 180 * sum by (namespace, pod) (pod:tracer_dns_failures:rate3m{cluster='%s',node='%s'}))" $labels.cluster $labels.node | query }} {{ .Labels.namespace }}/{{ .Labels.pod }} {{ .Value | printf "%.0f" }};{{ end }}
           runbook_url: https://tracer.example/docs/runbooks/TracerDNSFailingOnNode.md
       - alert: TracerDNSFailingForPod
+        # It gets a subject only if TracerCallsFailing covers its finding. Otherwise another fault of that workload would silence it.
         expr: |
           (
             topk by (cluster, node, namespace, pod) (1,
@@ -147,7 +148,10 @@ groups:
           )
           * on (cluster, node, namespace, pod) group_left (subject) (
             topk by (cluster, node, namespace, pod) (1,
-              group by (cluster, node, namespace, pod, subject) (pod:tracer_finding_pod:max{rule=~"dns-killed-here|dns-killed-elsewhere"})
+              group by (cluster, node, namespace, pod, subject) (
+                pod:tracer_finding_pod:max{rule=~"dns-killed-here|dns-killed-elsewhere"}
+                and on (cluster, subject, cause) subject:tracer_failing:max
+              )
             )
             or on (cluster, node, namespace, pod) group by (cluster, node, namespace, pod) (pod:tracer_dns_failing:ratio)
           )
@@ -464,7 +468,7 @@ groups:
           summary: >-
             {{ with printf "topk(1, count by (headline) (finding:tracer_leading:max{cluster=%q,subject=%q,cause=%q,headline!=''}))" $labels.cluster $labels.subject $labels.cause | query -}}
             {{ . | first | label "headline" }}. {{ end -}}
-            Calls of or to {{ $labels.subject }} keep failing: cause {{ $labels.cause }}
+            Calls keep failing at {{ $labels.subject }}: cause {{ $labels.cause }}
           description: >-
             {{ with printf "count(group by (node) (finding:tracer_leading:max{cluster=%q,subject=%q,cause=%q}))" $labels.cluster $labels.subject $labels.cause | query -}}
             Nodes that report it: {{ . | first | value }}. {{ end -}}

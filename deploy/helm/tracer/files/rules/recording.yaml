@@ -297,6 +297,9 @@ groups:
               last_over_time(tracer_finding_pod[3m]),
               "namespace", "$1", "exported_namespace", "(.+)"), "pod", "$1", "exported_pod", "(.+)")
           )
+      # The client addresses of each finding about a server. The value is that of the finding.
+      - record: node:tracer_finding_client:max
+        expr: max by (cluster, node, subject, rule, cause, rank, client) (tracer_finding_client)
       # Faults that harm a whole node: a full table, or another fault of the node that hits three pods while a tenth
       # of its lookups or connects fail. The value is that of the finding.
       - record: node:tracer_node_fault:max
@@ -325,30 +328,35 @@ groups:
             / count by (cluster) (node:tracer_attempts:rate3m{signal="dns"} * 180 >= 5)
           ) > 0.5
           and on (cluster) (count by (cluster) (node:tracer_dns_failing:ratio) >= 2)
+      # The clients of a finding whose failures another finding explains better. That one has the same subject and client,
+      # and has not ended earlier (`<=`). It also has one of these:
+      # 1. and 2. a higher rank. Lookups do not show their client; they have their own alerts, so they may match without one;
+      # 3. a Service that is known to send the calls to this closed port.
+      - record: finding:tracer_explained_client:max
+        expr: |
+          (
+            node:tracer_finding_client:max{rank="0"}
+            <= on (cluster, subject, client) group_left ()
+            max by (cluster, subject, client) (node:tracer_finding_client:max{rank="1"})
+            or node:tracer_finding_client:max{rank=~"0|1"}
+            <= on (cluster, subject, client) group_left ()
+            max by (cluster, subject, client) (node:tracer_finding_client:max{rank="2"})
+            or node:tracer_finding_client:max{cause=~"listens-on-other-port|port-closed"}
+            <= on (cluster, subject, client) group_left ()
+            max by (cluster, subject, client) (node:tracer_finding_client:max{cause=~"wrong-target-port|service-selects-wrong-pod", rank="2"})
+          )
+          unless node:tracer_finding_client:max{client="(unknown)", rule!~"dns-killed-here|dns-killed-elsewhere|dns-slow"}
       # The findings without those that another finding explains better. These are left out:
-      # 1. and 2. what a client's node reports about a server, if another node knows more about that server. A filter may
-      #    block only some clients, so it explains no closed port and no hang. An ended fault explains no running one;
-      # 3. the closed port behind a Service that is known to send the calls there;
-      # 4. and 5. failures without a known cause, if their client's or server's node has a fault as a whole.
+      # 1. a finding all of whose clients are explained, unless its node has too many clients to list them;
+      # 2. and 3. failures without a known cause, if their client's or server's node has a fault as a whole.
       - record: finding:tracer_leading:max
         expr: |
           node:tracer_finding_subject:max{cause!=""}
-          unless (
-            node:tracer_finding_subject:max{side="server", rank="0"}
-            and on (cluster, subject) node:tracer_finding_subject:max{side="server", rank="1"}
-          )
-          unless (
-            node:tracer_finding_subject:max{side="server", rank=~"0|1"}
-            and on (cluster, subject) node:tracer_finding_subject:max{side="server", rank="2", cause!~"network-policy|firewall-rule"} > 0
-            or node:tracer_finding_subject:max{side="server", rank=~"0|1", cause!="port-closed", rule!="connections-unanswered"}
-            and on (cluster, subject) node:tracer_finding_subject:max{side="server", rank="2"} > 0
-            or node:tracer_finding_subject:max{side="server", rank=~"0|1"} == 0
-            and on (cluster, subject) node:tracer_finding_subject:max{side="server", rank="2"}
-          )
-          unless (
-            node:tracer_finding_subject:max{cause=~"listens-on-other-port|port-closed"}
-            and on (cluster, subject) node:tracer_finding_subject:max{cause=~"wrong-target-port|service-selects-wrong-pod", rank="2"}
-          )
+          unless on (cluster, node, subject, rule, cause, rank, side) label_replace(
+            finding:tracer_explained_client:max
+            unless on (cluster, node, subject, rule, cause, rank) (node:tracer_finding_client:max unless finding:tracer_explained_client:max)
+            unless on (cluster, node) node:tracer_finding_client:max{client="(other)"},
+            "side", "server", "", "")
           unless (node:tracer_finding_subject:max{cause="unknown"} and on (cluster, node) node:tracer_node_fault:max > 0)
           unless (
             node:tracer_finding_subject:max{cause="unknown"}
