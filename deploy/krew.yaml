@@ -1,5 +1,5 @@
 # The plugin of kubectl for krew. `cargo xtask dist` fills in the words in capitals, and repeats the entry under `platforms`
-# for each archive. Replace https://tracer.example by the address of your releases.
+# for each archive. `cargo xtask publish` replaces https://tracer.example.
 apiVersion: krew.googlecontainertools.github.com/v1alpha2
 kind: Plugin
 metadata:

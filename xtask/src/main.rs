@@ -64,6 +64,8 @@ enum Verb {
     },
     /// Build a release for amd64 and arm64: tarballs, container images, Debian packages, the Helm chart, notes, checksums
     Dist(dist::Wanted),
+    /// Publish what `dist` has built: the image and the chart to a registry, the other files to GitHub or into target/publish
+    Publish(dist::publish::Options),
     /// Render the manifests from the Helm chart, and validate them
     Manifests {
         /// Write nothing; fail where they are not what the chart makes
@@ -109,6 +111,7 @@ fn main() -> ExitCode {
         Verb::Score(arguments) => cluster::run("score", &arguments.all),
         Verb::Verdicts(options) => verdicts::run(&options),
         Verb::Dist(wanted) => dist::run(&wanted),
+        Verb::Publish(options) => dist::publish::run(&options),
         Verb::Manifests { check } => manifests::run(check),
         Verb::Dashboard { check } => dashboard::run(check),
         Verb::Reference => reference::run(),

@@ -12,8 +12,8 @@ nameOverride: ""
 fullnameOverride: ""
 
 image:
-  # No public registry has the image. Push the archive made by `cargo xtask dist` to your registry, and name it here.
-  # The default is the name that the archive gets when it is imported on a node.
+  # The image's repository. A published chart has that of its release. In a checkout, the default is the name that the
+  # archive of `cargo xtask dist` gets when it is imported on a node: push that archive to your registry, and name it here.
   repository: localhost/tracer
   # The image's tag. Default: the chart's appVersion.
   tag: ""

@@ -60,6 +60,13 @@ pub fn tar_gz(folder: &Path, entry: &str, archive: &Path) -> Result<()> {
     disk::remove_file(plain)
 }
 
+/// Unpacks an archive into a folder.
+pub fn untar(archive: &Path, folder: &Path) -> Result<()> {
+    let mut tar = Command::new("tar");
+    tar.args(["--no-same-owner", "-xf"]).arg(archive);
+    sh::quietly(tar.arg("-C").arg(folder))
+}
+
 /// Without name and time of the file.
 pub fn gzip(from: &Path, to: &Path) -> Result<()> {
     sh::run(

@@ -12,8 +12,8 @@ use std::{
 use anyhow::{Context as _, Result, ensure};
 use serde::Deserialize;
 
-use super::files::write;
-use crate::{apt, arch::Arch, disk, setup::cross, sh};
+use super::{files::write, sbom, version::version};
+use crate::{apt, arch::Arch, build::PLUGIN, disk, setup::cross, sh};
 
 /// In the root of the image and of the package.
 pub const FOLDER: &str = "usr/share/doc/tracer/licenses";
@@ -41,13 +41,15 @@ struct Package {
     source: Option<String>,
 }
 
-/// Writes the list, `third-party.txt`, and the texts into a folder.
+/// Writes the list, `third-party.txt`, the texts and the SBOM into a folder.
 pub fn write_to(folder: &Path, arch: Arch) -> Result<()> {
     let packages = linked(
         &["--package=tracer", "--package=tracer-ebpf"],
         &arch.triple(),
     )?;
-    write_list(folder, ABOUT, &packages, libraries(arch)?.into())
+    let libraries = libraries(arch)?;
+    write_sbom(folder, "tracer", &packages, &libraries)?;
+    write_list(folder, ABOUT, &packages, libraries.into())
 }
 
 /// The same for the plugin of kubectl, which contains these libraries besides the crates of cargo's `selection`.
@@ -57,7 +59,23 @@ pub fn write_of_plugin(
     triple: &str,
     libraries: Vec<Library>,
 ) -> Result<()> {
-    write_list(folder, ABOUT_PLUGIN, &linked(selection, triple)?, libraries)
+    let packages = linked(selection, triple)?;
+    write_sbom(folder, PLUGIN, &packages, &libraries)?;
+    write_list(folder, ABOUT_PLUGIN, &packages, libraries)
+}
+
+fn write_sbom(folder: &Path, program: &str, crates: &[Package], others: &[Library]) -> Result<()> {
+    let crates = crates
+        .iter()
+        .map(|of| sbom::of_crate(&of.name, &of.version, of.license.as_deref()));
+    let others = others
+        .iter()
+        .map(|of| sbom::of_library(&of.name, Some(of.license)));
+    let all: Vec<_> = crates.chain(others).collect();
+    write(
+        &folder.join(sbom::FILE),
+        sbom::document(program, &version()?, &all),
+    )
 }
 
 fn write_list(

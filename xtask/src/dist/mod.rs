@@ -4,29 +4,32 @@
 //! The same binary, crates and certificates make the same bytes.
 
 mod chart;
+mod contents;
 mod deb;
 mod files;
 mod licenses;
 mod notes;
 mod oci;
 mod plugin;
+pub mod publish;
 mod root;
+mod sbom;
 mod tarball;
+mod version;
 
 use std::{
     env, fs,
     path::{Path, PathBuf},
-    process::Command,
 };
 
 use anyhow::{Context as _, Result, ensure};
 use clap::Args;
 
-pub use self::root::libraries;
 use self::{
     oci::Image,
     plugin::{Os, Platform},
 };
+pub use self::{root::libraries, version::version};
 use crate::{
     arch::Arch,
     build, disk,
@@ -196,33 +199,7 @@ fn retain_possible(architectures: &mut Vec<Arch>) -> Result<Vec<String>> {
 fn finish(output: &Path, version: &str) -> Result<()> {
     let chart = chart::pack(output, version)?;
     sh::step(chart.display().to_string());
-    // Those of the other architecture may have been made before, or on another machine.
-    let mut files: Vec<String> = Arch::RELEASED
-        .into_iter()
-        .flat_map(|arch| {
-            [
-                tarball::name(arch),
-                oci::name(version, arch),
-                deb::name(version, arch),
-            ]
-        })
-        .chain(Platform::ALL.map(Platform::archive))
-        .chain([
-            chart::name(version),
-            plugin::ARCHIVE.to_owned(),
-            plugin::MANIFEST.to_owned(),
-        ])
-        .filter(|name| output.join(name).exists())
-        .collect();
-    let changelog = disk::read(sh::root().join("CHANGELOG.md"))?;
-    let notes = notes::write(&String::from_utf8_lossy(&changelog), version, &files)?;
-    files::write(&output.join(notes::NAME), notes)?;
-    files.push(notes::NAME.to_owned());
-    let sums = sh::output(Command::new("sha256sum").args(&files).current_dir(output))?;
-    let path = output.join("SHA256SUMS");
-    files::write(&path, sums + "\n")?;
-    sh::step(format!("{}: {} files", path.display(), files.len()));
-    Ok(())
+    contents::describe(output, version, "").map(drop)
 }
 
 /// Packs a binary of this machine's into an image, into a folder.
@@ -245,16 +222,6 @@ fn binary(arch: Arch) -> Result<PathBuf> {
     setup::ensure_tools(TOOLS)?;
     build::build(arch)?;
     Ok(build::binary(arch))
-}
-
-/// The workspace's.
-pub fn version() -> Result<String> {
-    let manifest = fs::read_to_string(sh::root().join("Cargo.toml"))?;
-    let version = manifest
-        .lines()
-        .find_map(|line| line.strip_prefix("version = "))
-        .context("the workspace's Cargo.toml has no version")?;
-    Ok(version.trim_matches('"').to_owned())
 }
 
 #[cfg(test)]

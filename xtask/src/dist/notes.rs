@@ -50,6 +50,7 @@ const FILES: &[(&str, &str)] = &[
         "container image, for a registry or a node's runtime",
     ),
     (".tgz", "Helm chart"),
+    (".cdx.json", "SBOM of the archive with the same name"),
 ];
 
 pub fn write(changelog: &str, version: &str, files: &[String]) -> Result<String> {

@@ -18,6 +18,9 @@ use crate::{arch::Arch, disk, sh};
 /// The repository in the image's name. It is in no registry. The chart's default.
 pub const REPOSITORY: &str = "localhost/tracer";
 
+/// The media type of a list of images.
+pub const INDEX: &str = "application/vnd.oci.image.index.v1+json";
+
 /// A written image.
 pub struct Image {
     pub archive: PathBuf,
@@ -78,7 +81,7 @@ pub fn pack(root: &Path, version: &str, arch: Arch, output: &Path) -> Result<Ima
     });
     let index = json!({
         "schemaVersion": 2,
-        "mediaType": "application/vnd.oci.image.index.v1+json",
+        "mediaType": INDEX,
         "manifests": [entry],
     });
     files::write(&layout.join("index.json"), index.to_string())?;
@@ -100,12 +103,12 @@ pub fn pack(root: &Path, version: &str, arch: Arch, output: &Path) -> Result<Ima
 }
 
 /// A file of the layout, called by its digest.
-struct Blob {
+pub struct Blob {
     digest: String,
     size: u64,
 }
 
-fn described(blob: &Blob, kind: &str) -> Value {
+pub fn described(blob: &Blob, kind: &str) -> Value {
     json!({"mediaType": kind, "digest": blob.digest, "size": blob.size})
 }
 
@@ -118,7 +121,7 @@ fn blob(layout: &Path, file: &Path) -> Result<Blob> {
     Ok(Blob { digest, size })
 }
 
-fn blob_of(layout: &Path, contents: &Value) -> Result<Blob> {
+pub fn blob_of(layout: &Path, contents: &Value) -> Result<Blob> {
     let file = layout.join("blob");
     files::write(&file, contents.to_string())?;
     let blob = blob(layout, &file)?;

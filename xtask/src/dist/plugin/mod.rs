@@ -67,7 +67,7 @@ fn archive(binary: &Path, toolchain: &Toolchain, output: &Path) -> Result<()> {
 }
 
 /// Writes the manifest and [`ARCHIVE`], also for archives that were made before or on another machine.
-fn index(output: &Path, version: &str) -> Result<()> {
+pub fn index(output: &Path, version: &str) -> Result<()> {
     let mut archives = Vec::new();
     for platform in Platform::ALL {
         let path = output.join(platform.archive());
