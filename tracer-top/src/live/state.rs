@@ -3,6 +3,7 @@
 use std::cell::Cell;
 use std::collections::HashSet;
 use std::mem;
+use std::thread;
 use std::time::Duration;
 
 use tracer_model::{snapshot::Pod, text::printable};
@@ -166,10 +167,15 @@ impl Top {
             evidence,
         });
         (self.silent, self.age) = (None, Duration::ZERO);
-        if self.controls.frozen {
-            self.waiting = shown;
+        let place = if self.controls.frozen {
+            &mut self.waiting
         } else {
-            self.shown = shown;
+            &mut self.shown
+        };
+        let replaced = mem::replace(place, shown);
+        if self.origin == Origin::Cluster {
+            // Freeing the rows of 1,000 nodes takes about 15 ms, and keys would wait for it. If no thread starts, they are freed here.
+            let _ = thread::Builder::new().spawn(move || drop(replaced));
         }
     }
 
