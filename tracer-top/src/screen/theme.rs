@@ -86,16 +86,16 @@ impl Theme {
     }
 
     /// The row under the cursor, in one style, because reversed cells of several colours would look like a patchwork. Bars and
-    /// sparklines are not reversed, because a full one would look empty.
+    /// sparklines are not reversed, because a full one would look empty. Their full cells are shaded, or they would
+    /// merge with the row.
     pub fn cursor_row(mut row: Line<'_>, width: usize, style: Style) -> Line<'_> {
         row.push_span(" ".repeat(width.saturating_sub(row.width())));
         for span in &mut row.spans {
-            let has_blocks = span.content.chars().any(|c| ('▁'..='░').contains(&c));
-            span.style = if has_blocks {
-                style
+            if span.content.chars().any(|c| ('▁'..='░').contains(&c)) {
+                *span = Span::styled(span.content.replace('█', "▓"), style);
             } else {
-                Self::cursor(style)
-            };
+                span.style = Self::cursor(style);
+            }
         }
         row
     }
@@ -172,7 +172,7 @@ mod tests {
         let is_reversed = |of: &Span| of.style.add_modifier.contains(Modifier::REVERSED);
         let reversed: Vec<bool> = row.iter().map(is_reversed).collect();
         assert_eq!(reversed, [true, false, false, true, true]);
-        assert_eq!(row.width(), 20);
+        assert_eq!(row.to_string(), "node1 ▓▓▓░░ 60%     ");
     }
 
     #[test]

@@ -201,7 +201,7 @@ fn trend_follows_the_failed_share() {
     press(&mut state, "4");
     assert_eq!(
         row(&screen(&state, 80, 24), "shop/to-inward")[2..4],
-        ["25.0", "█▂"]
+        ["25.0", "▓▂"]
     );
 }
 
