@@ -42,6 +42,21 @@ pub struct Context<'a> {
     pub hosts: OnceCell<Hosts<'a>>,
 }
 
+impl<'a> Context<'a> {
+    pub const fn new(
+        cluster: &'a Cluster<'a>,
+        question: &'a Question<'a>,
+        outliers: &'a [Outlier<'a>],
+    ) -> Self {
+        Self {
+            cluster,
+            question,
+            outliers,
+            hosts: OnceCell::new(),
+        }
+    }
+}
+
 pub fn finding<'a>(chain: &Chain<'a>, context: &Context<'a>) -> Finding {
     let mut finding = of_incident(chain.root, context);
     let effects = chain.effects.iter().take(EFFECTS);

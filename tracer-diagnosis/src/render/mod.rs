@@ -1,7 +1,7 @@
 //! Puts faults into words. No decision depends on anything here.
 
 mod blind_spots;
-mod chain;
+pub(crate) mod chain;
 mod changed;
 pub mod colour;
 pub mod explain;

@@ -1,6 +1,5 @@
 //! The verdict of a judgement.
 
-use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};
 
 use tracer_model::nodes::Nodes;
@@ -30,12 +29,8 @@ pub fn verdict(
     (subject, limits): (Option<&str>, Vec<String>),
 ) -> Verdict {
     let (home, scope, chains) = (question.home, question.scope, &judgement.chains);
-    let context = Context {
-        cluster,
-        question,
-        hosts: OnceCell::new(),
-        outliers: &cluster.connections.outliers(),
-    };
+    let outliers = cluster.connections.outliers();
+    let context = Context::new(cluster, question, &outliers);
     let mut findings: Vec<Finding> = chains
         .iter()
         .take(MOST_FINDINGS)

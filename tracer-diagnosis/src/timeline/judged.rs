@@ -18,8 +18,10 @@ use crate::causes::explanation::{Explanation, UNKNOWN};
 use crate::link::chain::{Chain, Link};
 use crate::link::fault::{Weight, failing_calls};
 use crate::link::incident::Incident;
+use crate::render::chain::{Context, finding};
+use crate::verdict::MOST_FINDINGS;
 use crate::verdict::finding::{Finding, hop_name};
-use crate::{Answer, Answers, render};
+use crate::{Answer, Answers};
 
 /// A node, and the number of a finding in its history.
 type Id = (String, u64);
@@ -126,9 +128,12 @@ fn judge(nodes: &[Kept]) -> Vec<(Id, usize, Ruling)> {
         ..Answers::default()
     };
     let rulings = answers.judge(|cluster, question, judgement| {
-        let verdict = render::verdict::verdict(cluster, question, judgement, (None, Vec::new()));
+        let outliers = cluster.connections.outliers();
+        let context = Context::new(cluster, question, &outliers);
+        let chains = judgement.chains.iter().take(MOST_FINDINGS);
+        let findings: Vec<Finding> = chains.map(|of| finding(of, &context)).collect();
         let ruling = |(id, (number, place)): (Id, Place)| {
-            let (chain, finding) = (&judgement.chains[number], verdict.findings.get(number)?);
+            let (chain, finding) = (&judgement.chains[number], findings.get(number)?);
             let ruling = match place.checked_sub(1).map(|at| chain.effects[at].link) {
                 _ if chain.weight() == Weight::Harmless => return None,
                 None => Ruling::Cause(Box::new(Cause::of(chain.root, finding))),

@@ -5,11 +5,10 @@ use std::pin::pin;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
-use futures_util::StreamExt as _;
-use ratatui::crossterm::event::EventStream;
 use tokio::sync::mpsc::Receiver;
 use tokio::time::{Instant, MissedTickBehavior, interval_at};
 
+use super::input;
 use super::job_control::JobControl;
 use super::keys::{self, Action};
 use super::terminal::Screen;
@@ -33,7 +32,7 @@ pub async fn run<V: View>(
     let mut end = pin!(end);
     let mut job_control = JobControl::new().context("cannot listen to Ctrl-Z")?;
     let mut screen = Screen::take().context("cannot use this terminal; try `--once`")?;
-    let mut keys = EventStream::new();
+    let mut keys = input::read().context("cannot read keys")?;
     let mut ticks = interval_at(Instant::now() + TICK, TICK);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut batch = Vec::with_capacity(BATCH);
@@ -51,7 +50,7 @@ pub async fn run<V: View>(
             // Keys come before updates, so that the view reacts during a flood of events.
             biased;
             result = &mut end => return result,
-            event = keys.next() => match event {
+            event = keys.recv() => match event {
                 Some(Ok(event)) => keys::handle(&mut view, &event),
                 Some(Err(error)) => return Err(error).context("cannot read keys"),
                 // The terminal is gone.
@@ -86,7 +85,7 @@ pub async fn run<V: View>(
                 // The reader of keys must not take what the user types at the shell.
                 drop(keys);
                 screen = screen.suspend().context("cannot suspend")?;
-                keys = EventStream::new();
+                keys = input::read().context("cannot read keys")?;
                 dirty = true;
             }
             Action::Export => {

@@ -2,6 +2,7 @@
 
 pub mod event_loop;
 pub mod export;
+mod input;
 mod job_control;
 pub mod keys;
 pub mod terminal;
