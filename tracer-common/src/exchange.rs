@@ -90,6 +90,8 @@ pub mod flag {
     pub const SHORT: u32 = 1 << 27;
     /// The client has announced its close, as with `close_notify` of TLS.
     pub const ANNOUNCED: u32 = 1 << 28;
+    /// It has taken the place of another connection in a full set.
+    pub const CROWDED: u32 = 1 << 29;
     /// Any of these may turn into a stall.
     pub const SUSPECT: u32 = WAITING | BLOCKED | HOLE | MORE | UNACCEPTED;
 }
@@ -208,10 +210,10 @@ impl Exchange {
     #[inline(always)]
     pub const fn eviction_rank(&self, now: u32) -> u32 {
         if self.is_protected(now) {
-            // The header of a request, or a stall, shows that it needs an answer.
-            (!self.has(ASKS) && self.reported_at == 0) as u32
+            // A stall is known to hang, and the header of a request shows that it needs an answer.
+            (self.reported_at == 0) as u32 * (1 + !self.has(ASKS) as u32)
         } else {
-            since(now, self.active_at) + 2
+            since(now, self.active_at) + 3
         }
     }
 

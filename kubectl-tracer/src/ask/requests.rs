@@ -219,15 +219,14 @@ pub struct Text {
 impl Text {
     /// For one of so many nodes.
     pub fn timeline(since: &str, nodes: usize) -> Self {
+        let share = PAST_OBSERVATIONS / nodes.max(1);
         let arguments = ["why", "--since", since, "--output", "json"]
             .map(str::to_owned)
             .into();
         Self {
             arguments,
-            newer_flag: Some(format!(
-                "--observations={}",
-                PAST_OBSERVATIONS / nodes.max(1)
-            )),
+            newer_flag: (share >= observation::LEAST_LIMIT)
+                .then(|| format!("--observations={share}")),
             limit: MAX_TIMELINE,
             concurrency: pace::MOST,
         }

@@ -139,6 +139,18 @@ fn verdict_fits_the_terminal_and_has_colour_only_there() {
     assert!(longest(&piped) > 90 && !piped.contains('\x1b'), "{piped}");
 }
 
+/// This terminal never reports the position of its cursor.
+#[test]
+fn the_live_view_goes_on_after_a_redraw() {
+    let cluster = with_faults(|_| None);
+    let mut terminal = Terminal::open(&cluster, "top -A");
+    terminal.wait_for(&["listens-on-loopback"]);
+    terminal.press("\x0c2");
+    terminal.wait_for(&["NEIGHBOURS"]);
+    terminal.press("q");
+    assert_eq!(terminal.end().0, Some(0));
+}
+
 /// Which thread first reads from the closed terminal is a matter of chance.
 #[test]
 fn the_live_view_ends_when_its_terminal_is_gone() {

@@ -3,8 +3,9 @@
 use super::{
     EARLY, Exchange, PROMPT_MS,
     flag::{
-        ADOPTED, ANNOUNCED, ASKS, BLOCKED, BY_SERVER, CANCELLED, CLOSING, FRAMED, GOODBYE, GREETED,
-        HOLE, LATE, LONE, MORE, POLLS, REACTED, SHORT, UNACCEPTED, UNASKED, UNSURE, WAITING,
+        ADOPTED, ANNOUNCED, ASKS, BLOCKED, BY_SERVER, CANCELLED, CLOSING, CROWDED, FRAMED, GOODBYE,
+        GREETED, HOLE, LATE, LONE, MORE, POLLS, REACTED, SHORT, UNACCEPTED, UNASKED, UNSURE,
+        WAITING,
     },
     since, sizes,
 };
@@ -325,9 +326,10 @@ impl Exchange {
             || self.bursts >= STREAM
             || self.request >= REQUEST && !socket.has(ANSWERS_OTHERS | POLLED);
         let lacks_greeting = !self.has(WAITING);
-        // An evicted connection has lost its own answers.
+        // An evicted connection has lost its own answers. One that is only older than the agent may always have polled.
+        let was_evicted = ADOPTED | CROWDED | ASKS;
         let is_expected = self.expects_answer()
-            || self.flags & (ADOPTED | ASKS) == ADOPTED | ASKS && socket.has(HAS_ANSWERED);
+            || self.flags & (was_evicted | POLLS) == was_evicted && socket.has(HAS_ANSWERED);
         if self.has_waited_long(socket) && (lacks_greeting || is_overdue && is_expected) {
             return Some(Stall::Overdue);
         }

@@ -85,16 +85,18 @@ fn a_connection_that_may_hang_is_evicted_last_but_not_protected_forever() {
 
 #[test]
 fn an_evicted_connection_expects_an_answer_if_its_flow_has_had_many() {
-    let stall = |request: &str, flags: u32| {
+    let stall = |request: &str, own: u32, flags: u32| {
         let (mut exchange, now) = play(&[request, "11000"]);
-        exchange.flags |= flag::ADOPTED;
+        exchange.flags |= flag::ADOPTED | own;
         exchange.stall(Socket { flags, now })
     };
-    let answered = socket::HAS_ANSWERED;
-    assert_eq!(stall(">90:GET_/", answered), Some(Stall::Overdue));
-    assert_eq!(stall(">90:GET_/", 0), None);
-    assert_eq!(stall(">90:GET_/", answered | socket::POLLED), None);
-    assert_eq!(stall(">90", answered), None);
+    let (get, evicted, answered) = (">90:GET_/", flag::CROWDED, socket::HAS_ANSWERED);
+    assert_eq!(stall(get, evicted, answered), Some(Stall::Overdue));
+    assert_eq!(stall(get, 0, answered), None);
+    assert_eq!(stall(get, evicted, 0), None);
+    assert_eq!(stall(get, evicted | flag::POLLS, answered), None);
+    assert_eq!(stall(get, evicted, answered | socket::POLLED), None);
+    assert_eq!(stall(">90", evicted, answered), None);
 }
 
 #[test]

@@ -7,7 +7,7 @@ use serde::Deserialize;
 use tracer_model::{
     history::{Entry, PastObservation, PathChange},
     nodes::Nodes,
-    observation::Observation,
+    observation::{LEAST_SHARE, Observation},
     question::{Scope, Subject},
     recording::bundle,
     text::printable,
@@ -38,6 +38,10 @@ struct Cause {
     rank: u8,
     keys: BTreeSet<String>,
     is_over: bool,
+    /// True if a node had to leave out evidence.
+    is_doubtful: bool,
+    /// Those whose failures are in its sentence.
+    pods: Vec<String>,
     /// Only the fields that describe the cause.
     words: Entry,
     changed: Vec<PathChange>,
@@ -113,10 +117,13 @@ fn judge(nodes: &[Kept]) -> Vec<(Id, usize, Ruling)> {
         Some(Answer {
             name: answer.node.to_owned(),
             addresses: answer.addresses.clone(),
-            observation: Observation::read(line).ok()?,
+            observation: Observation::read_within(line, LEAST_SHARE).ok()?,
         })
     };
     let observations: Vec<Answer> = nodes.iter().filter_map(read).collect();
+    let is_doubtful = observations
+        .iter()
+        .any(|of| of.observation.may_lack_faults());
     let answers = Answers {
         scope: Scope::from_iter([Subject::All]),
         nodes: Nodes {
@@ -136,7 +143,7 @@ fn judge(nodes: &[Kept]) -> Vec<(Id, usize, Ruling)> {
             let (chain, finding) = (&judgement.chains[number], findings.get(number)?);
             let ruling = match place.checked_sub(1).map(|at| chain.effects[at].link) {
                 _ if chain.weight() == Weight::Harmless => return None,
-                None => Ruling::Cause(Box::new(Cause::of(chain.root, finding))),
+                None => Ruling::Cause(Box::new(Cause::of(chain.root, finding, is_doubtful))),
                 Some(Link::Server(pod)) => Ruling::EffectOf(pod.to_owned()),
                 Some(Link::Address) => return None,
             };
@@ -173,7 +180,7 @@ fn places(chains: &[Chain]) -> impl Iterator<Item = (Id, Place)> + use<> {
 }
 
 impl Cause {
-    fn of(root: &Incident, finding: &Finding) -> Self {
+    fn of(root: &Incident, finding: &Finding, is_doubtful: bool) -> Self {
         let cause = root.lead().fault.cause();
         let causes = root.seen().map(|(_, of)| of.cause);
         Self {
@@ -183,6 +190,8 @@ impl Cause {
                 .flat_map(Explanation::key_texts)
                 .collect(),
             is_over: finding.is_over,
+            is_doubtful,
+            pods: finding.pods.clone(),
             words: Entry {
                 cause: finding.cause.to_owned(),
                 hop: hop_name(finding.hop).to_owned(),
@@ -202,7 +211,7 @@ impl Cause {
         };
         // If the node has named this cause too, but another one for longer, the fault has changed.
         let was_known = entries(finding).any(|of| of.cause == self.words.cause);
-        if was_known || self.rank < rank.max(1) {
+        if was_known || self.rank < rank.max(1) || self.is_doubtful && self.rank == rank {
             return;
         }
         for entry in entries(finding) {
@@ -210,14 +219,22 @@ impl Cause {
                 entry.cause.clone_from(&self.words.cause);
                 entry.hop.clone_from(&self.words.hop);
                 entry.headline.clone_from(&self.words.headline);
-                entry.sentence.clone_from(&self.words.sentence);
-                entry.next.clone_from(&self.words.next);
+                // An entry is shown to those who ask about its own pods.
+                (entry.sentence, entry.next) = if self.pods.iter().all(|of| entry.pods.contains(of))
+                {
+                    (self.words.sentence.clone(), self.words.next.clone())
+                } else {
+                    (self.words.headline.clone(), String::new())
+                };
             }
             if let Some(course) = &mut entry.course {
                 course.ties.cause.clone_from(&self.words.cause);
                 course.ties.rank = self.rank;
                 course.ties.faults.clone_from(&self.keys);
-                course.changed.clone_from(&self.changed);
+                // An observation has only the latest changes.
+                if !self.changed.is_empty() {
+                    course.changed.clone_from(&self.changed);
+                }
             }
         }
     }

@@ -300,14 +300,20 @@ fn a_large_answer_that_is_lost_after_small_ones_is_named() {
 /// closed TLS in order at port 6514, and `browser` at port 443. `cart` aborted the connection at port 9000.
 #[test]
 fn a_client_that_only_sends_inside_tls_is_told_from_one_that_times_out() {
-    let recording = &read("messages-and-requests-inside-tls").0;
-    let cause = |pod: &str| current(recording, Some(&format!("(netns)/{pod}")))[0]["cause"].clone();
-    assert_eq!(["shipper", "script"].map(cause), ["one-way-client"; 2]);
-    assert_eq!(["browser", "cart"].map(cause), ["unknown"; 2]);
-    let verdict = node_recording::verdict(recording, "(netns)/shipper".parse().ok().as_ref());
-    let unseen = verdict.unwrap().blind_spots;
-    assert!(
-        unseen.iter().any(|of| of.contains("TLS hides")),
-        "{unseen:?}"
-    );
+    let (recording, _) = read("messages-and-requests-inside-tls");
+    for (pod, only_sends) in [
+        ("shipper", true),
+        ("script", true),
+        ("browser", false),
+        ("cart", false),
+    ] {
+        let name = format!("(netns)/{pod}").parse().unwrap();
+        let verdict = node_recording::verdict(&recording, Some(&name)).unwrap();
+        let has_doubt = verdict
+            .blind_spots
+            .iter()
+            .any(|of| of.contains("TLS hides"));
+        let is_fine = verdict.health == tracer_diagnosis::Health::Fine;
+        assert_eq!([is_fine, has_doubt], [only_sends; 2], "{pod}");
+    }
 }

@@ -55,10 +55,15 @@ pub fn follow(sk: u64) -> Option<u32> {
     if sk == 0 || !has_fields() || !node::has_socket(sk) {
         return None;
     }
-    let place = places(sk)?.claim(|first| tcp_evict(first as u64) as u32);
+    let mut flags = 0;
+    let place = places(sk)?.claim(|first| {
+        flags = flag::CROWDED;
+        tcp_evict(first as u64) as u32
+    });
     let exchange = at(place)?;
     clear(exchange);
-    (exchange.flags, exchange.active_at) = (is_accepted(sk) as u32 * flag::SERVER, now());
+    exchange.flags = flags | (is_accepted(sk) as u32 * flag::SERVER);
+    exchange.active_at = now();
     exchange.next_received = read_fast(sk, OFF_TCP_SOCK_RCV_NXT.load())?;
     Some(place)
 }

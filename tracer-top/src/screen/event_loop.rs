@@ -77,7 +77,12 @@ pub async fn run<V: View>(
             Action::Nothing => {}
             Action::Draw => dirty = true,
             Action::Redraw => {
-                screen.terminal().clear().context("cannot draw")?;
+                // `clear` would ask for the cursor's position, and the reader of keys would take the answer.
+                let terminal = screen.terminal();
+                let cleared = terminal
+                    .size()
+                    .and_then(|size| terminal.resize(size.into()));
+                cleared.context("cannot draw")?;
                 dirty = true;
             }
             Action::Quit => return Ok(()),

@@ -54,6 +54,15 @@ impl Observations {
         self.kept.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    /// Forgets all. They refer to findings by number, so they do not fit a history that begins anew.
+    pub fn clear(&self) {
+        self.kept().clear();
+        if let Some(path) = &self.path {
+            // Usually there is none.
+            let _ = std::fs::remove_file(path);
+        }
+    }
+
     /// Keeps the evidence for this time, and removes the oldest if there is too much.
     pub fn keep(&self, time: SystemTime, recording: Recording) -> Result<()> {
         let observation = observe(rfc3339(time), recording, LEAST_SHARE);

@@ -16,6 +16,8 @@ use tracer_model::facts::Onset;
 
 /// Seconds. Several slots fit into the window, so that even the shortest fault is in an observation.
 const SLOT: u64 = 20;
+/// What fails again within so many calm slots is not new. With the window, that is less than the pause that ends a finding.
+const REMEMBERED: u64 = 10;
 
 /// What fails, as hashes.
 #[derive(Debug, Default)]
@@ -50,6 +52,8 @@ pub struct Schedule {
     slot: u64,
     /// The last slot in which something new failed.
     news: u64,
+    /// The last slot in which anything failed, and what.
+    failed: u64,
     known: Failing,
 }
 
@@ -63,12 +67,15 @@ impl Schedule {
 
     /// The start of the slot, if it needs an observation.
     pub fn due(&mut self, failing: Failing) -> Option<SystemTime> {
-        if !failing.0.is_subset(&self.known.0) {
+        if failing.0.is_empty() {
+            return None;
+        }
+        if self.slot.abs_diff(self.failed) > REMEMBERED || !failing.0.is_subset(&self.known.0) {
             self.news = self.slot;
         }
-        self.known = failing;
+        (self.failed, self.known) = (self.slot, failing);
         let age = self.slot.saturating_sub(self.news).max(1);
-        let is_due = !self.known.0.is_empty() && self.slot.is_multiple_of(1 << age.ilog2());
+        let is_due = self.slot.is_multiple_of(1 << age.ilog2());
         is_due.then(|| SystemTime::UNIX_EPOCH + Duration::from_secs(self.slot * SLOT))
     }
 }
@@ -101,6 +108,20 @@ mod tests {
                 assert!(!early.is_disjoint(&late), "{start} {delay}");
             }
         }
+    }
+
+    #[test]
+    fn a_drop_that_recurs_is_new_only_after_a_long_pause() {
+        let kept = |period: usize| {
+            let mut schedule = Schedule::default();
+            let is_due = |slot: &u64| {
+                schedule.slot = *slot;
+                schedule.due(Failing([1].into())).is_some()
+            };
+            (1000..1600).step_by(period).filter(is_due).count()
+        };
+        assert!(kept(6) < 10);
+        assert_eq!(kept(20), 30);
     }
 
     #[test]

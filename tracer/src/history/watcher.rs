@@ -64,6 +64,9 @@ impl Watcher {
         observations: Arc<Observations>,
     ) -> Result<Self> {
         let earlier = store.load(engine.node());
+        if earlier.is_none() {
+            observations.clear();
+        }
         let history = Arc::new(History::new(engine.node(), earlier));
         engine.show_onsets(history.onsets());
         let watched = Arc::clone(&history);
