@@ -299,7 +299,7 @@ fn a_large_answer_that_is_lost_after_small_ones_is_named() {
 /// Each client sent one message inside TLS, and closed after 2 s without an answer. `shipper` (Node.js) and `script` (Python)
 /// closed TLS in order at port 6514, and `browser` at port 443. `cart` aborted the connection at port 9000.
 #[test]
-fn a_client_that_only_sends_inside_tls_is_told_from_one_that_times_out() {
+fn inside_tls_a_log_shipper_is_fine_and_a_timeout_is_found() {
     let (recording, _) = read("messages-and-requests-inside-tls");
     for (pod, only_sends) in [
         ("shipper", true),
