@@ -155,6 +155,8 @@ impl Run<'_> {
             })?;
             // There is no idle time from here on.
             let left = mem::take(&mut *offline());
+            // What has begun in it must end first, or it would starve until its time limit. The sender lives that long.
+            let _ = unit_tests.recv();
             // The longest first.
             together.splice(..0, cluster.into_iter().chain(left).chain(unit.others));
             let _lock = tests_lock::share()?;
