@@ -90,7 +90,9 @@ impl Failures {
             return None;
         };
         let was_known = self.address_owner.as_ref().is_some_and(|known| {
-            self.noticed.unwrap_or(noticed) == noticed && known.is_same(owner)
+            // An earlier release may have saved it without a uid.
+            let is_same = known == owner && known.uid().is_none_or(|uid| owner.uid() == Some(uid));
+            self.noticed.unwrap_or(noticed) == noticed && is_same
         });
         self.address_owner = Some(owner.clone());
         self.noticed = Some(noticed);

@@ -211,6 +211,26 @@ fn dead_endpoints_survive_an_agent_restart() {
 }
 
 #[test]
+fn an_owner_that_was_saved_without_a_uid_is_not_new() {
+    let noticed_now = |owner| AddressLease {
+        owner: Some(owner),
+        until: None,
+        noticed: Some(Instant::now()),
+    };
+    let mut dead = DeadEndpoints::default();
+    let saved = noticed_now(Owner::network_namespace("api"));
+    update(&mut dead, &reading(0, &[(A, 0, 1)]), &saved);
+    update(&mut dead, &reading(0, &[(A, 0, 25)]), &saved);
+    let bytes = rmp_serde::to_vec_named(&dead).unwrap();
+    for (name, attempts) in [("api", Some(30)), ("other", None)] {
+        let mut next: DeadEndpoints = rmp_serde::from_slice(&bytes).unwrap();
+        let lease = noticed_now(Owner::network_namespace_with_cookie(name, 7));
+        update(&mut next, &reading(0, &[(A, 0, 30)]), &lease);
+        assert_eq!(next.endpoints().first().map(|of| of.attempts), attempts);
+    }
+}
+
+#[test]
 fn redirected_endpoint_is_cleared_after_a_time_without_failures() {
     let mut dead = DeadEndpoints::default();
     let mut reading = reading(0, &[(A, 0, 3)]);

@@ -24,10 +24,14 @@ impl ActiveFinding {
         self.take_batches(now, clock, of);
         if let Some(total) = of.total.filter(|_| !self.counts_events) {
             // Two kinds of failure may take turns as the main one. The events have both.
-            let counter = totals::of_kind(&mut self.totals, total.kind).counter;
-            if of.rule != Rule::DeadEndpoint && counter.is_some_and(|kind| kind != total.kind) {
+            let count = totals::of_kind(&mut self.totals, total.kind);
+            let is_kept = of.rule == Rule::DeadEndpoint;
+            if !is_kept && count.counter.is_some_and(|kind| kind != total.kind) {
                 return;
             }
+            // A counter that has begun anew lacks what failed while no agent ran.
+            count.is_lower_bound |=
+                self.resumed.is_some() && (!is_kept || total.failed < count.now);
             totals::update(&mut self.totals, total);
             self.counted_until = of.read;
             (self.read, self.uncounted) = (None, 0);

@@ -107,6 +107,29 @@ fn missing_names_add_up_to_the_lookups_of_their_pod() {
     }
 }
 
+#[test]
+fn a_total_is_a_lower_bound_if_its_counter_began_anew_after_a_restart() {
+    let dead = |node: &Node, failed| {
+        let kind = FailureKind::Connect(Outcome::Refused);
+        vec![Observed {
+            rule: Rule::DeadEndpoint,
+            total: Some(Total { kind, failed }),
+            times: Vec::new(),
+            ..refusals(node, "shop/a", "port-closed", "db", 0)
+        }]
+    };
+    // 5 connects fail while no agent runs. Only a state directory keeps their count.
+    for (counter, expected) in [(50, (50, false)), (20, (45, true))] {
+        let mut node = Node::new();
+        node.looks(10, |node| dead(node, 25));
+        restart(&mut node, 2);
+        node.looks(10, |node| dead(node, counter));
+        let open = node.tracker.so_far().next().unwrap();
+        let total = &open.entry.course.unwrap().totals[0];
+        assert_eq!((total.count, total.at_least), expected);
+    }
+}
+
 fn instance(name: &str, uid: Option<&str>, since: u64) -> (String, Instance) {
     (
         name.to_owned(),

@@ -25,7 +25,7 @@ fn finding_continues_across_a_restart() {
     node.looks(310, |_| Vec::new());
     insta::assert_snapshot!(node.story(), @"
     13:00:00 1 Started Critical table-full 37: 4.8 % fail
-    13:26:42 1 Ended Critical table-full 37: resolved: IPv4 neighbour table full; 700 new entries were refused
+    13:26:42 1 Ended Critical table-full 37: resolved: IPv4 neighbour table full; at least 700 new entries were refused
     ");
 }
 
