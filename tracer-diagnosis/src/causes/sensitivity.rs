@@ -9,7 +9,7 @@ use tracer_model::question::Scope;
 use crate::causes::explanation::{Blame, Certainty, Explanation};
 use crate::evidence::{Evidence, refusals::was_ending};
 use crate::symptoms::{Symptom, What};
-use crate::thresholds::{EVENT_DELAY, FEW, RESTART_GRACE, SMALL_SHARE, ratio};
+use crate::thresholds::{AGENT_NOTICES, FEW, RESTART_GRACE, SMALL_SHARE, ratio};
 use crate::words::seconds_between;
 
 /// How much must fail.
@@ -51,7 +51,7 @@ pub fn counts_if_asked(evidence: &Evidence, symptom: &Symptom, cause: &Explanati
             let is_early = symptom.owner().is_some_and(OwnerRef::is_known)
                 && symptom
                     .first()
-                    .is_some_and(|first| evidence.counters.age(first) < EVENT_DELAY);
+                    .is_some_and(|first| evidence.counters.age(first) < AGENT_NOTICES);
             symptom.are_requests_stopped()
                 && !is_scan
                 && !is_early

@@ -4,7 +4,8 @@ use crate::causes::explanation::UNKNOWN;
 use crate::causes::prelude::*;
 use crate::evidence::refusals::Routine;
 use crate::thresholds::{
-    EVENT_DELAY, LONGEST_RESTART, OUTAGE_SHARE, OVER_AFTER, PATTERN, ROUTINE_REFUSALS, SKEW, ratio,
+    AGENT_NOTICES, LONGEST_RESTART, OUTAGE_SHARE, OVER_AFTER, PATTERN, ROUTINE_REFUSALS, SKEW,
+    ratio,
 };
 use crate::words::{parse_time, seconds_between};
 use tracer_common::Hook;
@@ -78,7 +79,7 @@ fn is_just_counted(evidence: &Evidence, symptom: &Symptom) -> bool {
     }
     // Only its events can tell a port scan or many fallbacks from an outage.
     let first = symptom.episode.and_then(|of| parse_time(&of.since));
-    if first.is_some_and(|first| counters.age(first) < EVENT_DELAY) {
+    if first.is_some_and(|first| counters.age(first) < AGENT_NOTICES) {
         return true;
     }
     // The node's, because a few failures in each of many pods are an outage.
@@ -88,7 +89,7 @@ fn is_just_counted(evidence: &Evidence, symptom: &Symptom) -> bool {
     let events = evidence.events.total() + evidence.just_before.total();
     let episode = episode.filter(|of| of.recent_failed < events + ROUTINE_REFUSALS);
     let last = episode.and_then(|of| parse_time(&of.last));
-    symptom.failed < ROUTINE_REFUSALS && last.is_some_and(|last| counters.age(last) < EVENT_DELAY)
+    symptom.failed < ROUTINE_REFUSALS && last.is_some_and(|last| counters.age(last) < AGENT_NOTICES)
 }
 
 /// The cause of failures whose details are on their way.

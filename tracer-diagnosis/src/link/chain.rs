@@ -20,8 +20,8 @@ use crate::link::incident::Incident;
 use crate::link::upstream::Upstream;
 use crate::symptoms::Symptom;
 use crate::thresholds::{
-    AGENT_NOTICES, CALLS_PER_ANSWER, CAUSE_LAGS, EFFECT_FOLLOWS, MOST_CALLS_PER_ANSWER,
-    MOST_CANDIDATES, SKEW, UPSTREAM_SILENT_SHARE, ratio,
+    AGENT_NOTICES, CALLS_PER_ANSWER, CAUSE_LAGS, EFFECT_FOLLOWS, MOST_CALLS, MOST_CALLS_PER_ANSWER,
+    MOST_CANDIDATES, SKEW, ratio,
 };
 use crate::words::parse_time;
 
@@ -174,9 +174,7 @@ impl Calls<'_> {
                 || lookups.events.iter().any(is_asked);
             is_dns
                 && cause.blame > Blame::Minor
-                && (loops
-                    || are_same_names
-                        && (is_error && fails_clients || share >= UPSTREAM_SILENT_SHARE))
+                && (loops || are_same_names && (is_error && fails_clients || share >= MOST_CALLS))
         })
     }
 }

@@ -6,13 +6,11 @@ use std::cmp::Reverse;
 use std::collections::HashSet;
 
 use crate::link::fault::Weight;
-use crate::thresholds::{FEW, OUTAGE_SHARE, ratio};
+use crate::thresholds::{FEW, MOST_CALLS, OUTAGE_SHARE, ratio};
 use crate::verdict::finding::Finding;
 
 /// From so many findings that need action on, a verdict has many.
 const MANY: usize = 4;
-/// From this share of failed calls on, retries no longer help a client.
-const MOST_CALLS: f64 = 0.5;
 
 /// In the order in which findings are shown.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

@@ -10,6 +10,8 @@ pub const PATTERN: usize = 3;
 /// From this share of the attempts on, users notice many failures. They then matter more than a warning, and even if they are
 /// over at once.
 pub const OUTAGE_SHARE: f64 = 0.05;
+/// From this share of failed calls on, retries no longer help a client, nor does its cache help a DNS server.
+pub const MOST_CALLS: f64 = 0.5;
 /// Three or four failures during a rollout are few if they are less than this share of the client's connects. A client that
 /// seldom calls has a high share after one unlucky moment.
 pub const ROLLOUT_SHARE: f64 = 0.1;

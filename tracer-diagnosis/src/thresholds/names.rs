@@ -20,11 +20,6 @@ pub const DNS_LOOP_ROUNDS: Duration = Duration::from_millis(300);
 pub const PROMPT_ANSWER: f64 = PROMPT_NS as f64 / 1e9;
 /// If new lookups reach the failing backend too, the chance that this many for each other backend all miss it is below 2 %.
 pub const NEW_LOOKUPS_PER_BACKEND: usize = 6;
-/// A DNS server answers from its cache and for the cluster's own names, so its clients wait only if at least this share of
-/// its own lookups fails.
-pub const UPSTREAM_SILENT_SHARE: f64 = 0.5;
-/// A lookup is followed through so many servers: a cache on the node, the cluster's DNS, and one more. More are a loop.
-pub const MOST_FORWARDERS: usize = 3;
 /// A ceiling must describe the answers of each second this many times as well as random loss does. At the same load in every
 /// second, a server that drops each third query would otherwise pass for one with a limit.
 pub const CEILING_FITS_BETTER: f64 = 2.0;

@@ -4,13 +4,11 @@ pub use tracer_model::observation::LONGEST_ATTEMPT;
 
 /// Most seconds between a count and its event, in either direction. They reach the agent by different ways.
 pub const SKEW: f64 = 5.0;
-/// An event is published within so many seconds of the whole second in which its counter has grown.
-pub const EVENT_DELAY: f64 = 3.0;
 /// Events are fetched within so many seconds after the snapshot. A later one was reported before the clock was set back.
 pub const EVENTS_AFTER_SNAPSHOT: f64 = 10.0;
 /// The events of a call and of its packet are at most so many seconds apart from what they describe.
 pub const CALL_TO_PACKET: f64 = 2.0;
-/// The agent reads a counter, a fact or a change within so many seconds, also after its start or a pause. Until then, the lack of
+/// The agent reads a counter, an event, a fact or a change within so many seconds, also after its start or a pause. Until then, the lack of
 /// that evidence proves nothing, and its effects may seem to come first.
 pub const AGENT_NOTICES: f64 = 3.0;
 /// The agent learns of all existing pods within so many seconds of its start. A pod that appears later is new.

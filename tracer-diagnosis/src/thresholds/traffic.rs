@@ -2,7 +2,8 @@
 
 /// The servers of a subject, and its clients, that are named and followed. A proxy may have hundreds.
 pub const MAIN_PEERS: usize = 5;
-/// Working calls are followed through so many servers, such as an ingress, a frontend and its backend.
+/// Calls are followed through so many servers: an ingress, a frontend and its backend; or a DNS cache on the node, the
+/// cluster's DNS, and one more.
 pub const FOLLOWED_SERVERS: usize = 3;
 /// Most server pods that are followed at each of these steps.
 pub const FOLLOWED_PODS: usize = 100;

@@ -5,11 +5,8 @@ use tracer_model::flow::{Flow, Side, Traffic};
 
 use crate::causes::prelude::*;
 use crate::evidence::failure::median_wait;
-use crate::thresholds::is_most;
+use crate::thresholds::{UNDER_WAY, is_most};
 use crate::words::{list, seconds, share};
-
-/// A server that closes within so many seconds has not waited for anything.
-const AT_ONCE: f64 = 0.1;
 
 /// How far most of the connections had come.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -69,7 +66,7 @@ impl LostRequests {
         let waited = median_wait(symptom.events.iter().copied()).or(traffic.lost_after_seconds);
         Self {
             stage: of_events.map(|(stage, _)| stage).or(of_flows),
-            waited: waited.filter(|wait| *wait >= AT_ONCE),
+            waited: waited.filter(|wait| *wait >= UNDER_WAY),
             traffic,
         }
     }

@@ -17,7 +17,7 @@ use super::{
 };
 use crate::evidence::failure::DNS_PORT;
 use crate::symptoms::lookups::Followed;
-use crate::thresholds::{MOST_FORWARDERS, NEARLY_ALL, is_most, ratio};
+use crate::thresholds::{FOLLOWED_SERVERS, NEARLY_ALL, is_most, ratio};
 
 impl<'a> Lookups<'a> {
     pub(super) fn follow(
@@ -35,7 +35,7 @@ impl<'a> Lookups<'a> {
         {
             forwarders.push(&*start.1.pod);
         }
-        while forwarders.len() <= MOST_FORWARDERS {
+        while forwarders.len() <= FOLLOWED_SERVERS {
             let servers = called.map_or_else(|| vec![start], |to| self.servers(askers[0], to));
             let failing = failing(&servers, called.map(|_| askers[0]), class);
             let is_theirs =
