@@ -61,6 +61,8 @@ fn one_pods_connects_cannot_fill_the_map() {
     /// What one pod may have under way, a quarter of the map.
     const MAY: usize = 16_384;
     const BEYOND: usize = 600;
+    /// Attempts that need no entry in the map, and no quota.
+    const SLOTS: usize = 64;
     have_room((MAY + BEYOND) as u64);
     cgroup::leave();
     let lab = Lab::new();
@@ -81,7 +83,8 @@ fn one_pods_connects_cannot_fill_the_map() {
             entries(&metrics, "CONNECTING"),
             full(&metrics, "CONNECTING"),
         );
-        ensure(seen == (MAY as u64, BEYOND as u64), || format!("{seen:?}"))
+        let expected = ((MAY + SLOTS) as u64, (BEYOND - SLOTS) as u64);
+        ensure(seen == expected, || format!("{seen:?}"))
     });
     assert_eq!(refused(&other, other.hub(V4), (0..20).map(|_| CLOSED)), 20);
     let event = events.wait(SOON, |e| e.is("connect_failure", other.netns.name()));
@@ -110,7 +113,9 @@ fn one_pods_connects_cannot_fill_the_map() {
             entries(&metrics, "CONNECTING"),
             full(&metrics, "CONNECTING"),
         );
-        ensure(seen == (100, BEYOND as u64), || format!("{seen:?}"))
+        ensure(seen == (100, (BEYOND - SLOTS) as u64), || {
+            format!("{seen:?}")
+        })
     });
     drop(again);
     assert_eq!(full(&before, "CONNECTING"), 0);

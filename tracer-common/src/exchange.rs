@@ -119,6 +119,8 @@ pub struct Unsaved {
 #[repr(C)]
 #[derive(Clone, Copy, Debug, Default, FromBytes, IntoBytes, Immutable, KnownLayout)]
 pub struct Exchange {
+    /// The address of its `struct sock`; 0: the entry is free.
+    pub socket: u64,
     /// See [`flag`].
     pub flags: u32,
     /// The last new data of either end, or else the connection's start.
@@ -153,8 +155,6 @@ pub struct Exchange {
     pub answers: u32,
     /// See there.
     pub unsaved: Unsaved,
-    /// The tag of its flow; 0: not looked up yet.
-    pub flow: u64,
     /// [`crate::ending::Ending`], once it has ended.
     pub ending: u16,
     /// 1 if the last look has counted it as open, 2 if as waiting too.
@@ -177,8 +177,8 @@ pub struct Exchange {
     short_call: u32,
     /// Calls that the client has cancelled since the last answer.
     cancels: u32,
-    /// Makes it three cache lines.
-    padding: [u32; 2],
+    /// The tag of its flow; 0: not looked up yet.
+    pub flow: u64,
 }
 
 const _: () = assert!(size_of::<Exchange>() == 192);

@@ -52,24 +52,50 @@ pub struct Open {
     pub longest_ms: u32,
 }
 
-/// Value of the map `FLOWS`.
+/// How the last calls of a client ended.
+#[repr(C)]
+#[derive(Clone, Copy, Debug, Default, FromBytes, IntoBytes, Immutable, KnownLayout)]
+pub struct Caller {
+    /// When the first attempt succeeded after a pause of [`crate::follow_up::IDLE_NS`], `CLOCK_MONOTONIC` nanoseconds.
+    pub used_since_ns: u64,
+    /// When an attempt last succeeded; 0: never.
+    pub connected_ns: u64,
+    /// When the first attempt began that has failed since.
+    pub failing_ns: u64,
+    /// Attempts that have failed since.
+    pub failed: u16,
+    /// The last series of connections that had received data when they ended: its length.
+    pub answered: u16,
+    /// Connections that were given up without an answer since that series.
+    pub unanswered: u16,
+    /// Keeps the layout free of padding.
+    pub _pad: u16,
+}
+
+/// What a client's connections show of the path to their server.
+#[repr(C)]
+#[derive(Clone, Copy, Debug, Default, FromBytes, IntoBytes, Immutable, KnownLayout)]
+pub struct Path {
+    /// Segments with data.
+    pub segments: u64,
+    /// Those that were sent again, unless the other end reported that it got them twice.
+    pub resent: u64,
+    /// How often a connection has added to these figures.
+    pub samples: u64,
+    /// The sum of those connections' shortest round-trip times, microseconds.
+    pub round_trips_us: u64,
+}
+
+impl Counters for Path {}
+
+/// Value of the map `FLOWS`. A connect needs only its first cache line.
 #[repr(C)]
 #[derive(Clone, Copy, Debug, Default, FromBytes, IntoBytes, Immutable, KnownLayout)]
 pub struct Flow {
-    /// The owner of the sockets.
-    pub owner: Key,
-    /// The other end, network byte order; IPv4 in the first word.
-    pub address: [u32; 4],
-    /// When the entry was made, `CLOCK_MONOTONIC` nanoseconds; 0: it is free.
-    pub created_ns: u64,
-    /// Inode of the owner's network namespace.
-    pub netns: u32,
-    /// `AF_INET` or `AF_INET6`.
-    pub family: u16,
-    /// The server's port, host byte order.
-    pub port: u16,
-    /// See there.
-    pub open: Open,
+    /// The hash of owner, side, address and port.
+    pub tag: u64,
+    /// All 0 if the pod is the server.
+    pub caller: Caller,
     /// When something was last added, as the times of [`crate::exchange`].
     pub used_at: u32,
     /// When an answer last came, likewise.
@@ -90,6 +116,26 @@ pub struct Flow {
     pub via_proxy: u8,
     /// Not 0: one of the last nine connections with answers has had one that took as long as a long poll.
     pub polls: u16,
+    /// The owner of the sockets.
+    pub owner: Key,
+    /// The other end, network byte order; IPv4 in the first word.
+    pub address: [u32; 4],
+    /// When the entry was made, `CLOCK_MONOTONIC` nanoseconds; 0: it is free.
+    pub created_ns: u64,
+    /// Inode of the owner's network namespace.
+    pub netns: u32,
+    /// `AF_INET` or `AF_INET6`.
+    pub family: u16,
+    /// The server's port, host byte order.
+    pub port: u16,
+    /// See there.
+    pub open: Open,
     /// See there.
     pub counts: Counts,
+    /// All 0 if the pod is the server.
+    pub path: Path,
+    /// When something was last added to that, `CLOCK_MONOTONIC` nanoseconds; 0: never.
+    pub sampled_ns: u64,
 }
+
+const _: () = assert!(size_of::<Flow>() == 5 * 64);

@@ -26,28 +26,6 @@ pub struct Reached {
     pub ktime_ns: u64,
 }
 
-/// The last calls of one client to one destination: value of the map `CALLERS`.
-#[repr(C)]
-#[derive(Clone, Copy, Debug, Default, FromBytes, IntoBytes, Immutable, KnownLayout)]
-pub struct Caller {
-    /// When the entry was last used, in jiffies.
-    pub used_at: u64,
-    /// When the first attempt succeeded after a pause of [`IDLE_NS`], `CLOCK_MONOTONIC` nanoseconds.
-    pub used_since_ns: u64,
-    /// When an attempt last succeeded; 0: never.
-    pub connected_ns: u64,
-    /// When the first attempt began that has failed since.
-    pub failing_ns: u64,
-    /// Attempts that have failed since.
-    pub failed: u16,
-    /// The last series of connections that had received data when they ended: its length.
-    pub answered: u16,
-    /// Connections that were given up without an answer since that series.
-    pub unanswered: u16,
-    /// Keeps the layout free of padding.
-    pub _pad: u16,
-}
-
 /// The last attempts of one process at one port, of any host: value of the map `TRIES`.
 #[repr(C)]
 #[derive(Clone, Copy, Debug, Default, FromBytes, IntoBytes, Immutable, KnownLayout)]
@@ -58,7 +36,7 @@ pub struct Tries {
     pub failed_ns: u64,
     /// The address of its `struct sock`.
     pub failed_socket: u64,
-    /// [`Caller::connected_ns`] of its destination.
+    /// [`crate::flow::Caller::connected_ns`] of its destination.
     pub worked_ns: u64,
     /// Failures that may still get a [`FollowUp`].
     pub open: u64,

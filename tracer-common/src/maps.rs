@@ -129,17 +129,15 @@ pub const MAPS: &[MapInfo] = &[
     ),
     map("TCP_NODE", ALL),
     map("CONNECTING", Keep),
+    map("CONNECTING_NEAR", Discard),
     map("TALKING", Keep),
     map("TURNS", Discard),
     map("RESETS_SENT", Discard),
     map("BEHIND", Discard),
     map("REACHED", Discard),
-    map("CALLER_SETS", Discard),
-    map("CALLERS", Discard),
     map("TRIES", Discard),
     map("GIVEN_UP", Discard),
     map("NOTES", Discard),
-    map("PATHS", Discard),
     map("STATE_HANDLED", Discard),
     map("TCP_ZERO", Discard),
     map("EXCHANGE_SETS", Discard),
@@ -172,6 +170,9 @@ pub const MAPS: &[MapInfo] = &[
     map("RATE", Discard),
     map("CGROUPS", Discard),
 ];
+
+/// Maps of earlier versions that had nothing to keep.
+pub const RETIRED: &[&str] = &["CALLER_SETS", "CALLERS", "PATHS"];
 
 /// Maps that can be full for new keys. The number indexes the map `FULL`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

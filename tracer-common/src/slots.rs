@@ -5,13 +5,18 @@ use zerocopy::{FromBytes, Immutable, IntoBytes, KnownLayout};
 
 /// Length of most of these arrays.
 pub const SLOTS: u32 = 8192;
-/// Length of the map `PATHS`, which user space reads completely.
-pub const PATH_SLOTS: u32 = 256;
 
 /// Places that a key may have in the caches of connections and flows.
 pub const WAYS: u32 = 4;
 /// The tags at those places; 0: free.
 pub type Set = [u64; WAYS as usize];
+
+/// A place in a cache of this length. The first places of all sets come first, then the second ones, so that a cache with few
+/// entries uses few pages.
+#[inline(always)]
+pub const fn place(len: u32, set: u32, way: u32) -> u32 {
+    set + way * (len / WAYS)
+}
 
 /// Adds a word to a hash.
 #[inline(always)]
@@ -66,26 +71,4 @@ pub struct Translation {
     pub port: u32,
     /// `AF_INET` or `AF_INET6`.
     pub family: u32,
-}
-
-/// What the clients of this node have sent to one address: value of the map `PATHS`.
-#[repr(C)]
-#[derive(Clone, Copy, Debug, Default, FromBytes, IntoBytes, Immutable, KnownLayout)]
-pub struct Path {
-    /// Hash of the address.
-    pub tag: u64,
-    /// When something was last added, `CLOCK_MONOTONIC` nanoseconds.
-    pub ktime_ns: u64,
-    /// Network byte order; IPv4 in the first word.
-    pub address: [u32; 4],
-    /// `AF_INET` or `AF_INET6`.
-    pub family: u64,
-    /// Segments with data.
-    pub segments: u64,
-    /// Those that were sent again, unless the other end reported that it got them twice.
-    pub resent: u64,
-    /// How often a connection has added to these figures.
-    pub samples: u64,
-    /// The sum of those connections' shortest round-trip times, microseconds.
-    pub round_trips_us: u64,
 }

@@ -138,7 +138,7 @@ pub struct Counts {
     pub unanswered: u64,
     /// Failed attempts whose destination is not followed, because the map is full.
     pub untracked: u64,
-    /// Attempts that `CONNECTING` got. Of the node only.
+    /// Attempts that `CONNECTING` or `CONNECTING_NEAR` got. Of the node only.
     pub begun: u64,
     /// Of those, the ones that left it.
     pub over: u64,
@@ -155,7 +155,7 @@ pub struct Counts {
 impl Counters for Counts {}
 
 impl Counts {
-    /// Attempts in progress that fit into `CONNECTING`. Of the node only.
+    /// Attempts in progress that fit into those maps. Of the node only.
     pub fn under_way(&self) -> u64 {
         self.begun.saturating_sub(self.over)
     }
@@ -233,6 +233,21 @@ pub struct Connecting {
     pub quota: u32,
     /// Keeps the layout free of padding.
     pub _pad: u32,
+}
+
+/// Length of the map `CONNECTING_NEAR`: one page, which stays in the CPU's cache.
+pub const CONNECTING_SLOTS: u32 = 64;
+
+/// Value of that map.
+#[repr(C)]
+#[derive(Clone, Copy, Debug, Default, FromBytes, IntoBytes, Immutable, KnownLayout)]
+pub struct ConnectingSlot {
+    /// The address of the `struct sock`; 0: the slot is free.
+    pub socket: u64,
+    /// Its attempt.
+    pub connecting: Connecting,
+    /// Makes it one cache line.
+    pub _line: [u64; 2],
 }
 
 /// A connection to a port where requests must be answered: value of the map `TALKING`, by the
@@ -454,9 +469,9 @@ pub struct Icmp {
 #[repr(C)]
 #[derive(Clone, Copy, Debug, Default, FromBytes, IntoBytes, Immutable, KnownLayout)]
 pub struct Context {
-    /// Of an unanswered connection: [`crate::follow_up::Caller::answered`].
+    /// Of an unanswered connection: [`crate::flow::Caller::answered`].
     pub answered: u16,
-    /// Of an unanswered connection: [`crate::follow_up::Caller::unanswered`]. Of an attempt: [`crate::follow_up::Caller::failed`].
+    /// Of an unanswered connection: [`crate::flow::Caller::unanswered`]. Of an attempt: [`crate::flow::Caller::failed`].
     pub in_a_row: u16,
     /// Not 0: others have connected to the destination since this client began to fail.
     pub others_connect: u8,

@@ -80,8 +80,6 @@ unsafe impl Pod for tcp::Value {}
 // SAFETY: see above.
 unsafe impl Pod for crate::follow_up::Reached {}
 // SAFETY: see above.
-unsafe impl Pod for crate::slots::Path {}
-// SAFETY: see above.
 unsafe impl Pod for crate::slots::Note {}
 // SAFETY: see above.
 unsafe impl Pod for crate::slots::Translation {}

@@ -1,8 +1,6 @@
 //! Hook `dns`: lookups over UDP and TCP, followed from the client's query to the answer or the deadline.
 //!
-//! cgroup_skb at the root of cgroup2 sees each packet once at each socket's end, on the way out
-//! before the neighbour is resolved: a query that is dropped because of a full neighbour table is seen here,
-//! but by no tap on a device. All counting is done here; user space only runs `dns_age` now and then.
+//! The packets come from [`crate::cgroup_skb`]. All counting is done here; user space only runs `dns_age` now and then.
 
 mod age;
 mod answers;
@@ -24,7 +22,7 @@ mod socket_error;
 mod stream;
 mod unsent;
 
-use aya_ebpf::{EbpfContext as _, macros::cgroup_skb, programs::SkBuffContext};
+use aya_ebpf::{EbpfContext as _, programs::SkBuffContext};
 use tracer_common::dns::{
     Server,
     sample::{ANSWER, AT_SERVER, OVER_TCP},
@@ -44,55 +42,38 @@ pub use self::{
 };
 use crate::{
     conntrack,
-    drops::accept_queue::drops_unaccepted,
     log::log,
-    packet::{self, Carrier, Segment},
-    tcp::segments,
+    packet::{self, Carrier},
     util::{hide_from_verifier, is_active},
 };
 
-#[cgroup_skb(egress)]
-pub fn dns_egress(ctx: SkBuffContext) -> i32 {
-    let mut segment = Segment::default();
-    if let Some(carrier) = packet::carrier::<true>(&ctx, || (), |of| segment = of) {
-        let mut query = Query::default();
-        if carrier.over_tcp {
-            samples::report(&ctx, carrier.message, OVER_TCP);
-            stream::on_egress(&ctx, &carrier, &mut query);
-        } else {
-            let _ = on_egress(&ctx, &carrier, &mut query); // what cannot be read is no DNS
-        }
+/// A packet that may carry a DNS message leaves its socket.
+#[inline(always)]
+pub fn leaves(ctx: &SkBuffContext, carrier: &Carrier) {
+    let mut query = Query::default();
+    if carrier.over_tcp {
+        samples::report(ctx, carrier.message, OVER_TCP);
+        stream::on_egress(ctx, carrier, &mut query);
     } else {
-        segments::note::<true>(ctx.skb.skb, segment);
-        sample_at_server(&ctx, segment.len, ANSWER);
+        let _ = on_egress(ctx, carrier, &mut query); // what cannot be read is no DNS
     }
-    1 // pass, always
 }
 
-#[cgroup_skb(ingress)]
-pub fn dns_ingress(ctx: SkBuffContext) -> i32 {
-    let on_syn = || {
-        drops_unaccepted(ctx.skb.skb);
-    };
-    let mut segment = Segment::default();
-    if let Some(carrier) = packet::carrier::<false>(&ctx, on_syn, |of| segment = of) {
-        let mut answer = Answer::default();
-        if carrier.over_tcp {
-            samples::report(&ctx, carrier.message, OVER_TCP | ANSWER);
-            stream::on_ingress(&ctx, &carrier, &mut answer);
-        } else {
-            let _ = on_ingress(&ctx, &carrier, &mut answer); // what cannot be read is no DNS
-        }
+/// The same when it arrives.
+#[inline(always)]
+pub fn arrives(ctx: &SkBuffContext, carrier: &Carrier) {
+    let mut answer = Answer::default();
+    if carrier.over_tcp {
+        samples::report(ctx, carrier.message, OVER_TCP | ANSWER);
+        stream::on_ingress(ctx, carrier, &mut answer);
     } else {
-        segments::note::<false>(ctx.skb.skb, segment);
-        sample_at_server(&ctx, segment.len, 0);
+        let _ = on_ingress(ctx, carrier, &mut answer); // what cannot be read is no DNS
     }
-    1 // pass, always
 }
 
 /// Only the samples have the TCP segments of a server. `len`: the bytes of data in the packet.
 #[inline(always)]
-fn sample_at_server(ctx: &SkBuffContext, len: u32, flags: u8) {
+pub fn sample_at_server(ctx: &SkBuffContext, len: u32, flags: u8) {
     if len >= message::HEADER && packet::is_dns_port(own_port(ctx)) {
         let start = ctx.len().wrapping_sub(len);
         samples::report(ctx, start, flags | AT_SERVER | OVER_TCP);
@@ -106,8 +87,8 @@ fn on_egress(ctx: &SkBuffContext, carrier: &Carrier, query: &mut Query) -> Optio
     if from_server && is_active() {
         let header = Header::load(ctx, carrier)?;
         if header.is_response() {
-            served::answered(ctx, carrier, &header);
-            samples::report(ctx, carrier.message, AT_SERVER | ANSWER);
+            let asked_at = served::answered(ctx, carrier, &header);
+            samples::report_since(ctx, carrier.message, AT_SERVER | ANSWER, asked_at);
             return Some(());
         }
     }

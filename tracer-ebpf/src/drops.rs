@@ -70,9 +70,9 @@ fn try_kfree_skb(ctx: &RawTracePointContext) -> Option<()> {
     if is_copy(skb, *meaning) || !node::has_packet(skb, receiver(ctx)) {
         return None;
     }
-    if !has_reason || reason == REASON_UNSPECIFIED.load() {
-        tcp_late_close(skb);
-    }
+    let is_tcp = (!has_reason || reason == REASON_UNSPECIFIED.load()) && tcp_late_close(skb) != 0;
+    // Both cases are one from here on.
+    let is_tcp = hide_from_verifier(is_tcp as u64, skb);
     let mut was_refused = false;
     let mut source = [0; 4];
     if meaning.ends_refusal != 0
@@ -84,6 +84,9 @@ fn try_kfree_skb(ctx: &RawTracePointContext) -> Option<()> {
         if wanted_by != NOT_WANTED {
             was_refused = neigh::attribute_refusal(wanted_by, &source, &waiting, is_sure);
         }
+    }
+    if is_tcp != 0 {
+        return None; // only datagrams are joined to lookups
     }
     let mut drop = Drop {
         reason: reason as u16,

@@ -12,6 +12,7 @@
 )]
 
 mod calls;
+mod cgroup_skb;
 mod cgroups;
 mod conntrack;
 mod dns;

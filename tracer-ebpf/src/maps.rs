@@ -13,7 +13,7 @@ use tracer_common::{
     ClientMap, FAMILIES, Hook, dns, drops, event, exchange, flow, follow_up, neigh, peers,
     protocol,
     quota::{self, Share},
-    slots::{self, PATH_SLOTS, SLOTS, Set, WAYS},
+    slots::{self, SLOTS, Set, WAYS},
     tcp,
 };
 
@@ -258,7 +258,12 @@ pub static TCP: HashMap<tcp::Key, tcp::Value> =
 #[map]
 pub static TCP_NODE: PerCpuArray<tcp::Counts> = PerCpuArray::with_max_entries(1, 0);
 
-/// Attempts under way, by the address of their `struct sock`.
+/// Attempts under way.
+#[map(name = "CONNECTING_NEAR")]
+pub static CONNECTING_PLACES: Array<tcp::ConnectingSlot> =
+    Array::with_max_entries(tcp::CONNECTING_SLOTS, IN_LINE);
+
+/// Those whose place was taken, by the address of their `struct sock`.
 #[map]
 pub static CONNECTING: HashMap<u64, tcp::Connecting> =
     HashMap::with_max_entries(Share::Connecting.capacity() as u32, BPF_F_NO_PREALLOC);
@@ -291,14 +296,6 @@ pub static DNAT_BACKENDS: LruHashMap<tcp::DnatKey, tcp::DnatBackend> =
 #[map]
 pub static REACHED: Array<follow_up::Reached> = Array::with_max_entries(SLOTS, 0);
 
-/// The tags of the entries in `CALLERS`.
-#[map]
-pub static CALLER_SETS: Array<Set> = Array::with_max_entries(SLOTS / WAYS, IN_LINE);
-
-/// How the last calls ended, by client and destination.
-#[map]
-pub static CALLERS: Array<follow_up::Caller> = Array::with_max_entries(SLOTS, 0);
-
 /// The last attempts, by process and port.
 #[map]
 pub static TRIES: Array<follow_up::Tries> = Array::with_max_entries(SLOTS, 0);
@@ -310,10 +307,6 @@ pub static GIVEN_UP: Array<follow_up::GivenUp> = Array::with_max_entries(SLOTS, 
 /// What happened at ports and sockets.
 #[map]
 pub static NOTES: Array<slots::Note> = Array::with_max_entries(SLOTS, 0);
-
-/// Losses and round-trip times by address.
-#[map]
-pub static PATHS: Array<slots::Path> = Array::with_max_entries(PATH_SLOTS, 0);
 
 /// The last change of a socket's state that needs no second program, on each CPU.
 #[map]

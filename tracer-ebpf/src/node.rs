@@ -9,6 +9,7 @@
 use crate::{
     layout::*,
     maps::{POD_ADDRESSES, POD_NAMESPACES},
+    packet::kernel::Ip,
     util::{hide_from_verifier, read, read_fast},
 };
 
@@ -64,13 +65,7 @@ extern "C" fn node_has_packet(skb: u64, receiver: u64) -> u64 {
 /// True if a pod of this node has the packet's destination address.
 #[inline(always)]
 fn is_for_pod(skb: u64) -> Option<bool> {
-    let head = read::<u64>(skb, OFF_SK_BUFF_HEAD.load())?;
-    let header = head + read::<u16>(skb, OFF_SK_BUFF_NETWORK_HEADER.load())? as u64;
-    let destination: [u32; 4] = match read::<u8>(header, 0)? >> 4 {
-        4 => [read(header, 16)?, 0, 0, 0],
-        6 => read(header, 24)?,
-        _ => return None,
-    };
+    let destination = Ip::of(skb)?.destination()?;
     Some(POD_ADDRESSES.get_ptr(destination).is_some())
 }
 

@@ -52,19 +52,10 @@ pub fn is_empty(share: Share) -> bool {
 /// True if the clients of a place may have one more entry.
 #[inline(always)]
 pub fn may_acquire(place: u32, share: Share) -> bool {
-    has_room(place, share, |place, share| quota_held(place, share))
-}
-
-/// The same without calls, for code that runs when nothing fails.
-#[inline(always)]
-pub fn may_acquire_fast(place: u32, share: Share) -> bool {
-    has_room(place, share, held)
-}
-
-#[inline(always)]
-fn has_room(place: u32, share: Share, held: impl Fn(u32, u32) -> u64) -> bool {
-    let left = share.capacity().wrapping_sub(held(ALL, share.map() as u32));
-    is_within_quota(held(place, share as u32), left, share.capacity())
+    let left = share
+        .capacity()
+        .wrapping_sub(quota_held(ALL, share.map() as u32));
+    is_within_quota(quota_held(place, share as u32), left, share.capacity())
 }
 
 /// Makes an entry, if there is none and the client's quota allows it, in a map from which user space deletes the entries.

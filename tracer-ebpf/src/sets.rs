@@ -2,32 +2,38 @@
 //! lock and allocate nothing. Two CPUs may claim a place at once; one of them then misses its entry, and makes another.
 
 use aya_ebpf::maps::Array;
-use tracer_common::slots::{Set, WAYS, mix};
+use tracer_common::slots::{Set, WAYS, mix, place};
 
 use crate::util::hide_from_verifier;
+
+/// The set of a tag, which is also its first place. Most entries are there. If a value repeats its tag, they are found without
+/// the array of tags, which saves a cache miss. `len`: the length of the array of values.
+#[inline(always)]
+pub fn first(len: u32, tag: u64) -> u32 {
+    mix(0, tag) as u32 % (len / WAYS)
+}
 
 /// The set of one tag.
 pub struct Places {
     tags: &'static mut Set,
-    first: u32,
+    len: u32,
     tag: u64,
 }
 
 impl Places {
-    /// `len`: the length of the array of values.
+    /// `len`: as for [`first`].
     #[inline(always)]
     pub fn of(sets: &Array<Set>, len: u32, tag: u64) -> Option<Self> {
-        let set = mix(0, tag) as u32 % (len / WAYS);
         // SAFETY: an array's value, in which all bit patterns are valid.
-        let tags = unsafe { &mut *sets.get_ptr_mut(set)? };
-        let first = set * WAYS;
-        Some(Self { tags, first, tag })
+        let tags = unsafe { &mut *sets.get_ptr_mut(first(len, tag))? };
+        Some(Self { tags, len, tag })
     }
 
     #[inline(always)]
     fn with(&self, tag: u64) -> Option<u32> {
         let way = self.tags.iter().position(|of| *of == tag)?;
-        Some(hide_from_verifier(self.first as u64 + way as u64, self.tag) as u32)
+        let place = place(self.len, first(self.len, self.tag), way as u32);
+        Some(hide_from_verifier(place as u64, self.tag) as u32)
     }
 
     /// The place of the tag.
@@ -36,13 +42,13 @@ impl Places {
         self.with(self.tag)
     }
 
-    /// Gives the tag a place: its own, a free one, or the one that `evict` chooses from the set that begins at a place.
+    /// Gives the tag a place: its own, a free one, or the one that `evict` chooses from a set.
     #[inline(always)]
     pub fn claim(&mut self, evict: impl FnOnce(u32) -> u32) -> u32 {
         let place = self
             .find()
             .or_else(|| self.with(0))
-            .unwrap_or_else(|| evict(self.first));
+            .unwrap_or_else(|| evict(first(self.len, self.tag)));
         self.set(place, self.tag);
         place
     }
@@ -55,14 +61,15 @@ impl Places {
 
     #[inline(always)]
     fn set(&mut self, place: u32, tag: u64) {
-        self.tags[(place % WAYS) as usize] = tag;
+        self.tags[(place / (self.len / WAYS) % WAYS) as usize] = tag;
     }
 }
 
-/// The place with the highest age in the set that begins at `first`.
+/// The place with the highest age in a set.
 #[inline(always)]
-pub fn oldest(first: u32, age: impl Fn(u32) -> u32) -> u32 {
-    let ranked = (0..WAYS).map(|way| (age(first + way) as u64) << 32 | (first + way) as u64);
+pub fn oldest(len: u32, set: u32, age: impl Fn(u32) -> u32) -> u32 {
+    let places = (0..WAYS).map(|way| place(len, set, way));
+    let ranked = places.map(|place| (age(place) as u64) << 32 | place as u64);
     ranked.fold(0, |most, of| hide_from_verifier(most.max(of), of)) as u32
 }
 

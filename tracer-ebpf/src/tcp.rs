@@ -1,7 +1,6 @@
 //! Hook `tcp`: connection attempts and how they ended, what was sent again, resets, silence.
 //!
-//! Raw tracepoints on changes only. The programs of the hook `dns` pass the segments to [`segments`].
-//! All are attributed by the
+//! Raw tracepoints on changes only. [`crate::cgroup_skb`] passes the segments to [`segments`]. All are attributed by the
 //! socket: most run in softirqs, where the current task is unrelated.
 //!
 //! - `inet_sock_set_state(const struct sock *sk, const int oldstate, const int newstate)`
@@ -11,6 +10,7 @@
 //!   kernels up to 6.9, behind it since.
 //! - `tcp_retransmit_skb(const struct sock *sk, const struct sk_buff *skb)`, on success only; since 6.17 always, with `int err`.
 
+mod connecting;
 mod context;
 mod count;
 pub mod counters;
@@ -36,7 +36,7 @@ mod watch;
 
 use aya_ebpf::{
     EbpfContext as _,
-    bindings::{BPF_ANY, BPF_NOEXIST},
+    bindings::BPF_ANY,
     helpers::{bpf_get_current_task, bpf_ktime_get_ns},
     macros::raw_tracepoint,
     programs::RawTracePointContext,
@@ -49,7 +49,7 @@ use tracer_common::{
     },
     follow_up::Next,
     peers::{self, Kind},
-    quota::{Share, place},
+    quota::place,
     tcp::{Connecting, Ends, Outcome, SILENT_RUN},
 };
 
@@ -66,8 +66,8 @@ use self::{
 use crate::{
     dns,
     layout::*,
-    maps::{ALREADY_COUNTED, CONNECTING, STATE_HANDLED},
-    peer, ports, quota, ring,
+    maps::{ALREADY_COUNTED, STATE_HANDLED},
+    peer, ports, ring,
     util::{add, is_active, read, read_fast, task_name},
 };
 
@@ -193,14 +193,14 @@ fn try_state(ctx: &RawTracePointContext, pass: Pass) -> Option<()> {
     match (old, new) {
         (_, SYN_SENT) => {
             // Else the first of the pair has made the entry.
-            if matches!(pass, Pass::First) || CONNECTING.get_ptr(sk).is_none() {
+            if matches!(pass, Pass::First) || connecting::of(sk).is_none() {
                 begin(sk, pass);
             }
             None
         }
         // Both ends connected at the same moment (RFC 9293 3.5): not over yet.
         (SYN_SENT, SYN_RECV) => None,
-        // Saves a search in `CONNECTING`.
+        // Saves the search for an attempt.
         (SYN_RECV, ESTABLISHED) if socket::is_accepted(sk) => {
             if matches!(pass, Pass::First) {
                 context::note_accepted(sk);
@@ -209,14 +209,10 @@ fn try_state(ctx: &RawTracePointContext, pass: Pass) -> Option<()> {
         }
         (SYN_SENT | SYN_RECV, _) => {
             let mut connecting = Connecting::default();
-            if let Some(entry) = CONNECTING.get_ptr(sk) {
-                // SAFETY: a map's value; entries outlive the program's RCU section.
-                connecting = unsafe { *entry };
-                // Only the program that removes it counts it.
-                CONNECTING.remove(sk).ok()?;
-                quota::release(connecting.quota, Share::Connecting);
-                add(&mut node()?.over, 1);
-            } else if old == SYN_RECV || matches!(pass, Pass::Second) {
+            // Only the program that takes it counts it.
+            if !connecting::take(sk, &mut connecting)?
+                && (old == SYN_RECV || matches!(pass, Pass::Second))
+            {
                 // A server's side; or the first of the pair has counted it.
                 if new == ESTABLISHED && matches!(pass, Pass::First) {
                     context::note_accepted(sk);
@@ -248,7 +244,6 @@ fn begin(sk: u64, pass: Pass) -> u64 {
 #[inline(always)]
 fn try_begin(sk: u64, pass: Pass) -> Option<()> {
     let (key, _) = owner(sk)?;
-    let mine = place(&key);
     // SAFETY: the helpers have no precondition.
     let (task, now_ns) = unsafe { (bpf_get_current_task(), bpf_ktime_get_ns()) };
     // connect() runs in the context of the process that asks.
@@ -257,30 +252,13 @@ fn try_begin(sk: u64, pass: Pass) -> Option<()> {
         pid: read_fast(task, OFF_TASK_TGID.load()).unwrap_or_default(),
         error: 0,
         comm: task_name(task),
-        quota: mine,
+        quota: place(&key),
         _pad: 0,
     };
-    if quota::may_acquire_fast(mine, Share::Connecting)
-        && CONNECTING
-            .insert(sk, connecting, BPF_NOEXIST as u64)
-            .is_ok()
-    {
-        add(&mut node()?.begun, 1);
-    } else if let Some(there) = CONNECTING.get_ptr_mut(sk) {
-        // It belongs to an attempt whose end was not seen.
-        // SAFETY: a map's value that only this socket's programs write.
-        quota::release(
-            unsafe { there.replace(connecting) }.quota,
-            Share::Connecting,
-        );
-    } else {
-        // The end is counted nevertheless, without the process and the duration.
-        if pass.must_count(sk, FULL_KEY) {
-            ring::count_full(ClientMap::Connecting);
-        }
-        return None;
+    // Without an entry, the end is counted nevertheless, but lacks the process and the duration.
+    if connecting::insert(sk, &connecting).is_none() && pass.must_count(sk, FULL_KEY) {
+        ring::count_full(ClientMap::Connecting);
     }
-    quota::acquire(mine, Share::Connecting);
     None
 }
 
@@ -338,8 +316,7 @@ fn leave(sk: u64, (old, new): (u32, u32), pass: Pass) -> Option<()> {
     }
     if new == CLOSE {
         close(sk, pass);
-        let mut places = exchanges::places(sk)?;
-        places.free(places.find()?);
+        exchanges::forget(sk);
     }
     None
 }
@@ -384,9 +361,7 @@ fn try_reset(ctx: &RawTracePointContext, pass: Pass) -> Option<()> {
     match read::<u8>(sk, OFF_SOCK_STATE.load())? as u32 {
         SYN_SENT | SYN_RECV => {
             // The application may take the error before the state changes.
-            // SAFETY: a map's value that only this socket's programs write.
-            let connecting = unsafe { &mut *CONNECTING.get_ptr_mut(sk)? };
-            connecting.error = ECONNREFUSED;
+            connecting::of(sk)?.error = ECONNREFUSED;
             None
         }
         CLOSE | LISTEN => None,
@@ -417,9 +392,7 @@ fn try_error(ctx: &RawTracePointContext, _pass: Pass) -> Option<()> {
         0 => icmp_error(sk)? | SOFT,
         error => error,
     };
-    // SAFETY: as above.
-    let connecting = unsafe { &mut *CONNECTING.get_ptr_mut(sk)? };
-    connecting.error = error;
+    connecting::of(sk)?.error = error;
     None
 }
 
@@ -458,7 +431,7 @@ fn try_retransmit(ctx: &RawTracePointContext, pass: Pass) -> Option<()> {
     let (key, netns) = owner(sk)?;
     add(&mut client(&key, netns)?.counts.retransmits, segments);
     add(&mut node()?.retransmits, segments);
-    paths::tcp_note_path(sk, &raw const ends, paths::SAMPLE);
+    paths::tcp_note_loss(sk);
     peer::count(
         &peers::Key {
             address: ends.destination,

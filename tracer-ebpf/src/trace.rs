@@ -23,6 +23,7 @@ use crate::{
     drops::skb::{ETH_P_IP, ETH_P_IPV6},
     layout::*,
     node,
+    packet::kernel::{linear_end, network_header},
     util::{read, read_fast},
 };
 
@@ -68,13 +69,12 @@ const OPAQUE: u64 = 2;
 #[inline(always)]
 fn see<const POINT: u8>(skb: u64, reason: u32) -> Option<()> {
     let is_at_device = POINT == point::IN || POINT == point::OUT;
-    let head = read_fast::<u64>(skb, OFF_SK_BUFF_HEAD.load())?;
-    let end = head + read_fast::<u32>(skb, OFF_SK_BUFF_TAIL.load())? as u64;
+    let end = linear_end(skb)?;
     let mut header = if POINT == point::IN {
         // The kernel sets `network_header` after the tracepoint.
         read_fast::<u64>(skb, OFF_SK_BUFF_DATA.load())?
     } else {
-        head + read_fast::<u16>(skb, OFF_SK_BUFF_NETWORK_HEADER.load())? as u64
+        network_header(skb)?
     };
     let mut found = match u16::from_be(read_fast(skb, OFF_SK_BUFF_PROTOCOL.load())?) {
         ETH_P_IP | ETH_P_IPV6 => trace_inspect(header, end),

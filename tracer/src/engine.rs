@@ -248,6 +248,7 @@ impl Engine {
             resolver,
             directory: directory.clone(),
             hints,
+            flows: flows.clone(),
             facts,
             has_only_namespaces: config.pods == crate::config::Pods::Local,
         };

@@ -39,6 +39,8 @@ pub struct Sampled {
     pub queries: u64,
     /// The last period in which a server got a query.
     pub served: u64,
+    /// When it had its last query of that period, in jiffies; 0: it may have more.
+    pub full_at: u64,
 }
 
 /// The entry of a network namespace in the map `SAMPLED`.

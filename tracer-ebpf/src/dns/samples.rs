@@ -4,13 +4,16 @@ use core::hint::black_box;
 
 use aya_ebpf::{
     bindings::{__sk_buff, BPF_RB_AVAIL_DATA, BPF_RB_FORCE_WAKEUP, BPF_RB_NO_WAKEUP},
-    helpers::{bpf_get_current_task, bpf_ktime_get_ns, generated::bpf_skb_load_bytes},
+    helpers::{
+        bpf_get_current_task, bpf_ktime_get_ns,
+        generated::{bpf_jiffies64, bpf_skb_load_bytes},
+    },
     programs::SkBuffContext,
 };
 use tracer_common::{
     AF_INET, AF_INET6,
     dns::{
-        SAMPLED_QUESTION, SAMPLES_BYTES, SHARES, Sample, Sampling, Server,
+        SAMPLED_QUESTION, SAMPLES_BYTES, SHARES, Sample, Sampled, Sampling, Server,
         sample::{ANSWER, AT_SERVER, LAST, MORE, OVER_TCP, TRUNCATED},
         share_of,
     },
@@ -41,9 +44,48 @@ struct Query {
 /// Reports the message at this offset, or behind the length that is there. `flags`: [`ANSWER`], [`AT_SERVER`] and [`OVER_TCP`].
 #[inline(always)]
 pub fn report(ctx: &SkBuffContext, start: u32, flags: u8) {
-    if SAMPLING.get(0).is_some_and(|of| of.period != 0) {
+    report_since(ctx, start, flags, 0);
+}
+
+/// The same for an answer whose query came at this time, in jiffies; 0: that is not known.
+#[inline(always)]
+pub fn report_since(ctx: &SkBuffContext, start: u32, flags: u8, asked_at: u64) {
+    if SAMPLING.get(0).is_some_and(|of| of.period != 0)
+        && dns_is_wanted(ctx.skb.skb, flags as u32, asked_at) != 0
+    {
         dns_sample(ctx.skb.skb, start, flags as u32);
     }
+}
+
+/// 0 if the share of the socket needs no such message. That holds for most, and saves reading them. Global: see [`crate::util`].
+#[unsafe(no_mangle)]
+#[inline(never)]
+extern "C" fn dns_is_wanted(skb: *mut __sk_buff, flags: u32, asked_at: u64) -> u64 {
+    is_wanted(&SkBuffContext::new(skb), flags as u8, asked_at).unwrap_or_default() as u64
+}
+
+#[inline(always)]
+fn is_wanted(ctx: &SkBuffContext, flags: u8, asked_at: u64) -> Option<bool> {
+    let (sampling, share) = (SAMPLING.get(0)?, share(&Socket::of(ctx)?)?);
+    let period = sampling.period as u64;
+    Some(if flags & ANSWER != 0 {
+        // An answer may come in the period after its query.
+        let had_queries = (period as u32).wrapping_sub(share.period as u32) <= 1;
+        had_queries && (share.full_at == 0 || asked_at <= share.full_at)
+    } else {
+        if flags & AT_SERVER != 0 && share.served != period {
+            share.served = period;
+        }
+        (sampling.is_for_servers == 0 || share.served == period)
+            && (share.period != period || share.queries < sampling.limit as u64)
+    })
+}
+
+#[inline(always)]
+fn share(socket: &Socket) -> Option<&'static mut Sampled> {
+    let share = SAMPLED.get_ptr_mut(share_of(socket.key.net_cookie))?;
+    // SAFETY: an array's value.
+    Some(unsafe { &mut *share })
 }
 
 /// Global: see [`crate::util`].
@@ -109,18 +151,14 @@ fn try_sample(ctx: &SkBuffContext, mut start: u32, mut flags: u8) -> Option<()> 
 #[inline(always)]
 fn query(ctx: &SkBuffContext, mut facts: u64, sampling: Sampling, period: &mut u8) -> Option<()> {
     let socket = Socket::of(ctx)?;
-    // SAFETY: an array's value.
-    let share = unsafe { &mut *SAMPLED.get_ptr_mut(share_of(socket.key.net_cookie))? };
-    if (facts >> 32) as u8 & AT_SERVER != 0 {
-        share.served = sampling.period as u64;
-    } else if sampling.is_for_servers != 0 && share.served != sampling.period as u64 {
-        return None;
-    }
+    let share = share(&socket)?;
     if share.period != sampling.period as u64 {
-        (share.period, share.queries) = (sampling.period as u64, 0);
+        (share.period, share.queries, share.full_at) = (sampling.period as u64, 0, 0);
     }
     let left = (sampling.limit as u64).checked_sub(share.queries + 1)?;
     add(&mut share.queries, 1);
+    // SAFETY: the helper has no precondition.
+    share.full_at = (left == 0) as u64 * unsafe { bpf_jiffies64() };
     facts |= ((left < MARKED) as u64 * LAST as u64) << 32;
     let facts = hide_from_verifier(facts, left);
     *period = sampling.period as u8;

@@ -134,15 +134,15 @@ fn is_repeated(entry: Option<*mut Served>, now_ns: u64) -> bool {
     true
 }
 
-/// An answer leaves a server's socket. Not inlined: it needs its own stack frame.
+/// An answer leaves a server's socket. Returns when its query came, in jiffies, or else 0. Not inlined: it needs its own stack
+/// frame.
 #[inline(never)]
 pub fn answered(ctx: &SkBuffContext, carrier: &Carrier, header: &Header) -> u64 {
-    let _ = try_answered(ctx, carrier, header); // what cannot be read is not followed
-    0
+    try_answered(ctx, carrier, header).unwrap_or_default() // what cannot be read is not followed
 }
 
 #[inline(always)]
-fn try_answered(ctx: &SkBuffContext, carrier: &Carrier, header: &Header) -> Option<()> {
+fn try_answered(ctx: &SkBuffContext, carrier: &Carrier, header: &Header) -> Option<u64> {
     let socket = Socket::of(ctx)?;
     let (client_end, server) = match conntrack::ends_of_answer(ctx.as_ptr() as u64, carrier.family)
     {
@@ -187,7 +187,7 @@ fn try_answered(ctx: &SkBuffContext, carrier: &Carrier, header: &Header) -> Opti
     );
     dns_note_duration(socket.netns, served.received_jiffies);
     // One answer ends all copies of the query: some servers answer a repeated one only once. A second answer is to nothing.
-    let copies = served.waiting;
+    let (copies, received_jiffies) = (served.waiting, served.received_jiffies);
     if !SERVING.fast().remove(&key, taken_ns) {
         return None; // the program that removes it counts it
     }
@@ -197,7 +197,7 @@ fn try_answered(ctx: &SkBuffContext, carrier: &Carrier, header: &Header) -> Opti
         add(&mut value.counts.served[outcome], copies);
         add(&mut node.served[outcome], copies);
     }
-    Some(())
+    Some(received_jiffies)
 }
 
 /// Notes a server that has taken long for an answer. Global: see [`crate::util`].

@@ -6,7 +6,7 @@
 
 use aya_ebpf::{bindings::__sk_buff, helpers::bpf_ktime_get_ns};
 use tracer_common::{
-    AF_INET, AF_INET6, Hook,
+    Hook,
     drops::{Dropped, Key, PortHistory},
     event,
 };
@@ -15,7 +15,9 @@ use super::counters::counters;
 use crate::{
     layout::*,
     maps::{DROPS_NODE, REASONS},
-    node, ring,
+    node,
+    packet::kernel::Ip,
+    ring,
     socket::cgroup_id,
     util::{add, is_active, net_cookie, read, read_fast, read_into},
 };
@@ -65,12 +67,9 @@ fn try_unaccepted(skb: u64) -> Option<()> {
     add(&mut value.dropped, 1);
     // SAFETY: the helper has no precondition.
     let now_ns = unsafe { bpf_ktime_get_ns() };
+    let ip = Ip::of(skb)?;
     let mut entry = ring::reserve::<Dropped>(Hook::Drops, now_ns, &mut value.event_second)?;
     let record = entry.as_mut_ptr();
-    let head = read::<u64>(skb, OFF_SK_BUFF_HEAD.load()).unwrap_or_default();
-    let start = read::<u16>(skb, OFF_SK_BUFF_NETWORK_HEADER.load()).unwrap_or_default();
-    let ip_header = head + start as u64;
-    let is_ipv4 = read::<u8>(ip_header, 0).unwrap_or_default() >> 4 == 4;
     let device = read::<u64>(skb, OFF_SK_BUFF_DEV.load()).unwrap_or_default();
     // SAFETY: the ring reserved this memory; every field is written before it is submitted.
     unsafe {
@@ -86,19 +85,10 @@ fn try_unaccepted(skb: u64) -> Option<()> {
         (*header)._pad = 0;
         (*header).comm = [0; 16];
         (*record).key = key;
-        let transport = if is_ipv4 {
-            (*record).family = AF_INET;
-            (*record).source = [0; 4];
-            (*record).destination = [0; 4];
-            read_into(ip_header, 12, &mut (*record).source[0]);
-            read_into(ip_header, 16, &mut (*record).destination[0]);
-            ip_header + 20
-        } else {
-            (*record).family = AF_INET6;
-            read_into(ip_header, 8, &mut (*record).source);
-            read_into(ip_header, 24, &mut (*record).destination);
-            ip_header + 40
-        };
+        (*record).family = ip.family();
+        (*record).source = ip.source().unwrap_or_default();
+        (*record).destination = ip.destination().unwrap_or_default();
+        let transport = ip.next();
         (*record).source_port = u16::from_be(read(transport, 0).unwrap_or_default());
         (*record).destination_port = u16::from_be(read(transport, 2).unwrap_or_default());
         (*record).protocol = IPPROTO_TCP;

@@ -7,7 +7,7 @@ use aya_ebpf::{
     programs::RawTracePointContext,
 };
 use tracer_common::{
-    AF_INET, AF_INET6, Hook,
+    AF_INET, Hook,
     dns::Cause,
     drops::{ARP, Dropped, Key, MAX_REASONS, PortHistory, Value},
     event,
@@ -27,7 +27,10 @@ use crate::{
     log::log,
     maps::{DNAT_BACKENDS, DROPS, DROPS_NODE, POD_ADDRESSES, REASONS},
     node,
-    packet::is_dns_port,
+    packet::{
+        is_dns_port,
+        kernel::{Ip, network_header},
+    },
     ports, quota, ring,
     sender::Sender,
     socket::{cgroup_id, is_datagram, is_whole},
@@ -189,8 +192,7 @@ extern "C" fn drops_packet(skb: u64, packet: *mut Packet) -> u64 {
 
 #[inline(always)]
 fn try_packet(skb: u64, packet: &mut Packet) -> Option<()> {
-    let head = read::<u64>(skb, OFF_SK_BUFF_HEAD.load())?;
-    let outer = head + read::<u16>(skb, OFF_SK_BUFF_NETWORK_HEADER.load())? as u64;
+    let outer = network_header(skb)?;
     let kind = u16::from_be(read(skb, OFF_SK_BUFF_PROTOCOL.load())?);
     if kind == ETH_P_ARP {
         // RFC 826, for Ethernet. The family stays 0, because these addresses show no owner.
@@ -201,18 +203,12 @@ fn try_packet(skb: u64, packet: &mut Packet) -> Option<()> {
     if !matches!(kind, ETH_P_IP | ETH_P_IPV6) {
         return None;
     }
-    let inner = tunnelled(skb, head, outer);
-    let network = inner.unwrap_or(outer);
-    if read::<u8>(network, 0)? >> 4 == 4 {
-        packet.family = AF_INET;
-        packet.source[0] = read(network, 12)?;
-        packet.destination[0] = read(network, 16)?;
-        packet.protocol = read(network, 9)?;
-    } else {
-        packet.family = AF_INET6;
-        packet.source = read(network, 8)?;
-        packet.destination = read(network, 24)?;
-    }
+    let outer = Ip::at(outer)?;
+    let inner = tunnelled(skb, outer);
+    let ip = inner.unwrap_or(outer);
+    (packet.family, packet.protocol) = (ip.family(), ip.protocol()?);
+    packet.source = ip.source()?;
+    packet.destination = ip.destination()?;
     // Known of every fragment, which takes it from the whole packet. Of what is in a tunnel nothing is known any more.
     if inner.is_none()
         && let Some(origin) = conntrack::origin(skb, packet.family)
@@ -230,13 +226,13 @@ fn try_packet(skb: u64, packet: &mut Packet) -> Option<()> {
             packet.is_reply = 1;
         }
     }
-    let transport = if packet.family == AF_INET {
-        if u16::from_be(read(network, 6)?) & 0x1fff != 0 {
-            return None; // a later fragment
-        }
-        network + ((read::<u8>(network, 0)? & 0xf) as u64) * 4
+    if ip.is_later_fragment()? {
+        return None;
+    }
+    let transport = if ip.is_v4() {
+        ip.next()
     } else {
-        behind_extensions(network, packet)?
+        behind_extensions(ip.next(), packet)?
     };
     if packet.protocol != IPPROTO_TCP && packet.protocol != IPPROTO_UDP {
         return None;
@@ -293,9 +289,7 @@ fn by_socket(skb: u64, packet: &mut Packet) -> Option<()> {
 
 /// Follows IPv6 extension headers (RFC 8200 4) to the transport header, a few of them.
 #[inline(always)]
-fn behind_extensions(network: u64, packet: &mut Packet) -> Option<u64> {
-    packet.protocol = read(network, 6)?;
-    let mut at = network + 40;
+fn behind_extensions(mut at: u64, packet: &mut Packet) -> Option<u64> {
     let mut i = 0;
     while i < 4 {
         let len = match packet.protocol {

@@ -1,16 +1,19 @@
 //! Reads a dropped DNS packet from kernel memory, and finds the lookup it belongs to.
 
 use tracer_common::{
-    AF_INET, AF_INET6,
+    AF_INET,
     dns::{Endpoint, LastAnswer, Lookup, LookupKey, ServedKey, Server},
 };
 
-use super::skb::{ETH_P_IP, ETH_P_IPV6, IPPROTO_UDP, device_net_cookie};
+use super::skb::{IPPROTO_UDP, device_net_cookie, ip_of};
 use crate::{
     conntrack,
     dns::{self, FROM_PACKET, Refused, slots::SERVING},
     layout::*,
-    packet::is_dns_port,
+    packet::{
+        is_dns_port,
+        kernel::{self, Ip, header_at, linear_end},
+    },
     util::{net_cookie, read},
 };
 
@@ -61,43 +64,17 @@ impl Datagram {
 
     #[inline(always)]
     fn try_fill(&mut self, skb: u64, inner: bool) -> Option<()> {
-        let header = if inner {
-            OFF_SK_BUFF_INNER_NETWORK_HEADER.load()
+        let ip = if inner {
+            // In a tunnel the packet's protocol may be Ethernet.
+            Ip::at(header_at(skb, OFF_SK_BUFF_INNER_NETWORK_HEADER.load())?)?
         } else {
-            OFF_SK_BUFF_NETWORK_HEADER.load()
+            ip_of(skb)?
         };
-        let head = read::<u64>(skb, OFF_SK_BUFF_HEAD.load())?;
-        let network = head + read::<u16>(skb, header)? as u64;
-        // In a tunnel the packet's protocol may be Ethernet.
-        let protocol = u16::from_be(read(skb, OFF_SK_BUFF_PROTOCOL.load())?);
-        if !inner && protocol != ETH_P_IP && protocol != ETH_P_IPV6 {
+        if ip.protocol()? != IPPROTO_UDP || ip.is_later_fragment()? {
             return None;
         }
-        let first = read::<u8>(network, 0)?;
-        let udp = match first >> 4 {
-            4 => {
-                if read::<u8>(network, 9)? != IPPROTO_UDP {
-                    return None;
-                }
-                // A later fragment has no UDP header.
-                if u16::from_be(read(network, 6)?) & 0x1fff != 0 {
-                    return None;
-                }
-                self.family = AF_INET;
-                network + ((first & 0xf) as u64) * 4
-            }
-            6 => {
-                if read::<u8>(network, 6)? != IPPROTO_UDP {
-                    return None;
-                }
-                self.family = AF_INET6;
-                network + 40
-            }
-            _ => return None,
-        };
-        // What lies in page fragments is somewhere else.
-        let end = head + read::<u32>(skb, OFF_SK_BUFF_TAIL.load())? as u64;
-        if udp + (UDP_HEADER + DNS_HEADER) as u64 > end {
+        let udp = ip.next();
+        if udp + (UDP_HEADER + DNS_HEADER) as u64 > linear_end(skb)? {
             return None;
         }
         let [source, destination] = read::<[u16; 2]>(udp, 0)?;
@@ -106,7 +83,7 @@ impl Datagram {
         self.id = u16::from_be(id);
         self.source_port = u16::from_be(source);
         self.destination_port = u16::from_be(destination);
-        self.network = network;
+        (self.network, self.family) = (ip.at, ip.family());
         self.udp = udp;
         Some(())
     }
@@ -114,13 +91,7 @@ impl Datagram {
     /// Source or destination address, network byte order; IPv4 in the first word.
     #[inline(always)]
     pub fn address(&self, destination: bool) -> Option<[u32; 4]> {
-        match (self.family, destination) {
-            (AF_INET, false) => Some([read(self.network, 12)?, 0, 0, 0]),
-            (AF_INET, true) => Some([read(self.network, 16)?, 0, 0, 0]),
-            (AF_INET6, false) => read(self.network, 8),
-            (AF_INET6, true) => read(self.network, 24),
-            _ => None,
-        }
+        kernel::address(self.network, self.family == AF_INET, destination)
     }
 
     /// Mark of an answer; see [`dns::undo_answer`].

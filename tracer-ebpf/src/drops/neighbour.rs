@@ -2,13 +2,13 @@
 
 use aya_ebpf::helpers::bpf_ktime_get_ns;
 use tracer_common::{
-    AF_INET, AF_INET6, family_index,
+    AF_INET6, family_index,
     neigh::{Target, WANTED_BY_KERNEL, WANTED_BY_POD, WANTED_BY_SOURCE},
 };
 
 use super::{
     datagram::Datagram,
-    skb::{ETH_P_IP, ETH_P_IPV6, device_net_cookie, route, source_of, tunnelled},
+    skb::{device_net_cookie, ip_of, route, tunnelled},
 };
 use crate::{
     conntrack::{self, Affected},
@@ -69,21 +69,16 @@ fn wanted(
     {
         return None;
     }
-    let family = match u16::from_be(read(skb, OFF_SK_BUFF_PROTOCOL.load())?) {
-        ETH_P_IP => AF_INET,
-        ETH_P_IPV6 => AF_INET6,
-        _ => return None,
-    };
+    let ip = ip_of(skb)?;
+    let family = ip.family();
     if family as u32 != waiting.family {
         return None;
     }
-    let head = read::<u64>(skb, OFF_SK_BUFF_HEAD.load())?;
-    let network = read::<u16>(skb, OFF_SK_BUFF_NETWORK_HEADER.load())? as u32;
     let socket = read::<u64>(skb, OFF_SK_BUFF_SK.load())?;
-    if family == AF_INET6 && read::<u8>(head, network + 6)? == IPPROTO_ICMPV6 {
-        let kind = read::<u8>(head, network + 40)?;
+    if family == AF_INET6 && ip.protocol()? == IPPROTO_ICMPV6 {
+        let kind = read::<u8>(ip.next(), 0)?;
         if kind == ND_SOLICITATION && socket != 0 {
-            let _ = note_failed_solicitation(skb, read(head, network + 48)?); // nobody waits for it then
+            let _ = note_failed_solicitation(skb, read(ip.next(), 8)?); // nobody waits for it then
         }
         // What comes from outside, such as a router's advertisement, the node takes in for itself.
         if matches!(kind, ND_FIRST..=ND_LAST) {
@@ -99,16 +94,15 @@ fn wanted(
         return Some(WANTED_BY_POD);
     }
     waiting.source_family = family as u32;
-    let header = head + network as u64;
-    if let Some(inner) = tunnelled(skb, head, header) {
+    if let Some(inner) = tunnelled(skb, ip) {
         // What conntrack knows by now is of the tunnel: from node to node.
-        waiting.source_family = source_of(inner, source)? as u32;
+        (*source, waiting.source_family) = (inner.source()?, inner.family() as u32);
     } else {
         match conntrack::affected(skb, &waiting.destination, source) {
             Affected::Asker => return Some(WANTED_BY_SOURCE),
             Affected::Sender => {}
             // The entry is looked for behind POSTROUTING: the packet may have the node's address by now.
-            Affected::Unknown => _ = source_of(header, source)?,
+            Affected::Unknown => *source = ip.source()?,
         }
     }
     waiting.owner = Sender::of(skb).net();

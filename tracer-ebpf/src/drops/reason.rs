@@ -5,7 +5,7 @@ use tracer_common::{
     drops::{MAX_REASONS, OPEN_VSWITCH},
 };
 
-use super::skb::{ETH_P_IP, ETH_P_IPV6, IPPROTO_UDP};
+use super::skb::{IPPROTO_UDP, ip_of};
 use crate::{
     layout::*,
     maps::{DROP_PLACES, REASONS},
@@ -93,21 +93,13 @@ fn is_for_sandbox(skb: u64) -> Option<bool> {
 /// True for a TCP SYN, and for a UDP datagram to one host.
 #[inline(always)]
 fn is_request(skb: u64) -> Option<bool> {
-    let head = read::<u64>(skb, OFF_SK_BUFF_HEAD.load())?;
-    let header = head + read::<u16>(skb, OFF_SK_BUFF_NETWORK_HEADER.load())? as u64;
-    let (protocol, is_unicast, length) = match u16::from_be(read(skb, OFF_SK_BUFF_PROTOCOL.load())?)
-    {
-        ETH_P_IP => (
-            read::<u8>(header, 9)?,
-            read::<u8>(header, 16)? < 224,
-            (read::<u8>(header, 0)? & 0xf) as u32 * 4,
-        ),
-        ETH_P_IPV6 => (read(header, 6)?, read::<u8>(header, 24)? != 0xff, 40),
-        _ => return None,
-    };
-    Some(match protocol {
-        IPPROTO_UDP => is_unicast,
-        IPPROTO_TCP => read::<u8>(header, length + 13)? & SYN_ACK == SYN,
+    let ip = ip_of(skb)?;
+    Some(match ip.protocol()? {
+        IPPROTO_UDP => {
+            let first = u32::from_be(ip.destination()?[0]) >> 24;
+            first < if ip.is_v4() { 224 } else { 0xff }
+        }
+        IPPROTO_TCP => read::<u8>(ip.next(), 13)? & SYN_ACK == SYN,
         _ => false,
     })
 }

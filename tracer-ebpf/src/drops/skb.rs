@@ -1,13 +1,11 @@
 //! Reads a packet (`struct sk_buff`) from kernel memory.
 
-use tracer_common::{
-    AF_INET, AF_INET6,
-    drops::{AT_ITS_DESTINATION, Reason},
-};
+use tracer_common::drops::{AT_ITS_DESTINATION, Reason};
 
 use crate::{
     layout::*,
     maps::POD_ADDRESSES,
+    packet::kernel::{Ip, header_at, linear_end},
     util::{net_cookie, read},
 };
 
@@ -45,16 +43,17 @@ extern "C" fn drops_at_destination(skb: u64) -> u64 {
 
 #[inline(always)]
 fn is_at_destination(skb: u64) -> Option<bool> {
-    let head = read::<u64>(skb, OFF_SK_BUFF_HEAD.load())?;
-    let header = head + read::<u16>(skb, OFF_SK_BUFF_NETWORK_HEADER.load())? as u64;
-    let destination: [u32; 4] = match u16::from_be(read(skb, OFF_SK_BUFF_PROTOCOL.load())?) {
-        ETH_P_IP => [read(header, 16)?, 0, 0, 0],
-        ETH_P_IPV6 => read(header, 24)?,
-        _ => return None,
-    };
+    let destination = ip_of(skb)?.destination()?;
     // SAFETY: a map's value.
     let owner = unsafe { *POD_ADDRESSES.get_ptr(destination)? };
     Some(owner == read::<u32>(net(skb)?, OFF_NET_NS_INUM.load())?)
+}
+
+/// The packet's IP header, if its protocol is IP.
+#[inline(always)]
+pub fn ip_of(skb: u64) -> Option<Ip> {
+    let protocol = u16::from_be(read(skb, OFF_SK_BUFF_PROTOCOL.load())?);
+    matches!(protocol, ETH_P_IP | ETH_P_IPV6).then(|| Ip::of(skb))?
 }
 
 /// The packet's route: a `struct dst_entry`, the beginning of a `struct rt6_info` for IPv6.
@@ -72,27 +71,11 @@ pub fn device_net_cookie(skb: u64) -> Option<u64> {
     net_cookie(net)
 }
 
-/// Source and family in an IP header at an address in kernel memory.
+/// The header of the packet that this one carries, wrapped by this node for a tunnel (VXLAN, Geneve, IPIP, GRE). `outer` is
+/// its own. Nothing is known of what came wrapped from elsewhere.
 #[inline(always)]
-pub fn source_of(header: u64, source: &mut [u32; 4]) -> Option<u16> {
-    if read::<u8>(header, 0)? >> 4 == 4 {
-        source[0] = read(header, 12)?;
-        Some(AF_INET)
-    } else {
-        *source = read(header, 8)?;
-        Some(AF_INET6)
-    }
-}
-
-/// Where the header of the packet is that this one carries, wrapped by this node for a tunnel (VXLAN, Geneve, IPIP,
-/// GRE): an address in kernel memory. `network` is that of its own. Nothing is known of what came wrapped from elsewhere.
-#[inline(always)]
-pub fn tunnelled(skb: u64, head: u64, network: u64) -> Option<u64> {
-    let (protocol, least) = match read::<u8>(network, 0)? >> 4 {
-        4 => (read::<u8>(network, 9)?, 20),
-        6 => (read::<u8>(network, 6)?, 40),
-        _ => return None,
-    };
+pub fn tunnelled(skb: u64, outer: Ip) -> Option<Ip> {
+    let protocol = outer.protocol()?;
     if !matches!(
         protocol,
         IPPROTO_UDP | IPPROTO_IPIP | IPPROTO_IPV6 | IPPROTO_GRE
@@ -100,17 +83,14 @@ pub fn tunnelled(skb: u64, head: u64, network: u64) -> Option<u64> {
         return None;
     }
     // What IPsec wraps is marked alike, and cannot be read.
-    if protocol == IPPROTO_UDP
-        && u16::from_be(read::<u16>(network + least, 2)?) == IPSEC_NAT_TRAVERSAL
+    if protocol == IPPROTO_UDP && u16::from_be(read::<u16>(outer.next(), 2)?) == IPSEC_NAT_TRAVERSAL
     {
         return None;
     }
     // 0 where nothing is inside; where it has been taken out, it is the packet's own.
-    let inner = head + read::<u16>(skb, OFF_SK_BUFF_INNER_NETWORK_HEADER.load())? as u64;
-    let end = head + read::<u32>(skb, OFF_SK_BUFF_TAIL.load())? as u64;
-    if inner < network + least || inner + 20 > end {
+    let inner = header_at(skb, OFF_SK_BUFF_INNER_NETWORK_HEADER.load())?;
+    if inner < outer.next() || inner + 20 > linear_end(skb)? {
         return None;
     }
-    let is_ip = matches!(read::<u8>(inner, 0)? >> 4, 4 | 6);
-    is_ip.then_some(inner)
+    Ip::at(inner)
 }

@@ -2,24 +2,23 @@
 //!
 //! The functions are global: see [`crate::util`]. They return a [`Context`] as a word.
 
-use aya_ebpf::helpers::{bpf_get_current_task, bpf_ktime_get_ns, generated::bpf_jiffies64};
+use aya_ebpf::helpers::{bpf_get_current_task, bpf_ktime_get_ns};
 use tracer_common::{
-    follow_up::{Caller, IDLE_NS, REACHED_NS, Reached},
-    slots::SLOTS,
+    flow::{Caller, Flow},
+    follow_up::{IDLE_NS, REACHED_NS, Reached},
     tcp::{Connecting, Context, Destination, Ends, Key},
 };
 
 use super::{
-    follow_up, paths,
-    socket::{is_local, last_packet_ns, owner, try_ends},
+    flows, follow_up, paths,
+    socket::{is_local, last_packet_ns, try_ends},
 };
 use crate::{
     layout::*,
-    maps::{CALLER_SETS, CALLERS, REACHED},
+    maps::REACHED,
     node,
     ports::PF_EXITING,
-    sets::{Places, clear, oldest},
-    slots::{hash, mix, slot},
+    slots::{hash, slot},
     util::{net_cookie, read, read_fast},
 };
 
@@ -44,42 +43,6 @@ fn called(ends: &Ends, net_cookie: u64) -> u64 {
 }
 
 #[inline(always)]
-fn caller(key: &Key, called: u64) -> Option<&'static mut Caller> {
-    let tag = mix(mix(called, key.net_cookie), key.cgroup_id);
-    let known = Places::of(&CALLER_SETS, SLOTS, tag)?.find();
-    let place = known.map_or_else(|| tcp_add_caller(tag), u64::from);
-    let caller = slot(&CALLERS, place)?;
-    caller.used_at = jiffies();
-    Some(caller)
-}
-
-/// Returns the place of a new entry. With one slot for each key, two destinations could erase each other at every call, and the
-/// loss of a server would look like a fallback.
-#[unsafe(no_mangle)]
-#[inline(never)]
-extern "C" fn tcp_add_caller(tag: u64) -> u64 {
-    let Some(mut places) = Places::of(&CALLER_SETS, SLOTS, tag) else {
-        return 0;
-    };
-    let now = jiffies();
-    // In units of 16 jiffies, 32 bits last for two years.
-    let age = |place: u32| {
-        slot(&CALLERS, place as u64).map_or(0, |of| (now.wrapping_sub(of.used_at) >> 4) as u32)
-    };
-    let place = places.claim(|first| oldest(first, age)) as u64;
-    if let Some(caller) = slot(&CALLERS, place) {
-        clear(caller);
-    }
-    place
-}
-
-#[inline(always)]
-fn jiffies() -> u64 {
-    // SAFETY: the helper has no precondition.
-    unsafe { bpf_jiffies64() }
-}
-
-#[inline(always)]
 fn note_reached(tag: u64, ktime_ns: u64) {
     if let Some(reached) = slot(&REACHED, tag) {
         *reached = Reached { tag, ktime_ns };
@@ -97,6 +60,7 @@ fn reached(tag: u64) -> u64 {
 #[unsafe(no_mangle)]
 #[inline(never)]
 pub extern "C" fn tcp_note_connected(
+    sk: u64,
     key: *const Key,
     ends: *const Ends,
     connecting: *const Connecting,
@@ -108,18 +72,19 @@ pub extern "C" fn tcp_note_connected(
     else {
         return 0;
     };
-    let used_since_ns = note_caller(key, ends, now_ns);
+    let used_since_ns = note_caller(sk, key, ends, now_ns);
     follow_up::note_fallback(key.net_cookie, ends, connecting, now_ns, used_since_ns)
 }
 
 /// Returns [`Caller::used_since_ns`].
 #[inline(always)]
-fn note_caller(key: &Key, ends: &Ends, now_ns: u64) -> u64 {
-    let called = called(ends, key.net_cookie);
-    note_reached(called, now_ns);
-    let Some(caller) = caller(key, called) else {
+fn note_caller(sk: u64, key: &Key, ends: &Ends, now_ns: u64) -> u64 {
+    note_reached(called(ends, key.net_cookie), now_ns);
+    let Some(flow) = flows::of_client(sk, key, ends) else {
         return now_ns;
     };
+    flow.via_proxy = 0;
+    let caller = &mut flow.caller;
     if caller.connected_ns == 0 || caller.connected_ns + IDLE_NS < now_ns {
         caller.used_since_ns = now_ns;
     }
@@ -130,12 +95,18 @@ fn note_caller(key: &Key, ends: &Ends, now_ns: u64) -> u64 {
 /// [`Caller::connected_ns`].
 #[unsafe(no_mangle)]
 #[inline(never)]
-pub extern "C" fn tcp_last_connected(key: *const Key, ends: *const Ends) -> u64 {
-    // SAFETY: the caller passes valid pointers, or null.
-    let (Some(key), Some(ends)) = (unsafe { key.as_ref() }, unsafe { ends.as_ref() }) else {
-        return 0;
-    };
-    caller(key, called(ends, key.net_cookie)).map_or(0, |caller| caller.connected_ns)
+pub extern "C" fn tcp_last_connected(sk: u64) -> u64 {
+    flows::of_client_socket(sk).map_or(0, |flow| flow.caller.connected_ns)
+}
+
+/// A proxy in the client's own pod has accepted its attempt.
+#[unsafe(no_mangle)]
+#[inline(never)]
+pub extern "C" fn tcp_note_proxied(sk: u64) -> u64 {
+    if let Some(flow) = flows::of_client_socket(sk) {
+        flow.via_proxy = 1;
+    }
+    0
 }
 
 /// A server on this node has accepted a connection. Its client may be on another node, or have called a Service.
@@ -157,6 +128,7 @@ pub fn note_accepted(sk: u64) -> u64 {
 #[unsafe(no_mangle)]
 #[inline(never)]
 pub extern "C" fn tcp_note_failed(
+    sk: u64,
     key: *const Key,
     ends: *const Ends,
     to: *const Destination,
@@ -167,10 +139,10 @@ pub extern "C" fn tcp_note_failed(
     else {
         return 0;
     };
-    let called = called(ends, key.net_cookie);
-    let Some(caller) = caller(key, called) else {
+    let Some(Flow { caller, .. }) = flows::of_client(sk, key, ends) else {
         return 0;
     };
+    let called = called(ends, key.net_cookie);
     // SAFETY: the helper has no precondition.
     let now_ns = unsafe { bpf_ktime_get_ns() };
     if caller.failed == 0 {
@@ -202,20 +174,17 @@ pub extern "C" fn tcp_note_failed(
 #[unsafe(no_mangle)]
 #[inline(never)]
 pub extern "C" fn tcp_note_answered(sk: u64) -> u64 {
-    let mut ends = Ends::default();
-    if let Some((key, _)) = owner(sk)
-        && try_ends(sk, &mut ends).is_some()
-    {
-        note_answered(sk, &key, &ends);
+    if let Some(flow) = flows::of_client_socket(sk) {
+        note_answered(sk, flow);
     }
     0
 }
 
 /// The same without a call.
 #[inline(always)]
-pub fn note_answered(sk: u64, key: &Key, ends: &Ends) -> Option<()> {
-    add_answers(caller(key, called(ends, key.net_cookie))?, 1);
-    paths::try_note(sk, ends, 0)
+pub fn note_answered(sk: u64, flow: &mut Flow) -> Option<()> {
+    add_answers(&mut flow.caller, 1);
+    paths::note(sk, flow, 0)
 }
 
 #[inline(always)]
@@ -229,12 +198,8 @@ fn add_answers(caller: &mut Caller, answers: u16) {
 /// The current process gives up a connection without an answer. `answers`: those to its earlier requests.
 #[unsafe(no_mangle)]
 #[inline(never)]
-pub extern "C" fn tcp_note_unanswered(key: *const Key, ends: *const Ends, answers: u64) -> u64 {
-    // SAFETY: the caller passes valid pointers, or null.
-    let (Some(key), Some(ends)) = (unsafe { key.as_ref() }, unsafe { ends.as_ref() }) else {
-        return 0;
-    };
-    let Some(caller) = caller(key, called(ends, key.net_cookie)) else {
+pub extern "C" fn tcp_note_unanswered(sk: u64, answers: u64) -> u64 {
+    let Some(Flow { caller, .. }) = flows::of_client_socket(sk) else {
         return 0;
     };
     if answers != 0 {

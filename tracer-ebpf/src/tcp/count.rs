@@ -58,12 +58,13 @@ fn try_ended(sk: u64, outcome: Outcome, connecting: &Connecting) -> Option<()> {
         if is_proxied(sk, &ends) {
             add(&mut value.counts.proxied, 1);
             add(&mut node.proxied, 1);
+            context::tcp_note_proxied(sk);
         } else {
             if !quota::is_empty(Share::Destinations) {
                 answered(&ends, key.net_cookie);
             }
             let now_ns = last_packet_ns(sk);
-            context::tcp_note_connected(&raw const key, &raw const ends, connecting, now_ns);
+            context::tcp_note_connected(sk, &raw const key, &raw const ends, connecting, now_ns);
         }
         // Without its beginning, nobody knows how long it took.
         if read_fast::<u32>(sk, OFF_TCP_SOCK_TOTAL_RETRANS.load())? > 0
@@ -81,6 +82,7 @@ fn try_ended(sk: u64, outcome: Outcome, connecting: &Connecting) -> Option<()> {
     let mut end = End::of(sk, outcome, &ends);
     if has_sent(sk) {
         end.context = context::from_word(context::tcp_note_failed(
+            sk,
             &raw const key,
             &raw const ends,
             &raw const to,
@@ -104,7 +106,7 @@ fn try_ended(sk: u64, outcome: Outcome, connecting: &Connecting) -> Option<()> {
     let backend = (is_redirected != 0).then_some(&to);
     if send_record(&key, &ends, backend, &end, connecting) != 0 {
         let port = ends.destination_port as u64;
-        let worked_ns = context::tcp_last_connected(&raw const key, &raw const ends);
+        let worked_ns = context::tcp_last_connected(sk);
         follow_up::tcp_await_fallback(sk, key.net_cookie, port, connecting, worked_ns);
     }
     None

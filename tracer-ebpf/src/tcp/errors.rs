@@ -6,7 +6,7 @@ use tracer_common::{
 };
 
 use super::socket::has_sent;
-use crate::{layout::*, util::read};
+use crate::{layout::*, packet::kernel::Ip, util::read};
 
 // include/uapi/asm-generic/errno.h
 const ENOPROTOOPT: u32 = 92;
@@ -145,8 +145,7 @@ fn describe(sk: u64, icmp: &mut Icmp) -> Option<()> {
     if kind != UNREACHABLE {
         return None;
     }
-    let head = read::<u64>(skb, OFF_SK_BUFF_HEAD.load())?;
-    let network = head + read::<u16>(skb, OFF_SK_BUFF_NETWORK_HEADER.load())? as u64;
-    (icmp.sender, icmp.code) = (read(network, 12)?, code.saturating_add(1));
+    let sender = Ip::of(skb)?.source()?[0];
+    (icmp.sender, icmp.code) = (sender, code.saturating_add(1));
     Some(())
 }

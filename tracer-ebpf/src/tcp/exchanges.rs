@@ -10,8 +10,8 @@ use crate::{
     layout::*,
     maps::{EXCHANGE_SETS, EXCHANGES, EXCHANGES_LOST},
     node,
-    sets::{Places, clear, oldest},
-    util::{add, read_fast},
+    sets::{Places, clear, first, oldest},
+    util::{add, hide_from_verifier, read_fast},
 };
 
 /// No entry has this place.
@@ -27,7 +27,7 @@ pub fn now() -> u32 {
 }
 
 #[inline(always)]
-pub fn places(sk: u64) -> Option<Places> {
+fn places(sk: u64) -> Option<Places> {
     Places::of(&EXCHANGE_SETS, LEN, sk)
 }
 
@@ -37,9 +37,39 @@ pub fn at(place: u32) -> Option<&'static mut Exchange> {
     EXCHANGES.get_ptr_mut(place).map(|of| unsafe { &mut *of })
 }
 
+/// The place of a socket's exchange; [`NOWHERE`] if it has none.
+#[inline(always)]
+pub fn find(sk: u64) -> u32 {
+    let place = first(LEN, sk);
+    let place = if at(place).is_some_and(|of| of.socket == sk) {
+        place as u64
+    } else {
+        tcp_search_exchange(sk)
+    };
+    hide_from_verifier(place, sk) as u32
+}
+
+#[unsafe(no_mangle)]
+#[inline(never)]
+extern "C" fn tcp_search_exchange(sk: u64) -> u64 {
+    let place = places(sk).and_then(|places| places.find());
+    // Two CPUs may have claimed the place at once.
+    let is_own = |place: &u32| at(*place).is_some_and(|of| of.socket == sk);
+    place.filter(is_own).map_or(NOWHERE, u64::from)
+}
+
 #[inline(always)]
 pub fn of(sk: u64) -> Option<&'static mut Exchange> {
-    at(places(sk)?.find()?)
+    at(find(sk))
+}
+
+/// Frees the entry of a socket.
+#[inline(always)]
+pub fn forget(sk: u64) -> Option<()> {
+    let place = find(sk);
+    at(place)?.socket = 0;
+    places(sk)?.free(place);
+    Some(())
 }
 
 /// Starts to follow a connection, and returns its place.
@@ -56,24 +86,25 @@ pub fn follow(sk: u64) -> Option<u32> {
         return None;
     }
     let mut flags = 0;
-    let place = places(sk)?.claim(|first| {
+    let place = places(sk)?.claim(|set| {
         flags = flag::CROWDED;
-        tcp_evict(first as u64) as u32
+        tcp_evict(set as u64) as u32
     });
     let exchange = at(place)?;
     clear(exchange);
+    exchange.socket = sk;
     exchange.flags = flags | (is_accepted(sk) as u32 * flag::SERVER);
     exchange.active_at = now();
     exchange.next_received = read_fast(sk, OFF_TCP_SOCK_RCV_NXT.load())?;
     Some(place)
 }
 
-/// Chooses a place in the full set that begins at `first`, and counts that.
+/// Chooses a place in a full set, and counts that.
 #[unsafe(no_mangle)]
 #[inline(never)]
-extern "C" fn tcp_evict(first: u64) -> u64 {
+extern "C" fn tcp_evict(set: u64) -> u64 {
     let now = now();
-    let place = oldest(first as u32, |place| {
+    let place = oldest(LEN, set as u32, |place| {
         tcp_eviction_rank(place as u64, now as u64) as u32
     });
     if let Some(exchange) = at(place).filter(|of| !of.has(flag::ENDED))

@@ -1,4 +1,4 @@
-//! Adds the figures of connections to those of their [`Flow`]. Not atomically, which would cost more than the rest: two CPUs
+//! Keeps a [`Flow`] for each pod and peer, and adds the figures of connections to it. Not atomically, which would cost more than the rest: two CPUs
 //! that add in the same instant lose one count.
 
 use aya_ebpf::helpers::bpf_ktime_get_ns;
@@ -10,21 +10,21 @@ use tracer_common::{
 
 use super::{
     exchanges::{self, NOWHERE},
-    paths::MINMAX_VALUE,
     proxy::is_proxied,
-    socket::{is_accepted, owner, try_ends},
+    socket::{MINMAX_VALUE, is_accepted, owner, try_ends},
 };
 use crate::{
     layout::*,
     maps::{FLOW_SETS, FLOWS},
-    sets::{Places, clear, oldest},
+    sets::{Places, clear, first, oldest},
     slots::{hash, mix},
-    util::{prefetch, read_fast},
+    util::{hide_from_verifier, prefetch, read_fast},
 };
 
 /// A full set evicts a flow of the same network namespace, unless another has been idle for this much longer. So a pod with
-/// very many peers mostly evicts its own. Milliseconds.
-const OWN_FIRST_MS: u32 = 60_000;
+/// very many peers mostly evicts its own. Flows of servers get the same again, so that a pod's many clients do not displace
+/// what is known of its own calls. Milliseconds.
+const EVICTED_FIRST_MS: u32 = 60_000;
 
 #[inline(always)]
 pub fn at(place: u32) -> Option<&'static mut Flow> {
@@ -32,12 +32,51 @@ pub fn at(place: u32) -> Option<&'static mut Flow> {
     FLOWS.get_ptr_mut(place).map(|of| unsafe { &mut *of })
 }
 
-/// The place of the flow that a connection has last used.
+/// The place of the flow with this tag; [`NOWHERE`] if there is none.
 #[inline(always)]
-pub fn known(exchange: &Exchange) -> Option<u32> {
-    Places::of(&FLOW_SETS, LEN, exchange.flow)
-        .filter(|_| exchange.flow != 0)?
-        .find()
+pub fn find(tag: u64) -> u32 {
+    let place = first(LEN, tag);
+    let place = if at(place).is_some_and(|of| of.tag == tag) {
+        place as u64
+    } else {
+        tcp_search_flow(tag)
+    };
+    hide_from_verifier(place, tag) as u32
+}
+
+/// Global: see [`crate::util`].
+#[unsafe(no_mangle)]
+#[inline(never)]
+extern "C" fn tcp_search_flow(tag: u64) -> u64 {
+    let place = Places::of(&FLOW_SETS, LEN, tag).and_then(|places| places.find());
+    place.map_or(NOWHERE, u64::from)
+}
+
+/// The same; the flow is made if there is none.
+#[inline(always)]
+fn find_or_make(sk: u64, tag: u64) -> u32 {
+    let place = find(tag);
+    if place == NOWHERE as u32 {
+        tcp_new_flow(sk, tag) as u32
+    } else {
+        place
+    }
+}
+
+/// The flow of a client's socket, which has this owner and these ends.
+#[inline(always)]
+pub fn of_client(sk: u64, owner: &Key, ends: &Ends) -> Option<&'static mut Flow> {
+    let flow = at(find_or_make(sk, tag(owner, ends, false)))?;
+    flow.used_at = exchanges::now();
+    Some(flow)
+}
+
+/// The same for a caller that has read nothing yet.
+#[inline(always)]
+pub fn of_client_socket(sk: u64) -> Option<&'static mut Flow> {
+    let mut ends = Ends::default();
+    try_ends(sk, &mut ends)?;
+    of_client(sk, &owner(sk)?.0, &ends)
 }
 
 /// Saves the figures of the exchange at this place, and returns the place of its flow. Global: see [`crate::util`].
@@ -57,9 +96,9 @@ pub fn save(sk: u64, place: u32) -> Option<u32> {
         try_ends(sk, &mut ends)?;
         exchange.flow = tag(&owner(sk)?.0, &ends, exchange.has(flag::SERVER));
     }
-    let place = known(exchange).unwrap_or_else(|| tcp_new_flow(sk, exchange.flow) as u32);
+    let place = find_or_make(sk, exchange.flow);
     let flow = at(place)?;
-    prefetch(flow, 0);
+    prefetch(flow, 64);
     prefetch(flow, 128);
     flow.used_at = exchanges::now();
     if is_new {
@@ -128,12 +167,15 @@ extern "C" fn tcp_new_flow(sk: u64, tag: u64) -> u64 {
 fn new_flow(sk: u64, tag: u64) -> Option<u32> {
     let (key, netns) = owner(sk)?;
     let now = exchanges::now();
-    let age = |of: &mut Flow| since(now, of.used_at) + (of.netns == netns) as u32 * OWN_FIRST_MS;
+    let age = |of: &mut Flow| {
+        let reasons = (of.netns == netns) as u32 + of.is_server as u32;
+        since(now, of.used_at) + reasons * EVICTED_FIRST_MS
+    };
     let place = Places::of(&FLOW_SETS, LEN, tag)?
-        .claim(|first| oldest(first, |place| at(place).map_or(0, age)));
+        .claim(|set| oldest(LEN, set, |place| at(place).map_or(0, age)));
     let flow = at(place)?;
     clear(flow);
-    (flow.owner, flow.netns) = (key, netns);
+    (flow.tag, flow.owner, flow.netns) = (tag, key, netns);
     let mut ends = Ends::default();
     try_ends(sk, &mut ends)?;
     let is_server = is_accepted(sk);

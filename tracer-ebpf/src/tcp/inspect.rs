@@ -112,6 +112,7 @@ pub fn describe(sk: u64, dialogue: &mut Dialogue) -> Option<()> {
         .saturating_sub(has_fin(sk)? as u64);
     dialogue.sent = read_fast::<u64>(sk, OFF_TCP_SOCK_BYTES_SENT.load())?
         .saturating_sub(read_fast(sk, OFF_TCP_SOCK_BYTES_RETRANS.load())?);
-    dialogue.idle_close_ms = flows::at(flows::known(exchange)?)?.idle_close_ms;
+    // Without a flow, this finds nothing or a free entry.
+    dialogue.idle_close_ms = flows::at(flows::find(exchange.flow))?.idle_close_ms;
     Some(())
 }

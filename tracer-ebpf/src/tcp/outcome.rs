@@ -12,13 +12,13 @@ use tracer_common::{
     },
     flow::Flow,
     protocol::Protocol,
-    tcp::{Ends, Outcome},
+    tcp::Outcome,
 };
 
 use super::{
     context,
     counters::{client, node},
-    exchanges::{self, tcp_adopt, tcp_follow},
+    exchanges::{self, NOWHERE, tcp_adopt, tcp_follow},
     flows,
     inspect::tcp_inspect,
     protocol_errors,
@@ -84,8 +84,10 @@ extern "C" fn tcp_conclude(sk: u64, how: u64) -> u64 {
 
 #[inline(always)]
 fn try_conclude(sk: u64, mut how: u32) -> Option<u64> {
-    let place = exchanges::places(sk)?.find();
-    let place = place.map_or_else(|| tcp_follow(sk), u64::from);
+    let mut place = exchanges::find(sk) as u64;
+    if place == NOWHERE {
+        place = tcp_follow(sk);
+    }
     let exchange = exchanges::at(place as u32)?;
     let fin = (how & (how::BY_PEER | how::HALF) == how::BY_PEER | how::HALF) as u64;
     if !exchange.has(flag::CLOSING) {
@@ -196,7 +198,7 @@ pub extern "C" fn tcp_note_late_reset(sk: u64) -> u64 {
 
 /// Notes an answered connection now, while its flow is at hand. That saves two calls at its very end.
 #[inline(always)]
-fn settle(sk: u64, exchange: &mut Exchange, flow: &Flow) -> Option<()> {
+fn settle(sk: u64, exchange: &mut Exchange, flow: &mut Flow) -> Option<()> {
     // After a loss, the close may lose packets too, which count for the path.
     if read_fast::<u32>(sk, OFF_TCP_SOCK_TOTAL_RETRANS.load())? != 0 {
         return None;
@@ -205,14 +207,7 @@ fn settle(sk: u64, exchange: &mut Exchange, flow: &Flow) -> Option<()> {
     if exchange.turns == 0 || exchange.has(flag::SERVER) {
         return None;
     }
-    let ends = Ends {
-        destination: flow.address,
-        family: flow.family,
-        destination_port: flow.port,
-        source_port: u16::from_be(read_fast(sk, OFF_INET_SOCK_SPORT.load())?),
-        ..Ends::default()
-    };
-    context::note_answered(sk, &flow.owner, &ends)
+    context::note_answered(sk, flow)
 }
 
 #[inline(always)]

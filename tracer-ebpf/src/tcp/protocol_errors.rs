@@ -120,7 +120,7 @@ fn find(flow: u32, error: u32) -> Option<u32> {
     }
     let now = exchanges::now();
     let age = |place: u32| at(place).map_or(0, |tally| since(now, tally.reported_at));
-    let place = places.claim(|first| oldest(first, age));
+    let place = places.claim(|set| oldest(LEN, set, age));
     let tally = at(place)?;
     clear(tally);
     (tally.flow, tally.flow_created_ns, tally.error) = (flow, created_ns, error);

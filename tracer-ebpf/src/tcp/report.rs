@@ -92,8 +92,7 @@ fn try_count_event(sk: u64, outcome: Outcome, waited_ns: u64) -> Option<()> {
     let mut end = End::of(sk, outcome, &ends);
     let is_unanswered = matches!(outcome, Outcome::Unanswered);
     if is_unanswered {
-        let word =
-            context::tcp_note_unanswered(&raw const key, &raw const ends, tcp_earlier_answers(sk));
+        let word = context::tcp_note_unanswered(sk, tcp_earlier_answers(sk));
         end.context = context::from_word(word);
         // A lost answer is noticed in a softirq, where the current task is unrelated.
         end.context.exited &= (end.gap != Gap::Received as u8) as u8;

@@ -15,6 +15,7 @@ use crate::{
     layout::*,
     maps::RESETS_SENT,
     node,
+    packet::kernel::Ip,
     socket::is_whole,
     util::{is_active, read},
 };
@@ -84,17 +85,9 @@ fn note(sk: u64, skb: u64, reason: u32) -> Option<()> {
 /// Who sent this segment.
 #[inline(always)]
 fn sender_of(skb: u64, sender: &mut ResetKey) -> Option<()> {
-    let head = read::<u64>(skb, OFF_SK_BUFF_HEAD.load())?;
-    let network = head + read::<u16>(skb, OFF_SK_BUFF_NETWORK_HEADER.load())? as u64;
-    let first = read::<u8>(network, 0)?;
-    let tcp = if first >> 4 == 4 {
-        sender.address[0] = read(network, 12)?;
-        network + ((first & 0xf) as u64) * 4
-    } else {
-        sender.address = read(network, 8)?;
-        network + 40
-    };
-    sender.port = u16::from_be(read(tcp, 0)?) as u32;
+    let ip = Ip::of(skb)?;
+    sender.address = ip.source()?;
+    sender.port = u16::from_be(read(ip.next(), 0)?) as u32;
     Some(())
 }
 

@@ -4,7 +4,7 @@ use aya_ebpf::bindings::__sk_buff;
 use tracer_common::exchange::{flag, segment::advance};
 
 use super::{
-    exchanges::{at, now, places, tcp_adopt, tcp_follow},
+    exchanges::{NOWHERE, at, find, now, tcp_adopt, tcp_follow},
     flows::tcp_save,
     headers::{OF_SERVER, tcp_read_segment},
     protocol_errors,
@@ -23,10 +23,10 @@ pub fn note<const SENT: bool>(skb: *mut __sk_buff, segment: Segment) -> Option<(
         return None;
     }
     let sk = read_fast::<u64>(skb as u64, OFF_SK_BUFF_SK.load())?;
-    let place = match places(sk)?.find() {
-        Some(place) => place,
-        None => follow_late(sk)?,
-    };
+    let mut place = find(sk);
+    if place == NOWHERE as u32 {
+        place = follow_late(sk)?;
+    }
     let exchange = at(place)?;
     prefetch(exchange, 64);
     let is_of_server = exchange.has(flag::SERVER) == SENT;

@@ -24,6 +24,9 @@ pub const CLOSE_WAIT: u32 = 8;
 pub const LAST_ACK: u32 = 9;
 pub const LISTEN: u32 = 10;
 
+/// Where the value is in the first sample of `struct minmax` (include/linux/win_minmax.h).
+pub const MINMAX_VALUE: u32 = 4;
+
 /// True if a SYN was sent. If not, the failure has nothing to do with the other end.
 #[inline(always)]
 pub fn has_sent(sk: u64) -> bool {
@@ -88,8 +91,14 @@ pub fn try_ends(sk: u64, ends: &mut Ends) -> Option<()> {
 /// True for addresses that mean another host in each namespace: loopback and link-local.
 #[inline(always)]
 pub fn is_local(ends: &Ends) -> bool {
-    let [a, b, c, d] = ends.destination.map(u32::from_be);
-    if ends.family == AF_INET {
+    is_local_address(ends.family, &ends.destination)
+}
+
+/// The same for an address by itself.
+#[inline(always)]
+pub fn is_local_address(family: u16, address: &[u32; 4]) -> bool {
+    let [a, b, c, d] = address.map(u32::from_be);
+    if family == AF_INET {
         return a >> 24 == 127;
     }
     (a | b | c == 0 && d == 1) || a >> 22 == 0xfe80 >> 6

@@ -8,12 +8,12 @@ use aya_ebpf::{
 };
 use tracer_common::{
     exchange::{
-        flag,
+        EXCHANGES, flag,
         judge::{Socket, Stall},
         since,
     },
     flow::Open,
-    slots::{Set, WAYS},
+    slots::{Set, WAYS, place},
     tcp::{Outcome, SILENT_RUN},
 };
 
@@ -72,7 +72,7 @@ unsafe extern "C" fn watch_set(
         // SAFETY: the kernel calls with valid pointers.
         let (set, sk, round) = unsafe { (*set, (*sockets)[way as usize], *round) };
         if sk != 0 {
-            tcp_watch_socket(round, sk, (set * WAYS + way) as u64);
+            tcp_watch_socket(round, sk, place(EXCHANGES, set, way) as u64);
         }
     }
     0

@@ -11,6 +11,7 @@ use super::{
 use crate::{
     layout::*,
     node,
+    packet::kernel::{header_at, network_header},
     util::{net_cookie, read, read_into},
 };
 
@@ -105,21 +106,12 @@ fn add_device(skb: u64, record: &mut Record) -> Option<u64> {
 
 #[inline(always)]
 fn add_mac(skb: u64, record: &mut Record) -> Option<()> {
-    let (head, data) = (
-        read::<u64>(skb, OFF_SK_BUFF_HEAD.load())?,
-        read::<u64>(skb, OFF_SK_BUFF_DATA.load())?,
-    );
+    let data = read::<u64>(skb, OFF_SK_BUFF_DATA.load())?;
     // The data begins at the frame on the way out, and after its header on the way in.
     let (frame, header) = if record.point == point::OUT {
-        (
-            data,
-            head + read::<u16>(skb, OFF_SK_BUFF_NETWORK_HEADER.load())? as u64,
-        )
+        (data, network_header(skb)?)
     } else {
-        (
-            head + read::<u16>(skb, OFF_SK_BUFF_MAC_HEADER.load())? as u64,
-            data,
-        )
+        (header_at(skb, OFF_SK_BUFF_MAC_HEADER.load())?, data)
     };
     (header >= frame + ETHERNET_HEADER).then(|| read_into(frame, 0, &mut record.mac))
 }

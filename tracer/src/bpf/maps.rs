@@ -9,6 +9,7 @@ mod pod_addresses;
 mod pod_namespaces;
 mod reading;
 mod samples;
+pub mod sets;
 mod translations;
 
 use std::{
@@ -222,12 +223,11 @@ impl Maps {
                 },
             )?),
             flows: Some(FlowMap {
-                flows: take(ebpf, "FLOWS")?,
-                errors: take(ebpf, "ERRORS")?,
+                flows: (take(ebpf, "FLOW_SETS")?, take(ebpf, "FLOWS")?),
+                errors: (take(ebpf, "ERROR_SETS")?, take(ebpf, "ERRORS")?),
             }),
             hints: Some(Hints {
                 reached: take(ebpf, "REACHED")?,
-                paths: take(ebpf, "PATHS")?,
                 notes: take(ebpf, "NOTES")?,
             }),
         })

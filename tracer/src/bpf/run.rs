@@ -10,13 +10,14 @@ use aya::{
 use tracer_common::{
     FAMILIES,
     dns::{Lookup, Served},
+    exchange::EXCHANGES,
     neigh::Walk,
     slots::Set,
     tcp::Connection,
 };
 
-use super::load::Loaded;
-use crate::{host::clock::monotonic, sys};
+use super::{load::Loaded, maps::sets::used_places};
+use crate::host::clock::monotonic;
 
 /// Rounds that one walk may take: a table of a million entries.
 const MAX_ROUNDS: u32 = 1 << 16;
@@ -81,10 +82,8 @@ impl Loaded {
             return self.run_with("tcp_watch", None, arguments);
         }
         let sets: Array<_, Set> = Array::try_from(self.read_map("EXCHANGE_SETS")?)?;
-        let mut sockets = Vec::new();
-        sys::each_of_array(&sets, |set| sockets.extend(set))?;
-        for (place, socket) in (0..).zip(sockets).filter(|(_, socket)| *socket != 0) {
-            (arguments[1], arguments[2]) = (socket, place);
+        for (place, socket) in used_places(&sets, EXCHANGES)? {
+            (arguments[1], arguments[2]) = (socket, place.into());
             self.run_with("tcp_watch_one", None, arguments)?;
         }
         Ok(())

@@ -13,7 +13,7 @@ use tracer_common::{
     counters::Counters as _,
     ending::Ending,
     exchange::since,
-    flow::{self, Counts, Open},
+    flow::{self, Counts, Open, Path},
 };
 use tracer_model::{
     flow::{Flow, Side, Traffic},
@@ -47,6 +47,8 @@ pub struct Flows {
     entries: HashMap<(u32, u64), Entry>,
     /// The last count of each tally of errors, by place and time of creation.
     tallies: HashMap<(u32, u64), u64>,
+    /// What the clients' flows have added since [`Self::paths`] was last called.
+    paths: HashMap<IpAddr, Path>,
 }
 
 struct Entry {
@@ -87,8 +89,9 @@ impl Flows {
             read_at: None,
             entries: HashMap::new(),
             tallies: HashMap::new(),
+            paths: HashMap::new(),
         };
-        flows.read();
+        flows.paths();
         for entry in flows.entries.values_mut() {
             entry.steps = VecDeque::new();
             entry.errors = Vec::new();
@@ -104,10 +107,34 @@ impl Flows {
         }
     }
 
+    /// What the connections to each known server address have added since the last call.
+    pub fn paths(&mut self) -> HashMap<IpAddr, Path> {
+        self.read();
+        std::mem::take(&mut self.paths)
+    }
+
+    /// The server addresses that have answered, and how long ago that last was.
+    pub fn answering(&self) -> HashMap<IpAddr, Duration> {
+        let (now, mut ages) = (monotonic(), HashMap::new());
+        self.map.each(|_, flow| {
+            if flow.sampled_ns != 0 {
+                let age = now.saturating_sub(Duration::from_nanos(flow.sampled_ns));
+                let known = ages.entry(address(flow.family, flow.address));
+                let known = known.or_insert(age);
+                *known = age.min(*known);
+            }
+        });
+        ages
+    }
+
     fn read(&mut self) {
         let (now, step) = (Instant::now(), self.window / STEPS);
         self.read_at = Some(now);
         self.map.each(|place, flow| {
+            // Only connects so far, perhaps those of a port scan.
+            if flow.counts == Counts::default() && flow.open.all == 0 && flow.path.samples == 0 {
+                return;
+            }
             let entry = self.entries.entry((place, flow.created_ns));
             let entry = entry.or_insert_with(|| Entry {
                 owner: None,
@@ -124,6 +151,10 @@ impl Flows {
                     entry.steps.push_back((now, entry.latest.counts));
                 }
                 entry.changed = now;
+            }
+            if flow.path.samples != 0 {
+                let path = self.paths.entry(address(flow.family, flow.address));
+                path.or_default().add(&flow.path.since(&entry.latest.path));
             }
             (entry.latest, entry.seen) = (flow, now);
         });

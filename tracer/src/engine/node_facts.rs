@@ -63,7 +63,7 @@ use self::{
     transfers::Transfers,
     tunnels::TunnelCounters,
 };
-use super::locks::lock;
+use super::{flows::Flows, locks::lock};
 use crate::{
     bpf::maps::Hints,
     export::{events::Hub, report::NodeReport},
@@ -92,6 +92,8 @@ pub struct Watcher {
     pub directory: Option<Arc<Directory>>,
     /// Show what still works.
     pub hints: Hints,
+    /// Have the losses and round-trip times.
+    pub flows: Arc<Mutex<Flows>>,
     /// Where the facts go.
     pub facts: watch::Sender<Arc<NodeFacts>>,
     /// True if named network namespaces stand for the pods.
@@ -150,7 +152,8 @@ impl Watcher {
             tunnels.step();
             shortages.step("/proc".as_ref(), Instant::now(), window);
             if paths.is_due(now) {
-                paths.note(self.hints.paths(), now, window);
+                let added = lock(&self.flows).paths();
+                paths.note(added, now, window);
                 paths.locate();
             }
             let pods = report.figures.owners.iter().map(|(pod, of)| (pod, &of.dns));
@@ -289,7 +292,7 @@ impl Failing {
         self.routes.read(
             suspects,
             &devices,
-            &watcher.hints,
+            (&watcher.hints, &watcher.flows),
             watcher.directory.as_deref(),
         );
         self.host.read(suspects, &devices, resolver);

@@ -4,14 +4,18 @@ use aya::{
     Pod,
     maps::{Array, MapData},
 };
-use tracer_common::{flow::Flow, protocol::Tally};
+use tracer_common::{flow::Flow, protocol::Tally, slots::Set};
 
+use super::sets::used_places;
 use crate::sys;
 
-/// The maps `FLOWS` and `ERRORS`.
+/// An entry that is read by itself takes about as long as so many in a batch.
+const BATCH_GAIN: usize = 4;
+
+/// The maps `FLOWS` and `ERRORS`, each with its tags.
 pub struct FlowMap {
-    pub(super) flows: Array<MapData, Flow>,
-    pub(super) errors: Array<MapData, Tally>,
+    pub(super) flows: (Array<MapData, Set>, Array<MapData, Flow>),
+    pub(super) errors: (Array<MapData, Set>, Array<MapData, Tally>),
 }
 
 impl FlowMap {
@@ -34,7 +38,19 @@ impl FlowMap {
     }
 }
 
-fn each<T: Pod + Default>(array: &Array<MapData, T>, mut see: impl FnMut(u32, T)) {
+/// It may leave out free places. Most of them are free on most nodes.
+fn each<T: Pod + Default>(
+    (sets, array): &(Array<MapData, Set>, Array<MapData, T>),
+    mut see: impl FnMut(u32, T),
+) {
+    if let Ok(used) = used_places(sets, array.len())
+        && used.len() * BATCH_GAIN < array.len() as usize
+    {
+        for (place, _) in used {
+            see(place, array.get(&place, 0).unwrap_or_default());
+        }
+        return;
+    }
     let mut place = 0;
     let batches = sys::each_of_array(array, |value| {
         see(place, value);

@@ -1,26 +1,18 @@
 //! The lossy arrays that show what still works. See [`tracer_common::slots`].
 
-use std::{
-    net::{IpAddr, SocketAddr},
-    time::Duration,
-};
+use std::{net::SocketAddr, time::Duration};
 
 use aya::maps::{Array, MapData};
 use tracer_common::{
     follow_up::Reached,
-    slots::{Note, Path, SLOTS, hash, slow_dns_server},
+    slots::{Note, SLOTS, hash, slow_dns_server},
 };
 
-use crate::{
-    bpf::address::{address, words},
-    host::clock::monotonic,
-    sys,
-};
+use crate::{bpf::address::words, host::clock::monotonic};
 
-/// The maps `REACHED`, `PATHS` and `NOTES`.
+/// The maps `REACHED` and `NOTES`.
 pub struct Hints {
     pub(super) reached: Array<MapData, Reached>,
-    pub(super) paths: Array<MapData, Path>,
     pub(super) notes: Array<MapData, Note>,
 }
 
@@ -43,17 +35,5 @@ impl Hints {
         note.is_none_or(|note| {
             note.ktime_ns != 0 && monotonic() < Duration::from_nanos(note.ktime_ns) + within
         })
-    }
-
-    /// The figures of the addresses that clients of this node call.
-    pub fn paths(&self) -> impl Iterator<Item = (IpAddr, Path)> {
-        let is_used = |path: &Path| path.tag != 0;
-        let mut used = Vec::new();
-        if sys::each_of_array(&self.paths, |path| used.extend(Some(path).filter(is_used))).is_err()
-        {
-            used = self.paths.iter().flatten().filter(is_used).collect();
-        }
-        used.into_iter()
-            .map(|path| (address(path.family as u16, path.address), path))
     }
 }

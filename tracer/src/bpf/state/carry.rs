@@ -7,7 +7,7 @@ use std::{io, path::Path};
 
 use anyhow::{Context as _, Result, ensure};
 use aya::maps::MapData;
-use tracer_common::maps::{Entries, MAPS};
+use tracer_common::maps::{Entries, MAPS, RETIRED};
 
 use super::{add::Adder, fit::has_name};
 use crate::sys::BytesMap;
@@ -18,7 +18,8 @@ const BPF_NOEXIST: u64 = 1;
 /// What is done with the entries of a map; `None`: no version has it.
 fn entries_of(name: &str) -> Option<Entries> {
     let map = MAPS.iter().find(|map| map.name == name);
-    map.map(|map| map.entries)
+    let retired = RETIRED.contains(&name).then_some(Entries::Discard);
+    map.map(|map| map.entries).or(retired)
 }
 
 /// Key and value.

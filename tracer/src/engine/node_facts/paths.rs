@@ -2,12 +2,12 @@
 
 use std::{
     cell::LazyCell,
-    collections::{HashMap, VecDeque},
+    collections::{BTreeMap, VecDeque},
     net::IpAddr,
     time::{Duration, Instant},
 };
 
-use tracer_common::slots::Path;
+use tracer_common::flow::Path;
 use tracer_model::facts::BadPath;
 
 use super::{kept::stamp_before, routes, suspects::Tally};
@@ -29,15 +29,17 @@ const SLOW_INTERVALS: usize = 2;
 const SLOW_SAMPLES: u64 = 10;
 /// A longer round-trip time becomes the usual one after this time.
 const USUAL_AFTER: Duration = Duration::from_hours(1);
+/// Most bad paths in the facts: those with the lowest addresses.
+const MOST: usize = 256;
 
 #[derive(Default)]
 pub struct Paths {
     read: Option<Instant>,
-    peers: HashMap<IpAddr, Peer>,
+    peers: BTreeMap<IpAddr, Peer>,
 }
 
+#[derive(Default)]
 struct Peer {
-    total: Path,
     /// What was added in each interval of the window that had a sample.
     intervals: VecDeque<(Instant, Path)>,
     /// The shortest round-trip time in seconds, and when it was last confirmed.
@@ -61,25 +63,18 @@ impl Paths {
         self.read.is_none_or(|at| now >= at + INTERVAL)
     }
 
-    /// Takes the kernel's totals.
+    /// Takes what each known address has added since the last call.
     pub fn note(
         &mut self,
-        totals: impl Iterator<Item = (IpAddr, Path)>,
+        added: impl IntoIterator<Item = (IpAddr, Path)>,
         now: Instant,
         window: Duration,
     ) {
-        // An earlier agent may have left figures.
-        let is_first = self.read.replace(now).is_none();
+        self.read = Some(now);
         let mut earlier = std::mem::take(&mut self.peers);
-        for (to, total) in totals {
-            let mut peer = earlier.remove(&to).unwrap_or_else(|| Peer {
-                total: if is_first { total } else { Path::default() },
-                intervals: VecDeque::new(),
-                usual: None,
-                lost_syns: 0,
-                next_node: None,
-            });
-            peer.note(total, now);
+        for (to, added) in added {
+            let mut peer = earlier.remove(&to).unwrap_or_default();
+            peer.note(added, now);
             peer.intervals.retain(|(at, _)| now < *at + window);
             self.peers.insert(to, peer);
         }
@@ -95,10 +90,10 @@ impl Paths {
     /// Looks up the next node of each bad path.
     pub fn locate(&mut self) {
         let devices = LazyCell::new(|| routing::devices().unwrap_or_default());
-        for (to, peer) in &mut self.peers {
-            if peer.loss().is_some() || peer.delay().is_some() {
-                peer.next_node = routes::next_node(*to, &devices);
-            }
+        let is_bad = |peer: &Peer| peer.loss().is_some() || peer.delay().is_some();
+        let bad = self.peers.iter_mut().filter(|(_, peer)| is_bad(peer));
+        for (to, peer) in bad.take(MOST) {
+            peer.next_node = routes::next_node(*to, &devices);
         }
     }
 
@@ -125,22 +120,13 @@ impl Paths {
         for fact in &mut facts {
             fact.healthy_peers = healthy_peers;
         }
-        facts.sort_by_key(|fact| fact.to);
+        facts.truncate(MOST);
         facts
     }
 }
 
 impl Peer {
-    fn note(&mut self, total: Path, now: Instant) {
-        let before = std::mem::replace(&mut self.total, total);
-        // The figures begin anew if another address has had the slot.
-        let added = Path {
-            segments: total.segments.saturating_sub(before.segments),
-            resent: total.resent.saturating_sub(before.resent),
-            samples: total.samples.saturating_sub(before.samples),
-            round_trips_us: total.round_trips_us.saturating_sub(before.round_trips_us),
-            ..total
-        };
+    fn note(&mut self, added: Path, now: Instant) {
         if added.samples == 0 {
             return;
         }
@@ -198,19 +184,16 @@ mod tests {
     }
 
     fn judged_with_lost_syns(intervals: &[(u64, u64, u64)], lost_syns: u64) -> (bool, bool) {
-        let (mut paths, mut total, mut now) = (Paths::default(), Path::default(), Instant::now());
-        paths.note(std::iter::empty(), now, Duration::MAX / 4);
-        for (segments, resent, ms) in intervals {
+        let (mut paths, mut now) = (Paths::default(), Instant::now());
+        for &(segments, resent, ms) in intervals {
             now += INTERVAL;
-            total.segments += segments;
-            total.resent += resent;
-            total.samples += 10;
-            total.round_trips_us += 10_000 * ms;
-            paths.note(
-                [([10, 0, 0, 1].into(), total)].into_iter(),
-                now,
-                Duration::from_mins(1),
-            );
+            let added = Path {
+                segments,
+                resent,
+                samples: 10,
+                round_trips_us: 10_000 * ms,
+            };
+            paths.note([([10, 0, 0, 1].into(), added)], now, Duration::from_mins(1));
         }
         for peer in paths.peers.values_mut() {
             peer.lost_syns = lost_syns;

@@ -4,6 +4,7 @@ use std::{
     cell::LazyCell,
     collections::{BTreeSet, HashMap},
     net::IpAddr,
+    sync::Mutex,
     time::{Duration, Instant},
 };
 
@@ -16,10 +17,8 @@ use super::{
 };
 use crate::{
     bpf::maps::Hints,
-    host::{
-        clock::monotonic,
-        routing::{self, Device, Route},
-    },
+    engine::{flows::Flows, locks::lock},
+    host::routing::{self, Device, Route},
     pods::kubernetes::Directory,
 };
 
@@ -112,7 +111,7 @@ impl Routes {
         &mut self,
         suspects: &Suspects,
         devices: &[Device],
-        hints: &Hints,
+        (hints, flows): (&Hints, &Mutex<Flows>),
         directory: Option<&Directory>,
     ) {
         self.listen_to_tunnels(devices);
@@ -142,7 +141,7 @@ impl Routes {
             .collect();
         let others = LazyCell::new(|| routing::routes_to_nodes().unwrap_or_default());
         let connections = LazyCell::new(masquerade::Connections::read);
-        let answering = LazyCell::new(|| answering(devices, hints, &silent));
+        let answering = LazyCell::new(|| answering(devices, flows, &silent));
         for (way, failures) in &ways {
             let call = &failures.details;
             let lost_masquerade = || {
@@ -288,14 +287,11 @@ impl Routes {
 /// The addresses that have answered last, and how long ago.
 fn answering<'a>(
     devices: &'a [Device],
-    hints: &Hints,
+    flows: &Mutex<Flows>,
     failing: &[Way],
 ) -> Vec<(Way<'a>, Duration)> {
-    let now = monotonic();
-    let ages = hints
-        .paths()
-        .map(|(to, path)| (now.saturating_sub(Duration::from_nanos(path.ktime_ns)), to));
-    let latest = ages
+    let ages = lock(flows).answering();
+    let latest = (ages.into_iter().map(|(to, age)| (age, to)))
         .collect::<BTreeSet<_>>()
         .into_iter()
         .take(MOST_ANSWERING);

@@ -1,0 +1,47 @@
+//! The two programs that see the packets of all sockets. They pass DNS messages to [`dns`], other TCP segments to
+//! [`segments`], and SYNs to the check of the accept queue.
+//!
+//! cgroup_skb at the root of cgroup2 sees each packet once at each socket's end, on the way out before the neighbour is
+//! resolved: a query that is dropped because of a full neighbour table is seen here, but by no tap on a device.
+//!
+//! The programs belong to the hook `dns`. Their names must stay, because the state directory has their links under them.
+
+use aya_ebpf::{macros::cgroup_skb, programs::SkBuffContext};
+use tracer_common::dns::sample::ANSWER;
+
+use crate::{
+    dns,
+    drops::accept_queue::drops_unaccepted,
+    packet::{self, Segment},
+    tcp::segments,
+};
+
+/// Lets the packet pass.
+const PASS: i32 = 1;
+
+#[cgroup_skb(egress)]
+pub fn dns_egress(ctx: SkBuffContext) -> i32 {
+    let mut segment = Segment::default();
+    if let Some(carrier) = packet::carrier::<true>(&ctx, || (), |of| segment = of) {
+        dns::leaves(&ctx, &carrier);
+    } else {
+        segments::note::<true>(ctx.skb.skb, segment);
+        dns::sample_at_server(&ctx, segment.len, ANSWER);
+    }
+    PASS
+}
+
+#[cgroup_skb(ingress)]
+pub fn dns_ingress(ctx: SkBuffContext) -> i32 {
+    let on_syn = || {
+        drops_unaccepted(ctx.skb.skb);
+    };
+    let mut segment = Segment::default();
+    if let Some(carrier) = packet::carrier::<false>(&ctx, on_syn, |of| segment = of) {
+        dns::arrives(&ctx, &carrier);
+    } else {
+        segments::note::<false>(ctx.skb.skb, segment);
+        dns::sample_at_server(&ctx, segment.len, 0);
+    }
+    PASS
+}

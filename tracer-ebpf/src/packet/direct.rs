@@ -1,0 +1,256 @@
+//! Ports and addresses of a packet at a cgroup hook.
+//!
+//! The hooks run for every packet of every socket on the node, so what is not DNS must leave by
+//! the first exit: ports by direct packet access, in the part of the packet that is linear.
+
+use aya_ebpf::{
+    bindings::__sk_buff, helpers::generated::bpf_skb_load_bytes, programs::SkBuffContext,
+};
+use tracer_common::{AF_INET, AF_INET6, dns::MAX_PORTS};
+
+use crate::layout::DNS_PORTS;
+
+const IPPROTO_TCP: u8 = 6;
+const IPPROTO_UDP: u8 = 17;
+/// Flags of a TCP header: the first is set, and the others are not, where a client asks for a connection.
+const SYN: u8 = 0x02;
+const SYN_ACK_RST: u8 = 0x16;
+const PSH_FIN: u8 = 0x09;
+const UDP_HEADER: u32 = 8;
+/// Without options.
+const TCP_HEADER: usize = 20;
+/// What stands before each DNS message on a TCP connection: its length.
+pub const LENGTH_PREFIX: u32 = 2;
+
+/// The data of a TCP segment.
+#[derive(Clone, Copy, Default)]
+pub struct Segment {
+    /// The sequence number behind it.
+    pub end: u32,
+    pub len: u32,
+    /// True if the sender has no more to send, or wants it delivered.
+    pub is_pushed: bool,
+}
+
+/// A packet that may carry a DNS message: any UDP datagram, or a TCP segment from or to a DNS port.
+pub struct Carrier {
+    /// `AF_INET` or `AF_INET6`.
+    pub family: u16,
+    /// Host byte order.
+    pub source_port: u16,
+    /// Host byte order.
+    pub destination_port: u16,
+    pub over_tcp: bool,
+    /// Offset of the DNS message; of what follows the headers, where a TCP segment was not looked into yet.
+    pub message: u32,
+}
+
+impl Carrier {
+    /// The packet's source or destination address, network byte order; IPv4 in the first word.
+    #[inline(always)]
+    pub fn address(&self, ctx: &SkBuffContext, destination: bool) -> Option<[u32; 4]> {
+        address(ctx, self.family, destination)
+    }
+}
+
+/// The source or destination address of a packet of this family, network byte order; IPv4 in the first word.
+#[inline(always)]
+pub fn address(ctx: &SkBuffContext, family: u16, destination: bool) -> Option<[u32; 4]> {
+    let skb: *mut __sk_buff = ctx.skb.skb;
+    // SAFETY: the verifier knows the context's fields.
+    let (start, end) = unsafe { ((*skb).data as usize, (*skb).data_end as usize) };
+    // `carrier` has found the header in the linear part; the verifier wants to see it here.
+    if family == AF_INET {
+        if start + 20 > end {
+            return None;
+        }
+        let at = start + if destination { 16 } else { 12 };
+        // SAFETY: bounds checked above.
+        Some([unsafe { *(at as *const u32) }, 0, 0, 0])
+    } else {
+        if start + 40 > end {
+            return None;
+        }
+        let at = start + if destination { 24 } else { 8 };
+        // SAFETY: as above.
+        Some(unsafe { *(at as *const [u32; 4]) })
+    }
+}
+
+/// Numbers at a fixed place, linear or not, in network byte order. As words and not as bytes, which LLVM would read and keep
+/// on the stack one by one.
+#[inline(always)]
+pub fn load<T: Copy + Default>(ctx: &SkBuffContext, offset: u32) -> Option<T> {
+    let mut numbers = T::default();
+    let (to, len) = ((&raw mut numbers).cast(), size_of::<T>() as u32);
+    // SAFETY: `numbers` holds so many bytes, and any bytes are valid numbers.
+    let ret = unsafe { bpf_skb_load_bytes(ctx.skb.skb.cast(), offset, to, len) };
+    (ret == 0).then_some(numbers)
+}
+
+/// The same; quicker where they are linear, which is the usual case.
+#[inline(always)]
+pub fn load_linear<T: Copy + Default>(ctx: &SkBuffContext, offset: u32) -> Option<T> {
+    let skb: *mut __sk_buff = ctx.skb.skb;
+    // SAFETY: the verifier knows the context's fields.
+    let (start, end) = unsafe { ((*skb).data as usize, (*skb).data_end as usize) };
+    // No header is longer; the verifier wants to see it, and LLVM not to know it, or it leaves it out. What goes
+    // through the stack in between is without bounds for verifiers before 5.16.
+    let at = start + (core::hint::black_box(offset) & 0x7f) as usize;
+    if at + size_of::<T>() > end {
+        return load(ctx, offset);
+    }
+    // SAFETY: bounds checked above.
+    Some(unsafe { *(at as *const T) })
+}
+
+/// True for the ports of `--dns-port`. They are constants for the verifier, which removes what comes behind the first unused
+/// one.
+#[inline(always)]
+pub fn is_dns_port(port: u16) -> bool {
+    let ports: *const u16 = (&raw const DNS_PORTS).cast();
+    let mut i = 0;
+    while i < MAX_PORTS as usize {
+        // One at a time: LLVM would read all of them first.
+        // SAFETY: within the array; volatile, because user space sets it.
+        let known = unsafe { ports.add(i).read_volatile() };
+        if known == 0 {
+            break;
+        }
+        if known == port {
+            return true;
+        }
+        i += 1;
+    }
+    false
+}
+
+/// The packet's ports and what follows its headers, if it may carry a DNS message. Other packets, TCP above all, leave here
+/// as soon as possible. `TO_SERVER`: the packet leaves its socket; else it arrives. `on_syn` is called if it asks for a
+/// connection, and `on_segment` for a TCP segment that is no carrier.
+#[inline(always)]
+pub fn carrier<const TO_SERVER: bool>(
+    ctx: &SkBuffContext,
+    on_syn: impl FnOnce(),
+    on_segment: impl FnOnce(Segment),
+) -> Option<Carrier> {
+    let skb: *mut __sk_buff = ctx.skb.skb;
+    // SAFETY: the verifier knows the context's fields; data begins with the IP header.
+    let (start, end) = unsafe { ((*skb).data as usize, (*skb).data_end as usize) };
+    // The shorter of the two headers. (For one byte LLVM would turn `+ 1 >` into `>=`, of which the
+    // verifier learns nothing.)
+    if start + 20 > end {
+        return None;
+    }
+    // SAFETY: bounds checked above.
+    let first = unsafe { *(start as *const u8) };
+    let (family, header, ports) = match first >> 4 {
+        4 => {
+            // SAFETY: bounds checked above.
+            let protocol = unsafe { *((start + 9) as *const u8) };
+            if protocol == IPPROTO_TCP && first & 0xf == 5 {
+                return segment::<TO_SERVER>(ctx, (on_syn, on_segment), AF_INET, start, 20, end);
+            }
+            if protocol != IPPROTO_UDP {
+                return None;
+            }
+            // A later fragment has no UDP header. (Whole packets are seen here both ways.)
+            // SAFETY: bounds checked above.
+            let fragment = u16::from_be(unsafe { *((start + 6) as *const u16) });
+            if fragment & 0x1fff != 0 {
+                return None;
+            }
+            let header = ((first & 0xf) as usize) * 4;
+            // The slower way for IP options, which are rare.
+            let ports = if header == 20 {
+                linear_ports(start + 20, end)
+            } else {
+                None
+            };
+            (AF_INET, header, ports)
+        }
+        6 => {
+            if start + 40 > end {
+                return None;
+            }
+            // What is behind IPv6 extension headers is not followed.
+            // SAFETY: bounds checked above.
+            let protocol = unsafe { *((start + 6) as *const u8) };
+            if protocol == IPPROTO_TCP {
+                return segment::<TO_SERVER>(ctx, (on_syn, on_segment), AF_INET6, start, 40, end);
+            }
+            if protocol != IPPROTO_UDP {
+                return None;
+            }
+            (AF_INET6, 40, linear_ports(start + 40, end))
+        }
+        _ => return None,
+    };
+    let [source, destination] = match ports {
+        Some(ports) => ports,
+        None => load(ctx, header as u32)?,
+    };
+    Some(Carrier {
+        family,
+        source_port: u16::from_be(source),
+        destination_port: u16::from_be(destination),
+        over_tcp: false,
+        message: header as u32 + UDP_HEADER,
+    })
+}
+
+/// A segment between a client and a DNS port. The kernel keeps its headers in the linear part.
+#[inline(always)]
+fn segment<const TO_SERVER: bool>(
+    ctx: &SkBuffContext,
+    (on_syn, on_segment): (impl FnOnce(), impl FnOnce(Segment)),
+    family: u16,
+    start: usize,
+    ip_header: usize,
+    end: usize,
+) -> Option<Carrier> {
+    let at = start + ip_header;
+    if at + TCP_HEADER > end {
+        return None;
+    }
+    // SAFETY: bounds checked above.
+    let [source, destination] = unsafe { *(at as *const [u16; 2]) };
+    // SAFETY: as above.
+    let [header, flags] = unsafe { *((at + 12) as *const [u8; 2]) };
+    let message = ip_header as u32 + (header >> 4) as u32 * 4;
+    // SAFETY: as above.
+    let first = u32::from_be(unsafe { *((at + 4) as *const u32) });
+    if flags & SYN_ACK_RST == SYN {
+        on_syn();
+    }
+    let (source_port, destination_port) = (u16::from_be(source), u16::from_be(destination));
+    if !is_dns_port(if TO_SERVER {
+        destination_port
+    } else {
+        source_port
+    }) {
+        let len = ctx.len().saturating_sub(message);
+        on_segment(Segment {
+            end: first.wrapping_add(len),
+            len,
+            is_pushed: flags & PSH_FIN != 0,
+        });
+        return None;
+    }
+    Some(Carrier {
+        family,
+        source_port,
+        destination_port,
+        over_tcp: true,
+        message,
+    })
+}
+
+#[inline(always)]
+fn linear_ports(at: usize, end: usize) -> Option<[u16; 2]> {
+    if at + 4 > end {
+        return None;
+    }
+    // SAFETY: bounds checked above.
+    Some(unsafe { *(at as *const [u16; 2]) })
+}
