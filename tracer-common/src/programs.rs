@@ -7,6 +7,19 @@ use crate::Hook;
 /// the loader replaces these calls (`tracer/src/bpf/direct_reads.rs`).
 pub const CAST_PLACEHOLDER: u32 = 0x0ca5_7000;
 
+/// The upper half of a number that the programs load in place of a constant. The lower half is [`constant_id`]. The loader
+/// puts in the value (`tracer/src/bpf/constants.rs`).
+pub const CONSTANT_PLACEHOLDER: u32 = 0x0c05_7a27;
+
+/// A hash of a constant's name (FNV-1a).
+pub const fn constant_id(name: &str) -> u32 {
+    let (mut hash, mut rest) = (0x811c_9dc5_u32, name.as_bytes());
+    while let [byte, more @ ..] = rest {
+        (hash, rest) = ((hash ^ *byte as u32).wrapping_mul(0x0100_0193), more);
+    }
+    hash
+}
+
 /// A program, and what the kernel must have for it.
 #[derive(Clone, Copy, Debug)]
 pub struct ProgramInfo {

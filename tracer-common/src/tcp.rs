@@ -235,7 +235,7 @@ pub struct Connecting {
     pub _pad: u32,
 }
 
-/// Length of the map `CONNECTING_NEAR`: one page, which stays in the CPU's cache.
+/// Length of the map `CONNECTING_NEAR`: small enough to stay in the CPU's cache.
 pub const CONNECTING_SLOTS: u32 = 64;
 
 /// Value of that map.
@@ -246,8 +246,6 @@ pub struct ConnectingSlot {
     pub socket: u64,
     /// Its attempt.
     pub connecting: Connecting,
-    /// Makes it one cache line.
-    pub _line: [u64; 2],
 }
 
 /// A connection to a port where requests must be answered: value of the map `TALKING`, by the

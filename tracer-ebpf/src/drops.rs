@@ -36,6 +36,7 @@ use crate::{
     layout::*,
     maps::REASONS,
     neigh, node,
+    packet::kernel::{IPPROTO_TCP, Ip},
     tcp::late_close::tcp_late_close,
     util::{hide_from_verifier, is_active, read, read_fast},
 };
@@ -70,9 +71,9 @@ fn try_kfree_skb(ctx: &RawTracePointContext) -> Option<()> {
     if is_copy(skb, *meaning) || !node::has_packet(skb, receiver(ctx)) {
         return None;
     }
-    let is_tcp = (!has_reason || reason == REASON_UNSPECIFIED.load()) && tcp_late_close(skb) != 0;
-    // Both cases are one from here on.
-    let is_tcp = hide_from_verifier(is_tcp as u64, skb);
+    if !has_reason || reason == REASON_UNSPECIFIED.load() {
+        tcp_late_close(skb);
+    }
     let mut was_refused = false;
     let mut source = [0; 4];
     if meaning.ends_refusal != 0
@@ -85,7 +86,7 @@ fn try_kfree_skb(ctx: &RawTracePointContext) -> Option<()> {
             was_refused = neigh::attribute_refusal(wanted_by, &source, &waiting, is_sure);
         }
     }
-    if is_tcp != 0 {
+    if drops_is_tcp(skb) != 0 {
         return None; // only datagrams are joined to lookups
     }
     let mut drop = Drop {
@@ -163,6 +164,13 @@ fn try_kfree_skb(ctx: &RawTracePointContext) -> Option<()> {
     };
     note(&datagram, &mut key, found, &drop, skb);
     Some(())
+}
+
+/// Global: see [`crate::util`].
+#[unsafe(no_mangle)]
+#[inline(never)]
+extern "C" fn drops_is_tcp(skb: u64) -> u64 {
+    (Ip::of(skb).and_then(Ip::protocol) == Some(IPPROTO_TCP)) as u64
 }
 
 /// The socket that got the packet, where that decides which node dropped it; else 0.

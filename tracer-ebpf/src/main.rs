@@ -15,6 +15,7 @@ mod calls;
 mod cgroup_skb;
 mod cgroups;
 mod conntrack;
+mod constant;
 mod dns;
 mod drops;
 mod gc;

@@ -261,7 +261,7 @@ pub static TCP_NODE: PerCpuArray<tcp::Counts> = PerCpuArray::with_max_entries(1,
 /// Attempts under way.
 #[map(name = "CONNECTING_NEAR")]
 pub static CONNECTING_PLACES: Array<tcp::ConnectingSlot> =
-    Array::with_max_entries(tcp::CONNECTING_SLOTS, IN_LINE);
+    Array::with_max_entries(tcp::CONNECTING_SLOTS, 0);
 
 /// Those whose place was taken, by the address of their `struct sock`.
 #[map]

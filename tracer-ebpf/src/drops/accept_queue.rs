@@ -16,13 +16,12 @@ use crate::{
     layout::*,
     maps::{DROPS_NODE, REASONS},
     node,
-    packet::kernel::Ip,
+    packet::kernel::{IPPROTO_TCP, Ip},
     ring,
     socket::cgroup_id,
     util::{add, is_active, net_cookie, read, read_fast, read_into},
 };
 
-const IPPROTO_TCP: u8 = 6;
 /// `TCP_LISTEN` (include/net/tcp_states.h).
 const LISTEN: u8 = 10;
 

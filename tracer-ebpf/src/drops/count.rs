@@ -29,7 +29,7 @@ use crate::{
     node,
     packet::{
         is_dns_port,
-        kernel::{Ip, network_header},
+        kernel::{IPPROTO_TCP, Ip, network_header},
     },
     ports, quota, ring,
     sender::Sender,
@@ -37,7 +37,6 @@ use crate::{
     util::{add, is_active, net_cookie, read, read_fast},
 };
 
-const IPPROTO_TCP: u8 = 6;
 const ETH_P_ARP: u16 = 0x0806;
 const HOP_BY_HOP: u8 = 0;
 const ROUTING: u8 = 43;

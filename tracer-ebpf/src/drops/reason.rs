@@ -9,6 +9,7 @@ use super::skb::{IPPROTO_UDP, ip_of};
 use crate::{
     layout::*,
     maps::{DROP_PLACES, REASONS},
+    packet::kernel::IPPROTO_TCP,
     util::read,
 };
 
@@ -16,7 +17,6 @@ use crate::{
 const NO_DROP: u64 = 0;
 /// `OVS_DROP_LAST_ACTION` and `OVS_DROP_EXPLICIT` (net/openvswitch/drop.h): the flow sends the packet nowhere.
 const OVS_NO_OUTPUT: [u32; 2] = [1, 3];
-const IPPROTO_TCP: u8 = 6;
 /// SYN and ACK among the flags of a TCP header.
 const SYN: u8 = 0x02;
 const SYN_ACK: u8 = 0x12;

@@ -6,7 +6,7 @@
 use aya_ebpf::{
     bindings::__sk_buff, helpers::generated::bpf_skb_load_bytes, programs::SkBuffContext,
 };
-use tracer_common::{AF_INET, AF_INET6, dns::MAX_PORTS};
+use tracer_common::{AF_INET, AF_INET6};
 
 use crate::layout::DNS_PORTS;
 
@@ -104,25 +104,10 @@ pub fn load_linear<T: Copy + Default>(ctx: &SkBuffContext, offset: u32) -> Optio
     Some(unsafe { *(at as *const T) })
 }
 
-/// True for the ports of `--dns-port`. They are constants for the verifier, which removes what comes behind the first unused
-/// one.
+/// True for the ports of `--dns-port`.
 #[inline(always)]
 pub fn is_dns_port(port: u16) -> bool {
-    let ports: *const u16 = (&raw const DNS_PORTS).cast();
-    let mut i = 0;
-    while i < MAX_PORTS as usize {
-        // One at a time: LLVM would read all of them first.
-        // SAFETY: within the array; volatile, because user space sets it.
-        let known = unsafe { ports.add(i).read_volatile() };
-        if known == 0 {
-            break;
-        }
-        if known == port {
-            return true;
-        }
-        i += 1;
-    }
-    false
+    DNS_PORTS.contains(port)
 }
 
 /// The packet's ports and what follows its headers, if it may carry a DNS message. Other packets, TCP above all, leave here

@@ -4,6 +4,8 @@ use tracer_common::{AF_INET, AF_INET6};
 
 use crate::{layout::*, util::read_fast};
 
+pub const IPPROTO_TCP: u8 = 6;
+
 /// The address of the packet's network header.
 #[inline(always)]
 pub fn network_header(skb: u64) -> Option<u64> {

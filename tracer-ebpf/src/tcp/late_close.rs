@@ -4,25 +4,26 @@
 
 use tracer_common::tcp::Ends;
 
-use super::{IPPROTO_TCP, follow_up};
-use crate::{packet::kernel::Ip, util::read_fast};
+use super::follow_up;
+use crate::{
+    packet::kernel::{IPPROTO_TCP, Ip},
+    util::read_fast,
+};
 
 /// Among the flags of a TCP header.
 const FIN: u8 = 0x01;
 
-/// Looks at a packet that was freed without a reason. Returns 1 if it is a TCP segment. Global: see [`crate::util`].
+/// Looks at a packet that was freed without a reason. Global: see [`crate::util`].
 #[unsafe(no_mangle)]
 #[inline(never)]
 pub extern "C" fn tcp_late_close(skb: u64) -> u64 {
-    let Some(ip) = Ip::of(skb).filter(|ip| ip.protocol() == Some(IPPROTO_TCP as u8)) else {
-        return 0;
-    };
-    let _ = try_late_close(ip); // most such segments are something else
-    1
+    let _ = try_late_close(skb); // most such packets are something else
+    0
 }
 
 #[inline(always)]
-fn try_late_close(ip: Ip) -> Option<()> {
+fn try_late_close(skb: u64) -> Option<()> {
+    let ip = Ip::of(skb).filter(|ip| ip.protocol() == Some(IPPROTO_TCP))?;
     let tcp = ip.next();
     let [offset, flags] = read_fast::<[u8; 2]>(tcp, 12)?;
     // Data may be a late answer.

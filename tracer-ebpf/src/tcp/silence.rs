@@ -7,7 +7,7 @@ use aya_ebpf::helpers::{bpf_ktime_get_ns, generated::bpf_for_each_map_elem};
 use tracer_common::{
     ClientMap,
     quota::Share,
-    tcp::{Connection, GIVEN_UP_NS, MAX_SILENT_PORTS, Outcome, REQUEST, UPLOAD},
+    tcp::{Connection, GIVEN_UP_NS, Outcome, REQUEST, UPLOAD},
 };
 
 use super::{
@@ -24,15 +24,7 @@ use crate::{
 /// True for the ports of `--silent-port`.
 #[inline(always)]
 pub fn is_silent_port(port: u16) -> bool {
-    let ports = SILENT_PORTS.load();
-    let mut i = 0;
-    while i < MAX_SILENT_PORTS {
-        if ports[i] != 0 && ports[i] == port {
-            return true;
-        }
-        i += 1;
-    }
-    false
+    SILENT_PORTS.contains(port)
 }
 
 /// Starts to watch a connection, for the client with that place in `QUOTAS`. Not inlined: it needs its own stack frame.

@@ -1,12 +1,17 @@
 //! The eBPF object, and where its sections are, for changes to it before it is loaded.
 
-use std::ops::Range;
+use std::{collections::HashMap, ops::Range};
 
 use anyhow::{Context as _, Result};
-use object::{LittleEndian, Object as _, ObjectSection as _, SectionKind, read::elf::ElfFile64};
+use object::{
+    LittleEndian, Object as _, ObjectSection as _, ObjectSymbol, SectionKind,
+    read::elf::ElfFile64,
+};
 
 /// The object; `cargo xtask build` makes it.
 pub static OBJECT: &[u8] = aya::include_bytes_aligned!(concat!(env!("OUT_DIR"), "/tracer-ebpf.o"));
+
+const READ_ONLY: &str = ".rodata";
 
 /// The bytes of an object that a section takes.
 pub fn section(object: &[u8], name: &str) -> Result<Range<usize>> {
@@ -25,6 +30,23 @@ pub fn code(object: &[u8]) -> Result<Vec<Range<usize>>> {
         .filter(|section| section.kind() == SectionKind::Text)
         .filter_map(|section| section.file_range())
         .map(|range| checked(object, range))
+        .collect()
+}
+
+/// The bytes of an object that each read-only global takes.
+pub fn read_only_globals(object: &[u8]) -> Result<HashMap<&str, Range<usize>>> {
+    let file = parse(object)?;
+    let data = file.section_by_name(READ_ONLY).map(|of| of.index());
+    let start = section(object, READ_ONLY)?.start as u64;
+    let globals = file.symbols().filter(ObjectSymbol::is_global);
+    globals
+        .filter(|of| of.section_index() == data)
+        .map(|of| {
+            Ok((
+                of.name()?,
+                checked(object, (start + of.address(), of.size()))?,
+            ))
+        })
         .collect()
 }
 

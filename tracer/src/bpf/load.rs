@@ -146,12 +146,10 @@ impl Loaded {
                 }
             }
             let globals = Globals::of(parameters, offsets, &functions, cast)?;
-            globals.set(&mut loader);
             let build = pinning::fingerprint((&globals, test_settings::without(), root, &fitted));
-            loader.override_global("BUILD", &build, true);
             let pins = state.as_ref().map(|state| state.pins(build)).transpose()?;
             let mut ebpf = loader
-                .load(&object(offsets, cast)?)
+                .load(&globals.set(&object(offsets, cast)?, build)?)
                 .map_err(|error| explained(error.into()))?;
             #[cfg(feature = "log")]
             program_log::print(&mut ebpf);

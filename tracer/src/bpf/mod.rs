@@ -4,6 +4,7 @@ pub mod address;
 pub mod btf;
 pub mod cgroup_names;
 pub mod cgroup_programs;
+mod constants;
 pub mod direct_reads;
 mod elf;
 mod exchange;

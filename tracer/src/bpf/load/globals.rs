@@ -3,13 +3,14 @@
 use std::time::Duration;
 
 use anyhow::Result;
-use aya::EbpfLoader;
 use rustix::time::{ClockId, clock_getres};
 use tracer_common::{dns::MAX_PORTS, tcp::MAX_SILENT_PORTS};
+use zerocopy::IntoBytes as _;
 
 use super::drop_places;
 use crate::{
     bpf::{
+        constants,
         direct_reads::Cast,
         linkage,
         offsets::Offsets,
@@ -160,29 +161,30 @@ impl<'a> Globals<'a> {
         })
     }
 
-    pub(super) fn set<'b: 'a>(&'b self, loader: &mut EbpfLoader<'b>) {
-        loader
-            .override_global("EVENT_RATE", &self.event_rate, true)
-            .override_global("DNS_PORTS", &self.dns_ports, true)
-            .override_global("DNS_TIMEOUT_NS", &self.dns_timeout_ns, true)
-            .override_global("DNS_SLOW_NS", &self.dns_slow_ns, true)
-            .override_global("SILENT_PORTS", &self.silent_ports, true)
-            .override_global("SILENT_AFTER_NS", &self.silent_after_ns, true)
-            .override_global("JIFFY_NS", &self.jiffy_ns, true)
-            .override_global("NODE_NETNS", &self.node_netns, true)
-            .override_global("NODE_CGROUP", &self.creators.cgroup, true)
-            .override_global("OFF_NET_RTNL", &self.creators.socket_offset, true)
-            .override_global("OFF_CGROUP_PARENT", &self.creators.parent_offset, true)
-            .override_global("SYSCALL_LAYOUT", &SYSCALL_LAYOUT, true)
-            .override_global("READS_HEADERS", &self.reads_headers, true)
-            .override_global("CAST_TYPE", &self.cast_type, true)
-            .override_global("STREAM_MESSAGES", &self.stream_messages, true);
-        for (global, address) in &self.bounds {
-            loader.override_global(global, address, true);
-        }
-        for (global, offset) in self.offsets {
-            loader.override_global(global, offset, true);
-        }
+    /// The object with these values. `build`: see the global `BUILD`.
+    pub(super) fn set(&self, object: &[u8], build: u64) -> Result<Vec<u8>> {
+        let creators = &self.creators;
+        let mut values = vec![
+            ("BUILD", build.as_bytes()),
+            ("EVENT_RATE", self.event_rate.as_bytes()),
+            ("DNS_PORTS", self.dns_ports.as_bytes()),
+            ("DNS_TIMEOUT_NS", self.dns_timeout_ns.as_bytes()),
+            ("DNS_SLOW_NS", self.dns_slow_ns.as_bytes()),
+            ("SILENT_PORTS", self.silent_ports.as_bytes()),
+            ("SILENT_AFTER_NS", self.silent_after_ns.as_bytes()),
+            ("JIFFY_NS", self.jiffy_ns.as_bytes()),
+            ("NODE_NETNS", self.node_netns.as_bytes()),
+            ("NODE_CGROUP", creators.cgroup.as_bytes()),
+            ("OFF_NET_RTNL", creators.socket_offset.as_bytes()),
+            ("OFF_CGROUP_PARENT", creators.parent_offset.as_bytes()),
+            ("SYSCALL_LAYOUT", SYSCALL_LAYOUT.as_bytes()),
+            ("READS_HEADERS", self.reads_headers.as_bytes()),
+            ("CAST_TYPE", self.cast_type.as_bytes()),
+            ("STREAM_MESSAGES", self.stream_messages.as_bytes()),
+        ];
+        values.extend(self.bounds.iter().map(|(name, of)| (*name, of.as_bytes())));
+        values.extend(self.offsets.iter().map(|(name, of)| (*name, of.as_bytes())));
+        constants::set(object, &values)
     }
 }
 
