@@ -2,6 +2,7 @@
 
 pub mod builds;
 pub mod dnsperf;
+pub mod empty;
 pub mod full_node;
 pub mod growth;
 pub mod hooks;
@@ -10,6 +11,7 @@ pub mod side;
 use std::collections::{BTreeMap, BTreeSet};
 use std::os::fd::OwnedFd;
 use std::process::ExitCode;
+use std::str::FromStr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -34,6 +36,12 @@ pub fn exit_code(result: Result<()>) -> ExitCode {
     }
 }
 
+/// The number in this environment variable, or the default if it is not set.
+pub fn setting<T: FromStr>(variable: &str, default: T) -> Result<T> {
+    let value = std::env::var(variable).map_or(Some(default), |text| text.parse().ok());
+    value.with_context(|| format!("{variable} must be a whole number"))
+}
+
 /// The middle of some figures, and the ends.
 #[derive(Clone, Copy, Debug, Serialize)]
 pub struct Spread {
@@ -49,6 +57,11 @@ pub struct Spread {
 }
 
 impl Spread {
+    /// What [`Spread::confidence`] is for so many figures.
+    pub const fn interval_name(figures: usize) -> &'static str {
+        if figures < 6 { "range" } else { "95 %" }
+    }
+
     /// None without figures.
     pub fn of(figures: impl Iterator<Item = f64>) -> Option<Self> {
         let mut figures: Vec<f64> = figures.collect();

@@ -10,7 +10,7 @@ use std::time::Instant;
 use anyhow::{Context as _, Result};
 use tests::Lab;
 use tests::bench::side::Side;
-use tests::bench::{Interrupt, Programs, Spread, loaded};
+use tests::bench::{Interrupt, Programs, Spread, loaded, setting};
 use tests::crowd::{HUB, look_up};
 
 use crate::messages::{self, Exchange};
@@ -128,8 +128,7 @@ fn figures(
 }
 
 pub fn measure(builds: &[Build], table: &mut Table, interrupt: &Interrupt) -> Result<()> {
-    let rounds = std::env::var("TRACER_BENCH_ROUNDS").map_or(Ok(ROUNDS), |text| text.parse());
-    let rounds = rounds.context("TRACER_BENCH_ROUNDS is not a number")?;
+    let rounds = setting("TRACER_BENCH_ROUNDS", ROUNDS)?;
     let lab = Lab::new();
     let (crowd, _names, _server) = node(&lab, 1);
     let pod = &crowd.pods()[0];

@@ -1,18 +1,24 @@
-//! What users pay: on a typical node, at rest, and in an outage. `cargo xtask bench typical` runs it. With `TRACER_BASELINE`,
-//! that binary is measured in the same run. All traffic stays in network namespaces.
+//! What users pay: on a typical node without and with an API server, at rest, and in an outage. `cargo xtask bench typical`
+//! runs it. With `TRACER_BASELINE`, that binary is measured in the same run. All traffic stays in network namespaces.
+//!
+//! `TRACER_BENCH_PART` runs one part. `TRACER_BENCH_ROUNDS` sets the rounds of all parts but `full`, and
+//! `TRACER_BENCH_SECONDS` the length of one measurement in `typical` and `api`.
 
+mod api;
 mod calls;
 mod load;
 mod messages;
 mod table;
 
+use std::collections::BTreeSet;
 use std::process::{Command, ExitCode, Stdio};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
 use tests::bench::builds::{self, Build, launch, start};
-use tests::bench::{Interrupt, Programs, exit_code, full_node, loaded};
+use tests::bench::empty::Hooks;
+use tests::bench::{Interrupt, Programs, exit_code, full_node, loaded, setting};
 use tests::crowd::{HUB, ManyPods, PORT};
 use tests::memory::{
     anonymous, most_resident, of_maps, processor_time, resident, resident_from_now,
@@ -66,8 +72,63 @@ fn is_run_by_agent(program: &str) -> bool {
         .any(|own| program.starts_with(own))
 }
 
+/// Adds the figures of the programs that ran for this time. Returns the sum of those that the agent does not run itself.
+fn add_programs(
+    table: &mut Table,
+    part: &str,
+    column: &'static str,
+    programs: &Programs,
+    time: Duration,
+) -> Result<f64> {
+    let times = programs.times()?;
+    let mut all = 0.0;
+    for program in &programs.all {
+        let name = program.name_as_str().unwrap_or_default();
+        let (runs, nanoseconds) = times[&program.id()];
+        let used = nanoseconds as f64 / 1e6 / time.as_secs_f64();
+        if used >= 0.05 {
+            table.add(&format!("{part}: eBPF program {name}, ms/s"), column, used);
+            let runs = runs as f64 / time.as_secs_f64();
+            table.add(
+                &format!("{part}: eBPF program {name}, runs/s"),
+                column,
+                runs,
+            );
+        }
+        if !is_run_by_agent(name) {
+            all += used;
+        }
+    }
+    table.add(&format!("{part}: eBPF programs, ms/s"), column, all);
+    Ok(all)
+}
+
+/// Measures an agent during work that takes this time, and one scrape. The programs in `others` are not the agent's.
+fn add_agent(
+    table: &mut Table,
+    part: &str,
+    column: &'static str,
+    agent: &Agent,
+    others: &BTreeSet<u32>,
+    time: Duration,
+    work: impl FnOnce() -> Result<()>,
+) -> Result<()> {
+    let programs = Programs::since(others)?;
+    let own = cpu(&[agent.pid()], || work().map(|()| drop(agent.metrics())))?[0];
+    let all = own + add_programs(table, part, column, &programs, time)?;
+    table.add(&format!("{part}: process, ms/s"), column, own);
+    table.add(
+        &format!("{part}: process and eBPF programs, ms/s"),
+        column,
+        all,
+    );
+    Ok(())
+}
+
 /// One after the other, because the programs of one build would warm the caches for those of the other.
 fn typical(builds: &[Build], table: &mut Table, interrupt: &Interrupt) -> Result<()> {
+    let rounds = setting("TRACER_BENCH_ROUNDS", ROUNDS)?;
+    let time = Duration::from_secs(setting("TRACER_BENCH_SECONDS", TIME.as_secs())?);
     let lab = Lab::new();
     let (crowd, _names, _server) = node(&lab, load::PODS);
     let traffic = |time| {
@@ -75,39 +136,29 @@ fn typical(builds: &[Build], table: &mut Table, interrupt: &Interrupt) -> Result
             .check()
             .and_then(|()| load::run(&lab.hub, crowd.pods(), time))
     };
-    for build in builds.iter().cycle().take(ROUNDS * builds.len()) {
-        let others = loaded();
-        let agent = start(build, &[]);
-        traffic(SETTLE)?;
-        let programs = Programs::since(&others)?;
-        let own = cpu(&[agent.pid()], || {
-            traffic(TIME).map(|()| drop(agent.metrics()))
-        })?[0];
-        let times = programs.times()?;
-        let mut all = own;
-        for program in &programs.all {
-            let name = program.name_as_str().unwrap_or_default();
-            let used = times[&program.id()].1 as f64 / 1e6 / TIME.as_secs_f64();
-            if used >= 0.05 {
-                table.add(
-                    &format!("typical: eBPF program {name}, ms/s"),
-                    build.0,
-                    used,
-                );
-                let runs = times[&program.id()].0 as f64 / TIME.as_secs_f64();
-                table.add(
-                    &format!("typical: eBPF program {name}, runs/s"),
-                    build.0,
-                    runs,
-                );
+    let mut hooks = None;
+    for round in 0..rounds {
+        for build in builds {
+            let others = loaded();
+            let agent = start(build, &[]);
+            traffic(SETTLE)?;
+            add_agent(table, "typical", build.0, &agent, &others, time, || {
+                traffic(time)
+            })?;
+            // The first build is the one under test.
+            if hooks.is_none() {
+                hooks = Some(Hooks::since(&others)?);
             }
-            if !is_run_by_agent(name) {
-                all += used;
-            }
+            agent.stop_cleanly();
         }
-        table.add("typical: process, ms/s", build.0, own);
-        table.add("typical: process and eBPF programs, ms/s", build.0, all);
-        agent.stop_cleanly();
+        // Empty programs have nothing to settle and no periodic work, so a shorter run is enough.
+        let (others, time) = (loaded(), time / 3);
+        let _empty = hooks.as_ref().context("no builds")?.attach_empty()?;
+        let programs = Programs::since(&others)?;
+        traffic(time)?;
+        let all = add_programs(table, "typical", "empty", &programs, time)?;
+        table.add("typical: process and eBPF programs, ms/s", "empty", all);
+        eprintln!("round {} of {rounds}", round + 1);
     }
     let folder = tempfile::tempdir()?;
     let mut tcpdump = Command::new("tcpdump");
@@ -117,14 +168,14 @@ fn typical(builds: &[Build], table: &mut Table, interrupt: &Interrupt) -> Result
     let tcpdump = lab.hub.run(|| tcpdump.stderr(Stdio::null()).spawn());
     let mut tcpdump = Reaped(tcpdump.context("cannot run tcpdump")?);
     sleep(Duration::from_secs(1));
-    let used = cpu(&[tcpdump.0.id()], || traffic(TIME))?[0];
+    let used = cpu(&[tcpdump.0.id()], || traffic(time))?[0];
     ensure!(tcpdump.0.try_wait()?.is_none(), "tcpdump has ended");
     table.add("typical: process, ms/s", "tcpdump -w", used);
     let written = folder.path().join("all.pcap").metadata()?.len() as f64;
     table.add(
         "typical: written, MiB/s",
         "tcpdump -w",
-        written / MIB / TIME.as_secs_f64(),
+        written / MIB / time.as_secs_f64(),
     );
     Ok(())
 }
@@ -222,7 +273,8 @@ fn run() -> Result<()> {
     let builds = builds::all();
     let mut table = Table::default();
     let only = std::env::var("TRACER_BENCH_PART").ok();
-    let parts: [(&str, Part); 3] = [
+    let parts: [(&str, Part); 4] = [
+        ("api", api::measure),
         ("calls", calls::measure),
         ("full", full),
         ("typical", typical),
@@ -230,7 +282,7 @@ fn run() -> Result<()> {
     let is_wanted = |(name, _): &(&str, Part)| only.as_deref().is_none_or(|only| only == *name);
     ensure!(
         parts.iter().any(is_wanted),
-        "TRACER_BENCH_PART is calls, full or typical"
+        "TRACER_BENCH_PART is api, calls, full or typical"
     );
     for (_, part) in parts.into_iter().filter(is_wanted) {
         part(&builds, &mut table, &interrupt)?;

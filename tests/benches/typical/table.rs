@@ -29,11 +29,18 @@ impl Table {
                     );
                 }
             }
-            if let Some((own, baseline)) = row.get("tracer").zip(row.get("baseline"))
-                && let Some(of) = Spread::of(own.iter().zip(baseline).map(|(own, of)| own / of))
-            {
-                let [low, high] = of.confidence;
-                print!("  ratio {:.3} (95 %: {low:.3}–{high:.3})", of.median);
+            for (program, label) in [("tracer", "ratio"), ("empty", "empty/baseline")] {
+                // Values are paired by their position, so both programs need one from each round.
+                if let Some((own, baseline)) = row.get(program).zip(row.get("baseline"))
+                    && own.len() == baseline.len()
+                    && let Some(of) = Spread::of(own.iter().zip(baseline).map(|(own, of)| own / of))
+                {
+                    let ([low, high], interval) = (of.confidence, Spread::interval_name(own.len()));
+                    print!(
+                        "  {label} {:.3} ({interval}: {low:.3}–{high:.3})",
+                        of.median
+                    );
+                }
             }
             println!();
         }

@@ -14,9 +14,14 @@ pub fn all() -> Vec<Build> {
 }
 
 /// Starts its agent, and does not wait.
-pub fn launch((_, path): &Build, arguments: &[&str]) -> Agent {
+pub fn launch(build: &Build, arguments: &[&str]) -> Agent {
+    launch_by(&[], build, arguments)
+}
+
+/// The same by a wrapper, such as `env …`.
+pub fn launch_by(wrapper: &[&str], (_, path): &Build, arguments: &[&str]) -> Agent {
     let instead = ["sh", "-c", "shift; exec \"$0\" \"$@\"", path];
-    Agent::launch(&instead, arguments)
+    Agent::launch(&[wrapper, &instead].concat(), arguments)
 }
 
 /// Starts its agent, and waits until it is ready.
