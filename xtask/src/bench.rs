@@ -31,6 +31,22 @@ const TOOLS: &[Tool] = &[
         program: "dnsmasq",
         package: "dnsmasq-base",
     },
+    Tool {
+        program: "bpftool",
+        package: "bpftool",
+    },
+];
+
+/// The client of nginx, and what tracer is compared with there.
+const NGINX_TOOLS: &[Tool] = &[
+    Tool {
+        program: "wrk",
+        package: "wrk",
+    },
+    Tool {
+        program: "tcplife",
+        package: "libbpf-tools",
+    },
 ];
 
 /// What else tracer is compared with.
@@ -56,7 +72,7 @@ const RIVALS: &[Tool] = &[
 /// What can be measured.
 #[derive(Clone, Copy, Debug, ValueEnum)]
 pub enum Subject {
-    /// A typical node beside tcpdump, a node at rest, and one in an outage; `TRACER_BASELINE` names a binary to compare with
+    /// A typical node beside tcpdump and with an API server, a node at rest, and one in an outage; `TRACER_BASELINE` names a binary to compare with
     Typical,
     /// Lookups, neighbours and drops, by program
     Dns,
@@ -64,6 +80,8 @@ pub enum Subject {
     Connect,
     /// What a busy node loses to tracer, and to tcpdump, tshark, dnscap, bpftrace and bcc's tcpstates
     Beside,
+    /// What a saturated nginx loses to tracer, empty eBPF programs, tcpdump and bcc's tcplife; also takes `TRACER_BASELINE`
+    Nginx,
     /// What other traffic loses during a packet trace, and beside tcpdump
     Trace,
     /// The agent itself: start, memory, processor time, and how they grow
@@ -106,7 +124,7 @@ pub fn run(subject: Option<Subject>, output: Output) -> Result<()> {
             Subject::Typical => ("tests", "typical"),
             Subject::Dns => ("tests", "dns"),
             Subject::Connect => ("tests", "connect"),
-            Subject::Beside => ("tests", "beside"),
+            Subject::Beside | Subject::Nginx => ("tests", "beside"),
             Subject::Trace => ("tests", "trace"),
             Subject::Agent => ("tests", "agent"),
             Subject::Scale => ("tests", "scale"),
@@ -120,8 +138,13 @@ pub fn run(subject: Option<Subject>, output: Output) -> Result<()> {
             .envs(binary.iter().map(|binary| ("TRACER_BIN", binary)))
             .args(["bench", "--quiet", "--package", package, "--bench", bench])
             .args(["--", &format!("--output={output}")]);
+        let mut name = bench;
+        if matches!(subject, Subject::Nginx) {
+            cargo.arg("--nginx");
+            name = "nginx";
+        }
         if let Err(why) = sh::run(&mut cargo) {
-            failures.push(format!("the benchmark `{bench}` failed: {why:#}"));
+            failures.push(format!("the benchmark `{name}` failed: {why:#}"));
         }
     }
     ensure!(failures.is_empty(), "{}", failures.join("\n"));
@@ -134,6 +157,11 @@ fn prepare_agent(subjects: &[Subject]) -> Result<OsString> {
     let rivals = if has_rivals { RIVALS } else { &[] };
     let tools = [TOOLS, rivals].concat();
     setup::ensure_tools(&tools)?;
+    if subjects.iter().any(|s| matches!(s, Subject::Nginx)) {
+        setup::ensure_tools(NGINX_TOOLS)?;
+        // nginx is only unpacked, because its package would start a server on this machine.
+        setup::servers::ensure()?;
+    }
     // Another binary may be measured, such as the one before a change.
     let binary = if let Some(binary) = std::env::var_os("TRACER_BIN") {
         binary

@@ -1,8 +1,10 @@
 //! What a node loses to tracer, and what it loses to the tools that people use instead: the same load
 //! beside each of them, in turn, in one run. `cargo xtask bench beside` runs it. All traffic stays in
-//! network namespaces, and what it makes is removed also after a panic or a signal.
+//! network namespaces, and what it makes is removed also after a panic or a signal. With `--nginx`, the load is
+//! that of [`nginx`].
 
 mod load;
+mod nginx;
 mod report;
 mod watcher;
 
@@ -25,10 +27,32 @@ const SELDOM: usize = 4;
 /// The kernel removes a watcher's programs and maps after it has ended. The next run waits this long.
 const CLEAN_UP: Duration = Duration::from_millis(200);
 
-/// Rates of all loads, without a watcher and beside it, measured one right after the other.
-struct Pair {
-    without: Vec<f64>,
-    with: Vec<f64>,
+/// The results of a load without a watcher and beside it, measured one right after the other.
+struct Pair<T = Vec<f64>> {
+    without: T,
+    with: T,
+}
+
+impl<T> Pair<T> {
+    /// Measures the watcher's pair with this number. The load begins `delay` after the watcher is ready.
+    fn measure(
+        lab: &Lab,
+        watcher: Watcher,
+        number: usize,
+        delay: Duration,
+        mut load: impl FnMut() -> Result<T>,
+    ) -> Result<Self> {
+        // In turn before and after, so that a trend of the machine favours neither.
+        let before = number.is_multiple_of(2).then(&mut load).transpose()?;
+        let running = watcher.start(lab)?;
+        sleep(delay);
+        let with = load()?;
+        let stopped = running.stop();
+        stopped.with_context(|| format!("not all was measured beside {}", watcher.name()))?;
+        sleep(CLEAN_UP);
+        let without = before.map_or_else(load, Ok)?;
+        Ok(Self { without, with })
+    }
 }
 
 fn measure(interrupt: &Interrupt) -> Result<Vec<Row>> {
@@ -47,19 +71,10 @@ fn measure(interrupt: &Interrupt) -> Result<Vec<Row>> {
                 continue;
             }
             interrupt.check()?;
-            // In turn before and after, so that a trend of the machine favours neither.
-            let before = (pairs.len() % 2 == 0)
-                .then(|| loads.run_all())
-                .transpose()?;
-            let running = watcher.start(&lab)?;
             // At another time after its start in each round, so that work that it does once a second is included.
-            sleep(Duration::from_millis(1000 * round as u64 / ROUNDS as u64));
-            let with = loads.run_all()?;
-            let stopped = running.stop();
-            stopped.with_context(|| format!("not all was measured beside {}", watcher.name()))?;
-            sleep(CLEAN_UP);
-            let without = before.map_or_else(|| loads.run_all(), Ok)?;
-            pairs.push(Pair { without, with });
+            let delay = Duration::from_millis(1000 * round as u64 / ROUNDS as u64);
+            let pair = Pair::measure(&lab, *watcher, pairs.len(), delay, || loads.run_all())?;
+            pairs.push(pair);
         }
         eprintln!("round {} of {ROUNDS}", round + 1);
     }
@@ -80,13 +95,22 @@ fn row(watcher: Watcher, pairs: &[Pair]) -> Result<Row> {
     Ok(row)
 }
 
+fn kernel() -> String {
+    let system = rustix::system::uname();
+    system.release().to_string_lossy().into_owned()
+}
+
+fn wants_json() -> bool {
+    std::env::args().any(|argument| argument == "--output=json")
+}
+
 fn run() -> Result<()> {
     let interrupt = Interrupt::listen_alone()?;
+    if std::env::args().any(|argument| argument == "--nginx") {
+        return nginx::run(&interrupt);
+    }
     let report = Report {
-        kernel: rustix::system::uname()
-            .release()
-            .to_string_lossy()
-            .into_owned(),
+        kernel: kernel(),
         missing: Watcher::ALL
             .into_iter()
             .filter(|watcher| !watcher.is_here())
@@ -94,7 +118,7 @@ fn run() -> Result<()> {
             .collect(),
         rows: measure(&interrupt)?,
     };
-    if std::env::args().any(|argument| argument == "--output=json") {
+    if wants_json() {
         println!("{}", serde_json::to_string_pretty(&report)?);
     } else {
         print!("{report}");

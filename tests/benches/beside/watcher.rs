@@ -2,14 +2,17 @@
 
 use std::collections::BTreeSet;
 use std::process::{Command, Stdio};
+use std::sync::OnceLock;
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Context as _, Result, bail, ensure};
+use aya::Ebpf;
 use aya::maps::{Array, Map, MapData};
 use aya::programs::loaded_programs;
 use rustix::process::Signal;
 use serde::Serialize;
-use tests::bench::loaded;
+use tests::bench::empty::Hooks;
+use tests::bench::{builds, loaded};
 use tests::process::{Collected, Reaped, collect};
 use tests::wait;
 use tests::{Agent, Lab, eventually};
@@ -46,6 +49,14 @@ pub enum Watcher {
     Bpftrace,
     /// Of bcc: Debian's `libbpf-tools`. It needs no kprobes, as others of bcc do.
     Tcpstates,
+    /// The agent that `TRACER_BASELINE` names.
+    Baseline,
+    /// Programs that return at once, on the agent's hooks.
+    Empty,
+    /// Copies all packets of the web server.
+    TcpdumpHttp,
+    /// Also of `libbpf-tools`. It sees only the changes of state of connections, and no packets.
+    Tcplife,
 }
 
 /// How a program shows that it watches.
@@ -66,9 +77,11 @@ pub enum Running {
     Nobody,
     Agent(Agent),
     Program(Reaped),
+    Empty { _programs: Ebpf },
 }
 
 impl Watcher {
+    /// Those of `cargo xtask bench beside`.
     pub const ALL: [Self; 9] = [
         Self::Nobody,
         Self::Tracer,
@@ -93,6 +106,10 @@ impl Watcher {
             Self::Dnscap => "dnscap -Np -i any -w -",
             Self::Bpftrace => "bpftrace: queries, neighbours",
             Self::Tcpstates => "tcpstates (bcc): TCP, no DNS",
+            Self::Baseline => "baseline agent",
+            Self::Empty => "empty programs on tracer's hooks",
+            Self::TcpdumpHttp => "tcpdump -ni any -w /dev/null tcp port 80",
+            Self::Tcplife => "tcplife (bcc)",
         }
     }
 
@@ -100,7 +117,11 @@ impl Watcher {
     pub const fn is_close(self) -> bool {
         matches!(
             self,
-            Self::Nobody | Self::Tracer | Self::TracerHooks | Self::TcpdumpWrite
+            Self::Nobody
+                | Self::Tracer
+                | Self::TracerHooks
+                | Self::TcpdumpWrite
+                | Self::TcpdumpHttp
         )
     }
 
@@ -116,10 +137,33 @@ impl Watcher {
         })
     }
 
+    /// Returns the reason if it cannot run here. A program must still run a second after its start.
+    pub fn try_out(self, lab: &Lab) -> Result<()> {
+        if self == Self::Baseline {
+            ensure!(builds::all().len() > 1, "TRACER_BASELINE is not set");
+        }
+        let Some((mut command, _)) = self.command() else {
+            return Ok(());
+        };
+        command
+            .stdin(Stdio::null())
+            .stdout(Stdio::null())
+            .stderr(Stdio::piped());
+        let mut child = Reaped(lab.hub.run(|| command.spawn())?);
+        std::thread::sleep(Duration::from_secs(1));
+        if let Some(status) = child.0.try_wait()? {
+            let log = std::io::read_to_string(child.0.stderr.take().context("stderr is piped")?)?;
+            bail!("{status}: {}", log.trim().replace('\n', "; "));
+        }
+        Ok(())
+    }
+
     /// What runs it.
     fn command(self) -> Option<(Command, Sign)> {
         let (program, arguments, sign): (_, &[&str], _) = match self {
-            Self::Nobody | Self::Tracer | Self::TracerHooks => return None,
+            Self::Nobody | Self::Tracer | Self::TracerHooks | Self::Baseline | Self::Empty => {
+                return None;
+            }
             Self::Tcpdump => (
                 "tcpdump",
                 &["-ni", "any", "udp", "port", "53"],
@@ -130,6 +174,12 @@ impl Watcher {
                 &["-ni", "any", "-w", "/dev/null", "udp", "port", "53"],
                 Sign::Stderr("listening"),
             ),
+            Self::TcpdumpHttp => (
+                "tcpdump",
+                &["-ni", "any", "-w", "/dev/null", "tcp", "port", "80"],
+                Sign::Stderr("listening"),
+            ),
+            Self::Tcplife => ("tcplife", &[], Sign::Programs),
             Self::Tshark => (
                 "tshark",
                 &["-ni", "any", "-f", "udp port 53"],
@@ -159,6 +209,14 @@ impl Watcher {
                     switch_off(&others)?;
                     Running::Agent(agent)
                 }
+                Self::Baseline => {
+                    let all = builds::all();
+                    let baseline = all.get(1).context("TRACER_BASELINE is not set")?;
+                    Running::Agent(builds::start(baseline, &["--node", "lab"]))
+                }
+                Self::Empty => Running::Empty {
+                    _programs: hooks()?.attach_empty()?,
+                },
                 _ => Running::Nobody,
             });
         };
@@ -196,6 +254,19 @@ impl Watcher {
     }
 }
 
+/// The hooks of the agent under test. The first call starts one to find them.
+fn hooks() -> Result<&'static Hooks> {
+    static HOOKS: OnceLock<Hooks> = OnceLock::new();
+    if let Some(hooks) = HOOKS.get() {
+        return Ok(hooks);
+    }
+    let others = loaded();
+    let agent = Agent::start(&[]);
+    let hooks = Hooks::since(&others)?;
+    agent.stop_cleanly();
+    Ok(HOOKS.get_or_init(|| hooks))
+}
+
 /// Tells the programs that were loaded after `others` that another build counts, as during an upgrade.
 fn switch_off(others: &BTreeSet<u32>) -> Result<()> {
     let programs = loaded_programs().flatten();
@@ -213,7 +284,7 @@ impl Running {
     /// Ends it; what was measured beside one that had ended before is worth nothing.
     pub fn stop(mut self) -> Result<()> {
         match &mut self {
-            Self::Nobody => Ok(()),
+            Self::Nobody | Self::Empty { .. } => Ok(()),
             Self::Agent(agent) => {
                 let (status, _) = agent.stop(Signal::TERM);
                 ensure!(
