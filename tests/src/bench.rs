@@ -57,9 +57,16 @@ pub struct Spread {
 }
 
 impl Spread {
+    /// The fewest figures that give a 95 % interval.
+    pub const ENOUGH: usize = 6;
+
     /// What [`Spread::confidence`] is for so many figures.
     pub const fn interval_name(figures: usize) -> &'static str {
-        if figures < 6 { "range" } else { "95 %" }
+        if figures < Self::ENOUGH {
+            "range"
+        } else {
+            "95 %"
+        }
     }
 
     /// None without figures.

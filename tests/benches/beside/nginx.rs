@@ -118,6 +118,8 @@ struct Row {
     nginx_busy: Spread,
     /// Relative to the run without the watcher.
     ratio: Spread,
+    /// Only for tracer, and only if there are enough pairs to judge it.
+    goal: Option<f64>,
 }
 
 impl Row {
@@ -128,20 +130,22 @@ impl Row {
             requests_per_second: spread(|pair| pair.with.requests_per_second)?,
             nginx_busy: spread(|pair| pair.with.busy)?,
             ratio: spread(|pair| pair.with.requests_per_second / pair.without.requests_per_second)?,
+            goal: (watcher == Watcher::Tracer && pairs.len() >= Spread::ENOUGH).then_some(GOAL),
         })
     }
 
     fn misses_goal(&self) -> bool {
-        self.watcher == Watcher::Tracer && self.ratio.confidence[1] < GOAL
+        self.goal
+            .is_some_and(|goal| self.ratio.confidence[1] < goal)
     }
 
     fn print(&self) {
         let [low, high] = self.ratio.confidence;
-        let goal = match self.watcher {
-            Watcher::Tracer if low >= GOAL => format!(" meets {GOAL}"),
-            Watcher::Tracer if self.misses_goal() => format!(" MISSES {GOAL}"),
-            Watcher::Tracer => format!(" includes {GOAL}"),
-            _ => String::new(),
+        let goal = match self.goal {
+            None => String::new(),
+            Some(goal) if low >= goal => format!(" meets {goal}"),
+            Some(goal) if self.misses_goal() => format!(" MISSES {goal}"),
+            Some(goal) => format!(" includes {goal}"),
         };
         println!(
             "{:42}{:10.0}{:11.0} %  {:.3} ({low:.3}–{high:.3}){goal}",

@@ -16,7 +16,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, ensure};
 use serde_json::Value;
 use tests::bench::builds::launch_by;
-use tests::bench::{Interrupt, loaded, setting};
+use tests::bench::{Interrupt, Spread, loaded, setting};
 use tests::crowd::{HUB, PORT, look_up};
 use tests::netns::DEVICE;
 use tests::nft::Rules;
@@ -28,8 +28,7 @@ use self::server::{ApiServer, SERVICES};
 use crate::table::Table;
 use crate::{Build, add_agent, load, node};
 
-/// The fewest pairs that give a 95 % interval.
-const ROUNDS: usize = 6;
+const ROUNDS: usize = Spread::ENOUGH;
 const SECONDS: u64 = 15;
 /// An agent has finished its start after this time, and has seen each fault in each of its pods.
 const SETTLE: Duration = Duration::from_secs(10);
