@@ -24,10 +24,11 @@ use super::{
     socket::Socket,
 };
 use crate::{
-    layout::OFF_TASK_TGID,
+    layout::{OFF_SK_BUFF_SK, OFF_SOCK_NET, OFF_TASK_TGID},
     maps::{SAMPLED, SAMPLED_IDS, SAMPLES, SAMPLING},
+    node,
     packet::{self, LENGTH_PREFIX},
-    util::{add, hide_from_verifier, is_active, read_fast},
+    util::{add, hide_from_verifier, is_active, net_cookie, read_fast},
 };
 
 /// User space is woken each time that this many more bytes wait in the ring.
@@ -51,7 +52,8 @@ pub fn report(ctx: &SkBuffContext, start: u32, flags: u8) {
 #[inline(always)]
 pub fn report_since(ctx: &SkBuffContext, start: u32, flags: u8, asked_at: u64) {
     if SAMPLING.get(0).is_some_and(|of| of.period != 0)
-        && dns_is_wanted(ctx.skb.skb, flags as u32, asked_at) != 0
+        && let Some(sk) = read_fast(ctx.skb.skb as u64, OFF_SK_BUFF_SK.load())
+        && dns_is_wanted(sk, flags as u32, asked_at) != 0
     {
         dns_sample(ctx.skb.skb, start, flags as u32);
     }
@@ -60,13 +62,14 @@ pub fn report_since(ctx: &SkBuffContext, start: u32, flags: u8, asked_at: u64) {
 /// 0 if the share of the socket needs no such message. That holds for most, and saves reading them. Global: see [`crate::util`].
 #[unsafe(no_mangle)]
 #[inline(never)]
-extern "C" fn dns_is_wanted(skb: *mut __sk_buff, flags: u32, asked_at: u64) -> u64 {
-    is_wanted(&SkBuffContext::new(skb), flags as u8, asked_at).unwrap_or_default() as u64
+extern "C" fn dns_is_wanted(sk: u64, flags: u32, asked_at: u64) -> u64 {
+    is_wanted(sk, flags as u8, asked_at).unwrap_or_default() as u64
 }
 
 #[inline(always)]
-fn is_wanted(ctx: &SkBuffContext, flags: u8, asked_at: u64) -> Option<bool> {
-    let (sampling, share) = (SAMPLING.get(0)?, share(&Socket::of(ctx)?)?);
+fn is_wanted(sk: u64, flags: u8, asked_at: u64) -> Option<bool> {
+    let net = read_fast(sk, OFF_SOCK_NET.load()).filter(|net| node::has_net(*net))?;
+    let (sampling, share) = (SAMPLING.get(0)?, share(net_cookie(net)?)?);
     let period = sampling.period as u64;
     Some(if flags & ANSWER != 0 {
         // An answer may come in the period after its query.
@@ -82,8 +85,8 @@ fn is_wanted(ctx: &SkBuffContext, flags: u8, asked_at: u64) -> Option<bool> {
 }
 
 #[inline(always)]
-fn share(socket: &Socket) -> Option<&'static mut Sampled> {
-    let share = SAMPLED.get_ptr_mut(share_of(socket.key.net_cookie))?;
+fn share(net_cookie: u64) -> Option<&'static mut Sampled> {
+    let share = SAMPLED.get_ptr_mut(share_of(net_cookie))?;
     // SAFETY: an array's value.
     Some(unsafe { &mut *share })
 }
@@ -151,7 +154,7 @@ fn try_sample(ctx: &SkBuffContext, mut start: u32, mut flags: u8) -> Option<()> 
 #[inline(always)]
 fn query(ctx: &SkBuffContext, mut facts: u64, sampling: Sampling, period: &mut u8) -> Option<()> {
     let socket = Socket::of(ctx)?;
-    let share = share(&socket)?;
+    let share = share(socket.key.net_cookie)?;
     if share.period != sampling.period as u64 {
         (share.period, share.queries, share.full_at) = (sampling.period as u64, 0, 0);
     }

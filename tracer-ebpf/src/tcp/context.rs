@@ -96,14 +96,17 @@ fn note_caller(sk: u64, key: &Key, ends: &Ends, now_ns: u64) -> u64 {
 #[unsafe(no_mangle)]
 #[inline(never)]
 pub extern "C" fn tcp_last_connected(sk: u64) -> u64 {
-    flows::of_client_socket(sk).map_or(0, |flow| flow.caller.connected_ns)
+    flows::known_of_client(sk).map_or(0, |flow| flow.caller.connected_ns)
 }
 
 /// A proxy in the client's own pod has accepted its attempt.
 #[unsafe(no_mangle)]
 #[inline(never)]
-pub extern "C" fn tcp_note_proxied(sk: u64) -> u64 {
-    if let Some(flow) = flows::of_client_socket(sk) {
+pub extern "C" fn tcp_note_proxied(sk: u64, key: *const Key, ends: *const Ends) -> u64 {
+    // SAFETY: the caller passes valid pointers, or null.
+    if let (Some(key), Some(ends)) = unsafe { (key.as_ref(), ends.as_ref()) }
+        && let Some(flow) = flows::of_client(sk, key, ends)
+    {
         flow.via_proxy = 1;
     }
     0
@@ -174,7 +177,7 @@ pub extern "C" fn tcp_note_failed(
 #[unsafe(no_mangle)]
 #[inline(never)]
 pub extern "C" fn tcp_note_answered(sk: u64) -> u64 {
-    if let Some(flow) = flows::of_client_socket(sk) {
+    if let Some(flow) = flows::known_of_client(sk) {
         note_answered(sk, flow);
     }
     0
@@ -199,7 +202,7 @@ fn add_answers(caller: &mut Caller, answers: u16) {
 #[unsafe(no_mangle)]
 #[inline(never)]
 pub extern "C" fn tcp_note_unanswered(sk: u64, answers: u64) -> u64 {
-    let Some(Flow { caller, .. }) = flows::of_client_socket(sk) else {
+    let Some(Flow { caller, .. }) = flows::known_of_client(sk) else {
         return 0;
     };
     if answers != 0 {

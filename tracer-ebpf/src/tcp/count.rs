@@ -58,7 +58,7 @@ fn try_ended(sk: u64, outcome: Outcome, connecting: &Connecting) -> Option<()> {
         if is_proxied(sk, &ends) {
             add(&mut value.counts.proxied, 1);
             add(&mut node.proxied, 1);
-            context::tcp_note_proxied(sk);
+            context::tcp_note_proxied(sk, &raw const key, &raw const ends);
         } else {
             if !quota::is_empty(Share::Destinations) {
                 answered(&ends, key.net_cookie);

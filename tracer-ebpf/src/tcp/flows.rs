@@ -52,31 +52,25 @@ extern "C" fn tcp_search_flow(tag: u64) -> u64 {
     place.map_or(NOWHERE, u64::from)
 }
 
-/// The same; the flow is made if there is none.
-#[inline(always)]
-fn find_or_make(sk: u64, tag: u64) -> u32 {
-    let place = find(tag);
-    if place == NOWHERE as u32 {
-        tcp_new_flow(sk, tag) as u32
-    } else {
-        place
-    }
-}
-
-/// The flow of a client's socket, which has this owner and these ends.
+/// The flow of a client's socket, which has this owner and these ends. It is made if there is none.
 #[inline(always)]
 pub fn of_client(sk: u64, owner: &Key, ends: &Ends) -> Option<&'static mut Flow> {
-    let flow = at(find_or_make(sk, tag(owner, ends, false)))?;
+    let tag = tag(owner, ends, false);
+    let mut place = find(tag);
+    if place == NOWHERE as u32 {
+        place = tcp_new_flow(sk, tag) as u32;
+    }
+    let flow = at(place)?;
     flow.used_at = exchanges::now();
     Some(flow)
 }
 
-/// The same for a caller that has read nothing yet.
+/// The same if it exists. Making one takes more stack than some callers have left.
 #[inline(always)]
-pub fn of_client_socket(sk: u64) -> Option<&'static mut Flow> {
+pub fn known_of_client(sk: u64) -> Option<&'static mut Flow> {
     let mut ends = Ends::default();
     try_ends(sk, &mut ends)?;
-    of_client(sk, &owner(sk)?.0, &ends)
+    at(find(tag(&owner(sk)?.0, &ends, false)))
 }
 
 /// Saves the figures of the exchange at this place, and returns the place of its flow. Global: see [`crate::util`].
@@ -96,7 +90,11 @@ pub fn save(sk: u64, place: u32) -> Option<u32> {
         try_ends(sk, &mut ends)?;
         exchange.flow = tag(&owner(sk)?.0, &ends, exchange.has(flag::SERVER));
     }
-    let place = find_or_make(sk, exchange.flow);
+    let mut place = find(exchange.flow);
+    if place == NOWHERE as u32 {
+        place = tcp_new_flow(sk, exchange.flow) as u32;
+        tcp_note_proxy(sk, place as u64);
+    }
     let flow = at(place)?;
     prefetch(flow, 64);
     prefetch(flow, 128);
@@ -156,6 +154,17 @@ fn tag(owner: &Key, ends: &Ends, is_server: bool) -> u64 {
     hash(&ends.destination, server_port(ends, is_server), scope)
 }
 
+/// Notes in the flow at this place whether the socket's connection goes through a proxy. Global: see [`crate::util`].
+#[unsafe(no_mangle)]
+#[inline(never)]
+extern "C" fn tcp_note_proxy(sk: u64, place: u64) -> u64 {
+    let mut ends = Ends::default();
+    if let Some(flow) = try_ends(sk, &mut ends).and_then(|()| at(place as u32)) {
+        flow.via_proxy = (flow.is_server == 0 && is_proxied(sk, &ends)) as u8;
+    }
+    0
+}
+
 /// Makes the flow of a socket, and returns its place. Global: see [`crate::util`].
 #[unsafe(no_mangle)]
 #[inline(never)]
@@ -181,7 +190,6 @@ fn new_flow(sk: u64, tag: u64) -> Option<u32> {
     let is_server = is_accepted(sk);
     (flow.address, flow.family) = (ends.destination, ends.family);
     (flow.port, flow.is_server) = (server_port(&ends, is_server), is_server as u8);
-    flow.via_proxy = (!is_server && is_proxied(sk, &ends)) as u8;
     // SAFETY: the helper has no precondition.
     flow.created_ns = unsafe { bpf_ktime_get_ns() };
     Some(place)

@@ -20,7 +20,7 @@ pub extern "C" fn tcp_note_loss(sk: u64) -> u64 {
     if is_accepted(sk) {
         return 0;
     }
-    let flow = flows::of_client_socket(sk);
+    let flow = flows::known_of_client(sk);
     flow.and_then(|flow| note(sk, flow, SAMPLE)).is_some() as u64
 }
 

@@ -77,7 +77,7 @@ mod tests {
         let expected = [
             ("BUILD", build),
             ("OFF_SOCK_NET", u32::MAX.into()),
-            ("SILENT_PORTS", 6443 | 2379 << 16),
+            ("SILENT_PORTS", 6443 + (2379 << 16)),
         ];
         for (name, value) in expected {
             assert!(found.contains(&(constant_id(name), value)), "{name}");

@@ -166,7 +166,7 @@ mod tests {
         let sum = format!("{:016x}", hasher.finish());
         assert_eq!(
             (tracer_common::SCHEMA, sum.as_str()),
-            (7, "2716fc65efa21546")
+            (7, "6aa589749ee7550f")
         );
     }
 
