@@ -35,6 +35,27 @@ fn a_path_that_loses_packets_is_a_warning() {
     );
 }
 
+#[test]
+fn each_of_many_addresses_has_figures_of_its_path() {
+    const OTHERS: u16 = 400;
+    let names = ["cart", "lossy", "healthy"];
+    replay_over(&[Family::V4], names, |case, [cart, lossy, healthy]| {
+        healthy.netns.ip("route add local 198.18.0.0/23 dev lo");
+        case.node
+            .ip(&format!("route add 198.18.0.0/23 via {}", healthy.ip));
+        let _servers = (lossy.serve(80), healthy.serve_any(80));
+        let _loss = case.lose(lossy, "tcp flags & psh == psh numgen inc mod 5 == 0");
+        // They come first, so they would take the lossy path's place.
+        for [high, low] in (1..=OTHERS).map(u16::to_be_bytes) {
+            cart.call(1, SocketAddr::from(([198, 18, high, low], 80)), Seen::Answer);
+        }
+        let others = format!("{OTHERS} other addresses");
+        case.expect_on_node_after(&[LOSSY_PATH, &others], || {
+            cart.send(10, Call::new(lossy.at(80), 4 * LONG), Seen::Answer);
+        });
+    });
+}
+
 /// A bandwidth limit delays each packet of a client that calls without a pause. A server that was always far is no fault.
 #[test]
 fn a_path_that_has_become_slow_is_a_warning() {
@@ -56,7 +77,7 @@ fn a_path_that_has_become_slow_is_a_warning() {
             }
         };
         slow_down(&far.link);
-        // The agent reads the figures every 3 s, and discards its first reading. One whole interval must be fast.
+        // The agent reads the figures every 3 s. One whole interval must be fast.
         let end = Instant::now() + Duration::from_secs(9);
         while Instant::now() < end {
             calls(near);
