@@ -1,11 +1,14 @@
 //! `/api/v1/snapshot`: everything the agent knows at one moment, as JSON. The agent writes it; `tracer top` and `tracer why`
 //! read it.
 
+mod small_map;
+
 use std::{collections::BTreeMap, net::IpAddr, ops::Not};
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+pub use self::small_map::SmallMap;
 use crate::facts::NodeFacts;
 use crate::{
     event::{EpisodeCause, FailureKind, Family, Field, PressureState, Signal},
@@ -317,13 +320,13 @@ pub struct Figures {
     pub dns: Dns,
     /// Failures ÷ attempts over the window, by signal (`dns`, `neighbour`, `connect`); none without
     /// attempts.
-    pub failure_ratio: BTreeMap<String, f64>,
+    pub failure_ratio: SmallMap<f64>,
     /// The lookups (`dns`) and connects (`connect`) of the window, also without failures. An older agent does not report them.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub recent_attempts: BTreeMap<String, u64>,
+    #[serde(default, skip_serializing_if = "SmallMap::is_empty")]
+    pub recent_attempts: SmallMap<u64>,
     /// TCP connection attempts that ended, by result; empty without any.
     #[serde(default)]
-    pub connects: BTreeMap<String, u64>,
+    pub connects: SmallMap<u64>,
     /// Established connections that have ended, by side and outcome; those above 0.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub connections: BTreeMap<String, BTreeMap<String, u64>>,
@@ -352,7 +355,7 @@ pub struct Figures {
     pub unanswered: u64,
     /// Packets dropped for a reason that means failure, by the kernel's name; those above 0.
     #[serde(default)]
-    pub drops: BTreeMap<String, u64>,
+    pub drops: SmallMap<u64>,
     /// Destinations that answer nobody, most attempts first; the busiest 100 of the node, the rest and
     /// those that answer again as `(other)`. Not of the node's total.
     #[serde(default)]
@@ -362,7 +365,7 @@ pub struct Figures {
     pub receive_drops: u64,
     /// The same by port: the node's busiest 20, the rest as `(other)`.
     #[serde(default)]
-    pub receive_drops_by_port: BTreeMap<String, u64>,
+    pub receive_drops_by_port: SmallMap<u64>,
     /// What has failed since counting began, and since when.
     #[serde(default)]
     pub episodes: Vec<Episode>,
@@ -392,7 +395,7 @@ pub struct Peer {
     /// A node's name where nodes are known, else the address; `(other)` for the rest.
     pub peer: String,
     /// Failures by kind: `dns`, `connect`, `retransmit`; only kinds that occurred.
-    pub failures: BTreeMap<String, u64>,
+    pub failures: SmallMap<u64>,
 }
 
 /// Neighbour creations of one family.
@@ -428,12 +431,12 @@ pub struct Dns {
     /// Lookups that wait for an answer.
     pub pending: u64,
     /// Lookups ended, by outcome; all outcomes present.
-    pub outcomes: BTreeMap<String, u64>,
+    pub outcomes: SmallMap<u64>,
     /// Failed lookups, by cause; all causes present.
-    pub causes: BTreeMap<String, u64>,
+    pub causes: SmallMap<u64>,
     /// Slow lookups, by cause; all causes present.
     #[serde(default)]
-    pub slow: BTreeMap<String, u64>,
+    pub slow: SmallMap<u64>,
     /// Truncated answers, after which the client has to ask over TCP.
     #[serde(default)]
     pub truncated: u64,
@@ -450,7 +453,7 @@ pub struct Dns {
     pub received: u64,
     /// The `received` queries, by what became of them: answered with an outcome as above, `unanswered` within the
     /// timeout, or `untracked` because an eBPF map was full.
-    pub served: BTreeMap<String, u64>,
+    pub served: SmallMap<u64>,
     /// The `received` queries that still wait for the server's answer.
     pub serving: u64,
     /// Answered lookups.

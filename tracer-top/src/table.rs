@@ -279,13 +279,11 @@ fn main_cause(old: &Figures, new: &Figures) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeMap;
-
     use super::*;
-    use tracer_model::snapshot::{Dns, Episode, Neighbour, Pod};
+    use tracer_model::snapshot::{Dns, Episode, Neighbour, Pod, SmallMap};
 
     fn figures(noerror: u64, timeout: u64, refused: u64, created: u64, full: u64) -> Figures {
-        let count = |pairs: &[(&str, u64)]| -> BTreeMap<String, u64> {
+        let count = |pairs: &[(&str, u64)]| -> SmallMap<u64> {
             pairs.iter().map(|(k, v)| ((*k).to_owned(), *v)).collect()
         };
         let neighbour = Neighbour {
@@ -294,7 +292,7 @@ mod tests {
             no_memory: 0,
             ..Neighbour::default()
         };
-        let mut ratio = BTreeMap::new();
+        let mut ratio = SmallMap::default();
         if noerror + timeout + refused > 0 {
             let failed = (timeout + refused) as f64;
             ratio.insert("dns".to_owned(), failed / (failed + noerror as f64));

@@ -2,6 +2,7 @@
 //! those of its main servers.
 
 mod changes;
+pub mod judge;
 pub mod leads;
 mod names;
 mod pace;
@@ -19,10 +20,11 @@ use std::{collections::HashMap, time::Duration};
 
 use anyhow::Result;
 use tokio::time::Instant;
-use tracer_diagnosis::{Answer, Answers, Lead};
+use tracer_diagnosis::{Answer, Answers, Lead, evidence::pool::Pool};
 use tracer_model::{nodes::NoAnswer, observation::Observation};
 
 use self::{
+    judge::judge,
     names::Names,
     requests::Observe,
     survey::{Collector, Limit, Survey},
@@ -61,6 +63,7 @@ pub struct Inquiry<'a> {
 struct Observed {
     answers: Answers,
     hints: Vec<Lead>,
+    pool: Pool,
 }
 
 impl Collector<(Observation, Vec<Lead>)> for Observed {
@@ -70,17 +73,23 @@ impl Collector<(Observation, Vec<Lead>)> for Observed {
         (observation, hints): (Observation, Vec<Lead>),
     ) -> Result<Result<(), NoAnswer>> {
         let (name, addresses) = (agent.node.clone(), agent.addresses.clone());
-        self.answers.observations.push(Answer {
-            name,
-            addresses,
-            observation,
-        });
+        let mut answer = Answer::new(name, addresses, observation);
+        answer.compact(&mut self.pool);
+        self.answers.observations.push(answer);
         self.hints.extend(hints);
         Ok(Ok(()))
     }
 }
 
 impl Observed {
+    fn new(answers: Answers) -> Self {
+        Self {
+            answers,
+            hints: Vec::new(),
+            pool: Pool::default(),
+        }
+    }
+
     /// Answers arrive in any order, and the verdict must not depend on it.
     fn sort(&mut self, asked: &[String]) {
         let places: HashMap<&String, usize> = asked.iter().zip(0..).collect();
@@ -155,10 +164,7 @@ impl<'a> Inquiry<'a> {
             directory: question.directory.clone(),
             ..Answers::default()
         };
-        let mut observed = Observed {
-            answers,
-            hints: Vec::new(),
-        };
+        let mut observed = Observed::new(answers);
         let mut request = Observe::new(question);
         let mut nodes = self.first_nodes().await?;
         if question.subject.is_on_one_node() {
@@ -208,7 +214,7 @@ impl<'a> Inquiry<'a> {
         observed.sort(&survey.split().0);
         let (is_cluster, involved) = (
             question.subject == Subject::Cluster,
-            observed.answers.involved(),
+            judge(&mut observed.answers, Answers::involved).await?,
         );
         states::read(
             self.api,
@@ -242,7 +248,8 @@ impl<'a> Inquiry<'a> {
                 all.retain(|lead| matches!(lead, Lead::Node(_)));
             } else {
                 observed.sort(&survey.split().0);
-                all.splice(..0, observed.answers.leads());
+                let leads = judge(&mut observed.answers, Answers::leads).await?;
+                all.splice(..0, leads);
             }
             let mut new = Vec::new();
             for lead in all {

@@ -74,13 +74,7 @@ impl Inquiry<'_> {
             deadline.map(Instant::into_std),
         );
         let end = Instant::from_std(tracing.deadline());
-        let (mut observed, mut progress) = (
-            Observed {
-                answers,
-                hints: Vec::new(),
-            },
-            Progress::new(),
-        );
+        let (mut observed, mut progress) = (Observed::new(answers), Progress::new());
         // `None` for a node that has left.
         let mut members: BTreeMap<String, Option<Member>> = BTreeMap::new();
         let (api, answered) = (self.api, observed.answers.observations.len());

@@ -27,6 +27,7 @@ use crate::{
     args::Format,
     ask::{
         Inquiry,
+        judge::judge,
         requests::Text,
         survey::{Collector, Survey},
     },
@@ -53,7 +54,7 @@ pub async fn run(mut inquiry: Inquiry<'_>) -> Result<()> {
                 .await
         };
     }
-    let (survey, answers) = evidence(&mut inquiry).await?;
+    let (survey, mut answers) = evidence(&mut inquiry).await?;
     let Inquiry {
         api,
         args,
@@ -66,8 +67,7 @@ pub async fn run(mut inquiry: Inquiry<'_>) -> Result<()> {
     {
         return direct::on_node(api, args, agents, &question.subject, node).await;
     }
-    // In another thread, so that Ctrl-C works meanwhile.
-    let verdict = spawn_blocking(move || answers.verdict()).await??;
+    let verdict = judge(&mut answers, Answers::verdict).await??;
     // Markdown gets the wide text.
     let write = if format == Format::Text {
         text::text
@@ -85,13 +85,12 @@ async fn evidence<'a>(inquiry: &mut Inquiry<'a>) -> Result<(Survey<'a>, Answers)
         (inquiry.args.duration("--trace"), None, Progress::new());
     loop {
         let mut survey = inquiry.survey();
-        let answers = inquiry.observe(&mut survey, usize::MAX).await?;
+        let mut answers = inquiry.observe(&mut survey, usize::MAX).await?;
         if time == Some(Duration::ZERO) {
             return Ok((survey, answers));
         }
         deadline = deadline.or(time.map(|time| Instant::now() + time));
-        let (calls, answers) =
-            spawn_blocking(move || (lost_calls(&answers, time.is_some()), answers)).await?;
+        let calls = judge(&mut answers, move |of| lost_calls(of, time.is_some())).await?;
         if !calls.is_empty() {
             drop(progress);
             let answers = Box::pin(inquiry.trace(&mut survey, answers, calls, deadline)).await?;
@@ -100,7 +99,7 @@ async fn evidence<'a>(inquiry: &mut Inquiry<'a>) -> Result<(Survey<'a>, Answers)
         // A large question is repeated less often.
         let pause = WAIT.max(2 * inquiry.started.elapsed());
         if deadline.is_none_or(|end| Instant::now() + pause >= end)
-            || answers.has_present_failures()
+            || judge(&mut answers, Answers::has_present_failures).await?
         {
             return Ok((survey, answers));
         }

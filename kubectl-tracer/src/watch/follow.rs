@@ -179,11 +179,11 @@ impl Follower<'_> {
     }
 
     fn answered(&self, observation: Observation, calls: NodeCalls, text: &str) {
-        let answer = Answer {
-            name: self.agent.node.clone(),
-            addresses: self.agent.addresses.clone(),
+        let answer = Answer::new(
+            self.agent.node.clone(),
+            self.agent.addresses.clone(),
             observation,
-        };
+        );
         self.shared
             .cluster
             .borrow_mut()

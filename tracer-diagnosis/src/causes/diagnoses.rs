@@ -79,7 +79,13 @@ pub struct Diagnoses<'a> {
 
 impl<'a> Diagnoses<'a> {
     /// Builds the index.
-    pub fn of(all: Vec<Explained<'a>>) -> Self {
+    pub fn of(mut all: Vec<Explained<'a>>) -> Self {
+        // The judge keeps these for thousands of nodes.
+        all.shrink_to_fit();
+        for (_, cause) in &mut all {
+            cause.objects.shrink_to_fit();
+            cause.rivals.shrink_to_fit();
+        }
         let mut by_pod: HashMap<_, Vec<usize>> = HashMap::new();
         let mut counts = HashMap::new();
         for (place, (symptom, _)) in all.iter().enumerate() {

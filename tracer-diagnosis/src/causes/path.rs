@@ -153,7 +153,7 @@ fn hops(evidence: &Evidence, symptom: &Symptom, cause: &Explanation) -> Vec<Hop>
             let was_here = symptom
                 .events
                 .last()
-                .is_some_and(|of| of.gone_since.is_some());
+                .is_some_and(|of| of.rare.gone_since.is_some());
             let is_server_here = symptom.is_server_here(evidence)
                 || was_here && cause.certainty != Certainty::Unknown;
             if !is_server_here || cause.reached.is_some() || !symptom.is_client_here(evidence) {

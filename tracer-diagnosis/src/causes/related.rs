@@ -27,7 +27,7 @@ fn excuse_servers(explained: &mut Vec<Explained>) {
         let is_lost =
             symptom.dropped.as_ref().is_some_and(|of| of.is_answer) && !symptom.is_answered_late();
         if let Some(packet) = symptom.packet().filter(|of| is_lost && of.is_udp) {
-            *lost.entry(packet.pod.clone()).or_default() += symptom.failed;
+            *lost.entry(packet.pod.to_string()).or_default() += symptom.failed;
         }
     }
     explained.retain(|(symptom, cause)| {

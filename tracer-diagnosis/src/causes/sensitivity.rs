@@ -78,7 +78,7 @@ fn is_rollout(evidence: &Evidence, symptom: &Symptom) -> bool {
         let created = pods.filter_map(|pod| counters.created(pod)).max();
         let is_new = created.is_some_and(|at| seconds_between(at, last.time) < RESTART_GRACE);
         was_ending(counters, last)
-            || is_new && last.policies.is_empty() && !symptom.is_dropped(&DropReason::NoSocket)
+            || is_new && last.rare.policies.is_empty() && !symptom.is_dropped(&DropReason::NoSocket)
     })
 }
 

@@ -49,8 +49,8 @@ impl Dropped<'_> {
 /// The dropped packets of the window, and of the minutes before it.
 #[derive(Debug)]
 pub struct Drops<'a> {
-    /// By destination, then by the rank of the reason.
-    to: HashMap<SocketAddr, BTreeMap<usize, Group<'a>>>,
+    /// By destination, then by the rank of the reason. Boxed, because a `BTreeMap` allocates space for eleven.
+    to: HashMap<SocketAddr, BTreeMap<usize, Box<Group<'a>>>>,
     /// Packets to or from a server's port, by that port and the client's. A lookup's event lacks the client's address.
     by_ports: HashMap<(u16, u16), Events<'a>>,
     /// Requests, by their pod and source port. A translation that nothing else shows leaves only these unchanged.
@@ -282,7 +282,7 @@ impl<'a> Drops<'a> {
         let candidates = latest.copied().filter(has_reason);
         // Another pod may use the same port. A packet may also count for its receiver.
         let is_to_server = |drop: &Failure| {
-            let to = [drop.destination, drop.translated_from];
+            let to = [drop.destination, drop.rare.translated_from];
             drop.is_dropped_by_socket() || lookup.asked().any(|asked| to.contains(&Some(asked)))
         };
         let is_own = |drop: &Failure| drop.pod == lookup.pod || drop.owner() == Some(&lookup.pod);
@@ -292,7 +292,7 @@ impl<'a> Drops<'a> {
         Some(Match {
             packet,
             is_answer: packet.destination?.port() == own,
-            is_masqueraded: packet.client.is_some(),
+            is_masqueraded: packet.rare.client.is_some(),
         })
     }
 }

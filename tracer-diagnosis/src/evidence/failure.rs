@@ -2,9 +2,10 @@
 
 use std::net::{IpAddr, SocketAddr};
 use std::num::{NonZeroU16, NonZeroU32};
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 use std::time::{Duration, SystemTime};
 
+use arcstr::ArcStr;
 use tracer_common::{dns, ending::Ending, tcp};
 use tracer_model::event::{
     Circumstances, Details, Dialogue, DropReason, Event, Family, Field, Kind, Line, Missing, Peer,
@@ -24,6 +25,8 @@ pub const DNS_PORT: u16 = 53;
 pub const HTTPS_PORTS: [u16; 4] = [443, 6443, 8443, 9443];
 
 /// A failed lookup, a failed connection or a dropped packet.
+///
+/// The judge holds 300,000 of these for a large cluster, so a field that few events have belongs in [`Rare`].
 #[derive(Clone, Debug, PartialEq)]
 #[expect(clippy::struct_excessive_bools, reason = "each is a field of an event")]
 pub struct Failure {
@@ -34,7 +37,7 @@ pub struct Failure {
     /// Kind of the event.
     pub kind: Field<Kind>,
     /// `NS/NAME` of the pod that it counts for.
-    pub pod: String,
+    pub pod: ArcStr,
     /// True if a later pod has that name by now.
     pub is_pod_replaced: bool,
     /// Inode of the network namespace.
@@ -42,7 +45,7 @@ pub struct Failure {
     /// The process that made the call, by its ID on the host.
     pub pid: Option<u32>,
     /// The name of its thread.
-    pub comm: Option<String>,
+    pub comm: Option<ArcStr>,
     /// Why a lookup failed or was slow.
     pub lookup_cause: Option<dns::Cause>,
     /// How a connection ended.
@@ -52,23 +55,21 @@ pub struct Failure {
     /// Where the packet or connection came from.
     pub source: Option<SocketAddr>,
     /// The device at which a packet was dropped.
-    pub device: Option<String>,
+    pub device: Option<ArcStr>,
     /// Why the packet, or one of the lookup, was dropped.
     pub drop_reason: Option<DropReason>,
     /// How long the client had waited, in seconds.
     pub waited: Option<f64>,
     /// The name that was looked up.
-    pub name: Option<String>,
+    pub name: Option<ArcStr>,
     /// The type that was looked up.
-    pub name_type: Option<String>,
+    pub name_type: Option<ArcStr>,
     /// How a lookup ended.
     pub outcome: Option<dns::Outcome>,
     /// The client's port, for lookups.
     pub source_port: Option<u16>,
     /// True for a lookup over TCP.
     pub over_tcp: bool,
-    /// The source of an answer to a lookup that had not asked there.
-    pub answered_from: Option<SocketAddr>,
     /// True for a lookup at a loopback address at which the same process answers.
     pub asks_itself: bool,
     /// The address that was called, or the destination of a dropped packet.
@@ -76,8 +77,41 @@ pub struct Failure {
     /// The address behind a Service that got the call.
     pub backend: Option<SocketAddr>,
     /// `NS/NAME` of the pod of this node that has the server's or destination's address, or had it last.
-    pub last_owner: Option<String>,
-    /// When that pod ended.
+    pub last_owner: Option<ArcStr>,
+    /// `NS/NAME` of the pod in whose network namespace a packet was dropped. `None` for the host's.
+    pub dropped_in: Option<ArcStr>,
+    /// True if connection tracking had seen an answer before this packet was dropped.
+    pub is_established: bool,
+    /// True if the dropped packet opens a connection.
+    pub opens: bool,
+    /// True if the dropped packet is a UDP datagram.
+    pub is_udp: bool,
+    /// True if it is of ARP or ICMPv6.
+    pub finds_neighbours: bool,
+    /// True if the connection was reset after this client had sent the last data, which may need no answer.
+    pub is_interrupted: bool,
+    /// What is missing on the connection while later packets have arrived.
+    pub missing: Option<Missing>,
+    /// The largest packet that the route allows, as this end of an established connection knows it.
+    pub mtu: Option<u16>,
+    /// What came before and after a failed connection.
+    pub circumstances: Arc<Circumstances>,
+    /// The requests and answers of an established connection.
+    pub dialogue: Arc<Dialogue>,
+    /// What few events have.
+    pub rare: Arc<Rare>,
+    /// Names of the other end.
+    pub peer: Option<Arc<Peer>>,
+    /// The whole event as a sentence, for people only.
+    pub sentence: ArcStr,
+}
+
+/// The fields of a [`Failure`] that few events have.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Rare {
+    /// The source of an answer to a lookup that had not asked there.
+    pub answered_from: Option<SocketAddr>,
+    /// When [`Failure::last_owner`] ended.
     pub gone_since: Option<SystemTime>,
     /// The client of a dropped packet's connection, if the packet has another source.
     pub client: Option<SocketAddr>,
@@ -89,36 +123,26 @@ pub struct Failure {
     pub port_holder_pod: Option<String>,
     /// The capacity of the accept queue that was full.
     pub accept_queue: Option<u32>,
-    /// `NS/NAME` of the pod in whose network namespace a packet was dropped. `None` for the host's.
-    pub dropped_in: Option<String>,
     /// `NS/NAME` of the NetworkPolicies that select the pod and do not allow the dropped packet.
     pub policies: Vec<String>,
-    /// True if connection tracking had seen an answer before this packet was dropped.
-    pub is_established: bool,
-    /// True if the dropped packet opens a connection.
-    pub opens: bool,
-    /// True if the dropped packet is a UDP datagram.
-    pub is_udp: bool,
-    /// True if it is of ARP or ICMPv6.
-    pub finds_neighbours: bool,
     /// What happened at the port of a dropped packet.
     pub port: PortHistory,
     /// Why the other end reset the connection, if that end is on this node.
     pub reset_reason: Option<String>,
-    /// True if the connection was reset after this client had sent the last data, which may need no answer.
-    pub is_interrupted: bool,
-    /// What is missing on the connection while later packets have arrived.
-    pub missing: Option<Missing>,
-    /// The largest packet that the route allows, as this end of an established connection knows it.
-    pub mtu: Option<u16>,
-    /// What came before and after a failed connection.
-    pub circumstances: Circumstances,
-    /// The requests and answers of an established connection.
-    pub dialogue: Dialogue,
-    /// Names of the other end.
-    pub peer: Option<Arc<Peer>>,
-    /// The whole event as a sentence, for people only.
-    pub sentence: String,
+}
+
+/// The parts without content. All failures share them.
+static NO_CIRCUMSTANCES: LazyLock<Arc<Circumstances>> = LazyLock::new(Arc::default);
+static NO_DIALOGUE: LazyLock<Arc<Dialogue>> = LazyLock::new(Arc::default);
+static NOTHING_RARE: LazyLock<Arc<Rare>> = LazyLock::new(Arc::default);
+
+/// Allocates only for a part that has content.
+fn part<T: PartialEq>(part: T, empty: &Arc<T>) -> Arc<T> {
+    if part == **empty {
+        Arc::clone(empty)
+    } else {
+        Arc::new(part)
+    }
 }
 
 impl Default for Failure {
@@ -127,7 +151,7 @@ impl Default for Failure {
             time: SystemTime::UNIX_EPOCH,
             count: 1,
             kind: Field::default(),
-            pod: String::new(),
+            pod: ArcStr::new(),
             is_pod_replaced: false,
             netns: 0,
             pid: None,
@@ -144,32 +168,23 @@ impl Default for Failure {
             outcome: None,
             source_port: None,
             over_tcp: false,
-            answered_from: None,
             asks_itself: false,
             destination: None,
             backend: None,
             last_owner: None,
-            gone_since: None,
-            client: None,
-            translated_from: None,
-            port_holder: None,
-            port_holder_pod: None,
-            accept_queue: None,
             dropped_in: None,
-            policies: Vec::new(),
             is_established: false,
             opens: false,
             is_udp: false,
             finds_neighbours: false,
-            port: PortHistory::default(),
-            reset_reason: None,
             is_interrupted: false,
             missing: None,
             mtu: None,
-            circumstances: Circumstances::default(),
-            dialogue: Dialogue::default(),
+            circumstances: Arc::clone(&NO_CIRCUMSTANCES),
+            dialogue: Arc::clone(&NO_DIALOGUE),
+            rare: Arc::clone(&NOTHING_RARE),
             peer: None,
-            sentence: String::new(),
+            sentence: ArcStr::new(),
         }
     }
 }
@@ -182,9 +197,9 @@ fn read(line: &str) -> Option<Box<Event>> {
     }
 }
 
-/// `NS/NAME`, with one allocation.
-fn full_name(owner: &Owner) -> String {
-    [owner.namespace(), owner.pod()].join("/")
+/// `NS/NAME`.
+fn full_name(owner: &Owner) -> ArcStr {
+    [owner.namespace(), owner.pod()].join("/").into()
 }
 
 /// A client's end and its server's, behind a Service too. The events of both ends give the same.
@@ -205,7 +220,7 @@ impl Failure {
     pub fn owner(&self) -> Option<&str> {
         self.last_owner
             .as_deref()
-            .filter(|_| self.gone_since.is_none())
+            .filter(|_| self.rare.gone_since.is_none())
     }
 
     /// The connection that failed.
@@ -338,7 +353,7 @@ impl Failure {
 
     /// The addresses at the other end that have a name, such as `Service shop/payments`.
     pub fn names(&self) -> impl Iterator<Item = (SocketAddr, String)> + use<> {
-        let (called, reached) = match self.translated_from {
+        let (called, reached) = match self.rare.translated_from {
             Some(called) => (Some(called), self.destination),
             None => (self.destination, self.backend),
         };
@@ -375,7 +390,7 @@ impl Failure {
 
     /// The port that the client used, before any masquerade.
     pub fn client_port(&self) -> Option<u16> {
-        let of_address = self.client.or(self.source).map(|source| source.port());
+        let of_address = self.rare.client.or(self.source).map(|source| source.port());
         self.source_port.or(of_address).filter(|port| *port != 0)
     }
 
@@ -383,7 +398,7 @@ impl Failure {
     pub fn parse(line: &str) -> Option<Self> {
         let event = read(line)?;
         Some(Self {
-            sentence: sentence(&event),
+            sentence: sentence(&event).into(),
             ..Self::of(&event)
         })
     }
@@ -407,7 +422,7 @@ impl Failure {
             is_pod_replaced: event.pod_replaced,
             netns: event.netns,
             pid: event.pid.map(NonZeroU32::get),
-            comm: event.comm.as_ref().and_then(Field::text),
+            comm: event.comm.as_ref().and_then(Field::text).map(ArcStr::from),
             peer: event.peer.clone(),
             ..Self::default()
         };
@@ -416,9 +431,11 @@ impl Failure {
             field
                 .known()
                 .map(|of| full_name(of))
-                .or_else(|| field.text())
+                .or_else(|| field.text().map(ArcStr::from))
         };
         let time = |field: &Option<Box<Field<_>>>| parse_time(&field.as_ref()?.text()?);
+        let rare = |rare| part(rare, &NOTHING_RARE);
+        let circumstances = |circumstances| part(circumstances, &NO_CIRCUMSTANCES);
         match &event.details {
             Details::DnsFailure(lookup) | Details::DnsSlow(lookup) => {
                 let pod = lookup.server_pod.as_ref();
@@ -426,21 +443,28 @@ impl Failure {
                     lookup_cause: lookup.cause.known().copied(),
                     drop_reason: lookup.drop_reason.clone(),
                     waited: lookup.waited_seconds,
-                    name: lookup.qname.text().filter(|name| name != REDACTED),
-                    name_type: lookup.qtype.text(),
+                    name: lookup
+                        .qname
+                        .text()
+                        .filter(|name| name != REDACTED)
+                        .map(ArcStr::from),
+                    name_type: lookup.qtype.text().map(ArcStr::from),
                     outcome: lookup.outcome.known().copied(),
                     source_port: lookup.client_port,
                     over_tcp: lookup.over_tcp,
-                    answered_from: lookup.answered_from.as_deref().and_then(address),
                     asks_itself: lookup.asks_itself,
                     destination: address(&lookup.server),
-                    last_owner: pod.and_then(|pod| pod.last_owner.text()),
-                    gone_since: pod.and_then(|pod| time(&pod.owner_gone_since)),
+                    last_owner: pod.and_then(|pod| pod.last_owner.text()).map(ArcStr::from),
                     backend: lookup.backend.as_deref().and_then(address),
-                    circumstances: Circumstances {
+                    circumstances: circumstances(Circumstances {
                         translated_seconds: lookup.translated_seconds,
                         ..Circumstances::default()
-                    },
+                    }),
+                    rare: rare(Rare {
+                        answered_from: lookup.answered_from.as_deref().and_then(address),
+                        gone_since: pod.and_then(|pod| time(&pod.owner_gone_since)),
+                        ..Rare::default()
+                    }),
                     ..failure
                 }
             }
@@ -466,22 +490,25 @@ impl Failure {
             } => Self {
                 is_udp: *protocol == Protocol::Ip(UDP),
                 finds_neighbours: protocol.known().is_some_and(|of| of.finds_neighbours()),
-                port: *port,
                 drop_reason: Some(reason.clone()),
                 source: address(source),
                 destination: address(destination),
-                device: device.text(),
-                client: client.as_ref().and_then(address),
-                translated_from: asked.as_ref().and_then(address),
+                device: device.text().map(ArcStr::from),
                 is_established: *established,
                 opens: *opens,
-                port_holder: port_holder.as_deref().and_then(address),
-                port_holder_pod: port_holder_pod.as_deref().and_then(Field::text),
-                policies: policies.clone(),
                 last_owner: last_owner.as_ref().and_then(owner),
-                gone_since: time(owner_gone_since),
-                accept_queue: accept_queue.map(NonZeroU32::get),
                 dropped_in: dropped_in.as_ref().and_then(owner),
+                rare: rare(Rare {
+                    gone_since: time(owner_gone_since),
+                    client: client.as_ref().and_then(address),
+                    translated_from: asked.as_ref().and_then(address),
+                    port_holder: port_holder.as_deref().and_then(address),
+                    port_holder_pod: port_holder_pod.as_deref().and_then(Field::text),
+                    accept_queue: accept_queue.map(NonZeroU32::get),
+                    policies: policies.clone(),
+                    port: *port,
+                    ..Rare::default()
+                }),
                 ..failure
             },
             Details::ConnectFailure(connection)
@@ -492,16 +519,19 @@ impl Failure {
                 destination: address(&connection.destination),
                 backend: connection.backend.as_ref().and_then(address),
                 last_owner: connection.last_owner.as_ref().and_then(owner),
-                gone_since: time(&connection.owner_gone_since),
-                reset_reason: connection.reset_reason.as_ref().and_then(Field::text),
                 is_interrupted: connection.interrupted,
                 mtu: connection.mtu.map(NonZeroU16::get),
                 missing: connection.missing.as_ref().and_then(|m| m.known().copied()),
                 waited: connection.waited_seconds,
-                circumstances: connection.circumstances,
-                dialogue: connection.dialogue,
+                circumstances: circumstances(connection.circumstances),
+                dialogue: part(connection.dialogue, &NO_DIALOGUE),
                 drop_reason: (connection.circumstances.refused_at_socket)
                     .then_some(DropReason::RefusedAtSocket),
+                rare: rare(Rare {
+                    gone_since: time(&connection.owner_gone_since),
+                    reset_reason: connection.reset_reason.as_ref().and_then(Field::text),
+                    ..Rare::default()
+                }),
                 ..failure
             },
             Details::NeighbourOverflow { family, .. }
@@ -511,7 +541,11 @@ impl Failure {
             },
             // The facts have these, and their exact number.
             Details::DnsUnresolved(of) => Self {
-                name: of.qname.text().filter(|name| name != REDACTED),
+                name: of
+                    .qname
+                    .text()
+                    .filter(|name| name != REDACTED)
+                    .map(ArcStr::from),
                 ..failure
             },
             Details::Unknown(_) => failure,
@@ -542,6 +576,12 @@ pub fn median_wait<'a>(failures: impl IntoIterator<Item = &'a Failure>) -> Optio
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// Each 16 bytes cost the plugin 4 MiB if 5,000 nodes fail.
+    #[test]
+    fn a_failure_stays_small() {
+        assert!(size_of::<Failure>() <= 312, "{}", size_of::<Failure>());
+    }
 
     #[test]
     fn a_failure_is_read_from_its_line() {

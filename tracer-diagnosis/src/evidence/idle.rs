@@ -112,7 +112,9 @@ fn timeout(counters: &Counters, requests: &Events) -> Option<Idle> {
 fn forgotten(counters: &Counters, called: SocketAddr, requests: &Events) -> Option<Idle> {
     // A node that still translates the connection has not forgotten it: its pod may be gone.
     let is_open = |of: &&&Failure| {
-        of.circumstances.closed_seconds.is_none() && of.backend.is_none() && of.gone_since.is_none()
+        of.circumstances.closed_seconds.is_none()
+            && of.backend.is_none()
+            && of.rare.gone_since.is_none()
     };
     let idle = requests
         .iter()

@@ -14,6 +14,7 @@ pub mod idle;
 pub mod invalid;
 pub mod large_packets;
 pub mod lifecycle;
+pub mod pool;
 pub mod protocol_errors;
 pub mod recoveries;
 pub mod refusals;
@@ -84,7 +85,7 @@ pub struct Evidence<'a> {
     /// Addresses at which idle connections fail.
     pub idle: HashMap<SocketAddr, Idle>,
     /// The sources of failed connects, also from before the window.
-    pub own_connects: HashSet<SocketAddr>,
+    pub own_connects: HashSet<&'a SocketAddr>,
     /// Pods that start or end.
     pub lives: lifecycle::Lives<'a>,
     /// Pods that scan ports.
@@ -186,7 +187,7 @@ impl<'a> Evidence<'a> {
             own_connects: held
                 .iter()
                 .filter(|f| f.is_failed_connect())
-                .filter_map(|f| f.source)
+                .filter_map(|&f| f.source.as_ref())
                 .collect(),
             full_sockets: HashMap::new(),
             lives,
@@ -217,7 +218,7 @@ impl<'a> Evidence<'a> {
             failing_over_udp: HashSet::new(),
         };
         for &drop in &held {
-            if let Some(called) = drop.translated_from {
+            if let Some(called) = drop.rare.translated_from {
                 for port in [None, drop.client_port()] {
                     evidence.redirected.insert((&drop.pod, called, port), drop);
                 }
@@ -259,7 +260,7 @@ impl<'a> Evidence<'a> {
         let is_service = failure.peer.as_ref().is_some_and(|of| of.service.is_some());
         let called = failure.destination;
         let called = called.filter(|_| is_service || failure.backend.is_some());
-        let service = failure.translated_from.or(called);
+        let service = failure.rare.translated_from.or(called);
         self.services.extend(service.map(|service| service.ip()));
         // A socket's drop happens in the network namespace that has the address.
         let of_socket = failure.dropped_in.as_deref();
@@ -322,7 +323,7 @@ impl<'a> Evidence<'a> {
             }
             (Some(DropReason::SocketRcvbuff), _) => {
                 let is_for_server = to.port() < CLIENT_PORTS && !to.ip().is_multicast();
-                let only_sends = failure.port.never_read && !is_for_server;
+                let only_sends = failure.rare.port.never_read && !is_for_server;
                 let pod = failure.dropped_in.as_deref().unwrap_or(&failure.pod);
                 let known = self.full_sockets.entry(pod).or_insert((failure, true));
                 if known.1 || !only_sends {

@@ -201,7 +201,7 @@ impl Node<'_> {
             parse_time(&dead.since).map_or(f64::INFINITY, |since| counters.age(since))
         };
         // The figures may still be those of the pod that had the address before.
-        let own = dead.filter(|dead| dead.last_owner == first.last_owner);
+        let own = dead.filter(|dead| dead.last_owner.as_deref() == first.last_owner.as_deref());
         let age = counters.age(first.time).max(own.map_or(0.0, dead_for));
         if age < RESTART_GRACE + counters.snapshot.read_age_seconds {
             return Some(Routine::Undecided);
@@ -227,7 +227,7 @@ pub fn was_ending(counters: &Counters, failure: &Failure) -> bool {
     // The event may be newer than the snapshot.
     let mut ends = ends
         .filter_map(|at| parse_time(at))
-        .chain(failure.gone_since);
+        .chain(failure.rare.gone_since);
     let began = |ended| seconds_between(ended, failure.time) - failure.waited.unwrap_or_default();
     ends.any(|ended| (-TERMINATION_GRACE..CLIENTS_NOTICE_END).contains(&began(ended)))
 }

@@ -112,8 +112,9 @@ fn has_started(evidence: &Evidence, refused: &Failure, prober: Prober) -> bool {
         return false;
     };
     let facts = evidence.facts().closed_ports.iter();
-    let mut own =
-        facts.filter(|of| Some(of.address) == packet.destination && of.pod == packet.dropped_in);
+    let mut own = facts.filter(|of| {
+        Some(of.address) == packet.destination && of.pod.as_deref() == packet.dropped_in.as_deref()
+    });
     own.any(|of| {
         let mut same = of
             .listeners

@@ -14,7 +14,11 @@ use crate::evidence::Evidence;
 use crate::evidence::cluster::{Cluster, Node};
 use crate::expected::lifecycle::stuck_starts;
 use crate::link::merge::merge;
-use crate::locate::{contrast, locator::Locator, witness::Witnesses};
+use crate::locate::{
+    contrast,
+    locator::Locator,
+    witness::{Witnesses, may_fail_others},
+};
 use crate::symptoms::{self, Symptom};
 
 /// The symptoms of all nodes with their causes, in the order of the nodes.
@@ -140,7 +144,7 @@ fn with_stuck_starts<'a>(
         .collect()
 }
 
-/// Drops that are routine for their node matter if a client on another one fails.
+/// Drops that are routine for their node matter if a client on another one fails. Only the possible witnesses are kept.
 fn routine_drops<'a>(
     cluster: &'a Cluster<'a>,
     locator: &Locator<'a>,
@@ -150,12 +154,11 @@ fn routine_drops<'a>(
         .filter(|node| cluster.nodes.len() > 1 && node.evidence.has_failures());
     let of_node = |node: &Node<'a>| {
         let symptoms = symptoms::with_all_requests(node.evidence);
-        (
-            *node,
-            Diagnoses::of(explain_symptoms(*node, symptoms, sensitivity, locator)),
-        )
+        let mut explained = explain_symptoms(*node, symptoms, sensitivity, locator);
+        explained.retain(|(symptom, cause)| may_fail_others(*node, symptom, cause));
+        (!explained.is_empty()).then(|| (*node, Diagnoses::of(explained)))
     };
-    failing.map(of_node).collect()
+    failing.filter_map(of_node).collect()
 }
 
 /// Indexes what these nodes have seen, so that the calls of another node can be found in it.

@@ -124,7 +124,7 @@ fn client(symptom: &Symptom, event: &Failure) -> Option<SocketAddr> {
     let is_answer = symptom.dropped.as_ref().is_some_and(|of| of.is_answer);
     match symptom.what {
         What::Packets if is_answer => event.destination,
-        What::Packets => event.client.or(event.source),
+        What::Packets => event.rare.client.or(event.source),
         What::Established(Outcome::Unread) => event.destination,
         _ => event.source,
     }

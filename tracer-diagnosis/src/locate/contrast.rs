@@ -62,9 +62,10 @@ impl<'a> Population<'a> {
                     .clone()
                     .filter_map(|of| Some((&*of.pod, of.destination?))),
             );
-            all.failing.extend(
-                events.filter_map(|of| Some((&*of.pod, of.translated_from.or(of.destination)?))),
-            );
+            all.failing
+                .extend(events.filter_map(|of| {
+                    Some((&*of.pod, of.rare.translated_from.or(of.destination)?))
+                }));
         }
         all
     }

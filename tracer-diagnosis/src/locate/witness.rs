@@ -5,12 +5,12 @@ use std::net::{IpAddr, SocketAddr};
 
 use super::calls::{Calls, Reaction};
 use crate::causes::diagnoses::{Diagnoses, Seen};
-use crate::causes::explanation::{Blame, Certainty, Object, PORT_CLOSED};
+use crate::causes::explanation::{Blame, Certainty, Explanation, Object, PORT_CLOSED};
 use crate::evidence::Failure;
 use crate::evidence::cluster::{Cluster, Node};
 use crate::link::fault::{Fault, Scale, Weight, faults};
 use crate::locate::hop::Hop;
-use crate::symptoms::What;
+use crate::symptoms::{Symptom, What};
 use crate::thresholds::{FEW, MOST_CLUSTER_CANDIDATES};
 
 /// The UDP ports of VXLAN, Geneve and WireGuard in network plugins.
@@ -89,9 +89,12 @@ pub struct Witnesses<'a> {
 impl<'a> Witnesses<'a> {
     /// Adds those of a node. They need no threshold: a witness counts only if a client fails.
     pub fn add(&mut self, node: Node<'a>, diagnoses: &'a Diagnoses<'a>) {
-        let seen = diagnoses.all().filter(|seen| victims(node, seen).is_some());
+        let seen = diagnoses
+            .all()
+            .filter(|of| may_fail_others(node, of.symptom, of.cause));
         for fault in faults(node.evidence, seen.collect(), Scale::Node) {
-            let victims = victims(node, &fault.seen[0]).unwrap_or(Victims::Clients);
+            let victims = victims(node, fault.seen[0].symptom, fault.seen[0].cause)
+                .unwrap_or(Victims::Clients);
             let place = self.all.len();
             if victims == Victims::Node
                 && fault.weight == Weight::Node
@@ -241,11 +244,16 @@ fn fit(
 
 /// True if the server of this symptom is on this node, and fails any client.
 pub fn fails_all_clients(node: Node, seen: &Seen) -> bool {
-    victims(node, seen) == Some(Victims::Server)
+    victims(node, seen.symptom, seen.cause) == Some(Victims::Server)
+}
+
+/// True if the symptom can be a witness for clients on other nodes.
+pub fn may_fail_others(node: Node, symptom: &Symptom, cause: &Explanation) -> bool {
+    victims(node, symptom, cause).is_some()
 }
 
 /// `None` if the symptom says nothing about clients on other nodes.
-fn victims(node: Node, Seen { symptom, cause, .. }: &Seen) -> Option<Victims> {
+fn victims(node: Node, symptom: &Symptom, cause: &Explanation) -> Option<Victims> {
     let is_closed = cause.family == PORT_CLOSED;
     let is_loopback = symptom.server.is_some_and(|at| at.ip().is_loopback());
     if cause.blame == Blame::Table {

@@ -1,5 +1,6 @@
 //! A question, and what the nodes have answered.
 
+use std::borrow::Cow;
 use std::collections::HashSet;
 use std::net::IpAddr;
 
@@ -17,6 +18,7 @@ use tracer_model::{
 use crate::causes::diagnoses::Seen;
 use crate::causes::sensitivity::Sensitivity;
 use crate::evidence::cluster::{Cluster, Node};
+use crate::evidence::pool::Pool;
 use crate::evidence::traffic::Connections;
 use crate::evidence::{Evidence, Failure};
 use crate::judge::{Judgement, Question, explain_at, judge};
@@ -57,15 +59,60 @@ pub struct Answer {
     pub addresses: Vec<IpAddr>,
     /// Its evidence.
     pub observation: Observation,
+    /// Replaces the events of the observation after [`Self::compact`].
+    pub compacted: Option<Compacted>,
+}
+
+/// What the judge needs of the events of an observation.
+#[derive(Clone, Debug)]
+pub struct Compacted {
+    failures: Box<[Failure]>,
+    may_lack_faults: bool,
 }
 
 impl Answer {
+    /// Of the node with this name and these addresses.
+    pub const fn new(name: String, addresses: Vec<IpAddr>, observation: Observation) -> Self {
+        Self {
+            name,
+            addresses,
+            observation,
+            compacted: None,
+        }
+    }
+
     /// Of a node that is known only by its observation.
     pub fn of(observation: Observation) -> Self {
-        Self {
-            name: observation.snapshot.node.clone(),
-            addresses: observation.snapshot.addresses.node.clone(),
+        let snapshot = &observation.snapshot;
+        Self::new(
+            snapshot.node.clone(),
+            snapshot.addresses.node.clone(),
             observation,
+        )
+    }
+
+    /// Keeps the events only in the judge's form, which is smaller. The verdict stays the same, but the observation has no
+    /// events afterwards.
+    pub fn compact(&mut self, pool: &mut Pool) {
+        self.compacted.get_or_insert_with(|| Compacted {
+            may_lack_faults: self.observation.may_lack_faults(),
+            failures: (std::mem::take(&mut self.observation.events).iter())
+                .map(|event| pool.failure(event))
+                .collect(),
+        });
+    }
+
+    fn failures(&self) -> Cow<'_, [Failure]> {
+        match &self.compacted {
+            Some(compacted) => Cow::Borrowed(&compacted.failures),
+            None => self.observation.events.iter().map(Failure::of).collect(),
+        }
+    }
+
+    fn may_lack_faults(&self) -> bool {
+        match &self.compacted {
+            Some(compacted) => compacted.may_lack_faults,
+            None => self.observation.may_lack_faults(),
         }
     }
 }
@@ -230,12 +277,9 @@ impl Answers {
         then: impl FnOnce(&Cluster, &Question, &Judgement) -> T,
     ) -> Option<T> {
         let all = &self.observations;
-        let failures: Vec<Vec<Failure>> = all
-            .iter()
-            .map(|of| of.observation.events.iter().map(Failure::of).collect())
-            .collect();
+        let failures: Vec<_> = all.iter().map(Answer::failures).collect();
         let evidence = all.iter().zip(&failures).map(|(of, failures)| {
-            let mut evidence = Evidence::of(&of.observation.snapshot, failures);
+            let mut evidence = Evidence::of(&of.observation.snapshot, failures.iter());
             evidence.drops.has_gaps |= of.observation.flows_omitted > 0;
             evidence
         });
@@ -289,7 +333,7 @@ impl Answers {
     /// Names the nodes that had to leave out whole flows or facts. Events from the middle of a flow change no count.
     fn omissions(&self) -> Option<String> {
         let all = self.observations.iter();
-        let thinned = all.filter(|of| of.observation.may_lack_faults());
+        let thinned = all.filter(|of| of.may_lack_faults());
         let mut nodes: Vec<&str> = thinned.map(|of| &*of.name).collect();
         nodes.sort_unstable();
         (!nodes.is_empty()).then(|| {

@@ -123,11 +123,11 @@ pub fn of_bundle(bundle: &Bundle, question: Option<Answers>) -> Result<Evidence>
             recording.map(Observation::whole)
         };
         match observation {
-            Ok(observation) => answers.observations.push(Answer {
-                name: answer.node.to_owned(),
-                addresses: answer.addresses.clone(),
+            Ok(observation) => answers.observations.push(Answer::new(
+                answer.node.to_owned(),
+                answer.addresses.clone(),
                 observation,
-            }),
+            )),
             Err(reason) => answers
                 .nodes
                 .unanswered

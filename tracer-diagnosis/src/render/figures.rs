@@ -194,7 +194,7 @@ fn of_rule(evidence: &Evidence, rule: Rule, tally: &Tally) -> Map<String, Value>
             ("destination", destination),
             (
                 "reset_reason",
-                json!(main.events.last().map(|f| &f.reset_reason)),
+                json!(main.events.last().map(|f| &f.rare.reset_reason)),
             ),
             ("recorded", recorded),
         ]),

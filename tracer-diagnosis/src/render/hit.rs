@@ -332,7 +332,7 @@ fn packets(tally: &Tally, servers: &str, were: &str) -> String {
         if is_answer(of) {
             packet.destination
         } else {
-            packet.client.or(packet.source)
+            packet.rare.client.or(packet.source)
         }
         .map(|at| at.ip())
     });

@@ -85,10 +85,13 @@ impl<'a> Ended<'a> {
             None => {}
         }
         let mut reasons: HashMap<Option<&str>, u64> = HashMap::new();
-        for event in events.iter().filter(|of| of.reset_reason.is_some()) {
-            *reasons.entry(event.reset_reason.as_deref()).or_default() += event.count;
+        for event in events.iter().filter(|of| of.rare.reset_reason.is_some()) {
+            *reasons
+                .entry(event.rare.reset_reason.as_deref())
+                .or_default() += event.count;
         }
-        let explained = events.only(|of| reasons.get(&of.reset_reason.as_deref()) >= Some(&FEW));
+        let explained =
+            events.only(|of| reasons.get(&of.rare.reset_reason.as_deref()) >= Some(&FEW));
         if !explained.is_empty() {
             return explained;
         }

@@ -31,7 +31,7 @@ pub(super) fn by_server<'a>(
             ends,
             event.is_pod_replaced,
             reason,
-            &event.reset_reason,
+            &event.rare.reset_reason,
             event.changes_family(),
         ));
         flow.or_default().push(event);
@@ -79,7 +79,7 @@ fn find_server<'a>(evidence: &'a Evidence, symptom: &mut Symptom<'a>) {
         return;
     }
     // The address of a pod that is gone may be another pod's by now.
-    if last.gone_since.is_some() {
+    if last.rare.gone_since.is_some() {
         return;
     }
     let of_lookups = || {

@@ -60,20 +60,20 @@ pub(super) fn symptoms<'a>(
             let key = (
                 reason.name(),
                 flow,
-                &drop.pod,
+                drop.pod.as_str(),
                 (drop.is_pod_replaced, &drop.dropped_in),
             );
             flows.entry(key).or_default().push(drop);
         }
     }
-    let symptom = |((_, flow, pod, _), events): ((_, Flow, &'a String, _), Events<'a>)| {
+    let symptom = |((_, flow, pod, _), events): ((_, Flow, &'a str, _), Events<'a>)| {
         let last = *events.last()?;
         let refusing = last
             .dropped_in
             .as_deref()
             .filter(|_| is_refused(evidence, last));
         let receiver = last.receiver().filter(|_| !flow.is_answer).or(refusing);
-        let called = last.translated_from.filter(|_| !flow.is_answer);
+        let called = last.rare.translated_from.filter(|_| !flow.is_answer);
         let mut symptom = Symptom {
             is_pod_replaced: last.is_pod_replaced,
             called: called.or(Some(flow.server)),
@@ -86,7 +86,7 @@ pub(super) fn symptoms<'a>(
                 packets: Events::NONE,
                 packet: Some(last),
                 is_answer: flow.is_answer,
-                is_masqueraded: last.client.is_some(),
+                is_masqueraded: last.rare.client.is_some(),
             }),
             events,
             ..Symptom::new(What::Packets, Rule::PacketsDropped, Some(pod))
@@ -162,7 +162,7 @@ impl<'a> Explained<'a> {
 
     fn includes(&self, drop: &Failure, flow: Flow) -> bool {
         let rank = drop.drop_reason.as_ref().and_then(rank);
-        let mut ends = [drop.source, drop.destination, drop.client]
+        let mut ends = [drop.source, drop.destination, drop.rare.client]
             .into_iter()
             .flatten();
         let mut pods = [Some(&*drop.pod), drop.owner()].into_iter().flatten();

@@ -50,6 +50,7 @@ pub(super) fn are_refusals_a_fault(evidence: &Evidence, packets: &Events) -> boo
     }
     let is_harmful = failed >= ROUTINE_REFUSALS && !are_probes(packets, |of| of.source);
     let is_ending = last
+        .rare
         .port
         .closed_seconds
         .is_some_and(|ago| ago < TERMINATION_GRACE)
@@ -57,8 +58,9 @@ pub(super) fn are_refusals_a_fault(evidence: &Evidence, packets: &Events) -> boo
     let has_port = listeners.iter().any(|at| at.port() == to.port());
     let is_starting = !has_port && counters.is_starting(pod, last.time);
     // A monitor, or a client with a list of servers, may try a port that a working pod never had.
-    let is_expected =
-        has_port || last.port.closed_seconds.is_some() || fact.is_some() && listeners.is_empty();
+    let is_expected = has_port
+        || last.rare.port.closed_seconds.is_some()
+        || fact.is_some() && listeners.is_empty();
     is_harmful || lasts && is_expected && !is_ending && !is_starting
 }
 
@@ -76,7 +78,7 @@ pub fn stays_closed(evidence: &Evidence, packet: &Failure) -> bool {
         .listeners
         .iter()
         .any(|at| at.port() == fact.address.port());
-    match packet.port.closed_seconds {
+    match packet.rare.port.closed_seconds {
         _ if has_port => true,
         // A pod that shuts down gets calls until all nodes know that.
         Some(ago) => {
@@ -91,8 +93,11 @@ pub fn stays_closed(evidence: &Evidence, packet: &Failure) -> bool {
 /// What the agent has read of the port at which this SYN found no socket.
 fn closed_port<'a>(evidence: &Evidence<'a>, packet: &Failure) -> Option<&'a ClosedPort> {
     let mut facts = evidence.facts().closed_ports.iter();
-    facts
-        .find(|of| Some(of.address) == packet.destination && !of.udp && of.pod == packet.dropped_in)
+    facts.find(|of| {
+        Some(of.address) == packet.destination
+            && !of.udp
+            && of.pod.as_deref() == packet.dropped_in.as_deref()
+    })
 }
 
 /// True if clients can fall back to the other address family.

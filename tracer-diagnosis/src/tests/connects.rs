@@ -346,7 +346,7 @@ fn polls_at_a_busy_server_are_harmless_unless_it_never_closes_its_end() {
         let health = crate::judge(&snapshot, &events, None).health;
         assert_eq!(health, Health::Fine, "{scene}");
         for event in &mut events {
-            event.circumstances.server_closed = false;
+            std::sync::Arc::make_mut(&mut event.circumstances).server_closed = false;
         }
         let health = crate::judge(&snapshot, &events, None).health;
         assert_ne!(health, Health::Fine, "{scene}");

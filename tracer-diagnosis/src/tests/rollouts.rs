@@ -147,7 +147,7 @@ fn a_slow_start_and_an_early_end_are_not_one_long_failure() {
     };
     let last = longer.iter().rposition(is_probe).unwrap();
     longer.insert(last, longer[last].clone());
-    longer[last + 1].circumstances.in_a_row = 40.try_into().ok();
+    std::sync::Arc::make_mut(&mut longer[last + 1].circumstances).in_a_row = 40.try_into().ok();
     assert_eq!(crate::judge(&whole, &longer, None).health, Health::Fine);
     let never_served = judge(&events.replace(
         r#""in_a_row":1,"last_owner":"real-programs-raise-no-alarm/slow-1""#,

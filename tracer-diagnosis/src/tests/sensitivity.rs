@@ -53,7 +53,9 @@ fn one_call_from_outside_counts_only_for_its_server() {
 #[test]
 fn scans_monitors_restarts_and_rollouts_stay_quiet() {
     let mut ending = refused(&[50], "", true);
-    ending.events[0].port.closed_seconds = Some(0.3);
+    std::sync::Arc::make_mut(&mut ending.events[0].rare)
+        .port
+        .closed_seconds = Some(0.3);
     let mut local = refused(&[60], "", true);
     local.events[0].pod = "(host)/kubelet.service".into();
     for (name, scene) in [

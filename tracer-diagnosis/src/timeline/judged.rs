@@ -114,11 +114,11 @@ fn by_time<'a>(answers: &'a [bundle::Answer<'a>]) -> BTreeMap<String, Vec<Kept<'
 /// The verdict on the observations of one time. Each finding has the number of its chain.
 fn judge(nodes: &[Kept]) -> Vec<(Id, usize, Ruling)> {
     let read = |(answer, line): &Kept| {
-        Some(Answer {
-            name: answer.node.to_owned(),
-            addresses: answer.addresses.clone(),
-            observation: Observation::read_within(line, LEAST_SHARE).ok()?,
-        })
+        Some(Answer::new(
+            answer.node.to_owned(),
+            answer.addresses.clone(),
+            Observation::read_within(line, LEAST_SHARE).ok()?,
+        ))
     };
     let observations: Vec<Answer> = nodes.iter().filter_map(read).collect();
     let is_doubtful = observations

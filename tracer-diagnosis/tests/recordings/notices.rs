@@ -61,11 +61,13 @@ fn leaks(of: &PodNotice, snapshot: &Snapshot, failures: &[Failure]) -> Vec<Strin
         } else {
             &mut allowed
         };
-        words.extend(failure.name.clone().into_iter().chain(peer.service));
+        let [name, last_owner] =
+            [&failure.name, &failure.last_owner].map(|of| of.as_deref().map(str::to_owned));
+        words.extend(name.into_iter().chain(peer.service));
         if peer
             .pod
             .iter()
-            .chain(&failure.last_owner)
+            .chain(&last_owner)
             .any(|pod| is_foreign(pod))
         {
             let address = failure.server().map(|at| at.ip());
@@ -75,11 +77,11 @@ fn leaks(of: &PodNotice, snapshot: &Snapshot, failures: &[Failure]) -> Vec<Strin
                     .map(|at| at.to_string()),
             );
         }
-        let objects = [&failure.pod]
-            .into_iter()
-            .chain(&peer.pod)
-            .chain(&failure.last_owner);
-        let objects = objects.chain(&failure.policies).chain(&peer.would_deny);
+        let pod = failure.pod.to_string();
+        let objects = [&pod].into_iter().chain(&peer.pod).chain(&last_owner);
+        let objects = objects
+            .chain(&failure.rare.policies)
+            .chain(&peer.would_deny);
         secret.extend(objects.filter(|of| is_foreign(of)).cloned());
     }
     for name in &Evidence::of(snapshot, &failures[..0]).facts().names.missing {
@@ -92,7 +94,7 @@ fn leaks(of: &PodNotice, snapshot: &Snapshot, failures: &[Failure]) -> Vec<Strin
     }
     // A DNS server forwards the names of its clients.
     if failures.iter().any(|call| {
-        call.name.is_some() && call.last_owner.as_ref() == Some(&of.pod) && is_foreign(&call.pod)
+        call.name.is_some() && call.last_owner.as_deref() == Some(&of.pod) && is_foreign(&call.pod)
     }) {
         allowed.retain(|word| word.contains('/'));
     }
@@ -132,7 +134,7 @@ fn notices_have_nothing_of_other_namespaces() {
             separate(&mut events, &namespaces);
             let events: Vec<Event> = serde_json::from_value(events).unwrap();
             let with_sentence = |event| Failure {
-                sentence: sentence(event),
+                sentence: sentence(event).into(),
                 ..Failure::of(event)
             };
             let separated: Vec<Failure> = events.iter().map(with_sentence).collect();

@@ -1,7 +1,7 @@
 //! An observation gives the verdict of the recording that it was made of.
 
 use serde_json::Value;
-use tracer_diagnosis::{Answer, Answers};
+use tracer_diagnosis::{Answer, Answers, evidence::pool::Pool};
 use tracer_model::{
     observation::{LEAST_LIMIT, LEAST_SHARE, LIMIT, Observation},
     question::{Scope, Subject},
@@ -164,5 +164,27 @@ fn huge_numbers_do_not_panic_the_judge() {
             .verdict()
             .map(|of| tracer_diagnosis::render::text::text(&of));
         Vec::from_iter(text.ok().filter(String::is_empty).map(|_| "no text".into()))
+    });
+}
+
+#[test]
+fn compact_answers_give_the_same_verdict() {
+    let compact = |mut answers: Answers| {
+        let mut pool = Pool::default();
+        for answer in &mut answers.observations {
+            answer.compact(&mut pool);
+            assert_eq!(answer.observation.events.capacity(), 0);
+        }
+        verdict(&answers)
+    };
+    check_verdicts(|answers, own| {
+        // Whether the verdict warns of missing faults depends on the number of events.
+        let mut thinned = answers.clone();
+        for answer in &mut thinned.observations {
+            (answer.observation).thin(&answers.scope, LEAST_SHARE / 128);
+        }
+        let of_thinned = difference(&verdict(&thinned), &compact(thinned));
+        let of_whole = difference(own, &compact(answers.clone()));
+        of_whole.into_iter().chain(of_thinned).collect()
     });
 }

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use super::field::lenient;
 
 /// What the cluster calls the other end. Every part may be unknown. All names are as they were when it failed.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct Peer {
     /// `NAMESPACE/NAME` of the Service that has the address which was called.
@@ -44,7 +44,7 @@ pub struct Peer {
 }
 
 /// What may be wrong with a Service. A pod is `NAMESPACE/NAME`, and a label `KEY=VALUE`.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize, JsonSchema)]
 #[serde(tag = "kind", rename_all = "snake_case")]
 pub enum ServiceState {
     /// The address is in the range of Services, and none has it.
@@ -119,7 +119,7 @@ pub enum ServiceState {
 }
 
 /// What keeps a pod from being ready.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Unready {
     /// An init container has not finished.
@@ -137,7 +137,7 @@ pub enum Unready {
 }
 
 /// The start of a pod.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct Start {
     /// `NAMESPACE/NAME`.
@@ -149,7 +149,7 @@ pub struct Start {
 }
 
 /// Where a Service sends calls.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct Backends {
     /// The port of its pods.

@@ -81,8 +81,8 @@ mod tests {
         Failure {
             time: std::time::UNIX_EPOCH + std::time::Duration::from_secs(second as u64),
             kind: "dns_failure".into(),
-            pod: format!("shop/{pod}"),
-            sentence: format!("A name{second}. failed"),
+            pod: format!("shop/{pod}").into(),
+            sentence: format!("A name{second}. failed").into(),
             ..Failure::default()
         }
     }

@@ -191,7 +191,7 @@ impl Cluster {
         let logged = newest.take(EVENTS).map(|(node, event)| Logged {
             node: node.clone(),
             failure: Failure {
-                sentence: sentence(event),
+                sentence: sentence(event).into(),
                 ..Failure::of(event)
             },
             line: String::new(),

@@ -309,7 +309,7 @@ fn total(
 }
 
 fn peers(failures: &[(Kind, String, u64)]) -> Vec<snapshot::Peer> {
-    let mut peers: BTreeMap<String, BTreeMap<String, u64>> = BTreeMap::new();
+    let mut peers: BTreeMap<String, snapshot::SmallMap<u64>> = BTreeMap::new();
     for (kind, peer, failed) in failures {
         if *failed > 0 {
             let failures = peers.entry(peer.clone()).or_default();
@@ -352,7 +352,7 @@ fn figures_of(
             )
         })
         .collect();
-    let mut failure_ratio = BTreeMap::new();
+    let mut failure_ratio = snapshot::SmallMap::default();
     for (signal, ratio) in [
         ("dns", of.dns_ratio),
         ("neighbour", of.neigh_ratio),

@@ -76,18 +76,18 @@ fn outgoing<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explana
 fn incoming<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanation<'a>> {
     // The packet shows a translation only if the pod's own rules have made it.
     let packet = unheard(evidence, symptom)?;
-    let (called, proxy) = packet.translated_from.zip(packet.destination)?;
+    let (called, proxy) = packet.rare.translated_from.zip(packet.destination)?;
     let pod = packet.dropped_in.as_deref()?;
     (called.ip() == proxy.ip()).then(|| down(pod, proxy, packet, Hop::ServerPod))
 }
 
 /// When and how the proxy closed the port of this packet, if the agent has seen that.
 fn ending(case: &Case, packet: &Failure) -> Option<String> {
-    let ago = Duration::try_from_secs_f64(packet.port.closed_seconds?).ok()?;
+    let ago = Duration::try_from_secs_f64(packet.rare.port.closed_seconds?).ok()?;
     Some(format!(
         " The proxy stopped listening at {}, when {}.",
         case.clock(packet.time.checked_sub(ago)?),
-        how_closed(packet.port)
+        how_closed(packet.rare.port)
     ))
 }
 

@@ -34,12 +34,12 @@ pub fn explain<'a>(
     let proxy = daemons::kube_proxy(node.evidence);
     let down = proxy.filter(|of| of.state != DaemonState::Running);
     // Something else may redirect the calls on purpose, such as a local cache. It would not choose a pod that is gone.
-    let is_gone = last.gone_since.is_some() || [RULE, UNCLEAR].contains(&cause.id);
+    let is_gone = last.rare.gone_since.is_some() || [RULE, UNCLEAR].contains(&cause.id);
     let is_stale = match down {
         Some(_) => is_gone || lag.is_some_and(|lag| lag > 0.0),
         None => is_gone && lag.is_some_and(|lag| lag >= NODE_FOLLOWS_ENDPOINTS),
     };
-    let former = (last.last_owner.as_deref()).filter(|_| last.gone_since.is_some());
+    let former = (last.last_owner.as_deref()).filter(|_| last.rare.gone_since.is_some());
     let to = Target {
         address: server,
         called: symptom.called,

@@ -102,6 +102,7 @@ fn of_fact<'a>(
         of.pod == fact.pod
             && (of.opens || of.result.is_some() || of.over_tcp)
             && of
+                .rare
                 .translated_from
                 .or(of.destination)
                 .is_some_and(|to| to.port() == DNS_PORT)

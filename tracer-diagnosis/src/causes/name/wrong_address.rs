@@ -27,7 +27,7 @@ fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanat
         || symptom
             .events
             .iter()
-            .any(|of| of.last_owner.is_some() || of.answered_from.is_some())
+            .any(|of| of.last_owner.is_some() || of.rare.answered_from.is_some())
         || symptom
             .peer()
             .is_some_and(|of| of.service.is_some() || of.pod.is_some() || of.node.is_some());

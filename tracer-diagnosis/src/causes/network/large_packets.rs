@@ -51,7 +51,7 @@ fn describe(case: &Case) -> Description {
         .or_else(|| end.peer.as_ref()?.pod.as_deref())
         .map(str::to_owned)
         .or(peer.map(|peer| peer.to_string()));
-    let (own, other) = (end.pod.clone(), other.unwrap_or_default());
+    let (own, other) = (end.pod.to_string(), other.unwrap_or_default());
     let (from, to) = if loss.is_sent {
         (own, other)
     } else {

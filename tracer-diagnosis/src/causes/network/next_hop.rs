@@ -142,7 +142,7 @@ fn of_device(case: &Case, device: &str) -> Description {
     let (gets, sends) = (case.tense("gets", "got"), case.tense("sends", "sent"));
     let packet = case
         .packet()
-        .and_then(|of| of.client.or(of.source).zip(of.destination));
+        .and_then(|of| of.rare.client.or(of.source).zip(of.destination));
     let route = packet.map(|(from, to)| {
         format!(
             "ip rule | grep -wF {}; ip route get {} oif {shown}",

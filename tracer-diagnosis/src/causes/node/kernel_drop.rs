@@ -185,7 +185,7 @@ fn value(case: &Case, word: &str) -> Option<String> {
     let host = |address: Option<SocketAddr>| address.map(|address| address.ip().to_string());
     match word {
         "place" => packet
-            .and_then(|of| of.dropped_in.clone())
+            .and_then(|of| of.dropped_in.as_deref().map(str::to_owned))
             .or_else(|| Some(case.node())),
         "from" => host(packet?.source),
         "to" => host(packet?.destination),

@@ -68,7 +68,7 @@ pub fn explain_same_rule(evidence: &Evidence, explained: &mut [Explained]) {
 /// rejects them if that has no endpoints, before any policy sees them.
 fn is_kube_proxy(evidence: &Evidence, symptom: &Symptom) -> bool {
     let is_unknown = symptom.packet().is_some_and(|of| {
-        of.translated_from.is_none()
+        of.rare.translated_from.is_none()
             && of.last_owner.is_none()
             && of.peer.as_ref().is_none_or(|peer| peer.pod.is_none())
     });
@@ -106,7 +106,7 @@ fn policies<'a>(symptom: &Symptom<'a>) -> &'a [String] {
     let packets = symptom.packets().iter().rev().take(SEARCHED_EVENTS);
     let of_packets = packets
         .filter(|of| of.host() == client)
-        .map(|of| &of.policies);
+        .map(|of| &of.rare.policies);
     let calls = symptom.events.iter().rev().take(SEARCHED_EVENTS);
     let of_calls = calls.filter_map(|of| Some(&of.peer.as_deref()?.would_deny));
     let mut all = of_packets.chain(of_calls.filter(|_| symptom.dropped.is_none()));

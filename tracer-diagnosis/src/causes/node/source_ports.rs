@@ -19,11 +19,13 @@ fn explain<'a>(_: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanation<'a>
         Some(symptom.packets()).filter(|_| symptom.is_dropped(&DropReason::NetfilterDrop))?;
     let masqueraded = packets
         .iter()
-        .filter(|of| of.client.is_some() && !of.is_established);
-    let held = masqueraded.clone().filter(|of| of.port_holder.is_some());
+        .filter(|of| of.rare.client.is_some() && !of.is_established);
+    let held = masqueraded
+        .clone()
+        .filter(|of| of.rare.port_holder.is_some());
     let raced = held
         .clone()
-        .filter(|of| of.port_holder == of.client)
+        .filter(|of| of.rare.port_holder == of.rare.client)
         .count();
     let (masqueraded, held) = (masqueraded.count(), held.count());
     let is_masqueraded = is_most(masqueraded, packets.total());
@@ -58,12 +60,13 @@ fn race(case: &Case) -> Description {
 fn taken(case: &Case) -> Description {
     let packets = case.symptoms.iter().flat_map(|of| of.packets()).copied();
     let taken: Events = packets
-        .filter(|of| of.port_holder.is_some() && of.port_holder != of.client)
+        .filter(|of| of.rare.port_holder.is_some() && of.rare.port_holder != of.rare.client)
         .collect();
     let holder = |of: &Failure| {
-        of.port_holder_pod
+        of.rare
+            .port_holder_pod
             .clone()
-            .or(Some(of.port_holder?.ip().to_string()))
+            .or(Some(of.rare.port_holder?.ip().to_string()))
     };
     let holds = case.tense("holds", "held");
     let (holder, holds) = match taken.most_common(holder) {
@@ -79,7 +82,7 @@ fn taken(case: &Case) -> Description {
     let server = to.map_or_else(|| case.servers(), |to| to.to_string());
     // Two clients may get the same port at the same time. Then the second try of each succeeds.
     let mut clients = HashSet::new();
-    let (headline, why) = if taken.iter().any(|of| !clients.insert(of.client)) {
+    let (headline, why) = if taken.iter().any(|of| !clients.insert(of.rare.client)) {
         (
             format!(
                 "no source port {} free for {server}",

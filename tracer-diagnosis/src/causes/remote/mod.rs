@@ -29,12 +29,12 @@ struct Flow<'a> {
     calls: Calls<'a>,
     is_over: bool,
     /// `None` as long as that of the client's node is the best.
-    cause: Option<Explanation<'a>>,
+    cause: Option<Box<Explanation<'a>>>,
 }
 
 impl<'a> Flow<'a> {
     fn cause(&self) -> &Explanation<'a> {
-        self.cause.as_ref().unwrap_or(self.seen.cause)
+        self.cause.as_deref().unwrap_or(self.seen.cause)
     }
 
     /// True if another node may know more than the client's.
@@ -60,11 +60,11 @@ impl<'a> Flow<'a> {
         };
         let best = best.filter(|of| of.cause_node.is_some() || of.id != self.cause().id);
         if let Some(best) = best {
-            self.cause = Some(Explanation {
+            self.cause = Some(Box::new(Explanation {
                 blame,
                 fault: None,
                 ..best
-            });
+            }));
         }
     }
 }
@@ -113,7 +113,9 @@ pub fn explain<'a>(
     if cluster.is_simultaneous {
         silent_node::explain(cluster, &mut flows);
     }
-    share(cluster, &mut flows);
+    for of_node in flows.chunk_by_mut(|one, next| one.node.name == next.node.name) {
+        share(cluster, of_node);
+    }
     if cluster.is_simultaneous {
         silent_node::withdraw_refuted(cluster, &mut flows);
     }
@@ -129,7 +131,7 @@ pub fn explain<'a>(
             better
                 .entry(node.name)
                 .or_default()
-                .push((seen.place, cause));
+                .push((seen.place, *cause));
         }
     }
     if cluster.is_simultaneous {
@@ -160,6 +162,7 @@ fn flows<'a>(node: Node<'a>, diagnoses: &'a Diagnoses<'a>) -> Vec<Flow<'a>> {
 
 /// Not every call has a witness: events may be missing, and a Service may hide the server. Such calls get the cause of most
 /// calls of the same fault to the same address. A filter explains other clients only if some of its drops have no event.
+/// It takes the flows of one node.
 fn share<'a>(cluster: &Cluster, flows: &mut [Flow<'a>]) {
     // The failures with a cause, those without, and the flow with most of the first.
     let mut groups: HashMap<_, (u64, u64, Option<usize>)> = HashMap::new();
@@ -173,8 +176,7 @@ fn share<'a>(cluster: &Cluster, flows: &mut [Flow<'a>]) {
             .into_iter()
             .flatten()
             .flat_map(move |at| [(at, symptom.pod), (at, None)]);
-        let fault = (flow.node.name, cause.fault);
-        keys.map(move |key| (fault, key))
+        keys.map(move |key| (cause.fault, key))
     };
     for (place, flow) in flows.iter().enumerate().filter(|(_, of)| of.is_open()) {
         for key in keys(flow) {

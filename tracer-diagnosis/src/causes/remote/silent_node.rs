@@ -160,11 +160,11 @@ fn withdraw(flow: &mut Flow) {
     let best = rest
         .next()
         .unwrap_or_else(|| unknown::explain(flow.node.evidence, flow.seen.symptom));
-    flow.cause = Some(Explanation {
+    flow.cause = Some(Box::new(Explanation {
         rivals: rest.collect(),
         fault: None,
         ..best
-    });
+    }));
 }
 
 fn edges<'a>(cluster: &Cluster, working: &Working, flows: &[Flow<'a>]) -> Vec<Edge<'a>> {

@@ -25,7 +25,7 @@ fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanat
     let socket = packet.destination?;
     let pod = packet.dropped_in.as_deref().or(symptom.server_pod);
     let describe = move |case: &Case| {
-        let holds = packet.accept_queue.map_or_else(String::new, |most| {
+        let holds = packet.rare.accept_queue.map_or_else(String::new, |most| {
             format!(
                 ", and its queue holds {}",
                 counted(most.into(), "connection", "connections")

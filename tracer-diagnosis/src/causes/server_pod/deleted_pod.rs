@@ -38,7 +38,7 @@ fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanat
             let of_events = symptom
                 .events
                 .last()
-                .and_then(|of| of.last_owner.as_deref().zip(of.gone_since));
+                .and_then(|of| of.last_owner.as_deref().zip(of.rare.gone_since));
             let of_counter = symptom.dead.and_then(|dead| {
                 dead.last_owner
                     .as_deref()

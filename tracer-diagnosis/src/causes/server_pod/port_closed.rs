@@ -34,7 +34,7 @@ fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanat
     let reason = symptom
         .events
         .last()
-        .and_then(|of| of.reset_reason.as_deref());
+        .and_then(|of| of.rare.reset_reason.as_deref());
     let is_here = is_lost || evidence.is_closed(server) || reason == Some("no_socket");
     if !is_here && closed.backends.is_none() {
         return None;

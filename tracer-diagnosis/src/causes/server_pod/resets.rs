@@ -46,7 +46,7 @@ fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanat
         .events
         .last()
         .filter(|_| symptom.rule == Rule::ConnectionsReset)?;
-    let reason = last.reset_reason.as_deref()?;
+    let reason = last.rare.reset_reason.as_deref()?;
     let servers = symptom.called.map(Object::Socket);
     // The second one is the reason at a port with a listener, which takes only SYNs.
     if matches!(reason, "no_socket" | "tcp_flags") {

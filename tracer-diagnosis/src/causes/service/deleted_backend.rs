@@ -36,7 +36,7 @@ fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanat
     }
     let packet = dropped_packet(evidence, symptom);
     let backend = match packet {
-        Some(packet) => Backend::of(packet, packet.translated_from?, packet.destination?)?,
+        Some(packet) => Backend::of(packet, packet.rare.translated_from?, packet.destination?)?,
         None => without_drop(symptom)?,
     };
     // Only a dropped packet shows whether a rule or an old entry sends the calls there.
@@ -52,7 +52,7 @@ fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanat
     };
     let explanation = match packet {
         Some(packet) if packet.is_established => {
-            let client = packet.client.or(packet.source)?;
+            let client = packet.rare.client.or(packet.source)?;
             Explanation::observed(ENTRY, Hop::Service, Blame::Node, move |case| {
                 backend.old_entry(case, protocol, client)
             })
@@ -96,7 +96,9 @@ fn without_drop<'a>(symptom: &Symptom<'a>) -> Option<Backend<'a>> {
     let last = symptom.events.last().filter(|_| !symptom.is_slow())?;
     // A pod on another node may have the address by now.
     let peer = last.peer.as_ref();
-    let has_new_owner = peer.is_some_and(|peer| peer.pod.is_some() && peer.pod != last.last_owner);
+    let has_new_owner = peer.is_some_and(|peer| {
+        peer.pod.is_some() && peer.pod.as_deref() != last.last_owner.as_deref()
+    });
     Backend::of(last, last.destination?, last.backend?).filter(|_| !has_new_owner)
 }
 
@@ -106,7 +108,7 @@ impl<'a> Backend<'a> {
             service,
             address,
             pod: event.last_owner.as_deref()?,
-            gone_since: event.gone_since?,
+            gone_since: event.rare.gone_since?,
         })
     }
 

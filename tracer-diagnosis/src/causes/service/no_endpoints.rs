@@ -33,7 +33,7 @@ fn explain<'a>(_: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanation<'a>
         let peer = event.peer.as_ref().filter(|peer| peer.no_ready_endpoints)?;
         peer.service
             .as_deref()
-            .filter(|_| event.translated_from.is_none())
+            .filter(|_| event.rare.translated_from.is_none())
     });
     let service = service.filter(|_| !had_endpoint)?;
     let state = symptom.service_state().map(|(state, _)| state);

@@ -18,13 +18,13 @@ fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanat
     let called = symptom.called?;
     let from = if symptom.is_answered_late() {
         symptom.packet()?.source?
-    } else if symptom.mostly(|of| of.answered_from.is_some()) {
+    } else if symptom.mostly(|of| of.rare.answered_from.is_some()) {
         // A socket that is not connected gets such answers, and its resolver ignores them.
         symptom
             .events
             .iter()
             .rev()
-            .find_map(|of| of.answered_from)?
+            .find_map(|of| of.rare.answered_from)?
     } else {
         answerer(evidence, symptom)?
     };
@@ -55,7 +55,7 @@ fn of_server<'a>(evidence: &Evidence, pod: &str) -> Option<Explanation<'a>> {
         .iter()
         .rev()
         .filter(|of| of.backend.is_none() && of.owner() == Some(pod));
-    if let Some((called, from)) = ignored.find_map(|of| of.destination.zip(of.answered_from)) {
+    if let Some((called, from)) = ignored.find_map(|of| of.destination.zip(of.rare.answered_from)) {
         return Some(has_second_address(called, from));
     }
     let lookup = evidence.events.iter().rfind(|of| {
@@ -90,7 +90,7 @@ fn why(case: &Case, called: SocketAddr, from: SocketAddr) -> String {
     format!(
         "the answers {} from {from}, not {called}, so the clients {} them",
         case.tense("come", "came"),
-        if case.main().mostly(|of| of.answered_from.is_some()) {
+        if case.main().mostly(|of| of.rare.answered_from.is_some()) {
             case.tense("ignore", "ignored")
         } else {
             case.tense("refuse", "refused")

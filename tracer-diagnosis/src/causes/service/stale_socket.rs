@@ -18,9 +18,10 @@ fn explain<'a>(_: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanation<'a>
     let (pod, last, backend) = (symptom.pod?, *symptom.events.last()?, symptom.server?);
     let has_left = last.peer.as_ref().is_some_and(|peer| peer.left_service);
     // A pod on another node may have the address by now.
-    let is_gone = last.gone_since.is_some()
-        && (last.peer.as_ref())
-            .is_none_or(|peer| peer.pod.is_none() || peer.pod == last.last_owner);
+    let is_gone = last.rare.gone_since.is_some()
+        && (last.peer.as_ref()).is_none_or(|peer| {
+            peer.pod.is_none() || peer.pod.as_deref() == last.last_owner.as_deref()
+        });
     if !(is_gone || has_left) || symptom.is_slow() || symptom.is_server_end {
         return None;
     }
@@ -62,7 +63,7 @@ fn busiest(symptom: &Symptom) -> Option<u16> {
 
 fn describe(case: &Case, last: &Failure, backend: SocketAddr, port: u16) -> Description {
     let (main, pod) = (case.main(), &last.pod);
-    let (whom, history) = match last.last_owner.as_deref().zip(last.gone_since) {
+    let (whom, history) = match last.last_owner.as_deref().zip(last.rare.gone_since) {
         Some((gone, since)) => (
             format!("the deleted pod {gone}"),
             format!("the address of {gone} until {}", case.clock(since)),

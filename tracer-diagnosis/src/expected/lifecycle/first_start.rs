@@ -37,6 +37,7 @@ impl<'a> Starts<'a> {
         let mut all: HashMap<_, Known> = HashMap::new();
         for event in &evidence.of_services {
             let Some((called, peer)) = event
+                .rare
                 .translated_from
                 .or(event.destination)
                 .zip(event.peer.as_deref())
@@ -138,7 +139,9 @@ fn is_rejected(trial: &Trial) -> bool {
     let symptom = trial.symptom;
     symptom.is_dropped(&DropReason::NetfilterDrop)
         && symptom.packet().is_some_and(|of| {
-            of.policies.is_empty() && of.translated_from.is_none() && of.dropped_in.is_none()
+            of.rare.policies.is_empty()
+                && of.rare.translated_from.is_none()
+                && of.dropped_in.is_none()
         })
 }
 

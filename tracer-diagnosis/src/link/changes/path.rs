@@ -44,12 +44,12 @@ impl<'a> Path<'a> {
         let mut policies = Vec::new();
         for event in events {
             addresses.extend(
-                [event.source, event.client, event.translated_from]
+                [event.source, event.rare.client, event.rare.translated_from]
                     .into_iter()
                     .flatten(),
             );
             let unseen = event.peer.iter().flat_map(|of| &of.would_deny);
-            policies.extend(event.policies.iter().chain(unseen).map(String::as_str));
+            policies.extend(event.rare.policies.iter().chain(unseen).map(String::as_str));
         }
         for address in &mut addresses {
             address.set_ip(address.ip().to_canonical());

@@ -76,7 +76,7 @@ pub(super) fn line<'a>(event: &Failure, width: u16, with_pod: bool, theme: Theme
     }
     // An observation has one event for many of the same kind.
     let sentence = match event.count {
-        ..=1 => event.sentence.clone(),
+        ..=1 => event.sentence.to_string(),
         times => format!("{}x {}", count(times), event.sentence),
     };
     let sentence = shorten_end(&sentence, width.saturating_sub(used), theme);

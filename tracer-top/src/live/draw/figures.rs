@@ -1,8 +1,6 @@
 //! The figures of one pod: outcomes, causes and durations of its lookups, those that were slow, their servers and names, its
 //! connections, and its unreachable destinations.
 
-use std::collections::BTreeMap;
-
 use ratatui::layout::Rect;
 use ratatui::text::{Line, Span};
 use tracer_common::dns::BUCKETS_NS;
@@ -153,10 +151,10 @@ fn columns<'a>(
         f.destination.map(|to| to.to_string())
     }));
     lists.extend(part("names that fail most", Kind::DnsFailure, |f| {
-        f.name.clone()
+        f.name.as_deref().map(str::to_owned)
     }));
     lists.extend(part("names that are slow most often", Kind::DnsSlow, |f| {
-        f.name.clone()
+        f.name.as_deref().map(str::to_owned)
     }));
     lists.extend(unreachable(pod, state, failures, width, listed, theme));
     if wide {
@@ -188,20 +186,20 @@ fn section<'a>(title: &str, theme: Theme) -> Line<'a> {
 }
 
 /// A bar for each count above 0, the largest first.
-fn bars<'a>(
+fn bars<'a, 'c>(
     title: &str,
-    counts: &BTreeMap<String, u64>,
+    counts: impl IntoIterator<Item = (&'c String, &'c u64)>,
     width: usize,
     theme: Theme,
     tone: impl Fn(&str) -> Tone,
 ) -> Vec<Line<'a>> {
-    let all: u64 = counts.values().sum();
+    let mut counts: Vec<(&String, u64)> = counts.into_iter().map(|(k, n)| (k, *n)).collect();
+    let all: u64 = counts.iter().map(|(_, n)| n).sum();
     let mut lines = vec![section(title, theme)];
     if all == 0 {
         lines.push(Line::styled("  none", theme.style(Tone::Faint)));
         return lines;
     }
-    let mut counts: Vec<(&String, u64)> = counts.iter().map(|(k, n)| (k, *n)).collect();
     counts.retain(|(_, n)| *n > 0);
     counts.sort_by(|a, b| b.1.cmp(&a.1).then_with(|| a.0.cmp(b.0)));
     for (name, n) in counts {

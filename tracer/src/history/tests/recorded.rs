@@ -155,8 +155,8 @@ impl Replay {
             for of in observation.events.iter().map(Failure::of) {
                 pods.extend(
                     [
-                        of.last_owner,
-                        of.dropped_in,
+                        of.last_owner.as_deref().map(str::to_owned),
+                        of.dropped_in.as_deref().map(str::to_owned),
                         of.peer.and_then(|of| of.pod.clone()),
                     ]
                     .into_iter()

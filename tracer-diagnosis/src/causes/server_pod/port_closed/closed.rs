@@ -45,8 +45,12 @@ impl<'a> Closed<'a> {
         let mut facts = evidence.facts().closed_ports.iter();
         let fact = packet.and_then(|packet| {
             facts.find(|of| {
-                (Some(of.address), of.udp, &of.pod)
-                    == (packet.destination, packet.is_udp, &packet.dropped_in)
+                (Some(of.address), of.udp, of.pod.as_deref())
+                    == (
+                        packet.destination,
+                        packet.is_udp,
+                        packet.dropped_in.as_deref(),
+                    )
             })
         });
         Self {
@@ -116,6 +120,7 @@ impl<'a> Closed<'a> {
                 !address.ip().is_loopback() && self.same_port().all(|at| at.ip().is_loopback());
             if is_inside { LOOPBACK } else { OTHER_ADDRESS }
         } else if packet
+            .rare
             .port
             .closed_seconds
             .is_some_and(|ago| ago < RECENT_EXIT || !has_others)

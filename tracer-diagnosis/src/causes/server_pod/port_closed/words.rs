@@ -234,11 +234,17 @@ fn stopped(case: &Case, closed: Closed, mut description: Description) -> Descrip
     let main = case.main();
     let all = case.symptoms.iter().map(|of| Closed::of(case.evidence, of));
     let pods: BTreeSet<&str> = all
-        .filter(|of| of.packet.is_some_and(|of| of.port.closed_seconds.is_some()))
+        .filter(|of| {
+            of.packet
+                .is_some_and(|of| of.rare.port.closed_seconds.is_some())
+        })
         .filter_map(Closed::pod)
         .collect();
     let pod = owner(case, closed);
-    let (port, history) = (packet.destination.map_or(0, |at| at.port()), packet.port);
+    let (port, history) = (
+        packet.destination.map_or(0, |at| at.port()),
+        packet.rare.port,
+    );
     let how = how_closed(history);
     let ago = std::time::Duration::try_from_secs_f64(history.closed_seconds.unwrap_or_default())
         .unwrap_or_default();
