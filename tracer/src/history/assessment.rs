@@ -149,7 +149,7 @@ mod tests {
                 });
             }
         });
-        let tally = assessment.dead_endpoints[&(scanned.pod.clone(), destination)];
+        let tally = assessment.dead_endpoints[&(scanned.pod.to_string(), destination)];
         assert_eq!((tally.harmless, tally.all), (1, 1));
     }
 

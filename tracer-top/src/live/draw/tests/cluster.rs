@@ -251,8 +251,8 @@ fn a_finding_with_effects_has_the_failed_share_of_all_its_pods() {
 #[test]
 fn the_view_of_a_service_has_no_pod_and_no_event_of_other_namespaces() {
     let overview = overview::saved::read(file("hangs-for-outsider")).unwrap();
-    let pods = overview.lists[3].iter().map(|of| &of.name);
-    let all = pods.chain(overview.events.iter().map(|of| &of.failure.pod));
+    let pods = overview.lists[3].iter().map(|of| of.name.as_str());
+    let all = pods.chain(overview.events.iter().map(|of| of.failure.pod.as_str()));
     let namespaces = all.filter_map(|pod| Some(pod.split_once('/')?.0));
     let namespaces: Vec<&str> = namespaces.filter(|of| !of.starts_with('(')).collect();
     assert!(
