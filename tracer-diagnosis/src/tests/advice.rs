@@ -70,7 +70,7 @@ fn a_setting_that_is_set_already_is_not_advised() {
         .collect();
     let (mut bridged, events) = recordings::load("hairpin");
     let links = events.iter().map(|of| PodLink {
-        pod: of.pod.clone(),
+        pod: of.pod.to_string(),
         device: "veth1".into(),
         hairpin_off: true,
         time: bridged.time.clone(),
@@ -171,7 +171,7 @@ fn a_range_of_local_ports_only_grows() {
         (1024, 65_000, Some(443), None),
     ] {
         let ranges = events.iter().map(|of| PortRange {
-            pod: of.pod.clone(),
+            pod: of.pod.to_string(),
             first,
             last,
             listener_below,
