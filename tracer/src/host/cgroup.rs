@@ -110,10 +110,17 @@ pub fn walk(mount: &Path, top: &str, mut found: impl FnMut(u64, &str)) {
                 if let Ok(below) = path.strip_prefix(mount) {
                     found(entry.ino(), &format!("/{}", below.display()));
                 }
-                directories.push(path);
+                if may_have_children(&entry) {
+                    directories.push(path);
+                }
             }
         }
     }
+}
+
+/// False for a cgroup with only its own two links. That check is much cheaper than listing its dozens of files.
+fn may_have_children(cgroup: &fs::DirEntry) -> bool {
+    cgroup.metadata().is_ok_and(|folder| folder.nlink() != 2)
 }
 
 /// The uids of pods that a path holds, the innermost first: `…/pod<uid>/…`, or with systemd

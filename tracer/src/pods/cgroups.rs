@@ -2,10 +2,15 @@
 //! that existed before.
 
 use std::{
-    collections::{HashMap, VecDeque},
+    cell::Cell,
+    collections::VecDeque,
+    fs,
+    os::unix::fs::MetadataExt as _,
     path::{Path, PathBuf},
     time::{Duration, Instant},
 };
+
+use foldhash::{HashMap, HashMapExt as _};
 
 use crate::{
     bpf::cgroup_names::Names,
@@ -35,7 +40,11 @@ pub(super) struct Cgroups {
     v1: Vec<PathBuf>,
     /// Mount point of the version 1 hierarchy with the pods, and their paths there. Only set if no pod runs in cgroup2.
     v1_pods: Option<(PathBuf, Vec<String>)>,
+    /// True if a pod ran in cgroup2 at the last walk. Only looked at if there are hierarchies of version 1.
+    has_v2_pods: bool,
     by_id: HashMap<u64, Cgroup>,
+    /// True if a failure without an owner had a cgroup that is not known, since the last walk.
+    is_incomplete: Cell<bool>,
     /// Receives the names of new cgroups from the kernel.
     names: Option<Names>,
     /// The cgroups that the kernel reported lately, the latest last.
@@ -49,7 +58,7 @@ struct Cgroup {
     path: String,
     /// When it was last known to exist.
     seen: Instant,
-    /// True if a walk has seen it.
+    /// True if it was seen at this path, and not only reported.
     walked: bool,
 }
 
@@ -73,7 +82,9 @@ impl Cgroups {
             mount,
             v1: Vec::new(),
             v1_pods: None,
+            has_v2_pods: false,
             by_id: HashMap::new(),
+            is_incomplete: Cell::new(false),
             names: None,
             reported: VecDeque::new(),
             walked: None,
@@ -149,8 +160,45 @@ impl Cgroups {
         }
     }
 
+    /// Notes that a failure in this cgroup has no owner.
+    pub(super) fn note_unresolved(&self, id: u64) {
+        if self.path(id).is_none() {
+            self.is_incomplete.set(true);
+        }
+    }
+
+    /// Looks for new cgroups if that is due. `on_demand`: an owner or a pod's cgroup is missing. True if there may be new ones.
+    pub(super) fn update(&mut self, on_demand: bool) -> bool {
+        // The kernel reports only those of cgroup2.
+        let is_reported = self.names.is_some() && (self.v1.is_empty() || self.has_v2_pods);
+        if !on_demand || !is_reported {
+            return self.walk(on_demand);
+        }
+        let (confirmed, is_complete) = self.confirm_reported();
+        self.walk(!is_complete) || confirmed > 0
+    }
+
+    /// Looks for the cgroups that the kernel has reported since the last walk. Returns how many it has newly found, and whether
+    /// a walk would add nothing. In a cgroup namespace, the kernel reports other paths than a walk finds.
+    fn confirm_reported(&mut self) -> (usize, bool) {
+        let Some(mount) = self.mount.as_ref().filter(|_| !self.is_incomplete.get()) else {
+            return (0, false);
+        };
+        let mut confirmed = 0;
+        let is_new = |(_, of): &(_, &mut Cgroup)| !of.walked && Some(of.seen) >= self.walked;
+        for (id, cgroup) in self.by_id.iter_mut().filter(is_new) {
+            let folder = fs::metadata(mount.join(cgroup.path.trim_start_matches('/')));
+            cgroup.walked = folder.is_ok_and(|folder| folder.ino() == *id);
+            if !cgroup.walked {
+                return (confirmed, false);
+            }
+            confirmed += 1;
+        }
+        (confirmed, true)
+    }
+
     /// Reads all names again if the last walk is old enough. Returns true if it did.
-    pub(super) fn walk(&mut self, on_demand: bool) -> bool {
+    fn walk(&mut self, on_demand: bool) -> bool {
         let interval = if on_demand { WALK_ON_DEMAND } else { WALK };
         if self.walked.is_some_and(|at| at.elapsed() < interval) {
             return false;
@@ -163,16 +211,21 @@ impl Cgroups {
         self.by_id
             .retain(|_, cgroup| now.duration_since(cgroup.seen) < REMEMBER);
         self.walked = Some(now);
+        self.is_incomplete.set(false);
+        let is_in_use = |mount: &PathBuf| cgroup::any_in_use(mount, self.v2_pods());
+        self.has_v2_pods = !self.v1.is_empty() && self.mount.as_ref().is_some_and(is_in_use);
         self.v1_pods = self.find_v1_pods();
         true
+    }
+
+    fn v2_pods(&self) -> impl Iterator<Item = &str> {
+        self.present().filter(|path| cgroup::is_pods(path))
     }
 
     /// The hierarchy of version 1 to use instead of cgroup2, and the paths of its pods. The first hierarchy with a
     /// running pod is used. If no pod runs, it is the first with a pod's cgroup. cgroup2 comes first.
     fn find_v1_pods(&self) -> Option<(PathBuf, Vec<String>)> {
-        let v2_pods = || self.present().filter(|path| cgroup::is_pods(path));
-        let runs_in_v2 = |mount: &PathBuf| cgroup::any_in_use(mount, v2_pods());
-        if self.v1.is_empty() || self.mount.as_ref().is_some_and(runs_in_v2) {
+        if self.v1.is_empty() || self.has_v2_pods {
             return None;
         }
         let mut unused = None;
@@ -185,7 +238,7 @@ impl Cgroups {
                 unused = Some((mount.clone(), pods));
             }
         }
-        unused.filter(|_| v2_pods().next().is_none())
+        unused.filter(|_| self.v2_pods().next().is_none())
     }
 
     fn walk_below(&mut self, top: &str, now: Instant) -> bool {
@@ -243,8 +296,6 @@ impl Cgroups {
 
 #[cfg(test)]
 mod tests {
-    use std::{fs, os::unix::fs::MetadataExt as _};
-
     use super::*;
 
     #[test]
@@ -259,6 +310,38 @@ mod tests {
         assert!(!cgroups.is_there(7));
         assert_eq!(cgroups.path(7), Some("/poda/c1"));
         assert_eq!(cgroups.path(8), None);
+    }
+
+    #[test]
+    fn walk_is_needed_only_for_a_cgroup_that_is_unknown_or_not_at_its_reported_path() {
+        let mount = tempfile::tempdir().unwrap();
+        let mut cgroups = Cgroups::at(Some(mount.path().to_owned()));
+        let make = |name: &str| {
+            fs::create_dir(mount.path().join(name)).unwrap();
+            fs::metadata(mount.path().join(name)).unwrap().ino()
+        };
+        let walk = |cgroups: &mut Cgroups| {
+            cgroups.walked = None;
+            cgroups.walk(false);
+        };
+        walk(&mut cgroups);
+        let reported = make("reported");
+        cgroups.add(reported, "/reported".to_owned(), Instant::now());
+        cgroups.note_unresolved(reported);
+        assert_eq!(cgroups.confirm_reported(), (1, true));
+        assert_eq!(cgroups.confirm_reported(), (0, true));
+
+        cgroups.note_unresolved(make("lost"));
+        assert_eq!(cgroups.confirm_reported(), (0, false));
+        walk(&mut cgroups);
+        assert_eq!(cgroups.confirm_reported(), (0, true));
+
+        let inside = make("inside");
+        cgroups.add(inside, "/node/inside".to_owned(), Instant::now());
+        assert_eq!(cgroups.confirm_reported(), (0, false));
+        walk(&mut cgroups);
+        assert_eq!(cgroups.path(inside), Some("/inside"));
+        assert_eq!(cgroups.confirm_reported(), (0, true));
     }
 
     #[test]

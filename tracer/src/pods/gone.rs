@@ -45,7 +45,7 @@ impl GoneAddresses {
         records: impl Iterator<Item = &'a PodRecord>,
         now: Instant,
     ) {
-        let mut held: HashMap<IpAddr, Arc<Owner>> = HashMap::new();
+        let mut held: HashMap<IpAddr, Arc<Owner>> = HashMap::with_capacity(self.held.len());
         for pod in records.filter(|pod| pod.owner.is_pod()) {
             for address in &pod.addresses {
                 held.entry(*address).or_insert_with(|| pod.owner.clone());

@@ -249,7 +249,7 @@ fn claim<'a, K: Eq + Hash + Clone>(
     now: Instant,
 ) -> bool {
     let known = claims.len();
-    let mut taken = HashSet::new();
+    let mut taken = HashSet::with_capacity(known);
     for (key, pod) in now_claimed {
         if taken.insert(key.clone()) {
             let claim = Claim {

@@ -113,7 +113,7 @@ impl LeaseHistory {
         now: Instant,
         asked: Option<Instant>,
     ) -> bool {
-        let mut held = HashSet::new();
+        let mut held = HashSet::with_capacity(self.leases.len());
         let mut changed = false;
         for (address, pod) in records.flat_map(|pod| pod.addresses.iter().map(move |a| (*a, pod))) {
             if !held.insert(address) {

@@ -65,6 +65,11 @@ impl PodSource for Local {
         self.folder.is_changing()
     }
 
+    /// Only without any namespace, because nothing reports a change of addresses.
+    fn is_unchanged(&mut self) -> bool {
+        self.inside.is_empty() && self.folder.list(|_| false).is_empty()
+    }
+
     fn pods(&mut self, addresses: bool) -> Result<Vec<PodRecord>> {
         let found = self.folder.list(|inode| self.inside.contains_key(inode));
         self.learn(&found, addresses, netns::addresses_of_each);

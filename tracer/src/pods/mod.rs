@@ -2,6 +2,7 @@
 //! cgroup, network namespace and address.
 
 mod cgroups;
+mod exits;
 pub mod cri;
 pub mod file;
 mod gone;

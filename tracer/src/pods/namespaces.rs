@@ -4,7 +4,7 @@
 //! This needs the host's process IDs and CAP_SYS_PTRACE to see the namespace of another process.
 
 use std::{
-    collections::{BTreeSet, HashMap, HashSet},
+    collections::BTreeSet,
     fs,
     net::IpAddr,
     os::unix::fs::DirEntryExt as _,
@@ -12,9 +12,11 @@ use std::{
     time::{Duration, Instant},
 };
 
+use foldhash::{HashMap, HashMapExt as _, HashSet, HashSetExt as _};
 use rustix::thread::{CapabilitySet, capabilities};
 
 use super::{
+    exits::Exits,
     netns::{self, Identified},
     record::PodRecord,
 };
@@ -32,6 +34,8 @@ const BATCH: usize = 32;
 
 /// How many processes of a cgroup are looked at.
 const PROCESSES: usize = 16;
+/// A process that still runs is taken to be in its namespace for as long as it has been there, but at most this long.
+const TRUSTED: Duration = Duration::from_secs(10);
 
 /// The search for each pod, by the first of its uids.
 #[derive(Default)]
@@ -41,6 +45,7 @@ pub(super) struct Namespaces {
     parents: BTreeSet<String>,
     /// True if the agent may see the namespaces of other processes. `None` until a pod needs that.
     may_look: Option<bool>,
+    exits: Exits,
 }
 
 /// The search for one pod's cgroup and network namespace, and its results.
@@ -67,6 +72,10 @@ struct FoundNamespace {
     pid: Option<u32>,
     /// When a process was last seen in it.
     seen: Instant,
+    /// When this process was found.
+    since: Instant,
+    /// Until then, it is only checked that the process runs.
+    trusted: Instant,
 }
 
 impl PodSearch {
@@ -126,13 +135,13 @@ impl Namespaces {
         mount: &Path,
         now: Instant,
     ) {
-        let mut there = HashSet::new();
+        let mut there = HashSet::with_capacity(records.len());
         // If the source knows the cgroup, it also completes the rest.
         records.retain(|pod| pod.cgroup.is_none() && !pod.cgroup_uids.is_empty());
         for pod in records.iter() {
             let uid = &pod.cgroup_uids[0];
             // Of several sandboxes of a pod, the first one counts: it is the one that has not ended.
-            if !there.insert(uid.clone()) {
+            if !there.insert(uid.as_str()) {
                 continue;
             }
             let entry = self.pods.entry(uid.clone()).or_insert_with(|| PodSearch {
@@ -166,7 +175,7 @@ impl Namespaces {
                 entry.addresses.clone_from(&pod.addresses);
             }
         }
-        self.pods.retain(|uid, _| there.contains(uid));
+        self.pods.retain(|uid, _| there.contains(uid.as_str()));
         self.look(records, mount, now);
         for pod in records {
             let Some(entry) = pod.cgroup_uids.first().and_then(|uid| self.pods.get(uid)) else {
@@ -182,19 +191,30 @@ impl Namespaces {
     }
 
     /// Checks that the pods still run in their namespaces. This also finds a sandbox that was recreated with the same address.
-    pub(super) fn verify(&mut self, mount: &Path, now: Instant) {
+    /// True if a pod has stopped, or has another process or namespace.
+    pub(super) fn verify(&mut self, mount: &Path, now: Instant) -> bool {
+        let pids = self.pods.values().filter_map(|of| of.namespace?.pid);
+        self.exits.keep_running(&pids.collect());
+        let mut has_changed = false;
         for entry in self.pods.values_mut() {
             let (Some(path), Some(known)) = (&entry.cgroup, &mut entry.namespace) else {
                 continue;
             };
-            if known.pid.and_then(network_namespace) == Some(known.identity.inode) {
+            // The watch begins before the check, so that it cannot be on a later process with this ID.
+            let has_run = known.pid.is_some_and(|pid| self.exits.watch(pid));
+            if has_run && now < known.trusted {
                 known.seen = now;
+            } else if known.pid.and_then(network_namespace) == Some(known.identity.inode) {
+                known.seen = now;
+                known.trusted = now + now.duration_since(known.since).min(TRUSTED);
             } else if let Some(found) = namespace_of(&mount.join(path.trim_start_matches('/'))) {
                 *known = found;
+                has_changed = true;
             } else {
-                known.pid = None;
+                has_changed |= known.pid.take().is_some();
             }
         }
+        has_changed
     }
 
     fn look(&mut self, records: &[&mut PodRecord], mount: &Path, now: Instant) {
@@ -213,7 +233,12 @@ impl Namespaces {
         if due.is_empty() {
             return;
         }
-        let cgroups = self.cgroups(records, mount);
+        let lacks_cgroup = |uid| self.pods.get(uid).is_some_and(|of| of.cgroup.is_none());
+        let cgroups = if due.iter().any(|(_, uids)| lacks_cgroup(&uids[0])) {
+            self.cgroups(records, mount)
+        } else {
+            HashMap::new()
+        };
         for (_, uids) in due {
             let Some(entry) = self.pods.get_mut(&uids[0]) else {
                 continue;
@@ -285,6 +310,8 @@ fn own_namespace(pid: u32) -> Option<FoundNamespace> {
         identity,
         pid: Some(pid),
         seen,
+        since: seen,
+        trusted: seen,
     })
 }
 
@@ -411,6 +438,8 @@ mod tests {
                 },
                 pid: Some(1),
                 seen: start,
+                since: start,
+                trusted: start,
             });
         };
         found(&mut namespaces);
@@ -467,6 +496,36 @@ mod tests {
         let later = start + Duration::from_secs(1);
         complete(&mut namespaces, &mut pod, mount.path(), later);
         assert_eq!(pod.netns, None, "its parent's too: not moved yet");
+    }
+
+    #[test]
+    fn end_of_a_trusted_process_is_noticed_at_once() {
+        let mount = tempfile::tempdir().unwrap();
+        fs::create_dir_all(mount.path().join("kubepods/poda")).unwrap();
+        let mut namespaces = Namespaces::default();
+        namespaces.learn(["/kubepods/poda"].into_iter());
+        let (mut pod, start) = (known("a", true), Instant::now());
+        complete(&mut namespaces, &mut pod, mount.path(), start);
+        let mut child = process::Command::new("sleep").arg("60").spawn().unwrap();
+        namespaces.pods.get_mut("a").unwrap().namespace = Some(FoundNamespace {
+            identity: Identified {
+                inode: network_namespace(child.id()).unwrap(),
+                cookie: None,
+            },
+            pid: Some(child.id()),
+            seen: start,
+            since: start,
+            trusted: start,
+        });
+        let second = |n| start + Duration::from_secs(n);
+        let while_running = [60, 61].map(|n| namespaces.verify(mount.path(), second(n)));
+        child.kill().unwrap();
+        child.wait().unwrap();
+        assert_eq!(while_running, [false; 2]);
+        assert!(namespaces.verify(mount.path(), second(62)));
+        assert!(!namespaces.verify(mount.path(), second(63)));
+        complete(&mut namespaces, &mut pod, mount.path(), second(63));
+        assert_eq!(pod.stopped, Some(second(61)));
     }
 
     #[test]

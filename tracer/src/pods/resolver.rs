@@ -71,6 +71,8 @@ pub struct Resolver {
     namespaces: Namespaces,
     host: Option<Host>,
     refreshed: Option<Instant>,
+    /// When the sources' records were last taken over. A refresh that finds no change skips that.
+    joined: Option<Instant>,
     addresses_asked: Option<Instant>,
     /// How often it has learned something that the next agent must know.
     decisions: u64,
@@ -109,6 +111,7 @@ impl Resolver {
             namespaces: Namespaces::default(),
             host: None,
             refreshed: None,
+            joined: None,
             addresses_asked: None,
             decisions: 0,
         }
@@ -202,18 +205,53 @@ impl Resolver {
         self.addresses_asked.map(|at| at.elapsed())
     }
 
-    /// Asks the sources again, if the last answers are old enough for this reason. `None` if they are not.
+    /// Asks the sources again, if the last answers are old enough for this reason. `None` if they are not, or if
+    /// there is nothing new to ask for.
     pub fn refresh(&mut self, why: Ask) -> Option<AddressOwners> {
         self.cgroups.listen();
         if why == Ask::Unknown {
             self.look(why);
         }
-        if self
-            .refreshed
-            .is_some_and(|at| at.elapsed() < why.interval())
-        {
+        let is_for_failure = matches!(why, Ask::Unknown | Ask::Addresses);
+        let last = if is_for_failure {
+            self.refreshed
+        } else {
+            self.joined
+        };
+        if last.is_some_and(|at| at.elapsed() < why.interval()) {
             return None;
         }
+        let now = Instant::now();
+        let has_new_cgroups = self
+            .cgroups
+            .update(why == Ask::Unknown || self.namespaces.wants_walk(now));
+        if has_new_cgroups {
+            self.namespaces.learn(self.cgroups.paths());
+        }
+        let has_moved = is_for_failure
+            && (self.cgroups.mount()).is_some_and(|mount| self.namespaces.verify(mount, now));
+        // A failure without an owner asks ten times a second, and nearly always in vain.
+        let is_needless = is_for_failure && !has_new_cgroups && !has_moved && self.is_current(now);
+        let owners = (!is_needless).then(|| self.join_sources(why));
+        self.walk_young(Instant::now());
+        // Not `now`: a slow refresh would be too old at once, and each event would start another.
+        self.refreshed = Some(Instant::now());
+        if why == Ask::Addresses {
+            self.addresses_asked = self.refreshed;
+        }
+        owners
+    }
+
+    /// True if the records that were taken over last are recent, and still those of the sources.
+    fn is_current(&mut self, now: Instant) -> bool {
+        let interval = Ask::Regularly.interval();
+        self.joined.is_some_and(|at| now < at + interval)
+            && !self.namespaces.is_due(now)
+            && self.sources.iter_mut().all(|of| of.source.is_unchanged())
+    }
+
+    /// Takes over the records of all sources.
+    fn join_sources(&mut self, why: Ask) -> AddressOwners {
         if !self.have_sources_answered() {
             self.leases.stay_blind(Instant::now());
         }
@@ -221,21 +259,11 @@ impl Resolver {
             state.ask(why == Ask::Addresses);
         }
         let now = Instant::now();
-        if self
-            .cgroups
-            .walk(why == Ask::Unknown || self.namespaces.wants_walk(now))
-        {
-            self.namespaces.learn(self.cgroups.paths());
-        }
         if let Some(mount) = self.cgroups.mount() {
-            if matches!(why, Ask::Unknown | Ask::Addresses) {
-                self.namespaces.verify(mount, now);
-            }
             let records = self.sources.iter_mut().flat_map(|s| &mut s.records);
             self.namespaces
                 .complete(&mut records.collect::<Vec<_>>(), mount, now);
         }
-        self.walk_young(now);
         if self.have_sources_answered() {
             self.gone
                 .update(self.sources.iter().flat_map(|s| &s.records), now);
@@ -244,16 +272,12 @@ impl Resolver {
         let has_new = self.join.update(records.clone(), now);
         let changed = self.leases.update(records, now, self.addresses_asked);
         self.decisions += u64::from(has_new || changed);
-        // Not `now`: a slow refresh would be too old at once, and each event would start another.
-        self.refreshed = Some(Instant::now());
-        if why == Ask::Addresses {
-            self.addresses_asked = self.refreshed;
-        }
-        Some(if changed {
+        self.joined = Some(Instant::now());
+        if changed {
             AddressOwners::Changed
         } else {
             AddressOwners::Same
-        })
+        }
     }
 
     /// Learns the cgroups of pods that have just started, because they may be gone before all cgroups are walked again.

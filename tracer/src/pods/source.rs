@@ -28,6 +28,10 @@ pub trait PodSource: Send {
     fn has_changed(&mut self) -> bool {
         false
     }
+    /// True if `pods` would return the same as last time, apart from what only depends on the time.
+    fn is_unchanged(&mut self) -> bool {
+        false
+    }
     /// True if the source learns of changes only when it is asked for its pods.
     fn must_be_asked(&self) -> bool {
         false

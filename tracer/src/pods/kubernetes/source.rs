@@ -92,6 +92,11 @@ impl PodSource for Kubernetes {
         self.shared.store().version != self.taken
     }
 
+    fn is_unchanged(&mut self) -> bool {
+        let store = self.shared.store();
+        store.listed && store.version == self.taken
+    }
+
     fn answered(&self) -> Instant {
         self.shared.store().heard.unwrap_or_else(Instant::now)
     }

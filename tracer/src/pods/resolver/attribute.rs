@@ -55,7 +55,11 @@ impl Resolver {
             }
         }
         let Some(source) = &identity.source else {
-            return self.resolve_local(identity);
+            let owner = self.resolve_local(identity);
+            if let (None, Some(id)) = (&owner, identity.cgroup_id) {
+                self.cgroups.note_unresolved(id);
+            }
+            return owner;
         };
         let claimed = self.leases.owner(source, when, IN_FLIGHT)?;
         // The owner of the sender's namespace may become known soon. The address decides only if it cannot.

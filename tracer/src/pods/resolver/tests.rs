@@ -43,6 +43,38 @@ fn name(resolver: &Resolver, cgroup_id: Option<u64>, net_cookie: u64, netns: u32
         .map_or_else(|| "-".to_owned(), |owner| owner.to_string())
 }
 
+/// Like a watch, it knows whether it has news.
+struct Watched(Arc<std::sync::Mutex<Option<Vec<PodRecord>>>>);
+
+impl PodSource for Watched {
+    fn name(&self) -> &'static str {
+        "watched"
+    }
+    fn pods(&mut self, _addresses: bool) -> Result<Vec<PodRecord>> {
+        Ok(self.0.lock().unwrap().take().unwrap_or_default())
+    }
+    fn is_unchanged(&mut self) -> bool {
+        self.0.lock().unwrap().is_none()
+    }
+}
+
+#[test]
+fn failure_asks_the_sources_only_if_they_have_news_or_the_records_are_old() {
+    let news = Arc::default();
+    let mut r = resolver_with(vec![Box::new(Watched(Arc::clone(&news)))]);
+    // However slowly the test runs.
+    r.joined = Some(Instant::now() + Duration::from_hours(1));
+    assert_eq!(r.refresh(Ask::Addresses), None);
+    assert!(r.age_of_addresses().is_some());
+
+    *news.lock().unwrap() = Some(vec![known("a", Some(5), Some(50), None)]);
+    assert!(r.refresh(Ask::Addresses).is_some());
+    assert_eq!(name(&r, None, 5, 50), "shop/a");
+
+    r.joined = Instant::now().checked_sub(Ask::Regularly.interval());
+    assert!(r.refresh(Ask::Addresses).is_some());
+}
+
 #[test]
 fn socket_counts_for_the_pod_that_owns_its_namespace() {
     let r = resolver(vec![
