@@ -16,6 +16,7 @@ use tracer_diagnosis::{
     query::tracing::lasting_targets,
     thresholds::{CONNTRACK_NEARLY_FULL, ratio},
 };
+use tracer_model::facts::NameFacts;
 
 use super::{
     assessment::assess,
@@ -188,8 +189,26 @@ fn is_wrong(report: &NodeReport) -> bool {
     let mut tables = report.tables.iter();
     fails(&report.figures.total)
         || report.figures.owners.values().any(fails)
-        || !report.names.facts.is_empty()
+        || warns(&report.names.facts)
         || tables.any(|table| table.pressure != PressureState::Normal)
         || (report.conntrack)
             .is_some_and(|of| ratio(of.entries.into(), of.limit.into()) >= CONNTRACK_NEARLY_FULL)
+}
+
+/// A DNS server always has samples of its queries, so those count only if some have failed.
+fn warns(names: &NameFacts) -> bool {
+    let NameFacts {
+        missing,
+        captures,
+        detours,
+        answering,
+        wrong_addresses,
+        queries,
+    } = names;
+    !missing.is_empty()
+        || !captures.is_empty()
+        || !detours.is_empty()
+        || !answering.is_empty()
+        || !wrong_addresses.is_empty()
+        || queries.iter().any(|of| of.failed() > 0)
 }
