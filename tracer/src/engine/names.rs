@@ -141,6 +141,7 @@ impl Worker {
     fn run(mut self) {
         let mut stepped = Instant::now();
         let mut is_behind = false;
+        let mut pause_end = stepped;
         while self.parts.reports.has_changed().is_ok() {
             let step = if self.searches.is_empty() {
                 IDLE_STEP
@@ -150,6 +151,8 @@ impl Worker {
             self.parts
                 .answers
                 .wait(step.saturating_sub(stepped.elapsed()));
+            // After the wait, which usually covers the pause and so saves a wakeup.
+            thread::sleep(pause_end.saturating_duration_since(Instant::now()));
             let began = thread_time();
             let read_until_ns = self.read();
             self.sampler.read(&mut self.parts.answers.samples);
@@ -170,7 +173,7 @@ impl Worker {
             }
             self.count();
             let worked = thread_time().saturating_sub(began);
-            thread::sleep((worked * COST_FACTOR).clamp(PAUSE, IDLE_STEP));
+            pause_end = Instant::now() + (worked * COST_FACTOR).clamp(PAUSE, IDLE_STEP);
         }
     }
 
