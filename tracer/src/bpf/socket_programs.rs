@@ -1,6 +1,8 @@
 //! Programs of others that may refuse or translate `connect()` and `sendmsg()`, as the load balancers of Cilium and Calico do.
 
 use std::{
+    collections::HashSet,
+    ffi::OsString,
     fs::{self, File},
     os::fd::AsFd as _,
     path::{Path, PathBuf},
@@ -39,7 +41,7 @@ pub struct Search {
     /// A cgroup below the root that has programs of its own.
     found: Option<PathBuf>,
     /// The children of the root at the last search.
-    children: Vec<PathBuf>,
+    children: HashSet<OsString>,
     /// Cgroups that have not had their turn in this round.
     waiting: Vec<PathBuf>,
 }
@@ -51,7 +53,7 @@ impl Search {
             folder: File::open(&root)?,
             root,
             found: None,
-            children: Vec::new(),
+            children: HashSet::new(),
             waiting: Vec::new(),
         })
     }
@@ -86,13 +88,13 @@ impl Search {
             return true;
         }
         let children = children(&self.root);
-        let is_new = |path: &&PathBuf| !self.children.contains(path);
+        let is_new = |path: &&PathBuf| !self.children.contains(path.as_os_str());
         let new: Vec<PathBuf> = children.iter().filter(is_new).cloned().collect();
         self.found = None;
         if self.waiting.is_empty() {
             self.waiting.clone_from(&children);
         }
-        self.children = children;
+        self.children = children.into_iter().map(PathBuf::into_os_string).collect();
         let turn = self.waiting.len().min(SEARCHED);
         // The oldest first, so that the levels next to the root come before those of the pods.
         let turn: Vec<PathBuf> = self.waiting.drain(..turn).collect();
