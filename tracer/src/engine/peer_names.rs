@@ -32,7 +32,7 @@ use crate::{
     export::events::Hub,
     host::conntrack::{
         self,
-        entries::{self, Tuple},
+        entries::{self, Table, Tuple},
     },
     pods::{Resolver, kubernetes::Directory},
 };
@@ -153,6 +153,8 @@ impl PeerNames {
             seen: 0,
             second: Instant::now(),
             looked_up: 0,
+            conntrack: Table::default(),
+            has_conntrack: false,
             is_logged: false,
         };
         let worker = thread::Builder::new()
@@ -194,6 +196,9 @@ struct Worker {
     second: Instant,
     /// Questions to the table of connections since then.
     looked_up: usize,
+    conntrack: Table,
+    /// True if the kernel was seen to track connections in this second.
+    has_conntrack: bool,
     is_logged: bool,
 }
 
@@ -299,6 +304,11 @@ impl Worker {
         if self.second.elapsed() >= Duration::from_secs(1) {
             self.second = Instant::now();
             self.looked_up = 0;
+            self.has_conntrack = false;
+        }
+        self.has_conntrack = self.has_conntrack || conntrack::is_active();
+        if !self.has_conntrack {
+            return false;
         }
         if event.details.is_protocol_error()
             && (self.looked_up >= ERROR_LOOKUPS || self.facts.borrow().data_path.is_ovs())
@@ -320,7 +330,7 @@ impl Worker {
                 self.looked_up += WALK_COST;
                 entries::in_any_zone(original)
             } else {
-                entries::with_original(original)
+                self.conntrack.with_original(original)
             };
             match found {
                 Ok(Some(entry)) if entry.reply.source != called => {
@@ -393,8 +403,7 @@ impl Worker {
             let lease = lock(&self.resolver).lease(&called.ip());
             lease.owner.is_some() && lease.until.is_none()
         };
-        (!called.ip().is_loopback() && !is_a_pods() && conntrack::is_active())
-            .then_some((protocol, sources, called))
+        (!called.ip().is_loopback() && !is_a_pods()).then_some((protocol, sources, called))
     }
 }
 

@@ -162,7 +162,7 @@ fn node(out: &mut Families, report: &NodeReport) {
     if attached(Hook::Tcp) {
         tcp::node(out, &report.figures);
     }
-    // The devices are asked only here: that takes a system call for each, and few reports are scraped.
+    // The kernel is asked only here, because few reports are scraped.
     let known = report.node_addresses.clone();
     let own = known.unwrap_or_else(node_addresses::of_default_routes);
     let own = own.iter().map(ToString::to_string);

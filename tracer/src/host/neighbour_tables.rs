@@ -3,15 +3,18 @@
 //! need no capability. The number of entries here includes those that do not count against the limit, so the program
 //! `tables` reads `gc_entries` from the kernel's memory.
 
-use std::time::Duration;
-
 use anyhow::{Context as _, Result, bail};
 use netlink_packet_core::{NLM_F_DUMP, NLM_F_REQUEST, NetlinkMessage, NetlinkPayload};
 use netlink_packet_route::{
     AddressFamily, RouteNetlinkMessage,
     neighbour_table::{NeighbourTableAttribute, NeighbourTableMessage},
 };
-use netlink_sys::{Socket, SocketAddr, protocols::NETLINK_ROUTE};
+use netlink_sys::protocols::NETLINK_ROUTE;
+
+use super::netlink;
+
+/// Bytes that are received: several times the first message.
+const RECEIVED: usize = 4096;
 
 /// One table.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -35,14 +38,7 @@ pub fn read() -> Result<[Option<NeighbourTable>; 2]> {
 /// The first message of a family's dump has the figures. One for each device follows, which is hundreds on a node: these
 /// are not read.
 fn table(family: AddressFamily) -> Result<Option<NeighbourTable>> {
-    let mut socket = Socket::new(NETLINK_ROUTE)?;
-    socket.bind_auto()?;
-    socket.connect(&SocketAddr::new(0, 0))?;
-    rustix::net::sockopt::set_socket_timeout(
-        &socket,
-        rustix::net::sockopt::Timeout::Recv,
-        Some(Duration::from_secs(2)),
-    )?;
+    let socket = netlink::connect(NETLINK_ROUTE)?;
     let mut wanted = NeighbourTableMessage::default();
     wanted.header.family = family;
     let mut request = NetlinkMessage::from(RouteNetlinkMessage::GetNeighbourTable(wanted));
@@ -52,7 +48,9 @@ fn table(family: AddressFamily) -> Result<Option<NeighbourTable>> {
     request.serialize(&mut buffer);
     socket.send(&buffer, 0)?;
 
-    let (datagram, _) = socket.recv_from_full()?;
+    // Without asking for the size first, because each call makes the kernel write another part of the dump.
+    let mut datagram = Vec::with_capacity(RECEIVED);
+    socket.recv(&mut datagram, 0)?;
     match NetlinkMessage::<RouteNetlinkMessage>::deserialize(&datagram)?.payload {
         NetlinkPayload::InnerMessage(RouteNetlinkMessage::NewNeighbourTable(table)) => {
             Ok(figures(&table))

@@ -9,9 +9,18 @@ use netlink_packet_core::{
     NetlinkSerializable, NlasIterator,
 };
 use netlink_sys::{Socket, SocketAddr, protocols::NETLINK_NETFILTER};
+use rustix::net::sockopt::{Timeout, set_socket_timeout};
 
 /// The kernel answers at once.
 const PATIENCE: Duration = Duration::from_secs(2);
+
+/// A socket for questions to the kernel. Connecting also binds it.
+pub fn connect(protocol: isize) -> io::Result<Socket> {
+    let socket = Socket::new(protocol)?;
+    socket.connect(&SocketAddr::new(0, 0))?;
+    set_socket_timeout(&socket, Timeout::Recv, Some(PATIENCE))?;
+    Ok(socket)
+}
 
 /// A question.
 #[derive(Debug)]
@@ -59,16 +68,18 @@ impl Question {
     /// that the question failed, the inner one is the kernel's answer.
     pub fn ask(
         self,
+        each: impl FnMut(&[u8], &[u8]) -> ControlFlow<()>,
+    ) -> io::Result<io::Result<()>> {
+        let socket = connect(self.protocol)?;
+        self.ask_on(&socket, each)
+    }
+
+    /// The same on a socket from [`connect`] that has no unread answer.
+    pub fn ask_on(
+        self,
+        socket: &Socket,
         mut each: impl FnMut(&[u8], &[u8]) -> ControlFlow<()>,
     ) -> io::Result<io::Result<()>> {
-        let mut socket = Socket::new(self.protocol)?;
-        socket.bind_auto()?;
-        socket.connect(&SocketAddr::new(0, 0))?;
-        rustix::net::sockopt::set_socket_timeout(
-            &socket,
-            rustix::net::sockopt::Timeout::Recv,
-            Some(PATIENCE),
-        )?;
         let header = self.header.len();
         socket.send(&self.into_bytes(), 0)?;
         loop {

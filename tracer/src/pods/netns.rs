@@ -10,7 +10,6 @@ use std::{
 };
 
 use netlink_sys::protocols::NETLINK_ROUTE;
-use nix::sys::socket::SockaddrStorage;
 use rustix::{
     fs::{Mode, OFlags, fstatfs, open, statfs},
     net::{AddressFamily, SocketType},
@@ -84,12 +83,15 @@ pub(super) fn inode_of(file: &fs::Metadata) -> Inode {
 /// The [`addresses`] of several namespaces, with one thread for all. Each fails as [`run_inside`]. Empty if no thread can be
 /// created now.
 pub(super) fn addresses_of_each(paths: &[&Path]) -> Vec<io::Result<Vec<IpAddr>>> {
-    let read = |path: &&Path| enter(path).map(|()| addresses().unwrap_or_default());
+    let read = |path: &&Path| enter(path).map(|()| addresses(|_, _| true).unwrap_or_default());
     on_new_thread(|| Ok(paths.iter().map(read).collect())).unwrap_or_default()
 }
 
 /// The routable addresses of this thread's namespace. `getifaddrs` would also read every device with its statistics.
-fn addresses() -> io::Result<Vec<IpAddr>> {
+/// `is_wanted` gets the index of the device, and the label that only IPv4 addresses have.
+pub(super) fn addresses(
+    is_wanted: impl Fn(u32, Option<String>) -> bool,
+) -> io::Result<Vec<IpAddr>> {
     let question = Question {
         protocol: NETLINK_ROUTE,
         kind: libc::RTM_GETADDR,
@@ -98,7 +100,11 @@ fn addresses() -> io::Result<Vec<IpAddr>> {
         header: vec![0; 8],
         attributes: Vec::new(),
     };
-    let (addresses, _) = question.all(usize::MAX, |_, attributes| {
+    let (addresses, _) = question.all(usize::MAX, |header, attributes| {
+        let device = u32::from_ne_bytes(*header.last_chunk()?);
+        if !is_wanted(device, netlink::text(attributes, libc::IFA_LABEL)) {
+            return None;
+        }
         // If there are both, the second is the peer's.
         let kinds = [libc::IFA_LOCAL, libc::IFA_ADDRESS];
         let own = kinds
@@ -158,13 +164,6 @@ fn enter(path: &Path) -> io::Result<()> {
         open_namespace(path)?.as_fd(),
         Some(LinkNameSpaceType::Network),
     )?)
-}
-
-/// The address, if it [`is_routable`].
-pub(super) fn routable(address: &SockaddrStorage) -> Option<IpAddr> {
-    let v4 = address.as_sockaddr_in().map(|v4| v4.ip().into());
-    v4.or_else(|| Some(address.as_sockaddr_in6()?.ip().into()))
-        .filter(is_routable)
 }
 
 /// True if it means something outside of its namespace: loopback and link-local addresses do not.

@@ -2,9 +2,9 @@
 
 use std::{collections::BTreeSet, fs, net::IpAddr};
 
-use nix::ifaddrs::getifaddrs;
+use nix::net::if_::if_nametoindex;
 
-use super::netns::routable;
+use super::netns;
 
 /// Limit of the addresses that are reported. A node with more has them for its services: load balancers put theirs on
 /// its devices.
@@ -16,14 +16,16 @@ pub fn of_default_routes() -> Vec<IpAddr> {
     let read = |name| fs::read_to_string(format!("/proc/net/{name}")).unwrap_or_default();
     let (v4, v6) = (read("route"), read("ipv6_route"));
     let devices: BTreeSet<&str> = default_devices(&v4, &v6).collect();
-    let Ok(interfaces) = getifaddrs() else {
-        return Vec::new();
+    let indexes: Vec<u32> = (devices.iter())
+        .filter_map(|name| if_nametoindex(*name).ok())
+        .collect();
+    // An alias such as `eth0:1` does not count.
+    let is_wanted = |index, label: Option<String>| {
+        indexes.contains(&index) && label.is_none_or(|label| devices.contains(&*label))
     };
-    interfaces
-        .filter(|interface| devices.contains(&*interface.interface_name))
-        .filter_map(|interface| routable(&interface.address?))
-        .take(MAX)
-        .collect()
+    let mut addresses = netns::addresses(is_wanted).unwrap_or_default();
+    addresses.truncate(MAX);
+    addresses
 }
 
 /// The devices of default routes in `/proc/net/route` and `/proc/net/ipv6_route`. A default route on `lo` does not

@@ -24,7 +24,7 @@ use crate::{
     hooks::answers::Answer,
     host::conntrack::{
         self,
-        entries::{self, Tuple},
+        entries::{Table, Tuple},
     },
     pods::kubernetes::Directory,
 };
@@ -78,6 +78,7 @@ pub struct Servers {
     /// Those that leave a name without a dot unanswered. It is a cluster name if the client's namespace has such a Service.
     short_names: BTreeMap<IpAddr, (u64, (Key, u32, String))>,
     samples: VecDeque<Sample>,
+    conntrack: Table,
     /// By server and backend: client ports and times.
     answering: BTreeMap<(SocketAddr, SocketAddr), (u64, Ports)>,
 }
@@ -94,6 +95,7 @@ impl Servers {
             silent: BTreeMap::new(),
             short_names: BTreeMap::new(),
             samples: VecDeque::new(),
+            conntrack: Table::default(),
             answering: BTreeMap::new(),
         }
     }
@@ -198,7 +200,7 @@ impl Servers {
             let Some(sample) = oldest.and_then(|place| self.samples.remove(place)) else {
                 break;
             };
-            let tracked = || is_tracked.then(|| backend(&sample, clients))?;
+            let tracked = || is_tracked.then(|| backend(&sample, clients, &mut self.conntrack))?;
             if let Some(backend) = sample.backend.or_else(tracked) {
                 let key = (sample.server, backend);
                 let (_, mut ports) = self.answering.remove(&key).unwrap_or_default();
@@ -281,7 +283,7 @@ impl Servers {
 }
 
 /// The address to which connection tracking sent the lookup in place of its server.
-fn backend(sample: &Sample, clients: &mut Clients) -> Option<SocketAddr> {
+fn backend(sample: &Sample, clients: &mut Clients, conntrack: &mut Table) -> Option<SocketAddr> {
     let sources = clients.addresses(sample.key).into_iter();
     let mut sources = sources
         .filter(|own| own.is_ipv4() == sample.server.is_ipv4())
@@ -292,7 +294,7 @@ fn backend(sample: &Sample, clients: &mut Clients) -> Option<SocketAddr> {
             source: (own, sample.port).into(),
             destination: sample.server,
         };
-        entries::with_original(original).ok()?
+        conntrack.with_original(original).ok()?
     })?;
     Some(entry.reply.source).filter(|backend| *backend != sample.server)
 }

@@ -3,9 +3,11 @@
 use std::{
     io,
     net::{IpAddr, SocketAddr},
+    ops::ControlFlow,
 };
 
 use netlink_packet_core::DefaultNla;
+use netlink_sys::Socket;
 use tracer_common::{AF_INET, AF_INET6};
 
 use crate::host::netlink::{self, Question, nested, value};
@@ -78,17 +80,11 @@ pub struct Entry {
 
 /// The connection with these answers, if there is one.
 pub fn with_reply(reply: Tuple) -> io::Result<Option<Entry>> {
-    let entry = find(CTA_TUPLE_REPLY, reply)?;
+    let entry = Table::default().find(CTA_TUPLE_REPLY, reply)?;
     Ok(entry.filter(|entry| entry.reply == reply))
 }
 
-/// The connection that a client has opened with these packets, if there is one.
-pub fn with_original(original: Tuple) -> io::Result<Option<Entry>> {
-    let entry = find(CTA_TUPLE_ORIG, original)?;
-    Ok(entry.filter(|entry| entry.original == original))
-}
-
-/// The same in any zone, and of several the one that is translated. The kernel walks the whole table for this.
+/// [`Table::with_original`] in any zone, and of several the one that is translated. The kernel walks the whole table for this.
 pub fn in_any_zone(original: Tuple) -> io::Result<Option<Entry>> {
     let family = if original.source.is_ipv4() {
         AF_INET
@@ -106,18 +102,38 @@ pub fn in_any_zone(original: Tuple) -> io::Result<Option<Entry>> {
     Ok(own.max_by_key(|entry| entry.reply.source != original.destination))
 }
 
-/// The connection that has such packets in either direction: the kernel compares the tuple with both.
-fn find(kind: u16, tuple: Tuple) -> io::Result<Option<Entry>> {
-    let family = if tuple.source.is_ipv4() {
-        AF_INET
-    } else {
-        AF_INET6
-    };
-    let asked = vec![tuple.attribute(kind)];
-    let question = Question::netfilter(SUBSYSTEM, IPCTNL_MSG_CT_GET, family as u8, asked);
-    match question.first(|_, entry| Entry::parse(entry)) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-        answer => answer,
+/// Asks for many connections on one socket, because opening a socket costs more than a question.
+#[derive(Default)]
+pub struct Table(Option<Socket>);
+
+impl Table {
+    /// The connection that a client has opened with these packets, if there is one.
+    pub fn with_original(&mut self, original: Tuple) -> io::Result<Option<Entry>> {
+        let entry = self.find(CTA_TUPLE_ORIG, original)?;
+        Ok(entry.filter(|entry| entry.original == original))
+    }
+
+    /// The connection that has such packets in either direction: the kernel compares the tuple with both.
+    fn find(&mut self, kind: u16, tuple: Tuple) -> io::Result<Option<Entry>> {
+        let family = if tuple.source.is_ipv4() {
+            AF_INET
+        } else {
+            AF_INET6
+        };
+        let asked = vec![tuple.attribute(kind)];
+        let question = Question::netfilter(SUBSYSTEM, IPCTNL_MSG_CT_GET, family as u8, asked);
+        let socket = (self.0.take()).map_or_else(|| netlink::connect(question.protocol), Ok)?;
+        let mut found = None;
+        let answer = question.ask_on(&socket, |_, entry| {
+            found = Entry::parse(entry);
+            ControlFlow::Break(())
+        })?;
+        // The answer is one message, and it has been read.
+        self.0 = Some(socket);
+        match answer {
+            Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
+            _ => Ok(found),
+        }
     }
 }
 
