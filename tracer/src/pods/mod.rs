@@ -2,8 +2,8 @@
 //! cgroup, network namespace and address.
 
 mod cgroups;
-mod exits;
 pub mod cri;
+mod exits;
 pub mod file;
 mod gone;
 mod identity;
