@@ -3,6 +3,7 @@
 
 mod cgroups;
 pub mod cri;
+mod exits;
 pub mod file;
 mod gone;
 mod identity;
