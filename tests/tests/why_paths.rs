@@ -47,7 +47,11 @@ fn each_of_many_addresses_has_figures_of_its_path() {
         let _loss = case.lose(lossy, "tcp flags & psh == psh numgen inc mod 5 == 0");
         // They come first, so they would take the lossy path's place.
         for [high, low] in (1..=OTHERS).map(u16::to_be_bytes) {
-            cart.call(1, SocketAddr::from(([198, 18, high, low], 80)), Seen::Answer);
+            cart.call(
+                1,
+                SocketAddr::from(([198, 18, high, low], 80)),
+                Seen::Answer,
+            );
         }
         let others = format!("{OTHERS} other addresses");
         case.expect_on_node_after(&[LOSSY_PATH, &others], || {

@@ -3,10 +3,13 @@
 
 use zerocopy::{FromBytes, Immutable, IntoBytes, KnownLayout};
 
-use crate::{counters::Counters, ending::ENDINGS, tcp::Key};
+use crate::{counters::Counters, ending::ENDINGS, exchange::since, tcp::Key};
 
 /// Length of the map `FLOWS`.
 pub const FLOWS: u32 = 8192;
+
+/// What each reason to evict a flow adds to its idle time. Milliseconds.
+const EVICTED_FIRST_MS: u32 = 60_000;
 
 /// The counters of a flow.
 #[repr(C)]
@@ -139,3 +142,62 @@ pub struct Flow {
 }
 
 const _: () = assert!(size_of::<Flow>() == 5 * 64);
+
+impl Flow {
+    /// Of the flows in a full set, the one with the highest rank makes room for a new flow of this network namespace and side.
+    ///
+    /// A pod with very many peers mostly evicts its own. Its many clients do not displace what is known of its own calls, and
+    /// its port scan does not displace what works.
+    #[inline(always)]
+    pub const fn eviction_rank(&self, now: u32, netns: u32, is_server: bool) -> u32 {
+        let has_only_failed = self.caller.failed != 0 && self.caller.connected_ns == 0;
+        let reasons = if self.netns != netns {
+            0
+        } else if has_only_failed && !is_server {
+            3
+        } else {
+            1 + self.is_server as u32
+        };
+        since(now, self.used_at) + reasons * EVICTED_FIRST_MS
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const NOW: u32 = 100_000;
+
+    fn flow(netns: u32, is_server: bool, failed: u16, idle_ms: u32) -> Flow {
+        Flow {
+            netns,
+            is_server: is_server.into(),
+            used_at: NOW - idle_ms,
+            caller: Caller {
+                failed,
+                ..Caller::default()
+            },
+            ..Flow::default()
+        }
+    }
+
+    /// Which of these a new flow of the namespace 1 evicts.
+    fn evicted(set: [Flow; 4], is_server: bool) -> Option<usize> {
+        (0..4).max_by_key(|way| set[*way].eviction_rank(NOW, 1, is_server))
+    }
+
+    #[test]
+    fn a_port_scan_evicts_its_own_failures() {
+        let working = |netns, is_server| flow(netns, is_server, 0, 50_000);
+        let scan = flow(1, false, 1, 0);
+        let set = [working(2, true), working(1, true), scan, working(1, false)];
+        assert_eq!(evicted(set, false), Some(2));
+    }
+
+    #[test]
+    fn the_clients_of_a_server_evict_each_other() {
+        let (calls, fails) = (flow(1, false, 0, 50_000), flow(1, false, 1, 50_000));
+        let set = [flow(2, true, 0, 50_000), flow(1, true, 0, 0), calls, fails];
+        assert_eq!(evicted(set, true), Some(1));
+    }
+}

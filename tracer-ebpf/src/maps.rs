@@ -406,8 +406,11 @@ pub static ERROR_SETS: Array<Set> =
 #[map]
 pub static ERRORS: Array<protocol::Tally> = Array::with_max_entries(protocol::ERRORS, 0);
 
+/// Grows when places or fields of a cache move, although the size of its values stays.
+const LAYOUT: u32 = 1;
+
 /// The number of sets for the tags of so many `T`. Unused sets make it depend on the size of `T`, so that an agent of any version
 /// replaces both pinned maps together. Otherwise old tags would lead to empty entries.
 const fn sets<T>(entries: u32) -> u32 {
-    entries / WAYS + size_of::<T>() as u32 / 4
+    entries / WAYS + size_of::<T>() as u32 / 4 + LAYOUT
 }

@@ -80,11 +80,9 @@ pub extern "C" fn tcp_note_connected(
 #[inline(always)]
 fn note_caller(sk: u64, key: &Key, ends: &Ends, now_ns: u64) -> u64 {
     note_reached(called(ends, key.net_cookie), now_ns);
-    let Some(flow) = flows::of_client(sk, key, ends) else {
+    let Some(Flow { caller, .. }) = flows::of_client(sk, key, ends) else {
         return now_ns;
     };
-    flow.via_proxy = 0;
-    let caller = &mut flow.caller;
     if caller.connected_ns == 0 || caller.connected_ns + IDLE_NS < now_ns {
         caller.used_since_ns = now_ns;
     }

@@ -3,7 +3,7 @@
 
 use aya_ebpf::helpers::bpf_ktime_get_ns;
 use tracer_common::{
-    exchange::{Exchange, flag, since},
+    exchange::{Exchange, flag},
     flow::{FLOWS as LEN, Flow},
     tcp::{Ends, Key},
 };
@@ -20,11 +20,6 @@ use crate::{
     slots::{hash, mix},
     util::{hide_from_verifier, prefetch, read_fast},
 };
-
-/// A full set evicts a flow of the same network namespace, unless another has been idle for this much longer. So a pod with
-/// very many peers mostly evicts its own. Flows of servers get the same again, so that a pod's many clients do not displace
-/// what is known of its own calls. Milliseconds.
-const EVICTED_FIRST_MS: u32 = 60_000;
 
 #[inline(always)]
 pub fn at(place: u32) -> Option<&'static mut Flow> {
@@ -49,7 +44,9 @@ pub fn find(tag: u64) -> u32 {
 #[inline(never)]
 extern "C" fn tcp_search_flow(tag: u64) -> u64 {
     let place = Places::of(&FLOW_SETS, LEN, tag).and_then(|places| places.find());
-    place.map_or(NOWHERE, u64::from)
+    // Two CPUs may have claimed the place at once.
+    let is_own = |place: &u32| at(*place).is_some_and(|of| of.tag == tag);
+    place.filter(is_own).map_or(NOWHERE, u64::from)
 }
 
 /// The flow of a client's socket, which has this owner and these ends. It is made if there is none.
@@ -175,22 +172,25 @@ extern "C" fn tcp_new_flow(sk: u64, tag: u64) -> u64 {
 #[inline(always)]
 fn new_flow(sk: u64, tag: u64) -> Option<u32> {
     let (key, netns) = owner(sk)?;
-    let now = exchanges::now();
-    let age = |of: &mut Flow| {
-        let reasons = (of.netns == netns) as u32 + of.is_server as u32;
-        since(now, of.used_at) + reasons * EVICTED_FIRST_MS
-    };
-    let place = Places::of(&FLOW_SETS, LEN, tag)?
-        .claim(|set| oldest(LEN, set, |place| at(place).map_or(0, age)));
+    let is_server = is_accepted(sk);
+    let rank = |place: u32| tcp_flow_rank(place as u64, netns as u64, is_server as u64) as u32;
+    let place = Places::of(&FLOW_SETS, LEN, tag)?.claim(|set| oldest(LEN, set, rank));
     let flow = at(place)?;
     clear(flow);
     (flow.tag, flow.owner, flow.netns) = (tag, key, netns);
     let mut ends = Ends::default();
     try_ends(sk, &mut ends)?;
-    let is_server = is_accepted(sk);
     (flow.address, flow.family) = (ends.destination, ends.family);
     (flow.port, flow.is_server) = (server_port(&ends, is_server), is_server as u8);
     // SAFETY: the helper has no precondition.
     flow.created_ns = unsafe { bpf_ktime_get_ns() };
     Some(place)
+}
+
+/// Global, so that the verifier walks its branches once, and not for each combination of places.
+#[unsafe(no_mangle)]
+#[inline(never)]
+extern "C" fn tcp_flow_rank(place: u64, netns: u64, is_server: u64) -> u64 {
+    let rank = |of: &mut Flow| of.eviction_rank(exchanges::now(), netns as u32, is_server != 0);
+    at(place as u32).map_or(0, rank) as u64
 }

@@ -91,6 +91,9 @@ extern "C" fn tcp_watch_socket(round: u64, sk: u64, place: u64) -> u64 {
 #[inline(always)]
 fn look(round: u32, sk: u64, place: u64) -> Option<u64> {
     let (exchange, now) = (exchanges::at(place as u32)?, exchanges::now());
+    if exchange.socket != sk {
+        return None; // another connection has taken the place
+    }
     let quiet = since(now, exchange.active_at);
     let is_suspect = exchange.has(flag::SUSPECT);
     if exchange.has(flag::ENDED) || quiet >= if is_suspect { WATCHED_MS } else { IDLE_MS } {

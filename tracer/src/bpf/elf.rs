@@ -4,8 +4,7 @@ use std::{collections::HashMap, ops::Range};
 
 use anyhow::{Context as _, Result};
 use object::{
-    LittleEndian, Object as _, ObjectSection as _, ObjectSymbol, SectionKind,
-    read::elf::ElfFile64,
+    LittleEndian, Object as _, ObjectSection as _, ObjectSymbol, SectionKind, read::elf::ElfFile64,
 };
 
 /// The object; `cargo xtask build` makes it.

@@ -7,7 +7,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use tracer_common::flow::Path;
+use tracer_common::flow::{FLOWS, Path};
 use tracer_model::facts::BadPath;
 
 use super::{kept::stamp_before, routes, suspects::Tally};
@@ -78,6 +78,13 @@ impl Paths {
             peer.intervals.retain(|(at, _)| now < *at + window);
             self.peers.insert(to, peer);
         }
+        // The flows of an address may have been evicted since its last call.
+        earlier.retain(|_, peer| {
+            peer.intervals.retain(|(at, _)| now < *at + window);
+            !peer.intervals.is_empty()
+        });
+        let room = (FLOWS as usize).saturating_sub(self.peers.len());
+        self.peers.extend(earlier.into_iter().take(room));
     }
 
     /// Takes the connects of the window that needed a second try.
