@@ -182,7 +182,7 @@ mod tests {
     }
 
     /// Which of these a new flow of the namespace 1 evicts.
-    fn evicted(set: [Flow; 4], is_server: bool) -> Option<usize> {
+    fn evicted(set: &[Flow; 4], is_server: bool) -> Option<usize> {
         (0..4).max_by_key(|way| set[*way].eviction_rank(NOW, 1, is_server))
     }
 
@@ -191,13 +191,13 @@ mod tests {
         let working = |netns, is_server| flow(netns, is_server, 0, 50_000);
         let scan = flow(1, false, 1, 0);
         let set = [working(2, true), working(1, true), scan, working(1, false)];
-        assert_eq!(evicted(set, false), Some(2));
+        assert_eq!(evicted(&set, false), Some(2));
     }
 
     #[test]
     fn the_clients_of_a_server_evict_each_other() {
         let (calls, fails) = (flow(1, false, 0, 50_000), flow(1, false, 1, 50_000));
         let set = [flow(2, true, 0, 50_000), flow(1, true, 0, 0), calls, fails];
-        assert_eq!(evicted(set, true), Some(1));
+        assert_eq!(evicted(&set, true), Some(1));
     }
 }
