@@ -209,13 +209,25 @@ fn sightings_equal_the_captures_through_a_bridge_nat_and_a_tunnel() {
             }
             Ok::<_, String>(trace)
         });
+        let is_delivered =
+            |way: &Value| items(&way["sightings"]).any(|at| at["point"] == "delivered");
+        let is_reply = |way: &Value| way["kind"] == "segments" && way["direction"] == "reply";
         for way in items(&trace["ways"]) {
+            // On a slow machine, the server's FIN or a repeated answer comes after the client has closed. The kernel runs no
+            // program for a time-wait entry.
+            let has_arrived = items(&way["sightings"])
+                .any(|at| at["point"] == "in" && at["pod"] == web.name.as_str());
             assert!(
-                items(&way["sightings"]).any(|at| at["point"] == "delivered")
+                is_delivered(way)
+                    || is_reply(way) && has_arrived
                     || items(&way["packets"]).all(|of| of["merged"] == true),
                 "{way:#}"
             );
         }
+        assert!(
+            items(&trace["ways"]).any(|way| is_reply(way) && is_delivered(way)),
+            "{trace:#}"
+        );
 
         // Neither names nor sequence numbers leave the agent, and each trace has hashes of its own.
         let ids = |trace: &Value| -> BTreeSet<String> {
