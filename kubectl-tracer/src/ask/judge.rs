@@ -3,24 +3,23 @@
 //! It is always the same thread. The allocator keeps freed memory for the thread that used it, so each further thread would
 //! add the judge's memory to the peak.
 
-use std::{mem, sync::LazyLock};
+use std::{io, mem, sync::LazyLock};
 
-use anyhow::Result;
+use anyhow::{Context as _, Result};
 use tokio::runtime::{Builder, Runtime};
 use tracer_diagnosis::Answers;
 
-static THREAD: LazyLock<Runtime> = LazyLock::new(|| {
-    let runtime = Builder::new_multi_thread().worker_threads(1).build();
-    runtime.expect("a thread can be started")
-});
+static THREAD: LazyLock<io::Result<Runtime>> =
+    LazyLock::new(|| Builder::new_multi_thread().worker_threads(1).build());
 
 /// The answers are empty until it returns.
 pub async fn judge<T: Send + 'static>(
     answers: &mut Answers,
     work: impl FnOnce(&Answers) -> T + Send + 'static,
 ) -> Result<T> {
+    let thread = THREAD.as_ref().context("cannot start a thread")?;
     let taken = mem::take(answers);
     let result;
-    (result, *answers) = THREAD.spawn(async move { (work(&taken), taken) }).await?;
+    (result, *answers) = thread.spawn(async move { (work(&taken), taken) }).await?;
     Ok(result)
 }
