@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::net::SocketAddr;
+use std::rc::Rc;
 
 use tracer_common::tcp::Outcome;
 use tracer_model::question::Scope;
@@ -15,6 +16,7 @@ use tracer_model::{
 };
 
 use super::explanation::{Blame, Explained, Explanation, PORT_CLOSED, UNKNOWN};
+use super::proposals::{Place, Proposed};
 use crate::evidence::drop_reasons::WithoutClient;
 use crate::locate::hop::Hop;
 use crate::symptoms::{Symptom, What};
@@ -33,6 +35,8 @@ pub struct Seen<'a> {
     pub counts_if_asked: bool,
     /// Its place among all symptoms of the node.
     pub place: usize,
+    /// The number of the node's fault that it is part of. A pod alone may have too few symptoms to show that.
+    pub fault: Option<usize>,
 }
 
 impl Seen<'_> {
@@ -66,15 +70,24 @@ impl Seen<'_> {
     }
 }
 
-/// The explained symptoms of a node, with an index by pod.
-pub struct Diagnoses<'a> {
+/// The symptoms of a node, with the causes that its own evidence shows. Later passes share them.
+struct Own<'a> {
     all: Vec<Explained<'a>>,
     /// Places in `all`: of symptoms in which the pod is client or server, and under `None` those of no pod.
     by_pod: HashMap<Option<&'a str>, Vec<usize>>,
-    /// Places of the symptoms that count only at a high sensitivity, if the question has it.
-    passing: HashSet<usize>,
     /// By signal and cause.
     counts: HashMap<(&'static str, &'static str), usize>,
+}
+
+/// The explained symptoms of a node, with an index by pod.
+pub struct Diagnoses<'a> {
+    own: Rc<Own<'a>>,
+    /// The [proposals](super::proposals) that count, by place.
+    proposed: HashMap<usize, Rc<Explanation<'a>>>,
+    /// [`Seen::fault`], by place.
+    faults: Vec<Option<usize>>,
+    /// Places of the symptoms that count only at a high sensitivity, if the question has it.
+    passing: HashSet<usize>,
 }
 
 impl<'a> Diagnoses<'a> {
@@ -100,52 +113,81 @@ impl<'a> Diagnoses<'a> {
             }
         }
         Self {
-            all,
-            by_pod,
+            faults: vec![None; all.len()],
+            own: Rc::new(Own {
+                all,
+                by_pod,
+                counts,
+            }),
+            proposed: HashMap::new(),
             passing: HashSet::new(),
-            counts,
         }
+    }
+
+    /// The same symptoms with the proposals for the node with this number. `None` if there are none.
+    pub fn with(&self, proposed: &Proposed<'a>, node: usize) -> Option<Self> {
+        let latest = |symptom| Some((symptom, proposed.latest(&Place { node, symptom })?.clone()));
+        let new: HashMap<_, _> = (0..self.faults.len()).filter_map(latest).collect();
+        if new.is_empty() {
+            return None;
+        }
+        // With another cause, a symptom may belong to another fault.
+        let fault = |(place, fault): (usize, &Option<usize>)| {
+            fault.filter(|_| {
+                new.get(&place)
+                    .is_none_or(|of| of.id == self.cause(place).id)
+            })
+        };
+        Some(Self {
+            own: Rc::clone(&self.own),
+            faults: self.faults.iter().enumerate().map(fault).collect(),
+            proposed: self.proposed.clone().into_iter().chain(new).collect(),
+            passing: HashSet::new(),
+        })
+    }
+
+    /// Adds which symptoms are one fault of the node, by their places.
+    #[must_use]
+    pub fn with_faults(mut self, faults: &[Vec<usize>]) -> Self {
+        for (number, places) in faults.iter().enumerate() {
+            for place in places {
+                self.faults[*place] = Some(number);
+            }
+        }
+        self
     }
 
     /// Lets small failures count in the verdicts on pods and Services.
-    pub fn raise_sensitivity(&mut self, evidence: &Evidence) {
+    #[must_use]
+    pub fn with_high_sensitivity(self, evidence: &Evidence) -> Self {
         let passing = self
             .all()
             .filter(|of| counts_if_asked(evidence, of.symptom, of.cause));
-        self.passing = passing.map(|of| of.place).collect();
-    }
-
-    /// All symptoms, with better explanations for those at these places.
-    pub fn with(&self, better: Vec<(usize, Explanation<'a>)>) -> Vec<Explained<'a>> {
-        let mut all = self.all.clone();
-        for (place, cause) in better {
-            all[place].1 = cause;
+        Self {
+            passing: passing.map(|of| of.place).collect(),
+            ..self
         }
-        all
     }
 
-    /// All symptoms with their explanations, by place.
-    pub fn explained(&self) -> &[Explained<'a>] {
-        &self.all
+    /// All symptoms with their explanations, in the order of their places.
+    pub fn explained(&self) -> impl Iterator<Item = (&Symptom<'a>, &Explanation<'a>)> {
+        let all = self.own.all.iter().enumerate();
+        all.map(|(place, (symptom, _))| (symptom, self.cause(place)))
     }
 
-    /// Notes which symptoms are one fault of the node, by their places. A pod alone may have too few of them to show that.
-    pub fn link(&mut self, faults: &[Vec<usize>]) {
-        for (number, places) in faults.iter().enumerate() {
-            for place in places {
-                self.all[*place].1.fault = Some(number);
-            }
-        }
+    fn cause(&self, place: usize) -> &Explanation<'a> {
+        let own = &self.own.all[place].1;
+        self.proposed.get(&place).map_or(own, Rc::as_ref)
     }
 
     fn seen(&self, place: usize) -> Seen<'_> {
-        let (symptom, cause) = &self.all[place];
         Seen {
-            symptom,
-            cause,
+            symptom: &self.own.all[place].0,
+            cause: self.cause(place),
             is_incoming: false,
             counts_if_asked: false,
             place,
+            fault: self.faults[place],
         }
     }
 
@@ -160,7 +202,8 @@ impl<'a> Diagnoses<'a> {
     /// How many symptoms have this kind, harmless ones included.
     pub fn count(&self, kind: FailureKind) -> usize {
         let (signal, cause) = (kind.signal().name(), kind.cause().name());
-        self.counts
+        self.own
+            .counts
             .get(&(signal, cause))
             .copied()
             .unwrap_or_default()
@@ -168,7 +211,7 @@ impl<'a> Diagnoses<'a> {
 
     /// What the verdict on the node shows.
     pub fn node(&self) -> Vec<Seen<'_>> {
-        let all = (0..self.all.len()).map(|place| self.seen(place));
+        let all = (0..self.own.all.len()).map(|place| self.seen(place));
         all.filter(|Seen { symptom, cause, .. }| match cause.blame {
             Blame::Harmless | Blame::Undecided => false,
             // The node has an episode of its own.
@@ -186,7 +229,8 @@ impl<'a> Diagnoses<'a> {
     /// What the verdict on a pod shows: its own failures, those of its clients, and the state of the node's tables.
     pub fn pod(&self, pod: &str) -> Vec<Seen<'_>> {
         let of = |pod| {
-            self.by_pod
+            self.own
+                .by_pod
                 .get(&pod)
                 .into_iter()
                 .flatten()
@@ -267,13 +311,23 @@ impl<'a> Diagnoses<'a> {
 
     /// The pods that are client or server of a symptom.
     pub fn pods(&self) -> impl Iterator<Item = &'a str> {
-        self.by_pod.keys().flatten().copied()
+        self.own.by_pod.keys().flatten().copied()
     }
 
     /// All symptoms, including those that no verdict shows.
     pub fn all(&self) -> impl Iterator<Item = Seen<'_>> {
-        (0..self.all.len()).map(|place| self.seen(place))
+        (0..self.own.all.len()).map(|place| self.seen(place))
     }
+}
+
+/// The symptoms of all nodes, with their places and explanations.
+pub fn of_all_nodes<'s, 'a>(
+    diagnoses: &'s [Diagnoses<'a>],
+) -> impl Iterator<Item = (Place, &'s Symptom<'a>, &'s Explanation<'a>)> {
+    diagnoses.iter().enumerate().flat_map(|(node, of_node)| {
+        let all = of_node.explained().enumerate();
+        all.map(move |(symptom, of)| (Place { node, symptom }, of.0, of.1))
+    })
 }
 
 /// True if these packets of one client and one server are worth a finding, although no failed call is known.

@@ -140,8 +140,6 @@ pub struct Explanation<'a> {
     pub objects: Vec<Object<'a>>,
     /// True if such symptoms towards several servers are one fault when they begin together.
     pub may_spread: bool,
-    /// The number of the node's fault that it is part of, once the node's symptoms are merged.
-    pub fault: Option<usize>,
     /// The rule of the finding, if the cause has one of its own.
     pub rule: Option<Rule>,
     /// Puts it into words.
@@ -180,7 +178,6 @@ impl<'a> Explanation<'a> {
             scope: "",
             objects: Vec::new(),
             may_spread: false,
-            fault: None,
             rule: None,
             describe: Rc::new(describe),
         }

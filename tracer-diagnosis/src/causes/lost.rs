@@ -3,14 +3,15 @@
 mod shared;
 pub mod words;
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashSet;
 
 use self::shared::Failing;
 use super::network::{bad_path, large_packets, next_node};
 use super::veto::fits_trace;
-use crate::causes::diagnoses::{Diagnoses, Seen};
+use crate::causes::diagnoses::{Diagnoses, Seen, of_all_nodes};
 use crate::causes::explanation::{Certainty, UNKNOWN};
 use crate::causes::prelude::*;
+use crate::causes::proposals::{Place, Proposals, Proposed};
 use crate::evidence::drop_reasons::{KERNEL_DROP, WRONG_MAC};
 use crate::evidence::trace::End;
 use crate::thresholds::{ALL_LOST, MOST_CLUSTER_CANDIDATES};
@@ -32,9 +33,6 @@ const WITHOUT_PLACE: [&str; 5] = [
     KERNEL_DROP,
     WRONG_MAC,
 ];
-
-/// Explanations for one node, by the place of the symptom. Of two for one place, the later counts.
-pub type Better<'a> = Vec<(usize, Explanation<'a>)>;
 
 /// True if no witness but a trace shows where these calls fail.
 pub fn needs_trace(evidence: &Evidence, Seen { symptom, cause, .. }: &Seen) -> bool {
@@ -62,33 +60,19 @@ pub(crate) fn of_resent(symptom: Symptom<'_>) -> Option<Explained<'_>> {
     Some((symptom, cause))
 }
 
-/// Adds to the explanations that are `better` than those in `diagnoses`. Both have an entry for each node.
-pub fn explain<'a>(diagnoses: &[Diagnoses<'a>], better: &mut [Better<'a>]) {
-    if diagnoses
-        .iter()
-        .flat_map(Diagnoses::explained)
-        .all(|(symptom, _)| symptom.loss().is_none())
-    {
-        return;
+/// The places that traces show, for symptoms whose explanation so far does not say more.
+pub fn explain<'a>(diagnoses: &[Diagnoses<'a>], so_far: &Proposed<'a>) -> Proposals<'a> {
+    if of_all_nodes(diagnoses).all(|(_, symptom, _)| symptom.loss().is_none()) {
+        return Proposals::new();
     }
-    let mut all: Vec<Failing> = Vec::new();
-    for (node, (diagnoses, better)) in diagnoses.iter().zip(&*better).enumerate() {
-        let improved: HashMap<usize, &Explanation> =
-            better.iter().map(|(at, of)| (*at, of)).collect();
-        all.extend(
-            diagnoses
-                .explained()
-                .iter()
-                .enumerate()
-                .map(|(place, (symptom, own))| Failing {
-                    node,
-                    place,
-                    symptom,
-                    cause: improved.get(&place).copied().unwrap_or(own),
-                    fault: own.fault,
-                }),
-        );
-    }
+    let failing = of_all_nodes(diagnoses).map(|(place, symptom, own)| Failing {
+        node: place.node,
+        place: place.symptom,
+        symptom,
+        cause: so_far.or(&place, own),
+        fault: diagnoses[place.node].asked(place.symptom).fault,
+    });
+    let mut all: Vec<Failing> = failing.collect();
     all.retain(|of| of.cause.blame > Blame::Undecided);
     // Not every node has the counters that show a blocked tunnel. Its calls stay part of that fault.
     let tunnels = all.iter().filter(|of| of.cause.id == next_node::TUNNEL);
@@ -148,15 +132,18 @@ pub fn explain<'a>(diagnoses: &[Diagnoses<'a>], better: &mut [Better<'a>]) {
             },
         ))
     });
-    let found: Vec<_> = located
-        .iter()
-        .cloned()
-        .chain(shared)
-        .map(|(of, cause)| (of.node, of.place, cause))
-        .collect();
-    for (node, place, cause) in found {
-        better[node].push((place, cause));
-    }
+    let found = located.iter().cloned().chain(shared);
+    found
+        .map(|(Failing { node, place, .. }, cause)| {
+            (
+                Place {
+                    node,
+                    symptom: place,
+                },
+                cause,
+            )
+        })
+        .collect()
 }
 
 /// What a symptom's own trace makes of its present cause.

@@ -6,7 +6,7 @@
 //!
 //! What all causes share is beside the folders: [`explanation`] is their result, `veto` and `choose` pick one, [`path`] has
 //! the hops that its calls have passed, [`command`] and `plugin` make their commands, [`sensitivity`] decides how much must fail,
-//! and [`diagnoses`] indexes the explained symptoms.
+//! [`proposals`] keeps what later passes find, and [`diagnoses`] indexes the explained symptoms.
 
 pub(crate) mod choose;
 pub mod command;
@@ -15,6 +15,7 @@ pub mod explanation;
 pub(crate) mod never_expected;
 pub mod path;
 pub(crate) mod plugin;
+pub mod proposals;
 pub(crate) mod related;
 pub mod sensitivity;
 pub(crate) mod states;

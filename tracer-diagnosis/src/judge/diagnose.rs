@@ -7,8 +7,8 @@ use tracer_model::{
 
 use super::node::explain_symptoms;
 use crate::causes::{
-    self, diagnoses::Diagnoses, explanation::Explained, kubernetes::Objects,
-    sensitivity::Sensitivity,
+    diagnoses::Diagnoses, explanation::Explained, kubernetes::Objects, lost, proposals::Proposed,
+    remote, sensitivity::Sensitivity,
 };
 use crate::evidence::Evidence;
 use crate::evidence::cluster::{Cluster, Node};
@@ -39,13 +39,21 @@ pub(super) fn diagnose<T>(
     // Each node by itself: its symptoms, their places, their causes, and which of them are expected.
     let locator = Locator::of(&cluster.nodes, Some(cluster.directory()));
     let local = each_node(cluster, &locator, sensitivity);
-    let local = with_stuck_starts(cluster, local, sensitivity);
+    let stuck = Proposed::default().then(|_| stuck_starts(cluster, &local, sensitivity));
+    let local: Vec<Diagnoses> = (with_proposals(cluster, &local, &stuck, sensitivity).into_iter())
+        .zip(local)
+        .map(|(stuck, local)| stuck.unwrap_or(local))
+        .collect();
 
-    // All nodes together: the witnesses of the same calls, and the causes that need them or the API server.
+    // All nodes together: the causes that need witnesses of the same calls, the API server, or a trace.
     let routine = routine_drops(cluster, &locator, sensitivity);
     let witnesses = witnesses(&routine);
     let objects = Objects::of(cluster, &local);
-    let improved = across_nodes(cluster, &local, (&witnesses, &objects), sensitivity);
+    let proposed = remote::explain(cluster, &local, &witnesses)
+        .then(|so_far| objects.explain(&local, so_far))
+        .then(|so_far| lost::explain(&local, so_far));
+    let improved = with_proposals(cluster, &local, &proposed, sensitivity);
+    drop(proposed);
     let best =
         (improved.iter().zip(&local)).map(|(better, local)| better.as_ref().unwrap_or(local));
     then(Diagnosed {
@@ -92,21 +100,21 @@ fn alone<'a>(evidence: &'a Evidence) -> Node<'a> {
     }
 }
 
-fn diagnoses<'a>(
+/// Adds the faults of the node, and what counts at this sensitivity.
+fn linked<'a>(
     evidence: &Evidence,
-    explained: Vec<Explained<'a>>,
+    diagnoses: Diagnoses<'a>,
     sensitivity: Sensitivity,
 ) -> Diagnoses<'a> {
-    let mut diagnoses = Diagnoses::of(explained);
     let faults = merge(evidence, diagnoses.node()).into_iter();
     let places: Vec<Vec<usize>> = faults
         .map(|fault| fault.iter().map(|seen| seen.place).collect())
         .collect();
-    diagnoses.link(&places);
-    if sensitivity == Sensitivity::High {
-        diagnoses.raise_sensitivity(evidence);
+    let diagnoses = diagnoses.with_faults(&places);
+    match sensitivity {
+        Sensitivity::High => diagnoses.with_high_sensitivity(evidence),
+        Sensitivity::Normal => diagnoses,
     }
-    diagnoses
 }
 
 /// What each node shows with the help of the traces and the contrast, in the order of the nodes.
@@ -121,27 +129,9 @@ fn each_node<'a>(
     contrast::add(cluster, &mut all);
     let of_node = |(node, symptoms): (&Node<'a>, _)| {
         let explained = explain_symptoms(*node, symptoms, sensitivity, locator);
-        diagnoses(node.evidence, explained, sensitivity)
+        linked(node.evidence, Diagnoses::of(explained), sensitivity)
     };
     cluster.nodes.iter().zip(all).map(of_node).collect()
-}
-
-/// A wait for a pod's start is not expected if that pod's node shows that it is stuck.
-fn with_stuck_starts<'a>(
-    cluster: &Cluster<'a>,
-    local: Vec<Diagnoses<'a>>,
-    sensitivity: Sensitivity,
-) -> Vec<Diagnoses<'a>> {
-    let stuck = stuck_starts(cluster, &local, sensitivity);
-    (cluster.nodes.iter().zip(local).zip(stuck))
-        .map(|((node, local), stuck)| {
-            if stuck.is_empty() {
-                local
-            } else {
-                diagnoses(node.evidence, local.with(stuck), sensitivity)
-            }
-        })
-        .collect()
 }
 
 /// Drops that are routine for their node matter if a client on another one fails. Only the possible witnesses are kept.
@@ -170,29 +160,21 @@ fn witnesses<'a>(nodes: &'a [(Node<'a>, Diagnoses<'a>)]) -> Witnesses<'a> {
     witnesses
 }
 
-/// Adds the causes that other nodes, the states of objects and traces show. `None` for a node to which they add nothing.
-fn across_nodes<'a>(
-    cluster: &'a Cluster<'a>,
-    local: &'a [Diagnoses<'a>],
-    (witnesses, objects): (&'a Witnesses<'a>, &Objects<'a>),
+/// The diagnoses of each node with these proposals. `None` for a node without any.
+fn with_proposals<'a>(
+    cluster: &Cluster,
+    diagnoses: &[Diagnoses<'a>],
+    proposed: &Proposed<'a>,
     sensitivity: Sensitivity,
 ) -> Vec<Option<Diagnoses<'a>>> {
-    let mut better = if cluster.is_alone() {
-        <_>::default()
-    } else {
-        causes::remote::explain(cluster, local, witnesses)
-    };
-    let mut better: Vec<_> = (cluster.nodes.iter().zip(local))
-        .map(|(node, local)| {
-            let mut better = better.remove(node.name).unwrap_or_default();
-            objects.explain(*node, local, &mut better);
-            better
-        })
-        .collect();
-    causes::lost::explain(local, &mut better);
-    (cluster.nodes.iter().zip(local).zip(better))
-        .map(|((node, local), better)| {
-            (!better.is_empty()).then(|| diagnoses(node.evidence, local.with(better), sensitivity))
+    let nodes = cluster.nodes.iter().zip(diagnoses).enumerate();
+    nodes
+        .map(|(number, (node, own))| {
+            Some(linked(
+                node.evidence,
+                own.with(proposed, number)?,
+                sensitivity,
+            ))
         })
         .collect()
 }

@@ -23,8 +23,8 @@ pub fn merge<'a>(evidence: &Evidence, seen: Vec<Seen<'a>>) -> Vec<Vec<Seen<'a>>>
     let all: Vec<Seen> = clear.into_iter().chain(rest).collect();
     let mut sets = Sets::new(all.len());
     let (mut first_with, mut first_of) = (HashMap::new(), HashMap::new());
-    for (place, Seen { cause, .. }) in all.iter().enumerate() {
-        if let Some(fault) = cause.fault {
+    for (place, Seen { cause, fault, .. }) in all.iter().enumerate() {
+        if let Some(fault) = fault {
             sets.join(
                 *first_of.entry((cause.family, fault)).or_insert(place),
                 place,

@@ -69,6 +69,7 @@ pub fn parts<'a>(
             is_incoming: false,
             counts_if_asked: false,
             place: 0,
+            fault: None,
         };
         Some(Part {
             node,

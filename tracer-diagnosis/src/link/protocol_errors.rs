@@ -82,6 +82,7 @@ impl<'a> ProtocolErrors<'a> {
                     is_incoming: false,
                     counts_if_asked: true,
                     place,
+                    fault: None,
                 });
             let counters = &node.evidence.counters;
             // That a client has stopped trying does not show a repair.

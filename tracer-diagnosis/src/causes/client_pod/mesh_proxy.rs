@@ -6,6 +6,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::time::Duration;
 
 use crate::causes::prelude::*;
+use crate::causes::related::{Known, places};
 use crate::words::how_closed;
 
 const DOWN: &str = "mesh-proxy-not-listening";
@@ -172,10 +173,10 @@ fn accepted<'a>(_: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanation<'a
     Some(Explanation::observed(FAILS, None, Blame::Elsewhere, describe).of([Object::Client(pod)]))
 }
 
-/// Removes the application's side of calls whose failure the proxy's own connections show, so that each counts once.
-pub fn count_once(explained: &mut Vec<Explained>) {
+/// The places of the application's side of calls whose failure the proxy's own connections show. Each must count once.
+pub fn repeated_connects(explained: &[Known]) -> Vec<usize> {
     let mut upstream: HashMap<Option<String>, u64> = HashMap::new();
-    for (symptom, cause) in explained.iter() {
+    for (symptom, cause) in explained {
         let is_tcp =
             symptom.connect_result().is_some() || matches!(symptom.what, What::Established(_));
         if is_tcp
@@ -186,53 +187,68 @@ pub fn count_once(explained: &mut Vec<Explained>) {
             *upstream.entry(symptom.pod.map(str::to_owned)).or_default() += symptom.failed;
         }
     }
-    explained.retain(|(symptom, cause)| {
+    places(explained, |symptom, cause| {
         let shown = || upstream.get(&symptom.pod.map(str::to_owned));
-        cause.id != FAILS || shown().is_none_or(|failed| 2 * failed < symptom.failed)
-    });
+        cause.id == FAILS && shown().is_some_and(|failed| 2 * failed >= symptom.failed)
+    })
 }
 
 /// A proxy that captures lookups repeats them at the same address. If its own get no answer, the application gets SERVFAIL
 /// or nothing, and that says nothing about the server. Such lookups count once, with the proxy's cause.
-pub fn join_captured_lookups(explained: &mut Vec<Explained>) {
-    let mut of_proxies = HashMap::new();
-    for (place, (symptom, _)) in explained.iter().enumerate() {
-        let is_lost = matches!(symptom.counted(), Some(FailureKind::Dns(cause)) if cause != dns::Cause::Server);
-        if is_lost && symptom.mostly(is_proxy) {
-            let names: HashSet<_> = symptom
-                .events
-                .iter()
-                .filter_map(|of| of.name.as_deref())
-                .collect();
-            of_proxies.insert((symptom.pod, symptom.called), (place, names));
+#[derive(Default)]
+pub struct Captured {
+    /// Of the applications' symptoms.
+    pub places: Vec<usize>,
+    /// Their failures, by the place of the proxy's symptom.
+    failed: HashMap<usize, u64>,
+}
+
+impl Captured {
+    /// The symptom at this place, with the lookups that it stands for.
+    pub fn counted_with<'a>(&self, place: usize, own: Symptom<'a>) -> Symptom<'a> {
+        match self.failed.get(&place) {
+            Some(&captured) => Symptom {
+                repeated: own.failed.min(captured),
+                failed: own.failed.max(captured),
+                ..own
+            },
+            None => own,
         }
     }
-    let mut is_joined = vec![false; explained.len()];
-    let mut captured: HashMap<usize, u64> = HashMap::new();
-    for (place, is_joined) in is_joined.iter_mut().enumerate() {
-        let symptom = &explained[place].0;
-        let Some((proxy, names)) = of_proxies.get(&(symptom.pod, symptom.called)) else {
-            continue;
-        };
-        // A lookup with a backend has left the pod.
-        let is_repeated = |of: &Failure| {
-            (of.lookup_cause == Some(dns::Cause::NoAnswer)
-                || of.outcome == Some(dns::Outcome::ServFail))
-                && of.backend.is_none()
-                && of.name.as_deref().is_some_and(|name| names.contains(name))
-        };
-        *is_joined = !symptom.is_slow() && !symptom.mostly(is_proxy) && symptom.mostly(is_repeated);
-        if *is_joined {
-            let sum = captured.entry(*proxy).or_default();
-            *sum = sum.saturating_add(symptom.failed);
+
+    pub fn of(explained: &[Known]) -> Self {
+        let mut of_proxies = HashMap::new();
+        for (place, (symptom, _)) in explained.iter().enumerate() {
+            let is_lost = matches!(symptom.counted(), Some(FailureKind::Dns(cause)) if cause != dns::Cause::Server);
+            if is_lost && symptom.mostly(is_proxy) {
+                let names: HashSet<_> = symptom
+                    .events
+                    .iter()
+                    .filter_map(|of| of.name.as_deref())
+                    .collect();
+                of_proxies.insert((symptom.pod, symptom.called), (place, names));
+            }
         }
+        let mut captured = Self::default();
+        for (place, (symptom, _)) in explained.iter().enumerate() {
+            let Some((proxy, names)) = of_proxies.get(&(symptom.pod, symptom.called)) else {
+                continue;
+            };
+            // A lookup with a backend has left the pod.
+            let is_repeated = |of: &Failure| {
+                (of.lookup_cause == Some(dns::Cause::NoAnswer)
+                    || of.outcome == Some(dns::Outcome::ServFail))
+                    && of.backend.is_none()
+                    && of.name.as_deref().is_some_and(|name| names.contains(name))
+            };
+            if !symptom.is_slow() && !symptom.mostly(is_proxy) && symptom.mostly(is_repeated) {
+                captured.places.push(place);
+                let sum = captured.failed.entry(*proxy).or_default();
+                *sum = sum.saturating_add(symptom.failed);
+            }
+        }
+        captured
     }
-    for (proxy, captured) in captured {
-        let own = &mut explained[proxy].0;
-        (own.repeated, own.failed) = (own.failed.min(captured), own.failed.max(captured));
-    }
-    let mut is_joined = is_joined.into_iter();
-    explained.retain(|_| is_joined.next() != Some(true));
 }
 
 /// Why a policy that was written for the application blocks these packets in Istio's ambient mode.

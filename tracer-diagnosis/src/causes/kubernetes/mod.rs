@@ -11,9 +11,10 @@ mod unreachable_node;
 mod unready_node;
 mod wrong_endpoints;
 
-use crate::causes::diagnoses::Diagnoses;
+use crate::causes::diagnoses::{Diagnoses, of_all_nodes};
 use crate::causes::explanation::UNKNOWN;
 use crate::causes::prelude::*;
+use crate::causes::proposals::{Proposals, Proposed};
 use crate::causes::service::hairpin;
 use crate::evidence::cluster::{Cluster, Node};
 
@@ -52,38 +53,30 @@ impl<'a> Objects<'a> {
         }
     }
 
-    /// Adds to the explanations that are `better` than those in a node's `diagnoses`, by the place of the symptom.
-    pub fn explain(
-        &self,
-        node: Node<'a>,
-        diagnoses: &'a Diagnoses<'a>,
-        better: &mut Vec<(usize, Explanation<'a>)>,
-    ) {
+    /// What the states of objects add to the explanations so far.
+    pub fn explain(&self, diagnoses: &'a [Diagnoses<'a>], so_far: &Proposed<'a>) -> Proposals<'a> {
         let directory = self.cluster.directory();
         if directory.pods.is_empty() && directory.endpoints.is_empty() {
-            return;
+            return Proposals::new();
         }
-        let present: std::collections::HashMap<usize, &Explanation> =
-            better.iter().map(|(at, of)| (*at, of)).collect();
-        let found = diagnoses.all().filter_map(|seen| {
-            let cause = present.get(&seen.place).copied().unwrap_or(seen.cause);
-            let stale = stale_rules::explain(directory, node, seen.symptom, cause);
+        let found = of_all_nodes(diagnoses).filter_map(|(place, symptom, own)| {
+            let (node, cause) = (self.cluster.nodes[place.node], so_far.or(&place, own));
+            let stale = stale_rules::explain(directory, node, symptom, cause);
             // The calls that are answered show more of the same rule than those that fail.
-            let stale = stale.map(|stale| self.answered(node, seen.symptom).unwrap_or(stale));
+            let stale = stale.map(|stale| self.answered(node, symptom).unwrap_or(stale));
             let found = stale
-                .or_else(|| pod_name::explain(directory, seen.symptom, cause))
-                .or_else(|| two_workloads::explain(seen.symptom, cause))
+                .or_else(|| pod_name::explain(directory, symptom, cause))
+                .or_else(|| two_workloads::explain(symptom, cause))
                 .or_else(|| {
-                    hairpin::without_backend(directory, node.evidence, seen.symptom)
+                    hairpin::without_backend(directory, node.evidence, symptom)
                         .filter(|_| cause.id == UNKNOWN)
                 });
             let found = found
-                .or_else(|| self.kills.explain(node, seen.symptom, cause))
-                .or_else(|| wrong_endpoints::explain(directory, seen.symptom, cause));
-            Some((seen.place, found?))
+                .or_else(|| self.kills.explain(node, symptom, cause))
+                .or_else(|| wrong_endpoints::explain(directory, symptom, cause));
+            Some((place, found?))
         });
-        let found: Vec<_> = found.collect();
-        better.extend(found);
+        found.collect()
     }
 
     /// The fault for which other calls of this node to the same Service reach the wrong pod.

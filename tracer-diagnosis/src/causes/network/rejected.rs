@@ -5,8 +5,9 @@ use std::collections::HashMap;
 use tracer_model::event::IcmpError;
 
 use super::next_node::NODE;
-use crate::causes::explanation::{Explained, UNKNOWN};
+use crate::causes::explanation::UNKNOWN;
 use crate::causes::prelude::*;
+use crate::causes::{proposals::Proposals, related::Known};
 use crate::thresholds::REJECTION_PAUSE;
 use crate::words::seconds_between;
 
@@ -17,17 +18,18 @@ pub const CAUSE: Cause = Cause {
 };
 
 /// A host sends only one error a second, so the client's other connects to that server time out. They have the same cause.
-pub fn explain_timeouts(explained: &mut [Explained]) {
+pub fn explain_timeouts<'a>(explained: &[Known<'_, 'a>]) -> Proposals<'a, usize> {
     let rejected = explained.iter().filter(|(_, cause)| cause.id == ID);
     let rejected: HashMap<_, _> = rejected
         .map(|(of, cause)| {
             (
                 (of.pod, of.called, of.server),
-                (of.events.last().copied(), cause.clone()),
+                (of.events.last().copied(), *cause),
             )
         })
         .collect();
-    for (symptom, cause) in explained {
+    let mut proposals = Proposals::new();
+    for (place, (symptom, cause)) in explained.iter().enumerate() {
         if [UNKNOWN, NODE].contains(&cause.id)
             && symptom.connect_result() == Some(Outcome::Timeout)
             && let Some((Some(last), firewall)) =
@@ -36,9 +38,10 @@ pub fn explain_timeouts(explained: &mut [Explained]) {
                 .last()
                 .is_some_and(|own| seconds_between(last.time, own).abs() <= REJECTION_PAUSE)
         {
-            *cause = firewall.clone();
+            proposals.push((place, (*firewall).clone()));
         }
     }
+    proposals
 }
 
 fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanation<'a>> {

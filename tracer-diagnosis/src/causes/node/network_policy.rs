@@ -6,6 +6,7 @@ use tracer_model::data_path::Plugin;
 
 use super::firewall::{self, rules};
 use crate::causes::prelude::*;
+use crate::causes::{proposals::Proposals, related::Known};
 use crate::thresholds::SEARCHED_EVENTS;
 use crate::words::{argument, list};
 use tracer_model::owner::OwnerRef;
@@ -43,25 +44,30 @@ fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanat
 
 /// Policies cannot be compared with every client, such as one that another node has masqueraded. Its packets have the cause of
 /// others that the same rule drops on their way to the same server.
-pub fn explain_same_rule(evidence: &Evidence, explained: &mut [Explained]) {
+pub fn explain_same_rule<'a>(
+    evidence: &Evidence,
+    explained: &[Known<'_, 'a>],
+) -> Proposals<'a, usize> {
     let named = explained.iter().filter(|(_, cause)| cause.id == ID);
     let named: HashMap<_, _> = named
-        .map(|(of, cause)| (of.server, (rules(evidence, of), cause.clone())))
+        .map(|(of, cause)| (of.server, (rules(evidence, of), *cause)))
         .collect();
-    for (symptom, cause) in explained {
+    let mut proposals = Proposals::new();
+    for (place, (symptom, cause)) in explained.iter().enumerate() {
         if firewall::CAUSE.ids.contains(&cause.id)
             && symptom.what == What::Packets
             && let Some((known @ [_], policy)) = named.get(&symptom.server)
             && *known == rules(evidence, symptom)
         {
-            let policy = policy.clone();
-            *cause = Explanation {
+            let policy = Explanation {
                 blame: cause.blame,
                 hop: cause.hop,
-                ..policy
+                ..(*policy).clone()
             };
+            proposals.push((place, policy));
         }
     }
+    proposals
 }
 
 /// True if the packets may be for an address of a Service that the agent cannot find, such as an external one. kube-proxy

@@ -1,18 +1,17 @@
 //! Several paths lose packets, and all of them use the link of one node. That also explains a few timeouts on these paths.
 
 use std::cell::LazyCell;
-use std::collections::HashSet;
 
 use tracer_model::{
     event::Signal,
     flow::{Side, Traffic},
 };
 
-use super::Better;
-use crate::causes::diagnoses::{Diagnoses, Seen};
+use crate::causes::diagnoses::{Diagnoses, of_all_nodes};
 use crate::causes::explanation::UNKNOWN;
 use crate::causes::network::bad_path::LOSS;
 use crate::causes::prelude::*;
+use crate::causes::proposals::{Proposals, Proposed};
 use crate::evidence::cluster::{Cluster, Node};
 use crate::evidence::traffic::{Connections, links::LossyLink};
 use crate::thresholds::ratio;
@@ -20,38 +19,30 @@ use crate::thresholds::ratio;
 pub(super) fn explain<'a>(
     cluster: &Cluster<'a>,
     diagnoses: &'a [Diagnoses<'a>],
-    better: &mut Better<'a>,
-) {
+    so_far: &Proposed<'a>,
+) -> Proposals<'a> {
+    if !cluster.is_simultaneous {
+        return Proposals::new();
+    }
     let connections = &cluster.connections;
     let link = LazyCell::new(|| connections.lossy_link());
-    for (node, diagnoses) in cluster.nodes.iter().zip(diagnoses) {
-        let known = better.get(node.name).into_iter().flatten();
-        let located: HashSet<usize> = known
-            .filter(|(_, of)| of.hop.is_some())
-            .map(|(place, _)| *place)
-            .collect();
-        for seen in diagnoses
-            .all()
-            .filter(|of| [LOSS, UNKNOWN].contains(&of.cause.id) && !located.contains(&of.place))
-        {
-            if let Some(link) = link
-                .as_ref()
-                .filter(|link| fits(connections, link, *node, seen))
-            {
-                better
-                    .entry(node.name)
-                    .or_default()
-                    .push((seen.place, explanation(link, seen.cause)));
-            }
-        }
-    }
+    let lacking = of_all_nodes(diagnoses).filter(|(place, _, own)| {
+        [LOSS, UNKNOWN].contains(&own.id) && so_far.latest(place).is_none_or(|of| of.hop.is_none())
+    });
+    let found = lacking.filter_map(|(place, symptom, own)| {
+        let link = link.as_ref()?;
+        fits(connections, link, cluster.nodes[place.node], symptom, own)
+            .then(|| (place, explanation(link, own)))
+    });
+    found.collect()
 }
 
 fn fits(
     connections: &Connections,
     link: &LossyLink,
     node: Node,
-    Seen { symptom, cause, .. }: Seen,
+    symptom: &Symptom,
+    cause: &Explanation,
 ) -> bool {
     let crosses = |to| connections.crosses(link, node.name, to);
     if cause.id == LOSS {

@@ -11,11 +11,13 @@ mod vacant;
 mod witnessed;
 
 use std::collections::HashMap;
+use std::rc::Rc;
 
 use crate::causes::choose::choose;
 use crate::causes::diagnoses::{Diagnoses, Seen};
 use crate::causes::explanation::Certainty;
 use crate::causes::prelude::*;
+use crate::causes::proposals::{Place, Proposals, Proposed};
 use crate::causes::veto::is_possible;
 use crate::evidence::cluster::{Cluster, Node};
 use crate::link::fault::{Scale, faults};
@@ -23,13 +25,15 @@ use crate::locate::calls::Calls;
 use crate::locate::witness::{Fit, Witnesses};
 
 /// The failed calls of one client, and their best explanation so far.
+#[derive(Clone)]
 struct Flow<'a> {
     node: Node<'a>,
+    place: Place,
     seen: Seen<'a>,
-    calls: Calls<'a>,
+    calls: Rc<Calls<'a>>,
     is_over: bool,
     /// `None` as long as that of the client's node is the best.
-    cause: Option<Box<Explanation<'a>>>,
+    cause: Option<Rc<Explanation<'a>>>,
 }
 
 impl<'a> Flow<'a> {
@@ -42,51 +46,70 @@ impl<'a> Flow<'a> {
         self.seen.is_open(self.node.evidence)
     }
 
-    /// Lets these explanations compete with the present one. They win a tie.
-    fn compete(&mut self, others: impl IntoIterator<Item = Explanation<'a>>) {
-        let others: Vec<Explanation> = others.into_iter().collect();
-        if others.is_empty() {
-            return;
-        }
-        let (evidence, symptom, present) =
-            (self.node.evidence, self.seen.symptom, self.cause().clone());
-        let best = choose(others.into_iter().chain([present]), |of| {
-            is_possible(evidence, symptom, of)
+    /// The best of these explanations, if it beats the present one. They win a tie.
+    fn propose(
+        &self,
+        others: impl IntoIterator<Item = Explanation<'a>>,
+    ) -> Option<(Place, Explanation<'a>)> {
+        let mut others = others.into_iter().peekable();
+        others.peek()?;
+        let best = choose(others.chain([self.cause().clone()]), |of| {
+            is_possible(self.node.evidence, self.seen.symptom, of)
         });
+        let best = best.filter(|of| of.cause_node.is_some() || of.id != self.cause().id)?;
         // What the other node finds does not change how much the calls matter to this one.
         let blame = match self.seen.cause.blame {
             Blame::Warning => Blame::Elsewhere,
             blame => blame,
         };
-        let best = best.filter(|of| of.cause_node.is_some() || of.id != self.cause().id);
-        if let Some(best) = best {
-            self.cause = Some(Box::new(Explanation {
-                blame,
-                fault: None,
-                ..best
-            }));
-        }
+        Some((self.place, Explanation { blame, ..best }))
     }
 }
 
-/// Explanations for each node, by the place of the symptom. Of two for one place, the later counts.
-type Better<'a> = HashMap<&'a str, Vec<(usize, Explanation<'a>)>>;
-
-/// The explanations that are better than those in `diagnoses`.
+/// The passes that compare nodes. `own` has what each node has found alone.
 pub fn explain<'a>(
     cluster: &'a Cluster<'a>,
-    diagnoses: &'a [Diagnoses<'a>],
+    own: &'a [Diagnoses<'a>],
     witnesses: &'a Witnesses<'a>,
-) -> Better<'a> {
-    let mut flows: Vec<Flow> = cluster
-        .nodes
-        .iter()
-        .zip(diagnoses)
-        .flat_map(|(node, diagnoses)| flows(*node, diagnoses))
-        .collect();
-    let starts = tunnel::Starts::of(&flows);
+) -> Proposed<'a> {
+    if cluster.is_alone() {
+        return Proposed::default();
+    }
+    let all = (0..own.len()).flat_map(|node| flows(cluster, node, &own[node]));
+    let all: Vec<Flow> = all.collect();
+    let flows = |so_far: &Proposed<'a>| -> Vec<Flow<'a>> {
+        let present = |flow: &Flow<'a>| Flow {
+            cause: so_far.latest(&flow.place).cloned(),
+            ..flow.clone()
+        };
+        all.iter().map(present).collect()
+    };
+    Proposed::default()
+        .then(|_| of_other_ends(cluster, &all, witnesses))
+        .then(|so_far| silent_node::explain(cluster, &flows(so_far)))
+        .then(|so_far| {
+            let flows = flows(so_far);
+            let nodes = flows.chunk_by(|one, next| one.place.node == next.place.node);
+            nodes.flat_map(|of_node| share(cluster, of_node)).collect()
+        })
+        .then(|so_far| silent_node::without_refuted(cluster, &flows(so_far)))
+        .then(|so_far| {
+            let open = flows(so_far).into_iter().filter(Flow::is_open);
+            open.filter_map(|flow| flow.propose(replied::explain(cluster, &flow)))
+                .collect()
+        })
+        .then(|so_far| lossy_link::explain(cluster, own, so_far))
+}
+
+/// What the node at the other end of each flow shows.
+fn of_other_ends<'a>(
+    cluster: &'a Cluster<'a>,
+    flows: &[Flow<'a>],
+    witnesses: &'a Witnesses<'a>,
+) -> Proposals<'a> {
+    let starts = tunnel::Starts::of(flows);
     let closed_ports = unready::ClosedPorts::of(cluster);
-    for flow in flows.iter_mut().filter(|flow| flow.is_open()) {
+    let propose = |flow: &Flow<'a>| {
         let is_lookup = flow.seen.symptom.lookup_cause().is_some();
         // The client's node has not sent packets for which it found no next hop, so no other node has seen them.
         let was_sent = !flow.seen.symptom.is_dropped(&DropReason::NeighFailed);
@@ -108,39 +131,14 @@ pub fn explain<'a>(
             // A node that has seen the drops knows more.
             end.map(tunnel::explain),
         ];
-        flow.compete(candidates.into_iter().flatten());
-    }
-    if cluster.is_simultaneous {
-        silent_node::explain(cluster, &mut flows);
-    }
-    for of_node in flows.chunk_by_mut(|one, next| one.node.name == next.node.name) {
-        share(cluster, of_node);
-    }
-    if cluster.is_simultaneous {
-        silent_node::withdraw_refuted(cluster, &mut flows);
-    }
-    for flow in flows.iter_mut().filter(|flow| flow.is_open()) {
-        flow.compete(replied::explain(cluster, flow));
-    }
-    let mut better = Better::new();
-    for Flow {
-        node, seen, cause, ..
-    } in flows
-    {
-        if let Some(cause) = cause {
-            better
-                .entry(node.name)
-                .or_default()
-                .push((seen.place, *cause));
-        }
-    }
-    if cluster.is_simultaneous {
-        lossy_link::explain(cluster, diagnoses, &mut better);
-    }
-    better
+        flow.propose(candidates.into_iter().flatten())
+    };
+    let open = flows.iter().filter(|flow| flow.is_open());
+    open.filter_map(propose).collect()
 }
 
-fn flows<'a>(node: Node<'a>, diagnoses: &'a Diagnoses<'a>) -> Vec<Flow<'a>> {
+fn flows<'a>(cluster: &Cluster<'a>, number: usize, diagnoses: &'a Diagnoses<'a>) -> Vec<Flow<'a>> {
+    let node = cluster.nodes[number];
     let mut flows = Vec::new();
     for fault in faults(node.evidence, diagnoses.node(), Scale::EachPod) {
         let is_over = fault.is_over(&node.evidence.counters);
@@ -150,8 +148,12 @@ fn flows<'a>(node: Node<'a>, diagnoses: &'a Diagnoses<'a>) -> Vec<Flow<'a>> {
                 .max_by_key(|of| of.failed);
             flows.extend(calls.map(|calls| Flow {
                 node,
+                place: Place {
+                    node: number,
+                    symptom: seen.place,
+                },
                 seen,
-                calls,
+                calls: Rc::new(calls),
                 is_over,
                 cause: None,
             }));
@@ -163,11 +165,11 @@ fn flows<'a>(node: Node<'a>, diagnoses: &'a Diagnoses<'a>) -> Vec<Flow<'a>> {
 /// Not every call has a witness: events may be missing, and a Service may hide the server. Such calls get the cause of most
 /// calls of the same fault to the same address. A filter explains other clients only if some of its drops have no event.
 /// It takes the flows of one node.
-fn share<'a>(cluster: &Cluster, flows: &mut [Flow<'a>]) {
+fn share<'a>(cluster: &Cluster, flows: &[Flow<'a>]) -> Proposals<'a> {
     // The failures with a cause, those without, and the flow with most of the first.
     let mut groups: HashMap<_, (u64, u64, Option<usize>)> = HashMap::new();
     let keys = |flow: &Flow<'a>| {
-        let Seen { symptom, cause, .. } = flow.seen;
+        let Seen { symptom, fault, .. } = flow.seen;
         let addresses = [
             symptom.server,
             symptom.called.filter(|_| symptom.called != symptom.server),
@@ -176,7 +178,7 @@ fn share<'a>(cluster: &Cluster, flows: &mut [Flow<'a>]) {
             .into_iter()
             .flatten()
             .flat_map(move |at| [(at, symptom.pod), (at, None)]);
-        keys.map(move |key| (cause.fault, key))
+        keys.map(move |key| (fault, key))
     };
     for (place, flow) in flows.iter().enumerate().filter(|(_, of)| of.is_open()) {
         for key in keys(flow) {
@@ -191,11 +193,7 @@ fn share<'a>(cluster: &Cluster, flows: &mut [Flow<'a>]) {
             }
         }
     }
-    for place in 0..flows.len() {
-        let flow = &flows[place];
-        if flow.cause.is_some() || !flow.is_open() {
-            continue;
-        }
+    let propose = |flow: &Flow<'a>| {
         let donor = keys(flow).take(2).find_map(|key| {
             let (with, without, best) = groups.get(&key)?;
             let donor = &flows[(*best)?];
@@ -205,7 +203,8 @@ fn share<'a>(cluster: &Cluster, flows: &mut [Flow<'a>]) {
             (with >= without && (donor.seen.symptom.pod == flow.seen.symptom.pod || is_for_all))
                 .then(|| donor.cause().clone())
         });
-        flows[place]
-            .compete(donor.filter(|of| of.certainty != Certainty::Unknown || of.hop.is_some()));
-    }
+        flow.propose(donor.filter(|of| of.certainty != Certainty::Unknown || of.hop.is_some()))
+    };
+    let lacking = flows.iter().filter(|of| of.cause.is_none() && of.is_open());
+    lacking.filter_map(propose).collect()
 }

@@ -10,6 +10,7 @@ use crate::causes::explanation::UNKNOWN;
 use crate::causes::network::next_hop;
 use crate::causes::network::next_node::{NODE, TUNNEL};
 use crate::causes::prelude::*;
+use crate::causes::proposals::Proposals;
 use crate::causes::unknown;
 use crate::evidence::cluster::{Cluster, Node};
 use crate::evidence::traffic::working::WorkingPairs;
@@ -54,7 +55,11 @@ pub(super) fn between_nodes<'a>(
     }
 }
 
-pub(super) fn explain<'a>(cluster: &Cluster<'a>, flows: &mut [Flow<'a>]) {
+pub(super) fn explain<'a>(cluster: &Cluster<'a>, flows: &[Flow<'a>]) -> Proposals<'a> {
+    let mut proposals = Proposals::new();
+    if !cluster.is_simultaneous {
+        return proposals;
+    }
     let working = working_pairs(cluster, flows);
     for suspect in suspects(&edges(cluster, &working, flows), cluster)
         .into_iter()
@@ -65,7 +70,7 @@ pub(super) fn explain<'a>(cluster: &Cluster<'a>, flows: &mut [Flow<'a>]) {
         };
         let own = cluster.node(first);
         for place in &suspect.places {
-            let (flow, suspect) = (&mut flows[*place], Rc::clone(&suspect));
+            let (flow, suspect) = (&flows[*place], Rc::clone(&suspect));
             let present = flow.cause().clone();
             let explanation = if present.id == TUNNEL && !suspect.is_down {
                 // That also names the device and the port to open.
@@ -81,9 +86,10 @@ pub(super) fn explain<'a>(cluster: &Cluster<'a>, flows: &mut [Flow<'a>]) {
                     .builds_on(&[next_hop::ID, TUNNEL])
                     .seen_on(flow.node.name)
             };
-            flow.compete([between_nodes(explanation, [first])]);
+            proposals.extend(flow.propose([between_nodes(explanation, [first])]));
         }
     }
+    proposals
 }
 
 /// The pairs of nodes between which packets get through.
@@ -138,33 +144,33 @@ fn is_refuted(cluster: &Cluster, working: &Working, flow: &Flow) -> bool {
         })
 }
 
-/// Removes the same inference of the client's node, which does not see where calls through a Service succeed.
-pub(super) fn withdraw_refuted<'a>(cluster: &Cluster<'a>, flows: &mut [Flow<'a>]) {
-    let working = working_pairs(cluster, flows);
-    for flow in flows
-        .iter_mut()
-        .filter(|of| is_refuted(cluster, &working, of))
-    {
-        withdraw(flow);
+/// The next best explanation of flows for which the client's node has made the same inference, and is wrong.
+/// That node does not see where calls through a Service succeed.
+pub(super) fn without_refuted<'a>(cluster: &Cluster<'a>, flows: &[Flow<'a>]) -> Proposals<'a> {
+    if !cluster.is_simultaneous {
+        return Proposals::new();
     }
+    let working = working_pairs(cluster, flows);
+    let refuted = flows.iter().filter(|of| is_refuted(cluster, &working, of));
+    refuted
+        .filter_map(|flow| Some((flow.place, next_best(flow)?)))
+        .collect()
 }
 
-fn withdraw(flow: &mut Flow) {
+fn next_best<'a>(flow: &Flow<'a>) -> Option<Explanation<'a>> {
     let present = flow.cause();
     if present.id != NODE && present.rivals.iter().all(|of| of.id != NODE) {
-        return;
+        return None;
     }
-    let mut first = present.clone();
-    let rivals = std::mem::take(&mut first.rivals);
-    let mut rest = [first].into_iter().chain(rivals).filter(|of| of.id != NODE);
+    let all = std::iter::once(present).chain(&present.rivals);
+    let mut rest = all.filter(|of| of.id != NODE).cloned();
     let best = rest
         .next()
         .unwrap_or_else(|| unknown::explain(flow.node.evidence, flow.seen.symptom));
-    flow.cause = Some(Box::new(Explanation {
+    Some(Explanation {
         rivals: rest.collect(),
-        fault: None,
         ..best
-    }));
+    })
 }
 
 fn edges<'a>(cluster: &Cluster, working: &Working, flows: &[Flow<'a>]) -> Vec<Edge<'a>> {

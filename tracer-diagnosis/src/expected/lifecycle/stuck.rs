@@ -4,18 +4,19 @@ use std::collections::HashSet;
 
 use tracer_model::{event::ServiceState, flow::Side};
 
-use crate::causes::diagnoses::Diagnoses;
+use crate::causes::diagnoses::{self, Diagnoses};
 use crate::causes::prelude::*;
+use crate::causes::proposals::Proposals;
 use crate::causes::sensitivity::Sensitivity;
 use crate::evidence::cluster::Cluster;
 use crate::thresholds::PATTERN;
 
-/// For each node: the places of the waits that will not end, with their own causes.
+/// The causes of the waits that will not end.
 pub fn stuck_starts<'a>(
     cluster: &Cluster,
     diagnoses: &[Diagnoses<'a>],
     sensitivity: Sensitivity,
-) -> Vec<Vec<(usize, Explanation<'a>)>> {
+) -> Proposals<'a> {
     let all = || diagnoses.iter().flat_map(Diagnoses::explained);
     let failing = all().filter(|(symptom, cause)| {
         cause.blame > Blame::Minor && symptom.is_own_call() && !symptom.is_slow()
@@ -24,37 +25,22 @@ pub fn stuck_starts<'a>(
     let waits: HashSet<(&str, &str)> = all()
         .filter_map(|(symptom, cause)| Some((symptom.pod?, cause.excused.as_ref()?.0)))
         .collect();
-    let of_node = |(evidence, diagnoses): (&Evidence, &Diagnoses<'a>)| {
-        let stuck =
-            diagnoses
-                .explained()
-                .iter()
-                .enumerate()
-                .filter_map(|(place, (symptom, cause))| {
-                    let ((pod, own), client) = cause.excused.as_ref().zip(symptom.pod)?;
-                    let now = evidence.counters.now;
-                    let is_init = evidence.lives.named(client, now)?.is_initializing(now);
-                    let is_stuck = failing.contains(pod)
-                        || waits.contains(&(*pod, client))
-                        || cluster.nodes.iter().any(|node| {
-                            is_stuck(
-                                node.evidence,
-                                pod,
-                                symptom,
-                                (!is_init).then_some(sensitivity),
-                            )
-                        });
-                    is_stuck.then(|| (place, (**own).clone()))
-                });
-        stuck.collect()
+    let own_cause = |evidence: &Evidence, symptom: &Symptom<'a>, cause: &Explanation<'a>| {
+        let ((pod, own), client) = cause.excused.as_ref().zip(symptom.pod)?;
+        let now = evidence.counters.now;
+        let is_init = evidence.lives.named(client, now)?.is_initializing(now);
+        let sensitivity = (!is_init).then_some(sensitivity);
+        let is_stuck = failing.contains(pod)
+            || waits.contains(&(*pod, client))
+            || (cluster.nodes.iter()).any(|of| is_stuck(of.evidence, pod, symptom, sensitivity));
+        is_stuck.then(|| (**own).clone())
     };
-    cluster
-        .nodes
-        .iter()
-        .map(|node| node.evidence)
-        .zip(diagnoses)
-        .map(of_node)
-        .collect()
+    let mut proposals = Proposals::new();
+    for (place, symptom, cause) in diagnoses::of_all_nodes(diagnoses) {
+        let own = own_cause(cluster.nodes[place.node].evidence, symptom, cause);
+        proposals.extend(own.map(|own| (place, own)));
+    }
+    proposals
 }
 
 /// True if the pod has crashed, or has started and still cannot be reached. `sensitivity` is `None` if an init container waits: then no
