@@ -490,6 +490,22 @@ impl<'a> Case<'a> {
         self.symptoms.iter().filter_map(|of| of.errors.as_deref())
     }
 
+    /// The addresses that the calls were sent to. A Service's address stands for a backend that is not known, so it counts
+    /// only if no backend is.
+    pub fn server_addresses(&self) -> BTreeSet<SocketAddr> {
+        let all = || self.symptoms.iter().filter_map(|of| of.server);
+        let translated = self.symptoms.iter().filter(|of| of.called != of.server);
+        let services: BTreeSet<_> = translated.filter_map(|of| of.called).collect();
+        let backends =
+            all().filter(|at| !services.contains(at) && !self.evidence.is_service(at.ip()));
+        let backends: BTreeSet<_> = backends.collect();
+        if backends.is_empty() {
+            all().collect()
+        } else {
+            backends
+        }
+    }
+
     /// The servers in at most three words: `shop/api`, `Service shop/api`, `10.0.0.9:80` or `3 destinations`.
     pub fn servers(&self) -> String {
         let pods: BTreeSet<_> = self.errors().flat_map(|of| &of.servers).collect();

@@ -15,6 +15,28 @@ fn policy(name: &str) -> Value {
     json!({"reason": "netfilter_drop", "policies": [name]})
 }
 
+/// Connection tracking may have forgotten a call before the agent asks for its backend.
+#[test]
+fn calls_with_an_unknown_backend_add_no_port_to_a_closed_one() {
+    const SERVICE: &str = "10.96.0.7:80";
+    let backend = json!({"backend": "10.0.0.9:8080", "reset_reason": "no_socket"});
+    for unknown in [NONE, &json!({"reset_reason": "no_socket"})] {
+        let node = Scene::new()
+            .connects(("cart", SERVICE, "refused"), 40..55, [&backend, NONE])
+            .connects(("cart", SERVICE, "refused"), 55..58, [unknown, NONE])
+            .node();
+        assert_eq!(causes(&node), ["port-closed"]);
+        says(
+            &node,
+            &[
+                "listens at 10.0.0.9:8080",
+                "reach 10.0.0.9:8080, where",
+                "18 of 18",
+            ],
+        );
+    }
+}
+
 #[test]
 fn a_cause_applies_to_lookups_connects_and_established_connections_alike() {
     for (drop, lookup_cause, cause) in [

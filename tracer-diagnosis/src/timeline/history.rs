@@ -41,8 +41,17 @@ pub struct PastFinding {
     pub entries: Vec<(SystemTime, Entry)>,
     /// How it stands now, if it has no entry for its end yet.
     pub so_far: Option<(SystemTime, Entry)>,
-    /// For each verdict on past observations that has it: the number of its chain.
-    pub chains: BTreeMap<usize, usize>,
+    /// Where it stands in each verdict on past observations that has it, by the number of the verdict.
+    pub chains: BTreeMap<usize, InChain>,
+}
+
+/// The place of a finding in a verdict.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct InChain {
+    /// The number of its chain.
+    pub chain: usize,
+    /// 0 if it is part of the root. An effect has a higher number than its cause.
+    pub incident: usize,
 }
 
 impl PastFinding {

@@ -1,10 +1,12 @@
 //! Finds the findings of one fault. Each node has judged alone, so one fault may be a dropped packet on one node, a timeout
 //! without a cause on another, and an unready Service on a third.
 //!
-//! The verdicts of that time decide first (`judged`). The rules here continue a fault over time, and join findings for which the
-//! nodes have kept no observations.
+//! If a verdict of that time (`judged`) has two findings, it alone decides whether they belong together. Findings with the keys of one
+//! fault continue it over time. `unjudged` links the rest.
 //!
 //! A finding joins at most one other. So one that fits two faults does not make one of them.
+
+mod unjudged;
 
 use std::borrow::Cow;
 use std::cmp::Reverse;
@@ -12,13 +14,9 @@ use std::collections::{BTreeMap, HashMap};
 use std::net::{IpAddr, SocketAddr};
 use std::time::{Duration, SystemTime};
 
-use tracer_model::{
-    history::{Change, Course, Entry, PodCourse, Severity, Ties},
-    rule::Rule,
-};
+use tracer_model::history::{Change, Course, Entry, PodCourse, Severity, Ties};
 
 use super::history::PastFinding;
-use crate::causes::explanation::PORT_CLOSED;
 use crate::link::merge::Sets;
 use crate::locate::hop::Hop;
 use crate::thresholds::{CAUSE_LAGS, EFFECT_FOLLOWS, LONGEST_FLAP};
@@ -78,16 +76,6 @@ impl<'a> Member<'a> {
         self.finding.summary().map_or(self.last, |(time, _)| *time)
     }
 
-    /// True if most of its clients and servers are not those of the other. A node that knows no cause may have put the
-    /// calls of two faults into one finding.
-    fn exceeds(&self, other: &Self) -> bool {
-        let (own, others) = (self.ties(), other.ties());
-        let clients = self.best.pod_count.min(own.clients.len() as u64);
-        clients > 1
-            && 2 * own.clients.intersection(&others.clients).count() as u64 <= clients
-            && 2 * own.endpoints.intersection(&others.endpoints).count() <= own.endpoints.len()
-    }
-
     /// The first failure of any pod. The history of one pod lacks the entries from before that pod was named.
     pub fn first_failure(&self) -> SystemTime {
         let pods = self.course.pods.keys();
@@ -123,30 +111,6 @@ impl<'a> Member<'a> {
         is_next || other.failed() <= self.start && is_new()
     }
 
-    /// For how many seconds another node has dropped or refused its calls. `None` unless that is most of its time.
-    fn seen_by(&self, witness: &Self) -> Option<u64> {
-        let (own, seen) = (self.ties(), witness.ties());
-        let same_endpoint = !own.endpoints.is_disjoint(&seen.endpoints);
-        let fits = if own.cause == PORT_CLOSED && witness.is_at(Hop::ServerPod) {
-            same_endpoint || self.link(witness) == Some(Link::SameCalls)
-        } else {
-            // Lookups do not show their client's address. A mistake in a Service says more than its closed port.
-            let same_client = own.clients.is_empty() || !own.clients.is_disjoint(&seen.clients);
-            same_endpoint && same_client && !self.is_at(Hop::Service)
-        };
-        let shared = seconds_between(
-            self.start.max(witness.start),
-            self.failed().min(witness.last),
-        ) + CAUSE_LAGS;
-        let is_most = 2.0 * shared >= seconds_between(self.start, self.failed());
-        (fits
-            && is_most
-            && own.rank < seen.rank
-            && self.node != witness.node
-            && !self.exceeds(witness))
-        .then_some(shared as u64)
-    }
-
     pub fn is_at(&self, hop: Hop) -> bool {
         self.best.hop == hop.name()
     }
@@ -178,79 +142,27 @@ impl<'a> Member<'a> {
             .chain(ties.clients.iter().copied().map(Key::Client))
     }
 
-    /// True if some verdicts have both findings, and none has them in one chain.
-    fn is_judged_apart(&self, other: &Self) -> bool {
-        let chains = self.finding.chains.iter();
-        let is_same =
-            chains.filter_map(|(verdict, own)| Some(other.finding.chains.get(verdict)? == own));
-        is_same.max() == Some(false)
-    }
-
-    /// How it follows from another finding, if it does.
+    /// How it follows from another finding, if no verdict shows that.
     fn link(&self, other: &Self) -> Option<Link> {
-        let (own, others) = (self.ties(), other.ties());
-        let delay = seconds_between(other.start, self.start);
-        let is_during = delay >= -CAUSE_LAGS
-            && seconds_between(other.last, self.start) <= LONGEST_FLAP
-            && seconds_between(other.last, self.last) <= EFFECT_FOLLOWS;
-        if !is_during || self.succeeds(other) || other.succeeds(self) {
+        if self.succeeds(other) || other.succeeds(self) {
             return None;
         }
-        let is_here = self.node == other.node;
-        let same_pod = !own.pods.is_disjoint(&others.pods);
-        let same_client = same_pod || !own.clients.is_disjoint(&others.clients);
-        let is_covered = !self.exceeds(other);
-        let same_endpoint = is_covered && !own.endpoints.is_disjoint(&others.endpoints);
-        // Before a backend is chosen or reached, it does not matter which one it is.
-        let is_early = other.is_at(Hop::Service)
-            || is_here && self.is_at(Hop::ClientNode) && other.is_at(Hop::ClientNode);
-        let same_service = is_early && !own.services.is_disjoint(&others.services);
-        let same_server = is_covered && !own.servers.is_disjoint(&others.servers);
-        let is_weaker = self.strength() < other.strength();
-        let is_open = is_weaker && own.rank < Ties::EXPLAINED;
-        // Lookups do not show their client's address, and a masquerade hides it.
-        let is_witness = is_covered && !is_here && !own.endpoints.is_disjoint(&others.witnessed);
-        // The client's node may not know the pod behind a Service. Then the client and the times must agree.
-        let are_both_ends = is_covered
-            && !is_here
-            && delay
-                .abs()
-                .max(seconds_between(other.failed(), self.failed()).abs())
-                <= CAUSE_LAGS
-            && is_open
-            && !own.services.is_empty()
-            && own.servers.is_empty()
-            && !others.witnessed.is_empty();
-        let is_table = other.best.rule == Rule::TableFull || other.best.rule == Rule::ConntrackFull;
-        let is_minor = self.severity == Severity::Info
-            || self.best.rule == Rule::DnsSlow
-            || self.best.rule == Rule::ConnectsSlow;
-        if is_here && self.course.part_of == Some(other.best.finding) {
-            Some(Link::TakenOver)
-        } else if self.is_judged_apart(other) {
-            None
-        } else if is_weaker && same_client && (same_endpoint || same_service || are_both_ends) {
-            Some(Link::SameCalls)
-        } else if is_open
-            && (same_service
-                || is_witness
-                || (same_endpoint || same_server) && other.is_at(Hop::ServerPod))
+        if self.node == other.node
+            && self.course.part_of == Some(other.best.finding)
+            && self.is_during(other)
         {
-            Some(Link::SameServer)
-        } else if delay <= EFFECT_FOLLOWS
-            && other.severity > Severity::Info
-            && !own.waits_for.is_disjoint(&others.pods)
-        {
-            Some(Link::ServerWaits)
-        } else if is_open
-            && other.severity == Severity::Critical
-            && (is_minor || is_table && delay <= EFFECT_FOLLOWS)
-            && (same_pod || own.server_nodes.contains(other.node))
-        {
-            Some(Link::SickNode)
-        } else {
-            None
+            return Some(Link::TakenOver);
         }
+        let mut verdicts = self.finding.chains.keys();
+        let is_judged = verdicts.any(|of| other.finding.chains.contains_key(of));
+        self.link_by_ties(other).filter(|_| !is_judged)
+    }
+
+    /// True if it has not begun before the other, nor long after the other's last failure.
+    fn is_during(&self, other: &Self) -> bool {
+        seconds_between(other.start, self.start) >= -CAUSE_LAGS
+            && seconds_between(other.last, self.start) <= LONGEST_FLAP
+            && seconds_between(other.last, self.last) <= EFFECT_FOLLOWS
     }
 }
 
@@ -284,6 +196,10 @@ enum Link {
     SameServer,
     /// Both have the same client and server.
     SameCalls,
+    /// A verdict has it as an effect of the other.
+    Effect,
+    /// A verdict has both as one fault.
+    SameIncident,
     /// The agent has seen its failures pass to the other.
     TakenOver,
 }
@@ -325,13 +241,14 @@ pub(super) fn faults<'a>(
 ) -> Vec<Vec<Member<'a>>> {
     members.sort_by_key(|of| (of.start, of.node));
     let mut parents = Parents(vec![None; members.len()]);
+    link_by_verdicts(&members, &mut parents);
     link_calls(&members, &mut parents);
     link_causes(&members, &mut parents);
     let mut faults: BTreeMap<usize, Vec<Member>> = BTreeMap::new();
     for (place, mut member) in members.into_iter().enumerate() {
         member.is_effect = parents
             .way(place)
-            .any(|(_, link)| matches!(link, Link::ServerWaits | Link::SickNode));
+            .any(|(_, link)| matches!(link, Link::Effect | Link::ServerWaits | Link::SickNode));
         let root = parents.root(place);
         let fault = faults.entry(root).or_default();
         fault.insert(if root == place { 0 } else { fault.len() }, member);
@@ -355,6 +272,36 @@ pub(super) fn faults<'a>(
         }
     }
     faults.into_values().collect()
+}
+
+/// Takes the chains of the verdicts as they are, those of the latest verdict first.
+fn link_by_verdicts(members: &[Member], parents: &mut Parents) {
+    // By verdict and chain: the findings of each incident.
+    let mut chains: BTreeMap<(usize, usize), BTreeMap<usize, Vec<usize>>> = BTreeMap::new();
+    for (place, member) in members.iter().enumerate() {
+        for (verdict, at) in &member.finding.chains {
+            let chain = chains.entry((*verdict, at.chain)).or_default();
+            chain.entry(at.incident).or_default().push(place);
+        }
+    }
+    let mut set = |child: usize, parent: usize, link: Link| {
+        let (one, other) = (&members[child], &members[parent]);
+        if !one.succeeds(other) && !other.succeeds(one) {
+            parents.set(child, parent, link);
+        }
+    };
+    for incidents in chains.values().rev() {
+        let mut root = None;
+        for findings in incidents.values() {
+            let Some(&lead) = findings.iter().max_by_key(|at| members[**at].strength()) else {
+                continue;
+            };
+            for finding in findings {
+                set(*finding, lead, Link::SameIncident);
+            }
+            set(lead, *root.get_or_insert(lead), Link::Effect);
+        }
+    }
 }
 
 fn link_calls(members: &[Member], parents: &mut Parents) {

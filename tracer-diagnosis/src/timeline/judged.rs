@@ -1,5 +1,5 @@
 //! Each node has recorded its findings alone, but some causes need the evidence of two nodes. So the judge of live verdicts gets
-//! the observations that the nodes have kept for the same time, and its causes and links replace those of single nodes.
+//! the observations that the nodes have kept for the same time, and a finding gets its cause and its links from that verdict.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
@@ -13,9 +13,9 @@ use tracer_model::{
     text::printable,
 };
 
-use super::history::{History, PastFinding};
+use super::history::{History, InChain, PastFinding};
 use crate::causes::explanation::{Explanation, UNKNOWN};
-use crate::link::chain::{Chain, Link};
+use crate::link::chain::Chain;
 use crate::link::fault::{Weight, failing_calls};
 use crate::link::incident::Incident;
 use crate::render::chain::{Context, finding};
@@ -26,13 +26,7 @@ use crate::{Answer, Answers};
 /// A node, and the number of a finding in its history.
 type Id = (String, u64);
 
-/// What a verdict says about a finding.
-enum Ruling {
-    Cause(Box<Cause>),
-    /// It fails because this pod's own calls do.
-    EffectOf(String),
-}
-
+/// The cause that a verdict gives a finding.
 struct Cause {
     /// As in the ties of a finding.
     rank: u8,
@@ -47,26 +41,18 @@ struct Cause {
     changed: Vec<PathChange>,
 }
 
-impl Ruling {
-    /// Of the verdicts during a finding, the one that knows most counts. One that is not over is in the present tense.
-    fn merit(&self) -> (u8, bool) {
-        match self {
-            Self::Cause(of) => (of.rank, !of.is_over),
-            Self::EffectOf(_) => (u8::MAX, true),
-        }
-    }
-}
-
 /// Revises the findings in the histories. `answers`: the texts that the histories were read from.
 pub(super) fn revise(histories: &mut [(String, History)], answers: &[bundle::Answer]) {
-    let mut best: HashMap<Id, Ruling> = HashMap::new();
-    let mut chains: HashMap<Id, BTreeMap<usize, usize>> = HashMap::new();
-    let times = by_time(answers).into_values().filter(|of| of.len() > 1);
-    for (verdict, nodes) in times.enumerate() {
-        for (id, chain, ruling) in judge(&nodes) {
-            chains.entry(id.clone()).or_default().insert(verdict, chain);
-            if best.get(&id).is_none_or(|of| of.merit() <= ruling.merit()) {
-                best.insert(id, ruling);
+    let mut best: HashMap<Id, Cause> = HashMap::new();
+    let mut chains: HashMap<Id, BTreeMap<usize, InChain>> = HashMap::new();
+    for (verdict, nodes) in by_time(answers).into_values().enumerate() {
+        for (id, place, cause) in judge(&nodes) {
+            chains.entry(id.clone()).or_default().insert(verdict, place);
+            // A node has had more evidence than its own observation.
+            if let Some(cause) = cause.filter(|_| nodes.len() > 1)
+                && best.get(&id).is_none_or(|of| of.merit() <= cause.merit())
+            {
+                best.insert(id, cause);
             }
         }
     }
@@ -74,15 +60,8 @@ pub(super) fn revise(histories: &mut [(String, History)], answers: &[bundle::Ans
         for finding in &mut history.findings {
             let id = (node.clone(), finding.entries[0].1.finding);
             finding.chains = chains.remove(&id).unwrap_or_default();
-            match best.get(&id) {
-                Some(Ruling::Cause(cause)) => cause.apply(finding),
-                Some(Ruling::EffectOf(pod)) => {
-                    for course in entries(finding).filter_map(|of| of.course.as_mut()) {
-                        course.ties.servers.insert(pod.clone());
-                        course.ties.waits_for.insert(pod.clone());
-                    }
-                }
-                None => {}
+            if let Some(cause) = best.get(&id) {
+                cause.apply(finding);
             }
         }
     }
@@ -111,8 +90,8 @@ fn by_time<'a>(answers: &'a [bundle::Answer<'a>]) -> BTreeMap<String, Vec<Kept<'
     all
 }
 
-/// The verdict on the observations of one time. Each finding has the number of its chain.
-fn judge(nodes: &[Kept]) -> Vec<(Id, usize, Ruling)> {
+/// The verdict on the observations of one time. Each finding has its place, and its cause unless it is an effect.
+fn judge(nodes: &[Kept]) -> Vec<(Id, InChain, Option<Cause>)> {
     let read = |(answer, line): &Kept| {
         Some(Answer::new(
             answer.node.to_owned(),
@@ -139,27 +118,19 @@ fn judge(nodes: &[Kept]) -> Vec<(Id, usize, Ruling)> {
         let context = Context::new(cluster, question, &outliers);
         let chains = judgement.chains.iter().take(MOST_FINDINGS);
         let findings: Vec<Finding> = chains.map(|of| finding(of, &context)).collect();
-        let ruling = |(id, (number, place)): (Id, Place)| {
-            let (chain, finding) = (&judgement.chains[number], findings.get(number)?);
-            let ruling = match place.checked_sub(1).map(|at| chain.effects[at].link) {
-                _ if chain.weight() == Weight::Harmless => return None,
-                None => Ruling::Cause(Box::new(Cause::of(chain.root, finding, is_doubtful))),
-                Some(Link::Server(pod)) => Ruling::EffectOf(pod.to_owned()),
-                Some(Link::Address) => return None,
-            };
-            Some((id, number, ruling))
+        let ruling = |(id, place): (Id, InChain)| {
+            let (chain, finding) = (&judgement.chains[place.chain], findings.get(place.chain)?);
+            let cause = (place.incident == 0).then(|| Cause::of(chain.root, finding, is_doubtful));
+            (chain.weight() != Weight::Harmless).then_some((id, place, cause))
         };
         places(&judgement.chains).filter_map(ruling).collect()
     });
     rulings.unwrap_or_default()
 }
 
-/// A chain, and one of its incidents.
-type Place = (usize, usize);
-
 /// For each finding, the incident that has most of its calls. A node without a cause may have put two faults into one finding.
-fn places(chains: &[Chain]) -> impl Iterator<Item = (Id, Place)> + use<> {
-    let mut votes: BTreeMap<Id, BTreeMap<Place, usize>> = BTreeMap::new();
+fn places(chains: &[Chain]) -> impl Iterator<Item = (Id, InChain)> + use<> {
+    let mut votes: BTreeMap<Id, BTreeMap<InChain, usize>> = BTreeMap::new();
     for (number, chain) in chains.iter().enumerate() {
         for (place, incident) in chain.incidents().enumerate() {
             for (node, seen) in incident.seen() {
@@ -167,7 +138,12 @@ fn places(chains: &[Chain]) -> impl Iterator<Item = (Id, Place)> + use<> {
                 let onsets = node.evidence.facts().onsets.iter();
                 for finding in onsets.filter_map(|of| of.finding.filter(|_| of.calls == calls)) {
                     let votes = votes.entry((node.name.to_owned(), finding)).or_default();
-                    *votes.entry((number, place)).or_default() += 1;
+                    *votes
+                        .entry(InChain {
+                            chain: number,
+                            incident: place,
+                        })
+                        .or_default() += 1;
                 }
             }
         }
@@ -202,6 +178,11 @@ impl Cause {
             },
             changed: finding.changed.iter().map(PathChange::from).collect(),
         }
+    }
+
+    /// Of the verdicts during a finding, the one that knows most counts. One that is not over is in the present tense.
+    const fn merit(&self) -> (u8, bool) {
+        (self.rank, !self.is_over)
     }
 
     fn apply(&self, finding: &mut PastFinding) {

@@ -134,10 +134,8 @@ fn by_default_route<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option
             device: tunnel,
         } if !symptom.is_server_here(evidence) => {
             let describe = move |case: &Case| {
-                let hosts: BTreeSet<String> = case
-                    .symptoms
-                    .iter()
-                    .filter_map(|of| Some(of.server?.ip().to_string()))
+                let hosts: BTreeSet<String> = (case.server_addresses().iter())
+                    .map(|at| at.ip().to_string())
                     .collect();
                 let proof = match (tunnel, similar) {
                     (Some(tunnel), _) => {

@@ -6,7 +6,7 @@ use serde_json::Value;
 use tracer_diagnosis::{Answer, Answers, query::saved as files, timeline::timelines::Timelines};
 use tracer_model::{
     change::{Action, Object},
-    history::{FindingHistory, PastObservation},
+    history::{FindingHistory, PastObservation, Ties},
     nodes::Nodes,
     observation::Observation,
     owner::Owner,
@@ -276,6 +276,38 @@ fn a_story_has_the_cause_that_only_the_node_of_the_server_sees() {
         assert_eq!(
             (alone.len(), &alone[0]["start"], &alone[0]["totals"]),
             (stories.len(), &stories[0]["start"], &stories[0]["totals"]),
+            "{name}"
+        );
+    }
+}
+
+/// Without their clients and servers, the findings cannot be linked in any other way.
+#[test]
+fn the_chains_of_a_verdict_are_the_stories_of_its_time() {
+    for name in [
+        "probe-needs-cache",
+        "changed-policy",
+        "connection-stays-silent",
+    ] {
+        let replay = ALL.iter().find(|of| of.name.starts_with(name)).unwrap();
+        let (live, mut bare) = (replay.answers.verdict().unwrap().findings, replay.clone());
+        let histories = bare.histories.iter_mut().map(|(history, ..)| history);
+        let entries = histories.flat_map(|of| of.entries.iter_mut().chain(&mut of.open));
+        for course in entries.filter_map(|of| of.course.as_mut()) {
+            course.ties = Ties {
+                cause: course.ties.cause.clone(),
+                rank: course.ties.rank,
+                ..Ties::default()
+            };
+        }
+        let causes: Vec<Value> = bare
+            .stories()
+            .iter()
+            .map(|of| of["cause"].clone())
+            .collect();
+        assert_eq!(
+            causes,
+            live.iter().map(|of| of.cause).collect::<Vec<_>>(),
             "{name}"
         );
     }

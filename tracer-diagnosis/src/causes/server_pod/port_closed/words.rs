@@ -170,7 +170,7 @@ fn general(case: &Case, closed: Closed) -> Description {
             figures: figures([("target_port", json!(port))]),
         };
     }
-    let servers: BTreeSet<_> = case.symptoms.iter().filter_map(|of| of.server).collect();
+    let servers = case.server_addresses();
     let all_ports: BTreeSet<u16> = servers.iter().map(SocketAddr::port).collect();
     let is_loopback = main.server.is_some_and(|at| at.ip().is_loopback());
     let pod = if is_loopback {
