@@ -114,18 +114,26 @@ pub async fn of_service(api: &Api, service: &Service) -> Directory {
     };
     let mut addresses: Vec<_> = service.spec.addresses().into_iter().map(Some).collect();
     addresses.resize(addresses.len().max(1), None);
-    let ports = service.spec.ports.iter().filter(|of| of.protocol == "TCP");
-    let services = ports.flat_map(|port| {
-        addresses.iter().map(|address| ServicePort {
-            service: service.metadata.full_name(),
-            address: address.map(|at| SocketAddr::new(at, port.number)),
-            node_port: port.on_nodes,
-            backends: backends(port),
-        })
-    });
+    let ports = |protocol: &str| {
+        let ports = service
+            .spec
+            .ports
+            .iter()
+            .filter(|of| of.protocol == protocol);
+        let all = ports.flat_map(|port| {
+            addresses.iter().map(|address| ServicePort {
+                service: service.metadata.full_name(),
+                address: address.map(|at| SocketAddr::new(at, port.number)),
+                node_port: port.on_nodes,
+                backends: backends(port),
+            })
+        });
+        all.collect()
+    };
     Directory {
         hosts: hosts.collect(),
-        services: services.collect(),
+        services: ports("TCP"),
+        udp_services: ports("UDP"),
         ..Directory::default()
     }
 }

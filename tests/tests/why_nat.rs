@@ -1,6 +1,7 @@
 //! `tracer why` on failures of address translation and connection tracking, and on their lookalikes.
 
 use std::net::TcpStream;
+use std::time::Instant;
 
 use serde_json::{Value, json};
 use tests::Family;
@@ -284,5 +285,41 @@ fn the_agent_reads_where_working_connections_went_only_if_asked() {
             assert_eq!(receivers[place]["open"], open, "{all:#}");
         }
         assert_eq!(destinations("/api/v1/snapshot"), Value::Null);
+    });
+}
+
+#[test]
+fn the_agent_reads_where_a_udp_flow_goes_and_when_it_was_last_used() {
+    replay(["cart", "dns"], |case, [cart, dns]| {
+        let _server = dns.serve_dns();
+        let (_rules, service) = case.service(53, &[dns]);
+        let socket = cart.socket(service);
+        let sent = Instant::now();
+        send_query(&socket, "ok.test");
+        assert_eq!(await_answer(&socket, LONG), Seen::Answer);
+        // Nobody answers this one.
+        let (_more_rules, silent) = case.service(8125, &[dns]);
+        send_query(&cart.socket(silent), "ok.test");
+
+        let answer = case.agent.api("GET", "/api/v1/snapshot?destinations=true");
+        let snapshot: Value = serde_json::from_str(&answer.body).expect("it is JSON");
+        let all = &snapshot["node_facts"]["destinations"];
+        let receiver = |called| {
+            let own = (all.as_array().into_iter().flatten())
+                .find(|of| of["called"] == json!(called) && of["udp"] == true);
+            &own.unwrap_or_else(|| panic!("{all:#}"))["receivers"][0]
+        };
+        for called in [service, silent] {
+            assert_eq!(
+                receiver(called)["address"],
+                json!(dns.at(called.port())),
+                "{all:#}"
+            );
+            assert_eq!(receiver(called)["open"], 1, "{all:#}");
+        }
+        let idle = receiver(silent)["idle_seconds"]
+            .as_u64()
+            .expect("it is a number");
+        assert!(idle <= sent.elapsed().as_secs() + 1, "{all:#}");
     });
 }

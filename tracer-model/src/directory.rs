@@ -24,8 +24,11 @@ pub struct Directory {
     /// Addresses of clients for which the API server has no pod in any namespace.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub without_pod: Vec<IpAddr>,
-    /// One for each port.
+    /// One for each TCP port.
     pub services: Vec<ServicePort>,
+    /// One for each UDP port of the Service that was asked for.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub udp_services: Vec<ServicePort>,
     /// The states of the subject's pods, and of those on failing paths.
     pub pods: Vec<PodState>,
     /// Those of their nodes, and of nodes that are not ready.
@@ -111,7 +114,7 @@ pub struct Host {
     pub addresses: Vec<IpAddr>,
 }
 
-/// One TCP port of a Service.
+/// One port of a Service.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ServicePort {
     /// The Service.

@@ -24,7 +24,7 @@ use crate::evidence::{Evidence, Failure};
 use crate::locate::hop::Hop;
 use crate::symptoms::{Symptom, What};
 use crate::thresholds::FEW;
-use crate::words::{clock, counted};
+use crate::words::{clock, counted, list};
 
 /// The id of findings without a known cause.
 pub const UNKNOWN: &str = "unknown";
@@ -528,6 +528,11 @@ impl<'a> Case<'a> {
             }
             (Some(Some(pod)), ..) if pods.len() == 1 => (*pod).to_owned(),
             (_, None, _) => "an unknown server".to_owned(),
+            // Some clients call the Service, and others its pod.
+            _ if hosts.len() > 1 && self.server_addresses().len() == 1 => {
+                let pod = self.symptoms.iter().find_map(|of| of.peer()?.pod.clone());
+                pod.unwrap_or_else(|| list(self.server_addresses().iter().map(ToString::to_string)))
+            }
             _ if hosts.len() > 1 => counted(hosts.len() as u64, "destination", "destinations"),
             (_, _, Some(service)) => format!("Service {service}"),
             (_, Some(first), None) => match peer.and_then(|peer| peer.pod.clone()) {

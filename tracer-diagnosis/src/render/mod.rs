@@ -13,6 +13,7 @@ mod order;
 pub mod text;
 
 mod proof;
+mod routing;
 mod shortage;
 mod states;
 mod summary;

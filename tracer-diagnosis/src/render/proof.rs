@@ -7,7 +7,7 @@ use tracer_model::{
 };
 
 use super::chain::{Context, of_incident};
-use super::{traffic, unread, upstream};
+use super::{routing, traffic, unread, upstream};
 use crate::causes::command::Command;
 use crate::causes::states::words::ended;
 use crate::evidence::cluster::Cluster;
@@ -78,6 +78,7 @@ pub(super) fn of<'a>(judgement: &Judgement<'a>, context: &Context<'a>) -> Option
             "the mesh proxy (sidecar) answers in the server's place, also with errors of its own such as HTTP 503: read its log".to_owned(),
         );
     }
+    notes.extend(routing::notes(context.cluster).take(NOTES));
     notes.extend(context.outliers.iter().take(NOTES).map(traffic::outlier));
     notes.extend(connections.lossy_link().map(|link| link.evidence()));
     let doubtful = judgement.upstreams.iter().filter(|of| of.doubt.is_some());

@@ -11,7 +11,7 @@ use crate::causes::explanation::{Certainty, UNKNOWN};
 use crate::causes::path::{State, Step};
 use crate::locate::client::Client;
 use crate::locate::hop::Hop;
-use crate::verdict::finding::{Finding, Weight};
+use crate::verdict::finding::{Finding, Only, Weight};
 use crate::verdict::{Health, Verdict, proof::Peer};
 use crate::words::{counted, list};
 
@@ -187,6 +187,8 @@ fn all_clear(verdict: &Verdict, max_lines: usize) -> String {
 
 /// How many lines of each kind a block has.
 struct Limits {
+    /// False if a backend is not named after its workload, which has the same counts.
+    has_all_groups: bool,
     effects: usize,
     changes: usize,
     /// Twice as many if something is unclear, because the checks must show it.
@@ -197,12 +199,14 @@ struct Limits {
 
 impl Limits {
     const NONE: Self = Self {
+        has_all_groups: true,
         effects: IN_FULL,
         changes: usize::MAX,
         checks: usize::MAX,
         wrap,
     };
     const SHORT: Self = Self {
+        has_all_groups: false,
         effects: 2,
         changes: 1,
         checks: 1,
@@ -258,10 +262,11 @@ fn block(verdict: &Verdict, finding: &Finding, in_full: bool, limits: &Limits) -
     if let Some(callers) = crate::render::callers(finding) {
         line("caller", &callers);
     }
-    finding
-        .only
-        .iter()
-        .for_each(|only| line("only", &only.text));
+    let has_owner = finding.only.iter().any(|of| of.by == "backend_owner");
+    let is_shown = |of: &&Only| limits.has_all_groups || !has_owner || of.by != "backend";
+    for only in finding.only.iter().filter(is_shown) {
+        line("only", &only.text);
+    }
     finding
         .effects
         .iter()

@@ -1,4 +1,4 @@
-//! Where connection tracking shows that the node has sent its TCP connections.
+//! Where connection tracking shows that the node has sent its TCP connections and UDP flows.
 
 use std::net::SocketAddr;
 
@@ -12,6 +12,9 @@ pub const MOST_RECEIVERS: usize = 8;
 pub struct Destination {
     /// What the clients called.
     pub called: SocketAddr,
+    /// True for UDP flows, which count as open connections whether they were answered or not.
+    #[serde(default, rename = "udp", skip_serializing_if = "std::ops::Not::not")]
+    pub is_udp: bool,
     /// Those with most connections first.
     pub receivers: Vec<Receiver>,
 }
@@ -27,4 +30,7 @@ pub struct Receiver {
     /// How many seconds ago others were closed without a reset, each value once and the latest first. The kernel forgets them after about 2 minutes.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub closed_seconds: Vec<u64>,
+    /// For UDP: the last datagram came at most so many seconds ago.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub idle_seconds: Option<u64>,
 }

@@ -1,4 +1,4 @@
-//! Reads where the node has sent its connections, also those that work. The kernel walks its whole table for this, so it is
+//! Reads where the node has sent its connections and UDP flows, also those that work. The kernel walks its whole table for this, so it is
 //! done only when somebody asks.
 
 use std::{cmp::Reverse, collections::BTreeMap, net::SocketAddr};
@@ -18,35 +18,47 @@ const MOST_ENTRIES: usize = 16_384;
 const MOST_DESTINATIONS: usize = 256;
 /// Most times of closed connections, for each receiver.
 const MOST_CLOSED: usize = 16;
+/// The number of this IP protocol.
+const UDP: u8 = 17;
 
 /// Adds them to a snapshot. There are none if the table cannot be read.
 pub fn add(snapshot: &mut Snapshot) {
     let Some(Ok(entries)) = conntrack::is_active().then(|| entries::sample(MOST_ENTRIES)) else {
         return;
     };
-    let time_wait = conntrack::time_wait();
+    let (time_wait, udp_timeouts) = (conntrack::time_wait(), conntrack::udp_timeouts());
     let own = [
         &snapshot.addresses.node,
         &snapshot.node_facts.host_addresses,
     ];
-    let mut all: BTreeMap<SocketAddr, BTreeMap<SocketAddr, Receiver>> = BTreeMap::new();
-    for entry in entries.iter().filter(|entry| entry.is_answered) {
+    let mut all: BTreeMap<(SocketAddr, bool), BTreeMap<SocketAddr, Receiver>> = BTreeMap::new();
+    for entry in &entries {
         let (called, address) = (entry.original.destination, entry.reply.source);
+        let is_udp = entry.original.protocol == UDP;
         let kept_for = match entry.state {
+            _ if is_udp => None,
+            _ if !entry.is_answered => continue,
             Some(TcpState::Established) => None,
             Some(TcpState::TimeWait) if time_wait.is_some() => time_wait,
             // A pod that has got the address of an earlier one resets its old connections, so resets prove nothing.
             _ => continue,
         };
-        let is_served_here = kept_for.is_none() && own.iter().any(|all| all.contains(&called.ip()));
+        let is_served_here =
+            !is_udp && kept_for.is_none() && own.iter().any(|all| all.contains(&called.ip()));
         if called == address && !is_served_here {
             continue;
         }
-        let receiver = (all.entry(called).or_default().entry(address)).or_insert(Receiver {
-            address,
-            open: 0,
-            closed_seconds: Vec::new(),
-        });
+        let receiver =
+            (all.entry((called, is_udp)).or_default().entry(address)).or_insert(Receiver {
+                address,
+                open: 0,
+                closed_seconds: Vec::new(),
+                idle_seconds: None,
+            });
+        if let Some(timeouts) = udp_timeouts.filter(|_| is_udp) {
+            let idle = timeouts[usize::from(entry.is_answered)].saturating_sub(entry.timeout);
+            receiver.idle_seconds = receiver.idle_seconds.into_iter().chain([idle.into()]).min();
+        }
         match kept_for {
             Some(seconds) => {
                 (receiver.closed_seconds).push(seconds.saturating_sub(entry.timeout).into());
@@ -59,7 +71,7 @@ pub fn add(snapshot: &mut Snapshot) {
     all.sort_by_cached_key(|(_, receivers)| {
         Reverse(receivers.values().map(connections).sum::<u64>())
     });
-    let destination = |(called, receivers): (SocketAddr, BTreeMap<SocketAddr, Receiver>)| {
+    let destination = |((called, is_udp), receivers): (_, BTreeMap<SocketAddr, Receiver>)| {
         let mut receivers: Vec<Receiver> = receivers.into_values().collect();
         receivers.sort_by_key(|receiver| Reverse(connections(receiver)));
         receivers.truncate(MOST_RECEIVERS);
@@ -68,7 +80,11 @@ pub fn add(snapshot: &mut Snapshot) {
             receiver.closed_seconds.dedup();
             receiver.closed_seconds.truncate(MOST_CLOSED);
         }
-        Destination { called, receivers }
+        Destination {
+            called,
+            is_udp,
+            receivers,
+        }
     };
     let busiest = all.into_iter().take(MOST_DESTINATIONS);
     snapshot.node_facts.destinations = busiest.map(destination).collect();

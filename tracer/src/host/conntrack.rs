@@ -60,6 +60,13 @@ pub fn time_wait() -> Option<u32> {
     sysctl("/proc/sys/net/netfilter/nf_conntrack_tcp_timeout_time_wait").ok()?
 }
 
+/// The most seconds for which the kernel keeps the entry of a UDP flow after a datagram: without an answer, and with one.
+pub fn udp_timeouts() -> Option<[u32; 2]> {
+    let plain: u32 = sysctl("/proc/sys/net/netfilter/nf_conntrack_udp_timeout").ok()??;
+    let stream: u32 = sysctl("/proc/sys/net/netfilter/nf_conntrack_udp_timeout_stream").ok()??;
+    Some([plain, plain.max(stream)])
+}
+
 /// Numbers of include/uapi/linux/netfilter/nfnetlink_conntrack.h.
 const IPCTNL_MSG_CT_GET_STATS_CPU: u16 = 4;
 const CTA_STATS_INVALID: u16 = 4;

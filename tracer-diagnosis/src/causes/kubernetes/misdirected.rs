@@ -5,7 +5,7 @@ use std::{net::SocketAddr, time::Duration};
 
 use tracer_model::{directory::Endpoints, facts::MOST_RECEIVERS};
 
-use super::{BadState, stale_rules};
+use super::{BadState, stale_flow, stale_rules};
 use crate::causes::prelude::*;
 use crate::causes::service::not_sent::NOT_TRANSLATED;
 use crate::evidence::cluster::{Cluster, Node};
@@ -22,7 +22,9 @@ pub fn state<'a>(cluster: &Cluster<'a>, stray: Stray<'a>) -> Option<BadState<'a>
     if endpoints.listed.contains(&stray.receiver.address) {
         return None;
     }
-    let explained = if stray.receiver.address == stray.destination.called {
+    let explained = if stray.destination.is_udp {
+        stale_flow::of(node, stray, endpoints)?
+    } else if stray.receiver.address == stray.destination.called {
         ends_on_node(node, stray)?
     } else {
         reaches_other_pod(cluster, node, stray, endpoints)?

@@ -4,6 +4,7 @@ mod empty_service;
 mod killed;
 mod misdirected;
 mod pod_name;
+mod stale_flow;
 mod stale_rules;
 mod two_workloads;
 mod uneven_load;

@@ -16,7 +16,7 @@ use crate::thresholds::{FEW, NEW_LOOKUPS_PER_BACKEND, PATTERN, UNDER_WAY};
 use crate::words::{list, parse_time, seconds_between};
 
 pub const REPLICA: &str = "dns-replica-fails";
-const ENTRY: &str = "stale-conntrack-entry";
+pub const ENTRY: &str = "stale-conntrack-entry";
 pub const ONE_REPLICA: Cause = Cause {
     ids: &[REPLICA],
     explain: one_replica,

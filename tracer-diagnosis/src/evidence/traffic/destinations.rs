@@ -10,7 +10,7 @@ use tracer_model::{
 
 use super::Connections;
 
-/// Connections to a Service that a node has sent to no ready endpoint. That is normal for a while after a change.
+/// Connections or UDP flows to a Service that a node has sent to no ready endpoint. That is normal for a while after a change.
 #[derive(Clone, Copy)]
 pub struct Stray<'a> {
     /// That node.
@@ -50,7 +50,11 @@ impl<'a> Connections<'a> {
         };
         let mut strays = Vec::new();
         for destination in &snapshot.node_facts.destinations {
-            let mut services = self.directory.services.iter();
+            let mut services = if destination.is_udp {
+                self.directory.udp_services.iter()
+            } else {
+                self.directory.services.iter()
+            };
             let Some(service) = services.find(|of| is_at(of, destination.called)) else {
                 continue;
             };

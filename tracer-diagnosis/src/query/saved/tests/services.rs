@@ -62,6 +62,10 @@ fn verdicts_are_as_reviewed() {
         "hairpin-of-replicas",
         "six-missing-names",
         "policy-misses-host-network",
+        "route-missing-for-service-and-pod",
+        "selector-takes-second-release",
+        "connection-outlives-endpoint",
+        "udp-flow-keeps-old-pod",
     ] {
         insta::with_settings!({ omit_expression => true, prepend_module_to_snapshot => false }, {
             insta::assert_snapshot!(name, text(&load(name).verdict().unwrap()));
@@ -111,6 +115,7 @@ fn an_older_pod_is_likely_wrong_unless_its_connections_may_be_old() {
                 address: endpoint,
                 open: 1,
                 closed_seconds: Vec::new(),
+                idle_seconds: None,
             });
         },
         &|all| all[0].open = 20,
@@ -227,4 +232,56 @@ fn a_host_port_is_blamed_only_if_it_is_the_called_port() {
         answers.verdict().unwrap().findings[0].cause,
         "stale-service-rule"
     );
+}
+
+/// Changes the only receiver of UDP flows that is no endpoint.
+fn udp_flow(change: impl Fn(&mut Receiver)) -> Answers {
+    let mut answers = load("udp-flow-keeps-old-pod");
+    let listed = &answers.directory.endpoints[0].listed;
+    let facts = (answers.observations.iter_mut()).map(|of| &mut of.observation.snapshot.node_facts);
+    let receivers = facts
+        .flat_map(|of| &mut of.destinations)
+        .flat_map(|of| &mut of.receivers);
+    receivers
+        .filter(|of| of.address.port() == listed[0].port() && !listed.contains(&of.address))
+        .for_each(change);
+    answers
+}
+
+#[test]
+fn a_udp_flow_is_stale_only_if_it_is_still_used_and_leaves_the_node() {
+    let finding = udp_flow(|_| ()).verdict().unwrap().findings.remove(0);
+    assert_eq!(
+        (finding.cause, finding.certainty),
+        ("stale-conntrack-entry", Certainty::Inferred)
+    );
+    let lookalikes: [fn(&mut Receiver); 3] = [
+        |of| of.idle_seconds = Some(25),
+        |of| of.address.set_ip([172, 30, 0, 11].into()),
+        |of| of.address.set_ip([127, 0, 0, 1].into()),
+    ];
+    for lookalike in lookalikes {
+        assert_eq!(health(&udp_flow(lookalike)), Health::Fine);
+    }
+    // The node has not had the time to follow the change.
+    let mut recent = udp_flow(|_| ());
+    let now = recent.observations[0].observation.snapshot.time.clone();
+    recent.directory.endpoints[0].changed = Some(now);
+    assert_eq!(health(&recent), Health::Fine);
+}
+
+#[test]
+fn a_fine_verdict_has_no_note_on_routing_if_the_calls_go_to_one_workload_of_endpoints() {
+    let notes = |answers: &Answers| answers.verdict().unwrap().proof.unwrap().notes.concat();
+    let mut ended = load("connection-outlives-endpoint");
+    assert!(notes(&ended).contains("still goes to s954/store-a"));
+    ended = with_receivers(ended, |all| all.iter_mut().for_each(|of| of.open = 0));
+    assert!(!notes(&ended).contains("store-a"));
+
+    let mut replicas = load("selector-takes-second-release");
+    assert!(notes(&replicas).contains("2 workloads"));
+    for pod in &mut replicas.directory.pods {
+        pod.workload = Some("s952/team-cloud".into());
+    }
+    assert!(!notes(&replicas).contains("workloads"));
 }

@@ -1,0 +1,75 @@
+//! Datagrams for a Service still go to an address that has left it. A TCP connection may rightly outlive its endpoint. A UDP
+//! flow never ends by itself, so kube-proxy must delete its entry in connection tracking.
+
+use std::net::IpAddr;
+use std::time::Duration;
+
+use tracer_model::directory::Endpoints;
+
+use crate::causes::prelude::*;
+use crate::causes::service::dns_backend::ENTRY;
+use crate::evidence::cluster::Node;
+use crate::evidence::failure::DNS_PORT;
+use crate::evidence::traffic::destinations::Stray;
+use crate::thresholds::{CLIENTS_STOPPED, NODE_FOLLOWS_ENDPOINTS};
+use crate::words::{counted, parse_time, span};
+
+/// The fault of these flows, whose receiver is no endpoint, if they show one.
+pub fn of<'a>(node: Node<'a>, stray: Stray<'a>, endpoints: &'a Endpoints) -> Option<Explained<'a>> {
+    let (counters, receiver) = (&node.evidence.counters, stray.receiver);
+    let (called, address) = (stray.destination.called, receiver.address);
+    let idle = receiver.idle_seconds? as f64;
+    let changed = counters.age(parse_time(endpoints.changed.as_deref()?)?);
+    let is_in_use = idle < CLIENTS_STOPPED && idle < changed - NODE_FOLLOWS_ENDPOINTS;
+    // Lookups are watched one by one, which shows more.
+    if !is_in_use
+        || endpoints.is_global
+        || address.port() == DNS_PORT
+        || is_on_node(node, address.ip())
+    {
+        return None;
+    }
+    let (service, host) = (&*endpoints.service, address.ip());
+    let describe = move |case: &Case| Description {
+        headline: format!(
+            "connection tracking still {} datagrams for Service {service} to {host}",
+            case.tense("sends", "sent")
+        ),
+        why: format!(
+            "node {} {} {} for {called} to that address, which is no endpoint. The endpoints last changed {} ago. Each datagram \
+             renews the entry, so it stays as long as the sender keeps its port",
+            node.name,
+            case.tense("translates", "translated"),
+            counted(receiver.open, "UDP flow", "UDP flows"),
+            span(changed),
+        ),
+        unknown: Some(
+            "whether a rule of the node still has that address: then new entries appear with it"
+                .into(),
+        ),
+        commands: vec![
+            Command::check(format!(
+                "conntrack -L -p udp --orig-dst {} --reply-src {host}",
+                called.ip()
+            ))
+            .note("remove these entries with -D in place of -L"),
+        ],
+        figures: figures([("service", json!(service)), ("backend", json!(address))]),
+    };
+    let last = counters.now.checked_sub(Duration::from_secs_f64(idle));
+    let symptom = Symptom {
+        is_start_unknown: true,
+        ..Symptom::of_object(None, last, last, false)
+    };
+    let explanation = Explanation::inferred(ENTRY, Hop::Service, Blame::Node, describe);
+    Some((
+        symptom,
+        explanation.of([Object::Socket(address)]).seen_on(node.name),
+    ))
+}
+
+/// A proxy or a cache of the node may take datagrams on purpose.
+fn is_on_node(node: Node, address: IpAddr) -> bool {
+    let own = &node.evidence.facts().host_addresses;
+    address.is_loopback() || own.contains(&address) || node.own_addresses().any(|of| of == address)
+}
