@@ -292,8 +292,8 @@ fn the_agent_reads_where_working_connections_went_only_if_asked() {
 fn the_agent_reads_where_a_udp_flow_goes_and_when_it_was_last_used() {
     replay(["cart", "dns"], |case, [cart, dns]| {
         let _server = dns.serve_dns();
-        let (_rules, service) = case.service(53, &[dns]);
-        let socket = cart.socket(service);
+        let (_rules, lookups) = case.service(53, &[dns]);
+        let socket = cart.socket(lookups);
         let sent = Instant::now();
         send_query(&socket, "ok.test");
         assert_eq!(await_answer(&socket, LONG), Seen::Answer);
@@ -304,22 +304,14 @@ fn the_agent_reads_where_a_udp_flow_goes_and_when_it_was_last_used() {
         let answer = case.agent.api("GET", "/api/v1/snapshot?destinations=true");
         let snapshot: Value = serde_json::from_str(&answer.body).expect("it is JSON");
         let all = &snapshot["node_facts"]["destinations"];
-        let receiver = |called| {
-            let own = (all.as_array().into_iter().flatten())
-                .find(|of| of["called"] == json!(called) && of["udp"] == true);
-            &own.unwrap_or_else(|| panic!("{all:#}"))["receivers"][0]
-        };
-        for called in [service, silent] {
-            assert_eq!(
-                receiver(called)["address"],
-                json!(dns.at(called.port())),
-                "{all:#}"
-            );
-            assert_eq!(receiver(called)["open"], 1, "{all:#}");
-        }
-        let idle = receiver(silent)["idle_seconds"]
-            .as_u64()
-            .expect("it is a number");
+        let flows = (all.as_array().into_iter().flatten()).filter(|of| of["udp"] == true);
+        let flows: Vec<&Value> = flows.collect();
+        assert_eq!(flows.len(), 1, "lookups are left out: {all:#}");
+        let receiver = &flows[0]["receivers"][0];
+        assert_eq!(flows[0]["called"], json!(silent));
+        assert_eq!(receiver["address"], json!(dns.at(8125)));
+        assert_eq!(receiver["open"], 1);
+        let idle = receiver["idle_seconds"].as_u64().expect("it is a number");
         assert!(idle <= sent.elapsed().as_secs() + 1, "{all:#}");
     });
 }

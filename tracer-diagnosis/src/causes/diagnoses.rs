@@ -131,12 +131,11 @@ impl<'a> Diagnoses<'a> {
         if new.is_empty() {
             return None;
         }
-        // With another cause, a symptom may belong to another fault.
+        // With another cause or hop, a symptom may belong to another fault.
+        let kind = |of: &Explanation<'a>| (of.id, of.hop, of.cause_node);
         let fault = |(place, fault): (usize, &Option<usize>)| {
-            fault.filter(|_| {
-                new.get(&place)
-                    .is_none_or(|of| of.id == self.cause(place).id)
-            })
+            let own = kind(self.cause(place));
+            fault.filter(|_| new.get(&place).is_none_or(|of| kind(of) == own))
         };
         Some(Self {
             own: Rc::clone(&self.own),

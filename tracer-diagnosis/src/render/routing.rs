@@ -1,21 +1,21 @@
 //! Notes on where the calls to a Service go. Each can be intended, so none is a finding.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
 
-use tracer_model::owner::workload_by_name;
+use tracer_model::directory::Directory;
 
 use crate::evidence::cluster::Cluster;
-use crate::evidence::traffic::{Connections, destinations::Stray};
+use crate::evidence::traffic::destinations::Stray;
 use crate::thresholds::NODE_FOLLOWS_ENDPOINTS;
 use crate::words::{counted, list, parse_time, span};
 
 /// Open connections that have outlived their endpoint, and Services with the pods of several workloads.
 pub(super) fn notes(cluster: &Cluster) -> impl Iterator<Item = String> {
-    let connections = &cluster.connections;
-    let strays = connections.strays.iter();
+    let strays = cluster.connections.strays.iter();
     strays
         .filter_map(|of| outlived(cluster, *of))
-        .chain(several_workloads(connections))
+        .chain(several_workloads(cluster.directory()))
 }
 
 fn outlived(cluster: &Cluster, stray: Stray) -> Option<String> {
@@ -38,25 +38,27 @@ fn outlived(cluster: &Cluster, stray: Stray) -> Option<String> {
     })
 }
 
-/// As in a canary release, or with a selector that is too wide.
-fn several_workloads<'a>(connections: &Connections<'a>) -> impl Iterator<Item = String> + use<'a> {
-    let directory = connections.directory;
-    let mut pods: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
+/// As in a canary release, or with a selector that is too wide. Only the API server names a workload here, because the names of
+/// static pods look like those of several.
+fn several_workloads(directory: &Directory) -> impl Iterator<Item = String> {
+    // Pods in the host network share an address.
+    let workload = |backend: &SocketAddr| {
+        let hosts = directory.hosts.iter();
+        let hosts = hosts.filter(|of| of.addresses.contains(&backend.ip()));
+        let pods: BTreeSet<&str> = hosts.filter_map(|of| of.pod.as_deref()).collect();
+        let pod = pods.first().filter(|_| pods.len() == 1)?;
+        directory.pod(pod)?.workload.as_deref()
+    };
+    let mut all: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
     for port in &directory.services {
-        let backends = connections.backends(port).into_iter().map(|(pod, _)| pod);
-        pods.entry(&port.service).or_default().extend(backends);
+        let workloads = port.backends.iter().filter_map(workload);
+        all.entry(&port.service).or_default().extend(workloads);
     }
-    pods.into_iter().filter_map(move |(service, pods)| {
-        // The API server and a pod's name may give one workload two names, so all pods need the same source.
-        let declared = pods.iter().map(|pod| directory.pod(pod)?.workload.as_deref());
-        let workloads: BTreeSet<&str> = (declared.collect::<Option<_>>())
-            .or_else(|| pods.iter().map(|pod| workload_by_name(pod)).collect())?;
-        (workloads.len() > 1).then(|| {
-            format!(
-                "Service {service} sends its calls to the pods of {} workloads: {}. If that is not intended, narrow its selector",
-                workloads.len(),
-                list(workloads.iter())
-            )
-        })
+    let several = all.into_iter().filter(|(_, workloads)| workloads.len() > 1);
+    several.map(|(service, workloads)| {
+        format!(
+            "Service {service} sends its calls to the pods of several workloads: {}. If that is not intended, narrow its selector",
+            list(workloads.iter())
+        )
     })
 }

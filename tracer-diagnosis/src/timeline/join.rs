@@ -1,8 +1,8 @@
 //! Finds the findings of one fault. Each node has judged alone, so one fault may be a dropped packet on one node, a timeout
 //! without a cause on another, and an unready Service on a third.
 //!
-//! If a verdict of that time (`judged`) has two findings, it alone decides whether they belong together. Findings with the keys of one
-//! fault continue it over time. `unjudged` links the rest.
+//! Findings that a verdict of that time (`judged`) has in one chain belong together, and so do those with the key of one fault.
+//! `unjudged` links two findings by their calls, unless a verdict has both.
 //!
 //! A finding joins at most one other. So one that fits two faults does not make one of them.
 
@@ -142,20 +142,16 @@ impl<'a> Member<'a> {
             .chain(ties.clients.iter().copied().map(Key::Client))
     }
 
+    /// True unless one has the pods or Services that replaced those of the other.
+    fn may_join(&self, other: &Self) -> bool {
+        !self.succeeds(other) && !other.succeeds(self)
+    }
+
     /// How it follows from another finding, if no verdict shows that.
     fn link(&self, other: &Self) -> Option<Link> {
-        if self.succeeds(other) || other.succeeds(self) {
-            return None;
-        }
-        if self.node == other.node
-            && self.course.part_of == Some(other.best.finding)
-            && self.is_during(other)
-        {
-            return Some(Link::TakenOver);
-        }
         let mut verdicts = self.finding.chains.keys();
         let is_judged = verdicts.any(|of| other.finding.chains.contains_key(of));
-        self.link_by_ties(other).filter(|_| !is_judged)
+        (self.link_by_ties(other)).filter(|_| !is_judged && self.may_join(other))
     }
 
     /// True if it has not begun before the other, nor long after the other's last failure.
@@ -241,6 +237,7 @@ pub(super) fn faults<'a>(
 ) -> Vec<Vec<Member<'a>>> {
     members.sort_by_key(|of| (of.start, of.node));
     let mut parents = Parents(vec![None; members.len()]);
+    link_taken_over(&members, &mut parents);
     link_by_verdicts(&members, &mut parents);
     link_calls(&members, &mut parents);
     link_causes(&members, &mut parents);
@@ -274,6 +271,20 @@ pub(super) fn faults<'a>(
     faults.into_values().collect()
 }
 
+fn link_taken_over(members: &[Member], parents: &mut Parents) {
+    let numbers = members.iter().map(|of| (of.node, of.best.finding));
+    let places: HashMap<(&str, u64), usize> = numbers.zip(0..).collect();
+    for (place, member) in members.iter().enumerate() {
+        if let Some(number) = member.course.part_of
+            && let Some(&other) = places.get(&(member.node, number))
+            && member.is_during(&members[other])
+            && member.may_join(&members[other])
+        {
+            parents.set(place, other, Link::TakenOver);
+        }
+    }
+}
+
 /// Takes the chains of the verdicts as they are, those of the latest verdict first.
 fn link_by_verdicts(members: &[Member], parents: &mut Parents) {
     // By verdict and chain: the findings of each incident.
@@ -284,22 +295,23 @@ fn link_by_verdicts(members: &[Member], parents: &mut Parents) {
             chain.entry(at.incident).or_default().push(place);
         }
     }
-    let mut set = |child: usize, parent: usize, link: Link| {
-        let (one, other) = (&members[child], &members[parent]);
-        if !one.succeeds(other) && !other.succeeds(one) {
-            parents.set(child, parent, link);
-        }
-    };
     for incidents in chains.values().rev() {
         let mut root = None;
-        for findings in incidents.values() {
-            let Some(&lead) = findings.iter().max_by_key(|at| members[**at].strength()) else {
+        for (number, findings) in incidents {
+            // One that is linked already takes the others into its fault.
+            let rank = |at: &&usize| (parents.0[**at].is_some(), members[**at].strength());
+            let Some(&lead) = findings.iter().max_by_key(rank) else {
                 continue;
             };
-            for finding in findings {
-                set(*finding, lead, Link::SameIncident);
+            let same = findings.iter().map(|of| (*of, lead, Link::SameIncident));
+            for (child, parent, link) in same.chain(root.map(|root| (lead, root, Link::Effect))) {
+                if members[child].may_join(&members[parent]) {
+                    parents.set(child, parent, link);
+                }
             }
-            set(lead, *root.get_or_insert(lead), Link::Effect);
+            if *number == 0 {
+                root = Some(lead);
+            }
         }
     }
 }

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 
 use serde::{Deserialize, Serialize};
 
-/// Most receivers of a [`Destination`]. With so many, others may be missing.
+/// Most receivers of a TCP [`Destination`]. With so many, others may be missing.
 pub const MOST_RECEIVERS: usize = 8;
 
 /// An address that the node translates, or one of its own with open connections.

@@ -48,7 +48,7 @@ pub(super) fn keep(snapshot: &mut Snapshot, scope: &Scope, named: &HashSet<Strin
     }
 }
 
-/// Keeps at most so many destinations: first those that the subject calls, then those that end on the node, then the busiest.
+/// Keeps at most so many destinations: first those that the subject calls, then those that end on the node, then those of UDP, then the busiest.
 pub(super) fn shorten_destinations(snapshot: &mut Snapshot, scope: &Scope, most: usize) {
     let own = snapshot
         .flows
@@ -59,7 +59,7 @@ pub(super) fn shorten_destinations(snapshot: &mut Snapshot, scope: &Scope, most:
     let all = &mut snapshot.node_facts.destinations;
     all.sort_by_key(|of| {
         let ends_here = of.receivers.iter().any(|to| to.address == of.called);
-        Reverse((called.contains(&of.called), ends_here))
+        Reverse((called.contains(&of.called), ends_here, of.is_udp))
     });
     all.truncate(most);
 }

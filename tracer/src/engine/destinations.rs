@@ -20,6 +20,9 @@ const MOST_DESTINATIONS: usize = 256;
 const MOST_CLOSED: usize = 16;
 /// The number of this IP protocol.
 const UDP: u8 = 17;
+const DNS_PORT: u16 = 53;
+/// More than for TCP, because a single flow can be a fault.
+const MOST_UDP_RECEIVERS: usize = 64;
 
 /// Adds them to a snapshot. There are none if the table cannot be read.
 pub fn add(snapshot: &mut Snapshot) {
@@ -36,6 +39,8 @@ pub fn add(snapshot: &mut Snapshot) {
         let (called, address) = (entry.original.destination, entry.reply.source);
         let is_udp = entry.original.protocol == UDP;
         let kept_for = match entry.state {
+            // Lookups are watched one by one.
+            _ if is_udp && called.port() == DNS_PORT => continue,
             _ if is_udp => None,
             _ if !entry.is_answered => continue,
             Some(TcpState::Established) => None,
@@ -74,7 +79,11 @@ pub fn add(snapshot: &mut Snapshot) {
     let destination = |((called, is_udp), receivers): (_, BTreeMap<SocketAddr, Receiver>)| {
         let mut receivers: Vec<Receiver> = receivers.into_values().collect();
         receivers.sort_by_key(|receiver| Reverse(connections(receiver)));
-        receivers.truncate(MOST_RECEIVERS);
+        receivers.truncate(if is_udp {
+            MOST_UDP_RECEIVERS
+        } else {
+            MOST_RECEIVERS
+        });
         for receiver in &mut receivers {
             receiver.closed_seconds.sort_unstable();
             receiver.closed_seconds.dedup();

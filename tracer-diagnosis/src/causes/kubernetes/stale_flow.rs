@@ -22,11 +22,8 @@ pub fn of<'a>(node: Node<'a>, stray: Stray<'a>, endpoints: &'a Endpoints) -> Opt
     let changed = counters.age(parse_time(endpoints.changed.as_deref()?)?);
     let is_in_use = idle < CLIENTS_STOPPED && idle < changed - NODE_FOLLOWS_ENDPOINTS;
     // Lookups are watched one by one, which shows more.
-    if !is_in_use
-        || endpoints.is_global
-        || address.port() == DNS_PORT
-        || is_on_node(node, address.ip())
-    {
+    let is_dns = [called.port(), address.port()].contains(&DNS_PORT);
+    if !is_in_use || endpoints.is_global || is_dns || may_be_intended(node, stray) {
         return None;
     }
     let (service, host) = (&*endpoints.service, address.ip());
@@ -68,8 +65,16 @@ pub fn of<'a>(node: Node<'a>, stray: Stray<'a>, endpoints: &'a Endpoints) -> Opt
     ))
 }
 
-/// A proxy or a cache of the node may take datagrams on purpose.
-fn is_on_node(node: Node, address: IpAddr) -> bool {
-    let own = &node.evidence.facts().host_addresses;
-    address.is_loopback() || own.contains(&address) || node.own_addresses().any(|of| of == address)
+/// A proxy or a cache of the node may take datagrams on purpose. And some network plugins translate a node port in two steps,
+/// first to the Service's address or to a link-local one.
+fn may_be_intended(node: Node, stray: Stray) -> bool {
+    let address = stray.receiver.address.ip();
+    let is_link_local = match address {
+        IpAddr::V4(v4) => v4.is_link_local(),
+        IpAddr::V6(v6) => v6.is_unicast_link_local(),
+    };
+    let hosts = node.evidence.facts().host_addresses.iter().copied();
+    let mut own =
+        (node.own_addresses().chain(hosts)).chain(stray.service.address.map(|at| at.ip()));
+    address.is_loopback() || is_link_local || own.any(|of| of == address)
 }

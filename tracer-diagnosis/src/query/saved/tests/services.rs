@@ -255,7 +255,8 @@ fn a_udp_flow_is_stale_only_if_it_is_still_used_and_leaves_the_node() {
         (finding.cause, finding.certainty),
         ("stale-conntrack-entry", Certainty::Inferred)
     );
-    let lookalikes: [fn(&mut Receiver); 3] = [
+    let lookalikes: [fn(&mut Receiver); 4] = [
+        |of| of.address.set_ip([169, 254, 0, 252].into()),
         |of| of.idle_seconds = Some(25),
         |of| of.address.set_ip([172, 30, 0, 11].into()),
         |of| of.address.set_ip([127, 0, 0, 1].into()),
@@ -263,6 +264,8 @@ fn a_udp_flow_is_stale_only_if_it_is_still_used_and_leaves_the_node() {
     for lookalike in lookalikes {
         assert_eq!(health(&udp_flow(lookalike)), Health::Fine);
     }
+    let service = udp_flow(|_| ()).directory.udp_services[0].address.unwrap();
+    assert_eq!(health(&udp_flow(|of| of.address = service)), Health::Fine);
     // The node has not had the time to follow the change.
     let mut recent = udp_flow(|_| ());
     let now = recent.observations[0].observation.snapshot.time.clone();
@@ -279,7 +282,7 @@ fn a_fine_verdict_has_no_note_on_routing_if_the_calls_go_to_one_workload_of_endp
     assert!(!notes(&ended).contains("store-a"));
 
     let mut replicas = load("selector-takes-second-release");
-    assert!(notes(&replicas).contains("2 workloads"));
+    assert!(notes(&replicas).contains("several workloads"));
     for pod in &mut replicas.directory.pods {
         pod.workload = Some("s952/team-cloud".into());
     }
