@@ -14,7 +14,7 @@ use tracer_model::{
     recording::Recording,
 };
 
-use super::{pace, share::Share};
+use super::{judge::in_thread, pace, share::Share};
 use crate::{
     agents::Agent,
     api::{
@@ -161,18 +161,21 @@ impl Request for Observe<'_> {
             let output = call.run(&arguments, 2 * observation::LIMIT).await?;
             if output.code != 2 {
                 let text = stdout(output)?;
-                let mut lines = text.lines();
-                let observation = Observation::read_within(lines.next().unwrap_or_default(), limit)
+                let bytes = text.len();
+                let hints = text
+                    .lines()
+                    .skip(1)
+                    .filter_map(hint)
+                    .take(MOST_HINTS)
+                    .collect();
+                let read = move || {
+                    Observation::read_within(text.lines().next().unwrap_or_default(), limit)
+                };
+                let observation = (in_thread(read).await)
+                    .unwrap_or_else(|error| Err(NoAnswer::Failed(format!("{error:#}"))))
                     .map_err(Failure::Final)?;
-                self.share
-                    .charge(text.len().max(observation.size_of_events()));
-                return Ok((
-                    (
-                        observation,
-                        lines.filter_map(hint).take(MOST_HINTS).collect(),
-                    ),
-                    text.len(),
-                ));
+                self.share.charge(bytes.max(observation.size_of_events()));
+                return Ok(((observation, hints), bytes));
             }
             self.older_images
                 .borrow_mut()
