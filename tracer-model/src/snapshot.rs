@@ -1,10 +1,13 @@
 //! `/api/v1/snapshot`: everything the agent knows at one moment, as JSON. The agent writes it; `tracer top` and `tracer why`
 //! read it.
+//!
+//! The plugin keeps thousands of snapshots. So short texts in long lists are `CompactString`s, which need no allocation.
 
 mod small_map;
 
 use std::{collections::BTreeMap, net::IpAddr, ops::Not};
 
+use compact_str::CompactString;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -134,11 +137,14 @@ pub struct FormerAddress {
 #[serde(default)]
 pub struct NewPod {
     /// Kubernetes namespace, or a word in parentheses.
-    pub namespace: String,
+    #[schemars(with = "String")]
+    pub namespace: CompactString,
     /// Its name.
-    pub pod: String,
+    #[schemars(with = "String")]
+    pub pod: CompactString,
     /// When it got its addresses, or when the agent learned of that. RFC 3339, UTC.
-    pub since: String,
+    #[schemars(with = "String")]
+    pub since: CompactString,
     /// The time that its startup probes give it to start.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub startup_seconds: Option<u64>,
@@ -167,9 +173,11 @@ pub struct Episode {
     /// 10 s), of `served` `unanswered`, of `receive` `socket_buffer_full`.
     pub cause: Field<EpisodeCause>,
     /// The first failure, to the second, RFC 3339, UTC.
-    pub since: String,
+    #[schemars(with = "String")]
+    pub since: CompactString,
     /// The last failure, to the second, RFC 3339, UTC.
-    pub last: String,
+    #[schemars(with = "String")]
+    pub last: CompactString,
     /// All failures with this cause.
     pub failed: u64,
     /// All attempts of the signal since the first failure.
@@ -183,7 +191,8 @@ pub struct Episode {
     pub recent_attempts_since_failure: Option<u64>,
     /// When an attempt of the signal last succeeded, to the second, RFC 3339, UTC. An older agent does not report it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub last_success: Option<String>,
+    #[schemars(with = "Option<String>")]
+    pub last_success: Option<CompactString>,
 }
 
 impl Episode {
@@ -375,7 +384,8 @@ pub struct Figures {
 #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub struct DeadEndpoint {
     /// `ip:port`.
-    pub destination: String,
+    #[schemars(with = "String")]
+    pub destination: CompactString,
     /// Failed attempts: of the pod since counting began, or of all since `since`.
     pub attempts: u64,
     /// `NS/NAME` of the pod of this node that had the address last, or has it.
@@ -386,7 +396,8 @@ pub struct DeadEndpoint {
     pub owner_gone_since: Option<String>,
     /// The first failed attempt since it answered last, RFC 3339, UTC; empty for `(other)`.
     #[serde(default)]
-    pub since: String,
+    #[schemars(with = "String")]
+    pub since: CompactString,
 }
 
 /// Failures towards one peer.

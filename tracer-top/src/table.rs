@@ -236,7 +236,7 @@ fn since(figures: &Figures) -> Option<String> {
     };
     let failures = figures.episodes.iter().filter(is_failure);
     let active = failures.filter(|e| e.recent_failed > 0);
-    active.map(|e| e.since.clone()).min()
+    active.map(|e| e.since.to_string()).min()
 }
 
 fn has_slow_connects(figures: &Figures) -> bool {
@@ -271,7 +271,7 @@ fn main_cause(old: &Figures, new: &Figures) -> Option<String> {
         causes
             .filter(|(n, _)| *n > 0)
             .max_by(|a, b| a.0.cmp(&b.0).then_with(|| b.1.cmp(a.1)))
-            .map(|(_, cause)| cause.clone())
+            .map(|(_, cause)| cause.to_string())
     };
     let grown = |c: &str, n: u64| n.saturating_sub(old.dns.causes.get(c).copied().unwrap_or(0));
     most(&grown).or_else(|| most(&|_, n| n))
@@ -295,7 +295,7 @@ mod tests {
         let mut ratio = SmallMap::default();
         if noerror + timeout + refused > 0 {
             let failed = (timeout + refused) as f64;
-            ratio.insert("dns".to_owned(), failed / (failed + noerror as f64));
+            ratio.insert("dns".into(), failed / (failed + noerror as f64));
         }
         Figures {
             neighbour: [("ipv4".to_owned(), neighbour)].into(),

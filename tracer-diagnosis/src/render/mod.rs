@@ -389,7 +389,7 @@ fn subject(fault: &Fault) -> String {
         Rule::DnsKilledHere | Rule::DnsKilledElsewhere | Rule::DnsSlow | Rule::ConnectsFail => {
             main.counted().map(|kind| kind.cause().name().to_owned())
         }
-        Rule::DeadEndpoint => main.dead.map(|dead| dead.destination.clone()),
+        Rule::DeadEndpoint => main.dead.map(|dead| dead.destination.to_string()),
         Rule::PacketsDropped => main.dropped.as_ref().map(|of| of.reason.to_string()),
         Rule::LargePacketsLost => main.called.map(|at| at.ip().to_string()),
         Rule::DnsOverTcpBlocked

@@ -22,11 +22,11 @@ impl Scene {
     /// The same, and it has not answered since.
     fn closes(self, host: u8, seconds: &[u64]) -> Self {
         let dead = DeadEndpoint {
-            destination: format!("10.0.1.{host}:80"),
+            destination: format!("10.0.1.{host}:80").into(),
             attempts: seconds.len() as u64,
             last_owner: Some(format!("shop/web-{host}")),
             owner_gone_since: None,
-            since: time(seconds[0]),
+            since: time(seconds[0]).into(),
         };
         self.dead("cart", dead).refuses(host, seconds)
     }

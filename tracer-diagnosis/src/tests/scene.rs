@@ -206,7 +206,7 @@ impl Scene {
         }
         for ((pod, signal), (failed, attempts)) in &totals {
             let ratios = &mut figures(&mut snapshot, pod).failure_ratio;
-            ratios.insert((*signal).to_owned(), *failed as f64 / *attempts as f64);
+            ratios.insert((*signal).into(), *failed as f64 / *attempts as f64);
         }
         for ((own, signal, cause), (failed, first, last)) in &self.counts {
             for pod in [own, ""] {
@@ -214,13 +214,13 @@ impl Scene {
                 let new = Episode {
                     signal: (*signal).into(),
                     cause: (*cause).into(),
-                    since: time(*first),
-                    last: time(*last),
+                    since: time(*first).into(),
+                    last: time(*last).into(),
                     recent_attempts: totals[&(pod, *signal)].1,
                     last_success: self
                         .successes
                         .get(&(own.clone(), *signal))
-                        .map(|(_, second)| time(*second)),
+                        .map(|(_, second)| time(*second).into()),
                     ..Episode::default()
                 };
                 let place = episodes

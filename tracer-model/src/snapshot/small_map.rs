@@ -6,13 +6,14 @@ use std::{
     ops::{Deref, DerefMut, Index},
 };
 
+use compact_str::CompactString;
 use litemap::LiteMap;
 use schemars::{JsonSchema, Schema, SchemaGenerator};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 /// A sorted list with the JSON of a `BTreeMap`. `LiteMap` itself would write an empty map as `[]`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct SmallMap<V>(LiteMap<String, V>);
+pub struct SmallMap<V>(LiteMap<CompactString, V>);
 
 impl<V> SmallMap<V> {
     /// True without entries.
@@ -22,7 +23,7 @@ impl<V> SmallMap<V> {
 }
 
 impl<V> Deref for SmallMap<V> {
-    type Target = LiteMap<String, V>;
+    type Target = LiteMap<CompactString, V>;
 
     fn deref(&self) -> &Self::Target {
         &self.0
@@ -46,7 +47,7 @@ impl<V> Index<&str> for SmallMap<V> {
 impl<V> From<BTreeMap<String, V>> for SmallMap<V> {
     fn from(map: BTreeMap<String, V>) -> Self {
         let mut entries = Vec::with_capacity(map.len());
-        entries.extend(map);
+        entries.extend(map.into_iter().map(|(name, value)| (name.into(), value)));
         Self(LiteMap::from_sorted_store_unchecked(entries))
     }
 }
@@ -64,8 +65,8 @@ impl<V> FromIterator<(String, V)> for SmallMap<V> {
 }
 
 impl<'a, V> IntoIterator for &'a SmallMap<V> {
-    type Item = (&'a String, &'a V);
-    type IntoIter = <&'a LiteMap<String, V> as IntoIterator>::IntoIter;
+    type Item = (&'a CompactString, &'a V);
+    type IntoIter = <&'a LiteMap<CompactString, V> as IntoIterator>::IntoIter;
 
     fn into_iter(self) -> Self::IntoIter {
         self.0.iter()

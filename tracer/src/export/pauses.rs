@@ -123,14 +123,14 @@ fn date_episodes(snapshot: &mut Snapshot, hub: &Hub, start: Instant, end: Instan
             let Some(&(_, first, last)) = own.find(|(kind, ..)| episode.is_of(*kind)) else {
                 continue;
             };
-            let date = |time: &mut String, seen: SystemTime| {
-                if at_end(time).is_some_and(|counted| seen < counted) {
-                    *time = humantime::format_rfc3339_seconds(seen).to_string();
-                }
-            };
-            date(&mut episode.since, first);
-            if has_latest {
-                date(&mut episode.last, last);
+            let was_counted_late =
+                |time: &str, seen| at_end(time).is_some_and(|counted| seen < counted);
+            let text = |seen| humantime::format_rfc3339_seconds(seen).to_string();
+            if was_counted_late(&episode.since, first) {
+                episode.since = text(first).into();
+            }
+            if has_latest && was_counted_late(&episode.last, last) {
+                episode.last = text(last).into();
             }
         }
     }

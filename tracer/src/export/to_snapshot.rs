@@ -47,9 +47,9 @@ fn addresses(report: &NodeReport) -> snapshot::Addresses {
 
 fn new_pod(pod: &crate::pods::NewPod) -> snapshot::NewPod {
     snapshot::NewPod {
-        namespace: pod.owner.namespace().to_owned(),
-        pod: pod.owner.pod().to_owned(),
-        since: time_of(pod.since).to_string(),
+        namespace: pod.owner.namespace().into(),
+        pod: pod.owner.pod().into(),
+        since: time_of(pod.since).to_string().into(),
         startup_seconds: pod.startup.map(|startup| startup.as_secs()),
     }
 }
@@ -224,7 +224,7 @@ fn history(samples: &[Sample]) -> snapshot::History {
 }
 
 fn episode(of: &Episode) -> snapshot::Episode {
-    let time = |at| humantime::format_rfc3339_seconds(at).to_string();
+    let time = |at| humantime::format_rfc3339_seconds(at).to_string().into();
     snapshot::Episode {
         signal: of.kind.signal().into(),
         cause: of.kind.cause().into(),
@@ -263,10 +263,10 @@ fn other() -> String {
 fn dead_endpoint(dead: &DeadEndpoint) -> snapshot::DeadEndpoint {
     let lease = &dead.lease;
     snapshot::DeadEndpoint {
-        destination: dead.destination.clone(),
+        destination: dead.destination.as_str().into(),
         last_owner: lease.owner.as_ref().map(ToString::to_string),
         owner_gone_since: lease.until.map(|until| time_of(until).to_string()),
-        since: time_of(dead.since).to_string(),
+        since: time_of(dead.since).to_string().into(),
         attempts: dead.attempts,
     }
 }
@@ -281,7 +281,7 @@ fn called(of: &Figures, dead: &[DeadEndpoint]) -> Vec<snapshot::DeadEndpoint> {
                 .iter()
                 .find(|dead| Some(&dead.destination) == destination.as_ref());
             snapshot::DeadEndpoint {
-                destination: destination.clone().unwrap_or_else(other),
+                destination: destination.clone().unwrap_or_else(other).into(),
                 attempts: *attempts,
                 ..known.map(dead_endpoint).unwrap_or_default()
             }
@@ -313,7 +313,7 @@ fn peers(failures: &[(Kind, String, u64)]) -> Vec<snapshot::Peer> {
     for (kind, peer, failed) in failures {
         if *failed > 0 {
             let failures = peers.entry(peer.clone()).or_default();
-            failures.insert(kind.name().to_owned(), *failed);
+            failures.insert(kind.name().into(), *failed);
         }
     }
     peers
@@ -359,7 +359,7 @@ fn figures_of(
         ("connect", of.connect_ratio),
     ] {
         if let Some(ratio) = ratio {
-            failure_ratio.insert(signal.to_owned(), ratio);
+            failure_ratio.insert(signal.into(), ratio);
         }
     }
     let dns = &of.dns;

@@ -82,9 +82,9 @@ fn add_dead_endpoints(
     let behind = symptom.server.filter(|_| symptom.server != symptom.called);
     let addresses = symptom.called.into_iter().chain(behind);
     for dead in addresses.filter_map(|address| evidence.counters.dead_for(pod, address)) {
-        let key = (pod.to_owned(), dead.destination.clone());
+        let key = (pod.to_owned(), dead.destination.to_string());
         assessment.dead_endpoints.entry(key).or_default().add(tally);
-        let named = service.map(|service| (dead.destination.clone(), service.clone()));
+        let named = service.map(|service| (dead.destination.to_string(), service.clone()));
         assessment.services.extend(named);
     }
 }
@@ -143,7 +143,7 @@ mod tests {
         let assessment = assessed("scan-and-restart", |snapshot| {
             for pod in &mut snapshot.pods {
                 pod.figures.dead_endpoints.push(DeadEndpoint {
-                    destination: destination.clone(),
+                    destination: destination.as_str().into(),
                     attempts: 3,
                     ..DeadEndpoint::default()
                 });

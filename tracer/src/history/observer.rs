@@ -229,7 +229,7 @@ fn backend<'a>(symptom: &Symptom<'a>) -> Option<&'a str> {
 fn dead_calls(symptom: &Symptom) -> Option<DeadCalls> {
     let service = || symptom.peer()?.service.as_deref();
     Some(DeadCalls {
-        destination: symptom.dead?.destination.clone(),
+        destination: symptom.dead?.destination.to_string(),
         pod: symptom.pod?.to_owned(),
         server: (symptom.called_pod().or_else(|| backend(symptom)))
             .or_else(service)

@@ -56,9 +56,16 @@ pub fn attempts_since_first_failure(
             .filter(|attempts| *attempts >= own(of))
     };
     // These times have the same length, so their texts sort like them.
-    let is_later_reading =
-        |at: &String| is_after(at, 1.0) && episodes.clone().any(|of| own(of) > 0 && of.since < *at);
-    let has_only_failed = !episode.last_success.as_ref().is_some_and(is_later_reading)
+    let is_later_reading = |at: &str| {
+        is_after(at, 1.0)
+            && episodes
+                .clone()
+                .any(|of| own(of) > 0 && of.since.as_str() < at)
+    };
+    let has_only_failed = !episode
+        .last_success
+        .as_deref()
+        .is_some_and(is_later_reading)
         && episodes
             .clone()
             .all(|of| own(of) >= of.recent_failed || is_after(&of.since, -1.0))

@@ -186,14 +186,14 @@ fn section<'a>(title: &str, theme: Theme) -> Line<'a> {
 }
 
 /// A bar for each count above 0, the largest first.
-fn bars<'a, 'c>(
+fn bars<'a, 'c, Name: AsRef<str> + 'c>(
     title: &str,
-    counts: impl IntoIterator<Item = (&'c String, &'c u64)>,
+    counts: impl IntoIterator<Item = (&'c Name, &'c u64)>,
     width: usize,
     theme: Theme,
     tone: impl Fn(&str) -> Tone,
 ) -> Vec<Line<'a>> {
-    let mut counts: Vec<(&String, u64)> = counts.into_iter().map(|(k, n)| (k, *n)).collect();
+    let mut counts: Vec<(&str, u64)> = counts.into_iter().map(|(k, n)| (k.as_ref(), *n)).collect();
     let all: u64 = counts.iter().map(|(_, n)| n).sum();
     let mut lines = vec![section(title, theme)];
     if all == 0 {

@@ -358,7 +358,7 @@ fn a_new_fault_has_the_count_of_its_verdict_and_none_of_an_earlier_one() {
         let now = parse_time(&snapshot.time).unwrap();
         for episode in &mut node.observation.snapshot.total.episodes {
             episode.failed += 1000;
-            episode.since = tracer_diagnosis::words::rfc3339(now - Duration::from_mins(4));
+            episode.since = tracer_diagnosis::words::rfc3339(now - Duration::from_mins(4)).into();
         }
         let window = Some(now - Duration::from_secs_f64(snapshot.window_seconds));
         let (history, ..) = watch(&node);
