@@ -25,12 +25,11 @@ use crate::locate::calls::Calls;
 use crate::locate::witness::{Fit, Witnesses};
 
 /// The failed calls of one client, and their best explanation so far.
-#[derive(Clone)]
 struct Flow<'a> {
     node: Node<'a>,
     place: Place,
     seen: Seen<'a>,
-    calls: Rc<Calls<'a>>,
+    calls: Box<Calls<'a>>,
     is_over: bool,
     /// `None` as long as that of the client's node is the best.
     cause: Option<Rc<Explanation<'a>>>,
@@ -76,29 +75,30 @@ pub fn explain<'a>(
         return Proposed::default();
     }
     let all = (0..own.len()).flat_map(|node| flows(cluster, node, &own[node]));
-    let all: Vec<Flow> = all.collect();
-    let flows = |so_far: &Proposed<'a>| -> Vec<Flow<'a>> {
-        let present = |flow: &Flow<'a>| Flow {
-            cause: so_far.latest(&flow.place).cloned(),
-            ..flow.clone()
-        };
-        all.iter().map(present).collect()
-    };
+    let mut all: Vec<Flow> = all.collect();
     Proposed::default()
         .then(|_| of_other_ends(cluster, &all, witnesses))
-        .then(|so_far| silent_node::explain(cluster, &flows(so_far)))
+        .then(|so_far| silent_node::explain(cluster, present(&mut all, so_far)))
         .then(|so_far| {
-            let flows = flows(so_far);
+            let flows = present(&mut all, so_far);
             let nodes = flows.chunk_by(|one, next| one.place.node == next.place.node);
             nodes.flat_map(|of_node| share(cluster, of_node)).collect()
         })
-        .then(|so_far| silent_node::without_refuted(cluster, &flows(so_far)))
+        .then(|so_far| silent_node::without_refuted(cluster, present(&mut all, so_far)))
         .then(|so_far| {
-            let open = flows(so_far).into_iter().filter(Flow::is_open);
-            open.filter_map(|flow| flow.propose(replied::explain(cluster, &flow)))
+            let open = present(&mut all, so_far).iter().filter(|of| of.is_open());
+            open.filter_map(|flow| flow.propose(replied::explain(cluster, flow)))
                 .collect()
         })
         .then(|so_far| lossy_link::explain(cluster, own, so_far))
+}
+
+/// The flows with the proposals that count so far. They are not copied, because a large cluster has tens of thousands.
+fn present<'s, 'a>(flows: &'s mut [Flow<'a>], so_far: &Proposed<'a>) -> &'s [Flow<'a>] {
+    for flow in &mut *flows {
+        flow.cause = so_far.latest(&flow.place).cloned();
+    }
+    flows
 }
 
 /// What the node at the other end of each flow shows.
@@ -153,7 +153,7 @@ fn flows<'a>(cluster: &Cluster<'a>, number: usize, diagnoses: &'a Diagnoses<'a>)
                     symptom: seen.place,
                 },
                 seen,
-                calls: Rc::new(calls),
+                calls: Box::new(calls),
                 is_over,
                 cause: None,
             }));
