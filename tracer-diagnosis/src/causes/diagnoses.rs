@@ -18,6 +18,7 @@ use tracer_model::{
 use super::explanation::{Blame, Explained, Explanation, PORT_CLOSED, UNKNOWN};
 use super::proposals::{Place, Proposed};
 use crate::evidence::drop_reasons::WithoutClient;
+use crate::evidence::index::MultiIndex;
 use crate::locate::hop::Hop;
 use crate::symptoms::{Symptom, What};
 use crate::thresholds::FEW;
@@ -74,7 +75,7 @@ impl Seen<'_> {
 struct Own<'a> {
     all: Vec<Explained<'a>>,
     /// Places in `all`: of symptoms in which the pod is client or server, and under `None` those of no pod.
-    by_pod: HashMap<Option<&'a str>, Vec<usize>>,
+    by_pod: MultiIndex<Option<&'a str>, usize>,
     /// By signal and cause.
     counts: HashMap<(&'static str, &'static str), usize>,
 }
@@ -99,7 +100,7 @@ impl<'a> Diagnoses<'a> {
             cause.objects.shrink_to_fit();
             cause.rivals.shrink_to_fit();
         }
-        let mut by_pod: HashMap<_, Vec<usize>> = HashMap::new();
+        let mut by_pod = Vec::new();
         let mut counts = HashMap::new();
         for (place, (symptom, _)) in all.iter().enumerate() {
             if let Some(kind) = symptom.counted() {
@@ -107,16 +108,16 @@ impl<'a> Diagnoses<'a> {
                     .entry((kind.signal().name(), kind.cause().name()))
                     .or_default() += 1;
             }
-            by_pod.entry(symptom.pod).or_default().push(place);
+            by_pod.push((symptom.pod, place));
             if symptom.server_pod.is_some() && symptom.server_pod != symptom.pod {
-                by_pod.entry(symptom.server_pod).or_default().push(place);
+                by_pod.push((symptom.server_pod, place));
             }
         }
         Self {
             faults: vec![None; all.len()],
             own: Rc::new(Own {
                 all,
-                by_pod,
+                by_pod: MultiIndex::from_iter(by_pod),
                 counts,
             }),
             proposed: HashMap::new(),
@@ -228,14 +229,7 @@ impl<'a> Diagnoses<'a> {
 
     /// What the verdict on a pod shows: its own failures, those of its clients, and the state of the node's tables.
     pub fn pod(&self, pod: &str) -> Vec<Seen<'_>> {
-        let of = |pod| {
-            self.own
-                .by_pod
-                .get(&pod)
-                .into_iter()
-                .flatten()
-                .map(|place| self.asked(*place))
-        };
+        let of = |pod| self.own.by_pod.get(&pod).map(|place| self.asked(*place));
         let own = of(Some(pod)).map(|seen| Seen {
             is_incoming: seen.symptom.server_pod == Some(pod)
                 && (seen.symptom.pod != Some(pod) || seen.symptom.what == What::Packets),

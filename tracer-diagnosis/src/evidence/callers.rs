@@ -8,19 +8,20 @@ use foldhash::HashMap;
 
 use super::events::Events;
 use super::failure::Failure;
+use super::index::Index;
 use crate::thresholds::{
     BLOCKED_SCAN_PORTS, FEW, PATTERN, PROBE_JITTER, SCANNED_PORTS, SCANNER_TRIES, SCRAPE_PAUSE,
 };
 
 /// The connects whose SYN was dropped, also before the window.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub struct Callers {
     /// By client and server.
-    tries: HashMap<(IpAddr, SocketAddr), Tries>,
+    tries: Index<(IpAddr, SocketAddr), Tries>,
     /// By client and host: how many ports it has tried.
-    ports: HashMap<(IpAddr, IpAddr), usize>,
+    ports: Index<(IpAddr, IpAddr), usize>,
     /// By client: the same for all hosts.
-    servers: HashMap<IpAddr, usize>,
+    servers: Index<IpAddr, usize>,
 }
 
 /// The connects of one client to one server.
@@ -55,13 +56,19 @@ impl Callers {
                 packets.entry(ends).or_default().push(packet);
             }
         }
-        let mut callers = Self::default();
-        for ((from, to), packets) in packets {
-            *callers.ports.entry((from, to.ip())).or_default() += 1;
-            *callers.servers.entry(from).or_default() += 1;
-            callers.tries.insert((from, to), Tries::of(&packets));
+        let (mut ports, mut servers) = (HashMap::default(), HashMap::default());
+        for &(from, to) in packets.keys() {
+            *ports.entry((from, to.ip())).or_default() += 1;
+            *servers.entry(from).or_default() += 1;
         }
-        callers
+        Self {
+            tries: packets
+                .iter()
+                .map(|(ends, packets)| (*ends, Tries::of(packets)))
+                .collect(),
+            ports: Index::from_iter(ports),
+            servers: Index::from_iter(servers),
+        }
     }
 
     /// True if the sender of this SYN tries one port or host after the other.

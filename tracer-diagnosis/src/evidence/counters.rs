@@ -1,16 +1,15 @@
 //! A snapshot, with indexes by pod and by destination.
 
-use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::SystemTime;
 
-use foldhash::{HashMap, HashMapExt as _};
 use tracer_common::Hook;
 use tracer_model::{
     event::{FailureKind, Family, Signal},
     snapshot::{self, DeadEndpoint, Episode, Figures, NewPod, Pod, Snapshot, Table},
 };
 
+use super::index::Index;
 use crate::thresholds::{FIRST_POD_LIST, LONGEST_ATTEMPT, SKEW, STARTUP_REFUSALS};
 use crate::words::{later, name, parse_time, seconds_between};
 
@@ -22,37 +21,41 @@ pub struct Counters<'a> {
     /// When it was taken.
     pub now: SystemTime,
     /// By `NS/NAME`.
-    pub pods: BTreeMap<String, &'a Pod>,
+    pub pods: Index<String, &'a Pod>,
     /// Pods that may still be starting, by `NS/NAME`.
-    pub new_pods: HashMap<String, &'a NewPod>,
-    dead: HashMap<SocketAddr, &'a DeadEndpoint>,
+    pub new_pods: Index<String, &'a NewPod>,
+    dead: Index<SocketAddr, &'a DeadEndpoint>,
     /// By client.
-    dead_of_pod: HashMap<(&'a str, &'a str, SocketAddr), &'a DeadEndpoint>,
+    dead_of_pod: Index<(&'a str, &'a str, SocketAddr), &'a DeadEndpoint>,
 }
 
 impl<'a> Counters<'a> {
     /// Builds the indexes.
     pub fn of(snapshot: &'a Snapshot) -> Self {
         let by_address = |dead: &'a DeadEndpoint| Some((dead.destination.parse().ok()?, dead));
-        let mut counters = Self {
+        let of_pod = |pod: &'a Pod| {
+            let called = pod.figures.dead_endpoints.iter().filter(|d| d.attempts > 0);
+            called
+                .filter_map(by_address)
+                .map(|(address, dead)| ((&*pod.namespace, &*pod.pod, address), dead))
+        };
+        let of_pods: Vec<_> = snapshot.pods.iter().flat_map(of_pod).collect();
+        // The node's own entry counts, or else that of the first pod.
+        let dead = (of_pods
+            .iter()
+            .rev()
+            .map(|&((.., address), dead)| (address, dead)))
+        .chain(snapshot.dead_endpoints.iter().filter_map(by_address));
+        Self {
             snapshot,
             now: parse_time(&snapshot.time).unwrap_or(SystemTime::UNIX_EPOCH),
             pods: snapshot.pods.iter().map(|pod| (name(pod), pod)).collect(),
             new_pods: (snapshot.new_pods.iter())
                 .map(|new| (format!("{}/{}", new.namespace, new.pod), new))
                 .collect(),
-            dead: (snapshot.dead_endpoints.iter().filter_map(by_address)).collect(),
-            dead_of_pod: HashMap::new(),
-        };
-        for pod in &snapshot.pods {
-            let called = pod.figures.dead_endpoints.iter().filter(|d| d.attempts > 0);
-            for (address, dead) in called.filter_map(by_address) {
-                let key = (&*pod.namespace, &*pod.pod, address);
-                counters.dead_of_pod.insert(key, dead);
-                counters.dead.entry(address).or_insert(dead);
-            }
+            dead: dead.collect(),
+            dead_of_pod: of_pods.into_iter().collect(),
         }
-        counters
     }
 
     /// Seconds from this time to the snapshot.

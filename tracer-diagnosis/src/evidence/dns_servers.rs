@@ -13,6 +13,7 @@ use tracer_model::{
 use super::counters::Counters;
 use super::events::Events;
 use super::failure::{DNS_PORT, Failure};
+use super::index::Index;
 use crate::thresholds::{FEW, PATTERN};
 
 /// A DNS server on this node that answers with errors or not at all, because its own server does not answer it.
@@ -37,17 +38,17 @@ impl Forwarder<'_> {
 }
 
 /// What the failed lookups show of the node's DNS servers.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub struct DnsServers<'a> {
-    forwarders: BTreeMap<&'a str, Forwarder<'a>>,
+    forwarders: Index<&'a str, Forwarder<'a>>,
     /// All forwarders without answers, even if no client on this node fails.
-    suspects: BTreeMap<&'a str, Forwarder<'a>>,
+    suspects: Index<&'a str, Forwarder<'a>>,
     /// By the address at which its clients fail.
-    forwarder_at: HashMap<SocketAddr, &'a str>,
+    forwarder_at: Index<SocketAddr, &'a str>,
     /// The lookups that failed behind a Service, by its address and the backend's. Oldest first.
-    pub failing_backends: BTreeMap<(SocketAddr, SocketAddr), Events<'a>>,
+    pub failing_backends: Index<(SocketAddr, SocketAddr), Events<'a>>,
     /// For each forwarder that is slow because its own server is: that server.
-    pub slow_upstreams: HashMap<&'a str, SocketAddr>,
+    pub slow_upstreams: Index<&'a str, SocketAddr>,
     /// The only server here that leaves queries unanswered, and the only address without a known server at which about as
     /// many lookups get no answer.
     silent: Option<(SocketAddr, String)>,
@@ -64,7 +65,7 @@ impl<'a> DnsServers<'a> {
         for lookup in failed(Cause::NoAnswer) {
             unanswered.entry(&lookup.pod).or_default().push(lookup);
         }
-        let mut servers = Self::default();
+        let (mut suspects, mut forwarders) = (Vec::new(), Vec::new());
         let mut candidates: HashMap<&str, Vec<Forwarder>> = HashMap::new();
         for (pod, own) in &unanswered {
             let episode = counters.active(Some(pod), FailureKind::Dns(Cause::NoAnswer));
@@ -77,7 +78,7 @@ impl<'a> DnsServers<'a> {
                     episode,
                     is_tcp: false,
                 };
-                servers.suspects.insert(pod, forwarder);
+                suspects.push(forwarder);
                 let names: HashSet<&str> = own.iter().filter_map(|f| f.name.as_deref()).collect();
                 for name in names {
                     candidates.entry(name).or_default().push(forwarder);
@@ -115,23 +116,22 @@ impl<'a> DnsServers<'a> {
                 all.filter(by_address)
                     .find(|of| of.is_cut_off() || explains_silence(counters, of))
             };
-            if let Some((forwarder, at)) = forwarder.zip(error.server()) {
-                servers.forwarders.insert(forwarder.pod, *forwarder);
-                servers.forwarder_at.insert(at, forwarder.pod);
-            }
+            forwarders.extend(error.server().zip(forwarder.copied()));
         }
+        let mut failing_backends: BTreeMap<_, Events> = BTreeMap::new();
         for &lookup in events.iter().filter(|of| of.kind == Kind::DnsFailure) {
             if let Some(ends) = lookup.destination.zip(lookup.backend) {
-                servers
-                    .failing_backends
-                    .entry(ends)
-                    .or_default()
-                    .push(lookup);
+                failing_backends.entry(ends).or_default().push(lookup);
             }
         }
-        servers.slow_upstreams = slow_upstreams(events);
-        servers.silent = silent(counters, failed(Cause::NoAnswer));
-        servers
+        Self {
+            forwarders: forwarders.iter().map(|(_, of)| (of.pod, *of)).collect(),
+            suspects: suspects.into_iter().map(|of| (of.pod, of)).collect(),
+            forwarder_at: forwarders.iter().map(|(at, of)| (*at, of.pod)).collect(),
+            failing_backends: Index::from_iter(failing_backends),
+            slow_upstreams: slow_upstreams(events),
+            silent: silent(counters, failed(Cause::NoAnswer)),
+        }
     }
 
     /// This pod, if it is a forwarder without answers.
@@ -159,7 +159,7 @@ fn explains_silence(counters: &Counters, forwarder: &Forwarder) -> bool {
 }
 
 /// The upstream server of each pod that answers slowly, mostly just when it gets a slow answer for the same name itself.
-fn slow_upstreams<'a>(events: &Events<'a>) -> HashMap<&'a str, SocketAddr> {
+fn slow_upstreams<'a>(events: &Events<'a>) -> Index<&'a str, SocketAddr> {
     let slow = events
         .iter()
         .copied()

@@ -10,6 +10,7 @@ use tracer_model::owner::OwnerRef;
 
 use super::events::Events;
 use super::failure::Failure;
+use super::index::{Index, MultiIndex};
 use crate::evidence::drop_reasons::{MEANINGS, Meaning, meaning, rank};
 use crate::thresholds::{MOST_CANDIDATES, is_most};
 
@@ -49,29 +50,31 @@ impl Dropped<'_> {
 /// The dropped packets of the window, and of the minutes before it.
 #[derive(Debug)]
 pub struct Drops<'a> {
-    /// By destination, then by the rank of the reason. Boxed, because a `BTreeMap` allocates space for eleven.
-    to: HashMap<SocketAddr, BTreeMap<usize, Box<Group<'a>>>>,
+    /// By destination, in the order of their ranks.
+    to: MultiIndex<SocketAddr, Group<'a>>,
     /// Packets to or from a server's port, by that port and the client's. A lookup's event lacks the client's address.
-    by_ports: HashMap<(u16, u16), Events<'a>>,
+    by_ports: MultiIndex<(u16, u16), &'a Failure>,
     /// Requests, by their pod and source port. A translation that nothing else shows leaves only these unchanged.
-    by_sender: HashMap<(&'a str, u16), Events<'a>>,
+    by_sender: MultiIndex<(&'a str, u16), &'a Failure>,
     /// True if some dropped packets have no event.
     pub has_gaps: bool,
 }
 
 /// Dropped packets with the same destination and meaning. The maps keep the latest.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 struct Group<'a> {
+    /// The rank of the reason.
+    rank: usize,
     count: u64,
-    by_source: BTreeMap<SocketAddr, &'a Failure>,
-    by_host: HashMap<IpAddr, &'a Failure>,
-    by_pod: HashMap<&'a str, OfPod<'a>>,
+    by_source: Index<&'a SocketAddr, &'a Failure>,
+    by_host: Index<IpAddr, &'a Failure>,
+    by_pod: Index<&'a str, OfPod<'a>>,
 }
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 struct OfPod<'a> {
     packets: Events<'a>,
-    by_host: BTreeMap<Option<IpAddr>, &'a Failure>,
+    by_host: Index<Option<IpAddr>, &'a Failure>,
 }
 
 /// A packet of one failed connection.
@@ -85,45 +88,41 @@ struct Match<'a> {
 impl<'a> Drops<'a> {
     /// Takes the dropped packets of these events.
     pub fn index(events: &Events<'a>, has_gaps: bool) -> Self {
-        let mut drops = Self {
-            to: HashMap::new(),
-            by_ports: HashMap::new(),
-            by_sender: HashMap::new(),
-            has_gaps,
-        };
+        let (mut by_ports, mut by_sender) = (Vec::new(), Vec::new());
+        let mut groups: BTreeMap<(SocketAddr, usize), Events> = BTreeMap::new();
         for &drop in events.iter().filter(|event| event.kind == Kind::Drop) {
             let (Some(to), Some(reason)) = (drop.destination, &drop.drop_reason) else {
                 continue;
             };
             if let Some(from) = drop.client_port() {
-                let ports = (from.min(to.port()), from.max(to.port()));
-                drops.by_ports.entry(ports).or_default().push(drop);
+                by_ports.push(((from.min(to.port()), from.max(to.port())), drop));
                 if drop.opens || drop.is_udp {
-                    let sender = drops.by_sender.entry((&drop.pod, from));
-                    sender.or_default().push(drop);
+                    by_sender.push(((&*drop.pod, from), drop));
                 }
             }
-            let Some(rank) = rank(reason) else {
-                continue;
-            };
-            let group = drops.to.entry(to).or_default().entry(rank).or_default();
-            group.count += drop.count;
-            if let Some(source) = drop.source {
-                group.by_source.insert(source, drop);
-                group.by_host.insert(source.ip(), drop);
+            if let Some(rank) = rank(reason) {
+                groups.entry((to, rank)).or_default().push(drop);
             }
-            let of_pod = group.by_pod.entry(&drop.pod).or_default();
-            of_pod.packets.push(drop);
-            of_pod.by_host.insert(drop.host(), drop);
         }
-        drops
+        Self {
+            to: groups
+                .into_iter()
+                .map(|((to, rank), packets)| (to, Group::of(rank, &packets)))
+                .collect(),
+            by_ports: MultiIndex::from_iter(by_ports),
+            by_sender: MultiIndex::from_iter(by_sender),
+            has_gaps,
+        }
     }
 
     /// The packets that are like this one: of the same pod, to the same address, and with the same meaning.
     pub fn like(&self, packet: &Failure) -> &Events<'a> {
         let of_pod = || {
-            let groups = self.to.get(&packet.destination?)?;
-            let group = groups.get(&rank(packet.drop_reason.as_ref()?)?)?;
+            let rank = rank(packet.drop_reason.as_ref()?)?;
+            let group = self
+                .to
+                .get(&packet.destination?)
+                .find(|of| of.rank == rank)?;
             group.by_pod.get(&*packet.pod)
         };
         of_pod().map_or(Events::NONE, |of_pod| &of_pod.packets)
@@ -173,10 +172,7 @@ impl<'a> Drops<'a> {
     /// By rank: a packet of this connection, its destination, and the number of packets to there.
     fn of_connection(&self, failure: &Failure) -> BTreeMap<usize, (Match<'a>, SocketAddr, u64)> {
         let mut found = BTreeMap::new();
-        let groups = |to: SocketAddr| {
-            let groups = self.to.get(&to).into_iter().flatten();
-            groups.map(move |(rank, group)| (*rank, to, group))
-        };
+        let groups = |to: SocketAddr| self.to.get(&to).map(move |group| (group.rank, to, group));
         for (rank, to, group) in failure.asked().flat_map(groups) {
             let may_lack_own = self.has_gaps || MEANINGS[rank].is_sampled();
             if let Some(request) = group.request(failure, may_lack_own) {
@@ -213,28 +209,23 @@ impl<'a> Drops<'a> {
         let (from, to) = call.client_port().zip(call.server())?;
         let alike = self
             .by_ports
-            .get(&(from.min(to.port()), from.max(to.port())))?;
-        alike
-            .iter()
-            .rev()
-            .take(MOST_CANDIDATES)
-            .copied()
-            .find(|packet| {
-                packet.opens
-                    && !OwnerRef::of(&packet.pod).is_known()
-                    && packet.destination == Some(to)
-                    && call.is_failed_connect()
-                    && packet.is_during(call)
-            })
+            .get(&(from.min(to.port()), from.max(to.port())));
+        alike.rev().take(MOST_CANDIDATES).copied().find(|packet| {
+            packet.opens
+                && !OwnerRef::of(&packet.pod).is_known()
+                && packet.destination == Some(to)
+                && call.is_failed_connect()
+                && packet.is_during(call)
+        })
     }
 
     /// The requests from the port of this call while it waited, wherever they were sent. The latest first.
     fn sent_by<'s>(&'s self, call: &'s Failure) -> impl Iterator<Item = &'a Failure> + 's {
         // The keys live longer than the call.
-        let by_sender: &'s HashMap<(&'s str, u16), Events<'a>> = &self.by_sender;
+        let by_sender: &'s MultiIndex<(&'s str, u16), &'a Failure> = &self.by_sender;
         let sent = call
             .client_port()
-            .and_then(|port| by_sender.get(&(&*call.pod, port)));
+            .map(|port| by_sender.get(&(&*call.pod, port)));
         let latest = sent.into_iter().flatten().rev().take(MOST_CANDIDATES);
         latest.copied().filter(|packet| packet.is_during(call))
     }
@@ -278,7 +269,7 @@ impl<'a> Drops<'a> {
             let theirs = drop.drop_reason.as_ref();
             theirs == Some(reason) || wanted.is_some() && theirs.and_then(rank) == wanted
         };
-        let latest = same_ports.into_iter().flatten().rev().take(MOST_CANDIDATES);
+        let latest = same_ports.rev().take(MOST_CANDIDATES);
         let candidates = latest.copied().filter(has_reason);
         // Another pod may use the same port. A packet may also count for its receiver.
         let is_to_server = |drop: &Failure| {
@@ -298,6 +289,27 @@ impl<'a> Drops<'a> {
 }
 
 impl<'a> Group<'a> {
+    fn of(rank: usize, packets: &Events<'a>) -> Self {
+        let by_source = packets
+            .iter()
+            .filter_map(|&of| Some((of.source.as_ref()?, of)));
+        let mut by_pod: HashMap<&str, Events> = HashMap::new();
+        for &packet in packets {
+            by_pod.entry(&packet.pod).or_default().push(packet);
+        }
+        let of_pod = |(pod, packets): (&'a str, Events<'a>)| {
+            let by_host = packets.iter().map(|&of| (of.host(), of)).collect();
+            (pod, OfPod { packets, by_host })
+        };
+        Self {
+            rank,
+            count: packets.total(),
+            by_source: by_source.clone().collect(),
+            by_host: by_source.map(|(from, of)| (from.ip(), of)).collect(),
+            by_pod: by_pod.into_iter().map(of_pod).collect(),
+        }
+    }
+
     /// A packet of this failed connection to the other end. `may_lack_own`: other packets of the same client count too.
     fn request(&self, failure: &Failure, may_lack_own: bool) -> Option<Match<'a>> {
         let host = failure.host();
@@ -322,7 +334,7 @@ impl<'a> Group<'a> {
     fn answer(&self, failure: &Failure) -> Option<Match<'a>> {
         let exact = failure.asked().find_map(|asked| self.by_source.get(&asked));
         // Behind a Service, the answer has another source. A server's port is shared by many connections.
-        let any = || self.by_source.values().next();
+        let any = || self.by_source.iter().next().map(|(_, packet)| packet);
         let packet = exact.or_else(|| any().filter(|_| !failure.is_of_server()))?;
         Some(Match {
             packet,
@@ -334,16 +346,19 @@ impl<'a> Group<'a> {
 
 #[cfg(test)]
 mod tests {
-    use std::borrow::Cow;
+    use std::{borrow::Cow, sync::Arc};
 
     use super::*;
+    use crate::evidence::failure::Common;
 
-    fn event(kind: Kind, pod: &str, from: &str, to: &str) -> Failure {
+    fn event(pod: &str, from: &str, to: &str, common: Common) -> Failure {
         Failure {
-            kind: kind.into(),
-            pod: pod.into(),
             source: from.parse().ok(),
-            destination: to.parse().ok(),
+            common: Arc::new(Common {
+                pod: pod.into(),
+                destination: to.parse().ok(),
+                ..common
+            }),
             ..Failure::default()
         }
     }
@@ -351,10 +366,12 @@ mod tests {
     /// Three connections of one pod failed, and these packets were dropped.
     fn reason(drops: &[Failure], has_gaps: bool) -> Option<(String, bool)> {
         let failures = ["10.0.0.1:40001", "10.0.0.1:40002", "10.0.0.1:40003"];
-        let failures = failures.map(|from| Failure {
+        let timeout = Common {
+            kind: Kind::ConnectFailure.into(),
             result: Some(tracer_common::tcp::Outcome::Timeout),
-            ..event(Kind::ConnectFailure, "cart", from, "10.0.0.9:80")
-        });
+            ..Common::default()
+        };
+        let failures = failures.map(|from| event("cart", from, "10.0.0.9:80", timeout.clone()));
         let failures: Events = failures.iter().collect();
         let drops = Drops::index(&Events::from_iter(drops), has_gaps);
         let found = drops.of_connections(&failures)?;
@@ -363,10 +380,12 @@ mod tests {
 
     fn drop(pod: &str, from: &str, to: &str, cause: &str) -> Failure {
         let reason = DropReason::from(Cow::Owned(cause.to_owned()));
-        Failure {
+        let common = Common {
+            kind: Kind::Drop.into(),
             drop_reason: Some(reason),
-            ..event(Kind::Drop, pod, from, to)
-        }
+            ..Common::default()
+        };
+        event(pod, from, to, common)
     }
 
     #[test]
@@ -407,14 +426,11 @@ mod tests {
     #[test]
     fn a_translated_packet_of_an_unknown_sender_is_joined_by_its_port() {
         let of = |pod, ports: [u16; 2]| {
-            let drops = ports.map(|port| Failure {
-                opens: true,
-                ..drop(
-                    pod,
-                    &format!("169.254.7.127:{port}"),
-                    "10.0.0.9:80",
-                    "netfilter_drop",
-                )
+            let drops = ports.map(|port| {
+                let from = format!("169.254.7.127:{port}");
+                let mut packet = drop(pod, &from, "10.0.0.9:80", "netfilter_drop");
+                Arc::make_mut(&mut packet.common).opens = true;
+                packet
             });
             reason(&drops, false)
         };

@@ -235,12 +235,12 @@ mod tests {
 
     use super::*;
 
-    /// Each with its second, its weight and its process.
-    fn failures<const N: usize>(all: [(u64, u64, u32); N]) -> [Failure; N] {
-        all.map(|(second, count, pid)| Failure {
+    /// Each with its second, its weight and its port.
+    fn failures<const N: usize>(all: [(u64, u64, u16); N]) -> [Failure; N] {
+        all.map(|(second, count, port)| Failure {
             time: UNIX_EPOCH + Duration::from_secs(second),
             count,
-            pid: Some(pid),
+            source_port: Some(port),
             ..Failure::default()
         })
     }
@@ -250,16 +250,16 @@ mod tests {
         let all = failures([(0, 10, 1), (10, 1, 2), (11, 1, 2), (12, 1, 2)]);
         let events = Events::from_iter(&all);
         assert_eq!(events.iter().rev().copied().count(), 13);
-        assert_eq!(events.most_common(|of| of.pid), Some((1, 10)));
-        assert!(!events.mostly(|of| of.pid == Some(2)));
+        assert_eq!(events.most_common(|of| of.source_port), Some((1, 10)));
+        assert!(!events.mostly(|of| of.source_port == Some(2)));
         assert_eq!(events.distinct(|of| Some(of.time)), 13);
         assert_eq!(events.distinct(|of| Some(of.netns)), 1);
     }
 
     #[test]
     fn most_common_value_needs_at_least_half() {
-        let all = failures([1, 2, 1, 3].map(|pid| (0, 1, pid)));
-        let common = |from: usize| Events::from_iter(&all[from..]).most_common(|of| of.pid);
+        let all = failures([1, 2, 1, 3].map(|port| (0, 1, port)));
+        let common = |from: usize| Events::from_iter(&all[from..]).most_common(|of| of.source_port);
         assert_eq!([0, 1, 4].map(common), [Some((1, 2)), None, None]);
     }
 

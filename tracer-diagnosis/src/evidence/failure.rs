@@ -2,6 +2,7 @@
 
 use std::net::{IpAddr, SocketAddr};
 use std::num::{NonZeroU16, NonZeroU32};
+use std::ops::Deref;
 use std::sync::{Arc, LazyLock};
 use std::time::{Duration, SystemTime};
 
@@ -24,16 +25,40 @@ pub const DNS_PORT: u16 = 53;
 /// The ports at which HTTPS is usual.
 pub const HTTPS_PORTS: [u16; 4] = [443, 6443, 8443, 9443];
 
-/// A failed lookup, a failed connection or a dropped packet.
+/// A failed lookup, a failed connection or a dropped packet. The fields of [`Common`] can be read as if they were its own.
 ///
-/// The judge holds 300,000 of these for a large cluster, so a field that few events have belongs in [`Rare`].
+/// The judge holds 300,000 of these for a large cluster. So a field belongs in [`Common`] if a repeated call has the same value,
+/// and in [`Rare`] if few events have it.
 #[derive(Clone, Debug, PartialEq)]
-#[expect(clippy::struct_excessive_bools, reason = "each is a field of an event")]
 pub struct Failure {
     /// When it failed.
     pub time: SystemTime,
     /// How many failures it stands for: more than one if an observation has omitted those that followed it.
     pub count: u64,
+    /// All other fields.
+    pub common: Arc<Common>,
+    /// The process that made the call, by its ID on the host.
+    pub pid: Option<NonZeroU32>,
+    /// Where the packet or connection came from.
+    pub source: Option<SocketAddr>,
+    /// The client's port, for lookups.
+    pub source_port: Option<u16>,
+    /// How long the client had waited, in seconds.
+    pub waited: Option<f64>,
+    /// What came before and after a failed connection.
+    pub circumstances: Arc<Circumstances>,
+    /// The requests and answers of an established connection.
+    pub dialogue: Arc<Dialogue>,
+    /// What few events have.
+    pub rare: Arc<Rare>,
+    /// Names of the other end.
+    pub peer: Option<Arc<Peer>>,
+}
+
+/// The fields that stay the same if a client repeats a call. A [pool](super::pool::Pool) stores them once.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+#[expect(clippy::struct_excessive_bools, reason = "each is a field of an event")]
+pub struct Common {
     /// Kind of the event.
     pub kind: Field<Kind>,
     /// `NS/NAME` of the pod that it counts for.
@@ -42,8 +67,6 @@ pub struct Failure {
     pub is_pod_replaced: bool,
     /// Inode of the network namespace.
     pub netns: u32,
-    /// The process that made the call, by its ID on the host.
-    pub pid: Option<u32>,
     /// The name of its thread.
     pub comm: Option<ArcStr>,
     /// Why a lookup failed or was slow.
@@ -52,22 +75,16 @@ pub struct Failure {
     pub result: Option<tcp::Outcome>,
     /// The family of a neighbour table that is full or under pressure.
     pub table: Option<Family>,
-    /// Where the packet or connection came from.
-    pub source: Option<SocketAddr>,
     /// The device at which a packet was dropped.
     pub device: Option<ArcStr>,
     /// Why the packet, or one of the lookup, was dropped.
     pub drop_reason: Option<DropReason>,
-    /// How long the client had waited, in seconds.
-    pub waited: Option<f64>,
     /// The name that was looked up.
     pub name: Option<ArcStr>,
     /// The type that was looked up.
     pub name_type: Option<ArcStr>,
     /// How a lookup ended.
     pub outcome: Option<dns::Outcome>,
-    /// The client's port, for lookups.
-    pub source_port: Option<u16>,
     /// True for a lookup over TCP.
     pub over_tcp: bool,
     /// True for a lookup at a loopback address at which the same process answers.
@@ -94,16 +111,16 @@ pub struct Failure {
     pub missing: Option<Missing>,
     /// The largest packet that the route allows, as this end of an established connection knows it.
     pub mtu: Option<u16>,
-    /// What came before and after a failed connection.
-    pub circumstances: Arc<Circumstances>,
-    /// The requests and answers of an established connection.
-    pub dialogue: Arc<Dialogue>,
-    /// What few events have.
-    pub rare: Arc<Rare>,
-    /// Names of the other end.
-    pub peer: Option<Arc<Peer>>,
     /// The whole event as a sentence, for people only.
     pub sentence: ArcStr,
+}
+
+impl Deref for Failure {
+    type Target = Common;
+
+    fn deref(&self) -> &Common {
+        &self.common
+    }
 }
 
 /// The fields of a [`Failure`] that few events have.
@@ -111,7 +128,7 @@ pub struct Failure {
 pub struct Rare {
     /// The source of an answer to a lookup that had not asked there.
     pub answered_from: Option<SocketAddr>,
-    /// When [`Failure::last_owner`] ended.
+    /// When [`Common::last_owner`] ended.
     pub gone_since: Option<SystemTime>,
     /// The client of a dropped packet's connection, if the packet has another source.
     pub client: Option<SocketAddr>,
@@ -132,6 +149,7 @@ pub struct Rare {
 }
 
 /// The parts without content. All failures share them.
+static NOTHING_COMMON: LazyLock<Arc<Common>> = LazyLock::new(Arc::default);
 static NO_CIRCUMSTANCES: LazyLock<Arc<Circumstances>> = LazyLock::new(Arc::default);
 static NO_DIALOGUE: LazyLock<Arc<Dialogue>> = LazyLock::new(Arc::default);
 static NOTHING_RARE: LazyLock<Arc<Rare>> = LazyLock::new(Arc::default);
@@ -150,41 +168,15 @@ impl Default for Failure {
         Self {
             time: SystemTime::UNIX_EPOCH,
             count: 1,
-            kind: Field::default(),
-            pod: ArcStr::new(),
-            is_pod_replaced: false,
-            netns: 0,
+            common: Arc::clone(&NOTHING_COMMON),
             pid: None,
-            comm: None,
-            lookup_cause: None,
-            result: None,
-            table: None,
             source: None,
-            device: None,
-            drop_reason: None,
-            waited: None,
-            name: None,
-            name_type: None,
-            outcome: None,
             source_port: None,
-            over_tcp: false,
-            asks_itself: false,
-            destination: None,
-            backend: None,
-            last_owner: None,
-            dropped_in: None,
-            is_established: false,
-            opens: false,
-            is_udp: false,
-            finds_neighbours: false,
-            is_interrupted: false,
-            missing: None,
-            mtu: None,
+            waited: None,
             circumstances: Arc::clone(&NO_CIRCUMSTANCES),
             dialogue: Arc::clone(&NO_DIALOGUE),
             rare: Arc::clone(&NOTHING_RARE),
             peer: None,
-            sentence: ArcStr::new(),
         }
     }
 }
@@ -396,16 +388,19 @@ impl Failure {
 
     /// Reads a line of the stream. `None` if it is no event, or has no time.
     pub fn parse(line: &str) -> Option<Self> {
-        let event = read(line)?;
-        Some(Self {
-            sentence: sentence(&event).into(),
-            ..Self::of(&event)
-        })
+        read(line).map(|event| Self::with_sentence(&event))
     }
 
     /// The same without the sentence, which the diagnosis does not need.
     pub fn parse_for_rules(line: &str) -> Option<Self> {
         read(line).map(|event| Self::of(&event))
+    }
+
+    /// Converts an event.
+    pub fn with_sentence(event: &Event) -> Self {
+        let mut failure = Self::of(event);
+        Arc::make_mut(&mut failure.common).sentence = sentence(event).into();
+        failure
     }
 
     /// Converts an event, without the sentence.
@@ -417,87 +412,43 @@ impl Failure {
         let failure = Self {
             time: time.unwrap_or(SystemTime::UNIX_EPOCH),
             count: 1 + u64::from(event.omitted),
-            kind: event.details.kind(),
-            pod: full_name(&event.pod),
-            is_pod_replaced: event.pod_replaced,
-            netns: event.netns,
-            pid: event.pid.map(NonZeroU32::get),
-            comm: event.comm.as_ref().and_then(Field::text).map(ArcStr::from),
+            common: Arc::new(Common::of(event)),
+            pid: event.pid,
             peer: event.peer.clone(),
             ..Self::default()
-        };
-        let address = |field: &Field<SocketAddr>| field.known().copied();
-        let owner = |field: &Field<Arc<Owner>>| {
-            field
-                .known()
-                .map(|of| full_name(of))
-                .or_else(|| field.text().map(ArcStr::from))
         };
         let time = |field: &Option<Box<Field<_>>>| parse_time(&field.as_ref()?.text()?);
         let rare = |rare| part(rare, &NOTHING_RARE);
         let circumstances = |circumstances| part(circumstances, &NO_CIRCUMSTANCES);
         match &event.details {
-            Details::DnsFailure(lookup) | Details::DnsSlow(lookup) => {
-                let pod = lookup.server_pod.as_ref();
-                Self {
-                    lookup_cause: lookup.cause.known().copied(),
-                    drop_reason: lookup.drop_reason.clone(),
-                    waited: lookup.waited_seconds,
-                    name: lookup
-                        .qname
-                        .text()
-                        .filter(|name| name != REDACTED)
-                        .map(ArcStr::from),
-                    name_type: lookup.qtype.text().map(ArcStr::from),
-                    outcome: lookup.outcome.known().copied(),
-                    source_port: lookup.client_port,
-                    over_tcp: lookup.over_tcp,
-                    asks_itself: lookup.asks_itself,
-                    destination: address(&lookup.server),
-                    last_owner: pod.and_then(|pod| pod.last_owner.text()).map(ArcStr::from),
-                    backend: lookup.backend.as_deref().and_then(address),
-                    circumstances: circumstances(Circumstances {
-                        translated_seconds: lookup.translated_seconds,
-                        ..Circumstances::default()
-                    }),
-                    rare: rare(Rare {
-                        answered_from: lookup.answered_from.as_deref().and_then(address),
-                        gone_since: pod.and_then(|pod| time(&pod.owner_gone_since)),
-                        ..Rare::default()
-                    }),
-                    ..failure
-                }
-            }
+            Details::DnsFailure(lookup) | Details::DnsSlow(lookup) => Self {
+                waited: lookup.waited_seconds,
+                source_port: lookup.client_port,
+                circumstances: circumstances(Circumstances {
+                    translated_seconds: lookup.translated_seconds,
+                    ..Circumstances::default()
+                }),
+                rare: rare(Rare {
+                    answered_from: lookup.answered_from.as_deref().and_then(address),
+                    gone_since: (lookup.server_pod.as_ref())
+                        .and_then(|pod| time(&pod.owner_gone_since)),
+                    ..Rare::default()
+                }),
+                ..failure
+            },
             Details::Drop {
-                reason,
                 source,
-                destination,
-                device,
                 client,
                 asked,
-                established,
-                opens,
                 port_holder,
                 port_holder_pod,
                 policies,
-                last_owner,
                 owner_gone_since,
                 accept_queue,
-                dropped_in,
-                protocol,
                 port,
                 ..
             } => Self {
-                is_udp: *protocol == Protocol::Ip(UDP),
-                finds_neighbours: protocol.known().is_some_and(|of| of.finds_neighbours()),
-                drop_reason: Some(reason.clone()),
                 source: address(source),
-                destination: address(destination),
-                device: device.text().map(ArcStr::from),
-                is_established: *established,
-                opens: *opens,
-                last_owner: last_owner.as_ref().and_then(owner),
-                dropped_in: dropped_in.as_ref().and_then(owner),
                 rare: rare(Rare {
                     gone_since: time(owner_gone_since),
                     client: client.as_ref().and_then(address),
@@ -514,19 +465,10 @@ impl Failure {
             Details::ConnectFailure(connection)
             | Details::ConnectSlow(connection)
             | Details::ProtocolError(connection) => Self {
-                result: connection.failure(),
                 source: address(&connection.source),
-                destination: address(&connection.destination),
-                backend: connection.backend.as_ref().and_then(address),
-                last_owner: connection.last_owner.as_ref().and_then(owner),
-                is_interrupted: connection.interrupted,
-                mtu: connection.mtu.map(NonZeroU16::get),
-                missing: connection.missing.as_ref().and_then(|m| m.known().copied()),
                 waited: connection.waited_seconds,
                 circumstances: circumstances(connection.circumstances),
                 dialogue: part(connection.dialogue, &NO_DIALOGUE),
-                drop_reason: (connection.circumstances.refused_at_socket)
-                    .then_some(DropReason::RefusedAtSocket),
                 rare: rare(Rare {
                     gone_since: time(&connection.owner_gone_since),
                     reset_reason: connection.reset_reason.as_ref().and_then(Field::text),
@@ -534,23 +476,105 @@ impl Failure {
                 }),
                 ..failure
             },
+            Details::NeighbourOverflow { .. }
+            | Details::NeighbourPressure { .. }
+            | Details::DnsUnresolved(_)
+            | Details::Unknown(_) => failure,
+        }
+    }
+}
+
+impl Common {
+    fn of(event: &Event) -> Self {
+        let common = Self {
+            kind: event.details.kind(),
+            pod: full_name(&event.pod),
+            is_pod_replaced: event.pod_replaced,
+            netns: event.netns,
+            comm: event.comm.as_ref().and_then(Field::text).map(ArcStr::from),
+            ..Self::default()
+        };
+        let owner = |field: &Field<Arc<Owner>>| {
+            field
+                .known()
+                .map(|of| full_name(of))
+                .or_else(|| field.text().map(ArcStr::from))
+        };
+        let name = |qname: &Field<_>| {
+            qname
+                .text()
+                .filter(|name| name != REDACTED)
+                .map(ArcStr::from)
+        };
+        match &event.details {
+            Details::DnsFailure(lookup) | Details::DnsSlow(lookup) => Self {
+                lookup_cause: lookup.cause.known().copied(),
+                drop_reason: lookup.drop_reason.clone(),
+                name: name(&lookup.qname),
+                name_type: lookup.qtype.text().map(ArcStr::from),
+                outcome: lookup.outcome.known().copied(),
+                over_tcp: lookup.over_tcp,
+                asks_itself: lookup.asks_itself,
+                destination: address(&lookup.server),
+                last_owner: (lookup.server_pod.as_ref())
+                    .and_then(|pod| pod.last_owner.text())
+                    .map(ArcStr::from),
+                backend: lookup.backend.as_deref().and_then(address),
+                ..common
+            },
+            Details::Drop {
+                reason,
+                destination,
+                device,
+                established,
+                opens,
+                last_owner,
+                dropped_in,
+                protocol,
+                ..
+            } => Self {
+                is_udp: *protocol == Protocol::Ip(UDP),
+                finds_neighbours: protocol.known().is_some_and(|of| of.finds_neighbours()),
+                drop_reason: Some(reason.clone()),
+                destination: address(destination),
+                device: device.text().map(ArcStr::from),
+                is_established: *established,
+                opens: *opens,
+                last_owner: last_owner.as_ref().and_then(owner),
+                dropped_in: dropped_in.as_ref().and_then(owner),
+                ..common
+            },
+            Details::ConnectFailure(connection)
+            | Details::ConnectSlow(connection)
+            | Details::ProtocolError(connection) => Self {
+                result: connection.failure(),
+                destination: address(&connection.destination),
+                backend: connection.backend.as_ref().and_then(address),
+                last_owner: connection.last_owner.as_ref().and_then(owner),
+                is_interrupted: connection.interrupted,
+                mtu: connection.mtu.map(NonZeroU16::get),
+                missing: connection.missing.as_ref().and_then(|m| m.known().copied()),
+                drop_reason: (connection.circumstances.refused_at_socket)
+                    .then_some(DropReason::RefusedAtSocket),
+                ..common
+            },
             Details::NeighbourOverflow { family, .. }
             | Details::NeighbourPressure { family, .. } => Self {
                 table: family.known().copied(),
-                ..failure
+                ..common
             },
             // The facts have these, and their exact number.
             Details::DnsUnresolved(of) => Self {
-                name: of
-                    .qname
-                    .text()
-                    .filter(|name| name != REDACTED)
-                    .map(ArcStr::from),
-                ..failure
+                name: name(&of.qname),
+                ..common
             },
-            Details::Unknown(_) => failure,
+            Details::Unknown(_) => common,
         }
     }
+}
+
+fn address(field: &Field<SocketAddr>) -> Option<SocketAddr> {
+    field.known().copied()
 }
 
 /// The median of a measure, with each event weighted by the failures that it stands for.
@@ -580,7 +604,7 @@ mod tests {
     /// Each 16 bytes cost the plugin 4 MiB if 5,000 nodes fail.
     #[test]
     fn a_failure_stays_small() {
-        assert!(size_of::<Failure>() <= 312, "{}", size_of::<Failure>());
+        assert!(size_of::<Failure>() <= 120, "{}", size_of::<Failure>());
     }
 
     #[test]
@@ -592,7 +616,7 @@ mod tests {
         assert_eq!(failure.pod, "shop/cart");
         assert_eq!(failure.lookup_cause, Some(dns::Cause::NoAnswer));
         assert_eq!(failure.name.as_deref(), Some("a.b."));
-        assert_eq!(failure.pid, Some(42));
+        assert_eq!(failure.pid, NonZeroU32::new(42));
         assert_eq!(failure.destination, "10.0.0.1:53".parse().ok());
         assert!(
             failure

@@ -1,6 +1,7 @@
 //! All that a verdict may rest on: a snapshot, the events that the agent holds, and indexes over both. Each index is built
 //! once, so that judging stays linear in the number of pods and events.
 
+mod addresses;
 pub mod callers;
 pub mod cluster;
 pub mod counters;
@@ -11,11 +12,13 @@ pub mod drops;
 pub mod events;
 pub mod failure;
 pub mod idle;
+pub mod index;
 pub mod invalid;
 pub mod large_packets;
 pub mod lifecycle;
 pub mod pool;
 pub mod protocol_errors;
+mod reactions;
 pub mod recoveries;
 pub mod refusals;
 pub mod scanners;
@@ -24,40 +27,30 @@ pub mod traffic;
 
 use std::net::{IpAddr, SocketAddr};
 
-use foldhash::{HashMap, HashMapExt as _, HashSet, HashSetExt as _};
+use foldhash::{HashMap, HashSet};
 use tracer_common::{Hook, tcp::Outcome};
 use tracer_model::{
     data_path::DataPath,
-    event::{DropReason, FailureKind, Kind},
+    event::{FailureKind, Kind},
     facts::NodeFacts,
     snapshot::Snapshot,
 };
 
 use self::{
-    counters::Counters, dns_servers::DnsServers, drops::Drops, failure::Connection, idle::Idle,
-    large_packets::Loss, refusals::Refusals,
+    addresses::Addresses,
+    counters::Counters,
+    dns_servers::DnsServers,
+    drops::Drops,
+    failure::Connection,
+    idle::Idle,
+    index::{Index, Set},
+    large_packets::Loss,
+    reactions::Reactions,
+    refusals::Refusals,
 };
-pub use self::{events::Events, failure::Failure};
+pub use self::{events::Events, failure::Failure, reactions::FailedConnects};
 use super::words::seconds_between;
 use crate::thresholds::{CALL_TO_PACKET, EVENTS_AFTER_SNAPSHOT, LONGEST_ATTEMPT};
-
-/// Linux gives clients ports from here on.
-const CLIENT_PORTS: u16 = 32_768;
-
-/// The failed connects of one client to one address.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct FailedConnects {
-    /// How many there are.
-    pub all: u64,
-    /// How many were followed by a connection to another address.
-    pub followed: u64,
-    /// How many began while the pod with that address ended.
-    pub while_ending: u64,
-    /// How many other connects succeeded only after a lost SYN.
-    pub retried: u64,
-    /// The latest address that followed.
-    pub fallback: Option<SocketAddr>,
-}
 
 /// The evidence of one node.
 #[derive(Debug)]
@@ -85,11 +78,11 @@ pub struct Evidence<'a> {
     /// Addresses at which idle connections fail.
     pub idle: HashMap<SocketAddr, Idle>,
     /// The sources of failed connects, also from before the window.
-    pub own_connects: HashSet<&'a SocketAddr>,
+    pub own_connects: Set<&'a SocketAddr>,
     /// Pods that start or end.
     pub lives: lifecycle::Lives<'a>,
     /// Pods that scan ports.
-    pub scanners: HashSet<&'a str>,
+    pub scanners: Set<&'a str>,
     /// Segments that conntrack held invalid.
     pub invalid: invalid::Invalid<'a>,
     /// The senders of dropped SYNs.
@@ -98,44 +91,15 @@ pub struct Evidence<'a> {
     pub dns_servers: DnsServers<'a>,
     /// Those that forward queries to themselves, with the address.
     pub dns_loops: std::collections::BTreeMap<&'a str, SocketAddr>,
-    /// The latest name of each address that was called, or is behind a Service.
-    names: HashMap<SocketAddr, String>,
-    /// Addresses that are translated to others, or belong to a Service.
-    services: HashSet<IpAddr>,
-    /// Pods of this node by address.
-    owners: HashMap<IpAddr, &'a str>,
-    /// The same for pods of all nodes, by the names of the API server.
-    peers: HashMap<IpAddr, &'a str>,
-    /// Deleted pods of any node, each with the address that it had.
-    deleted: HashSet<(IpAddr, &'a str)>,
-
-    /// Addresses at which this kernel found no listening socket.
-    closed_ports: HashMap<SocketAddr, &'a Failure>,
-    /// The latest packet that opened a connection and found no socket, by its source.
-    unheard: HashMap<SocketAddr, &'a Failure>,
-    /// The source of the latest other packet that found no socket, by its destination.
-    stray_senders: HashMap<SocketAddr, SocketAddr>,
-    /// The latest packet that found an accept queue full, by its destination.
-    full_queues: HashMap<SocketAddr, &'a Failure>,
+    /// The names and owners of addresses.
+    addresses: Addresses<'a>,
+    /// How destinations react.
+    reactions: Reactions<'a>,
     /// The latest dropped packet with a translated destination: by pod, the address that it called, and its port. Also
     /// from before the window, because a client may use one port for hours.
-    redirected: HashMap<(&'a str, SocketAddr, Option<u16>), &'a Failure>,
-    /// Addresses that refused a connection, or were reported to be unreachable.
-    refusing: HashSet<SocketAddr>,
-    /// Connections on which a server of this node sends its answer again and again.
-    resending: HashSet<Connection>,
-    /// By pod: its latest datagram that met a full socket, and whether all such sockets only send.
-    full_sockets: HashMap<&'a str, (&'a Failure, bool)>,
+    redirected: Index<(&'a str, SocketAddr, Option<u16>), &'a Failure>,
     /// The pod that loses datagrams in full receive buffers, if there is only one.
     only_losing_pod: Option<String>,
-    /// By client and the address that it called.
-    failed_connects: HashMap<(&'a str, SocketAddr), FailedConnects>,
-    /// Unanswered connections, likewise. Oldest first.
-    unanswered: HashMap<(&'a str, SocketAddr), Events<'a>>,
-    /// Clients that keep failing at a server to which others connect.
-    singled_out: HashSet<&'a str>,
-    /// Pods, and the servers at which their lookups over UDP fail.
-    failing_over_udp: HashSet<(&'a str, Option<SocketAddr>)>,
 }
 
 impl<'a> Evidence<'a> {
@@ -166,7 +130,11 @@ impl<'a> Evidence<'a> {
         let only_losing_pod = (losing.len() == 1).then(|| losing[0].0.to_owned());
         let ended = ended(events);
         let lives = lifecycle::Lives::of(snapshot);
-        let mut evidence = Self {
+        let redirected = held.iter().flat_map(|&drop| {
+            [None, drop.client_port()]
+                .map(|port| Some(((&*drop.pod, drop.rare.translated_from?, port), drop)))
+        });
+        Self {
             events: events.clone(),
             just_before,
             protocol_errors,
@@ -189,156 +157,18 @@ impl<'a> Evidence<'a> {
                 .filter(|f| f.is_failed_connect())
                 .filter_map(|&f| f.source.as_ref())
                 .collect(),
-            full_sockets: HashMap::new(),
+            addresses: Addresses::of(&counted, &lives),
+            reactions: Reactions::of(&counters, &counted),
+            redirected: redirected.flatten().collect(),
             lives,
             scanners: scanners::find(events),
             invalid: invalid::Invalid::of(&held, &snapshot.node_facts),
             callers: callers::Callers::of(&held),
             dns_servers: DnsServers::of(&counters, events),
             dns_loops: dns_loops::find(&counters, events),
-            resending: HashSet::new(),
             only_losing_pod,
             drops,
             counters,
-            names: HashMap::new(),
-            services: HashSet::new(),
-            owners: HashMap::new(),
-            peers: HashMap::new(),
-            deleted: HashSet::new(),
-
-            closed_ports: HashMap::new(),
-            unheard: HashMap::new(),
-            stray_senders: HashMap::new(),
-            full_queues: HashMap::new(),
-            redirected: HashMap::new(),
-            refusing: HashSet::new(),
-            failed_connects: HashMap::new(),
-            unanswered: HashMap::new(),
-            singled_out: HashSet::new(),
-            failing_over_udp: HashSet::new(),
-        };
-        for &drop in &held {
-            if let Some(called) = drop.rare.translated_from {
-                for port in [None, drop.client_port()] {
-                    evidence.redirected.insert((&drop.pod, called, port), drop);
-                }
-            }
-        }
-        for &failure in &counted {
-            evidence.note_ends(failure);
-            evidence.note_reaction(failure);
-        }
-        evidence
-    }
-
-    /// Learns names and owners of addresses.
-    fn note_ends(&mut self, failure: &'a Failure) {
-        for (address, name) in failure.names() {
-            // A slow success may be that of the next pod with this address.
-            if !failure.is_slow() || !self.names.contains_key(&address) {
-                self.names.insert(address, name);
-            }
-        }
-        let pod = failure.peer.as_ref().and_then(|of| of.pod.as_deref());
-        self.peers
-            .extend(failure.server().map(|at| at.ip()).zip(pod));
-        // The agent may have learned only after this event that the pod is gone.
-        let is_vacant = failure
-            .server()
-            .is_some_and(|at| self.lives.is_vacant(at.ip()));
-        let is_gone = failure
-            .peer
-            .as_ref()
-            .is_some_and(|of| (of.is_gone || is_vacant) && of.service.is_none());
-        self.deleted.extend(
-            failure
-                .server()
-                .map(|at| at.ip())
-                .zip(pod)
-                .filter(|_| is_gone),
-        );
-        let is_service = failure.peer.as_ref().is_some_and(|of| of.service.is_some());
-        let called = failure.destination;
-        let called = called.filter(|_| is_service || failure.backend.is_some());
-        let service = failure.rare.translated_from.or(called);
-        self.services.extend(service.map(|service| service.ip()));
-        // A socket's drop happens in the network namespace that has the address.
-        let of_socket = failure.dropped_in.as_deref();
-        let of_socket = of_socket.filter(|_| failure.is_dropped_by_socket());
-        if let Some((server, owner)) = failure.server().zip(failure.owner().or(of_socket)) {
-            self.owners.insert(server.ip(), owner);
-        }
-    }
-
-    /// Learns how destinations react.
-    fn note_reaction(&mut self, failure: &'a Failure) {
-        if matches!(
-            failure.result,
-            Some(Outcome::Refused | Outcome::Unreachable)
-        ) {
-            self.refusing.extend(failure.asked());
-        }
-        if let Some(called) = failure.destination.filter(|_| failure.is_failed_connect()) {
-            let failed = self
-                .failed_connects
-                .entry((&failure.pod, called))
-                .or_default();
-            failed.all += failure.count;
-            failed.while_ending +=
-                failure.count * u64::from(refusals::was_ending(&self.counters, failure));
-            failed.followed += failure.count * u64::from(failure.circumstances.fallback.is_some());
-            failed.fallback = failure.circumstances.fallback.or(failed.fallback);
-        }
-        if let Some(called) = failure
-            .destination
-            .filter(|_| failure.kind == Kind::ConnectSlow)
-        {
-            self.failed_connects
-                .entry((&failure.pod, called))
-                .or_default()
-                .retried += failure.count;
-        }
-        if let (Some(Outcome::Unanswered), Some(called)) = (failure.result, failure.destination) {
-            self.unanswered
-                .entry((&failure.pod, called))
-                .or_default()
-                .push(failure);
-        }
-        if failure.is_singled_out() {
-            self.singled_out.insert(&failure.pod);
-        }
-        if failure.result == Some(Outcome::Silent) && failure.is_of_server() {
-            self.resending.insert(failure.connection());
-        }
-        if failure.kind == Kind::DnsFailure && !failure.over_tcp {
-            self.failing_over_udp
-                .insert((&failure.pod, failure.destination));
-        }
-        let Some(to) = failure.destination.filter(|_| failure.kind == Kind::Drop) else {
-            return;
-        };
-        match (&failure.drop_reason, failure.source) {
-            (Some(DropReason::TcpListenOverflow), _) => {
-                self.full_queues.insert(to, failure);
-            }
-            (Some(DropReason::SocketRcvbuff), _) => {
-                let is_for_server = to.port() < CLIENT_PORTS && !to.ip().is_multicast();
-                let only_sends = failure.rare.port.never_read && !is_for_server;
-                let pod = failure.dropped_in.as_deref().unwrap_or(&failure.pod);
-                let known = self.full_sockets.entry(pod).or_insert((failure, true));
-                if known.1 || !only_sends {
-                    *known = (failure, only_sends);
-                }
-            }
-            (Some(DropReason::NoSocket), from) => {
-                self.closed_ports.insert(to, failure);
-                if failure.opens {
-                    self.unheard.extend(from.map(|from| (from, failure)));
-                } else {
-                    self.stray_senders.extend(from.map(|from| (to, from)));
-                }
-            }
-            _ => {}
         }
     }
 
@@ -370,63 +200,63 @@ impl<'a> Evidence<'a> {
 
     /// The latest datagram that met a full socket of this pod, and whether all such sockets only send.
     pub fn full_socket(&self, pod: &str) -> Option<(&'a Failure, bool)> {
-        self.full_sockets.get(pod).copied()
+        self.reactions.full_sockets.get(pod).copied()
     }
 
     /// What the cluster calls this address: `Service shop/payments`, `pod shop/pay-1 on n2` or `node n2`.
-    pub fn name(&self, address: SocketAddr) -> Option<&str> {
+    pub fn name(&self, address: SocketAddr) -> Option<String> {
         let cache = self
             .is_dns_cache(address)
-            .then(|| self.data_path().dns_cache_name());
-        cache.or(self.names.get(&address).map(String::as_str))
+            .then(|| self.data_path().dns_cache_name().to_owned());
+        cache.or_else(|| self.addresses.name(address))
     }
 
     /// True if the address is known to be that of a Service, which does not answer pings.
     pub fn is_service(&self, address: IpAddr) -> bool {
-        self.services.contains(&address)
+        self.addresses.services.contains(&address)
     }
 
     /// The pod of this node that has this address, as far as the events show it.
     pub fn owner(&self, address: IpAddr) -> Option<&'a str> {
-        self.owners.get(&address).copied()
+        self.addresses.owners.get(&address).copied()
     }
 
     /// The pod of any node that has this address, if an event names it.
     pub fn peer(&self, address: IpAddr) -> Option<&'a str> {
-        self.peers.get(&address).copied()
+        self.addresses.peers.get(&address).copied()
     }
 
     /// True if an event shows that this pod, which had this address, was deleted.
     pub fn is_deleted(&self, address: IpAddr, pod: &'a str) -> bool {
-        self.deleted.contains(&(address, pod))
+        self.addresses.deleted.contains(&(address, pod))
     }
 
     /// True if this kernel found no listening socket at the address.
     pub fn is_closed(&self, address: SocketAddr) -> bool {
-        self.closed_ports.contains_key(&address)
+        self.reactions.closed_ports.get(&address).is_some()
     }
 
     /// The latest packet that found none there.
     pub fn closed(&self, address: SocketAddr) -> Option<&'a Failure> {
-        self.closed_ports.get(&address).copied()
+        self.reactions.closed_ports.get(&address).copied()
     }
 
     /// The packet of this refused connect that found no socket. It shows the pod behind a Service, which connection
     /// tracking forgets at once.
     pub fn unheard(&self, connect: &Failure) -> Option<&'a Failure> {
-        let packet = self.unheard.get(&connect.source?).copied()?;
+        let packet = self.reactions.unheard.get(&connect.source?).copied()?;
         let is_same = seconds_between(packet.time, connect.time).abs() < CALL_TO_PACKET;
         (connect.result == Some(Outcome::Refused) && is_same).then_some(packet)
     }
 
     /// The sender of the latest packet for this client's address and port that found no socket.
     pub fn stray_sender(&self, client: SocketAddr) -> Option<SocketAddr> {
-        self.stray_senders.get(&client).copied()
+        self.reactions.stray_senders.get(&client)?.source
     }
 
     /// A packet that found the accept queue of this address full.
     pub fn full_queue(&self, server: SocketAddr) -> Option<&'a Failure> {
-        self.full_queues.get(&server).copied()
+        self.reactions.full_queues.get(&server).copied()
     }
 
     /// A dropped packet that shows where the packets of this call were sent in place of the address that was called.
@@ -437,7 +267,7 @@ impl<'a> Evidence<'a> {
 
     /// True if the server of this connection is on this node, and sends its answer again and again.
     pub fn is_answer_resent(&self, client: Option<&Failure>) -> bool {
-        client.is_some_and(|client| self.resending.contains(&client.connection()))
+        client.is_some_and(|client| self.reactions.resending.contains(&client.connection()))
     }
 
     /// The pod that loses datagrams in full receive buffers, if there is only one.
@@ -447,28 +277,31 @@ impl<'a> Evidence<'a> {
 
     /// True if lookups of this pod over UDP fail at this server.
     pub fn fails_over_udp(&self, pod: &str, server: Option<SocketAddr>) -> bool {
-        self.failing_over_udp.contains(&(pod, server))
+        self.reactions.failing_over_udp.contains(&(pod, server))
     }
 
     /// The connects of this client to this address that have failed, whichever pods are behind it.
     pub fn failed_connects(&self, pod: &'a str, called: SocketAddr) -> FailedConnects {
-        let failed = self.failed_connects.get(&(pod, called));
+        let failed = self.reactions.failed_connects.get(&(pod, &called));
         failed.copied().unwrap_or_default()
     }
 
     /// The same for connections that it gave up without an answer. Oldest first.
     pub fn unanswered(&self, pod: &'a str, called: SocketAddr) -> &Events<'a> {
-        self.unanswered.get(&(pod, called)).unwrap_or(Events::NONE)
+        self.reactions
+            .unanswered
+            .get(&(pod, called))
+            .unwrap_or(Events::NONE)
     }
 
     /// True if this client keeps failing at a server to which others connect.
     pub fn is_singled_out(&self, pod: &str) -> bool {
-        self.singled_out.contains(pod)
+        self.reactions.singled_out.contains(pod)
     }
 
     /// True if connects to this address were refused, or it was reported to be unreachable.
     pub fn is_refusing(&self, address: SocketAddr) -> bool {
-        self.refusing.contains(&address)
+        self.reactions.refusing.contains(&address)
     }
 }
 

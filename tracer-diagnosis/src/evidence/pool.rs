@@ -8,7 +8,7 @@ use arcstr::ArcStr;
 use foldhash::{HashMap, HashSet};
 use tracer_model::event::{Circumstances, Event, Peer};
 
-use super::Failure;
+use super::failure::{Common, Failure};
 
 /// One copy of each part.
 #[derive(Debug, Default)]
@@ -20,21 +20,20 @@ pub struct Pool {
 }
 
 impl Pool {
-    /// Equal to [`Failure::of`].
-    pub fn failure(&mut self, event: &Event) -> Failure {
+    /// Converts the events of one node. Each result is equal to that of [`Failure::of`].
+    pub fn failures(&mut self, events: &[Event]) -> Box<[Failure]> {
+        // Another node has other pods, so it would share none of these.
+        let mut known = HashSet::default();
+        events
+            .iter()
+            .map(|event| self.failure(event, &mut known))
+            .collect()
+    }
+
+    fn failure(&mut self, event: &Event, known: &mut HashSet<Arc<Common>>) -> Failure {
         let mut failure = Failure::of(event);
-        share(&mut self.names, &mut failure.pod);
-        let names = [
-            &mut failure.comm,
-            &mut failure.device,
-            &mut failure.name,
-            &mut failure.name_type,
-            &mut failure.last_owner,
-            &mut failure.dropped_in,
-        ];
-        for name in names.into_iter().flatten() {
-            share(&mut self.names, name);
-        }
+        self.share_names(Arc::make_mut(&mut failure.common));
+        share(known, &mut failure.common);
         if let Some(peer) = &mut failure.peer {
             share(&mut self.peers, peer);
         }
@@ -47,6 +46,21 @@ impl Pool {
             failure.circumstances = Arc::clone(known.or_insert(failure.circumstances));
         }
         failure
+    }
+
+    fn share_names(&mut self, common: &mut Common) {
+        share(&mut self.names, &mut common.pod);
+        let names = [
+            &mut common.comm,
+            &mut common.device,
+            &mut common.name,
+            &mut common.name_type,
+            &mut common.last_owner,
+            &mut common.dropped_in,
+        ];
+        for name in names.into_iter().flatten() {
+            share(&mut self.names, name);
+        }
     }
 }
 
@@ -67,8 +81,11 @@ mod tests {
         let line = r#"{"time":"2026-01-01T00:00:01Z","kind":"connect_failure","in_a_row":3,
             "pod":{"namespace":"shop","name":"cart"},"peer":{"service":"shop/db"}}"#;
         let mut pool = Pool::default();
-        let [one, other] = [line; 2].map(|of| pool.failure(&serde_json::from_str(of).unwrap()));
+        let events = [line; 2].map(|of| serde_json::from_str(of).unwrap());
+        let (own, of_other_node) = (pool.failures(&events), pool.failures(&events));
+        let (one, other) = (own[0].clone(), of_other_node[0].clone());
         assert_eq!(Failure::parse_for_rules(line).as_ref(), Some(&other));
+        assert!(Arc::ptr_eq(&one.common, &own[1].common));
         assert!(ArcStr::ptr_eq(&one.pod, &other.pod));
         assert!(Arc::ptr_eq(&one.circumstances, &other.circumstances));
         assert!(Arc::ptr_eq(&one.dialogue, &other.dialogue));

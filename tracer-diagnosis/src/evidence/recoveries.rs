@@ -4,7 +4,7 @@ use std::net::IpAddr;
 
 use foldhash::HashMap;
 
-use super::{Events, Failure, counters::Counters};
+use super::{Events, Failure, counters::Counters, index::Index};
 use crate::thresholds::{BEGAN_TOGETHER, SKEW};
 use crate::words::parse_time;
 
@@ -18,7 +18,7 @@ struct End {
 
 /// See the module.
 #[derive(Debug)]
-pub struct Recoveries(HashMap<IpAddr, End>);
+pub struct Recoveries(Index<IpAddr, End>);
 
 impl Recoveries {
     /// Takes the events oldest first.

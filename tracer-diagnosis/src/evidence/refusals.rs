@@ -16,6 +16,7 @@ use super::counters::Counters;
 use super::drops::Drops;
 use super::events::Events;
 use super::failure::Failure;
+use super::index::Index;
 use super::lifecycle::Lives;
 use crate::thresholds::{
     BURST_PAUSE, CLIENTS_NOTICE_END, PATTERN, RESTART_GRACE, ROUTINE_REFUSALS, SERIES_PAUSE,
@@ -35,31 +36,39 @@ pub enum Routine {
 }
 
 /// The refused connects of a window.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub struct Refusals<'a> {
     /// Servers towards which nothing else fails.
-    routine: BTreeMap<SocketAddr, Routine>,
-    /// Refusals just before the window, by the address that was called.
-    earlier: HashMap<SocketAddr, usize>,
-    /// The first and the last refusal of the window, likewise.
-    spans: HashMap<SocketAddr, (SystemTime, SystemTime)>,
-    /// Their number, likewise.
-    counts: HashMap<SocketAddr, usize>,
+    routine: Index<SocketAddr, Routine>,
+    /// By the address that was called.
+    called: Index<&'a SocketAddr, Refused<'a>>,
     /// The first and the last refusal of the latest series, also before the window: by client, server and its pod.
-    series: HashMap<(&'a str, SocketAddr, Option<&'a str>), (&'a Failure, &'a Failure)>,
+    series: Index<(&'a str, SocketAddr, Option<&'a str>), (&'a Failure, &'a Failure)>,
+}
+
+/// The refusals at one address.
+#[derive(Debug, Default)]
+struct Refused<'a> {
+    /// Their number just before the window.
+    earlier: usize,
+    /// Their number in the window.
+    count: usize,
+    /// The first and the last of the window.
+    span: Option<(&'a Failure, &'a Failure)>,
 }
 
 impl<'a> Refusals<'a> {
     /// Takes the events of the window and of the minutes before it.
     pub fn of(counters: &Counters, events: &Events<'a>, drops: &Drops, lives: &Lives) -> Self {
         let node = Node { counters, drops };
-        let mut refusals = Self::default();
+        let mut by_called: HashMap<&SocketAddr, Refused> = HashMap::default();
+        let mut series = HashMap::default();
         // An address may have several pods in turn.
         let mut servers: BTreeMap<SocketAddr, BTreeMap<Option<&str>, Events>> = BTreeMap::new();
         // Series in which the pod later accepted a connection and is now shutting down.
         let mut closed = HashSet::default();
         for &failure in events.iter().filter(|f| f.is_failed_connect()) {
-            let Some((called, server)) = failure.destination.zip(failure.server()) else {
+            let Some((called, server)) = failure.destination.as_ref().zip(failure.server()) else {
                 continue;
             };
             let pods = servers.entry(server).or_default();
@@ -73,7 +82,7 @@ impl<'a> Refusals<'a> {
                         .and_then(|of| of.deleted);
                     deleted.is_some_and(|at| at <= failure.time) || was_ending(counters, failure)
                 };
-                let (first, last) = refusals.series.entry(key).or_insert((failure, failure));
+                let (first, last) = series.entry(key).or_insert((failure, failure));
                 if seconds_between(last.time, failure.time) / last.count as f64 >= SERIES_PAUSE {
                     (*first, *last) = (failure, failure);
                     closed.remove(&key);
@@ -85,22 +94,25 @@ impl<'a> Refusals<'a> {
             }
             let before_window = counters.age(failure.time) - counters.snapshot.window_seconds;
             if is_refused(failure) && (0.0..TERMINATION_GRACE).contains(&before_window) {
-                *refusals.earlier.entry(called).or_default() += failure.count as usize;
+                by_called.entry(called).or_default().earlier += failure.count as usize;
             } else if is_refused(failure) && before_window < 0.0 {
-                let time = failure.time;
-                refusals.spans.entry(called).or_insert((time, time)).1 = time;
-                *refusals.counts.entry(called).or_default() += failure.count as usize;
+                let refused = by_called.entry(called).or_default();
+                refused.span.get_or_insert((failure, failure)).1 = failure;
+                refused.count += failure.count as usize;
             }
         }
-        for (server, pods) in servers {
+        servers.retain(|_, pods| pods.values().flatten().any(|f| counters.may_count(f.time)));
+        let routine = servers.iter().filter_map(|(server, pods)| {
             let routine = pods.values().try_fold(Routine::Ended, |worst, of_pod| {
                 Some(worst.max(node.routine(of_pod)?))
             });
-            if pods.values().flatten().any(|f| counters.may_count(f.time)) {
-                refusals.routine.extend(routine.map(|why| (server, why)));
-            }
+            Some((*server, routine?))
+        });
+        Self {
+            routine: routine.collect(),
+            called: Index::from_iter(by_called),
+            series: Index::from_iter(series),
         }
-        refusals
     }
 
     /// Why the failed connects to this server are no fault, if they are none.
@@ -116,7 +128,8 @@ impl<'a> Refusals<'a> {
 
     /// The first and the last refusal of the window at this address, of any client and any pod behind it.
     pub fn span(&self, called: SocketAddr) -> Option<(SystemTime, SystemTime)> {
-        self.spans.get(&called).copied()
+        let (first, last) = self.called.get(&called)?.span?;
+        Some((first.time, last.time))
     }
 
     /// The first and last refusal of the latest series with the same client and server. If the pod accepted a connection in
@@ -130,12 +143,14 @@ impl<'a> Refusals<'a> {
 
     /// Refusals at this address in the window and just before it.
     pub fn total(&self, called: SocketAddr) -> usize {
-        self.counts.get(&called).copied().unwrap_or_default() + self.earlier(called)
+        self.called
+            .get(&called)
+            .map_or(0, |of| of.count + of.earlier)
     }
 
     /// Refusals at this address that have just left the window.
     pub fn earlier(&self, called: SocketAddr) -> usize {
-        self.earlier.get(&called).copied().unwrap_or_default()
+        self.called.get(&called).map_or(0, |of| of.earlier)
     }
 }
 

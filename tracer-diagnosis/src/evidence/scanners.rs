@@ -2,17 +2,16 @@
 
 use std::net::{IpAddr, SocketAddr};
 
-use foldhash::{HashMap, HashMapExt as _, HashSet};
+use foldhash::{HashMap, HashMapExt as _};
 use tracer_common::tcp::Outcome;
 use tracer_model::event::Kind;
 
-use super::events::Events;
-
+use super::{events::Events, index::Set};
 use crate::thresholds::{SCANNED_PORTS, SCANNER_TRIES};
 
 /// The pods whose failed connects are mostly those of a scan. The host must refuse them: if it is down or a firewall drops
 /// the packets, an application that uses many ports fails in the same way.
-pub fn find<'a>(events: &Events<'a>) -> HashSet<&'a str> {
+pub fn find<'a>(events: &Events<'a>) -> Set<&'a str> {
     let mut pods: HashMap<&str, (usize, HashMap<SocketAddr, usize>)> = HashMap::new();
     for failure in events.iter().filter(|f| f.kind == Kind::ConnectFailure) {
         let (failed, refused) = pods.entry(&failure.pod).or_default();

@@ -96,9 +96,7 @@ impl Answer {
     pub fn compact(&mut self, pool: &mut Pool) {
         self.compacted.get_or_insert_with(|| Compacted {
             may_lack_faults: self.observation.may_lack_faults(),
-            failures: (std::mem::take(&mut self.observation.events).iter())
-                .map(|event| pool.failure(event))
-                .collect(),
+            failures: pool.failures(&std::mem::take(&mut self.observation.events)),
         });
     }
 

@@ -279,12 +279,14 @@ fn server(
         .iter()
         .find_map(|of| of.server_pod.filter(|_| first.is_none()));
     let mut notes: Vec<String> =
-        Vec::from_iter(evidence.name(called).or(direct).map(str::to_owned));
+        Vec::from_iter(evidence.name(called).or_else(|| direct.map(str::to_owned)));
     if let Some((backend, address)) = backend.and_then(|of| Some((of, of.server?))) {
-        notes.push(match evidence.name(address).or(backend.server_pod) {
-            Some(name) => format!("sent to {name} at {address}"),
-            None => format!("sent to {address}"),
-        });
+        notes.push(
+            match evidence.name(address).as_deref().or(backend.server_pod) {
+                Some(name) => format!("sent to {name} at {address}"),
+                None => format!("sent to {address}"),
+            },
+        );
     }
     let address = if called.port() == 0 {
         called.ip().to_string()

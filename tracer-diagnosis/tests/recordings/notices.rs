@@ -10,10 +10,7 @@ use tracer_diagnosis::{
     notice::{self, Notice, PodNotice},
     render,
 };
-use tracer_model::{
-    event::{Event, sentence::sentence},
-    snapshot::Snapshot,
-};
+use tracer_model::{event::Event, snapshot::Snapshot};
 
 use crate::cases::CASES;
 
@@ -133,11 +130,7 @@ fn notices_have_nothing_of_other_namespaces() {
             separate(&mut snapshot, &namespaces);
             separate(&mut events, &namespaces);
             let events: Vec<Event> = serde_json::from_value(events).unwrap();
-            let with_sentence = |event| Failure {
-                sentence: sentence(event).into(),
-                ..Failure::of(event)
-            };
-            let separated: Vec<Failure> = events.iter().map(with_sentence).collect();
+            let separated: Vec<Failure> = events.iter().map(Failure::with_sentence).collect();
             for (snapshot, failures) in [
                 (
                     &node.snapshot,

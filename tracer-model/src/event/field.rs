@@ -25,7 +25,7 @@ const MISSING: &str = "?";
 
 /// A field that is text in JSON. The agent makes a value, which takes no allocation; a reader gets the value back where
 /// it is one that programs decide by, and keeps every other text as it came.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Field<T> {
     /// The value.
     Known(T),

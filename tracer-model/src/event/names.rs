@@ -73,7 +73,7 @@ impl PressureState {
 }
 
 /// What is missing on a connection while later packets have arrived: large packets get lost on such a path.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Missing {
     /// The beginning of what the other end has sent.
     Received,

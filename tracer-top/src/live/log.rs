@@ -75,14 +75,21 @@ pub(super) fn shows(Logged { node, failure, .. }: &Logged, filter: &str) -> bool
 
 #[cfg(test)]
 mod tests {
+    use std::sync::Arc;
+
+    use tracer_diagnosis::evidence::failure::Common;
+
     use super::*;
 
     fn failure(second: usize, pod: &str) -> Failure {
         Failure {
             time: std::time::UNIX_EPOCH + std::time::Duration::from_secs(second as u64),
-            kind: "dns_failure".into(),
-            pod: format!("shop/{pod}").into(),
-            sentence: format!("A name{second}. failed").into(),
+            common: Arc::new(Common {
+                kind: "dns_failure".into(),
+                pod: format!("shop/{pod}").into(),
+                sentence: format!("A name{second}. failed").into(),
+                ..Common::default()
+            }),
             ..Failure::default()
         }
     }

@@ -13,7 +13,7 @@ use tracer_diagnosis::{
 };
 use tracer_model::{
     directory::Directory,
-    event::{Event, sentence::sentence},
+    event::Event,
     nodes::{Nodes, Unanswered},
     recording::BundleWriter,
     watch::NodeCalls,
@@ -190,10 +190,7 @@ impl Cluster {
         });
         let logged = newest.take(EVENTS).map(|(node, event)| Logged {
             node: node.clone(),
-            failure: Failure {
-                sentence: sentence(event).into(),
-                ..Failure::of(event)
-            },
+            failure: Failure::with_sentence(event),
             line: String::new(),
         });
         let mut events: Vec<Logged> = logged.collect();
