@@ -24,7 +24,10 @@ use self::standin::{PLUGIN, Reply, Standin, agent};
 const NODES: usize = 5000;
 const EXEC: Duration = Duration::from_millis(300);
 const MOST_SECONDS: f64 = 30.0;
+/// If few nodes have failures.
 const MOST_MIB: f64 = 150.0;
+/// However many have failures.
+const MOST_MIB_OF_ANY_CASE: f64 = 300.0;
 
 #[derive(Serialize)]
 struct Row {
@@ -64,8 +67,8 @@ fn main() -> ExitCode {
             );
         }
     }
-    // Each node with failures takes more memory, so only the first two cases have a goal for it.
-    let is_small = rows[..2].iter().all(|row| row.peak_mib <= MOST_MIB);
+    let is_small = rows[..2].iter().all(|row| row.peak_mib <= MOST_MIB)
+        && rows.iter().all(|row| row.peak_mib <= MOST_MIB_OF_ANY_CASE);
     if is_small
         && rows
             .iter()
@@ -74,7 +77,7 @@ fn main() -> ExitCode {
         return ExitCode::SUCCESS;
     }
     eprintln!(
-        "the goal is all nodes in {MOST_SECONDS} s, and {MOST_MIB} MiB in the first two cases"
+        "the goal is all nodes in {MOST_SECONDS} s and {MOST_MIB_OF_ANY_CASE} MiB, and {MOST_MIB} MiB in the first two cases"
     );
     ExitCode::FAILURE
 }
