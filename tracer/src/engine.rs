@@ -81,7 +81,7 @@ use crate::{
         metrics::{self, FailingPods},
         negotiate::Format,
         report::{AgentInfo, NodeReport},
-        to_snapshot,
+        to_snapshot::{self, Detail},
     },
     host::capabilities,
     pods::{Ask, Host, Resolver, kubernetes::Directory},
@@ -371,16 +371,20 @@ impl Engine {
 
     /// What `top`, `why` and `doctor` read. Blocks while the counters are read.
     pub fn snapshot_now(&self) -> Result<Snapshot> {
+        self.fresh_snapshot(Detail::All)
+    }
+
+    fn fresh_snapshot(&self, detail: Detail) -> Result<Snapshot> {
         let mut report = self.reports.fresh()?;
         if self.catch_up() {
             report = self.reports.fresh()?;
         }
-        Ok(self.whole_snapshot(&report))
+        Ok(self.whole_snapshot(&report, detail))
     }
 
-    /// The same with the events that a verdict reads.
+    /// The figures and the events that a verdict reads. Blocks while the counters are read.
     pub fn recording(&self) -> Result<Recording> {
-        let mut recording = Recording::of(self.snapshot_now()?);
+        let mut recording = Recording::of(self.fresh_snapshot(Detail::ForVerdicts)?);
         let since = Duration::from_secs_f64(recording.snapshot.window_seconds + LONGEST_ATTEMPT);
         self.hub
             .look_back(since, |event| recording.events.push(event.clone()));
@@ -396,13 +400,13 @@ impl Engine {
     /// What the history judges. It needs the flows only to recognise rollouts, which takes an API server.
     pub fn snapshot_of(&self, report: &NodeReport) -> Snapshot {
         if self.directory.is_some() {
-            self.whole_snapshot(report)
+            self.whole_snapshot(report, Detail::ForVerdicts)
         } else {
-            self.snapshot_without_flows(report)
+            self.snapshot_without_flows(report, Detail::ForVerdicts)
         }
     }
 
-    fn whole_snapshot(&self, report: &NodeReport) -> Snapshot {
+    fn whole_snapshot(&self, report: &NodeReport, detail: Detail) -> Snapshot {
         // The programs of both hooks follow connections.
         let runs = |hook: Hook| {
             matches!(
@@ -410,7 +414,7 @@ impl Engine {
                 State::Attached | State::Degraded
             )
         };
-        let mut snapshot = self.snapshot_without_flows(report);
+        let mut snapshot = self.snapshot_without_flows(report, detail);
         snapshot.flows = (runs(Hook::Tcp) && runs(Hook::Dns)).then(|| lock(&self.flows).now());
         if let Some(directory) = &self.directory {
             snapshot.node_facts.lifecycle =
@@ -419,8 +423,8 @@ impl Engine {
         snapshot
     }
 
-    fn snapshot_without_flows(&self, report: &NodeReport) -> Snapshot {
-        let mut snapshot = to_snapshot::snapshot(report);
+    fn snapshot_without_flows(&self, report: &NodeReport, detail: Detail) -> Snapshot {
+        let mut snapshot = to_snapshot::snapshot(report, detail);
         snapshot.node_facts.onsets.clone_from(&lock(&self.onsets));
         snapshot.node_facts.traces = self.traces.recent();
         report.pauses.correct(&mut snapshot, &self.hub, self.port);

@@ -1,5 +1,6 @@
 //! The client and the server of an event, whichever end has reported it.
 
+use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 use std::net::{IpAddr, SocketAddr};
 
 use tracer_common::tcp::Outcome;
@@ -10,8 +11,8 @@ use crate::flow::Side;
 /// What events are grouped by.
 #[derive(Default)]
 pub(super) struct Ends {
-    /// The kind, and what distinguishes its failures: result, reason and the like.
-    pub cause: String,
+    /// A hash of the kind, and of what distinguishes its failures: result, reason and the like.
+    pub cause: u64,
     pub client: Option<IpAddr>,
     /// Before any masquerade.
     pub client_port: Option<u16>,
@@ -30,7 +31,7 @@ pub(super) struct Ends {
 impl Ends {
     pub fn of(event: &Event) -> Self {
         Self {
-            cause: cause(&event.details),
+            cause: BuildHasherDefault::<DefaultHasher>::new().hash_one(cause(&event.details)),
             ..Self::without_cause(event)
         }
     }

@@ -1,4 +1,5 @@
 //! Removes the figures that no verdict reads from a snapshot. A cause that needs another figure must keep it here.
+//! The agent does not even build the largest of them: see `Detail` in `tracer/src/export/to_snapshot.rs`.
 
 use std::collections::{BTreeMap, HashSet};
 
@@ -114,10 +115,10 @@ fn was_refused(figures: &Figures) -> bool {
     (figures.episodes.iter()).any(|episode| kinds.iter().any(|kind| episode.is_of(*kind)))
 }
 
-/// The pods with the most entries in each neighbour table, if any table is or was under pressure.
-fn holders(snapshot: &Snapshot) -> Vec<String> {
+/// True if no neighbour table is or was under pressure. No verdict then reads the pods' neighbour entries.
+pub fn are_tables_calm(snapshot: &Snapshot) -> bool {
     let total = &snapshot.total;
-    let is_calm = snapshot
+    snapshot
         .tables
         .iter()
         .all(|of| of.pressure == PressureState::Normal)
@@ -125,7 +126,12 @@ fn holders(snapshot: &Snapshot) -> Vec<String> {
             .episodes
             .iter()
             .all(|of| of.signal != Signal::Neighbour)
-        && total.neighbour.values().all(|of| of.table_full == 0);
+        && total.neighbour.values().all(|of| of.table_full == 0)
+}
+
+/// The pods with the most entries in each neighbour table, unless the tables are calm.
+fn holders(snapshot: &Snapshot) -> Vec<String> {
+    let is_calm = are_tables_calm(snapshot);
     let holder = |family: Family| {
         let entries = |pod: &Pod| {
             pod.figures

@@ -1,6 +1,7 @@
 //! An observation as one line of JSON. Its evidence is compressed, because events and the figures of pods repeat each other.
 //! The line may come from anybody, so the reader limits every size and number.
 
+use std::cell::OnceCell;
 use std::io::{Read as _, Write as _};
 
 use base64::{Engine as _, prelude::BASE64_STANDARD};
@@ -39,7 +40,7 @@ struct Line {
 impl Observation {
     /// One line of printable ASCII, without a line end.
     pub fn to_line(&self) -> String {
-        line(self, &evidence(self))
+        Draft::of(self).into_line()
     }
 
     /// True if the text is meant to be an observation, of any release.
@@ -89,17 +90,40 @@ impl Observation {
     }
 }
 
-/// The least limit with which the observation's line can be read.
-pub(super) fn size(observation: &Observation) -> usize {
-    with_size(observation).1
+/// An observation that is being written. Compressing is most of the work, so it waits until the line's length is needed.
+pub(super) struct Draft {
+    /// Events, flows and facts.
+    omitted: [u64; 3],
+    evidence: Vec<u8>,
+    least_limit: usize,
+    line: OnceCell<String>,
 }
 
-/// The line, and that limit.
-pub(super) fn with_size(observation: &Observation) -> (String, usize) {
-    let evidence = evidence(observation);
-    let line = line(observation, &evidence);
-    let size = least_limit(&evidence).max(line.len());
-    (line, size)
+impl Draft {
+    pub fn of(of: &Observation) -> Self {
+        let evidence = evidence(of);
+        Self {
+            omitted: [of.events_omitted, of.flows_omitted, of.facts_omitted],
+            least_limit: least_limit(&evidence),
+            evidence,
+            line: OnceCell::new(),
+        }
+    }
+
+    /// The least limit with which the line can be read.
+    pub fn size(&self) -> usize {
+        let line = self.line.get_or_init(|| line(self.omitted, &self.evidence));
+        self.least_limit.max(line.len())
+    }
+
+    /// True if the line can be read with this limit.
+    pub fn fits(&self, limit: usize) -> bool {
+        self.least_limit <= limit && self.size() <= limit
+    }
+
+    pub fn into_line(self) -> String {
+        (self.line.into_inner()).unwrap_or_else(|| line(self.omitted, &self.evidence))
+    }
 }
 
 /// The least limit for the inflated evidence alone.
@@ -127,15 +151,15 @@ fn evidence(observation: &Observation) -> Vec<u8> {
     text
 }
 
-fn line(observation: &Observation, evidence: &[u8]) -> String {
+fn line([events, flows, facts]: [u64; 3], evidence: &[u8]) -> String {
     let mut encoder = ZlibEncoder::new(Vec::new(), Compression::default());
     let packed = encoder.write_all(evidence).and_then(|()| encoder.finish());
     let count = |count: u64| count.try_into().unwrap_or(u32::MAX);
     let line = Line {
         tracer_report: FORMAT,
-        events_omitted: count(observation.events_omitted),
-        flows_omitted: count(observation.flows_omitted),
-        facts_omitted: count(observation.facts_omitted),
+        events_omitted: count(events),
+        flows_omitted: count(flows),
+        facts_omitted: count(facts),
         evidence: BASE64_STANDARD.encode(packed.expect("writing to memory succeeds")),
     };
     serde_json::to_string(&line).expect("a line is JSON")

@@ -14,7 +14,9 @@ mod variant;
 
 use std::time::SystemTime;
 
+pub use figures::are_tables_calm;
 pub use flows::compared_flows;
+use line::Draft;
 use thin::Ranking;
 
 use crate::{
@@ -96,9 +98,9 @@ impl Observation {
             scope,
             limit / BYTES_PER_PACKET,
         );
-        let (mut line, mut size) = line::with_size(&observation);
+        let mut draft = Draft::of(&observation);
         // Failures matter more than what works.
-        if size > limit && observation.snapshot.flows.is_some() {
+        if !draft.fits(limit) && observation.snapshot.flows.is_some() {
             observation.remove_protocol_errors();
             flows::shorten_destinations(
                 &mut observation.snapshot,
@@ -106,13 +108,12 @@ impl Observation {
                 limit / BYTES_PER_CHANGE / 4,
             );
             flows::shorten(&mut observation.snapshot, scope, limit / BYTES_PER_FLOW / 4);
-            (line, size) = line::with_size(&observation);
+            draft = Draft::of(&observation);
         }
-        if size > limit {
-            observation.shrink(scope, size, limit);
-            line = observation.to_line();
+        if !draft.fits(limit) {
+            draft = observation.shrink(scope, draft.size(), limit);
         }
-        (observation, line)
+        (observation, draft.into_line())
     }
 
     /// The flows keep their counts.
@@ -141,21 +142,41 @@ impl Observation {
     }
 
     /// If the snapshot and the events are both large, each gets half of the limit.
-    fn shrink(&mut self, scope: &Scope, size: usize, limit: usize) {
+    fn shrink(&mut self, scope: &Scope, size: usize, limit: usize) -> Draft {
         let events = std::mem::take(&mut self.events);
-        let of_events = size.saturating_sub(line::size(self));
+        let mut draft = Draft::of(self);
+        let of_events = size.saturating_sub(draft.size());
+        let of_facts = shorten::longest_list(&self.snapshot.node_facts);
         let mut most = shorten::LONGEST_LIST;
-        while line::size(self) > limit - of_events.min(limit / 2) && most > 0 {
+        while !draft.fits(limit - of_events.min(limit / 2)) && most > 0 {
             most = most * 3 / 4;
-            flows::shorten(&mut self.snapshot, scope, most);
-            self.facts_omitted +=
-                traces::shorten(&mut self.snapshot.node_facts.traces, scope, most);
-            self.facts_omitted += shorten::shorten(&mut self.snapshot, scope, most);
+            let (before, snapshot) = (self.lengths(), &mut self.snapshot);
+            flows::shorten(snapshot, scope, most);
+            self.facts_omitted += traces::shorten(&mut snapshot.node_facts.traces, scope, most);
+            self.facts_omitted += shorten::shorten(snapshot, scope, most);
+            if most < of_facts {
+                self.facts_omitted += shorten::shorten_facts(&mut snapshot.node_facts, scope, most);
+            }
+            // The first ten rounds or so remove nothing.
+            if self.lengths() != before {
+                draft = Draft::of(self);
+            }
         }
         self.events = events;
-        while line::size(self) > limit && !self.events.is_empty() {
+        draft = Draft::of(self);
+        while !draft.fits(limit) && !self.events.is_empty() {
             self.thin(scope, self.events.len() * 3 / 4);
+            draft = Draft::of(self);
         }
+        draft
+    }
+
+    /// Changes whenever a list of the snapshot is shortened. The three lists are those that [`Self::facts_omitted`] may miss.
+    fn lengths(&self) -> (u64, [usize; 3]) {
+        let of = &self.snapshot;
+        let flows = of.flows.as_ref().map_or(0, Vec::len);
+        let lists = [flows, of.peers.len(), of.node_facts.traces.len()];
+        (self.facts_omitted, lists)
     }
 
     /// A function for the seconds from an event to the snapshot.

@@ -6,6 +6,7 @@ use serde_json::Value;
 
 use super::figures::{name, recent_failures};
 use crate::{
+    facts::NodeFacts,
     owner::Owner,
     question::Scope,
     snapshot::{Episode, Pod, Snapshot},
@@ -16,7 +17,7 @@ pub(super) const LONGEST_LIST: usize = 4096;
 /// An address is so many times smaller than a fact or the figures of a pod.
 const ADDRESSES_PER_FACT: usize = 8;
 
-/// Keeps at most so many entries of each list, first those of the question. Returns how many it has removed.
+/// Keeps at most so many entries of each list outside the facts, first those of the question. Returns how many it has removed.
 pub(super) fn shorten(snapshot: &mut Snapshot, scope: &Scope, most: usize) -> u64 {
     let addresses = &mut snapshot.addresses;
     addresses
@@ -38,12 +39,32 @@ pub(super) fn shorten(snapshot: &mut Snapshot, scope: &Scope, most: usize) -> u6
     }
     (snapshot.earlier_vacancies)
         .retain(|address, _| snapshot.vacant_addresses.contains_key(address));
-
-    let mut facts = serde_json::to_value(&snapshot.node_facts).expect("facts are JSON");
-    removed += shorten_facts(&mut facts, scope, most);
-    // Only a number that is not finite cannot be read back.
-    snapshot.node_facts = serde_json::from_value(facts).unwrap_or_default();
     (removed + shorten_pods(&mut snapshot.pods, scope, most)) as u64
+}
+
+/// The same for the lists of the facts. Works on JSON, so that it covers new kinds of facts.
+pub(super) fn shorten_facts(facts: &mut NodeFacts, scope: &Scope, most: usize) -> u64 {
+    let mut json = to_json(facts);
+    let removed = shorten_lists(&mut json, scope, most);
+    // Only a number that is not finite cannot be read back.
+    *facts = serde_json::from_value(json).unwrap_or_default();
+    removed as u64
+}
+
+/// [`shorten_facts`] removes nothing unless it may keep fewer entries than this.
+pub(super) fn longest_list(facts: &NodeFacts) -> usize {
+    fn longest(json: &Value) -> usize {
+        match json {
+            Value::Object(kinds) => kinds.values().map(longest).max().unwrap_or_default(),
+            Value::Array(list) => list.len(),
+            _ => 0,
+        }
+    }
+    longest(&to_json(facts))
+}
+
+fn to_json(facts: &NodeFacts) -> Value {
+    serde_json::to_value(facts).expect("facts are JSON")
 }
 
 /// Removes and returns the entries after the first `most`.
@@ -51,12 +72,11 @@ fn cut<T>(list: &mut Vec<T>, most: usize) -> Vec<T> {
     list.split_off(most.min(list.len()))
 }
 
-/// Works on JSON, so that it covers new kinds of facts.
-fn shorten_facts(facts: &mut Value, scope: &Scope, most: usize) -> usize {
+fn shorten_lists(facts: &mut Value, scope: &Scope, most: usize) -> usize {
     match facts {
         Value::Object(kinds) => kinds
             .values_mut()
-            .map(|of| shorten_facts(of, scope, most))
+            .map(|of| shorten_lists(of, scope, most))
             .sum(),
         Value::Array(list) if list.len() > most => {
             list.sort_by_cached_key(|fact| {

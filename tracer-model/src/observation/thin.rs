@@ -133,7 +133,7 @@ impl Ranking {
             if let Some(Leader { place: leader, .. }) = *leader {
                 let (round, flow, depth) = ranks[leader];
                 let later = followers
-                    .entry((leader, &ends[place].cause, ends[place].is_of_server))
+                    .entry((leader, ends[place].cause, ends[place].is_of_server))
                     .or_default();
                 ranks[place] = ranks[place].min((round + *later * PREFERENCE, flow, depth + 1));
                 *later += 1;
@@ -242,7 +242,7 @@ fn flows(
         let failure = number(
             &mut failures,
             (
-                &ends.cause,
+                ends.cause,
                 ends.server,
                 ends.is_of_server,
                 is_in_window,

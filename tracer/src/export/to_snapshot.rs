@@ -1,6 +1,6 @@
 //! The API's snapshot of a report.
 
-use std::{collections::BTreeMap, time::SystemTime};
+use std::{collections::BTreeMap, sync::Arc, time::SystemTime};
 
 use tracer_common::{Hook, dns, ending::Ending, neigh, peers::Kind, tcp};
 use tracer_model::{
@@ -8,6 +8,8 @@ use tracer_model::{
     event::Family,
     facts::{Evictions, NodeFacts},
     flow::Side,
+    observation::are_tables_calm,
+    owner::Owner,
     snapshot::{self, Snapshot},
 };
 
@@ -29,6 +31,23 @@ use crate::{
     host::conntrack::Conntrack,
     pods::SourceStatus,
 };
+
+/// Which of the pods' figures a snapshot has.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Detail {
+    /// As in the API.
+    All,
+    /// Without the largest parts that an observation removes, because no verdict reads them: counts of 0, histograms, and
+    /// neighbour entries while their tables are calm.
+    ForVerdicts,
+}
+
+impl Detail {
+    fn counts<'a>(self, all: impl Iterator<Item = (&'a str, u64)>) -> snapshot::SmallMap<u64> {
+        let wanted = all.filter(|(_, count)| self == Self::All || *count > 0);
+        wanted.map(|(name, n)| (name.to_owned(), n)).collect()
+    }
+}
 
 fn addresses(report: &NodeReport) -> snapshot::Addresses {
     let former = report
@@ -70,7 +89,7 @@ fn own_netns() -> Option<u32> {
 }
 
 /// What `top`, `why` and `doctor` read.
-pub fn snapshot(report: &NodeReport) -> Snapshot {
+pub fn snapshot(report: &NodeReport, detail: Detail) -> Snapshot {
     let agent = &report.agent;
     let figures = &report.figures;
     let time = |at| humantime::format_rfc3339_micros(at).to_string();
@@ -86,7 +105,7 @@ pub fn snapshot(report: &NodeReport) -> Snapshot {
     }
     let mut deleted_pods: Vec<String> = report.deleted.iter().map(ToString::to_string).collect();
     deleted_pods.sort_unstable();
-    Snapshot {
+    let mut snapshot = Snapshot {
         // Taken together: the history computes the time of the reading from these two.
         time: time(SystemTime::now()),
         read_age_seconds: report.read_age().as_secs_f64(),
@@ -132,21 +151,26 @@ pub fn snapshot(report: &NodeReport) -> Snapshot {
             .iter()
             .map(|hook| (hook.name().to_owned(), figures.pending[*hook as usize]))
             .collect(),
-        pods: figures
-            .owners
-            .iter()
-            .map(|(owner, of)| snapshot::Pod {
-                namespace: owner.namespace().to_owned(),
-                pod: owner.pod().to_owned(),
-                figures: figures_of(
-                    of,
-                    &figures.dead_endpoints,
-                    of.dns.started.saturating_sub(of.dns.ended()),
-                    &agent.reasons,
-                ),
-            })
-            .collect(),
-    }
+        pods: Vec::new(),
+    };
+    let has_neighbours = detail == Detail::All || !are_tables_calm(&snapshot);
+    let pod = |(owner, of): (&Arc<Owner>, &Figures)| {
+        let pending = of.dns.started.saturating_sub(of.dns.ended());
+        snapshot::Pod {
+            namespace: owner.namespace().to_owned(),
+            pod: owner.pod().to_owned(),
+            figures: snapshot::Figures {
+                neighbour: if has_neighbours {
+                    neighbours(of)
+                } else {
+                    BTreeMap::new()
+                },
+                ..figures_of(of, &figures.dead_endpoints, pending, &agent.reasons, detail)
+            },
+        }
+    };
+    snapshot.pods = figures.owners.iter().map(pod).collect();
+    snapshot
 }
 
 fn table(family: Family, of: &TableReport) -> Option<snapshot::Table> {
@@ -296,7 +320,8 @@ fn total(
     reasons: &Reasons,
     failure_reasons: &[(u32, String)],
 ) -> snapshot::Figures {
-    let mut total = figures_of(&node.total, &[], node.dns_pending(), reasons);
+    let mut total = figures_of(&node.total, &[], node.dns_pending(), reasons, Detail::All);
+    total.neighbour = neighbours(&node.total);
     total.drops = node
         .drops
         .iter()
@@ -322,13 +347,8 @@ fn peers(failures: &[(Kind, String, u64)]) -> Vec<snapshot::Peer> {
         .collect()
 }
 
-fn figures_of(
-    of: &Figures,
-    dead: &[DeadEndpoint],
-    pending: u64,
-    reasons: &Reasons,
-) -> snapshot::Figures {
-    let neighbour = FAMILY_NAMES
+fn neighbours(of: &Figures) -> BTreeMap<String, snapshot::Neighbour> {
+    FAMILY_NAMES
         .iter()
         .zip(&of.neigh)
         .zip(of.entries)
@@ -351,7 +371,17 @@ fn figures_of(
                 },
             )
         })
-        .collect();
+        .collect()
+}
+
+/// Without the [`neighbours`].
+fn figures_of(
+    of: &Figures,
+    dead: &[DeadEndpoint],
+    pending: u64,
+    reasons: &Reasons,
+    detail: Detail,
+) -> snapshot::Figures {
     let mut failure_ratio = snapshot::SmallMap::default();
     for (signal, ratio) in [
         ("dns", of.dns_ratio),
@@ -363,52 +393,36 @@ fn figures_of(
         }
     }
     let dns = &of.dns;
+    let causes = || dns::Cause::ALL.iter().map(|cause| cause.name());
+    let results = tcp::Outcome::RESULTS.iter().map(|result| result.name());
     snapshot::Figures {
-        neighbour,
+        neighbour: BTreeMap::new(),
         dns: snapshot::Dns {
             queries: dns.queries,
             started: dns.started,
             pending,
-            outcomes: dns
-                .by_outcome()
-                .map(|(outcome, n)| (outcome.name().to_owned(), n))
-                .collect(),
-            causes: dns::Cause::ALL
-                .iter()
-                .zip(dns.causes)
-                .map(|(cause, n)| (cause.name().to_owned(), n))
-                .collect(),
-            slow: dns::Cause::ALL
-                .iter()
-                .zip(dns.slow)
-                .map(|(cause, n)| (cause.name().to_owned(), n))
-                .collect(),
+            outcomes: detail.counts(dns.by_outcome().map(|(outcome, n)| (outcome.name(), n))),
+            causes: detail.counts(causes().zip(dns.causes)),
+            slow: detail.counts(causes().zip(dns.slow)),
             truncated: dns.truncated,
             recent_truncated: Some(of.recent_truncated),
             late: dns.late,
             unmatched: dns.unmatched,
             untracked: dns.untracked,
             received: dns.received,
-            served: served(dns)
-                .map(|(outcome, n)| (outcome.to_owned(), n))
-                .collect(),
+            served: detail.counts(served(dns)),
             serving: dns.serving().max(0).cast_unsigned(),
             answered: dns.answered(),
             duration_sum_seconds: dns.duration_ns as f64 / 1e9,
             p50_seconds: dns.quantile(0.5),
             p99_seconds: dns.quantile(0.99),
-            buckets: if dns.answered() > 0 {
+            buckets: if detail == Detail::All && dns.answered() > 0 {
                 dns.buckets.to_vec()
             } else {
                 Vec::new()
             },
         },
-        connects: tcp::Outcome::RESULTS
-            .iter()
-            .zip(of.tcp.results)
-            .filter(|_| of.tcp.ended() > 0)
-            .map(|(result, n)| (result.name().to_owned(), n))
-            .collect(),
+        connects: detail.counts(results.zip(of.tcp.results).filter(|_| of.tcp.ended() > 0)),
         retransmits: of.tcp.retransmits,
         resets: of.tcp.resets,
         slow_connects: of.tcp.slow,

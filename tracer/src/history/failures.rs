@@ -3,7 +3,7 @@
 
 use std::time::{Duration, Instant};
 
-use tracer_diagnosis::evidence::Failure;
+use tracer_diagnosis::evidence::{Failure, pool::Pool};
 
 use super::lineage::Uids;
 use crate::export::events::Follower;
@@ -41,10 +41,10 @@ impl Failures {
     /// Oldest first. In a flood, some are missed, as by every reader. Notes the uids of their pods.
     pub fn all(&self, uids: &mut Uids) -> Vec<Failure> {
         let mut events = self.events.again(self.window + BEFORE);
-        let mut failures = Vec::new();
+        let (mut failures, mut pool) = (Vec::new(), Pool::default());
         while !events.is_through() {
             events.read(|event| {
-                let failure = Failure::of(event);
+                let failure = pool.failure(event);
                 if let Some(uid) = event.pod.uid().filter(|_| !event.pod_replaced) {
                     uids.note(&failure.pod, uid, failure.time);
                 }

@@ -153,16 +153,19 @@ fn watch(
         let onsets = history.onsets();
         let failing = failing.map(|of| of.with(&onsets));
         engine.show_onsets(onsets);
-        if begins_slot
-            && let Some(time) = schedule.due(failing.unwrap_or_default())
-            && let Err(error) = engine
-                .recording()
-                .and_then(|of| observations.keep(time, of))
-        {
-            tracing::debug!("cannot keep an observation: {error:#}");
-        }
-        if looked_at >= MANY_EVENTS {
-            sys::trim_memory();
+        let trim = || {
+            if looked_at >= MANY_EVENTS {
+                sys::trim_memory();
+            }
+        };
+        // Also before an observation, so that the peaks of both do not add up.
+        trim();
+        if begins_slot && let Some(time) = schedule.due(failing.unwrap_or_default()) {
+            let recording = engine.recording();
+            if let Err(error) = recording.and_then(|of| observations.keep(time, of)) {
+                tracing::debug!("cannot keep an observation: {error:#}");
+            }
+            trim();
         }
         let unsaved = match (is_last, is_new) {
             (true, _) => Unsaved::Shutdown,
