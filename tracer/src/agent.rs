@@ -26,6 +26,7 @@ use crate::{
     history::{Observations, Store, Watcher},
     host::capabilities,
     output::Signals,
+    sys,
 };
 
 /// How long clients may take to close their connections after a signal.
@@ -101,6 +102,8 @@ pub async fn run(config: Config, log_format: LogFormat) -> Result<()> {
             observations,
         ));
     }
+    // Only the start needs the code that parses settings and loads programs.
+    sys::memory::release_binary();
     say_ready(&config, listen, &engine, log_format);
 
     let mut result = Ok(());

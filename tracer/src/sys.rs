@@ -3,6 +3,7 @@
 #![allow(unsafe_code)]
 
 pub mod link;
+pub mod memory;
 
 use std::{
     io,

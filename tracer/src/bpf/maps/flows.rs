@@ -1,5 +1,7 @@
 //! The connections by pod and peer, and their errors. See [`tracer_common::flow`].
 
+use std::io;
+
 use aya::{
     Pod,
     maps::{Array, MapData},
@@ -7,8 +9,10 @@ use aya::{
 use tracer_common::{flow::Flow, protocol::Tally, slots::Set};
 
 use super::sets::used_places;
-use crate::sys;
+use crate::sys::{self, memory::ArrayView};
 
+/// Most entries that are mapped at once, because they count as resident memory.
+const MAPPED: u32 = 1024;
 /// An entry that is read by itself takes about as long as so many in a batch.
 const BATCH_GAIN: usize = 4;
 
@@ -19,13 +23,16 @@ pub struct FlowMap {
 }
 
 impl FlowMap {
-    /// Calls back with each flow and its place.
+    /// Calls back with each flow and its place. After an error, some come twice.
     pub fn each(&self, mut see: impl FnMut(u32, Flow)) {
-        each(&self.flows, |place, flow| {
+        let mut see = |place, flow: Flow| {
             if flow.created_ns != 0 {
                 see(place, flow);
             }
-        });
+        };
+        if each_mapped(&self.flows, &mut see).is_err() {
+            each(&self.flows, see);
+        }
     }
 
     /// Calls back with each tally of errors and its place.
@@ -36,6 +43,23 @@ impl FlowMap {
             }
         });
     }
+}
+
+/// Reads the used places from memory. That is several times as quick as [`each`], but only for arrays that can be mapped.
+fn each_mapped<T: Pod>(
+    (sets, array): &(Array<MapData, Set>, Array<MapData, T>),
+    mut see: impl FnMut(u32, T),
+) -> io::Result<()> {
+    let used = used_places(sets, array.len())?;
+    let mut places: Vec<u32> = used.into_iter().map(|(place, _)| place).collect();
+    places.sort_unstable();
+    for near in places.chunk_by(|a, b| a / MAPPED == b / MAPPED) {
+        let view = ArrayView::new(array, near[0]..near[near.len() - 1] + 1)?;
+        for &place in near {
+            see(place, view.get(place));
+        }
+    }
+    Ok(())
 }
 
 /// It may leave out free places. Most of them are free on most nodes.
