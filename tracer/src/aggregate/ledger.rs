@@ -131,7 +131,8 @@ impl<C: Additive> Attributed<C> {
     deserialize = "K: Deserialize<'de> + Eq + Hash, C: Deserialize<'de> + Default"
 ))]
 pub struct Ledger<K, C> {
-    keys: HashMap<K, Entry<C>>,
+    /// Boxed, because an entry may have more than a kilobyte, and up to half of the table is empty.
+    keys: HashMap<K, Box<Entry<C>>>,
     #[serde(rename = "settled")]
     attributed: Attributed<C>,
     /// True if a key can get another owner, as an address can.
@@ -204,14 +205,16 @@ impl<K: Key, C: Additive> Ledger<K, C> {
     ) {
         let resumed = self.stage == Stage::Resumed;
         for (key, counts) in reading {
-            let entry = self.keys.entry(key).or_insert_with(|| Entry {
-                owner: None,
-                base: C::default(),
-                seen: C::default(),
-                found: C::default(),
-                pending_since: now,
-                read_before: self.read,
-                changed: now,
+            let entry = self.keys.entry(key).or_insert_with(|| {
+                Box::new(Entry {
+                    owner: None,
+                    base: C::default(),
+                    seen: C::default(),
+                    found: C::default(),
+                    pending_since: now,
+                    read_before: self.read,
+                    changed: now,
+                })
             });
             if resumed && entry.owner.is_none() {
                 // While no agent ran, nothing could find its owner.

@@ -5,7 +5,8 @@ use std::os::fd::OwnedFd;
 
 use foldhash::{HashMap, HashSet};
 use rustix::{
-    event::{PollFd, PollFlags, Timespec, poll},
+    buffer::spare_capacity,
+    event::{Timespec, epoll},
     process::{Pid, PidfdFlags, Resource, getrlimit, pidfd_open},
 };
 
@@ -15,6 +16,8 @@ const FILES_PER_PIDFD: u64 = 4;
 /// The watched processes.
 pub(super) struct Exits {
     pidfds: HashMap<u32, OwnedFd>,
+    /// Reports the pidfds that are ready, without a look at the others. Closing one removes it.
+    epoll: Option<OwnedFd>,
     most: u64,
 }
 
@@ -22,6 +25,7 @@ impl Default for Exits {
     fn default() -> Self {
         Self {
             pidfds: HashMap::default(),
+            epoll: epoll::create(epoll::CreateFlags::CLOEXEC).ok(),
             most: getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX) / FILES_PER_PIDFD,
         }
     }
@@ -31,15 +35,21 @@ impl Exits {
     /// Stops watching the processes that have ended, and those that are not `wanted`.
     pub(super) fn keep_running(&mut self, wanted: &HashSet<u32>) {
         self.pidfds.retain(|pid, _| wanted.contains(pid));
-        let pidfds = self.pidfds.values();
-        let mut polled: Vec<_> = pidfds.map(|fd| PollFd::new(fd, PollFlags::IN)).collect();
-        let has_failed = poll(&mut polled, Some(&Timespec::default())).is_err();
-        let ended: Vec<u32> = (self.pidfds.keys().zip(polled))
-            .filter(|(_, polled)| has_failed || !polled.revents().is_empty())
-            .map(|(pid, _)| *pid)
-            .collect();
-        for pid in ended {
-            self.pidfds.remove(&pid);
+        let Some(epoll) = self.epoll.as_ref().filter(|_| !self.pidfds.is_empty()) else {
+            return;
+        };
+        let mut ended = Vec::with_capacity(self.pidfds.len());
+        if epoll::wait(
+            epoll,
+            spare_capacity(&mut ended),
+            Some(&Timespec::default()),
+        )
+        .is_err()
+        {
+            self.pidfds.clear();
+        }
+        for event in ended {
+            self.pidfds.remove(&(event.data.u64() as u32));
         }
     }
 
@@ -51,9 +61,40 @@ impl Exits {
             && (self.pidfds.len() as u64) < self.most
             && let Some(process) = Pid::from_raw(pid.cast_signed())
             && let Ok(pidfd) = pidfd_open(process, PidfdFlags::empty())
+            && let Some(epoll) = &self.epoll
+            && epoll::add(
+                epoll,
+                &pidfd,
+                epoll::EventData::new_u64(pid.into()),
+                epoll::EventFlags::IN,
+            )
+            .is_ok()
         {
             self.pidfds.insert(pid, pidfd);
         }
         is_watched
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::process::Command;
+
+    use super::*;
+
+    #[test]
+    fn only_a_process_that_has_ended_is_no_longer_watched() {
+        let mut child = Command::new("sleep").arg("60").spawn().unwrap();
+        let pids = [std::process::id(), child.id()];
+        let mut exits = Exits::default();
+        let mut have_run = || {
+            exits.keep_running(&pids.into_iter().collect());
+            pids.map(|pid| exits.watch(pid))
+        };
+        let before = [have_run(), have_run()];
+        child.kill().unwrap();
+        child.wait().unwrap();
+        assert_eq!(before, [[false; 2], [true; 2]]);
+        assert_eq!(have_run(), [true, false]);
     }
 }

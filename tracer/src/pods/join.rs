@@ -3,7 +3,7 @@
 //! What the kernel saw may be read after the pod is gone, so what a pod had is remembered for a
 //! while. A cookie, a cgroup and a uid are never given to another pod.
 
-use std::{hash::Hash, sync::Arc, time::Instant};
+use std::{borrow::Borrow, hash::Hash, ptr, sync::Arc, time::Instant};
 
 use foldhash::{HashMap, HashSet, HashSetExt as _};
 use serde::{Deserialize, Serialize};
@@ -51,6 +51,8 @@ pub(super) struct Join {
     saved_cgroups: Claims<u64>,
     /// The latest pod of each name.
     names: Claims<Arc<Owner>>,
+    /// The memory addresses of the owners that `names` holds. Most questions are about these, and need no comparison of names.
+    latest: HashSet<usize>,
     /// When the sources' records were last taken over.
     updated: Option<Instant>,
 }
@@ -83,22 +85,20 @@ impl Join {
             &mut self.cgroups,
             records
                 .clone()
-                .filter_map(|pod| Some((pod.cgroup.clone()?, pod))),
+                .filter_map(|pod| Some((pod.cgroup.as_ref()?, pod))),
             now,
         );
         has_new |= claim(
             &mut self.uids,
             records
                 .clone()
-                .flat_map(|pod| pod.cgroup_uids.iter().map(move |uid| (uid.clone(), pod))),
+                .flat_map(|pod| pod.cgroup_uids.iter().map(move |uid| (uid, pod))),
             now,
         );
         let with_uid = records.clone().filter(|pod| pod.owner.uid().is_some());
-        claim(
-            &mut self.names,
-            with_uid.map(|pod| (pod.owner.clone(), pod)),
-            now,
-        );
+        claim(&mut self.names, with_uid.map(|pod| (&pod.owner, pod)), now);
+        let latest = self.names.values();
+        self.latest = latest.map(|of| Arc::as_ptr(&of.owner).addr()).collect();
         expire(&mut self.saved_cgroups, now);
         // An inode decides only where no cookie could be read, because it is reused within a second.
         self.inodes.clear();
@@ -184,6 +184,9 @@ impl Join {
 
     /// The latest pod with this owner's name, if that is another pod.
     pub(super) fn successor(&self, owner: &Owner) -> Option<&Arc<Owner>> {
+        if self.latest.contains(&ptr::from_ref(owner).addr()) {
+            return None;
+        }
         let uid = owner.uid()?;
         Some(&self.names.get(owner)?.owner).filter(|latest| latest.uid() != Some(uid))
     }
@@ -245,19 +248,22 @@ impl Join {
 /// True if a key is new.
 fn claim<'a, K: Eq + Hash + Clone>(
     claims: &mut Claims<K>,
-    now_claimed: impl Iterator<Item = (K, &'a PodRecord)>,
+    now_claimed: impl Iterator<Item = (impl Borrow<K> + Copy + Eq + Hash, &'a PodRecord)>,
     now: Instant,
 ) -> bool {
     let known = claims.len();
     let mut taken = HashSet::with_capacity(known);
-    for (key, pod) in now_claimed {
-        if taken.insert(key.clone()) {
+    for (key, pod) in now_claimed.filter(|(key, _)| taken.insert(*key)) {
+        let (key, owner): (&K, _) = (key.borrow(), pod.owner.clone());
+        if let Some(claim) = claims.get_mut(key) {
+            (claim.owner, claim.last) = (owner, now);
+        } else {
             let claim = Claim {
-                owner: pod.owner.clone(),
-                first: claims.get(&key).map_or(Some(now), |claim| claim.first),
+                owner,
+                first: Some(now),
                 last: now,
             };
-            claims.insert(key, claim);
+            claims.insert(key.clone(), claim);
         }
     }
     let has_new = claims.len() > known;

@@ -5,6 +5,7 @@ use std::{
     fs, io,
     net::IpAddr,
     path::{Path, PathBuf},
+    sync::Arc,
     time::{Duration, Instant},
 };
 
@@ -39,10 +40,23 @@ impl Default for Local {
 /// What is known of a namespace.
 struct Known {
     cookie: Option<u64>,
+    /// With the cookie. It is kept so that all records and figures share it.
+    owner: Option<Arc<Owner>>,
     /// `None` if this process may not enter the namespace.
     addresses: Option<Vec<IpAddr>>,
     noticed: Instant,
     looked: Instant,
+}
+
+impl Known {
+    /// `None` without a cookie.
+    fn owner(&mut self, name: &str) -> Option<Arc<Owner>> {
+        // A namespace may have several names.
+        if self.owner.as_ref().is_none_or(|of| of.pod() != name) {
+            self.owner = Some(Owner::network_namespace_with_cookie(name, self.cookie?));
+        }
+        self.owner.clone()
+    }
 }
 
 /// A namespace gets its devices and addresses after its name. So it is looked into again for this long.
@@ -76,13 +90,11 @@ impl PodSource for Local {
         Ok(found
             .iter()
             .map(|named| {
-                let known = self.inside.get(&named.inode);
-                let addresses = known.and_then(|known| known.addresses.clone());
-                let net_cookie = known.and_then(|known| known.cookie);
-                let owner = net_cookie.map_or_else(
-                    || named.owner.clone(),
-                    |cookie| Owner::network_namespace_with_cookie(named.owner.pod(), cookie),
-                );
+                let known = self.inside.get_mut(&named.inode);
+                let addresses = known.as_ref().and_then(|known| known.addresses.clone());
+                let net_cookie = known.as_ref().and_then(|known| known.cookie);
+                let owner = known.and_then(|known| known.owner(named.owner.pod()));
+                let owner = owner.unwrap_or_else(|| named.owner.clone());
                 PodRecord {
                     net_cookie,
                     netns: u32::try_from(named.inode.0).ok(),
@@ -167,6 +179,7 @@ impl Local {
             if netns::inode(path) == Some(*inode) {
                 let known = Known {
                     cookie,
+                    owner: known.and_then(|known| known.owner.clone()),
                     addresses,
                     noticed,
                     looked,
@@ -274,6 +287,7 @@ mod tests {
         for n in 0..100 {
             let known = Known {
                 cookie: None,
+                owner: None,
                 addresses: Some(Vec::new()),
                 noticed: old,
                 looked: old + Duration::from_millis(100 - n),

@@ -3,6 +3,7 @@
 mod attribute;
 
 use std::{
+    cell::OnceCell,
     collections::{BTreeSet, HashSet},
     net::IpAddr,
     sync::Arc,
@@ -10,6 +11,7 @@ use std::{
 };
 
 use anyhow::Result;
+use foldhash::HashMap;
 use tracer_model::owner::Owner;
 
 use super::{
@@ -61,9 +63,14 @@ pub struct NewPod {
     pub startup: Option<Duration>,
 }
 
+/// The places of each owner's records: the index of the source, and that of the record.
+type RecordIndex = HashMap<Arc<Owner>, Vec<(usize, usize)>>;
+
 /// Joins identities to owners.
 pub struct Resolver {
     sources: Vec<SourceState>,
+    /// Built at the first question after the sources were asked.
+    by_owner: OnceCell<RecordIndex>,
     cgroups: Cgroups,
     join: Join,
     leases: LeaseHistory,
@@ -104,6 +111,7 @@ impl Resolver {
     pub(crate) fn with(sources: Vec<Box<dyn PodSource>>) -> Self {
         Self {
             sources: sources.into_iter().map(SourceState::of).collect(),
+            by_owner: OnceCell::new(),
             cgroups: Cgroups::of(MountedCgroups::find().unwrap_or_default()),
             join: Join::default(),
             leases: LeaseHistory::default(),
@@ -258,6 +266,7 @@ impl Resolver {
         for state in &mut self.sources {
             state.ask(why == Ask::Addresses);
         }
+        self.by_owner.take();
         let now = Instant::now();
         if let Some(mount) = self.cgroups.mount() {
             let records = self.sources.iter_mut().flat_map(|s| &mut s.records);
@@ -405,7 +414,7 @@ impl Resolver {
     /// The name of the pod's container that has this cgroup.
     pub fn container(&self, owner: &Owner, cgroup_id: u64) -> Option<Arc<str>> {
         let (uid, path) = (owner.uid()?, self.cgroups.path(cgroup_id)?);
-        let records = self.sources.iter().flat_map(|s| &s.records);
+        let records = self.records_of(owner);
         let own = records.filter(|pod| pod.owner.uid() == Some(uid));
         let (_, name) = own
             .flat_map(|pod| &pod.containers)
@@ -438,8 +447,7 @@ impl Resolver {
                 netns: None,
             });
         }
-        let records = reliable(&self.sources, self.has_pods());
-        let mut places = records.filter(|pod| *pod.owner == *owner).map(|pod| Place {
+        let mut places = self.reliable_records_of(owner).map(|pod| Place {
             cgroup: pod.cgroup.as_deref().and_then(cgroup),
             netns: pod.netns,
         });
@@ -448,10 +456,31 @@ impl Resolver {
 
     /// The addresses that a pod or a named network namespace has now.
     pub fn addresses_of(&self, owner: &Owner) -> Vec<IpAddr> {
-        let records = reliable(&self.sources, self.has_pods());
-        let own = records.filter(|pod| *pod.owner == *owner);
+        let own = self.reliable_records_of(owner);
         let addresses: BTreeSet<IpAddr> = own.flat_map(|pod| pod.addresses.clone()).collect();
         addresses.into_iter().collect()
+    }
+
+    /// The records with this owner's labels, those of the strongest source first.
+    fn records_of(&self, owner: &Owner) -> impl Iterator<Item = &PodRecord> {
+        let index = self.by_owner.get_or_init(|| {
+            let mut index = RecordIndex::default();
+            for (source, state) in self.sources.iter().enumerate() {
+                for (record, pod) in state.records.iter().enumerate() {
+                    let places = index.entry(pod.owner.clone()).or_default();
+                    places.push((source, record));
+                }
+            }
+            index
+        });
+        let places = index.get(owner).into_iter().flatten();
+        places.map(|&(source, record)| &self.sources[source].records[record])
+    }
+
+    /// Those of them that are [`reliable`].
+    fn reliable_records_of(&self, owner: &Owner) -> impl Iterator<Item = &PodRecord> {
+        let records = self.records_of(owner);
+        records.filter(|pod| !(pod.provisional && self.has_pods()))
     }
 
     /// This node's own addresses, if a source knows them, as the API server does. Else
