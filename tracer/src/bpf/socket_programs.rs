@@ -3,12 +3,15 @@
 use std::{
     collections::HashSet,
     ffi::OsString,
-    fs::{self, File},
+    fs::File,
     os::fd::AsFd as _,
     path::{Path, PathBuf},
 };
 
-use crate::sys::{effective_programs_at, programs_at};
+use crate::{
+    host::cgroup,
+    sys::{effective_programs_at, programs_at},
+};
 
 /// `BPF_F_ALLOW_MULTI` (include/uapi/linux/bpf.h).
 const ALLOW_MULTI: u32 = 1 << 1;
@@ -87,7 +90,7 @@ impl Search {
         if self.found.as_deref().is_some_and(has_programs) {
             return true;
         }
-        let children = children(&self.root);
+        let children = cgroup::children(&self.root);
         let is_new = |path: &&PathBuf| !self.children.contains(path.as_os_str());
         let new: Vec<PathBuf> = children.iter().filter(is_new).cloned().collect();
         self.found = None;
@@ -100,7 +103,7 @@ impl Search {
         let turn: Vec<PathBuf> = self.waiting.drain(..turn).collect();
         for path in &turn {
             if self.waiting.len() < MOST_WAITING {
-                self.waiting.extend(self::children(path));
+                self.waiting.extend(cgroup::children(path));
             }
         }
         // A program may follow its cgroup by a moment, so a new one gets a second look.
@@ -108,12 +111,6 @@ impl Search {
         self.found = new.into_iter().chain(turn).find(|path| has_programs(path));
         self.found.is_some()
     }
-}
-
-fn children(cgroup: &Path) -> Vec<PathBuf> {
-    let entries = fs::read_dir(cgroup).into_iter().flatten().flatten();
-    let folders = entries.filter(|entry| entry.file_type().is_ok_and(|of| of.is_dir()));
-    folders.map(|entry| entry.path()).collect()
 }
 
 /// A load balancer always has one for `connect()`.

@@ -2,7 +2,7 @@
 
 use std::{
     borrow::Cow,
-    fs,
+    fs, io,
     os::unix::fs::{DirEntryExt as _, MetadataExt as _},
     path::{Path, PathBuf},
 };
@@ -110,7 +110,7 @@ pub fn walk(mount: &Path, top: &str, mut found: impl FnMut(u64, &str)) {
                 if let Ok(below) = path.strip_prefix(mount) {
                     found(entry.ino(), &format!("/{}", below.display()));
                 }
-                if may_have_children(&entry) {
+                if may_have_children(entry.metadata()) {
                     directories.push(path);
                 }
             }
@@ -119,8 +119,18 @@ pub fn walk(mount: &Path, top: &str, mut found: impl FnMut(u64, &str)) {
 }
 
 /// False for a cgroup with only its own two links. That check is much cheaper than listing its dozens of files.
-fn may_have_children(cgroup: &fs::DirEntry) -> bool {
-    cgroup.metadata().is_ok_and(|folder| folder.nlink() != 2)
+fn may_have_children(cgroup: io::Result<fs::Metadata>) -> bool {
+    cgroup.is_ok_and(|folder| folder.nlink() != 2)
+}
+
+/// The folders of the cgroups directly below this one.
+pub fn children(cgroup: &Path) -> Vec<PathBuf> {
+    if !may_have_children(fs::metadata(cgroup)) {
+        return Vec::new();
+    }
+    let entries = fs::read_dir(cgroup).into_iter().flatten().flatten();
+    let folders = entries.filter(|entry| entry.file_type().is_ok_and(|of| of.is_dir()));
+    folders.map(|entry| entry.path()).collect()
 }
 
 /// The uids of pods that a path holds, the innermost first: `…/pod<uid>/…`, or with systemd

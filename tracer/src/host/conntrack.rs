@@ -6,11 +6,15 @@
 
 pub mod entries;
 
-use std::{fs, io, ops::ControlFlow, path::Path};
+use std::{io, ops::ControlFlow, path::Path};
 
 use anyhow::{Context as _, Result};
+use netlink_sys::Socket;
 
-use super::netlink::{Question, attributes};
+use super::{
+    netlink::{self, Question, attributes},
+    settings::Polled,
+};
 
 /// The figures at one moment.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -51,13 +55,18 @@ pub fn is_active() -> bool {
 
 /// True if segments outside the TCP window count as valid. `None` if that cannot be read.
 pub fn is_liberal() -> Option<bool> {
-    let value = sysctl("/proc/sys/net/netfilter/nf_conntrack_tcp_be_liberal");
+    let value = sysctl(&mut Polled::at(
+        "/proc/sys/net/netfilter/nf_conntrack_tcp_be_liberal",
+    ));
     Some(value.ok()?? != 0)
 }
 
 /// For how many seconds the kernel keeps a TCP connection that both ends have closed. `None` if that cannot be read.
 pub fn time_wait() -> Option<u32> {
-    sysctl("/proc/sys/net/netfilter/nf_conntrack_tcp_timeout_time_wait").ok()?
+    sysctl(&mut Polled::at(
+        "/proc/sys/net/netfilter/nf_conntrack_tcp_timeout_time_wait",
+    ))
+    .ok()?
 }
 
 /// Numbers of include/uapi/linux/netfilter/nfnetlink_conntrack.h.
@@ -68,17 +77,33 @@ const CTA_STATS_DROP: u16 = 10;
 const CTA_STATS_EARLY_DROP: u16 = 11;
 
 /// Reads the figures.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub struct Reader {
+    entries: Polled,
+    limit: Polled,
+    /// Kept after a complete answer.
+    socket: Option<Socket>,
     /// The kernel has refused. It is not asked again, because it would look for a module each time.
     no_counters: bool,
+}
+
+impl Default for Reader {
+    fn default() -> Self {
+        Self {
+            entries: Polled::at(ENTRIES),
+            limit: Polled::at(LIMIT),
+            socket: None,
+            no_counters: false,
+        }
+    }
 }
 
 impl Reader {
     /// The figures; `None` where the kernel tracks no connections.
     pub fn read(&mut self) -> Result<Option<Conntrack>> {
         // Before netlink, which would load a conntrack that nobody asked for.
-        let (Some(entries), Some(limit)) = (sysctl(ENTRIES)?, sysctl(LIMIT)?) else {
+        let (Some(entries), Some(limit)) = (sysctl(&mut self.entries)?, sysctl(&mut self.limit)?)
+        else {
             return Ok(None);
         };
         let counters = if self.no_counters {
@@ -102,7 +127,9 @@ impl Reader {
             0,
             Vec::new(),
         );
-        let answer = question.dump().ask(|_, of_cpu| {
+        let socket =
+            (self.socket.take()).map_or_else(|| netlink::connect(question.protocol), Ok)?;
+        let answer = question.dump().ask_on(&socket, |_, of_cpu| {
             counters.add(of_cpu);
             ControlFlow::Continue(())
         })?;
@@ -113,6 +140,7 @@ impl Reader {
             self.no_counters = true;
             return Ok(None);
         }
+        self.socket = Some(socket);
         Ok(Some(counters))
     }
 }
@@ -136,15 +164,11 @@ impl Counters {
 }
 
 /// A number under /proc/sys; `None` where there is no such file.
-fn sysctl(path: &str) -> Result<Option<u32>> {
-    match fs::read_to_string(path) {
-        Ok(text) => Ok(Some(
-            text.trim()
-                .parse()
-                .with_context(|| format!("{path} holds no number"))?,
-        )),
+fn sysctl(file: &mut Polled) -> Result<Option<u32>> {
+    match file.read() {
+        Ok(value) => Ok(Some(value.try_into()?)),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-        Err(error) => Err(error).with_context(|| format!("cannot read {path}")),
+        Err(error) => Err(error).with_context(|| format!("cannot read {}", file.path())),
     }
 }
 
@@ -181,9 +205,9 @@ mod tests {
             crate::skip::skip("nf_conntrack is not loaded");
             return;
         };
-        assert_eq!(Some(figures.limit), sysctl(LIMIT).unwrap());
+        assert_eq!(Some(figures.limit), sysctl(&mut Polled::at(LIMIT)).unwrap());
         assert_eq!(figures.counters.is_none(), reader.no_counters);
-        let summary = fs::read_to_string("/proc/net/stat/nf_conntrack");
+        let summary = std::fs::read_to_string("/proc/net/stat/nf_conntrack");
         if let (Some(counters), Ok(text)) = (figures.counters, summary) {
             let mut lines = text.lines().map(|line| line.split_whitespace());
             let names: Vec<&str> = lines.next().unwrap().collect();

@@ -5,6 +5,8 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use super::cgroup;
+
 /// Most processes of one place that are looked at.
 const MOST: usize = 64;
 /// Most cgroups below one place that are searched.
@@ -71,10 +73,7 @@ pub fn cgroups_from(top: &Path) -> Vec<PathBuf> {
     let mut next = 0;
     while let Some(folder) = folders.get(next) {
         next += 1;
-        let below = fs::read_dir(folder).into_iter().flatten().flatten();
-        let is_folder = |entry: &fs::DirEntry| entry.file_type().is_ok_and(|kind| kind.is_dir());
-        let below: Vec<PathBuf> = below.filter(is_folder).map(|entry| entry.path()).collect();
-        folders.extend(below);
+        folders.extend(cgroup::children(folder));
         if folders.len() > MOST_CGROUPS {
             folders.truncate(MOST_CGROUPS);
             break;

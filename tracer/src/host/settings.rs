@@ -1,6 +1,10 @@
 //! The kernel's settings that causes read.
 
-use std::fs;
+use std::{
+    fs::{self, File},
+    io,
+    os::unix::fs::FileExt as _,
+};
 
 use tracer_model::setting::{self, Setting};
 
@@ -16,9 +20,57 @@ const ALL: i32 = -1;
 
 /// The value of one of the names in [`setting`]. `None` if this kernel or network namespace lacks it.
 pub fn read(name: &str, device: Option<&str>) -> Option<Setting> {
-    let path = (name.replace('.', "/")).replace(setting::DEVICE, device.unwrap_or_default());
-    let value = fs::read_to_string(format!("/proc/sys/{path}")).ok()?;
+    let value = fs::read_to_string(path(name, device)).ok()?;
     Some(Setting::new(name, device, value.trim().parse().ok()?))
+}
+
+fn path(name: &str, device: Option<&str>) -> String {
+    let path = (name.replace('.', "/")).replace(setting::DEVICE, device.unwrap_or_default());
+    format!("/proc/sys/{path}")
+}
+
+/// A number in `/proc/sys` that is read again and again. Its file stays open, because opening takes longer than reading.
+#[derive(Debug)]
+pub struct Polled {
+    path: String,
+    file: Option<File>,
+}
+
+impl Polled {
+    /// For one of the names in [`setting`] that has no device.
+    pub fn named(name: &str) -> Self {
+        Self::at(path(name, None))
+    }
+
+    /// For this file, which need not exist yet.
+    pub fn at(path: impl Into<String>) -> Self {
+        Self {
+            path: path.into(),
+            file: None,
+        }
+    }
+
+    /// The file's path.
+    pub fn path(&self) -> &str {
+        &self.path
+    }
+
+    /// The present value.
+    pub fn read(&mut self) -> io::Result<u64> {
+        // The open file fails once its kernel module was unloaded, even if that is loaded again.
+        if let Some(Ok(value)) = self.file.as_ref().map(number) {
+            return Ok(value);
+        }
+        self.file = None;
+        number(self.file.insert(File::open(&self.path)?))
+    }
+}
+
+fn number(file: &File) -> io::Result<u64> {
+    let mut bytes = [0; 32];
+    let length = file.read_at(&mut bytes, 0)?;
+    let text = String::from_utf8_lossy(&bytes[..length]);
+    text.trim().parse().map_err(io::Error::other)
 }
 
 /// The name, the index of the device and the new value in such a message.
@@ -39,4 +91,25 @@ pub fn changed(body: &[u8]) -> Option<(&'static str, Option<u32>, u64)> {
         _ => return None,
     };
     Some((name, index.try_into().ok(), value.try_into().ok()?))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_polled_file_may_appear_change_and_be_replaced() {
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("limit");
+        let mut polled = Polled::at(path.to_str().unwrap());
+        assert_eq!(polled.read().unwrap_err().kind(), io::ErrorKind::NotFound);
+        for value in [1024, 7] {
+            fs::write(&path, format!("{value}\n")).unwrap();
+            assert_eq!(polled.read().unwrap(), value);
+        }
+        fs::write(&path, "").unwrap();
+        fs::remove_file(&path).unwrap();
+        fs::write(&path, "8\n").unwrap();
+        assert_eq!(polled.read().unwrap(), 8);
+    }
 }

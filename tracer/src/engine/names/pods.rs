@@ -97,6 +97,8 @@ pub struct Pods {
     /// With the time of the last count.
     by_owner: BTreeMap<Arc<Owner>, (u64, u64)>,
     events: Rate,
+    /// The inode of the host's network namespace.
+    host_netns: Option<u32>,
 }
 
 impl Pods {
@@ -112,6 +114,7 @@ impl Pods {
                 .map(|(owner, total)| (owner.clone(), (*total, now_ns)))
                 .collect(),
             events: Rate::default(),
+            host_netns: processes::network_namespace(1),
         }
     }
 
@@ -209,6 +212,7 @@ impl Pods {
         let mut look = Look {
             servers,
             directory,
+            host_netns: self.host_netns,
             now_ns,
             from_ns: now_ns.saturating_sub(self.window_ns),
         };
@@ -236,6 +240,7 @@ impl Pods {
 struct Look<'a> {
     servers: &'a mut Servers,
     directory: Option<&'a Directory>,
+    host_netns: Option<u32>,
     now_ns: u64,
     /// The beginning of the window.
     from_ns: u64,
@@ -388,7 +393,7 @@ impl Missing {
             has_cluster_search: conf.map(|_| searched_in.is_some()),
             flaw: NameFlaw::of(&miss.name.to_string()),
             in_hosts_file: conf.is_some_and(|conf| conf.hosts.contains(&miss.name.to_string())),
-            host_network: is_in_cluster && processes::network_namespace(1) == Some(miss.head.netns),
+            host_network: is_in_cluster && look.host_netns == Some(miss.head.netns),
             is_cluster_dns: look.servers.is_cluster_dns(server),
             domain: known
                 .filter(|known| {

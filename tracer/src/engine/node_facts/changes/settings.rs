@@ -15,7 +15,10 @@ use super::{
 };
 use crate::{
     engine::node_facts::kept::stamp,
-    host::{routing, settings},
+    host::{
+        routing,
+        settings::{self, Polled},
+    },
 };
 
 /// The kernel does not report changes of these.
@@ -31,16 +34,17 @@ const POLLED: [&str; 6] = [
 const INTERVAL: Duration = Duration::from_secs(5);
 
 pub struct Settings {
+    /// One for each of [`POLLED`].
+    files: [Polled; POLLED.len()],
     polled: Vec<Setting>,
     read: Instant,
     /// The last value of [`setting::IP_FORWARD`] that was reported, and when.
     ip_forward: Option<(u64, SystemTime)>,
 }
 
-fn poll() -> Vec<Setting> {
-    POLLED
-        .iter()
-        .filter_map(|name| settings::read(name, None))
+fn poll(files: &mut [Polled]) -> Vec<Setting> {
+    let all = POLLED.iter().zip(files);
+    all.filter_map(|(name, file)| Some(Setting::new(name, None, file.read().ok()?)))
         .collect()
 }
 
@@ -63,8 +67,10 @@ fn set(setting: Setting) -> Change {
 
 impl Settings {
     pub fn read() -> Self {
+        let mut files = POLLED.map(Polled::named);
         Self {
-            polled: poll(),
+            polled: poll(&mut files),
+            files,
             read: Instant::now(),
             ip_forward: None,
         }
@@ -102,7 +108,7 @@ impl Settings {
         // The notification of the repair may have been lost.
         self.ip_forward
             .take_if(|(value, _)| *value == 0 && routing::forwards(false, "all") == Some(true));
-        let before = std::mem::replace(&mut self.polled, poll());
+        let before = std::mem::replace(&mut self.polled, poll(&mut self.files));
         for new in &self.polled {
             // Each of them does harm only if it is lowered.
             if before
