@@ -313,6 +313,48 @@ fn two_thousand_lookups_a_second_are_counted_exactly() {
     scene.agent.stop_cleanly();
 }
 
+/// The later lookups find the first slots taken. When they are asked again those slots are free, but their sets are not empty.
+#[test]
+fn repeated_query_finds_its_lookup_outside_the_first_slot() {
+    const EACH: u16 = 600;
+    let (lab, scene) = Scene::new(Wiring::Routed);
+    let pod = pod(&lab, "one", 11);
+    let bind = |address| pod.netns.run(|| UdpSocket::bind(address));
+    let exchange = || -> std::io::Result<()> {
+        let (client, server) = (bind("127.0.0.1:0")?, bind("127.0.0.1:53")?);
+        client.connect(server.local_addr()?)?;
+        server.connect(client.local_addr()?)?;
+        let query = |id| packet::query(id, packet::QUERY, "held.test", A);
+        let pass = |from: &UdpSocket, to: &UdpSocket, message: Vec<u8>| {
+            to.set_read_timeout(Some(TIMEOUT))?;
+            from.send(&message)?;
+            to.recv(&mut [0; 512]).map(drop)
+        };
+        let ask = |id| pass(&client, &server, query(id));
+        let answer = |id| pass(&server, &client, packet::answer(&query(id), 0, false, true));
+        (0..2 * EACH).try_for_each(ask)?;
+        (0..EACH).try_for_each(answer)?;
+        (EACH..2 * EACH).try_for_each(ask)?;
+        (EACH..2 * EACH).try_for_each(answer)
+    };
+    exchange().expect("the lab failed");
+    let tally = Tally {
+        queries: 3 * u64::from(EACH),
+        outcomes: [("noerror", 2 * u64::from(EACH))].into(),
+        ..Tally::default()
+    };
+    eventually(Duration::from_secs(5), || {
+        let metrics = scene.agent.metrics();
+        compare(&metrics, &pod, &tally, &[])?;
+        let [namespace, name] = pod.labels();
+        let labels = [namespace, name, ("outcome", "noerror")];
+        let served = metrics.count("tracer_pod_dns_served_total", &labels);
+        ensure(served == tally.queries, || format!("{served} are served"))?;
+        check_node(&metrics)
+    });
+    scene.settle();
+}
+
 /// Whose a socket is is remembered at one of 4096 places, by its cookie. Here two pods take them from each other, again
 /// and again.
 #[test]

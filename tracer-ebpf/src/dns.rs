@@ -30,7 +30,7 @@ use tracer_common::dns::{
 
 use self::{
     answers::dns_take,
-    lookups::{Query, dns_ask},
+    lookups::Query,
     message::{Answer, Header},
     question::question,
 };
@@ -127,7 +127,7 @@ fn on_egress(ctx: &SkBuffContext, carrier: &Carrier, query: &mut Query) -> Optio
     query.question = question(ctx, query.start, hide(header.questions as u32) != 0);
     // SAFETY: the verifier knows the context's fields.
     query.segments = unsafe { (*ctx.skb.skb).gso_segs } as u16;
-    dns_ask(ctx.skb.skb, query);
+    lookups::ask(ctx, query);
     samples::report(ctx, query.start, 0);
     Some(())
 }

@@ -32,6 +32,7 @@ mod peer;
 mod ports;
 mod quota;
 mod ring;
+mod scan;
 mod sender;
 mod sets;
 mod slots;

@@ -46,7 +46,8 @@ fn held(place: u32, share: u32) -> u64 {
 /// True if the map has no entries.
 #[inline(always)]
 pub fn is_empty(share: Share) -> bool {
-    held(ALL, share.map() as u32) == 0
+    // If it never had one, that saves the read of what user space has returned.
+    at(ALL).is_some_and(|all| all[share.map()] == 0) || held(ALL, share.map() as u32) == 0
 }
 
 /// True if the clients of a place may have one more entry.

@@ -6,33 +6,92 @@ use tracer_common::slots::{Set, WAYS, mix, place};
 
 use crate::util::hide_from_verifier;
 
-/// The set of a tag, which is also its first place. Most entries are there. If a value repeats its tag, they are found without
-/// the array of tags, which saves a cache miss. `len`: the length of the array of values.
-#[inline(always)]
-pub fn first(len: u32, tag: u64) -> u32 {
-    mix(0, tag) as u32 % (len / WAYS)
+/// An entry of a cache, which repeats its tag.
+pub trait Tagged {
+    fn tag(&self) -> u64;
+}
+
+/// The tags and the values of a cache.
+pub struct Cache<T: 'static> {
+    pub sets: &'static Array<Set>,
+    pub values: &'static Array<T>,
+    /// The length of `values`.
+    pub len: u32,
+}
+
+/// No entry has this place.
+pub const NOWHERE: u64 = u32::MAX as u64;
+
+impl<T> Cache<T> {
+    #[inline(always)]
+    pub fn at(&self, place: u32) -> Option<&'static mut T> {
+        // SAFETY: an array's value, in which all bit patterns are valid.
+        self.values.get_ptr_mut(place).map(|of| unsafe { &mut *of })
+    }
+
+    /// The set of a tag, which is also its first place.
+    #[inline(always)]
+    pub fn first(&self, tag: u64) -> u32 {
+        mix(0, tag) as u32 % (self.len / WAYS)
+    }
+
+    /// The places that a tag may have.
+    #[inline(always)]
+    pub fn places(&self, tag: u64) -> Option<Places> {
+        let (len, set) = (self.len, self.first(tag));
+        // SAFETY: as in `at`.
+        let tags = unsafe { &mut *self.sets.get_ptr_mut(set)? };
+        Some(Places {
+            tags,
+            len,
+            set,
+            tag,
+        })
+    }
+}
+
+impl<T: Tagged> Cache<T> {
+    /// The place of a tag; [`NOWHERE`] if it has none. Most entries are in their first place, and are found without the array
+    /// of tags, which saves a cache miss. `search`: a global function that calls [`Self::search`].
+    #[inline(always)]
+    pub fn find(&self, tag: u64, search: extern "C" fn(u64) -> u64) -> u32 {
+        let first = self.first(tag);
+        let place = if self.has(first, tag) {
+            first as u64
+        } else {
+            search(tag)
+        };
+        hide_from_verifier(place, tag) as u32
+    }
+
+    /// The same by the array of tags.
+    #[inline(always)]
+    pub fn search(&self, tag: u64) -> u64 {
+        let place = self.places(tag).and_then(|places| places.find());
+        // Two CPUs may have claimed the place at once.
+        let place = place.filter(|place| self.has(*place, tag));
+        place.map_or(NOWHERE, u64::from)
+    }
+
+    #[inline(always)]
+    fn has(&self, place: u32, tag: u64) -> bool {
+        self.at(place).is_some_and(|of| of.tag() == tag)
+    }
 }
 
 /// The set of one tag.
 pub struct Places {
     tags: &'static mut Set,
     len: u32,
+    set: u32,
     tag: u64,
 }
 
 impl Places {
-    /// `len`: as for [`first`].
-    #[inline(always)]
-    pub fn of(sets: &Array<Set>, len: u32, tag: u64) -> Option<Self> {
-        // SAFETY: an array's value, in which all bit patterns are valid.
-        let tags = unsafe { &mut *sets.get_ptr_mut(first(len, tag))? };
-        Some(Self { tags, len, tag })
-    }
-
     #[inline(always)]
     fn with(&self, tag: u64) -> Option<u32> {
         let way = self.tags.iter().position(|of| *of == tag)?;
-        let place = place(self.len, first(self.len, self.tag), way as u32);
+        let place = place(self.len, self.set, way as u32);
         Some(hide_from_verifier(place as u64, self.tag) as u32)
     }
 
@@ -48,7 +107,7 @@ impl Places {
         let place = self
             .find()
             .or_else(|| self.with(0))
-            .unwrap_or_else(|| evict(first(self.len, self.tag)));
+            .unwrap_or_else(|| evict(self.set));
         self.set(place, self.tag);
         place
     }

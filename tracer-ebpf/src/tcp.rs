@@ -265,12 +265,11 @@ fn try_begin(sk: u64, pass: Pass) -> Option<()> {
 /// An attempt is over.
 #[inline(always)]
 fn end(sk: u64, state: u32, connecting: &Connecting) -> Option<()> {
-    let outcome = if state == ESTABLISHED {
-        Outcome::Established
+    if state == ESTABLISHED {
+        count::succeeded(sk, connecting);
     } else {
-        why(sk, connecting)
-    };
-    count::ended(sk, outcome, connecting);
+        count::ended(sk, why(sk, connecting), connecting);
+    }
     None
 }
 

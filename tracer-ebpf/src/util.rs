@@ -9,15 +9,16 @@
 
 use core::{ffi::c_void, mem::MaybeUninit};
 
-use aya_ebpf::helpers::{
-    bpf_probe_read_kernel, generated::bpf_probe_read_kernel as probe_read_kernel,
+use aya_ebpf::{
+    helpers::{bpf_probe_read_kernel, generated::bpf_probe_read_kernel as probe_read_kernel},
+    maps::Array,
 };
 use tracer_common::programs::CAST_PLACEHOLDER;
 
 use crate::{
     layout::{
         ABSENT, BUILD, CAST_TYPE, OFF_NET_HASH_MIX, OFF_NET_NET_COOKIE, OFF_NET_NS_INUM,
-        OFF_TASK_COMM,
+        OFF_TASK_COMM, STREAM_MESSAGES,
     },
     maps::ACTIVE,
 };
@@ -30,6 +31,12 @@ pub fn is_active() -> bool {
     ACTIVE
         .get_ptr(0)
         .is_some_and(|active| unsafe { *active } == BUILD.load())
+}
+
+/// False on the oldest kernels, where shortcuts would take the verifier too many steps.
+#[inline(always)]
+pub fn has_shortcuts() -> bool {
+    STREAM_MESSAGES.load() != 0
 }
 
 /// Adds to a counter in a map, atomically.
@@ -163,6 +170,14 @@ fn read_as<T>(base: u64, offset: u32, cast_type: u32) -> T {
 pub fn prefetch<T>(value: *const T, offset: usize) {
     // SAFETY: the verifier checks that it is within a map's value.
     unsafe { value.cast::<u8>().add(offset).read_volatile() };
+}
+
+/// The same for the start of an array's value.
+#[inline(always)]
+pub fn prefetch_at<T>(array: &Array<T>, index: u32) {
+    if let Some(value) = array.get_ptr(index) {
+        prefetch(value, 0);
+    }
 }
 
 /// Reads a field into a map's value, without a copy on the stack. A bad address leaves zeros.

@@ -1,6 +1,6 @@
 //! Ends the lookups that are past their deadline. The programs are attached to nothing: user space runs them.
 
-use core::ffi::c_void;
+use core::{ffi::c_void, ptr::null_mut};
 
 use aya_ebpf::{
     EbpfContext as _, helpers::bpf_ktime_get_ns, macros::raw_tracepoint,
@@ -8,17 +8,18 @@ use aya_ebpf::{
 };
 use tracer_common::dns::{
     AGE_MARGIN_NS, ARRIVED_NS, Cause, Detail, Drop, ERROR_STANDS_NS, Ended, Lookup, LookupKey,
-    Outcome, Served, ServedKey, Slot, SocketError, is_taken, taken_ns,
+    Outcome, SETS, Served, ServedKey, SocketError, WAYS,
 };
 
 use super::{
     end::{dns_end, end_answered},
     served,
-    slots::{SERVING, WAITING, state},
+    slots::{SERVING, WAITING},
 };
 use crate::{
     layout::DNS_TIMEOUT_NS,
     maps::{EXPIRED, SOCKET_ERRORS},
+    scan::{block, blocks},
 };
 
 /// Not attached: user space runs it (BPF_PROG_TEST_RUN) to end the lookups past their deadline, and
@@ -26,8 +27,11 @@ use crate::{
 #[raw_tracepoint(tracepoint = "neigh_create")]
 pub fn dns_age(ctx: RawTracePointContext) -> i32 {
     let _ = ctx.as_ptr();
-    WAITING.for_each(age_in_place, age);
-    SERVING.for_each(age_served_in_place, age_served);
+    for first in blocks(SETS) {
+        dns_age_sets(first);
+    }
+    WAITING.for_each_overflown(age);
+    SERVING.for_each_overflown(age_served);
     0
 }
 
@@ -56,41 +60,51 @@ pub fn dns_age_one(ctx: RawTracePointContext) -> i32 {
         // SAFETY: the first two words are such a key.
         if let Some(lookup) = WAITING.find(unsafe { &*key }) {
             // SAFETY: as bpf_for_each_map_elem would call it.
-            unsafe { age(core::ptr::null_mut(), key, lookup, core::ptr::null_mut()) };
+            unsafe { age(null_mut(), key, lookup, null_mut()) };
         }
     }
     0
 }
 
-unsafe extern "C" fn age_in_place(
-    map: *mut c_void,
-    _index: *const u32,
-    place: *mut Slot<LookupKey, Lookup>,
-    context: *mut c_void,
-) -> i64 {
-    if is_taken(state(place)) {
-        // SAFETY: as the kernel would call it.
-        unsafe {
-            let key = (*place).key;
-            age(map, &raw const key, &raw mut (*place).value, context);
+/// Looks at a block of sets, from this one on. Global, as the next two: see [`crate::util`].
+#[unsafe(no_mangle)]
+#[inline(never)]
+extern "C" fn dns_age_sets(first: u32) -> u64 {
+    for set in block(first) {
+        if !WAITING.is_unused(set) || !SERVING.is_unused(set) {
+            for way in 0..WAYS {
+                dns_age_lookup(set + way * SETS);
+                dns_age_query(set + way * SETS);
+            }
         }
     }
     0
 }
 
-unsafe extern "C" fn age_served_in_place(
-    _map: *mut c_void,
-    _index: *const u32,
-    place: *mut Slot<ServedKey, Served>,
-    _context: *mut c_void,
-) -> i64 {
-    let state = state(place);
-    if is_taken(state) {
-        // SAFETY: as above.
+#[unsafe(no_mangle)]
+#[inline(never)]
+extern "C" fn dns_age_lookup(index: u32) -> u64 {
+    if let Some((slot, _)) = WAITING.taken_at(index) {
+        // SAFETY: as bpf_for_each_map_elem would call it.
         unsafe {
-            let key = (*place).key;
-            age_taken(&raw const key, &raw mut (*place).value, taken_ns(state));
+            let key = (*slot).key;
+            age(
+                null_mut(),
+                &raw const key,
+                &raw mut (*slot).value,
+                null_mut(),
+            );
         }
+    }
+    0
+}
+
+#[unsafe(no_mangle)]
+#[inline(never)]
+extern "C" fn dns_age_query(index: u32) -> u64 {
+    if let Some((slot, taken_ns)) = SERVING.taken_at(index) {
+        // SAFETY: an array's value.
+        unsafe { age_taken(&raw const (*slot).key, &raw mut (*slot).value, taken_ns) };
     }
     0
 }

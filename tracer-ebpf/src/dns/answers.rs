@@ -5,10 +5,10 @@ use tracer_common::dns::{LATE_NS, LastAnswer, LookupKey, Outcome};
 
 use super::{
     counters::{client, node},
-    end::{count_arrived, dns_remember, end_answered},
+    end::{count_arrived, dns_remember, end_answered, prefetch_answered},
     message::Answer,
     names::dns_report,
-    packets,
+    packets, samples,
     slots::WAITING,
     socket::Socket,
 };
@@ -32,8 +32,10 @@ pub extern "C" fn dns_take(skb: *mut __sk_buff, answer: *const Answer) -> u64 {
 
 #[inline(always)]
 fn try_take(ctx: &SkBuffContext, answer: &Answer) -> Option<()> {
-    count_arrived();
     let socket = Socket::of(ctx)?;
+    prefetch_answered(answer.question, &socket.key, answer.id);
+    samples::prefetch_share(socket.key.net_cookie);
+    count_arrived();
     let packet = ctx.skb.skb as u64;
     let server = &answer.server;
     // SAFETY: the helper has no precondition.

@@ -6,7 +6,7 @@ use aya_ebpf::helpers::bpf_ktime_get_ns;
 use tracer_common::{
     Hook,
     dns::{
-        ARRIVED_NS, AnsweredLookup, Cause, Detail, Drop, Failure, Lookup, LookupKey, Outcome,
+        ARRIVED_NS, AnsweredLookup, Cause, Detail, Drop, Failure, Key, Lookup, LookupKey, Outcome,
         bucket,
     },
     event, peers, quota,
@@ -21,7 +21,7 @@ use crate::{
     layout::DNS_SLOW_NS,
     maps::{ANSWERED_LOOKUPS, LAST_ANSWER},
     peer, ring,
-    util::{add, hide_from_verifier},
+    util::{add, hide_from_verifier, prefetch_at},
 };
 
 /// Ends the lookup of the answer before this one on this CPU: it was not dropped.
@@ -52,6 +52,13 @@ pub fn count_arrived() {
 #[inline(always)]
 pub fn end_answered(key: &LookupKey, lookup: &Lookup) {
     dns_end(key, lookup, lookup.outcome as u32, lookup.answered_ns);
+}
+
+/// Fetches the slots for the answer to a client's question.
+#[inline(always)]
+pub fn prefetch_answered(question_hash: u64, client: &Key, id: u16) {
+    let place = AnsweredLookup::place(AnsweredLookup::question(question_hash, client), id);
+    prefetch_at(&ANSWERED_LOOKUPS, place);
 }
 
 /// The slot that holds the answer to this question, or else the one that should take it.
@@ -256,7 +263,7 @@ fn try_end(key: &LookupKey, lookup: &Lookup, outcome: u8, now_ns: u64) -> Option
         } else if !WAITING.remove(&key, started_ns) {
             return None;
         }
-    } else if !WAITING.remove(&key, started_ns) {
+    } else if !WAITING.fast().remove(&key, started_ns) {
         return None;
     }
 

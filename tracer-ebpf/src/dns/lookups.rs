@@ -11,29 +11,36 @@ use tracer_common::{
     ClientMap,
     dns::{
         AnsweredLookup, Endpoint, Key, LookupKey, Outcome, QUESTION_LEN, RESENT_NS, Seen, Server,
-        Value,
+        SlotKey as _, Value,
     },
 };
 
 use super::{
     counters::{client, node},
-    end::{dns_end, find_answered},
+    end::{dns_end, find_answered, prefetch_answered},
     endpoints,
     message::HEADER,
     packets,
     question::{bounded_len, len_of},
-    sends,
+    samples, sends,
     slots::{Claim, WAITING, is_in_first_slot, publish},
     socket::Socket,
 };
 use crate::{
     layout::*,
-    maps::{ANSWERED_LOOKUPS, EXPIRED, LOOKUP_ZERO, REFUSED_QUERY},
+    maps::{EXPIRED, LOOKUP_ZERO, REFUSED_QUERY},
     packet, ring,
-    util::{add, prefetch, read_fast, task_name},
+    util::{add, has_shortcuts, prefetch_at, read_fast, task_name},
 };
 
 const EEXIST: i32 = -17;
+
+/// No search: the caller knows that no lookup waits under the query's key.
+const FIRST: u8 = 0;
+/// A search that ends the lookups in its way.
+const MAY_END: u8 = 1;
+/// A search that leaves them to `dns_age`, for programs that have no stack left.
+pub const NO_END: u8 = 2;
 
 /// A query, as read from its packet.
 #[repr(C)]
@@ -54,31 +61,63 @@ pub struct Query {
     pub over_tcp: u16,
 }
 
-/// A query leaves a socket. Global: see [`crate::util`].
+/// A query leaves a socket.
+#[inline(always)]
+pub fn ask(ctx: &SkBuffContext, query: &Query) {
+    if !has_shortcuts() || dns_ask_first(ctx.skb.skb, query) == 0 {
+        dns_ask(ctx.skb.skb, query);
+    }
+}
+
+/// Takes a query under whose key no lookup can be waiting, which holds for most. Returns 0 for others. Global: see
+/// [`crate::util`].
+#[unsafe(no_mangle)]
+#[inline(never)]
+extern "C" fn dns_ask_first(skb: *mut __sk_buff, query: *const Query) -> u64 {
+    let ctx = &SkBuffContext::new(skb);
+    // SAFETY: the caller passes a valid pointer, or null.
+    let (Some(query), Some(socket)) = (unsafe { query.as_ref() }, Socket::of(ctx)) else {
+        return 0;
+    };
+    let set = LookupKey::set_of(socket.port, query.id);
+    WAITING.prefetch(set);
+    packets::prefetch_place(packets::address(ctx));
+    prefetch_at(&REFUSED_QUERY, 0);
+    samples::prefetch_share(socket.key.net_cookie);
+    if !socket.is_new {
+        prefetch_answered(query.question, &socket.key, query.id);
+        if !WAITING.is_unused(set) {
+            return 0;
+        }
+    }
+    let _ = try_ask::<FIRST>(ctx, &socket, query); // counted, but not followed
+    1
+}
+
+/// Takes any query. Global: see [`crate::util`].
 #[unsafe(no_mangle)]
 #[inline(never)]
 pub extern "C" fn dns_ask(skb: *mut __sk_buff, query: *const Query) -> u64 {
+    let ctx = &SkBuffContext::new(skb);
     // SAFETY: the caller passes a valid pointer, or null.
-    if let Some(query) = unsafe { query.as_ref() } {
-        let _ = try_ask(&SkBuffContext::new(skb), query); // no socket of a client
+    if let Some(query) = unsafe { query.as_ref() }
+        && let Some(socket) = Socket::of(ctx)
+    {
+        WAITING.prefetch(LookupKey::set_of(socket.port, query.id));
+        prefetch_answered(query.question, &socket.key, query.id);
+        let _ = try_ask::<MAY_END>(ctx, &socket, query); // as above
     }
     0
 }
 
 #[inline(always)]
-fn try_ask(ctx: &SkBuffContext, query: &Query) -> Option<()> {
-    let socket = Socket::of(ctx)?;
-    WAITING.prefetch(LookupKey::set_of(socket.port, query.id));
-    let question = AnsweredLookup::question(query.question, &socket.key);
-    if let Some(answered) = ANSWERED_LOOKUPS.get_ptr(AnsweredLookup::place(question, query.id)) {
-        prefetch(answered, 0);
-    }
+fn try_ask<const SEARCH: u8>(ctx: &SkBuffContext, socket: &Socket, query: &Query) -> Option<()> {
     let endpoint = if query.over_tcp != 0 {
         0
     } else {
         endpoint(ctx, query, socket.key.net_cookie)
     };
-    let key = follow::<true>(&socket, query, endpoint, |question| {
+    let key = follow::<SEARCH>(socket, query, endpoint, |question| {
         let start = query.start + HEADER;
         let len = bounded_len(start, ctx.len());
         if len > 0 {
@@ -121,12 +160,9 @@ fn endpoint(ctx: &SkBuffContext, query: &Query, net_cookie: u64) -> u64 {
 }
 
 /// Counts a query of a socket; gives the lookup that it belongs to, if one waits. `copy` takes over the question's
-/// bytes where a lookup begins.
-///
-/// Without `MAY_END`, for programs that have no stack left for it, lookups in the way stay until
-/// `dns_age` ends them.
+/// bytes where a lookup begins. `SEARCH`: [`FIRST`], [`MAY_END`] or [`NO_END`].
 #[inline(always)]
-pub fn follow<const MAY_END: bool>(
+pub fn follow<const SEARCH: u8>(
     socket: &Socket,
     query: &Query,
     endpoint: u64,
@@ -162,13 +198,18 @@ pub fn follow<const MAY_END: bool>(
         port: socket.port,
         _pad: 0,
     };
-    let mut free = None;
+    let is_first = SEARCH == FIRST;
+    let mut free = is_first.then_some(0);
     // The first slot last: it is the cheaper one, and taken where both are free.
     let mut slot = 2;
-    while slot > 0 {
+    while !is_first && slot > 0 {
         slot -= 1;
         key.slot = slot;
-        let waiting = if MAY_END { WAITING.fast() } else { WAITING };
+        let waiting = if SEARCH == MAY_END {
+            WAITING.fast()
+        } else {
+            WAITING
+        };
         match waiting.find(&key) {
             None => free = Some(slot),
             Some(lookup) => {
@@ -187,7 +228,7 @@ pub fn follow<const MAY_END: bool>(
                         }
                         return None; // asked again: see `asked_again`
                     }
-                    if MAY_END {
+                    if SEARCH == MAY_END {
                         dns_end(&key, lookup, lookup.outcome as u32, lookup.answered_ns);
                         free = Some(slot);
                     }
@@ -205,7 +246,7 @@ pub fn follow<const MAY_END: bool>(
                         }
                         return Some(key);
                     }
-                    if MAY_END {
+                    if SEARCH == MAY_END {
                         // Another question under the same id: nobody waits for the old one any more.
                         dns_end(&key, lookup, Outcome::Timeout as u32, now_ns);
                         free = Some(slot);
@@ -219,8 +260,9 @@ pub fn follow<const MAY_END: bool>(
         return untracked(value);
     };
     key.slot = slot;
-    if asked_again(&key, query.question, &socket.key, now_ns)
-        || query.over_tcp != 0 && has_expired(&key, query.question)
+    if !(is_first && socket.is_new)
+        && (asked_again(&key, query.question, &socket.key, now_ns)
+            || query.over_tcp != 0 && has_expired(&key, query.question))
     {
         return None;
     }
@@ -231,7 +273,10 @@ pub fn follow<const MAY_END: bool>(
     {
         return Some(key);
     }
-    let lookup = match WAITING.claim(&key) {
+    // Checked again, because another thread may have sent the same query meanwhile.
+    let is_first = is_first && (socket.is_new || WAITING.is_unused(key.set()));
+    let first = is_first.then(|| WAITING.claim_first(&key)).flatten();
+    let lookup = match first.map_or_else(|| WAITING.claim(&key), Claim::Slot) {
         Claim::Slot(place) => {
             // SAFETY: an array's value, this program's alone; later nobody touches it while its start is 0.
             let lookup = unsafe { &mut (*place).value };

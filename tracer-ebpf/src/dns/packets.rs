@@ -8,7 +8,7 @@
 use aya_ebpf::{EbpfContext as _, programs::SkBuffContext};
 use tracer_common::dns::{LookupKey, Packet, packet_place};
 
-use crate::maps::PACKETS;
+use crate::{maps::PACKETS, util::prefetch_at};
 
 /// The lower half of the address of the packet at a hook, as a number: the verifier lets nobody compute with the
 /// context's own, but half of it may be copied, and to read all of it takes a call of a helper.
@@ -44,6 +44,12 @@ fn place(address: u64) -> Option<&'static mut Packet> {
     let place = PACKETS.get_ptr_mut(packet_place(address))?;
     // SAFETY: an array's value; what two CPUs write at once fits neither's id.
     Some(unsafe { &mut *place })
+}
+
+/// Fetches what [`note`] needs.
+#[inline(always)]
+pub fn prefetch_place(address: u64) {
+    prefetch_at(&PACKETS, packet_place(address));
 }
 
 /// Remembers a packet that leaves its socket.

@@ -11,7 +11,7 @@ use aya_ebpf::{
 use tracer_common::dns::{QUESTION_LEN, QUESTION_WORDS, QuestionWords};
 
 use super::message::HEADER;
-use crate::{layout::STREAM_MESSAGES, util::hide_from_verifier};
+use crate::util::{has_shortcuts, hide_from_verifier};
 
 const FNV_OFFSET: u64 = 0xcbf2_9ce4_8422_2325;
 const FNV_PRIME: u64 = 0x100_0000_01b3;
@@ -31,8 +31,7 @@ pub fn question(ctx: &SkBuffContext, start: u32, has_question: bool) -> u64 {
 #[unsafe(no_mangle)]
 #[inline(never)]
 extern "C" fn dns_question(skb: *mut __sk_buff, start: u32, packet_len: u32) -> u64 {
-    // Not on the oldest kernels, where the verifier has no steps to spare.
-    if STREAM_MESSAGES.load() != 0
+    if has_shortcuts()
         && let Some(hash) = hash_in_place(skb, start)
     {
         return hash;

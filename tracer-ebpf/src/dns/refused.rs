@@ -81,6 +81,7 @@ fn try_follow<const PLACE: u32>(refused: &Refused) -> Option<LookupKey> {
         },
         netns: read(net, OFF_NET_NS_INUM.load())?,
         cookie: read(refused.sk, OFF_SOCK_COOKIE.load())?,
+        is_new: false,
         sk: refused.sk,
         port: read(refused.sk, OFF_SOCK_NUM.load())?,
     };
@@ -115,7 +116,7 @@ fn try_follow<const PLACE: u32>(refused: &Refused) -> Option<LookupKey> {
         // SAFETY: an array's value; the helper has no precondition.
         unsafe { *last = bpf_ktime_get_ns() };
     }
-    lookups::follow::<false>(&socket, &query, 0, |to| {
+    lookups::follow::<{ lookups::NO_END }>(&socket, &query, 0, |to| {
         // SAFETY: `to` holds QUESTION_LEN bytes, and so has `words`.
         unsafe {
             probe_read_kernel(

@@ -28,7 +28,7 @@ use crate::{
     maps::{SAMPLED, SAMPLED_IDS, SAMPLES, SAMPLING},
     node,
     packet::{self, LENGTH_PREFIX},
-    util::{add, hide_from_verifier, is_active, net_cookie, read_fast},
+    util::{add, hide_from_verifier, is_active, net_cookie, prefetch_at, read_fast},
 };
 
 /// User space is woken each time that this many more bytes wait in the ring.
@@ -56,6 +56,14 @@ pub fn report_since(ctx: &SkBuffContext, start: u32, flags: u8, asked_at: u64) {
         && dns_is_wanted(sk, flags as u32, asked_at) != 0
     {
         dns_sample(ctx.skb.skb, start, flags as u32);
+    }
+}
+
+/// Fetches what [`report`] needs for a socket in this network namespace.
+#[inline(always)]
+pub fn prefetch_share(net_cookie: u64) {
+    if SAMPLING.get(0).is_some_and(|of| of.period != 0) {
+        prefetch_at(&SAMPLED, share_of(net_cookie));
     }
 }
 

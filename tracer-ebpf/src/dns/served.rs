@@ -24,7 +24,7 @@ use crate::{
     packet::Carrier,
     ring,
     slots::write_note,
-    util::add,
+    util::{add, has_shortcuts},
 };
 
 const EEXIST: i32 = -17;
@@ -60,16 +60,20 @@ fn try_received(ctx: &SkBuffContext, carrier: &Carrier, header: &Header) -> Opti
         id: header.id,
     };
     SERVING.prefetch(key.set());
+    SERVING.prefetch_count(key.set());
     let value = client(socket.key, socket.netns)?;
     add(&mut value.counts.received, 1);
     add(&mut node()?.received, 1);
     // SAFETY: the helper has no precondition.
     let now_ns = unsafe { bpf_ktime_get_ns() };
-    if is_repeated(SERVING.fast().find(&key), now_ns) {
-        return Some(());
-    }
+    let is_first = has_shortcuts() && SERVING.is_unused(key.set());
+    let claim = match is_first.then(|| SERVING.claim_first(&key)).flatten() {
+        Some(first) => Claim::Slot(first),
+        None if is_repeated(SERVING.find(&key), now_ns) => return Some(()),
+        None => SERVING.claim(&key),
+    };
     let packet = packets::address(ctx);
-    let is_followed = match SERVING.claim(&key) {
+    let is_followed = match claim {
         Claim::Slot(place) => {
             // SAFETY: an array's value, this program's alone.
             unsafe { (*place).value = first_copy(&key, socket.key.cgroup_id, packet, now_ns) };

@@ -19,7 +19,7 @@ use tracer_common::{
 use crate::{
     layout::STREAM_MESSAGES,
     maps::{OVERFLOW_COUNTS, PENDING, PENDING_PLACES, SERVED, SERVED_PLACES},
-    util::{add, compare_exchange, prefetch},
+    util::{add, compare_exchange, has_shortcuts, prefetch, prefetch_at},
 };
 
 /// Lookups that wait for an answer.
@@ -173,6 +173,28 @@ impl<K: TableKey, V> Table<K, V> {
         }
     }
 
+    /// Fetches what a search in a set needs beside that.
+    #[inline(always)]
+    pub fn prefetch_count(&self, set: u32) {
+        prefetch_at(&OVERFLOW_COUNTS, self.counts.of_set(set));
+    }
+
+    /// True if a set has no entry, neither in its slots nor in the overflow map.
+    #[inline(always)]
+    pub fn is_unused(&self, set: u32) -> bool {
+        self.overflow_count(self.counts.of_set(set)) == 0
+            && self.slots.get_ptr(set).is_some_and(|slot| state(slot) == 0)
+    }
+
+    /// The first slot of a key's set and its state, if this table is [`Self::fast`] and the key is there.
+    #[inline(always)]
+    fn first(&self, key: &K) -> Option<(*mut Slot<K, V>, u64)> {
+        if !self.is_fast || !has_shortcuts() {
+            return None;
+        }
+        self.slot(key, key.set() as u64 + 1)
+    }
+
     /// As [`TableKey::find_slot`], but the slot may be another key's. Most sets have no entry outside their first slot,
     /// and need no search.
     #[inline(always)]
@@ -193,10 +215,16 @@ impl<K: TableKey, V> Table<K, V> {
     /// The value of a key, and when it took its slot; 0 where it has none.
     #[inline(always)]
     pub fn find_taken(&self, key: &K) -> Option<(*mut V, u64)> {
+        // SAFETY: an array's value.
+        let entry = |(slot, state): (*mut Slot<K, V>, u64)| unsafe {
+            (&raw mut (*slot).value, taken_ns(state))
+        };
+        if let Some(first) = self.first(key) {
+            return Some(entry(first));
+        }
         let found = self.candidate(key);
-        if let Some((slot, state)) = self.slot(key, found) {
-            // SAFETY: an array's value.
-            return Some((unsafe { &raw mut (*slot).value }, taken_ns(state)));
+        if let Some(slot) = self.slot(key, found) {
+            return Some(entry(slot));
         }
         if found & MAY_OVERFLOW == 0 {
             return None;
@@ -213,6 +241,20 @@ impl<K: TableKey, V> Table<K, V> {
                 .at(claimed)
                 .map_or(Claim::NoneFree, |(slot, _)| Claim::Slot(slot)),
         }
+    }
+
+    /// Claims the first slot of a key's set, if that is free. Only for a key that is known to be nowhere else.
+    #[inline(always)]
+    pub fn claim_first(&self, key: &K) -> Option<*mut Slot<K, V>> {
+        let slot = self.slots.get_ptr_mut(key.set())?;
+        // SAFETY: an array's value.
+        unsafe {
+            if compare_exchange(&raw mut (*slot).state, 0, key.claim_mark()) != 0 {
+                return None;
+            }
+            (*slot).key = *key;
+        }
+        Some(slot)
     }
 
     #[inline(always)]
@@ -294,13 +336,21 @@ impl<K: TableKey, V> Table<K, V> {
     /// callers. A later entry with the same key stays, because it claimed the slot later.
     #[inline(always)]
     pub fn remove(&self, key: &K, taken_ns: u64) -> bool {
-        let found = self.candidate(key);
+        let release = |slot: *mut Slot<K, V>| {
+            let there = taken(taken_ns);
+            // SAFETY: an array's value.
+            unsafe { compare_exchange(&raw mut (*slot).state, there, 0) == there }
+        };
+        if taken_ns != 0
+            && let Some((slot, _)) = self.first(key)
+        {
+            return release(slot);
+        }
+        let found = key.find_slot();
         if taken_ns != 0
             && let Some((slot, _)) = self.slot(key, found)
         {
-            let there = taken(taken_ns);
-            // SAFETY: an array's value.
-            let removed = unsafe { compare_exchange(&raw mut (*slot).state, there, 0) == there };
+            let removed = release(slot);
             if removed && found as u32 > SETS {
                 count_overflow(self.counts, key.set(), -LATER_SLOT.cast_signed());
             }
@@ -313,17 +363,21 @@ impl<K: TableKey, V> Table<K, V> {
         removed
     }
 
-    /// Calls `in_slot` for each slot, and `overflown` for each entry of the overflow map.
+    /// The slot at this index and when it was taken, if it is.
     #[inline(always)]
-    pub fn for_each(&self, in_slot: Visit<u32, Slot<K, V>>, overflown: Visit<K, V>) {
-        let none = core::ptr::null_mut();
-        let slots: *const c_void = core::ptr::from_ref(self.slots).cast();
-        // SAFETY: the helper (5.13) calls back with pointers to a key and a value of that map.
-        unsafe { bpf_for_each_map_elem(slots.cast_mut(), in_slot as *mut c_void, none, 0) };
+    pub fn taken_at(&self, index: u32) -> Option<(*mut Slot<K, V>, u64)> {
+        let (slot, state) = self.at(index as u64 + 1)?;
+        is_taken(state).then_some((slot, taken_ns(state)))
+    }
+
+    /// Calls back for each entry of the overflow map.
+    #[inline(always)]
+    pub fn for_each_overflown(&self, visit: Visit<K, V>) {
         if self.overflow_count(self.counts as u32) != 0 {
             let map: *const c_void = core::ptr::from_ref(self.overflow).cast();
-            // SAFETY: as above.
-            unsafe { bpf_for_each_map_elem(map.cast_mut(), overflown as *mut c_void, none, 0) };
+            let none = core::ptr::null_mut();
+            // SAFETY: the helper (5.13) calls back with pointers to a key and a value of that map.
+            unsafe { bpf_for_each_map_elem(map.cast_mut(), visit as *mut c_void, none, 0) };
         }
     }
 
@@ -453,7 +507,7 @@ fn is_of<K: SlotKey, V>(slot: *const Slot<K, V>, key: &K) -> bool {
 
 /// State of a slot.
 #[inline(always)]
-pub fn state<K, V>(slot: *const Slot<K, V>) -> u64 {
+fn state<K, V>(slot: *const Slot<K, V>) -> u64 {
     // SAFETY: a caller's, an array's value. Volatile: others write it.
     unsafe { (&raw const (*slot).state).read_volatile() }
 }

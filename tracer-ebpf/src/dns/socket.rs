@@ -22,6 +22,8 @@ pub struct Socket {
     pub netns: u32,
     /// 0 where it has none yet.
     pub cookie: u64,
+    /// True if this packet has given it its cookie, so that no lookup and no answer is known under that.
+    pub is_new: bool,
     /// Address of its `struct sock`.
     pub sk: u64,
     /// Its own, host byte order.
@@ -66,7 +68,8 @@ impl Socket {
             return None;
         }
         let mut cookie: u64 = read_direct(sk, OFF_SOCK_COOKIE.load());
-        if cookie == 0 {
+        let is_new = cookie == 0;
+        if is_new {
             // The first caller gives it one.
             // SAFETY: the helper takes the context.
             cookie = unsafe { bpf_get_socket_cookie(ctx.skb.skb.cast()) };
@@ -80,6 +83,7 @@ impl Socket {
             },
             netns,
             cookie,
+            is_new,
             sk,
             port: read_direct(sk, OFF_SOCK_NUM.load()),
         })
@@ -103,6 +107,7 @@ impl Socket {
             key: Key::default(),
             netns: 0,
             cookie,
+            is_new: false,
             sk: 0,
             port: port as u16,
         };

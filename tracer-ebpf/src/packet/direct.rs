@@ -112,7 +112,7 @@ pub fn is_dns_port(port: u16) -> bool {
 
 /// The packet's ports and what follows its headers, if it may carry a DNS message. Other packets, TCP above all, leave here
 /// as soon as possible. `TO_SERVER`: the packet leaves its socket; else it arrives. `on_syn` is called if it asks for a
-/// connection, and `on_segment` for a TCP segment that is no carrier.
+/// connection, and `on_segment` for a TCP segment with data that is no carrier.
 #[inline(always)]
 pub fn carrier<const TO_SERVER: bool>(
     ctx: &SkBuffContext,
@@ -208,13 +208,16 @@ fn segment<const TO_SERVER: bool>(
     if flags & SYN_ACK_RST == SYN {
         on_syn();
     }
+    if ctx.len() <= message {
+        return None; // no data
+    }
     let (source_port, destination_port) = (u16::from_be(source), u16::from_be(destination));
     if !is_dns_port(if TO_SERVER {
         destination_port
     } else {
         source_port
     }) {
-        let len = ctx.len().saturating_sub(message);
+        let len = ctx.len() - message;
         on_segment(Segment {
             end: first.wrapping_add(len),
             len,

@@ -35,6 +35,18 @@ pub struct Ip {
     first: u32,
 }
 
+/// See [`Ip::fields`].
+pub struct Fields {
+    /// Bytes of the whole packet.
+    pub size: u16,
+    pub ttl: u8,
+    pub protocol: u8,
+    /// Always false for IPv6, which has an extension header for fragments.
+    pub has_more_fragments: bool,
+    /// As the last.
+    pub is_later_fragment: bool,
+}
+
 impl Ip {
     /// That of a packet. In a tunnel, the outer one.
     #[inline(always)]
@@ -91,6 +103,29 @@ impl Ip {
     #[inline(always)]
     pub fn is_later_fragment(self) -> Option<bool> {
         Some(self.is_v4() && u16::from_be(read_fast(self.at, 6)?) & 0x1fff != 0)
+    }
+
+    /// All fields but the addresses, with one read.
+    #[inline(always)]
+    pub fn fields(self) -> Option<Fields> {
+        let [second, third] = read_fast::<[u32; 2]>(self.at, 4)?.map(u32::from_be);
+        Some(if self.is_v4() {
+            Fields {
+                size: self.first as u16,
+                ttl: (third >> 24) as u8,
+                protocol: (third >> 16) as u8,
+                has_more_fragments: second & 0x2000 != 0,
+                is_later_fragment: second & 0x1fff != 0,
+            }
+        } else {
+            Fields {
+                size: ((second >> 16) as u16).saturating_add(40),
+                ttl: second as u8,
+                protocol: (second >> 8) as u8,
+                has_more_fragments: false,
+                is_later_fragment: false,
+            }
+        })
     }
 
     /// Network byte order; IPv4 in the first word.

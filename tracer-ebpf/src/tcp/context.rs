@@ -6,6 +6,7 @@ use aya_ebpf::helpers::{bpf_get_current_task, bpf_ktime_get_ns};
 use tracer_common::{
     flow::{Caller, Flow},
     follow_up::{IDLE_NS, REACHED_NS, Reached},
+    slots::SLOTS,
     tcp::{Connecting, Context, Destination, Ends, Key},
 };
 
@@ -15,11 +16,11 @@ use super::{
 };
 use crate::{
     layout::*,
-    maps::REACHED,
+    maps::{REACHED, TRIES},
     node,
     ports::PF_EXITING,
     slots::{hash, slot},
-    util::{net_cookie, read, read_fast},
+    util::{net_cookie, prefetch_at, read, read_fast},
 };
 
 /// The context in a word that a function of this file has returned.
@@ -54,6 +55,15 @@ fn note_reached(tag: u64, ktime_ns: u64) {
 fn reached(tag: u64) -> u64 {
     let reached = slot(&REACHED, tag).filter(|reached| reached.tag == tag);
     reached.map_or(0, |reached| reached.ktime_ns)
+}
+
+/// Fetches what [`tcp_note_connected`] needs.
+#[inline(always)]
+pub fn prefetch_connected(key: &Key, ends: &Ends, pid: u32) {
+    let tries = follow_up::tries_tag(key.net_cookie, pid, ends.destination_port);
+    prefetch_at(&TRIES, tries as u32 % SLOTS);
+    prefetch_at(&REACHED, called(ends, key.net_cookie) as u32 % SLOTS);
+    flows::prefetch_of_client(key, ends);
 }
 
 /// An attempt has succeeded.

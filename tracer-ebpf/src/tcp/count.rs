@@ -31,52 +31,71 @@ use crate::{
 /// How long a client must have waited in vain. Nanoseconds.
 const PATIENCE_NS: u64 = 150_000_000;
 
-/// Counts an attempt that ended. Not inlined: it needs its own stack frame.
+/// Counts an attempt that succeeded. Not inlined: it needs its own stack frame.
 #[inline(never)]
-pub fn ended(sk: u64, outcome: Outcome, connecting: &Connecting) -> u64 {
-    let _ = try_ended(sk, outcome, connecting); // the socket cannot be read
+pub fn succeeded(sk: u64, connecting: &Connecting) -> u64 {
+    let _ = try_succeeded(sk, connecting); // the socket cannot be read
     0
 }
 
+/// The same for an attempt that did not.
+#[inline(never)]
+pub fn ended(sk: u64, outcome: Outcome, connecting: &Connecting) -> u64 {
+    let _ = try_ended(sk, outcome, connecting); // as above
+    0
+}
+
+/// Returns the client's counters.
 #[inline(always)]
-fn try_ended(sk: u64, outcome: Outcome, connecting: &Connecting) -> Option<()> {
-    let (key, netns) = owner(sk)?;
+fn count_result(key: &Key, netns: u32, outcome: Outcome) -> Option<&'static mut Value> {
     log!("connect ended: outcome {}, netns {}", outcome as u8, netns);
-    let value = client(&key, netns)?;
+    let value = client(key, netns)?;
     let node = node()?;
     let index = core::hint::black_box(outcome as usize);
     if index < node.results.len() {
         add(&mut value.counts.results[index], 1);
         add(&mut node.results[index], 1);
     }
+    Some(value)
+}
+
+#[inline(always)]
+fn try_succeeded(sk: u64, connecting: &Connecting) -> Option<()> {
+    let (key, netns) = owner(sk)?;
     let mut ends = Ends::default();
     try_ends(sk, &mut ends)?;
-    if matches!(outcome, Outcome::Established) {
-        if silence::is_silent_port(ends.destination_port) {
-            silence::watch(sk, place(&key));
-        }
-        if is_proxied(sk, &ends) {
-            add(&mut value.counts.proxied, 1);
-            add(&mut node.proxied, 1);
-            context::tcp_note_proxied(sk, &raw const key, &raw const ends);
-        } else {
-            if !quota::is_empty(Share::Destinations) {
-                answered(&ends, key.net_cookie);
-            }
-            let now_ns = last_packet_ns(sk);
-            context::tcp_note_connected(sk, &raw const key, &raw const ends, connecting, now_ns);
-        }
-        // Without its beginning, nobody knows how long it took.
-        if read_fast::<u32>(sk, OFF_TCP_SOCK_TOTAL_RETRANS.load())? > 0
-            && connecting.started_ns != 0
-        {
-            let end = End::of(sk, outcome, &ends);
-            add(&mut value.counts.slow, 1);
-            add(&mut node.slow, 1);
-            send_record(&key, &ends, None, &end, connecting);
-        }
-        return None;
+    context::prefetch_connected(&key, &ends, connecting.pid);
+    let value = count_result(&key, netns, Outcome::Established)?;
+    if silence::is_silent_port(ends.destination_port) {
+        silence::watch(sk, place(&key));
     }
+    if is_proxied(sk, &ends) {
+        add(&mut value.counts.proxied, 1);
+        add(&mut node()?.proxied, 1);
+        context::tcp_note_proxied(sk, &raw const key, &raw const ends);
+    } else {
+        if !quota::is_empty(Share::Destinations) {
+            answered(&ends, key.net_cookie);
+        }
+        let now_ns = last_packet_ns(sk);
+        context::tcp_note_connected(sk, &raw const key, &raw const ends, connecting, now_ns);
+    }
+    // Without its beginning, nobody knows how long it took.
+    if read_fast::<u32>(sk, OFF_TCP_SOCK_TOTAL_RETRANS.load())? > 0 && connecting.started_ns != 0 {
+        let end = End::of(sk, Outcome::Established, &ends);
+        add(&mut value.counts.slow, 1);
+        add(&mut node()?.slow, 1);
+        send_record(&key, &ends, None, &end, connecting);
+    }
+    None
+}
+
+#[inline(always)]
+fn try_ended(sk: u64, outcome: Outcome, connecting: &Connecting) -> Option<()> {
+    let (key, netns) = owner(sk)?;
+    let value = count_result(&key, netns, outcome)?;
+    let mut ends = Ends::default();
+    try_ends(sk, &mut ends)?;
     let mut to = destination(&ends, key.net_cookie);
     let is_redirected = redirected(&ends, connecting.started_ns, &mut to);
     let mut end = End::of(sk, outcome, &ends);

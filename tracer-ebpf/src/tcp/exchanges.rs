@@ -10,12 +10,22 @@ use crate::{
     layout::*,
     maps::{EXCHANGE_SETS, EXCHANGES, EXCHANGES_LOST},
     node,
-    sets::{Places, clear, first, oldest},
-    util::{add, hide_from_verifier, read_fast},
+    sets::{Cache, NOWHERE, Tagged, clear, oldest},
+    util::{add, read_fast},
 };
 
-/// No entry has this place.
-pub const NOWHERE: u64 = u32::MAX as u64;
+const CACHE: Cache<Exchange> = Cache {
+    sets: &EXCHANGE_SETS,
+    values: &EXCHANGES,
+    len: LEN,
+};
+
+impl Tagged for Exchange {
+    #[inline(always)]
+    fn tag(&self) -> u64 {
+        self.socket
+    }
+}
 
 /// The time of [`tracer_common::exchange`]. The verifier replaces this call by one read.
 #[inline(always)]
@@ -27,35 +37,20 @@ pub fn now() -> u32 {
 }
 
 #[inline(always)]
-fn places(sk: u64) -> Option<Places> {
-    Places::of(&EXCHANGE_SETS, LEN, sk)
-}
-
-#[inline(always)]
 pub fn at(place: u32) -> Option<&'static mut Exchange> {
-    // SAFETY: an array's value, in which all bit patterns are valid.
-    EXCHANGES.get_ptr_mut(place).map(|of| unsafe { &mut *of })
+    CACHE.at(place)
 }
 
 /// The place of a socket's exchange; [`NOWHERE`] if it has none.
 #[inline(always)]
 pub fn find(sk: u64) -> u32 {
-    let place = first(LEN, sk);
-    let place = if at(place).is_some_and(|of| of.socket == sk) {
-        place as u64
-    } else {
-        tcp_search_exchange(sk)
-    };
-    hide_from_verifier(place, sk) as u32
+    CACHE.find(sk, tcp_search_exchange)
 }
 
 #[unsafe(no_mangle)]
 #[inline(never)]
 extern "C" fn tcp_search_exchange(sk: u64) -> u64 {
-    let place = places(sk).and_then(|places| places.find());
-    // Two CPUs may have claimed the place at once.
-    let is_own = |place: &u32| at(*place).is_some_and(|of| of.socket == sk);
-    place.filter(is_own).map_or(NOWHERE, u64::from)
+    CACHE.search(sk)
 }
 
 #[inline(always)]
@@ -68,7 +63,7 @@ pub fn of(sk: u64) -> Option<&'static mut Exchange> {
 pub fn forget(sk: u64) -> Option<()> {
     let place = find(sk);
     at(place)?.socket = 0;
-    places(sk)?.free(place);
+    CACHE.places(sk)?.free(place);
     Some(())
 }
 
@@ -86,7 +81,7 @@ pub fn follow(sk: u64) -> Option<u32> {
         return None;
     }
     let mut flags = 0;
-    let place = places(sk)?.claim(|set| {
+    let place = CACHE.places(sk)?.claim(|set| {
         flags = flag::CROWDED;
         tcp_evict(set as u64) as u32
     });

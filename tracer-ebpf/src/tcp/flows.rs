@@ -9,44 +9,47 @@ use tracer_common::{
 };
 
 use super::{
-    exchanges::{self, NOWHERE},
+    exchanges,
     proxy::is_proxied,
     socket::{MINMAX_VALUE, is_accepted, owner, try_ends},
 };
 use crate::{
     layout::*,
     maps::{FLOW_SETS, FLOWS},
-    sets::{Places, clear, first, oldest},
+    sets::{Cache, NOWHERE, Tagged, clear, oldest},
     slots::{hash, mix},
-    util::{hide_from_verifier, prefetch, read_fast},
+    util::{prefetch, prefetch_at, read_fast},
 };
+
+const CACHE: Cache<Flow> = Cache {
+    sets: &FLOW_SETS,
+    values: &FLOWS,
+    len: LEN,
+};
+
+impl Tagged for Flow {
+    #[inline(always)]
+    fn tag(&self) -> u64 {
+        self.tag
+    }
+}
 
 #[inline(always)]
 pub fn at(place: u32) -> Option<&'static mut Flow> {
-    // SAFETY: an array's value, in which all bit patterns are valid.
-    FLOWS.get_ptr_mut(place).map(|of| unsafe { &mut *of })
+    CACHE.at(place)
 }
 
 /// The place of the flow with this tag; [`NOWHERE`] if there is none.
 #[inline(always)]
 pub fn find(tag: u64) -> u32 {
-    let place = first(LEN, tag);
-    let place = if at(place).is_some_and(|of| of.tag == tag) {
-        place as u64
-    } else {
-        tcp_search_flow(tag)
-    };
-    hide_from_verifier(place, tag) as u32
+    CACHE.find(tag, tcp_search_flow)
 }
 
 /// Global: see [`crate::util`].
 #[unsafe(no_mangle)]
 #[inline(never)]
 extern "C" fn tcp_search_flow(tag: u64) -> u64 {
-    let place = Places::of(&FLOW_SETS, LEN, tag).and_then(|places| places.find());
-    // Two CPUs may have claimed the place at once.
-    let is_own = |place: &u32| at(*place).is_some_and(|of| of.tag == tag);
-    place.filter(is_own).map_or(NOWHERE, u64::from)
+    CACHE.search(tag)
 }
 
 /// The flow of a client's socket, which has this owner and these ends. It is made if there is none.
@@ -62,7 +65,13 @@ pub fn of_client(sk: u64, owner: &Key, ends: &Ends) -> Option<&'static mut Flow>
     Some(flow)
 }
 
-/// The same if it exists. Making one takes more stack than some callers have left.
+/// Fetches what [`of_client`] needs.
+#[inline(always)]
+pub fn prefetch_of_client(owner: &Key, ends: &Ends) {
+    prefetch_at(&FLOWS, CACHE.first(tag(owner, ends, false)));
+}
+
+/// As [`of_client`], if it exists. Making one takes more stack than some callers have left.
 #[inline(always)]
 pub fn known_of_client(sk: u64) -> Option<&'static mut Flow> {
     let mut ends = Ends::default();
@@ -174,7 +183,7 @@ fn new_flow(sk: u64, tag: u64) -> Option<u32> {
     let (key, netns) = owner(sk)?;
     let is_server = is_accepted(sk);
     let rank = |place: u32| tcp_flow_rank(place as u64, netns as u64, is_server as u64) as u32;
-    let place = Places::of(&FLOW_SETS, LEN, tag)?.claim(|set| oldest(LEN, set, rank));
+    let place = CACHE.places(tag)?.claim(|set| oldest(LEN, set, rank));
     let flow = at(place)?;
     clear(flow);
     (flow.tag, flow.owner, flow.netns) = (tag, key, netns);

@@ -22,9 +22,15 @@ use crate::{
 /// Most failures of one process and port that wait for a fallback at the same time.
 const MOST_OPEN: u64 = 64;
 
+/// The hash of a process and a port in `TRIES`.
+#[inline(always)]
+pub fn tries_tag(net_cookie: u64, pid: u32, port: u16) -> u64 {
+    mix(mix(1, net_cookie), (pid as u64) << 16 | port as u64)
+}
+
 #[inline(always)]
 fn tries(net_cookie: u64, pid: u32, port: u16) -> Option<&'static mut Tries> {
-    let tag = mix(mix(1, net_cookie), (pid as u64) << 16 | port as u64);
+    let tag = tries_tag(net_cookie, pid, port);
     let tries = slot(&TRIES, tag).filter(|_| pid != 0)?;
     if tries.tag != tag {
         (tries.tag, tries.open, tries.started_ns) = (tag, 0, 0);

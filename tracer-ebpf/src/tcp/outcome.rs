@@ -18,13 +18,14 @@ use tracer_common::{
 use super::{
     context,
     counters::{client, node},
-    exchanges::{self, NOWHERE, tcp_adopt, tcp_follow},
+    exchanges::{self, tcp_adopt, tcp_follow},
     flows,
     inspect::tcp_inspect,
     protocol_errors,
 };
 use crate::{
     layout::*,
+    sets::NOWHERE,
     util::{add, read_fast},
 };
 

@@ -12,14 +12,13 @@ use tracer_common::{
 
 use super::{
     counters::{client, node},
-    exchanges::{self, NOWHERE},
-    flows, inspect,
+    exchanges, flows, inspect,
     socket::try_ends,
 };
 use crate::{
     maps::{ERROR_SETS, ERRORS},
     ring,
-    sets::{Places, clear, oldest},
+    sets::{Cache, NOWHERE, clear, oldest},
     slots::mix,
     util::{add, hide_from_verifier},
 };
@@ -27,13 +26,11 @@ use crate::{
 /// The least time between two events for the same error of a flow. Milliseconds.
 const EVENT_PAUSE_MS: u32 = 1000;
 
-#[inline(always)]
-fn at(place: u32) -> Option<&'static mut Tally> {
-    // SAFETY: an array's value, in which all bit patterns are valid.
-    ERRORS
-        .get_ptr_mut(place)
-        .map(|tally| unsafe { &mut *tally })
-}
+const CACHE: Cache<Tally> = Cache {
+    sets: &ERROR_SETS,
+    values: &ERRORS,
+    len: LEN,
+};
 
 /// Takes the new error of the exchange at this place, whose flow has that place.
 #[inline(always)]
@@ -56,7 +53,7 @@ fn tally(place: u32, flow_place: u32) -> Option<u32> {
     let exchange = exchanges::at(place)?;
     let errors = exchange.reader.new_errors as u64;
     let error = exchange.reader.take_error()?;
-    let tally = at(tcp_find_tally(flow_place as u64, error.0 as u64) as u32)?;
+    let tally = CACHE.at(tcp_find_tally(flow_place as u64, error.0 as u64) as u32)?;
     let flow = flows::at(flow_place)?;
     let class = error.class().map_or(CLASSES as u64, |class| class as u64);
     let class = hide_from_verifier(class, place as u64);
@@ -114,14 +111,18 @@ extern "C" fn tcp_find_tally(flow: u64, error: u64) -> u64 {
 fn find(flow: u32, error: u32) -> Option<u32> {
     let created_ns = flows::at(flow)?.created_ns;
     let tag = mix(mix(0, created_ns), (flow as u64) << 32 | error as u64);
-    let mut places = Places::of(&ERROR_SETS, LEN, tag)?;
+    let mut places = CACHE.places(tag)?;
     if let Some(place) = places.find() {
         return Some(place);
     }
     let now = exchanges::now();
-    let age = |place: u32| at(place).map_or(0, |tally| since(now, tally.reported_at));
+    let age = |place: u32| {
+        CACHE
+            .at(place)
+            .map_or(0, |tally| since(now, tally.reported_at))
+    };
     let place = places.claim(|set| oldest(LEN, set, age));
-    let tally = at(place)?;
+    let tally = CACHE.at(place)?;
     clear(tally);
     (tally.flow, tally.flow_created_ns, tally.error) = (flow, created_ns, error);
     // SAFETY: the helper has no precondition.

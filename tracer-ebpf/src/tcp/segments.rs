@@ -4,7 +4,7 @@ use aya_ebpf::bindings::__sk_buff;
 use tracer_common::exchange::{flag, segment::advance};
 
 use super::{
-    exchanges::{NOWHERE, at, find, now, tcp_adopt, tcp_follow},
+    exchanges::{at, find, now, tcp_adopt, tcp_follow},
     flows::tcp_save,
     headers::{OF_SERVER, tcp_read_segment},
     protocol_errors,
@@ -13,6 +13,7 @@ use super::{
 use crate::{
     layout::*,
     packet::Segment,
+    sets::NOWHERE,
     util::{is_active, prefetch, read_fast},
 };
 

@@ -1,11 +1,6 @@
 //! Looks at the open connections once a second: adds their figures to their flows, and reports those that have stalled.
 
-use core::ffi::c_void;
-
-use aya_ebpf::{
-    helpers::generated::bpf_for_each_map_elem, macros::raw_tracepoint,
-    programs::RawTracePointContext,
-};
+use aya_ebpf::{macros::raw_tracepoint, programs::RawTracePointContext};
 use tracer_common::{
     exchange::{
         EXCHANGES, flag,
@@ -13,7 +8,7 @@ use tracer_common::{
         since,
     },
     flow::Open,
-    slots::{Set, WAYS, place},
+    slots::{WAYS, place},
     tcp::{Outcome, SILENT_RUN},
 };
 
@@ -26,7 +21,12 @@ use super::{
     silence::is_silent_port,
     socket::{ESTABLISHED, FIN_WAIT2},
 };
-use crate::{layout::*, maps::EXCHANGE_SETS, util::read};
+use crate::{
+    layout::*,
+    maps::EXCHANGE_SETS,
+    scan::{block, blocks},
+    util::read,
+};
 
 /// A connection without data for so many milliseconds is idle, unless it waits.
 const IDLE_MS: u32 = 60_000;
@@ -42,43 +42,31 @@ const AGAIN_MS: u32 = 15_000;
 /// Not attached: user space runs it. Its argument is [`Open::looked_at`].
 #[raw_tracepoint(tracepoint = "inet_sock_set_state")]
 pub fn tcp_watch(ctx: RawTracePointContext) -> i32 {
-    let mut round: u64 = ctx.arg(0);
-    let map: *const c_void = (&raw const EXCHANGE_SETS).cast();
-    let callback: unsafe extern "C" fn(*mut c_void, *const u32, *const Set, *const u64) -> i64 =
-        watch_set;
-    // SAFETY: the helper (5.13) calls back with pointers to a key and a value of that map, and to `round`.
-    unsafe {
-        let round = (&raw mut round).cast();
-        bpf_for_each_map_elem(map.cast_mut(), callback as *mut c_void, round, 0)
-    };
+    let round = ctx.arg(0);
+    for first in blocks(EXCHANGES / WAYS) {
+        tcp_watch_sets(round, first);
+    }
     0
 }
 
-/// The same for one connection, where the kernel has no bpf_for_each_map_elem. Its further arguments are the address of the
-/// `struct sock`, and its place.
-#[raw_tracepoint(tracepoint = "inet_sock_set_state")]
-pub fn tcp_watch_one(ctx: RawTracePointContext) -> i32 {
-    tcp_watch_socket(ctx.arg(0), ctx.arg(1), ctx.arg(2));
-    0
-}
-
-unsafe extern "C" fn watch_set(
-    _map: *mut c_void,
-    set: *const u32,
-    sockets: *const Set,
-    round: *const u64,
-) -> i64 {
-    for way in 0..WAYS {
-        // SAFETY: the kernel calls with valid pointers.
-        let (set, sk, round) = unsafe { (*set, (*sockets)[way as usize], *round) };
-        if sk != 0 {
-            tcp_watch_socket(round, sk, place(EXCHANGES, set, way) as u64);
+/// Looks at a block of sets, from this one on. Global, as the next ones: see [`crate::util`].
+#[unsafe(no_mangle)]
+#[inline(never)]
+extern "C" fn tcp_watch_sets(round: u64, first: u32) -> u64 {
+    for set in block(first) {
+        let Some(sockets) = EXCHANGE_SETS.get(set) else {
+            break;
+        };
+        for way in 0..WAYS {
+            let sk = sockets[way as usize];
+            if sk != 0 {
+                tcp_watch_socket(round, sk, place(EXCHANGES, set, way) as u64);
+            }
         }
     }
     0
 }
 
-/// Global, as the next one: see [`crate::util`].
 #[unsafe(no_mangle)]
 #[inline(never)]
 extern "C" fn tcp_watch_socket(round: u64, sk: u64, place: u64) -> u64 {

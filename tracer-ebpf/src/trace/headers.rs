@@ -1,9 +1,10 @@
-//! Reads the headers of a packet in kernel memory, and finds the packet inside a tunnel.
+//! Reads what follows the IP header of a packet in kernel memory, and finds the packet inside a tunnel.
 
 use tracer_common::trace::{Headers, flag, kind};
 
 use crate::{
     drops::skb::{ETH_P_IP, ETH_P_IPV6},
+    packet::kernel::Ip,
     util::{read, read_fast},
 };
 
@@ -45,34 +46,30 @@ pub fn parse(header: u64, end: u64, to: &mut Headers) -> Option<(Content, bool)>
     if header + 20 > end {
         return Some((Content::Opaque, false));
     }
-    let words = read_fast::<[u32; 4]>(header, 0)?;
-    let [first, second, third] = [words[0], words[1], words[2]].map(u32::from_be);
-    let (mut length, mut is_fragment) = (40, false);
-    match first >> 28 {
-        4 if second & 0x1fff == 0 => {
-            let mapped = 0xffff_u32.to_be();
-            (length, is_fragment) = ((first >> 24 & 15) * 4, second & 0x2000 != 0);
-            (to.size, to.ttl, to.protocol) =
-                (first as u16, (third >> 24) as u8, (third >> 16) as u8);
-            to.source = [0, 0, mapped, words[3]];
-            to.destination = [0, 0, mapped, read_fast(header, 16)?];
+    let ip = Ip::at(header)?;
+    let fields = ip.fields().filter(|of| !of.is_later_fragment)?;
+    (to.size, to.ttl, to.protocol) = (fields.size, fields.ttl, fields.protocol);
+    (to.source, to.destination) = (mapped(ip, ip.source()?), mapped(ip, ip.destination()?));
+    let (mut next, mut is_fragment) = (ip.next(), fields.has_more_fragments);
+    if !ip.is_v4() && to.protocol == IPV6_FRAGMENT {
+        let fragment = u32::from_be(read_fast(next, 0)?);
+        if fragment & 0xfff8 != 0 {
+            return None;
         }
-        6 => {
-            to.size = ((second >> 16) as u16).saturating_add(40);
-            (to.protocol, to.ttl) = ((second >> 8) as u8, second as u8);
-            (to.source, to.destination) = (read_fast(header, 8)?, read_fast(header, 24)?);
-            if to.protocol == IPV6_FRAGMENT {
-                let fragment = u32::from_be(read_fast(header, 40)?);
-                if fragment & 0xfff8 != 0 {
-                    return None;
-                }
-                (to.protocol, length, is_fragment) = ((fragment >> 24) as u8, 48, true);
-            }
-        }
-        _ => return None,
+        (to.protocol, next, is_fragment) = ((fragment >> 24) as u8, next + 8, true);
     }
-    to.payload = to.size.wrapping_sub(length as u16);
-    Some((content(header + length as u64, end, to)?, is_fragment))
+    to.payload = to.size.wrapping_sub((next - header) as u16);
+    Some((content(next, end, to)?, is_fragment))
+}
+
+/// An address of this header as one of IPv6 (RFC 4291 2.5.5.2).
+#[inline(always)]
+fn mapped(ip: Ip, address: [u32; 4]) -> [u32; 4] {
+    if ip.is_v4() {
+        [0, 0, 0xffff_u32.to_be(), address[0]]
+    } else {
+        address
+    }
 }
 
 #[inline(always)]

@@ -9,7 +9,7 @@ mod pod_addresses;
 mod pod_namespaces;
 mod reading;
 mod samples;
-pub mod sets;
+mod sets;
 mod translations;
 
 use std::{

@@ -94,8 +94,7 @@ pub fn is_periodic_work(program: &str) -> bool {
 }
 
 /// Programs and their replacements, which are as exact, but which user space runs more often.
-const INSTEAD: [(&str, &str); 4] = [
-    ("tcp_watch", "tcp_watch_one"),
+const INSTEAD: [(&str, &str); 3] = [
     ("walk", "walk_round"),
     ("dns_age", "dns_age_one"),
     ("tcp_age", "tcp_age_one"),

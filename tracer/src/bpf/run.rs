@@ -10,13 +10,11 @@ use aya::{
 use tracer_common::{
     FAMILIES,
     dns::{Lookup, Served},
-    exchange::EXCHANGES,
     neigh::Walk,
-    slots::Set,
     tcp::Connection,
 };
 
-use super::{load::Loaded, maps::sets::used_places};
+use super::load::Loaded;
 use crate::host::clock::monotonic;
 
 /// Rounds that one walk may take: a table of a million entries.
@@ -78,15 +76,7 @@ impl Loaded {
     pub fn watch_connections(&self) -> Result<()> {
         let mut arguments = Arguments::default();
         arguments[0] = monotonic().as_millis() as u64;
-        if self.has("tcp_watch") {
-            return self.run_with("tcp_watch", None, arguments);
-        }
-        let sets: Array<_, Set> = Array::try_from(self.read_map("EXCHANGE_SETS")?)?;
-        for (place, socket) in used_places(&sets, EXCHANGES)? {
-            (arguments[1], arguments[2]) = (socket, place.into());
-            self.run_with("tcp_watch_one", None, arguments)?;
-        }
-        Ok(())
+        self.run_with("tcp_watch", None, arguments)
     }
 
     /// Runs a program for every key of a map; its words come behind the first arguments.
