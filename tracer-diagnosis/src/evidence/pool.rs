@@ -15,6 +15,8 @@ use super::failure::{Common, Failure};
 pub struct Pool {
     names: HashSet<ArcStr>,
     peers: HashSet<Arc<Peer>>,
+    /// Only those of one node. Another node has other pods, so it would share none of them.
+    common: HashSet<Arc<Common>>,
     /// Circumstances that have only `in_a_row`, as those of most failed connects.
     runs: HashMap<Option<NonZeroU16>, Arc<Circumstances>>,
 }
@@ -22,18 +24,16 @@ pub struct Pool {
 impl Pool {
     /// Converts the events of one node. Each result is equal to that of [`Failure::of`].
     pub fn failures(&mut self, events: &[Event]) -> Box<[Failure]> {
-        // Another node has other pods, so it would share none of these.
-        let mut known = HashSet::default();
-        events
-            .iter()
-            .map(|event| self.failure(event, &mut known))
-            .collect()
+        let failures = events.iter().map(|event| self.failure(event)).collect();
+        self.common = HashSet::default();
+        failures
     }
 
-    fn failure(&mut self, event: &Event, known: &mut HashSet<Arc<Common>>) -> Failure {
+    /// Converts one event.
+    pub fn failure(&mut self, event: &Event) -> Failure {
         let mut failure = Failure::of(event);
         self.share_names(Arc::make_mut(&mut failure.common));
-        share(known, &mut failure.common);
+        share(&mut self.common, &mut failure.common);
         if let Some(peer) = &mut failure.peer {
             share(&mut self.peers, peer);
         }

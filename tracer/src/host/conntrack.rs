@@ -71,8 +71,9 @@ pub fn time_wait() -> Option<u32> {
 
 /// The most seconds for which the kernel keeps the entry of a UDP flow after a datagram: without an answer, and with one.
 pub fn udp_timeouts() -> Option<[u32; 2]> {
-    let plain: u32 = sysctl("/proc/sys/net/netfilter/nf_conntrack_udp_timeout").ok()??;
-    let stream: u32 = sysctl("/proc/sys/net/netfilter/nf_conntrack_udp_timeout_stream").ok()??;
+    let read = |name: &str| sysctl(&mut Polled::named(name)).ok()?;
+    let plain = read("net.netfilter.nf_conntrack_udp_timeout")?;
+    let stream = read("net.netfilter.nf_conntrack_udp_timeout_stream")?;
     Some([plain, plain.max(stream)])
 }
 
