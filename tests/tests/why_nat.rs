@@ -304,11 +304,12 @@ fn the_agent_reads_where_a_udp_flow_goes_and_when_it_was_last_used() {
         let answer = case.agent.api("GET", "/api/v1/snapshot?destinations=true");
         let snapshot: Value = serde_json::from_str(&answer.body).expect("it is JSON");
         let all = &snapshot["node_facts"]["destinations"];
-        let flows = (all.as_array().into_iter().flatten()).filter(|of| of["udp"] == true);
-        let flows: Vec<&Value> = flows.collect();
-        assert_eq!(flows.len(), 1, "lookups are left out: {all:#}");
-        let receiver = &flows[0]["receivers"][0];
-        assert_eq!(flows[0]["called"], json!(silent));
+        let find = |called| {
+            let mut all = all.as_array().into_iter().flatten();
+            all.find(|of| of["udp"] == true && of["called"] == json!(called))
+        };
+        assert_eq!(find(lookups), None, "lookups are watched one by one");
+        let receiver = &find(silent).unwrap_or_else(|| panic!("{all:#}"))["receivers"][0];
         assert_eq!(receiver["address"], json!(dns.at(8125)));
         assert_eq!(receiver["open"], 1);
         let idle = receiver["idle_seconds"].as_u64().expect("it is a number");

@@ -5,7 +5,7 @@ use std::net::{IpAddr, SocketAddr};
 use foldhash::HashMap;
 
 use super::index::{Index, Set};
-use super::{Events, Failure, lifecycle::Lives};
+use super::{events::Events, failure::Failure, lifecycle::Lives};
 
 /// The indexes.
 #[derive(Debug)]

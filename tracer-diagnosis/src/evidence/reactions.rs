@@ -7,7 +7,12 @@ use tracer_common::tcp::Outcome;
 use tracer_model::event::{DropReason, Kind};
 
 use super::index::{Index, Set};
-use super::{Events, Failure, counters::Counters, failure::Connection, refusals::was_ending};
+use super::{
+    counters::Counters,
+    events::Events,
+    failure::{Connection, Failure},
+    refusals::was_ending,
+};
 
 /// Linux gives clients ports from here on.
 const CLIENT_PORTS: u16 = 32_768;
