@@ -95,7 +95,7 @@ const DIAGNOSIS: &[&str] = &[
     // The witnesses and causes of several nodes start from the faults that each node has found by itself.
     "link::fault",
     "link::merge",
-    "causes::diagnoses",
+    "causes::diagnoses causes::proposals",
     "causes::sensitivity causes::states",
     "causes::explanation causes::plugin",
     "symptoms causes::command evidence::cluster",

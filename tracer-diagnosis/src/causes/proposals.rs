@@ -6,6 +6,7 @@ use std::hash::Hash;
 use std::rc::Rc;
 
 use super::explanation::Explanation;
+use crate::symptoms::Symptom;
 
 /// A symptom among those of all nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -14,6 +15,16 @@ pub struct Place {
     pub node: usize,
     /// Its place among the symptoms of that node.
     pub symptom: usize,
+}
+
+/// A symptom of the node, and its explanation so far.
+pub type Known<'s, 'a> = (&'s Symptom<'a>, &'s Explanation<'a>);
+
+/// The places of the symptoms for which this holds.
+pub fn places(known: &[Known], holds: impl Fn(&Symptom, &Explanation) -> bool) -> Vec<usize> {
+    (0..known.len())
+        .filter(|at| holds(known[*at].0, known[*at].1))
+        .collect()
 }
 
 /// What one pass proposes. `P` is the place of a symptom.

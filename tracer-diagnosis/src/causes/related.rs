@@ -4,14 +4,11 @@ use std::collections::{HashMap, HashSet};
 
 use tracer_model::rule::Rule;
 
-use super::explanation::{Blame, Explained, Explanation, UNKNOWN};
-use super::proposals::{Proposals, Proposed};
+use super::explanation::{Blame, Explained, UNKNOWN};
+use super::proposals::{Known, Proposals, Proposed, places};
 use super::{client_pod::mesh_proxy, network::rejected, node::network_policy};
 use crate::evidence::Evidence;
 use crate::symptoms::Symptom;
-
-/// A symptom of the node, and its explanation so far.
-pub type Known<'s, 'a> = (&'s Symptom<'a>, &'s Explanation<'a>);
 
 /// The symptoms, each with its own cause or that of a related one, and without those that only repeat another.
 pub fn join<'a>(evidence: &Evidence, own: Vec<Explained<'a>>) -> Vec<Explained<'a>> {
@@ -37,16 +34,6 @@ pub fn join<'a>(evidence: &Evidence, own: Vec<Explained<'a>>) -> Vec<Explained<'
 fn known<'s, 'a>(own: &'s [Explained<'a>], so_far: &'s Proposed<'a, usize>) -> Vec<Known<'s, 'a>> {
     let all = own.iter().enumerate();
     all.map(|(place, (symptom, cause))| (symptom, so_far.or(&place, cause)))
-        .collect()
-}
-
-/// The places of the symptoms for which this holds.
-pub(super) fn places(
-    known: &[Known],
-    holds: impl Fn(&Symptom, &Explanation) -> bool,
-) -> Vec<usize> {
-    (0..known.len())
-        .filter(|at| holds(known[*at].0, known[*at].1))
         .collect()
 }
 

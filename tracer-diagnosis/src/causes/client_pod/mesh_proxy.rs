@@ -6,7 +6,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::time::Duration;
 
 use crate::causes::prelude::*;
-use crate::causes::related::{Known, places};
+use crate::causes::proposals::{Known, places};
 use crate::words::how_closed;
 
 const DOWN: &str = "mesh-proxy-not-listening";

@@ -7,7 +7,7 @@ use tracer_model::event::IcmpError;
 use super::next_node::NODE;
 use crate::causes::explanation::UNKNOWN;
 use crate::causes::prelude::*;
-use crate::causes::{proposals::Proposals, related::Known};
+use crate::causes::proposals::{Known, Proposals};
 use crate::thresholds::REJECTION_PAUSE;
 use crate::words::seconds_between;
 

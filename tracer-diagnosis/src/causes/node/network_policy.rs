@@ -6,7 +6,7 @@ use tracer_model::data_path::Plugin;
 
 use super::firewall::{self, rules};
 use crate::causes::prelude::*;
-use crate::causes::{proposals::Proposals, related::Known};
+use crate::causes::proposals::{Known, Proposals};
 use crate::thresholds::SEARCHED_EVENTS;
 use crate::words::{argument, list};
 use tracer_model::owner::OwnerRef;
