@@ -245,12 +245,8 @@ fn many_pods_and_much_churn_take_little_memory() {
         };
         runtime.add(&name, &uid(n), addresses);
     };
-    let resident = || {
-        agent
-            .metrics()
-            .get("process_resident_memory_bytes", &[])
-            .expect("the agent tells its size")
-    };
+    // Without the binary: the agent unmaps it after its start, and the first pods bring parts of it back.
+    let resident = || tests::memory::anonymous(agent.pid()) as f64;
     let empty = resident();
     (0..PODS).for_each(add);
     await_pods(&agent, PODS);
@@ -272,7 +268,7 @@ fn many_pods_and_much_churn_take_little_memory() {
         "resident: {empty} bytes without pods, {full} with {PODS}, {once} and {twice} after churn"
     );
     assert!(
-        full - empty < 6e6,
+        full - empty < 3e6,
         "{PODS} pods take {} bytes",
         full - empty
     );
