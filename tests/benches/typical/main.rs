@@ -32,6 +32,9 @@ use crate::table::Table;
 const TIME: Duration = Duration::from_secs(30);
 /// An agent has finished its start after this time.
 const SETTLE: Duration = Duration::from_secs(12);
+/// The fewest pairs of runs that give a 95 % interval.
+const PAIRS: usize = 6;
+/// Measurements at rest.
 const ROUNDS: usize = 2;
 const FULL_NODE: u16 = 250;
 const MIB: f64 = (1 << 20) as f64;
@@ -127,7 +130,7 @@ fn add_agent(
 
 /// One after the other, because the programs of one build would warm the caches for those of the other.
 fn typical(builds: &[Build], table: &mut Table, interrupt: &Interrupt) -> Result<()> {
-    let rounds = setting("TRACER_BENCH_ROUNDS", ROUNDS)?;
+    let rounds = setting("TRACER_BENCH_ROUNDS", PAIRS)?;
     let time = Duration::from_secs(setting("TRACER_BENCH_SECONDS", TIME.as_secs())?);
     let lab = Lab::new();
     let (crowd, _names, _server) = node(&lab, load::PODS);
