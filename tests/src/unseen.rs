@@ -47,7 +47,8 @@ impl Traced {
     }
 }
 
-fn mount_tracefs() {
+/// Mounts tracefs, unless this machine has done so.
+pub fn mount_tracefs() {
     if !Path::new(TRACEFS).join("instances").exists() {
         let flags = rustix::mount::MountFlags::empty();
         rustix::mount::mount("tracefs", TRACEFS, "tracefs", flags, None)

@@ -106,6 +106,8 @@ fn wants_json() -> bool {
 
 fn run() -> Result<()> {
     let interrupt = Interrupt::listen_alone()?;
+    // bpftrace and bcc's tools find their tracepoints there.
+    tests::unseen::mount_tracefs();
     if std::env::args().any(|argument| argument == "--nginx") {
         return nginx::run(&interrupt);
     }
