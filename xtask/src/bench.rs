@@ -88,6 +88,8 @@ pub enum Subject {
     Agent,
     /// The agent on a full node and on one ten times as large, and in a flood of failures; needs 8 GiB of memory; also takes `TRACER_BASELINE`
     Scale,
+    /// Whether the agent finds 20 hung connections among 200,000 busy ones, and with how much memory
+    Ingress,
     /// One question to an agent on an idle node and on a saturated one, and the cost of a viewer; takes `TRACER_BASELINE` too
     Question,
     /// One verdict on up to 5,000 nodes; needs neither root nor an agent
@@ -128,6 +130,7 @@ pub fn run(subject: Option<Subject>, output: Output) -> Result<()> {
             Subject::Trace => ("tests", "trace"),
             Subject::Agent => ("tests", "agent"),
             Subject::Scale => ("tests", "scale"),
+            Subject::Ingress => ("tests", "ingress"),
             Subject::Question => ("tests", "question"),
             Subject::Judge => ("tracer-diagnosis", "judge"),
             Subject::Plugin => (build::PLUGIN, "nodes"),
