@@ -186,7 +186,7 @@ fn verdict() -> Value {
             "hit": texts("Who is hit, and how often"),
             "pods": texts("NAMESPACE/NAME"),
             "hop": text("Where the path is broken"),
-            "weight": text("node, omen or elsewhere; few and past need no action"),
+            "weight": text("node, elsewhere or omen (an early warning); few and past need no action"),
             "since": text("The first failure, RFC 3339"),
             "over": flag("True if the failures have stopped"),
             "changed": list("What changed shortly before", &line),

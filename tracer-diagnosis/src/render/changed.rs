@@ -1,4 +1,4 @@
-//! The `changed` lines. They say "after", and never "because".
+//! The `changed` lines. They give the order of events, and never say "because".
 
 use std::fmt::Write as _;
 
@@ -62,10 +62,10 @@ fn line(
     };
     let what = printable(&(what(change, node.unwrap_or_default()) + &by)).into_owned();
     let when = match delay {
-        1.0.. => format!("{} after", span(delay)),
-        _ if delay < -AGENT_NOTICES => format!("{} before", span(-delay)),
+        1.0.. => format!("{} before", span(delay)),
+        _ if delay < -AGENT_NOTICES => format!("{} after", span(-delay)),
         // The times are not exact enough for an order.
-        _ => "at about the time that".to_owned(),
+        _ => "around".to_owned(),
     };
     // An object that is edited again has not gone back in between.
     let is_edit = matches!(
@@ -93,7 +93,7 @@ fn line(
     Changed {
         time: rfc3339(time),
         kind: change.object.kind(),
-        text: format!("began {when} {what}{flaps}"),
+        text: format!("{when} the first failure, {what}{flaps}"),
         what,
         flaps: series.map(|(times, ..)| times),
     }

@@ -83,9 +83,9 @@ fn only_a_change_shortly_before_the_start_gets_a_line() {
     let of = |second| lines(&[], &[policy(second, "shop/api-1")]).concat();
     assert_eq!(
         of(396),
-        "began 4 s after NetworkPolicy shop/deny-all was created"
+        "4 s before the first failure, NetworkPolicy shop/deny-all was created"
     );
-    assert!(of(401).starts_with("began at about the time that"));
+    assert!(of(401).starts_with("around the first failure, "));
     assert_eq!([of(300), of(410)], ["", ""]);
 }
 
@@ -105,7 +105,7 @@ fn a_node_is_marked_as_not_ready_only_after_its_calls_fail() {
     };
     assert_eq!(
         [of("n2"), of("n3")],
-        ["began 38 s before node n2 became not ready", ""]
+        ["38 s after the first failure, node n2 became not ready", ""]
     );
 }
 
@@ -226,7 +226,7 @@ fn what_flaps_is_counted() {
     assert_eq!(
         lines(&[change(398, "changed", &forwarding(0), &again)], &[]),
         [
-            "began 2 s after net.ipv4.ip_forward was set to 0 on node n1; it flaps: 3 times in 34 s, last at 00:07:12 UTC"
+            "2 s before the first failure, net.ipv4.ip_forward was set to 0 on node n1; it flaps: 3 times in 34 s, last at 00:07:12 UTC"
         ]
     );
 }

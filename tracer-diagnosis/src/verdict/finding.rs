@@ -219,7 +219,7 @@ pub struct Changed {
     pub kind: &'static str,
     /// The change alone: `NetworkPolicy shop/deny-all was created`.
     pub what: String,
-    /// The whole line: `began 4 s after NetworkPolicy shop/deny-all was created`.
+    /// The whole line: `4 s before the first failure, NetworkPolicy shop/deny-all was created`.
     pub text: String,
     /// How often it has happened, if it flaps.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -240,7 +240,7 @@ pub struct State {
 impl Changed {
     /// The line as a sentence.
     pub fn sentence(&self) -> String {
-        format!("This {}", self.text)
+        crate::words::capital(&self.text)
     }
 }
 

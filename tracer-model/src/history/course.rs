@@ -96,7 +96,7 @@ pub struct PathChange {
     pub kind: String,
     /// The change alone.
     pub what: String,
-    /// The whole line: `began 4 s after …`.
+    /// The whole line: `4 s before the first failure, …`.
     pub text: String,
 }
 

@@ -10,7 +10,7 @@ fn only_the_change_that_matters_gets_a_line() {
     for (name, words) in [
         (
             "changed-policy",
-            "after NetworkPolicy s101/default-deny-ingress was created",
+            "before the first failure, NetworkPolicy s101/default-deny-ingress was created",
         ),
         (
             "changed-forwarding",
@@ -18,7 +18,7 @@ fn only_the_change_that_matters_gets_a_line() {
         ),
         (
             "changed-service",
-            "after Service s127/gateway was changed (by kubectl-patch)",
+            "before the first failure, Service s127/gateway was changed (by kubectl-patch)",
         ),
         ("changed-pod", "pod s148/api-789ffc8f6d-tvfvl ended"),
     ] {
