@@ -63,6 +63,11 @@ impl Target {
             .unwrap_or_default()
     }
 
+    /// The context, or the API server if there is none.
+    pub fn short_name(&self) -> &str {
+        self.context.as_deref().unwrap_or_else(|| self.host())
+    }
+
     /// Such as `context: prod (10.0.0.1:6443)`. Many clusters have a context called `default`, so it has the server too.
     pub fn line(&self) -> String {
         let context = printable(self.context.as_deref().unwrap_or("none"));

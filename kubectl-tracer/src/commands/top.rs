@@ -61,7 +61,7 @@ pub async fn several_nodes(
     if args.is_on("--once") || !is_interactive() {
         return print(text(&watch.await?.once().await?)).await;
     }
-    let view = Top::new(Origin::Cluster, Column::Worst);
+    let view = Top::new(Origin::Cluster, Column::Worst).in_context(api.target().short_name());
     show(view, theme, async |view| {
         watch.await?.run(interval, view).await
     })
@@ -89,7 +89,8 @@ pub async fn one_node(api: &Api, args: &Args, agent: &Agent) -> Result<bool> {
         }
         Err(_) => return Ok(false),
     };
-    let view = Top::new(Origin::Agent, sort.unwrap_or_default());
+    let view =
+        Top::new(Origin::Agent, sort.unwrap_or_default()).in_context(api.target().short_name());
     show(view, theme, async |view| {
         match Box::pin(source.run(first, view)).await {}
     })

@@ -68,7 +68,12 @@ fn table_has_the_findings_of_why_also_with_an_older_agent() {
 fn refreshes_start_no_process_and_the_saved_recording_has_the_findings() {
     let cluster = with_faults(|_| None);
     let mut terminal = Terminal::open(&cluster, "top --interval 100ms --node-timeout 120");
-    terminal.wait_for(&["UTC  3 nodes", "listens-on-loopback", "process-stopped"]);
+    terminal.wait_for(&[
+        "context: test  ",
+        "UTC  3 nodes",
+        "listens-on-loopback",
+        "process-stopped",
+    ]);
     until(|| cluster.state().input.len() >= 9);
     assert_eq!(
         cluster.execs(),

@@ -64,6 +64,8 @@ pub(super) struct Shown {
 #[derive(Debug, Default)]
 pub struct Top {
     pub(super) origin: Origin,
+    /// The kubeconfig's context, in the plugin's view.
+    pub(super) context: Option<String>,
     /// The figures on the screen.
     pub(super) shown: Option<Shown>,
     /// The latest figures while the screen is frozen.
@@ -118,6 +120,15 @@ impl Top {
             top.sort_mut().0 = Field::of(sort);
         }
         top
+    }
+
+    /// Names the cluster in the first line.
+    #[must_use]
+    pub fn in_context(self, context: &str) -> Self {
+        Self {
+            context: Some(printable(context).into_owned()),
+            ..self
+        }
     }
 
     /// Handles an update.

@@ -13,12 +13,14 @@ use super::{list::headline, node};
 use crate::live::state::{Origin, Page, Top};
 use crate::overview::{Entry, List, Overview, Share, State, lists::NEARLY_FULL};
 use crate::screen::theme::{Theme, Tone};
-use crate::screen::widgets::{shorten_end, wrap};
+use crate::screen::widgets::{shorten, shorten_end, wrap};
 
 /// On a screen with fewer lines, the head shows only what is most important.
 const LOW: u16 = 16;
 /// Figures of at least so many seconds show their age.
 const AGED: u64 = 5;
+/// The most characters of a context. Longer names, such as those of EKS, lose their middle.
+const CONTEXT: usize = 24;
 
 /// Returns the lines of the head. They leave at least a third of the screen for the rest. The verdict and the problems
 /// of tracer itself are always shown above a list; of the others, the least important are left out first.
@@ -120,7 +122,10 @@ fn title<'a>(state: &Top, overview: &Overview, theme: Theme) -> Line<'a> {
     } else {
         now
     };
-    let mut details = vec![moment(now, day)];
+    // The context comes first, because a narrow screen cuts the line off.
+    let context = state.context.iter();
+    let context = context.map(|name| format!("context: {}", shorten(name, CONTEXT, theme)));
+    let mut details: Vec<String> = context.chain([moment(now, day)]).collect();
     if let Some(figures) = state.node() {
         let since = &figures.snapshot.since;
         details.extend(later(since, now).map(|age| {
