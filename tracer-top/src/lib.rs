@@ -3,6 +3,7 @@
 //! A source sends [`live::Update`]s: the snapshots and events of one node, or an [`overview::Overview`] of several. The crate
 //! builds on Linux, macOS and Windows.
 
+pub mod answer;
 pub mod column;
 pub mod grid;
 pub mod held_log;

@@ -65,7 +65,7 @@ const CRATES: &[(&str, &[&str])] = &[
         &[
             "live",
             "overview screen",
-            "table column grid held_log numbers plain",
+            "answer table column grid held_log numbers plain",
         ],
     ),
     ("tracer-common/src", &[]),

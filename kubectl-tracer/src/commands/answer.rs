@@ -2,11 +2,12 @@
 
 use anyhow::Result;
 use serde::Serialize;
+use tracer_top::answer::styled;
 
 use crate::{
     api::Target,
     args::Format,
-    output::{self, formats, print, terminal},
+    output::{self, formats, print},
 };
 
 pub struct Printer<'a> {
@@ -21,7 +22,7 @@ impl Printer<'_> {
         self.finish(match self.format {
             Format::Json => formats::json(&self.target.with(data))?,
             Format::Yaml => formats::yaml(&self.target.with(data))?,
-            Format::Text | Format::Wide => terminal::styled(text),
+            Format::Text | Format::Wide => styled(text),
             Format::Markdown => formats::fenced(&text()),
         })
         .await

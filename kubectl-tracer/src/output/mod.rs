@@ -3,7 +3,6 @@
 pub mod filter;
 pub mod formats;
 pub mod progress;
-pub mod terminal;
 
 use std::{
     fmt::Display,

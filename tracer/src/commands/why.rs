@@ -16,6 +16,7 @@ use tracer_diagnosis::{
     timeline::{markdown, moment, page::Page, since},
 };
 use tracer_model::text::plain_json;
+use tracer_top::answer::styled;
 
 use self::cluster::ClusterHistory;
 use crate::{
@@ -91,11 +92,12 @@ fn of_files(config: &WhyConfig, saved: &Evidence) -> Result<String> {
 }
 
 fn verdict_text(verdict: &Verdict, output: WhyOutput) -> Result<String> {
-    match output {
-        WhyOutput::Json => json(verdict),
-        WhyOutput::Wide => Ok(text::wide(verdict) + &text::manual(verdict)),
-        WhyOutput::Text | WhyOutput::Markdown => Ok(text::text(verdict) + &text::manual(verdict)),
-    }
+    let write = match output {
+        WhyOutput::Json => return json(verdict),
+        WhyOutput::Wide => text::wide,
+        WhyOutput::Text | WhyOutput::Markdown => text::text,
+    };
+    Ok(styled(|| write(verdict) + &text::manual(verdict)))
 }
 
 fn json(answer: &impl Serialize) -> Result<String> {
@@ -105,7 +107,7 @@ fn json(answer: &impl Serialize) -> Result<String> {
 fn shown(page: &Page, output: WhyOutput) -> String {
     match output {
         WhyOutput::Markdown => markdown::text(page),
-        WhyOutput::Text | WhyOutput::Wide | WhyOutput::Json => page.text(),
+        WhyOutput::Text | WhyOutput::Wide | WhyOutput::Json => styled(|| page.text()),
     }
 }
 

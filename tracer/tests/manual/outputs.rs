@@ -1,6 +1,9 @@
-//! The schemas of the public output types, checked against recordings, and the verdicts in the README.
+//! The schemas of the public output types, checked against recordings, and the text of verdicts: in the README and on a terminal.
 
-use std::{fs, process::Command};
+use std::{
+    fs,
+    process::{Command, Stdio},
+};
 
 use schemars::JsonSchema;
 use serde_json::Value;
@@ -12,6 +15,9 @@ use tracer_model::{
     event::Event, history::FindingHistory, question::OfCluster, snapshot::Snapshot,
 };
 use tracer_reference::{files, schema};
+
+/// The recording behind the README's first verdict.
+const TRACED: &str = "places/traced-eks-network-request-connects-ipv4-two_nodes-pod_address-all-route_tap-underlay_in.recording.gz";
 
 fn why(recording: &str, output: &str) -> String {
     let mut command = Command::new(env!("CARGO_BIN_EXE_tracer"));
@@ -66,6 +72,9 @@ fn reference_of_outputs() {
 
 #[test]
 fn reference_of_the_examples_in_the_readme() {
+    let traced = why(TRACED, "text");
+    let (start, _) = traced.split_once("  when ").unwrap();
+    files::expect_block("README.md", "a trace", &format!("```text\n{start}```"));
     for name in ["changed-policy", "probe-needs-cache", "wrong-password"] {
         let file = format!("{name}.recording.gz");
         files::expect_block(
@@ -74,6 +83,45 @@ fn reference_of_the_examples_in_the_readme() {
             &format!("```text\n{}```", why(&file, "text")),
         );
     }
+}
+
+#[test]
+fn text_fits_a_terminal_and_has_colour_only_there() {
+    let on_terminal = |output: &str, no_colour: &str| {
+        let line = r#"stty cols 60 rows 24; exec "$BINARY" why --output $FORMAT --from "$FILE""#;
+        let mut script = Command::new("script");
+        script.args(["-qec", line, "/dev/null"]);
+        script.env("FILE", recordings::cluster_folder().join(TRACED));
+        script.envs([
+            ("BINARY", env!("CARGO_BIN_EXE_tracer")),
+            ("FORMAT", output),
+            ("TERM", "xterm"),
+            ("NO_COLOR", no_colour),
+        ]);
+        let mut script = script
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .spawn()
+            .unwrap();
+        let _keys = script.stdin.take();
+        let ended = script.wait_with_output().unwrap();
+        assert!(ended.status.success(), "{ended:?}");
+        String::from_utf8(ended.stdout)
+            .unwrap()
+            .replace("\r\n", "\n")
+    };
+    let longest = |text: &str| {
+        let prose = text.lines().filter(|line| !line.starts_with("  check "));
+        prose.map(str::len).max().unwrap()
+    };
+    let (narrow, piped) = (on_terminal("text", "1"), why(TRACED, "text"));
+    assert!(
+        longest(&narrow) <= 60 && !narrow.contains('\x1b'),
+        "{narrow}"
+    );
+    assert!(longest(&piped) > 90 && !piped.contains('\x1b'), "{piped}");
+    assert!(on_terminal("text", "").contains("\x1b[1;31mBROKEN"));
+    assert_eq!(on_terminal("json", ""), why(TRACED, "json"));
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! Fits an answer to the terminal. Pipes and files always get the same plain text.
+//! Fits a printed answer, such as that of `why`, to the terminal. Pipes and files always get the same plain text.
 
 use std::{
     env,
