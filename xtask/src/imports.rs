@@ -71,6 +71,7 @@ const CRATES: &[(&str, &[&str])] = &[
     ("tracer-common/src", &[]),
     ("tracer-ebpf/src", &[]),
     ("tracer-reference/src", &[]),
+    ("standin-apiserver/src", &[]),
     ("xtask/src", &[]),
     ("tests/src/cluster", &[]),
 ];
