@@ -4,7 +4,7 @@
 #[path = "../tests/plugin/agents.rs"]
 mod agents;
 #[allow(dead_code, unused_imports, reason = "the tests use the rest")]
-#[path = "../tests/plugin/standin/mod.rs"]
+#[path = "../tests/plugin/standin.rs"]
 mod standin;
 
 use std::{
@@ -108,7 +108,7 @@ fn measure(case: &'static str, sick_every: usize, capacity: usize) -> Row {
         }
     });
     cluster.add("pods", (0..NODES).map(large_agent));
-    cluster.state().gate = Box::new(move |seen, running| {
+    cluster.gate(move |seen, running| {
         (seen.line.contains("/exec") && running >= capacity).then_some(429)
     });
 

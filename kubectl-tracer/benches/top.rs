@@ -4,7 +4,7 @@
 #[path = "../tests/plugin/agents.rs"]
 mod agents;
 #[allow(dead_code, unused_imports, reason = "the tests use the rest")]
-#[path = "../tests/plugin/standin/mod.rs"]
+#[path = "../tests/plugin/standin.rs"]
 mod standin;
 #[allow(dead_code, reason = "the tests use the rest")]
 #[path = "../tests/plugin/terminal.rs"]

@@ -66,7 +66,7 @@ fn credential_helper_is_called_once() {
 fn token_that_expires_during_a_question_is_renewed_once() {
     let cluster = with_nodes(40);
     use_helper(&cluster, COUNTING);
-    cluster.state().gate = Box::new(|seen, _| {
+    cluster.gate(|seen, _| {
         (seen.line.contains("/exec") && seen.headers["authorization"] == "Bearer t1").then_some(401)
     });
     assert_eq!(cluster.verdict("-A")["nodes"]["unanswered"], json!([]));

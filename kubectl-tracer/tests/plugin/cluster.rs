@@ -111,20 +111,6 @@ pub fn slice(name: &str, nodes: impl IntoIterator<Item = usize>) -> Value {
 }
 
 impl Standin {
-    pub fn answer_with(&self, agents: impl FnMut(&Exec) -> Reply + Send + 'static) {
-        self.state().agents = Box::new(agents);
-    }
-
-    /// Requests that contain one of these texts fail with this status.
-    pub fn refuse(&self, code: u16, texts: &'static [&str]) {
-        self.state().gate = Box::new(move |seen, _| {
-            texts
-                .iter()
-                .any(|text| seen.line.contains(text))
-                .then_some(code)
-        });
-    }
-
     /// The plugin with these words. The machine may be busy, so a node has much time unless a later flag says otherwise.
     pub fn plugin(&self, line: &str) -> Command {
         let mut command = self.command(PLUGIN);

@@ -21,9 +21,9 @@ fn without_agent() -> Standin {
 
 #[track_caller]
 fn assert_deleted(cluster: &Standin) {
-    let state = cluster.state();
+    let state = &mut *cluster.state();
     assert_eq!(state.created.len(), 1);
-    assert!(!state.objects["pods"].contains(&state.created[0]));
+    assert!(!state.store.all("pods").contains(&state.created[0]));
 }
 
 #[test]

@@ -76,7 +76,7 @@ const SET_UPS: [(&str, Outcome, SetUp); 16] = [
                     && run("x509 -req -in jane.csr -key jane.key -out jane.crt")
             );
             *user = json!({"client-certificate": "jane.crt", "client-key": "jane.key"});
-            server.state().gate = Box::new(|seen, _| (!seen.has_certificate).then_some(401));
+            server.gate(|seen, _| (!seen.has_certificate).then_some(401));
         },
     ),
     (
@@ -202,7 +202,7 @@ fn expired_oidc_token(server: &Standin, _: &mut Value, user: &mut Value) {
             .contains(" /issuer/")
             .then(|| (200, answer.to_string()))
     });
-    server.state().gate = Box::new(move |seen, _| {
+    server.gate(move |seen, _| {
         (seen.headers["authorization"] != format!("Bearer {new}")).then_some(401)
     });
 }

@@ -157,8 +157,7 @@ fn fewer_nodes_are_asked_at_a_time_after_a_429() {
         delay: Duration::from_millis(30),
         ..quiet(exec)
     });
-    cluster.state().gate =
-        Box::new(|seen, running| (seen.line.contains("/exec") && running >= 6).then_some(429));
+    cluster.gate(|seen, running| (seen.line.contains("/exec") && running >= 6).then_some(429));
     let nodes = &cluster.verdict("-A")["nodes"];
     assert_eq!(
         (

@@ -13,8 +13,7 @@ use crate::{
 /// The user may read only the namespace `shop`.
 fn with_events(events: impl IntoIterator<Item = Value>) -> Standin {
     let cluster = with_nodes(2);
-    cluster.state().gate =
-        Box::new(|seen, _| (!seen.line.contains("/namespaces/shop/")).then_some(403));
+    cluster.gate(|seen, _| (!seen.line.contains("/namespaces/shop/")).then_some(403));
     let selector = json!({"matchLabels": {"app": "web"}});
     cluster.add(
         "deployments",
