@@ -9,6 +9,7 @@ use std::process::{ChildStdout, Command, Stdio};
 use std::time::SystemTime;
 
 use serde_json::json;
+use standin_apiserver::StandinApiserver;
 use tempfile::TempDir;
 
 use crate::bpffs::BpfFs;
@@ -16,7 +17,6 @@ use crate::cgroup::Cgroup;
 use crate::nft::Rules;
 use crate::process::Reaped;
 use crate::rights::{OF_CHART, root_with, words};
-use crate::standin_apiserver::StandinApiserver;
 use crate::{Agent, Lab};
 
 /// The node's addresses. Its DNS server never answers, it refuses connections, and its firewall drops other datagrams.

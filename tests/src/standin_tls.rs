@@ -4,20 +4,12 @@ use std::fs;
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
-use std::sync::Arc;
 
+use standin_apiserver::tls;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream, copy_bidirectional, duplex, split};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::runtime::Runtime;
 use tokio::sync::broadcast;
-use tokio_rustls::TlsAcceptor;
-use tokio_rustls::rustls::ServerConfig;
-use tokio_rustls::rustls::crypto::ring::default_provider;
-use tokio_rustls::rustls::pki_types::pem::PemObject;
-use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
-
-use crate::process::check;
 
 /// Larger than any record, so that one comes through in one piece.
 const ROOM: usize = 64 << 10;
@@ -34,7 +26,11 @@ impl StandinTls {
     /// In front of a server that speaks plainly, with a certificate for 127.0.0.1 made in `folder`.
     pub fn start(folder: &Path, plain: SocketAddr) -> Self {
         let authority = folder.join("ca.crt");
-        let acceptor = acceptor(folder, &authority);
+        let acceptor = tls::acceptor(
+            folder,
+            "-config /dev/null -addext basicConstraints=critical,CA:FALSE",
+        );
+        fs::rename(folder.join(tls::CERTIFICATE), &authority).expect("openssl made a certificate");
         let runtime = tokio::runtime::Builder::new_multi_thread()
             .worker_threads(1)
             .enable_all()
@@ -112,43 +108,4 @@ async fn pass(
             return Ok(());
         }
     }
-}
-
-fn acceptor(folder: &Path, certificate: &Path) -> TlsAcceptor {
-    let (config, key) = (folder.join("openssl.cnf"), folder.join("tls.key"));
-    fs::write(
-        &config,
-        "[req]\ndistinguished_name = name\nx509_extensions = use\n[name]\n[use]\n\
-         basicConstraints = critical, CA:FALSE\nsubjectAltName = IP:127.0.0.1\n",
-    )
-    .expect("files can be written");
-    check(
-        Command::new("openssl")
-            .args([
-                "req",
-                "-x509",
-                "-nodes",
-                "-days",
-                "2",
-                "-subj",
-                "/CN=stand-in",
-            ])
-            .args(["-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:prime256v1"])
-            .arg("-config")
-            .arg(&config)
-            .arg("-keyout")
-            .arg(&key)
-            .arg("-out")
-            .arg(certificate)
-            .stdin(Stdio::null()),
-    );
-    let chain = CertificateDer::from_pem_file(certificate).expect("openssl made a certificate");
-    let key = PrivateKeyDer::from_pem_file(key).expect("openssl made a key");
-    let config = ServerConfig::builder_with_provider(Arc::new(default_provider()))
-        .with_safe_default_protocol_versions()
-        .expect("the provider has them")
-        .with_no_client_auth()
-        .with_single_cert(vec![chain], key)
-        .expect("key and certificate belong together");
-    TlsAcceptor::from(Arc::new(config))
 }

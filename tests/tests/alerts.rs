@@ -13,10 +13,10 @@ use std::thread;
 use std::time::Duration;
 
 use serde_json::{Value, json};
+use standin_apiserver::{LONG_AGO, NODE, StandinApiserver};
 use tests::netns::Pod;
 use tests::prometheus::hurried_rules;
 use tests::router::Wiring;
-use tests::standin_apiserver::{LONG_AGO, NODE, StandinApiserver};
 use tests::tcp::scene::{OPEN, PATIENCE, prepare};
 use tests::tcp::{Attempt, Manner, Means, Server, run};
 use tests::wait::{SetAtEnd, ensure};

@@ -5,6 +5,7 @@ use std::thread::sleep;
 use std::time::Duration;
 
 use serde_json::Value;
+use standin_apiserver::StandinApiserver;
 use tests::agent::run_refused;
 use tests::cgroup::Container;
 use tests::daemonset::capabilities;
@@ -19,7 +20,6 @@ use tests::overflow::{self, Overflow};
 use tests::point::{NODE_CREATES, NODE_EVICTIONS, POD_CREATES};
 use tests::rights::{ForAnyone, LEAST, root_with, words};
 use tests::router::{Node, Wiring};
-use tests::standin_apiserver::StandinApiserver;
 use tests::wait::ensure;
 use tests::{Agent, Family, Lab, Metrics, Thresholds, eventually};
 

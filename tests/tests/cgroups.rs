@@ -6,9 +6,9 @@ use std::process::Command;
 use std::thread;
 use std::time::{Duration, Instant};
 
+use standin_apiserver::StandinApiserver;
 use tests::cgroup::Cgroup;
 use tests::process::check;
-use tests::standin_apiserver::StandinApiserver;
 use tests::wait::ensure;
 use tests::{Agent, Netns, eventually};
 

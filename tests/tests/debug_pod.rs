@@ -2,13 +2,12 @@
 //! asks for, tracer runs there and names the node's pods.
 
 use std::fs;
-use std::io::{self, BufRead as _, BufReader, Read as _, Write as _};
-use std::net::{Ipv4Addr, TcpListener};
+use std::io::Write as _;
 use std::process::{Command, Stdio};
-use std::thread;
 use std::time::Duration;
 
 use serde_json::{Value, json};
+use standin_apiserver::{NODE, StandinApiserver};
 use tests::containerd::Containerd;
 use tests::cri::Mount;
 use tests::wait::ensure;
@@ -18,40 +17,16 @@ use tests::{daemonset, eventually};
 const PLUGIN: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../deploy/kubectl-tracer");
 const SOON: Duration = Duration::from_secs(20);
 
-/// A stand-in for the API server of a cluster without agents. It refuses to create a pod, and returns that pod.
-fn first_created_pod(listener: &TcpListener) -> io::Result<Vec<u8>> {
-    loop {
-        let mut stream = BufReader::new(listener.accept()?.0);
-        let lines = stream.by_ref().lines().map_while(Result::ok);
-        let head: Vec<String> = lines.take_while(|line| !line.is_empty()).collect();
-        let length = head
-            .iter()
-            .find_map(|line| line.strip_prefix("content-length: ")?.parse().ok());
-        let mut body = vec![0; length.unwrap_or_default()];
-        stream.read_exact(&mut body)?;
-        let status = if body.is_empty() {
-            "200 OK"
-        } else {
-            "403 Forbidden"
-        };
-        write!(
-            stream.get_mut(),
-            "HTTP/1.1 {status}\r\nconnection: close\r\ncontent-length: 2\r\n\r\n{{}}"
-        )?;
-        if !body.is_empty() {
-            return Ok(body);
-        }
-    }
-}
-
-/// The pod that the plugin creates.
+/// The pod that the plugin tries to create in a cluster without agents.
 fn debug_pod() -> Value {
-    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a port is free");
-    let server = format!(
-        "--server=http://{}",
-        listener.local_addr().expect("it has an address")
-    );
-    let created = thread::spawn(move || first_created_pod(&listener));
+    let api = StandinApiserver::start();
+    api.apply_node("lab", NODE);
+    api.gateway(|seen| {
+        seen.line
+            .starts_with("POST")
+            .then(|| (403, "{}".to_owned()))
+    });
+    let server = format!("--server=http://{}", api.address);
     let mut plugin = Command::new(PLUGIN)
         .args([
             "events",
@@ -74,11 +49,7 @@ fn debug_pod() -> Value {
         stderr.contains("cannot create a debug pod") && stderr.contains("403"),
         "{stderr}"
     );
-    let pod = created
-        .join()
-        .expect("the stand-in ends")
-        .expect("it has read a pod");
-    serde_json::from_slice(&pod).expect("the pod is JSON")
+    api.posted().remove(0)
 }
 
 #[test]

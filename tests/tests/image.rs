@@ -8,6 +8,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use serde_json::{Value, json};
+use standin_apiserver::{StandinApiserver, TOKEN};
 use tempfile::TempDir;
 use tests::containerd::{Containerd, CriPod};
 use tests::cri::{ContainerSpec, Mount};
@@ -17,7 +18,6 @@ use tests::http;
 use tests::kubernetes::{only, template};
 use tests::neigh::table_fulls;
 use tests::process::check;
-use tests::standin_apiserver::{StandinApiserver, TOKEN};
 use tests::standin_tls::StandinTls;
 use tests::wait::ensure;
 use tests::xtask::dist;
@@ -53,7 +53,7 @@ impl Node {
         fs::create_dir_all(&account).expect("folders can be made");
         let (server, tls) = lab.node.run(|| {
             let server = StandinApiserver::start();
-            let tls = StandinTls::start(&account, server.address());
+            let tls = StandinTls::start(&account, server.address);
             (server, tls)
         });
         for (name, contents) in [("token", TOKEN), ("namespace", "tracer")] {

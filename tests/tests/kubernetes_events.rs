@@ -4,10 +4,9 @@
 use std::fs;
 use std::time::{Duration, Instant};
 
+use standin_apiserver::StandinApiserver;
 use tests::dns::{A, Client, Lookup};
 use tests::netns::Pod;
-use tests::standin_apiserver::kubeconfig;
-use tests::standin_events::StandinEvents;
 use tests::wait::ensure;
 use tests::{Agent, Family, Lab, eventually};
 
@@ -25,8 +24,12 @@ fn a_pod_that_fails_for_long_has_an_event() {
         format!("[[pod]]\nnamespace = \"shop\"\nname = {name:?}\nnetns = {path:?}\n")
     });
     fs::write(&file, named.concat()).expect("file can be written");
-    let server = StandinEvents::start();
-    let config = kubeconfig(folder.path(), server.address);
+    let server = StandinApiserver::start();
+    for pod in &pods {
+        let name = pod.netns.name();
+        server.apply_pod(name, name, &pod.address(Family::V4).to_string());
+    }
+    let config = server.kubeconfig(folder.path());
     let variable = format!("KUBECONFIG={}", config.display());
     let source = format!("file:{}", file.display());
     let flags = ["--node", "lab", "--pods", &source, "--kubernetes-events"];
@@ -47,7 +50,7 @@ fn a_pod_that_fails_for_long_has_an_event() {
     let start = Instant::now();
     let events = eventually(3 * LONG, || {
         fail(lasting);
-        let events = server.events();
+        let events = server.posted();
         ensure(!events.is_empty(), || agent.stderr()).map(|()| events)
     });
     // Times of failures have whole seconds.

@@ -4,8 +4,8 @@ use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
+use standin_apiserver::{NODE, StandinApiserver};
 use tempfile::TempDir;
-use tests::standin_apiserver::{NODE, StandinApiserver};
 use tests::wait::ensure;
 use tests::{Agent, eventually};
 
@@ -49,7 +49,7 @@ fn peak(agent: &Agent) -> u64 {
 fn a_rollout_transfers_little_whatever_the_size_of_the_cluster() {
     for nodes in [10, 999, 1001, 5000] {
         let server = StandinApiserver::start();
-        server.set_crowd(nodes - 1);
+        server.state().crowd = nodes - 1;
         server.apply_node_with("lab", NODE, "10.9.0.0/24");
         server.apply_large_pods(110);
         let (agent, _folder) = start(&server);
@@ -64,7 +64,7 @@ fn a_rollout_transfers_little_whatever_the_size_of_the_cluster() {
                 )
             })
         });
-        let (requests, sent) = (server.take_requests(), server.take_sent());
+        let (requests, sent) = (server.take_requests(), server.state().sent);
         let rollout = (sent * nodes) as f64;
         println!(
             "{nodes} nodes: an agent starts with {} requests and {} kB; all agents {:.2} GB; at most {} MB of memory",
@@ -147,7 +147,6 @@ fn a_cluster_that_grows_too_large_is_not_watched_any_more() {
         let said = agent.stderr();
         ensure(said.contains(TOO_LARGE), || format!("it said:\n{said}"))
     });
-    // The server notices by what it cannot write.
     eventually(LISTED, || {
         apply(0);
         let watches = server.watches();

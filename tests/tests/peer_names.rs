@@ -8,12 +8,12 @@ use std::thread::scope;
 use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
+use standin_apiserver::{LONG_AGO, NODE, StandinApiserver};
 use tempfile::TempDir;
 use tests::field::apps::{SHORT, await_answer, send_query};
 use tests::field::shell;
 use tests::netns::Pod;
 use tests::router::{Node, Wiring};
-use tests::standin_apiserver::{LONG_AGO, NODE, StandinApiserver};
 use tests::standin_balancer::{StandinBalancer, Verdict};
 use tests::tcp::scene::{DROPPED, prepare};
 use tests::tcp::{Attempt, Means, Scene, run};
@@ -175,7 +175,10 @@ fn many_destinations_cause_few_api_requests() {
 #[test]
 fn an_old_server_is_asked_for_all_services_once() {
     let mut cluster = Cluster::new(|server| {
-        server.set_old();
+        server.gate(|seen, _| {
+            (seen.line.contains("/services?") && seen.line.contains("fieldSelector="))
+                .then_some(400)
+        });
         server.apply_service("payments", SERVICE, LONG_AGO);
         server.apply_service("search", OTHER_SERVICE, LONG_AGO);
     });
@@ -195,7 +198,7 @@ fn without_api_rights_peers_stay_unnamed_and_this_is_logged_once() {
     let mut cluster = Cluster::new(|server| {
         server.apply_service("payments", SERVICE, LONG_AGO);
         server.apply_remote_pod("search-1", "node-2", REMOTE, LONG_AGO);
-        server.deny("services");
+        server.refuse(403, &["/services"]);
     });
     for earlier in 0..2 {
         assert_eq!(cluster.peer(SERVICE, earlier), Value::Null);
@@ -217,14 +220,14 @@ fn slow_or_unreachable_api_server_loses_no_events() {
         server.apply_service("payments", SERVICE, LONG_AGO);
     });
     let many: Vec<String> = (1..=200).map(|n| format!("10.97.0.{n}")).collect();
-    cluster.server.set_delay(Duration::from_secs(8));
+    cluster.server.state().delay = Duration::from_secs(8);
     cluster.call(&many);
     // Some wait for a name, but not longer than for their pod's.
     cluster.await_events("10.97.", 200, Duration::from_secs(5));
     eventually(SOON, || {
         ensure(!cluster.questions().is_empty(), || "no request".into())
     });
-    cluster.server.set_delay(Duration::ZERO);
+    cluster.server.state().delay = Duration::ZERO;
     cluster.server.set_down(true);
     cluster.call(&many);
     cluster.await_events("10.97.", 400, Duration::from_secs(5));

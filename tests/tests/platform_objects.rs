@@ -5,12 +5,12 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use serde_json::{Value, json};
+use standin_apiserver::{LONG_AGO, NODE, StandinApiserver};
 use tempfile::TempDir;
 use tests::cgroup::Container;
 use tests::dns::zone::{Entry, Zone};
 use tests::field::apps::{Call, DNS_TIMEOUT, SHORT};
 use tests::field::{Host, shell};
-use tests::standin_apiserver::{LONG_AGO, NODE, StandinApiserver};
 use tests::wait::ensure;
 use tests::{Agent, Family, Lab, eventually};
 
@@ -193,7 +193,8 @@ fn a_dns_server_on_the_node_is_no_deleted_service() {
                     nft add rule ip node input udp dport 53 drop";
     let node = Node::start(commands, |api| {
         let ranges = json!({"metadata": {}, "items": [{"metadata": {}, "spec": {"cidrs": ["172.20.0.0/16"]}}]});
-        api.apply("paths", "/apis/networking.k8s.io/v1/servicecidrs", ranges);
+        let path = "/apis/networking.k8s.io/v1/servicecidrs";
+        api.state().paths.insert(path.into(), ranges);
         deny_egress(api);
     });
     let dns = "172.20.0.10:53";
@@ -294,12 +295,11 @@ fn policies_of_an_alpha_version_are_mentioned() {
         let versions = kinds.map(|(version, name)| {
             let group = format!("networking.gke.io/{version}");
             let resource = json!({"name": name, "singularName": "", "kind": "", "namespaced": true, "verbs": []});
-            api.apply("paths", &format!("/apis/{group}"), json!({"groupVersion": group, "resources": [resource]}));
+            api.state().paths.insert(format!("/apis/{group}"), json!({"groupVersion": group, "resources": [resource]}));
             json!({"groupVersion": group, "version": version})
         });
-        api.apply(
-            "paths",
-            "/apis",
+        api.state().paths.insert(
+            "/apis".into(),
             json!({"groups": [{"name": "networking.gke.io", "versions": versions}]}),
         );
         deny_egress(api);
@@ -342,7 +342,7 @@ fn a_ready_pod_without_a_host_name_has_a_name() {
 #[test]
 fn a_very_large_cluster_is_not_asked_for_thousands_of_endpoints() {
     let node = Node::start("", |api| {
-        api.set_crowd(1000);
+        api.state().crowd = 1000;
         api.apply_service("agents", "10.96.0.7", LONG_AGO);
         for n in 0..11 {
             let name = format!("agents-{n}");

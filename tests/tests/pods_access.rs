@@ -5,10 +5,10 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use serde_json::json;
+use standin_apiserver::{StandinApiserver, TOKEN, kubeconfig_of};
 use tempfile::TempDir;
 use tests::agent::run_refused;
 use tests::process::{run, tracer};
-use tests::standin_apiserver::{StandinApiserver, TOKEN, kubeconfig_of};
 use tests::standin_tls::StandinTls;
 use tests::wait::ensure;
 use tests::{Agent, eventually};
@@ -59,7 +59,7 @@ fn asks_a_program(server: &StandinApiserver, folder: &Path, script: &str) -> Pat
         "apiVersion": "client.authentication.k8s.io/v1", "interactiveMode": "Never",
         "command": "sh", "args": ["-c", script],
     }});
-    let cluster = json!({"server": format!("http://{}", server.address())});
+    let cluster = json!({"server": format!("http://{}", server.address)});
     kubeconfig_of(folder, &cluster, &user)
 }
 
@@ -67,7 +67,7 @@ fn asks_a_program(server: &StandinApiserver, folder: &Path, script: &str) -> Pat
 fn tls_connection_cut_mid_record_is_reopened() {
     let server = StandinApiserver::start();
     let folder = folder();
-    let tls = StandinTls::start(folder.path(), server.address());
+    let tls = StandinTls::start(folder.path(), server.address);
     let cluster = json!({
         "server": format!("https://{}", tls.address()),
         "certificate-authority": tls.authority(),
@@ -92,7 +92,7 @@ fn server_with_an_untrusted_certificate_is_rejected() {
     let folders = [folder(), folder()];
     let [tls, other] = folders
         .each_ref()
-        .map(|folder| StandinTls::start(folder.path(), server.address()));
+        .map(|folder| StandinTls::start(folder.path(), server.address));
     let cluster = json!({
         "server": format!("https://{}", tls.address()),
         "certificate-authority": other.authority(),
@@ -127,7 +127,7 @@ fn server_with_an_untrusted_certificate_is_rejected() {
 fn service_account_is_used_inside_a_cluster() {
     let server = StandinApiserver::start();
     let folder = folder();
-    let tls = StandinTls::start(folder.path(), server.address());
+    let tls = StandinTls::start(folder.path(), server.address);
     for (name, text) in [("token", TOKEN), ("namespace", "tracer")] {
         fs::write(folder.path().join(name), text).expect("files can be written");
     }

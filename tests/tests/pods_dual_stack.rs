@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
+use standin_apiserver::StandinApiserver;
 use tests::cgroup::Container;
 use tests::dns::{A, Client, Lookup};
 use tests::neigh::send;
 use tests::router::{Node, Wiring};
-use tests::standin_apiserver::StandinApiserver;
 use tests::wait::ensure;
 use tests::{Agent, Family, Thresholds, eventually};
 

@@ -8,13 +8,13 @@ use std::time::{Duration, Instant};
 
 use aya::maps::{HashMap, Map};
 use serde_json::Value;
+use standin_apiserver::{Fault, StandinApiserver, TOKEN, kubeconfig};
 use tempfile::TempDir;
 use tests::bpffs::{BpfFs, pinned};
 use tests::cgroup::{Cgroup, Container, Version1};
 use tests::dns::{A, Client, Lookup};
 use tests::doctor::Doctor;
 use tests::neigh::{FIRST_SILENT, burst};
-use tests::standin_apiserver::{Fault, StandinApiserver, TOKEN, kubeconfig};
 use tests::wait::ensure;
 use tests::{Agent, Family, Lab, eventually, http};
 

@@ -13,6 +13,7 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use serde_json::Value;
+use standin_apiserver::StandinApiserver;
 use tempfile::TempDir;
 
 use super::story::{ENDS_SOON, await_end};
@@ -22,7 +23,6 @@ use crate::gossip::{FaultyMember, GossipCluster, Member, NodeFault};
 use crate::kubernetes::repository;
 use crate::process::{run, tracer};
 use crate::prometheus::{Prometheus, Sample};
-use crate::standin_apiserver::StandinApiserver;
 use crate::tcp::truth::PEERS;
 use crate::wait::{check_interrupt, ensure, eventually, patient};
 
@@ -42,12 +42,12 @@ pub const STORY: &str = "tracer why --prometheus $PROMETHEUS --since 1h";
 const SOON: Duration = Duration::from_secs(10);
 
 /// The cluster, watched.
-#[derive(Debug)]
 pub struct SickNode {
     agents: Vec<Agent>,
     prometheus: Prometheus,
     /// The nodes.
     pub gossip: GossipCluster,
+    _apiserver: StandinApiserver,
     _folder: TempDir,
 }
 
@@ -95,6 +95,7 @@ impl SickNode {
             agents,
             prometheus,
             gossip,
+            _apiserver: apiserver,
             _folder: folder,
         }
     }
