@@ -1,16 +1,7 @@
 //! Against a stand-in for the API server. `cargo xtask cluster` asks a real one.
 
-use std::sync::{Arc, Mutex};
-
-use axum::{
-    Router,
-    body::{Body, to_bytes},
-    extract::Request,
-    http::{Method, StatusCode},
-    response::{IntoResponse as _, Response},
-};
 use serde_json::{Value, json};
-use tokio::net::TcpListener;
+use standin_apiserver::StandinApiserver;
 use tracer_diagnosis::{
     link::fault::Weight,
     notice::{ANNOTATION, Detail, Name, Notice},
@@ -19,84 +10,33 @@ use tracer_model::rule::Rule;
 
 use super::*;
 
-/// What the server has: pods by name with their uid and node, events by name, and how it fails. The namespace `full` has no
-/// quota left for events.
-#[derive(Default)]
-struct Server {
-    pods: Vec<(&'static str, &'static str, &'static str)>,
-    events: Vec<Value>,
-    failure: Option<StatusCode>,
-    requests: usize,
-}
-
-type Shared = Arc<Mutex<Server>>;
-
-async fn answer(server: Shared, request: Request) -> Response {
-    let (head, body) = request.into_parts();
-    let body = to_bytes(body, 1 << 20).await.unwrap();
-    let body: Value = serde_json::from_slice(&body).unwrap_or_default();
-    let path = head.uri.path().strip_prefix("/api/v1/namespaces/");
-    let (namespace, path) = path.unwrap().split_once('/').unwrap();
-    let (kind, name) = path.split_once('/').unwrap_or((path, ""));
-    let mut server = server.lock().unwrap();
-    server.requests += 1;
-    let refuse = |status: StatusCode, reason: &str| {
-        let body =
-            json!({"kind": "Status", "code": status.as_u16(), "reason": reason, "message": "no"});
-        (status, Body::from(body.to_string())).into_response()
-    };
-    if let Some(failure) = server.failure {
-        return refuse(failure, "Forbidden");
-    }
-    let found = server
-        .events
-        .iter()
-        .position(|event| event["metadata"]["name"] == name);
-    let answer = match (head.method, kind) {
-        (Method::GET, "pods") => match server.pods.iter().find(|(of, ..)| *of == name) {
-            Some((_, uid, node)) => json!({
-                "metadata": {"name": name, "uid": uid}, "spec": {"nodeName": node},
-            }),
-            None => return refuse(StatusCode::NOT_FOUND, "NotFound"),
-        },
-        (Method::POST, "events") if namespace == "full" => {
-            return refuse(StatusCode::FORBIDDEN, "Forbidden");
-        }
-        (Method::POST, "events") => {
-            let is_there = |event: &Value| event["metadata"]["name"] == body["metadata"]["name"];
-            if server.events.iter().any(is_there) {
-                return refuse(StatusCode::CONFLICT, "AlreadyExists");
-            }
-            server.events.push(body.clone());
-            body
-        }
-        (Method::PATCH, "events") => {
-            let event = &mut server.events[found.unwrap()];
-            for (key, value) in body.as_object().unwrap() {
-                if key == "metadata" {
-                    event[key]["annotations"] = value["annotations"].clone();
-                } else {
-                    event[key] = value.clone();
-                }
-            }
-            event.clone()
-        }
-        (method, _) => panic!("unexpected: {method} {path:?}"),
-    };
-    Body::from(answer.to_string()).into_response()
-}
-
-/// A server with pod shop/cart on node n1, and a client of it.
-async fn start() -> (Shared, Client) {
-    let server = Shared::default();
-    server.lock().unwrap().pods.push(("cart", "uid-1", "n1"));
-    let listener = TcpListener::bind(("127.0.0.1", 0)).await.unwrap();
-    let url = format!("http://{}", listener.local_addr().unwrap());
-    let shared = Arc::clone(&server);
-    let router = Router::new().fallback(move |request| answer(Arc::clone(&shared), request));
-    tokio::spawn(async move { axum::serve(listener, router).await });
+/// A server with pod shop/cart on node n1, and a client of it. A request that the agent has no right to make fails the test.
+fn start() -> (StandinApiserver, Client) {
+    let server = StandinApiserver::start();
+    put_pod(&server, "shop/cart", "uid-1", "n1");
+    server.gateway(|seen| {
+        let (method, path) = seen.line.split_once(" /api/v1/namespaces/").unwrap();
+        let request = (method, path.split(['/', '?']).nth(1).unwrap());
+        assert!(
+            matches!(request, ("GET", "pods") | ("POST" | "PATCH", "events")),
+            "{seen:?}"
+        );
+        None
+    });
+    let url = format!("http://{}", server.address);
     let client = Client::try_from(kube::Config::new(url.parse().unwrap()));
     (server, client.unwrap())
+}
+
+fn put_pod(server: &StandinApiserver, pod: &str, uid: &str, node: &str) {
+    let (namespace, name) = pod.split_once('/').unwrap();
+    let pod =
+        json!({"metadata": {"namespace": namespace, "name": name}, "spec": {"nodeName": node}});
+    server.apply("pods", uid, pod);
+}
+
+fn events(server: &StandinApiserver) -> Vec<Value> {
+    server.state().store.all("events").clone()
 }
 
 /// An agent that has just started.
@@ -166,10 +106,10 @@ fn an_event_does_not_end_while_its_pod_may_still_fail() {
 
 #[tokio::test]
 async fn an_event_ends_once_and_returns_with_its_fault() {
-    let (server, client) = start().await;
+    let (server, client) = start();
     let (findings, mut agent) = (finding(&["shop/cart"], ""), agent());
     let state = || {
-        let event = server.lock().unwrap().events[0].clone();
+        let event = events(&server).remove(0);
         let notice = event["metadata"]["annotations"][ANNOTATION]
             .as_str()
             .unwrap();
@@ -182,8 +122,8 @@ async fn an_event_ends_once_and_returns_with_its_fault() {
         ])
     };
     agent.send(&client, &findings).await.unwrap();
-    for (failure, is_left) in [(Some(StatusCode::BAD_GATEWAY), true), (None, false)] {
-        server.lock().unwrap().failure = failure;
+    for (refused, is_left) in [(&["/"][..], true), (&[], false)] {
+        server.refuse(502, refused);
         let ended = agent.open.ended(&[], |_| false, at(2000));
         assert_eq!(agent.end(&client, ended).await.is_err(), is_left);
     }
@@ -197,15 +137,15 @@ async fn an_event_ends_once_and_returns_with_its_fault() {
 
 #[tokio::test]
 async fn a_pod_gets_an_event() {
-    let (server, client) = start().await;
+    let (server, client) = start();
     let findings = finding(&["shop/cart", "shop/gone"], "");
     let mut agent = agent();
     assert!(agent.is_due(&findings));
     agent.send(&client, &findings).await.unwrap();
     assert!(!agent.is_due(&findings), "not again for a while");
-    let server = server.lock().unwrap();
-    let [event] = &server.events[..] else {
-        panic!("{:?}", server.events);
+    let events = events(&server);
+    let [event] = &events[..] else {
+        panic!("{events:?}");
     };
     let pod = json!({
         "apiVersion": "v1", "kind": "Pod", "namespace": "shop", "name": "cart", "uid": "uid-1",
@@ -223,12 +163,12 @@ async fn a_pod_gets_an_event() {
 
 #[tokio::test]
 async fn a_later_event_is_counted_with_the_first() {
-    let (server, client) = start().await;
+    let (server, client) = start();
     let send = async |looked_up| {
         // The next agent has no memory of the last one's events.
         let findings = finding(&["shop/cart"], looked_up);
         agent().send(&client, &findings).await.unwrap();
-        server.lock().unwrap().events.clone()
+        events(&server)
     };
     assert_eq!(send("a").await[0]["count"], 1);
     let soon = send("b").await;
@@ -236,7 +176,7 @@ async fn a_later_event_is_counted_with_the_first() {
         soon[0]["message"].as_str().unwrap().contains("\"a\""),
         "{soon:?}"
     );
-    server.lock().unwrap().events[0]["lastTimestamp"] = json!("2026-01-01T00:00:00Z");
+    server.state().store.all("events")[0]["lastTimestamp"] = json!("2026-01-01T00:00:00Z");
     let later = send("c").await;
     assert_eq!((later.len(), &later[0]["count"]), (1, &json!(2)));
     assert!(
@@ -248,37 +188,39 @@ async fn a_later_event_is_counted_with_the_first() {
 
 #[tokio::test]
 async fn pod_that_moved_to_another_node_gets_no_event() {
-    let (server, client) = start().await;
-    server.lock().unwrap().pods[0].2 = "n2";
+    let (server, client) = start();
+    put_pod(&server, "shop/cart", "uid-1", "n2");
     let findings = finding(&["shop/cart"], "");
     agent().send(&client, &findings).await.unwrap();
-    assert!(server.lock().unwrap().events.is_empty());
+    assert!(events(&server).is_empty());
 }
 
 #[tokio::test]
 async fn a_server_that_fails_is_asked_once_a_round() {
-    let (server, client) = start().await;
-    server.lock().unwrap().failure = Some(StatusCode::BAD_GATEWAY);
+    let (server, client) = start();
+    server.refuse(502, &["/"]);
     let findings = finding(&["shop/cart", "shop/db", "shop/web"], "");
     let mut agent = agent();
     agent.send(&client, &findings).await.unwrap_err();
-    assert_eq!(server.lock().unwrap().requests, 1);
+    assert_eq!(server.state().requests.len(), 1);
     // Nothing is lost: it is due again.
-    server.lock().unwrap().failure = None;
+    server.refuse(502, &[]);
     agent.send(&client, &findings).await.unwrap();
-    assert_eq!(server.lock().unwrap().events.len(), 1);
+    assert_eq!(events(&server).len(), 1);
 }
 
 #[tokio::test]
 async fn a_namespace_that_refuses_events_stops_no_other() {
-    let (server, client) = start().await;
-    server.lock().unwrap().pods.push(("db", "uid-2", "n1"));
+    let (server, client) = start();
+    put_pod(&server, "full/cart", "uid-2", "n1");
+    put_pod(&server, "full/db", "uid-3", "n1");
+    server.refuse(403, &["POST /api/v1/namespaces/full/events"]);
     let findings = finding(&["full/cart", "full/db", "shop/cart"], "");
     let mut agent = agent();
     let mut send = async || {
         agent.send(&client, &findings).await.unwrap();
-        let server = server.lock().unwrap();
-        (server.requests, server.events.len())
+        let requests = server.state().requests.len();
+        (requests, events(&server).len())
     };
     // For each event, the pod is read first.
     assert_eq!(send().await, (4, 1), "full/cart and shop/cart");
