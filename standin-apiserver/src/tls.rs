@@ -10,11 +10,12 @@ use rustls::{
 };
 use tokio_rustls::TlsAcceptor;
 
+/// The name of the file with the certificate.
 pub const CERTIFICATE: &str = "tls.crt";
 /// The arguments of `openssl req` for a new key.
 pub const NEW_KEY: &str = "-nodes -newkey ec -pkeyopt ec_paramgen_curve:prime256v1";
 
-/// True if it has succeeded.
+/// Runs openssl in a folder. True if it has succeeded.
 pub fn openssl(folder: &Path, words: &str) -> bool {
     let mut command = Command::new("openssl");
     let command = command.args(words.split_whitespace()).current_dir(folder);

@@ -1,4 +1,4 @@
-//! Nodes and pods as large as those of a real cluster: random where theirs are, so that they compress as badly.
+//! Nodes and pods as large as those of a real cluster: random in the same fields, so that they compress equally.
 
 use std::fmt::Write as _;
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -6,9 +6,9 @@ use std::net::Ipv4Addr;
 
 use serde_json::{Value, json};
 
-use super::NODE;
+use crate::NODE;
 
-/// A kubelet reports as many images at most.
+/// A kubelet reports at most this many images.
 const IMAGES: usize = 50;
 
 /// Always the same digits for the same `seed`.
@@ -44,7 +44,7 @@ fn image(n: usize) -> (String, String) {
     (digest, format!("{name}:v1.{}.{}", n % 7, n % 31))
 }
 
-/// What the API server notes of who has written which field.
+/// The API server's record of the fields that a manager has written.
 fn managed_fields(manager: &str, fields: &[&str]) -> Value {
     let each = fields.iter().map(|field| {
         let below = json!({".": {}, "f:type": {}, "f:status": {}, "f:lastTransitionTime": {}, "f:reason": {}, "f:message": {}});
@@ -57,8 +57,8 @@ fn managed_fields(manager: &str, fields: &[&str]) -> Value {
     })
 }
 
-/// Number `n`, from 1 on, with the address 10.128.0.0 + `n`.
-pub(super) fn node(n: usize) -> Value {
+/// Node number `n`, counted from 1, with the address 10.128.0.0 + `n`.
+pub fn node(n: usize) -> Value {
     let address = Ipv4Addr::from_bits(Ipv4Addr::new(10, 128, 0, 0).to_bits() + n as u32);
     let name = format!(
         "ip-{}.eu-central-1.compute.internal",
@@ -125,8 +125,8 @@ pub(super) fn node(n: usize) -> Value {
     })
 }
 
-/// Number `n` of node `lab`.
-pub(super) fn pod(n: usize) -> Value {
+/// Pod number `n` of node `lab`.
+pub fn pod(n: usize) -> Value {
     let service = n * 3 % 200;
     let (digest, tag) = image(service);
     let name = format!(
@@ -165,6 +165,7 @@ pub(super) fn pod(n: usize) -> Value {
     json!({
         "metadata": {
             "name": name, "namespace": format!("team-{}", service % 12), "uid": uid(("pod", n)),
+            "resourceVersion": "100",
             "creationTimestamp": "2026-01-02T03:04:05Z",
             "labels": {"app.kubernetes.io/name": format!("service-{service}"), "pod-template-hash": hex(("set", service), 10)},
             "managedFields": [managed_fields("kube-controller-manager", &types), managed_fields("kubelet", &types)],

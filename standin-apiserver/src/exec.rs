@@ -1,11 +1,10 @@
-//! Commands in pods.
+//! Runs commands in pods, over WebSocket or SPDY.
 
-use std::{future, pin::Pin, sync::Arc, time::Duration};
+use std::{future, pin::Pin, time::Duration};
 
 use bytes::Bytes;
 use futures_util::{Sink, SinkExt as _, Stream, StreamExt as _};
-use http_body_util::Full;
-use hyper::{Request, Response, body::Incoming};
+use hyper::{Response, upgrade::OnUpgrade};
 use hyper_util::rt::TokioIo;
 use serde_json::json;
 use tokio::sync::mpsc;
@@ -18,63 +17,18 @@ use tokio_tungstenite::{
     },
 };
 
-use super::{Shared, spdy};
+use crate::{
+    command::{End, Exec, Reply},
+    request::Seen,
+    spdy,
+    state::Shared,
+};
 
 type Sender = Pin<Box<dyn Sink<Message, Error = ()> + Send>>;
 type Receiver = Pin<Box<dyn Stream<Item = Message> + Send>>;
 
-#[derive(Clone, Debug)]
-pub struct Exec {
-    pub pod: String,
-    /// Without `tracer`.
-    pub arguments: Vec<String>,
-    pub has_terminal: bool,
-    pub has_stdin: bool,
-}
-
-#[derive(Clone)]
-pub struct Reply {
-    /// Between stderr and stdout.
-    pub delay: Duration,
-    pub stdout: String,
-    pub stderr: String,
-    pub end: End,
-}
-
-#[derive(Clone)]
-pub enum End {
-    Code(i32),
-    /// The API server reports this error.
-    Error(&'static str),
-    /// It runs until the client leaves or sends Ctrl-C.
-    Never,
-    /// The same, and it answers each line of its input.
-    Answers(Arc<dyn Fn(&str) -> String + Send + Sync>),
-}
-
-impl Reply {
-    pub fn new(stdout: impl Into<String>, end: End) -> Self {
-        Self {
-            delay: Duration::ZERO,
-            stdout: stdout.into(),
-            stderr: String::new(),
-            end,
-        }
-    }
-}
-
-pub(super) fn start(
-    state: Shared,
-    pod: &str,
-    query: &[(&str, String)],
-    request: Request<Incoming>,
-) -> Response<Full<Bytes>> {
-    let values = |name| {
-        query
-            .iter()
-            .filter(move |(key, _)| *key == name)
-            .map(|(_, value)| value.clone())
-    };
+pub fn start(shared: Shared, pod: &str, seen: &Seen, upgrade: OnUpgrade) -> Response<Bytes> {
+    let values = |name: &'static str| seen.values(name);
     let mut words = values("command");
     assert_eq!(
         (words.next(), values("container").next()),
@@ -88,17 +42,19 @@ pub(super) fn start(
         has_stdin,
     };
     let reply = {
-        let mut state = state.lock().unwrap();
+        let mut state = shared.lock();
         state.running += 1;
         state.most_running = state.most_running.max(state.running);
-        let reply = (state.agents)(&exec);
+        let reply = state.agents.as_mut().expect("the test has set the replies")(&exec);
         state.execs.push(exec);
         reply
     };
     let response = Response::builder()
         .status(101)
         .header("connection", "Upgrade");
-    let response = match request.headers().get("sec-websocket-key") {
+    let key = seen.headers.get("sec-websocket-key");
+    let is_websocket = key.is_some();
+    let response = match key {
         Some(key) => response
             .header("upgrade", "websocket")
             .header("sec-websocket-protocol", "v5.channel.k8s.io")
@@ -108,18 +64,22 @@ pub(super) fn start(
             .header("x-stream-protocol-version", "v4.channel.k8s.io"),
     };
     tokio::spawn(async move {
-        let ended = play(&state, request, has_stdin, reply).await;
-        state.lock().unwrap().running -= 1;
+        let streams = accept(upgrade, is_websocket, has_stdin).await;
+        let ended = play(&shared, streams, reply).await;
+        shared.lock().running -= 1;
         if let Some(last) = ended {
             last.await;
         }
     });
-    response.body(Full::default()).unwrap()
+    response.body(Bytes::new()).unwrap()
 }
 
-async fn upgrade(request: Request<Incoming>, has_stdin: bool) -> Option<(Sender, Receiver)> {
-    let is_websocket = request.headers()["upgrade"] == "websocket";
-    let stream = TokioIo::new(hyper::upgrade::on(request).await.ok()?);
+async fn accept(
+    upgrade: OnUpgrade,
+    is_websocket: bool,
+    has_stdin: bool,
+) -> Option<(Sender, Receiver)> {
+    let stream = TokioIo::new(upgrade.await.ok()?);
     if !is_websocket {
         let (sender, receiver) = spdy::accept(stream, has_stdin).await?;
         return Some((
@@ -134,14 +94,13 @@ async fn upgrade(request: Request<Incoming>, has_stdin: bool) -> Option<(Sender,
     Some((Box::pin(sender.sink_map_err(drop)), Box::pin(receiver)))
 }
 
-/// Returns what sends the status, so that the command has ended before the client learns it.
+/// Returns a future that sends the exit status, so that the caller can first count the command as ended.
 async fn play(
-    state: &Shared,
-    request: Request<Incoming>,
-    has_stdin: bool,
+    shared: &Shared,
+    streams: Option<(Sender, Receiver)>,
     reply: Reply,
 ) -> Option<impl Future<Output = ()> + use<>> {
-    let (mut sender, mut receiver) = upgrade(request, has_stdin).await?;
+    let (mut sender, mut receiver) = streams?;
     let message = |channel: u8, bytes: &[u8]| Message::binary([&[channel], bytes].concat());
     let (requests, mut pending) = mpsc::unbounded_channel::<Bytes>();
     let output = async {
@@ -174,7 +133,7 @@ async fn play(
     let input = async {
         loop {
             let input = receiver.next().await?.into_data();
-            state.lock().unwrap().input.push(input.clone());
+            shared.lock().input.push(input.clone());
             if input[..] == [0, 3] {
                 return Some(End::Code(130));
             }
@@ -195,7 +154,7 @@ async fn play(
         End::Never | End::Answers(_) => return None,
     };
     Some(async move {
-        // The client may have left.
+        // The client may have disconnected.
         let _ = sender.send(message(3, status.to_string().as_bytes())).await;
         let normal = CloseFrame {
             code: CloseCode::Normal,

@@ -14,7 +14,7 @@ const TYPES: [(&str, &str, &str); 7] = [
 ];
 
 /// `None` if the path is not one of discovery.
-pub(super) fn answer(path: &str) -> Option<Value> {
+pub fn answer(path: &str) -> Option<Value> {
     if path.contains("/v1/") {
         return None;
     }

@@ -27,7 +27,7 @@ async fn read(from: &mut (impl AsyncRead + Unpin)) -> Option<([u8; 4], Vec<u8>)>
 }
 
 /// Accepts the streams of a command without a terminal. Each message begins with its channel.
-pub(super) async fn accept(
+pub async fn accept(
     connection: impl AsyncRead + AsyncWrite,
     has_stdin: bool,
 ) -> Option<(impl Sink<Message>, impl Stream<Item = Message>)> {
