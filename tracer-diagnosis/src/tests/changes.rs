@@ -56,7 +56,7 @@ fn lines(of_node: &[Change], of_objects: &[Change]) -> Vec<String> {
         finding
             .changed
             .iter()
-            .all(|of| finding.sentence.contains(&of.text))
+            .all(|of| finding.sentence.contains(&of.sentence()))
     );
     finding.changed.iter().map(|of| of.text.clone()).collect()
 }
