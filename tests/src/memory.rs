@@ -39,6 +39,48 @@ pub fn most_resident(pid: u32) -> u64 {
     kilobytes(pid, "VmHWM") << 10
 }
 
+/// The resident pages of the process's own binary, bytes.
+fn of_binary(pid: u32) -> u64 {
+    let binary = fs::read_link(format!("/proc/{pid}/exe")).expect("the process runs");
+    let binary = binary.to_string_lossy();
+    let mappings = fs::read_to_string(format!("/proc/{pid}/smaps")).expect("the process runs");
+    let (mut is_binary, mut kilobytes) = (false, 0);
+    for line in mappings.lines() {
+        let mut words = line.split_whitespace();
+        match (words.next(), words.next()) {
+            (Some("Rss:"), Some(size)) if is_binary => {
+                kilobytes += size.parse::<u64>().expect("a size is a number");
+            }
+            // A mapping begins with its addresses, and its fields follow.
+            (Some(first), _) if !first.ends_with(':') => is_binary = line.ends_with(&*binary),
+            _ => {}
+        }
+    }
+    kilobytes << 10
+}
+
+/// Measures how far the peak of resident memory rises. It leaves out the binary, because the agent unmaps that after its
+/// start, and the number of pages that return depends on the build and on the page cache.
+pub struct Growth {
+    pid: u32,
+    /// Bytes at the start.
+    pub before: u64,
+}
+
+impl Growth {
+    /// Starts the measurement.
+    pub fn from_now(pid: u32) -> Self {
+        let before = resident_from_now(pid).saturating_sub(of_binary(pid));
+        Self { pid, before }
+    }
+
+    /// The growth so far.
+    pub fn bytes(&self) -> u64 {
+        let binary = of_binary(self.pid);
+        most_resident(self.pid).saturating_sub(binary + self.before)
+    }
+}
+
 /// Open file descriptors that are sockets.
 pub fn sockets(pid: u32) -> usize {
     let path = format!("/proc/{pid}/fd");

@@ -12,7 +12,7 @@ use serde_json::Value;
 use tests::cgroup::Cgroup;
 use tests::dns::scene::CLIENT;
 use tests::dns::{A, Lookup, Server};
-use tests::memory::{most_resident, resident_from_now};
+use tests::memory::Growth;
 use tests::netns::Netns;
 use tests::process::{check, run, tracer, tracer_path};
 use tests::tmux::Terminal;
@@ -235,7 +235,7 @@ fn pod_churn_uses_bounded_memory_and_loses_no_counts() {
     let stays = lab.pod("stays", 1, 1);
     let _server = Server::start(&lab.hub, &[stays.hub(Family::V4)]);
     let agent = Agent::start(&["--dns-timeout", "1s", "--max-pods", "20"]);
-    let memory = resident_from_now(agent.pid());
+    let memory = Growth::from_now(agent.pid());
     let begun = Instant::now();
     let done = AtomicBool::new(false);
     let (asked, refused) = thread::scope(|scope| {
@@ -316,11 +316,11 @@ fn pod_churn_uses_bounded_memory_and_loses_no_counts() {
         metrics.count("tracer_pod_connects_total", &labels)
     };
     let [named, other] = ["(netns)", "(other)"].map(connects);
-    let more = most_resident(agent.pid()) - memory;
+    let more = memory.bytes();
     eprintln!(
         "{named} with their names, {other} in (other); {} kB more, of {}",
         more >> 10,
-        memory >> 10
+        memory.before >> 10
     );
     assert!(
         named > 10 && other > 0,

@@ -9,7 +9,7 @@ use tests::cgroup;
 use tests::dns::load::Load;
 use tests::dns::packet::{QUERY, answer, query};
 use tests::dns::{A, Server};
-use tests::memory::{most_resident, resident_from_now};
+use tests::memory::Growth;
 use tests::neigh::{FIRST_SILENT, burst, send, table_fulls};
 use tests::netns::Pod;
 use tests::router::{bridge, filter_bridged};
@@ -59,7 +59,7 @@ fn full_maps_are_counted_and_do_not_affect_other_pods() {
         refused(pod, pod.hub(V4), CLOSED..=CLOSED);
     }
     let before = agent.metrics();
-    let memory = resident_from_now(agent.pid());
+    let memory = Growth::from_now(agent.pid());
 
     // 9,000 sources that it does not have, forwarded to neighbours that are not there.
     let fulls = table_fulls(V4);
@@ -184,7 +184,7 @@ fn full_maps_are_counted_and_do_not_affect_other_pods() {
         })
     });
     let series = after.samples.len();
-    let more = most_resident(agent.pid()) - memory;
+    let more = memory.bytes();
     eprintln!(
         "{}; {series} series; {} kB more",
         fullness(&after),
@@ -248,7 +248,7 @@ fn dns_garbage_flood_does_not_affect_other_pods() {
         .hub
         .run(|| UdpSocket::bind(to).expect("the port is free"));
     let agent = Agent::start(&["--dns-timeout", "2s"]);
-    let memory = resident_from_now(agent.pid());
+    let memory = Growth::from_now(agent.pid());
     let load = Load {
         lookups: (0..2000)
             .map(|n| (format!("ok-{n}.test"), other.hub(V4), None))
@@ -346,11 +346,11 @@ fn dns_garbage_flood_does_not_affect_other_pods() {
     let started = metrics.count("tracer_node_dns_lookups_started_total", &[]);
     let ended = metrics.count("tracer_node_dns_lookups_total", &[]);
     assert_eq!(started, ended);
-    let more = most_resident(agent.pid()) - memory;
+    let more = memory.bytes();
     eprintln!(
         "{queries} queries, {untracked} not followed; {} kB more, of {}",
         more >> 10,
-        memory >> 10
+        memory.before >> 10
     );
     assert!(more < 32 << 20, "{more} bytes more");
     agent.stop_cleanly();

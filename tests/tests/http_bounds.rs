@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use rustix::process::setpriority_process;
 use rustix::thread::gettid;
 use tests::host::HostLock;
-use tests::memory::{most_resident, resident_from_now, sockets};
+use tests::memory::{Growth, sockets};
 use tests::wait::{SetAtEnd, ensure};
 use tests::{Agent, eventually};
 
@@ -51,7 +51,7 @@ fn a_thousand_idle_connections_do_not_block_other_clients() {
     let _lock = HostLock::take();
     let agent = Agent::start(&[]);
     assert_usable(&agent, "at rest");
-    let (before, idle) = (resident_from_now(agent.pid()), at_rest(&agent));
+    let (memory, idle) = (Growth::from_now(agent.pid()), at_rest(&agent));
 
     // Nothing, half a head, a head without end, a request without a reader.
     let said = [
@@ -108,7 +108,7 @@ fn a_thousand_idle_connections_do_not_block_other_clients() {
         let open = sockets(agent.pid()).saturating_sub(idle);
         ensure(open == 0, || format!("{open} connections are still open"))
     });
-    let grown = most_resident(agent.pid()) - before;
+    let grown = memory.bytes();
     eprintln!("2,000 connections: {} kB more", grown >> 10);
     assert!(grown < 24 << 20, "{grown} bytes more");
     drop(tcp);
@@ -174,7 +174,7 @@ fn client_that_does_not_read_is_disconnected() {
     let _lock = HostLock::take();
     let agent = Agent::start(&[]);
     assert_usable(&agent, "at rest");
-    let (before, idle) = (resident_from_now(agent.pid()), at_rest(&agent));
+    let (memory, idle) = (Growth::from_now(agent.pid()), at_rest(&agent));
     // Thousands of answers, none of them read: some 60 kB each.
     let request = "GET /metrics HTTP/1.1\r\nhost: x\r\n\r\n".repeat(4000);
     let streams: Vec<TcpStream> = (0..20)
@@ -202,7 +202,7 @@ fn client_that_does_not_read_is_disconnected() {
         begun.elapsed() > PATIENCE / 2,
         "the lab failed: nobody was stuck"
     );
-    let grown = most_resident(agent.pid()) - before;
+    let grown = memory.bytes();
     eprintln!("20 readers that do not read: {} kB more", grown >> 10);
     assert!(grown < 24 << 20, "{grown} bytes more");
     agent.stop_cleanly();
@@ -230,7 +230,7 @@ fn answer(to: SocketAddr, bytes: &[u8]) -> io::Result<Vec<u8>> {
 fn malformed_and_smuggled_requests_are_refused() {
     let _lock = HostLock::take();
     let agent = Agent::start(&[]);
-    let before = resident_from_now(agent.pid());
+    let memory = Growth::from_now(agent.pid());
     let long = "x".repeat(1 << 20);
     let many = "x: y\r\n".repeat(20_000);
     let good = "GET /healthz HTTP/1.1\r\nhost: x\r\n";
@@ -283,7 +283,7 @@ fn malformed_and_smuggled_requests_are_refused() {
             "{target}: {text}"
         );
     }
-    let grown = most_resident(agent.pid()) - before;
+    let grown = memory.bytes();
     eprintln!("{grown} bytes more");
     assert!(grown < 16 << 20, "{grown} bytes more");
     let said = agent.stderr();
