@@ -1,7 +1,7 @@
 //! `tracer why` reads the node's routes, devices and settings when servers do not answer.
 
 use std::io::ErrorKind;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::thread;
 
 use tests::field::apps::{Call, SHORT, Seen, TIMEOUT};
@@ -273,6 +273,37 @@ fn a_missing_masquerade_is_named_unless_pod_addresses_are_routed() {
             of_node(down);
             time_out(&[(web, down)]);
         }
+        case.expect(web, &["does not answer"]);
+    });
+}
+
+#[test]
+fn in_an_overlay_one_silent_server_shows_a_missing_masquerade() {
+    replay(["cart", "web", "far"], |case, [cart, web, far]| {
+        let [strict, down] = [1, 2].map(|number| SocketAddr::new(case.outside(far, number), 80));
+        let _server = far.serve_any(80);
+        let _loss = case.lose(far, "ct state new");
+        let masquerade = format!("{} daddr {} masquerade", case.ip(), down.ip());
+        let _masquerade = case.rule("nat hook postrouting priority 100", &masquerade);
+        let id = case.pick(4, 6);
+        let ip = |words: String| case.node.ip(&words);
+        ip(format!(
+            "link add vx{id} up type vxlan id {id} dstport 4789 nolearning"
+        ));
+        for pod in [cart.ip, web.ip] {
+            // The pods of another node, in the same range of the cluster.
+            let (first, bits) = match pod {
+                IpAddr::V4(v4) => (IpAddr::V4((v4.to_bits() & !0xffff | 0xc800).into()), 24),
+                IpAddr::V6(v6) => (IpAddr::V6(((v6.to_bits() >> 64 | 0xc800) << 64).into()), 64),
+            };
+            ip(format!(
+                "route add {first}/{bits} via {first} dev vx{id} onlink"
+            ));
+        }
+        let tunnel = format!("only through the tunnel vx{id}");
+        case.expect_after(cart, &[NO_MASQUERADE, &tunnel], || {
+            time_out(&[(cart, strict), (web, down)]);
+        });
         case.expect(web, &["does not answer"]);
     });
 }

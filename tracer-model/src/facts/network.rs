@@ -46,6 +46,12 @@ pub enum RouteFault {
         /// True if that pod's earlier calls to the server were masqueraded and answered.
         #[serde(default)]
         was_masqueraded: bool,
+        /// The tunnel that carries the node's packets to the pods of all other nodes, if the server has never answered.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        tunnel: Option<String>,
+        /// True if the server's address may be in the cluster's range for pods.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        is_near_pods: bool,
     },
     /// The route is there, and nothing comes back by it.
     Silent(Silence),

@@ -19,6 +19,7 @@ mod masquerade;
 pub(super) mod next_hops;
 mod paths;
 mod port_range;
+mod ranges;
 mod routeless;
 mod routes;
 mod schedule;

@@ -242,7 +242,7 @@ fn devices_of_routes(family: u8, fits: impl Fn(u8, &Route) -> bool) -> Vec<u32> 
 }
 
 /// A network device.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[expect(clippy::struct_excessive_bools, reason = "they are independent")]
 pub struct Device {
     /// Its index.
@@ -282,7 +282,7 @@ pub struct Device {
 }
 
 /// What a tunnel wraps packets in.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Tunnel {
     /// As `ip link` names it.
     pub kind: String,

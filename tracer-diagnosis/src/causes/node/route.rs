@@ -185,6 +185,8 @@ fn by_default_route<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option
             source,
             node_reaches,
             was_masqueraded,
+            tunnel,
+            is_near_pods,
         } if !symptom.owner().is_some_and(OwnerRef::is_host) => {
             let describe = move |case: &Case| Description {
                 headline: format!(
@@ -195,19 +197,38 @@ fn by_default_route<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option
                 ),
                 why: format!(
                     "the packets {} on {device} with the pod's address {source}, and no such \
-                     packet {} an answer{}",
+                     packet {} an answer{}{}",
                     case.tense("leave", "left"),
                     case.tense("gets", "got"),
-                    match (was_masqueraded, node_reaches) {
-                        (true, _) => "; the pod's earlier calls were masqueraded and answered",
-                        (_, true) => ", while the node's own connections do",
-                        _ => "",
+                    match (was_masqueraded, node_reaches, tunnel) {
+                        (true, ..) =>
+                            "; the pod's earlier calls were masqueraded and answered".into(),
+                        (_, true, _) => ", while the node's own connections do".into(),
+                        (.., Some(tunnel)) => format!(
+                            ". Pods reach each other only through the tunnel {tunnel}, so the \
+                             network probably has no route back"
+                        ),
+                        _ => String::new(),
                     },
+                    if *is_near_pods {
+                        format!(
+                            ". {} may lie within the cluster's pod range, which network plugins \
+                             do not masquerade: the ranges must not overlap",
+                            route.to
+                        )
+                    } else {
+                        String::new()
+                    }
                 ),
                 unknown: Some(
-                    "whether the network is meant to route pod addresses: then a route or a \
-                     firewall there is wrong"
-                        .into(),
+                    if *was_masqueraded || *node_reaches {
+                        "whether the network is meant to route pod addresses: then a route or a \
+                         firewall there is wrong"
+                    } else {
+                        "whether the node itself gets an answer there. If not, the server is down \
+                         or a firewall blocks it"
+                    }
+                    .into(),
                 ),
                 commands: vec![
                     Command::check(

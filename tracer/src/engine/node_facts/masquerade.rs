@@ -1,17 +1,20 @@
 //! Finds calls that leave the node with a pod's private address. Some networks route such addresses, so that is a fault
-//! only if no such packet gets an answer from outside.
+//! only if no such packet gets an answer from outside, and something shows that it should have had another source.
 
 use std::{collections::BTreeSet, net::IpAddr};
 
 use tracer_model::facts::RouteFault;
 
-use super::suspects::Call;
+use super::{
+    ranges::{is_near, share_prefix},
+    suspects::Call,
+};
 use crate::host::{
     conntrack::{
         self,
         entries::{self, Entry},
     },
-    routing,
+    routing::{self, Device, Route},
 };
 
 /// Entries of connection tracking that are read.
@@ -21,7 +24,21 @@ const MOST_COMPARED: usize = 8;
 const MOST_SERVERS: usize = 32;
 
 /// A sample of the node's connections.
-pub struct Connections(Vec<Entry>);
+pub struct Connections {
+    entries: Vec<Entry>,
+    route: fn(IpAddr) -> Option<Route>,
+}
+
+/// A server that does not answer, and that is neither a pod nor a node.
+pub struct Server<'a> {
+    pub address: IpAddr,
+    pub route: Route,
+    pub call: &'a Call,
+    /// True if a client on this node has connected to it, however long ago.
+    pub has_answered: bool,
+    /// The last result, because the entries of answered calls expire after two minutes.
+    pub earlier: Option<&'a RouteFault>,
+}
 
 fn is_private(address: IpAddr) -> bool {
     match address {
@@ -36,154 +53,120 @@ fn is_private(address: IpAddr) -> bool {
     }
 }
 
-/// The clients that the servers of these entries see with their own address.
-fn untranslated<'a>(entries: impl Iterator<Item = &'a Entry>) -> BTreeSet<IpAddr> {
-    let kept = entries.filter(|of| of.reply.destination.ip() == of.original.source.ip());
-    kept.map(|of| of.original.source.ip()).collect()
-}
-
-/// One of these addresses that is the node's own, or one that it only forwards.
-fn find(clients: &BTreeSet<IpAddr>, is_local: bool) -> Option<IpAddr> {
-    let mut clients = clients.iter().copied().take(MOST_COMPARED);
-    clients.find(|of| routing::route(*of).is_some_and(|route| route.is_local == is_local))
+fn is_translated(entry: &Entry) -> bool {
+    entry.reply.destination.ip() != entry.original.source.ip()
 }
 
 fn server(entry: &Entry) -> IpAddr {
     entry.reply.source.ip()
 }
 
+/// The tunnel to the pods of other nodes, if all routes to them lead into one. Then the network itself never sees a pod's address.
+fn overlay(pod: IpAddr, to_nodes: &[Route], devices: &[Device]) -> Option<String> {
+    let near = to_nodes
+        .iter()
+        .filter(|of| of.first.is_some_and(|first| is_near(first, pod)));
+    let tunnels = near.map(|route| {
+        let device = devices.iter().find(|of| Some(of.index) == route.device)?;
+        device.tunnel.is_some().then_some(&device.name)
+    });
+    tunnels.collect::<Option<Vec<_>>>()?.pop().cloned()
+}
+
 impl Connections {
     pub fn read() -> Self {
         let entries = conntrack::is_active().then(|| entries::sample(SAMPLE).ok());
-        Self(entries.flatten().unwrap_or_default())
+        Self {
+            entries: entries.flatten().unwrap_or_default(),
+            route: routing::route,
+        }
     }
 
-    /// The clients whose address gets answers, or none, from these servers.
+    /// The clients whose own address gets answers, or none, from these servers.
     fn clients(&self, is_answered: bool, servers: impl Fn(IpAddr) -> bool) -> BTreeSet<IpAddr> {
-        let entries = self.0.iter().filter(|of| of.is_answered == is_answered);
-        untranslated(entries.filter(|of| servers(server(of))))
+        let entries = self.entries.iter();
+        entries
+            .filter(|of| of.is_answered == is_answered && !is_translated(of) && servers(server(of)))
+            .map(|of| of.original.source.ip())
+            .collect()
     }
 
-    /// True if the address of a pod gets answers from a private server by the default route.
-    fn routes_privately(&self) -> bool {
-        let answered = self.0.iter().filter(|of| of.is_answered);
+    /// One of these addresses that is the node's own, or one that it only forwards.
+    fn find(&self, clients: &BTreeSet<IpAddr>, is_local: bool) -> Option<IpAddr> {
+        let mut clients = clients.iter().copied().take(MOST_COMPARED);
+        clients.find(|of| (self.route)(*of).is_some_and(|route| route.is_local == is_local))
+    }
+
+    /// True if the address of a pod gets answers from a private server by this route, or by the default route.
+    fn routes_privately(&self, route: Route) -> bool {
+        let answered = self.entries.iter().filter(|of| of.is_answered);
         let servers: BTreeSet<IpAddr> = answered.map(server).filter(|of| is_private(*of)).collect();
-        let is_far = |of: &IpAddr| routing::route(*of).is_some_and(|route| route.bits == 0);
-        let far: BTreeSet<IpAddr> = servers
+        let is_outside =
+            |of: &IpAddr| (self.route)(*of).is_some_and(|of| of.bits == 0 || of == route);
+        let outside: BTreeSet<IpAddr> = servers
             .into_iter()
             .take(MOST_SERVERS)
-            .filter(is_far)
+            .filter(is_outside)
             .collect();
-        find(&self.clients(true, |of| far.contains(&of)), false).is_some()
+        let clients = self.clients(true, |of| outside.contains(&of));
+        self.find(&clients, false).is_some()
     }
 
-    /// The fault if a pod got answers from this server with a masquerade, and gets none without. `earlier` is the last
-    /// result, because the entries of the answered calls expire after two minutes.
-    pub fn lost_masquerade(
-        &self,
-        to: IpAddr,
-        call: &Call,
-        earlier: Option<&RouteFault>,
-    ) -> Option<RouteFault> {
-        let was_found = |client: IpAddr| matches!(earlier, Some(RouteFault::NoMasquerade { source, was_masqueraded: true, .. }) if *source == client);
+    /// The pod that got answers from this server with a masquerade, and gets none without.
+    fn lost_masquerade(&self, to: &Server) -> Option<IpAddr> {
+        let was_found = |client: IpAddr| matches!(to.earlier, Some(RouteFault::NoMasquerade { source, was_masqueraded: true, .. }) if *source == client);
         let masqueraded = || {
-            let all = self
-                .0
-                .iter()
-                .filter(|of| of.original.destination == call.called && server(of) == to);
-            all.filter(|of| of.reply.destination.ip() != of.original.source.ip())
+            self.entries.iter().filter(|of| {
+                of.original.destination == to.call.called
+                    && server(of) == to.address
+                    && is_translated(of)
+            })
         };
         let had_answers = |client: &IpAddr| {
             was_found(*client) || masqueraded().any(|of| of.original.source.ip() == *client)
         };
-        let source = self
-            .clients(false, |of| of == to)
-            .into_iter()
-            .find(had_answers)?;
-        let is_server_down = masqueraded().any(|of| !of.is_answered);
-        let answered = self.clients(true, |of| of == to);
-        let is_routed = answered.contains(&source) || find(&answered, false).is_some();
-        (!is_server_down && !is_routed).then(|| RouteFault::NoMasquerade {
-            source,
-            node_reaches: find(&answered, true).is_some(),
-            was_masqueraded: true,
-        })
+        let unanswered = self.clients(false, |of| of == to.address);
+        let source = unanswered.into_iter().find(had_answers)?;
+        masqueraded().all(|of| of.is_answered).then_some(source)
     }
 
-    pub fn fault(&self, to: IpAddr, call: &Call) -> Option<RouteFault> {
-        let is_public = |of: IpAddr| !is_private(of) && of.is_ipv4() == to.is_ipv4();
-        let source = find(&self.clients(false, |of| of == to), false)?;
-        let answered = self.clients(true, |of| of == to);
-        if call.is_in_cluster
-            || !is_private(source)
-            || find(&answered, false).is_some()
-            || find(&self.clients(true, is_public), false).is_some()
-            || is_private(to) && self.routes_privately()
-        {
+    /// `to_nodes` are the routes to the pods of other nodes.
+    pub fn fault(&self, to: &Server, to_nodes: &[Route], devices: &[Device]) -> Option<RouteFault> {
+        let answered = self.clients(true, |of| of == to.address);
+        let lost = self.lost_masquerade(to);
+        let source =
+            lost.or_else(|| self.find(&self.clients(false, |of| of == to.address), false))?;
+        if self.find(&answered, false).is_some() {
             return None;
         }
-        let node_reaches = find(&answered, true).is_some();
-        // One server may just be down.
-        let others = || self.clients(false, |of| of != to && is_public(of));
-        (node_reaches || !is_private(to) && find(&others(), false).is_some()).then_some(
-            RouteFault::NoMasquerade {
-                source,
-                node_reaches,
-                was_masqueraded: false,
-            },
-        )
+        let node_reaches = self.find(&answered, true).is_some();
+        // If the server has answered before, it may just be down.
+        let tunnel = overlay(source, to_nodes, devices).filter(|_| !to.has_answered);
+        let is_public = |of: IpAddr| !is_private(of) && of.is_ipv4() == to.address.is_ipv4();
+        let is_routed = || {
+            // The pod has an address of the server's own network.
+            let bits = u32::from(to.route.bits);
+            let is_on_link = bits > 0 && share_prefix(source, to.address, (bits, bits));
+            !is_private(source)
+                || is_on_link
+                || self.find(&self.clients(true, is_public), false).is_some()
+                || is_private(to.address) && self.routes_privately(to.route)
+        };
+        let fails_elsewhere = || {
+            let others = self.clients(false, |of| of != to.address && is_public(of));
+            !is_private(to.address) && self.find(&others, false).is_some()
+        };
+        let is_missing = lost.is_some()
+            || (node_reaches || tunnel.is_some() || fails_elsewhere()) && !is_routed();
+        is_missing.then(|| RouteFault::NoMasquerade {
+            source,
+            node_reaches,
+            was_masqueraded: lost.is_some(),
+            tunnel,
+            is_near_pods: is_near(source, to.address),
+        })
     }
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    const POD: &str = "10.244.0.6:40000";
-    const NODE: &str = "192.0.2.1:40000";
-    const SERVER: &str = "198.51.100.10:5432";
-
-    /// Each call has its client, the address that the server sees, and whether it was answered.
-    fn lost(calls: &[(&str, &str, bool)], earlier: Option<&RouteFault>) -> Option<RouteFault> {
-        let tuple = |source: &str, destination: &str| entries::Tuple {
-            protocol: 6,
-            source: source.parse().unwrap(),
-            destination: destination.parse().unwrap(),
-        };
-        let entries = calls.iter().map(|&(client, seen, is_answered)| Entry {
-            original: tuple(client, SERVER),
-            reply: tuple(SERVER, seen),
-            is_answered,
-            state: None,
-            timeout: 0,
-        });
-        let call = Call {
-            peer: None,
-            source: None,
-            called: SERVER.parse().unwrap(),
-            is_in_cluster: false,
-            is_pod: false,
-        };
-        Connections(entries.collect()).lost_masquerade(call.called.ip(), &call, earlier)
-    }
-
-    #[test]
-    fn a_lost_masquerade_is_remembered_after_its_entries_expire() {
-        let found = lost(&[(POD, NODE, true), (POD, POD, false)], None);
-        assert!(found.is_some());
-        assert_eq!(lost(&[(POD, POD, false)], found.as_ref()), found);
-    }
-
-    #[test]
-    fn a_server_that_is_down_is_not_blamed_on_the_masquerade() {
-        for calls in [
-            &[(POD, POD, false)][..],
-            &[(POD, NODE, true), (POD, NODE, false)],
-            &[(POD, NODE, true), (POD, POD, false), (POD, NODE, false)],
-            &[(POD, NODE, true), (POD, POD, true), (POD, POD, false)],
-            &[("10.244.0.7:40000", NODE, true), (POD, POD, false)],
-        ] {
-            assert_eq!(lost(calls, None), None, "{calls:?}");
-        }
-    }
-}
+mod tests;

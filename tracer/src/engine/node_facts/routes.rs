@@ -13,6 +13,7 @@ use tracer_model::facts::{BrokenRoute, RouteFault, Silence, Tunnel};
 use super::{
     kept::{Kept, now},
     masquerade,
+    ranges::{is_near, share_prefix},
     suspects::{Call, Failures, Suspects},
 };
 use crate::{
@@ -144,10 +145,16 @@ impl Routes {
         let answering = LazyCell::new(|| answering(devices, flows, &silent));
         for (way, failures) in &ways {
             let call = &failures.details;
-            let lost_masquerade = || {
-                let earlier = self.facts.get(&way.to).map(|(_, of)| &of.fault);
-                let is_outside = !call.is_in_cluster && way.device.tunnel.is_none();
-                is_outside.then(|| connections.lost_masquerade(way.to, call, earlier))?
+            let no_masquerade = || {
+                let server = masquerade::Server {
+                    address: way.to,
+                    route: way.route,
+                    call,
+                    has_answered: hints.last_connect(call.called).is_some(),
+                    earlier: self.facts.get(&way.to).map(|(_, of)| &of.fault),
+                };
+                is_outside(way, call, &others)
+                    .then(|| connections.fault(&server, &others, devices))?
             };
             let fault = if !way.device.is_up {
                 Some(RouteFault::DeviceDown)
@@ -159,8 +166,7 @@ impl Routes {
                 };
                 missing(way, call, &others, devices)
                     .filter(|_| !answering.iter().any(is_routed))
-                    .or_else(lost_masquerade)
-                    .or_else(|| connections.fault(way.to, call))
+                    .or_else(no_masquerade)
             } else if call.is_pod
                 && lacks_gateway(way, &others)
                 && !is_route_used(way, &answering, age(failures))
@@ -169,10 +175,10 @@ impl Routes {
                     bits: way.route.bits,
                 })
             } else if is_reached(failures) {
-                None
+                no_masquerade()
             } else {
                 let silence = self.silence(way, &silent, &answering, age(failures));
-                lost_masquerade().or(silence.map(RouteFault::Silent))
+                no_masquerade().or(silence.map(RouteFault::Silent))
             };
             let was_read = self.facts.get(&way.to).map(|(at, _)| at.elapsed());
             if let Some(fault) = fault {
@@ -300,6 +306,23 @@ fn answering<'a>(
         .collect()
 }
 
+/// True if the packets leave the cluster, perhaps as those of a Service whose endpoint is another machine.
+fn is_outside(way: &Way, call: &Call, to_nodes: &[Route]) -> bool {
+    let is_untranslated = call.is_in_cluster && way.to == call.called.ip();
+    let is_in_cluster = call
+        .peer
+        .as_deref()
+        .is_some_and(|peer| peer.pod.is_some() || peer.node.is_some() || peer.range_node.is_some());
+    let is_to_node = |of: &Route| (of.first, of.bits) == (way.route.first, way.route.bits);
+    let may_be_pod =
+        call.source.is_none_or(|source| is_near(source, way.to)) && to_nodes.iter().any(is_to_node);
+    !is_untranslated
+        && !is_in_cluster
+        && !may_be_pod
+        && way.device.tunnel.is_none()
+        && tunnel_behind(way.device).is_none()
+}
+
 /// The kernel gives no reason when it drops such packets over IPv6.
 fn is_not_forwarded(way: &Way, call: &Call) -> bool {
     let is_from_other_device =
@@ -310,20 +333,6 @@ fn is_not_forwarded(way: &Way, call: &Call) -> bool {
             .source
             .and_then(routing::route)
             .is_some_and(is_from_other_device)
-}
-
-/// True if both may be in one cluster's range for pods.
-fn is_near(one: IpAddr, other: IpAddr) -> bool {
-    share_prefix(one, other, (16, 48))
-}
-
-/// The lengths are for IPv4 and for IPv6.
-fn share_prefix(one: IpAddr, other: IpAddr, (v4, v6): (u32, u32)) -> bool {
-    match (one, other) {
-        (IpAddr::V4(a), IpAddr::V4(b)) => (a.to_bits() ^ b.to_bits()).leading_zeros() >= v4,
-        (IpAddr::V6(a), IpAddr::V6(b)) => (a.to_bits() ^ b.to_bits()).leading_zeros() >= v6,
-        _ => false,
-    }
 }
 
 fn ranges_near(to: IpAddr, routes: &[Route]) -> usize {
