@@ -223,15 +223,21 @@ impl Question {
     }
 
     fn words_about(&self, is_wanted: impl Fn(&Placed) -> bool) -> Vec<String> {
+        let service = |namespace: &str, name: &str| format!("service={namespace}/{name}");
         let first = match &self.subject {
-            Subject::Cluster => Some("all".to_owned()),
-            Subject::Node(name) => Some(format!("node={name}")),
-            Subject::Namespace(name) => Some(format!("namespace={name}")),
-            Subject::Service { namespace, name } => Some(format!("service={namespace}/{name}")),
-            Subject::Pod { .. }
-            | Subject::Ingress { .. }
-            | Subject::Workload { .. }
-            | Subject::Selector { .. } => None,
+            Subject::Cluster => vec!["all".to_owned()],
+            Subject::Node(name) => vec![format!("node={name}")],
+            Subject::Namespace(name) => vec![format!("namespace={name}")],
+            Subject::Service { namespace, name } => vec![service(namespace, name)],
+            Subject::Ingress {
+                namespace,
+                services,
+                ..
+            } => services
+                .iter()
+                .map(|name| service(namespace, name))
+                .collect(),
+            Subject::Pod { .. } | Subject::Workload { .. } | Subject::Selector { .. } => Vec::new(),
         };
         let pods = self
             .pods

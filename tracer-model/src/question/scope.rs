@@ -11,7 +11,8 @@ pub struct Scope {
     is_all: bool,
     node: Option<String>,
     namespace: Option<String>,
-    service: Option<String>,
+    /// An Ingress has several.
+    services: BTreeSet<String>,
     workload: Option<String>,
     pods: BTreeSet<String>,
 }
@@ -24,7 +25,7 @@ impl FromIterator<Subject> for Scope {
                 Subject::All => scope.is_all = true,
                 Subject::Node(name) => scope.node = Some(name),
                 Subject::Namespace(name) => scope.namespace = Some(name),
-                Subject::Service(name) => scope.service = Some(name),
+                Subject::Service(name) => drop(scope.services.insert(name)),
                 Subject::Workload(name) => scope.workload = Some(name),
                 Subject::Pod(name) => drop(scope.pods.insert(name)),
             }
@@ -46,7 +47,7 @@ impl Scope {
 
     /// True if the question goes to every node.
     pub fn asks_all_nodes(&self) -> bool {
-        self.is_all || self.service.is_some()
+        self.is_all || !self.services.is_empty()
     }
 
     /// True if this pod is asked for.
@@ -57,9 +58,9 @@ impl Scope {
             || (self.workload.as_ref()).is_some_and(|of| workload::is_named_like_pod_of(of, pod))
     }
 
-    /// True if these calls went to the Service that is asked for.
+    /// True if these calls went to a Service that is asked for.
     pub fn is_called(&self, peer: &Peer) -> bool {
-        self.service.is_some() && peer.service == self.service
+        (peer.service.as_ref()).is_some_and(|of| self.services.contains(of))
     }
 
     /// True if these calls reached for a pod or the node that is asked for.
@@ -83,18 +84,19 @@ impl Scope {
         self.namespace.as_deref()
     }
 
-    /// The Service, if one is asked for.
+    /// The Service, if exactly one is asked for.
     pub fn service(&self) -> Option<&str> {
-        self.service.as_deref()
+        let only = self.services.first().filter(|_| self.services.len() == 1);
+        only.map(String::as_str)
     }
 
     /// The pod, if nothing else is asked for.
     pub fn only_pod(&self) -> Option<&str> {
         let has_more = self.is_all
             || self.pods.len() > 1
-            || [&self.node, &self.namespace, &self.service]
-                .iter()
-                .any(|name| name.is_some());
+            || self.node.is_some()
+            || self.namespace.is_some()
+            || !self.services.is_empty();
         self.pods.first().filter(|_| !has_more).map(String::as_str)
     }
 
@@ -105,6 +107,6 @@ impl Scope {
 
     /// The pods of the workload or the selector that is asked for.
     pub fn workload(&self) -> Option<&BTreeSet<String>> {
-        Some(&self.pods).filter(|pods| pods.len() > 1 && self.service.is_none())
+        Some(&self.pods).filter(|pods| pods.len() > 1 && self.service().is_none())
     }
 }
