@@ -1,6 +1,6 @@
 //! How destinations react to calls, as the events of one node show it.
 
-use std::net::SocketAddr;
+use std::{net::SocketAddr, num::NonZeroU16};
 
 use foldhash::HashMap;
 use tracer_common::tcp::Outcome;
@@ -22,6 +22,8 @@ const CLIENT_PORTS: u16 = 32_768;
 pub struct FailedConnects {
     /// How many there are.
     pub all: u64,
+    /// How many of them, after the first, began a new count of failures in a row.
+    pub new_runs: u64,
     /// How many were followed by a connection to another address.
     pub followed: u64,
     /// How many began while the pod with that address ended.
@@ -126,6 +128,9 @@ fn failed_connects<'a>(
         let key = (&*failure.pod, called);
         if failure.is_failed_connect() {
             let failed = all.entry(key).or_default();
+            if failure.circumstances.in_a_row == Some(NonZeroU16::MIN) {
+                failed.new_runs += failure.count - u64::from(failed.all == 0);
+            }
             failed.all += failure.count;
             failed.while_ending += failure.count * u64::from(was_ending(counters, failure));
             failed.followed += failure.count * u64::from(failure.circumstances.fallback.is_some());

@@ -491,7 +491,6 @@ fn scored_faults_have_the_causes_in_the_manual() {
         let name = cells[0];
         // A recording is made a moment after the verdict that was graded.
         let expected = match name {
-            "sregym/target_port" | "platform/cilium/target_port" => "listens-on-other-port",
             "platform/eks/node_off_the_link" => "next-node-silent",
 
             "kubeskoop/pod_to_service_no_endpoint" => "service-selects-no-pod",

@@ -7,6 +7,7 @@ use tracer_model::event::{Backends, ServiceState};
 use crate::causes::explanation::PORT_CLOSED;
 use crate::causes::prelude::*;
 use crate::thresholds::RECENT_EXIT;
+use crate::words::parse_time;
 
 pub const LOOPBACK: &str = "listens-on-loopback";
 pub const OTHER_ADDRESS: &str = "listens-on-other-address";
@@ -152,13 +153,15 @@ impl<'a> Closed<'a> {
 
 /// True if no pod of the Service has answered lately.
 pub fn answers_none(evidence: &Evidence, symptom: &Symptom) -> bool {
-    let last = symptom.events.last().map(|last| &last.circumstances);
-    let run = last
-        .and_then(|of| of.in_a_row)
-        .map_or(0, |run| run.get().into());
-    let failed = symptom
-        .pod
-        .zip(symptom.called)
-        .map(|(pod, called)| evidence.failed_connects(pod, called).all);
-    failed.is_some_and(|failed| run >= failed) && last.is_some_and(|of| !of.others_connect)
+    let (Some(last), Some(pod), Some(called)) =
+        (symptom.events.last(), symptom.pod, symptom.called)
+    else {
+        return false;
+    };
+    // Each success starts the count of failures in a row again. So may another build of the agent.
+    let started = parse_time(evidence.counters.snapshot.watched_since());
+    let has_restarted = symptom.events.first().map(|of| of.time) < started;
+    last.circumstances.in_a_row.is_some()
+        && !last.circumstances.others_connect
+        && evidence.failed_connects(pod, called).new_runs <= u64::from(has_restarted)
 }

@@ -175,3 +175,58 @@ fn a_target_port_that_no_pod_has_is_the_fault_of_the_service() {
         assert_eq!(finding.why.contains("targetPort is 8080"), !is_declared);
     }
 }
+
+const TARGET_PORT: &str = "score/sregym-target_port";
+
+/// The hop that is blamed if the client's count of failures in a row is changed, and its agent may have started meanwhile.
+fn hop_with_runs(has_restarted: bool, count: impl Fn(u64) -> u64) -> Option<Hop> {
+    let mut started = None;
+    let mut cluster = Cluster::load(TARGET_PORT).events("node1", |event| {
+        if let Some(run) = event["in_a_row"].as_u64() {
+            if run == 10 && has_restarted {
+                started = Some(event["time"].clone());
+            }
+            event["in_a_row"] = count(run).into();
+        }
+        true
+    });
+    if let Some(time) = started {
+        cluster.snapshot("node1")["watched_since"] = time;
+    }
+    cluster.ask("pod=trial-7/client").findings[0].hop
+}
+
+/// The recording has two events that are newer than its counters.
+#[test]
+fn late_events_and_a_count_at_its_limit_do_not_show_a_pod_that_answers() {
+    assert_eq!(hop_with_runs(false, |run| run), Some(Hop::Service));
+    assert_eq!(
+        hop_with_runs(false, |_| u16::MAX.into()),
+        Some(Hop::Service)
+    );
+}
+
+#[test]
+fn a_count_that_an_upgrade_starts_again_does_not_show_a_pod_that_answers() {
+    let once = |run| if run > 10 { run - 10 } else { run };
+    let often = |run| (run - 1) % 10 + 1;
+    assert_eq!(hop_with_runs(true, once), Some(Hop::Service));
+    assert_eq!(hop_with_runs(false, once), Some(Hop::ServerPod));
+    assert_eq!(hop_with_runs(true, often), Some(Hop::ServerPod));
+}
+
+#[test]
+fn a_question_about_several_services_has_the_callers_of_each() {
+    let cluster = Cluster::load(TARGET_PORT);
+    let about = |words: &[&str]| cluster.ask(&words.join("\nabout ")).findings;
+    let (pod, other) = ("pod=trial-7/server", "service=trial-7/other");
+    for service in [
+        [other, "service=trial-7/server"],
+        ["service=trial-7/server", other],
+    ] {
+        let findings = about(&[pod, service[0], service[1]]);
+        let hops: Vec<_> = findings.iter().map(|of| of.hop).collect();
+        assert_eq!(hops, [Some(Hop::Service)]);
+    }
+    assert!(about(&[other, "service=trial-7/third"]).is_empty());
+}
