@@ -260,6 +260,7 @@ fn reason(fact: &MissingName, last: std::time::SystemTime) -> Reason {
         {
             Reason::OutsideResolver
         }
+        _ if fact.domain.is_none() && words::pod_record(&fact.qname).is_some() => Reason::NoRecord,
         _ if fact.domain.is_some()
             && (exists || found.is_none() && fact.form == NameForm::Full) =>
         {

@@ -190,6 +190,21 @@ fn describe(case: &Case, state: &ServiceState, service: Option<&str>) -> Descrip
                 ),
             )
         }
+        _ if service.is_none() && main.lookup_cause().is_some() => {
+            commands = vec![
+                Command::kubectl("get services -A -l k8s-app=kube-dns").note(
+                    "install a cluster DNS at this address, or set the kubelet's clusterDNS to \
+                     the right one and create the pods again",
+                ),
+            ];
+            (
+                format!("no Service {has} the address {host} of the pods' DNS server"),
+                format!(
+                    "{host} is an address for Services that none {has}: the cluster's DNS was \
+                     never installed, was deleted, or {has} another address"
+                ),
+            )
+        }
         _ => {
             commands = vec![
                 Command::kubectl("get services -A")

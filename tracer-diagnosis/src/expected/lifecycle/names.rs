@@ -157,8 +157,16 @@ fn new_service<'a>(
     let describe = move |case: &Case| {
         let state = match created {
             Some(at) => format!(
-                "The Service appeared at {}, and DNS servers remember NXDOMAIN for up to 30 s",
-                case.clock(at)
+                "The Service appeared at {}, and DNS servers remember NXDOMAIN for up to 30 s{}",
+                case.clock(at),
+                if is_over {
+                    String::new()
+                } else {
+                    format!(
+                        ". This becomes a failure when the Service is {} old",
+                        span(NXDOMAIN_CACHED)
+                    )
+                }
             ),
             None if is_over => "It has an address now".to_owned(),
             None => format!(
@@ -168,8 +176,13 @@ fn new_service<'a>(
         };
         Description {
             headline: format!(
-                "{pod} {} for a Service to appear",
-                if is_over { "waited" } else { "waits" }
+                "{pod} {} for {}",
+                if is_over { "waited" } else { "waits" },
+                if created.is_some() {
+                    "DNS to know a new Service"
+                } else {
+                    "a Service to appear"
+                }
             ),
             why: format!(
                 "the pod is new, and began to ask for \"{name}\" at {}. {state}",

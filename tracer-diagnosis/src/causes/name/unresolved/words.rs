@@ -154,12 +154,19 @@ const fn flaw(flaw: NameFlaw) -> &'static str {
     }
 }
 
-/// True for `10-0-0-5.db`.
-fn starts_with_address(name: &str) -> bool {
-    let label = name.split('.').next().unwrap_or_default();
+/// The address at the start of `10-0-0-5.db`.
+fn leading_address(name: &str) -> Option<IpAddr> {
+    let label = name.split('.').next()?;
     [".", ":"]
         .iter()
-        .any(|sign| label.replace('-', sign).parse::<IpAddr>().is_ok())
+        .find_map(|sign| label.replace('-', sign).parse().ok())
+}
+
+/// The address and the namespace in `10-0-0-5.shop.pod.cluster.local`.
+pub(super) fn pod_record(name: &str) -> Option<(IpAddr, &str)> {
+    let mut labels = name.split('.').skip(1);
+    let namespace = labels.next().filter(|_| labels.next() == Some("pod"));
+    leading_address(name).zip(namespace)
 }
 
 impl Words<'_> {
@@ -202,6 +209,14 @@ impl Words<'_> {
                     does = case.tense("does", "did")
                 ),
             ),
+            Reason::NoRecord if pod_record(&fact.qname).is_some() => (
+                format!("{asks} for a pod without a DNS record"),
+                format!(
+                    "{server} {has} no pod record {name}. CoreDNS serves such records only with the \
+                     option \"pods insecure\", or with \"pods verified\" for a pod that exists",
+                    has = case.tense("has", "had")
+                ),
+            ),
             Reason::NoRecord => (
                 format!("{asks} for a pod without a DNS record"),
                 format!(
@@ -216,7 +231,7 @@ impl Words<'_> {
                     "{asks} for a headless Service whose pod {is} not ready",
                     is = case.tense("is", "was")
                 ),
-                if self.relation == Some(Relation::NoSuchHost) && starts_with_address(&fact.qname) {
+                if self.relation == Some(Relation::NoSuchHost) && leading_address(&fact.qname).is_some() {
                     format!(
                         "{name} {has} no address, because Service {service} {has} no ready pod \
                          with the address in that name, or that pod {has} a host name of its own",
@@ -494,6 +509,17 @@ impl Words<'_> {
         let Self { case, fact, .. } = *self;
         let service = Some(self.service).filter(|of| *of != REDACTED);
         let of_service = |verb| service.and_then(|service| Command::of_object(verb, service, ""));
+        if let Some((address, namespace)) =
+            pod_record(&fact.qname).filter(|_| reason == Reason::NoRecord)
+        {
+            let (namespace, selector) = (argument(namespace), format!("status.podIP={address}"));
+            return vec![
+                Command::kubectl("get configmap -n kube-system coredns -o yaml"),
+                Command::kubectl(&format!(
+                    "get pods -n {namespace} --field-selector {selector}"
+                )),
+            ];
+        }
         let command = match reason {
             Reason::OtherNamespace | Reason::Misspelled | Reason::NotSearched => {
                 of_service("get service")
