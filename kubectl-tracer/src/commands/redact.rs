@@ -39,13 +39,16 @@ pub fn question(redactor: &mut Redactor, question: &Question) -> (String, Vec<St
             Subject::Service { namespace, name }
         }
         Subject::Ingress {
-            namespace, name, ..
+            namespace,
+            name,
+            services,
         } => {
             let (namespace, name) = pair("service", namespace, name);
+            let services = services.iter().map(|of| redactor.name("service", of));
             Subject::Ingress {
                 namespace,
                 name,
-                services: Vec::new(),
+                services: services.collect(),
             }
         }
         Subject::Workload {

@@ -264,7 +264,7 @@ fn ingress_stands_for_its_services() {
         (&*subject, &*words),
         (
             "Ingress shop/two",
-            "pod=shop/cart pod=shop/web-1 pod=shop/web-2 service=shop/cart service=shop/web"
+            "service=shop/cart service=shop/web pod=shop/cart pod=shop/web-1 pod=shop/web-2"
         )
     );
     let ended = cluster.run("why ingress broken").assert(
