@@ -9,18 +9,23 @@ use tracer_model::snapshot::Snapshot;
 
 use super::evidence::Failure;
 
-/// The recordings of the cluster with failing lookups and wrong neighbour entries, each with its true cause.
-pub const OF_GRIDS: &[(&str, &str)] = &[
+/// Recordings of the cluster, each with its true cause. Most have failing lookups or wrong neighbour entries.
+pub const OF_CLUSTER: &[(&str, &str)] = &[
     ("arp-replies-go-astray", "wrong-forwarding-entry"),
     ("both-tables-full", "neighbour-table-full"),
     ("bridge-entry-missing", "bridge-entry-missing"),
+    ("conntrack-entries-deleted", "conntrack-entry-missing"),
     ("corefile-without-forward", "dns-server-error"),
     ("dns-limit-in-flight", "dns-limit"),
+    ("dns-never-installed", "service-deleted"),
     ("entry-fails-during-trace", "wrong-forwarding-entry"),
     ("full-table-hits-replies", "neighbour-table-full"),
+    ("machines-in-pod-range", "masquerade-missing"),
+    ("masquerade-for-other-range", "masquerade-missing"),
     ("old-mac-of-remote-pod", "wrong-mac-address"),
     ("one-upstream-answers-empty", "dns-empty-answer"),
     ("pinned-old-mac", "wrong-mac-address"),
+    ("pod-records-disabled", "pod-without-dns-record"),
     ("replica-answers-empty", "dns-empty-answer"),
     ("reply-lacks-entry", "next-hop-unreachable"),
     ("search-domain-fails", "dns-server-error"),

@@ -56,6 +56,7 @@ mod network {
 mod node {
     pub mod conntrack_full;
     pub mod conntrack_invalid;
+    pub mod conntrack_missing;
     pub mod device_down;
     pub mod firewall;
     pub mod forwarding;
@@ -113,6 +114,7 @@ const CAUSES: &[Cause] = &[
     node::neighbour_table::CAUSE,
     name::forwarding_loop::CAUSE,
     node::conntrack_invalid::CAUSE,
+    node::conntrack_missing::CAUSE,
     server_pod::cpu_bursts::CAUSE,
     client_pod::mesh_proxy::OUTGOING,
     client_pod::mesh_proxy::ACCEPTED,

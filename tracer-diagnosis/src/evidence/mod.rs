@@ -249,9 +249,9 @@ impl<'a> Evidence<'a> {
         (connect.result == Some(Outcome::Refused) && is_same).then_some(packet)
     }
 
-    /// The sender of the latest packet for this client's address and port that found no socket.
-    pub fn stray_sender(&self, client: SocketAddr) -> Option<SocketAddr> {
-        self.reactions.stray_senders.get(&client)?.source
+    /// The latest packet for this client's address and port that found no socket.
+    pub fn stray(&self, client: SocketAddr) -> Option<&'a Failure> {
+        self.reactions.stray_senders.get(&client).copied()
     }
 
     /// A packet that found the accept queue of this address full.

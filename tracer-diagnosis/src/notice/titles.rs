@@ -79,6 +79,7 @@ const TITLES: &[(&str, Extent, &str)] = &[
     ("neighbour-table-filling", AllServers, "the node's neighbour table is filling up"),
     ("neighbour-table-thrashes", AllServers, "the node's neighbour table thrashes"),
     ("conntrack-full", AllServers, "the node's connection tracking table is full"),
+    ("conntrack-entry-missing", AllServers, "the node loses the conntrack entries of open connections"),
     ("conntrack-invalid", AllServers, "connection tracking marks segments as invalid"),
     ("conntrack-nearly-full", AllServers, "the node's connection tracking table is nearly full"),
     ("snat-ports-exhausted", EachServer, "the node's source ports for {server} are already in use"),

@@ -116,7 +116,7 @@ fn every_cause_has_a_recording() {
     // `query::saved::tests::lifecycle` has these.
     seen.extend(["client-shutdown", "first-start", "replica-redial"].map(str::to_owned));
     seen.extend(
-        recordings::OF_GRIDS
+        recordings::OF_CLUSTER
             .iter()
             .map(|(_, cause)| (*cause).to_owned()),
     );

@@ -77,7 +77,7 @@ fn answerer(evidence: &Evidence, symptom: &Symptom) -> Option<SocketAddr> {
         .connect_result()
         .filter(|_| symptom.dropped.is_none())?;
     let sender = |connect: &Failure| {
-        let from = evidence.stray_sender(connect.source?)?;
+        let from = evidence.stray(connect.source?)?.source?;
         let is_backend = connect.backend.is_none_or(|backend| backend == from);
         (is_backend && connect.destination != Some(from)).then_some(from)
     };

@@ -69,6 +69,25 @@ fn conntrack_is_blamed_only_with_its_counter_and_a_stray_segment() {
 }
 
 #[test]
+fn an_entry_is_missing_only_if_untranslated_segments_came_first_and_the_backend_is_unknown() {
+    let is_named = |kind: &str, change: &dyn Fn(&mut Value)| {
+        let cluster = Cluster::load("conntrack-entries-deleted").events("node1", |event| {
+            if event["kind"] == kind && event.to_string().contains("tiller") {
+                change(event);
+            }
+            true
+        });
+        causes(&cluster.ask("namespace=s967")).contains(&"conntrack-entry-missing")
+    };
+    assert!(is_named("drop", &|_| {}));
+    let translated = |of: &mut Value| of["source"] = "10.96.57.159:443".into();
+    assert!(!is_named("drop", &translated));
+    assert!(!is_named("drop", &|of| shift(of, 3)));
+    let tracked = |of: &mut Value| of["backend"] = "10.244.3.4:6443".into();
+    assert!(!is_named("connect_failure", &tracked));
+}
+
+#[test]
 fn bursts_on_another_node_explain_only_the_timeouts_that_they_cover() {
     let is_named = |shift: f64, scale: f64| {
         let mut cluster = Cluster::load("server-bursts");

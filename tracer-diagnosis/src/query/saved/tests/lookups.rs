@@ -5,7 +5,7 @@ use super::*;
 
 #[test]
 fn verdicts_are_as_reviewed() {
-    for (name, cause) in crate::recordings::OF_GRIDS {
+    for (name, cause) in crate::recordings::OF_CLUSTER {
         let verdict = load(name).verdict().unwrap();
         assert_eq!(verdict.findings[0].cause, *cause, "{name}");
         insta::with_settings!({ omit_expression => true, prepend_module_to_snapshot => false }, {
