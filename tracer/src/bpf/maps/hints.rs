@@ -19,10 +19,20 @@ pub struct Hints {
 impl Hints {
     /// How long ago a client of this node last connected to the address.
     pub fn last_connect(&self, to: SocketAddr) -> Option<Duration> {
+        let at = self.reached_ns(to).filter(|at| *at != 0)?;
+        Some(monotonic().saturating_sub(Duration::from_nanos(at)))
+    }
+
+    /// True if a client has connected there, even if it has failed since. Another address may have replaced the note.
+    pub fn has_connected(&self, to: SocketAddr) -> bool {
+        self.reached_ns(to).is_some()
+    }
+
+    /// 0 after a client that had connected has failed.
+    fn reached_ns(&self, to: SocketAddr) -> Option<u64> {
         let tag = hash(&words(to.ip()), to.port(), 0);
         let reached = self.reached.get(&(tag as u32 % SLOTS), 0).ok()?;
-        (reached.tag == tag && reached.ktime_ns != 0)
-            .then(|| monotonic().saturating_sub(Duration::from_nanos(reached.ktime_ns)))
+        (reached.tag == tag).then_some(reached.ktime_ns)
     }
 
     /// False if no DNS server in this network namespace has given a slow answer within this time. Any note in its slot counts,

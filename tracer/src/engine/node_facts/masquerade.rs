@@ -40,6 +40,27 @@ pub struct Server<'a> {
     pub earlier: Option<&'a RouteFault>,
 }
 
+impl Server<'_> {
+    /// True if it has answered before, or may have. Only TCP connects are remembered, and a lookup has no source. Link-local
+    /// addresses often have no server, and are not masqueraded.
+    fn may_be_down(&self) -> bool {
+        self.has_answered
+            || self.call.source.is_none() && is_private(self.address)
+            || matches!(self.address, IpAddr::V4(v4) if v4.is_link_local())
+    }
+}
+
+/// True if the pod's earlier calls were masqueraded and answered.
+pub const fn is_lost(fault: &RouteFault) -> bool {
+    matches!(
+        fault,
+        RouteFault::NoMasquerade {
+            was_masqueraded: true,
+            ..
+        }
+    )
+}
+
 fn is_private(address: IpAddr) -> bool {
     match address {
         // With the shared address space (RFC 6598), which clusters use too.
@@ -140,8 +161,7 @@ impl Connections {
             return None;
         }
         let node_reaches = self.find(&answered, true).is_some();
-        // If the server has answered before, it may just be down.
-        let tunnel = overlay(source, to_nodes, devices).filter(|_| !to.has_answered);
+        let tunnel = overlay(source, to_nodes, devices).filter(|_| !to.may_be_down());
         let is_public = |of: IpAddr| !is_private(of) && of.is_ipv4() == to.address.is_ipv4();
         let is_routed = || {
             // The pod has an address of the server's own network.

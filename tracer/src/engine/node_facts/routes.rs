@@ -150,7 +150,7 @@ impl Routes {
                     address: way.to,
                     route: way.route,
                     call,
-                    has_answered: hints.last_connect(call.called).is_some(),
+                    has_answered: hints.has_connected(call.called),
                     earlier: self.facts.get(&way.to).map(|(_, of)| &of.fault),
                 };
                 is_outside(way, call, &others)
@@ -178,7 +178,11 @@ impl Routes {
                 no_masquerade()
             } else {
                 let silence = self.silence(way, &silent, &answering, age(failures));
-                no_masquerade().or(silence.map(RouteFault::Silent))
+                // The node's answered connections may be older than the failure of a gateway to several servers.
+                let has_gateway_failed = silence.as_ref().is_some_and(|of| of.servers > 1);
+                no_masquerade()
+                    .filter(|of| !has_gateway_failed || masquerade::is_lost(of))
+                    .or(silence.map(RouteFault::Silent))
             };
             let was_read = self.facts.get(&way.to).map(|(at, _)| at.elapsed());
             if let Some(fault) = fault {
@@ -314,8 +318,9 @@ fn is_outside(way: &Way, call: &Call, to_nodes: &[Route]) -> bool {
         .as_deref()
         .is_some_and(|peer| peer.pod.is_some() || peer.node.is_some() || peer.range_node.is_some());
     let is_to_node = |of: &Route| (of.first, of.bits) == (way.route.first, way.route.bits);
-    let may_be_pod =
-        call.source.is_none_or(|source| is_near(source, way.to)) && to_nodes.iter().any(is_to_node);
+    // The route to a node that was removed is gone before its endpoints are.
+    let may_be_pod = call.source.is_none_or(|source| is_near(source, way.to))
+        && (to_nodes.iter().any(is_to_node) || call.is_in_cluster && way.route.bits == 0);
     !is_untranslated
         && !is_in_cluster
         && !may_be_pod

@@ -164,9 +164,10 @@ fn leading_address(name: &str) -> Option<IpAddr> {
 
 /// The address and the namespace in `10-0-0-5.shop.pod.cluster.local`.
 pub(super) fn pod_record(name: &str) -> Option<(IpAddr, &str)> {
-    let mut labels = name.split('.').skip(1);
-    let namespace = labels.next().filter(|_| labels.next() == Some("pod"));
-    leading_address(name).zip(namespace)
+    let (_, rest) = name.split_once('.')?;
+    let (namespace, zone) = rest.split_once('.')?;
+    let address = leading_address(name).filter(|_| matches!(zone, "pod" | "pod.cluster.local"));
+    address.zip(Some(namespace))
 }
 
 impl Words<'_> {

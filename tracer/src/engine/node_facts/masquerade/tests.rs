@@ -44,6 +44,7 @@ struct Node<'a> {
     /// The devices of the routes to the pods of two other nodes.
     to_nodes: [u32; 2],
     has_answered: bool,
+    is_lookup: bool,
     earlier: Option<&'a RouteFault>,
 }
 
@@ -69,7 +70,7 @@ impl Node<'_> {
         let address = ip(calls[0].2);
         let call = Call {
             peer: None,
-            source: None,
+            source: (!self.is_lookup).then(|| ip(calls[0].0)),
             called: (address, 443).into(),
             is_in_cluster: false,
             is_pod: false,
@@ -130,6 +131,23 @@ fn one_silent_server_is_enough_only_in_an_overlay_and_if_it_has_never_answered()
             "{to}"
         );
     }
+}
+
+#[test]
+fn a_silent_private_resolver_and_a_link_local_address_need_another_sign() {
+    let named = |is_lookup, to| {
+        let node = Node {
+            to_nodes: [TUNNEL; 2],
+            is_lookup,
+            ..Node::default()
+        };
+        node.fault(&[(POD, POD, to, false)]).is_some()
+    };
+    assert_eq!(
+        SERVERS.map(|[to, _]| named(true, to)),
+        [true, false, false, false]
+    );
+    assert!(!named(false, "169.254.20.10"));
 }
 
 #[test]
