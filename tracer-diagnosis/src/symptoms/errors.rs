@@ -186,7 +186,9 @@ impl<'a, 'p> Finder<'a, 'p> {
         }
         let mut servers = errors.servers.iter();
         let is_counted = errors.at_server > 0 && servers.clone().any(|pod| is_subject(pod));
-        let is_to_subject = errors.service.is_some() && errors.service == scope.service()
+        let is_to_subject = errors
+            .service
+            .is_some_and(|of| scope.services().contains(of))
             || scope.service().is_none()
                 && errors.servers.len() == 1
                 && servers.any(|pod| scope.has_pod(pod));

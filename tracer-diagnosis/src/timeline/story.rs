@@ -243,6 +243,9 @@ fn is_asked(member: &Member, scope: &Scope) -> bool {
         let mut words = entries.flat_map(|(_, of)| of.sentence.split(|c| !is_in_name(c)));
         return ties.services.contains(service) || words.any(|word| word == service);
     }
+    if (scope.services().iter()).any(|of| ties.services.contains(of.as_str())) {
+        return true;
+    }
     let is_in_namespace = |name| {
         ties.services.iter().any(|of| scope.has_pod(of))
             || member
@@ -260,7 +263,7 @@ fn is_asked(member: &Member, scope: &Scope) -> bool {
 /// False for a pod that only shares a fault with the subject. A name in parentheses is no pod.
 fn is_shown(pod: &str, node: &str, scope: &Scope) -> bool {
     scope.has_node(node)
-        || scope.service().is_some()
+        || !scope.services().is_empty()
         || scope.has_pod(pod)
         || !OwnerRef::of(pod).is_pod()
 }

@@ -84,6 +84,11 @@ impl Scope {
         self.namespace.as_deref()
     }
 
+    /// The Services that are asked for.
+    pub const fn services(&self) -> &BTreeSet<String> {
+        &self.services
+    }
+
     /// The Service, if exactly one is asked for.
     pub fn service(&self) -> Option<&str> {
         let only = self.services.first().filter(|_| self.services.len() == 1);

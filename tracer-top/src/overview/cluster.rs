@@ -120,7 +120,7 @@ impl Cluster {
         let affected: HashSet<&String> = verdict.findings.iter().flat_map(|of| &of.pods).collect();
         let is_shown = |pod: &String| scope.has_pod(pod) || affected.contains(pod);
         // Any pod may call a Service, so each node reports all of them.
-        let of_service = self.figures.iter().filter(|_| scope.service().is_some());
+        let of_service = self.figures.iter().filter(|_| !scope.services().is_empty());
         let of_service: HashMap<&String, NodeCalls> = of_service
             .map(|(node, figures)| {
                 let pods = figures.calls.pods.iter().filter(|of| is_shown(&of.pod));
