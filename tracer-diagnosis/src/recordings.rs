@@ -21,6 +21,7 @@ pub const OF_CLUSTER: &[(&str, &str)] = &[
     ("entry-fails-during-trace", "wrong-forwarding-entry"),
     ("full-table-hits-replies", "neighbour-table-full"),
     ("machines-in-pod-range", "masquerade-missing"),
+    ("masquerade-entry-deleted", "conntrack-entry-missing"),
     ("masquerade-for-other-range", "masquerade-missing"),
     ("old-mac-of-remote-pod", "wrong-mac-address"),
     ("one-upstream-answers-empty", "dns-empty-answer"),

@@ -1,4 +1,4 @@
-//! Finds the segments of a failed connection that conntrack held invalid. Such a segment gets no address translation.
+//! Finds the segments of a failed connection that got no address translation: conntrack held them invalid, or had no entry.
 
 use std::collections::HashMap;
 use std::net::SocketAddr;
@@ -13,7 +13,8 @@ use super::events::Events;
 use super::failure::Failure;
 use crate::thresholds::{PATTERN, SEARCHED_EVENTS};
 
-/// Dropped TCP segments that had no conntrack entry, by source and destination port. Empty unless the counter has grown.
+/// Dropped TCP segments that had no conntrack entry, by source and destination port. Empty unless the counter has grown, or a
+/// failed connection had no entry.
 #[derive(Debug, Default)]
 pub struct Invalid<'a> {
     segments: HashMap<(SocketAddr, u16), Events<'a>>,
@@ -23,11 +24,13 @@ pub struct Invalid<'a> {
 impl<'a> Invalid<'a> {
     /// Takes all events, oldest first.
     pub fn of(events: &Events<'a>, facts: &NodeFacts) -> Self {
-        let mut invalid = Self::default();
-        let Some(fact) = &facts.invalid_packets else {
-            return invalid;
+        let mut invalid = Self {
+            counted: facts.invalid_packets.as_ref().map_or(0, |of| of.grown),
+            ..Self::default()
         };
-        invalid.counted = fact.grown;
+        if invalid.counted == 0 && !events.iter().any(|of| of.circumstances.untracked) {
+            return invalid;
+        }
         for &drop in events {
             if drop.kind == Kind::Drop
                 && !(drop.opens || drop.is_udp || drop.is_established)
@@ -52,7 +55,8 @@ impl<'a> Invalid<'a> {
     pub fn segment(&self, call: &Failure) -> Option<&'a Failure> {
         let (client, server) = call.source.zip(call.server())?;
         let all = self.segments.get(&(server, client.port()))?;
-        if call.kind != Kind::ConnectFailure || call.is_failed_connect() {
+        let has_reason = self.counted > 0 || call.circumstances.untracked;
+        if call.kind != Kind::ConnectFailure || call.is_failed_connect() || !has_reason {
             return None;
         }
         let is_untranslated = |of: &&Failure| {

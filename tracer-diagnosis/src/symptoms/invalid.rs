@@ -1,4 +1,4 @@
-//! Connections that fail after a segment that conntrack held invalid. Without it, many would pass for cancelled downloads.
+//! Connections that fail after a segment that conntrack did not translate. Without it, many would pass for cancelled downloads.
 
 use std::collections::{BTreeMap, HashSet};
 

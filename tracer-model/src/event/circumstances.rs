@@ -66,6 +66,10 @@ pub struct Circumstances {
     /// Of an established connection: a proxy in the client's own pod had accepted it, not the server.
     #[serde(skip_serializing_if = "Not::not", deserialize_with = "lenient")]
     pub via_proxy: bool,
+    /// Of a client's established connection: the node's connection tracking had no entry for it when it failed, or only a new one
+    /// without replies. Calls to the address of a pod on this node are not checked.
+    #[serde(skip_serializing_if = "Not::not", deserialize_with = "lenient")]
+    pub untracked: bool,
     /// How long ago a BPF program last connected a socket of this pod to the backend, in place of the address that was called.
     #[serde(skip_serializing_if = "Option::is_none", deserialize_with = "lenient")]
     pub translated_seconds: Option<f32>,

@@ -42,6 +42,7 @@ pub(super) fn variant(event: &Event, is_followed: bool) -> u64 {
                 seen.server_closed_late,
                 seen.crossed,
                 seen.via_proxy,
+                seen.untracked,
                 dialogue.blocked,
                 dialogue.expected,
                 dialogue.halfway,

@@ -20,8 +20,9 @@ use std::{
 
 use anyhow::{Context as _, Result};
 use tokio::sync::watch;
+use tracer_common::tcp::Outcome;
 use tracer_model::{
-    event::{Details, Event, Peer},
+    event::{Connection, Details, Event, Peer},
     facts::NodeFacts,
     flow::Side,
 };
@@ -332,6 +333,10 @@ impl Worker {
             } else {
                 self.conntrack.with_original(original)
             };
+            if let (Ok(entry), Details::ConnectFailure(connection)) = (&found, &mut event.details) {
+                connection.circumstances.untracked = was_open_at_client(connection)
+                    && entry.as_ref().is_none_or(|of| !of.is_answered);
+            }
             match found {
                 Ok(Some(entry)) if entry.reply.source != called => {
                     let backend = Some(entry.reply.source.into());
@@ -405,6 +410,17 @@ impl Worker {
         };
         (!called.ip().is_loopback() && !is_a_pods()).then_some((protocol, sources, called))
     }
+}
+
+/// True if the connection was established, and its packets have left the client's pod. Only then must its entry have replies.
+fn was_open_at_client(connection: &Connection) -> bool {
+    use Outcome::{Other, Refused, Timeout, Unreachable};
+    connection.dialogue.side == Some(Side::Client)
+        && !connection.circumstances.via_proxy
+        && !matches!(
+            connection.failure(),
+            Some(Refused | Timeout | Unreachable | Other)
+        )
 }
 
 #[cfg(test)]

@@ -15,11 +15,13 @@ pub const CAUSE: Cause = Cause {
 
 fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanation<'a>> {
     let fact = evidence.facts().invalid_packets.as_ref()?;
-    if !symptom.mostly(|of| evidence.invalid.segment(of).is_some()) {
+    let segment =
+        |of: &Failure| (!of.circumstances.untracked).then(|| evidence.invalid.segment(of))?;
+    if !symptom.mostly(|of| segment(of).is_some()) {
         return None;
     }
     let mut calls = symptom.events.iter().rev();
-    let (call, segment) = calls.find_map(|of| Some((*of, evidence.invalid.segment(of)?)))?;
+    let (call, segment) = calls.find_map(|of| Some((*of, segment(of)?)))?;
     let describe = move |case: &Case| describe(case, fact, call, segment);
     Some(Explanation::observed(
         ID,
@@ -29,15 +31,20 @@ fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanat
     ))
 }
 
-fn describe(case: &Case, fact: &InvalidPackets, call: &Failure, segment: &Failure) -> Description {
+/// The address of this segment that was not translated, as the end of a sentence.
+pub(super) fn example(call: &Failure, segment: &Failure) -> String {
     let (end, addresses) = if segment.destination == call.source {
         ("source", segment.source.zip(call.destination))
     } else {
         ("destination", segment.destination.zip(call.source))
     };
-    let example = addresses.map_or_else(String::new, |(has, needs)| {
+    addresses.map_or_else(String::new, |(has, needs)| {
         format!(": one had the {end} {has} instead of {needs}")
-    });
+    })
+}
+
+fn describe(case: &Case, fact: &InvalidPackets, call: &Failure, segment: &Failure) -> Description {
+    let example = example(call, segment);
     let effect = if segment.drop_reason == Some(DropReason::NoSocket) {
         "Such a segment finds no socket, and the reset that answers it ends the server's connection"
     } else {

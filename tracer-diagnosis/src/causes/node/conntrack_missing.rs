@@ -1,10 +1,8 @@
-//! The conntrack entry of an open connection to a Service is gone, so the server's next segment is not translated back. The
-//! client's kernel answers it with a reset, which ends the server's connection.
+//! The conntrack entry of an open connection is gone, so the server's next segment is not translated back.
 
 use std::net::SocketAddr;
 
 use crate::causes::prelude::*;
-use crate::causes::server_pod::resets::UNKNOWN_CONNECTION;
 
 const ID: &str = "conntrack-entry-missing";
 pub const CAUSE: Cause = Cause {
@@ -13,39 +11,39 @@ pub const CAUSE: Cause = Cause {
 };
 
 fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanation<'a>> {
-    let is_open = matches!(symptom.what, What::Established(_)) && !symptom.is_server_end;
-    let called = (symptom.called).filter(|_| is_open && symptom.is_through_service(evidence))?;
-    let untranslated = |call: &Failure| {
-        // The agent takes the backend from the entry.
-        let client = call.source.filter(|_| call.backend.is_none())?;
-        let segment = evidence.stray(client).filter(|of| of.time <= call.time)?;
-        segment.source.filter(|from| *from != called)
+    let untracked = symptom.events.only(|of| of.circumstances.untracked);
+    let of_server = |call: &Failure| evidence.invalid.segment(call);
+    // Without its entry, the pod behind a Service is not known.
+    let of_any_pod = |call: &Failure| {
+        let segment = evidence.stray(call.source?)?;
+        (segment.time <= call.time && segment.source != call.destination).then_some(segment)
     };
-    // A late segment of an earlier connection may hit the same port once.
-    let hit = symptom.events.only(|of| untranslated(of).is_some());
-    if hit.total() < 2 || !is_most(hit.total(), symptom.events.total()) {
-        return None;
+    let mut hit = untracked.only(|of| of_server(of).is_some());
+    if hit.is_empty() && !untracked.is_empty() && symptom.is_through_service(evidence) {
+        hit = untracked.only(|of| of_any_pod(of).is_some());
+        // A late segment of an earlier connection may hit the same port once.
+        (hit.distinct(|of| of.source) > 1).then_some(())?;
     }
-    let from = untranslated(hit.last()?)?;
-    let describe = move |case: &Case| describe(case, called, from);
-    Some(
-        Explanation::inferred(ID, Hop::ClientNode, Blame::Node, describe)
-            .builds_on(&[UNKNOWN_CONNECTION]),
-    )
+    let call = *hit
+        .last()
+        .filter(|_| is_most(hit.total(), symptom.events.total()))?;
+    let segment = of_server(call).or_else(|| of_any_pod(call))?;
+    let describe = move |case: &Case| describe(case, call, segment);
+    Some(Explanation::observed(
+        ID,
+        Hop::ClientNode,
+        Blame::Node,
+        describe,
+    ))
 }
 
-fn describe(case: &Case, called: SocketAddr, from: SocketAddr) -> Description {
-    let mut unknown = String::from(
-        "whether a program on the node deletes the entries, or they expire while a connection is idle",
-    );
-    if case.evidence.facts().invalid_packets.is_some() {
-        unknown +=
-            ". Conntrack has also counted invalid packets, which it does not translate either";
-    }
-    let watch = format!(
-        "timeout 30 conntrack -E -e DESTROY --orig-dst {}",
-        called.ip()
-    );
+fn describe(case: &Case, call: &Failure, segment: &Failure) -> Description {
+    let watch = call.destination.as_ref().map(SocketAddr::ip).map(|called| {
+        Command::check(format!(
+            "timeout 30 conntrack -E -e DESTROY --orig-dst {called}"
+        ))
+        .note("[USERSPACE] marks the entries that a program deletes")
+    });
     Description {
         headline: format!(
             "{} {} the conntrack entries of open connections to {}",
@@ -54,14 +52,17 @@ fn describe(case: &Case, called: SocketAddr, from: SocketAddr) -> Description {
             case.servers()
         ),
         why: format!(
-            "before they failed, a segment reached the client from {from} instead of {called}, so \
-             it was not translated back. It found no socket, and the reset that answers it ends \
-             the server's connection"
+            "their entries were gone when they failed, and the server's segments {} not \
+             translated back{}",
+            case.tense("are", "were"),
+            super::conntrack_invalid::example(call, segment)
         ),
-        unknown: Some(unknown),
-        commands: vec![
-            Command::check(watch).note("[USERSPACE] marks the entries that a program deletes"),
-        ],
+        unknown: Some(
+            "whether a program on the node deletes the entries, or they expire while a connection \
+             is idle"
+                .into(),
+        ),
+        commands: Vec::from_iter(watch),
         ..Description::default()
     }
 }

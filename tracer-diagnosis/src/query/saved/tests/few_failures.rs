@@ -69,22 +69,42 @@ fn conntrack_is_blamed_only_with_its_counter_and_a_stray_segment() {
 }
 
 #[test]
-fn an_entry_is_missing_only_if_untranslated_segments_came_first_and_the_backend_is_unknown() {
-    let is_named = |kind: &str, change: &dyn Fn(&mut Value)| {
-        let cluster = Cluster::load("conntrack-entries-deleted").events("node1", |event| {
-            if event["kind"] == kind && event.to_string().contains("tiller") {
-                change(event);
+fn an_entry_is_missing_only_if_the_agent_found_none_after_an_untranslated_segment() {
+    for (name, about) in [
+        (
+            "conntrack-entries-deleted",
+            "pod=s967/tiller-5599d94654-cfn9z",
+        ),
+        (
+            "masquerade-entry-deleted",
+            "pod=s994/report-6f97dcc48f-dmsvq",
+        ),
+    ] {
+        let is_named = |kind: &str, change: &dyn Fn(&mut Value)| {
+            let mut cluster = Cluster::load(name);
+            for node in ["node1", "node2"] {
+                if cluster.nodes.iter().any(|of| of.0 == node) {
+                    cluster = cluster.events(node, |event| {
+                        if event["kind"] == kind {
+                            change(event);
+                        }
+                        true
+                    });
+                }
             }
-            true
-        });
-        causes(&cluster.ask("namespace=s967")).contains(&"conntrack-entry-missing")
-    };
-    assert!(is_named("drop", &|_| {}));
-    let translated = |of: &mut Value| of["source"] = "10.96.57.159:443".into();
-    assert!(!is_named("drop", &translated));
-    assert!(!is_named("drop", &|of| shift(of, 3)));
-    let tracked = |of: &mut Value| of["backend"] = "10.244.3.4:6443".into();
-    assert!(!is_named("connect_failure", &tracked));
+            causes(&cluster.ask(about)).contains(&"conntrack-entry-missing")
+        };
+        assert!(is_named("drop", &|_| {}), "{name}");
+        assert!(
+            !is_named("drop", &|of| of["reason"] = "tcp_csum".into()),
+            "{name}"
+        );
+        assert!(!is_named("drop", &|of| shift(of, 30)), "{name}");
+        assert!(
+            !is_named("connect_failure", &|of| of["untracked"] = false.into()),
+            "{name}"
+        );
+    }
 }
 
 #[test]
