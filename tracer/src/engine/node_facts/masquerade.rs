@@ -103,7 +103,7 @@ impl Connections {
         }
     }
 
-    /// The clients whose own address gets answers, or none, from these servers.
+    /// The clients that call these servers without a masquerade, and get answers or none.
     fn clients(&self, is_answered: bool, servers: impl Fn(IpAddr) -> bool) -> BTreeSet<IpAddr> {
         let entries = self.entries.iter();
         entries

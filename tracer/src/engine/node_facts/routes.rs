@@ -310,7 +310,7 @@ fn answering<'a>(
         .collect()
 }
 
-/// True if the packets leave the cluster, perhaps as those of a Service whose endpoint is another machine.
+/// True if the packets leave the cluster. That includes calls to a Service with an external endpoint.
 fn is_outside(way: &Way, call: &Call, to_nodes: &[Route]) -> bool {
     let is_untranslated = call.is_in_cluster && way.to == call.called.ip();
     let is_in_cluster = call
