@@ -15,7 +15,7 @@ use crate::history::{clock::Moment, observed::DeadCalls};
 pub struct Shown<'a> {
     /// Its last record. So the cause and the headline change only as often as in the history.
     pub entry: &'a Entry,
-    /// The worst of the last minutes.
+    /// The worst of the last minutes, but no worse than the history has recorded.
     pub severity: Severity,
     /// How much the cause of `entry` explains.
     pub rank: u8,
@@ -36,7 +36,8 @@ pub struct Shown<'a> {
 impl ActiveFinding {
     /// `None` if nothing was recorded of it.
     pub fn shown(&self, looked: Moment) -> Option<Shown<'_>> {
-        let entry = &self.last_record()?.entry;
+        let recorded = self.recorded.as_ref()?;
+        let entry = &recorded.record.entry;
         let latest = self.observed.iter().map(|now| &now.ties);
         let mut ties = [&self.ties].into_iter().chain(latest);
         let has_cause = !["", UNKNOWN].contains(&&*entry.cause);
@@ -56,7 +57,8 @@ impl ActiveFinding {
             return Some(saved);
         };
         Some(Shown {
-            severity: self.worst.0,
+            // The first looks have little evidence. A warning of theirs that was never recorded must not raise an alert.
+            severity: self.worst.0.min(recorded.worst),
             is_failing: saved.is_failing && now.severity >= entry.severity.max(Severity::Warning),
             pods: &now.pods,
             rules: &now.rules,

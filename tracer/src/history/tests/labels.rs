@@ -1,5 +1,7 @@
 //! What the metrics show of a finding while it lasts.
 
+use std::iter;
+
 use super::*;
 use crate::history::labels::of_open;
 
@@ -51,4 +53,31 @@ fn a_finding_is_not_failing_once_its_failures_stop() {
     assert_eq!(state(&node), ("shop/orders".to_owned(), true));
     node.looks(1, |_| Vec::new());
     assert_eq!(state(&node), ("shop/orders".to_owned(), false));
+}
+
+/// In every order of three severities, of which the first two last until the finding is recorded or longer.
+#[test]
+fn the_metric_has_the_worst_severity_of_the_history() {
+    const ALL: [Severity; 3] = [Severity::Info, Severity::Warning, Severity::Critical];
+    let orders = ALL.map(|first| ALL.map(|second| ALL.map(|third| [first, second, third])));
+    for order in orders.as_flattened().as_flattened() {
+        for seconds in [1, 2, 4, 10] {
+            let mut node = Node::new();
+            for (severity, seconds) in iter::zip(*order, [seconds, seconds, 10]) {
+                node.looks(seconds, |node| {
+                    vec![Observed {
+                        severity,
+                        ..calls("10.96.0.9:80", "web/front-0", node)
+                    }]
+                });
+            }
+            let recorded = node.records.iter().map(|of| of.entry.severity).max();
+            let shown = node.tracker.shown().map(|of| of.severity).max();
+            assert!(
+                shown.is_some() && shown == recorded,
+                "{order:?}, {seconds} s each: {shown:?}\n{}",
+                node.story()
+            );
+        }
+    }
 }
