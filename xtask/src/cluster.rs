@@ -30,11 +30,17 @@ pub fn run(verb: &str, arguments: &[impl AsRef<OsStr>]) -> Result<()> {
     Err(error).with_context(|| format!("failed to start `{}`", sh::shown(&command)))
 }
 
-/// The names of all scenes, as the results show them.
-pub fn scene_names() -> Result<Vec<String>> {
-    let mut command = Command::new(build::build_cluster_tests()?);
-    let names = sh::output(command.args(["cluster", "--list"]))?;
-    Ok(names.lines().map(str::to_owned).collect())
+/// The names of the scenes, as the results show them: those that need a quiet machine, and the others.
+pub fn scene_names() -> Result<[Vec<String>; 2]> {
+    let program = build::build_cluster_tests()?;
+    let list = |flags: &[&str]| -> Result<Vec<String>> {
+        let mut command = Command::new(&program);
+        let names = sh::output(command.args(["cluster", "--list"]).args(flags))?;
+        Ok(names.lines().map(str::to_owned).collect())
+    };
+    let (quiet, mut others) = (list(&["--quiet-scenes"])?, list(&[])?);
+    others.retain(|name| !quiet.contains(name));
+    Ok([quiet, others])
 }
 
 /// Downloads what all scenes need. Returns the reason if the cluster's programs are not available.

@@ -31,7 +31,7 @@ use clap::{ArgAction, Args, builder::FalseyValueParser};
 use self::{
     jobs::{Job, Results},
     load::Width,
-    plan::UnitTests,
+    plan::{Scenes, UnitTests},
     stages::{Stages, beside, use_idle_time_only},
 };
 use crate::{arch::Arch, build, cluster, e2e::Suite, ebpf, setup, sh, tests_lock, vm};
@@ -111,7 +111,7 @@ impl Run<'_> {
              machines run them"
         );
         ensure!(
-            env::var_os("CI").is_none() || plan::cluster(&self.options.filters)?.is_none(),
+            env::var_os("CI").is_none() || Scenes::of(&self.options.filters)?.is_empty(),
             "the cluster cannot run on this kernel ({why}), and with CI set it has to"
         );
         sh::step(format!(
@@ -136,7 +136,7 @@ impl Run<'_> {
             },
             || stages.run("setup", || self.setup()),
         )?;
-        let cluster = plan::cluster(&self.options.filters)?;
+        let scenes = Scenes::of(&self.options.filters)?;
         let mut jobs = plan::end_to_end(&suite, &self.options.filters)?;
         let is_offline = |job: &mut Job| plan::is_offline(&job.name);
         let offline: Mutex<Vec<Job>> = Mutex::new(jobs.extract_if(.., is_offline).collect());
@@ -153,12 +153,18 @@ impl Run<'_> {
             stages.run("unit tests of the lab", || {
                 results.run(unit.of_lab, Width::ONE, stages)
             })?;
+            stages.run("scenes that need a quiet machine", || {
+                results.run(scenes.quiet, Width::ONE, stages)
+            })?;
             // There is no idle time from here on.
             let left = mem::take(&mut *offline());
             // What has begun in it must end first, or it would starve until its time limit. The sender lives that long.
             let _ = unit_tests.recv();
             // The longest first.
-            together.splice(..0, cluster.into_iter().chain(left).chain(unit.others));
+            together.splice(
+                ..0,
+                scenes.others.into_iter().chain(left).chain(unit.others),
+            );
             let _lock = tests_lock::share()?;
             stages.run("tests side by side", || {
                 results.run(together, self.width(), stages)

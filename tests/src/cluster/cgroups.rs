@@ -116,6 +116,15 @@ impl Cgroup {
         Ok(())
     }
 
+    /// Gives it so many times the CPU time of a default cgroup, while both want more than there is.
+    pub fn set_cpu_weight(&self, times: u32) -> Result<()> {
+        let v1 = self.v1.iter().map(|path| (path.join("cpu.shares"), 1024));
+        let files = v1.chain([(self.v2.join("cpu.weight"), 100)]);
+        files
+            .filter(|(file, _)| file.exists())
+            .try_for_each(|(file, default)| disk::write(file, (times * default).to_string()))
+    }
+
     /// Kills all its processes, and removes it with all its children.
     pub fn remove(&self) -> Result<()> {
         let started = Instant::now();

@@ -166,6 +166,12 @@ impl Cluster {
         &self.footprint.folder
     }
 
+    /// Runs `work` while the other programs of this machine get little more than the CPU time that the cluster leaves.
+    pub fn with_priority(&self, work: impl FnOnce() -> Result<()>) -> Result<()> {
+        self.footprint.cgroup.set_cpu_weight(10)?;
+        work().and(self.footprint.cgroup.set_cpu_weight(1))
+    }
+
     /// The folder with the plugin, for `PATH`.
     pub fn plugins(&self) -> PathBuf {
         self.folder().join(PLUGINS)

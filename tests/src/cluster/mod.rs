@@ -45,7 +45,13 @@ use anyhow::{Context as _, Result, ensure};
 use clap::Args;
 use tests::{http, metrics, wait};
 
-use self::{lab::Cluster, layout::Layout, programs::Programs, runner::Tally, scenes::Entry};
+use self::{
+    lab::Cluster,
+    layout::Layout,
+    programs::Programs,
+    runner::Tally,
+    scenes::{Entry, Stage},
+};
 use crate::{arch::Arch, build, setup::cluster_programs as programs, sh, tests_lock};
 
 #[derive(Args)]
@@ -56,6 +62,9 @@ pub struct Options {
     /// Print the names of the scenes, and start nothing
     #[arg(long)]
     list: bool,
+    /// Choose only among the scenes that need a quiet machine
+    #[arg(long)]
+    quiet_scenes: bool,
     /// Leave the cluster up until Ctrl-C. Runs only the scenes that a FILTER names
     #[arg(long)]
     keep: bool,
@@ -67,17 +76,14 @@ pub struct Options {
     layout: Layout,
 }
 
-/// The names of all scenes, as the results show them.
-fn scene_names() -> Vec<String> {
-    scenes::ALL.iter().map(Entry::test_name).collect()
-}
-
 pub fn run(options: &Options) -> Result<()> {
+    let chosen = choose(options);
     if options.list {
-        println!("{}", scene_names().join("\n"));
+        for entry in chosen {
+            println!("{}", entry.test_name());
+        }
         return Ok(());
     }
-    let chosen = choose(options);
     let mut tally = Tally::new(scenes::ALL.len() - chosen.len());
     let done = if chosen.is_empty() && !options.keep {
         sh::step("no scene has such a name; --list prints the names");
@@ -93,10 +99,11 @@ pub fn run(options: &Options) -> Result<()> {
 }
 
 fn choose(options: &Options) -> Vec<&'static Entry> {
-    let wants_all = options.filters.is_empty() && !options.keep;
+    let wants_all = options.filters.is_empty() && (options.list || !options.keep);
     let is_named = |name: String| options.filters.iter().any(|word| name.contains(word));
     let all = scenes::ALL.iter();
     all.filter(|entry| wants_all || is_named(entry.test_name()))
+        .filter(|entry| !options.quiet_scenes || entry.stage == Stage::Quiet)
         .collect()
 }
 

@@ -113,8 +113,14 @@ fn play_one(cluster: &Cluster, entry: &Entry, turn: Turn<'_>, keep: bool) -> Out
     let started = Instant::now();
     let scene = Scene::new(cluster, entry.name, turn);
     let play = || scene.create_namespace().and_then(|()| (entry.play)(&scene));
-    let mut played =
-        panic::catch_unwind(AssertUnwindSafe(play)).unwrap_or_else(|_| Err(anyhow!("it panicked")));
+    let play = || {
+        panic::catch_unwind(AssertUnwindSafe(play)).unwrap_or_else(|_| Err(anyhow!("it panicked")))
+    };
+    let mut played = if entry.stage == Stage::Quiet {
+        cluster.with_priority(play)
+    } else {
+        play()
+    };
     if !keep {
         played = played.and(scene.delete_namespace());
         if entry.stage == Stage::Quiet {

@@ -28,7 +28,7 @@ use crate::{arch::Arch, build, disk, e2e, sh};
 const LIMIT: Duration = Duration::from_mins(15);
 /// The same for the cluster, which has many tests and shares the CPUs with all others.
 const CLUSTER_LIMIT: Duration = Duration::from_mins(30);
-/// The name of its job.
+/// The file of its jobs.
 pub const CLUSTER: &str = "cluster";
 /// How many of the slowest files are named.
 const SLOWEST: usize = 10;
@@ -54,6 +54,11 @@ struct Ended {
 }
 
 impl Job {
+    /// The first part of its name.
+    fn file(&self) -> &str {
+        self.name.split("::").next().unwrap_or_default()
+    }
+
     /// Prints one line, and after a failure all that the program wrote.
     fn run(&self) -> Ended {
         let started = Instant::now();
@@ -103,7 +108,7 @@ impl Job {
             .envs(sh::FRUGAL_GO)
             .stdout(log.try_clone()?)
             .stderr(log);
-        let limit = if self.name == CLUSTER {
+        let limit = if self.file() == CLUSTER {
             CLUSTER_LIMIT
         } else {
             LIMIT
@@ -159,8 +164,7 @@ impl Results {
                 let Ended { tally, took } = job.run();
                 running.fetch_sub(1, Ordering::Relaxed);
                 let mut totals = self.lock();
-                let file = job.name.split("::").next().unwrap_or_default();
-                *totals.times.entry(file.to_owned()).or_default() += took;
+                *totals.times.entry(job.file().to_owned()).or_default() += took;
                 if tally.failed == 0 {
                     totals.tally += tally;
                 } else {
@@ -194,7 +198,7 @@ impl Results {
         for (job, first) in std::mem::take(&mut totals.failed) {
             let mut again = job.clone();
             // Only the scenes that failed, if all have run.
-            let is_narrowed = job.name == CLUSTER
+            let is_narrowed = job.file() == CLUSTER
                 && first.open == 0
                 && first
                     .failures

@@ -5,7 +5,7 @@ use std::{path::Path, process::Stdio};
 use anyhow::{Context as _, Result, ensure};
 use serde_json::Value;
 
-use super::jobs::Job;
+use super::jobs::{CLUSTER, Job};
 use crate::{
     arch::Arch,
     build, cluster,
@@ -66,21 +66,36 @@ pub fn end_to_end(suite: &Suite, filters: &[String]) -> Result<Vec<Job>> {
     Ok(wanted.map(job).collect())
 }
 
-/// One job for the scenes in the cluster that fit the filters, if any does.
-pub fn cluster(filters: &[String]) -> Result<Option<Job>> {
-    let scenes = cluster::scene_names()?.into_iter();
-    let scenes: Vec<String> = scenes.filter(|scene| is_wanted(scene, filters)).collect();
-    if scenes.is_empty() {
-        return Ok(None);
+/// The jobs for the scenes in the cluster that fit the filters. Each starts a cluster of its own.
+pub struct Scenes {
+    /// Those that fail if tracer reports anything, such as a server that is slow because other tests take its CPU.
+    pub quiet: Option<Job>,
+    pub others: Option<Job>,
+}
+
+impl Scenes {
+    pub fn of(filters: &[String]) -> Result<Self> {
+        let job = |name: String, mut scenes: Vec<String>| {
+            scenes.retain(|scene| is_wanted(scene, filters));
+            (!scenes.is_empty()).then(|| Job {
+                name,
+                program: build::cluster_tests(),
+                arguments: [vec!["cluster".to_owned()], scenes].concat(),
+                folder: sh::root().join("tests"),
+                is_sandboxed: false,
+                may_run_again: true,
+            })
+        };
+        let [quiet, others] = cluster::scene_names()?;
+        Ok(Self {
+            quiet: job(format!("{CLUSTER}::quiet"), quiet),
+            others: job(CLUSTER.to_owned(), others),
+        })
     }
-    Ok(Some(Job {
-        name: super::jobs::CLUSTER.to_owned(),
-        program: build::cluster_tests(),
-        arguments: [vec!["cluster".to_owned()], scenes].concat(),
-        folder: sh::root().join("tests"),
-        is_sandboxed: false,
-        may_run_again: true,
-    }))
+
+    pub fn is_empty(&self) -> bool {
+        self.quiet.is_none() && self.others.is_none()
+    }
 }
 
 /// True if a filter fits the test, or there is no filter.

@@ -31,7 +31,8 @@ use super::scene::Scene;
 /// When a scene runs.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Stage {
-    /// Alone, before the others: it reads the totals of a node, so nothing else may fail meanwhile.
+    /// Alone, before the others: it reads the totals of a node, so nothing else may fail meanwhile. The cluster has priority on
+    /// the CPUs, because a server that waits for one is slow, and tracer is right to say so.
     Quiet,
     /// Side by side with the others of this stage.
     Shared,
