@@ -187,7 +187,8 @@ fn a_closed_pipe_is_no_error(scene: &Scene) {
             .stdin(Stdio::null())
             .stdout(writer)
             .stderr(Stdio::null());
-        let status = Reaped(child.spawn().expect("tracer runs")).wait(LIMIT);
+        // doctor loads all programs, so it gets as long as an agent's start.
+        let status = Reaped(child.spawn().expect("tracer runs")).wait(3 * LIMIT);
         assert!(status.success(), "{arguments:?}: {status}");
     }
 }

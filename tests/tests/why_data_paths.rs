@@ -259,10 +259,11 @@ fn drops_of_netkit_open_vswitch_and_ipvs_are_explained() {
                 ipvs,
                 &["[port-closed]", &service.to_string(), &backend.to_string()],
             );
-            assert_eq!(
-                case.agent.snapshot()["node_facts"]["data_path"]["ipvs"],
-                true
-            );
+            // The device is younger than the agent, which lists the devices every 30 s while calls fail.
+            eventually(4 * SOON, || {
+                let path = case.agent.snapshot()["node_facts"]["data_path"].clone();
+                ensure(path["ipvs"] == true, || path.to_string())
+            });
 
             // Both came after Linux 6.1, as did the reasons of Open vSwitch.
             if !add_dropping_netkit(&netkit.netns, "nk0", "nk1") {
