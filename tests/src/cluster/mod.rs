@@ -59,7 +59,7 @@ pub struct Options {
     /// Run only the scenes whose names contain one of these words
     #[arg(value_name = "FILTER")]
     filters: Vec<String>,
-    /// Print the names of the scenes, and start nothing
+    /// Print the names of the chosen scenes, and start nothing
     #[arg(long)]
     list: bool,
     /// Choose only among the scenes that need a quiet machine

@@ -81,7 +81,7 @@ impl<'a, 'cluster> Alarms<'a, 'cluster> {
             self.note(what, text(&event["message"]));
         }
         for labels in prometheus.alerts()? {
-            // The kernel counts skipped runs for the whole machine, where other tests drop floods of packets.
+            // The kernel counts skipped runs for the whole machine, where other programs may drop floods of packets.
             if labels["what"] == "hook drops skipped" {
                 continue;
             }
