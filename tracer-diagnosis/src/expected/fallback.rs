@@ -1,6 +1,7 @@
 //! A client tries one address, and then connects to the next.
 
 use crate::causes::prelude::*;
+use crate::thresholds::FEW;
 
 const ID: &str = "address-fallback";
 pub const CAUSE: Cause = Cause {
@@ -15,9 +16,14 @@ fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanat
     let next = failed.fallback?;
     // A busy machine delays some second attempts for too long. If those fail too, their address has a symptom of its own.
     let is_usual = 3 * failed.followed >= 2 * failed.all;
-    if !is_usual && !symptom.mostly(Failure::changes_family) {
+    let blame = if is_usual || symptom.mostly(Failure::changes_family) {
+        Blame::Harmless
+    } else if failed.all - failed.followed < FEW {
+        // So few may all have been delayed, above all while the client starts.
+        Blame::Undecided
+    } else {
         return None;
-    }
+    };
     // In one address family, a process may as well call two different applications in a row. So a cause that the node can
     // see is reported.
     let is_list = symptom.connect_result() == Some(Outcome::Refused)
@@ -27,14 +33,28 @@ fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanat
         return None;
     }
     let describe = move |_: &Case| Description {
-        headline: format!("{pod} falls back from {called} to {next}"),
-        why: "its process connects to the second address as soon as the first fails".into(),
+        headline: match blame {
+            Blame::Undecided => format!("{pod} may fall back from {called} to {next}"),
+            _ => format!("{pod} falls back from {called} to {next}"),
+        },
+        why: match blame {
+            Blame::Undecided => format!(
+                "after {} of {} failures, its process connected to the second address at once",
+                failed.followed, failed.all
+            ),
+            _ => "its process connects to the second address as soon as the first fails".into(),
+        },
         figures: figures([("fallback", json!(next))]),
         ..Description::default()
     };
     let explanation = Explanation {
         scope: pod,
-        ..Explanation::observed(ID, Hop::ClientPod, Blame::Harmless, describe)
+        ..Explanation::observed(ID, Hop::ClientPod, blame, describe)
     };
     Some(explanation.of([Object::Socket(called)]))
+}
+
+/// True if this excuse rests on fewer fallbacks than usual.
+pub fn is_undecided(excuse: &Explanation) -> bool {
+    excuse.id == ID && excuse.blame == Blame::Undecided
 }

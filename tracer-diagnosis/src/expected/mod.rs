@@ -85,6 +85,7 @@ impl<'a> Expected<'a> {
     fn is_too_weak(&self, symptom: &Symptom, excuse: &Explanation) -> bool {
         self.sensitivity == Sensitivity::High
             && (rollout::is_refuted(self.evidence, symptom, excuse)
+                || fallback::is_undecided(excuse)
                 || unanswered::may_be_timeouts(self.evidence, symptom, excuse))
     }
 }
