@@ -139,4 +139,3 @@ mod why_resets;
 mod why_routes;
 mod why_top;
 mod why_traced;
-mod why_two_causes;

@@ -7,36 +7,14 @@ use tests::Family;
 use tests::dns::programs::Dnsmasq;
 use tests::dns::zone::{self, Entry, Zone};
 use tests::dns::{A, packet};
-use tests::field::apps::{DNS_TIMEOUT, LONG, SHORT, Seen, await_answer, send_query};
-use tests::field::causes::{
-    DNS_ERROR, DNS_LOOP, DNS_REPLICA, SLOW_UPSTREAM, STALE_ENTRY, UNTRANSLATED, WRONG_DNS,
-};
-use tests::field::{Host, replay, replay_over, replay_with, shell};
+use tests::field::apps::{LONG, SHORT, Seen, await_answer, send_query};
+use tests::field::causes::{DNS_ERROR, DNS_LOOP, STALE_ENTRY, UNTRANSLATED, WRONG_DNS};
+use tests::field::{Host, replay, replay_over, shell};
 
 const NAME: &str = "orders.shop.svc.cluster.local";
 
 fn serve(host: &Host) -> Zone {
     Zone::serve(&host.netns, host.at(53), |_| Entry::Address)
-}
-
-#[test]
-fn one_silent_replica_is_named_while_the_other_answers() {
-    replay(["cart", "good", "bad"], |case, [cart, good, bad]| {
-        let _servers = (serve(good), serve(bad));
-        let (_rules, service) = case.service(53, &[good, bad]);
-        let _loss = case.lose(bad, "udp dport 53");
-        case.expect_after(
-            cart,
-            &[DNS_REPLICA, &bad.name, &good.ip.to_string()],
-            || {
-                let seen = cart.at_once(4, || cart.resolve(service, NAME, DNS_TIMEOUT));
-                assert!(
-                    seen.contains(&Seen::Answer) && seen.contains(&Seen::NoAnswer),
-                    "{seen:?}"
-                );
-            },
-        );
-    });
 }
 
 /// The old pod is silent, as one on a node that has died.
@@ -129,35 +107,6 @@ fn untranslated_answers_are_named_at_a_socket_that_takes_them() {
         }
         case.expect(alpine, &[UNTRANSLATED, &dns.at(53).to_string()]);
     });
-}
-
-/// The forwarder has a second upstream server, which answers at once. The other lookalike is slow by itself.
-#[test]
-fn a_slow_upstream_server_is_named() {
-    replay_with(
-        &["--dns-timeout", "5s", "--dns-slow", "500ms"],
-        &Family::ALL,
-        ["cart", "dns", "slow", "quick", "web"],
-        |case, [cart, dns, slow, quick, web]| {
-            let _servers = (slow.serve_dns(), quick.serve_dns());
-            let zones = [("test", slow.ip), ("example", quick.ip)]
-                .map(|(zone, to)| format!("--server=/{zone}/{to}"));
-            let _forwarder = Dnsmasq::start(&dns.netns, &[dns.ip], &[&zones[0], &zones[1]]);
-            for number in 0..5 {
-                cart.look_up(1, dns.at(53), &format!("ok-{number}.example"), Seen::Answer);
-                cart.look_up(
-                    1,
-                    dns.at(53),
-                    &format!("late-700-{number}.test"),
-                    Seen::Answer,
-                );
-            }
-            case.expect(cart, &[SLOW_UPSTREAM, &dns.name, &slow.at(53).to_string()]);
-            web.look_up(5, quick.at(53), "late-700-a.example", Seen::Answer);
-            case.expect(web, &["answers lookups slowly"]);
-            case.expect_not(web, "upstream");
-        },
-    );
 }
 
 /// Forwards one query to `upstream`, and that one again, this many times. Then all get an error.

@@ -161,20 +161,6 @@ fn the_loss_of_a_server_is_no_fallback_for_a_proxy_with_many_destinations() {
 }
 
 #[test]
-fn calls_to_two_services_in_a_row_are_no_fallback() {
-    replay(
-        ["web", "prices", "catalog"],
-        |case, [web, prices, catalog]| {
-            let _server = catalog.serve(80);
-            let (_rules, service) = case.service(80, &[prices]);
-            web.netns
-                .run(|| connect_to_any(&[service, catalog.at(80)], 25));
-            case.expect(web, &[NEW_AND_CLOSED, &prices.name, &failed(25)]);
-        },
-    );
-}
-
-#[test]
 fn a_client_that_ends_the_slower_of_two_attempts_is_harmless() {
     replay_over(&[Family::V4], ["app"], |case, [app]| {
         let [ipv6, ipv4] = localhost(443);
@@ -287,25 +273,6 @@ fn unanswered_probes_are_harmless_only_until_a_new_pod_has_answered() {
                 verdict.to_string()
             })
         });
-    });
-}
-
-#[test]
-fn a_pod_that_never_listens_is_found_after_a_minute() {
-    replay(["broken"], |case, [broken]| {
-        let probe = || {
-            sleep(PERIOD);
-            assert_eq!(
-                case.node.run(|| Call::new(broken.at(8080), LONG).run()),
-                REFUSED
-            );
-        };
-        let began = Instant::now();
-        while began.elapsed() < 55 * PERIOD {
-            probe();
-        }
-        case.repeat_until(broken, NEW_AND_CLOSED, probe);
-        case.expect(broken, &[NEW_AND_CLOSED, "port 8080"]);
     });
 }
 

@@ -2,12 +2,11 @@
 
 use std::fs;
 
-use tests::Family;
 use tests::dns::programs::{Dnsmasq, Resolver, run_in};
 use tests::dns::zone::{Entry, Zone};
-use tests::field::apps::{LONG, Seen};
-use tests::field::causes::{DNS_ERROR, FIRST_SILENT, HOSTS_FILE, MALFORMED, NO_NAME, SLOW_SERVER};
-use tests::field::{Host, replay, replay_with};
+use tests::field::apps::Seen;
+use tests::field::causes::{DNS_ERROR, FIRST_SILENT, HOSTS_FILE, MALFORMED, NO_NAME};
+use tests::field::{Host, replay};
 use tests::process::Reaped;
 
 fn zone(name: &str) -> Entry {
@@ -43,25 +42,6 @@ fn an_error_is_that_of_the_server_that_first_returns_it() {
             case.expect_after(cart, &words, || ask(cart, dns));
             let words = [DNS_ERROR, &own.name, "none of these", "corp.test"];
             case.expect_after(web, &words, || ask(web, own));
-        },
-    );
-}
-
-/// A path cannot delay queries by their names.
-#[test]
-fn a_server_that_is_slow_for_one_zone_is_named() {
-    let arguments = ["--dns-timeout", "5s", "--dns-slow", "500ms"];
-    replay_with(
-        &arguments,
-        &Family::ALL,
-        ["cart", "dns"],
-        |case, [cart, dns]| {
-            let _server = dns.serve_dns();
-            case.expect_after(cart, &[SLOW_SERVER, &dns.name, "corp.test"], || {
-                cart.look_up(3, dns.at(53), "ok.shop.example", Seen::Answer);
-                let slow = || cart.resolve(dns.at(53), "late-700-a.corp.test", LONG);
-                assert_eq!(cart.at_once(3, slow), [Seen::Answer; 3]);
-            });
         },
     );
 }

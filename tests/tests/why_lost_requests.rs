@@ -80,29 +80,3 @@ fn timeouts_after_answers_on_a_kept_connection_raise_an_alarm() {
         case.expect(cart, &["no answer", &api.name]);
     });
 }
-
-/// It gives as many answers as it gets, like a proxy that repeats requests.
-#[test]
-fn a_tcp_proxy_that_passes_closes_on_is_not_excused() {
-    replay_over(
-        &[V4],
-        ["cart", "proxy", "api"],
-        |case, [cart, proxy, api]| {
-            let (_api, listener) = (backend::start(api), proxy.listen(80, 8));
-            let relay = || {
-                let (mut client, _) = listener.accept().unwrap();
-                let server = proxy.hold(1, api.at(80)).remove(0);
-                while client.read(&mut [0; 1024]).unwrap() > 0 && get(&server, "/expire").is_ok() {
-                    client.write_all(ANSWER).unwrap();
-                }
-            };
-            case.repeat_until_alarm(proxy, || {
-                std::thread::scope(|scope| {
-                    scope.spawn(relay);
-                    assert_eq!(answers(cart, proxy.at(80), &["/"; 10]), 9);
-                });
-            });
-            case.expect_not(proxy, "retried-requests");
-        },
-    );
-}

@@ -1,12 +1,12 @@
 //! Pods whose connections a mesh redirects to a proxy, with a stand-in for Istio's rules and its sidecar.
 
 use std::io::ErrorKind;
-use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::net::{TcpListener, TcpStream};
 use std::sync::Arc;
 use std::thread;
 
-use tests::field::apps::{Call, LONG, SHORT, Seen, answer};
-use tests::field::causes::{CLOSED_PORT, MESH_DOWN, MESH_FAILS, failed};
+use tests::field::apps::{SHORT, Seen, answer};
+use tests::field::causes::{MESH_DOWN, MESH_FAILS, failed};
 use tests::field::{Case, Host, replay};
 use tests::nft::Rules;
 
@@ -70,30 +70,6 @@ fn a_sidecar_that_does_not_listen_is_named_and_the_servers_are_not() {
             case.expect(shop, &[MESH_DOWN, &api.name, "port 15006", &failed(6)]);
         },
     );
-}
-
-#[test]
-fn an_upstream_that_the_sidecar_cannot_reach_counts_each_call_once() {
-    replay(["cart", "api"], |case, [cart, api]| {
-        let _rules = mesh(case, cart);
-        let upstream: SocketAddr = api.at(9090);
-        // It answers with an error of its own.
-        let forward = |stream| {
-            assert_eq!(Call::new(upstream, LONG).run(), REFUSED);
-            drop(answer(stream));
-        };
-        with_sidecar(case, cart, 6, forward, || {
-            cart.call(6, case.service_address(80), Seen::Answer);
-        });
-        case.expect(
-            cart,
-            &[
-                CLOSED_PORT,
-                &failed(6),
-                "the mesh proxy that cannot reach this upstream",
-            ],
-        );
-    });
 }
 
 #[test]

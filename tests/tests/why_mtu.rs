@@ -5,7 +5,7 @@ use std::thread;
 use std::time::Duration;
 
 use tests::field::apps::{Call, Seen};
-use tests::field::causes::{HANGS, LARGE_PACKETS, TOO_BIG, UNREAD, failed};
+use tests::field::causes::{LARGE_PACKETS, TOO_BIG, UNREAD, failed};
 use tests::field::{Case, Host, replay};
 use tests::nft::Rules;
 use tests::tcp::kernel::extended;
@@ -106,36 +106,6 @@ fn packets_too_big_for_this_node_are_named_only_if_calls_fail() {
             case.expect(cart, &[TOO_BIG]);
             case.expect_fine(other);
             case.expect_fine(files);
-        },
-    );
-}
-
-#[test]
-fn hung_server_and_dead_host_are_not_reported_as_mtu_problems() {
-    replay(
-        ["cart", "hung", "web", "dead"],
-        |case, [cart, hung, web, dead]| {
-            let upload = |to| Call {
-                request: 3300,
-                ..download(to, 10)
-            };
-            let _listeners = (hung.listen(443, 64), dead.listen(443, 64));
-            let open = web.hold(5, dead.at(443));
-            let _down = case.lose(dead, "");
-            thread::scope(|scope| {
-                for stream in open {
-                    // A slow handshake makes the kernel wait longer before each retransmission.
-                    let call = Call {
-                        request: 3300,
-                        ..Call::new(dead.at(443), 3 * TIMEOUT_OF_CALLS)
-                    };
-                    scope.spawn(move || assert_eq!(call.over(&stream), Seen::NoAnswer));
-                }
-                cart.send(5, upload(hung.at(443)), Seen::NoAnswer);
-            });
-            case.expect(cart, &[UNREAD, HANGS, &failed(5)]);
-            case.expect(hung, &[UNREAD, HANGS, &failed(5)]);
-            case.expect(web, &["does not answer|does not acknowledge", &failed(5)]);
         },
     );
 }

@@ -239,21 +239,6 @@ fn a_lack_of_masquerade_ports_is_named_for_lookups() {
 }
 
 #[test]
-fn a_firewall_behind_the_masquerade_is_not_a_lack_of_ports() {
-    replay(["cart", "db"], |case, [cart, db]| {
-        let (_rules, _server) = (masquerade(case, db), db.serve(3306));
-        let _firewall = case.rule(
-            "filter hook postrouting priority 200",
-            "tcp dport 3306 drop",
-        );
-        cart.call(6, db.at(3306), TIMEOUT);
-        assert_eq!(conntrack(Some(case.node)).insert_failed, 0);
-        case.expect(cart, &[FIREWALL, &failed(6)]);
-        case.expect_not(cart, "insert_failed grows:");
-    });
-}
-
-#[test]
 fn the_agent_reads_where_working_connections_went_only_if_asked() {
     replay(["cart", "old", "new"], |case, [cart, old, new]| {
         let _servers = [old.serve(80), new.serve(80)];

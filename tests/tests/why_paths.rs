@@ -4,8 +4,8 @@ use std::net::{SocketAddr, UdpSocket};
 use std::time::{Duration, Instant};
 
 use tests::entries::{know, mac};
-use tests::field::apps::{Call, LONG, Seen, TIMEOUT};
-use tests::field::causes::{DUPLICATE, LOSSY_PATH, SLOW_PATH, SOME_CONNECTS};
+use tests::field::apps::{Call, LONG, Seen};
+use tests::field::causes::{DUPLICATE, LOSSY_PATH, SLOW_PATH};
 use tests::field::{Host, replay, replay_over, replay_with, shell};
 use tests::{Family, netns::DEVICE};
 
@@ -133,36 +133,6 @@ fn delayed_lookups_are_distinguished_from_a_slow_dns_server() {
             case.expect(web, &["answers lookups slowly"]);
         },
     );
-}
-
-#[test]
-fn lost_connections_are_distinguished_from_a_dead_server() {
-    replay(["cart", "web", "router"], |case, [cart, web, router]| {
-        let [flaky, dead] = [1, 2].map(|number| SocketAddr::new(case.outside(router, number), 80));
-        let _server = router.serve_any(80);
-        let _lost = case.lose(router, "tcp sport < 40000");
-        let call = |client: &Host, to, ports, seen| {
-            client.netns.sysctl("ipv4/ip_local_port_range", ports);
-            client.send(1, Call::new(to, Duration::from_millis(1700)), seen);
-        };
-        std::thread::scope(|scope| {
-            scope.spawn(|| (0..5).for_each(|_| call(web, dead, "33000 39999", TIMEOUT)));
-            for _ in 0..5 {
-                call(cart, flaky, "40000 49999", Seen::Answer);
-                call(cart, flaky, "33000 39999", TIMEOUT);
-            }
-        });
-        case.expect(
-            cart,
-            &[
-                SOME_CONNECTS,
-                "some new connections",
-                &flaky.ip().to_string(),
-            ],
-        );
-        case.expect(web, &[&dead.to_string()]);
-        case.expect_not(web, "some new connections");
-    });
 }
 
 /// The lookalike is a failover: that client's calls had failed before the address moved.

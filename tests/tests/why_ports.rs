@@ -6,7 +6,7 @@ use std::thread;
 use rustix::net::{AddressFamily, SocketType, sockopt};
 use tests::eventually;
 use tests::field::apps::{Call, LONG, SHORT, Seen, TIMEOUT};
-use tests::field::causes::{ACCEPT_QUEUE, BOUND_PORT, LOCAL_PORTS, PORT_SCAN, RESTART, failed};
+use tests::field::causes::{ACCEPT_QUEUE, BOUND_PORT, LOCAL_PORTS, failed};
 use tests::field::replay;
 use tests::tcp::kernel::extended;
 use tests::wait::ensure;
@@ -94,21 +94,5 @@ fn connects_that_a_full_accept_queue_only_delays_are_explained() {
         });
         case.expect(cart, &[ACCEPT_QUEUE, "second try", "8 of 10"]);
         case.expect(api, &[ACCEPT_QUEUE]);
-    });
-}
-
-#[test]
-fn a_port_scan_and_a_restart_are_normal() {
-    replay(["scanner", "cart", "api"], |case, [scanner, cart, api]| {
-        let refused = Seen::NoConnection(ErrorKind::ConnectionRefused);
-        for port in 1000..1025 {
-            scanner.call(1, api.at(port), refused);
-        }
-        cart.call(4, api.at(80), refused);
-        let _server = api.serve(80);
-        cart.call(4, api.at(80), Seen::Answer);
-        case.expect_harmless(scanner, PORT_SCAN);
-        case.expect_harmless(cart, RESTART);
-        case.expect_fine(api);
     });
 }

@@ -4,6 +4,8 @@ mod cases;
 mod commands;
 mod decoys;
 mod flood;
+mod hosts;
+mod lookalikes;
 mod notices;
 mod observations;
 mod order;

@@ -1,121 +1,9 @@
 //! Verdicts on single pods, in recordings of `tests::field::replay`. These cases vary only the judgement: the live `why_*`
 //! tests show that the agent collects each kind of their evidence.
 
-use std::fs::{self, File};
+use tracer_diagnosis::query::node_recording;
 
-use serde_json::{Value, json};
-use tracer_diagnosis::query::{
-    node_recording,
-    saved::{self, Evidence},
-};
-use tracer_model::recording::Recording;
-
-use crate::cases::findings;
-
-const HANGS: &str =
-    "accepts connections but does not answer|accepted connections but did not answer";
-const NO_ANSWER: &str = "no answer|does not answer";
-
-/// The ways in which a finding reports this number of failures.
-fn failed(count: usize) -> String {
-    format!(", {count} of |; {count} of |, {count} established|; {count} established")
-}
-
-/// A pod of a recording.
-struct Host<'a> {
-    recording: &'a Recording,
-    name: String,
-    ip: String,
-}
-
-impl Host<'_> {
-    fn at(&self, port: u16) -> String {
-        format!("{}:{port}", self.ip)
-    }
-
-    /// Expects one finding, with this cause and all these words. `|` separates alternatives.
-    #[track_caller]
-    fn expect(&self, cause: &str, words: &[&str]) {
-        self.expect_each(&[(cause, words)]);
-    }
-
-    /// Expects these findings and no others. The verdict on the node must name their causes too.
-    #[track_caller]
-    fn expect_each(&self, expected: &[(&str, &[&str])]) {
-        let name = &self.name;
-        let [of_pod, of_node] = [Some(name.as_str()), None].map(|pod| current(self.recording, pod));
-        for &(cause, words) in expected {
-            let is_expected = |finding: &Value| {
-                let sentence = finding["sentence"].as_str().unwrap().to_lowercase();
-                let has = |words: &&str| words.split('|').any(|words| sentence.contains(words));
-                finding["cause"] == cause && words.iter().all(has)
-            };
-            assert!(
-                of_pod.iter().any(is_expected),
-                "{name}: no finding has {cause} and {words:?}: {of_pod:#?}"
-            );
-            assert!(
-                of_node.iter().any(|finding| finding["cause"] == cause),
-                "the node: no finding has {cause}: {of_node:#?}"
-            );
-        }
-        assert_eq!(of_pod.len(), expected.len(), "{name}: {of_pod:#?}");
-    }
-}
-
-/// The findings about current failures of a pod, or of the node.
-fn current(recording: &Recording, pod: Option<&str>) -> Vec<Value> {
-    let pod = pod.map(|name| name.parse().unwrap());
-    let verdict = json!(node_recording::verdict(recording, pod.as_ref()).unwrap());
-    let all = findings(&verdict).iter();
-    all.filter(|finding| finding["weight"] != "past")
-        .cloned()
-        .collect()
-}
-
-/// A recording, and its text.
-fn read(file: &str) -> (Box<Recording>, String) {
-    let path = format!(
-        "{}/recordings/replays/{file}.recording",
-        env!("CARGO_MANIFEST_DIR")
-    );
-    let files = [(file.to_owned(), File::open(&path))];
-    let Evidence::Node(recording) = saved::read(files.into_iter(), None).unwrap() else {
-        panic!("{file} is not the recording of a node");
-    };
-    (recording, fs::read_to_string(path).unwrap())
-}
-
-/// Checks the IPv4 pods and the IPv6 pods. The names are in the order of the live replay, which decides their addresses.
-fn replay<const N: usize>(file: &str, names: [&str; N], check: impl Fn([Host; N])) {
-    replay_over(&["ipv4", "ipv6"], file, names, check);
-}
-
-fn replay_over<const N: usize>(
-    families: &[&str],
-    file: &str,
-    names: [&str; N],
-    check: impl Fn([Host; N]),
-) {
-    // A pod that no packet reaches is named only in events.
-    let (recording, text) = read(file);
-    let mut index = 0;
-    for &family in families {
-        check(names.map(|name| {
-            index += 1;
-            let end = format!("-{name}-{family}");
-            let pod = text.split(['"', '/']).find(|word| word.ends_with(&end));
-            Host {
-                recording: &recording,
-                name: format!("(netns)/{}", pod.expect(name)),
-                ip: match family {
-                    "ipv4" => format!("10.{index}.0.2"),
-                    _ => format!("[fd00::{index:x}:0:2:0:53]"),
-                },
-            }
-        }));
-    }
-}
+use crate::hosts::{HANGS, NO_ANSWER, failed, read, replay, replay_over};
 
 /// A Service sent 30 calls to a pod that had closed its listener. Then a new pod answered for 25 s.
 #[test]
@@ -316,4 +204,45 @@ fn inside_tls_a_log_shipper_is_fine_and_a_timeout_is_found() {
         let is_fine = verdict.health == tracer_diagnosis::Health::Fine;
         assert_eq!([is_fine, has_doubt], [only_sends; 2], "{pod}");
     }
+}
+
+/// A firewall rule dropped the packets of `denied`, and `cart` met the full accept queue of the same server.
+#[test]
+fn two_clients_of_one_server_fail_for_different_reasons() {
+    let names = ["denied", "cart", "api"];
+    replay("two-clients-of-one-server", names, |[denied, cart, api]| {
+        denied.expect("firewall-rule", &[&failed(9)]);
+        cart.expect("accept-queue-full", &[&failed(6)]);
+        api.expect_each(&[
+            ("firewall-rule", &[&failed(9)]),
+            ("accept-queue-full", &[&failed(6)]),
+        ]);
+    });
+}
+
+/// The server answered the names of `corp.test` after 700 ms, and others at once. A path cannot delay queries by their names.
+#[test]
+fn a_server_that_is_slow_for_one_zone_is_named() {
+    replay("slow-for-one-zone", ["cart", "dns"], |[cart, dns]| {
+        cart.expect("dns-server-slow", &[&dns.name, "corp.test"]);
+    });
+}
+
+/// The queries to one of the two replicas of a Service were lost.
+#[test]
+fn one_silent_replica_is_named_while_the_other_answers() {
+    let names = ["cart", "good", "bad"];
+    replay("../node/silent-replica", names, |[cart, good, bad]| {
+        let address = good.ip.trim_matches(['[', ']']);
+        cart.expect("dns-replica-fails", &[&bad.name, address]);
+    });
+}
+
+/// The sidecar accepted 6 calls, was refused by their server, and answered with an error of its own.
+#[test]
+fn an_upstream_that_the_sidecar_cannot_reach_counts_each_call_once() {
+    replay("../node/mesh-upstream", ["cart", "api"], |[cart, _]| {
+        let proxy = "the mesh proxy that cannot reach this upstream";
+        cart.expect("port-closed", &[&failed(6), proxy]);
+    });
 }

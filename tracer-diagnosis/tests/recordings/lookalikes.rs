@@ -1,0 +1,135 @@
+//! Failures in recordings that look like others, or look harmless. As in `replays`, the cases vary only the judgement.
+
+use tracer_model::event::Details;
+
+use crate::{
+    cases::findings,
+    hosts::{HANGS, failed, read, replay, replay_over, verdict},
+};
+
+/// A client was refused 9 times by the first server of its list, and connected to the second. The agent misses such a fallback
+/// if the client waits for a CPU in between.
+#[test]
+fn a_few_missed_fallbacks_raise_no_alarm() {
+    const CALLS: usize = 9;
+    for missed in 0..=CALLS {
+        for first in 0..=CALLS - missed {
+            let (mut recording, _) = read("server-list");
+            let events = recording.events.iter_mut();
+            let mut fallbacks: Vec<_> = events
+                .filter_map(|of| match &mut of.details {
+                    Details::ConnectFailure(of) => Some(&mut of.circumstances.fallback),
+                    _ => None,
+                })
+                .collect();
+            assert_eq!(fallbacks.len(), CALLS);
+            for fallback in &mut fallbacks[first..first + missed] {
+                assert!(fallback.take().is_some());
+            }
+            // Somebody who asks about the pod has seen it fail.
+            let expected = match missed {
+                0..=3 => ["fine", "fine"],
+                4 => ["fine", "fails_elsewhere"],
+                _ => ["fails_elsewhere"; 2],
+            };
+            for (pod, health) in [None, Some("(netns)/app")].into_iter().zip(expected) {
+                let verdict = verdict(&recording, pod);
+                assert_eq!(verdict["health"], health, "{missed}: {verdict:#}");
+                let is_excused = findings(&verdict)
+                    .iter()
+                    .all(|of| of["cause"] == "address-fallback");
+                assert_eq!(is_excused, health == "fine", "{missed}: {verdict:#}");
+            }
+        }
+    }
+}
+
+/// The client was refused 25 times by a Service, and called another server at the same port right afterwards.
+#[test]
+fn calls_to_two_services_in_a_row_are_no_fallback() {
+    let names = ["web", "prices", "catalog"];
+    replay("two-services-in-a-row", names, |[web, prices, _]| {
+        web.expect("port-closed", &[&prices.name, &failed(25)]);
+    });
+}
+
+/// Its node probed it once a second, for a minute.
+#[test]
+fn a_pod_that_never_listens_is_not_starting() {
+    replay("pod-never-listens", ["broken"], |[broken]| {
+        broken.expect("port-closed", &["port 8080"]);
+    });
+}
+
+/// `scanner` tried 25 ports. `cart` was refused 4 times, and then the server listened.
+#[test]
+fn a_port_scan_and_a_restart_are_normal() {
+    let names = ["scanner", "cart", "api"];
+    replay("../node/scan-and-restart", names, |[scanner, cart, api]| {
+        scanner.expect_harmless("port-scan");
+        cart.expect_harmless("server-restart");
+        api.expect_fine();
+    });
+}
+
+/// It gave as many answers as it got, like a proxy that repeats requests.
+#[test]
+fn a_tcp_proxy_that_passes_closes_on_is_not_excused() {
+    let (file, names) = ("../node/proxy-passes-closes-on", ["cart", "proxy", "api"]);
+    replay_over(&["ipv4"], file, names, |[_, proxy, _]| {
+        proxy.expect("closed-before-answer", &[]);
+    });
+}
+
+/// The forwarder `dns` had a slow and a quick upstream server. `web` asked a server that was slow by itself.
+#[test]
+fn a_slow_upstream_server_is_distinguished_from_a_slow_server() {
+    let names = ["cart", "dns", "slow", "quick", "web"];
+    replay(
+        "slow-and-quick-upstream",
+        names,
+        |[cart, dns, slow, _, web]| {
+            cart.expect("dns-upstream-slow", &[&dns.name, &slow.at(53)]);
+            web.expect("unknown", &["answers lookups slowly"]);
+            web.expect_not("upstream");
+        },
+    );
+}
+
+/// Both clients sent requests of several packets: `cart` to a server that never accepted, and `web` to a host that was gone.
+#[test]
+fn hung_server_and_dead_host_are_not_reported_as_mtu_problems() {
+    let names = ["cart", "hung", "web", "dead"];
+    replay(
+        "large-uploads-to-hung-and-dead",
+        names,
+        |[cart, hung, web, _]| {
+            cart.expect("requests-unread", &[HANGS, &failed(5)]);
+            hung.expect("requests-unread", &[HANGS, &failed(5)]);
+            web.expect(
+                "unknown",
+                &["does not answer|does not acknowledge", &failed(5)],
+            );
+        },
+    );
+}
+
+/// The masquerade had only eight ports, but conntrack's `insert_failed` stayed 0.
+#[test]
+fn a_firewall_behind_the_masquerade_is_not_a_lack_of_ports() {
+    replay("firewall-behind-masquerade", ["cart", "db"], |[cart, _]| {
+        cart.expect("firewall-rule", &[&failed(6)]);
+        cart.expect_not("insert_failed grows:");
+    });
+}
+
+/// Every second connect of `cart` to an outside address was lost, and every one of `web` to another.
+#[test]
+fn lost_connections_are_distinguished_from_a_dead_server() {
+    let names = ["cart", "web", "router"];
+    replay("lost-connects-and-dead-server", names, |[cart, web, _]| {
+        cart.expect("some-connects-unanswered", &["some new connections"]);
+        web.expect("unknown", &[]);
+        web.expect_not("some new connections");
+    });
+}
