@@ -187,7 +187,7 @@ fn a_closed_pipe_is_no_error(scene: &Scene) {
             .stdin(Stdio::null())
             .stdout(writer)
             .stderr(Stdio::null());
-        // doctor loads all programs, so it gets as long as an agent's start.
+        // `doctor` loads all BPF programs, so it gets the same time limit as a starting agent.
         let status = Reaped(child.spawn().expect("tracer runs")).wait(3 * LIMIT);
         assert!(status.success(), "{arguments:?}: {status}");
     }

@@ -259,7 +259,7 @@ fn drops_of_netkit_open_vswitch_and_ipvs_are_explained() {
                 ipvs,
                 &["[port-closed]", &service.to_string(), &backend.to_string()],
             );
-            // The device is younger than the agent, which lists the devices every 30 s while calls fail.
+            // The device was added after the agent started. While calls fail, the agent lists the devices every 30 s.
             eventually(4 * SOON, || {
                 let path = case.agent.snapshot()["node_facts"]["data_path"].clone();
                 ensure(path["ipvs"] == true, || path.to_string())

@@ -30,7 +30,7 @@ pub fn run(verb: &str, arguments: &[impl AsRef<OsStr>]) -> Result<()> {
     Err(error).with_context(|| format!("failed to start `{}`", sh::shown(&command)))
 }
 
-/// The names of the scenes, as the results show them: those that need a quiet machine, and the others.
+/// Two lists of scene names, as the results show them: the scenes that need a quiet machine, and all others.
 pub fn scene_names() -> Result<[Vec<String>; 2]> {
     let program = build::build_cluster_tests()?;
     let list = |flags: &[&str]| -> Result<Vec<String>> {

@@ -5,8 +5,8 @@
 //! where this one does not, the machines alone prove the product.
 //!
 //! The order keeps the CPUs busy. Tests that need the whole kernel run one at a time and mostly wait, so everything that
-//! only computes runs beside them, in the idle time. The cluster's quiet scenes come next, and then the other tests, several
-//! at once.
+//! only computes runs beside them, in the idle time. The cluster's scenes that need a quiet machine run next. The other tests
+//! follow, several at once.
 
 mod bpf;
 mod host;

@@ -116,7 +116,7 @@ impl Cgroup {
         Ok(())
     }
 
-    /// Gives it so many times the CPU time of a default cgroup, while both want more than there is.
+    /// Sets its CPU weight to `times` the default. The weight matters only while cgroups compete for the CPUs.
     pub fn set_cpu_weight(&self, times: u32) -> Result<()> {
         let v1 = self.v1.iter().map(|path| (path.join("cpu.shares"), 1024));
         let files = v1.chain([(self.v2.join("cpu.weight"), 100)]);

@@ -166,7 +166,7 @@ impl Cluster {
         &self.footprint.folder
     }
 
-    /// Runs `work` while the other programs of this machine get little more than the CPU time that the cluster leaves.
+    /// Runs `work` with a high CPU weight for the cluster. Other programs get little more than the CPU time that it does not use.
     pub fn with_priority(&self, work: impl FnOnce() -> Result<()>) -> Result<()> {
         self.footprint.cgroup.set_cpu_weight(10)?;
         work().and(self.footprint.cgroup.set_cpu_weight(1))

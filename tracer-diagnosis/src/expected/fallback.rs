@@ -19,7 +19,7 @@ fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanat
     let blame = if is_usual || symptom.mostly(Failure::changes_family) {
         Blame::Harmless
     } else if failed.all - failed.followed < FEW {
-        // So few may all have been delayed, above all while the client starts.
+        // These few failures may all have had a delayed second attempt, especially while the client starts.
         Blame::Undecided
     } else {
         return None;
@@ -54,7 +54,7 @@ fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanat
     Some(explanation.of([Object::Socket(called)]))
 }
 
-/// True if this excuse rests on fewer fallbacks than usual.
+/// True if this excuse is "may fall back": fewer failures than usual were followed by a fallback.
 pub fn is_undecided(excuse: &Explanation) -> bool {
     excuse.id == ID && excuse.blame == Blame::Undecided
 }

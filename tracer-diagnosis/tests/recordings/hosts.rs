@@ -1,4 +1,4 @@
-//! The pods in a recording of `tests::field::replay`, and what is expected of their verdicts.
+//! The pods in a recording of `tests::field::replay`, and assertions about their verdicts.
 
 use std::fs::{self, File};
 
@@ -69,7 +69,7 @@ impl Host<'_> {
         assert_eq!(verdict["health"], "fine", "{verdict:#}");
     }
 
-    /// The same, and that its verdict shows this cause as normal.
+    /// Expects that the pod is fine, and that its verdict shows this cause as normal.
     #[track_caller]
     pub fn expect_harmless(&self, cause: &str) {
         self.expect_fine();
@@ -77,7 +77,7 @@ impl Host<'_> {
         assert_eq!(verdict["findings"][0]["cause"], cause, "{verdict:#}");
     }
 
-    /// Expects that no finding of the pod has these words, in lower case.
+    /// Expects that no finding of the pod contains these words. Pass them in lower case.
     #[track_caller]
     pub fn expect_not(&self, words: &str) {
         let findings = json!(current(self.recording, Some(&self.name))).to_string();
@@ -95,7 +95,7 @@ pub fn verdict(recording: &Recording, pod: Option<&str>) -> Value {
     json!(node_recording::verdict(recording, pod.as_ref()).unwrap())
 }
 
-/// Its findings about current failures.
+/// The findings about current failures of a pod, or of the node.
 fn current(recording: &Recording, pod: Option<&str>) -> Vec<Value> {
     let verdict = verdict(recording, pod);
     let all = findings(&verdict).iter();
@@ -104,7 +104,7 @@ fn current(recording: &Recording, pod: Option<&str>) -> Vec<Value> {
         .collect()
 }
 
-/// A recording of the folder `replays`, or of `node` if its name begins with `../node/`, and its text.
+/// Returns a recording and its text. `file` is relative to the folder `replays`, so `../node/NAME` is in the folder `node`.
 pub fn read(file: &str) -> (Box<Recording>, String) {
     let path = format!(
         "{}/recordings/replays/{file}.recording",

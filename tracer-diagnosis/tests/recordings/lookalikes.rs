@@ -1,4 +1,4 @@
-//! Failures in recordings that look like others, or look harmless. As in `replays`, the cases vary only the judgement.
+//! Recorded failures that look like other failures, or look harmless. As in `replays`, these cases test only the judgement.
 
 use tracer_model::event::Details;
 
@@ -8,7 +8,7 @@ use crate::{
 };
 
 /// A client was refused 9 times by the first server of its list, and connected to the second. The agent misses such a fallback
-/// if the client waits for a CPU in between.
+/// if the client waits for a CPU between the two attempts.
 #[test]
 fn a_few_missed_fallbacks_raise_no_alarm() {
     const CALLS: usize = 9;
@@ -26,7 +26,7 @@ fn a_few_missed_fallbacks_raise_no_alarm() {
             for fallback in &mut fallbacks[first..first + missed] {
                 assert!(fallback.take().is_some());
             }
-            // Somebody who asks about the pod has seen it fail.
+            // A question about the pod is more sensitive, because the user has seen the pod fail.
             let expected = match missed {
                 0..=3 => ["fine", "fine"],
                 4 => ["fine", "fails_elsewhere"],
@@ -53,7 +53,7 @@ fn calls_to_two_services_in_a_row_are_no_fallback() {
     });
 }
 
-/// Its node probed it once a second, for a minute.
+/// The node probed the pod once a second for a minute.
 #[test]
 fn a_pod_that_never_listens_is_not_starting() {
     replay("pod-never-listens", ["broken"], |[broken]| {
@@ -61,7 +61,7 @@ fn a_pod_that_never_listens_is_not_starting() {
     });
 }
 
-/// `scanner` tried 25 ports. `cart` was refused 4 times, and then the server listened.
+/// `scanner` tried 25 ports. `cart` was refused 4 times, and then the server started to listen.
 #[test]
 fn a_port_scan_and_a_restart_are_normal() {
     let names = ["scanner", "cart", "api"];
@@ -72,7 +72,7 @@ fn a_port_scan_and_a_restart_are_normal() {
     });
 }
 
-/// It gave as many answers as it got, like a proxy that repeats requests.
+/// The proxy sent as many answers as it received, like a proxy that retries requests.
 #[test]
 fn a_tcp_proxy_that_passes_closes_on_is_not_excused() {
     let (file, names) = ("../node/proxy-passes-closes-on", ["cart", "proxy", "api"]);
@@ -123,7 +123,7 @@ fn a_firewall_behind_the_masquerade_is_not_a_lack_of_ports() {
     });
 }
 
-/// Every second connect of `cart` to an outside address was lost, and every one of `web` to another.
+/// `cart` lost every other connect to an outside address. `web` lost all its connects to a second outside address.
 #[test]
 fn lost_connections_are_distinguished_from_a_dead_server() {
     let names = ["cart", "web", "router"];

@@ -206,7 +206,7 @@ fn inside_tls_a_log_shipper_is_fine_and_a_timeout_is_found() {
     }
 }
 
-/// A firewall rule dropped the packets of `denied`, and `cart` met the full accept queue of the same server.
+/// A firewall rule dropped the packets of `denied`, and `cart` failed because the same server's accept queue was full.
 #[test]
 fn two_clients_of_one_server_fail_for_different_reasons() {
     let names = ["denied", "cart", "api"];
@@ -220,7 +220,7 @@ fn two_clients_of_one_server_fail_for_different_reasons() {
     });
 }
 
-/// The server answered the names of `corp.test` after 700 ms, and others at once. A path cannot delay queries by their names.
+/// The server answered queries for `corp.test` after 700 ms, and others at once. A network path cannot delay only some names.
 #[test]
 fn a_server_that_is_slow_for_one_zone_is_named() {
     replay("slow-for-one-zone", ["cart", "dns"], |[cart, dns]| {
@@ -238,7 +238,7 @@ fn one_silent_replica_is_named_while_the_other_answers() {
     });
 }
 
-/// The sidecar accepted 6 calls, was refused by their server, and answered with an error of its own.
+/// The sidecar accepted 6 calls. The upstream server refused its connects, so it answered with an error of its own.
 #[test]
 fn an_upstream_that_the_sidecar_cannot_reach_counts_each_call_once() {
     replay("../node/mesh-upstream", ["cart", "api"], |[cart, _]| {

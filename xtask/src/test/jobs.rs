@@ -28,7 +28,7 @@ use crate::{arch::Arch, build, disk, e2e, sh};
 const LIMIT: Duration = Duration::from_mins(15);
 /// The same for the cluster, which has many tests and shares the CPUs with all others.
 const CLUSTER_LIMIT: Duration = Duration::from_mins(30);
-/// The file of its jobs.
+/// What `Job::file` returns for the cluster's jobs.
 pub const CLUSTER: &str = "cluster";
 /// How many of the slowest files are named.
 const SLOWEST: usize = 10;
@@ -54,7 +54,7 @@ struct Ended {
 }
 
 impl Job {
-    /// The first part of its name.
+    /// The part of its name before the first `::`.
     fn file(&self) -> &str {
         self.name.split("::").next().unwrap_or_default()
     }

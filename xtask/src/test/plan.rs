@@ -66,9 +66,9 @@ pub fn end_to_end(suite: &Suite, filters: &[String]) -> Result<Vec<Job>> {
     Ok(wanted.map(job).collect())
 }
 
-/// The jobs for the scenes in the cluster that fit the filters. Each starts a cluster of its own.
+/// The jobs that run the scenes that match the filters. Each job starts its own cluster.
 pub struct Scenes {
-    /// Those that fail if tracer reports anything, such as a server that is slow because other tests take its CPU.
+    /// Scenes that fail if tracer reports anything, such as a server that is slow because other tests use the CPUs.
     pub quiet: Option<Job>,
     pub others: Option<Job>,
 }

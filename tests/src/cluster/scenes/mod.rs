@@ -32,7 +32,7 @@ use super::scene::Scene;
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Stage {
     /// Alone, before the others: it reads the totals of a node, so nothing else may fail meanwhile. The cluster has priority on
-    /// the CPUs, because a server that waits for one is slow, and tracer is right to say so.
+    /// the CPUs, because tracer correctly reports a server that waits for a CPU as slow.
     Quiet,
     /// Side by side with the others of this stage.
     Shared,

@@ -15,7 +15,7 @@ use crate::history::{clock::Moment, observed::DeadCalls};
 pub struct Shown<'a> {
     /// Its last record. So the cause and the headline change only as often as in the history.
     pub entry: &'a Entry,
-    /// The worst of the last minutes, but no worse than the history has recorded.
+    /// The worst severity of the last minutes, but no worse than the history has recorded.
     pub severity: Severity,
     /// How much the cause of `entry` explains.
     pub rank: u8,
@@ -57,7 +57,7 @@ impl ActiveFinding {
             return Some(saved);
         };
         Some(Shown {
-            // The first looks have little evidence. A warning of theirs that was never recorded must not raise an alert.
+            // The first looks have little evidence, so an early warning that was never recorded must not raise an alert.
             severity: self.worst.0.min(recorded.worst),
             is_failing: saved.is_failing && now.severity >= entry.severity.max(Severity::Warning),
             pods: &now.pods,

@@ -55,7 +55,7 @@ fn a_finding_is_not_failing_once_its_failures_stop() {
     assert_eq!(state(&node), ("shop/orders".to_owned(), false));
 }
 
-/// In every order of three severities, of which the first two last until the finding is recorded or longer.
+/// Tries every sequence of three severities. The first two end before or after the finding is first recorded.
 #[test]
 fn the_metric_has_the_worst_severity_of_the_history() {
     const ALL: [Severity; 3] = [Severity::Info, Severity::Warning, Severity::Critical];

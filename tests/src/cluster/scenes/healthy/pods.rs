@@ -120,7 +120,7 @@ pub fn add_probes(pod: &mut Value, port: u16, path: Option<&str>) {
         ("readinessProbe", 5, 3),
         ("livenessProbe", 10, 3),
     ] {
-        // With the default timeout of 1 s, probes would fail while other pods start and keep the CPUs busy.
+        // With the default timeout of 1 s, probes would fail while the CPUs are busy starting other pods.
         let mut probe =
             json!({"periodSeconds": period, "failureThreshold": failures, "timeoutSeconds": 20});
         match path {
