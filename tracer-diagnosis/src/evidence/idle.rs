@@ -38,12 +38,19 @@ fn is_same(idle: f64, usual: f64) -> bool {
     (idle - usual).abs() <= IDLE_TOLERANCE.0 * usual + IDLE_TOLERANCE.1
 }
 
-/// The server's idle time, if it has closed another connection after the same pause at which it ended this request.
+/// The server's idle time, if it has closed an idle connection after the same pause at which it ended this request.
 fn confirmed(failure: &Failure) -> Option<f64> {
     let dialogue = &failure.dialogue;
     let usual = f64::from(dialogue.idle_close_seconds?);
     let idle = f64::from(dialogue.reused_seconds?) + failure.waited.unwrap_or_default();
     (dialogue.ending?.is_ended_by_server() && is_same(idle, usual)).then_some(usual)
+}
+
+/// True if that was another connection. If the close came before the request, the last idle close is this connection's own.
+fn is_confirmed_by_another(failure: &Failure) -> bool {
+    let circumstances = &failure.circumstances;
+    confirmed(failure).is_some()
+        && (circumstances.closed_seconds.is_none() || circumstances.crossed)
 }
 
 /// For how long a connection had been idle when its server closed it, if that has lost a request.
@@ -104,7 +111,7 @@ fn timeout(counters: &Counters, requests: &Events) -> Option<Idle> {
         .map(|of| counters.age(of.time) + of.circumstances.closed_seconds.unwrap_or_default());
     let spread = ages.clone().reduce(f64::max)? - ages.reduce(f64::min)?;
     let is_regular = closed.total() >= PATTERN as u64 && spread >= SERVER_CLOSES_ALL
-        || requests.iter().any(|of| confirmed(of).is_some());
+        || requests.iter().any(|of| is_confirmed_by_another(of));
     (is_regular && is_most(closed.total(), requests.total()) && usual >= SHORTEST_IDLE_TIMEOUT)
         .then_some(Idle::Timeout(usual))
 }
