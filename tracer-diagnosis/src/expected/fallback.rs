@@ -1,7 +1,7 @@
 //! A client tries one address, and then connects to the next.
 
 use crate::causes::prelude::*;
-use crate::thresholds::FEW;
+use crate::thresholds::{FEW, NEW_POD};
 
 const ID: &str = "address-fallback";
 pub const CAUSE: Cause = Cause {
@@ -14,16 +14,6 @@ fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanat
     symptom.connect_result()?;
     let failed = evidence.failed_connects(pod, called);
     let next = failed.fallback?;
-    // A busy machine delays some second attempts for too long. If those fail too, their address has a symptom of its own.
-    let is_usual = 3 * failed.followed >= 2 * failed.all;
-    let blame = if is_usual || symptom.mostly(Failure::changes_family) {
-        Blame::Harmless
-    } else if failed.all - failed.followed < FEW {
-        // These few failures may all have had a delayed second attempt, especially while the client starts.
-        Blame::Undecided
-    } else {
-        return None;
-    };
     // In one address family, a process may as well call two different applications in a row. So a cause that the node can
     // see is reported.
     let is_list = symptom.connect_result() == Some(Outcome::Refused)
@@ -32,6 +22,19 @@ fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanat
     if called.is_ipv4() == next.is_ipv4() && !is_list {
         return None;
     }
+    // A busy machine delays some second attempts for too long. If those fail too, their address has a symptom of its own.
+    let is_usual = 3 * failed.followed >= 2 * failed.all;
+    // The counter also has the failures without an event.
+    let missed = failed.all.max(symptom.failed) - failed.followed;
+    let is_new = (symptom.first()).is_some_and(|first| evidence.counters.age(first) < NEW_POD);
+    let blame = if is_usual || symptom.mostly(Failure::changes_family) {
+        Blame::Harmless
+    } else if is_list && is_new && missed < FEW {
+        // A process that starts is busy, so these few may all have had a delayed second attempt.
+        Blame::Undecided
+    } else {
+        return None;
+    };
     let describe = move |_: &Case| Description {
         headline: match blame {
             Blame::Undecided => format!("{pod} may fall back from {called} to {next}"),

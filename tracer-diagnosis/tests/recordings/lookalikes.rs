@@ -1,31 +1,40 @@
 //! Recorded failures that look like other failures, or look harmless. As in `replays`, these cases test only the judgement.
 
-use tracer_model::event::Details;
+use std::{ops::Range, time::Duration};
+
+use tracer_diagnosis::words::{parse_time, rfc3339};
+use tracer_model::{event::Details, recording::Recording};
 
 use crate::{
     cases::findings,
     hosts::{HANGS, failed, read, replay, replay_over, verdict},
 };
 
+const CALLS: usize = 9;
+
 /// A client was refused 9 times by the first server of its list, and connected to the second. The agent misses such a fallback
 /// if the client waits for a CPU between the two attempts.
+fn with_missed_fallbacks(missed: Range<usize>) -> Box<Recording> {
+    let (mut recording, _) = read("server-list");
+    let events = recording.events.iter_mut();
+    let mut fallbacks: Vec<_> = events
+        .filter_map(|of| match &mut of.details {
+            Details::ConnectFailure(of) => Some(&mut of.circumstances.fallback),
+            _ => None,
+        })
+        .collect();
+    assert_eq!(fallbacks.len(), CALLS);
+    for fallback in &mut fallbacks[missed] {
+        assert!(fallback.take().is_some());
+    }
+    recording
+}
+
 #[test]
 fn a_few_missed_fallbacks_raise_no_alarm() {
-    const CALLS: usize = 9;
     for missed in 0..=CALLS {
         for first in 0..=CALLS - missed {
-            let (mut recording, _) = read("server-list");
-            let events = recording.events.iter_mut();
-            let mut fallbacks: Vec<_> = events
-                .filter_map(|of| match &mut of.details {
-                    Details::ConnectFailure(of) => Some(&mut of.circumstances.fallback),
-                    _ => None,
-                })
-                .collect();
-            assert_eq!(fallbacks.len(), CALLS);
-            for fallback in &mut fallbacks[first..first + missed] {
-                assert!(fallback.take().is_some());
-            }
+            let recording = with_missed_fallbacks(first..first + missed);
             // A question about the pod is more sensitive, because the user has seen the pod fail.
             let expected = match missed {
                 0..=3 => ["fine", "fine"],
@@ -132,4 +141,48 @@ fn lost_connections_are_distinguished_from_a_dead_server() {
         web.expect("unknown", &[]);
         web.expect_not("some new connections");
     });
+}
+
+/// The same client with 4 missed fallbacks, if its refusals have lasted, or if the counter has more of them than there are events.
+#[test]
+fn missed_fallbacks_excuse_neither_lasting_failures_nor_those_without_events() {
+    for (later, without_event, health) in [
+        (0, 0, "fine"),
+        (20, 0, "fails_elsewhere"),
+        (0, 1, "fails_elsewhere"),
+        (0, 1000, "fails_elsewhere"),
+    ] {
+        let mut recording = with_missed_fallbacks(0..4);
+        let snapshot = &mut recording.snapshot;
+        let time = parse_time(&snapshot.time).unwrap() + Duration::from_secs(later);
+        snapshot.time = rfc3339(time);
+        let figures = snapshot.pods.iter_mut().map(|of| &mut of.figures);
+        for of in figures
+            .chain([&mut snapshot.total])
+            .flat_map(|of| &mut of.episodes)
+        {
+            of.failed += without_event;
+            of.recent_failed += without_event;
+            of.recent_attempts += without_event;
+        }
+        let verdict = verdict(&recording, None);
+        assert_eq!(
+            verdict["health"], health,
+            "{later} {without_event}: {verdict:#}"
+        );
+    }
+}
+
+/// A client called three servers in turn, over connections that it kept. One got SIGTERM, and closed its connection 8 ms before the
+/// next request. It had no idle timeout.
+#[test]
+fn the_close_of_a_server_that_ends_is_no_idle_timeout() {
+    let (recording, _) = read("shutdown-closes-idle-connection");
+    let verdict = verdict(&recording, Some("(netns)/u5-client"));
+    let causes: Vec<_> = findings(&verdict).iter().map(|of| &of["cause"]).collect();
+    assert_eq!(causes[0], "stopped-listening");
+    assert!(
+        !causes.iter().any(|of| *of == "server-idle-timeout"),
+        "{verdict:#}"
+    );
 }
