@@ -259,7 +259,8 @@ fn drops_of_netkit_open_vswitch_and_ipvs_are_explained() {
                 ipvs,
                 &["[port-closed]", &service.to_string(), &backend.to_string()],
             );
-            // The device was added after the agent started. While calls fail, the agent lists the devices every 30 s.
+            // The device is newer than the agent, which lists the devices when calls begin to fail, and then every 30 s.
+            // The verdict does not wait for that.
             eventually(4 * SOON, || {
                 let path = case.agent.snapshot()["node_facts"]["data_path"].clone();
                 ensure(path["ipvs"] == true, || path.to_string())

@@ -1,4 +1,4 @@
-//! `tracer why` on the way to the cluster's DNS and on its replicas, and on their lookalikes.
+//! `tracer why` on faults between a pod and the cluster's DNS, on forwarding loops, and on their lookalikes.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 use std::thread;

@@ -137,8 +137,13 @@ fn a_firewall_behind_the_masquerade_is_not_a_lack_of_ports() {
 fn lost_connections_are_distinguished_from_a_dead_server() {
     let names = ["cart", "web", "router"];
     replay("lost-connects-and-dead-server", names, |[cart, web, _]| {
-        cart.expect("some-connects-unanswered", &["some new connections"]);
-        web.expect("unknown", &[]);
+        let [flaky, dead] = if cart.ip.contains(':') {
+            ["2001:db8::1", "[2001:db8::2]:80"]
+        } else {
+            ["203.0.113.1", "203.0.113.2:80"]
+        };
+        cart.expect("some-connects-unanswered", &["some new connections", flaky]);
+        web.expect("unknown", &[dead]);
         web.expect_not("some new connections");
     });
 }
