@@ -17,7 +17,7 @@ pub struct Field {
 }
 
 /// Calls a macro with the list: `fields` (global, structure, path, hooks that cannot run without it), and `computed`,
-/// globals for which the loader needs more than one look-up (`tracer/src/bpf/offsets.rs`).
+/// globals for which the loader needs more than one look-up (`tracer-collector/src/bpf/offsets.rs`).
 #[macro_export]
 macro_rules! kernel_fields {
     ($declare:ident) => {

@@ -28,7 +28,7 @@ mod user;
 pub use maps::ClientMap;
 
 /// Names the state directory of all versions that continue each other's maps. It stays when a layout changes: the
-/// counters are carried over then (`tracer/src/bpf/state/carry.rs`).
+/// counters are carried over then (`tracer-collector/src/bpf/state/carry.rs`).
 pub const SCHEMA: u32 = 7;
 
 /// Hooks in the order of their index in the per-hook maps.

@@ -4,11 +4,11 @@
 use crate::Hook;
 
 /// The number of a helper that no kernel has. The programs call it in place of the kernel function `bpf_rdonly_cast`, and
-/// the loader replaces these calls (`tracer/src/bpf/direct_reads.rs`).
+/// the loader replaces these calls (`tracer-collector/src/bpf/direct_reads.rs`).
 pub const CAST_PLACEHOLDER: u32 = 0x0ca5_7000;
 
 /// The upper half of a number that the programs load in place of a constant. The lower half is [`constant_id`]. The loader
-/// puts in the value (`tracer/src/bpf/constants.rs`).
+/// puts in the value (`tracer-collector/src/bpf/constants.rs`).
 pub const CONSTANT_PLACEHOLDER: u32 = 0x0c05_7a27;
 
 /// A hash of a constant's name (FNV-1a).

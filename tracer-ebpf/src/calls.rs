@@ -2,7 +2,7 @@
 //! address of a backend, before there is a packet.
 //!
 //! The kernel runs all programs of a cgroup, even after one has refused the call (kernel/bpf/cgroup.c). User space keeps
-//! these behind the others (`tracer/src/bpf/load/socket_calls.rs`). They always return 1, which leaves the result as it
+//! these behind the others (`tracer-collector/src/bpf/load/socket_calls.rs`). They always return 1, which leaves the result as it
 //! is.
 
 mod refused;

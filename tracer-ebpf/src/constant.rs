@@ -1,7 +1,7 @@
 //! Values that user space sets before it loads the programs.
 //!
 //! Each is a read-only global, which has its default. A program does not read that: the loader writes the value into the
-//! instructions (`tracer/src/bpf/constants.rs`). The verifier would know a global's value too, but it leaves the read in place.
+//! instructions (`tracer-collector/src/bpf/constants.rs`). The verifier would know a global's value too, but it leaves the read in place.
 
 use tracer_common::programs::CONSTANT_PLACEHOLDER;
 

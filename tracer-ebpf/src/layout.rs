@@ -2,7 +2,7 @@
 //!
 //! Rust emits no CO-RE relocations, so user space looks the offsets up in the kernel's BTF and sets
 //! these [constants](crate::constant) before it loads the programs. A hook whose
-//! offsets do not exist is not loaded. `tracer/src/bpf/offsets.rs` is the other half.
+//! offsets do not exist is not loaded. `tracer-collector/src/bpf/offsets.rs` is the other half.
 
 use tracer_common::drops::LISTEN_OVERFLOW;
 

@@ -5,7 +5,7 @@
 //! only once, with arguments of which it knows no more than their types; its result is one state to the
 //! caller. What it is given by address is as large as its type, has been written to the last byte, and
 //! may be null: hence the checks that no caller needs. It is no key of a map either, before 6.2. Kernels before 5.12 take no such addresses;
-//! user space makes those functions static there (`tracer/src/bpf/linkage.rs`).
+//! user space makes those functions static there (`tracer-collector/src/bpf/linkage.rs`).
 
 use core::{ffi::c_void, mem::MaybeUninit};
 
@@ -68,7 +68,7 @@ pub fn sub(counter: &mut u64, n: u64) {
 /// reads and writes.
 ///
 /// Kernels before 5.12 do not have the instruction, nor arm64's before 5.18: there user space puts another in its
-/// place, as if 1 had been there (`tracer/src/bpf/exchange.rs`).
+/// place, as if 1 had been there (`tracer-collector/src/bpf/exchange.rs`).
 ///
 /// # Safety
 ///

@@ -16,17 +16,19 @@ use std::{
 
 use anyhow::{Result, anyhow};
 use tokio::{task::JoinSet, time::timeout};
+use tracer_collector::{
+    bpf::state::{Contents, StateDir},
+    engine::Engine,
+    host::capabilities,
+    sys,
+};
 use tracer_model::hook::State;
 
 use self::kubernetes_events::KubernetesEvents;
 use crate::{
-    bpf::state::{Contents, StateDir},
     config::{Api, Config, LogFormat, UsageError},
-    engine::Engine,
     history::{Observations, Store, Watcher},
-    host::capabilities,
     output::Signals,
-    sys,
 };
 
 /// How long clients may take to close their connections after a signal.
@@ -64,7 +66,7 @@ pub async fn run(config: Config, log_format: LogFormat) -> Result<()> {
         None => None,
     };
     let events = if config.kubernetes_events {
-        Some(KubernetesEvents::new(&config.node).await?)
+        Some(KubernetesEvents::new(&config.collector.node).await?)
     } else {
         None
     };
@@ -76,7 +78,7 @@ pub async fn run(config: Config, log_format: LogFormat) -> Result<()> {
     let observations = Arc::new(Observations::open(
         state.as_ref().map(StateDir::observations),
     ));
-    let engine = Engine::start(&config, state)?;
+    let engine = Engine::start(&config.collector, state)?;
 
     let watcher = Watcher::start(Arc::clone(&engine), store, Arc::clone(&observations))?;
 
@@ -152,7 +154,7 @@ fn say_ready(config: &Config, listen: std::net::SocketAddr, engine: &Engine, for
     };
     let line = format!(
         "ready on node {}: hooks {}; metrics http://{listen}/metrics; API {api}",
-        config.node,
+        config.collector.node,
         hooks.join(", ")
     );
     let line = match format {

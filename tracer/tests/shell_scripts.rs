@@ -1,6 +1,6 @@
 //! The shell scripts in `deploy`.
 
-#[path = "../src/skip.rs"]
+#[path = "../../tracer-collector/src/skip.rs"]
 mod skip;
 
 use std::{io::ErrorKind, path::Path, process::Command};

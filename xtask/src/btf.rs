@@ -18,7 +18,7 @@ use crate::{disk, sh};
 pub struct Wanted {
     /// A kernel: Debian's package, vmlinux, vmlinuz, an arm64 Image, or BTF itself
     kernel: PathBuf,
-    /// Where the fixture goes, such as tracer/tests/btf/6.12-amd64.btf
+    /// Where the fixture goes, such as tracer-collector/tests/btf/6.12-amd64.btf
     fixture: PathBuf,
     /// Also write the whole BTF there, to look at with bpftool
     #[arg(long, value_name = "FILE")]

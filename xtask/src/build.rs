@@ -87,7 +87,7 @@ pub fn clippy_driver() -> Option<PathBuf> {
 }
 
 /// Builds the binary that the tests run, with overflow and debug assertions, and what else they run of the crate
-/// (`tracer/examples`).
+/// (`tracer-collector/examples`).
 pub fn build_for_tests(arch: Arch) -> Result<()> {
     if arch != Arch::HOST {
         // A static one, because the machine for another architecture has other libraries.

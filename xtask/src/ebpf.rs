@@ -30,7 +30,7 @@ const FLAGS: &[&str] = &["-Cdebuginfo=2", "-Clink-arg=--btf"];
 /// The crates that the object is made of.
 const CRATES: &[&str] = &["tracer-ebpf", "tracer-common"];
 
-/// What the committed object was built from and with: `tracer/bpf/tracer-ebpf.toml`.
+/// What the committed object was built from and with: `tracer-collector/bpf/tracer-ebpf.toml`.
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Record {
     /// SHA-256 of the sources and everything else that decides what is compiled.
@@ -116,7 +116,7 @@ pub fn build_logging() -> Result<PathBuf> {
 
 /// Where the object and its record are. tracer's build script takes the object from here.
 fn folder() -> PathBuf {
-    sh::root().join("tracer/bpf")
+    sh::root().join("tracer-collector/bpf")
 }
 
 fn object() -> PathBuf {

@@ -1,4 +1,4 @@
-//! `cargo xtask fuzz`: the fuzz targets of `fuzz/`, each for a bounded time. Findings are reported
+//! `cargo xtask fuzz`: the fuzz targets of `tests/fuzz`, each for a bounded time. Findings are reported
 //! by target, and kept where `cargo fuzz` keeps them.
 
 use std::{
@@ -99,7 +99,7 @@ fn fuzz(cargo_fuzz: &Path, target: &str, seconds: u32) -> Result<Option<String>>
         "it ended badly, and left no input; see above".to_owned()
     } else {
         format!(
-            "{}; copy it to fuzz/seeds/{target} once it passes",
+            "{}; copy it to tests/fuzz/seeds/{target} once it passes",
             new.join(", ")
         )
     }))
@@ -124,7 +124,7 @@ fn command(cargo_fuzz: &Path, verb: &str) -> Command {
 }
 
 fn folder() -> PathBuf {
-    sh::root().join("fuzz")
+    sh::root().join("tests/fuzz")
 }
 
 fn inputs(folder: &Path) -> Vec<PathBuf> {
@@ -138,7 +138,7 @@ fn written_since(file: &Path, began: SystemTime) -> bool {
         .is_ok_and(|at| at >= began)
 }
 
-/// As `fuzz/Cargo.toml` has them.
+/// As `tests/fuzz/Cargo.toml` has them.
 fn targets() -> Result<Vec<String>> {
     let path = folder().join("Cargo.toml");
     let text =

@@ -74,7 +74,7 @@ enum Verb {
     },
     /// Write the generated parts of the manual: flags, chart values, metrics, alerts, causes and JSON Schemas
     Reference,
-    /// Make a fixture of a kernel's type information, for tracer/tests/kernels.rs
+    /// Make a fixture of a kernel's type information, for tracer-collector/tests/kernels.rs
     Btf(btf::Wanted),
     /// Turn a terminal's screen, as `tmux capture-pane -p -e` writes it, into a picture
     Picture {

@@ -1,5 +1,5 @@
 //! Removes the figures that no verdict reads from a snapshot. A cause that needs another figure must keep it here.
-//! The agent does not even build the largest of them: see `Detail` in `tracer/src/export/to_snapshot.rs`.
+//! The agent does not even build the largest of them: see `Detail` in `tracer-collector/src/export/to_snapshot.rs`.
 
 use std::collections::{BTreeMap, HashSet};
 

@@ -6,16 +6,14 @@ use anyhow::{Context as _, Result};
 use serde::Serialize;
 use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
+use tracer_collector::export::events::{Batch, Follower};
 use tracer_model::{
     event::{Event, Field, sentence},
     text::printable,
 };
 use tracer_top::held_log;
 
-use crate::{
-    config::LogFormat,
-    export::events::{Batch, Follower},
-};
+use crate::config::LogFormat;
 
 /// Logs all events from now on until cancelled. On a thread of its own: whoever reads the log may be slow.
 pub fn start(mut events: Follower, format: LogFormat, stop: CancellationToken) -> Result<()> {

@@ -26,6 +26,14 @@ use tokio::{
     net::{TcpListener, TcpSocket, UnixListener, UnixStream},
     sync::Semaphore,
 };
+use tracer_collector::{
+    engine::{Engine, destinations},
+    export::{
+        events::Batch,
+        negotiate::{self, Format},
+    },
+    sys,
+};
 use tracer_model::{question::PodName, trace::Trace};
 
 use super::{
@@ -37,13 +45,7 @@ use super::{
 use crate::{
     client::{PAST_EVENTS, TRACE},
     config::Api,
-    engine::{Engine, destinations},
-    export::{
-        events::Batch,
-        negotiate::{self, Format},
-    },
     history::{History, Observations},
-    sys,
 };
 
 /// Answers that are made at the same time. Other requests wait in their order, so that an answer is made once for two requests,

@@ -1,6 +1,7 @@
 //! This node's part of a question about several nodes. The agent makes it from the events in its memory, because sending them
 //! all as JSON to `tracer report` takes more CPU time than the rest of the question.
 
+use tracer_collector::engine::node_facts::nodes_with_unfinished_transfers;
 use tracer_diagnosis::{Answer, Answers, Lead};
 use tracer_model::{
     observation::{LIMIT, Observation},
@@ -9,8 +10,6 @@ use tracer_model::{
     text::printable,
 };
 use url::form_urlencoded;
-
-use crate::engine::node_facts::nodes_with_unfinished_transfers;
 
 /// Where the agent answers.
 pub const PATH: &str = "/api/v1/report";

@@ -33,8 +33,9 @@ use tokio::{
 use tokio_io_timeout::TimeoutWriter;
 use tokio_util::{either::Either, sync::CancellationToken};
 use tower::ServiceExt as _;
+use tracer_collector::sys;
 
-use crate::{keep_alive::keep_alive, sys};
+use crate::keep_alive::keep_alive;
 
 /// Connections to one service. At this limit:
 /// - a new connection closes the one that has waited longest for its next request or for its client to read;

@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use anyhow::Result;
 use rustix::time::{ClockId, clock_gettime};
+use tracer_collector::{engine::Engine, sys};
 use tracer_model::{observation::Observation, question::Scope, text::plain_json, watch::NodeCalls};
 use url::form_urlencoded;
 
 use super::report::Question;
-use crate::{engine::Engine, sys};
 
 /// Where the agent answers.
 pub const PATH: &str = "/api/v1/watch";

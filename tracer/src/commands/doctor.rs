@@ -4,12 +4,12 @@ use std::process::ExitCode;
 
 use anyhow::Result;
 use tokio::runtime::Runtime;
+use tracer_collector::doctor;
 use tracer_model::{snapshot::Snapshot, text::plain_json};
 
 use crate::{
     client::Client,
     config::{self, AgentAddr, DoctorConfig, File, OutputFormat, args::DoctorArgs},
-    doctor,
 };
 
 /// Returns the report and the exit code.

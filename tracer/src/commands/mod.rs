@@ -19,6 +19,7 @@ use std::{
 };
 
 use anyhow::{Context as _, Result};
+use tracer_collector::sys;
 use tracer_diagnosis::render::explain;
 use tracer_top::held_log;
 use tracing_subscriber::{EnvFilter, filter::LevelFilter};
@@ -30,7 +31,6 @@ use crate::{
         WhyConfig,
         args::{Cli, Command},
     },
-    sys,
 };
 
 /// Runs the command that the process's arguments name.

@@ -3,8 +3,9 @@
 use std::{fmt, path::PathBuf, str::FromStr};
 
 use hyper::Uri;
+use tracer_collector::settings::socket_path;
 
-use super::values::{DEFAULT_SOCKET, socket_path};
+use super::values::DEFAULT_SOCKET;
 
 /// Address of an agent's API.
 #[derive(Clone, Debug, PartialEq, Eq)]

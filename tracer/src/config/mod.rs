@@ -7,7 +7,6 @@ mod at;
 mod columns;
 mod file;
 mod help;
-mod name_pattern;
 pub mod origins;
 mod prometheus;
 mod record;
@@ -15,7 +14,6 @@ mod values;
 mod why;
 
 use std::collections::BTreeSet;
-use std::fmt;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 use std::time::Duration;
@@ -26,30 +24,19 @@ pub use agent_addr::AgentAddr;
 pub use at::At;
 pub use columns::{Column, NodeColumn, Sort};
 pub use file::File;
-pub use name_pattern::NamePattern;
 pub(crate) use prometheus::read_token;
 pub use prometheus::{Access, ClusterConfig, Range, Secret, Timeout};
 pub use record::RecordConfig;
+pub use tracer_collector::settings::{
+    CriEndpoint, DropReasons, NamePattern, PodSeries, Pods, Settings, UsageError,
+};
 pub use values::{
-    Api, Color, CriEndpoint, DEFAULT_SOCKET, DnsTimeout, DropReasons, Interval, LogFormat,
-    LogLevel, NodeName, OutputFormat, PodSeries, Pods, ProtocolHeaders, SharedKernel, SilentAfter,
-    StateDir, Window,
+    Api, Color, DEFAULT_SOCKET, DnsTimeout, Interval, LogFormat, LogLevel, NodeName, OutputFormat,
+    ProtocolHeaders, SharedKernel, SilentAfter, StateDir, Window,
 };
 pub use why::{WhyCluster, WhyConfig, WhyOutput, WhyTime};
 
 use args::{AgentArgs, DoctorArgs, EventsArgs, GlobalArgs, TopArgs, TraceArgs};
-
-/// Wrong usage or configuration, described in one line. The exit code is 2.
-#[derive(Debug)]
-pub struct UsageError(pub String);
-
-impl fmt::Display for UsageError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
-    }
-}
-
-impl std::error::Error for UsageError {}
 
 /// Configuration of the log.
 #[derive(Clone, Copy, Debug)]
@@ -70,42 +57,15 @@ impl Logging {
     }
 }
 
-/// Configuration of the agent, and of tracing in another command.
+/// Configuration of `tracer agent`.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[expect(clippy::struct_excessive_bools, reason = "each is a flag")]
 pub struct Config {
+    /// What is collected, and how.
+    pub collector: Settings,
     /// Address of metrics and health checks.
     pub listen: SocketAddr,
     /// Address of the API.
     pub api: Api,
-    /// The node's name.
-    pub node: String,
-    /// Source of pod names.
-    pub pods: Pods,
-    /// Socket of the container runtime; `None` tries the usual ones.
-    pub cri_endpoint: Option<CriEndpoint>,
-    /// Whether other nodes share the kernel; `None` if tracer has to find out.
-    pub shared_kernel: Option<bool>,
-    /// Ports of DNS servers, UDP and TCP: 1 to 8, all different.
-    pub dns_ports: Vec<u16>,
-    /// Time after which a lookup without an answer counts as failed.
-    pub dns_timeout: Duration,
-    /// Time from which an answered lookup counts as slow.
-    pub dns_slow: Duration,
-    /// TCP server ports watched for unanswered requests: 1 to 8, all different.
-    pub silent_ports: Vec<u16>,
-    /// Time after which a request to such a port counts as unanswered.
-    pub silent_after: Duration,
-    /// Whether the programs read the headers of protocols.
-    pub reads_headers: bool,
-    /// Changes to the drop reasons that count as failures.
-    pub drop_reasons: DropReasons,
-    /// Names that may fail to resolve.
-    pub ignored_names: Vec<NamePattern>,
-    /// Hide the DNS names that pods look up. They are not hashed, because all likely names can be tried.
-    pub redact_names: bool,
-    /// Time range of the failure ratios, in whole seconds.
-    pub window: Duration,
     /// Directory on a bpffs where counters survive a restart; `None` if they do not.
     pub state_dir: Option<PathBuf>,
     /// Only detach and unpin what earlier agents left in the kernel, then exit.
@@ -116,22 +76,24 @@ pub struct Config {
     pub history_file: Option<PathBuf>,
     /// Log each failure event, too.
     pub log_events: bool,
-    /// Whether the agent may follow packets.
-    pub tracing: bool,
-    /// Maximum number of event details per second and hook.
-    pub event_rate: u64,
-    /// Maximum number of pods with their own figures.
-    pub max_pods: usize,
-    /// Which pods have Prometheus series.
-    pub pod_series: PodSeries,
 }
 
 impl Config {
-    /// Configuration of `tracer agent`.
+    /// Merges the command line, the file and the defaults.
     pub fn agent(args: &AgentArgs, file: &File) -> Result<Self, UsageError> {
         let state_dir = args.state_dir.clone().or(file.state_dir.clone());
+        let shared = collector(&args.trace, file)?;
+        let listen = (args.listen.or(file.listen))
+            .unwrap_or((Ipv4Addr::LOCALHOST, shared.metrics_port).into());
         Ok(Self {
-            listen: args.listen.or(file.listen).unwrap_or(DEFAULT_LISTEN),
+            collector: Settings {
+                metrics_port: listen.port(),
+                pod_series: args.pod_series.or(file.pod_series).unwrap_or_default(),
+                tracing: args.tracing.or(file.tracing).unwrap_or(true),
+                event_rate: (args.event_rate.or(file.event_rate)).unwrap_or(shared.event_rate),
+                ..shared
+            },
+            listen,
             api: args.api.clone().or(file.api.clone()).unwrap_or_default(),
             state_dir: state_dir.unwrap_or_default().0,
             detach_all: args.detach_all.or(file.detach_all).unwrap_or_default(),
@@ -139,85 +101,58 @@ impl Config {
                 .kubernetes_events
                 .or(file.kubernetes_events)
                 .unwrap_or_default(),
-            pod_series: args.pod_series.or(file.pod_series).unwrap_or_default(),
             history_file: (args.history_file.clone().or(file.history_file.clone()))
                 // An empty one means none, as in the chart.
                 .filter(|path| !path.as_os_str().is_empty()),
             log_events: args.log_events.or(file.log_events).unwrap_or_default(),
-            tracing: args.tracing.or(file.tracing).unwrap_or(true),
-            event_rate: args
-                .event_rate
-                .or(file.event_rate)
-                .unwrap_or(DEFAULT_EVENT_RATE),
-            ..Self::in_process(&args.trace, file)?
-        })
-    }
-
-    /// Configuration of tracing inside another command: nothing is served and no state is shared with an agent.
-    fn in_process(args: &TraceArgs, file: &File) -> Result<Self, UsageError> {
-        let (pods, cri_endpoint) = pods(args, file)?;
-        Ok(Self {
-            listen: DEFAULT_LISTEN,
-            api: Api::None,
-            node: node(args, file, std::env::var("NODE_NAME").ok())?,
-            shared_kernel: shared_kernel(args.shared_kernel, &pods, file),
-            pods,
-            cri_endpoint,
-            dns_ports: ports("dns-port", [&args.dns_port, &file.dns_port], &[53])?,
-            silent_ports: ports(
-                "silent-port",
-                [&args.silent_port, &file.silent_port],
-                &DEFAULT_SILENT_PORTS,
-            )?,
-            reads_headers: args.protocol_headers.or(file.protocol_headers)
-                != Some(ProtocolHeaders::Off),
-            silent_after: args
-                .silent_after
-                .or(file.silent_after)
-                .map_or(DEFAULT_SILENT_AFTER, |t| t.0),
-            drop_reasons: args
-                .drop_reasons
-                .clone()
-                .or(file.drop_reasons.clone())
-                .unwrap_or_default(),
-            ignored_names: if args.ignore_name.is_empty() {
-                &file.ignore_name
-            } else {
-                &args.ignore_name
-            }
-            .clone(),
-            redact_names: args.redact_names.or(file.redact_names).unwrap_or_default(),
-            dns_timeout: args
-                .dns_timeout
-                .or(file.dns_timeout)
-                .map_or(DEFAULT_DNS_TIMEOUT, |t| t.0),
-            dns_slow: args
-                .dns_slow
-                .or(file.dns_slow)
-                .map_or(DEFAULT_DNS_SLOW, |t| t.0),
-            window: args.window.or(file.window).map_or(DEFAULT_WINDOW, |w| w.0),
-            state_dir: None,
-            detach_all: false,
-            kubernetes_events: false,
-            pod_series: PodSeries::All,
-            history_file: None,
-            log_events: false,
-            tracing: false,
-            event_rate: DEFAULT_EVENT_RATE,
-            max_pods: max_pods(args, file)?,
         })
     }
 }
 
-const DEFAULT_LISTEN: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::LOCALHOST), 9773);
-const DEFAULT_DNS_TIMEOUT: Duration = Duration::from_secs(5);
-const DEFAULT_DNS_SLOW: Duration = Duration::from_secs(1);
-/// TCP ports watched for unanswered requests: those of the API server and etcd.
-pub const DEFAULT_SILENT_PORTS: [u16; 2] = [6443, 2379];
-const DEFAULT_SILENT_AFTER: Duration = Duration::from_secs(10);
-const DEFAULT_WINDOW: Duration = Duration::from_mins(1);
-const DEFAULT_EVENT_RATE: u64 = 1_000;
-const DEFAULT_MAX_PODS: usize = 1_000;
+/// The collector's settings that `tracer agent` and `tracer top` share.
+fn collector(args: &TraceArgs, file: &File) -> Result<Settings, UsageError> {
+    let default = Settings::default();
+    let (pods, cri_endpoint) = pods(args, file)?;
+    Ok(Settings {
+        node: node(args, file, std::env::var("NODE_NAME").ok())?,
+        shared_kernel: shared_kernel(args.shared_kernel, &pods, file),
+        pods,
+        cri_endpoint,
+        dns_ports: ports(
+            "dns-port",
+            [&args.dns_port, &file.dns_port],
+            &default.dns_ports,
+        )?,
+        silent_ports: ports(
+            "silent-port",
+            [&args.silent_port, &file.silent_port],
+            &default.silent_ports,
+        )?,
+        reads_headers: args.protocol_headers.or(file.protocol_headers)
+            != Some(ProtocolHeaders::Off),
+        silent_after: (args.silent_after.or(file.silent_after))
+            .map_or(default.silent_after, |time| time.0),
+        drop_reasons: args
+            .drop_reasons
+            .clone()
+            .or(file.drop_reasons.clone())
+            .unwrap_or_default(),
+        ignored_names: if args.ignore_name.is_empty() {
+            &file.ignore_name
+        } else {
+            &args.ignore_name
+        }
+        .clone(),
+        redact_names: args.redact_names.or(file.redact_names).unwrap_or_default(),
+        dns_timeout: (args.dns_timeout.or(file.dns_timeout))
+            .map_or(default.dns_timeout, |time| time.0),
+        dns_slow: (args.dns_slow.or(file.dns_slow)).map_or(default.dns_slow, |time| time.0),
+        window: (args.window.or(file.window)).map_or(default.window, |time| time.0),
+        max_pods: max_pods(args.max_pods.or(file.max_pods).unwrap_or(default.max_pods))?,
+        ..default
+    })
+}
+
 /// Twenty times what tracer is designed for on a node. Each pod adds metrics to every scrape.
 const MAX_PODS: usize = 100_000;
 /// The eBPF programs check this many ports.
@@ -296,8 +231,7 @@ fn ports(flag: &str, given: [&Vec<u16>; 2], default: &[u16]) -> Result<Vec<u16>,
     Ok(ports)
 }
 
-fn max_pods(args: &TraceArgs, file: &File) -> Result<usize, UsageError> {
-    let pods = args.max_pods.or(file.max_pods).unwrap_or(DEFAULT_MAX_PODS);
+fn max_pods(pods: usize) -> Result<usize, UsageError> {
     if (1..=MAX_PODS).contains(&pods) {
         return Ok(pods);
     }
@@ -337,7 +271,7 @@ pub struct TopConfig {
     /// Column to sort by.
     pub sort: Column,
     /// Configuration of tracing in this process.
-    pub trace: Config,
+    pub trace: Settings,
     /// Show the whole cluster instead of one node.
     pub cluster: Option<ClusterConfig>,
 }
@@ -366,7 +300,7 @@ impl TopConfig {
                 .wanted(std::env::var_os("NO_COLOR").as_deref()),
             sort,
             cluster,
-            trace: Config::in_process(&args.trace, file)?,
+            trace: collector(&args.trace, file)?,
         })
     }
 

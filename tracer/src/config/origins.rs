@@ -31,7 +31,7 @@ pub fn describe(
         let (value, origin) = match (of_process(argument, given), file.given.get(key)) {
             (Some(found), _) => found,
             (None, Some(value)) => (plain(value), "file".to_owned()),
-            (None, None) if key == "node" => (config.node.clone(), "default".to_owned()),
+            (None, None) if key == "node" => (config.collector.node.clone(), "default".to_owned()),
             (None, None) => (default(argument), "default".to_owned()),
         };
         writeln!(text, "{key:<18} {:<28} {origin}", printable(&value))?;

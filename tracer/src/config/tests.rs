@@ -26,14 +26,14 @@ fn defaults_have_their_documented_values() {
     let config = agent(&[], "").unwrap();
     assert_eq!(config.listen.to_string(), "127.0.0.1:9773");
     assert_eq!(config.api, Api::Unix("/run/tracer.sock".into()));
-    assert_eq!(config.pods, Pods::Auto);
-    assert_eq!(config.dns_ports, [53]);
-    assert_eq!(config.dns_timeout, Duration::from_secs(5));
-    assert_eq!(config.window, Duration::from_mins(1));
+    assert_eq!(config.collector.pods, Pods::Auto);
+    assert_eq!(config.collector.dns_ports, [53]);
+    assert_eq!(config.collector.dns_timeout, Duration::from_secs(5));
+    assert_eq!(config.collector.window, Duration::from_mins(1));
     assert_eq!(config.state_dir, Some("/sys/fs/bpf/tracer".into()));
-    assert_eq!(config.event_rate, 1_000);
-    assert_eq!(config.max_pods, 1_000);
-    assert!(!config.node.is_empty());
+    assert_eq!(config.collector.event_rate, 1_000);
+    assert_eq!(config.collector.max_pods, 1_000);
+    assert!(!config.collector.node.is_empty());
 }
 
 /// Users can append their flags to those of the chart.
@@ -46,7 +46,10 @@ fn last_flag_wins_and_list_flags_accumulate() {
         "--dns-port=5353",
     ];
     let config = agent(&flags, "").unwrap();
-    assert_eq!((config.max_pods, config.dns_ports), (6, vec![53, 5353]));
+    assert_eq!(
+        (config.collector.max_pods, config.collector.dns_ports),
+        (6, vec![53, 5353])
+    );
 }
 
 #[test]
@@ -55,13 +58,21 @@ fn a_flag_beats_the_file_and_the_file_beats_the_default() {
                 state-dir = \"/a\"\nnode = \"filed\"\nmax-pods = 5\nevent-rate = 0\n\
                 ignore-name = \"c\"\npods = \"local\"\nredact-names = true\nlisten = \"127.0.0.1:1\"\n";
     let config = agent(&[], text).unwrap();
-    assert_eq!(config.dns_timeout, Duration::from_secs(2));
-    assert_eq!(config.dns_ports, [5353, 53]);
-    assert_eq!((config.event_rate, config.max_pods), (0, 5));
-    assert_eq!(config.node, "filed");
-    assert!(config.ignored_names[0].matches("c"));
-    assert!(config.redact_names && !agent(&[], "").unwrap().redact_names);
-    assert!(agent(&["--redact-names"], "").unwrap().redact_names);
+    assert_eq!(config.collector.dns_timeout, Duration::from_secs(2));
+    assert_eq!(config.collector.dns_ports, [5353, 53]);
+    assert_eq!(
+        (config.collector.event_rate, config.collector.max_pods),
+        (0, 5)
+    );
+    assert_eq!(config.collector.node, "filed");
+    assert!(config.collector.ignored_names[0].matches("c"));
+    assert!(config.collector.redact_names && !agent(&[], "").unwrap().collector.redact_names);
+    assert!(
+        agent(&["--redact-names"], "")
+            .unwrap()
+            .collector
+            .redact_names
+    );
 
     let flags = [
         "--dns-timeout=1s",
@@ -85,31 +96,34 @@ fn a_flag_beats_the_file_and_the_file_beats_the_default() {
     ];
     let config = agent(&flags, text).unwrap();
     let expected = Config {
+        collector: Settings {
+            node: "flagged".into(),
+            pods: Pods::None,
+            cri_endpoint: None,
+            shared_kernel: Some(false),
+            dns_ports: vec![54],
+            dns_timeout: Duration::from_secs(1),
+            dns_slow: Duration::from_secs(2),
+            silent_ports: vec![6443, 2379],
+            silent_after: Duration::from_secs(10),
+            drop_reasons: DropReasons(vec![("no_socket".to_owned(), false)]),
+            ignored_names: ["a", "*.b"].map(|of| of.parse().unwrap()).into(),
+            redact_names: true,
+            window: Duration::from_secs(30),
+            pod_series: PodSeries::Failing,
+            tracing: false,
+            reads_headers: false,
+            event_rate: 7,
+            max_pods: 6,
+            metrics_port: 2,
+        },
         listen: "[::]:2".parse().unwrap(),
         api: Api::Unix("/b".into()),
-        node: "flagged".into(),
-        pods: Pods::None,
-        cri_endpoint: None,
-        shared_kernel: Some(false),
-        dns_ports: vec![54],
-        dns_timeout: Duration::from_secs(1),
-        dns_slow: Duration::from_secs(2),
-        silent_ports: vec![6443, 2379],
-        silent_after: Duration::from_secs(10),
-        drop_reasons: DropReasons(vec![("no_socket".to_owned(), false)]),
-        ignored_names: ["a", "*.b"].map(|of| of.parse().unwrap()).into(),
-        redact_names: true,
-        window: Duration::from_secs(30),
         state_dir: None,
         detach_all: false,
         kubernetes_events: true,
-        pod_series: PodSeries::Failing,
         history_file: Some("/h".into()),
         log_events: true,
-        tracing: false,
-        reads_headers: false,
-        event_rate: 7,
-        max_pods: 6,
     };
     assert_eq!(config, expected);
 }
@@ -124,7 +138,7 @@ fn an_empty_history_file_means_none() {
 
 #[test]
 fn shared_kernel_is_detected_only_with_a_cluster_pod_source() {
-    let shared = |flags: &[&str], text| agent(flags, text).unwrap().shared_kernel;
+    let shared = |flags: &[&str], text| agent(flags, text).unwrap().collector.shared_kernel;
     for pods in ["--pods=auto", "--pods=kubernetes", "--pods=cri"] {
         assert_eq!(shared(&[pods], ""), None);
         assert_eq!(shared(&[pods, "--shared-kernel=off"], ""), Some(false));
@@ -142,9 +156,9 @@ fn shared_kernel_is_detected_only_with_a_cluster_pod_source() {
 #[test]
 fn ports_are_one_to_eight_and_differ() {
     let two = ["--dns-port", "53", "--dns-port", "5353"];
-    assert_eq!(agent(&two, "").unwrap().dns_ports, [53, 5353]);
+    assert_eq!(agent(&two, "").unwrap().collector.dns_ports, [53, 5353]);
     let listed = ["--dns-port", "53,5353"];
-    assert_eq!(agent(&listed, "").unwrap().dns_ports, [53, 5353]);
+    assert_eq!(agent(&listed, "").unwrap().collector.dns_ports, [53, 5353]);
     assert!(agent(&["--dns-port=1,2,3,4,5,6,7,8"], "").is_ok());
     let error = |port: &str| agent(&["--dns-port", port], "").unwrap_err();
     assert!(error("1,2,3,4,5,6,7,8,9").contains("9 ports given, at most 8"));
@@ -157,13 +171,16 @@ fn cri_endpoint_requires_a_pod_source_that_uses_it() {
     let file = "cri-endpoint = \"unix:///run/x.sock\"";
     for pods in ["auto", "cri"] {
         let config = agent(&["--pods", pods], file).unwrap();
-        assert_eq!(config.cri_endpoint.unwrap().0, PathBuf::from("/run/x.sock"));
+        assert_eq!(
+            config.collector.cri_endpoint.unwrap().0,
+            PathBuf::from("/run/x.sock")
+        );
     }
     for pods in ["kubernetes", "local", "none", "file:/p"] {
         let error = agent(&["--pods", pods], file).unwrap_err();
         assert!(error.starts_with("cri-endpoint: "), "{error}");
     }
-    assert_eq!(agent(&[], "").unwrap().cri_endpoint, None);
+    assert_eq!(agent(&[], "").unwrap().collector.cri_endpoint, None);
 }
 
 #[test]
@@ -203,10 +220,7 @@ fn top_ignores_the_agents_api_and_state_directory() {
     assert_eq!((config.once, config.sort), (true, Column::Pod));
     assert_eq!(config.interval, Duration::from_secs(5));
     assert_eq!(config.agent, None);
-    assert_eq!(
-        (config.trace.api, config.trace.state_dir),
-        (Api::None, None)
-    );
+    assert!(!config.trace.tracing);
     assert_eq!(config.trace.dns_ports, [54]);
 }
 
@@ -309,12 +323,12 @@ proptest! {
         type Show = fn(&Config) -> String;
         let options: [([&str; 4], Show); 8] = [
             (["listen", "[::]:1", "[::]:2", "127.0.0.1:9773"], |c| c.listen.to_string()),
-            (["node", "a", "b", ""], |c| c.node.clone()),
-            (["dns-timeout", "1s", "2s", "5s"], |c| span(c.dns_timeout)),
-            (["silent-after", "3s", "4s", "10s"], |c| span(c.silent_after)),
-            (["window", "20s", "30s", "1m"], |c| span(c.window)),
-            (["event-rate", "7", "8", "1000"], |c| c.event_rate.to_string()),
-            (["max-pods", "5", "6", "1000"], |c| c.max_pods.to_string()),
+            (["node", "a", "b", ""], |c| c.collector.node.clone()),
+            (["dns-timeout", "1s", "2s", "5s"], |c| span(c.collector.dns_timeout)),
+            (["silent-after", "3s", "4s", "10s"], |c| span(c.collector.silent_after)),
+            (["window", "20s", "30s", "1m"], |c| span(c.collector.window)),
+            (["event-rate", "7", "8", "1000"], |c| c.collector.event_rate.to_string()),
+            (["max-pods", "5", "6", "1000"], |c| c.collector.max_pods.to_string()),
             (["state-dir", "/a", "/b", "/sys/fs/bpf/tracer"], |c| {
                 c.state_dir.as_ref().map_or("none".into(), |dir| dir.display().to_string())
             }),

@@ -1,14 +1,15 @@
 //! What reads bytes that somebody else wrote, each as a function of those bytes alone: the fuzz targets of
-//! `fuzz/` (`cargo xtask fuzz`), whose corpus the unit tests replay. Not in the product.
+//! `tests/fuzz` (`cargo xtask fuzz`), whose corpus the unit tests replay. Not in the product.
 //!
 //! A target panics where something is wrong, and says whether it understood the bytes: a corpus of which
 //! nothing is understood would test the first check only.
 
 mod agent;
-mod kernel;
-mod node;
+mod config;
 mod observation;
 mod recording;
+
+use tracer_collector::fuzz::{self, assert_plain, kernel, node};
 
 /// Reads bytes that somebody else wrote.
 pub struct Target {
@@ -35,14 +36,10 @@ pub const TARGETS: [Target; 18] = [
     ),
     target("kallsyms", "/proc/kallsyms", kernel::kallsyms),
     target("proc", "/proc/locks, /proc/self/mounts", kernel::proc),
-    target("config", "the file of --config", node::config),
+    target("config", "the file of --config", config::file),
     target("pod_file", "the file of --pods", node::pod_file),
-    target("cri", "a container runtime", crate::pods::cri::fuzz::cri),
-    target(
-        "kubernetes",
-        "an API server",
-        crate::pods::kubernetes::fuzz::kubernetes,
-    ),
+    target("cri", "a container runtime", fuzz::cri),
+    target("kubernetes", "an API server", fuzz::kubernetes),
     target("memory", "the state directory", node::memory),
     target("accept", "clients of /metrics", node::accept),
     target(
@@ -69,12 +66,6 @@ pub const TARGETS: [Target; 18] = [
 pub fn run(name: &str, bytes: &[u8]) -> bool {
     let target = TARGETS.iter().find(|target| target.name == name);
     (target.expect("a target of this name").run)(bytes)
-}
-
-/// Text that may go to a terminal, in lines.
-fn assert_plain(text: &str) {
-    let is_plain = |c: char| c == '\n' || c == ' ' || c.is_ascii_graphic();
-    assert!(text.chars().all(is_plain), "{text:?}");
 }
 
 #[cfg(test)]

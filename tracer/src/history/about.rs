@@ -5,6 +5,7 @@
 
 use std::collections::BTreeSet;
 
+use tracer_collector::export::findings::{About, AffectedPod};
 use tracer_diagnosis::locate::hop::Hop;
 use tracer_model::{
     history::Severity,
@@ -13,7 +14,6 @@ use tracer_model::{
 };
 
 use super::active::shown::Shown;
-use crate::export::findings::{About, AffectedPod};
 
 /// A fault of more workloads on one node is not that of any of them.
 const MOST_SUBJECTS: usize = 20;

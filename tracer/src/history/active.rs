@@ -12,6 +12,7 @@ use std::{
 };
 
 use serde::{Deserialize, Serialize};
+use tracer_collector::bpf::test_settings;
 use tracer_diagnosis::{causes::explanation::UNKNOWN, thresholds::LONGEST_FLAP};
 use tracer_model::{
     event::Field,
@@ -29,7 +30,6 @@ use super::{
     record::Record,
     totals::{self, Count},
 };
-use crate::bpf::test_settings;
 
 /// A finding is recorded this long after its first failure, with the figures of then. One second after the first failure
 /// they would mean little, and the cause may not be known yet.

@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeMap, net::IpAddr};
 
+use tracer_collector::export::assessment::{Assessment, Tally};
 use tracer_common::{peers::Kind, tcp::Outcome};
 use tracer_diagnosis::{
     causes::{
@@ -12,8 +13,6 @@ use tracer_diagnosis::{
     symptoms::{Symptom, What},
 };
 use tracer_model::event::FailureKind;
-
-use crate::export::assessment::{Assessment, Tally};
 
 /// Assesses the failures of the window. `peer_name` returns the label `peer` of an address.
 pub fn assess(

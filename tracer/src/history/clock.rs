@@ -7,8 +7,7 @@ use std::{
 };
 
 use serde::{Deserialize, Serialize};
-
-use crate::{export::time_of_day, host::clock::monotonic};
+use tracer_collector::{export::time_of_day, host::clock::monotonic};
 
 /// The time of day counts as set if it moves by more than this against the other clock. NTP moves it by less, step by step.
 const SET: u64 = 1000;

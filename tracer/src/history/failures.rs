@@ -3,10 +3,10 @@
 
 use std::time::{Duration, Instant};
 
+use tracer_collector::export::events::Follower;
 use tracer_diagnosis::evidence::{Failure, pool::Pool};
 
 use super::lineage::Uids;
-use crate::export::events::Follower;
 
 /// A connection attempt may go on for this long after its first packets were dropped.
 const BEFORE: Duration = Duration::from_secs(160);
@@ -64,8 +64,11 @@ impl Failures {
 mod tests {
     use std::sync::Arc;
 
+    use tracer_collector::export::events::Hub;
+
     use super::*;
-    use crate::export::events::{Hub, tests::event};
+
+    const EVENT: &str = r#"{"time":"1970-01-01T00:00:00.000000Z","pod":{"namespace":"shop","name":"cart"},"kind":"neighbour_overflow"}"#;
 
     #[test]
     fn each_look_gets_all_held_events_but_they_are_new_only_once() {
@@ -74,7 +77,7 @@ mod tests {
         assert!(!failures.update() && !failures.are_recent());
         for held in [6_000, 10_000] {
             for _ in 0..6_000 {
-                hub.publish(Instant::now(), event());
+                hub.publish(Instant::now(), serde_json::from_str(EVENT).unwrap());
             }
             assert_eq!([failures.update(), failures.update()], [true, false]);
             assert!(failures.are_recent());

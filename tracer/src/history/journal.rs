@@ -8,6 +8,7 @@ use std::{
 
 use anyhow::Result;
 use tokio::sync::broadcast;
+use tracer_collector::export::findings::OpenFinding;
 use tracer_diagnosis::notice::PodNotice;
 use tracer_model::{
     facts::Onset,
@@ -25,7 +26,6 @@ use super::{
     tracker::Tracker,
     witnesses::Witnesses,
 };
-use crate::export::findings::OpenFinding;
 
 /// Gaps that are kept.
 const GAPS: usize = 1000;

@@ -1,10 +1,10 @@
 //! The labels of the findings that last.
 
+use tracer_collector::export::findings::OpenFinding;
 use tracer_diagnosis::{causes::explanation::UNKNOWN, locate::hop::Hop};
 use tracer_model::{history::Ties, owner::OwnerRef};
 
 use super::{about, active::shown::Shown, tracker::Tracker};
-use crate::export::findings::OpenFinding;
 
 /// Those of each recorded finding.
 pub fn of_open(tracker: &Tracker) -> Vec<OpenFinding> {

@@ -9,6 +9,7 @@ use std::{
 };
 
 use anyhow::Result;
+use tracer_collector::bpf::state::blob;
 use tracer_diagnosis::words::{parse_time, rfc3339};
 use tracer_model::{
     history::PastObservation,
@@ -16,8 +17,6 @@ use tracer_model::{
     question::{Scope, Subject},
     recording::Recording,
 };
-
-use crate::bpf::state::blob;
 
 /// Most bytes of all observations.
 const SIZE: usize = 512 << 10;

@@ -7,6 +7,7 @@ use std::{
 };
 
 use anyhow::{Result, ensure};
+use tracer_collector::bpf::state::blob;
 
 use super::{
     archive::Archive,
@@ -14,7 +15,6 @@ use super::{
     file,
     saved::{self, Head},
 };
-use crate::bpf::state::blob;
 
 /// How often the figures of findings that last are written into the state directory.
 const LASTING: Duration = Duration::from_secs(10);

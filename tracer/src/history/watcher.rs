@@ -10,6 +10,12 @@ use std::{
 };
 
 use anyhow::{Context as _, Result};
+use tracer_collector::{
+    aggregate::{Figures, pressure::PressureState},
+    engine::Engine,
+    export::{assessment::Assessment, report::NodeReport},
+    sys,
+};
 use tracer_diagnosis::{
     evidence::Evidence,
     judge::explain,
@@ -27,12 +33,6 @@ use super::{
     observer::{self, Observer},
     schedule::{Failing, Schedule},
     store::{Store, Unsaved},
-};
-use crate::{
-    aggregate::{Figures, pressure::PressureState},
-    engine::Engine,
-    export::{assessment::Assessment, report::NodeReport},
-    sys,
 };
 
 /// How often the thread looks.

@@ -24,7 +24,7 @@ use tracer_top::{
 };
 
 use crate::client::Client;
-use crate::config::{Config, TopConfig};
+use crate::config::{Settings, TopConfig};
 use crate::output::{Output, Signals};
 
 /// Updates that may wait to be drawn.
@@ -34,7 +34,7 @@ const QUEUE: usize = 1024;
 /// default address and the user is root, `trace` starts tracing in this process.
 pub async fn run<S: Source>(
     config: TopConfig,
-    trace: impl AsyncFnOnce(&Config) -> anyhow::Result<S>,
+    trace: impl AsyncFnOnce(&Settings) -> anyhow::Result<S>,
 ) -> anyhow::Result<()> {
     if let Some(path) = &config.from {
         return saved::run(path, &config).await;

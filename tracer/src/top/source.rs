@@ -4,11 +4,11 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
+use tracer_collector::engine::Engine;
+use tracer_collector::export::events::Follower;
 use tracer_model::snapshot::Snapshot;
 
 use crate::client::{Client, Lines};
-use crate::engine::Engine;
-use crate::export::events::Follower;
 
 /// A source of snapshots and events. Clones use the same agent or engine.
 pub trait Source: Clone + Send + Sync + 'static {

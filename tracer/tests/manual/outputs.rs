@@ -67,7 +67,7 @@ fn reference_of_outputs() {
         "`tracer events` and `/api/v1/events`, one object per line",
     );
     schema::expect::<Snapshot>("snapshot", "`/api/v1/snapshot`");
-    schema::expect::<tracer::doctor::Report>("doctor", "`tracer doctor`");
+    schema::expect::<tracer_collector::doctor::Report>("doctor", "`tracer doctor`");
 }
 
 #[test]

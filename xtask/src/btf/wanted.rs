@@ -1,5 +1,5 @@
 //! What the fixtures hold: what the programs need (`tracer-common`), and what
-//! `tracer/src/bpf/{offsets,features,reasons}.rs` look up besides.
+//! `tracer-collector/src/bpf/{offsets,features,reasons}.rs` look up besides.
 
 use std::collections::BTreeMap;
 

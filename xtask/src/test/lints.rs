@@ -47,6 +47,7 @@ fn diagnostics(messages: &str) -> BTreeSet<String> {
 pub fn features() -> Result<()> {
     let alone = dependencies(&[
         "--package=tracer",
+        "--package=tracer-collector",
         "--package=tracer-common",
         "--package=tracer-diagnosis",
         "--package=tracer-model",

@@ -7,9 +7,8 @@ use std::{
     time::{Duration, SystemTime},
 };
 
+use tracer_collector::{aggregate::NodeFigures, export::events::Follower};
 use tracer_model::{event::Details, owner::Owner};
-
-use crate::{aggregate::NodeFigures, export::events::Follower};
 
 /// A pod that still fails so long after its first failure gets events. A rollout makes shorter problems.
 pub const LONG: Duration = Duration::from_secs(30);
@@ -117,7 +116,7 @@ mod tests {
     use std::collections::BTreeMap;
 
     use super::*;
-    use crate::aggregate::{Figures, episodes::Episode, window::Attempts};
+    use tracer_collector::aggregate::{Figures, episodes::Episode, window::Attempts};
     use tracer_model::event::FailureKind;
 
     fn at(second: u64) -> SystemTime {

@@ -21,6 +21,10 @@ use std::{
 use anyhow::{Context as _, Result};
 use kube::Client;
 use tokio::time::{sleep, timeout};
+use tracer_collector::{
+    engine::Engine,
+    pods::kubernetes::{Access, describe},
+};
 use tracer_diagnosis::notice::PodNotice;
 
 use self::{
@@ -31,12 +35,7 @@ use self::{
     publish::{mark_as_over, publish},
     turn::{Turn, count_nodes},
 };
-use crate::{
-    config::UsageError,
-    engine::Engine,
-    history::History,
-    pods::kubernetes::{Access, describe},
-};
+use crate::{config::UsageError, history::History};
 
 /// How often the findings are looked at.
 const INTERVAL: Duration = Duration::from_secs(10);

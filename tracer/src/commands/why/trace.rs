@@ -8,6 +8,7 @@ use std::{
 
 use anyhow::Result;
 use tokio::time::{sleep, timeout_at};
+use tracer_collector::engine::traces::new_key;
 use tracer_diagnosis::{
     Answer, Answers,
     query::tracing::{Tracing, WAITING, lost_calls},
@@ -19,7 +20,7 @@ use tracer_model::{
     trace::{ROUND, Trace},
 };
 
-use crate::{client::Client, engine::traces::new_key};
+use crate::client::Client;
 
 /// How often the agent is asked while no call has failed yet.
 const WAIT: Duration = Duration::from_secs(1);

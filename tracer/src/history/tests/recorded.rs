@@ -3,6 +3,7 @@
 use std::{collections::BTreeSet, fs, path::Path, sync::LazyLock};
 
 use serde_json::Value;
+use tracer_collector::export::findings::OpenFinding;
 use tracer_diagnosis::{Answer, Answers, query::saved as files, timeline::timelines::Timelines};
 use tracer_model::{
     change::{Action, Object},
@@ -14,15 +15,12 @@ use tracer_model::{
 };
 
 use super::*;
-use crate::{
-    export::findings::OpenFinding,
-    history::{
-        Observations, labels,
-        lineage::Lineage,
-        observer::witnessed,
-        schedule::{Failing, Schedule},
-        witnesses::Witnesses,
-    },
+use crate::history::{
+    Observations, labels,
+    lineage::Lineage,
+    observer::witnessed,
+    schedule::{Failing, Schedule},
+    witnesses::Witnesses,
 };
 
 #[derive(Clone)]

@@ -1,0 +1,250 @@
+//! Decides how many DNS queries the kernel reports, reads them, and renews their facts.
+
+use std::{
+    sync::Arc,
+    time::{Duration, SystemTime},
+};
+
+use tracer_common::dns::{Outcome, SHARES, Sampling, sample::MORE, share_of};
+use tracer_model::{event::Signal, facts::QuerySample, flow::Side};
+
+use super::{clients::Clients, clock::now_ns, recent::SECOND_NS};
+use crate::{
+    aggregate::queries::{Asker, Queries},
+    bpf::maps::Samples,
+    export::report::NodeReport,
+    hooks::samples::Message,
+    host::clock::thread_time,
+    settings::Settings,
+};
+
+const PERIOD_NS: u64 = 10 * SECOND_NS;
+/// Queries of the node in a period while lookups fail. One share may have two thirds: two seconds of a server that forwards
+/// 1,000 queries a second, which is the limit on AWS.
+const WHILE_FAILING: u32 = 6000;
+/// The same while the node only has a DNS server. Its own counters do not show all that its clients suffer from.
+const WHILE_SERVING: u32 = 200;
+/// Each share gets at least so many.
+const FEWEST: u32 = 16;
+/// Most records that are read without a pause.
+const BATCH: usize = 4096;
+/// The facts are renewed at most this often, and with at most one part in so many of a CPU.
+const RENEWED: Duration = Duration::from_secs(2);
+const COST_FACTOR: u32 = 100;
+
+/// See the module.
+pub struct Sampler {
+    log: Queries,
+    window_ns: u64,
+    started_ns: u64,
+    sampling: Sampling,
+    /// The last period that had a number.
+    period: u32,
+    period_ns: u64,
+    /// What the node may have in this period.
+    budget: u32,
+    /// What each share has had in it.
+    used: Vec<u32>,
+    lost: u64,
+    /// The queries that the node's servers have got, and their errors, each with the time of its last change.
+    served: [(u64, u64); 2],
+    failed_ns: u64,
+    facts: Vec<QuerySample>,
+    due_ns: u64,
+}
+
+impl Sampler {
+    pub fn new(settings: &Settings, maps: &mut Samples) -> Self {
+        maps.set(Sampling::default());
+        let nanoseconds = |time: Duration| time.as_nanos() as u64;
+        let started_ns = now_ns();
+        Self {
+            log: Queries::new(
+                nanoseconds(settings.dns_slow),
+                nanoseconds(settings.dns_timeout),
+                settings.ignored_names.clone(),
+            ),
+            window_ns: nanoseconds(settings.window),
+            started_ns,
+            sampling: Sampling::default(),
+            // Not that of an earlier agent.
+            period: (started_ns / SECOND_NS) as u32,
+            period_ns: 0,
+            budget: 0,
+            used: vec![0; SHARES as usize],
+            lost: maps.lost(),
+            served: [(0, 0); 2],
+            failed_ns: 0,
+            facts: Vec::new(),
+            due_ns: 0,
+        }
+    }
+
+    /// An application has got no address, in a way that the counters do not show.
+    pub const fn note_failure(&mut self, now_ns: u64) {
+        self.failed_ns = now_ns;
+    }
+
+    /// Reads a batch. Returns the time until which all records have been read.
+    pub fn read(&mut self, maps: &mut Samples) -> u64 {
+        let (mut until_ns, mut last_ns, mut left) = (now_ns(), 0, BATCH);
+        let mut add = |bytes: &[u8]| {
+            let message = Message::decode(bytes);
+            if let Some(message) = message.filter(|of| of.head.ktime_ns >= self.started_ns) {
+                let share = share_of(message.head.key.net_cookie) as usize;
+                self.used[share] += u32::from(message.question.is_some() || message.has(MORE));
+                last_ns = message.head.ktime_ns;
+                self.log.add(&message);
+            }
+        };
+        while left > 0 && maps.next(&mut add) {
+            left -= 1;
+        }
+        if left == 0 {
+            until_ns = last_ns;
+        }
+        if left < BATCH {
+            let lost = maps.lost();
+            let has_lost = std::mem::replace(&mut self.lost, lost) != lost;
+            // Many pods have become busy at once.
+            let is_over = self.used.iter().sum::<u32>() > 2 * self.budget;
+            if has_lost || is_over && self.budget > 0 {
+                // The kernel reports no answers either until the next period.
+                self.log.give_up(until_ns);
+                self.sampling.period = 0;
+                maps.set(self.sampling);
+            }
+        }
+        until_ns
+    }
+
+    /// Begins the next period if that is due, and returns the facts.
+    pub fn step(
+        &mut self,
+        maps: &mut Samples,
+        report: &NodeReport,
+        clients: &mut Clients,
+    ) -> Vec<QuerySample> {
+        let now_ns = self.read(maps);
+        self.log
+            .expire(now_ns, now_ns.saturating_sub(self.window_ns));
+        let budget = self.budget(report, now_ns);
+        if budget > self.budget
+            || (self.budget > 0 || self.sampling.period != 0)
+                && now_ns >= self.period_ns + PERIOD_NS
+        {
+            self.begin_period(budget, now_ns);
+            maps.set(self.sampling);
+        }
+        if self.log.is_empty() {
+            self.facts = Vec::new();
+        } else if now_ns >= self.due_ns {
+            let began = thread_time();
+            self.renew(clients);
+            let pause = (thread_time().saturating_sub(began) * COST_FACTOR).max(RENEWED);
+            self.due_ns = now_ns + pause.as_nanos() as u64;
+        }
+        self.facts.clone()
+    }
+
+    fn budget(&mut self, report: &NodeReport, now_ns: u64) -> u32 {
+        let total = &report.figures.total;
+        let errors = Outcome::SERVED.iter().zip(total.dns.served);
+        let errors = errors.filter_map(|(outcome, count)| outcome.is_failure().then_some(count));
+        for (known, count) in self
+            .served
+            .iter_mut()
+            .zip([total.dns.received, errors.sum()])
+        {
+            if known.0 != count {
+                *known = (count, now_ns);
+            }
+        }
+        let fails = |signal: Signal| {
+            let mut episodes = total.episodes.iter();
+            episodes.any(|of| of.kind.signal() == signal && of.recent.failed > 0)
+        };
+        let is_recent = |at_ns: u64| at_ns != 0 && now_ns < at_ns + self.window_ns;
+        if [Signal::Dns, Signal::Slow].into_iter().any(fails)
+            || total.recent_truncated > 0 && fails(Signal::Connect)
+            || is_recent(self.failed_ns.max(self.log.failed_ns).max(self.served[1].1))
+        {
+            WHILE_FAILING
+        } else if is_recent(self.served[0].1) {
+            WHILE_SERVING
+        } else {
+            0
+        }
+    }
+
+    fn begin_period(&mut self, budget: u32, now_ns: u64) {
+        // The last period without queries lets their answers in.
+        let is_over = budget == 0 && self.budget == 0;
+        if budget == 0 || budget > self.budget {
+            self.log.begin_gap(None, now_ns);
+            self.used.fill(0);
+        }
+        if budget > 0 {
+            self.log.end_gaps(now_ns);
+        }
+        self.period = self.period.wrapping_add(1).max(1);
+        self.sampling = Sampling {
+            period: if is_over { 0 } else { self.period },
+            limit: limit(budget, &self.used, self.sampling.limit),
+            is_for_servers: u32::from(budget < WHILE_FAILING),
+        };
+        (self.budget, self.period_ns) = (budget, now_ns);
+        self.used.fill(0);
+    }
+
+    fn renew(&mut self, clients: &mut Clients) {
+        let unix = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
+        let unix_ns = (unix.as_nanos() as u64).saturating_sub(now_ns());
+        let owner = |asker: Asker, at_ns| {
+            let owner = clients.owner_of_failing(asker.key, asker.netns, at_ns);
+            owner.filter(|of: &Arc<_>| !clients.is_replaced(of))
+        };
+        self.facts.clear();
+        for (mut sample, asker) in self.log.samples(unix_ns, owner) {
+            if sample.side == Side::Client
+                && sample.failed() > 0
+                && let Some(file) = clients.file(asker, now_ns())
+            {
+                sample.nameservers.clone_from(&file.servers);
+                sample.search.clone_from(&file.search);
+            }
+            self.facts.push(sample);
+        }
+    }
+}
+
+/// The most that each share may have, so that all stay within the budget if they are as busy as in the last period. Those that
+/// have reached the `last` limit may want any number.
+fn limit(budget: u32, used: &[u32], last: u32) -> u32 {
+    let wants = |used: &u32| if *used >= last { u32::MAX } else { *used };
+    let mut wanted: Vec<u32> = used.iter().filter(|of| **of > 0).map(wants).collect();
+    wanted.sort_unstable();
+    let (most, mut left) = (budget / 3 * 2, budget);
+    for (place, wants) in wanted.iter().enumerate() {
+        let fair = left / (wanted.len() - place) as u32;
+        if *wants > fair {
+            return fair.max(FEWEST).min(most);
+        }
+        left -= wants;
+    }
+    most
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn busy_pods_share_what_the_quiet_ones_leave() {
+        assert_eq!(limit(6000, &[0, 10, 90], 4000), 4000);
+        assert_eq!(limit(6000, &[1000, 4000, 4000], 4000), 2500);
+        assert_eq!(limit(6000, &[100; 200], 4000), 30);
+        assert_eq!(limit(200, &[100; 200], 100), FEWEST);
+        assert_eq!(limit(0, &[100], 100), 0);
+    }
+}
