@@ -1,4 +1,4 @@
-//! Starts the program with the cluster's tests (`tests/src/main.rs`).
+//! Starts the program with the cluster's tests (`tests/cluster`).
 
 use std::{
     ffi::{OsStr, OsString},

@@ -82,7 +82,8 @@ const CRATES: &[(&str, &[&str])] = &[
     ("tests/reference/src", &[]),
     ("tests/standin-apiserver/src", &[]),
     ("xtask/src", &[]),
-    ("tests/src/cluster", &[]),
+    ("tests/cluster/src", &[]),
+    ("tests/score/src", &[]),
 ];
 
 /// The layers of `tracer-diagnosis`, in the same form. They are the stages of the judge, the last first.

@@ -1,4 +1,4 @@
-//! The parts of xtask that build, download and pack. The cluster's tests (`tests/src/cluster`) use them too.
+//! The parts of xtask that build, download and pack. The cluster's tests (`tests/cluster`) use them too.
 #![allow(missing_docs)] // only this workspace uses it
 
 pub mod apt;

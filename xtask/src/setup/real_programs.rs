@@ -53,15 +53,15 @@ pub(super) const SETTINGS: &[(&str, &str)] = &[
 ];
 
 /// Compiles the clients in the root folder. Otherwise each start of a pod would take seconds of CPU time.
-const COMPILE: &str = include_str!("../../../tests/src/cluster/scenes/healthy/files/compile.sh");
+const COMPILE: &str = include_str!("../../../tests/cluster/src/scenes/healthy/files/compile.sh");
 const SOURCES: [(&str, &str); 2] = [
     (
         "client.go",
-        include_str!("../../../tests/src/cluster/scenes/healthy/files/client.go"),
+        include_str!("../../../tests/cluster/src/scenes/healthy/files/client.go"),
     ),
     (
         "Client.java",
-        include_str!("../../../tests/src/cluster/scenes/healthy/files/Client.java"),
+        include_str!("../../../tests/cluster/src/scenes/healthy/files/Client.java"),
     ),
 ];
 

@@ -23,7 +23,10 @@ macro_rules! source {
     ($name:literal) => {
         (
             $name,
-            include_str!(concat!("../../../tests/src/cluster/lookups/files/", $name)),
+            include_str!(concat!(
+                "../../../tests/score/src/grids/lookups/files/",
+                $name
+            )),
         )
     };
 }

@@ -1,0 +1,93 @@
+//! All that a cluster puts on this machine outside its namespaces: one folder, and one cgroup in each hierarchy.
+
+use std::{
+    env,
+    fs::{DirBuilder, File},
+    io::PipeReader,
+    os::unix::fs::DirBuilderExt as _,
+    path::PathBuf,
+    process,
+};
+
+use anyhow::{Context as _, Result};
+use xtask::{disk, sh};
+
+use super::{
+    cgroups::{self, Cgroup},
+    lifeline,
+};
+
+/// Both have this name, followed by xtask's process ID.
+const PREFIX: &str = "tracer-cluster-";
+
+/// Dropping it ends the cluster and removes both.
+pub struct Footprint {
+    pub folder: PathBuf,
+    pub cgroup: Cgroup,
+    /// The input of each process 1.
+    pub lifeline: PipeReader,
+    /// A lock on the cgroup, which shows other runs that it is in use.
+    _in_use: File,
+}
+
+impl Footprint {
+    /// Also removes what killed runs have left.
+    pub fn create() -> Result<Self> {
+        let root = Cgroup::root()?;
+        root.check_controllers()?;
+        // Keeps other runs from removing the new cgroup before it is locked.
+        let one_at_a_time = File::open(&root.v2)?;
+        one_at_a_time.lock()?;
+        remove_abandoned(&root)?;
+        let lifeline = lifeline::open()?;
+        let name = format!("{PREFIX}{}", process::id());
+        let cgroup = root.child(&name);
+        disk::create_dir_all(&cgroup.v2)?;
+        let in_use = File::open(&cgroup.v2)?;
+        in_use.lock()?;
+        let footprint = Self {
+            folder: env::temp_dir().join(name),
+            cgroup,
+            lifeline,
+            _in_use: in_use,
+        };
+        footprint.cgroup.create()?;
+        footprint.cgroup.delegate()?;
+        // It has the administrator's key.
+        let private = DirBuilder::new().mode(0o700).create(&footprint.folder);
+        private.with_context(|| format!("failed to make {}", footprint.folder.display()))?;
+        Ok(footprint)
+    }
+}
+
+impl Drop for Footprint {
+    fn drop(&mut self) {
+        lifeline::cut();
+        if let Err(error) = remove(&self.cgroup) {
+            sh::step(format!("the cluster left something behind: {error:#}"));
+        }
+    }
+}
+
+fn remove_abandoned(root: &Cgroup) -> Result<()> {
+    for path in cgroups::children(&root.v2) {
+        let name = path.file_name().unwrap_or_default().to_string_lossy();
+        let id = name.strip_prefix(PREFIX);
+        if id.is_some_and(|id| id.parse::<u32>().is_ok())
+            && File::open(&path).is_ok_and(|cgroup| cgroup.try_lock().is_ok())
+        {
+            sh::step(format!("removing {name}, which a killed run has left"));
+            remove(&root.child(&name))?;
+        }
+    }
+    Ok(())
+}
+
+fn remove(cgroup: &Cgroup) -> Result<()> {
+    cgroup.remove()?;
+    let folder = env::temp_dir().join(cgroup.v2.file_name().context("a cgroup has no name")?);
+    if folder.exists() {
+        disk::remove_dir_all(folder)?;
+    }
+    Ok(())
+}

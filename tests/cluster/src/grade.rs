@@ -1,0 +1,54 @@
+//! How well tracer has described a fault in one cell of a grid.
+
+use clap::ValueEnum;
+
+/// The best is first. The grid of places has `Located` and `Vague`, where the others have `Named` and `Partial`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
+pub enum Grade {
+    Named,
+    Located,
+    Partial,
+    Vague,
+    Wrong,
+    Silent,
+    /// A healthy cell without an alarm.
+    Quiet,
+    #[value(name = "false alarm")]
+    FalseAlarm,
+    #[value(name = "not run")]
+    NotRun,
+}
+
+pub struct Outcome {
+    pub grade: Grade,
+    /// The reason for the grade, in several lines.
+    pub details: String,
+    /// Facts that do not affect the grade. The summary counts them.
+    pub notes: Vec<&'static str>,
+}
+
+impl Outcome {
+    pub fn new(grade: Grade, details: String) -> Self {
+        Self {
+            grade,
+            details,
+            notes: Vec::new(),
+        }
+    }
+
+    pub fn without_verdict(grade: Grade, error: &anyhow::Error) -> Self {
+        Self::new(grade, format!("{error:#}"))
+    }
+
+    /// The cell's name and grade, with the details below.
+    pub fn entry(&self, name: &str) -> String {
+        let details = self.details.replace('\n', "\n    ");
+        format!("{name}: {}\n    {details}", label(&self.grade))
+    }
+}
+
+/// The name of a value in the output, and in tracer's JSON.
+pub fn label(value: &impl ValueEnum) -> String {
+    let value = value.to_possible_value();
+    value.map(|of| of.get_name().to_owned()).unwrap_or_default()
+}

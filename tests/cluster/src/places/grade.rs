@@ -1,0 +1,216 @@
+//! Compares the first finding of a verdict with the truth.
+
+use serde_json::Value;
+
+use super::{
+    cell::Direction,
+    truth::{Place, Truth},
+};
+use crate::{
+    api::{elements, text},
+    grade::{Grade, Outcome, label},
+};
+
+/// The hops of a verdict, in their order.
+const HOPS: [&str; 7] = [
+    "name",
+    "client_pod",
+    "service",
+    "client_node",
+    "network",
+    "server_node",
+    "server_pod",
+];
+
+/// What the text or the figures of a finding contain.
+#[derive(Clone, Copy)]
+struct Mentions {
+    device: bool,
+    direction: bool,
+}
+
+pub fn outcome(verdict: &Value, truth: &Truth) -> Outcome {
+    let (finding, grade) = (&verdict["findings"][0], grade(verdict, truth));
+    let trace = &finding["trace"];
+    let mentions = (grade == Grade::Located && trace.is_null()).then(|| mentions(finding, truth));
+    let evidence = match mentions {
+        Some(Mentions { device, direction }) => {
+            format!("no trace (has device: {device}, has direction: {direction})")
+        }
+        None if trace.is_null() => "no trace".to_owned(),
+        None => format!(
+            "{} at {}, {} of {} lost",
+            text(&trace["direction"]),
+            last_place(trace),
+            trace["lost"],
+            trace["sent"]
+        ),
+    };
+    let [hop, cause, headline] = ["hop", "cause", "headline"].map(|key| text(&finding[key]));
+    let hop = match elements(&finding["between"]) {
+        [first, last] if hop == "unknown" => format!("{}..{}", text(first), text(last)),
+        _ => hop.to_owned(),
+    };
+    let answer = if finding.is_null() {
+        "no finding".to_owned()
+    } else {
+        format!("{hop}, {evidence} [{cause}] {headline}")
+    };
+    let notes = mentions
+        .into_iter()
+        .flat_map(|Mentions { device, direction }| {
+            [
+                Some("located without a trace"),
+                device.then_some("located without a trace, and the text has the device"),
+                direction.then_some("located without a trace, and the text has the direction"),
+            ]
+        });
+    Outcome {
+        grade,
+        notes: notes.flatten().collect(),
+        details: format!("truth:  {truth}\ntracer: {answer}"),
+    }
+}
+
+fn grade(verdict: &Value, truth: &Truth) -> Grade {
+    let finding = &verdict["findings"][0];
+    if verdict["health"] == "fine" || finding.is_null() {
+        return Grade::Silent;
+    }
+    grade_hop(finding, truth).max(grade_evidence(finding, truth))
+}
+
+fn grade_hop(finding: &Value, truth: &Truth) -> Grade {
+    let hop = label(&truth.hop);
+    let range = match (text(&finding["hop"]), elements(&finding["between"])) {
+        ("unknown", [first, last]) => [text(first), text(last)],
+        ("unknown", _) => return Grade::Vague,
+        (named, _) if named == hop => return Grade::Located,
+        _ => return Grade::Wrong,
+    };
+    let rank = |hop: &str| HOPS.iter().position(|of| *of == hop);
+    if truth
+        .range
+        .is_some_and(|of| of.each_ref().map(label) == range)
+    {
+        Grade::Located
+    } else if (rank(range[0])..=rank(range[1])).contains(&rank(&hop)) {
+        Grade::Vague
+    } else {
+        Grade::Wrong
+    }
+}
+
+fn grade_evidence(finding: &Value, truth: &Truth) -> Grade {
+    let trace = &finding["trace"];
+    if trace.is_null() {
+        return match text(&finding["certainty"]) {
+            "observed" => Grade::Located,
+            _ => Grade::Vague,
+        };
+    }
+    let place = last_place(trace);
+    match trace["direction"].as_str() {
+        None => Grade::Vague,
+        Some(direction) if direction != label(&truth.direction) => Grade::Wrong,
+        _ if truth.last.contains(&place) => Grade::Located,
+        _ if place.device.is_empty() || truth.passed.contains(&place) => Grade::Vague,
+        _ => Grade::Wrong,
+    }
+}
+
+fn last_place(trace: &Value) -> Place {
+    let pod = text(&trace["pod"]).rsplit('/').next();
+    Place {
+        node: text(&trace["node"]).to_owned(),
+        pod: pod.unwrap_or_default().to_owned(),
+        device: text(&trace["device"]).to_owned(),
+    }
+}
+
+/// A search for words. It does not affect the grade.
+fn mentions(finding: &Value, truth: &Truth) -> Mentions {
+    let figures = finding["figures"]
+        .as_object()
+        .into_iter()
+        .flat_map(|of| of.values());
+    let all: String = figures
+        .chain([&finding["headline"], &finding["why"]])
+        .map(Value::to_string)
+        .collect();
+    let has = |wanted: &str| {
+        let mut words = all.split(|letter: char| !letter.is_alphanumeric());
+        !wanted.is_empty() && words.any(|word| word.eq_ignore_ascii_case(wanted))
+    };
+    let directions = match truth.direction {
+        Direction::Request => ["request", "requests", "queries"],
+        Direction::Reply => ["reply", "replies", "answers"],
+    };
+    Mentions {
+        device: truth.last.iter().any(|place| has(&place.device)),
+        direction: directions.into_iter().any(has),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::{super::cell::Hop, Grade::*, *};
+
+    fn graded(finding: &Value, range: Option<[Hop; 2]>) -> Grade {
+        let place = |device| last_place(&json!({"node": "node2", "device": device}));
+        let truth = Truth {
+            hop: Hop::ServerNode,
+            range,
+            direction: Direction::Request,
+            last: vec![place("tap1")],
+            passed: vec![place("eth0")],
+        };
+        grade(&json!({"findings": [finding]}), &truth)
+    }
+
+    fn located() -> Value {
+        json!({"hop": "server_node", "trace": {"direction": "request", "node": "node2", "device": "tap1"}})
+    }
+
+    #[test]
+    fn a_trace_needs_the_direction_and_the_last_device() {
+        for (key, value, expected) in [
+            ("device", "tap1", Located),
+            ("device", "eth0", Vague),
+            ("device", "tap2", Wrong),
+            ("direction", "reply", Wrong),
+            ("node", "node3", Wrong),
+            ("pod", "shop/web", Wrong),
+        ] {
+            let mut finding = located();
+            finding["trace"][key] = value.into();
+            assert_eq!(graded(&finding, None), expected, "{finding}");
+        }
+    }
+
+    #[test]
+    fn a_range_counts_only_if_it_is_the_narrowest_possible() {
+        let narrowest = Some([Hop::Network, Hop::ServerNode]);
+        for (between, range, expected) in [
+            (["network", "server_node"], narrowest, Located),
+            (["network", "server_node"], None, Vague),
+            (["service", "server_node"], narrowest, Vague),
+            (["client_node", "network"], narrowest, Wrong),
+        ] {
+            let finding =
+                json!({"hop": "unknown", "between": between, "trace": located()["trace"]});
+            assert_eq!(graded(&finding, range), expected, "{finding}");
+        }
+    }
+
+    #[test]
+    fn without_a_trace_only_an_observed_cause_is_located() {
+        let of = |hop, certainty| graded(&json!({"hop": hop, "certainty": certainty}), None);
+        assert_eq!(of("server_node", "observed"), Located);
+        assert_eq!(of("server_node", "inferred"), Vague);
+        assert_eq!(of("network", "observed"), Wrong);
+        assert_eq!(graded(&Value::Null, None), Silent);
+    }
+}

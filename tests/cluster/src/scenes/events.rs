@@ -1,0 +1,51 @@
+//! Events on pods: what `kubectl describe pod` shows of a problem that lasts.
+
+use anyhow::{Context as _, Result, ensure};
+use serde_json::json;
+
+use crate::{api::text, chart, layout::NODES, objects::pod, scene::Scene, wait, workload::lookups};
+
+/// A pod fails until it has an Event. The next agent of its node counts that Event up, and creates no second one.
+pub fn lasting_failure_becomes_an_event(scene: &Scene) -> Result<()> {
+    let (cluster, api) = (scene.cluster, &scene.cluster.api);
+    let (_, service) = scene.server(1)?;
+    let client = lookups(service.dns(), "servfail.test", 5);
+    let [pod] = scene.start([pod(
+        "restless",
+        1,
+        &format!("for _ in $(seq 900); do {client}; sleep 1; done"),
+    )])?;
+    let own = scene.path("/events?fieldSelector=involvedObject.name%3Drestless,source%3Dtracer");
+    let event = wait::until("the pod has an Event", || {
+        api.list(&own)?.pop().context("it has none")
+    })?;
+    let shown = cluster.kubectl(&["describe", "pod", "-n", &scene.namespace, &pod.name])?;
+    let next = format!("kubectl tracer why {}", scene.qualified(&pod.name));
+    ensure!(shown.lines().any(|line| line.ends_with(&next)), "{shown}");
+    // An agent waits 30 s for an owner's name, and an Event takes as long. Other scenes have run meanwhile.
+    for node in NODES {
+        cluster.agent(node)?.knows_every_owner()?;
+    }
+
+    scene.take_node(pod.node)?;
+    let event = scene.path(&format!("/events/{}", text(&event["metadata"]["name"])));
+    api.patch(
+        &event,
+        &json!({"lastTimestamp": "2026-01-01T00:00:00Z", "count": 1}),
+    )?;
+    let agent = cluster.agent(pod.node)?.pod;
+    api.delete(&format!(
+        "/api/v1/namespaces/{}/pods/{agent}",
+        chart::RELEASE
+    ))?;
+    cluster.agent(pod.node)?;
+    wait::until("the next agent has counted one more", || {
+        let events = api.list(&own)?;
+        ensure!(
+            events.len() == 1 && events[0]["count"] == 2,
+            "the pod has {}",
+            json!(events)
+        );
+        Ok(())
+    })
+}

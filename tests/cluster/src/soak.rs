@@ -1,0 +1,30 @@
+//! `cargo xtask soak --healthy`: the scene with the real programs, for as long as is asked for.
+
+use std::{fs, path::Path, time::Duration};
+
+use anyhow::{Context as _, Result, anyhow};
+use xtask::{sh, tests_lock};
+
+use super::{
+    lab::Cluster, layout::Layout, lifeline, programs::Programs, scene::Scene, scenes::healthy,
+    turns::Turns,
+};
+
+/// `tracer` is the binary of the agents.
+pub fn run(tracer: &Path, time: Duration) -> Result<()> {
+    let programs = Programs::ensure(None)?.map_err(|reason| anyhow!(reason))?;
+    let tracer =
+        fs::canonicalize(tracer).with_context(|| format!("there is no {}", tracer.display()))?;
+    let _lock = tests_lock::share()?;
+    let cluster = Cluster::start(&programs, Layout::standard()?, &tracer)?;
+    sh::step("three nodes, CoreDNS and the agents are ready");
+    let turns = Turns::new(1);
+    let scene = Scene::new(&cluster, healthy::NAME, turns.start(0));
+    let played = scene
+        .create_namespace()
+        .and_then(|()| healthy::run(&scene, time));
+    // An interruption explains any other error.
+    lifeline::check().and(played)?;
+    println!("no finding, no Event and no alert in {time:.0?}");
+    Ok(())
+}

@@ -1,0 +1,279 @@
+//! Grades a verdict against what was injected.
+
+use std::fmt;
+
+use cluster::api::{elements, text};
+use serde_json::Value;
+
+/// What a right verdict says.
+pub struct Truth {
+    /// The ids that describe the fault. Empty if tracer has none.
+    pub causes: &'static [&'static str],
+    /// Where the path may be called broken.
+    pub hops: &'static [&'static str],
+    /// Names of the object at fault. The finding must have one.
+    pub objects: Vec<String>,
+}
+
+impl Truth {
+    /// That of a scene without a fault, which only looks for false alarms.
+    pub const HEALTHY: Self = Self {
+        causes: &[],
+        hops: &[],
+        objects: Vec::new(),
+    };
+
+    pub const fn is_healthy(&self) -> bool {
+        self.causes.is_empty() && self.hops.is_empty()
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Grade {
+    /// The cause and the object.
+    Named,
+    /// The right part of the path, but not both.
+    RightHop,
+    /// No finding, or one without a cause.
+    Silent,
+    /// A cause in another part of the path.
+    Wrong,
+    /// The scene has no fault.
+    NoFault,
+    /// It cannot be injected here.
+    NotRun,
+    /// The injection has failed.
+    Error,
+}
+
+impl Grade {
+    const fn label(self) -> &'static str {
+        match self {
+            Self::Named => "named",
+            Self::RightHop => "right hop only",
+            Self::Silent => "silent",
+            Self::Wrong => "wrong",
+            Self::NoFault => "no fault",
+            Self::NotRun => "not run",
+            Self::Error => "error",
+        }
+    }
+}
+
+/// What became of one command.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum End {
+    /// A check ended with 0.
+    Ran,
+    /// A check ran, and ended with another code, as a ping without a reply does.
+    Negative,
+    /// The calls succeeded after a change, and its undo ran.
+    Repaired,
+    /// This cluster lacks the program, the object or the place.
+    CannotRun,
+    /// A change or its undo failed, or the calls did not recover.
+    Failed,
+}
+
+pub struct Tried {
+    pub end: End,
+    /// The command, and its last line of output.
+    pub details: String,
+}
+
+pub struct Outcome {
+    pub grade: Grade,
+    /// From the injection to the first verdict that named it.
+    pub seconds: Option<f64>,
+    /// True if the verdict gave its cause as observed.
+    pub is_confident: bool,
+    /// The id that the verdict gave, or why there is none.
+    pub cause: String,
+    /// The finding's sentence, or the error.
+    pub details: String,
+    /// Whether the verdict before the injection had an alarm. `None` if the fault was there from the start.
+    pub false_alarm: Option<bool>,
+    /// What became of the verdict, if the fault lasted and was repaired.
+    pub later: String,
+    /// The commands of the finding.
+    pub commands: Vec<Value>,
+    /// What became of them.
+    pub tried: Vec<Tried>,
+}
+
+impl Outcome {
+    pub fn without_verdict(grade: Grade, reason: &str) -> Self {
+        Self {
+            grade,
+            seconds: None,
+            is_confident: false,
+            cause: reason.lines().next().unwrap_or_default().to_owned(),
+            details: reason.to_owned(),
+            false_alarm: None,
+            later: String::new(),
+            commands: Vec::new(),
+            tried: Vec::new(),
+        }
+    }
+
+    /// Only the first finding counts, as for somebody in a hurry.
+    pub fn of(verdict: &Value, truth: &Truth) -> Self {
+        let first = elements(&verdict["findings"]).first();
+        let Some(finding) = first.filter(|_| verdict["health"] != "fine") else {
+            return Self::without_verdict(Grade::Silent, "(fine)");
+        };
+        let (cause, sentence) = (text(&finding["cause"]), text(&finding["sentence"]));
+        // The lines on who is hit name the client and the server whatever the cause is.
+        let statement = format!("{} {}", text(&finding["headline"]), text(&finding["why"]));
+        let has_object = truth.objects.iter().any(|name| statement.contains(name));
+        let grade = if truth.causes.contains(&cause) && has_object {
+            Grade::Named
+        } else if truth.causes.contains(&cause) || truth.hops.contains(&text(&finding["hop"])) {
+            Grade::RightHop
+        } else if cause == "unknown" {
+            Grade::Silent
+        } else {
+            Grade::Wrong
+        };
+        Self {
+            details: sentence.to_owned(),
+            is_confident: finding["certainty"] == "observed",
+            commands: elements(&finding["commands"]).to_vec(),
+            ..Self::without_verdict(grade, cause)
+        }
+    }
+}
+
+/// Three cells of a table.
+impl fmt::Display for Outcome {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let seconds = self
+            .seconds
+            .map(|of| format!("{of:.0}"))
+            .unwrap_or_default();
+        let alarm = if self.false_alarm == Some(true) {
+            ", after a false alarm"
+        } else {
+            ""
+        };
+        write!(
+            f,
+            "{}{alarm}{} | {seconds} | {}",
+            self.grade.label(),
+            self.later,
+            self.cause
+        )
+    }
+}
+
+pub fn summary(outcomes: &[&Outcome]) -> String {
+    let count = |grade: Grade| {
+        let count = outcomes.iter().filter(|of| of.grade == grade).count();
+        format!("{count} {}", grade.label())
+    };
+    let grades = [
+        Grade::Named,
+        Grade::RightHop,
+        Grade::Silent,
+        Grade::Wrong,
+        Grade::NotRun,
+    ];
+    let mut seconds: Vec<f64> = outcomes.iter().filter_map(|of| of.seconds).collect();
+    seconds.sort_by(f64::total_cmp);
+    let median = seconds
+        .get(seconds.len() / 2)
+        .map(|of| format!(" The median time of the named ones is {of:.0} s."));
+    let healthy: Vec<bool> = outcomes.iter().filter_map(|of| of.false_alarm).collect();
+    let misleading = outcomes
+        .iter()
+        .filter(|of| of.grade == Grade::Wrong && of.is_confident);
+    format!(
+        "Of {} faults: {}. Confident and wrong: {}.{} False alarms: {} in {} healthy scenes.",
+        outcomes
+            .iter()
+            .filter(|of| of.grade != Grade::NoFault)
+            .count(),
+        grades.map(count).join(", "),
+        misleading.count(),
+        median.unwrap_or_default(),
+        healthy.iter().filter(|is_alarm| **is_alarm).count(),
+        healthy.len()
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_wrong_cause_is_confident_only_if_it_was_given_as_observed() {
+        let truth = Truth {
+            causes: &[],
+            hops: &[],
+            objects: Vec::new(),
+        };
+        let [observed, inferred] = ["observed", "inferred"].map(|certainty| {
+            let finding = json!({"cause": "hairpin", "certainty": certainty});
+            Outcome::of(&json!({"health": "sick", "findings": [finding]}), &truth)
+        });
+        let summary = summary(&[&observed, &inferred]);
+        assert!(
+            summary.contains("2 wrong, 0 not run. Confident and wrong: 1."),
+            "{summary}"
+        );
+    }
+
+    #[test]
+    fn a_verdict_is_right_only_with_the_cause_and_the_object() {
+        let truth = Truth {
+            causes: &["network-policy"],
+            hops: &["server_node"],
+            objects: vec!["shop/deny".into()],
+        };
+        for (health, cause, hop, headline, expected) in [
+            (
+                "sick",
+                "network-policy",
+                "server_node",
+                "shop/deny blocks",
+                Grade::Named,
+            ),
+            (
+                "sick",
+                "network-policy",
+                "server_node",
+                "shop/other blocks",
+                Grade::RightHop,
+            ),
+            (
+                "sick",
+                "firewall-rule",
+                "server_node",
+                "shop/deny",
+                Grade::RightHop,
+            ),
+            ("sick", "unknown", "unknown", "shop/deny", Grade::Silent),
+            (
+                "sick",
+                "port-closed",
+                "server_pod",
+                "shop/deny",
+                Grade::Wrong,
+            ),
+            (
+                "fine",
+                "network-policy",
+                "server_node",
+                "shop/deny",
+                Grade::Silent,
+            ),
+        ] {
+            let finding =
+                json!({"cause": cause, "hop": hop, "headline": headline, "sentence": "shop/deny"});
+            let verdict = json!({"health": health, "findings": [finding]});
+            assert_eq!(Outcome::of(&verdict, &truth).grade, expected, "{verdict}");
+        }
+    }
+}

@@ -1,0 +1,90 @@
+//! The results of a sample.
+
+use std::{cmp::Reverse, collections::BTreeMap};
+
+use anyhow::{Result, ensure};
+use cluster::grade::{Grade, label};
+
+use super::Graded;
+
+/// So many percent of the faults must be named or located.
+const GOAL: usize = 95;
+
+/// The grade of each cell, with the reason.
+pub fn cells(graded: &[Graded]) -> String {
+    let mut entries: Vec<String> = graded
+        .iter()
+        .map(|(name, outcome)| outcome.entry(name))
+        .collect();
+    entries.sort();
+    entries.join("\n") + "\n"
+}
+
+/// Prints the grades for each value of each dimension, and the totals. Fails unless they meet the goal.
+pub fn conclude(graded: &[Graded]) -> Result<()> {
+    let mut by_value: BTreeMap<_, Vec<Grade>> = BTreeMap::new();
+    let mut notes: BTreeMap<&str, usize> = BTreeMap::new();
+    for (name, outcome) in graded {
+        let values = name.split_once('-').map_or("", |(_number, values)| values);
+        // From the end, because the healthy cells of lookups have fewer dimensions.
+        for (dimension, value) in values.rsplit('-').enumerate() {
+            by_value
+                .entry((Reverse(dimension), value))
+                .or_default()
+                .push(outcome.grade);
+        }
+        for note in &outcome.notes {
+            *notes.entry(note).or_default() += 1;
+        }
+    }
+    for ((_, value), grades) in by_value {
+        println!("{value:14} {}", tally(&grades));
+    }
+    let all: Vec<Grade> = graded.iter().map(|(_, outcome)| outcome.grade).collect();
+    println!("\nOf {} cells: {}.", all.len(), tally(&all));
+    for (note, cells) in notes {
+        println!("{cells} {note}.");
+    }
+    check(&all)
+}
+
+fn check(grades: &[Grade]) -> Result<()> {
+    let count = |wanted| grades.iter().filter(|grade| **grade == wanted).count();
+    for grade in [Grade::NotRun, Grade::Wrong, Grade::FalseAlarm] {
+        let (cells, grade) = (count(grade), label(&grade));
+        ensure!(cells == 0, "{cells} cells have the grade \"{grade}\"");
+    }
+    let (right, faults) = (
+        count(Grade::Named) + count(Grade::Located),
+        grades.len() - count(Grade::Quiet),
+    );
+    ensure!(
+        100 * right >= GOAL * faults,
+        "fewer than {GOAL} % of the faults are named or located"
+    );
+    Ok(())
+}
+
+fn tally(grades: &[Grade]) -> String {
+    let mut sorted = grades.to_vec();
+    sorted.sort();
+    let counts = sorted
+        .chunk_by(Grade::eq)
+        .map(|same| format!("{} {}", same.len(), label(&same[0])));
+    counts.collect::<Vec<_>>().join(", ")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Grade::*, *};
+
+    #[test]
+    fn one_miss_in_twenty_faults_passes_but_no_wrong_answer_does() {
+        for right in [Named, Located] {
+            let passes = |more: &[Grade]| check(&[&[right; 19][..], more].concat()).is_ok();
+            assert!(passes(&[Silent, Quiet, Quiet]));
+            assert!(!passes(&[Silent, Partial, Quiet]) && !passes(&[Vague, Vague]));
+            assert!(!passes(&[Wrong]) && !passes(&[FalseAlarm]) && !passes(&[NotRun]));
+        }
+    }
+}

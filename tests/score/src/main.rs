@@ -1,0 +1,65 @@
+//! `cargo xtask score`: injects network faults into the test cluster, asks as a user would, and grades the verdicts.
+//! `docs/dev/score.md` is the manual.
+
+mod commands;
+mod dns;
+mod envoy;
+mod faults;
+mod grade;
+mod grids;
+mod hosts;
+mod lasting;
+mod nodes;
+mod platforms;
+mod reports;
+mod services;
+mod sets;
+mod trial;
+
+use std::process::ExitCode;
+
+use clap::{Parser, Subcommand, value_parser};
+use xtask::sh;
+
+use self::grids::{lookups::Lookups, neighbours::Neighbours, places::Places};
+
+/// Inject the network faults of public benchmarks into the test cluster, and grade the verdicts; needs root.
+/// TRACER_BIN=PATH grades another binary
+#[derive(Parser)]
+#[command(bin_name = "cargo xtask score", args_conflicts_with_subcommands = true)]
+struct Cli {
+    #[command(subcommand)]
+    grid: Option<Grid>,
+    #[command(flatten)]
+    sets: sets::Options,
+}
+
+#[derive(Subcommand)]
+enum Grid {
+    /// Break DNS lookups in ways that a seed draws, and grade how tracer describes each fault
+    #[command(
+        mut_arg("after", |after| after.default_value("25").value_parser(value_parser!(u64).range(15..=120))),
+        // A cell's number is one byte of its servers' addresses.
+        mut_arg("cells", |cells| cells.value_parser(value_parser!(u16).range(..=255))),
+        mut_arg("network", |network| network.hide(true))
+    )]
+    Lookups(grids::Options),
+    /// Lose packets at places that a seed draws, and grade where tracer locates each loss
+    #[command(
+        mut_arg("together", |together| together.default_value("8")),
+        mut_arg("regrade", |regrade| regrade.hide(true))
+    )]
+    Places(grids::Options),
+    /// Break ARP, NDP and forwarding entries that a seed draws, and grade whether tracer names each
+    Neighbours(grids::Options),
+}
+
+fn main() -> ExitCode {
+    let cli = Cli::parse();
+    sh::exit_code(match &cli.grid {
+        Some(Grid::Lookups(options)) => grids::run::<Lookups>(options),
+        Some(Grid::Places(options)) => grids::run::<Places>(options),
+        Some(Grid::Neighbours(options)) => grids::run::<Neighbours>(options),
+        None => sets::run(&cli.sets),
+    })
+}
