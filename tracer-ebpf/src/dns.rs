@@ -55,11 +55,11 @@ pub fn leaves(ctx: &SkBuffContext, carrier: &Carrier) {
         samples::report(ctx, carrier.message, OVER_TCP);
         stream::on_egress(ctx, carrier, &mut query);
     } else {
-        let _ = on_egress(ctx, carrier, &mut query); // what cannot be read is no DNS
+        let _ = on_egress(ctx, carrier, &mut query); // an unreadable packet is not DNS
     }
 }
 
-/// The same when it arrives.
+/// A packet that may carry a DNS message arrives at its socket.
 #[inline(always)]
 pub fn arrives(ctx: &SkBuffContext, carrier: &Carrier) {
     let mut answer = Answer::default();
@@ -67,11 +67,11 @@ pub fn arrives(ctx: &SkBuffContext, carrier: &Carrier) {
         samples::report(ctx, carrier.message, OVER_TCP | ANSWER);
         stream::on_ingress(ctx, carrier, &mut answer);
     } else {
-        let _ = on_ingress(ctx, carrier, &mut answer); // what cannot be read is no DNS
+        let _ = on_ingress(ctx, carrier, &mut answer); // an unreadable packet is not DNS
     }
 }
 
-/// Only the samples have the TCP segments of a server. `len`: the bytes of data in the packet.
+/// Samples a TCP segment of a DNS server. Nothing else tracks these segments. `len` is the size of the packet's payload.
 #[inline(always)]
 pub fn sample_at_server(ctx: &SkBuffContext, len: u32, flags: u8) {
     if len >= message::HEADER && packet::is_dns_port(own_port(ctx)) {
@@ -82,7 +82,8 @@ pub fn sample_at_server(ctx: &SkBuffContext, len: u32, flags: u8) {
 
 #[inline(always)]
 fn on_egress(ctx: &SkBuffContext, carrier: &Carrier, query: &mut Query) -> Option<()> {
-    // What its own namespace redirects to a server has the other port again by now.
+    // Uses the socket's port: if the server's own namespace redirected the query, the answer already has the original port
+    // again.
     let from_server = packet::is_dns_port(own_port(ctx));
     if from_server && is_active() {
         let header = Header::load(ctx, carrier)?;
@@ -93,14 +94,15 @@ fn on_egress(ctx: &SkBuffContext, carrier: &Carrier, query: &mut Query) -> Optio
         }
     }
     if !packet::is_dns_port(carrier.destination_port) && is_as_connected(ctx, carrier) {
-        return None; // most of what is no DNS
+        return None; // most packets that are not DNS end here
     }
-    // Before the conntrack look-up, which is expensive: little else looks like a query.
+    // The header is checked before the expensive conntrack look-up, because few other packets look like a query.
     let header = Header::load(ctx, carrier)?;
     if !header.is_query() {
         return None;
     }
-    // A redirected query goes to any port; an answer is translated back before this hook, so that the port asked counts.
+    // A redirected query may go to any port. Its answer is translated back before the ingress hook, so the lookup uses the
+    // port that the client asked for.
     let redirected =
         conntrack::original_destination(ctx.as_ptr() as u64, carrier.family, &mut query.server);
     if !redirected {
@@ -118,7 +120,7 @@ fn on_egress(ctx: &SkBuffContext, carrier: &Carrier, query: &mut Query) -> Optio
     }
     query.id = header.id;
     query.source_port = carrier.source_port;
-    // All ways to here are one from here on: the oldest kernels verify the rest again for each.
+    // Merges the verifier's paths. Otherwise the oldest kernels verify the rest again for each path.
     let hide = |number: u32| hide_from_verifier(number as u64, ctx.len() as u64) as u32;
     query.start = hide(carrier.message);
     query.server.family = hide(query.server.family as u32) as u16;
@@ -152,14 +154,14 @@ fn is_as_connected(ctx: &SkBuffContext, carrier: &Carrier) -> bool {
     // SAFETY: the verifier knows the context's fields.
     unsafe {
         let common = (*ctx.skb.skb).__bindgen_anon_2.sk;
-        // Two bytes, which kernels before 5.18 take for a part of four.
+        // The field has two bytes. Kernels before 5.18 treat the read as a part of a four-byte field.
         !common.is_null() && u16::from_be((*common).dst_port) == carrier.destination_port
     }
 }
 
 #[inline(always)]
 fn on_ingress(ctx: &SkBuffContext, carrier: &Carrier, answer: &mut Answer) -> Option<()> {
-    // A transparent proxy gets it at a port of its own, and answers by a raw socket.
+    // Uses the socket's port: a transparent proxy receives the query at a port of its own, and answers through a raw socket.
     let to_server = packet::is_dns_port(own_port(ctx));
     let from_server = packet::is_dns_port(carrier.source_port);
     if (!to_server && !from_server) || !is_active() {

@@ -1,4 +1,4 @@
-//! Ends the lookups that are past their deadline. The programs are attached to nothing: user space runs them.
+//! Ends the lookups that are past their deadline. The programs are not attached: user space runs them.
 
 use core::{ffi::c_void, ptr::null_mut};
 
@@ -35,8 +35,8 @@ pub fn dns_age(ctx: RawTracePointContext) -> i32 {
     0
 }
 
-/// Not attached: the same for one lookup, or one query at a server, where the kernel has no
-/// bpf_for_each_map_elem. Arguments: not 0 for a query at a server; then the words of the key.
+/// Not attached: as [`dns_age`], for one lookup or one query at a server, on kernels without bpf_for_each_map_elem. The
+/// first argument is not 0 for a query at a server. The others are the words of the key.
 #[raw_tracepoint(tracepoint = "neigh_create")]
 pub fn dns_age_one(ctx: RawTracePointContext) -> i32 {
     let words = [
@@ -66,7 +66,7 @@ pub fn dns_age_one(ctx: RawTracePointContext) -> i32 {
     0
 }
 
-/// Looks at a block of sets, from this one on. Global, as the next two: see [`crate::util`].
+/// Checks the block of sets that begins at `first`. Global, like the next two functions: see [`crate::util`].
 #[unsafe(no_mangle)]
 #[inline(never)]
 extern "C" fn dns_age_sets(first: u32) -> u64 {
@@ -127,7 +127,7 @@ unsafe extern "C" fn age_served(
 unsafe fn age_taken(key: *const ServedKey, served: *mut Served, taken_ns: u64) {
     // SAFETY: the helper has no precondition; the caller's pointers.
     let (now_ns, key, served) = unsafe { (bpf_ktime_get_ns(), *key, *served) };
-    let _ = served::expire(&key, &served, taken_ns, now_ns); // not over yet, or somebody else ended it
+    let _ = served::expire(&key, &served, taken_ns, now_ns); // not expired yet, or another program has ended it
 }
 
 unsafe extern "C" fn age(
@@ -144,7 +144,7 @@ unsafe extern "C" fn age(
     let answered_ns = lookup.answered_ns;
     if answered_ns != 0 {
         if answered_ns < lookup.started_ns {
-            // The answer was to the one before in this place, and nothing could end this one: it waits on.
+            // The answer belonged to the previous lookup in this place. Clear it, or nothing could end this lookup.
             lookup.answered_ns = 0;
         } else if now_ns > answered_ns + stands_ns(lookup.outcome) {
             end_answered(&key, lookup);
@@ -176,7 +176,7 @@ unsafe extern "C" fn age(
         return 0;
     }
     if lookup.late == 0 {
-        // Full: the least recently used goes; a late answer to that one counts as unmatched.
+        // If the map is full, the least recently used lookup is evicted, and a late answer to it counts as unmatched.
         let _ = EXPIRED.insert(LookupKey { slot: 0, ..key }, ended(lookup), 0);
     }
     // A server answered with an error, and no other server answered after it.
@@ -185,7 +185,7 @@ unsafe extern "C" fn age(
     } else {
         Outcome::Timeout as u8
     };
-    // It was over at its deadline, however late user space comes to look.
+    // The lookup ends at its deadline, however late user space runs this program.
     let deadline_ns = lookup.started_ns + timeout_ns;
     dns_end(&key, lookup, outcome as u32, deadline_ns);
     0
@@ -201,7 +201,7 @@ fn stands_ns(outcome: u8) -> u64 {
     }
 }
 
-/// Two queries of one call are sent within this time. Nanoseconds.
+/// The two queries of one call to the resolver are sent within this time. Nanoseconds.
 const SAME_CALL_NS: u64 = 10_000_000;
 
 /// The ICMP error that the lookup's socket got.

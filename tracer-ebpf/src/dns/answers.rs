@@ -1,4 +1,4 @@
-//! How an answer finds the lookup that waits for it.
+//! Matches an answer with the lookup that waits for it.
 
 use aya_ebpf::{bindings::__sk_buff, helpers::bpf_ktime_get_ns, programs::SkBuffContext};
 use tracer_common::dns::{LATE_NS, LastAnswer, LookupKey, Outcome};
@@ -25,7 +25,7 @@ use crate::{
 pub extern "C" fn dns_take(skb: *mut __sk_buff, answer: *const Answer) -> u64 {
     // SAFETY: the caller passes a valid pointer, or null.
     if let Some(answer) = unsafe { answer.as_ref() } {
-        let _ = try_take(&SkBuffContext::new(skb), answer); // what cannot be read is no answer
+        let _ = try_take(&SkBuffContext::new(skb), answer); // an unreadable packet is not an answer
     }
     0
 }
@@ -47,8 +47,7 @@ fn try_take(ctx: &SkBuffContext, answer: &Answer) -> Option<()> {
         port: answer.port,
         _pad: 0,
     };
-    // A lookup that is over may not have been taken away yet, in either place: the one that lives
-    // goes first.
+    // Either slot may still hold an expired lookup that has not been removed yet. A lookup that still waits takes priority.
     let mut over = None;
     let mut slot = 0;
     while slot < 2 {
@@ -56,18 +55,18 @@ fn try_take(ctx: &SkBuffContext, answer: &Answer) -> Option<()> {
         if let Some(lookup) = WAITING.fast().find(&key) {
             // SAFETY: as in `lookups::follow`.
             let lookup = unsafe { &mut *lookup };
-            // What came before a lookup began is no answer to it, but this CPU may have been held up since it read the
-            // time.
+            // An answer that arrived before a lookup began does not belong to it. That can happen if this CPU was delayed
+            // after it read the time.
             let is_same =
                 (1..=now_ns).contains(&lookup.started_ns) && answer.fits(lookup.question_hash);
             let fits =
                 is_same && (lookup.was_asked(server) || conntrack::may_be_translated(packet));
             let waits = fits && !lookup.expired(now_ns, DNS_TIMEOUT_NS.load());
             if lookup.answered_ns != 0 && !(waits && Outcome::is_error(lookup.outcome)) {
-                // Answered before; this one is to nothing asked, unless it fits the other slot.
+                // The lookup already has an answer. This one is unmatched, unless it fits the other slot.
                 end_answered(&key, lookup);
             } else if waits {
-                // It counts when it has not been dropped behind this hook: see `count_arrived`.
+                // The answer is counted later, if the kernel does not drop it after this hook: see `count_arrived`.
                 lookup.answered(answer.outcome, server, now_ns);
                 if answer.is_truncated != 0 {
                     lookup.seen.truncated();
@@ -104,7 +103,7 @@ fn try_take(ctx: &SkBuffContext, answer: &Answer) -> Option<()> {
         }
     }
     if answer.over_tcp != 0 {
-        return None; // the rest of a long answer may look like one
+        return None; // a later segment of a long answer may look like a new answer
     }
     add(&mut client(socket.key, socket.netns)?.counts.unmatched, 1);
     add(&mut node()?.unmatched, 1);

@@ -11,7 +11,7 @@ use crate::{
     ring,
 };
 
-/// The counters of a client; those of the rest key where the map is full.
+/// The counters of a client. If the map is full, the counters of the rest key.
 #[inline(always)]
 pub fn client(key: Key, netns: u32) -> Option<&'static mut Value> {
     if let Some(value) = DNS.get_ptr_mut(key) {
@@ -19,7 +19,7 @@ pub fn client(key: Key, netns: u32) -> Option<&'static mut Value> {
         return Some(unsafe { &mut *value });
     }
     let zero = DNS_ZERO.get_ptr(0)?;
-    // EEXIST: another CPU was faster, which is as good.
+    // EEXIST is fine: another CPU has inserted the key first.
     // SAFETY: an array's value that nobody writes.
     let _ = DNS.insert(key, unsafe { &*zero }, BPF_NOEXIST as u64);
     let value = match DNS.get_ptr_mut(key) {

@@ -24,13 +24,13 @@ use crate::{
     util::{add, hide_from_verifier, prefetch_at},
 };
 
-/// Ends the lookup of the answer before this one on this CPU: it was not dropped.
+/// Ends the lookup of the previous answer on this CPU, which is now known not to have been dropped.
 #[inline(always)]
 pub fn count_arrived() {
     let Some(answered) = LAST_ANSWER.get_ptr_mut(0) else {
         return;
     };
-    // SAFETY: as in `answer`.
+    // SAFETY: as in `answers::try_take`.
     let answered = unsafe { &mut *answered };
     if answered.packet == 0 {
         return;
@@ -38,9 +38,9 @@ pub fn count_arrived() {
     answered.packet = 0;
     let key = answered.key;
     if let Some(lookup) = WAITING.fast().find(&key) {
-        // SAFETY: as in `query`.
+        // SAFETY: as in `lookups::follow`.
         let lookup = unsafe { &mut *lookup };
-        // An error waits for a better answer, until `dns_age` ends it.
+        // A lookup with an error answer waits for a better answer, until `dns_age` ends it.
         let may_improve = Outcome::is_error(lookup.outcome) && WAITING.may_linger();
         if lookup.answered_ns != 0 && !may_improve {
             end_answered(&key, lookup);
@@ -54,7 +54,7 @@ pub fn end_answered(key: &LookupKey, lookup: &Lookup) {
     dns_end(key, lookup, lookup.outcome as u32, lookup.answered_ns);
 }
 
-/// Fetches the slots for the answer to a client's question.
+/// Prefetches the slots for the answer to a client's question.
 #[inline(always)]
 pub fn prefetch_answered(question_hash: u64, client: &Key, id: u16) {
     let place = AnsweredLookup::place(AnsweredLookup::question(question_hash, client), id);
@@ -82,8 +82,8 @@ pub fn find_answered(question: u64, id: u16) -> Option<*const AnsweredLookup> {
     ANSWERED_LOOKUPS.get_ptr(place ^ is_other as u32)
 }
 
-/// Remembers a lookup that was answered without an error. At once, because the lookup on another socket that it replaces may
-/// end before this one. Global: see [`crate::util`].
+/// Remembers a lookup that was answered without an error. This happens at once, because a lookup on another socket, which
+/// this one replaces, may end first. Global: see [`crate::util`].
 #[unsafe(no_mangle)]
 #[inline(never)]
 pub extern "C" fn dns_remember(key: *const LookupKey, lookup: *const Lookup) -> u64 {
@@ -105,9 +105,9 @@ pub extern "C" fn dns_remember(key: *const LookupKey, lookup: *const Lookup) -> 
     0
 }
 
-/// When another server answered the question of a failed lookup, on another socket than this; 0 if none did. Not inlined: it
-/// needs its own stack frame. Its arguments are numbers, because verifiers before 6.8 lose pointers among arguments that
-/// LLVM has changed.
+/// The time at which another server answered the question of a failed lookup, on another socket; 0 if none did. Not inlined:
+/// it needs its own stack frame. Its arguments are numbers, because verifiers before 6.8 lose track of pointers in arguments
+/// that LLVM has changed.
 #[inline(never)]
 fn replaced_ns(socket: u64, id: u64, question: u64, started_ns: u64) -> u64 {
     let Some(answered) = find_answered(question, id as u16) else {
@@ -122,9 +122,9 @@ fn replaced_ns(socket: u64, id: u64, question: u64, started_ns: u64) -> u64 {
     }
 }
 
-/// The hook `drops` saw that an answer with this mark ([`LastAnswer::mark`](tracer_common::dns::LastAnswer::mark)) was
-/// dropped. True if it is the one that this CPU saw last at a socket's filter, and the socket did not get it: then it is
-/// no answer.
+/// Called when the hook `drops` sees the drop of an answer with this mark
+/// ([`LastAnswer::mark`](tracer_common::dns::LastAnswer::mark)). Returns true if it is the last answer that this CPU saw at
+/// a socket's filter, and the socket did not get it. It then does not count as an answer.
 ///
 /// The mark proves that it is the same packet, and not a later one in the same memory, which a process could send on
 /// purpose.
@@ -133,14 +133,14 @@ fn replaced_ns(socket: u64, id: u64, question: u64, started_ns: u64) -> u64 {
 /// 5.17 it never gives one.
 #[inline(always)]
 pub fn undo_answer(mark: u64, id: u16, drop: Drop) -> bool {
-    // Behind the filter come the checksum, the socket's own filter and its receive buffer.
+    // After this hook, the checksum, the socket's own filter or its receive buffer can still drop the packet.
     if !matches!(drop.cause, SOCKET_BUFFER_FULL | DROPPED) {
         return false;
     }
     let Some(answered) = LAST_ANSWER.get_ptr_mut(0) else {
         return false;
     };
-    // SAFETY: as in `answer`.
+    // SAFETY: as in `answers::try_take`.
     let answered = unsafe { &mut *answered };
     if answered.packet != mark || answered.key.id != id {
         return false;
@@ -148,7 +148,7 @@ pub fn undo_answer(mark: u64, id: u16, drop: Drop) -> bool {
     answered.packet = 0;
     let key = answered.key;
     if let Some(lookup) = WAITING.find(&key) {
-        // SAFETY: as in `query`.
+        // SAFETY: as in `lookups::follow`.
         let lookup = unsafe { &mut *lookup };
         // SAFETY: the helper has no precondition.
         let age_ns = unsafe { bpf_ktime_get_ns() }.wrapping_sub(lookup.answered_ns);
@@ -182,8 +182,8 @@ pub extern "C" fn dns_end(
 #[inline(always)]
 fn try_end(key: &LookupKey, lookup: &Lookup, outcome: u8, now_ns: u64) -> Option<()> {
     let key = *key;
-    // Once, and after what the caller has read: where another lookup has come in its place since, that one began later
-    // than this one ended.
+    // Read only once, and after the caller's reads. If another lookup has taken this place since, its start is later than
+    // the end of this lookup.
     // SAFETY: a map's value.
     let started_ns = unsafe { (&raw const lookup.started_ns).read_volatile() };
     if started_ns == 0 {
@@ -216,11 +216,11 @@ fn try_end(key: &LookupKey, lookup: &Lookup, outcome: u8, now_ns: u64) -> Option
     } else if lookup.drop_reason != 0 {
         lookup.drop_cause
     } else if outcome < TIMEOUT && !lookup.seen.was_resent() {
-        Cause::Server as u8 // it took so long
+        Cause::Server as u8 // the server was slow
     } else {
         Cause::NoAnswer as u8
     };
-    // In one word, because the stack is full. All ways to here are one from here on.
+    // Packed into one word, because the stack is full. The verifier's paths merge here.
     let mut facts = outcome as u64 | (cause as u64) << 8 | (quota::place(&lookup.key) as u64) << 32;
     if is_slow {
         facts |= SLOW;
@@ -244,7 +244,7 @@ fn try_end(key: &LookupKey, lookup: &Lookup, outcome: u8, now_ns: u64) -> Option
         let sent_ns = unsafe { bpf_ktime_get_ns() };
         let record = ring::reserve::<Failure>(Hook::Dns, sent_ns, &mut value.event_second);
         if let Some(mut record) = record {
-            // Written before the removal: the entry's memory may be another's right after.
+            // Written before the removal, because another lookup may reuse the entry's memory right after it.
             fill(
                 record.as_mut_ptr(),
                 &key,
@@ -267,12 +267,13 @@ fn try_end(key: &LookupKey, lookup: &Lookup, outcome: u8, now_ns: u64) -> Option
         return None;
     }
 
-    // Only now, to save stack: with `dns_egress` above it, this function may use 128 bytes.
+    // Looked up only now, to save stack: when `dns_egress` calls this function, it may use only 128 bytes.
     let node = node()?;
     // black_box: LLVM checks one register and indexes with another, which the verifier does not
     // follow.
     let outcome = black_box(facts as u8 as usize);
-    // Anew for each use: verifiers before 6.8 go on where two checks of one number contradict each other.
+    // Computed again for each use, because verifiers before 6.8 follow paths on which two checks of one number contradict
+    // each other.
     let cause = || black_box((facts >> 8) as u8 as usize);
     if outcome < node.outcomes.len() {
         add(&mut value.counts.outcomes[outcome], 1);
@@ -320,7 +321,7 @@ const NX_DOMAIN: u8 = Outcome::NxDomain as u8;
 const TIMEOUT: u8 = Outcome::Timeout as u8;
 const ABANDONED: u8 = Outcome::Abandoned as u8;
 
-/// Flags beside outcome and cause.
+/// Flags in the word that also holds the outcome and the cause.
 const SLOW: u64 = 1 << 16;
 const TRUNCATED: u64 = 1 << 17;
 
@@ -357,7 +358,7 @@ fn fill(
         (*record).id = key.id;
         (*record).outcome = outcome;
         (*record).cause = cause;
-        // An error has nothing to do with a packet that was dropped before it.
+        // An error answer is unrelated to any packet that was dropped before it.
         let is_error = Outcome::is_error(outcome);
         (*record).drop_reason = if is_error { 0 } else { lookup.drop_reason };
         (*record).question_len = lookup.question_len;
@@ -365,7 +366,7 @@ fn fill(
         (*record).seen = lookup.seen;
         (*record).client_port = key.port;
         (*record)._pad = [0; 4];
-        // The ring's memory is no map's: no need of a `memmove`, which goes byte by byte.
+        // Ring memory cannot overlap a map's value, so this avoids `memmove`, which copies byte by byte.
         (&raw mut (*record).question).copy_from_nonoverlapping(&raw const lookup.question, 1);
     }
 }

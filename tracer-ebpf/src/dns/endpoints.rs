@@ -1,6 +1,6 @@
-//! Finds lookups that wait by the client's address, port and id. Most are found by their place, which depends on port and
-//! id. The others are in a small hash table of sets, because the kernel's own hash maps cost ten times as much. Two CPUs
-//! that write one set at once may mix two lookups there, so callers check that the lookup fits the packet.
+//! Finds pending lookups by the client's address, port and id. Most are found by their place, which depends on port and id.
+//! The others are in a small hash table of sets, because the kernel's own hash maps cost ten times as much. If two CPUs
+//! write one set at once, they may mix two lookups, so callers check that the lookup fits the packet.
 
 use tracer_common::dns::{ENDPOINT_SETS, ENDPOINT_WAYS, LookupKey, NotedEndpoint};
 
@@ -14,10 +14,11 @@ fn set(endpoint: u64) -> Option<&'static mut [NotedEndpoint; ENDPOINT_WAYS]> {
     Some(unsafe { &mut *set })
 }
 
-/// Adds a lookup whose packets have that port, unless it is found by its place. It gets its own way in the set, else a free
-/// one, else that of a lookup that is over, else one chosen by the hash. Not inlined: it needs its own stack frame.
+/// Adds a lookup whose packets have this port, unless it can be found by its place. It takes the way of the set that already
+/// has its endpoint. Otherwise it takes a way that is free or whose lookup has ended, or else one chosen by the hash. Not
+/// inlined: it needs its own stack frame.
 ///
-/// A lookup removes itself when it ends, but only the entry of its first address.
+/// When a lookup ends, only the entry for its first address is removed.
 #[inline(never)]
 pub fn note(endpoint: u64, port: u16, lookup: &LookupKey) -> u64 {
     if slots::find_endpoint(endpoint, port, lookup.id).is_some() {

@@ -1,4 +1,4 @@
-//! How a query finds the lookup it belongs to, or begins one.
+//! Matches a query with the lookup that it belongs to, or starts a new lookup.
 
 use core::hint::black_box;
 
@@ -37,9 +37,9 @@ const EEXIST: i32 = -17;
 
 /// No search: the caller knows that no lookup waits under the query's key.
 const FIRST: u8 = 0;
-/// A search that ends the lookups in its way.
+/// A search that also ends the finished or replaced lookups that it finds.
 const MAY_END: u8 = 1;
-/// A search that leaves them to `dns_age`, for programs that have no stack left.
+/// A search that leaves such lookups to `dns_age`, for programs that have no stack left.
 pub const NO_END: u8 = 2;
 
 /// A query, as read from its packet.
@@ -51,11 +51,11 @@ pub struct Query {
     /// The server asked, before any translation.
     pub server: Server,
     pub id: u16,
-    /// The packet's, host byte order.
+    /// The packet's source port, host byte order.
     pub source_port: u16,
     /// Where the message begins in the packet.
     pub start: u32,
-    /// Packets on the wire that it stands for (UDP_SEGMENT); 0 and 1 both mean one.
+    /// The number of packets on the wire that it becomes (UDP_SEGMENT); 0 and 1 both mean one.
     pub segments: u16,
     /// Not 0: it is sent over TCP.
     pub over_tcp: u16,
@@ -69,8 +69,8 @@ pub fn ask(ctx: &SkBuffContext, query: &Query) {
     }
 }
 
-/// Takes a query under whose key no lookup can be waiting, which holds for most. Returns 0 for others. Global: see
-/// [`crate::util`].
+/// The fast path: handles a query if no lookup can be waiting under its key, which is true for most. Returns 0 for other
+/// queries. Global: see [`crate::util`].
 #[unsafe(no_mangle)]
 #[inline(never)]
 extern "C" fn dns_ask_first(skb: *mut __sk_buff, query: *const Query) -> u64 {
@@ -90,11 +90,11 @@ extern "C" fn dns_ask_first(skb: *mut __sk_buff, query: *const Query) -> u64 {
             return 0;
         }
     }
-    let _ = try_ask::<FIRST>(ctx, &socket, query); // counted, but not followed
+    let _ = try_ask::<FIRST>(ctx, &socket, query); // on failure, the query is counted but not followed
     1
 }
 
-/// Takes any query. Global: see [`crate::util`].
+/// Handles any query. Global: see [`crate::util`].
 #[unsafe(no_mangle)]
 #[inline(never)]
 pub extern "C" fn dns_ask(skb: *mut __sk_buff, query: *const Query) -> u64 {
@@ -127,7 +127,7 @@ fn try_ask<const SEARCH: u8>(ctx: &SkBuffContext, socket: &Socket, query: &Query
             };
         }
     })?;
-    // A dropped TCP segment is sent again.
+    // Only UDP packets are tracked, because a dropped TCP segment is retransmitted.
     if query.over_tcp == 0 {
         packets::note(packets::address(ctx), &key, false);
         if endpoint != 0 && !is_in_first_slot(endpoint, query.source_port, query.id) {
@@ -141,7 +141,7 @@ fn try_ask<const SEARCH: u8>(ctx: &SkBuffContext, socket: &Socket, query: &Query
 /// needs its own stack frame.
 #[inline(never)]
 fn endpoint(ctx: &SkBuffContext, query: &Query, net_cookie: u64) -> u64 {
-    // black_box: LLVM would have the caller read the packet's bounds, as numbers.
+    // black_box: otherwise LLVM would make the caller read the packet's bounds and pass them as numbers.
     let ctx = &SkBuffContext::new(black_box(ctx.skb.skb));
     let Some(address) = packet::address(ctx, query.server.family, false) else {
         return 0;
@@ -159,8 +159,8 @@ fn endpoint(ctx: &SkBuffContext, query: &Query, net_cookie: u64) -> u64 {
     .hash()
 }
 
-/// Counts a query of a socket; gives the lookup that it belongs to, if one waits. `copy` takes over the question's
-/// bytes where a lookup begins. `SEARCH`: [`FIRST`], [`MAY_END`] or [`NO_END`].
+/// Counts a query of a socket, and returns the key of its lookup, if that is pending. When a new lookup begins, `copy`
+/// writes the question's bytes into it. `SEARCH`: [`FIRST`], [`MAY_END`] or [`NO_END`].
 #[inline(always)]
 pub fn follow<const SEARCH: u8>(
     socket: &Socket,
@@ -174,7 +174,7 @@ pub fn follow<const SEARCH: u8>(
     let value = client(socket.key, socket.netns)?;
     let node = node()?;
     if query.segments > 1 {
-        // Only the first is followed.
+        // Only the first segment is followed.
         let segments = query.segments as u64;
         add(&mut value.counts.queries, segments);
         add(&mut node.queries, segments);
@@ -200,7 +200,7 @@ pub fn follow<const SEARCH: u8>(
     };
     let is_first = SEARCH == FIRST;
     let mut free = is_first.then_some(0);
-    // The first slot last: it is the cheaper one, and taken where both are free.
+    // Slot 0 is checked last, so that it is chosen if both are free: it is the cheaper one.
     let mut slot = 2;
     while !is_first && slot > 0 {
         slot -= 1;
@@ -213,8 +213,8 @@ pub fn follow<const SEARCH: u8>(
         match waiting.find(&key) {
             None => free = Some(slot),
             Some(lookup) => {
-                // SAFETY: a map's value; a reader at the same time may see a lookup that just ended, which the
-                // removal below settles.
+                // SAFETY: a map's value. A concurrent reader may see a lookup that has just ended; the removal below
+                // resolves that race.
                 let lookup = unsafe { &mut *lookup };
                 let same = lookup.question_hash == query.question;
                 if lookup.answered_ns != 0 {
@@ -234,7 +234,7 @@ pub fn follow<const SEARCH: u8>(
                     }
                 } else if lookup.started_ns == 0 || !lookup.expired(now_ns, DNS_TIMEOUT_NS.load()) {
                     if lookup.started_ns == 0 || same {
-                        // Asked again, perhaps elsewhere: one more query, no new lookup.
+                        // A repeated query, perhaps to another server: it counts as a query, but not as a new lookup.
                         if now_ns.saturating_sub(lookup.started_ns) >= RESENT_NS
                             && lookup.started_ns != 0
                         {
@@ -242,7 +242,7 @@ pub fn follow<const SEARCH: u8>(
                         }
                         lookup.asked(query.server);
                         if lookup.endpoint == 0 {
-                            lookup.endpoint = endpoint; // it was refused before
+                            lookup.endpoint = endpoint; // its earlier query was refused
                         }
                         return Some(key);
                     }
@@ -268,7 +268,7 @@ pub fn follow<const SEARCH: u8>(
     }
     if socket.cookie != 0
         && refused_lately(now_ns)
-        && WAITING.may_overflow(value.counts.waiting() - 1) // it is among them
+        && WAITING.may_overflow(value.counts.waiting() - 1) // the count includes the refused lookup
         && move_refused(socket.stand_in(), query, &key, now_ns, endpoint)
     {
         return Some(key);
@@ -278,7 +278,8 @@ pub fn follow<const SEARCH: u8>(
     let first = is_first.then(|| WAITING.claim_first(&key)).flatten();
     let lookup = match first.map_or_else(|| WAITING.claim(&key), Claim::Slot) {
         Claim::Slot(place) => {
-            // SAFETY: an array's value, this program's alone; later nobody touches it while its start is 0.
+            // SAFETY: an array's value that only this program has claimed. Once it is published, no other program touches it
+            // while `started_ns` is 0.
             let lookup = unsafe { &mut (*place).value };
             lookup.clear();
             publish(place, &key, now_ns);
@@ -286,8 +287,8 @@ pub fn follow<const SEARCH: u8>(
         }
         // Another CPU just started the very same lookup.
         Claim::AlreadyClaimed => return Some(key),
-        // Room for others is kept in the hash map, where there is some: what a client has begun and ended is in
-        // other CPUs' caches.
+        // The client's quota keeps capacity in the overflow map for other clients. It is checked only here, because the
+        // client's counts of started and ended lookups are in the caches of other CPUs.
         Claim::NoneFree if !WAITING.may_overflow(value.counts.waiting()) => {
             return untracked(value);
         }
@@ -342,7 +343,7 @@ fn untracked(value: &mut Value) -> Option<LookupKey> {
 #[inline(never)]
 fn asked_again(key: &LookupKey, question: u64, client: &Key, now_ns: u64) -> bool {
     let question = AnsweredLookup::question(question, client);
-    // SAFETY: an array's value; torn reads, as a place that another has taken, make one lookup too many.
+    // SAFETY: an array's value. A torn read, like a place that another lookup has taken, only counts one lookup too many.
     find_answered(question, key.id).is_some_and(|answered| unsafe {
         (*answered).matches(key, question, now_ns, DNS_TIMEOUT_NS.load())
     })
@@ -355,7 +356,7 @@ fn has_expired(key: &LookupKey, question: u64) -> bool {
     let key = LookupKey { slot: 0, ..*key };
     EXPIRED
         .get_ptr(key)
-        // SAFETY: a map's value; torn reads make one lookup too many.
+        // SAFETY: a map's value. A torn read only counts one lookup too many.
         .is_some_and(|expired| unsafe { (*expired).question_hash == question })
 }
 
@@ -370,8 +371,8 @@ fn refused_lately(now_ns: u64) -> bool {
     last != 0 && now_ns.wrapping_sub(last) < DNS_TIMEOUT_NS.load()
 }
 
-/// Sockets get their cookie when they first reach the hook: a lookup whose first query was refused
-/// waits under the socket's address. Now that it is asked again, it moves to `to`. Not inlined: it needs its
+/// A socket gets its cookie when it first reaches the hook. So a lookup whose first query was refused waits under the
+/// socket's address. When the query is repeated, this function moves the lookup to the key `to`. Not inlined: it needs its
 /// own stack frame.
 #[inline(never)]
 fn move_refused(address: u64, query: &Query, to: &LookupKey, now_ns: u64, endpoint: u64) -> bool {

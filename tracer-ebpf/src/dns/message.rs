@@ -1,4 +1,4 @@
-//! Reads the header of a DNS message, and what else is needed of an answer.
+//! Reads the header of a DNS message, and the other fields that are needed from an answer.
 
 use aya_ebpf::programs::SkBuffContext;
 use tracer_common::dns::{Outcome, Server};
@@ -14,7 +14,7 @@ pub struct Header {
     flags: u16,
     pub questions: u16,
     pub answers: u16,
-    /// Records of the sections behind the answers.
+    /// The numbers of records in the sections after the answers.
     authorities: u16,
     additional: u16,
 }
@@ -63,7 +63,7 @@ impl Header {
         self.flags & RESPONSE != 0
     }
 
-    /// True for an answer, also one that repeats no question.
+    /// True for an answer, even if it does not repeat the question.
     #[inline(always)]
     pub fn is_answer(&self) -> bool {
         self.is_response() && self.questions <= 1
@@ -93,7 +93,7 @@ impl Header {
     }
 }
 
-/// The same for the words of a header behind its id, host byte order.
+/// As [`Header::is_query`], for the header's words after the id, in host byte order.
 #[inline(always)]
 pub fn is_query([flags, questions, answers, authorities, additional]: [u16; 5]) -> bool {
     flags & (RESPONSE | OPCODE | NEVER_IN_QUERY) == 0
@@ -110,10 +110,10 @@ pub fn is_query([flags, questions, answers, authorities, additional]: [u16; 5]) 
 pub struct Answer {
     /// Hash of the question that it repeats; the caller of [`Self::read`] sets it.
     pub question: u64,
-    /// Who sent it.
+    /// The server that sent it.
     pub server: Server,
     pub id: u16,
-    /// The client's, host byte order.
+    /// The client's port, host byte order.
     pub port: u16,
     /// Not 0: it repeats the question.
     pub has_question: u8,

@@ -2,7 +2,7 @@
 //!
 //! While its lookups succeed, a client costs one record a second. After an answer without an address, all its answers are
 //! reported for a minute, because the next name of the search list may have one. User space then mutes the names that a
-//! successful search passes on its way, because a record adds a sixth to the cost of a lookup.
+//! successful search tries first, because a record adds a sixth to the cost of a lookup.
 
 use core::hint::black_box;
 
@@ -28,13 +28,13 @@ use crate::{
 
 /// Converts nanoseconds to approximate seconds (1.07 s).
 const SECOND_SHIFT: u32 = 30;
-/// For this many seconds after an answer without an address, all are reported.
+/// For this many seconds after an answer without an address, all answers are reported.
 const ALL_FOR: u64 = 60;
 /// User space is woken each time that this many more bytes wait in the ring. A wakeup costs more than a whole lookup.
 const WAKE_AT: u64 = NAMES_BYTES as u64 / 8;
-/// With this many, the rest of the ring is kept for clients with few answers.
+/// Once this many bytes wait, the rest of the ring is reserved for clients with few answers.
 const NEARLY_FULL: u64 = NAMES_BYTES as u64 / 4 * 3;
-/// Records a second that a client may then send.
+/// The records per second that a client may send while the ring is that full.
 const FEW: u32 = 100;
 const TYPE_CNAME: u16 = 5;
 
@@ -77,7 +77,7 @@ fn try_report(
     // SAFETY: entries are removed only long after the end of their client.
     let client = unsafe { &mut *DNS.get_ptr_mut(lookup.key)? };
     let server = &answer.server;
-    // A DNS server forwards the single names of its clients' searches.
+    // A DNS server only forwards individual names from its clients' searches.
     let forwards =
         client.counts.received != 0 && !Endpoint::is_loopback(server.family, &server.address);
     let kind = question_type(lookup)?;
@@ -145,7 +145,7 @@ fn question_type(lookup: &Lookup) -> Option<u16> {
     Some((lookup.question[at] as u16) << 8 | lookup.question[at + 1] as u16)
 }
 
-/// What the answer is to its client, and its first record if that is an IPv4 address.
+/// What the answer means for its client, and its first record if that is an IPv4 address.
 #[inline(always)]
 fn reply(ctx: &SkBuffContext, answer: &Answer, question_len: u32) -> (Reply, u32) {
     const NO_ERROR: u8 = Outcome::NoError as u8;
@@ -173,7 +173,7 @@ fn reply(ctx: &SkBuffContext, answer: &Answer, question_len: u32) -> (Reply, u32
     let mut at = answer.start + HEADER + question_len;
     let first: u8 = packet::load(ctx, at).unwrap_or_default();
     at += if first >= 0xc0 { 2 } else { question_len - 4 };
-    // From the name's last two bytes on, so that the address is one word.
+    // The read starts two bytes before the end of the name, so that the address is one whole word.
     let Some([kind, _, _, last]) = packet::load::<[u32; 4]>(ctx, at - 2) else {
         return (Reply::Address, 0);
     };

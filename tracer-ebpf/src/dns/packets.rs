@@ -10,8 +10,8 @@ use tracer_common::dns::{LookupKey, Packet, packet_place};
 
 use crate::{maps::PACKETS, util::prefetch_at};
 
-/// The lower half of the address of the packet at a hook, as a number: the verifier lets nobody compute with the
-/// context's own, but half of it may be copied, and to read all of it takes a call of a helper.
+/// The lower half of the address of the packet at a hook, as a number. The verifier forbids arithmetic on the context
+/// pointer, but allows a copy of half of it. Reading the whole address would take a helper call.
 #[inline(always)]
 pub fn address(ctx: &SkBuffContext) -> u64 {
     let context = ctx.as_ptr() as u64;
@@ -26,7 +26,7 @@ pub fn address(ctx: &SkBuffContext) -> u64 {
             options(pure, nomem, nostack),
         );
     }
-    // Lints are for the host, which has no such registers.
+    // Lints run for the host target, which has no such registers.
     #[cfg(not(target_arch = "bpf"))]
     {
         address = lower_half(context);
@@ -42,11 +42,11 @@ fn lower_half(address: u64) -> u64 {
 #[inline(always)]
 fn place(address: u64) -> Option<&'static mut Packet> {
     let place = PACKETS.get_ptr_mut(packet_place(address))?;
-    // SAFETY: an array's value; what two CPUs write at once fits neither's id.
+    // SAFETY: an array's value. If two CPUs write it at once, the result matches the id of neither packet.
     Some(unsafe { &mut *place })
 }
 
-/// Fetches what [`note`] needs.
+/// Prefetches the entry that [`note`] needs.
 #[inline(always)]
 pub fn prefetch_place(address: u64) {
     prefetch_at(&PACKETS, packet_place(address));

@@ -1,7 +1,7 @@
 //! The hash of a message's first question, by which an answer is matched with its query.
 //!
-//! Short questions are read where they are in the packet, all others from a copy. Both ways must give the same hash, and so
-//! must later versions: a lookup may wait during an upgrade.
+//! Short questions are hashed in place in the packet, and all others from a copy. Both methods must give the same hash. So
+//! must later versions, because a lookup may be pending during an upgrade.
 
 use core::hint::black_box;
 
@@ -53,7 +53,8 @@ fn hash_in_place(skb: *mut __sk_buff, start: u32) -> Option<u64> {
     }
     // SAFETY: the verifier knows the context's fields.
     let (data, data_end) = unsafe { ((*skb).data as usize, (*skb).data_end as usize) };
-    // The eight bytes before this offset of the question. Not those from an offset on: the packet may end with the question.
+    // Reads the eight bytes that end at this offset of the question. Reading forwards could fail, because the packet may end
+    // with the question.
     let word_before = |end: u64| {
         // The mask changes no offset within the limits. The verifier needs it.
         let at = data + (hide_from_verifier(start as u64 + end - 8, end) & 0x7ff) as usize;
@@ -73,7 +74,7 @@ fn hash_in_place(skb: *mut __sk_buff, start: u32) -> Option<u64> {
             return None;
         }
     }
-    // With type and class. All ways out of the loop are one from here on.
+    // Adds 4 bytes for type and class. The verifier's paths out of the loop merge here.
     let len = hide_from_verifier(len + 4, word_before(0)?);
     if len > SHORT_LEN {
         return None;
@@ -92,7 +93,7 @@ fn hash_in_place(skb: *mut __sk_buff, start: u32) -> Option<u64> {
 #[inline(always)]
 fn mix(hash: u64, word: u64) -> u64 {
     let hash = (hash ^ lower_case(word)).wrapping_mul(FNV_PRIME);
-    hash ^ hash >> 32 // a product carries upwards only
+    hash ^ hash >> 32 // a multiplication only carries bits upwards
 }
 
 /// The hash with the question's length in it.
@@ -104,13 +105,13 @@ fn finish(hash: u64, len: u64) -> u64 {
 
 /// A name of 255 bytes has at most this many labels.
 const MAX_LABELS: u32 = 128;
-/// Longest label; a larger number is no length.
+/// The maximum length of a label; a larger value is not a length.
 const MAX_LABEL: u8 = 63;
 
 /// The hash of any question, from a copy.
 ///
-/// Out of line: the buffer is half the stack, and a per-CPU one would not work, because these
-/// programs preempt and interrupt each other. Global: see [`crate::util`].
+/// Not inlined, because the buffer takes half the stack. A per-CPU buffer would not work, because these programs preempt and
+/// interrupt each other. Global: see [`crate::util`].
 #[unsafe(no_mangle)]
 #[inline(never)]
 extern "C" fn dns_hash_copy(skb: *mut __sk_buff, start: u32, packet_len: u32) -> u64 {
@@ -126,7 +127,7 @@ extern "C" fn dns_hash_copy(skb: *mut __sk_buff, start: u32, packet_len: u32) ->
     hash_inline(&words, len)
 }
 
-/// The same of bytes that were read already, zero from `len` on. Global: see [`crate::util`].
+/// The hash of a question that was already copied. The bytes from `len` on are zero. Global: see [`crate::util`].
 #[unsafe(no_mangle)]
 #[inline(never)]
 pub extern "C" fn dns_hash(words: *const QuestionWords, len: u32) -> u64 {
@@ -134,11 +135,11 @@ pub extern "C" fn dns_hash(words: *const QuestionWords, len: u32) -> u64 {
     unsafe { words.as_ref() }.map_or(0, |words| hash_inline(words, len))
 }
 
-/// Label by label and word by word: the verifier walks through every round, and byte by byte it
-/// walks fifty times as long.
+/// Works label by label and word by word. The verifier walks through every iteration, and would take fifty times as long for
+/// a loop over bytes.
 #[inline(always)]
 fn hash_inline(words: &QuestionWords, len: u32) -> u64 {
-    // All ways out of the loop over the labels are one from here on.
+    // The verifier's paths out of the loop over the labels merge here.
     let len = hide_from_verifier(length(words.as_ptr().cast(), len) as u64, words[0]) as u32;
     let mut hash = FNV_OFFSET;
     let mut i = 0;
@@ -164,8 +165,8 @@ pub const fn len_of(question: u64) -> u16 {
     (question & LEN_MASK) as u16
 }
 
-/// Length of the first question in `len` bytes: labels, each behind its length, until the one of
-/// length 0; then type and class. All bytes, where it is cut off.
+/// The length of the first question within `len` bytes. A question consists of labels, each preceded by its length, up to a
+/// label of length 0; then type and class. Returns `len` if the question is truncated.
 #[inline(always)]
 fn length(bytes: *const u8, len: u32) -> u32 {
     let mut end = 0u32;
@@ -188,8 +189,8 @@ fn length(bytes: *const u8, len: u32) -> u32 {
     if end < len { end } else { len }
 }
 
-/// Bytes `A` to `Z` become `a` to `z`, eight at a time. (Lengths of labels are below them; a type or
-/// class may change too, which is as good for a hash.)
+/// Converts `A` to `Z` into `a` to `z`, eight bytes at a time. (Label lengths are below that range. A type or class may
+/// change too, which does not matter for a hash.)
 #[inline(always)]
 fn lower_case(word: u64) -> u64 {
     const HIGH: u64 = 0x8080_8080_8080_8080;
@@ -206,9 +207,9 @@ pub fn bounded_len(start: u32, packet_len: u32) -> u32 {
     if packet_len <= start {
         return 0;
     }
-    // black_box: LLVM knows that the length is in range and drops the check that the verifier needs
-    // to see. One less than it: verifiers before 6.8 learn nothing from "not 0"
-    // (kernel/bpf/verifier.c, reg_set_min_max), and would see a read of no bytes.
+    // black_box: LLVM knows that the length is in range, and would remove the check that the verifier needs. The check uses
+    // the length minus one, because verifiers before 6.8 learn nothing from "not 0" (kernel/bpf/verifier.c,
+    // reg_set_min_max), and would assume a read of zero bytes.
     let beyond_first = black_box(packet_len - start - 1);
     if beyond_first >= QUESTION_LEN as u32 {
         QUESTION_LEN as u32

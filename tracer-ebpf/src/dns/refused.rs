@@ -27,7 +27,7 @@ use crate::{
 pub const FROM_PACKET: u32 = 0;
 /// The query is in the memory of an application that called `udp_sendmsg()`.
 pub const FROM_SEND: u32 = 1;
-/// The same with `udpv6_sendmsg()`.
+/// The query is in the memory of an application that called `udpv6_sendmsg()`.
 pub const FROM_SEND6: u32 = 2;
 
 /// A query that never left.
@@ -38,13 +38,14 @@ pub struct Refused {
     pub server: Server,
     /// True if it has a question.
     pub has_question: bool,
-    /// Where the question begins, an address.
+    /// The address at which the question begins.
     pub start: u64,
     /// Bytes from there to the end of the datagram.
     pub len: u32,
 }
 
-/// One query, unless it asks a group, and one lookup unless the same is asked already. Gives the lookup.
+/// Counts one query, unless it goes to a multicast address, and starts a lookup unless the same one is pending. Returns the
+/// lookup's key.
 ///
 /// `PLACE` is where the query is: one of the constants above.
 #[inline(always)]
@@ -85,8 +86,8 @@ fn try_follow<const PLACE: u32>(refused: &Refused) -> Option<LookupKey> {
         sk: refused.sk,
         port: read(refused.sk, OFF_SOCK_NUM.load())?,
     };
-    // SAFETY: a per-CPU array's value, of one program each. The kernel does not enter a tracing
-    // program twice on a CPU.
+    // SAFETY: a per-CPU array's value, and each program has its own. The kernel does not enter a tracing program twice on a
+    // CPU.
     let words = unsafe { &mut *QUESTION.get_ptr_mut(PLACE)? };
     *words = [0; QUESTION_WORDS];
     let len = bounded_len(0, refused.len);
@@ -117,7 +118,7 @@ fn try_follow<const PLACE: u32>(refused: &Refused) -> Option<LookupKey> {
         unsafe { *last = bpf_ktime_get_ns() };
     }
     lookups::follow::<{ lookups::NO_END }>(&socket, &query, 0, |to| {
-        // SAFETY: `to` holds QUESTION_LEN bytes, and so has `words`.
+        // SAFETY: both `to` and `words` hold QUESTION_LEN bytes.
         unsafe {
             probe_read_kernel(
                 to.as_mut_ptr().cast(),

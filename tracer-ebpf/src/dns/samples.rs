@@ -33,7 +33,7 @@ use crate::{
 
 /// User space is woken each time that this many more bytes wait in the ring.
 const WAKE_AT: u64 = SAMPLES_BYTES as u64 / 8;
-/// So many of a share's last queries are marked, because CPUs take them at the same time.
+/// This many of a share's last queries are marked as `LAST`, because several CPUs may sample queries at the same time.
 const MARKED: u64 = 4;
 
 #[repr(C)]
@@ -42,13 +42,14 @@ struct Query {
     question: [u8; SAMPLED_QUESTION],
 }
 
-/// Reports the message at this offset, or behind the length that is there. `flags`: [`ANSWER`], [`AT_SERVER`] and [`OVER_TCP`].
+/// Reports the message at this offset, or after the length prefix at this offset. `flags`: [`ANSWER`], [`AT_SERVER`] and
+/// [`OVER_TCP`].
 #[inline(always)]
 pub fn report(ctx: &SkBuffContext, start: u32, flags: u8) {
     report_since(ctx, start, flags, 0);
 }
 
-/// The same for an answer whose query came at this time, in jiffies; 0: that is not known.
+/// As [`report`], for an answer whose query arrived at `asked_at`, in jiffies; 0 if that is not known.
 #[inline(always)]
 pub fn report_since(ctx: &SkBuffContext, start: u32, flags: u8, asked_at: u64) {
     if SAMPLING.get(0).is_some_and(|of| of.period != 0)
@@ -59,7 +60,7 @@ pub fn report_since(ctx: &SkBuffContext, start: u32, flags: u8, asked_at: u64) {
     }
 }
 
-/// Fetches what [`report`] needs for a socket in this network namespace.
+/// Prefetches the entry that [`report`] needs for a socket in this network namespace.
 #[inline(always)]
 pub fn prefetch_share(net_cookie: u64) {
     if SAMPLING.get(0).is_some_and(|of| of.period != 0) {
@@ -67,7 +68,8 @@ pub fn prefetch_share(net_cookie: u64) {
     }
 }
 
-/// 0 if the share of the socket needs no such message. That holds for most, and saves reading them. Global: see [`crate::util`].
+/// Returns 0 if the socket's share of the samples needs no such message. That is true for most messages, and saves reading
+/// them. Global: see [`crate::util`].
 #[unsafe(no_mangle)]
 #[inline(never)]
 extern "C" fn dns_is_wanted(sk: u64, flags: u32, asked_at: u64) -> u64 {
@@ -146,7 +148,8 @@ fn try_sample(ctx: &SkBuffContext, mut start: u32, mut flags: u8) -> Option<()> 
     if (facts >> 32) as u8 & ANSWER == 0 {
         return query(ctx, facts, sampling, period);
     }
-    // An answer may come in the period after its query. One with more behind it shows that those are not missing.
+    // An answer may come in the period after its query. An answer with more messages after it in the segment is always
+    // reported, to show that those are not missing.
     if (sampling.period as u8).wrapping_sub(*period) > 1 && (facts >> 32) as u8 & MORE == 0 {
         return None;
     }
@@ -174,13 +177,13 @@ fn query(ctx: &SkBuffContext, mut facts: u64, sampling: Sampling, period: &mut u
     let facts = hide_from_verifier(facts, left);
     *period = sampling.period as u8;
     let start = (facts >> 48) as u32 + HEADER;
-    // One less than the length, and in a black box: see `question::bounded_len`.
+    // The length minus one, passed through `black_box`: see `question::bounded_len`.
     let beyond_first = ctx.len().checked_sub(start + 1)?;
     let Some(mut entry) = SAMPLES.reserve::<Query>(0) else {
         return count_lost();
     };
     let record = entry.as_mut_ptr();
-    // SAFETY: the ring reserved this memory, and the question has space for so many bytes.
+    // SAFETY: the ring reserved this memory, and the question has space for `len` bytes.
     unsafe {
         fill(ctx, &raw mut (*record).head, &socket, facts);
         if (facts >> 32) as u8 & AT_SERVER == 0 {
@@ -253,7 +256,7 @@ unsafe fn ends(ctx: &SkBuffContext, source: *mut Server, destination: *mut Serve
     }
 }
 
-/// The flag for a record of this size that has just been reserved.
+/// The wakeup flag for a record of this size that has just been reserved.
 #[inline(always)]
 fn wakes(size: usize) -> u64 {
     let has_crossed = SAMPLES.query(BPF_RB_AVAIL_DATA as u64) % WAKE_AT <= size as u64;

@@ -1,7 +1,8 @@
 //! Sends in progress whose query is already counted.
 //!
-//! A send may fail behind IP output, after its query was counted there or by its drop. So each program that counts a query
-//! notes it in `COUNTED_SENDS`, under the task that sends and the socket, until the send is over ([`super::unsent`]).
+//! A send may fail after IP output, when its query has already been counted there or at its drop. So each program that
+//! counts a query records that in `COUNTED_SENDS`, under the sending task and the socket, until the send returns
+//! ([`super::unsent`]).
 
 use aya_ebpf::helpers::bpf_get_current_task;
 use tracer_common::dns::CountedSend;

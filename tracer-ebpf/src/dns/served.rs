@@ -29,7 +29,7 @@ use crate::{
 
 const EEXIST: i32 = -17;
 
-/// Instead of a lookup: the client is not on this node.
+/// The placeholder for the lookup of a client that is not on this node.
 const NOT_LOCAL: LookupKey = LookupKey {
     socket: 0,
     id: 0,
@@ -41,7 +41,7 @@ const NOT_LOCAL: LookupKey = LookupKey {
 /// A query reaches a server's socket. Not inlined: it needs its own stack frame.
 #[inline(never)]
 pub fn received(ctx: &SkBuffContext, carrier: &Carrier, header: &Header) -> u64 {
-    let _ = try_received(ctx, carrier, header); // what cannot be read is not followed
+    let _ = try_received(ctx, carrier, header); // an unreadable query is not followed
     0
 }
 
@@ -75,14 +75,14 @@ fn try_received(ctx: &SkBuffContext, carrier: &Carrier, header: &Header) -> Opti
     let packet = packets::address(ctx);
     let is_followed = match claim {
         Claim::Slot(place) => {
-            // SAFETY: an array's value, this program's alone.
+            // SAFETY: an array's value that only this program has claimed.
             unsafe { (*place).value = first_copy(&key, socket.key.cgroup_id, packet, now_ns) };
             publish(place, &key, now_ns);
             true
         }
-        // The same query again, on another CPU at the same time. For a moment it cannot be found.
+        // Another CPU handles a copy of the same query right now. Its entry may not be visible yet.
         Claim::AlreadyClaimed => is_repeated(SERVING.find(&key), now_ns),
-        // As with lookups. This one is among them.
+        // A quota applies, as for lookups. The count already includes this query.
         Claim::NoneFree if !SERVING.may_overflow(value.counts.serving() - 1) => false,
         Claim::NoneFree => match put_overflow(&key, socket.key.cgroup_id, packet, now_ns) as i32 {
             0 => true,
@@ -118,7 +118,7 @@ fn first_copy(key: &ServedKey, cgroup_id: u64, packet: u64, now_ns: u64) -> Serv
     }
 }
 
-/// Puts it into the overflow map; gives 0 or the error. Not inlined: it needs its own stack frame.
+/// Puts a query into the overflow map, and returns 0 or the error. Not inlined: it needs its own stack frame.
 #[inline(never)]
 fn put_overflow(key: &ServedKey, cgroup_id: u64, packet: u64, now_ns: u64) -> i64 {
     let served = first_copy(key, cgroup_id, packet, now_ns);
@@ -138,11 +138,11 @@ fn is_repeated(entry: Option<*mut Served>, now_ns: u64) -> bool {
     true
 }
 
-/// An answer leaves a server's socket. Returns when its query came, in jiffies, or else 0. Not inlined: it needs its own stack
-/// frame.
+/// An answer leaves a server's socket. Returns when its query arrived, in jiffies, or else 0. Not inlined: it needs its own
+/// stack frame.
 #[inline(never)]
 pub fn answered(ctx: &SkBuffContext, carrier: &Carrier, header: &Header) -> u64 {
-    try_answered(ctx, carrier, header).unwrap_or_default() // what cannot be read is not followed
+    try_answered(ctx, carrier, header).unwrap_or_default() // an unreadable answer is not followed
 }
 
 #[inline(always)]
@@ -174,7 +174,7 @@ fn try_answered(ctx: &SkBuffContext, carrier: &Carrier, header: &Header) -> Opti
     SERVING.prefetch(key.set());
     // If the client is on this node, this CPU needs its lookup next.
     WAITING.prefetch(LookupKey::set_of(key.client_port, key.id));
-    // An answer to nothing received is none: the client will call it unmatched.
+    // An answer without a received query is ignored here. The client's side counts it as unmatched.
     let (served, taken_ns) = SERVING.fast().find_taken(&key)?;
     // SAFETY: as in `is_repeated`.
     let served = unsafe { &*served };
@@ -190,10 +190,11 @@ fn try_answered(ctx: &SkBuffContext, carrier: &Carrier, header: &Header) -> Opti
         served.received_ns,
     );
     dns_note_duration(socket.netns, served.received_jiffies);
-    // One answer ends all copies of the query: some servers answer a repeated one only once. A second answer is to nothing.
+    // One answer ends all copies of the query, because some servers answer a repeated query only once. A second answer finds
+    // no entry.
     let (copies, received_jiffies) = (served.waiting, served.received_jiffies);
     if !SERVING.fast().remove(&key, taken_ns) {
-        return None; // the program that removes it counts it
+        return None; // only the program that removes the entry counts it
     }
     // black_box: LLVM checks one register and indexes with another.
     let outcome = core::hint::black_box(header.outcome() as usize);
@@ -204,7 +205,7 @@ fn try_answered(ctx: &SkBuffContext, carrier: &Carrier, header: &Header) -> Opti
     Some(received_jiffies)
 }
 
-/// Notes a server that has taken long for an answer. Global: see [`crate::util`].
+/// Records that a server was slow to answer. Global: see [`crate::util`].
 #[unsafe(no_mangle)]
 #[inline(never)]
 extern "C" fn dns_note_duration(netns: u32, received_jiffies: u64) -> u64 {

@@ -58,13 +58,13 @@ pub enum Claim<K: 'static, V: 'static> {
     NoneFree,
 }
 
-/// What `bpf_for_each_map_elem` calls with an entry.
+/// The callback that `bpf_for_each_map_elem` calls for each entry.
 pub type Visit<K, V> = unsafe extern "C" fn(*mut c_void, *const K, *mut V, *mut c_void) -> i64;
 
 /// A key of a [`Table`]. Global functions search the slots (see [`crate::util`]), and return the number of a slot,
 /// counted from 1.
 pub trait TableKey: SlotKey {
-    /// Number of its slot, or 0; with [`MAY_OVERFLOW`] added if the overflow map has keys of its set.
+    /// The number of the key's slot, or 0. [`MAY_OVERFLOW`] is added if the overflow map has keys of the same set.
     fn find_slot(&self) -> u64;
 
     /// Number of the slot that it claimed, 0 if none was free, or [`ALREADY_CLAIMED`].
@@ -95,7 +95,7 @@ impl TableKey for ServedKey {
     }
 }
 
-/// Instead of a slot: another CPU has claimed one for the same key.
+/// Returned instead of a slot number if another CPU has claimed a slot for the same key.
 const ALREADY_CLAIMED: u64 = u64::MAX;
 
 /// Flag beside the number of a slot: the overflow map has keys of this set.
@@ -140,13 +140,13 @@ extern "C" fn dns_find_endpoint(endpoint: u64, set: u32) -> u64 {
 #[inline(always)]
 pub fn find_endpoint(endpoint: u64, port: u16, id: u16) -> Option<LookupKey> {
     let (slot, state) = WAITING.at(dns_find_endpoint(endpoint, LookupKey::set_of(port, id)))?;
-    // Again: it may have become another's.
+    // Checked again, because another key may have taken the slot since the search.
     // SAFETY: an array's value; a program that writes it meanwhile has changed the state before.
     (is_taken(state) && unsafe { (*slot).value.endpoint == endpoint })
         .then(|| unsafe { (*slot).key })
 }
 
-/// True if the lookup with that endpoint, port and id has the first slot of its set, as most have. Needs no call.
+/// True if the lookup with that endpoint, port and id has the first slot of its set, as most do. Needs no function call.
 #[inline(always)]
 pub fn is_in_first_slot(endpoint: u64, port: u16, id: u16) -> bool {
     let slot = PENDING_PLACES.get_ptr(LookupKey::set_of(port, id));
@@ -155,7 +155,8 @@ pub fn is_in_first_slot(endpoint: u64, port: u16, id: u16) -> bool {
 }
 
 impl<K: TableKey, V> Table<K, V> {
-    /// The same table for code that every lookup runs: it finds most keys without a call, and takes more stack and code.
+    /// The same table, for code that runs for every lookup. It finds most keys without a function call, but takes more stack
+    /// and code.
     #[inline(always)]
     pub const fn fast(self) -> Self {
         Self {
@@ -173,7 +174,7 @@ impl<K: TableKey, V> Table<K, V> {
         }
     }
 
-    /// Fetches what a search in a set needs beside that.
+    /// Prefetches the set's overflow count, which a search also needs.
     #[inline(always)]
     pub fn prefetch_count(&self, set: u32) {
         prefetch_at(&OVERFLOW_COUNTS, self.counts.of_set(set));
@@ -212,7 +213,7 @@ impl<K: TableKey, V> Table<K, V> {
         self.find_taken(key).map(|(value, _)| value)
     }
 
-    /// The value of a key, and when it took its slot; 0 where it has none.
+    /// The value of a key, and the time at which it took its slot. The time is 0 for a key in the overflow map.
     #[inline(always)]
     pub fn find_taken(&self, key: &K) -> Option<(*mut V, u64)> {
         // SAFETY: an array's value.
@@ -282,7 +283,7 @@ impl<K: TableKey, V> Table<K, V> {
             return 0;
         };
         if free > 0 {
-            count_overflow(self.counts, set, LATER_SLOT.cast_signed()); // before: nobody may miss what is there
+            count_overflow(self.counts, set, LATER_SLOT.cast_signed()); // counted first, so no search misses it
         }
         // SAFETY: array's values.
         unsafe {
@@ -294,8 +295,8 @@ impl<K: TableKey, V> Table<K, V> {
                 }
                 return if is_of(slot, key) { ALREADY_CLAIMED } else { 0 };
             }
-            // Another CPU with the same key may have found an earlier slot free, since this one looked. Of the
-            // two the later slot gives way.
+            // Another CPU with the same key may have claimed an earlier slot since this CPU checked. In that case, the later
+            // slot is released.
             let mut way = 0;
             while way < WAYS - 1 {
                 if way < free
@@ -316,7 +317,7 @@ impl<K: TableKey, V> Table<K, V> {
     /// Puts a key that found no free slot into the overflow map.
     #[inline(always)]
     pub fn put_overflow(&self, key: &K, value: &V) -> Result<(), i32> {
-        // Before: nobody may miss what is there.
+        // Counted before the insertion, so that no search misses the entry.
         count_overflow(self.counts, key.set(), 1);
         let put = self.overflow.insert(key, value, BPF_NOEXIST as u64);
         if put.is_err() {
@@ -385,7 +386,7 @@ impl<K: TableKey, V> Table<K, V> {
     #[inline(always)]
     fn slot(&self, key: &K, found: u64) -> Option<(*mut Slot<K, V>, u64)> {
         let (slot, state) = self.at(found)?;
-        // Again: it may have become another's.
+        // Checked again, because another key may have taken the slot since the search.
         // SAFETY: an array's value; a program that writes it meanwhile has changed the state before.
         (is_taken(state) && unsafe { (*slot).key.equals(key) }).then_some((slot, state))
     }
@@ -407,8 +408,8 @@ impl<K: TableKey, V> Table<K, V> {
         }
     }
 
-    /// True if entries may stay for a while after they are over: while few do. They take up the overflow map, and the share of
-    /// it that their client may use.
+    /// True if finished entries may stay for a while, which is allowed while the overflow map has few entries. They use
+    /// capacity of that map, and their client's quota.
     #[inline(always)]
     pub fn may_linger(&self) -> bool {
         // Where the kernel has no `bpf_for_each_map_elem`, user space looks at each entry five times a second.
@@ -420,7 +421,7 @@ impl<K: TableKey, V> Table<K, V> {
         self.overflow_count(self.counts as u32) < most
     }
 
-    /// The number of the slot in a set that is taken, and that fits.
+    /// The number of the slot in a set that is taken and satisfies `fits`; 0 if there is none.
     #[inline(always)]
     fn find_in_set(&self, set: u32, fits: impl Fn(&Slot<K, V>) -> bool) -> u64 {
         let mut way = 0;
@@ -440,19 +441,19 @@ impl<K: TableKey, V> Table<K, V> {
         0
     }
 
-    /// The slot with that number in the lower half, and its state.
+    /// The slot whose number is in the lower half of `number`, and its state.
     #[inline(always)]
     fn at(&self, number: u64) -> Option<(*mut Slot<K, V>, u64)> {
-        // Number 0 is no slot, nor is the index that it gives.
+        // Number 0 means no slot: it wraps to an index outside the array.
         let slot = self.slots.get_ptr_mut((number as u32).wrapping_sub(1))?;
         Some((slot, state(slot)))
     }
 
-    /// True if a client that has so many entries may have one more in the hash map. See [`tracer_common::quota`].
+    /// True if a client with `has` entries may add one to the overflow map. See [`tracer_common::quota`].
     #[inline(always)]
     pub fn may_overflow(&self, has: i64) -> bool {
         let room = Overflow::CAPACITY as i64;
-        // Some of what it has may be in slots.
+        // Some of the client's entries may be in slots, and not in the overflow map.
         let taken = self
             .overflow_count(self.counts as u32)
             .cast_signed()
@@ -493,7 +494,7 @@ fn count_overflow(entries: Overflow, set: u32, more: i64) -> u64 {
 /// Makes a claimed slot visible to other programs.
 #[inline(always)]
 pub fn publish<K: SlotKey, V>(slot: *mut Slot<K, V>, key: &K, now_ns: u64) {
-    // SAFETY: a caller's, an array's value.
+    // SAFETY: the caller passes a pointer to an array's value.
     unsafe { compare_exchange(&raw mut (*slot).state, key.claim_mark(), taken(now_ns)) };
 }
 
@@ -501,13 +502,13 @@ pub fn publish<K: SlotKey, V>(slot: *mut Slot<K, V>, key: &K, now_ns: u64) {
 #[inline(always)]
 fn is_of<K: SlotKey, V>(slot: *const Slot<K, V>, key: &K) -> bool {
     let state = state(slot);
-    // SAFETY: a caller's, an array's value.
+    // SAFETY: the caller passes a pointer to an array's value.
     state == key.claim_mark() || (is_taken(state) && unsafe { (*slot).key.equals(key) })
 }
 
 /// State of a slot.
 #[inline(always)]
 fn state<K, V>(slot: *const Slot<K, V>) -> u64 {
-    // SAFETY: a caller's, an array's value. Volatile: others write it.
+    // SAFETY: the caller passes a pointer to an array's value. Volatile, because other CPUs write it.
     unsafe { (&raw const (*slot).state).read_volatile() }
 }

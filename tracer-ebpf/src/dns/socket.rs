@@ -20,13 +20,13 @@ pub struct Socket {
     pub key: Key,
     /// Inode of its namespace.
     pub netns: u32,
-    /// 0 where it has none yet.
+    /// The socket's cookie; 0 if it has none yet.
     pub cookie: u64,
-    /// True if this packet has given it its cookie, so that no lookup and no answer is known under that.
+    /// True if the socket got its cookie with this packet, so that no lookup or answer can be stored under that cookie.
     pub is_new: bool,
     /// Address of its `struct sock`.
     pub sk: u64,
-    /// Its own, host byte order.
+    /// The socket's local port, host byte order.
     pub port: u16,
 }
 
@@ -38,7 +38,7 @@ impl Socket {
         self.sk ^ self.port as u64
     }
 
-    /// None for a raw socket: those get a copy of what another is meant to get.
+    /// `None` for a raw socket, because raw sockets get copies of packets for other sockets.
     #[inline(always)]
     pub fn of(ctx: &SkBuffContext) -> Option<Self> {
         let can_read_directly = CAST_TYPE.load() != 0
@@ -55,7 +55,7 @@ impl Socket {
         }
     }
 
-    /// From the kernel's memory, which takes less time than a helper and the cache.
+    /// Reads the socket from kernel memory, which is faster than a helper call and the cache.
     #[inline(always)]
     fn read(ctx: &SkBuffContext) -> Option<Self> {
         let sk: u64 = read_direct(ctx.as_ptr() as u64, OFF_SK_BUFF_SK.load());
@@ -70,7 +70,7 @@ impl Socket {
         let mut cookie: u64 = read_direct(sk, OFF_SOCK_COOKIE.load());
         let is_new = cookie == 0;
         if is_new {
-            // The first caller gives it one.
+            // The helper assigns a cookie on its first call.
             // SAFETY: the helper takes the context.
             cookie = unsafe { bpf_get_socket_cookie(ctx.skb.skb.cast()) };
         }
@@ -89,7 +89,7 @@ impl Socket {
         })
     }
 
-    /// From the map `SOCKETS`, for kernels on which each read is a call of a helper.
+    /// Reads the socket from the map `SOCKETS`, for kernels on which each read is a helper call.
     #[inline(always)]
     fn cached(ctx: &SkBuffContext) -> Option<Self> {
         // SAFETY: the verifier knows the context's fields; the helper takes the context.
@@ -130,10 +130,10 @@ fn identify(ctx: &SkBuffContext, socket: &mut Socket) -> u64 {
 #[inline(always)]
 fn try_identify(ctx: &SkBuffContext, socket: &mut Socket) -> Option<()> {
     if socket.cookie == 0 {
-        return None; // no socket of its own
+        return None; // the packet has no socket of its own
     }
     let place = SOCKETS.get_ptr_mut(KnownSocket::place(socket.cookie))?;
-    // SAFETY: an array's value; a copy that was made while another CPU wrote it shows by its sum.
+    // SAFETY: an array's value. The checksum reveals a copy that was made while another CPU wrote the value.
     let known = unsafe { *place };
     if known.is_of(socket.cookie, BUILD.load()) {
         socket.key = known.key;

@@ -1,5 +1,5 @@
-//! ICMP errors that end a lookup: the kernel gives them to the socket that the query came from, if it is connected. The
-//! hook `tcp` has the program, because the tracepoint is the same.
+//! ICMP errors that end a lookup. The kernel passes them to the socket that sent the query, if it is connected. The program
+//! belongs to the hook `tcp`, which uses the same tracepoint.
 
 use aya_ebpf::helpers::bpf_ktime_get_ns;
 use tracer_common::dns::SocketError;
@@ -19,7 +19,7 @@ pub fn note(sk: u64) -> Option<()> {
     let error = read::<u32>(sk, OFF_SOCK_ERR.load())? as u64;
     // SAFETY: the helper has no precondition.
     let ktime_ns = unsafe { bpf_ktime_get_ns() };
-    // The application may have taken it already. Nothing else is common.
+    // The application may have read and cleared the error already. Assume the only common one.
     let error = if error == 0 { PORT_UNREACHABLE } else { error };
     SOCKET_ERRORS
         .insert(socket, SocketError { ktime_ns, error }, 0)

@@ -1,5 +1,6 @@
-//! DNS over TCP: messages in the segments of a connection to a DNS port, each behind its length (RFC 1035 4.2.2). Clients
-//! send a query in one segment; the length may have one of its own. Of a long answer the first segment counts.
+//! DNS over TCP: messages in the segments of a connection to a DNS port, each preceded by its length (RFC 1035 4.2.2).
+//! Clients send a query in one segment, but the length may be in a separate one. Only the first segment of a long answer
+//! counts.
 
 use aya_ebpf::{bindings::__sk_buff, programs::SkBuffContext};
 
@@ -61,8 +62,8 @@ fn has_message(ctx: &SkBuffContext, carrier: &Carrier) -> bool {
     ctx.len() >= carrier.message + HEADER && is_active()
 }
 
-/// Reads the query at this offset, if there is one; gives the offset of the next message, or 0. Global: see
-/// [`crate::util`].
+/// Reads the query at this offset, if there is one. Returns the offset of the next message, or 0.
+/// Global: see [`crate::util`].
 #[unsafe(no_mangle)]
 #[inline(never)]
 extern "C" fn dns_read_query(skb: *mut __sk_buff, at: u32, query: *mut Query) -> u64 {
@@ -90,7 +91,7 @@ fn try_query(ctx: &SkBuffContext, at: u32, query: &mut Query) -> Option<u64> {
     Some(next)
 }
 
-/// The same for an answer. Global: as above.
+/// As [`dns_read_query`], for an answer. Global: see [`crate::util`].
 #[unsafe(no_mangle)]
 #[inline(never)]
 extern "C" fn dns_read_answer(skb: *mut __sk_buff, at: u32, answer: *mut Answer) -> u64 {

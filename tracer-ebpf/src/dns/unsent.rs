@@ -1,11 +1,12 @@
-//! Queries that never became a packet: `udp_sendmsg()` and `udpv6_sendmsg()` (net/ipv4/udp.c,
-//! net/ipv6/udp.c) gave up before IP output: there was no route, or it was refused by a program at
-//! `BPF_CGROUP_UDP4_SENDMSG`. Only the application knows, by the error that it gets.
+//! Queries that never became a packet, because `udp_sendmsg()` or `udpv6_sendmsg()` (net/ipv4/udp.c, net/ipv6/udp.c) failed
+//! before IP output: there was no route, or a program at `BPF_CGROUP_UDP4_SENDMSG` refused the send. The only sign is the
+//! error that the application gets.
 //!
-//! fexit at both (5.5; x86, arm64 from 6.4): `(struct sock *sk, struct msghdr *msg, size_t len)` and the
-//! result. Where the kernel has no such trampolines, these queries are not seen.
+//! Both functions have an fexit program (5.5 on x86, 6.4 on arm64), which gets
+//! `(struct sock *sk, struct msghdr *msg, size_t len)` and the result. On kernels without such trampolines, these queries
+//! are not seen.
 //!
-//! A send may fail behind IP output too, where its query is counted already: see [`super::sends`].
+//! A send may also fail after IP output, when its query has already been counted: see [`super::sends`].
 
 use aya_ebpf::{
     EbpfContext as _,
@@ -61,7 +62,7 @@ fn sent<const PLACE: u32>(ctx: &FExitContext) {
     if noted.task != task && result >= 0 {
         return;
     }
-    // Through memory: the verifier takes the arguments for pointers that nobody may compute with.
+    // Read through memory, because the verifier treats the arguments as pointers and forbids arithmetic on them.
     let arguments = ctx.as_ptr() as u64;
     let Some(sk) = read::<u64>(arguments, 0) else {
         return;
@@ -71,9 +72,9 @@ fn sent<const PLACE: u32>(ctx: &FExitContext) {
             return;
         }
         let msg = read::<u64>(arguments, 8).unwrap_or_default();
-        let _ = count::<PLACE>(sk, msg, result.wrapping_neg()); // no query, or none that failed
+        let _ = count::<PLACE>(sk, msg, result.wrapping_neg()); // not a query, or not a relevant error
     }
-    // udpv6_sendmsg() hands what is meant for IPv4 to udp_sendmsg(), and ends after it.
+    // udpv6_sendmsg() passes IPv4 datagrams to udp_sendmsg() and returns later, so its program still needs the note.
     if PLACE == FROM_SEND && read(sk, OFF_SOCK_FAMILY.load()) == Some(AF_INET6) {
         return;
     }
@@ -85,7 +86,7 @@ fn sent<const PLACE: u32>(ctx: &FExitContext) {
     }
 }
 
-/// One query, and one lookup unless the same is asked already.
+/// Counts one query, and starts a lookup unless the same one is pending.
 #[inline(always)]
 fn count<const PLACE: u32>(sk: u64, msg: u64, error: i32) -> Option<()> {
     let cause = meaning(error)?;
@@ -112,7 +113,7 @@ fn count<const PLACE: u32>(sk: u64, msg: u64, error: i32) -> Option<()> {
         start: start + HEADER as u64,
         len: len as u32 - HEADER,
     })?;
-    // SAFETY: as in `lookups::follow`; the fields written are no keys and no counters.
+    // SAFETY: as in `lookups::follow`; the fields written are neither keys nor counters.
     let lookup = unsafe { &mut *WAITING.find(&key)? };
     if lookup.started_ns != 0 && lookup.answered_ns == 0 {
         let drop = Drop {
@@ -130,10 +131,9 @@ fn count<const PLACE: u32>(sk: u64, msg: u64, error: i32) -> Option<()> {
 #[inline(always)]
 fn meaning(error: i32) -> Option<Cause> {
     match error {
-        // ENETUNREACH, EHOSTUNREACH; EACCES and EINVAL come from routes of the kinds prohibit and
-        // blackhole.
+        // ENETUNREACH, EHOSTUNREACH; EACCES and EINVAL come from `prohibit` and `blackhole` routes.
         101 | 113 | 13 | 22 => Some(Cause::NoRoute),
-        // ECONNREFUSED: the answer of a port to an earlier query.
+        // ECONNREFUSED: an earlier query found the port closed.
         111 => Some(Cause::PortUnreachable),
         // EPERM, ENOMEM, ENODEV, EADDRNOTAVAIL, ENETDOWN, ENOBUFS, EHOSTDOWN.
         1 | 12 | 19 | 99 | 100 | 105 | 112 => Some(Cause::Dropped),
@@ -141,8 +141,8 @@ fn meaning(error: i32) -> Option<Cause> {
     }
 }
 
-/// Where the datagram was to go: `msg_name` (`struct sockaddr_in`, `sockaddr_in6`), else whom the
-/// socket is connected to.
+/// The datagram's destination: `msg_name` (`struct sockaddr_in`, `sockaddr_in6`), or else the address that the socket is
+/// connected to.
 #[inline(always)]
 fn destination<const PLACE: u32>(sk: u64, msg: u64, server: &mut Server) -> Option<()> {
     let name = read::<u64>(msg, OFF_MSGHDR_NAME.load())?;
