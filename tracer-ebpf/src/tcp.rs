@@ -1,14 +1,15 @@
-//! Hook `tcp`: connection attempts and how they ended, what was sent again, resets, silence.
+//! Hook `tcp`: connection attempts and their results, retransmissions, resets and silent peers.
 //!
-//! Raw tracepoints on changes only. [`crate::cgroup_skb`] passes the segments to [`segments`]. All are attributed by the
-//! socket: most run in softirqs, where the current task is unrelated.
+//! The raw tracepoints fire only on changes. [`crate::cgroup_skb`] passes the segments to [`segments`]. All events are
+//! attributed by their socket, because most occur in softirqs, where the current task is unrelated.
 //!
 //! - `inet_sock_set_state(const struct sock *sk, const int oldstate, const int newstate)`
 //!   (include/trace/events/sock.h): begin and end of an attempt, end of a connection.
 //! - `tcp_receive_reset(struct sock *sk)` (include/trace/events/tcp.h).
-//! - `inet_sk_error_report(const struct sock *sk)` (include/trace/events/sock.h): before the end on
-//!   kernels up to 6.9, behind it since.
-//! - `tcp_retransmit_skb(const struct sock *sk, const struct sk_buff *skb)`, on success only; since 6.17 always, with `int err`.
+//! - `inet_sk_error_report(const struct sock *sk)` (include/trace/events/sock.h): fires before the connection's end on
+//!   kernels up to 6.9, and after it on later ones.
+//! - `tcp_retransmit_skb(const struct sock *sk, const struct sk_buff *skb)`: fires only on success. Since 6.17 it always
+//!   fires, and has `int err`.
 
 mod connecting;
 mod context;
@@ -74,13 +75,13 @@ use crate::{
 const IPPROTO_TCP: u16 = 6;
 const IPPROTO_UDP: u16 = 17;
 
-/// Of `sk_shutdown` (include/net/sock.h).
+/// A bit of `sk_shutdown` (include/net/sock.h).
 const RCV_SHUTDOWN: u8 = 1;
 
-/// Of a map where there is no such key.
+/// The error of a map operation for a missing key.
 const ENOENT: i32 = -2;
 
-/// Stand for what happens to a socket once, where [`Pass::must_count`] asks; not numbers of segments.
+/// A key for [`Pass::must_count`], for an event that happens once per socket. It cannot be mistaken for a count of segments.
 const SILENT_KEY: u64 = u64::MAX;
 /// As [`SILENT_KEY`].
 const RESET_KEY: u64 = u64::MAX - 1;
@@ -98,7 +99,7 @@ macro_rules! pair {
         #[raw_tracepoint(tracepoint = $tracepoint)]
         pub fn $first(ctx: RawTracePointContext) -> i32 {
             if is_active() {
-                let _ = $body(&ctx, Pass::First); // what cannot be read is no connection
+                let _ = $body(&ctx, Pass::First); // an unreadable socket is ignored
             }
             0
         }
@@ -153,17 +154,19 @@ impl Pass {
             Self::First => {
                 // When full, the least recently used entry is removed: its second program ran long ago.
                 let _ = ALREADY_COUNTED.insert(key, 1, BPF_ANY as u64);
-                // The second must remove it.
+                // Makes the second program run in full, because it must remove this entry.
                 swap_handled(0);
                 true
             }
-            // A map that was at work on this CPU refuses too (`-EBUSY`, 5.11 to 6.6): the first has counted then.
+            // A map that is in use on this CPU also fails (`-EBUSY`, 5.11 to 6.6). In that case, the first program has
+            // counted the event.
             Self::Second => ALREADY_COUNTED.remove(key) == Err(ENOENT),
         }
     }
 }
 
-/// Saves the second program of a pair its searches in maps. If another change comes in between, it does search.
+/// Stores a change of state and returns the previous one. This saves the second program of a pair its map look-ups, unless
+/// another change comes in between.
 #[inline(always)]
 fn swap_handled(change: u64) -> Option<u64> {
     // SAFETY: a per-CPU array's value.
@@ -173,7 +176,7 @@ fn swap_handled(change: u64) -> Option<u64> {
 #[inline(always)]
 fn try_state(ctx: &RawTracePointContext, pass: Pass) -> Option<()> {
     let (sk, old, new): (u64, u32, u32) = (ctx.arg(0), ctx.arg(1), ctx.arg(2));
-    // Two of the ten changes of a connection decide nothing.
+    // Two of a connection's ten state changes are irrelevant.
     let matters = matches!(old, SYN_SENT | SYN_RECV)
         || matches!(new, SYN_SENT | FIN_WAIT1 | FIN_WAIT2 | CLOSE_WAIT | CLOSE);
     if !matters {
@@ -192,7 +195,7 @@ fn try_state(ctx: &RawTracePointContext, pass: Pass) -> Option<()> {
     }
     match (old, new) {
         (_, SYN_SENT) => {
-            // Else the first of the pair has made the entry.
+            // The second program acts only if the first has not made the entry.
             if matches!(pass, Pass::First) || connecting::of(sk).is_none() {
                 begin(sk, pass);
             }
@@ -200,7 +203,7 @@ fn try_state(ctx: &RawTracePointContext, pass: Pass) -> Option<()> {
         }
         // Both ends connected at the same moment (RFC 9293 3.5): not over yet.
         (SYN_SENT, SYN_RECV) => None,
-        // Saves the search for an attempt.
+        // An accepted socket has no attempt, so this saves the search for one.
         (SYN_RECV, ESTABLISHED) if socket::is_accepted(sk) => {
             if matches!(pass, Pass::First) {
                 context::note_accepted(sk);
@@ -209,17 +212,17 @@ fn try_state(ctx: &RawTracePointContext, pass: Pass) -> Option<()> {
         }
         (SYN_SENT | SYN_RECV, _) => {
             let mut connecting = Connecting::default();
-            // Only the program that takes it counts it.
+            // Only the program that takes the entry counts the attempt.
             if !connecting::take(sk, &mut connecting)?
                 && (old == SYN_RECV || matches!(pass, Pass::Second))
             {
-                // A server's side; or the first of the pair has counted it.
+                // This is a server's socket, or the first program of the pair has counted the attempt.
                 if new == ESTABLISHED && matches!(pass, Pass::First) {
                     context::note_accepted(sk);
                 }
                 return None;
             }
-            // Without an entry: begun before the hook was, or the map was full.
+            // If there was no entry, the attempt began before the hook was attached, or the map was full.
             end(sk, new, &connecting)
         }
         (FIN_WAIT1, FIN_WAIT2) if lost_answer::lacks_data(sk)? => fin_acknowledged(sk, pass),
@@ -237,7 +240,7 @@ fn try_state(ctx: &RawTracePointContext, pass: Pass) -> Option<()> {
 /// Not inlined: it needs its own stack frame.
 #[inline(never)]
 fn begin(sk: u64, pass: Pass) -> u64 {
-    let _ = try_begin(sk, pass); // not followed, and counted so
+    let _ = try_begin(sk, pass); // an attempt that cannot be followed is counted as such
     0
 }
 
@@ -246,7 +249,7 @@ fn try_begin(sk: u64, pass: Pass) -> Option<()> {
     let (key, _) = owner(sk)?;
     // SAFETY: the helpers have no precondition.
     let (task, now_ns) = unsafe { (bpf_get_current_task(), bpf_ktime_get_ns()) };
-    // connect() runs in the context of the process that asks.
+    // connect() runs in the context of the calling process.
     let connecting = Connecting {
         started_ns: now_ns,
         pid: read_fast(task, OFF_TASK_TGID.load()).unwrap_or_default(),
@@ -287,7 +290,7 @@ fn leave(sk: u64, (old, new): (u32, u32), pass: Pass) -> Option<()> {
         (_, CLOSE_WAIT) => pass.bit() | how::BY_PEER | how::HALF,
         (_, FIN_WAIT1) if stopped_reading(sk) => pass.bit(),
         (_, FIN_WAIT1) => pass.bit() | how::HALF,
-        // A reset of the other end is counted before this.
+        // A reset from the other end has already been counted.
         (ESTABLISHED, _) if read::<u32>(sk, OFF_SOCK_ERR.load())? == 0 => pass.bit() | RESET,
         (ESTABLISHED, _) => pass.bit() | TIMED_OUT,
         _ => 0,
@@ -320,7 +323,7 @@ fn leave(sk: u64, (old, new): (u32, u32), pass: Pass) -> Option<()> {
     None
 }
 
-/// The other end has acknowledged the close. Counted if that shows a lost answer, unless [`leave`] has counted it.
+/// The other end has acknowledged the FIN. If that reveals a lost answer, counts it, unless [`leave`] has already done so.
 #[inline(always)]
 fn fin_acknowledged(sk: u64, pass: Pass) -> Option<()> {
     let waited_ns = lost_answer::tcp_lost_answer(sk);
@@ -344,7 +347,7 @@ fn close(sk: u64, pass: Pass) -> Option<()> {
     if silence::is_silent_port(port) {
         silence::stop_watching(sk);
     }
-    // Retransmissions show it long before; keepalive and window probes do not.
+    // A timeout after retransmissions was reported long before. One after keepalive or window probes was not.
     if read_fast::<u32>(sk, OFF_SOCK_ERR.load())? == ETIMEDOUT
         && read::<u8>(sk, OFF_ICSK_RETRANSMITS.load())? < SILENT_RUN
         && pass.must_count(sk, SILENT_KEY)
@@ -401,21 +404,21 @@ fn try_retransmit(ctx: &RawTracePointContext, pass: Pass) -> Option<()> {
     let skb: u64 = ctx.arg(1);
     let state = read::<u8>(sk, OFF_SOCK_STATE.load())? as u32;
     if matches!(state, SYN_SENT | SYN_RECV) {
-        return None; // an attempt
+        return None; // a retransmission during the handshake
     }
-    // It has grown by this packet's segments already: never the same twice.
+    // The retransmission counter already includes this packet's segments, so it is a unique key.
     if !pass.must_count(
         sk,
         read::<u32>(sk, OFF_TCP_SOCK_TOTAL_RETRANS.load())? as u64,
     ) {
         return None;
     }
-    // The kernel counts timeouts in a row, back to 0 when anything is acknowledged.
+    // The kernel counts consecutive timeouts, and resets the count when any data is acknowledged.
     if read::<u8>(sk, OFF_ICSK_RETRANSMITS.load())? == SILENT_RUN {
         count_event(sk, Outcome::Silent, 0);
     }
     if ARG_RETRANSMIT_ERROR.load() != ABSENT {
-        // Through memory, as in the hook `drops`.
+        // Read through memory, as in the hook `drops`.
         let error = read::<i32>(ctx.as_ptr() as u64, ARG_RETRANSMIT_ERROR.load() * 8)?;
         if error != 0 {
             return None; // it was not sent; older kernels do not report these
@@ -452,8 +455,8 @@ pub fn tcp_age(ctx: RawTracePointContext) -> i32 {
     0
 }
 
-/// Not attached: the same for one connection, where the kernel has no bpf_for_each_map_elem. Its
-/// argument is the address of the `struct sock`.
+/// Not attached: as [`tcp_age`], for one connection, on kernels without bpf_for_each_map_elem. Its argument is the address
+/// of the `struct sock`.
 #[raw_tracepoint(tracepoint = "inet_sock_set_state")]
 pub fn tcp_age_one(ctx: RawTracePointContext) -> i32 {
     silence::age_one(ctx.arg(0));

@@ -1,7 +1,8 @@
 //! Follows the packets of given calls through sockets, devices and drops (`tracer-common/src/trace.rs`).
 //!
-//! During a trace these programs run for every packet of the node. So they first look into two arrays, which rules out nearly all
-//! other traffic: one has the traced addresses, and the other the traced packets, whose addresses NAT may have changed.
+//! During a trace these programs run for every packet of the node. So they first check two arrays, which rules out nearly
+//! all other traffic. One has the traced addresses. The other has the traced packets, because NAT may have changed their
+//! addresses.
 
 mod filter;
 mod headers;
@@ -61,7 +62,7 @@ pub fn trace_drop(ctx: RawTracePointContext) -> i32 {
     0
 }
 
-/// Results of [`trace_inspect`]. Any other is the address of a packet inside a tunnel.
+/// Results of [`trace_inspect`]. Any other result is the address of a packet inside a tunnel.
 const OTHER: u64 = 0;
 const CANDIDATE: u64 = 1;
 const OPAQUE: u64 = 2;
@@ -91,7 +92,7 @@ fn see<const POINT: u8>(skb: u64, reason: u32) -> Option<()> {
         found = trace_inspect(header, end);
     }
     if found == CANDIDATE {
-        // To the verifier, the packet of a cgroup program is no number until it has been read from memory.
+        // The verifier treats a cgroup program's packet as a pointer. Reading it back from memory turns it into a number.
         let number = read::<u64>(&raw const skb as u64, 0)?;
         record::trace_record(
             number,
@@ -101,7 +102,7 @@ fn see<const POINT: u8>(skb: u64, reason: u32) -> Option<()> {
             (reason as u64) << 8 | POINT as u64,
         );
     } else if found != OTHER && is_at_device {
-        // SAFETY: an array's value. All writers store the same.
+        // SAFETY: an array's value. All writers store the same value.
         let is_opaque = unsafe { &mut *TRACE_OPAQUE.get_ptr_mut(0)? };
         if *is_opaque == 0 && node::has_packet(skb, 0) {
             *is_opaque = 1;

@@ -1,5 +1,5 @@
-//! Keeps the attempts that are under way. Each socket has one slot in a small array. If that is taken, the attempt goes into a
-//! hash map, which costs several times as much and has a quota for each client.
+//! Stores the connection attempts in progress. Each socket has one slot in a small array. If that is taken, the attempt goes
+//! into a hash map, which costs several times as much and has a quota for each client.
 
 use aya_ebpf::bindings::BPF_NOEXIST;
 use tracer_common::{
@@ -33,7 +33,7 @@ pub fn of(sk: u64) -> Option<&'static mut Connecting> {
     CONNECTING.get_ptr_mut(sk).map(|of| unsafe { &mut *of })
 }
 
-/// Keeps an attempt. `None` if there is no room.
+/// Stores an attempt. `None` if the map is full or the client has used up its quota.
 #[inline(always)]
 pub fn insert(sk: u64, attempt: &Connecting) -> Option<()> {
     let slot = slot(sk)?;

@@ -1,4 +1,4 @@
-//! Notes how connections end, so that a failure can be compared with the other calls to its destination.
+//! Records how connections end, so that a failure can be compared with the other connections to its destination.
 //!
 //! The functions are global: see [`crate::util`]. They return a [`Context`] as a word.
 
@@ -23,7 +23,7 @@ use crate::{
     util::{net_cookie, prefetch_at, read, read_fast},
 };
 
-/// The context in a word that a function of this file has returned.
+/// Decodes a [`Context`] from the word that a function of this file has returned.
 #[inline(always)]
 pub fn from_word(word: u64) -> Context {
     // SAFETY: any bytes are valid.
@@ -57,7 +57,7 @@ fn reached(tag: u64) -> u64 {
     reached.map_or(0, |reached| reached.ktime_ns)
 }
 
-/// Fetches what [`tcp_note_connected`] needs.
+/// Prefetches the entries that [`tcp_note_connected`] needs.
 #[inline(always)]
 pub fn prefetch_connected(key: &Key, ends: &Ends, pid: u32) {
     let tries = follow_up::tries_tag(key.net_cookie, pid, ends.destination_port);
@@ -120,7 +120,7 @@ pub extern "C" fn tcp_note_proxied(sk: u64, key: *const Key, ends: *const Ends) 
     0
 }
 
-/// A server on this node has accepted a connection. Its client may be on another node, or have called a Service.
+/// A server on this node has accepted a connection. Its client may be on another node, or may have connected to a Service.
 #[inline(always)]
 pub fn note_accepted(sk: u64) -> u64 {
     let mut ends = Ends::default();
@@ -162,7 +162,7 @@ pub extern "C" fn tcp_note_failed(
     caller.failed = caller.failed.saturating_add(1);
     let server = hash(&to.address, to.port, to.net_cookie);
     let mut reached_ns = reached(server);
-    // A Service may answer with its other pods. This client would then get through now and then too.
+    // A Service may still answer through its other pods. But then this client would also connect now and then.
     if caller.connected_ns == 0 || now_ns.wrapping_sub(caller.connected_ns) > REACHED_NS {
         reached_ns = reached_ns.max(reached(called));
     }
@@ -181,7 +181,7 @@ pub extern "C" fn tcp_note_failed(
     })
 }
 
-/// A client's connection ends that has received data.
+/// A client's connection ends after it has received data.
 #[unsafe(no_mangle)]
 #[inline(never)]
 pub extern "C" fn tcp_note_answered(sk: u64) -> u64 {
@@ -191,7 +191,7 @@ pub extern "C" fn tcp_note_answered(sk: u64) -> u64 {
     0
 }
 
-/// The same without a call.
+/// As [`tcp_note_answered`], but inlined, for callers that already have the flow.
 #[inline(always)]
 pub fn note_answered(sk: u64, flow: &mut Flow) -> Option<()> {
     add_answers(&mut flow.caller, 1);
@@ -206,7 +206,7 @@ fn add_answers(caller: &mut Caller, answers: u16) {
     caller.answered = caller.answered.saturating_add(answers);
 }
 
-/// The current process gives up a connection without an answer. `answers`: those to its earlier requests.
+/// The current process gives up a connection without an answer. `answers` is the number of answers to its earlier requests.
 #[unsafe(no_mangle)]
 #[inline(never)]
 pub extern "C" fn tcp_note_unanswered(sk: u64, answers: u64) -> u64 {

@@ -28,7 +28,7 @@ use crate::{
     util::{add, read_fast},
 };
 
-/// How long a client must have waited in vain. Nanoseconds.
+/// How long a client must have waited before its timeout counts against the destination. Nanoseconds.
 const PATIENCE_NS: u64 = 150_000_000;
 
 /// Counts an attempt that succeeded. Not inlined: it needs its own stack frame.
@@ -38,7 +38,7 @@ pub fn succeeded(sk: u64, connecting: &Connecting) -> u64 {
     0
 }
 
-/// The same for an attempt that did not.
+/// Counts an attempt that failed.
 #[inline(never)]
 pub fn ended(sk: u64, outcome: Outcome, connecting: &Connecting) -> u64 {
     let _ = try_ended(sk, outcome, connecting); // as above
@@ -80,7 +80,7 @@ fn try_succeeded(sk: u64, connecting: &Connecting) -> Option<()> {
         let now_ns = last_packet_ns(sk);
         context::tcp_note_connected(sk, &raw const key, &raw const ends, connecting, now_ns);
     }
-    // Without its beginning, nobody knows how long it took.
+    // If the start of the attempt was not seen, its duration is unknown.
     if read_fast::<u32>(sk, OFF_TCP_SOCK_TOTAL_RETRANS.load())? > 0 && connecting.started_ns != 0 {
         let end = End::of(sk, Outcome::Established, &ends);
         add(&mut value.counts.slow, 1);
@@ -117,7 +117,7 @@ fn try_ended(sk: u64, outcome: Outcome, connecting: &Connecting) -> Option<()> {
             1,
             place(&key),
         );
-        // A destination that others reach is not dead.
+        // A destination that other clients reach does not count as unreachable.
         if !is_impatient(outcome, connecting) && end.context.others_connect == 0 {
             failed(&key, &to, value, is_redirected);
         }
@@ -167,7 +167,7 @@ fn destination(ends: &Ends, net_cookie: u64) -> Destination {
 /// Notes a failed attempt under its destination. Not inlined: it needs its own stack frame.
 #[inline(never)]
 fn failed(client: &Key, to: &Destination, value: &mut Value, is_redirected: u64) -> u64 {
-    let _ = try_failed(client, to, value, is_redirected); // untracked where there is no room
+    let _ = try_failed(client, to, value, is_redirected); // counted as untracked if it gets no entry
     0
 }
 
@@ -189,7 +189,7 @@ fn try_failed(client: &Key, to: &Destination, value: &mut Value, is_redirected: 
     let at = unsafe { &mut *at };
     at.redirected = is_redirected as u32;
     if is_redirected != 0 && now_ns.wrapping_sub(at.last_failed_ns) >= REDIRECTED_NS {
-        add(&mut at.answered, 1); // or so it is taken
+        add(&mut at.answered, 1); // assumed, because a backend's answers are not seen
     }
     at.last_failed_ns = now_ns;
     key.answered = at.answered;

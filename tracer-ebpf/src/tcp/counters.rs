@@ -14,7 +14,7 @@ use crate::{
 /// Inserts only what is not there yet.
 const NEW: u64 = BPF_NOEXIST as u64;
 
-/// The counters of a socket's owner; those of the rest key where the map is full.
+/// The counters of a socket's owner. If the map is full, the counters of the rest key.
 #[inline(always)]
 pub fn client(key: &Key, netns: u32) -> Option<&'static mut Value> {
     if let Some(value) = TCP.get_ptr_mut(key) {
@@ -28,7 +28,7 @@ pub fn client(key: &Key, netns: u32) -> Option<&'static mut Value> {
 #[inline(never)]
 fn new_client(key: &Key, netns: u32) -> Option<&'static mut Value> {
     let zero = TCP_ZERO.get_ptr(0)?;
-    // EEXIST: another CPU was faster, which is as good.
+    // EEXIST is fine: another CPU has inserted the key first.
     // SAFETY: an array's value that nobody writes.
     let _ = TCP.insert(key, unsafe { &*zero }, NEW);
     let value = match TCP.get_ptr_mut(key) {

@@ -21,12 +21,12 @@ const EHOSTUNREACH: u32 = 113;
 /// Marks an error in [`Connecting::error`] that does not end the attempt.
 pub const SOFT: u32 = 1 << 31;
 
-/// Where `ee_type` and `ee_code` are behind `ee_errno` in `struct sock_extended_err` (include/uapi/linux/errqueue.h).
+/// The offset from `ee_errno` to `ee_type` and `ee_code` in `struct sock_extended_err` (include/uapi/linux/errqueue.h).
 const EE_TYPE: u32 = 5;
 /// `ICMP_DEST_UNREACH`.
 const UNREACHABLE: u8 = 3;
 
-/// Why an attempt failed: by the error that the application gets.
+/// Why an attempt failed, according to the error that the application gets.
 #[inline(always)]
 pub fn why(sk: u64, connecting: &Connecting) -> Outcome {
     let error = match read::<u32>(sk, OFF_SOCK_ERR.load()) {
@@ -67,7 +67,8 @@ extern "C" fn tcp_taken_error(sk: u64, noted: u32) -> u64 {
         EndedBy::Timer => soft,
         EndedBy::Icmp if noted != 0 => noted,
         // IPv6 queues no error without IPV6_RECVERR (net/ipv6/datagram.c, ipv6_icmp_error), so the code is lost. An
-        // earlier error of this attempt is the best evidence. Without one: all usual codes but one mean unreachable.
+        // earlier error of this attempt is the best evidence. Otherwise assume unreachable, which all usual codes but one
+        // mean.
         EndedBy::Icmp if soft != 0 => soft,
         EndedBy::Icmp => EHOSTUNREACH,
     };
@@ -117,7 +118,7 @@ pub fn icmp_error(sk: u64) -> Option<u32> {
 fn last_icmp(sk: u64) -> Option<u64> {
     let queue = sk + OFF_SOCK_ERROR_QUEUE_TAIL.load() as u64; // its member `prev`
     let tail = read::<u64>(queue, 0)?;
-    // An empty queue points at itself, by `next`, right before `prev`.
+    // In an empty queue, `prev` points at the queue's head, which begins with `next`, right before `prev`.
     (tail != 0 && tail + 8 != queue).then_some(tail)
 }
 
@@ -127,7 +128,7 @@ fn last_icmp(sk: u64) -> Option<u64> {
 pub extern "C" fn tcp_icmp(sk: u64, family: u64) -> u64 {
     let mut icmp = Icmp::default();
     if family as u16 == AF_INET {
-        let _ = describe(sk, &mut icmp); // most attempts get none
+        let _ = describe(sk, &mut icmp); // most attempts get no ICMP error
     } else {
         let is_prohibited = |field| read(sk, field) == Some(EACCES);
         icmp.is_prohibited =

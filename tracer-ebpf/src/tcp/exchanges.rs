@@ -27,10 +27,10 @@ impl Tagged for Exchange {
     }
 }
 
-/// The time of [`tracer_common::exchange`]. The verifier replaces this call by one read.
+/// The current time in milliseconds, for [`tracer_common::exchange`]. The verifier replaces the helper call with one read.
 #[inline(always)]
 pub fn now() -> u32 {
-    // In 65,536ths of a millisecond, without a division.
+    // The length of a jiffy in 65,536ths of a millisecond, computed without a division.
     let jiffy = (JIFFY_NS.load() * 4295) >> 16;
     // SAFETY: the helper has no precondition.
     (unsafe { bpf_jiffies64() }.wrapping_mul(jiffy) >> 16) as u32
@@ -74,7 +74,7 @@ pub extern "C" fn tcp_follow(sk: u64) -> u64 {
     follow(sk).map_or(NOWHERE, u64::from)
 }
 
-/// The same without a call.
+/// As [`tcp_follow`], but inlined.
 #[inline(always)]
 pub fn follow(sk: u64) -> Option<u32> {
     if sk == 0 || !has_fields() || !node::has_socket(sk) {
@@ -94,7 +94,7 @@ pub fn follow(sk: u64) -> Option<u32> {
     Some(place)
 }
 
-/// Chooses a place in a full set, and counts that.
+/// Chooses the place to evict from a full set, and counts the eviction if that connection is still open.
 #[unsafe(no_mangle)]
 #[inline(never)]
 extern "C" fn tcp_evict(set: u64) -> u64 {
@@ -118,8 +118,8 @@ extern "C" fn tcp_eviction_rank(place: u64, now: u64) -> u64 {
     at(place as u32).map_or(0, |of| of.eviction_rank(now as u32) as u64)
 }
 
-/// Takes what the socket knows of segments that were not seen: the connection is older than the agent or was evicted, or the
-/// programs for packets do not run.
+/// Fills in the exchange from the socket's counters, for segments that were not seen. That happens if the connection is
+/// older than the agent or was evicted, or if the packet programs do not run.
 #[unsafe(no_mangle)]
 #[inline(never)]
 pub extern "C" fn tcp_adopt(sk: u64, place: u64, fin: u64) -> u64 {

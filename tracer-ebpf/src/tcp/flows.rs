@@ -1,5 +1,5 @@
-//! Keeps a [`Flow`] for each pod and peer, and adds the figures of connections to it. Not atomically, which would cost more than the rest: two CPUs
-//! that add in the same instant lose one count.
+//! Keeps a [`Flow`] for each pod and peer, and adds the figures of connections to it. The additions are not atomic, because
+//! that would cost more than all the rest. If two CPUs add at the same instant, one count is lost.
 
 use aya_ebpf::helpers::bpf_ktime_get_ns;
 use tracer_common::{
@@ -65,13 +65,13 @@ pub fn of_client(sk: u64, owner: &Key, ends: &Ends) -> Option<&'static mut Flow>
     Some(flow)
 }
 
-/// Fetches what [`of_client`] needs.
+/// Prefetches the entry that [`of_client`] needs.
 #[inline(always)]
 pub fn prefetch_of_client(owner: &Key, ends: &Ends) {
     prefetch_at(&FLOWS, CACHE.first(tag(owner, ends, false)));
 }
 
-/// As [`of_client`], if it exists. Making one takes more stack than some callers have left.
+/// As [`of_client`], but only if the flow exists. Creating one takes more stack than some callers have left.
 #[inline(always)]
 pub fn known_of_client(sk: u64) -> Option<&'static mut Flow> {
     let mut ends = Ends::default();
@@ -86,7 +86,7 @@ pub extern "C" fn tcp_save(sk: u64, place: u64) -> u64 {
     save(sk, place as u32).map_or(NOWHERE, u64::from)
 }
 
-/// The same without a call.
+/// As [`tcp_save`], but inlined.
 #[inline(always)]
 pub fn save(sk: u64, place: u32) -> Option<u32> {
     let exchange = exchanges::at(place)?;

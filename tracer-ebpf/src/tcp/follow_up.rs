@@ -1,5 +1,5 @@
 //! Reports what follows a failure: the client connects to another address, or the server reacts to the end of a connection
-//! that it has not answered. Only failures with a record get these, so the event rate limits them too.
+//! that it has not answered. Only failures that have a record get a follow-up, so the event rate limits follow-ups too.
 //!
 //! The functions are global: see [`crate::util`].
 
@@ -19,7 +19,7 @@ use crate::{
     util::read,
 };
 
-/// Most failures of one process and port that wait for a fallback at the same time.
+/// The maximum number of failures of one process and port that wait for a fallback at the same time.
 const MOST_OPEN: u64 = 64;
 
 /// The hash of a process and a port in `TRIES`.
@@ -84,7 +84,7 @@ pub fn note_fallback(
     };
     if tries.open != 0 && connecting.started_ns < tries.failed_ns + FALLBACK_NS {
         tries.open -= 1;
-        // The application clears the error by reading it. If the socket is freed, its memory has none either.
+        // The application clears the error by reading it. The memory of a freed socket holds no error either.
         let next = match read::<u32>(tries.failed_socket, OFF_SOCK_ERR.load()) {
             Some(1..) => Next::ConnectedAnyway,
             _ if used_since_ns < tries.worked_ns => Next::ConnectedAnyway,
@@ -98,7 +98,7 @@ pub fn note_fallback(
     0
 }
 
-/// A client has given up this connection without an answer, and that has a record.
+/// A client has given up this connection without an answer, and a record has reported that.
 #[inline(always)]
 pub fn await_reaction(sk: u64, ends: &Ends) {
     let tag = hash(&ends.source, ends.source_port, 0);
@@ -159,7 +159,7 @@ fn send(next: Next, ends: &Ends, process: (u64, u32), times: [u64; 2]) {
     send_number(next as u8, ends, process, times);
 }
 
-/// If the ring is full, the failure's event lacks this addition.
+/// If the ring is full, the failure's event lacks this follow-up.
 #[inline(always)]
 fn send_number(
     next: u8,

@@ -10,7 +10,7 @@ use super::exchanges;
 /// Set in a length if the server has sent the segment.
 pub const OF_SERVER: u64 = 1 << 32;
 
-/// Reads the headers in the last `len` bytes of a packet. 0 if their places are not known.
+/// Reads the headers in the last `len` bytes of a packet. Returns 0 if their positions are not known.
 #[unsafe(no_mangle)]
 #[inline(never)]
 pub extern "C" fn tcp_read_segment(skb: *mut __sk_buff, place: u64, len: u64, gap: u64) -> u64 {
@@ -33,13 +33,13 @@ pub extern "C" fn tcp_read_segment(skb: *mut __sk_buff, place: u64, len: u64, ga
     ) as u64
 }
 
-/// The first of a packet's last `rest` bytes. TCP's payload is rarely in the linear part.
+/// Reads up to [`HEAD`] bytes from the start of a packet's last `rest` bytes. TCP's payload is rarely in the linear part.
 #[inline(always)]
 fn load(skb: *mut __sk_buff, rest: u32) -> [u64; 2] {
     let mut words = [0_u64; 2];
     // The verifier must see bounds that LLVM would leave out.
     let len = (core::hint::black_box(rest.min(HEAD as u32) - 1) & (HEAD as u32 - 1)) + 1;
-    // SAFETY: the verifier knows the context's fields, and `words` holds so many bytes.
+    // SAFETY: the verifier knows the context's fields, and `words` holds at least `len` bytes.
     unsafe { bpf_skb_load_bytes(skb.cast(), (*skb).len - rest, (&raw mut words).cast(), len) };
     words
 }

@@ -1,4 +1,4 @@
-//! Reads what a socket shows of a connection that may have failed.
+//! Reads the socket of a connection that may have failed.
 
 use tracer_common::{
     exchange::{Exchange, RELIABLE, flag, judge::socket, since},
@@ -9,11 +9,11 @@ use tracer_common::{
 use super::{exchanges, flows, lost_answer, socket::has_fin};
 use crate::{layout::*, util::read_fast};
 
-/// Fewer bytes that a client leaves unread may be session tickets or a goodbye.
+/// If a client leaves fewer bytes than this unread, they may be session tickets or a closing message.
 const LEFTOVER: u32 = 1200;
-/// A server that has spoken first on two connections in a row is expected to.
+/// A server that has sent first on two connections in a row is expected to do so again.
 const GREETINGS: u8 = 0b11;
-/// Answers to other connections within so many milliseconds of a request may have been on their way already.
+/// Answers on other connections within this many milliseconds of a request may have been in flight already.
 const IN_FLIGHT_MS: u32 = 1000;
 
 /// True for a server's socket that is still in the accept queue: `accept()` gives it a wait queue (`sock_graft`).
@@ -22,9 +22,9 @@ pub fn is_unaccepted(sk: u64) -> bool {
     OFF_SOCK_WAIT_QUEUE.load() != ABSENT && read_fast(sk, OFF_SOCK_WAIT_QUEUE.load()) == Some(0_u64)
 }
 
-/// True if a thread sleeps on this socket, in `read()`, `poll()` or `select()`. An entry of epoll shows nothing, because it
-/// stays while the connection is idle. It has no `private` (`ep_ptable_queue_proc` in fs/eventpoll.c). An entry of
-/// io_uring stays too, and only its function shows that (`__io_queue_proc` in io_uring/poll.c).
+/// True if a thread sleeps on this socket, in `read()`, `poll()` or `select()`. Wait queue entries of epoll and io_uring do
+/// not count, because they stay while the connection is idle. An epoll entry has no `private` (`ep_ptable_queue_proc` in
+/// fs/eventpoll.c). An io_uring entry can be recognised only by its function (`__io_queue_proc` in io_uring/poll.c).
 #[inline(always)]
 fn has_sleeper(sk: u64) -> Option<bool> {
     if OFF_SOCK_WAIT_QUEUE.load() == ABSENT
@@ -45,8 +45,8 @@ fn has_sleeper(sk: u64) -> Option<bool> {
     Some(private != 0 && !(IO_POLL_WAKE_START.load()..IO_POLL_WAKE_END.load()).contains(&function))
 }
 
-/// The bits of [`socket`] for the exchange and the flow at these places. It also sets the flags of the exchange that only the
-/// socket shows. `fin`: 1 if a FIN has just arrived. Global: see [`crate::util`].
+/// The bits of [`socket`] for the exchange and the flow at these places. It also sets the flags of the exchange that only
+/// the socket shows. `fin`: 1 if a FIN has just arrived. Global: see [`crate::util`].
 #[unsafe(no_mangle)]
 #[inline(never)]
 pub extern "C" fn tcp_inspect(sk: u64, place: u64, flow: u64, fin: u64) -> u64 {

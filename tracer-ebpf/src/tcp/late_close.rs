@@ -1,6 +1,6 @@
-//! A server's close that arrives after its acknowledgement of the client's FIN. By then, the kernel has replaced the client's
-//! socket by a time-wait entry, which has no tracepoint. The kernel frees each segment for such an entry without a drop reason
-//! (net/ipv4/tcp_ipv4.c, `do_time_wait`), so the hook `drops` sees it.
+//! Detects a server's close that arrives after its acknowledgement of the client's FIN. By then, the kernel has replaced the
+//! client's socket by a time-wait entry, which has no tracepoint. The kernel frees each segment for such an entry without a
+//! drop reason (net/ipv4/tcp_ipv4.c, `do_time_wait`), so the hook `drops` sees it.
 
 use tracer_common::tcp::Ends;
 
@@ -10,7 +10,7 @@ use crate::{
     util::read_fast,
 };
 
-/// Among the flags of a TCP header.
+/// FIN among the flags of a TCP header.
 const FIN: u8 = 0x01;
 
 /// Looks at a packet that was freed without a reason. Global: see [`crate::util`].
@@ -26,7 +26,7 @@ fn try_late_close(skb: u64) -> Option<()> {
     let ip = Ip::of(skb).filter(|ip| ip.protocol() == Some(IPPROTO_TCP))?;
     let tcp = ip.next();
     let [offset, flags] = read_fast::<[u8; 2]>(tcp, 12)?;
-    // Data may be a late answer.
+    // A segment with data may be a late answer.
     if flags & FIN == 0 || tcp + (offset >> 4) as u64 * 4 != ip.end()? {
         return None;
     }

@@ -20,7 +20,7 @@ use crate::{
     util::{read, read_fast},
 };
 
-/// A reset that answers a request comes within this time. An older note is that of another socket at the same address.
+/// A reset in response to a request arrives within this time. An older note belongs to another socket at the same address.
 const CROSSED_NS: u64 = 10_000_000_000;
 
 /// Bytes that this end has written and the other has not acknowledged. A FIN counts as one.
@@ -30,8 +30,9 @@ pub fn unacknowledged(sk: u64) -> Option<u32> {
     Some(written.wrapping_sub(read_fast(sk, OFF_TCP_SOCK_SND_UNA.load())?))
 }
 
-/// The other end has closed a connection, or it is over. Notes whether it was answered, and if not, how its server reacts.
-/// Returns for how many nanoseconds a request has waited unread, if no event of its client reports that; else 0.
+/// The other end has closed a connection, or the connection is over. Records whether it was answered, and if not, how its
+/// server reacts. Returns the nanoseconds for which a request has waited unread, unless an event of its client reports that;
+/// otherwise 0.
 #[inline(always)]
 pub fn note_end(sk: u64, old: u32, new: u32) -> u64 {
     if exchanges::of(sk).is_some_and(|of| of.has(flag::SETTLED)) {
@@ -46,7 +47,7 @@ extern "C" fn tcp_note_end(sk: u64, old: u64, new: u64) -> u64 {
     if !has_fields() {
         return 0;
     }
-    // A server's socket is a copy of the one that listens, this included.
+    // Only a server's socket has a backlog limit, which it inherits from the listener.
     let waited_ms = match read_fast::<u32>(sk, OFF_SOCK_MAX_ACK_BACKLOG.load()) {
         Some(0) => client_ends(sk, new as u32),
         Some(_) if old as u32 == ESTABLISHED => server_is_left(sk, new as u32),
@@ -67,7 +68,7 @@ fn client_ends(sk: u64, new: u32) -> Option<u32> {
     let received = read_fast::<u64>(sk, OFF_TCP_SOCK_BYTES_RECEIVED.load())?;
     let flags = exchanges::of(sk).map_or(0, |of| of.flags);
     if flags & flag::REPORTED != 0 {
-        // With TLS, the server's goodbye comes before its FIN, and makes the kernel abort the connection.
+        // With TLS, the server's closing message comes before its FIN, and makes the kernel abort the connection.
         if has_fin(sk) == Some(true) || flags & flag::REACTED != 0 {
             follow_up::tcp_note_reaction(sk, Next::ServerClosed as u64);
         }
@@ -88,7 +89,7 @@ fn server_is_left(sk: u64, new: u32) -> Option<u32> {
         && (exchange.ending == Ending::Unaccepted as u16
             || exchange.ending == Ending::GivenUp as u16 && exchange.turns != 0)
     {
-        // A goodbye may still be unread behind a request that was read.
+        // A closing message may still be unread after a request that was read.
         let is_unread = exchange.has(flag::UNACCEPTED) || unread >= exchange.request + fin;
         let waited_ms = exchange.waited(exchanges::now());
         return (note_read(sk, is_unread) && waited_ms >= UNREAD_MS).then_some(waited_ms);
@@ -112,7 +113,8 @@ fn server_is_left(sk: u64, new: u32) -> Option<u32> {
     age_ms(sk, OFF_ICSK_LAST_RECEIVED.load()).filter(|waited| *waited >= UNREAD_MS)
 }
 
-/// Adds to the client's event whether its request was read. True if it was not, and this node has no such event.
+/// Adds to the client's event whether its request was read. Returns true if the request was not read and this node has no
+/// such event.
 #[inline(always)]
 fn note_read(sk: u64, is_unread: bool) -> bool {
     let next = if is_unread {
@@ -143,7 +145,7 @@ fn pauses(sk: u64) -> Option<Pauses> {
     }
     // SAFETY: the helper has no precondition.
     let now_ns = unsafe { bpf_ktime_get_ns() };
-    // Of the other end's last packet, and of its last data.
+    // The ages of the other end's last packet and of its last data.
     let heard_ms = age_ms(sk, OFF_TCP_SOCK_LAST_ACKED.load())?;
     let data_ms = age_ms(sk, OFF_ICSK_LAST_RECEIVED.load())?;
     let mut pauses = Pauses::default();
@@ -154,7 +156,7 @@ fn pauses(sk: u64) -> Option<Pauses> {
         pauses.closed_ms = heard_ms.min(u16::MAX as u32 - 1) as u16 + 1;
         pauses.idle_ms = data_ms.saturating_sub(heard_ms) + 1;
     } else {
-        // Microseconds: when the first data was sent that is still on its way (net/ipv4/tcp_rate.c).
+        // When the oldest data in flight was sent, in microseconds (net/ipv4/tcp_rate.c).
         let sent_us = read::<u64>(sk, OFF_TCP_SOCK_FIRST_SENT.load())?;
         let request_ms = ((now_ns / 1000).saturating_sub(sent_us) / 1000) as u32;
         pauses.idle_ms = heard_ms.min(data_ms).saturating_sub(request_ms) + 1;

@@ -29,20 +29,20 @@ use crate::{
     util::{add, read_fast},
 };
 
-/// Bits that say how a connection ends, beside [`socket::RESET`] and [`socket::TIMED_OUT`].
+/// Bits that describe how a connection ends, in addition to [`socket::RESET`] and [`socket::TIMED_OUT`].
 pub mod how {
     /// The other end has ended it.
     pub const BY_PEER: u32 = 1 << 16;
-    /// That end has only closed its half, or may have.
+    /// The closing end has, or may have, closed only its half.
     pub const HALF: u32 = 1 << 17;
-    /// No other program has counted it, so a missing entry is made.
+    /// No other program has counted the outcome, so the exchange is created if it is missing.
     pub const FIRST: u32 = 1 << 18;
 }
 
-/// A connection that ends within so many milliseconds of its last data was not idle.
+/// A connection that ends within this many milliseconds of its last data was not idle.
 const AT_ONCE_MS: u32 = 100;
 
-/// The event that a connection needs, and the nanoseconds that its client has waited.
+/// Decodes a [`word`]: the event to report for a connection, and the nanoseconds that its client has waited.
 #[inline(always)]
 pub fn event(word: u64) -> Option<(Outcome, u64)> {
     const CLOSED: u8 = Outcome::Closed as u8;
@@ -64,7 +64,7 @@ pub fn word(outcome: Outcome, waited_ms: u32) -> u64 {
     (waited_ms as u64) << 32 | outcome as u64
 }
 
-/// Counts the outcome, unless that is done or must wait. Returns a word for [`event`].
+/// Counts the outcome, unless it is already counted or not final yet. Returns a word for [`event`].
 #[inline(always)]
 pub fn conclude(sk: u64, how: u32) -> u64 {
     let is_due = exchanges::of(sk).map_or(how & how::FIRST != 0, |of| {
@@ -138,7 +138,7 @@ fn try_conclude(sk: u64, mut how: u32) -> Option<u64> {
     let (counts, node) = (&mut client(&key, flow.netns)?.counts, node()?);
     let (side, ending) = (
         (exchange.flags & flag::SERVER) as usize,
-        // What may have been answered counts so.
+        // A connection that may have been answered counts as answered.
         exchange.ending as usize * !exchange.has(flag::UNSURE) as usize,
     );
     if ending < ENDINGS {
@@ -157,7 +157,7 @@ fn try_conclude(sk: u64, mut how: u32) -> Option<u64> {
     Some(word)
 }
 
-/// Lets the protocol say who has ended the connection, and why. Returns `how` for that end.
+/// Uses the protocol's state to decide which end has closed the connection, and why. Returns `how`, adjusted accordingly.
 #[unsafe(no_mangle)]
 #[inline(never)]
 extern "C" fn tcp_first_close(sk: u64, place: u64, how: u64) -> u64 {
@@ -197,7 +197,8 @@ pub extern "C" fn tcp_note_late_reset(sk: u64) -> u64 {
     0
 }
 
-/// Notes an answered connection now, while its flow is at hand. That saves two calls at its very end.
+/// Records an answered connection now, while its flow is at hand. That saves two function calls when the socket finally
+/// closes.
 #[inline(always)]
 fn settle(sk: u64, exchange: &mut Exchange, flow: &mut Flow) -> Option<()> {
     // After a loss, the close may lose packets too, which count for the path.
@@ -219,7 +220,7 @@ fn has_carried_data(sk: u64, fin: u64) -> Option<bool> {
     )
 }
 
-/// True if an answer may still follow the client's FIN, or a request the server's.
+/// True if an answer may still follow the client's FIN, or a request may still follow the server's FIN.
 #[inline(always)]
 fn may_change(exchange: &Exchange) -> bool {
     if exchange.has(flag::BY_SERVER) {

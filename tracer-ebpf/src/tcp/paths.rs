@@ -1,5 +1,5 @@
-//! Losses and round-trip times of the flows of clients. A connection adds its figures at its end. One that lasts
-//! also adds them when it sends something again.
+//! Losses and round-trip times of the flows of clients. A connection adds its figures when it ends. A long-lived connection
+//! also adds them when it retransmits.
 
 use tracer_common::flow::Flow;
 
@@ -9,11 +9,11 @@ use super::{
 };
 use crate::{layout::*, slots::Topic, util::read_fast};
 
-/// An open connection adds at least so many segments at once. It adds only after a loss, which would otherwise weigh too
-/// much.
+/// An open connection adds at least this many segments at once. It adds them only after a loss, which would weigh too much
+/// in a smaller sample.
 const SAMPLE: u32 = 200;
 
-/// An open connection has sent something again. Global: see [`crate::util`].
+/// An open connection has retransmitted a segment. Global: see [`crate::util`].
 #[unsafe(no_mangle)]
 #[inline(never)]
 pub extern "C" fn tcp_note_loss(sk: u64) -> u64 {
@@ -24,7 +24,7 @@ pub extern "C" fn tcp_note_loss(sk: u64) -> u64 {
     flow.and_then(|flow| note(sk, flow, SAMPLE)).is_some() as u64
 }
 
-/// Adds what a client's socket has sent since it last did, if that is at least so many segments.
+/// Adds the segments that a client's socket has sent since its last sample, if there are at least `least`.
 #[inline(always)]
 pub fn note(sk: u64, flow: &mut Flow, least: u32) -> Option<()> {
     if OFF_TCP_SOCK_DUPLICATES.load() == ABSENT
@@ -38,12 +38,12 @@ pub fn note(sk: u64, flow: &mut Flow, least: u32) -> Option<()> {
     }
     let mut segments = read_fast::<u32>(sk, OFF_TCP_SOCK_DATA_SEGS_OUT.load())?;
     let mut resent = read_fast::<u32>(sk, OFF_TCP_SOCK_TOTAL_RETRANS.load())?;
-    // It counts SYNs too, which a server with a full queue drops.
+    // The counter includes SYNs, which a server with a full accept queue drops.
     if resent != 0 && read_fast::<u64>(sk, OFF_TCP_SOCK_BYTES_RETRANS.load())? == 0 {
         resent = 0;
     }
     if resent != 0 {
-        // The other end has fallen silent.
+        // The other end has stopped responding.
         if read_fast::<u8>(sk, OFF_ICSK_RETRANSMITS.load())? > 1 {
             return None;
         }

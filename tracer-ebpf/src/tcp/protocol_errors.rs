@@ -1,4 +1,5 @@
-//! Counts and reports the errors that headers have shown. It also runs in the programs for packets, which have little stack left.
+//! Counts and reports the errors found in protocol headers. This code also runs in the packet programs, which have little
+//! stack left.
 //!
 //! The functions with C linkage are global: see [`crate::util`].
 
@@ -32,7 +33,7 @@ const CACHE: Cache<Tally> = Cache {
     len: LEN,
 };
 
-/// Takes the new error of the exchange at this place, whose flow has that place.
+/// Counts and reports the new error of the exchange at `place`. `flow` is the place of its flow.
 #[inline(always)]
 pub fn count(sk: u64, place: u64, flow: u64) -> u64 {
     match tcp_tally_error(place, flow) {
@@ -41,7 +42,7 @@ pub fn count(sk: u64, place: u64, flow: u64) -> u64 {
     }
 }
 
-/// Returns how many errors an event must stand for; 0 if none is due.
+/// Returns the number of errors that the event must report; 0 if no event is due.
 #[unsafe(no_mangle)]
 #[inline(never)]
 extern "C" fn tcp_tally_error(place: u64, flow: u64) -> u64 {
@@ -67,7 +68,7 @@ fn tally(place: u32, flow_place: u32) -> Option<u32> {
     } else if flow.counts.answers != 0
         && (tally.reported_at == 0 || since(flow.answered_at, tally.reported_at) != 0)
     {
-        // A client that also gets answers has only left a spare connection.
+        // A client that also gets answers has only abandoned a spare connection.
         tally.reported_at = flow.used_at;
         return None;
     }

@@ -1,5 +1,5 @@
 //! Connections that a proxy in the client's own pod has accepted: a mesh redirects them to its sidecar, over the loopback
-//! device. They show nothing of the server.
+//! device. Such connections show nothing about the server.
 
 use tracer_common::{AF_INET, tcp::Ends};
 
@@ -12,14 +12,14 @@ use crate::{
     util::{read, read_fast},
 };
 
-/// Largest segment that the other end announces on the loopback device (MTU 65,536; `ip_default_advmss` of
-/// net/ipv4/route.c, `ip6_default_advmss` of net/ipv6/route.c). InfiniBand's largest is 65,480 and 65,460.
+/// The MSS that the other end announces on the loopback device (MTU 65,536; `ip_default_advmss` of net/ipv4/route.c,
+/// `ip6_default_advmss` of net/ipv6/route.c). The largest on InfiniBand are 65,480 and 65,460.
 const LOOPBACK_MSS_V4: u16 = 65_495;
 /// As [`LOOPBACK_MSS_V4`].
 const LOOPBACK_MSS_V6: u16 = 65_476;
 
-/// True for the client's end of such a connection. Only the loopback device carries segments of that size, and devices with
-/// the largest MTU.
+/// True for the client's end of a proxied connection. Only the loopback device and devices with the largest MTU carry
+/// segments of that size.
 #[inline(always)]
 pub fn is_proxied(sk: u64, ends: &Ends) -> bool {
     let largest = if ends.family == AF_INET {
@@ -44,7 +44,7 @@ extern "C" fn tcp_is_redirected(sk: u64, ends: *const Ends) -> u64 {
 
 #[inline(always)]
 fn is_redirected(sk: u64, ends: &Ends) -> Option<bool> {
-    // A proxy's own end: it has accepted at a loopback address, or calls its application from 127.0.0.6 or ::6.
+    // The proxy's own socket: it has accepted at a loopback address, or connects to its application from 127.0.0.6 or ::6.
     let [a, b, c, _] = ends.source;
     let is_proxy = if ends.family == AF_INET {
         u32::from_be(a) >> 24 == 127
@@ -56,7 +56,7 @@ fn is_redirected(sk: u64, ends: &Ends) -> Option<bool> {
     }
     let net = read::<u64>(sk, OFF_SOCK_NET.load())?;
     let netns = read::<u32>(net, OFF_NET_NS_INUM.load())?;
-    // On the own stack: before 6.2 no other memory may be a key of a map.
+    // Copied to this function's stack, because before 6.2 no other memory may be the key of a map.
     let destination = ends.destination;
     // SAFETY: a map's value.
     let owner = POD_ADDRESSES.get_ptr(destination).map(|of| unsafe { *of });

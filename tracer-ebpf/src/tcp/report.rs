@@ -1,4 +1,4 @@
-//! What happens to established connections, and the records of all that fails.
+//! Counts the events of established connections, and sends the records of all TCP failures.
 
 use aya_ebpf::helpers::bpf_ktime_get_ns;
 use tracer_common::{
@@ -25,7 +25,7 @@ use crate::{
     util::{add, read},
 };
 
-/// Something happened to an established connection.
+/// Counts and reports an event of an established connection.
 #[inline(always)]
 pub fn count_event(sk: u64, outcome: Outcome, waited_ns: u64) -> u64 {
     tcp_count_event(sk, outcome as u64, waited_ns)
@@ -104,14 +104,14 @@ fn try_count_event(sk: u64, outcome: Outcome, waited_ns: u64) -> Option<()> {
     None
 }
 
-/// Global, as the next one: see [`crate::util`].
+/// Global, like the next function: see [`crate::util`].
 #[unsafe(no_mangle)]
 #[inline(never)]
 extern "C" fn tcp_is_unsure(sk: u64) -> u64 {
     exchanges::of(sk).is_some_and(|exchange| exchange.has(flag::UNSURE)) as u64
 }
 
-/// The answers on this connection, unless they may be those of a publisher's login.
+/// The number of answers on this connection; 0 if they may only be the answers to a publisher's login.
 #[unsafe(no_mangle)]
 #[inline(never)]
 extern "C" fn tcp_earlier_answers(sk: u64) -> u64 {
@@ -122,7 +122,7 @@ extern "C" fn tcp_earlier_answers(sk: u64) -> u64 {
 /// Not inlined: it needs its own stack frame.
 #[inline(never)]
 fn via_proxy(sk: u64, ends: &Ends) -> u64 {
-    // A server's socket is a copy of the one that listens, this included.
+    // Only a server's socket has a backlog limit, which it inherits from the listener.
     let is_client = read::<u32>(sk, OFF_SOCK_MAX_ACK_BACKLOG.load()) == Some(0);
     (is_client && proxy::is_proxied(sk, ends)) as u64
 }
@@ -131,8 +131,8 @@ fn via_proxy(sk: u64, ends: &Ends) -> u64 {
 /// than the kernel tries to connect by default (tcp_syn_retries 6: 127 s).
 const BACKEND_NS: u64 = 150_000_000_000;
 
-/// Puts in where a packet of the connection was redirected to that this node dropped since the
-/// connection's begin; 0 if none was seen. Not inlined: it needs its own stack frame.
+/// Sets `to` to the backend that the connection was redirected to, if this node has dropped one of its packets since
+/// `since_ns`. Returns 0 if no such drop was seen. Not inlined: it needs its own stack frame.
 #[inline(never)]
 pub fn redirected(ends: &Ends, since_ns: u64, to: &mut Destination) -> u64 {
     let key = DnatKey {
@@ -157,7 +157,7 @@ pub fn redirected(ends: &Ends, since_ns: u64, to: &mut Destination) -> u64 {
     1
 }
 
-/// Sends the record; 0 if it is held back or lost, which is counted. Not inlined: it needs its own stack frame.
+/// Sends the record. Returns 0 if it is suppressed or lost, which is counted. Not inlined: it needs its own stack frame.
 #[inline(never)]
 pub fn send_record(
     key: &Key,
@@ -247,7 +247,7 @@ extern "C" fn tcp_socket_shows(sk: u64, ends: *const Ends) -> u64 {
     u64::from_ne_bytes([again, gap(sk) as u8, reason as u8, 0, 0, 0, 0, 0]) | (mtu as u64) << 32
 }
 
-/// What is missing between the ends of this connection.
+/// Which data is missing between the ends of this connection.
 #[inline(always)]
 fn gap(sk: u64) -> Gap {
     if OFF_TCP_SOCK_OUT_OF_ORDER.load() == ABSENT || OFF_TCP_SOCK_SACKED_OUT.load() == ABSENT {

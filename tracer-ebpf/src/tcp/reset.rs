@@ -2,7 +2,7 @@
 //! the reason.
 //!
 //! `tcp_send_reset(const struct sock *sk, const struct sk_buff *skb, const enum sk_rst_reason reason)`
-//! (include/trace/events/tcp.h). `skb` is the segment that is answered so; NULL if the node ends the connection itself.
+//! (include/trace/events/tcp.h). `skb` is the segment that the reset answers; NULL if the node ends the connection itself.
 
 use aya_ebpf::{
     EbpfContext as _, helpers::bpf_ktime_get_ns, macros::raw_tracepoint,
@@ -34,14 +34,14 @@ fn try_note(ctx: &RawTracePointContext) -> Option<()> {
     if !node::has_packet(skb, sk) {
         return None;
     }
-    // Through memory, as in the hook `drops`.
+    // Read through memory, as in the hook `drops`.
     let reason = read::<u32>(ctx.as_ptr() as u64, ARG_RESET_REASON.load() * 8)?;
     note(sk, skb, reason)
 }
 
 /// An established connection ends. If that is because its application closes it with unread data, a reset follows
-/// (`__tcp_close` in net/ipv4/tcp.c). The tracepoint comes only after a receiver on this node has got that reset, so the reason
-/// is noted here. Global: see [`crate::util`].
+/// (`__tcp_close` in net/ipv4/tcp.c). The tracepoint fires only after a receiver on this node has got that reset, so the
+/// reason is noted here. Global: see [`crate::util`].
 #[unsafe(no_mangle)]
 #[inline(never)]
 pub extern "C" fn tcp_note_unread(sk: u64) -> u64 {
@@ -59,7 +59,7 @@ pub extern "C" fn tcp_note_unread(sk: u64) -> u64 {
     0
 }
 
-/// Notes a reset for the sender of this segment; without one, for the other end of the socket.
+/// Records a reset for the sender of `skb`, or, if `skb` is 0, for the other end of the socket.
 #[inline(always)]
 fn note(sk: u64, skb: u64, reason: u32) -> Option<()> {
     let mut to = ResetKey::default();
@@ -78,11 +78,11 @@ fn note(sk: u64, skb: u64, reason: u32) -> Option<()> {
         ktime_ns: unsafe { bpf_ktime_get_ns() },
         reason: reason as u64,
     };
-    let _ = RESETS_SENT.insert(to, sent, 0); // full: the least recently used goes
+    let _ = RESETS_SENT.insert(to, sent, 0); // if full, evicts the least recently used entry
     Some(())
 }
 
-/// Who sent this segment.
+/// Reads the source address and port of this segment.
 #[inline(always)]
 fn sender_of(skb: u64, sender: &mut ResetKey) -> Option<()> {
     let ip = Ip::of(skb)?;
@@ -91,8 +91,8 @@ fn sender_of(skb: u64, sender: &mut ResetKey) -> Option<()> {
     Some(())
 }
 
-/// Why a connection was reset, if this node did that just now: the kernel's number and 1; else 0. Not inlined: it needs its
-/// own stack frame.
+/// Why a connection was reset, if this node has just reset it: the kernel's reason number plus 1; otherwise 0. Not inlined:
+/// it needs its own stack frame.
 #[inline(never)]
 pub fn reason_for(ends: &Ends) -> u64 {
     let to = ResetKey {

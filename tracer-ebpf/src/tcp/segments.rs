@@ -18,7 +18,8 @@ use crate::{
     util::{is_active, prefetch, read_fast},
 };
 
-/// Notes a segment. `SENT`: it leaves its socket; else it arrives. Inlined, because a call would take as long as all of it.
+/// Records a segment. `SENT` is true if it leaves its socket, and false if it arrives. Inlined, because a function call
+/// would take as long as the whole body.
 #[inline(always)]
 pub fn note<const SENT: bool>(skb: *mut __sk_buff, segment: Segment) -> Option<()> {
     if segment.len == 0 || !is_active() {

@@ -30,7 +30,7 @@ pub fn is_silent_port(port: u16) -> bool {
 /// Starts to watch a connection, for the client with that place in `QUOTAS`. Not inlined: it needs its own stack frame.
 #[inline(never)]
 pub fn watch(sk: u64, place: u32) -> u64 {
-    stop_watching(sk); // one whose end was not seen
+    stop_watching(sk); // removes a stale entry whose end was not seen
     let connection = Connection {
         quota: place,
         ..Connection::default()
@@ -45,7 +45,7 @@ pub fn watch(sk: u64, place: u32) -> u64 {
     0
 }
 
-/// Follows it no more, if it does. Out of line: as above.
+/// Stops watching a connection, if it is watched. Not inlined: it needs its own stack frame.
 #[inline(never)]
 pub fn stop_watching(sk: u64) -> u64 {
     if let Some(connection) = CONNECTIONS.get_ptr(sk) {
@@ -59,8 +59,8 @@ pub fn stop_watching(sk: u64) -> u64 {
     0
 }
 
-/// For how long an end that is being closed has waited for the first answer; `None` where it got one, asked
-/// nothing, accepted the connection, or does not wait. Nanoseconds.
+/// The nanoseconds that a closing socket has waited for its first answer. `None` if it got an answer, sent no request, is a
+/// server's socket, or is not waiting.
 #[inline(always)]
 pub fn unanswered_for(sk: u64) -> Option<u64> {
     if OFF_TCP_SOCK_MSTAMP.load() == ABSENT
@@ -72,7 +72,7 @@ pub fn unanswered_for(sk: u64) -> Option<u64> {
     if read_fast::<u64>(sk, OFF_TCP_SOCK_BYTES_RECEIVED.load())? != 0
         || read_fast::<u32>(sk, OFF_TCP_SOCK_DATA_SEGS_OUT.load())? == 0
         || read::<u32>(sk, OFF_SOCK_ERR.load())? != 0
-        // A server's socket is a copy of the one that listens, this included.
+        // Only a server's socket has a backlog limit, which it inherits from the listener.
         || read::<u32>(sk, OFF_SOCK_MAX_ACK_BACKLOG.load())? != 0
     {
         return None;
@@ -89,7 +89,7 @@ pub fn unanswered_for(sk: u64) -> Option<u64> {
     (waited_ns >= GIVEN_UP_NS).then_some(waited_ns)
 }
 
-/// Looks at all connections to those ports.
+/// Checks all connections to the ports of `--silent-port`.
 #[inline(always)]
 pub fn age() {
     let map: *const c_void = (&raw const CONNECTIONS).cast();
@@ -110,11 +110,11 @@ pub fn age() {
     };
 }
 
-/// Looks at one of them.
+/// Checks one connection to such a port.
 #[inline(always)]
 pub fn age_one(sk: u64) {
     if let Some(connection) = CONNECTIONS.get_ptr_mut(sk) {
-        // SAFETY: a map's value; the fields written are the ageing program's alone.
+        // SAFETY: a map's value; only the ageing program writes these fields.
         let _ = try_check(sk, unsafe { &mut *connection }); // the socket is going away
     }
 }
@@ -125,7 +125,7 @@ unsafe extern "C" fn check(
     connection: *mut Connection,
     _context: *mut c_void,
 ) -> i64 {
-    // SAFETY: the kernel calls with valid pointers; the fields written are this program's alone.
+    // SAFETY: the kernel calls with valid pointers; only this program writes these fields.
     let (sk, connection) = unsafe { (*sk, &mut *connection) };
     let _ = try_check(sk, connection); // the socket is going away
     0
@@ -133,18 +133,19 @@ unsafe extern "C" fn check(
 
 #[inline(always)]
 fn try_check(sk: u64, connection: &mut Connection) -> Option<()> {
-    // All reads come first and need no call, so that the CPU fetches the socket's cache lines together.
+    // All reads come first and need no helper call, so that the CPU fetches the socket's cache lines together.
     let port = u16::from_be(read_fast(sk, OFF_SOCK_DPORT.load())?);
     let state = read_fast::<u8>(sk, OFF_SOCK_STATE.load())? as u32;
     let received = read_fast::<u64>(sk, OFF_TCP_SOCK_BYTES_RECEIVED.load())?;
     let acked = read_fast::<u64>(sk, OFF_TCP_SOCK_BYTES_ACKED.load())?;
-    // An agent before may have watched other ports: what it left is of no use, and may be another socket by now.
+    // An earlier agent may have watched other ports. Its entries are useless, and their address may be another socket's by
+    // now.
     if !is_silent_port(port) || matches!(state, CLOSE | LISTEN) {
         stop_watching(sk);
         return None;
     }
     if received != connection.received {
-        // What was sent before this look may have been answered by it: it is let pass.
+        // The new data may answer everything that was sent before this check, so all of that counts as answered.
         connection.received = received;
         connection.answered = acked;
         connection.acked = acked;

@@ -24,7 +24,7 @@ pub const CLOSE_WAIT: u32 = 8;
 pub const LAST_ACK: u32 = 9;
 pub const LISTEN: u32 = 10;
 
-/// Where the value is in the first sample of `struct minmax` (include/linux/win_minmax.h).
+/// The offset of the value in the first sample of `struct minmax` (include/linux/win_minmax.h).
 pub const MINMAX_VALUE: u32 = 4;
 
 /// True if a SYN was sent. If not, the failure has nothing to do with the other end.
@@ -44,7 +44,7 @@ pub fn last_packet_ns(sk: u64) -> u64 {
     read_fast::<u64>(sk, OFF_TCP_SOCK_MSTAMP.load()).unwrap_or_default() * 1000
 }
 
-/// True for a server's socket. It is a copy of the one that listens, with the length of the accept queue.
+/// True for a server's socket. It is a copy of the listener, so it inherits the limit of the accept queue.
 #[inline(always)]
 pub fn is_accepted(sk: u64) -> bool {
     OFF_SOCK_MAX_ACK_BACKLOG.load() != ABSENT
@@ -65,7 +65,7 @@ pub fn ends_of(sk: u64, ends: &mut Ends) -> u64 {
     try_ends(sk, ends).map_or(0, |()| 1)
 }
 
-/// The same without a call, which is slow on CPUs that guard each return against speculation.
+/// As [`ends_of`], but inlined, because function calls are slow on CPUs that guard each return against speculation.
 #[inline(always)]
 pub fn try_ends(sk: u64, ends: &mut Ends) -> Option<()> {
     ends.source_port = u16::from_be(read_fast(sk, OFF_INET_SOCK_SPORT.load())?);
@@ -88,13 +88,13 @@ pub fn try_ends(sk: u64, ends: &mut Ends) -> Option<()> {
     Some(())
 }
 
-/// True for addresses that mean another host in each namespace: loopback and link-local.
+/// True if the destination means a different host in each namespace: a loopback or link-local address.
 #[inline(always)]
 pub fn is_local(ends: &Ends) -> bool {
     is_local_address(ends.family, &ends.destination)
 }
 
-/// The same for an address by itself.
+/// As [`is_local`], for a single address.
 #[inline(always)]
 pub fn is_local_address(family: u16, address: &[u32; 4]) -> bool {
     let [a, b, c, d] = address.map(u32::from_be);
@@ -104,7 +104,7 @@ pub fn is_local_address(family: u16, address: &[u32; 4]) -> bool {
     (a | b | c == 0 && d == 1) || a >> 22 == 0xfe80 >> 6
 }
 
-/// Whose a socket is. Not for those that are no whole `struct sock`.
+/// The owner of a socket, and the inode of its namespace. Only for a full `struct sock`.
 #[inline(always)]
 pub fn owner(sk: u64) -> Option<(Key, u32)> {
     let net = read_fast::<u64>(sk, OFF_SOCK_NET.load())?;
@@ -132,7 +132,8 @@ pub fn awaits_answer(sk: u64) -> Option<bool> {
         return None;
     }
     let state = read::<u8>(sk, OFF_SOCK_STATE.load())? as u32;
-    // A server's socket is a copy of the one that listens, this included. Who has closed it waits for nothing.
+    // A socket that this end has closed waits for nothing. Only a server's socket has a backlog limit, which it inherits
+    // from the listener.
     if !matches!(state, ESTABLISHED | CLOSE_WAIT)
         || read::<u32>(sk, OFF_SOCK_MAX_ACK_BACKLOG.load())? != 0
         || read::<u32>(sk, OFF_TCP_SOCK_DATA_SEGS_OUT.load())? == 0
@@ -145,7 +146,7 @@ pub fn awaits_answer(sk: u64) -> Option<bool> {
     let written = read::<u32>(sk, OFF_TCP_SOCK_WRITE_SEQ.load())?;
     let unacknowledged = written.wrapping_sub(read(sk, OFF_TCP_SOCK_SND_UNA.load())?) as u64;
     if unacknowledged != 0 {
-        // Not the end of a stream that the server has closed already.
+        // Fewer bytes may be the end of a stream that the server has already closed.
         return Some(unacknowledged >= REQUEST);
     }
     let sent = read::<u32>(sk, OFF_TCP_SOCK_LAST_SENT.load())?; // jiffies

@@ -28,13 +28,13 @@ use crate::{
     util::read,
 };
 
-/// A connection without data for so many milliseconds is idle, unless it waits.
+/// A connection without data for this many milliseconds is idle, unless it is waiting.
 const IDLE_MS: u32 = 60_000;
-/// One that waits is looked at for so long.
+/// A waiting connection is checked for this long.
 const WATCHED_MS: u32 = 3_600_000;
-/// Its socket is read in this span after its last data. Later, only if that has shown something.
+/// A connection's socket is read during this interval after its last data. Later, it is read only if it looked suspect.
 const PAUSE_MS: core::ops::Range<u32> = 50..5_000;
-/// It counts as waiting from this time on.
+/// A connection counts as waiting after this long without data.
 const WAITING_MS: u32 = 1_000;
 /// A stall is reported again after this time, so that a verdict has it for as long as it lasts.
 const AGAIN_MS: u32 = 15_000;
@@ -49,7 +49,7 @@ pub fn tcp_watch(ctx: RawTracePointContext) -> i32 {
     0
 }
 
-/// Looks at a block of sets, from this one on. Global, as the next ones: see [`crate::util`].
+/// Checks the block of sets that begins at `first`. Global, like the next functions: see [`crate::util`].
 #[unsafe(no_mangle)]
 #[inline(never)]
 extern "C" fn tcp_watch_sets(round: u64, first: u32) -> u64 {
@@ -136,7 +136,7 @@ fn stall(sk: u64, place: u64, flow: u64) -> Option<u64> {
     let waited_ms = since(now, began);
     exchange.flags &= !(flag::HALFWAY | flag::EXPECTED | flag::UNACKNOWLEDGED);
     let outcome = if timeouts != 0 {
-        // Its start has had an event of its own.
+        // The start of the retransmissions has already had its own event.
         let is_request = exchange.flags & (flag::SERVER | flag::WAITING) == flag::WAITING;
         if !is_request || timeouts <= SILENT_RUN || waited_ms < AGAIN_MS {
             return None;

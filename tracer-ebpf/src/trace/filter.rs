@@ -5,11 +5,11 @@ use tracer_common::trace::{Filter, Headers, LANE_RECORDS, bucket, lane};
 use super::maps::*;
 use crate::util::add;
 
-/// A lane is a number: the slot, then six bits for the lane. These bits may be set too.
+/// A lane is encoded as a number: the slot, then six bits for the lane within the slot. These flags may be set too.
 const REQUEST: u32 = 1 << 16;
 const FOUND: u32 = 1 << 17;
 
-/// What NAT does not change.
+/// Identifies a packet by fields that NAT does not change.
 #[inline(always)]
 fn identity(packet: &Headers) -> u32 {
     (packet.sequence ^ (packet.payload as u32) << 16) | 1 << 31
@@ -58,8 +58,8 @@ fn connection(packet: &Headers, is_request: bool) -> Filter {
     }
 }
 
-/// The open lanes that want a packet, or 0 in their place: that of its client's filter, that of a filter for any client, and the
-/// one that it had before NAT.
+/// The open lanes that want a packet: the lane of its client's filter, the lane of a filter for any client, and the lane
+/// that the packet had before NAT. Each is 0 if there is no such open lane.
 #[derive(Default)]
 #[repr(C)]
 pub struct Lanes([u32; 3]);
@@ -107,14 +107,14 @@ impl Lanes {
         };
         if self.0[0] | self.0[1] == 0 && lane & REQUEST != 0 {
             let key = connection(packet, true);
-            // SAFETY: an array's value. All writers store the same.
+            // SAFETY: an array's value. All writers store the same value.
             unsafe { *TRACE_ENDS.get_ptr_mut(key.bucket())? = 1 };
             TRACE_REPLIES.insert(&key, &(lane & !REQUEST), 0).ok()?;
         }
         Some(())
     }
 
-    /// A sighting is missing, so these lanes prove nothing any more.
+    /// Closes these lanes: once a sighting is lost, they prove nothing.
     #[inline(always)]
     pub fn close(&self) {
         for lane in self.0 {
@@ -134,7 +134,7 @@ pub extern "C" fn trace_lanes(packet: *const Headers, to: *mut Lanes) -> u64 {
     Lanes::of(packet).map(|lanes| *to = lanes).is_some() as u64
 }
 
-/// The same for [`Lanes::follow`].
+/// Calls [`Lanes::follow`]. Global, for the same reason as [`trace_lanes`].
 #[unsafe(no_mangle)]
 #[inline(never)]
 pub extern "C" fn trace_follow(packet: *const Headers, lanes: *const Lanes) -> u64 {

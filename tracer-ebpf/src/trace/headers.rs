@@ -27,7 +27,7 @@ const IPV6_OPTIONS: u8 = 60;
 const IPSEC_PORT: u16 = 4500;
 
 const DNS_HEADER: u64 = 12;
-/// So many bytes at the start of a name are hashed.
+/// This many bytes at the start of a name are hashed.
 const NAME_BYTES: usize = 32;
 
 /// What an IP packet carries.
@@ -40,7 +40,8 @@ pub enum Content {
     Opaque,
 }
 
-/// Also returns true for the first of several fragments. `end` is that of the packet's linear part.
+/// Parses the packet at `header`. The second result is true for the first of several fragments. `end` is the end of the
+/// packet's linear part.
 #[inline(always)]
 pub fn parse(header: u64, end: u64, to: &mut Headers) -> Option<(Content, bool)> {
     if header + 20 > end {
@@ -62,7 +63,7 @@ pub fn parse(header: u64, end: u64, to: &mut Headers) -> Option<(Content, bool)>
     Some((content(next, end, to)?, is_fragment))
 }
 
-/// An address of this header as one of IPv6 (RFC 4291 2.5.5.2).
+/// Converts an address of this header to IPv6 form (RFC 4291 2.5.5.2).
 #[inline(always)]
 fn mapped(ip: Ip, address: [u32; 4]) -> [u32; 4] {
     if ip.is_v4() {

@@ -11,11 +11,11 @@ use tracer_common::trace::{BUCKETS, Counts, Filter, SLOTS};
 #[map]
 pub static TRACE_FILTERS: HashMap<Filter, u32> = HashMap::with_max_entries(SLOTS, 0);
 
-/// The lanes of traced connections, by their addresses after NAT. Replies arrive with those.
+/// The lanes of traced connections, by their addresses after NAT, which are the addresses that replies arrive with.
 #[map]
 pub static TRACE_REPLIES: HashMap<Filter, u32> = HashMap::with_max_entries(8192, BPF_F_NO_PREALLOC);
 
-/// Not 0 in the bucket of each key of those two maps.
+/// Not 0 in the bucket of each key of `TRACE_FILTERS` and `TRACE_REPLIES`.
 #[map]
 pub static TRACE_ENDS: Array<u64> = Array::with_max_entries(BUCKETS, 0);
 
@@ -27,11 +27,11 @@ pub static TRACE_SEEN: Array<u64> = Array::with_max_entries(BUCKETS, 0);
 #[map]
 pub static TRACE_OPEN: Array<u64> = Array::with_max_entries(SLOTS, 0);
 
-/// The records of each slot. A lane that loses one gets more than its limit.
+/// The number of records in each lane of a slot. A lane that loses a record gets a count above its limit, which closes it.
 #[map]
 pub static TRACE_COUNTS: Array<Counts> = Array::with_max_entries(SLOTS, 0);
 
-/// Not 0 once a device has had a packet that may hide a traced one, as with IPsec.
+/// Not 0 once a device has carried a packet that may hide a traced one, as with IPsec.
 #[map]
 pub static TRACE_OPAQUE: Array<u64> = Array::with_max_entries(1, 0);
 

@@ -15,8 +15,9 @@ use crate::{
     util::{net_cookie, read, read_into},
 };
 
-/// The addresses are those of the packet's IP header, of the end of its linear part, and of a tunnel's IP header or 0. `place` has
-/// the point in its lowest byte, and the reason of a drop above. Global: see [`crate::util`].
+/// `header` is the address of the packet's IP header, `end` the end of its linear part, and `outer` the address of a
+/// tunnel's IP header or 0. `place` has the point in its lowest byte, and the reason of a drop above.
+/// Global: see [`crate::util`].
 #[unsafe(no_mangle)]
 #[inline(never)]
 pub extern "C" fn trace_record(skb: u64, header: u64, end: u64, outer: u64, place: u64) -> u64 {
