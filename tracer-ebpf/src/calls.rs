@@ -1,9 +1,9 @@
-//! What another BPF program has done with a `connect()` or `sendmsg()`: Cilium and Calico refuse such calls, or give them the
-//! address of a backend, before there is a packet.
+//! Sees what another BPF program has done with a `connect()` or `sendmsg()`. Cilium and Calico refuse such system calls, or
+//! give them the address of a backend, before a packet exists.
 //!
-//! The kernel runs all programs of a cgroup, even after one has refused the call (kernel/bpf/cgroup.c). User space keeps
-//! these behind the others (`tracer-collector/src/bpf/load/socket_calls.rs`). They always return 1, which leaves the result as it
-//! is.
+//! The kernel runs all programs of a cgroup, even after one has refused the system call (kernel/bpf/cgroup.c). User space
+//! keeps these programs attached after the others (`tracer-collector/src/bpf/load/socket_calls.rs`). They always return 1,
+//! which leaves the result unchanged.
 
 mod refused;
 mod translated;
@@ -19,7 +19,7 @@ use crate::{
     util::{is_active, read},
 };
 
-/// Leaves the result of the programs before this one.
+/// The return value that keeps the result of the earlier programs.
 const UNCHANGED: i32 = 1;
 
 #[cgroup_sock_addr(connect4)]
@@ -53,21 +53,21 @@ fn follow<const FAMILY: u16, const IS_SEND: bool>(call: *mut bpf_sock_addr) -> i
     if result < 0 {
         // SAFETY: a field of the program's context.
         let socket = unsafe { (*call).__bindgen_anon_1.sk };
-        // Through memory: the verifier takes it for a pointer that nobody may compute with.
+        // Read through memory, because the verifier treats the field as a pointer and forbids arithmetic on it.
         if let Some(sk) = read::<u64>((&raw const socket) as u64, 0) {
             refused::calls_refused(sk, &raw const to, -result as u64, IS_SEND as u64);
         }
     } else if !IS_SEND || is_dns_port(to.port) {
-        // Of all datagrams, only lookups have an event when they get no answer.
+        // DNS queries are the only datagrams that get an event when they are not answered.
         translated::note::<IS_SEND>(call, &to);
     }
     UNCHANGED
 }
 
-/// Where the call goes now.
+/// The destination of the system call, after the other programs have run.
 #[inline(always)]
 fn destination<const FAMILY: u16>(call: *mut bpf_sock_addr) -> Server {
-    // SAFETY: fields of the program's context; volatile, because the verifier wants each read by itself.
+    // SAFETY: fields of the program's context; volatile, because the verifier requires a separate read for each.
     let (address, port) = unsafe {
         let address = if FAMILY == AF_INET {
             [(&raw const (*call).user_ip4).read_volatile(), 0, 0, 0]

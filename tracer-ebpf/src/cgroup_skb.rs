@@ -1,10 +1,11 @@
 //! The two programs that see the packets of all sockets. They pass DNS messages to [`dns`], other TCP segments to
 //! [`segments`], and SYNs to the check of the accept queue.
 //!
-//! cgroup_skb at the root of cgroup2 sees each packet once at each socket's end, on the way out before the neighbour is
-//! resolved: a query that is dropped because of a full neighbour table is seen here, but by no tap on a device.
+//! cgroup_skb at the root of cgroup2 sees each packet once at the sending socket and once at the receiving socket. On egress
+//! it runs before the neighbour is resolved. So it sees a query that is dropped because the neighbour table is full, which
+//! no capture on a device does.
 //!
-//! The programs belong to the hook `dns`. Their names must stay, because the state directory has their links under them.
+//! The programs belong to the hook `dns`. Do not rename them: their links in the state directory have these names.
 
 use aya_ebpf::{macros::cgroup_skb, programs::SkBuffContext};
 use tracer_common::dns::sample::ANSWER;

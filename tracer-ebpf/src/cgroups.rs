@@ -1,9 +1,9 @@
 //! Hook `cgroups`: the names of new cgroups, reported when they are made, because the name disappears with the cgroup.
 //!
 //! Raw tracepoint `cgroup_mkdir` (since 4.17, include/trace/events/cgroup.h):
-//! `TP_PROTO(struct cgroup *cgrp, const char *path)`, for every hierarchy there is; neither is NULL.
-//! The path is in a buffer of the kernel's, whose lock is held. It is from the hierarchy's root,
-//! also if the process that makes it is in a cgroup namespace.
+//! `TP_PROTO(struct cgroup *cgrp, const char *path)`. It fires for every hierarchy, and neither argument is NULL. The path
+//! is in a kernel buffer whose lock is held. It starts at the hierarchy's root, even if the process that creates the cgroup
+//! is in a cgroup namespace.
 
 use aya_ebpf::{
     bindings::BPF_RB_NO_WAKEUP, helpers::generated::bpf_probe_read_kernel_str,
@@ -20,13 +20,13 @@ use crate::{
     util::{add, is_active, read},
 };
 
-/// `cgrp_dfl_root.hierarchy_id`: the hierarchy of cgroup2. Those of version 1 count from 1.
+/// `cgrp_dfl_root.hierarchy_id`: the hierarchy of cgroup2. The hierarchies of cgroup v1 are numbered from 1.
 const CGROUP2: u32 = 0;
 
 #[raw_tracepoint(tracepoint = "cgroup_mkdir")]
 pub fn cgroup_mkdir(ctx: RawTracePointContext) -> i32 {
     if is_active() {
-        let _ = try_cgroup_mkdir(&ctx); // what cannot be read is found by a walk, if it lives
+        let _ = try_cgroup_mkdir(&ctx); // on failure, a walk finds the cgroup if it still exists
     }
     0
 }
@@ -67,15 +67,15 @@ fn try_cgroup_mkdir(ctx: &RawTracePointContext) -> Option<()> {
 fn send<const LEN: usize>(id: u64, path: u64) -> Option<bool> {
     let mut entry = CGROUPS.reserve::<Made<LEN>>(0)?;
     let made = entry.as_mut_ptr();
-    // SAFETY: the entry is this program's until it is submitted, and as large as this; the helper
-    // checks the path's address itself and writes no more than this length.
+    // SAFETY: this program owns the entry until it is submitted, and the entry has this size; the helper checks the path's
+    // address itself and writes at most `LEN` bytes.
     let len = unsafe {
         (*made).id = id;
         bpf_probe_read_kernel_str((&raw mut (*made).path).cast(), LEN as u32, path as *const _)
     };
-    // With the NUL, which is always there. A path that is cut off fills the record.
+    // `len` includes the NUL, which is always written. A truncated path fills the record.
     let fits = len < LEN as i64 || LEN == LONGEST;
-    // User space looks before it needs a name.
+    // No wakeup: user space reads the ring before it needs a name.
     if fits {
         entry.submit(u64::from(BPF_RB_NO_WAKEUP));
     } else {

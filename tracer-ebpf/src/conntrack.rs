@@ -1,9 +1,9 @@
-//! Reads conntrack's entry of a packet: its original destination, and whether conntrack refused it because it could not
-//! make an entry.
+//! Reads a packet's conntrack entry to find the original destination. Also detects packets that conntrack dropped because it
+//! could not create an entry.
 //!
 //! `sk_buff._nfct` points at a `struct nf_conn` with `enum ip_conntrack_info` in its low three bits
-//! (include/linux/skbuff.h). It is the connection of the namespace that the packet is in now: it is
-//! taken off on the way into another.
+//! (include/linux/skbuff.h). The entry belongs to the namespace that the packet is in now: the kernel removes it from the
+//! packet when the packet enters another namespace.
 
 use core::ffi::c_void;
 
@@ -30,7 +30,7 @@ use crate::{
 /// `IP_CT_ESTABLISHED`, `IP_CT_NEW`.
 const ESTABLISHED: u64 = 0;
 const NEW: u64 = 2;
-/// `IP_CT_ESTABLISHED_REPLY`: from here on it is the reply direction (nf_conntrack_common.h).
+/// `IP_CT_ESTABLISHED_REPLY`: this and higher values mean the reply direction (nf_conntrack_common.h).
 const REPLY: u64 = 3;
 /// `IP_CT_RELATED_REPLY`.
 const RELATED_REPLY: u64 = 4;
@@ -59,7 +59,7 @@ fn try_original_destination(packet: u64, family: u16, server: &mut Server) -> Op
     if read_fast::<u64>(connection, OFF_NF_CONN_STATUS.load())? & DST_NAT == 0 {
         return None;
     }
-    // The tuple is all zero but for what is set: IPv4 has the first word.
+    // Unused bytes of the tuple are zero; an IPv4 address is in the first word.
     server.address = read(connection, OFF_NF_CONN_ORIGINAL_DESTINATION.load())?;
     server.port = u16::from_be(read(connection, OFF_NF_CONN_ORIGINAL_PORT.load())?);
     server.family = family;
@@ -96,17 +96,20 @@ pub fn ends_of_answer(packet: u64, family: u16) -> Option<(Server, Server)> {
 /// Which address [`affected`] found.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Affected {
-    /// Conntrack does not know it.
+    /// Conntrack does not know the address.
     Unknown,
-    /// The sender's, before translation.
+    /// The sender's address, before translation.
     Sender,
-    /// The client's, because the packet is an answer to it.
+    /// The client's address, because the packet is an answer to that client.
     Asker,
 }
 
 /// Finds the address that is affected when a packet cannot reach this neighbour (network byte order, IPv4 in the first
-/// word): for an answer to a client that is a pod of this node and the neighbour itself, the client; else the sender,
-/// before translation. ICMP errors about a connection (`IP_CT_RELATED`) come from elsewhere.
+/// word):
+/// - the client, if the packet is an answer and its client is both a pod of this node and the neighbour itself;
+/// - otherwise the sender, before translation.
+///
+/// ICMP errors about a connection (`IP_CT_RELATED`) come from neither end, so their sender is unknown.
 #[inline(always)]
 pub fn affected(packet: u64, neighbour: &[u32; 4], source: &mut [u32; 4]) -> Affected {
     if OFF_SK_BUFF_NFCT.load() == ABSENT || OFF_NF_CONN_STATUS.load() == ABSENT {
@@ -170,7 +173,7 @@ pub fn origin(packet: u64, family: u16) -> Option<Origin> {
     })
 }
 
-/// Who began a connection.
+/// The client that opened a connection.
 pub struct Origin {
     pub client: Server,
     /// The destination that the client asked for.
@@ -192,9 +195,9 @@ pub fn may_be_translated(packet: u64) -> bool {
     nfct & !7 != 0 && matches!(nfct & 7, REPLY | RELATED_REPLY)
 }
 
-/// Why netfilter dropped a packet, where conntrack did it and no rule: its figures
-/// (`struct ip_conntrack_stat`) grow on the CPU that drops the packet next. So every packet that
-/// netfilter drops must be shown to this function.
+/// Why conntrack dropped a packet; `None` if a netfilter rule may have dropped it instead. Conntrack increments a counter
+/// (`struct ip_conntrack_stat`) on the CPU that then drops the packet, and this function looks for that change. So it must
+/// be called for every packet that netfilter drops.
 #[inline(always)]
 pub fn why_refused(net: u64) -> Option<Detail> {
     if OFF_NET_CT_STAT.load() == ABSENT {
@@ -208,17 +211,17 @@ pub fn why_refused(net: u64) -> Option<Detail> {
     let key = refusals_key(net)?;
     let now = refusals(net, cpu)?;
     let before = match CONNTRACK_REFUSALS.get_ptr(key) {
-        // SAFETY: a map's value; this CPU's.
+        // SAFETY: a map's value, which belongs to this CPU.
         Some(before) => unsafe { *before },
-        // A namespace that had none when the hook was attached, or did not exist.
+        // The namespace had no refusals when the hook was attached, or did not exist yet.
         None => Refusals::default(),
     };
     let insert_failed = now.insert_failed != before.insert_failed;
     if !insert_failed && now.dropped == before.dropped {
         return None;
     }
-    let _ = CONNTRACK_REFUSALS.insert(key, now, 0); // full: the least recently used goes
-    // A lost race counts as both (nf_ct_resolve_clash).
+    let _ = CONNTRACK_REFUSALS.insert(key, now, 0); // if full, evicts the least recently used entry
+    // A lost race increments both counters (nf_ct_resolve_clash).
     Some(if insert_failed {
         Detail::ConntrackInsertFailed
     } else {
@@ -235,7 +238,7 @@ fn refusals_key(net: u64) -> Option<RefusalsKey> {
     })
 }
 
-/// What conntrack has refused in a namespace on this CPU.
+/// Conntrack's counters of refused packets in a namespace, on this CPU.
 #[inline(always)]
 fn refusals(net: u64, cpu: &ThisCpu) -> Option<Refusals> {
     let stat = read::<u64>(net, OFF_NET_CT_STAT.load())?;
@@ -246,24 +249,24 @@ fn refusals(net: u64, cpu: &ThisCpu) -> Option<Refusals> {
     })
 }
 
-/// Namespaces that one run may look at.
+/// The maximum number of namespaces that one run visits.
 const MAX_NAMESPACES: u32 = 1 << 14;
 
-/// Not attached: user space runs it on each CPU before it attaches `kfree_skb`, to note what
-/// conntrack had refused until then.
+/// Not attached: user space runs it on each CPU before it attaches `kfree_skb`, to record the initial values of conntrack's
+/// counters.
 #[raw_tracepoint(tracepoint = "kfree_skb")]
 pub fn conntrack_begin(ctx: RawTracePointContext) -> i32 {
     let _ = ctx.as_ptr();
-    let _ = try_begin(); // without, netfilter's drops have no detail
+    let _ = try_begin(); // on failure, netfilter drops get no detail
     0
 }
 
 #[inline(always)]
 fn try_begin() -> Option<()> {
-    // Where this CPU keeps its copy of per-CPU data, seen from data of our own: its address here
-    // less the address that stands for it on all CPUs (`struct bpf_array.pptrs`).
+    // Computes this CPU's offset for per-CPU data from one of our own maps: the address of the value on this CPU, minus the
+    // per-CPU pointer that all CPUs share (`struct bpf_array.pptrs`).
     let cpu = THIS_CPU.get_ptr_mut(0)?;
-    // SAFETY: a per-CPU array's value. Through memory the addresses become numbers.
+    // SAFETY: a per-CPU array's value. Writing the pointers to memory and reading them back turns them into numbers.
     let (own, map) = unsafe {
         (&raw mut (*cpu).own).write_volatile(cpu as u64);
         (&raw mut (*cpu).map).write_volatile(&raw const THIS_CPU as u64);
@@ -316,9 +319,9 @@ unsafe extern "C" fn step(_index: u32, walk: *mut c_void) -> i64 {
         && (refusals.dropped | refusals.insert_failed) != 0
         && let Some(key) = refusals_key(walk.net)
     {
-        let _ = CONNTRACK_REFUSALS.insert(key, refusals, 0); // full: the least recently used goes
+        let _ = CONNTRACK_REFUSALS.insert(key, refusals, 0); // if full, evicts the least recently used entry
     }
-    // The list's head is in no namespace; what is read there is no namespace's either.
+    // The list's head is not part of a namespace, so the values read at that step belong to no namespace.
     let Some(next) = read::<u64>(walk.net, OFF_NET_LIST.load()) else {
         return 1;
     };

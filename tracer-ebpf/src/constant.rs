@@ -1,7 +1,8 @@
 //! Values that user space sets before it loads the programs.
 //!
-//! Each is a read-only global, which has its default. A program does not read that: the loader writes the value into the
-//! instructions (`tracer-collector/src/bpf/constants.rs`). The verifier would know a global's value too, but it leaves the read in place.
+//! Each is a read-only global that holds its default. Programs do not read the global: the loader writes the value into the
+//! instructions (`tracer-collector/src/bpf/constants.rs`). The verifier would also know the value of a global, but it would
+//! not remove the memory read.
 
 use tracer_common::programs::CONSTANT_PLACEHOLDER;
 
@@ -25,11 +26,11 @@ pub(crate) use constants;
 impl<T, const ID: u32> Constant<T, ID> {
     const PLACEHOLDER: u64 = (CONSTANT_PLACEHOLDER as u64) << 32 | ID as u64;
 
-    /// Its first eight bytes, filled with zeros.
+    /// The first eight bytes of the value, padded with zeros.
     #[inline(always)]
     fn word() -> u64 {
         let word: u64;
-        // Not `pure`: LLVM would keep the value for its next use, and the programs have no stack for that.
+        // Not `pure`: LLVM would keep the value for its next use, and the programs have no stack space for that.
         // SAFETY: it only sets a register.
         #[cfg(target_arch = "bpf")]
         unsafe {
@@ -40,7 +41,7 @@ impl<T, const ID: u32> Constant<T, ID> {
                 options(nomem, nostack),
             );
         }
-        // Lints are for the host, which has no such instruction.
+        // Lints run for the host target, which has no such instruction.
         #[cfg(not(target_arch = "bpf"))]
         {
             word = core::hint::black_box(Self::PLACEHOLDER);
@@ -53,7 +54,7 @@ impl<const ID: u32> Constant<u32, ID> {
     #[inline(always)]
     pub fn load(&self) -> u32 {
         let word = Self::word();
-        // SAFETY: the loader has put in four bytes. This saves the instructions that would cut off the rest.
+        // SAFETY: the loader has written a four-byte value. The hint saves the instructions that would clear the upper half.
         unsafe { core::hint::assert_unchecked(word <= u32::MAX as u64) };
         word as u32
     }
@@ -67,7 +68,7 @@ impl<const ID: u32> Constant<u64, ID> {
 }
 
 impl<const N: usize, const ID: u32> Constant<[u16; N], ID> {
-    /// True if the port comes before the first 0. The verifier removes the code for the rest.
+    /// True if the port is in the list, which ends at the first 0. The verifier removes the code for the unused entries.
     #[inline(always)]
     pub fn contains(&self, port: u16) -> bool {
         let mut i = 0;

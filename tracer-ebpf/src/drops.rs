@@ -2,10 +2,10 @@
 //! belonged to; and datagrams lost in full receive buffers.
 //!
 //! Raw tracepoint `kfree_skb`, with a reason since 5.17 (include/trace/events/skb.h):
-//! `TP_PROTO(struct sk_buff *skb, void *location, enum skb_drop_reason reason)`, and since 6.11 one
-//! more `struct sock *rx_sk`, which may be NULL. User space takes the reason's
-//! index from the prototype in BTF and the meaning of its numbers from the enum: both move. Before
-//! 5.17 the function that freed the packet (`location`) and the refusal that waits on this CPU take its place.
+//! `TP_PROTO(struct sk_buff *skb, void *location, enum skb_drop_reason reason)`. Since 6.11 it also has
+//! `struct sock *rx_sk`, which may be NULL. The index of the reason and the meaning of its numbers vary between kernels, so
+//! user space reads them from the prototype and the enum in BTF. Before 5.17, the hook infers the reason from the function
+//! that freed the packet (`location`) and from the neighbour refusal that waits on this CPU.
 
 pub mod accept_queue;
 mod count;
@@ -54,8 +54,8 @@ fn try_kfree_skb(ctx: &RawTracePointContext) -> Option<()> {
     let skb: u64 = ctx.arg(0);
     let has_reason = ARG_DROP_REASON.load() != ABSENT;
     let reason = if has_reason {
-        // Through memory: the verifier wants fixed offsets into the arguments, and LLVM makes a
-        // computed one of any choice between two.
+        // Read through memory, because the verifier requires fixed offsets into the arguments, and LLVM turns any choice
+        // between two offsets into a computed one.
         let given = read_fast::<u32>(ctx.as_ptr() as u64, ARG_DROP_REASON.load() * 8)?;
         reason::refined(skb, given, ctx.arg(1))
     } else {
@@ -105,7 +105,7 @@ fn try_kfree_skb(ctx: &RawTracePointContext) -> Option<()> {
             drop.detail = detail as u8;
         }
     } else if meaning.is_unspecified != 0 {
-        // A BPF datapath frees without a reason too.
+        // A BPF datapath also frees packets without a reason.
         drop.cause = if was_refused {
             Cause::NeighbourTableFull
         } else if was_neighbour(ctx.arg(1)) {
@@ -115,13 +115,13 @@ fn try_kfree_skb(ctx: &RawTracePointContext) -> Option<()> {
         } else if dns::packets::is_known(skb) {
             unspecified(skb)
         } else {
-            return None; // most packets freed without a reason are no failure
+            return None; // most packets freed without a reason are not failures
         } as u8;
     } else {
         return None;
     }
 
-    // All ways to here are one from here on.
+    // The verifier's paths merge here.
     drop.reason = hide_from_verifier(drop.reason as u64, skb) as u16;
     drop.cause = hide_from_verifier(drop.cause as u64, skb) as u8;
     drop.detail = hide_from_verifier(drop.detail as u64, skb) as u8;
@@ -136,7 +136,7 @@ fn try_kfree_skb(ctx: &RawTracePointContext) -> Option<()> {
         return None;
     }
     if drop.cause == Cause::NeighbourTableFull as u8 && !table_was_full(datagram.family) {
-        // No entry, but not for a full table: no memory, or the device is going away.
+        // The entry was refused although the table was not full: memory ran out, or the device is being removed.
         drop.cause = Cause::Dropped as u8;
     } else if drop.cause == Cause::PortUnreachable as u8 && datagram.is_answer {
         drop.cause = Cause::Dropped as u8;
@@ -179,7 +179,7 @@ fn receiver(ctx: &RawTracePointContext) -> u64 {
     if !node::is_shared() || ARG_DROP_SOCKET.load() == ABSENT {
         return 0;
     }
-    // Through memory, as the reason.
+    // Read through memory, like the reason.
     read_fast(ctx.as_ptr() as u64, ARG_DROP_SOCKET.load() * 8).unwrap_or_default()
 }
 
@@ -195,7 +195,7 @@ fn note(datagram: &Datagram, key: &mut LookupKey, found: Found, drop: &Drop, skb
             continue;
         }
         if let Some(lookup) = WAITING.find(key) {
-            // SAFETY: a map's value; the fields written are no keys and no counters.
+            // SAFETY: a map's value; the fields written are neither keys nor counters.
             let lookup = unsafe { &mut *lookup };
             // SAFETY: the helper has no precondition.
             let now_ns = unsafe { bpf_ktime_get_ns() };
@@ -209,7 +209,7 @@ fn note(datagram: &Datagram, key: &mut LookupKey, found: Found, drop: &Drop, skb
                 }
             {
                 let lacks_socket = drop.detail == Detail::NoSocket as u8;
-                // Another host has the client's address, so this says nothing of the client's socket.
+                // Another host has the client's address, so this drop shows nothing about the client's socket.
                 if lacks_socket
                     && skb::device_net_cookie(skb).is_some_and(|of| of != lookup.key.net_cookie)
                 {
@@ -217,7 +217,7 @@ fn note(datagram: &Datagram, key: &mut LookupKey, found: Found, drop: &Drop, skb
                 }
                 if lacks_socket && datagram.is_from_server(lookup) {
                     lookup.abandoned(now_ns);
-                    // Of a client that gave up, it is the reason.
+                    // The client gave up, and this drop is recorded as the reason.
                     lookup.dropped(true, *drop);
                 } else {
                     lookup.dropped(datagram.is_answer, *drop);
@@ -232,7 +232,7 @@ fn note(datagram: &Datagram, key: &mut LookupKey, found: Found, drop: &Drop, skb
 /// How a dropped packet's lookup was found.
 #[derive(Clone, Copy)]
 enum Found {
-    /// By the sockets at both ends, as it never left.
+    /// By the sockets at both ends, because the packet never left its sender.
     Sockets,
     /// By the address of its `sk_buff`.
     Address,
@@ -259,7 +259,7 @@ fn was_netfilter(location: u64) -> bool {
 /// The cause of a drop without a reason.
 #[inline(always)]
 fn unspecified(skb: u64) -> Cause {
-    // Routes of the kinds unreachable, prohibit and blackhole carry an error.
+    // `unreachable`, `prohibit` and `blackhole` routes carry an error.
     let error = route(skb).and_then(|route| read::<u16>(route, OFF_DST_ENTRY_ERROR.load()));
     if error.is_some_and(|error| error != 0) {
         return Cause::NoRoute;

@@ -1,11 +1,10 @@
 //! Hook `gc`: removed entries, and what removed them.
 //!
 //! Raw tracepoint `neigh_cleanup_and_release` (include/trace/events/neigh.h):
-//! `TP_PROTO(struct neighbour *neigh, int rc)`, once for each entry that leaves the table. The function that
-//! removes it is on the stack: neigh_forced_gc() is inlined into ___neigh_create(), the periodic collection
-//! is neigh_periodic_work(). Their addresses come from /proc/kallsyms (CAP_SYSLOG). Without them the
-//! kernel threads at the periodic work item are remembered; then forced collections are not
-//! distinguished from others.
+//! `TP_PROTO(struct neighbour *neigh, int rc)`, once for each entry that is removed from the table. The function that
+//! removes it is on the stack: neigh_forced_gc() is inlined into ___neigh_create(), and the periodic collection is
+//! neigh_periodic_work(). Their addresses come from /proc/kallsyms (CAP_SYSLOG). Without the addresses, the hook tracks
+//! which kernel threads run the periodic work item, and cannot distinguish forced collections from other removals.
 
 use aya_ebpf::{
     EbpfContext as _,
@@ -46,7 +45,8 @@ fn try_neigh_cleanup(ctx: &RawTracePointContext) -> Option<()> {
     let device = read::<u64>(neighbour, OFF_NEIGHBOUR_DEV.load())?;
     let net = read::<u64>(device, OFF_NET_DEVICE_ND_NET.load())?;
     if matches!(gc, Gc::Forced) {
-        // The creation that forced it is traced next on this CPU, and charged, whichever node had the entry.
+        // The creation that forced this collection is traced next on this CPU. It is charged for the removal, whichever node
+        // owned the entry.
         // SAFETY: a per-CPU array's value, written by the tracing programs of this CPU only.
         unsafe { *FORCED.get_ptr_mut(index)? += 1 };
     }
@@ -76,7 +76,8 @@ fn try_neigh_cleanup(ctx: &RawTracePointContext) -> Option<()> {
             };
             // SAFETY: the helper has no precondition.
             let now_ns = unsafe { bpf_ktime_get_ns() };
-            // Full: the least recently used goes, and one that comes back may go unnoticed.
+            // If the map is full, the least recently used key is evicted, and the re-creation of that entry may go
+            // unnoticed.
             let _ = EVICTED.insert(key, now_ns, 0);
         }
         Gc::Periodic => {
@@ -91,7 +92,7 @@ fn try_neigh_cleanup(ctx: &RawTracePointContext) -> Option<()> {
     Some(())
 }
 
-/// Decided by the innermost stack frame that shows it.
+/// What removed the entry, according to the innermost stack frame that is in a known function.
 #[inline(always)]
 fn by_whom(ctx: &RawTracePointContext) -> Gc {
     if NEIGH_CREATE_START.load() == 0 {
@@ -138,7 +139,7 @@ pub fn work_start(ctx: RawTracePointContext) -> i32 {
     if is_periodic_work(function) {
         // SAFETY: the helper has no precondition.
         let task = unsafe { bpf_get_current_task() };
-        let _ = PERIODIC_TASKS.insert(task, 1, 0); // full: its removals count as others
+        let _ = PERIODIC_TASKS.insert(task, 1, 0); // if full, this task's removals count as `Gc::Other`
     }
     0
 }
@@ -149,12 +150,12 @@ pub fn work_end(ctx: RawTracePointContext) -> i32 {
     if is_periodic_work(ctx.arg(1)) {
         // SAFETY: the helper has no precondition.
         let task = unsafe { bpf_get_current_task() };
-        let _ = PERIODIC_TASKS.remove(task); // it began before the hook did
+        let _ = PERIODIC_TASKS.remove(task); // fails if the work began before the hook was attached
     }
     0
 }
 
-/// Both tables have the same function.
+/// True for the function of the periodic collection, which is the same for both tables.
 #[inline(always)]
 fn is_periodic_work(function: u64) -> bool {
     let Some(table) = TABLES.get_ptr(0) else {

@@ -1,8 +1,8 @@
 //! tracer's eBPF programs: one module for each hook.
 //!
-//! A hook first counts, in maps that lose nothing. Then it reports details, through a ring that may lose
-//! and counts what it loses. Raw tracepoints and cgroup_skb carry every hook; fexit adds what only it sees,
-//! where the kernel takes it.
+//! A hook first counts, in maps that lose nothing. Then it reports details through a ring buffer, which may lose records;
+//! the losses are counted. Every hook is built on raw tracepoints and cgroup_skb. Where the kernel supports fexit, it adds
+//! the events that only fexit can see.
 #![no_std]
 #![no_main]
 #![feature(asm_experimental_arch)]
@@ -42,7 +42,7 @@ mod tcp;
 mod trace;
 mod util;
 
-/// The kernel gives `bpf_probe_read_kernel`, the ring buffer and others to GPL-compatible programs.
+/// The kernel allows `bpf_probe_read_kernel`, the ring buffer and other features only in GPL-compatible programs.
 #[unsafe(no_mangle)]
 #[unsafe(link_section = "license")]
 static LICENSE: [u8; 13] = *b"Dual MIT/GPL\0";

@@ -20,37 +20,39 @@ use tracer_common::{
 /// Clients (namespaces, or cgroup and namespace) with counters of their own.
 const CLIENTS: u32 = 8192;
 
-/// Values of an array begin where the kernel's `struct bpf_array` ends, anywhere in a line of the cache; on a page of
-/// their own where a process could map them (`array_map_alloc`, kernel/bpf/arraymap.c, 5.5). For what each DNS packet touches.
+/// Aligns an array's values to cache lines. Normally they begin where the kernel's `struct bpf_array` ends, anywhere in a
+/// cache line. In an array that a process could map, they begin on a page of their own (`array_map_alloc`,
+/// kernel/bpf/arraymap.c, 5.5). Used for the arrays that each DNS packet touches.
 const IN_LINE: u32 = BPF_F_MMAPABLE;
 
-/// The build whose programs count: its `BUILD`.
+/// The `BUILD` of the programs that are active. The programs of other builds count nothing.
 #[map]
 pub static ACTIVE: Array<u64> = Array::with_max_entries(1, 0);
 
-/// Creations by namespace and family.
+/// Creations of neighbour entries, by namespace and family.
 #[map]
 pub static NEIGH: HashMap<neigh::Key, neigh::Value> =
     HashMap::with_max_entries(CLIENTS * FAMILIES, BPF_F_NO_PREALLOC);
 
-/// Creations of the node, by family: complete, even if `NEIGH` is full.
+/// Creations of neighbour entries on the whole node, by family: complete, even if `NEIGH` is full.
 #[map]
 pub static NEIGH_NODE: PerCpuArray<neigh::Counts> = PerCpuArray::with_max_entries(FAMILIES, 0);
 
-/// Refusals for forwarded packets, by source address.
+/// Neighbour entries that were refused for forwarded packets, by source address.
 #[map]
 pub static NEIGH_FORWARDED: HashMap<neigh::ForwardedKey, neigh::Value> =
     HashMap::with_max_entries(CLIENTS, BPF_F_NO_PREALLOC);
 
-/// The refusal that waits on this CPU for the packet that is dropped for it.
+/// The last refused neighbour entry on this CPU, until the packet that needed it is dropped.
 #[map]
 pub static REFUSED: PerCpuArray<neigh::Refused> = PerCpuArray::with_max_entries(1, 0);
 
-/// Entries that a forced collection on this CPU removed, until the creation that forced it is known, by family.
+/// The number of entries that a forced collection on this CPU removed, by family. Kept until the creation that forced the
+/// collection is seen.
 #[map]
 pub static FORCED: PerCpuArray<u64> = PerCpuArray::with_max_entries(FAMILIES, 0);
 
-/// Entries that forced collections threw out, and when.
+/// Entries that forced collections removed, and when.
 #[map]
 pub static EVICTED: LruHashMap<neigh::EvictedKey, u64> = LruHashMap::with_max_entries(8192, 0);
 
@@ -67,7 +69,7 @@ pub static WALK: Array<neigh::Walk> = Array::with_max_entries(FAMILIES, 0);
 #[map]
 pub static NEIGH_LAST_FULL: Array<u64> = Array::with_max_entries(FAMILIES, 0);
 
-/// The tables' state as the program `tables` saw it last.
+/// The state of the neighbour tables at the last run of the program `tables`.
 #[map]
 pub static TABLES: Array<neigh::Table> = Array::with_max_entries(FAMILIES, 0);
 
@@ -80,12 +82,12 @@ pub static DNS: HashMap<dns::Key, dns::Value> =
 #[map]
 pub static DNS_NODE: PerCpuArray<dns::Counts> = PerCpuArray::with_max_entries(1, 0);
 
-/// Failures by the address at the other end. The rest keys are always there.
+/// Failures by the address at the other end. The rest keys, which count the failures that get no entry, always exist.
 #[map]
 pub static PEERS: HashMap<peers::Key, peers::Value> =
     HashMap::with_max_entries(Share::PeersDns.capacity() as u32, BPF_F_NO_PREALLOC);
 
-/// One all-zero value: what a new entry of `DNS` is made of (too large for the stack).
+/// One all-zero value: the template for a new entry of `DNS`, which is too large for the stack.
 #[map]
 pub static DNS_ZERO: Array<dns::Value> = Array::with_max_entries(1, 0);
 
@@ -109,7 +111,7 @@ pub static OVERFLOW_COUNTS: Array<u64> = Array::with_max_entries(dns::Overflow::
 #[map]
 pub static SOCKETS: Array<dns::KnownSocket> = Array::with_max_entries(dns::SOCKETS_LEN, IN_LINE);
 
-/// One all-zero lookup: what a new entry of `PENDING` is made of (too large for the stack).
+/// One all-zero lookup: the template for a new entry of `PENDING`, which is too large for the stack.
 #[map]
 pub static LOOKUP_ZERO: Array<dns::Lookup> = Array::with_max_entries(1, 0);
 
@@ -132,7 +134,7 @@ pub static LAST_ANSWER: PerCpuArray<dns::LastAnswer> = PerCpuArray::with_max_ent
 #[map]
 pub static PACKETS: Array<dns::Packet> = Array::with_max_entries(dns::PACKETS_LEN, IN_LINE);
 
-/// Lookups that wait, by the client's address, port and id, if their place in `PENDING_PLACES` does not show that.
+/// Pending lookups by the client's address, port and id, if they cannot be found by their place in `PENDING_PLACES`.
 #[map]
 pub static ENDPOINTS: Array<[dns::NotedEndpoint; dns::ENDPOINT_WAYS]> =
     Array::with_max_entries(dns::ENDPOINT_SETS, IN_LINE);
@@ -152,12 +154,12 @@ pub static SERVED_PLACES: Array<dns::Slot<dns::ServedKey, dns::Served>> =
 #[map]
 pub static REFUSED_QUERY: Array<u64> = Array::with_max_entries(1, 0);
 
-/// The question of the query that never left, by the program that looks at it.
+/// Scratch space for the question of a query that was never sent: one entry for each program that reads such queries.
 #[map]
 pub static QUESTION: PerCpuArray<dns::QuestionWords> = PerCpuArray::with_max_entries(3, 0);
 
-/// Addresses that this node's pods have, network byte order; IPv4 in the first word. With the inode of the pod's namespace,
-/// or 0 where that is not known. Kept by user space.
+/// The addresses of this node's pods, in network byte order; IPv4 in the first word. The value is the inode of the pod's
+/// namespace, or 0 where that is not known. User space maintains this map.
 #[map]
 pub static POD_ADDRESSES: HashMap<[u32; 4], u32> =
     HashMap::with_max_entries(8192, BPF_F_NO_PREALLOC);
@@ -167,11 +169,11 @@ pub static POD_ADDRESSES: HashMap<[u32; 4], u32> =
 #[map]
 pub static POD_NAMESPACES: HashMap<u32, u8> = HashMap::with_max_entries(4096, BPF_F_NO_PREALLOC);
 
-/// Not 0: the program that sees dropped packets runs.
+/// Not 0 while the program for dropped packets is attached.
 #[map]
 pub static DROPS_WATCHED: Array<u32> = Array::with_max_entries(1, 0);
 
-/// Not 0: the programs at the ends of sends run.
+/// Not 0 while the programs that run when a UDP send returns are attached.
 #[map]
 pub static SENDS_WATCHED: Array<u32> = Array::with_max_entries(1, 0);
 
@@ -180,13 +182,13 @@ pub static SENDS_WATCHED: Array<u32> = Array::with_max_entries(1, 0);
 pub static COUNTED_SENDS: Array<dns::CountedSend> =
     Array::with_max_entries(dns::COUNTED_SENDS_LEN, IN_LINE);
 
-/// Sockets that got an ICMP error instead of an answer. Not an array with a place for each hash: when a DNS server is gone,
-/// all sockets get an error, and would overwrite each other's.
+/// Sockets that got an ICMP error instead of an answer. This is not an array indexed by hash, because when a DNS server is
+/// gone, all sockets get an error and would overwrite each other's entries.
 #[map]
 pub static SOCKET_ERRORS: LruHashMap<u64, dns::SocketError> =
     LruHashMap::with_max_entries(dns::SOCKET_ERRORS_LEN, 0);
 
-/// Answers to questions for an address, for user space.
+/// Answers to address queries, for user space.
 #[map]
 pub static NAMES: RingBuf = RingBuf::with_byte_size(dns::NAMES_BYTES, 0);
 
@@ -202,11 +204,11 @@ pub static MUTED: Array<dns::Muted> = Array::with_max_entries(dns::MUTED_LEN, 0)
 #[map]
 pub static SAMPLES: RingBuf = RingBuf::with_byte_size(dns::SAMPLES_BYTES, 0);
 
-/// How many of them user space wants.
+/// How many samples user space wants.
 #[map]
 pub static SAMPLING: Array<dns::Sampling> = Array::with_max_entries(1, 0);
 
-/// How many it has got, by [`dns::share_of`].
+/// How many samples were taken, by [`dns::share_of`].
 #[map]
 pub static SAMPLED: Array<dns::Sampled> = Array::with_max_entries(dns::SHARES + 1, 0);
 
@@ -229,7 +231,7 @@ pub static FAILED_SOLICITATIONS: LruHashMap<neigh::Target, u64> =
 #[map]
 pub static THIS_CPU: PerCpuArray<drops::ThisCpu> = PerCpuArray::with_max_entries(1, 0);
 
-/// What conntrack had refused when a CPU last dropped a packet for it, by namespace and CPU.
+/// Conntrack's counters of refused packets, as they were at its last drop, by namespace and CPU.
 #[map]
 pub static CONNTRACK_REFUSALS: LruHashMap<drops::RefusalsKey, drops::Refusals> =
     LruHashMap::with_max_entries(8192, 0);
@@ -239,7 +241,7 @@ pub static CONNTRACK_REFUSALS: LruHashMap<drops::RefusalsKey, drops::Refusals> =
 pub static RECEIVE_DROPS: HashMap<drops::ReceiverKey, drops::ReceiverValue> =
     HashMap::with_max_entries(CLIENTS, BPF_F_NO_PREALLOC);
 
-/// The same by owner and port. When it is full, the port is not counted.
+/// Datagrams lost in full receive buffers, by owner and port. If this map is full, new ports are not counted.
 #[map]
 pub static RECEIVE_PORTS: HashMap<drops::ReceiverKey, drops::ReceiverValue> =
     HashMap::with_max_entries(CLIENTS, BPF_F_NO_PREALLOC);
@@ -258,12 +260,12 @@ pub static TCP: HashMap<tcp::Key, tcp::Value> =
 #[map]
 pub static TCP_NODE: PerCpuArray<tcp::Counts> = PerCpuArray::with_max_entries(1, 0);
 
-/// Attempts under way.
+/// Connection attempts in progress.
 #[map(name = "CONNECTING_NEAR")]
 pub static CONNECTING_PLACES: Array<tcp::ConnectingSlot> =
     Array::with_max_entries(tcp::CONNECTING_SLOTS, 0);
 
-/// Those whose place was taken, by the address of their `struct sock`.
+/// Connection attempts whose place in `CONNECTING_PLACES` was taken, by the address of their `struct sock`.
 #[map]
 pub static CONNECTING: HashMap<u64, tcp::Connecting> =
     HashMap::with_max_entries(Share::Connecting.capacity() as u32, BPF_F_NO_PREALLOC);
@@ -277,12 +279,12 @@ pub static ALREADY_COUNTED: LruHashMap<[u64; 2], u8> = LruHashMap::with_max_entr
 pub static CONNECTIONS: HashMap<u64, tcp::Connection> =
     HashMap::with_max_entries(Share::Connections.capacity() as u32, BPF_F_NO_PREALLOC);
 
-/// Where attempts failed.
+/// Destinations to which connection attempts failed.
 #[map]
 pub static DESTINATIONS: HashMap<tcp::Destination, tcp::DestinationValue> =
     HashMap::with_max_entries(Share::Destinations.capacity() as u32, BPF_F_NO_PREALLOC);
 
-/// Failed attempts, by client, destination and how often that had answered.
+/// Failed attempts, by client, destination, and the number of times that the destination had answered.
 #[map]
 pub static ATTEMPTS: HashMap<tcp::AttemptsKey, tcp::AttemptsValue> =
     HashMap::with_max_entries(Share::Attempts.capacity() as u32, BPF_F_NO_PREALLOC);
@@ -304,15 +306,15 @@ pub static TRIES: Array<follow_up::Tries> = Array::with_max_entries(SLOTS, 0);
 #[map]
 pub static GIVEN_UP: Array<follow_up::GivenUp> = Array::with_max_entries(SLOTS, 0);
 
-/// What happened at ports and sockets.
+/// Recent events at ports and sockets: see [`crate::slots::Topic`].
 #[map]
 pub static NOTES: Array<slots::Note> = Array::with_max_entries(SLOTS, 0);
 
-/// The last change of a socket's state that needs no second program, on each CPU.
+/// On each CPU, the last change of a socket's state that the second program of the pair can skip.
 #[map]
 pub static STATE_HANDLED: PerCpuArray<u64> = PerCpuArray::with_max_entries(1, 0);
 
-/// A new value of `TCP`, which is too large for the stack.
+/// The template for a new entry of `TCP`, which is too large for the stack.
 #[map]
 pub static TCP_ZERO: Array<tcp::Value> = Array::with_max_entries(1, 0);
 
@@ -335,7 +337,7 @@ pub static FLOW_SETS: Array<Set> =
 #[map]
 pub static FLOWS: Array<flow::Flow> = Array::with_max_entries(flow::FLOWS, IN_LINE);
 
-/// The Services behind calls that another BPF program has translated at the socket.
+/// The original Service addresses of system calls that another BPF program has translated at the socket.
 #[map]
 pub static TRANSLATIONS: Array<slots::Translation> = Array::with_max_entries(SLOTS, 0);
 /// Functions that drop packets without a reason. In a map, because their module may be loaded later.
@@ -345,7 +347,7 @@ pub static DROP_PLACES: Array<drops::Places> = Array::with_max_entries(1, 0);
 #[map]
 pub static REASONS: Array<drops::Reason> = Array::with_max_entries(drops::MAX_REASONS, 0);
 
-/// Packets dropped on the node, by reason number, with any meaning.
+/// Packets dropped on the node, by reason number, whether or not the reason means a failure.
 #[map]
 pub static DROPS_NODE: PerCpuArray<u64> = PerCpuArray::with_max_entries(drops::MAX_REASONS, 0);
 
@@ -353,13 +355,13 @@ pub static DROPS_NODE: PerCpuArray<u64> = PerCpuArray::with_max_entries(drops::M
 #[map]
 pub static RING: RingBuf = RingBuf::with_byte_size(1 << 20, 0);
 
-/// Names of new cgroups, for user space: up to 3,900 between two reads. Not in `RING`, where a flood of failures would
-/// displace the names that user space needs for them. A ring and not a map by id, because it keeps their order, reports
-/// losses, and costs no system call while it is empty.
+/// Names of new cgroups, for user space: up to 3,900 between two reads. They are not in `RING`, where a flood of failures
+/// would displace the names needed to attribute those failures. It is a ring rather than a map by id, because a ring keeps
+/// the order, reports losses, and costs no system call while it is empty.
 #[map]
 pub static CGROUPS: RingBuf = RingBuf::with_byte_size(1 << 20, 0);
 
-/// What each hook sent, lost and held back.
+/// The number of records that each hook sent, lost and suppressed.
 #[map]
 pub static RING_STATS: PerCpuArray<event::RingStats> =
     PerCpuArray::with_max_entries(Hook::COUNT, 0);
@@ -368,7 +370,7 @@ pub static RING_STATS: PerCpuArray<event::RingStats> =
 #[map(name = "RATE")]
 pub static RATE_WINDOWS: Array<event::RateWindow> = Array::with_max_entries(Hook::COUNT, 0);
 
-/// Open connections that were evicted from `EXCHANGES`: those that did not wait, and those that did.
+/// Open connections that were evicted from `EXCHANGES`: index 0 counts those that were not waiting, index 1 the others.
 #[map]
 pub static EXCHANGES_LOST: PerCpuArray<u64> = PerCpuArray::with_max_entries(2, 0);
 
@@ -380,7 +382,7 @@ pub static MAP_FULL: PerCpuArray<u64> = PerCpuArray::with_max_entries(ClientMap:
 #[map]
 pub static QUOTAS: Array<quota::Quota> = Array::with_max_entries(quota::QUOTAS + 1, 0);
 
-/// Of those, the entries that user space has removed. Only user space writes here.
+/// The entries counted in `QUOTAS` that user space has removed. Only user space writes here.
 #[map(name = "RETURNED")]
 pub static QUOTAS_RETURNED: Array<quota::Quota> = Array::with_max_entries(quota::QUOTAS + 1, 0);
 
@@ -388,7 +390,7 @@ pub static QUOTAS_RETURNED: Array<quota::Quota> = Array::with_max_entries(quota:
 #[map(name = "STRANGERS")]
 pub static UNKNOWN_SOURCES: Array<u64> = Array::with_max_entries(quota::ByAddress::COUNT, 0);
 
-/// How many of them exist now. Only user space writes here.
+/// How many entries for unknown sources exist now. Only user space writes here.
 #[map(name = "STRANGERS_SEEN")]
 pub static UNKNOWN_SOURCES_PRESENT: Array<quota::UnknownSources> =
     Array::with_max_entries(quota::ByAddress::COUNT, 0);
@@ -406,11 +408,11 @@ pub static ERROR_SETS: Array<Set> =
 #[map]
 pub static ERRORS: Array<protocol::Tally> = Array::with_max_entries(protocol::ERRORS, 0);
 
-/// Grows when places or fields of a cache move, although the size of its values stays.
+/// Increase this when the places or fields of a cache move while the size of its values stays the same.
 const LAYOUT: u32 = 1;
 
-/// The number of sets for the tags of so many `T`. Unused sets make it depend on the size of `T`, so that an agent of any version
-/// replaces both pinned maps together. Otherwise old tags would lead to empty entries.
+/// The number of sets for the tags of `entries` values of type `T`. Extra unused sets make the number depend on the size of
+/// `T`, so that an agent of any version replaces both pinned maps together. Otherwise old tags would lead to empty entries.
 const fn sets<T>(entries: u32) -> u32 {
     entries / WAYS + size_of::<T>() as u32 / 4 + LAYOUT
 }

@@ -3,12 +3,12 @@
 //! Raw tracepoint `neigh_create`, since 5.3 (include/trace/events/neigh.h, the same to 6.18):
 //! `TP_PROTO(struct neigh_table *tbl, struct net_device *dev, const void *pkey,
 //!           const struct neighbour *n, bool exempt_from_gc)`.
-//! `n` is NULL where the kernel refused: neigh_alloc() found the table full, or no memory
-//! (net/core/neighbour.c, ___neigh_create). A BTF tracepoint would not do: the verifier takes its
-//! `n` for never NULL and deletes the check.
+//! `n` is NULL if the kernel refused the entry: neigh_alloc() found the table full, or had no memory (net/core/neighbour.c,
+//! ___neigh_create). A BTF tracepoint would not work, because the verifier assumes that its `n` is never NULL and deletes
+//! the check.
 //!
-//! The node's refusal is counted at once; the pod's waits in `REFUSED` for the packet that is
-//! dropped for it on this CPU, which shows who needed the entry (`drops.rs` calls [`attribute_refusal`]).
+//! A refusal is counted for the node at once. To count it for a pod, it waits in `REFUSED` until the packet that needed the
+//! entry is dropped on this CPU, because that packet shows the sender (`drops.rs` calls [`attribute_refusal`]).
 
 use aya_ebpf::{
     EbpfContext as _,
@@ -47,7 +47,7 @@ pub fn neigh_create(ctx: RawTracePointContext) -> i32 {
     0
 }
 
-/// What became of a creation.
+/// The result of a creation.
 enum Creation {
     Created,
     TableFull,
@@ -56,7 +56,7 @@ enum Creation {
 
 #[inline(always)]
 fn try_neigh_create(ctx: &RawTracePointContext) -> Option<()> {
-    // The refusal before this one on this CPU was for no packet.
+    // If an earlier refusal still waits on this CPU, no packet was dropped because of it.
     attribute_refusal(WANTED_BY_KERNEL, &[0; 4], &PendingRefusal::NOBODY, true);
 
     let table: u64 = ctx.arg(0);
@@ -83,7 +83,7 @@ fn try_neigh_create(ctx: &RawTracePointContext) -> Option<()> {
 
     let net = read::<u64>(device, OFF_NET_DEVICE_ND_NET.load())?;
     if !node::has_net(net) {
-        // The collection that this creation may have forced is another node's too.
+        // Any collection that this creation forced also belongs to another node.
         // SAFETY: a per-CPU array's value, written by the tracing programs of this CPU only.
         unsafe { *FORCED.get_ptr_mut(index)? = 0 };
         return None;
@@ -101,7 +101,7 @@ fn try_neigh_create(ctx: &RawTracePointContext) -> Option<()> {
         _pad: 0,
     };
     let value = client(key, netns)?;
-    // Entries that the collection which this creation forced threw out just before.
+    // Charges the entries that were just removed by a collection that this creation forced.
     // SAFETY: a per-CPU array's value, written by the tracing programs of this CPU only.
     let forced = unsafe { &mut *FORCED.get_ptr_mut(index)? };
     if *forced != 0 {
@@ -166,12 +166,12 @@ pub fn address(family: u16, primary_key: u64) -> [u32; 4] {
     address
 }
 
-/// A forced collection this many jiffies ago (0.25 s to 2.5 s, by CONFIG_HZ) was ours.
+/// A forced collection within this many jiffies (0.25 s to 2.5 s, depending on CONFIG_HZ) counts as caused by this creation.
 const RECENT_TICKS: u64 = 250;
 
-/// Tells the two reasons of a refusal apart, as neigh_alloc() had them a moment ago: a full table
-/// has `gc_entries` at the limit, or, where another CPU freed some since, a forced collection that
-/// just ended. Neither holds where memory ran out below the limit.
+/// True if neigh_alloc() has just refused an entry because the table was full, and not for lack of memory. In a full table,
+/// `gc_entries` is at the limit; or, if another CPU has freed entries since, a forced collection has just ended. Neither is
+/// true if memory ran out below the limit.
 #[inline(always)]
 fn was_full(table: u64, entries: u32, limit: u32) -> bool {
     if entries >= limit {
@@ -217,7 +217,7 @@ fn was_evicted(net_cookie: u64, ifindex: u32, family: u16, address: [u32; 4], no
     }
 }
 
-/// The counters of a namespace and family; those of the rest key where the map is full.
+/// The counters of a namespace and family. If the map is full, the counters of the rest key.
 #[inline(always)]
 pub fn client(key: Key, netns: u32) -> Option<&'static mut Value> {
     if let Some(value) = NEIGH.get_ptr_mut(key) {
@@ -227,14 +227,14 @@ pub fn client(key: Key, netns: u32) -> Option<&'static mut Value> {
     new_client(key, netns)
 }
 
-/// Out of line: the fresh value is a good part of the stack.
+/// Not inlined, because the new value takes a large part of the stack.
 #[inline(never)]
 fn new_client(key: Key, netns: u32) -> Option<&'static mut Value> {
     let fresh = Value {
         netns,
         ..Default::default()
     };
-    // EEXIST: another CPU was faster, which is as good.
+    // EEXIST is fine: another CPU has inserted the key first.
     let _ = NEIGH.insert(key, fresh, BPF_NOEXIST as u64);
     let value = NEIGH.get_ptr_mut(key).or_else(|| {
         ring::count_full(ClientMap::Neigh);
@@ -244,7 +244,7 @@ fn new_client(key: Key, netns: u32) -> Option<&'static mut Value> {
     Some(unsafe { &mut *value })
 }
 
-/// The entry that a packet on this CPU wanted.
+/// The refused entry that a packet on this CPU needed.
 #[repr(C)]
 pub struct PendingRefusal {
     pub net_cookie: u64,
@@ -252,17 +252,17 @@ pub struct PendingRefusal {
     pub family: u32,
     /// The neighbour's address.
     pub destination: [u32; 4],
-    /// Address of the namespace to charge, `struct net`; 0: the device's. Of a forwarded packet the one that it came out
-    /// of, where that is known.
+    /// Address of the `struct net` to charge; 0 means the device's namespace. For a forwarded packet, this is the namespace
+    /// that it came from, if that is known.
     pub owner: u64,
     /// Family of a forwarded packet's source.
     pub source_family: u32,
-    /// Verifiers want all of it to have been written.
+    /// Explicit padding, because the verifier requires every byte to be initialised.
     _pad: u32,
 }
 
 impl PendingRefusal {
-    /// Where no packet died.
+    /// Used when no packet was dropped.
     const NOBODY: Self = Self {
         net_cookie: 0,
         ifindex: 0,
@@ -274,7 +274,7 @@ impl PendingRefusal {
     };
 }
 
-/// The refusal that waits on this CPU for its packet, if one does.
+/// The refusal that waits on this CPU for its packet, if there is one.
 #[inline(always)]
 pub fn pending_refusal() -> Option<PendingRefusal> {
     let refused = REFUSED.get_ptr(0)?;
@@ -292,7 +292,7 @@ pub fn pending_refusal() -> Option<PendingRefusal> {
     })
 }
 
-/// Attributes the refusal that waits on this CPU, if one does:
+/// Attributes the refusal that waits on this CPU, if there is one:
 /// - to the device's namespace;
 /// - to the kernel, if no packet was dropped because of it, or only a solicitation;
 /// - to the source of a forwarded packet.
@@ -312,7 +312,7 @@ pub fn attribute_refusal(
     };
     // SAFETY: a per-CPU array's value.
     let ktime: *mut u64 = unsafe { &raw mut (*refused).ktime_ns };
-    // SAFETY: as above; a softirq may take it in the midst of this.
+    // SAFETY: as above; a softirq may interrupt this code and take the refusal.
     let ktime_ns = unsafe { ktime.read_volatile() };
     if ktime_ns == 0 {
         return false;
@@ -321,11 +321,11 @@ pub fn attribute_refusal(
     if !is_sure && unsafe { bpf_ktime_get_ns() }.wrapping_sub(ktime_ns) >= REFUSED_NS {
         return false;
     }
-    // The program that sets it to 0 charges it.
+    // Only the program that resets the time to 0 charges the refusal.
     // SAFETY: a word of a map's value.
     match unsafe { compare_exchange(ktime, ktime_ns, 0) } {
         there if there == ktime_ns => {}
-        // SAFETY: as above. No instruction for it: see [`compare_exchange`].
+        // SAFETY: as above. 1 means that the kernel lacks the instruction: see [`compare_exchange`].
         1 => unsafe { ktime.write_volatile(0) },
         _ => return false,
     }
@@ -333,7 +333,7 @@ pub fn attribute_refusal(
     true
 }
 
-/// Out of line: several callers, and a stack of its own.
+/// Not inlined: it has several callers, and needs its own stack frame.
 #[inline(never)]
 fn charge(wanted_by: u32, source: &[u32; 4], waiting: &PendingRefusal, ktime_ns: u64) -> u64 {
     let _ = try_charge(wanted_by, source, waiting, ktime_ns); // without the maps there is nothing to count
@@ -371,7 +371,7 @@ fn try_charge(
             family: refused.family,
             source_family: waiting.source_family,
         };
-        // If the map is full, the namespace that they came from is charged, else the rest key.
+        // If the map is full, the namespace that the packet came from is charged, or else the rest key.
         match forwarded(&key, netns) {
             Some(value) => value,
             None => client(of_namespace, netns)?,
@@ -406,7 +406,7 @@ fn try_charge(
             ktime_ns,
             net_cookie: net,
             cgroup_id: 0,
-            // The current task may just have been interrupted: it decides nothing here.
+            // No process: the current task may be an unrelated one that was interrupted.
             pid: 0,
             _pad: 0,
             comm: [0; 16],
@@ -430,7 +430,7 @@ fn forwarded(key: &ForwardedKey, netns: u32) -> Option<&'static mut Value> {
     new_forwarded(key, netns)
 }
 
-/// Out of line, as [`new_client`].
+/// Not inlined, for the same reason as [`new_client`].
 #[inline(never)]
 fn new_forwarded(key: &ForwardedKey, netns: u32) -> Option<&'static mut Value> {
     if quota::admits(ByAddress::Forwarded, &key.source, key.sender, netns) {
@@ -438,7 +438,7 @@ fn new_forwarded(key: &ForwardedKey, netns: u32) -> Option<&'static mut Value> {
             netns,
             ..Value::default()
         };
-        // EEXIST: another CPU was faster, which is as good.
+        // EEXIST is fine: another CPU has inserted the key first.
         let _ = NEIGH_FORWARDED.insert(key, fresh, BPF_NOEXIST as u64);
     }
     if let Some(value) = NEIGH_FORWARDED.get_ptr_mut(key) {
@@ -455,7 +455,7 @@ fn new_forwarded(key: &ForwardedKey, netns: u32) -> Option<&'static mut Value> {
 #[raw_tracepoint(tracepoint = "neigh_create")]
 pub fn neigh_settle(ctx: RawTracePointContext) -> i32 {
     let _ = ctx.as_ptr();
-    // It may be another by now, which has its time.
+    // A newer refusal may be waiting by now, and it must get its full waiting time.
     let since = REFUSED.get_ptr(0).map_or(0, |refused| {
         // SAFETY: a per-CPU array's value; the helper has no precondition.
         unsafe { bpf_ktime_get_ns().wrapping_sub((*refused).ktime_ns) }

@@ -14,14 +14,14 @@ use crate::{
 
 /// `NETDEV_HASHENTRIES`.
 const DEVICE_BUCKETS: u32 = 256;
-/// Most devices of one bucket that are looked at.
+/// The maximum number of devices that are checked in one bucket.
 const CHAIN: u32 = 24;
-/// Most entries that are looked at. A pod on a bridge may have one for each other pod of its node.
+/// The maximum number of entries that are checked. A pod on a bridge may have one for each other pod of its node.
 const ENTRIES: u32 = 256;
 
-/// The arguments are a file descriptor of the namespace and its inode number, the index of a device, 1 for IPv6, the two words
-/// of the address, and a shift. Returns 32 bits of the entry (see [`ENTRY_FOUND`]), or 0. It is declared without aya's macro,
-/// which would discard the result.
+/// The arguments are a file descriptor of the namespace and its inode number, the index of a device, 1 for IPv6, the two
+/// words of the address, and a shift. Returns 32 bits of the entry (see [`ENTRY_FOUND`]), or 0. It is declared without aya's
+/// macro, which would discard the result.
 #[unsafe(no_mangle)]
 #[unsafe(link_section = "raw_tp")]
 pub fn neighbour_entry(ctx: *mut c_void) -> u32 {
@@ -49,8 +49,8 @@ fn device(net: u64, index: u32) -> Option<u64> {
     None
 }
 
-/// The first entry of the bucket in which `___neigh_lookup_noref` looks (include/net/neighbour.h). The hash is that of Linux 6.1
-/// and 6.12. On 7.3, it does not find IPv6 entries.
+/// The first entry of the bucket that `___neigh_lookup_noref` searches (include/net/neighbour.h). The hash function is that
+/// of Linux 6.1 and 6.12. On 7.3, it does not find IPv6 entries.
 #[inline(always)]
 fn bucket(device: u64, is_ipv6: bool, address: [u64; 2]) -> Option<u64> {
     let (of_family, parameters) = if is_ipv6 {
@@ -61,7 +61,7 @@ fn bucket(device: u64, is_ipv6: bool, address: [u64; 2]) -> Option<u64> {
     let parameters = read::<u64>(read(device, of_family)?, parameters)?;
     let table = read::<u64>(parameters, OFF_NEIGH_PARMS_TBL.load())?;
     let hashes = read::<u64>(table, OFF_NEIGH_TABLE_NHT.load())?;
-    // `ndisc_hashfn`. With three words of 0, that is `arp_hashfn`.
+    // This is `ndisc_hashfn`. If the last three words are 0, it equals `arp_hashfn`.
     let random: [u32; 4] = read(hashes, OFF_NEIGH_HASH_TABLE_RANDOM.load())?;
     let hash = (address[0] as u32 ^ (device ^ device >> 32) as u32)
         .wrapping_mul(random[0])

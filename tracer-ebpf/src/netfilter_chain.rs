@@ -10,8 +10,9 @@ use crate::{layout::*, netns::net_of_file, util::read};
 /// `NF_HOOK_OP_NF_TABLES`. Before Linux 5.14, that byte is padding.
 const OF_NFTABLES: u8 = 1;
 
-/// The arguments are a file descriptor of the namespace and its inode number; 0 for ARP or 1 for IPv6; the hook; the place among
-/// its functions; 0 for the table or 1 for the chain; and an offset. Returns four bytes of that name, or 0.
+/// The arguments are a file descriptor of the namespace and its inode number; 0 for ARP or 1 for IPv6; the hook; the index
+/// among the hook's functions; 0 for the table's name or 1 for the chain's; and an offset. Returns four bytes of that name,
+/// or 0.
 #[unsafe(no_mangle)]
 #[unsafe(link_section = "raw_tp")]
 pub fn netfilter_chain(ctx: *mut c_void) -> u32 {
@@ -32,7 +33,8 @@ fn name(ctx: &RawTracePointContext) -> Option<u32> {
     let entries = read::<u64>(net_of_file(word(0), word(1))?, hooks + 8 * word(3))?;
     let count = read::<u16>(entries, 0)? as u32;
     (word(4) < count).then_some(())?;
-    // `nf_hook_entries_get_hook_ops` (include/linux/netfilter.h): their array follows the count and the pairs of pointers.
+    // As `nf_hook_entries_get_hook_ops` (include/linux/netfilter.h): the array of operations follows the count and the pairs
+    // of pointers.
     let operations = read::<u64>(entries, 8 + 16 * count + 8 * word(4))?;
     (read::<u8>(operations, OFF_NF_HOOK_OPS_FAMILY.load() + 1)? == OF_NFTABLES).then_some(())?;
     let chain = read::<u64>(operations, OFF_NF_HOOK_OPS_PRIVATE.load())?;

@@ -22,7 +22,7 @@ pub fn netns_cookie(ctx: *mut c_void) -> u32 {
     (cookie.unwrap_or_default() >> (shift & 63)) as u32
 }
 
-/// The `struct net` of a file of the current process, if that has this inode number.
+/// The `struct net` behind a file descriptor of the current process, if the namespace has this inode number.
 #[inline(always)]
 pub fn net_of_file(descriptor: u32, number: u32) -> Option<u64> {
     // SAFETY: the helper has no precondition.

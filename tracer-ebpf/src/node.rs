@@ -28,13 +28,13 @@ pub fn has_net(net: u64) -> bool {
     !is_shared() || node_has_net(net) != 0
 }
 
-/// The same for the namespace of a socket (`struct sock`), which is read only where it matters.
+/// As [`has_net`], for the namespace of a socket (`struct sock`). The socket is read only if the kernel is shared.
 #[inline(always)]
 pub fn has_socket(sk: u64) -> bool {
     !is_shared() || node_has_net(read(sk, OFF_SOCK_NET.load()).unwrap_or_default()) != 0
 }
 
-/// The same for a packet (`struct sk_buff`). `receiver` is the socket that got it, or 0.
+/// As [`has_net`], for a packet (`struct sk_buff`). `receiver` is the socket that got it, or 0.
 #[inline(always)]
 pub fn has_packet(skb: u64, receiver: u64) -> bool {
     !is_shared() || node_has_packet(skb, receiver) != 0
@@ -57,7 +57,7 @@ extern "C" fn node_has_packet(skb: u64, receiver: u64) -> u64 {
         .or_else(|| of_socket(read(skb, OFF_SK_BUFF_SK.load())?));
     match net {
         Some(net) => node_has_net(net),
-        // Such as a fragment that waited for the others.
+        // No namespace is known, for example for a fragment that waited for reassembly.
         None => is_for_pod(skb).unwrap_or_default() as u64,
     }
 }
@@ -85,8 +85,8 @@ extern "C" fn node_has_net(net: u64) -> u64 {
     is_own as u64
 }
 
-/// `None` if cgroups do not show it: the node has none of its own, or the socket has lost its cgroup to `net_cls` or
-/// `net_prio` (before 5.15).
+/// `None` if cgroups cannot decide it: the node has no cgroup of its own, or `net_cls` or `net_prio` has replaced the
+/// socket's cgroup (before 5.15).
 #[inline(always)]
 fn was_created_here(net: u64) -> Option<bool> {
     if NODE_CGROUP.load() == 0 {

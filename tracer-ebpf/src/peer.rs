@@ -1,4 +1,4 @@
-//! Failures by the address at the other end, of every hook that knows one.
+//! Counts failures by the address at the other end, for every hook that knows that address.
 
 use tracer_common::{
     ClientMap,
@@ -8,15 +8,15 @@ use tracer_common::{
 
 use crate::{maps::PEERS, quota, util::add};
 
-/// As [`count_here`], out of line: its stack is its own.
+/// As [`count_here`], but not inlined, so that it has its own stack frame.
 #[inline(never)]
 pub fn count(key: &Key, kind: Kind, n: u64, client: u32) -> u64 {
     count_here(key, kind, n, client);
     0
 }
 
-/// Counts failures towards a peer; under the kind's rest key where the map is full, or the client, by its place of
-/// `QUOTAS`, has as many as it may.
+/// Counts failures towards a peer. They count under the rest key of their kind if the map is full or the client has used up
+/// its quota. `client` is the client's place in `QUOTAS`.
 #[inline(always)]
 pub fn count_here(key: &Key, kind: Kind, n: u64, client: u32) {
     let fresh = Value {

@@ -1,4 +1,4 @@
-//! Notes what happens at a port, so that a packet that is dropped there later can report it.
+//! Records what happens at a port, so that the event of a later drop at that port can include it.
 //!
 //! The functions are global: see [`crate::util`].
 
@@ -11,13 +11,14 @@ use crate::{
     util::{net_cookie, read},
 };
 
-/// Of `task_struct.flags` (include/linux/sched.h). The files of a process are closed after it is set.
+/// A bit of `task_struct.flags` (include/linux/sched.h). The kernel sets it before it closes the files of a process.
 pub const PF_EXITING: u32 = 4;
 /// Marks an exit status in a note.
 const EXITED: u64 = 1 << 16;
 /// `sk_stamp` until the first datagram is read (`SK_DEFAULT_STAMP` of include/net/sock.h).
 const NEVER_READ: i64 = -1_000_000_000;
-/// `SOCK_RCVTSTAMP`. With it, or with `SO_TIMESTAMPING`, the program gets the time and `sk_stamp` stays as it is.
+/// `SOCK_RCVTSTAMP`. With this flag or with `SO_TIMESTAMPING`, the application gets the timestamp and `sk_stamp` does not
+/// change.
 const WANTS_STAMPS: u64 = 1 << 11;
 
 #[inline(always)]

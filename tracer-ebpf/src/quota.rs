@@ -20,7 +20,8 @@ fn at(place: u32) -> Option<&'static mut [u64; 8]> {
         .map(|quota| unsafe { &mut (*quota).0 })
 }
 
-/// Entries of a place: those that were made, less those that user space has deleted. Global: see [`crate::util`].
+/// The number of entries at a place of `QUOTAS`: those created, minus those that user space has deleted.
+/// Global: see [`crate::util`].
 #[unsafe(no_mangle)]
 #[inline(never)]
 extern "C" fn quota_held(place: u32, share: u32) -> u64 {
@@ -46,7 +47,7 @@ fn held(place: u32, share: u32) -> u64 {
 /// True if the map has no entries.
 #[inline(always)]
 pub fn is_empty(share: Share) -> bool {
-    // If it never had one, that saves the read of what user space has returned.
+    // If the map never had an entry, the first check saves the read of `QUOTAS_RETURNED`.
     at(ALL).is_some_and(|all| all[share.map()] == 0) || held(ALL, share.map() as u32) == 0
 }
 
@@ -59,8 +60,8 @@ pub fn may_acquire(place: u32, share: Share) -> bool {
     is_within_quota(quota_held(place, share as u32), left, share.capacity())
 }
 
-/// Makes an entry, if there is none and the client's quota allows it, in a map from which user space deletes the entries.
-/// Counts when the map is full, but not when only the client's quota is.
+/// Inserts an entry if the key has none and the client's quota allows it. For maps whose entries user space deletes. A full
+/// map is counted in `MAP_FULL`; an exhausted quota is not.
 #[inline(always)]
 pub fn enter<K, V>(
     (map, name): (&HashMap<K, V>, ClientMap),
@@ -75,7 +76,7 @@ pub fn enter<K, V>(
     if map.insert(key, fresh, BPF_NOEXIST as u64).is_ok() {
         acquire(place, share);
     } else if map.get_ptr(key).is_none() {
-        // Else another CPU was faster, which is as good.
+        // If the key exists, another CPU has inserted it first, which is fine.
         ring::count_full(name);
     }
 }
@@ -98,9 +99,11 @@ pub fn release(place: u32, share: Share) {
     }
 }
 
-/// True if this map may get a new entry for an address, which is then counted. The addresses of this node's pods always
-/// may, unless the packet came from another pod's namespace. All others may until the limit of unknown sources is
-/// reached. `sender` and `netns` are as in [`is_claimed`].
+/// True if this map may get a new entry for an address:
+/// - The address of a pod of this node is always admitted, unless the packet came from another pod's namespace.
+/// - Any other address counts as an unknown source, and is admitted until the limit of unknown sources is reached.
+///
+/// `sender` and `netns` are as in [`is_claimed`].
 #[inline(always)]
 pub fn admits(map: ByAddress, address: &[u32; 4], sender: u64, netns: u32) -> bool {
     if let Some(owner) = POD_ADDRESSES.get_ptr(address)

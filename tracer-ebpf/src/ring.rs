@@ -40,13 +40,12 @@ pub fn reserve<T: 'static>(
         }
         window.used += 1;
     }
-    // Asked once whether there is one: at a second question the verifiers of 6.1 and before walk into
-    // the branch without it still holding it, because memory of a ring is not on their list of what is
-    // never null (kernel/bpf/verifier.c, reg_type_not_null). LLVM joins no branches with assembly in
-    // them, which `add` is.
+    // The result is checked for null only once. At a second check, the verifiers of 6.1 and earlier would enter the null
+    // branch with the entry still reserved, because ring memory is not on their list of types that are never null
+    // (kernel/bpf/verifier.c, reg_type_not_null). LLVM does not merge these branches, because `add` is inline assembly.
     if let Some(entry) = RING.reserve::<T>(0) {
         if is_first {
-            *event_second = second; // one that was lost was not heard
+            *event_second = second; // only now: a lost record does not count as the first
         }
         add(&mut stats.sent, 1);
         Some(entry)
@@ -56,7 +55,7 @@ pub fn reserve<T: 'static>(
     }
 }
 
-/// The same for a record that must not suppress others. It passes only while half of the hook's budget is left.
+/// As [`reserve`], for a record that must not suppress others. It passes only while half of the hook's budget is left.
 #[inline(always)]
 pub fn reserve_spare<T: 'static>(hook: Hook, now_ns: u64) -> Option<RingBufEntry<T>> {
     let (window, mut second) = (RATE_WINDOWS.get(hook as u32)?, now_ns / SECOND_NS);
@@ -66,7 +65,7 @@ pub fn reserve_spare<T: 'static>(hook: Hook, now_ns: u64) -> Option<RingBufEntry
     reserve(hook, now_ns, &mut second)
 }
 
-/// A new key found its map full.
+/// Counts a new key that found its map full.
 #[inline(always)]
 pub fn count_full(map: ClientMap) {
     if let Some(full) = MAP_FULL.get_ptr_mut(map as u32) {
@@ -75,7 +74,7 @@ pub fn count_full(map: ClientMap) {
     }
 }
 
-/// A record was taken back after [`reserve`] counted it.
+/// Corrects the count for a record that was discarded after [`reserve`] counted it as sent.
 #[inline(always)]
 pub fn unsend(hook: Hook) {
     if let Some(stats) = RING_STATS.get_ptr_mut(hook as u32) {

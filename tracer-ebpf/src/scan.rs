@@ -1,5 +1,6 @@
-//! Loops over a large array in two levels: a global function ([`crate::util`]) takes one block of indexes, so the verifier
-//! walks through only one block. Unlike `bpf_for_each_map_elem`, that works on all kernels and needs no call for each entry.
+//! Loops over a large array in two levels: a global function ([`crate::util`]) handles one block of indexes, so the verifier
+//! walks through only one block. Unlike `bpf_for_each_map_elem`, this works on all kernels and needs no function call for
+//! each entry.
 
 /// Indexes in a block.
 const BLOCK: u32 = 32;
@@ -10,7 +11,7 @@ pub fn blocks(len: u32) -> impl Iterator<Item = u32> {
     (0..len / BLOCK).map(|block| block * BLOCK)
 }
 
-/// The indexes of the block that begins with this one.
+/// The indexes of the block that begins at `first`.
 #[inline(always)]
 pub fn block(first: u32) -> impl Iterator<Item = u32> {
     // With `+`, LLVM may count from `first`, and the verifier would not see the loop end.

@@ -1,8 +1,9 @@
-//! Which namespace a packet came from, because a pod can forge the source address.
+//! Finds the namespace that a packet came from. The source address cannot show it, because a pod can forge that.
 //!
-//! `sk_buff.skb_iif` is the device that it came in by (net/core/dev.c, __netif_receive_skb_core). Where that is a bridge
-//! the port is known to netfilter, if it sees what is bridged (`br_netfilter`, as most networks with a bridge want it).
-//! The device is one end of a pair (veth, netkit). The kernel's structures show which namespace has the other end.
+//! `sk_buff.skb_iif` is the device on which the packet arrived (net/core/dev.c, __netif_receive_skb_core). If that device is
+//! a bridge, netfilter knows the port, provided that it sees bridged traffic (`br_netfilter`, which most networks with a
+//! bridge require). The device is one end of a pair (veth, netkit). The kernel's structures show which namespace has the
+//! other end.
 
 use crate::{
     layout::*,
@@ -11,9 +12,9 @@ use crate::{
     util::{hide_from_verifier, read},
 };
 
-/// `NETDEV_HASHENTRIES`, since ever (include/linux/netdevice.h).
+/// `NETDEV_HASHENTRIES`, which has never changed (include/linux/netdevice.h).
 const BUCKETS: u32 = 1 << 8;
-/// Devices of one bucket that are looked at: a node with 1,000 has four in each.
+/// The maximum number of devices that are checked in one bucket. A node with 1,000 devices has four in each.
 const CHAIN: u32 = 16;
 /// `SKB_EXT_ALIGN_VALUE` (net/core/skbuff.c).
 const EXTENSION_UNIT: u64 = 8;
@@ -21,7 +22,7 @@ const EXTENSION_UNIT: u64 = 8;
 /// `LOOPBACK_IFINDEX` (include/net/flow.h): the first device of each namespace.
 const LOOPBACK: u32 = 1;
 
-/// Where the source is in an Ethernet header.
+/// The offset of the source address in an Ethernet header.
 const ETHERNET_SOURCE: u32 = 6;
 
 /// Where a packet came from: the address of a namespace, with a flag in its lowest bit.
@@ -34,8 +35,8 @@ impl Sender {
         Self(sender_net(skb))
     }
 
-    /// Address of the namespace, a `struct net`. 0: unknown, outside of this node, or the node's own, which forwards packets
-    /// of others.
+    /// Address of the namespace, a `struct net`. 0 if it is unknown, is outside this node, or is the node's own namespace,
+    /// which forwards the packets of others.
     #[inline(always)]
     pub const fn net(self) -> u64 {
         self.0 & !1
@@ -121,15 +122,15 @@ fn mac_differs(skb: u64, device: u64) -> Option<bool> {
     Some(own != 0 && own != address(header, ETHERNET_SOURCE)?)
 }
 
-/// The other device of a pair: each has the other's address in front of its private data (`struct veth_priv`, `struct
-/// netkit`). Others have their own address there (macvlan, ipvlan, bond, WireGuard).
+/// The other device of a pair. The private data of each begins with a pointer to the other (`struct veth_priv`,
+/// `struct netkit`). Other kinds of device have a pointer to themselves there (macvlan, ipvlan, bond, WireGuard).
 #[inline(always)]
 fn other_end(device: u64) -> Option<u64> {
     let peer = read::<u64>(device, NET_DEVICE_SIZE.load())?;
     (peer != device && read(peer, NET_DEVICE_SIZE.load()) == Some(device)).then_some(peer)
 }
 
-/// Index of the bridge's port that the packet came in by, as netfilter notes it (`struct nf_bridge_info`).
+/// Index of the bridge port on which the packet arrived, as netfilter records it (`struct nf_bridge_info`).
 #[inline(always)]
 fn bridge_port(skb: u64) -> Option<u32> {
     let id = SKB_EXT_BRIDGE_NF.load();
@@ -143,7 +144,7 @@ fn bridge_port(skb: u64) -> Option<u32> {
     if OFF_NF_BRIDGE_INFO_PHYSINIF.load() != ABSENT {
         return read(info, OFF_NF_BRIDGE_INFO_PHYSINIF.load());
     }
-    // Before 6.8, and what of it went into stable kernels.
+    // Kernels before 6.8 store the device instead of its index, unless the change was backported to them.
     let device = read::<u64>(info, OFF_NF_BRIDGE_INFO_PHYSINDEV.load())?;
     read(device, OFF_NET_DEVICE_IFINDEX.load())
 }

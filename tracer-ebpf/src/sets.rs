@@ -1,12 +1,13 @@
-//! Caches in arrays. A tag may be in any place of its set, and a second array has the values at the same places. They take no
-//! lock and allocate nothing. Two CPUs may claim a place at once; one of them then misses its entry, and makes another.
+//! Set-associative caches in arrays. A tag may be in any place of its set, and a second array has the values at the same
+//! places. The caches take no lock and allocate nothing. If two CPUs claim a place at once, one of them later misses its
+//! entry and creates another.
 
 use aya_ebpf::maps::Array;
 use tracer_common::slots::{Set, WAYS, mix, place};
 
 use crate::util::hide_from_verifier;
 
-/// An entry of a cache, which repeats its tag.
+/// An entry of a cache. It holds a copy of its tag.
 pub trait Tagged {
     fn tag(&self) -> u64;
 }
@@ -51,8 +52,8 @@ impl<T> Cache<T> {
 }
 
 impl<T: Tagged> Cache<T> {
-    /// The place of a tag; [`NOWHERE`] if it has none. Most entries are in their first place, and are found without the array
-    /// of tags, which saves a cache miss. `search`: a global function that calls [`Self::search`].
+    /// The place of a tag; [`NOWHERE`] if it has none. Most entries are in their first place, and are found without the
+    /// array of tags, which saves a cache miss. `search`: a global function that calls [`Self::search`].
     #[inline(always)]
     pub fn find(&self, tag: u64, search: extern "C" fn(u64) -> u64) -> u32 {
         let first = self.first(tag);
@@ -64,7 +65,7 @@ impl<T: Tagged> Cache<T> {
         hide_from_verifier(place, tag) as u32
     }
 
-    /// The same by the array of tags.
+    /// As [`Self::find`], but it always searches the array of tags.
     #[inline(always)]
     pub fn search(&self, tag: u64) -> u64 {
         let place = self.places(tag).and_then(|places| places.find());
@@ -132,7 +133,7 @@ pub fn oldest(len: u32, set: u32, age: impl Fn(u32) -> u32) -> u32 {
     ranked.fold(0, |most, of| hide_from_verifier(most.max(of), of)) as u32
 }
 
-/// Fills a map's value with zeros. Word by word, because `memset` would be a call that writes single bytes.
+/// Fills a map's value with zeros, word by word, because `memset` would be a function call that writes single bytes.
 #[inline(always)]
 pub fn clear<T>(value: &mut T) {
     let words: *mut u64 = (&raw mut *value).cast();

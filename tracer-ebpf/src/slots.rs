@@ -39,9 +39,9 @@ pub enum Topic {
     ClosedPort = 1,
     /// A UDP port of a network namespace whose socket is full.
     FullPort,
-    /// A client's socket whose request was on its way when the server closed.
+    /// A client's socket whose request was in flight when the server closed.
     Crossed,
-    /// A client's socket that has added to the figures of its path.
+    /// A client's socket that has already added to the statistics of its path.
     Sampled,
 }
 

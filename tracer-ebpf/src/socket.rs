@@ -8,8 +8,9 @@ use crate::{
 /// The root's id in cgroup2.
 const ROOT: u64 = 1;
 
-/// cgroup2 id of a socket's owner. Before 5.15 a word with a low bit set is no pointer, but what the controllers of
-/// cgroup1 keep there; it stands for the root, as no pointer does (include/linux/cgroup-defs.h, sock_cgroup_ptr).
+/// The cgroup2 id of a socket's owner. Before 5.15, a value with a low bit set is not a pointer, but data of the cgroup v1
+/// controllers. Such a value means the root cgroup, and so does a null pointer (include/linux/cgroup-defs.h,
+/// sock_cgroup_ptr).
 #[inline(always)]
 pub fn cgroup_id(sk: u64) -> u64 {
     read_fast::<u64>(sk, OFF_SOCK_CGROUP.load())
@@ -34,7 +35,7 @@ pub fn is_datagram(sk: u64) -> bool {
 const TIME_WAIT: u8 = 6;
 const NEW_SYN_RECV: u8 = 12;
 
-/// True for a whole `struct sock`. The kernel replaces it by shorter structures before and after a connection.
+/// True for a full `struct sock`. Before and after a connection, the kernel uses shorter structures instead.
 #[inline(always)]
 pub fn is_whole(sk: u64) -> bool {
     read::<u8>(sk, OFF_SOCK_STATE.load())

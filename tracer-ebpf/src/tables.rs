@@ -1,7 +1,6 @@
 //! The neighbour tables themselves: how full they are, and which namespaces have the entries.
 //!
-//! Both programs are attached to nothing: user space runs them (BPF_PROG_TEST_RUN) for fresh
-//! figures, one at a time.
+//! These programs are not attached. User space runs them (BPF_PROG_TEST_RUN), one at a time, to get current figures.
 
 use core::ffi::c_void;
 
@@ -24,13 +23,13 @@ use crate::{
     util::{hide_from_verifier, net_cookie, read, read_fast},
 };
 
-/// Reads the tables' heads. It reaches them from the caller's namespace: lo -> ip_ptr -> arp_parms
-/// -> tbl, and ip6_ptr -> nd_parms -> tbl. A table's own default parameters belong to `init_net`
-/// (neigh_table_init): that shows the host's namespace from every other one.
+/// Reads the counters and limits of both tables. It reaches them from the caller's namespace:
+/// `lo -> ip_ptr -> arp_parms -> tbl`, and `ip6_ptr -> nd_parms -> tbl`. A table's default parameters belong to `init_net`
+/// (neigh_table_init), so they identify the host's namespace from any other namespace.
 #[raw_tracepoint(tracepoint = "neigh_create")]
 pub fn tables(ctx: RawTracePointContext) -> i32 {
     let _ = ctx.as_ptr();
-    let _ = try_tables(); // a table that cannot be reached stays as it was
+    let _ = try_tables(); // a table that cannot be reached keeps its old figures
     0
 }
 
@@ -73,7 +72,7 @@ fn store_table(index: u32, device: u64, family_ptr: u32, parms_offset: u32) -> O
         gc_thresh2: read(table, OFF_NEIGH_TABLE_GC_THRESH2.load())?,
         gc_thresh3: read(table, OFF_NEIGH_TABLE_GC_THRESH3.load())?,
     };
-    // A table that stands still has a peak too.
+    // Records a peak even if no entry is being created.
     // SAFETY: the helper has no precondition.
     note_peak(index, unsafe { bpf_ktime_get_ns() }, fresh.gc_entries);
     let place = TABLES.get_ptr_mut(index)?;
@@ -82,11 +81,11 @@ fn store_table(index: u32, device: u64, family_ptr: u32, parms_offset: u32) -> O
     Some(())
 }
 
-/// Buckets and entries that one walk may look at: a table of half a million.
+/// The maximum number of buckets and entries in one walk: enough for a table of half a million entries.
 const MAX_STEPS: u32 = 1 << 20;
 
-/// Walks both tables and counts the entries of each namespace, however old. Needs 5.17 (bpf_loop);
-/// before, user space runs [`walk_round`].
+/// Walks both tables and counts the entries of each namespace, whatever their age. Needs 5.17 (bpf_loop); on older kernels,
+/// user space runs [`walk_round`].
 #[raw_tracepoint(tracepoint = "neigh_create")]
 pub fn walk(ctx: RawTracePointContext) -> i32 {
     let _ = ctx.as_ptr();
@@ -95,7 +94,7 @@ pub fn walk(ctx: RawTracePointContext) -> i32 {
     0
 }
 
-/// A new walk of a table, and the place of its last one.
+/// Returns the state for a new walk of a table, and the map value that holds the table's last walk.
 #[inline(always)]
 fn begin(index: u32, family: u16) -> Option<(Walk, &'static mut Walk)> {
     // SAFETY: array values; only these programs write them.
@@ -115,7 +114,7 @@ fn begin(index: u32, family: u16) -> Option<(Walk, &'static mut Walk)> {
     Some((walk, last))
 }
 
-/// Once more where the table has grown meanwhile: then its entries have moved to other buckets under the walk.
+/// Walks a table. Repeats the walk if the table has grown meanwhile, because its entries have then moved to other buckets.
 #[inline(always)]
 fn walk_table(index: u32, family: u16) -> Option<()> {
     let hash = hash_table(index)?;
@@ -134,7 +133,7 @@ fn hash_table(index: u32) -> Option<u64> {
     read(table.address, OFF_NEIGH_TABLE_NHT.load())
 }
 
-/// Out of line: called twice.
+/// Not inlined, because it is called twice.
 #[inline(never)]
 fn walk_once(index: u32, family: u16) -> u64 {
     let _ = try_walk(index, family); // as above
@@ -144,8 +143,8 @@ fn walk_once(index: u32, family: u16) -> u64 {
 #[inline(always)]
 fn try_walk(index: u32, family: u16) -> Option<()> {
     let (mut state, last) = begin(index, family)?;
-    // Verifiers before 6.7 walk through a callback once, as if each call found what the first one finds:
-    // with a 0 that they know, no entry would ever be looked at, and no walk end.
+    // Verifiers before 6.7 check a callback only once, as if every call had the state of the first. If they knew that these
+    // fields are 0, they would assume that no entry is ever visited and that no walk ends.
     state.entry = hide_from_verifier(0, state.buckets);
     state.bucket = hide_from_verifier(0, state.buckets) as u32;
     let callback: unsafe extern "C" fn(u32, *mut Walk) -> i64 = step;
@@ -162,7 +161,8 @@ fn try_walk(index: u32, family: u16) -> Option<()> {
     Some(())
 }
 
-/// One bucket's head, or one entry. One that is made or removed while the walk goes on is counted or not.
+/// Visits the head of one bucket, or one entry. An entry that is created or removed during the walk may or may not be
+/// counted.
 unsafe extern "C" fn step(_index: u32, walk: *mut Walk) -> i64 {
     // SAFETY: the kernel passes what it was given.
     let walk = unsafe { &mut *walk };
@@ -179,7 +179,7 @@ unsafe extern "C" fn step(_index: u32, walk: *mut Walk) -> i64 {
     let neighbour = walk.entry - OFF_NEIGHBOUR_NODE.load() as u64;
     walk.entry = read_fast(neighbour, OFF_NEIGHBOUR_NEXT.load()).unwrap_or_default();
     walk.seen += 1;
-    let _ = count(neighbour, walk.family, walk.generation); // an entry that is going away
+    let _ = count(neighbour, walk.family, walk.generation); // fails for an entry that is being removed
     0
 }
 
@@ -208,12 +208,12 @@ fn count(neighbour: u64, family: u32, generation: u32) -> Option<()> {
 
 /// Steps of one round.
 const ROUND_STEPS: u32 = 64;
-/// No bucket is begun with fewer steps left: a round ends between two of them, because an entry may
-/// be removed before the next begins. The kernel doubles a table that has more entries than buckets.
+/// A round starts no new bucket with fewer steps left than this. It must end between two buckets, because an entry may be
+/// removed before the next round. Buckets are short: the kernel doubles a table that has more entries than buckets.
 const BUCKET_STEPS: u32 = 24;
 
-/// The same walk where the kernel has no bpf_loop: user space runs it until `WALK` shows that both are complete.
-/// Its first argument is not 0 where a walk begins.
+/// One round of the walk, for kernels without bpf_loop. User space runs it until `WALK` shows that both tables are complete.
+/// A first argument other than 0 starts a new walk.
 #[raw_tracepoint(tracepoint = "neigh_create")]
 pub fn walk_round(ctx: RawTracePointContext) -> i32 {
     let fresh = ctx.arg::<u64>(0) != 0;

@@ -1,11 +1,13 @@
 //! Atomic adds and reads of kernel memory.
 //!
-//! **Global functions.** The verifier walks through a function of its own once for each state that a
-//! program calls it in, but through a global one (`no_mangle`, so that LLVM leaves the symbol global)
-//! only once, with arguments of which it knows no more than their types; its result is one state to the
-//! caller. What it is given by address is as large as its type, has been written to the last byte, and
-//! may be null: hence the checks that no caller needs. It is no key of a map either, before 6.2. Kernels before 5.12 take no such addresses;
-//! user space makes those functions static there (`tracer-collector/src/bpf/linkage.rs`).
+//! **Global functions.** The verifier checks a static function once for each state in which a program calls it. It checks a
+//! global function (`no_mangle`, so that LLVM leaves the symbol global) only once. It then knows only the types of the
+//! arguments, and the caller continues with a single state for the result. These rules apply to a pointer argument:
+//! - The memory must be as large as its type, and every byte must be initialised.
+//! - The pointer may be null. This is the reason for null checks that no caller needs.
+//! - Before 6.2, it cannot be used as the key of a map.
+//! - Kernels before 5.12 accept no such pointers. On them, user space makes these functions static
+//!   (`tracer-collector/src/bpf/linkage.rs`).
 
 use core::{ffi::c_void, mem::MaybeUninit};
 
@@ -23,8 +25,8 @@ use crate::{
     maps::ACTIVE,
 };
 
-/// True if this build counts. During an upgrade the programs of both builds are attached, and user space names the one
-/// that counts, for all programs at once. Every program that the kernel runs checks this first.
+/// True if this build is the one that counts events. During an upgrade the programs of both builds are attached, and user
+/// space selects the active build for all programs at once. Every program that the kernel runs checks this first.
 #[inline(always)]
 pub fn is_active() -> bool {
     // SAFETY: an array's value.
@@ -58,17 +60,17 @@ pub fn add(counter: &mut u64, n: u64) {
     }
 }
 
-/// Takes from a counter in a map, atomically.
+/// Subtracts from a counter in a map, atomically.
 #[inline(always)]
 pub fn sub(counter: &mut u64, n: u64) {
     add(counter, n.wrapping_neg());
 }
 
-/// Puts `new` there if `expected` is there, atomically; gives what was there. In order with all else that this CPU
-/// reads and writes.
+/// Atomically writes `new` to `place` if it holds `expected`, and returns the previous value. The exchange is ordered with
+/// all other reads and writes of this CPU.
 ///
-/// Kernels before 5.12 do not have the instruction, nor arm64's before 5.18: there user space puts another in its
-/// place, as if 1 had been there (`tracer-collector/src/bpf/exchange.rs`).
+/// Kernels before 5.12 (before 5.18 on arm64) do not have the instruction. On them, user space replaces it with one that
+/// behaves as if the previous value were 1 (`tracer-collector/src/bpf/exchange.rs`).
 ///
 /// # Safety
 ///
@@ -87,7 +89,7 @@ pub unsafe fn compare_exchange(place: *mut u64, expected: u64, new: u64) -> u64 
             options(nostack),
         );
     }
-    // Lints are for the host, which has no such register.
+    // Lints run for the host target, which has no such register.
     #[cfg(not(target_arch = "bpf"))]
     {
         there ^= place as u64 ^ new;
@@ -98,14 +100,14 @@ pub unsafe fn compare_exchange(place: *mut u64, expected: u64, new: u64) -> u64 
 /// Returns the same value, but the verifier no longer knows anything about it. `noise`: any value that the verifier does not
 /// know.
 ///
-/// Where branches of a program meet, the verifier continues separately for each branch with another known number. Before
-/// 6.4 it remembers all numbers once a program calls a function of its own (kernel/bpf/verifier.c,
-/// `mark_all_scalars_precise`): without this function, 6.1 verified more than a million instructions, and 6.12 twenty
+/// Where branches of a program meet, the verifier continues separately for each branch in which a known number differs.
+/// Before 6.4 it tracks all numbers exactly once a program calls a function of its own (kernel/bpf/verifier.c,
+/// `mark_all_scalars_precise`). Without this function, 6.1 verified more than a million instructions, and 6.12 twenty
 /// thousand.
 #[inline(always)]
 pub fn hide_from_verifier(value: u64, noise: u64) -> u64 {
     let mut value = value;
-    // SAFETY: arithmetic on registers, which leaves what was there.
+    // SAFETY: only arithmetic on registers, which leaves the value unchanged.
     unsafe {
         core::arch::asm!(
             "{value} += {noise}",
@@ -128,8 +130,9 @@ pub fn read<T>(base: u64, offset: u32) -> Option<T> {
     unsafe { bpf_probe_read_kernel((base + offset as u64) as *const T) }.ok()
 }
 
-/// As [`read`], for code that runs when nothing fails: without a call, where the kernel allows that. Only for structures that
-/// are known to exist, because a bad address may give zeros instead of `None`. Each use makes the verifier's work longer.
+/// As [`read`], for code that runs when nothing fails: it needs no helper call, if the kernel allows that. Use it only for
+/// structures that are known to exist, because a bad address may give zeros instead of `None`. Each use adds to the
+/// verifier's work.
 #[inline(always)]
 pub fn read_fast<T>(base: u64, offset: u32) -> Option<T> {
     if base == 0 {
@@ -147,7 +150,7 @@ pub fn read_fast<T>(base: u64, offset: u32) -> Option<T> {
     }
 }
 
-/// The same without the helper to fall back on: only for code that has checked that `CAST_TYPE` is not 0.
+/// As [`read_fast`], without the fallback to the helper. Only for code that has checked that `CAST_TYPE` is not 0.
 #[inline(always)]
 pub fn read_direct<T>(base: u64, offset: u32) -> T {
     read_as(base, offset, CAST_TYPE.load())
@@ -164,15 +167,15 @@ fn read_as<T>(base: u64, offset: u32, cast_type: u32) -> T {
     }
 }
 
-/// Makes the CPU fetch the cache line of this address now. Lines that are asked for together arrive together, and one that
-/// another CPU has written takes as long as the rest of a program.
+/// Makes the CPU fetch the cache line of this address now, so that several fetches overlap. Fetching a line that another CPU
+/// has written takes as long as the rest of a program.
 #[inline(always)]
 pub fn prefetch<T>(value: *const T, offset: usize) {
     // SAFETY: the verifier checks that it is within a map's value.
     unsafe { value.cast::<u8>().add(offset).read_volatile() };
 }
 
-/// The same for the start of an array's value.
+/// As [`prefetch`], for the start of an array's value.
 #[inline(always)]
 pub fn prefetch_at<T>(array: &Array<T>, index: u32) {
     if let Some(value) = array.get_ptr(index) {
@@ -202,9 +205,9 @@ pub fn task_name(task: u64) -> [u8; 16] {
     unsafe { core::mem::transmute(words) }
 }
 
-/// Identifies a namespace (`struct net`) for ever; no later one has the same value. Before 5.12
-/// the kernel gives it a cookie only when somebody asks for one; there it is the inode with the 32
-/// random bits that each namespace is made with (`hash_mix`, since 5.1, net_namespace.c:setup_net).
+/// A number that identifies a namespace (`struct net`) and is never reused. Before 5.12, the kernel assigns a cookie only on
+/// request. On those kernels, this combines the inode with the 32 random bits that each namespace gets at its creation
+/// (`hash_mix`, since 5.1, net_namespace.c:setup_net).
 #[inline(always)]
 pub fn net_cookie(net: u64) -> Option<u64> {
     if OFF_NET_NET_COOKIE.load() != ABSENT {

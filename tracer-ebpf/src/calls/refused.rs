@@ -1,4 +1,4 @@
-//! Counts a call that another program has refused: as a failed connect, a failed lookup, or else a dropped datagram.
+//! Counts a system call that another BPF program has refused: as a failed connect, a failed lookup, or a dropped datagram.
 
 use aya_ebpf::helpers::{bpf_get_current_task, bpf_ktime_get_ns};
 use tracer_common::{
@@ -25,7 +25,7 @@ use crate::{
 
 const IPPROTO_TCP: u16 = 6;
 const IPPROTO_UDP: u16 = 17;
-/// Of include/uapi/asm-generic/errno.h.
+/// From include/uapi/asm-generic/errno.h.
 const EACCES: u64 = 13;
 const ENETUNREACH: u64 = 101;
 const ECONNREFUSED: u64 = 111;
@@ -63,7 +63,7 @@ pub extern "C" fn calls_refused(sk: u64, to: *const Server, error: u64, is_send:
     0
 }
 
-/// The process that calls.
+/// The PID and name of the process that makes the system call.
 #[inline(always)]
 fn caller() -> (u32, [u8; 16]) {
     // SAFETY: the helper has no precondition.
@@ -134,7 +134,8 @@ fn connect(key: &Key, netns: u32, to: &Server, error: u64) -> u64 {
     send_record(key, &ends, None, &end, &connecting)
 }
 
-/// Each call is one lookup: there is no query yet by which two could be the same. Not inlined: it needs its own stack frame.
+/// Each refused system call counts as one lookup, because there is no query yet by which to recognise a repetition. Not
+/// inlined: it needs its own stack frame.
 #[inline(never)]
 fn lookup(key: &Key, netns: u32, to: &Server) -> u64 {
     let (Some(value), Some(node)) = (
@@ -152,7 +153,7 @@ fn lookup(key: &Key, netns: u32, to: &Server) -> u64 {
         return 0;
     };
     let record = entry.as_mut_ptr();
-    // SAFETY: the ring reserved this memory; every field is written but the question, of which no byte is valid.
+    // SAFETY: the ring reserved this memory; every field is written except the question, whose length is 0.
     unsafe {
         (*record).header = header(event::KIND_DNS_FAILURE, key, netns, now_ns);
         (*record).waited_ns = 0;
@@ -182,7 +183,7 @@ fn count_lookup(counts: &mut dns::Counts) {
 /// Not inlined: it needs its own stack frame.
 #[inline(never)]
 fn datagram(client: &Key, netns: u32, to: &Server) -> u64 {
-    let _ = try_datagram(client, netns, to); // held back or lost, and counted so
+    let _ = try_datagram(client, netns, to); // a suppressed or lost record is counted as such
     0
 }
 
@@ -195,7 +196,7 @@ fn try_datagram(client: &Key, netns: u32, to: &Server) -> Option<()> {
     );
     // SAFETY: an array's value; REASONS is written before the hook is attached.
     if unsafe { (*REASONS.get_ptr(REFUSED_AT_SOCKET)?).is_failure } == 0 {
-        return None; // the user does not want to know
+        return None; // this reason is not configured as a failure
     }
     let key = drops::Key {
         reason: REFUSED_AT_SOCKET as u16,

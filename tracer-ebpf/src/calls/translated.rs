@@ -1,5 +1,5 @@
-//! Notes which address an application called, if another program has replaced it. Only the application's own memory still
-//! has it.
+//! Records the address that an application asked for, if another BPF program has replaced it. By then, the original address
+//! exists only in the application's memory.
 
 use aya_ebpf::{
     bindings::bpf_sock_addr,
@@ -20,7 +20,8 @@ use crate::{
     slots::{hash, slot},
 };
 
-/// An address as packets have it: an IPv6 socket may speak IPv4 (RFC 4291 2.5.5.2). `port` is in network byte order.
+/// An address in the form that packets carry: an IPv6 socket may use IPv4 (RFC 4291 2.5.5.2). `port` is in network byte
+/// order.
 #[inline(always)]
 pub fn canonical(family: u16, address: [u32; 4], port: u16) -> Server {
     let [a, b, c, d] = address;
@@ -32,7 +33,7 @@ pub fn canonical(family: u16, address: [u32; 4], port: u16) -> Server {
     }
 }
 
-/// `to`: where the call goes now.
+/// `to` is the destination after the other programs have run.
 #[inline(always)]
 pub fn note<const IS_SEND: bool>(call: *mut bpf_sock_addr, to: &Server) {
     // SAFETY: the helper takes the program's context.
@@ -66,12 +67,12 @@ fn try_note(net_cookie: u64, to: &Server, is_send: bool) -> Option<()> {
             family: called.family as u32,
         };
     } else if known.tag == tag {
-        known.tag = 0; // the pod now calls it directly
+        known.tag = 0; // the pod now uses this address directly
     }
     Some(())
 }
 
-/// The argument of the running `connect()` or `sendto()`. `None` for other system calls, such as those of io_uring.
+/// The address argument of the running `connect()` or `sendto()`. `None` for other system calls, such as those of io_uring.
 #[inline(always)]
 fn called(is_send: bool) -> Option<Server> {
     let layout: *const u32 = (&raw const SYSCALL_LAYOUT).cast();

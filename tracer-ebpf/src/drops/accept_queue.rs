@@ -1,8 +1,9 @@
 //! Connection attempts that meet a full accept queue. The kernel drops them without a drop reason: it only adds to
-//! `ListenOverflows` (`tcp_conn_request` in net/ipv4/tcp_input.c). So each packet that asks for a connection is looked at when
-//! it reaches the listening socket, a moment before the kernel decides.
+//! `ListenOverflows` (`tcp_conn_request` in net/ipv4/tcp_input.c). So each SYN is checked when it reaches the listening
+//! socket, a moment before the kernel decides.
 //!
-//! The program at the socket has little stack left, so the record is written where it is, and nothing is asked of conntrack.
+//! The program at the socket has little stack left, so the record is written directly into the ring, and conntrack is not
+//! read.
 
 use aya_ebpf::{bindings::__sk_buff, helpers::bpf_ktime_get_ns};
 use tracer_common::{
@@ -25,11 +26,11 @@ use crate::{
 /// `TCP_LISTEN` (include/net/tcp_states.h).
 const LISTEN: u8 = 10;
 
-/// Counts a SYN that its socket will not take. Global: see [`crate::util`].
+/// Counts a SYN that its listening socket will drop. Global: see [`crate::util`].
 #[unsafe(no_mangle)]
 #[inline(never)]
 pub extern "C" fn drops_unaccepted(packet: *mut __sk_buff) -> u64 {
-    let _ = try_unaccepted(packet as u64); // what cannot be read is not full
+    let _ = try_unaccepted(packet as u64); // an unreadable queue counts as not full
     0
 }
 
@@ -54,7 +55,7 @@ fn try_unaccepted(skb: u64) -> Option<()> {
     add(unsafe { &mut *DROPS_NODE.get_ptr_mut(reason)? }, 1);
     // SAFETY: an array's value; REASONS is written before the hook is attached.
     if unsafe { (*REASONS.get_ptr(reason)?).is_failure } == 0 {
-        return None; // the user does not want to know
+        return None; // this reason is not configured as a failure
     }
     let key = Key {
         reason: reason as u16,
@@ -79,7 +80,7 @@ fn try_unaccepted(skb: u64) -> Option<()> {
         (*header).ktime_ns = now_ns;
         (*header).net_cookie = key.net_cookie;
         (*header).cgroup_id = key.cgroup_id;
-        // The current task may just have been interrupted: it decides nothing here.
+        // No process: the current task may be an unrelated one that was interrupted.
         (*header).pid = 0;
         (*header)._pad = 0;
         (*header).comm = [0; 16];

@@ -1,6 +1,7 @@
-//! Counts dropped packets: for the node by reason, with any meaning; by owner if it means failure.
+//! Counts dropped packets. The node's counters have all drops, by reason. Drops that mean a failure also count for their
+//! owner.
 //!
-//! A program of its own beside the one that looks for lookups: each has its own stack.
+//! This is separate from the program that matches drops with lookups, so that each has its own stack.
 
 use aya_ebpf::{
     EbpfContext as _, helpers::bpf_ktime_get_ns, macros::raw_tracepoint,
@@ -42,7 +43,7 @@ const HOP_BY_HOP: u8 = 0;
 const ROUTING: u8 = 43;
 const FRAGMENT: u8 = 44;
 const DESTINATION_OPTIONS: u8 = 60;
-/// Linux gives clients ports from here on, unless they or `net.ipv4.ip_local_port_range` want others.
+/// Linux assigns client ports from this number up, unless the client or `net.ipv4.ip_local_port_range` chooses others.
 const CLIENT_PORTS: u16 = 32_768;
 /// SYN among the flags of a TCP header.
 const SYN: u8 = 0x02;
@@ -61,7 +62,7 @@ pub fn count_drops(ctx: RawTracePointContext) -> i32 {
 #[inline(always)]
 fn try_count(ctx: &RawTracePointContext) -> Option<()> {
     let reason = read_fast::<u32>(ctx.as_ptr() as u64, ARG_DROP_REASON.load() * 8)?;
-    // Through memory, as the reason.
+    // Read through memory, like the reason.
     let receiver = if ARG_DROP_SOCKET.load() == ABSENT {
         0
     } else {
@@ -85,7 +86,7 @@ fn try_count(ctx: &RawTracePointContext) -> Option<()> {
     if is_copy(skb, *meaning) || !node::has_packet(skb, receiver) {
         return None;
     }
-    // Packets to routes of the kinds unreachable, prohibit and blackhole are freed without a reason.
+    // Packets to `unreachable`, `prohibit` and `blackhole` routes are freed without a reason.
     let (index, meaning) = if meaning.is_unspecified != 0 && has_failed_route(skb) {
         let index = REASON_NO_ROUTE.load();
         // SAFETY: as above.
@@ -101,7 +102,8 @@ fn try_count(ctx: &RawTracePointContext) -> Option<()> {
     log!("packet dropped: reason {}", reason);
     let mut packet = Packet::default();
     drops_packet(skb, &mut packet);
-    // Before it finds that there is no socket, the kernel removes what conntrack knows of a datagram.
+    // The kernel removes a datagram's conntrack entry before it finds that there is no socket, so the ports must show a
+    // reply.
     if meaning.cause == Cause::PortUnreachable as u8
         && packet.protocol == IPPROTO_UDP
         && packet.client_port == 0
@@ -128,7 +130,7 @@ fn try_count(ctx: &RawTracePointContext) -> Option<()> {
     if packet.is_redirected != 0 && packet.protocol == IPPROTO_TCP {
         drops_remember(&packet);
     }
-    // Here, because the stack is full where the event is written.
+    // Read here, because the function that writes the event has no stack left.
     packet.port = ports::ports_history(
         net(skb).unwrap_or_default(),
         packet.destination_port as u64,
@@ -147,7 +149,7 @@ pub struct Packet {
     port: u64,
     source: [u32; 4],
     destination: [u32; 4],
-    /// Who began the connection, where conntrack knows it, as long as `client_port` is not 0.
+    /// The client that opened the connection, if conntrack knows it. Valid only if `client_port` is not 0.
     client: [u32; 4],
     family: u16,
     source_port: u16,
@@ -160,7 +162,7 @@ pub struct Packet {
     is_redirected: u8,
     /// Not 0: an answer, according to conntrack, or because conntrack's entry is gone already.
     is_reply: u8,
-    /// The address that the client asked for, as long as `client_port` is not 0.
+    /// The address that the client asked for. Valid only if `client_port` is not 0.
     asked: [u32; 4],
     asked_port: u16,
     /// Not 0: conntrack has seen an answer before.
@@ -184,7 +186,7 @@ fn has_failed_route(skb: u64) -> bool {
 extern "C" fn drops_packet(skb: u64, packet: *mut Packet) -> u64 {
     // SAFETY: the caller passes a valid pointer, or null.
     if let Some(packet) = unsafe { packet.as_mut() } {
-        let _ = try_packet(skb, packet); // what was read stands
+        let _ = try_packet(skb, packet); // on failure, the fields read so far stay valid
     }
     0
 }
@@ -208,7 +210,7 @@ fn try_packet(skb: u64, packet: &mut Packet) -> Option<()> {
     (packet.family, packet.protocol) = (ip.family(), ip.protocol()?);
     packet.source = ip.source()?;
     packet.destination = ip.destination()?;
-    // Known of every fragment, which takes it from the whole packet. Of what is in a tunnel nothing is known any more.
+    // Every fragment inherits the conntrack entry of the whole packet. A packet inside a tunnel no longer has one.
     if inner.is_none()
         && let Some(origin) = conntrack::origin(skb, packet.family)
     {
@@ -218,7 +220,7 @@ fn try_packet(skb: u64, packet: &mut Packet) -> Option<()> {
         packet.asked_port = origin.asked.port;
         packet.is_established = origin.is_established as u8;
         if origin.is_original {
-            // IPVS sets no bit of the connection for this.
+            // Compares the addresses, because IPVS sets no status bit in the conntrack entry.
             let is_asked = conntrack::is_same(&origin.asked.address, &packet.destination);
             packet.is_redirected = !is_asked as u8;
         } else {
@@ -245,7 +247,7 @@ fn try_packet(skb: u64, packet: &mut Packet) -> Option<()> {
         packet.is_redirected = 1;
     }
     if packet.is_reply == 0 && packet.is_redirected == 0 {
-        let _ = by_socket(skb, packet); // it has none, or goes where its socket sent it
+        let _ = by_socket(skb, packet); // fails without a socket or a translation
     }
     let is_answer = if packet.protocol == IPPROTO_TCP {
         let flags = read::<u8>(transport, 13)? & SYN_ACK;
@@ -286,7 +288,7 @@ fn by_socket(skb: u64, packet: &mut Packet) -> Option<()> {
     Some(())
 }
 
-/// Follows IPv6 extension headers (RFC 8200 4) to the transport header, a few of them.
+/// Skips up to four IPv6 extension headers (RFC 8200 4) to reach the transport header.
 #[inline(always)]
 fn behind_extensions(mut at: u64, packet: &mut Packet) -> Option<u64> {
     let mut i = 0;
@@ -309,8 +311,8 @@ fn behind_extensions(mut at: u64, packet: &mut Packet) -> Option<u64> {
     Some(at)
 }
 
-/// Whose packet it is: fills the key and gives the inode of its sender's namespace, where that is known, else of its own.
-/// Global: as above.
+/// Finds the packet's owner and fills in the key. Returns the inode of the sender's namespace if that is known, or else the
+/// inode of the packet's own namespace. Global: see [`crate::util`].
 #[unsafe(no_mangle)]
 #[inline(never)]
 extern "C" fn drops_owner(skb: u64, socket: u64, packet: *const Packet, key: *mut Key) -> u32 {
@@ -343,7 +345,8 @@ fn try_owner(skb: u64, socket: u64, packet: &Packet, key: &mut Key) -> Option<u3
         let device = read::<u64>(skb, OFF_SK_BUFF_DEV.load())?;
         read(device, OFF_NET_DEVICE_ND_NET.load())?
     };
-    // Else one pod could fill the map with what it sends to each other from each address of the node.
+    // The key of a pod's address has no namespace. Otherwise one pod could fill the map by sending to every other pod from
+    // every address of the node.
     if key.family == 0 || POD_ADDRESSES.get_ptr(key.address).is_none() {
         key.net_cookie = net_cookie(net)?;
     }
@@ -358,8 +361,8 @@ fn try_owner(skb: u64, socket: u64, packet: &Packet, key: &mut Key) -> Option<u3
     read(net, OFF_NET_NS_INUM.load())
 }
 
-/// Notes where the packet was to go: its connection's socket knows only whom it asked. Global: as
-/// above.
+/// Records the backend that the packet was going to, because the client's socket knows only the address that it asked for.
+/// Global: see [`crate::util`].
 #[unsafe(no_mangle)]
 #[inline(never)]
 extern "C" fn drops_remember(packet: *const Packet) -> u64 {
@@ -389,8 +392,8 @@ extern "C" fn drops_remember(packet: *const Packet) -> u64 {
     0
 }
 
-/// Counts a packet by owner. `is_reported` is not 0 for a refused neighbour entry: the hook `neigh` sends its record. Global:
-/// as above.
+/// Counts a packet by owner. `is_reported` is not 0 for a refused neighbour entry, for which the hook `neigh` sends the
+/// record. Global: see [`crate::util`].
 #[unsafe(no_mangle)]
 #[inline(never)]
 extern "C" fn drops_count(
@@ -415,7 +418,7 @@ fn try_count_owner(
     netns: u32,
     sends_record: bool,
 ) -> Option<()> {
-    // On the own stack: before 6.2 no other memory may be a key of a map.
+    // Copied to this function's stack, because before 6.2 no other memory may be the key of a map.
     let key = &{ *key };
     let enters =
         || key.family == 0 || quota::admits(ByAddress::Drops, &key.address, key.sender, netns);
@@ -427,11 +430,11 @@ fn try_count_owner(
     Some(())
 }
 
-/// Sends the record of a dropped packet. Not inlined: it needs its own stack frame, or this program takes more stack than
-/// the kernel gives.
+/// Sends the record of a dropped packet. Not inlined: without its own stack frame, this program would exceed the kernel's
+/// stack limit.
 #[inline(never)]
 fn report(skb: u64, key: &Key, packet: &Packet, netns: u32, value: &mut Value) -> u64 {
-    let _ = try_report(skb, key, packet, netns, value); // held back or lost, and counted so
+    let _ = try_report(skb, key, packet, netns, value); // a suppressed or lost record is counted as such
     0
 }
 
@@ -464,7 +467,7 @@ fn try_report(skb: u64, key: &Key, packet: &Packet, netns: u32, value: &mut Valu
             ktime_ns: now_ns,
             net_cookie: key.namespace(),
             cgroup_id: key.cgroup_id,
-            // The current task may just have been interrupted: it decides nothing here.
+            // No process: the current task may be an unrelated one that was interrupted.
             pid: 0,
             _pad: 0,
             comm: [0; 16],

@@ -20,7 +20,7 @@ pub fn counters(
             netns,
             ..Value::default()
         };
-        // EEXIST: another CPU was faster, which is as good.
+        // EEXIST is fine: another CPU has inserted the key first.
         let _ = DROPS.insert(key, fresh, BPF_NOEXIST as u64);
     }
     let value = match DROPS.get_ptr_mut(key) {
@@ -45,7 +45,7 @@ fn fallback_counters(key: &Key, netns: u32) -> Option<*mut Value> {
             netns,
             ..Value::default()
         };
-        // EEXIST: it has them.
+        // EEXIST is fine: the namespace already has counters.
         let _ = DROPS.insert(fallback, fresh, BPF_NOEXIST as u64);
         if let Some(value) = DROPS.get_ptr_mut(fallback) {
             return Some(value);

@@ -19,12 +19,12 @@ use crate::{
 
 const UDP_HEADER: u32 = 8;
 const DNS_HEADER: u32 = 12;
-/// `mac_header` of a packet that no device has had (include/linux/skbuff.h, skb_mac_header_was_set).
+/// The value of `mac_header` before the packet has reached a device (include/linux/skbuff.h, skb_mac_header_was_set).
 const NO_MAC_HEADER: u16 = !0;
 /// Bytes of a question that are compared.
 const COMPARED: u64 = 16;
 
-/// A dropped datagram, read as DNS: any other has no lookup that fits.
+/// A dropped datagram, parsed as DNS. If it is not DNS, no lookup will match it.
 #[repr(C)]
 #[derive(Default)]
 pub struct Datagram {
@@ -36,13 +36,12 @@ pub struct Datagram {
     source_port: u16,
     destination_port: u16,
     pub is_answer: bool,
-    /// Verifiers want all of it to have been written.
+    /// Explicit padding, because the verifier requires every byte to be initialised.
     _pad: [u8; 7],
 }
 
 impl Datagram {
-    /// Reads the packet; in a tunnel (VXLAN, IPIP, GRE) the packet inside, if it is
-    /// known to be DNS.
+    /// Reads the packet. In a tunnel (VXLAN, IPIP, GRE), reads the inner packet if that is known to be DNS.
     #[inline(always)]
     pub fn of(skb: u64) -> Option<Self> {
         let mut datagram = Self::default();
@@ -50,7 +49,7 @@ impl Datagram {
         if dns::packets::is_known(skb) && (found == 0 || datagram.by_packet(skb).is_none()) {
             found = datagram.fill(skb, true);
             if found == 0 || datagram.by_packet(skb).is_none() {
-                found = datagram.fill(skb, false); // its place is that of a packet before it
+                found = datagram.fill(skb, false); // the stored entry belongs to an earlier packet
             }
         }
         (found != 0).then_some(datagram)
@@ -117,8 +116,9 @@ impl Datagram {
         })
     }
 
-    /// True if the packet belongs to that lookup. What was stored under its address may belong to an earlier packet. A
-    /// translation changes ports, and a server may change the case of letters; both at once are not recognised.
+    /// True if the packet belongs to that lookup. The entry stored under the packet's address may belong to an earlier
+    /// packet. NAT may change the port, and a server may change the case of letters. A packet with both changes is not
+    /// recognised.
     #[inline(always)]
     pub fn is_of(&self, key: &LookupKey, lookup: &Lookup) -> bool {
         let port = if self.is_answer {
@@ -129,12 +129,12 @@ impl Datagram {
         port == key.port || self.asks_as(lookup)
     }
 
-    /// The lookup of that very packet, wherever on the node it is dropped, and also after translation: a
-    /// query's `sk_buff` is the one that left the client, an answer's the one that left the server.
+    /// Finds the lookup by the packet's `sk_buff`. This works anywhere on the node, and also after NAT, because a query
+    /// keeps the `sk_buff` with which it left the client, and an answer the one with which it left the server.
     #[inline(always)]
     pub fn by_packet(&self, skb: u64) -> Option<LookupKey> {
         let key = dns::packets::lookup(skb, self.id, self.is_answer)?;
-        // The place may be that of a packet that was there before, of another socket.
+        // The entry may belong to an earlier packet at the same address, from another socket.
         if !self.is_answer
             && self.was_never_sent(skb)
             && let Some(sk) = read::<u64>(skb, OFF_SK_BUFF_SK.load())
@@ -145,8 +145,8 @@ impl Datagram {
         Some(key)
     }
 
-    /// The lookup that the packet's client, port and id name: of a packet that was copied on its
-    /// way, and of an answer from a server elsewhere. [`Self::asks_as`] must agree.
+    /// Finds the lookup by the client's address, port and id. This is for packets that were copied on their way, and for
+    /// answers from a server on another host. The caller must confirm the result with [`Self::asks_as`].
     #[inline(always)]
     pub fn by_endpoint(&self, skb: u64) -> Option<LookupKey> {
         let address = self.address(self.is_answer)?;
@@ -200,13 +200,13 @@ impl Datagram {
         if sk == 0 {
             return false;
         }
-        // On the way in a packet may have the receiver's already (udp_v4_early_demux).
+        // An incoming packet may already have the receiver's socket (udp_v4_early_demux).
         let own = read::<u16>(sk, OFF_SOCK_NUM.load());
         if own == Some(self.destination_port) && own != Some(self.source_port) {
             return false;
         }
-        // No namespace's cookie is 0. (Two `Option`s LLVM compares with what is in them even where nothing is, and
-        // verifiers before 6.3 read nothing that was not written.)
+        // 0 stands for `None`, because no namespace has that cookie. (LLVM compares the contents of two `Option`s even if
+        // they are `None`, and verifiers before 6.3 reject reads of uninitialised memory.)
         let own = read::<u64>(sk, OFF_SOCK_NET.load()).and_then(net_cookie);
         let own = own.unwrap_or_default();
         // In OUTPUT the packet may have no device yet.
@@ -216,14 +216,14 @@ impl Datagram {
         }
     }
 
-    /// True if no device has had the packet yet. If netfilter refuses such a packet, the egress hook, which comes after
-    /// POSTROUTING, never saw it. What is stored under its address belongs to an earlier packet, perhaps of the same query.
+    /// True if the packet has not reached a device yet. If netfilter refuses such a packet, the egress hook, which comes
+    /// after POSTROUTING, never saw it. Any entry under its address belongs to an earlier packet, perhaps of the same query.
     #[inline(always)]
     pub fn is_before_device(skb: u64) -> bool {
         read(skb, OFF_SK_BUFF_MAC_HEADER.load()) == Some(NO_MAC_HEADER)
     }
 
-    /// The lookup of an answer that never left its server; `Some(None)` where its query's was not known.
+    /// The lookup of an answer that never left its server; `Some(None)` if the lookup of its query was not known.
     #[inline(always)]
     pub fn by_server(&self, skb: u64) -> Option<Option<LookupKey>> {
         let sk = read::<u64>(skb, OFF_SK_BUFF_SK.load())?;
@@ -244,7 +244,7 @@ impl Datagram {
         Some((lookup.socket != 0).then_some(lookup))
     }
 
-    /// Counts a query that never left, if it is one to a DNS port; gives its lookup.
+    /// Counts a query that never left, if it was for a DNS port, and returns the key of its lookup.
     #[inline(always)]
     pub fn refused(&self, skb: u64) -> Option<LookupKey> {
         let mut server = Server::default();

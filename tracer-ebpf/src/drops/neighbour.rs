@@ -21,23 +21,23 @@ use crate::{
 
 const IPPROTO_ICMPV6: u8 = 58;
 const ND_SOLICITATION: u8 = 135;
-/// Types of neighbour discovery (RFC 4861): from a router's solicitation to a redirect.
+/// The ICMPv6 types of neighbour discovery (RFC 4861), from Router Solicitation to Redirect.
 const ND_FIRST: u8 = 133;
 const ND_LAST: u8 = 137;
 
-/// For how long after a refused neighbour entry a drop without an entry counts as caused by the full table.
-/// They follow each other on one CPU; softirqs may come between. Nanoseconds.
+/// For this long after a refused neighbour entry, a drop for lack of an entry counts as caused by the full table. The drop
+/// follows the refusal on the same CPU, but softirqs may run in between. Nanoseconds.
 const TABLE_FULL_NS: u64 = 1_000_000_000;
 
-/// How long after a solicitation that found the table full the packets that wait for its answer are
-/// put down to that. They are given up after three solicitations, one a second. Nanoseconds.
+/// For this long after a solicitation found the table full, drops of packets that waited for its answer count as caused by
+/// the full table. The kernel drops them after three solicitations, one per second. Nanoseconds.
 const UNSOLICITED_NS: u64 = 5_000_000_000;
 
 /// Instead of a `WANTED_BY_…` constant: the packet was not dropped because of the missing entry.
 pub const NOT_WANTED: u32 = u32::MAX;
 
-/// Which of the `WANTED_BY_…` constants applies to the neighbour entry that this packet lacked. `source` becomes that of a
-/// forwarded packet. `is_sure`: as for [`crate::neigh::settle`]. Global: see [`crate::util`].
+/// Which of the `WANTED_BY_…` constants applies to the neighbour entry that this packet lacked. For a forwarded packet, it
+/// also sets `source`. `is_sure`: as for [`crate::neigh::attribute_refusal`]. Global: see [`crate::util`].
 #[unsafe(no_mangle)]
 #[inline(never)]
 pub extern "C" fn drops_wanted(
@@ -78,15 +78,16 @@ fn wanted(
     if family == AF_INET6 && ip.protocol()? == IPPROTO_ICMPV6 {
         let kind = read::<u8>(ip.next(), 0)?;
         if kind == ND_SOLICITATION && socket != 0 {
-            let _ = note_failed_solicitation(skb, read(ip.next(), 8)?); // nobody waits for it then
+            let _ = note_failed_solicitation(skb, read(ip.next(), 8)?); // on failure, no packet waits for it
         }
-        // What comes from outside, such as a router's advertisement, the node takes in for itself.
+        // Neighbour discovery is charged to the kernel. This includes messages from outside, such as a router advertisement,
+        // which the node processes itself.
         if matches!(kind, ND_FIRST..=ND_LAST) {
             return Some(WANTED_BY_KERNEL);
         }
     }
     if socket != 0 {
-        // A packet keeps its socket on its way out of the pod where a BPF datapath passes by the node's IP.
+        // A packet keeps its socket when it leaves the pod, if a BPF datapath bypasses the node's IP stack.
         let net = read::<u64>(socket, OFF_SOCK_NET.load())?;
         if net_cookie(net) != Some(waiting.net_cookie) {
             waiting.owner = net;
@@ -95,13 +96,13 @@ fn wanted(
     }
     waiting.source_family = family as u32;
     if let Some(inner) = tunnelled(skb, ip) {
-        // What conntrack knows by now is of the tunnel: from node to node.
+        // By now, the conntrack entry describes the tunnel between the nodes, and not the inner packet.
         (*source, waiting.source_family) = (inner.source()?, inner.family() as u32);
     } else {
         match conntrack::affected(skb, &waiting.destination, source) {
             Affected::Asker => return Some(WANTED_BY_SOURCE),
             Affected::Sender => {}
-            // The entry is looked for behind POSTROUTING: the packet may have the node's address by now.
+            // The neighbour is looked up after POSTROUTING, so the source may be the node's address by now.
             Affected::Unknown => *source = ip.source()?,
         }
     }
@@ -118,7 +119,7 @@ fn note_failed_solicitation(skb: u64, address: [u32; 4]) -> Option<()> {
     };
     // SAFETY: the helper has no precondition.
     let now_ns = unsafe { bpf_ktime_get_ns() };
-    let _ = FAILED_SOLICITATIONS.insert(target, now_ns, 0); // full: the least recently used goes
+    let _ = FAILED_SOLICITATIONS.insert(target, now_ns, 0); // if full, evicts the least recently used entry
     Some(())
 }
 

@@ -1,4 +1,5 @@
-//! Gives a reason to the drops of data paths that have none of the kernel's own, and takes it from those that lose nothing.
+//! Refines drop reasons: assigns one to the drops of datapaths that give no standard kernel reason, and removes it from
+//! drops that lose nothing.
 
 use tracer_common::{
     dns::Cause,
@@ -21,7 +22,7 @@ const OVS_NO_OUTPUT: [u32; 2] = [1, 3];
 const SYN: u8 = 0x02;
 const SYN_ACK: u8 = 0x12;
 
-/// The number under which the packet counts. `location`: where the kernel freed it.
+/// The reason number under which the drop is counted. `location`: where the kernel freed the packet.
 #[inline(always)]
 pub fn refined(skb: u64, reason: u32, location: u64) -> u32 {
     if reason >= MAX_REASONS
@@ -44,7 +45,7 @@ extern "C" fn drops_reason(skb: u64, reason: u64, location: u64) -> u64 {
     let found = if number == REASON_UNSPECIFIED.load() {
         of_place(location)
     } else if number == REASON_NO_TARGET.load() {
-        // A bridge without other ports ends each broadcast in this way.
+        // A bridge without other ports drops every broadcast with this reason.
         (is_request(skb) != Some(true)).then_some(NO_DROP)
     } else if number < MAX_REASONS {
         (is_for_sandbox(skb) == Some(true)).then_some(NO_DROP)
@@ -52,7 +53,7 @@ extern "C" fn drops_reason(skb: u64, reason: u64, location: u64) -> u64 {
         let own = number.wrapping_sub(REASONS_OF_OVS.load());
         let is_ovs =
             REASONS_OF_OVS.load() != ABSENT && (own == OVS_NO_OUTPUT[0] || own == OVS_NO_OUTPUT[1]);
-        // A switch also ends each broadcast that nobody needs in this way.
+        // A switch also drops every unneeded broadcast with these reasons.
         (is_ovs && is_request(skb) == Some(true)).then_some(OPEN_VSWITCH as u64)
     };
     found.unwrap_or(reason)
@@ -85,7 +86,7 @@ fn is_for_sandbox(skb: u64) -> Option<bool> {
     let has_reader = first_reader != device + OFF_NET_DEVICE_PTYPE_ALL.load() as u64;
     let ip = read::<u64>(device, OFF_NET_DEVICE_IP_PTR.load())?;
     let has_address = read::<u64>(ip, OFF_IN_DEVICE_ADDRESSES.load())? != 0;
-    // The node's ends of veths have no address either, and somebody may capture there.
+    // The host ends of veth pairs have no address either, and a packet capture may run on them.
     let net = read::<u64>(device, OFF_NET_DEVICE_ND_NET.load())?;
     Some(has_reader && !has_address && !crate::sender::is_host(net))
 }

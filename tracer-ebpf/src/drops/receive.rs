@@ -30,7 +30,7 @@ pub fn udp_fail_queue(ctx: RawTracePointContext) -> i32 {
 #[unsafe(no_mangle)]
 #[inline(never)]
 pub extern "C" fn drops_unreceived(sk: u64) -> u64 {
-    let _ = try_unreceived(sk); // a socket that cannot be read has no owner
+    let _ = try_unreceived(sk); // an unreadable socket has no owner
     0
 }
 
@@ -51,7 +51,7 @@ fn try_unreceived(sk: u64) -> Option<()> {
     let Some(total) = receiver(&RECEIVE_DROPS, &key, netns) else {
         ring::count_full(ClientMap::ReceiveDrops);
         let rest = RECEIVE_DROPS.get_ptr_mut(ReceiverKey::default())?;
-        // SAFETY: the rest key stays. Its ports are nobody's.
+        // SAFETY: the rest key is never removed. It has no counters by port.
         add(unsafe { &mut (*rest).dropped }, 1);
         return Some(());
     };
@@ -84,7 +84,7 @@ fn receiver(
         netns,
         ..ReceiverValue::default()
     };
-    // EEXIST: another CPU was faster, which is as good.
+    // EEXIST is fine: another CPU has inserted the key first.
     let _ = map.insert(key, fresh, BPF_NOEXIST as u64);
     map.get_ptr_mut(key)
 }

@@ -13,7 +13,7 @@ pub const ETH_P_IP: u16 = 0x0800;
 pub const ETH_P_IPV6: u16 = 0x86dd;
 pub const IPPROTO_UDP: u8 = 17;
 const IPPROTO_IPIP: u8 = 4;
-/// IPv6 in whatever is around it.
+/// IPv6 encapsulated in another IP packet.
 const IPPROTO_IPV6: u8 = 41;
 const IPPROTO_GRE: u8 = 47;
 /// Port of IPsec in UDP (RFC 3948).
@@ -71,8 +71,8 @@ pub fn device_net_cookie(skb: u64) -> Option<u64> {
     net_cookie(net)
 }
 
-/// The header of the packet that this one carries, wrapped by this node for a tunnel (VXLAN, Geneve, IPIP, GRE). `outer` is
-/// its own. Nothing is known of what came wrapped from elsewhere.
+/// The inner IP header of a packet that this node has encapsulated for a tunnel (VXLAN, Geneve, IPIP, GRE). `outer` is the
+/// outer header. The inner header of a packet that arrived encapsulated is not known.
 #[inline(always)]
 pub fn tunnelled(skb: u64, outer: Ip) -> Option<Ip> {
     let protocol = outer.protocol()?;
@@ -82,12 +82,12 @@ pub fn tunnelled(skb: u64, outer: Ip) -> Option<Ip> {
     ) {
         return None;
     }
-    // What IPsec wraps is marked alike, and cannot be read.
+    // IPsec packets are marked in the same way, but their content cannot be read.
     if protocol == IPPROTO_UDP && u16::from_be(read::<u16>(outer.next(), 2)?) == IPSEC_NAT_TRAVERSAL
     {
         return None;
     }
-    // 0 where nothing is inside; where it has been taken out, it is the packet's own.
+    // The offset is 0 without encapsulation. After decapsulation, it points at the packet's own header.
     let inner = header_at(skb, OFF_SK_BUFF_INNER_NETWORK_HEADER.load())?;
     if inner < outer.next() || inner + 20 > linear_end(skb)? {
         return None;

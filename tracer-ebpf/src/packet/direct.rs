@@ -1,7 +1,7 @@
 //! Ports and addresses of a packet at a cgroup hook.
 //!
-//! The hooks run for every packet of every socket on the node, so what is not DNS must leave by
-//! the first exit: ports by direct packet access, in the part of the packet that is linear.
+//! The hooks run for every packet of every socket on the node, so they must return early for packets that are not DNS. They
+//! read the ports by direct packet access, from the linear part of the packet.
 
 use aya_ebpf::{
     bindings::__sk_buff, helpers::generated::bpf_skb_load_bytes, programs::SkBuffContext,
@@ -20,13 +20,13 @@ const PSH_FIN: u8 = 0x09;
 const UDP_HEADER: u32 = 8;
 /// Without options.
 const TCP_HEADER: usize = 20;
-/// What stands before each DNS message on a TCP connection: its length.
+/// The size of the length field that precedes each DNS message on a TCP connection.
 pub const LENGTH_PREFIX: u32 = 2;
 
 /// The data of a TCP segment.
 #[derive(Clone, Copy, Default)]
 pub struct Segment {
-    /// The sequence number behind it.
+    /// The sequence number after its last byte.
     pub end: u32,
     pub len: u32,
     /// True if the sender has no more to send, or wants it delivered.
@@ -42,7 +42,7 @@ pub struct Carrier {
     /// Host byte order.
     pub destination_port: u16,
     pub over_tcp: bool,
-    /// Offset of the DNS message; of what follows the headers, where a TCP segment was not looked into yet.
+    /// Offset of the DNS message. For a TCP segment that has not been parsed yet, the offset of its payload.
     pub message: u32,
 }
 
@@ -60,7 +60,7 @@ pub fn address(ctx: &SkBuffContext, family: u16, destination: bool) -> Option<[u
     let skb: *mut __sk_buff = ctx.skb.skb;
     // SAFETY: the verifier knows the context's fields.
     let (start, end) = unsafe { ((*skb).data as usize, (*skb).data_end as usize) };
-    // `carrier` has found the header in the linear part; the verifier wants to see it here.
+    // `carrier` has already found the header in the linear part, but the verifier needs the check here too.
     if family == AF_INET {
         if start + 20 > end {
             return None;
@@ -78,25 +78,25 @@ pub fn address(ctx: &SkBuffContext, family: u16, destination: bool) -> Option<[u
     }
 }
 
-/// Numbers at a fixed place, linear or not, in network byte order. As words and not as bytes, which LLVM would read and keep
-/// on the stack one by one.
+/// Reads integers at an offset of the packet, in the linear part or not, in network byte order. It reads words rather than
+/// bytes, because LLVM would load bytes one by one and keep each on the stack.
 #[inline(always)]
 pub fn load<T: Copy + Default>(ctx: &SkBuffContext, offset: u32) -> Option<T> {
     let mut numbers = T::default();
     let (to, len) = ((&raw mut numbers).cast(), size_of::<T>() as u32);
-    // SAFETY: `numbers` holds so many bytes, and any bytes are valid numbers.
+    // SAFETY: `numbers` holds `len` bytes, and any bytes are valid numbers.
     let ret = unsafe { bpf_skb_load_bytes(ctx.skb.skb.cast(), offset, to, len) };
     (ret == 0).then_some(numbers)
 }
 
-/// The same; quicker where they are linear, which is the usual case.
+/// As [`load`], but faster if the bytes are in the linear part, which is the usual case.
 #[inline(always)]
 pub fn load_linear<T: Copy + Default>(ctx: &SkBuffContext, offset: u32) -> Option<T> {
     let skb: *mut __sk_buff = ctx.skb.skb;
     // SAFETY: the verifier knows the context's fields.
     let (start, end) = unsafe { ((*skb).data as usize, (*skb).data_end as usize) };
-    // No header is longer; the verifier wants to see it, and LLVM not to know it, or it leaves it out. What goes
-    // through the stack in between is without bounds for verifiers before 5.16.
+    // No header is longer than the mask allows. The verifier needs the mask, and `black_box` keeps LLVM from removing it.
+    // The mask comes last, because verifiers before 5.16 forget the bounds of a value that passes through the stack.
     let at = start + (core::hint::black_box(offset) & 0x7f) as usize;
     if at + size_of::<T>() > end {
         return load(ctx, offset);
@@ -111,9 +111,11 @@ pub fn is_dns_port(port: u16) -> bool {
     DNS_PORTS.contains(port)
 }
 
-/// The packet's ports and what follows its headers, if it may carry a DNS message. Other packets, TCP above all, leave here
-/// as soon as possible. `TO_SERVER`: the packet leaves its socket; else it arrives. `on_control` gets the flags of a SYN or a
-/// reset, and `on_segment` a TCP segment with data that is no carrier.
+/// The packet's ports and the offset of its payload, if it may carry a DNS message. Returns as early as possible for other
+/// packets, above all TCP.
+///
+/// `TO_SERVER` is true if the packet leaves its socket, and false if it arrives. `on_control` gets the flags of a SYN or a
+/// reset. `on_segment` gets each TCP segment with data that is not a [`Carrier`].
 #[inline(always)]
 pub fn carrier<const TO_SERVER: bool>(
     ctx: &SkBuffContext,
@@ -123,8 +125,8 @@ pub fn carrier<const TO_SERVER: bool>(
     let skb: *mut __sk_buff = ctx.skb.skb;
     // SAFETY: the verifier knows the context's fields; data begins with the IP header.
     let (start, end) = unsafe { ((*skb).data as usize, (*skb).data_end as usize) };
-    // The shorter of the two headers. (For one byte LLVM would turn `+ 1 >` into `>=`, of which the
-    // verifier learns nothing.)
+    // 20 bytes is the shorter of the two IP headers. (With a check for only one byte, LLVM would turn `+ 1 >` into `>=`,
+    // from which the verifier learns nothing.)
     if start + 20 > end {
         return None;
     }
@@ -147,14 +149,14 @@ pub fn carrier<const TO_SERVER: bool>(
             if protocol != IPPROTO_UDP {
                 return None;
             }
-            // A later fragment has no UDP header. (Whole packets are seen here both ways.)
+            // A later fragment has no UDP header. (In both directions, this hook sees whole packets.)
             // SAFETY: bounds checked above.
             let fragment = u16::from_be(unsafe { *((start + 6) as *const u16) });
             if fragment & 0x1fff != 0 {
                 return None;
             }
             let header = ((first & 0xf) as usize) * 4;
-            // The slower way for IP options, which are rare.
+            // Packets with IP options are rare, and take the slower path.
             let ports = if header == 20 {
                 linear_ports(start + 20, end)
             } else {
@@ -166,7 +168,7 @@ pub fn carrier<const TO_SERVER: bool>(
             if start + 40 > end {
                 return None;
             }
-            // What is behind IPv6 extension headers is not followed.
+            // IPv6 extension headers are not followed.
             // SAFETY: bounds checked above.
             let protocol = unsafe { *((start + 6) as *const u8) };
             if protocol == IPPROTO_TCP {
@@ -199,7 +201,8 @@ pub fn carrier<const TO_SERVER: bool>(
     })
 }
 
-/// A segment between a client and a DNS port. The kernel keeps its headers in the linear part.
+/// Parses a TCP segment, and returns it if it is between a client and a DNS port. The kernel keeps the headers in the linear
+/// part.
 #[inline(always)]
 fn segment<const TO_SERVER: bool>(
     ctx: &SkBuffContext,

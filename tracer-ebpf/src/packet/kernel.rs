@@ -19,7 +19,7 @@ pub fn header_at(skb: u64, field: u32) -> Option<u64> {
     Some(head + read_fast::<u16>(skb, field)? as u64)
 }
 
-/// The address behind the packet's linear part. What lies in page fragments is somewhere else.
+/// The address after the end of the packet's linear part. Data in page fragments is stored elsewhere.
 #[inline(always)]
 pub fn linear_end(skb: u64) -> Option<u64> {
     let head = read_fast::<u64>(skb, OFF_SK_BUFF_HEAD.load())?;
@@ -43,12 +43,12 @@ pub struct Fields {
     pub protocol: u8,
     /// Always false for IPv6, which has an extension header for fragments.
     pub has_more_fragments: bool,
-    /// As the last.
+    /// Also always false for IPv6.
     pub is_later_fragment: bool,
 }
 
 impl Ip {
-    /// That of a packet. In a tunnel, the outer one.
+    /// The IP header of a packet. In a tunnel, the outer header.
     #[inline(always)]
     pub fn of(skb: u64) -> Option<Self> {
         Self::at(network_header(skb)?)
@@ -72,13 +72,13 @@ impl Ip {
         if self.is_v4() { AF_INET } else { AF_INET6 }
     }
 
-    /// What follows it. For IPv6, that may be an extension header.
+    /// The protocol of the next header. For IPv6, that may be an extension header.
     #[inline(always)]
     pub fn protocol(self) -> Option<u8> {
         read_fast(self.at, if self.is_v4() { 9 } else { 6 })
     }
 
-    /// The address of what follows it.
+    /// The address of the next header.
     #[inline(always)]
     pub fn next(self) -> u64 {
         let len = if self.is_v4() {
@@ -89,7 +89,7 @@ impl Ip {
         self.at + len as u64
     }
 
-    /// The address behind the whole packet, as if all of it were linear.
+    /// The address after the end of the packet, as if all of it were linear.
     #[inline(always)]
     pub fn end(self) -> Option<u64> {
         Some(if self.is_v4() {
