@@ -23,7 +23,7 @@ const PASS: i32 = 1;
 #[cgroup_skb(egress)]
 pub fn dns_egress(ctx: SkBuffContext) -> i32 {
     let mut segment = Segment::default();
-    if let Some(carrier) = packet::carrier::<true>(&ctx, |_| (), |of| segment = of) {
+    if let Some(carrier) = packet::carrier::<true>(&ctx, |_| (), |parsed| segment = parsed) {
         dns::leaves(&ctx, &carrier);
     } else {
         segments::note::<true>(ctx.skb.skb, segment);
@@ -42,7 +42,7 @@ pub fn dns_ingress(ctx: SkBuffContext) -> i32 {
         }
     };
     let mut segment = Segment::default();
-    if let Some(carrier) = packet::carrier::<false>(&ctx, on_control, |of| segment = of) {
+    if let Some(carrier) = packet::carrier::<false>(&ctx, on_control, |parsed| segment = parsed) {
         dns::arrives(&ctx, &carrier);
     } else {
         segments::note::<false>(ctx.skb.skb, segment);

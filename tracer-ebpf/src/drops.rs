@@ -211,7 +211,8 @@ fn note(datagram: &Datagram, key: &mut LookupKey, found: Found, drop: &Drop, skb
                 let lacks_socket = drop.detail == Detail::NoSocket as u8;
                 // Another host has the client's address, so this drop shows nothing about the client's socket.
                 if lacks_socket
-                    && skb::device_net_cookie(skb).is_some_and(|of| of != lookup.key.net_cookie)
+                    && skb::device_net_cookie(skb)
+                        .is_some_and(|cookie| cookie != lookup.key.net_cookie)
                 {
                     return 0;
                 }

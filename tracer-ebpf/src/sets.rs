@@ -27,7 +27,9 @@ impl<T> Cache<T> {
     #[inline(always)]
     pub fn at(&self, place: u32) -> Option<&'static mut T> {
         // SAFETY: an array's value, in which all bit patterns are valid.
-        self.values.get_ptr_mut(place).map(|of| unsafe { &mut *of })
+        self.values
+            .get_ptr_mut(place)
+            .map(|value| unsafe { &mut *value })
     }
 
     /// The set of a tag, which is also its first place.
@@ -76,7 +78,7 @@ impl<T: Tagged> Cache<T> {
 
     #[inline(always)]
     fn has(&self, place: u32, tag: u64) -> bool {
-        self.at(place).is_some_and(|of| of.tag() == tag)
+        self.at(place).is_some_and(|entry| entry.tag() == tag)
     }
 }
 
@@ -91,7 +93,7 @@ pub struct Places {
 impl Places {
     #[inline(always)]
     fn with(&self, tag: u64) -> Option<u32> {
-        let way = self.tags.iter().position(|of| *of == tag)?;
+        let way = self.tags.iter().position(|stored| *stored == tag)?;
         let place = place(self.len, self.set, way as u32);
         Some(hide_from_verifier(place as u64, self.tag) as u32)
     }
@@ -130,7 +132,7 @@ impl Places {
 pub fn oldest(len: u32, set: u32, age: impl Fn(u32) -> u32) -> u32 {
     let places = (0..WAYS).map(|way| place(len, set, way));
     let ranked = places.map(|place| (age(place) as u64) << 32 | place as u64);
-    ranked.fold(0, |most, of| hide_from_verifier(most.max(of), of)) as u32
+    ranked.fold(0, |most, rank| hide_from_verifier(most.max(rank), rank)) as u32
 }
 
 /// Fills a map's value with zeros, word by word, because `memset` would be a function call that writes single bytes.

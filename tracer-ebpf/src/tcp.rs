@@ -331,7 +331,7 @@ fn fin_acknowledged(sk: u64, pass: Pass) -> Option<()> {
         return None;
     }
     if read::<u64>(sk, OFF_TCP_SOCK_BYTES_RECEIVED.load())? == 0
-        || exchanges::of(sk).is_some_and(|of| of.has(flag::REPORTED))
+        || exchanges::of(sk).is_some_and(|exchange| exchange.has(flag::REPORTED))
     {
         follow_up::tcp_note_reaction(sk, Next::AnswerLost as u64);
     } else if pass.must_count(sk, UNANSWERED_KEY) {

@@ -52,7 +52,7 @@ pub fn report(ctx: &SkBuffContext, start: u32, flags: u8) {
 /// As [`report`], for an answer whose query arrived at `asked_at`, in jiffies; 0 if that is not known.
 #[inline(always)]
 pub fn report_since(ctx: &SkBuffContext, start: u32, flags: u8, asked_at: u64) {
-    if SAMPLING.get(0).is_some_and(|of| of.period != 0)
+    if SAMPLING.get(0).is_some_and(|sampling| sampling.period != 0)
         && let Some(sk) = read_fast(ctx.skb.skb as u64, OFF_SK_BUFF_SK.load())
         && dns_is_wanted(sk, flags as u32, asked_at) != 0
     {
@@ -63,7 +63,7 @@ pub fn report_since(ctx: &SkBuffContext, start: u32, flags: u8, asked_at: u64) {
 /// Prefetches the entry that [`report`] needs for a socket in this network namespace.
 #[inline(always)]
 pub fn prefetch_share(net_cookie: u64) {
-    if SAMPLING.get(0).is_some_and(|of| of.period != 0) {
+    if SAMPLING.get(0).is_some_and(|sampling| sampling.period != 0) {
         prefetch_at(&SAMPLED, share_of(net_cookie));
     }
 }

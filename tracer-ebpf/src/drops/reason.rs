@@ -111,8 +111,8 @@ pub fn has_waited(reason: u16) -> bool {
     // SAFETY: an array's value; REASONS is written before the hook is attached.
     let cause = REASONS
         .get_ptr(reason.into())
-        .map(|of| unsafe { (*of).cause });
-    cause.is_some_and(|of| {
-        of == Cause::NeighbourUnresolved as u8 || of == Cause::NeighbourQueueFull as u8
+        .map(|meaning| unsafe { (*meaning).cause });
+    cause.is_some_and(|code| {
+        code == Cause::NeighbourUnresolved as u8 || code == Cause::NeighbourQueueFull as u8
     })
 }

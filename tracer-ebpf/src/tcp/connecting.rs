@@ -30,7 +30,9 @@ pub fn of(sk: u64) -> Option<&'static mut Connecting> {
         return Some(&mut slot.connecting);
     }
     // SAFETY: a map's value that only this socket's programs write.
-    CONNECTING.get_ptr_mut(sk).map(|of| unsafe { &mut *of })
+    CONNECTING
+        .get_ptr_mut(sk)
+        .map(|attempt| unsafe { &mut *attempt })
 }
 
 /// Stores an attempt. `None` if the map is full or the client has used up its quota.

@@ -102,7 +102,7 @@ extern "C" fn tcp_evict(set: u64) -> u64 {
     let place = oldest(LEN, set as u32, |place| {
         tcp_eviction_rank(place as u64, now as u64) as u32
     });
-    if let Some(exchange) = at(place).filter(|of| !of.has(flag::ENDED))
+    if let Some(exchange) = at(place).filter(|evicted| !evicted.has(flag::ENDED))
         && let Some(count) = EXCHANGES_LOST.get_ptr_mut(exchange.is_protected(now) as u32)
     {
         // SAFETY: a per-CPU array's value, added to atomically.
@@ -115,7 +115,7 @@ extern "C" fn tcp_evict(set: u64) -> u64 {
 #[unsafe(no_mangle)]
 #[inline(never)]
 extern "C" fn tcp_eviction_rank(place: u64, now: u64) -> u64 {
-    at(place as u32).map_or(0, |of| of.eviction_rank(now as u32) as u64)
+    at(place as u32).map_or(0, |exchange| exchange.eviction_rank(now as u32) as u64)
 }
 
 /// Fills in the exchange from the socket's counters, for segments that were not seen. That happens if the connection is

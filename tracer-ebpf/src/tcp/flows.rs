@@ -200,6 +200,6 @@ fn new_flow(sk: u64, tag: u64) -> Option<u32> {
 #[unsafe(no_mangle)]
 #[inline(never)]
 extern "C" fn tcp_flow_rank(place: u64, netns: u64, is_server: u64) -> u64 {
-    let rank = |of: &mut Flow| of.eviction_rank(exchanges::now(), netns as u32, is_server != 0);
+    let rank = |flow: &mut Flow| flow.eviction_rank(exchanges::now(), netns as u32, is_server != 0);
     at(place as u32).map_or(0, rank) as u64
 }

@@ -35,7 +35,7 @@ pub fn unacknowledged(sk: u64) -> Option<u32> {
 /// otherwise 0.
 #[inline(always)]
 pub fn note_end(sk: u64, old: u32, new: u32) -> u64 {
-    if exchanges::of(sk).is_some_and(|of| of.has(flag::SETTLED)) {
+    if exchanges::of(sk).is_some_and(|exchange| exchange.has(flag::SETTLED)) {
         return 0;
     }
     tcp_note_end(sk, old as u64, new as u64)
@@ -66,7 +66,7 @@ fn client_ends(sk: u64, new: u32) -> Option<u32> {
     }
     // A FIN counts as one byte.
     let received = read_fast::<u64>(sk, OFF_TCP_SOCK_BYTES_RECEIVED.load())?;
-    let flags = exchanges::of(sk).map_or(0, |of| of.flags);
+    let flags = exchanges::of(sk).map_or(0, |exchange| exchange.flags);
     if flags & flag::REPORTED != 0 {
         // With TLS, the server's closing message comes before its FIN, and makes the kernel abort the connection.
         if has_fin(sk) == Some(true) || flags & flag::REACTED != 0 {

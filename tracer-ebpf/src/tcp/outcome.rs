@@ -67,8 +67,8 @@ pub fn word(outcome: Outcome, waited_ms: u32) -> u64 {
 /// Counts the outcome, unless it is already counted or not final yet. Returns a word for [`event`].
 #[inline(always)]
 pub fn conclude(sk: u64, how: u32) -> u64 {
-    let is_due = exchanges::of(sk).map_or(how & how::FIRST != 0, |of| {
-        !of.has(flag::ENDED) && (how & how::HALF == 0 || !of.has(flag::CLOSING))
+    let is_due = exchanges::of(sk).map_or(how & how::FIRST != 0, |exchange| {
+        !exchange.has(flag::ENDED) && (how & how::HALF == 0 || !exchange.has(flag::CLOSING))
     });
     if is_due {
         tcp_conclude(sk, how as u64)

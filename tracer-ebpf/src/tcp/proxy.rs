@@ -59,7 +59,9 @@ fn is_redirected(sk: u64, ends: &Ends) -> Option<bool> {
     // Copied to this function's stack, because before 6.2 no other memory may be the key of a map.
     let destination = ends.destination;
     // SAFETY: a map's value.
-    let owner = POD_ADDRESSES.get_ptr(destination).map(|of| unsafe { *of });
+    let owner = POD_ADDRESSES
+        .get_ptr(destination)
+        .map(|inode| unsafe { *inode });
     // On the host, a Service's backend may be the host itself.
     Some(owner != Some(netns) && !is_host(net))
 }

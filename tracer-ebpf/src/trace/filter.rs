@@ -25,7 +25,11 @@ fn seen(packet: &Headers) -> Option<u32> {
 /// True if a filter for this client or for any client may have these ends.
 #[inline(always)]
 fn has_ends(key: Filter) -> bool {
-    let is_set = |of: Filter| TRACE_ENDS.get(of.bucket()).is_some_and(|of| *of != 0);
+    let is_set = |filter: Filter| {
+        TRACE_ENDS
+            .get(filter.bucket())
+            .is_some_and(|mark| *mark != 0)
+    };
     is_set(key)
         || is_set(Filter {
             client: [0; 4],

@@ -48,7 +48,7 @@ pub fn parse(header: u64, end: u64, to: &mut Headers) -> Option<(Content, bool)>
         return Some((Content::Opaque, false));
     }
     let ip = Ip::at(header)?;
-    let fields = ip.fields().filter(|of| !of.is_later_fragment)?;
+    let fields = ip.fields().filter(|parsed| !parsed.is_later_fragment)?;
     (to.size, to.ttl, to.protocol) = (fields.size, fields.ttl, fields.protocol);
     (to.source, to.destination) = (mapped(ip, ip.source()?), mapped(ip, ip.destination()?));
     let (mut next, mut is_fragment) = (ip.next(), fields.has_more_fragments);

@@ -99,7 +99,9 @@ fn add_device(skb: u64, record: &mut Record) -> Option<u64> {
         &mut record.device_index,
     );
     let operations = read::<u64>(device, OFF_NET_DEVICE_LINK_OPS.load());
-    if let Some(kind) = operations.and_then(|of| read::<u64>(of, OFF_LINK_OPS_KIND.load())) {
+    if let Some(kind) =
+        operations.and_then(|link_ops| read::<u64>(link_ops, OFF_LINK_OPS_KIND.load()))
+    {
         read_into(kind, 0, &mut record.device_kind);
     }
     Some(net)
