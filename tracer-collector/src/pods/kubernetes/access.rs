@@ -20,8 +20,8 @@ const SERVICE_ACCOUNT_TOKEN: &str = "/var/run/secrets/kubernetes.io/serviceaccou
 const SILENCE: Duration = Duration::from_secs(100);
 /// Pause before another attempt to get credentials after a failure.
 pub(super) const RETRY: Duration = Duration::from_secs(10);
-/// If no request has succeeded for this long, the kubeconfig is checked for changes. It may be another one by now, or a
-/// certificate that it names: certificates are renewed in place, and the client reads them only once.
+/// If no request has succeeded for this long, the kubeconfig is checked for changes. The file may have been replaced, and so
+/// may a certificate that it names: certificates are renewed in place, and the client reads them only once.
 pub(super) const STALE: Duration = Duration::from_secs(10);
 
 /// Where the address and the credentials are configured.
@@ -73,7 +73,8 @@ impl Access {
         Ok(config)
     }
 
-    /// A client that sends each request once. The library would repeat it up to 15 times, to a server that is overloaded.
+    /// A client that sends each request once. By default, the library would repeat a request to an overloaded server up to
+    /// 15 times.
     pub async fn client_without_retries(self) -> Result<kube::Client> {
         let mut config = self.load().await?;
         config.default_retry = false;
@@ -87,8 +88,8 @@ impl Access {
     }
 }
 
-/// Fingerprint of the address and the credentials, as far as the client reads them only once. Tokens are not part of
-/// it, because the client reads them again.
+/// Fingerprint of the address and of the credentials that the client reads only once. Tokens are not part of it, because the
+/// client reads them again.
 #[derive(PartialEq, Eq)]
 pub(super) struct Fingerprint(u64);
 

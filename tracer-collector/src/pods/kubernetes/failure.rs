@@ -13,7 +13,7 @@ pub fn describe(why: &anyhow::Error) -> String {
     if let Some(why) = why.chain().find_map(without_secrets) {
         return why;
     }
-    // The client's errors quote their causes, but not down to the first one.
+    // The client's errors quote their causes, but not always the root cause.
     let (what, cause) = (why.to_string(), why.root_cause().to_string());
     let why = if what.contains(&cause) {
         what

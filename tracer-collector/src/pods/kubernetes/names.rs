@@ -1,7 +1,7 @@
 //! Names and uids of Kubernetes objects.
 
-/// True if the text consists of letters, digits, `-` and `.`, as all names and uids in Kubernetes do, and is not longer
-/// than that.
+/// True if the text has 1 to `max_len` bytes and consists of letters, digits, `-` and `.`, as all names and uids in
+/// Kubernetes do.
 pub(super) fn is_plain(text: &str, max_len: usize) -> bool {
     (1..=max_len).contains(&text.len())
         && text

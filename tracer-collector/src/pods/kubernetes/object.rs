@@ -46,36 +46,36 @@ struct Probe {
     failure_threshold: u32,
 }
 
-/// The kubelet names a static pod's cgroup after this annotation of the pod's mirror in the API
-/// (pkg/kubelet/types/pod_update.go), not after the mirror's uid.
+/// The kubelet names a static pod's cgroup after this annotation of its mirror pod (pkg/kubelet/types/pod_update.go), not
+/// after the mirror pod's uid.
 const CONFIG_HASH: &str = "kubernetes.io/config.hash";
-/// An annotation with the same value that only mirrors have: the kubelet runs nothing for an object with it. Without
-/// this one, [`CONFIG_HASH`] proves nothing, because everyone who creates a pod can set it to any value.
+/// Only mirror pods have this annotation, with the same value as [`CONFIG_HASH`]: the kubelet runs nothing for an object
+/// that has it. Without it, [`CONFIG_HASH`] proves nothing, because anyone who creates a pod can set that to any value.
 const CONFIG_MIRROR: &str = "kubernetes.io/config.mirror";
 
 /// Parts of the usual names of runtime classes with their own network stack.
 const SANDBOXES: [&str; 3] = ["gvisor", "runsc", "kata"];
 
-/// What is kept of a pod: a few hundred bytes. The time of creation is part of it because of two pods with one address:
-/// the younger pod has the address, as it may be reused before the object of the old pod is gone.
+/// What is kept of a pod: a few hundred bytes. The creation time decides between two pods with the same address. The younger
+/// pod gets it, because an address may be reused before the old pod's object is gone.
 #[derive(Clone, Debug)]
 pub(super) struct WatchedPod {
     /// What the resolver gets.
     pub record: PodRecord,
-    /// Its stages.
+    /// The stages of its life.
     pub life: Option<PodLife>,
     /// True once the pod is to be deleted.
     pub ending: bool,
-    /// Since when the pod is known to be over. Its object may stay for days.
+    /// When the pod was first seen to have ended. Its object may stay for days.
     pub over: Option<Instant>,
-    /// Seconds since 1970.
+    /// When the pod was created, in seconds since 1970.
     pub created: i64,
     /// The addresses of the pod's node. Empty if the pod is over, because the node may have other addresses by now.
     pub node_addresses: Vec<IpAddr>,
 }
 
 impl WatchedPod {
-    /// True if the other one has no news for the resolver.
+    /// True if the two do not differ in anything that matters to the resolver.
     pub fn says_the_same(&self, other: &Self) -> bool {
         let (mine, theirs) = (&self.record, &other.record);
         mine.owner.is_same(&theirs.owner)
@@ -87,7 +87,8 @@ impl WatchedPod {
             && self.over.is_some() == other.over.is_some()
     }
 
-    /// The current state, but the pod is over since it was first seen to be over.
+    /// This state, with what must be kept from the `old` one: when the deletion began and, for a pod that is over, when that
+    /// was first seen and which addresses it had.
     pub fn after(mut self, old: &Self) -> Self {
         // The kubelet's final deletion moves the timestamp.
         if let Some((life, old)) = self.life.as_mut().zip(old.life.as_ref())
@@ -158,9 +159,9 @@ pub(super) fn read(pod: &PodObject) -> Option<WatchedPod> {
 
 /// As [`PodRecord::containers`].
 fn containers(pod: &PodObject) -> Vec<(Arc<str>, Arc<str>)> {
-    let named = |of: &status::Container| {
-        let (_, id) = of.id.as_deref()?.split_once("://")?;
-        let name = of.name.as_deref()?;
+    let named = |container: &status::Container| {
+        let (_, id) = container.id.as_deref()?.split_once("://")?;
+        let name = container.name.as_deref()?;
         (is_plain(id, 253) && is_plain(name, 63)).then(|| (id.into(), name.into()))
     };
     let all = pod.status.iter().flat_map(PodStatus::containers);
@@ -203,8 +204,8 @@ fn addresses(pod: &PodObject) -> Vec<IpAddr> {
     parse(status.pod_ips.as_deref(), status.pod_ip.as_deref())
 }
 
-/// The addresses of the pod's node. Older kubelets report only one of them as the host's, but the addresses of a pod in
-/// the host's network are all of them.
+/// The addresses of the pod's node. Older kubelets report only one host address, but a pod in the host's network has all of
+/// them as its own.
 fn node_addresses(pod: &PodObject) -> Vec<IpAddr> {
     let Some(status) = pod.status.as_ref().filter(|_| !is_over(pod)) else {
         return Vec::new();
@@ -220,7 +221,10 @@ fn node_addresses(pod: &PodObject) -> Vec<IpAddr> {
 
 /// All valid addresses, sorted and without duplicates.
 fn parse(all: Option<&[Ip]>, first: Option<&str>) -> Vec<IpAddr> {
-    let all = all.unwrap_or_default().iter().map(|of| of.ip.as_deref());
+    let all = all
+        .unwrap_or_default()
+        .iter()
+        .map(|entry| entry.ip.as_deref());
     let mut addresses: Vec<IpAddr> = all
         .chain([first])
         .flatten()
@@ -324,7 +328,7 @@ mod tests {
             told(json!({}), running.clone()),
             ["172.30.0.11", "fd00::11"]
         );
-        // Before Kubernetes 1.28 only the first.
+        // Before Kubernetes 1.28, only the first host address is reported.
         let mut old = running;
         old["hostIPs"] = Value::Null;
         assert_eq!(told(json!({}), old.clone()), ["172.30.0.11"]);

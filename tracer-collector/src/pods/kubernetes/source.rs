@@ -165,8 +165,8 @@ pub async fn examine(access: Access, node: &str) -> Result<String> {
     })
 }
 
-/// The question for the user if a node has no pods. The node may be new. But a name that no node has also has no pods,
-/// and then no failure here can be attributed to a pod.
+/// The hint for the user if a node has no pods. The node may just be new. But a wrong node name also gives no pods, and then
+/// no failure on this node can be attributed to a pod.
 pub fn is_named_so(node: &str) -> String {
     format!("is {node} the name that `kubectl get nodes` shows? --node or NODE_NAME sets it")
 }

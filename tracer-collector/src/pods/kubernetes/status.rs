@@ -104,7 +104,7 @@ impl PodStatus {
         self.conditions
             .iter()
             .flatten()
-            .find(|of| of.r#type == name && of.status == status)
+            .find(|condition| condition.r#type == name && condition.status == status)
     }
 
     fn since(&self, name: &str, status: &str) -> Option<SystemTime> {
@@ -129,19 +129,19 @@ impl PodStatus {
     /// True once all containers have exited with success, as those of a Job do.
     fn is_complete(&self) -> bool {
         self.condition("Ready", "False")
-            .is_some_and(|of| of.reason.as_deref() == Some("PodCompleted"))
+            .is_some_and(|condition| condition.reason.as_deref() == Some("PodCompleted"))
     }
 
     fn is_troubled(&self) -> bool {
-        let has_failed = |of: &Container| {
-            let waits = of
+        let has_failed = |container: &Container| {
+            let waits = container
                 .state
                 .waiting
                 .as_ref()
-                .and_then(|of| of.reason.as_deref());
-            of.restarts > Some(0)
+                .and_then(|waiting| waiting.reason.as_deref());
+            container.restarts > Some(0)
                 || waits.is_some_and(|reason| !STARTING.contains(&reason))
-                || of
+                || container
                     .state
                     .terminated
                     .as_ref()
@@ -155,13 +155,16 @@ impl PodStatus {
     /// What keeps the pod from being ready while its containers run.
     pub fn unready(&self) -> Option<Unready> {
         let condition = self.condition("Ready", "False")?;
-        let running = || self.containers().filter(|of| of.state.running.is_some());
+        let running = || {
+            self.containers()
+                .filter(|container| container.state.running.is_some())
+        };
         running().next()?;
         Some(if self.condition("Initialized", "False").is_some() {
             Unready::InitContainer
-        } else if running().any(|of| of.started == Some(false)) {
+        } else if running().any(|container| container.started == Some(false)) {
             Unready::StartupProbe
-        } else if running().any(|of| of.ready == Some(false)) {
+        } else if running().any(|container| container.ready == Some(false)) {
             if self.has_lost_readiness() {
                 Unready::ProbeFails
             } else {
@@ -176,7 +179,7 @@ impl PodStatus {
     }
 }
 
-/// The stages of a pod. `None` for names that no API server accepts.
+/// The stages of a pod's life. `None` for names that no API server accepts.
 pub(super) fn life(
     metadata: &ObjectMeta,
     subdomain: Option<&str>,
@@ -186,10 +189,10 @@ pub(super) fn life(
     let namespace = metadata
         .namespace
         .as_deref()
-        .filter(|of| is_plain(of, 63))?;
+        .filter(|value| is_plain(value, 63))?;
     let named = |name: &str| is_plain(name, 253).then(|| format!("{namespace}/{name}"));
     let since = |condition| status?.since(condition, "True").map(text);
-    // The timestamp is the end of the grace period.
+    // `deletionTimestamp` is the end of the grace period.
     let grace = Duration::from_secs(
         metadata
             .deletion_grace_period_seconds
@@ -208,7 +211,7 @@ pub(super) fn life(
         initialized: since("Initialized"),
         ready: since("Ready"),
         deleted: deleted.map(text),
-        // Containers that are stopped exit with any code.
+        // The containers of a deleted pod are stopped, and may exit with any code.
         troubled: deleted.is_none() && status.is_some_and(PodStatus::is_troubled),
         ports: Vec::new(),
     })

@@ -16,13 +16,13 @@ use super::{
 };
 use crate::pods::record::{Lives, PodRecord};
 
-/// How long a pod that is over is still reported, because its last failures may be read late. After that it is gone,
-/// however long its object stays. Otherwise finished Jobs would keep their series, and use up the limit for those of
-/// other pods.
+/// How long a pod that has ended is still reported, because its last failures may be read late. After that it is no longer
+/// reported, however long its object stays. Otherwise finished Jobs would keep their metric series, and use up the limit
+/// that other pods need.
 const OVER: Duration = Duration::from_mins(1);
-/// How long the stages of a deleted pod are kept, because its peers may still redial it.
+/// How long the stages of a deleted pod are kept, because its peers may still try to reconnect to it.
 const DELETED: Duration = Duration::from_mins(6);
-/// Most such pods.
+/// The most deleted pods that are kept.
 const MOST_DELETED: usize = 200;
 
 /// The node's pods and the state of the watch.
@@ -30,7 +30,7 @@ const MOST_DELETED: usize = 200;
 pub(super) struct PodStore {
     /// By uid.
     pods: HashMap<String, WatchedPod>,
-    /// Pods whose objects are gone, and since when. The latest last.
+    /// Pods whose objects are gone, each with the time of the removal. Oldest first.
     deleted: VecDeque<(Instant, Arc<Owner>, PodLife)>,
     /// Pods of a list that is not complete yet.
     listing: Option<HashMap<String, WatchedPod>>,
@@ -56,7 +56,8 @@ impl PodStore {
         self.pods.is_empty()
     }
 
-    /// The pods, the youngest first: if two claim the same thing, the first one has it.
+    /// The pods, youngest first, and those that are being deleted last. If two claim the same address, the first one gets
+    /// it.
     pub(super) fn records(&self, now: Instant) -> Vec<PodRecord> {
         let still_counts = |pod: &&WatchedPod| {
             let age = pod.over.map(|at| now.saturating_duration_since(at));

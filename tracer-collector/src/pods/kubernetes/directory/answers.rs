@@ -23,7 +23,7 @@ const REMEMBERED: usize = 1000;
 
 pub(super) struct Shared {
     pub answers: Mutex<Answers>,
-    /// Questions that have ended.
+    /// The number of questions that have ended.
     pub ended: AtomicU64,
 }
 
@@ -35,19 +35,19 @@ pub(super) struct Answers {
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) enum Question {
-    /// Who has this address?
+    /// The object that has this address.
     Address(IpAddr),
-    /// Which Service has this node port? True for IPv4.
+    /// The Service that has this node port. The flag is true for IPv4.
     NodePort(u16, bool),
-    /// Which load balancer has this address of a node, with this TCP port?
+    /// The Service with a load balancer at this node address and TCP port.
     Balancer(SocketAddr),
-    /// Which pods of this namespace have these labels? The time is that of the last change of their endpoints.
+    /// The pods of this namespace that have these labels. The time is when their endpoints last changed.
     Pods(String, Labels, SystemTime),
-    /// Which Services may this namespace and name stand for?
+    /// The Services that this namespace and name may stand for.
     Named(String, String),
-    /// Which policies do not allow this?
+    /// The policies that do not allow this traffic.
     Traffic(Traffic),
-    /// Which other kinds of policies does the cluster have?
+    /// The cluster's kinds of policies other than NetworkPolicies.
     PolicyKinds,
 }
 
@@ -76,8 +76,11 @@ impl Answer {
         self.at.is_some_and(|(at, valid_for)| now < at + valid_for)
     }
 
-    /// True if a Service had no ready endpoints and may have some by now, or if a failure does not fit its endpoints. Also
-    /// true if a pod may have ended.
+    /// True if the answer may be outdated although it is still valid:
+    ///
+    /// - a Service had no ready endpoints, and may have some by now;
+    /// - a failure does not fit a Service's endpoints (`is_doubted`);
+    /// - a pod may have ended.
     pub fn may_change(&self, now: Instant, is_doubted: bool) -> bool {
         let Some(Holder::Service {
             endpoints: Some(endpoints),
@@ -94,7 +97,7 @@ impl Answer {
 }
 
 impl Answers {
-    /// Forgets the oldest answer if there are too many, but not the one to this question.
+    /// Removes the oldest answer if there are too many. Never removes the answer to `kept`.
     pub fn make_room(&mut self, kept: &Question) {
         if self.known.len() < REMEMBERED {
             return;
@@ -102,8 +105,8 @@ impl Answers {
         let ended = self
             .known
             .iter()
-            .filter(|(question, of)| !of.is_pending && *question != kept);
-        let oldest = ended.min_by_key(|(_, of)| of.at.map(|(at, _)| at));
+            .filter(|(question, answer)| !answer.is_pending && *question != kept);
+        let oldest = ended.min_by_key(|(_, answer)| answer.at.map(|(at, _)| at));
         if let Some(oldest) = oldest.map(|(question, _)| question.clone()) {
             self.known.remove(&oldest);
         }

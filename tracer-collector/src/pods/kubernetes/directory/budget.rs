@@ -10,26 +10,29 @@ use std::{
 
 use tracer_model::owner::Owner;
 
-/// Most requests at once, with up to 200 nodes. All agents of a larger cluster together send as many as 200 agents do.
+/// The most requests in a burst, in a cluster of up to 200 nodes. In a larger cluster, all agents together send as many as
+/// 200 agents would.
 const BURST: f64 = 8.0;
-/// An agent may save at least this many requests, however large the cluster is, so that some are left to other owners.
+/// An agent may save up at least this many requests, however large the cluster is, so that one owner's failures cannot use
+/// all of them.
 const LEAST: f64 = 3.0;
-/// An owner whose failures led to this many of the last questions leaves half of the requests to the others.
+/// If an owner's failures caused this many of the last questions, half of the requests are reserved for other owners.
 const MANY: usize = BURST as usize / 2;
-/// Time between two requests after that, with up to 200 nodes.
+/// Time between two requests after the burst, in a cluster of up to 200 nodes.
 const INTERVAL: Duration = Duration::from_secs(1);
-/// The same for each node of a larger cluster: all agents together send 200 requests a second.
+/// In a larger cluster, the time between two requests is this much per node. All agents together then send 200 requests a
+/// second.
 const INTERVAL_PER_NODE: Duration = Duration::from_millis(5);
 /// Pause after a failed request. Each further failure doubles it.
 const PAUSE: Duration = Duration::from_secs(10);
 const LONGEST_PAUSE: Duration = Duration::from_mins(10);
-/// A cluster whose size is not known may be this large.
+/// The number of nodes that is assumed if the cluster's size is not known.
 pub(super) const UNKNOWN_SIZE: usize = 1000;
 
 /// Shows that at least one request is left.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Offer {
-    /// Requests that are kept for urgent questions of owners that seldom ask.
+    /// Requests that are reserved for urgent questions of owners that seldom ask.
     reserve: f64,
 }
 
@@ -76,14 +79,15 @@ impl Budget {
             self.left = self.left.min(burst + random());
         }
         let is_paused = self.paused_until.is_some_and(|until| now < until);
-        // After a pause, no other owner waits.
+        // After an idle time, no other owner is waiting, so nothing is reserved.
         let reserve = if is_drawn { 0.0 } else { most / 2.0 };
         (!is_paused && self.left >= 1.0).then_some(Offer { reserve })
     }
 
-    /// Takes a request because of a failure of this owner. False if those that are left are kept for other questions.
+    /// Takes a request for a failure of this owner. Returns false if the remaining requests are reserved for other
+    /// questions.
     pub fn take(&mut self, offer: Offer, asker: &Arc<Owner>, is_urgent: bool) -> bool {
-        let own = self.askers.iter().filter(|of| *of == asker).count();
+        let own = self.askers.iter().filter(|owner| *owner == asker).count();
         let reserved = if own >= MANY || !is_urgent {
             offer.reserve
         } else {
@@ -100,19 +104,19 @@ impl Budget {
         true
     }
 
-    /// Corrects the one request that was taken for a question to the number that it has needed.
+    /// Charges the number of requests that a question really needed. `take` has charged only one.
     pub fn settle(&mut self, requests: u32) {
         self.left += 1.0 - f64::from(requests);
     }
 
-    /// The server does not answer: it is left alone for a while.
+    /// Stops requests for a while, because the server does not answer.
     pub fn pause(&mut self, now: Instant) {
-        // Not all agents come back at the same time.
+        // The pause is random, so that not all agents resume at the same time.
         self.paused_until = Some(now + self.pause.mul_f64(0.5 + random()));
         self.pause = (2 * self.pause).min(LONGEST_PAUSE);
     }
 
-    /// The server answers.
+    /// Ends the pause, because the server answers.
     pub fn resume(&mut self) {
         self.paused_until = None;
         self.pause = PAUSE;
@@ -161,12 +165,14 @@ mod tests {
         const NODES: usize = 10_000;
         let now = Instant::now();
         let mut budgets: Vec<Budget> = (0..NODES).map(|_| Budget::new(now)).collect();
-        // Something fails on each node all the time, for a pod after another.
+        // Something fails on each node all the time, each second for another pod.
         let pods: Vec<Arc<Owner>> = (0..9).map(|n| Owner::new("a", &n.to_string())).collect();
         let mut asked = |seconds: u64| {
             let now = now + Duration::from_secs(seconds);
             let pod = &pods[seconds as usize % pods.len()];
-            let asked = budgets.iter_mut().map(|of| of.ask(pod, Some(NODES), now));
+            let asked = budgets
+                .iter_mut()
+                .map(|budget| budget.ask(pod, Some(NODES), now));
             asked.map(usize::from).sum::<usize>()
         };
         let at_once = asked(0);

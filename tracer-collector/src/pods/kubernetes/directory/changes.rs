@@ -1,4 +1,4 @@
-//! When the Services, endpoints and policies that failures have led to last changed. This takes no request.
+//! The last changes of the Services, endpoints and policies that were read because of failures. This needs no request.
 
 use std::time::{Duration, SystemTime};
 
@@ -15,13 +15,22 @@ use crate::pods::kubernetes::times;
 
 /// The times of leases are rounded up by this much.
 const ROUNDING: Duration = Duration::from_secs(1);
-/// The API server's clock is at most so much ahead.
+/// The API server's clock is assumed to be at most this far ahead.
 const SKEW: Duration = Duration::from_mins(1);
 
 pub(super) fn all(answers: &Answers) -> Vec<(SystemTime, Object, Action)> {
-    let blocked = answers.known.values().filter_map(|of| of.blocked.as_ref());
-    let mut changes: Vec<_> = blocked.flat_map(|of| of.changes.clone()).collect();
-    for Lease { holder, since, .. } in answers.known.values().filter_map(|of| of.leases.latest()) {
+    let blocked = answers
+        .known
+        .values()
+        .filter_map(|answer| answer.blocked.as_ref());
+    let mut changes: Vec<_> = blocked
+        .flat_map(|traffic| traffic.changes.clone())
+        .collect();
+    for Lease { holder, since, .. } in answers
+        .known
+        .values()
+        .filter_map(|answer| answer.leases.latest())
+    {
         let Holder::Service {
             name,
             endpoints,
@@ -36,23 +45,23 @@ pub(super) fn all(answers: &Answers) -> Vec<(SystemTime, Object, Action)> {
             Object::Service { service: service() },
             Action::Created,
         ));
-        // Without a time in the object, `since` is that of the reading.
+        // If the object has no timestamp, `since` is the time at which it was read.
         if spec.since > *since && spec.since != spec.read {
             let object = Object::Service { service: service() };
             changes.push((spec.since - ROUNDING, object, Action::Changed));
         }
-        if let Some(of) = endpoints
+        if let Some(backends) = endpoints
             .as_ref()
-            .filter(|of| of.was_updated && of.since != of.read)
+            .filter(|backends| backends.was_updated && backends.since != backends.read)
         {
             let object = Object::Endpoints {
                 service: service(),
-                ready: of.ready,
+                ready: backends.ready,
             };
-            changes.push((of.since - ROUNDING, object, Action::Changed));
+            changes.push((backends.since - ROUNDING, object, Action::Changed));
         }
     }
-    // Whoever writes an object can choose its times.
+    // The writer of an object can choose its timestamps, so those in the future are dropped.
     let latest = SystemTime::now() + SKEW;
     changes.retain(|(time, ..)| *time <= latest);
     changes
@@ -72,9 +81,14 @@ pub(super) fn of_policy(
     };
     let created = metadata.creation_timestamp.as_ref().map(times::at);
     let writes = metadata.managed_fields.iter().flatten();
-    let writes = writes.filter(|of| of.fields_v1.iter().any(|of| of.0.get("f:spec").is_some()));
+    let writes = writes.filter(|entry| {
+        entry
+            .fields_v1
+            .iter()
+            .any(|fields| fields.0.get("f:spec").is_some())
+    });
     let written = writes
-        .filter_map(|of| of.time.as_ref().map(times::at))
+        .filter_map(|entry| entry.time.as_ref().map(times::at))
         .max();
     [
         (created, Action::Created),

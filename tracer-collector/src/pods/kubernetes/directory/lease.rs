@@ -1,4 +1,4 @@
-//! Who has an address of the cluster, and since when.
+//! Which object has an address of the cluster, and since when.
 
 use std::{
     collections::BTreeSet,
@@ -49,9 +49,9 @@ pub enum Holder {
 /// The endpoints of a Service.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Endpoints {
-    /// They have not changed since then.
+    /// The endpoints have not changed since this time.
     pub since: SystemTime,
-    /// When the API server showed them.
+    /// When they were read from the API server.
     pub read: SystemTime,
     /// True if at least one is ready.
     pub any_ready: bool,
@@ -59,17 +59,17 @@ pub struct Endpoints {
     pub pods: Vec<(IpAddr, Holder)>,
     /// The address and the `NAMESPACE/NAME` of the first and the last ready pod.
     pub samples: Vec<(IpAddr, String)>,
-    /// How many there are, ready or not.
+    /// The number of endpoints, ready or not.
     pub all: usize,
     /// How many are ready.
     pub ready: usize,
-    /// The nodes of those. `None` if one does not show its node.
+    /// The nodes of the ready endpoints. `None` if an endpoint does not name its node.
     pub nodes: Option<BTreeSet<String>>,
-    /// The names of the Service's ports that they serve, each with their own number for it.
+    /// The Service's ports that have ready endpoints: each port's name, and its number on the endpoints.
     pub ports: BTreeSet<(String, u16)>,
     /// True if they have changed since they were first written.
     pub was_updated: bool,
-    /// True if the Service has had no other pods.
+    /// True if the Service has never had other pods than these.
     pub are_first: bool,
 }
 
@@ -84,9 +84,9 @@ impl Endpoints {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Lease {
     pub holder: Holder,
-    /// It had the address then. It may have got it earlier.
+    /// The holder certainly had the address at this time. It may have got it earlier.
     pub since: SystemTime,
-    /// It did not have the address before.
+    /// The holder did not have the address before this time.
     pub not_before: SystemTime,
     /// `None`: it still has the address.
     pub until: Option<SystemTime>,
@@ -95,16 +95,16 @@ pub struct Lease {
 /// The holder of an address at the time of a failure.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Held {
-    /// Who.
+    /// The object that had the address.
     pub holder: Holder,
-    /// True if it no longer had the address when the failure ended, and nobody else had it.
+    /// True if the holder no longer had the address when the failure ended, and no other object had it.
     pub is_gone: bool,
 }
 
 impl Holder {
     /// True for a Service that is known to have no ready endpoint.
     pub(super) fn lacks_endpoints(&self) -> bool {
-        matches!(self, Self::Service { endpoints: Some(of), .. } if !of.any_ready)
+        matches!(self, Self::Service { endpoints: Some(known), .. } if !known.any_ready)
     }
 
     /// True if both are the same object, whatever has changed about it.
@@ -123,19 +123,19 @@ impl Holder {
 pub(super) struct Leases(Vec<Lease>);
 
 impl Leases {
-    /// The present or last one.
+    /// The current or last lease.
     pub fn latest(&self) -> Option<&Lease> {
         self.0.last()
     }
 
-    /// Takes over what the API server knows at this time.
+    /// Merges in the leases that the API server shows at this time.
     pub fn update(&mut self, mut current: Vec<Lease>, now: SystemTime) {
         for old in self.0.drain(..) {
             let mut same = current
                 .iter_mut()
                 .filter(|new| new.holder.is_same(&old.holder));
             match same.next() {
-                // A container that restarts hides since when its pod runs.
+                // After a container restarts, the pod's object no longer shows its first start. So keep the earlier time.
                 Some(new) if old.until.is_none() => new.since = new.since.min(old.since),
                 Some(_) => {}
                 None => {
@@ -156,7 +156,7 @@ impl Leases {
         let last = self.0.iter().rposition(|l| l.since <= span.to)?;
         let (last, later) = (&self.0[last], &self.0[last + 1..]);
         let is_gone = last.until.is_some_and(|until| until < span.to);
-        // The next one may have had the address for longer than it shows.
+        // The next holder may have got the address before its `since`.
         let is_replaced = is_gone && later.iter().any(|l| l.not_before <= span.to);
         (last.since <= span.from && !is_replaced).then(|| Held {
             holder: last.holder.clone(),
@@ -216,7 +216,7 @@ mod tests {
         assert_eq!(named(&leases, 9, 15), None, "it came meanwhile");
         assert_eq!(named(&leases, 5, 9), None, "it came later");
 
-        // Its address is nobody's, then another pod's.
+        // The address has no owner, and then belongs to another pod.
         leases.update(Vec::new(), at(30));
         assert_eq!(named(&leases, 25, 29), old(false));
         assert_eq!(named(&leases, 25, 35), old(true));

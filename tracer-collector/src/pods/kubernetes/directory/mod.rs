@@ -1,12 +1,11 @@
 //! The names of addresses elsewhere in the cluster: Services, pods of other nodes, and nodes.
 //!
-//! Nothing is watched for this. The API server is asked for an address when something has failed to reach it, and only then.
-//! A task of its own asks, one question after another, within a budget that the questions share by
-//! [`turns`]. Nobody waits for it: whoever wants a name gets what is known, or learns that the answer may come soon.
+//! Nothing is watched for this. The API server is asked about an address only after something has failed to reach it. A
+//! separate task sends one question after another, within a budget that the questions share by [`turns`]. Callers never wait
+//! for the task: they get the name if it is known, or learn that the answer may come soon.
 //!
-//! It needs the rights to get and list services, servicecidrs, endpointslices, networkpolicies and namespaces, and those that the watches
-//! have. Without them, and
-//! without an answer, addresses have no names.
+//! The agent needs the rights to get and list services, servicecidrs, endpointslices, networkpolicies and namespaces, and
+//! the rights that the watches need. Without those rights, or without an answer, addresses have no names.
 
 mod answers;
 mod budget;
@@ -65,17 +64,17 @@ use super::{access::Access, nodes::Nodes, times::text};
 const QUEUE: usize = 8;
 /// An answer that comes within this time is in time for the failure that led to the question.
 const SOON: Duration = Duration::from_secs(1);
-/// How long the name of a Service may be used for counts.
+/// How long the name of a Service may be used for counters.
 const COUNTED: Duration = Duration::from_mins(10);
 
 /// What is known of an address.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Name {
-    /// Who had it at the time of the failure.
+    /// The object that had the address at the time of the failure.
     Held(Held),
-    /// It is in the range of Services, and none has it.
+    /// The address is in the range of Services, but no Service has it.
     Unallocated,
-    /// Nobody that is known.
+    /// No holder is known.
     Unknown,
     /// The API server is being asked.
     Later,
@@ -86,9 +85,9 @@ pub enum Name {
 enum Why {
     /// A failure needs it.
     Failure,
-    /// A failure does not fit the answer that is known.
+    /// A failure does not fit the known answer.
     Doubt,
-    /// Without it, a cause is only less exact.
+    /// The answer only adds detail to a cause.
     Detail,
 }
 
@@ -130,7 +129,7 @@ impl Directory {
         }
     }
 
-    /// Who had the address at the time of a failure. `asker` is the owner of the failure. Never waits.
+    /// The object that had the address at the time of a failure. `asker` is the owner of the failure. Never waits.
     pub fn find(&self, address: IpAddr, span: Span, asker: &Arc<Owner>) -> Name {
         if !is_in_cluster(address) {
             return Name::Unknown;
@@ -149,8 +148,8 @@ impl Directory {
         self.holder(&Question::Address(address), span, asker, Why::Failure)
     }
 
-    /// The same for the address that a client called, which may be a Service's node port. `is_untranslated`: the node has
-    /// passed the call on unchanged, which an answer from before cannot explain.
+    /// Like [`Self::find`], for the address that a client called, which may be a Service's node port. `is_untranslated` is
+    /// true if the node passed the call on without translating it, which an earlier answer cannot explain.
     pub fn find_called(
         &self,
         called: SocketAddr,
@@ -180,7 +179,7 @@ impl Directory {
         self.find(called.ip(), span, asker)
     }
 
-    /// The Service whose load balancer has this address of a node and this TCP port, as on k3s. Never waits.
+    /// The Service with a load balancer at this node address and TCP port, as on k3s. Never waits.
     pub fn find_balancer(&self, called: SocketAddr, span: Span, asker: &Arc<Owner>) -> Name {
         self.holder(&Question::Balancer(called), span, asker, Why::Detail)
     }
@@ -208,7 +207,7 @@ impl Directory {
             .ok()?
     }
 
-    /// The last changes of the Services that it knows. Never asks.
+    /// The last changes of the known Services, endpoints and policies. Sends no request.
     pub fn changes(&self) -> Vec<(SystemTime, Object, Action)> {
         changes::all(&self.shared.answers())
     }
@@ -228,8 +227,9 @@ impl Directory {
         }
     }
 
-    /// The NetworkPolicies that select the pod and do not allow this traffic, if they were the same before it began. `None`:
-    /// the API server is being asked. `is_dropped`: a drop was seen, so the question is no guess. Never waits.
+    /// The NetworkPolicies that select the pod and do not allow this traffic, if they have not changed since the traffic
+    /// began. `None` while the API server is being asked. `is_dropped` is true if a drop was seen, so that the question is
+    /// more than a guess. Never waits.
     pub fn blocking(
         &self,
         traffic: Traffic,
@@ -300,7 +300,8 @@ impl Directory {
         }
     }
 
-    /// Notes how a connect to this address has ended, because its pod may have ended too. Asks nobody.
+    /// Notes how a connect to this address has ended, because a failed connect may mean that the pod there has ended. Sends
+    /// no request.
     pub fn note_connect(&self, address: IpAddr, result: Outcome, span: Span) {
         if let Some(answer) = self
             .shared
@@ -314,12 +315,13 @@ impl Directory {
         }
     }
 
-    /// The pods at the other end of the failures of this time. Asks nobody.
+    /// The pods and vacant addresses at the other end of the failures within this time. Sends no request.
     pub fn lifecycle(&self, within: Duration) -> Lifecycle {
         let mut found = Lifecycle::default();
         let answers = self.shared.answers();
-        let recent = answers.known.iter().filter(|(_, of)| {
-            of.at
+        let recent = answers.known.iter().filter(|(_, entry)| {
+            entry
+                .at
                 .is_some_and(|(at, valid_for)| at.elapsed() < valid_for + within)
         });
         for (question, answer) in recent {
@@ -337,7 +339,8 @@ impl Directory {
         found
     }
 
-    /// The Service that has the address now. `None`: not known. `Some(None)`: no Service has it. Asks nobody.
+    /// The Service that has the address now. `None` if that is not known, and `Some(None)` if no Service has it. Sends no
+    /// request.
     pub fn service(&self, address: IpAddr) -> Option<Option<String>> {
         if !is_in_cluster(address) || self.nodes.with_address(address).is_some() {
             return Some(None);
@@ -351,7 +354,7 @@ impl Directory {
         })
     }
 
-    /// The node that the address is on, as the counters by peer name it. Asks nobody.
+    /// The node that has this address or the pod with it, as the counters by peer name it. Sends no request.
     pub fn node(&self, address: IpAddr) -> Option<String> {
         self.nodes.name(address)
     }
@@ -366,12 +369,12 @@ impl Directory {
         self.nodes.address(node)
     }
 
-    /// The node in whose range of pod addresses this one is.
+    /// The node that has this address in its range for pods.
     pub fn range_node(&self, address: IpAddr) -> Option<String> {
         self.nodes.of_pod(address)
     }
 
-    /// Counts the questions that have ended: if it has not changed, there is nothing new.
+    /// The number of questions that have ended. While it stays the same, there are no new answers.
     pub fn ended(&self) -> u64 {
         self.shared.ended.load(Ordering::Acquire)
     }
@@ -383,7 +386,7 @@ impl Drop for Directory {
     }
 }
 
-/// False for addresses that belong to one host or to many.
+/// False for addresses that are local to one host or link, and for multicast and broadcast addresses.
 fn is_in_cluster(address: IpAddr) -> bool {
     match address {
         IpAddr::V4(v4) => {

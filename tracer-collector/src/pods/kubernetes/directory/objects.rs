@@ -1,4 +1,4 @@
-//! The parts of Services, EndpointSlices and pods that show who has an address, and since when.
+//! The parts of Services, EndpointSlices and pods that show which object has an address, and since when.
 
 use std::{net::IpAddr, sync::Arc, time::SystemTime};
 
@@ -101,23 +101,25 @@ pub(super) fn service(service: &ServiceObject) -> Option<Lease> {
     })
 }
 
-/// Since when the object is as it is. `now` if it does not show that.
+/// When the object last changed. `now` if the object does not show that.
 pub(super) fn changed(metadata: &ObjectMeta, now: SystemTime) -> SystemTime {
     let fields = metadata.managed_fields.iter().flatten();
     let times = fields.filter_map(|fields| fields.time.as_ref());
     times.map(after).max().unwrap_or(now)
 }
 
-/// A pod as policies select it. `None` for one in its node's network, whose policies differ from network to network.
+/// A pod as policies select it. `None` for a pod in its node's network, because network plugins differ in how they apply
+/// policies to such pods.
 pub(super) fn selectable(pod: &PodObject) -> Option<PodLabels> {
     if pod.spec.host_network == Some(true) {
         return None;
     }
-    // Sidecars are init containers that go on.
+    // Sidecars are init containers that keep running.
     let sidecars = pod.spec.init_containers.iter().flatten();
-    let sidecars = sidecars.filter(|of| of.restart_policy.as_deref() == Some("Always"));
+    let sidecars =
+        sidecars.filter(|container| container.restart_policy.as_deref() == Some("Always"));
     let containers = pod.spec.containers.iter().flatten().chain(sidecars);
-    let ports = containers.flat_map(|of| of.ports.iter().flatten());
+    let ports = containers.flat_map(|container| container.ports.iter().flatten());
     let ports = ports.filter_map(|port| {
         Some(NamedPort {
             name: port.name.clone()?,
@@ -132,7 +134,7 @@ pub(super) fn selectable(pod: &PodObject) -> Option<PodLabels> {
     })
 }
 
-/// The pod's first address, by which the server finds it.
+/// The pod's first address, by which the API server finds it.
 pub(super) fn address(pod: &PodObject) -> Option<IpAddr> {
     pod.status.as_ref()?.pod_ip.as_ref()?.parse().ok()
 }
@@ -144,7 +146,7 @@ pub(super) fn ports(pod: &PodObject) -> Vec<u16> {
         .flatten()
         .flatten();
     containers
-        .flat_map(|of| of.ports.iter().flatten())
+        .flat_map(|container| container.ports.iter().flatten())
         .map(|port| port.number)
         .collect()
 }
@@ -158,7 +160,11 @@ pub(super) fn probe_ports(pod: &PodObject) -> Vec<u16> {
             IntOrString::Int(number) => u16::try_from(*number).ok(),
             IntOrString::String(name) => {
                 let mut ports = container.ports.iter().flatten();
-                Some(ports.find(|of| of.name.as_ref() == Some(name))?.number)
+                Some(
+                    ports
+                        .find(|declared| declared.name.as_ref() == Some(name))?
+                        .number,
+                )
             }
         }
     };
@@ -170,7 +176,7 @@ pub(super) fn probe_ports(pod: &PodObject) -> Vec<u16> {
         .collect()
 }
 
-/// The stages of the pod.
+/// The stages of the pod's life.
 pub(super) fn life(pod: &PodObject) -> Option<PodLife> {
     let own = address(pod).filter(|_| pod.spec.host_network != Some(true));
     status::life(
@@ -183,29 +189,30 @@ pub(super) fn life(pod: &PodObject) -> Option<PodLife> {
 
 /// The seconds that the probes of the pod's main containers give it to start.
 pub(super) fn startup_seconds(pod: &PodObject) -> u64 {
-    let number = |of: Option<u32>| u64::from(of.unwrap_or_default());
+    let number = |value: Option<u32>| u64::from(value.unwrap_or_default());
     let seconds = pod.spec.containers.iter().flatten().flat_map(|container| {
         let startup = container.startup_probe.iter();
-        let startup = startup.map(|of| {
-            number(of.initial_delay_seconds)
-                + number(of.period_seconds) * number(of.failure_threshold)
+        let startup = startup.map(|probe| {
+            number(probe.initial_delay_seconds)
+                + number(probe.period_seconds) * number(probe.failure_threshold)
         });
         startup.chain(
             container
                 .readiness_probe
                 .iter()
-                .map(|of| number(of.initial_delay_seconds)),
+                .map(|probe| number(probe.initial_delay_seconds)),
         )
     });
     seconds.max().unwrap_or_default()
 }
 
-/// True if the slices were written no more often than it takes to add their endpoints, and to make them ready. Then no
-/// other pod has been in them.
+/// True if the slices were written no more often than is needed to add their endpoints and to make them ready. The slices
+/// have then never had other pods.
 pub(super) fn has_first_pods(slices: &[EndpointSlice]) -> bool {
     slices.iter().all(|slice| {
-        let is_serving =
-            |of: &&Endpoint| of.conditions.as_ref().and_then(|of| of.serving) == Some(true);
+        let is_serving = |endpoint: &&Endpoint| {
+            endpoint.conditions.as_ref().and_then(|state| state.serving) == Some(true)
+        };
         let writes = 1 + slice.endpoints.len() + slice.endpoints.iter().filter(is_serving).count();
         slice
             .metadata
@@ -214,19 +221,20 @@ pub(super) fn has_first_pods(slices: &[EndpointSlice]) -> bool {
     })
 }
 
-/// True if a container was killed for lack of memory, and does not run again.
+/// True if a container was killed for lack of memory, and is not running again yet.
 pub(super) fn is_oom_killed(pod: &PodObject) -> bool {
     let containers = pod
         .status
         .iter()
-        .flat_map(|of| of.container_statuses.iter().flatten());
+        .flat_map(|status| status.container_statuses.iter().flatten());
     containers
-        .filter(|of| of.state.running.is_none())
-        .filter_map(|of| {
-            of.state
+        .filter(|container| container.state.running.is_none())
+        .filter_map(|container| {
+            container
+                .state
                 .terminated
                 .as_ref()
-                .or(of.last_state.terminated.as_ref())
+                .or(container.last_state.terminated.as_ref())
         })
         .any(|run| run.reason.as_deref() == Some("OOMKilled"))
 }
@@ -240,14 +248,14 @@ pub(super) fn waits_for(pod: &PodObject) -> Option<String> {
         .iter()
         .flatten()
         .chain(containers());
-    let reason = all.find_map(|of| of.state.waiting.as_ref()?.reason.as_deref());
+    let reason = all.find_map(|container| container.state.waiting.as_ref()?.reason.as_deref());
     let state = match reason
         .filter(|reason| reason.len() < 64 && reason.bytes().all(|c| c.is_ascii_alphanumeric()))
     {
         _ if pod.metadata.deletion_timestamp.is_some() => "Terminating",
         Some(reason) => reason,
         None if status.phase.as_deref() == Some("Pending") => "Pending",
-        None if containers().any(|of| of.state.terminated.is_some()) => "Terminated",
+        None if containers().any(|container| container.state.terminated.is_some()) => "Terminated",
         None => return None,
     };
     Some(state.to_owned())
@@ -281,28 +289,31 @@ pub(super) fn endpoints(
     let since = changed.max().unwrap_or(since);
     let slices = slices.iter().filter(|slice| slice.address_type == family);
     let all: Vec<&Endpoint> = slices.clone().flat_map(|slice| &slice.endpoints).collect();
-    // Not known means ready.
-    let is_ready = |of: &&&Endpoint| {
-        let conditions = of.conditions.as_ref();
-        conditions.and_then(|of| of.ready) != Some(false)
+    // An endpoint with unknown readiness counts as ready.
+    let is_ready = |endpoint: &&&Endpoint| {
+        let conditions = endpoint.conditions.as_ref();
+        conditions.and_then(|state| state.ready) != Some(false)
     };
-    let pod = |of: &&Endpoint| {
-        let target = of.target_ref.as_ref();
+    let pod = |endpoint: &&Endpoint| {
+        let target = endpoint.target_ref.as_ref();
         let target = target.filter(|target| target.kind.as_deref() == Some("Pod"))?;
         let name = joined(target.namespace.as_deref()?, target.name.as_deref()?)?;
-        let node = of.node_name.clone().filter(|node| is_plain(node, 253));
-        let address = of.addresses.first()?.parse().ok()?;
+        let node = endpoint
+            .node_name
+            .clone()
+            .filter(|node| is_plain(node, 253));
+        let address = endpoint.addresses.first()?.parse().ok()?;
         Some((address, Holder::Pod { name, node }))
     };
     let ready = || all.iter().filter(is_ready);
     let serving = slices
         .clone()
-        .filter(|slice| slice.endpoints.iter().any(|of| is_ready(&&of)));
+        .filter(|slice| slice.endpoints.iter().any(|endpoint| is_ready(&&endpoint)));
     let ports = serving.flat_map(|slice| slice.ports.iter().flatten());
     let samples = [ready().next(), ready().skip(1).last()]
         .into_iter()
         .flatten();
-    let samples = samples.filter_map(|of| match pod(of)? {
+    let samples = samples.filter_map(|endpoint| match pod(endpoint)? {
         (address, Holder::Pod { name, .. }) => Some((address, name)),
         _ => None,
     });
@@ -311,12 +322,12 @@ pub(super) fn endpoints(
         are_first,
         all: all.len(),
         ready: ready().count(),
-        nodes: ready().map(|of| of.node_name.clone()).collect(),
+        nodes: ready().map(|endpoint| endpoint.node_name.clone()).collect(),
         ports: ports
-            .filter_map(|of| {
+            .filter_map(|port| {
                 Some((
-                    of.name.clone().unwrap_or_default(),
-                    of.port?.try_into().ok()?,
+                    port.name.clone().unwrap_or_default(),
+                    port.port?.try_into().ok()?,
                 ))
             })
             .collect(),
@@ -325,7 +336,7 @@ pub(super) fn endpoints(
             .any(|slice| slice.metadata.generation > Some(1)),
         since,
         read: now,
-        any_ready: all.iter().any(|of| is_ready(&of)),
+        any_ready: all.iter().any(|endpoint| is_ready(&endpoint)),
         pods: if all.len() <= MOST_PODS {
             all.iter().filter_map(pod).collect()
         } else {
@@ -334,11 +345,11 @@ pub(super) fn endpoints(
     })
 }
 
-/// The leases on an address that these pods have or had. Pods in their node's network show the node. `now` is when the
-/// server was asked.
+/// The leases on an address that these pods have or had. For a pod in its node's network, the holder is the node. `now` is
+/// when the server was asked.
 pub(super) fn pods(pods: &[PodObject], now: SystemTime) -> Vec<Lease> {
-    let mut leases: Vec<Lease> = pods.iter().filter_map(|of| pod(of, now)).collect();
-    // The oldest pod shows longest that the node has the address.
+    let mut leases: Vec<Lease> = pods.iter().filter_map(|object| pod(object, now)).collect();
+    // Keep one lease for each node: that of its oldest pod, which reaches back furthest.
     leases.sort_by_key(|lease| lease.since);
     let mut nodes = Vec::new();
     leases.retain(|lease| {
@@ -368,16 +379,18 @@ fn pod(pod: &PodObject, now: SystemTime) -> Option<Lease> {
     let containers = status.init_container_statuses.iter().flatten();
     let containers = containers.chain(status.container_statuses.iter().flatten());
     let runs: Vec<&Run> = containers.filter_map(Container::run).collect();
-    // Since Kubernetes 1.28 this condition shows when the pod got its network. Otherwise the first container does, which
-    // starts after that.
+    // Since Kubernetes 1.28, this condition shows when the pod got its network. Otherwise the start of the first container
+    // is used, which comes later.
     let mut conditions = status.conditions.iter().flatten();
     let network = conditions
-        .find(|of| of.r#type == "PodReadyToStartContainers" && of.status == "True")
-        .and_then(|of| of.last_transition_time.as_ref());
+        .find(|condition| {
+            condition.r#type == "PodReadyToStartContainers" && condition.status == "True"
+        })
+        .and_then(|condition| condition.last_transition_time.as_ref());
     let started = runs.iter().filter_map(|run| run.started_at.as_ref());
     let since = network.map(after).or_else(|| started.map(after).min());
     let until = if is_over(pod) {
-        // Another pod may have the address by now. So this one counts only if it shows when it had it.
+        // Another pod may have the address by now. So this pod counts only if its status shows when it had the address.
         since?;
         let finished = runs.iter().map(|run| run.finished_at.as_ref().map(after));
         let finished: Vec<SystemTime> = finished.collect::<Option<_>>()?;
@@ -485,11 +498,11 @@ mod tests {
         let lease = &read_pod(&on, &running)[0];
         assert_eq!((&lease.holder, lease.since), (&holder, at(NOW - 59)));
         assert_eq!(lease.until, None);
-        // Its network is older.
+        // The pod got its network earlier.
         let ready = json!({"phase": "Running", "conditions": [
             {"type": "PodReadyToStartContainers", "status": "True", "lastTransitionTime": "2026-01-02T03:01:00Z"}]});
         assert_eq!(read_pod(&on, &ready)[0].since, at(NOW - 239));
-        // It is over, and its object stays.
+        // The pod has ended, but its object stays.
         let over = json!({"phase": "Succeeded", "containerStatuses": [{"state":
             {"terminated": {"startedAt": "2026-01-02T03:04:00Z", "finishedAt": "2026-01-02T03:04:20Z"}}}]});
         assert_eq!(read_pod(&on, &over)[0].until, Some(at(NOW - 39)));
@@ -497,7 +510,7 @@ mod tests {
         let lost = json!({"phase": "Failed", "containerStatuses": [{"state":
             {"terminated": {"startedAt": null, "finishedAt": null}}}]});
         assert!(read_pod(&on, &lost).is_empty());
-        // Nothing shows since when.
+        // Nothing shows since when the pod has the address.
         assert_eq!(
             read_pod(&on, &json!({"phase": "Pending"}))[0].since,
             at(NOW)

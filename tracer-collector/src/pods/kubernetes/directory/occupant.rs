@@ -8,24 +8,24 @@ use tracer_model::facts::PodLife;
 use super::objects::{self, PodObject};
 use crate::pods::kubernetes::times::after;
 
-/// An answer that is younger than this was read for the failure at hand.
+/// An answer younger than this counts as read for the current failure.
 const FRESH: Duration = Duration::from_millis(500);
 /// How often a pod that is being deleted is read again.
 const ENDING: Duration = Duration::from_secs(5);
-/// A pod that still exists so long after its grace period is stuck, as on a node that is down.
+/// A pod that still exists this long after its grace period is stuck, as on a node that is down.
 const STUCK: Duration = Duration::from_secs(10);
-/// Connects that fail in the same way within this time are no news.
+/// Connects that fail in the same way within this time do not cause another request.
 const SAME_FAILURE: Duration = Duration::from_secs(30);
 
 /// What the API server has shown at an address.
 #[derive(Clone, Debug, Default)]
 pub(super) enum Occupant {
-    /// It was not asked for pods.
+    /// The server was not asked for pods.
     #[default]
     Unknown,
-    /// No pod, and the address is not known to be meant for one.
+    /// No pod has the address, and it is not known to be in a range for pods.
     Nobody,
-    /// No pod since then, at an address for pods.
+    /// The address is meant for pods, but no pod has had it since this time.
     Vacant(SystemTime),
     /// A pod, with the end of its grace period if it is being deleted.
     Pod(Box<PodLife>, Option<SystemTime>),
@@ -54,7 +54,7 @@ impl Occupant {
 #[derive(Default)]
 pub(super) struct Occupancy {
     pub occupant: Occupant,
-    /// When a connect last got no answer, and when one was last refused.
+    /// When a connect last timed out or was unreachable, and when one was last refused.
     failed: [Option<Instant>; 2],
     /// True if connects have begun to fail since the last answer.
     is_doubted: bool,
@@ -73,7 +73,8 @@ impl Occupancy {
         };
     }
 
-    /// Notes how a connect has ended that began when the answer had this age. A pod that ends refuses first, and is silent then.
+    /// Notes how a connect has ended. `age` is the age of the answer when the connect began. A pod that ends first refuses
+    /// connects, and later does not answer them.
     pub fn note(&mut self, result: Outcome, age: Duration, now: Instant) {
         let is_refused = match result {
             Outcome::Refused => true,

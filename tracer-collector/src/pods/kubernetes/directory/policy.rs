@@ -1,4 +1,4 @@
-//! Which NetworkPolicies select a pod and do not allow a connection of it.
+//! Finds the NetworkPolicies that select a pod and do not allow one of its connections.
 //!
 //! Parts of a rule may be undecidable, such as a selector for a peer that is not known. A connection counts as not allowed
 //! only if no undecidable rule is left that might allow it.
@@ -63,7 +63,7 @@ pub(super) struct Connection<'a> {
     pub peer_address: IpAddr,
     /// `TCP`, `UDP` or `SCTP`.
     pub protocol: &'a str,
-    /// Of the pod that was called.
+    /// The port of the pod that was called.
     pub port: u16,
     /// Labels of the peer's namespace. `None`: not known.
     pub peer_namespace: Option<&'a Labels>,
@@ -140,7 +140,7 @@ pub(super) fn concerns(spec: &NetworkPolicySpec, direction: Direction) -> bool {
         Direction::Egress => ("Egress", spec.egress.is_some()),
     };
     match &spec.policy_types {
-        Some(types) if !types.is_empty() => types.iter().any(|of| of == name),
+        Some(types) if !types.is_empty() => types.iter().any(|kind| kind == name),
         _ => by_default,
     }
 }
@@ -154,11 +154,11 @@ fn allows(spec: &NetworkPolicySpec, connection: &Connection) -> Option<bool> {
     match connection.direction {
         Direction::Egress => {
             let rules = spec.egress.iter().flatten();
-            any(rules.map(|of| rule(of.ports.as_ref(), of.to.as_ref())))
+            any(rules.map(|entry| rule(entry.ports.as_ref(), entry.to.as_ref())))
         }
         Direction::Ingress => {
             let rules = spec.ingress.iter().flatten();
-            any(rules.map(|of| rule(of.ports.as_ref(), of.from.as_ref())))
+            any(rules.map(|entry| rule(entry.ports.as_ref(), entry.from.as_ref())))
         }
     }
 }
@@ -171,7 +171,7 @@ fn any_or_none<T>(list: Option<&Vec<T>>, decide: impl Fn(&T) -> Option<bool>) ->
     }
 }
 
-/// True if one is true, else not known if one is not known.
+/// Three-valued OR: true if any part is true; otherwise `None` if any part is unknown.
 fn any(parts: impl Iterator<Item = Option<bool>>) -> Option<bool> {
     let mut all = Some(false);
     for part in parts {
@@ -184,7 +184,7 @@ fn any(parts: impl Iterator<Item = Option<bool>>) -> Option<bool> {
     all
 }
 
-/// False if one is false, else not known if one is not known.
+/// Three-valued AND: false if either part is false; otherwise `None` if either part is unknown.
 fn both(one: Option<bool>, other: Option<bool>) -> Option<bool> {
     match (one, other) {
         (Some(false), _) | (_, Some(false)) => Some(false),
@@ -210,10 +210,16 @@ fn is_port(port: &NetworkPolicyPort, connection: &Connection) -> Option<bool> {
                 (Direction::Egress, Peer::Node | Peer::Other) => return Some(false),
                 (Direction::Egress, Peer::Unknown) => return None,
             };
-            let mut ports = called.ports.iter().filter(|of| of.name == *name).peekable();
-            // Networks differ in where they look for names.
+            let mut ports = called
+                .ports
+                .iter()
+                .filter(|named| named.name == *name)
+                .peekable();
+            // Network plugins differ in where they look up port names, so a missing name is undecidable.
             ports.peek()?;
-            Some(ports.any(|of| of.number == connection.port && of.protocol == connection.protocol))
+            Some(ports.any(|named| {
+                named.number == connection.port && named.protocol == connection.protocol
+            }))
         }
     }
 }
@@ -224,7 +230,7 @@ fn is_peer(peer: &NetworkPolicyPeer, connection: &Connection) -> Option<bool> {
             (false, _) => Some(false),
             (true, Peer::Node | Peer::Pod(_)) if connection.are_blocks_external => Some(false),
             (true, Peer::Node | Peer::Other) => Some(true),
-            // Some networks ignore such a rule for pods.
+            // Some network plugins ignore such a rule for pods.
             (true, Peer::Pod(_) | Peer::Unknown) => None,
         };
     }
@@ -259,7 +265,7 @@ fn is_empty(selector: &LabelSelector) -> bool {
         && selector.match_expressions.iter().flatten().next().is_none()
 }
 
-/// `None` for operators that only later versions know.
+/// `None` for operators that only later versions of Kubernetes have.
 fn selects(selector: &LabelSelector, labels: &Labels) -> Option<bool> {
     let mut pairs = selector.match_labels.iter().flatten();
     let mut all = Some(pairs.all(|(key, value)| labels.get(key) == Some(value)));
@@ -440,7 +446,7 @@ mod tests {
                 db,
                 false,
             ),
-            // Networks differ: not known, so no policy is accused.
+            // Network plugins differ here, so the result is unknown and no policy is blamed.
             (
                 json!({"to": [{"ipBlock": {"cidr": "10.9.0.0/16"}}]}),
                 db,

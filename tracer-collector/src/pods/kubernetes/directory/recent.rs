@@ -1,7 +1,7 @@
 //! Objects that were read for earlier questions. One dropped packet leads to up to three questions, and failures at the
 //! same time often concern the same namespace, so many questions need the same objects.
 //!
-//! An answer that uses such an object expires earlier by the object's age. So no name is older than without this.
+//! An answer that uses such an object expires earlier, by the object's age. So this cache never makes a name more outdated.
 
 use std::{
     net::IpAddr,
@@ -19,8 +19,8 @@ use super::{
 
 /// How long objects are kept. The budget of requests limits their number.
 pub(super) const KEPT: Duration = Duration::from_secs(15);
-/// Pods and namespaces may have been read this long before the failure. That is too short for an address to move to
-/// another pod that then fails.
+/// Pods and namespaces may be used if they were read up to this long before the failure. That is too short for an address to
+/// move to another pod that then fails.
 const EARLIER: Duration = Duration::from_secs(2);
 
 /// Objects and when they were read, the latest last.
@@ -43,7 +43,7 @@ struct Service {
 
 /// The times of the current question.
 struct Clock {
-    /// The first failure that led to it.
+    /// The time of the first failure that led to the question.
     since: Instant,
     /// When its requests began.
     now: Instant,
@@ -52,7 +52,7 @@ struct Clock {
 }
 
 impl Clock {
-    /// The latest object that matches and was read at most so much `earlier` than the failure.
+    /// The latest matching object, unless it was read more than `earlier` before the failure.
     fn find<'a, T>(
         &mut self,
         kept: &'a Kept<T>,
@@ -82,7 +82,7 @@ impl Recent {
         }
     }
 
-    /// Begins a question that has been open `since` then.
+    /// Begins a question that has been waiting from the moment `since`.
     pub fn begin(&mut self, since: Instant, now: Instant) {
         self.clock = Clock {
             since,
@@ -95,19 +95,22 @@ impl Recent {
         self.services.retain(|(at, _)| now < *at + KEPT);
     }
 
-    /// The age of the oldest object that the current question has got.
+    /// The age of the oldest object that the current question has used.
     pub fn age(&self) -> Duration {
         self.clock.now.duration_since(self.clock.oldest)
     }
 
-    /// Only if they were read after the failure, because a new policy is the most likely cause of a new drop.
+    /// The policies of a namespace, but only if they were read after the failure: a new policy is the most likely cause of a
+    /// new drop.
     pub fn policies(&mut self, namespace: &str) -> Option<Arc<[NetworkPolicy]>> {
-        let found = (self.clock).find(&self.policies, Duration::ZERO, |(of, _)| of == namespace);
+        let found = (self.clock).find(&self.policies, Duration::ZERO, |(name, _)| {
+            name == namespace
+        });
         found.map(|(_, policies)| policies.clone())
     }
 
     pub fn keep_policies(&mut self, namespace: &str, policies: Arc<[NetworkPolicy]>) {
-        self.policies.retain(|(_, (of, _))| of != namespace);
+        self.policies.retain(|(_, (name, _))| name != namespace);
         (self.policies).push((self.clock.now, (namespace.to_owned(), policies)));
     }
 
@@ -134,7 +137,7 @@ impl Recent {
 
     /// The labels of a namespace.
     pub fn labels(&mut self, namespace: &str) -> Option<Labels> {
-        let found = (self.clock).find(&self.namespaces, EARLIER, |(of, _)| of == namespace);
+        let found = (self.clock).find(&self.namespaces, EARLIER, |(name, _)| name == namespace);
         found.map(|(_, labels)| labels.clone())
     }
 
@@ -142,22 +145,23 @@ impl Recent {
         (self.namespaces).push((self.clock.now, (namespace.to_owned(), labels)));
     }
 
-    /// The Service that has this address, which it keeps until it is deleted.
+    /// The Service that has this address. A Service keeps its address until it is deleted.
     pub fn service(&mut self, address: IpAddr) -> Option<Lease> {
-        let found = (self.clock).find(&self.services, KEPT, |of| of.address == address);
-        found.map(|of| of.lease.clone())
+        let found = (self.clock).find(&self.services, KEPT, |service| service.address == address);
+        found.map(|service| service.lease.clone())
     }
 
-    /// The same, if it had EndpointSlices. They are deleted with it, so they show whether it still exists.
+    /// Like [`Self::service`], but only if the Service had EndpointSlices. They are deleted with the Service, so they show
+    /// whether it still exists.
     pub fn service_with_slices(&mut self, address: IpAddr) -> Option<Lease> {
-        let matches = |of: &Service| of.address == address && of.has_slices;
+        let matches = |service: &Service| service.address == address && service.has_slices;
         let found = self.clock.find(&self.services, KEPT, matches);
-        found.map(|of| of.lease.clone())
+        found.map(|service| service.lease.clone())
     }
 
     /// `None`: no Service has the address.
     pub fn keep_service(&mut self, address: IpAddr, lease: Option<Lease>) {
-        self.services.retain(|(_, of)| of.address != address);
+        self.services.retain(|(_, kept)| kept.address != address);
         let service = lease.map(|lease| Service {
             address,
             lease,
@@ -182,8 +186,8 @@ mod tests {
 
     const ADDRESS: &str = "10.244.1.7";
 
-    /// Has read a pod in this phase and the policies of its namespace at second 10. Then a question begins at second `now`
-    /// about a failure at second `since`.
+    /// A cache that read a pod in this phase, and the policies of its namespace, at second 10. At second `now`, it begins a
+    /// question about a failure at second `since`.
     fn asked(phase: &str, since: u64, now: u64) -> Recent {
         let start = Instant::now();
         let at = |second| start + Duration::from_secs(second);

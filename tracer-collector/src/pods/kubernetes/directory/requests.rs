@@ -35,23 +35,24 @@ use crate::pods::kubernetes::{
     nodes::{Nodes, PodRange},
 };
 
-/// How long the names of Services and nodes are valid, and those of pods and endpoints, which change more often.
+/// How long an answer is valid: `STABLE` for Services and nodes, `CHANGING` for pods and endpoints, which change more often.
 const STABLE: Duration = Duration::from_mins(1);
 const CHANGING: Duration = Duration::from_secs(30);
-/// How long an address counts as one that nobody has.
+/// How long the answer is valid that no object has an address.
 const NOBODY: Duration = Duration::from_mins(2);
 /// Pause before another request for something that the server denies.
 const DENIED: Duration = Duration::from_mins(10);
-/// The server looks at every pod of the cluster to find one by its address. Time between two such requests in a cluster of
-/// 100 nodes. It grows with the square of the cluster's size, because so do the pods and the agents that ask.
+/// Time between two searches for a pod by its address, in a cluster of 100 nodes. For such a search, the server checks every
+/// pod of the cluster. The time grows with the square of the cluster's size, because both the pods and the agents that ask
+/// grow with that size.
 const SEARCH_INTERVAL: Duration = Duration::from_secs(1);
-/// The first searches of this time are sent at once.
+/// An agent's first search waits for a random time. If that is shorter than this, the search is sent at once.
 const SEARCH_HEAD_START: Duration = Duration::from_secs(10);
 
-/// Some Services have an endpoint on each node, and all agents may ask for them at once. With more nodes than this, the slices
-/// are counted before they are read.
+/// Some Services have an endpoint on each node, and all agents may ask for them at once. With more nodes than this, the
+/// slices are counted before they are read.
 const MANY_NODES: usize = 1000;
-/// Most slices that are read then. Each has up to 100 endpoints.
+/// The most slices that are read in such a cluster. Each has up to 100 endpoints.
 const MOST_SLICES: usize = 10;
 
 /// Ports of nodes that belong to Services, unless the API server is configured otherwise.
@@ -62,7 +63,7 @@ pub(super) struct Found {
     /// `None` if that is not known.
     pub leases: Option<Vec<Lease>>,
     pub valid_for: Duration,
-    /// True for an address in the range of Services that none has.
+    /// True if the address is in the range of Services, but no Service has it.
     pub is_unallocated: bool,
     /// The pod that has the address.
     pub occupant: Occupant,
@@ -113,7 +114,7 @@ pub(super) struct Requests {
     denied: HashMap<Kind, Instant>,
     next_search: Option<Instant>,
     recent: Recent,
-    /// Requests for the current question.
+    /// The number of requests sent for the current question.
     pub sent: u32,
 }
 
@@ -122,7 +123,7 @@ pub(super) struct Requests {
 struct Services {
     /// True if the server has refused a field selector.
     cannot_select: bool,
-    /// By their selector, each valid until then.
+    /// Lists of Services by field selector, each with the time until which it is valid.
     lists: HashMap<&'static str, (Instant, Arc<[Lease]>)>,
     ranges: Option<(Instant, Vec<PodRange>)>,
 }
@@ -141,13 +142,13 @@ impl Requests {
         }
     }
 
-    /// Begins a question that has been open since then.
+    /// Begins a question that has been waiting from the moment `since`.
     pub fn begin(&mut self, since: Instant) {
         self.sent = 0;
         self.recent.begin(since, Instant::now());
     }
 
-    /// The age of the oldest object that the current question has taken over from an earlier one.
+    /// The age of the oldest object that the current question has reused from an earlier one.
     pub fn age(&self) -> Duration {
         self.recent.age()
     }
@@ -157,29 +158,29 @@ impl Requests {
         self.recent = Recent::new(Instant::now());
     }
 
-    /// After a question that failed: the address of the server or the credentials may have changed.
+    /// Drops the client after a failed question, because the server's address or the credentials may have changed.
     pub fn give_up(&mut self) {
         self.client = None;
     }
 
-    /// Finds who has the address.
+    /// Finds the object that has the address.
     pub async fn find(&mut self, address: IpAddr) -> Result<Found> {
         if let Some(service) = self.recent.service_with_slices(address) {
             let (found, has_slices) = self.with_endpoints(service, address.is_ipv4()).await?;
-            // Otherwise the Service may have been deleted.
+            // Without slices, the Service may have been deleted.
             if has_slices {
                 return Ok(found);
             }
         }
         if let Some(service) = self.service(address).await? {
             let (found, has_slices) = self.with_endpoints(service, address.is_ipv4()).await?;
-            // Such a Service is asked for again within seconds.
+            // A Service without ready endpoints is read again within seconds.
             if has_slices
                 && found
                     .leases
                     .iter()
                     .flatten()
-                    .any(|of| of.holder.lacks_endpoints())
+                    .any(|entry| entry.holder.lacks_endpoints())
             {
                 self.recent.note_slices(address);
             }
@@ -201,13 +202,13 @@ impl Requests {
             is_unallocated: false,
             occupant: Occupant::of(&pods.items, is_of_pods),
             valid_for: match leases.last() {
-                // The next pod may get it at any time.
+                // The next pod may get the address at any time.
                 None if is_of_pods => CHANGING,
                 None => NOBODY,
                 Some(lease) if matches!(lease.holder, Holder::Node(_)) => STABLE,
                 Some(_) => CHANGING,
             },
-            // It may be the address of a Service.
+            // If Services may not be read, an address without a pod may still be a Service's.
             leases: (!leases.is_empty() || !self.is_denied(Kind::Services)).then_some(leases),
         })
     }
@@ -223,7 +224,7 @@ impl Requests {
             && let Some(slices) = self.slices(namespace, name).await?
         {
             has_slices = !slices.items.is_empty();
-            // Many endpoints are much to transfer.
+            // Many endpoints are expensive to transfer, so the answer stays valid for longer.
             valid_for = CHANGING * slices.items.len().max(1) as u32;
             let now = SystemTime::now();
             let found = objects::endpoints(&slices.items, is_ipv4, service.since, now);
@@ -247,14 +248,14 @@ impl Requests {
             self.sent += 1;
             let names = api.list_metadata(&selection).await;
             let names = self.allowed(Kind::EndpointSlices, names)?;
-            if names.is_none_or(|of| of.items.len() > MOST_SLICES) {
+            if names.is_none_or(|list| list.items.len() > MOST_SLICES) {
                 return Ok(None);
             }
         }
         Ok(self.list(Kind::EndpointSlices, &api, &selection).await?)
     }
 
-    /// The pods with this address. `None` if they may not be asked for, or not now.
+    /// The pods with this address. `None` if pods may not be read, or if it is too early for another search.
     async fn pods(&mut self, address: IpAddr) -> Result<Option<ObjectList<PodObject>>> {
         let selection = match self.nodes.of_pod(address) {
             // The server has an index by node.
@@ -274,7 +275,7 @@ impl Requests {
         Ok(pods)
     }
 
-    /// True if the server may look at all pods again.
+    /// True if the server may be asked again to search all pods of the cluster.
     fn may_search(&mut self) -> bool {
         let hundreds = self.nodes.count().unwrap_or(UNKNOWN_SIZE) as f64 / 100.0;
         if hundreds <= 1.0 {
@@ -282,7 +283,7 @@ impl Requests {
         }
         let interval = SEARCH_INTERVAL.mul_f64(hundreds * hundreds);
         let now = Instant::now();
-        // In an incident, agents do not begin all at once. Chance decides which need not wait.
+        // The first search waits for a random time, so that not all agents search at once in an incident.
         let wait = interval.mul_f64(random()).saturating_sub(SEARCH_HEAD_START);
         let next = *self.next_search.get_or_insert(now + wait);
         if now < next {
@@ -368,7 +369,7 @@ impl Requests {
     }
 }
 
-/// From the server's cache.
+/// List parameters with this field selector, for an answer from the server's cache.
 fn select(fields: &str) -> ListParams {
     ListParams::default().fields(fields).match_any()
 }

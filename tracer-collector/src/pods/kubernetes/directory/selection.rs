@@ -14,7 +14,7 @@ use super::{
 };
 use crate::pods::kubernetes::{status::PodStatus, times::text};
 
-/// From this likeness on, 0 to 1, a pod's labels are near a selector.
+/// A pod's labels count as near a selector if their likeness (0 to 1) is at least this.
 const NEAR: f64 = 0.5;
 /// Most labels of a selector, and of a pod, that are compared.
 const MOST_SELECTED: usize = 6;
@@ -36,7 +36,7 @@ pub struct Selection {
 pub struct SelectedPod {
     /// `NAMESPACE/NAME`.
     pub name: String,
-    /// The name of its Deployment or other controller. Without one, its own.
+    /// The name of its Deployment or other controller. Without a controller, the pod's own name.
     pub workload: String,
     /// The ports that its containers declare.
     pub ports: Vec<u16>,
@@ -48,7 +48,7 @@ pub struct SelectedPod {
     pub is_oom_killed: bool,
     /// What keeps it from being ready while its containers run.
     pub unready: Option<Unready>,
-    /// Its stages.
+    /// The stages of its life.
     pub life: PodLife,
     /// The time that its probes give it to start.
     pub startup_seconds: u64,
@@ -63,7 +63,7 @@ impl Selection {
 }
 
 impl SelectedPod {
-    /// `None` unless it is new and nothing is wrong with it.
+    /// The pod's start. `None` unless the pod is new and nothing is wrong with it.
     pub fn start(&self) -> Option<Start> {
         let life = &self.life;
         let is_new = life.created >= text(SystemTime::now() - LONGEST_START);
@@ -99,7 +99,7 @@ impl SelectedPod {
     }
 }
 
-/// `app=cart`, `tier=web`.
+/// Labels as `key=value` texts, such as `app=cart` and `tier=web`.
 pub fn pairs<'a>(labels: impl IntoIterator<Item = (&'a String, &'a String)>) -> Vec<String> {
     labels
         .into_iter()
@@ -133,7 +133,7 @@ pub(super) fn nearest<'a>(
             selector.contains_key(label.0)
                 || matched
                     .iter()
-                    .any(|(score, of)| of == label && *score >= NEAR)
+                    .any(|(score, compared)| compared == label && *score >= NEAR)
         });
         Some((score, objects::full_name(pod)?, pairs(shown)))
     };

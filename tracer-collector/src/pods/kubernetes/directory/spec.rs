@@ -51,18 +51,18 @@ struct Ingress {
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Port {
-    /// Empty if it is the only one.
+    /// May be empty if it is the Service's only port.
     #[serde(default)]
     pub name: String,
-    /// The one that clients call.
+    /// The port number that clients call.
     #[serde(rename = "port")]
     pub number: u16,
     /// `TCP`, `UDP` or `SCTP`.
     #[serde(default = "tcp")]
     pub protocol: String,
-    /// The same on each node's own addresses.
+    /// The port number that clients call on each node's own addresses.
     pub node_port: Option<u16>,
-    /// The name that the pods must give their port, unless the Service has its number.
+    /// The name that the pods must give their port. `None` if the Service gives the target port as a number.
     #[serde(default, rename = "targetPort", deserialize_with = "name")]
     pub target_name: Option<String>,
 }
@@ -81,21 +81,21 @@ fn name<'de, D: serde::Deserializer<'de>>(target: D) -> Result<Option<String>, D
 /// A Service's settings.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Spec {
-    /// They have not changed since then.
+    /// The settings have not changed since this time.
     pub since: SystemTime,
-    /// When the API server showed them.
+    /// When they were read from the API server.
     pub read: SystemTime,
     /// Its addresses in the cluster.
     pub cluster_ips: Vec<IpAddr>,
-    /// Those of its load balancer, and its external ones.
+    /// The addresses of its load balancer, and its external IPs.
     pub external_ips: Vec<IpAddr>,
     /// Its ports.
     pub ports: Vec<Port>,
-    /// Empty if somebody else writes its endpoints.
+    /// Empty if the endpoints are not derived from a selector, but written by something else.
     pub selector: Labels,
     /// True if calls to its addresses in the cluster go only to pods of the caller's node.
     pub is_internal_local: bool,
-    /// The same for calls from outside.
+    /// True if calls from outside go only to pods of the node that receives them.
     pub is_external_local: bool,
 }
 
@@ -105,10 +105,10 @@ impl Spec {
         let balancer = service
             .status
             .iter()
-            .filter_map(|of| of.load_balancer.as_ref()?.ingress.as_ref());
+            .filter_map(|status| status.load_balancer.as_ref()?.ingress.as_ref());
         let external = balancer
             .flatten()
-            .filter_map(|of| of.ip.as_ref())
+            .filter_map(|ingress| ingress.ip.as_ref())
             .chain(spec.external_ips.iter().flatten());
         let internal = spec.cluster_ips.iter().flatten().chain(&spec.cluster_ip);
         Self {
@@ -127,12 +127,12 @@ impl Spec {
         }
     }
 
-    /// The port that a call is for, and whether that is its node port. A node's address may also be that of the load
-    /// balancer, as on k3s. It has both kinds of ports then.
+    /// The port that a call is for, and true if the call is for its node port. A node's address may also be the load
+    /// balancer's, as on k3s. That address then serves both kinds of ports.
     pub fn port(&self, called: SocketAddr, protocol: &str, is_node: bool) -> Option<(&Port, bool)> {
-        let ports = || self.ports.iter().filter(|of| of.protocol == protocol);
-        let own = ports().find(|of| of.number == called.port() && self.has(called.ip()));
-        let of_node = ports().find(|of| is_node && of.node_port == Some(called.port()));
+        let ports = || self.ports.iter().filter(|entry| entry.protocol == protocol);
+        let own = ports().find(|entry| entry.number == called.port() && self.has(called.ip()));
+        let of_node = ports().find(|entry| is_node && entry.node_port == Some(called.port()));
         own.map(|port| (port, false))
             .or(of_node.map(|port| (port, true)))
     }
@@ -145,7 +145,7 @@ impl Spec {
 
 #[cfg(test)]
 impl Spec {
-    /// One without any settings.
+    /// A Service without any settings.
     pub fn empty() -> std::sync::Arc<Self> {
         let service = serde_json::from_str(r#"{"metadata": {}, "spec": {}}"#).unwrap();
         Self::of(&service, SystemTime::UNIX_EPOCH, SystemTime::UNIX_EPOCH).into()

@@ -20,19 +20,20 @@ use super::{
 };
 use crate::pods::kubernetes::{failure::describe, nodes::Nodes};
 
-/// A server that has not answered a question by then counts as one that does not answer.
+/// A question fails if the server has not answered it within this time.
 const PATIENCE: Duration = Duration::from_secs(5);
-/// Before a question, an agent waits up to this long for each node of the cluster, so that not all agents ask at once.
+/// Before a question, an agent waits for a random time of up to this much per node of the cluster, so that not all agents
+/// ask at once.
 const SPREAD: Duration = Duration::from_millis(1);
 /// How long an answer about policies is valid.
 const POLICIES_AGE: Duration = Duration::from_secs(30);
-/// The same for the pods of a Service, as long as its endpoints stay the same.
+/// How long an answer about a Service's pods is valid, as long as its endpoints stay the same.
 const PODS_AGE: Duration = Duration::from_mins(1);
-/// The same while they start, because a crash does not change the endpoints.
+/// Replaces [`PODS_AGE`] while the pods start, because a crash then does not change the endpoints.
 const STARTING_AGE: Duration = Duration::from_secs(15);
-/// The same for Services that are found by their name.
+/// How long an answer about a Service's name is valid.
 const NAMED_AGE: Duration = Duration::from_secs(20);
-/// The same for the kinds of policies.
+/// How long an answer about the kinds of policies is valid.
 const KINDS_AGE: Duration = Duration::from_mins(10);
 
 /// How long an agent waits at most before a question.
@@ -40,7 +41,7 @@ pub(super) fn longest_spread(nodes: Option<usize>) -> Duration {
     SPREAD * nodes.unwrap_or(UNKNOWN_SIZE) as u32
 }
 
-/// Answers questions until nobody can ask any more.
+/// Answers questions until the channel is closed.
 pub(super) async fn answer(
     mut requests: Requests,
     nodes: Arc<Nodes>,
@@ -93,7 +94,7 @@ pub(super) async fn answer(
             Err(why) => {
                 requests.give_up();
                 answers.budget.pause(now);
-                // The others would wait for nothing.
+                // Cancel the queued questions, because they would wait in vain.
                 while let Ok(Turn { question, .. }) = questions.try_recv() {
                     answers.known.entry(question).or_default().is_pending = false;
                 }
@@ -121,7 +122,7 @@ struct Objects {
 }
 
 async fn find(requests: &mut Requests, question: &Question) -> Result<Objects> {
-    let of = |found| Objects {
+    let objects = |found| Objects {
         found,
         blocked: None,
         selection: None,
@@ -129,25 +130,28 @@ async fn find(requests: &mut Requests, question: &Question) -> Result<Objects> {
         policy_kinds: Vec::new(),
     };
     Ok(match question {
-        Question::Address(address) => of(requests.find(*address).await?),
-        Question::NodePort(port, is_ipv4) => of(requests.find_node_port(*port, *is_ipv4).await?),
-        Question::Balancer(called) => of(requests.find_balancer(*called).await?),
+        Question::Address(address) => objects(requests.find(*address).await?),
+        Question::NodePort(port, is_ipv4) => {
+            objects(requests.find_node_port(*port, *is_ipv4).await?)
+        }
+        Question::Balancer(called) => objects(requests.find_balancer(*called).await?),
         Question::Traffic(traffic) => Objects {
             blocked: Some(requests.find_blocking(traffic).await?),
-            ..of(Found::new(None, POLICIES_AGE))
+            ..objects(Found::new(None, POLICIES_AGE))
         },
         Question::PolicyKinds => Objects {
             policy_kinds: requests.find_policy_kinds().await?,
-            ..of(Found::new(None, KINDS_AGE))
+            ..objects(Found::new(None, KINDS_AGE))
         },
         Question::Pods(namespace, selector, _) => {
             let selection = requests.find_pods(namespace, selector).await?;
-            let is_starting = selection.as_ref().is_some_and(|of| {
-                of.start().is_some() && of.pods.iter().all(|pod| pod.life.ready.is_none())
+            let is_starting = selection.as_ref().is_some_and(|selected| {
+                selected.start().is_some()
+                    && selected.pods.iter().all(|pod| pod.life.ready.is_none())
             });
             Objects {
                 selection,
-                ..of(Found::new(
+                ..objects(Found::new(
                     None,
                     if is_starting { STARTING_AGE } else { PODS_AGE },
                 ))
@@ -155,7 +159,7 @@ async fn find(requests: &mut Requests, question: &Question) -> Result<Objects> {
         }
         Question::Named(namespace, name) => Objects {
             named: requests.find_named(namespace, name).await?,
-            ..of(Found::new(None, NAMED_AGE))
+            ..objects(Found::new(None, NAMED_AGE))
         },
     })
 }

@@ -1,7 +1,8 @@
 //! Which question gets the next request of the budget.
 //!
-//! If the first failure after a pause got it, the most frequent failures would get all. So questions wait here: those that
-//! were never answered go first, and owners take turns. Only failures move the queue, so nothing is asked while nothing fails.
+//! If each free request went to the next failure, the most frequent failures would get all requests. So questions wait here:
+//! questions that were never answered go first, and owners take turns. Only failures advance the queue, so no request is
+//! sent while nothing fails.
 
 use std::{
     collections::VecDeque,
@@ -28,8 +29,8 @@ pub(super) enum Need {
     First,
     /// Its answer has expired.
     Renewal,
-    /// Its answer is valid, but a part of it changes often, or it only adds to another answer. This leaves half of the saved
-    /// requests to other questions.
+    /// Its answer is valid but has a part that changes often, or the question only adds detail to another answer. Such a
+    /// question leaves half of the saved requests to other questions.
     Update,
 }
 
@@ -60,7 +61,8 @@ impl<Q> Waiting<Q> {
         now >= self.last + IDLE
     }
 
-    /// `None` if the answer would be of no use: the only failure that needed it is over, as those of a port scan are.
+    /// How urgent the question is now. `None` if the answer would be useless, because the only failure that needed it is
+    /// over, as in a port scan.
     fn need(&self, now: Instant) -> Option<Need> {
         let is_overdue = now >= self.first + OVERDUE;
         let need = if is_overdue { Need::First } else { self.need };
@@ -86,13 +88,13 @@ impl<Q: Clone + Eq> Turns<Q> {
             self.0.push_back((asker.clone(), Vec::new()));
         }
         let (_, own) = &mut self.0[place];
-        own.retain(|of| !of.is_idle(now));
-        if let Some(waiting) = own.iter_mut().find(|of| of.question == *question) {
+        own.retain(|queued| !queued.is_idle(now));
+        if let Some(waiting) = own.iter_mut().find(|queued| queued.question == *question) {
             (waiting.need, waiting.last) = (need, now);
             return;
         }
         if own.len() == MOST_QUESTIONS {
-            let gives_way = |of: &Waiting<Q>| of.need(now).is_none_or(|other| other > need);
+            let gives_way = |queued: &Waiting<Q>| queued.need(now).is_none_or(|other| other > need);
             let Some(place) = own.iter().rposition(gives_way) else {
                 return;
             };
@@ -106,7 +108,7 @@ impl<Q: Clone + Eq> Turns<Q> {
         });
     }
 
-    /// Removes the question whose turn it is, if the budget has a request for it.
+    /// Removes and returns the next question in turn, if the budget has a request for it.
     pub fn next(
         &mut self,
         budget: &mut Budget,
@@ -117,11 +119,13 @@ impl<Q: Clone + Eq> Turns<Q> {
             return None;
         }
         let offer = budget.offer(nodes, now)?;
-        self.remove(|of| of.is_idle(now));
+        self.remove(|queued| queued.is_idle(now));
         let owners = self.0.iter().enumerate();
         let mut candidates: Vec<(Need, usize, &Waiting<Q>)> = owners
             .filter_map(|(place, (_, own))| {
-                let own = own.iter().filter_map(|of| Some((of.need(now)?, place, of)));
+                let own = own
+                    .iter()
+                    .filter_map(|queued| Some((queued.need(now)?, place, queued)));
                 own.min_by_key(|(need, ..)| *need)
             })
             .collect();
@@ -136,13 +140,13 @@ impl<Q: Clone + Eq> Turns<Q> {
         let served = self.0.remove(place);
         self.0.extend(served);
         // Other owners may wait for the same answer.
-        self.remove(|of| of.question == turn.question);
+        self.remove(|queued| queued.question == turn.question);
         Some(turn)
     }
 
     fn remove(&mut self, goes: impl Fn(&Waiting<Q>) -> bool) {
         self.0.retain_mut(|(_, own)| {
-            own.retain(|of| !goes(of));
+            own.retain(|waiting| !goes(waiting));
             !own.is_empty()
         });
     }
@@ -157,7 +161,7 @@ mod tests {
         turns: Turns<u32>,
         budget: Budget,
         start: Instant,
-        /// Failures so far, which each have a time of their own.
+        /// The number of failures so far. It gives each failure a distinct time.
         failures: u64,
         /// The questions that were asked, each with its second.
         asked: Vec<(u32, u64)>,

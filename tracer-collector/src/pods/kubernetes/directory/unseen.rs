@@ -4,8 +4,8 @@ use std::net::IpAddr;
 
 use super::policy::Peer;
 
-/// True if a pod of the cluster may have the address. `pod` is the address of one that exists: many networks give pods
-/// public addresses, which then begin alike.
+/// True if a pod of the cluster may have the address. `pod` is the address of an existing pod. It is needed because many
+/// networks give pods public addresses, which then share a prefix.
 pub(super) fn may_be_pods(address: IpAddr, pod: IpAddr) -> bool {
     match (address, pod) {
         (IpAddr::V4(address), IpAddr::V4(pod)) => {
@@ -22,8 +22,8 @@ pub(super) fn may_be_pods(address: IpAddr, pod: IpAddr) -> bool {
     }
 }
 
-/// What the nodes' ranges show of a client that is no known pod. `pod` is the address that it called, and `node_of` returns the
-/// node whose range has an address.
+/// Classifies a client that is not a known pod by the nodes' pod ranges. `pod` is the address that the client called.
+/// `node_of` returns the node that has an address in its range.
 pub(super) fn by_range(
     client: IpAddr,
     pod: IpAddr,
@@ -44,7 +44,8 @@ pub(super) fn by_range(
     };
     match node_of(client) {
         None if !is_link_local => Peer::Other,
-        // A node's tunnel and bridge have the first two addresses. Calls through its node ports come from there.
+        // A node's tunnel and bridge have the first two addresses of its range. Calls through its node ports come from these
+        // addresses.
         Some(node) if node != own && node_of(two_before).as_ref() != Some(&node) => Peer::Node,
         _ => Peer::Unknown,
     }

@@ -6,10 +6,9 @@
 //! together would transfer the square of the cluster's size. Prometheus then joins the peers' addresses to
 //! `tracer_node_address_info`.
 //!
-//! A node's `podCIDR` shows where its pods are only if the network takes the pods' addresses from there. Calico's and
-//! Cilium's own pools do not. The controller manager assigns the ranges all the same, often from the same network, and
-//! by them a pod would appear on a random node. So the ranges are believed only as long as this node's own pods are in
-//! its own.
+//! A node's `podCIDR` shows where its pods are only if the network plugin takes the pods' addresses from it. Calico's and
+//! Cilium's own pools do not. The controller manager still assigns the ranges, often from the same network, so they would
+//! place a pod on a random node. The ranges are therefore trusted only while this node's pods are in this node's range.
 
 mod object;
 mod range;
@@ -52,14 +51,15 @@ impl Nodes {
         })
     }
 
-    /// True once the names will not change soon: there is a list, or no prospect of one.
+    /// True once the names will not change soon: the nodes are listed, or no list is expected.
     pub fn is_settled(&self) -> bool {
         let store = lock(&self.shared);
         let has_names = store.listed && store.ranges != RangeProof::Pending;
         has_names || store.failed || store.too_large
     }
 
-    /// Takes the addresses that this node's pods have in the pod network. `heard` is true if these are all of them.
+    /// Checks this node's ranges against the addresses of its pods in the pod network. `heard` is true if `addresses` is
+    /// complete.
     pub fn learn(&self, addresses: impl Iterator<Item = IpAddr>, heard: bool) {
         let mut store = lock(&self.shared);
         if heard && (store.listed || store.too_large) {
@@ -71,8 +71,8 @@ impl Nodes {
         }
     }
 
-    /// The address ranges of this node's pods, if they are proved: the ranges that no other node has pods in, as
-    /// `tracer_node_address_info` reports them.
+    /// The address ranges of this node's pods, as `tracer_node_address_info` reports them. Empty unless the ranges are
+    /// proved, which means that no other node has pods in them.
     pub fn own_ranges(&self) -> Vec<String> {
         let store = lock(&self.shared);
         let own = store.get(&self.own);

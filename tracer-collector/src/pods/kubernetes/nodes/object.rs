@@ -38,7 +38,7 @@ pub(super) struct NodeAddresses {
     pub own: Vec<IpAddr>,
     /// Its pods have addresses in these ranges.
     pub pod_ranges: Vec<PodRange>,
-    /// It exists since then, or a little longer.
+    /// When the node was created, rounded up.
     pub created: SystemTime,
 }
 

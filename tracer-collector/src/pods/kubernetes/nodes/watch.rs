@@ -81,8 +81,8 @@ async fn read(
     let count = count(&api).await?;
     if count > MAX_NODES {
         lock(shared).give_up(count);
-        // The own node is still read, because others learn from this agent's metrics which addresses its pods have. If
-        // that fails, they know these pods by their addresses.
+        // This node's own object is still read, because the agent's metrics report which addresses its pods have. If that
+        // fails, other nodes' calls to these pods appear by address.
         match api.get_with(own, &GetParams::any()).await {
             Ok(own) => drop(lock(shared).put(&own)),
             Err(why) => tracing::debug!("cannot read the own node: {}", describe(&why.into())),
@@ -95,9 +95,9 @@ async fn read(
     watch(access, config, api, shared).await
 }
 
-/// Asks for one node, and for the number of the others. The request has no `resourceVersion`, because the server
-/// ignores the limit if the answer comes from its cache. It is for the whole object, because older servers do not count
-/// the others if the request is for metadata only.
+/// Counts the nodes: requests one node, and reads how many others remain. The request has no `resourceVersion`, because the
+/// server ignores the limit if the answer comes from its cache. It is for the whole object, because older servers do not
+/// count the others if the request is for metadata only.
 async fn count(api: &Api<NodeObject>) -> Result<usize> {
     let list = api.list(&ListParams::default().limit(1)).await?;
     let has_more = list

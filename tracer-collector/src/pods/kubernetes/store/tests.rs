@@ -82,7 +82,7 @@ fn finished_pod_is_removed_after_a_minute_even_if_its_object_stays() {
     let seen = Instant::now();
     let known = |store: &PodStore, at| store.records(at).len();
     assert_eq!(known(&store, seen), 2, "what it did last may be read late");
-    // No event ends it, only the time.
+    // The pod expires with time, without any event.
     assert_eq!(known(&store, seen + OVER), 1);
     // Neither another event about it nor a new list counts as a new end.
     let since = |store: &PodStore| store.pods["uid-2"].over;

@@ -20,19 +20,19 @@ use crate::pods::kubernetes::{
 const MOST_COMPARED: u32 = 500;
 /// The pods of a larger Service are not read.
 const MOST_PODS: usize = 100;
-/// From this similarity on, 0 to 1, another name may be what was meant.
+/// A name with at least this similarity (0 to 1) may be the one that was meant.
 const SIMILAR: f64 = 0.75;
 
 /// The Services that a name may stand for.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Named {
-    /// The one with that name in that namespace.
+    /// The Service with that name in that namespace.
     pub service: Option<NamedService>,
-    /// Without one: the namespaces in which a Service has that name.
+    /// If there is no such Service: the namespaces in which a Service has that name.
     pub elsewhere: Vec<String>,
-    /// Without one: the most similar name in that namespace.
+    /// If there is no such Service: the most similar name in that namespace.
     pub similar: Option<String>,
-    /// Without one: true if the namespace has other Services, or nearly the name of one in `elsewhere`.
+    /// If there is no such Service: true if the namespace has other Services, or if its name is close to one in `elsewhere`.
     pub is_namespace: bool,
 }
 
@@ -43,17 +43,17 @@ pub struct NamedService {
     pub addresses: Vec<IpAddr>,
     /// Its target, if its type is `ExternalName`.
     pub alias: Option<String>,
-    /// Of a headless one: the host names of its ready pods.
+    /// For a headless Service: the host names of its ready pods.
     pub ready_hosts: Option<BTreeSet<String>>,
-    /// Of a headless one: the names of its ready pods that have no host name in it.
+    /// For a headless Service: the names of its ready pods that have no host name in its endpoints.
     pub nameless_pods: BTreeSet<String>,
-    /// Nothing of this has changed since then.
+    /// None of these fields has changed since this time.
     pub since: SystemTime,
     /// True if it has `publishNotReadyAddresses`.
     pub publishes_unready: bool,
-    /// Of a headless one: its pods.
+    /// For a headless Service: its pods.
     pub pods: Option<Selection>,
-    /// True if it has had no others.
+    /// True if the Service has never had other pods than its current ones.
     pub has_first_pods: bool,
 }
 
@@ -69,12 +69,15 @@ impl Requests {
         let services = services
             .items
             .iter()
-            .filter(|of| of.metadata.name.as_deref() == Some(name));
+            .filter(|candidate| candidate.metadata.name.as_deref() == Some(name));
         let mut own = services.clone();
-        let Some(own) = own.find(|of| of.metadata.namespace.as_deref() == Some(namespace)) else {
-            let elsewhere = services.filter_map(|of| of.metadata.namespace.clone());
-            let mut elsewhere: Vec<String> = elsewhere.filter(|of| is_plain(of, 63)).collect();
-            elsewhere.sort_by_key(|of| strsim::damerau_levenshtein(of, namespace));
+        let Some(own) =
+            own.find(|candidate| candidate.metadata.namespace.as_deref() == Some(namespace))
+        else {
+            let elsewhere = services.filter_map(|candidate| candidate.metadata.namespace.clone());
+            let mut elsewhere: Vec<String> =
+                elsewhere.filter(|found| is_plain(found, 63)).collect();
+            elsewhere.sort_by_key(|found| strsim::damerau_levenshtein(found, namespace));
             let neighbours = self.names_in(namespace).await?;
             let is_near = |other: &String| {
                 strsim::normalized_damerau_levenshtein(other, namespace) >= SIMILAR
@@ -90,7 +93,9 @@ impl Requests {
         let spec = own.spec.clone().unwrap_or_default();
         let addresses = spec.cluster_ips.iter().flatten().chain(&spec.cluster_ip);
         let mut service = NamedService {
-            addresses: addresses.filter_map(|of| of.parse().ok()).collect(),
+            addresses: addresses
+                .filter_map(|address| address.parse().ok())
+                .collect(),
             alias: (spec.type_.as_deref() == Some("ExternalName"))
                 .then(|| printable(spec.external_name.as_deref().unwrap_or_default()).into_owned()),
             ready_hosts: None,
@@ -104,14 +109,16 @@ impl Requests {
             let Some(slices) = self.slices(namespace, name).await? else {
                 return Ok(None);
             };
-            // Not known means ready.
+            // An endpoint with unknown readiness counts as ready.
             let ready = || {
                 let endpoints = slices.iter().flat_map(|slice| &slice.endpoints);
-                endpoints.filter(|of| of.conditions.as_ref().and_then(|of| of.ready) != Some(false))
+                endpoints.filter(|endpoint| {
+                    endpoint.conditions.as_ref().and_then(|state| state.ready) != Some(false)
+                })
             };
-            let nameless = ready().filter(|of| of.hostname.is_none());
+            let nameless = ready().filter(|endpoint| endpoint.hostname.is_none());
             service.nameless_pods = nameless
-                .filter_map(|of| of.target_ref.as_ref()?.name.clone())
+                .filter_map(|endpoint| endpoint.target_ref.as_ref()?.name.clone())
                 .collect();
             service.ready_hosts = Some(ready().map(host_name).collect());
             let changes = slices.iter().map(|slice| changed(&slice.metadata, now));
@@ -120,7 +127,7 @@ impl Requests {
             let size: usize = slices.iter().map(|slice| slice.endpoints.len()).sum();
             if let Some(selector) = spec
                 .selector
-                .filter(|of| !of.is_empty() && size <= MOST_PODS)
+                .filter(|labels| !labels.is_empty() && size <= MOST_PODS)
             {
                 let pods = self.selected(namespace, &selector).await?;
                 service.pods = pods.map(|pods| Selection {
@@ -146,9 +153,9 @@ impl Requests {
         let names = others
             .iter()
             .flatten()
-            .filter_map(|of| of.metadata.name.as_deref());
+            .filter_map(|service| service.metadata.name.as_deref());
         Ok(names
-            .filter(|of| is_plain(of, 63))
+            .filter(|name| is_plain(name, 63))
             .map(str::to_owned)
             .collect())
     }
@@ -171,7 +178,8 @@ fn host_name(endpoint: &Endpoint) -> String {
         .unwrap_or_default()
 }
 
-/// A name with a typing error, or with one word more or less, such as the name of a Helm release.
+/// The name in `others` that differs only by a typing error, or by one word more or less, such as the name of a Helm
+/// release.
 fn most_similar<'a>(name: &str, others: impl Iterator<Item = &'a str>) -> Option<&'a str> {
     let is_within = |part: &str, whole: &str| format!("-{whole}-").contains(&format!("-{part}-"));
     let rate = |other: &'a str| {

@@ -33,12 +33,12 @@ const POLICY_GROUPS: [&str; 7] = [
 ];
 /// Most versions of a group that are read.
 const MOST_VERSIONS: usize = 5;
-/// Most of their kinds that are named.
+/// The most kinds of such policies that are reported.
 const MOST_KINDS: usize = 8;
 
 impl Requests {
-    /// The other kinds of policies that the API server has, such as `ciliumnetworkpolicies.cilium.io`. Every client may ask
-    /// for that.
+    /// The other kinds of policies that the API server has, such as `ciliumnetworkpolicies.cilium.io`. Every client may list
+    /// these kinds.
     pub async fn find_policy_kinds(&mut self) -> Result<Vec<String>> {
         let client = self.client().await?;
         self.sent += 1;
@@ -58,11 +58,11 @@ impl Requests {
             {
                 self.sent += 1;
                 let listed = client.list_api_group_resources(&version.group_version);
-                let resources = listed.await?.resources.into_iter().map(|of| of.name);
-                let policies = resources.filter(|of| {
-                    (of.ends_with("networkpolicies") || of == "egressfirewalls")
-                        && !of.starts_with("staged")
-                        && is_plain(of, 63)
+                let resources = listed.await?.resources.into_iter().map(|entry| entry.name);
+                let policies = resources.filter(|plural| {
+                    (plural.ends_with("networkpolicies") || plural == "egressfirewalls")
+                        && !plural.starts_with("staged")
+                        && is_plain(plural, 63)
                 });
                 for kind in policies.map(|resource| format!("{resource}.{name}")) {
                     if !kinds.contains(&kind) {
@@ -89,8 +89,8 @@ impl Requests {
         Ok((has_service || self.knows_services()).then_some(has_service))
     }
 
-    /// Who has this address as policies see it, and since when if that is a pod. `own` is the address of the pod at the
-    /// other end.
+    /// The peer at this address as policies see it. For a pod, also returns since when it has the address. `own` is the
+    /// address of the pod at the other end.
     async fn peer(
         &mut self,
         address: IpAddr,
@@ -176,7 +176,7 @@ impl Requests {
             }
             (peer, ..) => peer,
         };
-        // A host calls its pods from a bridge's address, for example to probe them, and policies do not apply to that.
+        // A host calls its pods from a bridge's address, for example to probe them. Policies do not apply to those calls.
         let is_elsewhere = || {
             let node = self.nodes.of_pod(traffic.peer);
             node.is_some_and(|node| objects::node(&object) != Some(node.as_str()))
@@ -208,10 +208,10 @@ impl Requests {
         };
         let changed = policies
             .iter()
-            .map(|of| objects::changed(&of.metadata, now));
+            .map(|item| objects::changed(&item.metadata, now));
         let names = policy::blocking(&policies, &connection);
-        let blocking = policies.iter().filter(|of| {
-            of.metadata
+        let blocking = policies.iter().filter(|item| {
+            item.metadata
                 .name
                 .as_ref()
                 .is_some_and(|name| names.contains(name))
@@ -256,7 +256,7 @@ impl Requests {
         }
         let api: Api<Namespace> = Api::all(self.client().await?);
         let object = self.get(Kind::Namespaces, &api, namespace).await?;
-        let labels = object.and_then(|of| of.metadata.labels);
+        let labels = object.and_then(|found| found.metadata.labels);
         Ok(labels.inspect(|labels| self.recent.keep_labels(namespace, labels.clone())))
     }
 }

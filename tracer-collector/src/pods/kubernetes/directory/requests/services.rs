@@ -27,12 +27,12 @@ use crate::pods::kubernetes::{
     nodes::PodRange,
 };
 
-/// The server selects Services only by their first address, and before Kubernetes 1.31 not at all. For the others, all
-/// are read, if there are not more than this.
+/// The server selects Services only by their first address, and before Kubernetes 1.31 not at all. To find any other
+/// address, all Services are listed, unless there are more than this.
 const MOST_SERVICES: usize = 2000;
-/// How long a list is valid: for this long for each Service, so that a long list is read less often.
+/// A list of Services is valid for this long per Service in it, so that a long list is read less often.
 const LIST_AGE: Duration = Duration::from_millis(300);
-/// The same at least, for lists that any failure towards the outside would need.
+/// The shortest validity of a list with a field selector, because any failed call to an outside address needs such a list.
 const LEAST_AGE: Duration = Duration::from_secs(10);
 /// How long the address ranges of Services are valid.
 const RANGES_AGE: Duration = Duration::from_mins(10);
@@ -57,7 +57,7 @@ fn find(services: &[Lease], fits: impl Fn(&Spec) -> bool) -> Option<Lease> {
 }
 
 impl Requests {
-    /// False if a Service may exist that is not found.
+    /// False if a Service may exist that these requests cannot find.
     pub(super) fn knows_services(&self) -> bool {
         // Each cluster has at least the Service of its API server.
         let is_listed = self
@@ -93,15 +93,16 @@ impl Requests {
         Ok(find(&self.listed(ALL).await?, |spec| spec.has(address)))
     }
 
-    /// For an address that is neither a pod's nor a Service's first: the Service that has it as its second one or at its
-    /// load balancer, or the fact that it is in the range of Services. `None` if it has nothing to do with Services.
+    /// Looks up an address that is neither a pod's nor a Service's first. Finds the Service that has it as its second
+    /// address or at its load balancer, or else that the address is unused in the range of Services. `None` if the address
+    /// has nothing to do with Services.
     pub(super) async fn by_other_address(&mut self, address: IpAddr) -> Result<Option<Found>> {
         if self.is_denied(Kind::Services) {
             return Ok(None);
         }
         let ranges = self.ranges().await?;
         let is_in_range = ranges.iter().any(|range| range.contains(address));
-        // With one family, each address in the range is a first one.
+        // In a single-stack cluster, an address in the range can only be a Service's first address.
         let is_single = ranges
             .iter()
             .all(|range| range.is_ipv4() == address.is_ipv4());
@@ -127,7 +128,8 @@ impl Requests {
     /// Finds the Service that has this port on every node.
     pub async fn find_node_port(&mut self, port: u16, is_ipv4: bool) -> Result<Found> {
         for selector in [NODE_PORTS, LOAD_BALANCERS] {
-            let has_port = |spec: &Spec| spec.ports.iter().any(|of| of.node_port == Some(port));
+            let has_port =
+                |spec: &Spec| spec.ports.iter().any(|entry| entry.node_port == Some(port));
             if let Some(service) = find(&self.listed(selector).await?, has_port) {
                 return Ok(self.with_endpoints(service, is_ipv4).await?.0);
             }
@@ -135,7 +137,7 @@ impl Requests {
         Ok(Found::new(Some(Vec::new()), CHANGING))
     }
 
-    /// Finds the Service whose load balancer has this address and TCP port.
+    /// Finds the Service with a load balancer at this address and TCP port.
     pub async fn find_balancer(&mut self, called: SocketAddr) -> Result<Found> {
         let has_port = |spec: &Spec| spec.port(called, "TCP", false).is_some();
         Ok(match find(&self.listed(LOAD_BALANCERS).await?, has_port) {
@@ -186,7 +188,7 @@ impl Requests {
         Ok(pods.map(|pods| pods.iter().filter_map(SelectedPod::of).collect()))
     }
 
-    /// The Services with this field selector, from the last list while that is valid.
+    /// The Services that match this field selector. The last list is reused while it is valid.
     async fn listed(&mut self, selector: &'static str) -> Result<Arc<[Lease]>> {
         let selector = if self.services.cannot_select {
             ALL
@@ -264,7 +266,7 @@ impl Requests {
         let texts = found
             .iter()
             .flatten()
-            .flat_map(|of| of.spec.cidrs.iter().flatten());
+            .flat_map(|object| object.spec.cidrs.iter().flatten());
         let ranges: Vec<PodRange> = texts.filter_map(|text| PodRange::parse(text)).collect();
         self.services.ranges = Some((Instant::now(), ranges.clone()));
         Ok(ranges)
