@@ -1,4 +1,4 @@
-//! Names of the cgroups by ID. The kernel reports the name of each new cgroup; walks through the hierarchy find those
+//! The paths of cgroups by ID. The kernel reports the path of each new cgroup. Walks through the hierarchy find the cgroups
 //! that existed before.
 
 use std::{
@@ -19,7 +19,7 @@ use crate::{
 
 /// How often the cgroups are walked. A walk takes milliseconds on a large node.
 const WALK: Duration = Duration::from_secs(30);
-/// How often they may be walked on demand.
+/// The shortest time between two walks on demand.
 const WALK_ON_DEMAND: Duration = Duration::from_secs(1);
 /// How often the cgroups of young pods are walked if the kernel does not report new ones: once a cgroup is gone, its
 /// name cannot be found any more.
@@ -27,7 +27,8 @@ const WALK_YOUNG: Duration = Duration::from_millis(100);
 
 /// How long a cgroup is remembered after it is gone. Its ID is not reused.
 const REMEMBER: Duration = Duration::from_mins(10);
-/// How many cgroups are remembered that no walk has seen: 16 s of a thousand a second, about 5 MB.
+/// The most cgroups that are remembered although no walk has seen them. At a thousand new cgroups a second, that covers 16 s
+/// and takes about 5 MB.
 const UNSEEN: usize = 16_384;
 
 /// Mount options of the hierarchies of cgroup version 1 that have a cgroup for each pod.
@@ -40,10 +41,10 @@ pub(super) struct Cgroups {
     v1: Vec<PathBuf>,
     /// Mount point of the version 1 hierarchy with the pods, and their paths there. Only set if no pod runs in cgroup2.
     v1_pods: Option<(PathBuf, Vec<String>)>,
-    /// True if a pod ran in cgroup2 at the last walk. Only looked at if there are hierarchies of version 1.
+    /// True if a pod ran in cgroup2 at the last walk. Only checked if there are hierarchies of version 1.
     has_v2_pods: bool,
     by_id: HashMap<u64, Cgroup>,
-    /// True if a failure without an owner had a cgroup that is not known, since the last walk.
+    /// True if, since the last walk, a failure had no owner and its cgroup was unknown.
     is_incomplete: Cell<bool>,
     /// Receives the names of new cgroups from the kernel.
     names: Option<Names>,
@@ -54,11 +55,11 @@ pub(super) struct Cgroups {
 }
 
 struct Cgroup {
-    /// From the mount point, beginning with `/`.
+    /// Relative to the mount point, beginning with `/`.
     path: String,
     /// When it was last known to exist.
     seen: Instant,
-    /// True if it was seen at this path, and not only reported.
+    /// True if the cgroup was found at this path in the file system. False if the kernel has only reported it.
     walked: bool,
 }
 
@@ -111,7 +112,8 @@ impl Cgroups {
     pub(super) fn path(&self, id: u64) -> Option<&str> {
         match self.by_id.get(&id) {
             Some(cgroup) => Some(&cgroup.path),
-            // The root's ID is known even if cgroup2 is not mounted, or only the part below a container's cgroup.
+            // The root's ID is known even if cgroup2 is not mounted, or if only the part below a container's cgroup is
+            // mounted.
             None => (id == cgroup::ROOT_INODE).then_some("/"),
         }
     }
@@ -134,7 +136,7 @@ impl Cgroups {
         there.map(|cgroup| &*cgroup.path)
     }
 
-    /// Takes over the names that the kernel has reported. Costs nothing if there are none.
+    /// Stores the paths that the kernel has reported. Costs nothing if there are none.
     pub(super) fn listen(&mut self) {
         if let Some(mut names) = self.names.take() {
             let now = Instant::now();
@@ -149,7 +151,7 @@ impl Cgroups {
             seen: now,
             walked: false,
         };
-        // A walk may have found it already. Its path is sure to begin at the mount point, so it stays.
+        // If a walk has found the cgroup already, keep that entry: its path is certain to begin at the mount point.
         self.by_id.entry(id).or_insert(cgroup);
         self.reported.push_back(id);
         if self.reported.len() > UNSEEN
@@ -167,9 +169,10 @@ impl Cgroups {
         }
     }
 
-    /// Looks for new cgroups if that is due. `on_demand`: an owner or a pod's cgroup is missing. True if there may be new ones.
+    /// Looks for new cgroups if that is due. Returns true if there may be new ones. `on_demand` is true if a failure's owner
+    /// or a pod's cgroup is missing.
     pub(super) fn update(&mut self, on_demand: bool) -> bool {
-        // The kernel reports only those of cgroup2.
+        // The kernel reports only new cgroups of cgroup2.
         let is_reported = self.names.is_some() && (self.v1.is_empty() || self.has_v2_pods);
         if !on_demand || !is_reported {
             return self.walk(on_demand);
@@ -178,14 +181,16 @@ impl Cgroups {
         self.walk(!is_complete) || confirmed > 0
     }
 
-    /// Looks for the cgroups that the kernel has reported since the last walk. Returns how many it has newly found, and whether
-    /// a walk would add nothing. In a cgroup namespace, the kernel reports other paths than a walk finds.
+    /// Checks that the cgroups which the kernel has reported since the last walk exist at their reported paths. Returns how
+    /// many were newly confirmed, and true if a walk would add nothing. In a cgroup namespace, the reported paths differ
+    /// from the paths that a walk finds.
     fn confirm_reported(&mut self) -> (usize, bool) {
         let Some(mount) = self.mount.as_ref().filter(|_| !self.is_incomplete.get()) else {
             return (0, false);
         };
         let mut confirmed = 0;
-        let is_new = |(_, of): &(_, &mut Cgroup)| !of.walked && Some(of.seen) >= self.walked;
+        let is_new =
+            |(_, entry): &(_, &mut Cgroup)| !entry.walked && Some(entry.seen) >= self.walked;
         for (id, cgroup) in self.by_id.iter_mut().filter(is_new) {
             let folder = fs::metadata(mount.join(cgroup.path.trim_start_matches('/')));
             cgroup.walked = folder.is_ok_and(|folder| folder.ino() == *id);
@@ -222,8 +227,9 @@ impl Cgroups {
         self.present().filter(|path| cgroup::is_pods(path))
     }
 
-    /// The hierarchy of version 1 to use instead of cgroup2, and the paths of its pods. The first hierarchy with a
-    /// running pod is used. If no pod runs, it is the first with a pod's cgroup. cgroup2 comes first.
+    /// The hierarchy of version 1 to use instead of cgroup2, and the paths of its pods. The first hierarchy with a running
+    /// pod is used. If no pod runs, the first with a pod's cgroup is used. In both cases cgroup2 is preferred, which gives
+    /// `None`.
     fn find_v1_pods(&self) -> Option<(PathBuf, Vec<String>)> {
         if self.v1.is_empty() || self.has_v2_pods {
             return None;
@@ -273,7 +279,7 @@ impl Cgroups {
         self.walked_young = Some(now);
     }
 
-    /// Paths of all known cgroups, from [`Self::mount`].
+    /// Paths of all known cgroups, relative to [`Self::mount`].
     pub(super) fn paths(&self) -> impl Iterator<Item = &str> {
         let v1 = self.v1_pods.iter().flat_map(|(_, paths)| paths);
         let v2 = self.by_id.values().map(|cgroup| &cgroup.path);

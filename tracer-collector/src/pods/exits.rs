@@ -10,13 +10,13 @@ use rustix::{
     process::{Pid, PidfdFlags, Resource, getrlimit, pidfd_open},
 };
 
-/// The pidfds take at most one in so many of the files that the agent may open.
+/// The pidfds may use one in this many of the agent's allowed open files.
 const FILES_PER_PIDFD: u64 = 4;
 
 /// The watched processes.
 pub(super) struct Exits {
     pidfds: HashMap<u32, OwnedFd>,
-    /// Reports the pidfds that are ready, without a look at the others. Closing one removes it.
+    /// Reports the ready pidfds without checking the others. Closing a pidfd removes it from the set.
     epoll: Option<OwnedFd>,
     most: u64,
 }
@@ -53,8 +53,8 @@ impl Exits {
         }
     }
 
-    /// Watches this process, if possible. True if it was watched already, so that it still ran at the last
-    /// [`Self::keep_running`].
+    /// Watches this process, if possible. Returns true if it was already watched, which means that it was still running at
+    /// the last [`Self::keep_running`].
     pub(super) fn watch(&mut self, pid: u32) -> bool {
         let is_watched = self.pidfds.contains_key(&pid);
         if !is_watched

@@ -44,7 +44,7 @@ enum Netns {
 /// The source.
 pub struct PodFile {
     path: PathBuf,
-    /// The last text without a mistake. The file is read several times a second, but parsed only if it has changed.
+    /// The last valid text of the file. The file is read several times a second, but parsed only if it has changed.
     text: String,
     pods: Vec<PodEntry>,
     /// Network namespaces and cgroups that the file names and that do not exist. Each is logged once.
@@ -175,7 +175,7 @@ pub(crate) fn fuzz(text: &str) -> bool {
 }
 
 fn one_line(error: &toml::de::Error) -> String {
-    // The first line has the place, the message has the mistake.
+    // The error's first line has the position, and its message describes the mistake.
     let text = error.to_string();
     let place = text.lines().next().unwrap_or_default();
     format!("{place}: {}", error.message().replace('\n', " "))

@@ -1,5 +1,5 @@
-//! Addresses that pods of this node lost lately and that nobody has now: a client that still uses one calls a pod that
-//! no longer exists.
+//! Addresses that pods of this node lost recently and that have no owner now. A client that still uses such an address calls
+//! a pod that no longer exists.
 
 use std::{
     collections::VecDeque,
@@ -17,15 +17,15 @@ use crate::moment;
 
 /// How long such an address is reported.
 const REPORT: Duration = Duration::from_hours(1);
-/// How many of them are reported; the latest.
+/// The most addresses that are reported. The latest are kept.
 const MOST: usize = 200;
 
-/// The addresses that pods have, and those that they had. The next agent reads it from the state directory: the names
-/// of the fields are part of that format.
+/// The pods' current and former addresses. The next agent reads this from the state directory, so the field names are part
+/// of that format.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub struct GoneAddresses {
     pub(super) held: HashMap<IpAddr, Arc<Owner>>,
-    /// The latest last, none twice.
+    /// Oldest first, without duplicates.
     gone: VecDeque<GoneAddress>,
 }
 
@@ -39,7 +39,7 @@ struct GoneAddress {
 }
 
 impl GoneAddresses {
-    /// Takes over the sources' current records, the strongest source first.
+    /// Updates the addresses from the sources' current records, which come in the order of the sources' priority.
     pub(super) fn update<'a>(
         &mut self,
         records: impl Iterator<Item = &'a PodRecord>,
@@ -68,7 +68,7 @@ impl GoneAddresses {
         self.held = held;
     }
 
-    /// The last owner of an address that nobody has now.
+    /// The last owner of an address that has no owner now.
     pub(super) fn lease(&self, address: &IpAddr) -> AddressLease {
         let gone = self.gone.iter().find(|gone| gone.address == *address);
         gone.map_or_else(AddressLease::default, |gone| AddressLease {
@@ -78,7 +78,7 @@ impl GoneAddresses {
         })
     }
 
-    /// The addresses that nobody on the node has now, with their last owners.
+    /// The addresses that have no owner on this node now, with their last owners.
     pub(super) fn addresses(&self) -> Vec<(IpAddr, Arc<Owner>)> {
         self.gone
             .iter()

@@ -11,11 +11,11 @@ pub struct Identity {
     pub net_cookie: u64,
     /// Inode of that network namespace.
     pub netns: u32,
-    /// Source address of a packet without a socket. It decides alone, except where `is_forwarded` or `sender` lead to a
+    /// Source address of a packet without a socket. It determines the owner, unless `is_forwarded` or `sender` leads to a
     /// pod.
     pub source: Option<IpAddr>,
-    /// True if the packet was on its way through the network namespace. If that is a pod's, the packet counts for this
-    /// pod, whatever its source address: the cluster does not know what is behind a pod (a container in it, a virtual
+    /// True if the network namespace was forwarding the packet. If the namespace is a pod's, the packet counts for that pod,
+    /// whatever its source address, because the cluster does not know what is behind a pod (a nested container, a virtual
     /// machine).
     pub is_forwarded: bool,
     /// The network namespace that the packet came out of, unless it is the host's. If it is a pod's, the packet counts
@@ -26,7 +26,7 @@ pub struct Identity {
 }
 
 impl Identity {
-    /// That of a socket or, without a cgroup, of a device.
+    /// The identity of a socket or, without a cgroup, of a device.
     pub const fn local(cgroup_id: Option<u64>, net_cookie: u64, netns: u32) -> Self {
         Self {
             cgroup_id,
@@ -54,7 +54,8 @@ pub struct NetworkNamespace {
 pub enum Host {
     /// The kernel's first namespace (`init_net`), by its cookie.
     Cookie(u64),
-    /// That of a node which shares the kernel, by its inode. The inode is not reused while the node runs.
+    /// The namespace of a node that shares the kernel with other nodes, by its inode. The inode is not reused while the node
+    /// runs.
     Inode(u32),
 }
 
@@ -78,7 +79,7 @@ pub struct When {
 }
 
 impl When {
-    /// True if it may have been at this moment or earlier.
+    /// True if the range begins at this moment or earlier.
     pub(super) fn reaches_back_to(self, moment: Instant) -> bool {
         self.from.is_none_or(|from| from <= moment)
     }

@@ -1,7 +1,7 @@
-//! Which pod has, or had until lately, a network namespace or a cgroup.
+//! Maps network namespaces and cgroups to the pods that have them, or had them recently.
 //!
-//! What the kernel saw may be read after the pod is gone, so what a pod had is remembered for a
-//! while. A cookie, a cgroup and a uid are never given to another pod.
+//! The kernel's records may be read after their pod is gone, so a pod's keys are remembered for a while. That is safe
+//! because a cookie, a cgroup and a uid are never given to another pod.
 
 use std::{borrow::Borrow, hash::Hash, ptr, sync::Arc, time::Instant};
 
@@ -17,9 +17,9 @@ type Claims<K> = HashMap<K, Claim>;
 
 struct Claim {
     owner: Arc<Owner>,
-    /// When this agent first saw the key. `None`: an earlier agent did.
+    /// When this agent first saw the key. `None` if an earlier agent saw it first.
     first: Option<Instant>,
-    /// When the owner was last known to have it.
+    /// When the owner was last known to have the key.
     last: Instant,
 }
 
@@ -35,15 +35,15 @@ pub struct SavedPod {
     cgroup_ids: Vec<u64>,
 }
 
-/// The join.
+/// The owners of network namespaces, cgroups and uids.
 #[derive(Default)]
 pub(super) struct Join {
     cookies: Claims<u64>,
-    /// Owners that have a network namespace now, and its cookie is known.
+    /// Owners that currently have a network namespace with a known cookie.
     with_cookie: HashSet<Arc<Owner>>,
     /// Owners of the network namespaces of which only the inode is known.
     inodes: HashMap<u32, Arc<Owner>>,
-    /// The same by owner.
+    /// The inodes of those namespaces, by owner.
     inodes_by_owner: HashMap<Arc<Owner>, Vec<u32>>,
     cgroups: Claims<String>,
     uids: Claims<String>,
@@ -51,15 +51,16 @@ pub(super) struct Join {
     saved_cgroups: Claims<u64>,
     /// The latest pod of each name.
     names: Claims<Arc<Owner>>,
-    /// The memory addresses of the owners that `names` holds. Most questions are about these, and need no comparison of names.
+    /// The memory addresses of the owners in `names`. Most calls of `successor` are about these owners, and so need no
+    /// comparison of names.
     latest: HashSet<usize>,
-    /// When the sources' records were last taken over.
+    /// When `update` last ran.
     updated: Option<Instant>,
 }
 
 impl Join {
-    /// Takes over the sources' current records, the strongest source first: the first record with a key has it. True if a
-    /// namespace or a uid is new.
+    /// Updates the keys from the sources' current records, which come in the order of the sources' priority. The first
+    /// record with a key gets it. Returns true if a namespace or a uid is new.
     pub(super) fn update<'a>(
         &mut self,
         records: impl Iterator<Item = &'a PodRecord> + Clone,
@@ -98,9 +99,11 @@ impl Join {
         let with_uid = records.clone().filter(|pod| pod.owner.uid().is_some());
         claim(&mut self.names, with_uid.map(|pod| (&pod.owner, pod)), now);
         let latest = self.names.values();
-        self.latest = latest.map(|of| Arc::as_ptr(&of.owner).addr()).collect();
+        self.latest = latest
+            .map(|claimed| Arc::as_ptr(&claimed.owner).addr())
+            .collect();
         expire(&mut self.saved_cgroups, now);
-        // An inode decides only where no cookie could be read, because it is reused within a second.
+        // An inode is used only if no cookie could be read, because inodes are reused within a second.
         self.inodes.clear();
         self.inodes_by_owner.clear();
         for pod in records.filter(|pod| cookie(pod).is_none()) {
@@ -145,7 +148,7 @@ impl Join {
         pods.into_values().collect()
     }
 
-    /// Takes over what [`Self::save`] returned in an earlier agent. The time without an agent does not count towards
+    /// Restores what [`Self::save`] returned in an earlier agent. The time without an agent does not count towards
     /// [`REMEMBER`], because the failures of that time have not been read yet.
     pub(super) fn restore(&mut self, pods: Vec<SavedPod>, now: Instant) {
         let saved = pods.iter().map(|pod| pod.seen).max().unwrap_or(now);
@@ -177,7 +180,7 @@ impl Join {
         self.cookies.get(&cookie)?.first
     }
 
-    /// The owners that may have a uid, present and remembered. Some come twice.
+    /// The current and remembered owners that may have a uid. An owner may appear twice.
     pub(super) fn pods(&self) -> impl Iterator<Item = &Arc<Owner>> {
         (self.uids.values().chain(self.cookies.values())).map(|claim| &claim.owner)
     }
@@ -196,13 +199,13 @@ impl Join {
         self.with_cookie.contains(owner) || self.inodes_by_owner.contains_key(owner)
     }
 
-    /// True if the namespace had an owner until lately and has none now. Two cases are not covered by what the join
-    /// remembers: the time before this agent, and kernels where no cookie can be read. There, the caller's knowledge
-    /// decides: that the namespace was `owner`'s, and its inode.
+    /// True if the namespace had an owner until recently and has none now. The join has no record of namespaces from before
+    /// this agent started, or on kernels where no cookie can be read. In those cases it relies on `owner`: the namespace's
+    /// last owner and inode, as the caller knows them.
     pub(super) fn was_vacated(&self, cookie: u64, owner: Option<(&Owner, Option<u32>)>) -> bool {
         match self.cookies.get(&cookie) {
             Some(claim) => Some(claim.last) != self.updated,
-            // A pod has one namespace. If it has another one, it has left this one.
+            // A pod has only one namespace. So if it is known to have another one, it has left this one.
             None => owner.is_some_and(|(owner, inode)| {
                 let now_in = self.inodes_by_owner.get(owner).zip(inode);
                 self.with_cookie.contains(owner)
@@ -216,9 +219,9 @@ impl Join {
         Some(&self.saved_cgroups.get(&id)?.owner)
     }
 
-    /// The pod that has this cgroup or one above it: by its path, else by the uid in the path. Of several uids, the
-    /// outermost known one counts: a pod that can create cgroups below its own can give them any name, also with
-    /// another pod's uid.
+    /// The pod that has this cgroup or one above it. It is found by the path, or else by the uid in the path. If the path
+    /// has several known uids, the outermost counts: a pod that can create cgroups below its own can give them any name,
+    /// even one with another pod's uid.
     pub(super) fn cgroup(&self, path: &str) -> Option<&Arc<Owner>> {
         Some(&self.cgroup_claim(path)?.owner)
     }
@@ -245,7 +248,7 @@ impl Join {
     }
 }
 
-/// True if a key is new.
+/// Records the current owner of each key, and removes expired keys. Returns true if a key is new.
 fn claim<'a, K: Eq + Hash + Clone>(
     claims: &mut Claims<K>,
     now_claimed: impl Iterator<Item = (impl Borrow<K> + Copy + Eq + Hash, &'a PodRecord)>,
@@ -285,15 +288,15 @@ mod tests {
 
     #[test]
     fn deleted_pod_is_found_by_netns_cookie_but_not_by_inode() {
-        let of = |name, cookie| PodRecord {
+        let record = |name, cookie| PodRecord {
             net_cookie: Some(cookie),
             netns: Some(50),
             ..known(name)
         };
         let mut join = Join::default();
         let now = Instant::now();
-        join.update([&of("first", 5)].into_iter(), now);
-        join.update([&of("second", 6)].into_iter(), now);
+        join.update([&record("first", 5)].into_iter(), now);
+        join.update([&record("second", 6)].into_iter(), now);
         assert_eq!(join.namespace(5, 50).unwrap().pod(), "first");
         assert_eq!(join.namespace(6, 50).unwrap().pod(), "second");
         assert!(join.namespace(7, 50).is_none());
@@ -301,7 +304,7 @@ mod tests {
         assert!(join.namespace(5, 50).is_none());
     }
 
-    /// Paths as the runtimes make them; each is of the pod with this uid.
+    /// Paths as the runtimes create them. All belong to the same pod.
     #[test]
     fn the_uid_in_a_cgroup_path_names_the_pod() {
         const UID: &str = "1f8c3f6e-5a3b-4d4e-9c43-0a1b2c3d4e5f";

@@ -21,12 +21,12 @@ pub(super) const REMEMBER: Duration = Duration::from_mins(10);
 const OWNERS_OF_ADDRESS: usize = 4;
 /// How many addresses without an owner are remembered: ten minutes of 25 new pods a second.
 const VACANT_ADDRESSES: usize = 16_384;
-/// Longest time between a pod's end and the moment from which a weaker source names the network namespace that is left
-/// of it.
+/// The longest time between a pod's end and the moment at which a source of lower priority names the pod's leftover network
+/// namespace.
 const NAMESPACE_OUTLIVES_POD: Duration = Duration::from_secs(2);
 
-/// For this long after a pod's end, its packets and the answers to them may still be under way. A packet waits up to 3 s for its
-/// next hop's address, and a DNS server up to 5 s for its upstream server.
+/// For this long after a pod's end, its packets and the answers to them may still be under way. A packet waits up to 3 s for
+/// its next hop's address, and a DNS server up to 5 s for its upstream server.
 pub(super) const IN_FLIGHT: Duration = Duration::from_secs(5);
 
 /// The current owner of an address, or its last one.
@@ -41,8 +41,8 @@ pub struct AddressLease {
 }
 
 impl AddressLease {
-    /// True if this lease is over and was only the remainder of `pod`'s: a pod's network namespace outlives the pod by
-    /// a moment, in which a weaker source still names it.
+    /// True if this lease is over and only continued the lease `pod`. That happens because a pod's network namespace
+    /// outlives the pod by a moment, during which a source of lower priority still names it.
     pub(super) fn continues(&self, pod: &Self) -> bool {
         let at_once = |pod_went: Instant| {
             let noticed = self.noticed?;
@@ -58,7 +58,7 @@ impl AddressLease {
 #[derive(Debug)]
 struct PastLease {
     owner: Arc<Owner>,
-    /// `None`: since before the first question.
+    /// `None`: since before the sources were first asked.
     from: Option<Instant>,
     /// `None`: the owner still has it.
     until: Option<Instant>,
@@ -75,7 +75,7 @@ impl PastLease {
         self.from.max(self.created).is_none_or(|from| from <= at)
     }
 
-    /// True if it may have lasted until `slack` before that time.
+    /// True if the lease may have lasted until `when`, or ended at most `slack` before it.
     fn reaches(&self, when: When, slack: Duration) -> bool {
         self.until
             .is_none_or(|until| when.reaches_back_to(until + slack))
@@ -87,26 +87,27 @@ impl PastLease {
 pub(super) struct LeaseHistory {
     /// The latest owner last.
     leases: HashMap<IpAddr, Vec<PastLease>>,
-    /// After a restart: until when no agent knew the pods. Any number of them may have had an address in that time.
+    /// After a restart: the end of the time in which no agent knew the pods. Any number of pods may have had an address in
+    /// that time.
     blind_until: Option<Instant>,
     /// The pods that had the addresses before that time.
     inherited: HashMap<IpAddr, Arc<Owner>>,
 }
 
 impl LeaseHistory {
-    /// Takes over the owners that an earlier agent knew last.
+    /// Restores the owners that an earlier agent knew last.
     pub(super) fn restore(&mut self, held: HashMap<IpAddr, Arc<Owner>>, now: Instant) {
         (self.inherited, self.blind_until) = (held, Some(now));
     }
 
-    /// Notes that a source had not answered until now.
+    /// Extends `blind_until` to now, because a source has not answered yet.
     pub(super) fn stay_blind(&mut self, now: Instant) {
         self.blind_until = self.blind_until.map(|_| now);
     }
 
-    /// Takes over the sources' current records, the strongest source first: the first record with an address has it.
-    /// `asked` is when the sources were asked for addresses the time before. Returns true if an address has got or lost
-    /// its owner.
+    /// Updates the leases from the sources' current records, which come in the order of the sources' priority. The first
+    /// record with an address gets it. `asked` is when the sources were previously asked for addresses. Returns true if an
+    /// address has got or lost its owner.
     pub(super) fn update<'a>(
         &mut self,
         records: impl Iterator<Item = &'a PodRecord>,
@@ -180,33 +181,35 @@ impl LeaseHistory {
         changed
     }
 
-    /// Keeps only this many addresses: those that had an owner last.
+    /// Keeps only this many addresses: those that had an owner most recently.
     fn remove_oldest(&mut self, keep: usize) {
         let mut ends: Vec<(Option<Instant>, IpAddr)> = self
             .leases
             .iter()
             .map(|(address, leases)| (leases.last().and_then(|l| l.until), *address))
             .collect();
-        // Addresses with an owner come first, then those that lost it latest.
+        // Addresses with an owner come first, then those that lost their owner most recently.
         ends.sort_unstable_by_key(|(until, _)| (until.is_some(), Reverse(*until)));
         for (_, address) in ends.iter().skip(keep) {
             self.leases.remove(address);
         }
     }
 
-    /// The owner of the address at that time. `None` if none is known yet, and [`Owner::Unknown`] if it may be one of several
-    /// pods. `age` is how long before that time the call may have begun.
+    /// The owner of the address at that time. `None` if none is known yet, and [`Owner::Unknown`] if it may be one of
+    /// several pods. `age` is how long before that time the call may have begun.
     pub(super) fn owner(&self, address: &IpAddr, when: When, age: Duration) -> Option<Arc<Owner>> {
         let leases = self.leases.get(address)?;
-        let begun = leases.iter().rev().filter(|of| of.had_begun(when.to));
-        let lease = begun.clone().find(|of| of.reaches(when, Duration::ZERO))?;
+        let begun = leases.iter().rev().filter(|past| past.had_begun(when.to));
+        let lease = begun
+            .clone()
+            .find(|past| past.reaches(when, Duration::ZERO))?;
         let is_rival = |other: &Owner| other.is_pod() && !other.is_same(&lease.owner);
-        let mut rivals = begun.filter(|of| is_rival(&of.owner));
+        let mut rivals = begun.filter(|past| is_rival(&past.owner));
         let was_blind = (self.blind_until).is_some_and(|until| match self.inherited.get(address) {
             Some(earlier) => is_rival(earlier) && when.reaches_back_to(until + age),
             None => when.reaches_back_to(until),
         });
-        if lease.owner.is_pod() && (was_blind || rivals.any(|of| of.reaches(when, age))) {
+        if lease.owner.is_pod() && (was_blind || rivals.any(|past| past.reaches(when, age))) {
             return Some(Owner::unknown());
         }
         let was_running = lease.stopped.is_none_or(|stopped| when.to <= stopped);
@@ -219,8 +222,8 @@ impl LeaseHistory {
         last.is_some_and(|last| last.had_begun(at))
     }
 
-    /// Addresses that lost an owner after this moment: the latest 1,000 ends, the latest first. Some have a new owner
-    /// already, or have lost that one too.
+    /// Addresses that lost an owner after this moment, each with the time: the latest 1,000 entries, newest first. An
+    /// address may already have a new owner, or may have lost that owner too.
     pub(super) fn vacant_since(&self, from: Instant) -> Vec<(IpAddr, Instant)> {
         let ends = self.leases.iter().flat_map(|(address, leases)| {
             let ends = leases.iter().filter_map(|lease| lease.until);
@@ -288,7 +291,7 @@ mod tests {
         assert_eq!(at(&leases, second(2)), "first");
         assert_eq!(at(&leases, start), "first", "from before it was asked");
         assert_eq!(at(&leases, second(4)), "-", "nobody has it");
-        // Noticed at 6, when it was there already at 5.
+        // The new pod is noticed at second 6, but has had the address since second 5.
         let next = holder("second", Some(second(5)));
         assert!(leases.update([&next].into_iter(), second(6), None));
         assert_eq!(at(&leases, second(2)), "first");
@@ -362,7 +365,7 @@ mod tests {
         let start = Instant::now();
         let second = |n| start + Duration::from_secs(n);
         leases.update([&holder("first", None)].into_iter(), start, None);
-        // In one look: the first is gone, the second was made two seconds ago.
+        // A single update shows that the first pod is gone, and that the second was created two seconds ago.
         leases.update(
             [&holder("second", Some(second(3)))].into_iter(),
             second(5),
@@ -372,7 +375,7 @@ mod tests {
         assert_eq!(at(&leases, second(4)), "second");
     }
 
-    /// As from sources that do not report since when.
+    /// Some sources do not report since when a pod has its address.
     #[test]
     fn handover_without_a_start_time_is_unknown_between_two_queries() {
         let mut leases = LeaseHistory::default();
@@ -416,13 +419,13 @@ mod tests {
             leases.update([&holder(&n.to_string(), None)].into_iter(), start, None);
         }
         assert_eq!(leases.leases[&ADDRESS].len(), OWNERS_OF_ADDRESS);
-        let of = |n: u32| PodRecord {
+        let record = |n: u32| PodRecord {
             addresses: vec![IpAddr::V4(n.into())],
             ..known("many")
         };
         for n in 1..=4 {
             let each = VACANT_ADDRESSES as u32 / 2;
-            let some: Vec<PodRecord> = (n * each..(n + 1) * each).map(of).collect();
+            let some: Vec<PodRecord> = (n * each..(n + 1) * each).map(record).collect();
             leases.update(some.iter(), start + Duration::from_secs(n.into()), None);
             assert!(leases.leases.len() <= VACANT_ADDRESSES + some.len());
         }

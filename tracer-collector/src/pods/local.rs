@@ -40,7 +40,7 @@ impl Default for Local {
 /// What is known of a namespace.
 struct Known {
     cookie: Option<u64>,
-    /// With the cookie. It is kept so that all records and figures share it.
+    /// The owner, including the cookie. It is cached so that all records and counters share it.
     owner: Option<Arc<Owner>>,
     /// `None` if this process may not enter the namespace.
     addresses: Option<Vec<IpAddr>>,
@@ -52,22 +52,28 @@ impl Known {
     /// `None` without a cookie.
     fn owner(&mut self, name: &str) -> Option<Arc<Owner>> {
         // A namespace may have several names.
-        if self.owner.as_ref().is_none_or(|of| of.pod() != name) {
+        if self
+            .owner
+            .as_ref()
+            .is_none_or(|cached| cached.pod() != name)
+        {
             self.owner = Some(Owner::network_namespace_with_cookie(name, self.cookie?));
         }
         self.owner.clone()
     }
 }
 
-/// A namespace gets its devices and addresses after its name. So it is looked into again for this long.
+/// A new namespace gets its name first, and its devices and addresses later. So its addresses are read repeatedly for this
+/// long.
 const YOUNG: Duration = Duration::from_secs(5);
-/// The pause between two looks, because each enters the namespace and asks for all its addresses.
+/// The pause between two such reads, because each enters the namespace and asks for all its addresses.
 const PAUSE: Duration = Duration::from_millis(900);
-/// The same for one without any address. If it lives for only a second, it would else end unknown, and calls to its address
-/// would look like a missing route.
+/// The pause for a namespace that has no address yet. With a longer pause, a namespace that lives for only a second would
+/// end before its address is known, and calls to that address would look like a missing route.
 const PAUSE_WITHOUT_ADDRESS: Duration = Duration::from_millis(100);
 
-/// Older namespaces whose addresses are read again at once. While packets are dropped, that is asked for five times a second.
+/// How many older namespaces have their addresses read again in one refresh. While packets are dropped, such a refresh is
+/// requested five times a second.
 const IN_TURN: usize = 16;
 
 impl PodSource for Local {
@@ -79,7 +85,7 @@ impl PodSource for Local {
         self.folder.is_changing()
     }
 
-    /// Only without any namespace, because nothing reports a change of addresses.
+    /// True only if there is no namespace at all, because nothing reports a change of addresses.
     fn is_unchanged(&mut self) -> bool {
         self.inside.is_empty() && self.folder.list(|_| false).is_empty()
     }
@@ -111,11 +117,11 @@ impl PodSource for Local {
 pub fn path_of(inode: u32) -> Option<PathBuf> {
     let entries = fs::read_dir(DIRECTORY).ok()?;
     let mut paths = entries.flatten().map(|entry| entry.path());
-    paths.find(|path| netns::inode(path).is_some_and(|(of, _, _)| of == u64::from(inode)))
+    paths.find(|path| netns::inode(path).is_some_and(|(number, _, _)| number == u64::from(inode)))
 }
 
 impl Local {
-    /// The namespaces that have not been looked into for longest.
+    /// The namespaces that were read least recently.
     fn next_in_turn(&self) -> Vec<Inode> {
         let open = self
             .inside
@@ -130,7 +136,8 @@ impl Local {
             .collect()
     }
 
-    /// Looks into the namespaces that are new or young; if `addresses` are wanted, also into the next [`IN_TURN`] of the others.
+    /// Reads the addresses of new and young namespaces. If `addresses` is true, also reads the next [`IN_TURN`] of the
+    /// others.
     fn learn(
         &mut self,
         found: &[Named],
@@ -147,7 +154,10 @@ impl Local {
         let now = Instant::now();
         let is_wanted = |named: &&Named| {
             self.inside.get(&named.inode).is_none_or(|known| {
-                let has_address = known.addresses.as_ref().is_some_and(|of| !of.is_empty());
+                let has_address = known
+                    .addresses
+                    .as_ref()
+                    .is_some_and(|list| !list.is_empty());
                 let pause = if has_address {
                     PAUSE
                 } else {
@@ -155,7 +165,7 @@ impl Local {
                 };
                 let is_young =
                     now - known.noticed < YOUNG && (addresses || now - known.looked >= pause);
-                // Without the right to enter it now, this process will not have it later.
+                // If this process may not enter the namespace now, it may not enter it later either.
                 known.addresses.is_some() && (is_young || due.contains(&named.inode))
             })
         };
@@ -175,7 +185,7 @@ impl Local {
             let noticed = known.map_or(looked, |known| known.noticed);
             let cookie = known.and_then(|known| known.cookie);
             let cookie = cookie.or_else(|| netns::identify(path)?.cookie);
-            // If the inode is still the same, the answer did not come from a successor.
+            // If the inode is still the same, the answer did not come from a newer namespace with the same name.
             if netns::inode(path) == Some(*inode) {
                 let known = Known {
                     cookie,
@@ -224,7 +234,7 @@ mod tests {
     #[test]
     fn namespace_that_cannot_be_entered_is_tried_once() {
         let path = PathBuf::from(OWN);
-        // Unless somebody holds it, the kernel makes the inode anew, with another time.
+        // Unless the file is held open, the kernel recreates the inode with another time.
         let _held = fs::File::open(&path).unwrap();
         let inode = netns::inode(&path).unwrap();
         let found = [named(path, inode)];
@@ -237,12 +247,12 @@ mod tests {
             });
             asked.get()
         };
-        // Any other failure may pass, as that of a thread that could not be had.
+        // Any other failure may be temporary, such as a failure to create a thread.
         assert_eq!(learn(false, Err(io::ErrorKind::WouldBlock)), 1);
         assert_eq!(learn(false, Err(io::ErrorKind::PermissionDenied)), 2);
         assert_eq!(learn(false, Ok(Vec::new())), 2);
         assert_eq!(learn(true, Ok(Vec::new())), 2);
-        // Its name may be another's by now.
+        // Another namespace may have the name by now.
         local.learn(&[], false, |_| vec![Ok(Vec::new())]);
         assert!(local.inside.is_empty());
         local.learn(&found, false, |_| vec![Ok(Vec::new())]);

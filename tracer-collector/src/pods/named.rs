@@ -14,8 +14,8 @@ use tracer_model::owner::Owner;
 
 use super::netns::{self, Inode};
 
-/// A name appears before the namespace is bound to it, and two changes may have the same time. So the folder counts as
-/// changing for this long after a change.
+/// A name appears before the namespace is bound to it, and two changes may have the same modification time. So the folder
+/// counts as changing for this long after a change.
 const SETTLE: Duration = Duration::from_millis(500);
 
 /// A namespace with a name.
@@ -29,7 +29,7 @@ pub(super) struct Named {
 /// The folder, and what was last found in it.
 pub(super) struct Folder {
     path: PathBuf,
-    /// Reports each mount and unmount. Neither changes the folder's time.
+    /// Reports each mount and unmount, because neither changes the folder's modification time.
     mounts: Option<File>,
     modified: Option<SystemTime>,
     noticed: Option<Instant>,
@@ -59,9 +59,10 @@ impl Folder {
         self.noticed.is_some_and(|at| at.elapsed() < SETTLE)
     }
 
-    /// The namespaces that are there now. `is_namespace` saves a system call: true for inodes that are known to be one.
+    /// The namespaces that exist now. `is_namespace` returns true for inodes that are already known to be namespaces, which
+    /// saves a system call.
     pub fn list(&mut self, is_namespace: impl Fn(&Inode) -> bool) -> Arc<[Named]> {
-        // Both before the reading, so that a change during it shows the next time.
+        // Check both the folder and the mounts before reading, so that a change during the read is noticed the next time.
         let mut may_keep = !self.is_changing();
         if !self.have_mounts_changed()
             && let Some(listed) = &self.listed
@@ -74,7 +75,7 @@ impl Folder {
         may_keep &= entries.is_ok();
         for entry in entries.into_iter().flatten() {
             let file = entry.as_ref().ok().and_then(|entry| entry.metadata().ok());
-            // A link to `/proc/PID/ns/net` ends with its process, which nothing reports.
+            // A link to `/proc/PID/ns/net` breaks when its process ends, and nothing reports that.
             may_keep &= file.as_ref().is_some_and(|file| !file.is_symlink());
             let Ok(entry) = entry else { continue };
             let path = entry.path();

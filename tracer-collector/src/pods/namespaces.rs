@@ -1,5 +1,5 @@
-//! Finds the cgroup and the network namespace of pods of which the source knows only the uid: the kubelet names the
-//! cgroup after the uid, and the processes in it are in the namespace.
+//! Finds the cgroup and the network namespace of a pod if the source knows only its uid. The kubelet names the cgroup after
+//! the uid, and the processes in that cgroup are in the namespace.
 //!
 //! This needs the host's process IDs and CAP_SYS_PTRACE to see the namespace of another process.
 
@@ -22,8 +22,8 @@ use super::{
 };
 use crate::host::{cgroup, processes::network_namespace};
 
-/// Up to which age of a pod its cgroup is looked for, and how often. Most cgroups are created within two seconds, so
-/// the attempts become less frequent with time.
+/// How often a pod's cgroup is looked for: each step has the pod's age up to which it applies, and the pause between
+/// attempts. Most cgroups are created within two seconds, so the attempts become less frequent with time.
 const STEPS: [(Duration, Duration); 3] = [
     (Duration::from_secs(5), Duration::from_millis(100)),
     (Duration::from_mins(1), Duration::from_secs(1)),
@@ -34,7 +34,8 @@ const BATCH: usize = 32;
 
 /// How many processes of a cgroup are looked at.
 const PROCESSES: usize = 16;
-/// A process that still runs is taken to be in its namespace for as long as it has been there, but at most this long.
+/// The longest time between two checks that a running process is still in its namespace. Below this limit, the process is
+/// trusted for as long as it has already been there.
 const TRUSTED: Duration = Duration::from_secs(10);
 
 /// The search for each pod, by the first of its uids.
@@ -52,7 +53,7 @@ pub(super) struct Namespaces {
 struct PodSearch {
     first: Instant,
     tried: Option<Instant>,
-    /// From the mount point, beginning with `/`.
+    /// Relative to the mount point, beginning with `/`.
     cgroup: Option<String>,
     /// When the cgroup was found.
     found: Option<Instant>,
@@ -68,13 +69,13 @@ struct PodSearch {
 #[derive(Clone, Copy)]
 struct FoundNamespace {
     identity: Identified,
-    /// A process in it. `None` if the pod has none any more.
+    /// A process in the namespace. `None` if the pod no longer has any.
     pid: Option<u32>,
     /// When a process was last seen in it.
     seen: Instant,
     /// When this process was found.
     since: Instant,
-    /// Until then, it is only checked that the process runs.
+    /// Until this time, only check that the process still runs, and not its namespace.
     trusted: Instant,
 }
 
@@ -104,11 +105,13 @@ impl Namespaces {
             .any(|e| e.cgroup.is_none() && now.duration_since(e.first) < young)
     }
 
-    /// False if this pod's namespace is not likely to be found: the agent lacks the rights, or the first attempts have failed,
-    /// as for a virtual machine that runs outside the pod's cgroup.
+    /// False if this pod's namespace is not likely to be found: the agent lacks the rights, or the first attempts have
+    /// failed, as for a virtual machine that runs outside the pod's cgroup.
     pub(super) fn can_find(&self, uid: &str) -> bool {
-        let has_failed = |of: &PodSearch| {
-            of.cgroup.is_some() && of.namespace.is_none() && of.first.elapsed() >= STEPS[0].0
+        let has_failed = |search: &PodSearch| {
+            search.cgroup.is_some()
+                && search.namespace.is_none()
+                && search.first.elapsed() >= STEPS[0].0
         };
         self.may_look == Some(true) && !self.pods.get(uid).is_some_and(has_failed)
     }
@@ -118,7 +121,7 @@ impl Namespaces {
         self.pods.get(pod.cgroup_uids.first()?)?.found
     }
 
-    /// Takes over all cgroups that a walk has found, to learn which folders hold pods' cgroups.
+    /// Learns which folders hold pods' cgroups, from all cgroups that a walk has found.
     pub(super) fn learn<'a>(&mut self, paths: impl Iterator<Item = &'a str>) {
         self.parents = paths
             .filter_map(|path| path.rsplit_once('/'))
@@ -136,7 +139,7 @@ impl Namespaces {
         now: Instant,
     ) {
         let mut there = HashSet::with_capacity(records.len());
-        // If the source knows the cgroup, it also completes the rest.
+        // A source that knows the cgroup also provides the rest of the record.
         records.retain(|pod| pod.cgroup.is_none() && !pod.cgroup_uids.is_empty());
         for pod in records.iter() {
             let uid = &pod.cgroup_uids[0];
@@ -159,7 +162,7 @@ impl Namespaces {
             if pod.own_namespace {
                 self.may_look.get_or_insert_with(|| {
                     capabilities(None)
-                        .is_ok_and(|of| of.effective.contains(CapabilitySet::SYS_PTRACE))
+                        .is_ok_and(|sets| sets.effective.contains(CapabilitySet::SYS_PTRACE))
                 });
             }
             if entry.addresses != pod.addresses {
@@ -190,17 +193,20 @@ impl Namespaces {
         }
     }
 
-    /// Checks that the pods still run in their namespaces. This also finds a sandbox that was recreated with the same address.
-    /// True if a pod has stopped, or has another process or namespace.
+    /// Checks that the pods still run in their namespaces. This also finds a sandbox that was recreated with the same
+    /// address. True if a pod has stopped, or has another process or namespace.
     pub(super) fn verify(&mut self, mount: &Path, now: Instant) -> bool {
-        let pids = self.pods.values().filter_map(|of| of.namespace?.pid);
+        let pids = self
+            .pods
+            .values()
+            .filter_map(|search| search.namespace?.pid);
         self.exits.keep_running(&pids.collect());
         let mut has_changed = false;
         for entry in self.pods.values_mut() {
             let (Some(path), Some(known)) = (&entry.cgroup, &mut entry.namespace) else {
                 continue;
             };
-            // The watch begins before the check, so that it cannot be on a later process with this ID.
+            // Watch the process before checking it, so that the watch cannot be on a later process with the same ID.
             let has_run = known.pid.is_some_and(|pid| self.exits.watch(pid));
             if has_run && now < known.trusted {
                 known.seen = now;
@@ -226,14 +232,18 @@ impl Namespaces {
                 Some((tried, pod.cgroup_uids.as_slice()))
             })
             .collect();
-        // First the pods that were never looked for, then those that have waited longest. In the source's order, the
-        // first pods would block all others if their cgroups do not appear for long.
+        // First the pods that were never looked for, then those that have waited longest. In the source's order, the first
+        // pods would block all others if their cgroups take long to appear.
         due.sort_by_key(|(tried, _)| *tried);
         due.truncate(BATCH);
         if due.is_empty() {
             return;
         }
-        let lacks_cgroup = |uid| self.pods.get(uid).is_some_and(|of| of.cgroup.is_none());
+        let lacks_cgroup = |uid| {
+            self.pods
+                .get(uid)
+                .is_some_and(|search| search.cgroup.is_none())
+        };
         let cgroups = if due.iter().any(|(_, uids)| lacks_cgroup(&uids[0])) {
             self.cgroups(records, mount)
         } else {
@@ -348,7 +358,7 @@ mod tests {
     }
 
     fn complete(namespaces: &mut Namespaces, pod: &mut PodRecord, mount: &Path, now: Instant) {
-        // As a source reports it.
+        // Reset the record to what a source would report.
         (pod.cgroup, pod.netns, pod.net_cookie) = (None, None, None);
         namespaces.complete(&mut vec![pod], mount, now);
     }
@@ -455,7 +465,7 @@ mod tests {
                 pod.addresses = addresses;
                 complete(&mut namespaces, &mut pod, mount.path(), hour);
                 assert_eq!(pod.netns, None, "{:?}", pod.addresses);
-                // It is looked for at once, and often if there may be something to find.
+                // The namespace is looked for at once, and then often if the pod has an address.
                 let soon = hour + STEPS[0].1;
                 assert_eq!(namespaces.is_due(soon), !pod.addresses.is_empty());
             }
@@ -541,7 +551,7 @@ mod tests {
             complete(&mut namespaces, &mut pod, nowhere, now);
         }
         assert!((100..130).contains(&tries), "{tries}");
-        // Its first address shows that it starts at last.
+        // The pod's first address shows that it is finally starting.
         let started = start + Duration::from_mins(5);
         pod.addresses = vec![[10, 0, 0, 2].into()];
         complete(&mut namespaces, &mut pod, nowhere, started);

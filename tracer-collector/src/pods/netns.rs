@@ -28,8 +28,8 @@ use crate::{
 /// `NSFS_MAGIC` (include/uapi/linux/magic.h). A file that is not (yet) bound to a namespace is on another file system.
 const NSFS_MAGIC: u64 = 0x6e73_6673;
 
-/// Identity of a namespace for as long as it lives: its inode number with the time of birth. Inode numbers are reused
-/// within a second, but not with the same time of birth.
+/// Identity of a namespace for as long as it exists: its inode number and the inode's creation time. Inode numbers are
+/// reused within a second, but not with the same creation time.
 pub(super) type Inode = (u64, i64, i64);
 
 /// A namespace, as it was found at a path.
@@ -41,7 +41,7 @@ pub struct Identified {
     pub cookie: Option<u64>,
 }
 
-/// The namespace at `path`. Both numbers come from one open file, so they cannot be of two namespaces.
+/// The namespace at `path`. Both numbers come from one open file, so they cannot belong to different namespaces.
 pub(super) fn identify(path: &Path) -> Option<Identified> {
     let namespace = open_namespace(path).ok()?;
     Some(Identified {
@@ -50,7 +50,8 @@ pub(super) fn identify(path: &Path) -> Option<Identified> {
     })
 }
 
-/// The way to the cookie if a seccomp profile forbids running eBPF programs. Needs `CAP_SYS_ADMIN` and Linux 5.14.
+/// Reads the cookie from a socket, in case a seccomp profile forbids running eBPF programs. Needs `CAP_SYS_ADMIN` and Linux
+/// 5.14.
 fn cookie_of_socket(namespace: &fs::File) -> io::Result<u64> {
     on_new_thread(|| {
         move_into_link_name_space(namespace.as_fd(), Some(LinkNameSpaceType::Network))?;
@@ -75,13 +76,13 @@ pub(super) fn inode(path: &Path) -> Option<Inode> {
     Some(inode_of(&fs::metadata(path).ok()?))
 }
 
-/// The same of any file.
+/// The inode number and time of any file.
 pub(super) fn inode_of(file: &fs::Metadata) -> Inode {
     (file.ino(), file.ctime(), file.ctime_nsec())
 }
 
-/// The [`addresses`] of several namespaces, with one thread for all. Each fails as [`run_inside`]. Empty if no thread can be
-/// created now.
+/// The [`addresses`] of several namespaces, read by one thread. Each result can fail like [`run_inside`]. Empty if no thread
+/// can be created now.
 pub(super) fn addresses_of_each(paths: &[&Path]) -> Vec<io::Result<Vec<IpAddr>>> {
     let read = |path: &&Path| enter(path).map(|()| addresses(|_, _| true).unwrap_or_default());
     on_new_thread(|| Ok(paths.iter().map(read).collect())).unwrap_or_default()
@@ -105,7 +106,7 @@ pub(super) fn addresses(
         if !is_wanted(device, netlink::text(attributes, libc::IFA_LABEL)) {
             return None;
         }
-        // If there are both, the second is the peer's.
+        // If both attributes are present, `IFA_ADDRESS` is the peer's address.
         let kinds = [libc::IFA_LOCAL, libc::IFA_ADDRESS];
         let own = kinds
             .into_iter()
@@ -134,8 +135,9 @@ thread_local! {
     static IS_DISPOSABLE: Cell<bool> = const { Cell::new(false) };
 }
 
-/// For work that enters namespaces, so that none of the agent's own threads is ever in a pod's. All calls of [`run_inside`] in
-/// `work` share this thread, which stays in the last namespace. If no thread can be created now, the caller tries again later.
+/// Runs `work` on a new thread, so that none of the agent's own threads ever enters a pod's namespace. All calls of
+/// [`run_inside`] in `work` share this thread, which stays in the last namespace. If no thread can be created now, the
+/// caller tries again later.
 pub fn on_new_thread<T: Send>(work: impl FnOnce() -> io::Result<T> + Send) -> io::Result<T> {
     thread::scope(|scope| {
         let thread = thread::Builder::new().spawn_scoped(scope, || {
@@ -166,7 +168,7 @@ fn enter(path: &Path) -> io::Result<()> {
     )?)
 }
 
-/// True if it means something outside of its namespace: loopback and link-local addresses do not.
+/// True if the address is usable outside its namespace. Loopback and IPv6 link-local addresses are not.
 fn is_routable(address: &IpAddr) -> bool {
     !address.is_loopback() && !matches!(address, IpAddr::V6(v6) if v6.is_unicast_link_local())
 }

@@ -6,8 +6,8 @@ use nix::net::if_::if_nametoindex;
 
 use super::netns;
 
-/// Limit of the addresses that are reported. A node with more has them for its services: load balancers put theirs on
-/// its devices.
+/// The most addresses that are reported. If a node has more, they belong to its services: load balancers put their addresses
+/// on its devices.
 const MAX: usize = 8;
 
 /// The addresses of the devices with a default route. The kubelet looks for a node's address there too, unless one is

@@ -1,4 +1,4 @@
-//! The resolver: from what the kernel reports of a failure to the pod that it belongs to.
+//! The resolver: finds the pod that a failure belongs to, from what the kernel reports about the failure.
 
 mod attribute;
 
@@ -57,19 +57,19 @@ pub enum AddressOwners {
 pub struct NewPod {
     /// The pod.
     pub owner: Arc<Owner>,
-    /// When it got its addresses, or when the agent learned of that.
+    /// When the pod got its addresses, or when the agent learned of them.
     pub since: Instant,
     /// As [`PodRecord::startup`].
     pub startup: Option<Duration>,
 }
 
-/// The places of each owner's records: the index of the source, and that of the record.
+/// Where each owner's records are: the index of the source, and the index of the record in it.
 type RecordIndex = HashMap<Arc<Owner>, Vec<(usize, usize)>>;
 
 /// Joins identities to owners.
 pub struct Resolver {
     sources: Vec<SourceState>,
-    /// Built at the first question after the sources were asked.
+    /// Built on first use after each refresh of the records.
     by_owner: OnceCell<RecordIndex>,
     cgroups: Cgroups,
     join: Join,
@@ -78,15 +78,16 @@ pub struct Resolver {
     namespaces: Namespaces,
     host: Option<Host>,
     refreshed: Option<Instant>,
-    /// When the sources' records were last taken over. A refresh that finds no change skips that.
+    /// When the sources' records were last joined. A refresh that finds no change skips the join.
     joined: Option<Instant>,
     addresses_asked: Option<Instant>,
-    /// How often it has learned something that the next agent must know.
+    /// How often the resolver has learned something that the next agent must know.
     decisions: u64,
 }
 
 impl Resolver {
-    /// Starts the sources that `--pods` asks for, the strongest first. Needs a tokio runtime with several threads.
+    /// Starts the sources that `--pods` asks for, in the order of their priority. Needs a tokio runtime with several
+    /// threads.
     pub fn new(settings: &Settings) -> Result<Self> {
         let mut sources: Vec<Box<dyn PodSource>> = Vec::new();
         let runtime = settings.cri_endpoint.as_ref();
@@ -134,8 +135,8 @@ impl Resolver {
         }
     }
 
-    /// True once every source that can answer has answered. Until then, a pod that no source reports is not necessarily
-    /// gone, and an agent that continues the work of an earlier one knows the pods only from that one's memory.
+    /// True once every source that can answer has answered. Until then, a pod that no source reports may still exist, and a
+    /// restarted agent knows the pods only from the state that its predecessor saved.
     pub fn have_sources_answered(&self) -> bool {
         let has_answered = |s: &SourceState| s.answered.is_some() || s.source.is_idle();
         self.sources.iter().all(has_answered)
@@ -146,17 +147,17 @@ impl Resolver {
         &self.gone
     }
 
-    /// The namespaces and cgroups of the pods, likewise.
+    /// The pods' namespaces and cgroups, to be saved for the next agent.
     pub fn saved_pods(&self) -> Vec<SavedPod> {
         self.join.save(self.cgroups.all())
     }
 
-    /// Grows when these two should be saved again.
+    /// A counter that grows when [`Self::gone`] and [`Self::saved_pods`] should be saved again.
     pub fn decisions(&self) -> u64 {
         self.decisions
     }
 
-    /// Takes over what an earlier agent has saved.
+    /// Restores what an earlier agent has saved.
     pub fn remember(&mut self, gone: GoneAddresses, pods: Vec<SavedPod>) {
         let now = Instant::now();
         self.leases.restore(gone.held.clone(), now);
@@ -192,7 +193,9 @@ impl Resolver {
 
     /// True if [`Self::has_changed`] misses the changes of a source.
     pub fn must_be_asked(&self) -> bool {
-        self.sources.iter().any(|of| of.source.must_be_asked())
+        self.sources
+            .iter()
+            .any(|state| state.source.must_be_asked())
     }
 
     fn look(&mut self, why: Ask) {
@@ -201,7 +204,7 @@ impl Resolver {
         }
     }
 
-    /// True if a source names pods. Whatever looks like a pod then waits for that source.
+    /// True if a source names pods. A failure that seems to come from a pod then waits for that source.
     fn has_pods(&self) -> bool {
         self.sources
             .iter()
@@ -213,7 +216,7 @@ impl Resolver {
         self.addresses_asked.map(|at| at.elapsed())
     }
 
-    /// Asks the sources again, if the last answers are old enough for this reason. `None` if they are not, or if
+    /// Asks the sources again, if the last answers are old enough for the reason `why`. `None` if they are too recent, or if
     /// there is nothing new to ask for.
     pub fn refresh(&mut self, why: Ask) -> Option<AddressOwners> {
         self.cgroups.listen();
@@ -238,11 +241,11 @@ impl Resolver {
         }
         let has_moved = is_for_failure
             && (self.cgroups.mount()).is_some_and(|mount| self.namespaces.verify(mount, now));
-        // A failure without an owner asks ten times a second, and nearly always in vain.
+        // Failures without an owner cause up to ten refreshes a second, and nearly all of them find nothing new.
         let is_needless = is_for_failure && !has_new_cgroups && !has_moved && self.is_current(now);
         let owners = (!is_needless).then(|| self.join_sources(why));
         self.walk_young(Instant::now());
-        // Not `now`: a slow refresh would be too old at once, and each event would start another.
+        // Not `now`: after a slow refresh, that time would already be too old, and each event would start another refresh.
         self.refreshed = Some(Instant::now());
         if why == Ask::Addresses {
             self.addresses_asked = self.refreshed;
@@ -250,15 +253,18 @@ impl Resolver {
         owners
     }
 
-    /// True if the records that were taken over last are recent, and still those of the sources.
+    /// True if the last join is recent, and the sources' records have not changed since.
     fn is_current(&mut self, now: Instant) -> bool {
         let interval = Ask::Regularly.interval();
         self.joined.is_some_and(|at| now < at + interval)
             && !self.namespaces.is_due(now)
-            && self.sources.iter_mut().all(|of| of.source.is_unchanged())
+            && self
+                .sources
+                .iter_mut()
+                .all(|state| state.source.is_unchanged())
     }
 
-    /// Takes over the records of all sources.
+    /// Asks all sources, and joins their records.
     fn join_sources(&mut self, why: Ask) -> AddressOwners {
         if !self.have_sources_answered() {
             self.leases.stay_blind(Instant::now());
@@ -306,7 +312,8 @@ impl Resolver {
         self.cgroups.walk_young(&tops, now);
     }
 
-    /// All addresses with a known owner on this node, with the inode of the owner's network namespace; 0: not known.
+    /// All addresses with a known owner on this node. Each comes with the inode of the owner's network namespace, or 0 if
+    /// that is not known.
     pub fn addresses(&self) -> impl Iterator<Item = (IpAddr, u32)> {
         let records = reliable(&self.sources, self.has_pods());
         records.flat_map(|pod| {
@@ -329,7 +336,7 @@ impl Resolver {
             .flat_map(|pod| pod.addresses.iter().copied())
     }
 
-    /// Those of these pods that no source reports any more.
+    /// The pods among `owners` that no source reports any more.
     pub fn deleted<'a>(&self, owners: impl Iterator<Item = &'a Arc<Owner>>) -> Vec<Arc<Owner>> {
         if !self.have_sources_answered() {
             return Vec::new();
@@ -356,9 +363,9 @@ impl Resolver {
         self.cgroups.is_there(id)
     }
 
-    /// True if the namespace was a pod's until lately, and the pod is gone or has another one now. The latter is also
-    /// true of a pod that was recreated under its old name. `owner` is the last known owner of the namespace, with the
-    /// namespace's inode where that is known.
+    /// True if the namespace was a pod's until recently, and the pod is gone or has another namespace now. That includes a
+    /// pod that was recreated under its old name. `owner` is the last known owner of the namespace, with the namespace's
+    /// inode if that is known.
     pub fn was_vacated(&self, net_cookie: u64, owner: Option<(&Owner, Option<u32>)>) -> bool {
         self.join.was_vacated(net_cookie, owner)
     }
@@ -385,8 +392,8 @@ impl Resolver {
         from.map_or_else(Vec::new, |from| self.leases.vacant_since(from))
     }
 
-    /// Pods whose addresses became known within this time. Those that were there when the agent `started`, and whose source
-    /// does not know since when, get that moment.
+    /// Pods whose addresses became known within this time. If a pod already existed when the agent started, and its source
+    /// does not know since when, it gets the time `started`.
     pub fn new_pods(&self, within: Duration, started: Instant) -> Vec<NewPod> {
         let new = |pod: &PodRecord| {
             let noticed = self.leases.last(pod.addresses.first()?).noticed?;
@@ -461,7 +468,7 @@ impl Resolver {
         addresses.into_iter().collect()
     }
 
-    /// The records with this owner's labels, those of the strongest source first.
+    /// The records of this owner, in the order of the sources' priority.
     fn records_of(&self, owner: &Owner) -> impl Iterator<Item = &PodRecord> {
         let index = self.by_owner.get_or_init(|| {
             let mut index = RecordIndex::default();
@@ -477,7 +484,7 @@ impl Resolver {
         places.map(|&(source, record)| &self.sources[source].records[record])
     }
 
-    /// Those of them that are [`reliable`].
+    /// The records of this owner that are [`reliable`].
     fn reliable_records_of(&self, owner: &Owner) -> impl Iterator<Item = &PodRecord> {
         let records = self.records_of(owner);
         records.filter(|pod| !(pod.provisional && self.has_pods()))
@@ -500,7 +507,7 @@ impl Resolver {
     }
 }
 
-/// The sources' records, without the provisional ones if there is a source that names pods and so knows better.
+/// The sources' records. The provisional ones are left out if there is a source that names pods.
 fn reliable(sources: &[SourceState], has_pods: bool) -> impl Iterator<Item = &PodRecord> + Clone {
     let records = sources.iter().flat_map(|s| &s.records);
     records.filter(move |pod| !(has_pods && pod.provisional))

@@ -1,4 +1,4 @@
-//! Where pods are learned from, and the last answer from there.
+//! The interface of a pod source, and each source's last answer.
 
 use std::{
     net::IpAddr,
@@ -10,25 +10,25 @@ use tracer_model::text::printable;
 
 use super::record::{Lives, PodRecord};
 
-/// The reason of the source `kubernetes` until its first answer.
+/// The status message of the source `kubernetes` until its first answer.
 pub(super) const WAITING_FOR_LIST: &str = "waiting for the first list of pods";
-/// The reason of the source `cri` until its first answer.
+/// The status message of the source `cri` until its first answer.
 pub(super) const WAITING_FOR_RUNTIME: &str = "waiting for the container runtime's first answer";
 /// How long a source may wait for its first answer without a warning.
 const USUAL_WAIT: Duration = Duration::from_secs(10);
 
-/// Where pods are learned from.
+/// A source of information about the node's pods.
 pub trait PodSource: Send {
     /// Label value in metrics.
     fn name(&self) -> &'static str;
-    /// All current pods. `addresses` is true if an address has to be judged that has no known owner. Otherwise, a
-    /// source that has to work for the pods' addresses may return them as they were before.
+    /// All current pods. `addresses` is true if the caller must attribute an address that has no known owner. Otherwise, a
+    /// source for which the pods' addresses are expensive to read may return the previous ones.
     fn pods(&mut self, addresses: bool) -> Result<Vec<PodRecord>>;
     /// True if the source has noticed a change lately. It is called many times a second, so it must be cheap.
     fn has_changed(&mut self) -> bool {
         false
     }
-    /// True if `pods` would return the same as last time, apart from what only depends on the time.
+    /// True if `pods` would return the same as last time, apart from changes that depend only on the time.
     fn is_unchanged(&mut self) -> bool {
         false
     }
@@ -36,7 +36,8 @@ pub trait PodSource: Send {
     fn must_be_asked(&self) -> bool {
         false
     }
-    /// When the last result of `pods` was true. A source with its own task returns what that task has learned before.
+    /// When the last result of `pods` was known to be up to date. A source with its own task returns pods that the task has
+    /// read earlier.
     fn answered(&self) -> Instant {
         Instant::now()
     }
@@ -48,7 +49,7 @@ pub trait PodSource: Send {
     fn detail(&self) -> String {
         String::new()
     }
-    /// An owner is not known, or another source has noticed a change. A source that polls should poll soon.
+    /// Called if an owner is not known, or if another source has noticed a change. A source that polls should poll soon.
     fn look(&mut self, _why: Ask) {}
     /// True if the source names all pods. No other source then names a pod before this one does.
     fn names_pods(&self) -> bool {
@@ -77,7 +78,7 @@ pub enum Ask {
     Changed,
     /// The owner of a failure is not known.
     Unknown,
-    /// An address must be judged: the sources may have to work for the pods' addresses.
+    /// An address must be attributed, so the sources must read the pods' addresses even if that is expensive.
     Addresses,
 }
 
@@ -171,7 +172,7 @@ impl SourceState {
     }
 }
 
-/// True if this reason deserves a warning, so long after the source's start.
+/// True if this reason deserves a warning, given the time since the source started.
 fn is_problem(why: &str, since_start: Duration) -> bool {
     match why {
         "" => false,

@@ -18,7 +18,7 @@ use tonic::{
 
 /// Timeout for one answer. The runtime is on this machine.
 const TIMEOUT: Duration = Duration::from_secs(5);
-/// Limit for one answer, the same as the kubelet's: a list has the annotations of all pods.
+/// Size limit for one answer, the same as the kubelet's. It is large because a list has the annotations of all pods.
 const MAX_ANSWER_BYTES: usize = 16 << 20;
 
 /// `SANDBOX_READY` of `PodSandboxState`.
@@ -110,10 +110,10 @@ pub struct PodSandboxStatus {
 /// Addresses.
 #[derive(Clone, PartialEq, Message)]
 pub struct PodSandboxNetworkStatus {
-    /// The first; empty in the host's namespace.
+    /// The first address; empty in the host's namespace.
     #[prost(string, tag = "1")]
     pub ip: String,
-    /// The others.
+    /// The other addresses.
     #[prost(message, repeated, tag = "2")]
     pub additional_ips: Vec<PodIp>,
 }
@@ -235,7 +235,7 @@ impl Client {
     }
 }
 
-/// A status as a text for people.
+/// Turns a gRPC status into a readable error.
 pub fn sentence(why: &Status) -> anyhow::Error {
     anyhow!("{} ({})", why.message(), why.code())
 }

@@ -1,10 +1,10 @@
 //! Source `cri`: the container runtime's socket (containerd, CRI-O), asked for its pod sandboxes.
 //!
-//! It is polled. `GetContainerEvents` would report changes, but containerd 1.7 and CRI-O before 1.28 give each event to
-//! only one of their clients. The kubelet would then miss the events that tracer gets
-//! (<https://github.com/containerd/containerd/issues/7318>). Two other hints make the source quick: a pod's network
-//! namespace appears under `/run/netns` before the pod's sandbox is ready, and the kernel's counters show an unknown
-//! pod.
+//! The runtime is polled. `GetContainerEvents` would report changes, but containerd 1.7 and CRI-O before 1.28 give each
+//! event to only one of their clients. The kubelet would then miss the events that tracer gets
+//! (<https://github.com/containerd/containerd/issues/7318>). Instead, two hints trigger an early poll: a new network
+//! namespace under `/run/netns`, which appears before the pod's sandbox is ready, and an unknown pod in the kernel's
+//! counters.
 
 mod api;
 pub(crate) mod fuzz;
@@ -36,22 +36,21 @@ use crate::settings::CriEndpoint;
 /// How old the last list must be before an unknown owner causes a new request.
 const UNKNOWN_INTERVAL: Duration = Duration::from_millis(200);
 
-/// The source: the pods of all container runtimes of the node. There may be several, because distributions such as k3s
-/// bring one that runs beside that of the operating system. Each has a task of its own, so that a slow one does not
-/// delay the others.
+/// The pods of all container runtimes of the node. There may be several runtimes, because distributions such as k3s run
+/// their own beside the operating system's. Each runtime has its own task, so that a slow one does not delay the others.
 pub struct Cri {
     endpoint: Endpoint,
     runtimes: Vec<Arc<Runtime>>,
     tasks: Vec<JoinHandle<()>>,
-    /// Number of changes that the resolver knows.
+    /// The runtimes' total number of changes when the resolver last took the pods.
     seen: u64,
-    /// True once the resolver has had a list.
+    /// True once the resolver has received a list of pods.
     has_listed: bool,
 }
 
 impl Cri {
-    /// The runtimes are asked from the first call of [`PodSource::pods`] on, which needs a tokio runtime. Before the programs
-    /// are loaded, the namespaces of the pods could not be identified.
+    /// Polling starts with the first call of [`PodSource::pods`], which needs a tokio runtime. It does not start earlier,
+    /// because the pods' namespaces cannot be identified until the eBPF programs are loaded.
     pub fn new(endpoint: Endpoint) -> Self {
         let sockets = &endpoint.sockets;
         let runtimes: Vec<Arc<Runtime>> = (0..sockets.len())
@@ -190,13 +189,13 @@ fn records(states: &[&RuntimeState]) -> Vec<PodRecord> {
         .iter()
         .flat_map(|state| state.pods.values())
         .collect();
-    // If two sandboxes claim the same thing, the first one has it.
+    // If two sandboxes claim the same address, namespace or cgroup, the first one gets it.
     pods.sort_unstable_by_key(|sandbox| sandbox.rank());
     pods.into_iter().filter_map(|s| s.record(now)).collect()
 }
 
-/// For `doctor`, if no agent answers: reports which runtimes there are, and how many pods each has. `None`: there is
-/// nothing to ask on this node.
+/// For `doctor`, if no agent answers: reports which runtimes there are, and how many pods each has. The flag is true if a
+/// runtime answered, false on a fault, and `None` if this node has no runtime to ask.
 pub async fn examine(given: Option<&CriEndpoint>) -> (Option<bool>, String) {
     let endpoint = Endpoint::if_there(given);
     let mut answers = Vec::new();

@@ -28,9 +28,10 @@ const CHANGED_INTERVAL: Duration = Duration::from_millis(50);
 /// Shortest and longest pause between attempts to reach a runtime that does not answer. The shortest is also the
 /// interval at which a new socket is looked for.
 const BACKOFF: [Duration; 2] = [Duration::from_millis(200), Duration::from_secs(5)];
-/// How long a socket that has never existed may stay unnoticed if there is no hint. Most of the known places stay empty.
+/// How long a new socket may stay unnoticed without a hint, at a path that has never had one. Most of the known paths never
+/// get a socket.
 const ABSENT_PAUSE: Duration = Duration::from_secs(3);
-/// How long before a socket without CRI is tried again, unless it is replaced by another one.
+/// Pause before a socket that does not speak CRI is tried again. A new socket at the same path ends the pause.
 const NO_CRI_PAUSE: Duration = Duration::from_mins(1);
 /// Number of sandboxes for which details are requested at the same time.
 const AT_ONCE: usize = 16;
@@ -88,11 +89,11 @@ pub(super) struct RuntimeState {
     pub(super) changes: u64,
     pub(super) answered: Option<Instant>,
     pub(super) outcome: Outcome,
-    /// Its name and version.
+    /// The runtime's name and version.
     pub(super) version: String,
 }
 
-/// A container runtime, or a place where one may appear.
+/// A container runtime, or a socket path at which one may appear.
 #[derive(Debug)]
 pub(super) struct Runtime {
     pub(super) socket: PathBuf,
@@ -120,7 +121,7 @@ impl Runtime {
     }
 
     pub(super) fn state(&self) -> MutexGuard<'_, RuntimeState> {
-        // After a panic of another holder the data is still valid: it consists of plain values.
+        // The data is still valid if another thread panicked while it held the lock, because it consists of plain values.
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -177,7 +178,7 @@ impl Runtime {
         }
     }
 
-    /// Asks again and again, until the runtime does not answer.
+    /// Polls the runtime until it fails to answer.
     async fn ask(&self) -> Result<Infallible> {
         let (mut client, version) = reach(&self.socket).await?;
         self.state().version = version;
@@ -210,7 +211,7 @@ impl Runtime {
             });
             known.collect()
         };
-        // Several at a time, so that a sandbox for which the runtime takes long delays only few others.
+        // Request several at a time, so that a slow answer for one sandbox delays only a few others.
         let mut completed = stream::iter(sandboxes)
             .map(|sandbox| complete(client.clone(), sandbox))
             .buffer_unordered(AT_ONCE);
@@ -296,8 +297,8 @@ fn at(socket: &Path) -> String {
     format!("container runtime at {}", socket.display())
 }
 
-/// Requests a sandbox's details, if they are wanted. Returns true if the sandbox has them now. Fails if the runtime or
-/// the connection to it is the cause.
+/// Requests a sandbox's details, if they are wanted. Returns true if that request completed the sandbox. Returns an error if
+/// the runtime or the connection to it has failed.
 async fn complete(mut client: Client, mut sandbox: Sandbox) -> (Sandbox, Result<bool>) {
     if !sandbox.wants_details(Instant::now()) {
         return (sandbox, Ok(false));
@@ -316,7 +317,7 @@ async fn complete(mut client: Client, mut sandbox: Sandbox) -> (Sandbox, Result<
         Err(why) if why.code() == tonic::Code::Unavailable => {
             return (sandbox, Err(api::sentence(&why)));
         }
-        // The other sandboxes have details. This one has only its name and uid.
+        // The request failed for this sandbox only. It keeps just its name and uid.
         Err(why) => sandbox.without(&api::sentence(&why)),
     }
     let is_complete = sandbox.complete;

@@ -29,8 +29,8 @@ const SETTLE: Duration = Duration::from_secs(30);
 const YOUNG: Duration = Duration::from_mins(3);
 /// Shortest and longest pause before details that the runtime could not give are requested again.
 const AGAIN: [Duration; 2] = [Duration::from_secs(10), Duration::from_mins(5)];
-/// For this long after it began, a sandbox that has ended is still reported. The uid in its cgroup's path then names
-/// it, even if it ended before it was seen.
+/// A sandbox that has ended is still reported until it is this old. Its failures can then be attributed by the uid in its
+/// cgroup's path, even if it ended before the agent saw it.
 const ENDED: Duration = Duration::from_mins(1);
 
 /// What is known of a sandbox.
@@ -104,7 +104,7 @@ impl Sandbox {
         }
     }
 
-    /// The record for the resolver, if the sandbox still counts.
+    /// The record for the resolver. `None` if the sandbox has ended and is older than [`ENDED`].
     pub(super) fn record(&self, now: Instant) -> Option<PodRecord> {
         (self.ready || self.age(now) < ENDED).then(|| self.record.clone())
     }
@@ -116,8 +116,8 @@ impl Sandbox {
         wants && self.not_before.is_none_or(|(at, _)| now >= at)
     }
 
-    /// Notes that the runtime could not give the details. It is asked again, but not with each list, because such an
-    /// answer may take long.
+    /// Notes that the runtime could not give the details. They are requested again, but not at every poll, because such a
+    /// request may take long.
     pub(super) fn without(&mut self, why: &anyhow::Error) {
         let pause = match self.not_before {
             Some((_, pause)) if self.age(Instant::now()) > YOUNG => (2 * pause).min(AGAIN[1]),
@@ -132,13 +132,14 @@ impl Sandbox {
         self.not_before = Instant::now().checked_add(pause).map(|at| (at, pause));
     }
 
-    /// If two sandboxes claim the same thing, the one with the lower rank has it: the one that has not ended, then the
-    /// younger one.
+    /// If two sandboxes claim the same address, namespace or cgroup, the one with the lower rank gets it: first the one that
+    /// has not ended, then the younger one.
     pub(super) fn rank(&self) -> (bool, Reverse<SystemTime>, &str) {
         (!self.ready, Reverse(self.created), &self.id)
     }
 
-    /// Age of the sandbox. From the moment it was first seen, the monotonic clock counts, which nobody can set.
+    /// Age of the sandbox. Once the sandbox has been seen, this uses the monotonic clock, so setting the system time has no
+    /// effect.
     fn age(&self, now: Instant) -> Duration {
         let since = self.record.since;
         since.map_or(Duration::MAX, |since| now.duration_since(since))
@@ -197,8 +198,8 @@ fn is_process_of(pid: u32, sandbox: &str) -> bool {
     fs::read_to_string(format!("/proc/{pid}/cgroup")).is_ok_and(|text| text.contains(sandbox))
 }
 
-/// The pod's cgroup, derived from that of its sandbox. The runtime specification has a path, or `slice:prefix:name`
-/// with systemd. If the cgroup above the sandbox's is not the pod's, this is only the sandbox's own.
+/// The pod's cgroup, derived from its sandbox's cgroup. The runtime specification has a path, or `slice:prefix:name` with
+/// systemd. If the parent of the sandbox's cgroup is not the pod's, returns the sandbox's own cgroup.
 fn cgroup_of(specified: &str, uid: Option<&str>) -> Option<String> {
     let parts: Vec<&str> = specified.split(':').collect();
     let (above, own) = if let [slice, prefix, name] = parts[..] {
@@ -226,8 +227,8 @@ fn slice_path(slice: &str) -> Option<String> {
     Some(path)
 }
 
-/// The text with only characters that Kubernetes names have, whatever the runtime reports. So no name can look like a
-/// label of tracer's own, such as `(host)`, or forge a line of output. `None`: the text is empty.
+/// Replaces all characters that Kubernetes names cannot have. So whatever the runtime reports, no name can look like one of
+/// tracer's own labels, such as `(host)`, or forge a line of output. `None` if the text is empty.
 fn name(text: &str) -> Option<String> {
     let name: String = text
         .chars()
@@ -265,7 +266,7 @@ mod tests {
         }
     }
 
-    /// Seconds from now, when the sandbox of [`item`] is a second old.
+    /// The moment this many seconds from now. The tests treat the sandbox of [`item`] as one second old now.
     fn after(seconds: u64) -> Instant {
         Instant::now() + Duration::from_secs(seconds)
     }
@@ -367,22 +368,25 @@ mod tests {
 
     #[test]
     fn cgroups_are_read_in_both_notations() {
-        let of = |specified: &str| cgroup_of(specified, Some(UID));
+        let pod_cgroup = |specified: &str| cgroup_of(specified, Some(UID));
         let pod = format!("/kubepods/pod{UID}");
-        assert_eq!(of(&format!("{pod}/0a1b")), Some(pod));
+        assert_eq!(pod_cgroup(&format!("{pod}/0a1b")), Some(pod));
         let slice = "kubepods-besteffort-pod1f8c3f6e_5a3b_4d4e_9c43_0a1b2c3d4e5f.slice";
         let path = format!("/kubepods.slice/kubepods-besteffort.slice/{slice}");
-        assert_eq!(of(&format!("{slice}:cri-containerd:0a1b")), Some(path));
-        // Not created by a kubelet: the cgroup above is shared with others.
-        assert_eq!(of("/k8s.io/0a1b").as_deref(), Some("/k8s.io/0a1b"));
-        let own = "/system.slice/crio-0a1b.scope";
-        assert_eq!(of("system.slice:crio:0a1b").as_deref(), Some(own));
         assert_eq!(
-            of("kubepods/pod-other/0a1b").as_deref(),
+            pod_cgroup(&format!("{slice}:cri-containerd:0a1b")),
+            Some(path)
+        );
+        // Not created by a kubelet: the cgroup above is shared with others.
+        assert_eq!(pod_cgroup("/k8s.io/0a1b").as_deref(), Some("/k8s.io/0a1b"));
+        let own = "/system.slice/crio-0a1b.scope";
+        assert_eq!(pod_cgroup("system.slice:crio:0a1b").as_deref(), Some(own));
+        assert_eq!(
+            pod_cgroup("kubepods/pod-other/0a1b").as_deref(),
             Some("/kubepods/pod-other/0a1b")
         );
         for nothing in ["", "/", "a:b:c"] {
-            assert_eq!(of(nothing), None, "{nothing}");
+            assert_eq!(pod_cgroup(nothing), None, "{nothing}");
         }
         assert_eq!(
             cgroup_of("/k8s.io/0a1b", None).as_deref(),

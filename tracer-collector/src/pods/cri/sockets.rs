@@ -33,12 +33,12 @@ pub fn is_debug_pod() -> bool {
 #[derive(Clone, Debug)]
 pub struct Endpoint {
     pub(super) sockets: Vec<PathBuf>,
-    /// True if the user asks for the source. It is then a fault if no runtime answers.
+    /// True if the user has selected this source. It is then a fault if no runtime answers.
     pub(super) wanted: bool,
 }
 
 impl Endpoint {
-    /// For a user who asks for the source. It is then a fault if no runtime answers.
+    /// For a user who has selected this source. It is then a fault if no runtime answers.
     pub fn wanted(given: Option<&CriEndpoint>) -> Self {
         Self {
             wanted: true,
@@ -84,7 +84,7 @@ pub(super) struct SocketFile {
     made: Option<SystemTime>,
 }
 
-/// The socket at a path, if there is one and none of the paths `before` leads to the same one.
+/// The socket at `path`. `None` if there is none, or if one of the paths in `before` leads to the same socket.
 pub(super) fn find(path: &Path, before: &[PathBuf]) -> Option<SocketFile> {
     let file = file(path)?;
     let is_same = |other: &PathBuf| self::file(other) == Some(file);

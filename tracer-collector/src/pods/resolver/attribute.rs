@@ -1,7 +1,7 @@
 //! The rules that give a failure its owner.
 //!
-//! Cookies of network namespaces, IDs of cgroups and uids of pods are never reused, so they decide at any time. An address or an
-//! interface index decides only if no other pod can have had it when the call began.
+//! Cookies of network namespaces, IDs of cgroups and uids of pods are never reused, so they identify a pod at any time. An
+//! address or an interface index identifies a pod only if no other pod can have had it when the call began.
 
 use std::{
     collections::BTreeSet,
@@ -62,7 +62,7 @@ impl Resolver {
             return owner;
         };
         let claimed = self.leases.owner(source, when, IN_FLIGHT)?;
-        // The owner of the sender's namespace may become known soon. The address decides only if it cannot.
+        // The owner of the sender's namespace may become known soon. Use the source address only if that cannot happen.
         let is_excluded = has_unknown_sender
             && (claimed
                 .uid()
@@ -80,8 +80,9 @@ impl Resolver {
         let cgroup = identity.cgroup_id.and_then(|id| self.cgroups.path(id));
         let by_cgroup = cgroup.and_then(|path| self.join.cgroup(path));
         if let Some(owner) = by_cgroup.or_else(|| self.join.saved_cgroup(identity.cgroup_id?)) {
-            // A proxy for the whole node, such as Istio's ztunnel, opens its sockets in the pods that it works for.
-            // The inode of a pod that is gone may be its successor's, so an inode counts only for the socket of a present pod.
+            // A proxy for the whole node, such as Istio's ztunnel, opens its sockets in the namespaces of the pods that it
+            // serves. A deleted pod's inode may now be its successor's, so the inode is used only if the socket's pod still
+            // exists.
             let is_present = self.join.has_known_namespace(owner) && !self.is_replaced(owner);
             let inode = if is_present { identity.netns } else { 0 };
             let served = self.join.namespace(identity.net_cookie, inode);
@@ -89,7 +90,8 @@ impl Resolver {
             let served = served.filter(|pod| pod.is_pod() && !is_host);
             return Some(served.unwrap_or(owner).clone());
         }
-        // A pod whose name may still arrive is counted for nothing else until then, whatever its network namespace is.
+        // If the cgroup may belong to a pod that a source will still name, do not attribute the failure to anything but a
+        // pod until then, whatever its network namespace is.
         let awaited = self.has_pods()
             && match cgroup {
                 Some(path) => cgroup::is_pods(path),
@@ -114,8 +116,11 @@ impl Resolver {
 
     /// True if a packet came out of the namespace that is known to have its source address. So the address has not moved.
     pub fn is_from_owner(&self, packet: &Identity) -> bool {
-        let sender = (packet.sender).and_then(|of| self.join.namespace(of.cookie, of.inode));
-        let owner = packet.source.and_then(|of| self.leases.last(&of).owner);
+        let sender = (packet.sender)
+            .and_then(|namespace| self.join.namespace(namespace.cookie, namespace.inode));
+        let owner = packet
+            .source
+            .and_then(|address| self.leases.last(&address).owner);
         sender.is_some() && sender == owner.as_ref()
     }
 
@@ -146,7 +151,7 @@ impl Resolver {
         self.join.successor(owner)
     }
 
-    /// True if there is such a pod.
+    /// True if another pod has replaced this one under the same name.
     pub fn is_replaced(&self, owner: &Owner) -> bool {
         self.successor(owner).is_some()
     }

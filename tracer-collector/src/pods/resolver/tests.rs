@@ -43,7 +43,7 @@ fn name(resolver: &Resolver, cgroup_id: Option<u64>, net_cookie: u64, netns: u32
         .map_or_else(|| "-".to_owned(), |owner| owner.to_string())
 }
 
-/// Like a watch, it knows whether it has news.
+/// A source that, like a watch, knows whether its pods have changed.
 struct Watched(Arc<std::sync::Mutex<Option<Vec<PodRecord>>>>);
 
 impl PodSource for Watched {
@@ -62,7 +62,7 @@ impl PodSource for Watched {
 fn failure_asks_the_sources_only_if_they_have_news_or_the_records_are_old() {
     let news = Arc::default();
     let mut r = resolver_with(vec![Box::new(Watched(Arc::clone(&news)))]);
-    // However slowly the test runs.
+    // Keeps the last join recent, however slowly the test runs.
     r.joined = Some(Instant::now() + Duration::from_hours(1));
     assert_eq!(r.refresh(Ask::Addresses), None);
     assert!(r.age_of_addresses().is_some());
@@ -120,7 +120,7 @@ fn inode_from_a_preferred_source_wins_over_a_later_source() {
 fn packet_counts_for_the_sending_pod_despite_a_spoofed_source() {
     let mut honest = known("honest", Some(5), Some(50), None);
     honest.addresses = vec![[10, 0, 0, 2].into()];
-    let of = |pods: Vec<PodRecord>, cookie, inode| {
+    let owner_name = |pods: Vec<PodRecord>, cookie, inode| {
         let identity = Identity {
             cgroup_id: None,
             net_cookie: 1,
@@ -134,14 +134,17 @@ fn packet_counts_for_the_sending_pod_despite_a_spoofed_source() {
         owner.map_or_else(|| "-".to_owned(), |owner| owner.pod().to_owned())
     };
     let thief = known("thief", Some(6), Some(60), None);
-    assert_eq!(of(vec![honest.clone(), thief.clone()], 6, 60), "thief");
-    assert_eq!(of(vec![honest.clone(), thief], 5, 50), "honest");
+    assert_eq!(
+        owner_name(vec![honest.clone(), thief.clone()], 6, 60),
+        "thief"
+    );
+    assert_eq!(owner_name(vec![honest.clone(), thief], 5, 50), "honest");
     // The owner of that namespace may become known soon.
-    assert_eq!(of(vec![honest.clone()], 7, 70), "-");
-    // Where no namespace can be looked into, only the address is known.
+    assert_eq!(owner_name(vec![honest.clone()], 7, 70), "-");
+    // If the agent cannot read any namespace, only the address is known.
     honest.net_cookie = None;
     honest.netns = None;
-    assert_eq!(of(vec![honest], 7, 70), "honest");
+    assert_eq!(owner_name(vec![honest], 7, 70), "honest");
 }
 
 #[test]
@@ -149,7 +152,7 @@ fn packet_without_a_namespace_is_attributed_by_source_address() {
     let mut pod = known("a", Some(5), Some(50), None);
     pod.addresses = vec![[10, 0, 0, 2].into()];
     let r = resolver(vec![pod]);
-    let of = |source: [u8; 4]| {
+    let owner_at = |source: [u8; 4]| {
         r.resolve(
             &Identity {
                 cgroup_id: None,
@@ -163,8 +166,8 @@ fn packet_without_a_namespace_is_attributed_by_source_address() {
             When::at(Instant::now()),
         )
     };
-    assert_eq!(of([10, 0, 0, 2]), Some(Owner::new("shop", "a")));
-    assert_eq!(of([10, 0, 0, 3]), None);
+    assert_eq!(owner_at([10, 0, 0, 2]), Some(Owner::new("shop", "a")));
+    assert_eq!(owner_at([10, 0, 0, 3]), None);
 }
 
 #[test]
@@ -229,7 +232,7 @@ fn probable_pod_stays_unnamed_until_the_pod_source_answers() {
             .into_iter(),
             Instant::now(),
         );
-        // A cgroup that is not known yet and one of an unknown pod, in a pod's namespace and in one with a name.
+        // Two cgroups, one unknown and one of an unknown pod. Each is tried in a pod's namespace and in a named namespace.
         for cgroup in [99, 9] {
             assert_eq!(name(&r, Some(cgroup), 6, 60), "shop/pod");
             let node = if idle { "(netns)/node" } else { "-" };
@@ -246,12 +249,12 @@ fn probable_pod_stays_unnamed_until_the_pod_source_answers() {
 
 #[test]
 fn pods_of_one_name_share_their_series() {
-    let of = |uid: &str| Owner::Pod {
+    let pod = |uid: &str| Owner::Pod {
         namespace: "shop".to_owned(),
         name: "db-0".to_owned(),
         uid: Some(uid.to_owned()),
     };
-    assert_eq!(of("a"), of("b"));
+    assert_eq!(pod("a"), pod("b"));
 }
 
 #[test]
