@@ -1,5 +1,5 @@
-//! Moments that outlive the process: an [`Instant`] as nanoseconds of `CLOCK_MONOTONIC`, which goes on
-//! from one process to the next until the machine boots again. For serde's `with`.
+//! Serializes an [`Instant`] so that another process can read it, for serde's `with`. It is stored as nanoseconds of
+//! `CLOCK_MONOTONIC`, which is the same for all processes until the machine reboots.
 
 use std::{
     sync::LazyLock,
@@ -10,8 +10,9 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::host::clock::monotonic;
 
-/// The two clocks side by side. They go at one pace, so one look is enough, and two moments never change
-/// places on the way. The narrowest of some looks: between its readings the process may have been off the CPU.
+/// An [`Instant`] and the `CLOCK_MONOTONIC` time of the same moment. Both clocks run at the same rate, so one pair is
+/// enough, and converting two moments never changes their order. The fastest of several samples is used, because the process
+/// may be preempted between reading the two clocks.
 static ANCHOR: LazyLock<(Instant, Duration)> = LazyLock::new(|| {
     let look = || {
         let (before, clock, after) = (Instant::now(), monotonic(), Instant::now());
@@ -30,7 +31,7 @@ fn to_ns(moment: Instant) -> u64 {
     u64::try_from(at.as_nanos()).unwrap_or(u64::MAX)
 }
 
-/// The moment of a `CLOCK_MONOTONIC` time in nanoseconds, as `bpf_ktime_get_ns` gives it; never one to come.
+/// Converts a `CLOCK_MONOTONIC` time in nanoseconds, as `bpf_ktime_get_ns` gives it. A time in the future becomes now.
 pub fn from_ns(ns: u64) -> Instant {
     let (now, clock) = *ANCHOR;
     let at = Duration::from_nanos(ns);
@@ -43,26 +44,26 @@ pub fn from_ns(ns: u64) -> Instant {
     moment.map_or(now, |moment| moment.min(now))
 }
 
-/// Writes one.
+/// Writes an [`Instant`] as nanoseconds.
 pub fn serialize<S: Serializer>(moment: &Instant, to: S) -> Result<S::Ok, S::Error> {
     to_ns(*moment).serialize(to)
 }
 
-/// Reads one.
+/// Reads an [`Instant`] from nanoseconds.
 pub fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Instant, D::Error> {
     u64::deserialize(from).map(from_ns)
 }
 
-/// The same where there may be none.
+/// The same functions for an optional [`Instant`].
 pub mod option {
     use super::{Deserialize, Deserializer, Instant, Serialize, Serializer, from_ns, to_ns};
 
-    /// Writes one, or that there is none.
+    /// Writes an optional [`Instant`].
     pub fn serialize<S: Serializer>(moment: &Option<Instant>, to: S) -> Result<S::Ok, S::Error> {
         moment.map(to_ns).serialize(to)
     }
 
-    /// Reads one, if there is one.
+    /// Reads an optional [`Instant`].
     pub fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Option<Instant>, D::Error> {
         Ok(Option::deserialize(from)?.map(from_ns))
     }

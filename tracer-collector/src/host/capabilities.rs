@@ -1,27 +1,27 @@
-//! What the process may do, and what for.
+//! The Linux capabilities that the agent uses, and what it needs each for.
 //!
-//! [`NEEDS`] is the one list: `tracer doctor` prints it, and a test compares docs/security.md, the
-//! manifests and the unit with it.
+//! [`NEEDS`] is the only list of them. `tracer doctor` prints it, and a test compares it with docs/security.md, the
+//! manifests and the systemd unit.
 
 use std::fs;
 
 use anyhow::{Result, bail};
 use rustix::thread::{CapabilitySet, capabilities};
 
-/// A capability, what it is for, and whether the main job needs it.
+/// A capability, what it is for, and whether the agent requires it.
 pub struct Need {
     /// As in capabilities(7).
     pub name: &'static str,
-    /// What it buys.
+    /// What it enables.
     pub purpose: &'static str,
     /// What is lost without it.
     pub without: &'static str,
-    /// Without it the agent cannot start.
+    /// True if the agent cannot start without it.
     pub required: bool,
     set: CapabilitySet,
 }
 
-/// All that tracer uses.
+/// All capabilities that tracer uses.
 pub const NEEDS: &[Need] = &[
     Need {
         name: "CAP_BPF",
@@ -77,8 +77,8 @@ pub const NEEDS: &[Need] = &[
 /// `PROC_USER_INIT_INO` (include/linux/proc_ns.h): the first user namespace.
 const FIRST_USER_NAMESPACE: &str = "user:[4026531837]";
 
-/// True if the process has the capability, and outside a user namespace too. `CAP_SYS_ADMIN` includes the two newer
-/// ones.
+/// True if the process has the capability, and not only inside a user namespace. `CAP_SYS_ADMIN` includes the newer
+/// `CAP_BPF` and `CAP_PERFMON`.
 pub fn has(need: &Need) -> bool {
     let Ok(sets) = capabilities(None) else {
         return false;
@@ -94,7 +94,7 @@ pub fn in_user_namespace() -> bool {
     fs::read_link("/proc/self/ns/user").is_ok_and(|link| link.as_os_str() != FIRST_USER_NAMESPACE)
 }
 
-/// The required ones that are missing, by name.
+/// The names of the required capabilities that are missing.
 pub fn missing() -> Vec<&'static str> {
     NEEDS
         .iter()
@@ -103,7 +103,7 @@ pub fn missing() -> Vec<&'static str> {
         .collect()
 }
 
-/// Fails where a required one is missing.
+/// Fails if a required capability is missing.
 pub fn check() -> Result<()> {
     let missing = missing();
     if !missing.is_empty() {

@@ -9,7 +9,7 @@ use std::{
 
 use anyhow::{Context as _, Result, anyhow};
 
-/// Where they are mounted, of whichever version.
+/// Where cgroups of either version are usually mounted.
 const FOLDER: &str = "/sys/fs/cgroup";
 
 /// Where cgroups are mounted.
@@ -17,16 +17,16 @@ const FOLDER: &str = "/sys/fs/cgroup";
 pub struct MountedCgroups {
     /// cgroup2.
     pub v2: Option<PathBuf>,
-    /// Hierarchies of version 1, each with the options of its mount, the controllers among them.
+    /// Hierarchies of version 1, each with its mount options, which include its controllers.
     pub v1: Vec<(PathBuf, Vec<String>)>,
 }
 
 impl MountedCgroups {
-    /// As this process sees them.
+    /// The mounts that this process sees.
     pub fn find() -> Result<Self> {
         let mounts =
             fs::read_to_string("/proc/self/mounts").context("cannot read /proc/self/mounts")?;
-        // A mount that another one hides is listed too.
+        // The file also lists mounts that another mount hides.
         Ok(Self::parse(&mounts, |path| {
             path.join("cgroup.procs").exists()
         }))
@@ -53,8 +53,8 @@ impl MountedCgroups {
         found
     }
 
-    /// The command that mounts cgroup2 where there is none: in the folder of the hierarchies of version 1, if there are
-    /// any. systemd leaves that read-only.
+    /// The command that mounts cgroup2 on a node that lacks it. If there are hierarchies of version 1, it mounts cgroup2 in
+    /// their folder, which systemd leaves read-only.
     fn how_to_mount(&self) -> &'static str {
         if self.v1.iter().any(|(path, _)| path.starts_with(FOLDER)) {
             "mount -o remount,rw /sys/fs/cgroup && mkdir -p /sys/fs/cgroup/unified && \
@@ -90,8 +90,8 @@ fn unescape(path: &str) -> String {
         .replace("\\134", "\\")
 }
 
-/// Calls back with id and path (from the mount point, beginning with `/`) of the cgroup `top` and
-/// every one below. The id is the inode of its directory, which is what `bpf_skb_cgroup_id` returns.
+/// Calls `found` with the ID and the path of the cgroup `top`, and of every cgroup below it. The path is relative to the
+/// mount point and begins with `/`. The ID is the inode of the directory, which is what `bpf_skb_cgroup_id` returns.
 pub fn walk(mount: &Path, top: &str, mut found: impl FnMut(u64, &str)) {
     let start = mount.join(top.trim_start_matches('/'));
     let Ok(root) = fs::metadata(&start) else {
@@ -100,7 +100,7 @@ pub fn walk(mount: &Path, top: &str, mut found: impl FnMut(u64, &str)) {
     found(root.ino(), top);
     let mut directories = vec![start];
     while let Some(directory) = directories.pop() {
-        // A cgroup may go away under our feet.
+        // A cgroup may be removed during the walk.
         let Ok(entries) = fs::read_dir(&directory) else {
             continue;
         };
@@ -118,7 +118,8 @@ pub fn walk(mount: &Path, top: &str, mut found: impl FnMut(u64, &str)) {
     }
 }
 
-/// False for a cgroup with only its own two links. That check is much cheaper than listing its dozens of files.
+/// False if the cgroup's directory has only two hard links, and so no subdirectories. That check is much cheaper than
+/// listing its dozens of files.
 fn may_have_children(cgroup: io::Result<fs::Metadata>) -> bool {
     cgroup.is_ok_and(|folder| folder.nlink() != 2)
 }
@@ -129,7 +130,7 @@ pub fn children(cgroup: &Path) -> Vec<PathBuf> {
         return Vec::new();
     }
     let entries = fs::read_dir(cgroup).into_iter().flatten().flatten();
-    let folders = entries.filter(|entry| entry.file_type().is_ok_and(|of| of.is_dir()));
+    let folders = entries.filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_dir()));
     folders.map(|entry| entry.path()).collect()
 }
 
@@ -148,8 +149,8 @@ pub fn pod_uids(path: &str) -> impl Iterator<Item = Cow<'_, str>> {
     })
 }
 
-/// True if a path contains what looks like the uid that an API server or a kubelet makes. Services of the host have names
-/// that begin with `pod` too: `podman.service`, Talos' `/podruntime`.
+/// True if a path contains something that looks like a pod uid from an API server or a kubelet. The prefix `pod` is not
+/// enough, because services of the host have it too: `podman.service`, Talos' `/podruntime`.
 pub fn is_pods(path: &str) -> bool {
     pod_uids(path).any(|uid| is_uuid(&uid.replace('_', "-")) || is_hash(&uid))
 }
@@ -165,7 +166,7 @@ pub fn pods_below(mount: &Path) -> Vec<String> {
     pods
 }
 
-/// True if a process is in one of these cgroups. Those that an earlier container runtime left behind are empty.
+/// True if a process is in one of these cgroups. Cgroups that an earlier container runtime left behind are empty.
 pub fn any_in_use(mount: &Path, paths: impl IntoIterator<Item = impl AsRef<str>>) -> bool {
     paths.into_iter().any(|path| {
         let cgroup = mount.join(path.as_ref().trim_start_matches('/'));
@@ -173,14 +174,14 @@ pub fn any_in_use(mount: &Path, paths: impl IntoIterator<Item = impl AsRef<str>>
     })
 }
 
-/// A static pod's stands in for its uid: 32 hexadecimal digits, unlike any uid that an API server gives.
+/// True for a static pod's hash, which stands in for its uid: 32 hexadecimal digits, unlike any uid from an API server.
 pub fn is_hash(text: &str) -> bool {
     text.len() == 32 && text.bytes().all(|b| b.is_ascii_hexdigit())
 }
 
-/// What a host process's cgroup is called: its systemd unit, else the last part of the path. What is made under a name
-/// of its own each time is folded (`session-7.scope`, `docker-4f1c….scope`, `sshd@5-….service`), because the
-/// values of a label must not grow with logins.
+/// The name for a host process's cgroup: its systemd unit, or else the last part of the path. Generated names that differ
+/// each time get a wildcard (`session-7.scope`, `docker-4f1c….scope`, `sshd@5-….service`), so that the number of label
+/// values does not grow with each login.
 pub fn unit(path: &str) -> String {
     let parts = || path.split('/').filter(|part| !part.is_empty());
     // The innermost unit that runs something; slices only group.
@@ -204,13 +205,13 @@ pub fn unit(path: &str) -> String {
     }
 }
 
-/// With a star for what is not two times the same.
+/// Replaces the generated part of a name with `*`.
 fn folded(stem: &str, is_scope: bool) -> String {
-    // systemd-run: `run-u12`, `run-r` and 32 digits, `run-p12-i34`, and plain numbers of old.
+    // systemd-run: `run-u12`, `run-r` and 32 digits, `run-p12-i34`, and plain numbers in old versions.
     if stem.starts_with("run-") && stem.bytes().any(|b| b.is_ascii_digit()) {
         return "run-*".to_owned();
     }
-    // A socket's instance for each connection: `5-10.0.0.1:22-10.0.0.2:40000`, `5-1234-1000`.
+    // A socket unit starts an instance for each connection: `5-10.0.0.1:22-10.0.0.2:40000`, `5-1234-1000`.
     if let Some((template, instance)) = stem.split_once('@')
         && (is_id(instance) || is_connection(instance))
     {
@@ -239,7 +240,7 @@ fn folded(stem: &str, is_scope: bool) -> String {
     stem.to_owned()
 }
 
-/// What a container's id or a hash looks like.
+/// True if the text looks like a container's ID or a hash.
 fn is_id(text: &str) -> bool {
     text.len() >= 12
         && text.bytes().all(|b| b.is_ascii_hexdigit())

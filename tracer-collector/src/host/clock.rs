@@ -7,7 +7,7 @@ thread_local! {
     static DELEGATED: Cell<Duration> = const { Cell::new(Duration::ZERO) };
 }
 
-/// Adds another thread's CPU time to [`thread_time`], so that the limits on this one include it.
+/// Adds another thread's CPU time to [`thread_time`], so that the limits on the calling thread include it.
 pub fn add_thread_time(used: Duration) {
     DELEGATED.set(DELEGATED.get() + used);
 }

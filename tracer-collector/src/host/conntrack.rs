@@ -1,8 +1,8 @@
-//! Connection tracking's own figures, of the agent's network namespace, which is the host's.
+//! The kernel's statistics of connection tracking, for the agent's network namespace, which is the host's.
 //!
-//! Entries and limit are sysctls: they need no capability, and where they do not exist the kernel
-//! tracks no connections. The counters come by netlink (ctnetlink): /proc/net/stat/nf_conntrack has
-//! the same, but not where CONFIG_NF_CONNTRACK_PROCFS is off, as in Debian's kernels.
+//! The number of entries and the limit are sysctls, which need no capability. If they do not exist, the kernel tracks no
+//! connections. The counters are read by netlink (ctnetlink). /proc/net/stat/nf_conntrack has the same counters, but is
+//! missing if CONFIG_NF_CONNTRACK_PROCFS is off, as in Debian's kernels.
 
 pub mod entries;
 
@@ -21,9 +21,9 @@ use super::{
 pub struct Conntrack {
     /// Connections in the table (`nf_conntrack_count`).
     pub entries: u32,
-    /// Most that it takes (`nf_conntrack_max`); 0 is no limit.
+    /// The table's capacity (`nf_conntrack_max`); 0 means no limit.
     pub limit: u32,
-    /// `None` where the kernel does not give them.
+    /// `None` if the kernel does not provide the counters.
     pub counters: Option<Counters>,
 }
 
@@ -31,15 +31,13 @@ pub struct Conntrack {
 /// boot or since conntrack was loaded. Each CPU has its own of 32 bits; this is their sum.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Counters {
-    /// Connections whose entry could not be inserted, mostly because of another packet with the same
-    /// addresses and ports had been faster. The packet is dropped; before 5.10 races that were
-    /// settled without a loss are counted too.
+    /// Connections whose entry could not be inserted, mostly because another packet with the same addresses and ports was
+    /// faster. The packet is dropped. Before Linux 5.10, this also counts races that were resolved without a loss.
     pub insert_failed: u64,
-    /// Packets dropped: the table was full, or such a race lost (which is in
-    /// `insert_failed` too: the two do not add up); since 2024 also what the TCP tracker refuses.
+    /// Packets dropped because the table was full, or because they lost such a race. A lost race is in `insert_failed` too,
+    /// so the two must not be added. Since 2024, this also counts packets that the TCP tracker refuses.
     pub drops: u64,
-    /// Other entries removed from a full table to add a new one. No packet is dropped for it, so
-    /// it is not among `drops`.
+    /// Entries removed from a full table to add a new one. No packet is dropped for that, so they are not part of `drops`.
     pub early_drops: u64,
     /// Packets that fit no connection, such as segments outside the TCP window.
     pub invalid: u64,
@@ -48,7 +46,7 @@ pub struct Counters {
 const ENTRIES: &str = "/proc/sys/net/netfilter/nf_conntrack_count";
 const LIMIT: &str = "/proc/sys/net/netfilter/nf_conntrack_max";
 
-/// True if the kernel tracks connections. A question by netlink would load the module for it.
+/// True if the kernel tracks connections. This checks a sysctl, because a netlink request would load the module.
 pub fn is_active() -> bool {
     Path::new(ENTRIES).exists()
 }
@@ -69,7 +67,8 @@ pub fn time_wait() -> Option<u32> {
     .ok()?
 }
 
-/// The most seconds for which the kernel keeps the entry of a UDP flow after a datagram: without an answer, and with one.
+/// The longest time, in seconds, for which the kernel keeps a UDP flow's entry after a datagram: for an unanswered flow, and
+/// for an answered one.
 pub fn udp_timeouts() -> Option<[u32; 2]> {
     let read = |name: &str| sysctl(&mut Polled::named(name)).ok()?;
     let plain = read("net.netfilter.nf_conntrack_udp_timeout")?;
@@ -89,9 +88,10 @@ const CTA_STATS_EARLY_DROP: u16 = 11;
 pub struct Reader {
     entries: Polled,
     limit: Polled,
-    /// Kept after a complete answer.
+    /// Reused if the last answer was read completely.
     socket: Option<Socket>,
-    /// The kernel has refused. It is not asked again, because it would look for a module each time.
+    /// True once the kernel has refused the request for counters. It is not asked again, because it would look for a module
+    /// each time.
     no_counters: bool,
 }
 
@@ -109,7 +109,7 @@ impl Default for Reader {
 impl Reader {
     /// The figures; `None` where the kernel tracks no connections.
     pub fn read(&mut self) -> Result<Option<Conntrack>> {
-        // Before netlink, which would load a conntrack that nobody asked for.
+        // Read the sysctls first, because a netlink request would load conntrack on a node that does not use it.
         let (Some(entries), Some(limit)) = (sysctl(&mut self.entries)?, sysctl(&mut self.limit)?)
         else {
             return Ok(None);
@@ -188,15 +188,25 @@ mod tests {
 
     #[test]
     fn per_cpu_counters_are_summed_and_unknown_attributes_ignored() {
-        let of = |kind, value: u32| DefaultNla::new(kind, value.to_be_bytes().to_vec());
+        let attribute = |kind, value: u32| DefaultNla::new(kind, value.to_be_bytes().to_vec());
         let mut counters = Counters::default();
         let mut add = |attributes: &[DefaultNla]| {
             let mut bytes = vec![0; attributes.buffer_len()];
             attributes.emit(&mut bytes);
             counters.add(&bytes);
         };
-        add(&[of(9, 1), of(10, u32::MAX), of(11, 3), of(4, 2), of(99, 7)]);
-        add(&[of(10, 1), DefaultNla::new(9, vec![1]), of(11, 4)]);
+        add(&[
+            attribute(9, 1),
+            attribute(10, u32::MAX),
+            attribute(11, 3),
+            attribute(4, 2),
+            attribute(99, 7),
+        ]);
+        add(&[
+            attribute(10, 1),
+            DefaultNla::new(9, vec![1]),
+            attribute(11, 4),
+        ]);
         let wanted = Counters {
             insert_failed: 1,
             drops: 1 << 32,

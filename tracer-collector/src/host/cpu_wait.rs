@@ -18,13 +18,13 @@ use super::{
 const MOST_THREADS: usize = 512;
 /// Most limits of one pod that are followed.
 const MOST_LIMITS: usize = 8;
-/// The period of a limit, unless the kubelet is given another.
+/// The period of a CPU limit, unless the kubelet is configured otherwise.
 const PERIOD: Duration = Duration::from_millis(100);
 
 /// Periods in which the kernel compares the CPU time of a cgroup with its limit.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Periods {
-    /// All; 0 without a limit.
+    /// All periods; 0 without a limit.
     pub all: u64,
     /// Those in which the cgroup had used up its CPU time and had to wait.
     pub throttled: u64,
@@ -47,7 +47,7 @@ pub struct MeasuredWait {
     pub span: Duration,
     /// The share of that time for which the thread that waited longest had no CPU, 0 to 1.
     pub share: f64,
-    /// Of the cgroup that was throttled most. `None`: not known.
+    /// The periods of the cgroup that was throttled most. `None` if they are not known.
     pub periods: Option<Periods>,
 }
 
@@ -99,7 +99,8 @@ impl Reading {
         }
     }
 
-    /// Of a cgroup and those above it, because the limit of each applies. `path` begins at the mount point.
+    /// Reads the periods of a cgroup and of all cgroups above it, because the limit of each applies. `path` is relative to
+    /// the mount point.
     fn add_periods(&mut self, mount: &Path, path: &Path) {
         let path = path.strip_prefix("/").unwrap_or(path);
         for path in path.ancestors().filter(|path| *path != Path::new("")) {
@@ -151,7 +152,7 @@ impl Limits {
         (!limits.0.is_empty()).then_some(limits)
     }
 
-    /// The longest time for which one of them has stopped its processes since the last call.
+    /// The longest time for which one of the limits has throttled its processes since the last call.
     pub fn stopped(&mut self) -> Duration {
         let stops = self.0.iter_mut().filter_map(|(file, last)| {
             let now = fs::read_to_string(file)
@@ -217,8 +218,8 @@ fn in_cpu_hierarchy<'a, 'b>(
     Some((cpu_hierarchy(mounted)?.0, path))
 }
 
-/// The cgroup that limits the CPU time of a process, by its `/proc/PID/cgroup`: mount point and path. `None` if it is not
-/// below the agent's own cgroup, which in a container hides the others.
+/// The cgroup that limits the CPU time of a process, by its `/proc/PID/cgroup`: mount point and path. `None` if the agent
+/// runs in a container and the cgroup is not below the agent's own, because the container hides such cgroups.
 fn cpu_cgroup<'a, 'b>(
     cgroups: &'b str,
     mounted: &'a MountedCgroups,
@@ -317,7 +318,7 @@ mod tests {
             &[(1, 50), (2, 1000), (3, 9000)],
             &[("/p", 7, 0), ("/p/c", 10, 5)],
         );
-        // Thread 3 has a successor with the same ID, and 4 is new.
+        // Thread ID 3 was reused by a new thread, and thread 4 is new.
         let after = reading(
             10,
             &[(1, 60), (2, 10_700), (3, 1), (4, 90_000)],

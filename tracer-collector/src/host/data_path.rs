@@ -9,7 +9,7 @@ use super::{
     routing::{self, Device},
 };
 
-/// The first that fits wins, because some plugins run on top of others.
+/// The prefixes of each plugin's device names. The first match wins, because some plugins run on top of others.
 const DEVICES: [(Plugin, &[&str]); 6] = [
     (Plugin::Cilium, &["cilium_host"]),
     (Plugin::CalicoEbpf, &["bpfin.cali"]),
@@ -19,12 +19,12 @@ const DEVICES: [(Plugin, &[&str]); 6] = [
     (Plugin::AwsVpc, &["eni"]),
 ];
 
-/// Of this thread's network namespace, without `socket_programs`.
+/// The data path of this thread's network namespace. `socket_programs` is not filled in.
 pub fn detect() -> DataPath {
     detect_again(&[])
 }
 
-/// The same if the node's DNS cache had these addresses before.
+/// Like [`detect`], given the addresses that the node's DNS cache had before.
 pub fn detect_again(dns_cache: &[IpAddr]) -> DataPath {
     let (dns_cache_kind, dns_cache) = dns_cache::find(dns_cache).unzip();
     DataPath {
@@ -36,11 +36,11 @@ pub fn detect_again(dns_cache: &[IpAddr]) -> DataPath {
 }
 
 fn of(devices: &[Device]) -> DataPath {
-    let has = |prefix: &&str| devices.iter().any(|of| of.name.starts_with(prefix));
+    let has = |prefix: &&str| devices.iter().any(|device| device.name.starts_with(prefix));
     let mut plugins = DEVICES.into_iter();
     DataPath {
         plugin: plugins.find_map(|(plugin, names)| names.iter().any(has).then_some(plugin)),
-        netkit: devices.iter().any(|of| of.is_netkit),
+        netkit: devices.iter().any(|device| device.is_netkit),
         ipvs: has(&"kube-ipvs0"),
         ..DataPath::default()
     }

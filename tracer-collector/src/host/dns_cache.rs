@@ -17,18 +17,18 @@ const DEVICES: [(DnsCache, &str); 2] = [
 ];
 const PORT: u16 = 53;
 
-/// The cache in this thread's network namespace. The addresses that were found `earlier` need no listener, because the
-/// cache may be down.
+/// The DNS cache in this thread's network namespace. Addresses in `earlier` count even without a listener, because the cache
+/// may be down.
 pub fn find(earlier: &[IpAddr]) -> Option<(DnsCache, Vec<IpAddr>)> {
     let all: Vec<InterfaceAddress> = getifaddrs().ok()?.collect();
     let on = |is_device: &dyn Fn(&InterfaceAddress) -> bool| -> Vec<IpAddr> {
         all.iter()
-            .filter(|of| is_device(of))
+            .filter(|interface| is_device(interface))
             .filter_map(address)
             .collect()
     };
     for (cache, device) in DEVICES {
-        let addresses = on(&|of| of.interface_name == device);
+        let addresses = on(&|interface| interface.interface_name == device);
         if !addresses.is_empty() {
             return Some((cache, addresses));
         }
@@ -41,8 +41,10 @@ pub fn find(earlier: &[IpAddr]) -> Option<(DnsCache, Vec<IpAddr>)> {
         sockets::listeners(Path::new("/proc/thread-self/net"), true).unwrap_or_default();
     let is_served = |address: &IpAddr| listeners.contains(&(*address, PORT).into());
     // Some servers bind each address of the node.
-    let binds_all = on(&|of| !only_holds_addresses(of)).iter().any(is_served);
-    addresses.retain(|of| earlier.contains(of) || !binds_all && is_served(of));
+    let binds_all = on(&|interface| !only_holds_addresses(interface))
+        .iter()
+        .any(is_served);
+    addresses.retain(|candidate| earlier.contains(candidate) || !binds_all && is_served(candidate));
     (!addresses.is_empty()).then_some((DnsCache::Other, addresses))
 }
 
@@ -55,9 +57,9 @@ fn only_holds_addresses(device: &InterfaceAddress) -> bool {
         && !device.interface_name.starts_with("kube-")
 }
 
-/// `None` for those that no pod can ask.
-fn address(of: &InterfaceAddress) -> Option<IpAddr> {
-    let address = of.address?;
+/// The interface's IP address. `None` if no pod can send a query to it.
+fn address(interface: &InterfaceAddress) -> Option<IpAddr> {
+    let address = interface.address?;
     let v4 = address.as_sockaddr_in().map(|at| IpAddr::from(at.ip()));
     let v6 = address
         .as_sockaddr_in6()

@@ -1,5 +1,5 @@
-//! IPv6 addresses that another host has too. The kernel finds out when it gets the address (duplicate address detection),
-//! and then does not use it.
+//! IPv6 addresses that another host has too. The kernel notices that when the address is added (duplicate address
+//! detection), and then does not use it.
 
 use std::{
     fs::File,
@@ -24,7 +24,7 @@ fn read(net: &Path) -> Result<String> {
     Ok(text)
 }
 
-/// Duplicates of one pod that are reported.
+/// The most duplicates that are reported for one pod.
 const MOST: usize = 8;
 
 fn duplicates(if_inet6: &str) -> Vec<Ipv6Addr> {

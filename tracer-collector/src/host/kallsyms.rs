@@ -1,5 +1,5 @@
-//! Where functions of the kernel are, from /proc/kallsyms. The addresses are zero without
-//! CAP_SYSLOG (or with kernel.kptr_restrict=2).
+//! The addresses of kernel functions, from /proc/kallsyms. They are zero without CAP_SYSLOG (or with
+//! kernel.kptr_restrict=2).
 
 use std::{
     collections::BTreeMap,
@@ -14,14 +14,14 @@ use memchr::memchr2;
 
 const PATH: &str = "/proc/kallsyms";
 
-/// Address ranges of functions, by name: of those that the kernel has as functions of their own.
+/// Address ranges of functions, by name. A function without its own symbol in this kernel is missing.
 pub type Ranges = BTreeMap<&'static str, Range<u64>>;
 
 /// The file, read in a thread of its own, because the kernel takes 50 ms to write its lines for each reader.
 pub struct Reading(std::io::Result<JoinHandle<Result<Ranges>>>);
 
 impl Reading {
-    /// Begins to look for these.
+    /// Starts to look for the functions with these names.
     pub fn of(names: Vec<&'static str>) -> Self {
         Self(thread::Builder::new().spawn(move || {
             let file = File::open(PATH).with_context(|| format!("cannot open {PATH}"))?;
@@ -29,7 +29,7 @@ impl Reading {
         }))
     }
 
-    /// Waits for the end.
+    /// Waits for the thread, and returns the ranges.
     pub fn ranges(self) -> Result<Ranges> {
         let thread = self.0.context("cannot start a thread")?;
         let read = thread.join();
@@ -37,11 +37,13 @@ impl Reading {
     }
 }
 
-/// The same in a text of lines of address, kind, name, and for modules their name, with blanks between.
+/// Finds the ranges of these functions in a text like /proc/kallsyms. Each line has an address, a kind, a name and, for a
+/// module's symbol, the module's name, separated by blanks.
 pub(crate) fn ranges_in(mut text: impl BufRead, names: &[&'static str]) -> Result<Ranges> {
     let mut starts = BTreeMap::new();
-    // All that may end a function: the symbols of a module come in no order. Kept as text, because only a few are ever
-    // needed as numbers: there are two hundred thousand, and each start waits for them.
+    // Every address that may end a function is needed, because a module's symbols are not sorted. The addresses are kept as
+    // text, because only a few are needed as numbers: there are two hundred thousand, and parsing them would delay each
+    // start.
     let mut addresses: Vec<Address> = Vec::new();
     // Most symbols differ from all names in their first letter.
     let mut is_initial = [false; 256];
@@ -55,7 +57,8 @@ pub(crate) fn ranges_in(mut text: impl BufRead, names: &[&'static str]) -> Resul
         > 0
     {
         let is_own = !matches!(*line, [.., b']', b'\n']);
-        // BPF programs come after all modules. The kernel needs time in the square of their number to list them.
+        // BPF programs come after all modules. The time that the kernel needs to list them grows with the square of their
+        // number.
         if !is_own && line.ends_with(b"[bpf]\n") {
             break;
         }
@@ -68,7 +71,8 @@ pub(crate) fn ranges_in(mut text: impl BufRead, names: &[&'static str]) -> Resul
                     starts.entry(*wanted).or_insert(address);
                 }
             }
-            // The kernel's own symbols come first, sorted by address: once the last function has ended, the rest is of no use.
+            // The kernel's own symbols come first, sorted by address. So reading can stop after the end of the last wanted
+            // function.
             if !is_own || !starts.is_empty() {
                 addresses.push(address);
             }
@@ -103,7 +107,7 @@ const HIDDEN: Address = Address::from_be_bytes([b'0'; 16]);
 
 fn number(address: Address) -> Option<u64> {
     let address = address.to_be_bytes();
-    // The kernel writes small ones. Others would compare otherwise.
+    // The kernel writes lower-case digits. Upper-case digits would sort differently.
     let is_digit = |byte: &u8| matches!(byte, b'0'..=b'9' | b'a'..=b'f');
     if !address.iter().all(is_digit) {
         return None;

@@ -19,15 +19,15 @@ pub struct CpuTimes {
 pub fn cpu_times(proc: &Path) -> Option<CpuTimes> {
     let text = fs::read_to_string(proc.join("stat")).ok()?;
     let mut lines = text.lines();
-    // The times of guests follow, which are part of the first two.
+    // Only the first eight columns count. The times of virtual machines follow, and are already included in the first two.
     let ticks = lines.next()?.split_whitespace().skip(1).take(8);
-    let ticks: Vec<u64> = ticks.map_while(|of| of.parse().ok()).collect();
+    let ticks: Vec<u64> = ticks.map_while(|column| column.parse().ok()).collect();
     let io_wait = *ticks.get(4)?;
     Some(CpuTimes {
         all: ticks.iter().sum(),
         idle: ticks[3] + io_wait,
         io_wait,
-        cpus: lines.take_while(|of| of.starts_with("cpu")).count(),
+        cpus: lines.take_while(|line| line.starts_with("cpu")).count(),
     })
 }
 

@@ -41,12 +41,12 @@ impl Neighbour {
     }
 }
 
-/// As `ip` writes it.
+/// A MAC address as `ip` prints it.
 pub fn mac_text(mac: [u8; 6]) -> String {
     mac.map(|byte| format!("{byte:02x}")).join(":")
 }
 
-/// At most so many of the present entries.
+/// The current entries, up to `most` of them.
 pub fn present(most: usize) -> io::Result<Vec<Neighbour>> {
     let question = Question {
         protocol: NETLINK_ROUTE,
@@ -60,7 +60,8 @@ pub fn present(most: usize) -> io::Result<Vec<Neighbour>> {
     Ok(question.all(most, read)?.0)
 }
 
-/// Receives the changes. It has a small socket of its own: a table that overflows floods it.
+/// Receives changes of the neighbour table. It has its own small socket, because an overflowing table floods it with
+/// messages.
 pub struct NeighbourChanges(Notifications);
 
 impl NeighbourChanges {

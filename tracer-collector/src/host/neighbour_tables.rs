@@ -1,7 +1,7 @@
-//! The neighbour tables by netlink: limits and the kernel's own counters (RTM_GETNEIGHTBL,
-//! net/core/neighbour.c). The figures are one for the whole kernel, whatever namespace asks, and
-//! need no capability. The number of entries here includes those that do not count against the limit, so the program
-//! `tables` reads `gc_entries` from the kernel's memory.
+//! The limits and the kernel's own counters of the neighbour tables, read by netlink (RTM_GETNEIGHTBL,
+//! net/core/neighbour.c). The values cover the whole kernel, whichever namespace asks, and need no capability. The number of
+//! entries that netlink reports includes entries that do not count against the limit, so the eBPF program `tables` reads
+//! `gc_entries` from the kernel's memory instead.
 
 use anyhow::{Context as _, Result, bail};
 use netlink_packet_core::{NLM_F_DUMP, NLM_F_REQUEST, NetlinkMessage, NetlinkPayload};
@@ -13,7 +13,7 @@ use netlink_sys::protocols::NETLINK_ROUTE;
 
 use super::netlink;
 
-/// Bytes that are received: several times the first message.
+/// Size of the receive buffer: several times the size of the first message.
 const RECEIVED: usize = 4096;
 
 /// One table.
@@ -35,8 +35,8 @@ pub fn read() -> Result<[Option<NeighbourTable>; 2]> {
     Ok([table(AddressFamily::Inet)?, table(AddressFamily::Inet6)?])
 }
 
-/// The first message of a family's dump has the figures. One for each device follows, which is hundreds on a node: these
-/// are not read.
+/// Reads only the first message of a family's dump, which has the figures. The rest is one message for each device, and a
+/// node has hundreds of devices.
 fn table(family: AddressFamily) -> Result<Option<NeighbourTable>> {
     let socket = netlink::connect(NETLINK_ROUTE)?;
     let mut wanted = NeighbourTableMessage::default();
@@ -48,7 +48,7 @@ fn table(family: AddressFamily) -> Result<Option<NeighbourTable>> {
     request.serialize(&mut buffer);
     socket.send(&buffer, 0)?;
 
-    // Without asking for the size first, because each call makes the kernel write another part of the dump.
+    // Do not ask for the size first, because each call makes the kernel write another part of the dump.
     let mut datagram = Vec::with_capacity(RECEIVED);
     socket.recv(&mut datagram, 0)?;
     match NetlinkMessage::<RouteNetlinkMessage>::deserialize(&datagram)?.payload {

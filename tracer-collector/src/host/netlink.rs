@@ -1,5 +1,5 @@
-//! Questions to the kernel by netlink, about the network namespace that the thread is in. Only the attributes that are
-//! needed are decoded, so that new ones of a newer kernel do not matter.
+//! Netlink requests to the kernel, about the network namespace that the thread is in. Only the attributes that are needed
+//! are decoded, so that new attributes of a newer kernel do not matter.
 
 use std::{io, net::IpAddr, ops::ControlFlow, time::Duration};
 
@@ -11,7 +11,7 @@ use netlink_packet_core::{
 use netlink_sys::{Socket, SocketAddr, protocols::NETLINK_NETFILTER};
 use rustix::net::sockopt::{Timeout, set_socket_timeout};
 
-/// The kernel answers at once.
+/// Timeout for an answer. The kernel normally answers at once.
 const PATIENCE: Duration = Duration::from_secs(2);
 
 /// A socket for questions to the kernel. Connecting also binds it.
@@ -22,16 +22,16 @@ pub fn connect(protocol: isize) -> io::Result<Socket> {
     Ok(socket)
 }
 
-/// A question.
+/// A netlink request.
 #[derive(Debug)]
 pub struct Question {
     /// `NETLINK_…`
     pub protocol: isize,
     /// The type of the message.
     pub kind: u16,
-    /// Ask for everything there is, not for one thing.
+    /// True to ask for all objects instead of a single one.
     pub is_dump: bool,
-    /// The structure that precedes the attributes. The answers have the same.
+    /// The structure that precedes the attributes. The answers begin with the same structure.
     pub header: Vec<u8>,
     /// What is asked for.
     pub attributes: Vec<DefaultNla>,
@@ -55,7 +55,7 @@ impl Question {
         }
     }
 
-    /// Asks for everything there is.
+    /// Turns the request into a dump of all objects.
     #[must_use]
     pub fn dump(self) -> Self {
         Self {
@@ -64,8 +64,8 @@ impl Question {
         }
     }
 
-    /// Gives the header and the attributes of each message of the answer to `each`, until that breaks. The outer error means
-    /// that the question failed, the inner one is the kernel's answer.
+    /// Calls `each` with the header and the attributes of each message of the answer, until `each` breaks. The outer error
+    /// means that sending or receiving failed. The inner error is one that the kernel has returned.
     pub fn ask(
         self,
         each: impl FnMut(&[u8], &[u8]) -> ControlFlow<()>,
@@ -74,7 +74,7 @@ impl Question {
         self.ask_on(&socket, each)
     }
 
-    /// The same on a socket from [`connect`] that has no unread answer.
+    /// Like [`Self::ask`], on a socket from [`connect`] that has no unread answer.
     pub fn ask_on(
         self,
         socket: &Socket,
@@ -118,7 +118,7 @@ impl Question {
         Ok(found)
     }
 
-    /// Reads at most so many messages of a dump. Also returns whether these were all.
+    /// Reads up to `most` messages of a dump. Also returns whether these were all.
     pub fn all<T>(
         self,
         most: usize,
@@ -199,15 +199,15 @@ pub fn attributes(bytes: &[u8]) -> impl Iterator<Item = (u16, &[u8])> {
 
 /// The value of the first attribute of this kind.
 pub fn value(bytes: &[u8], kind: u16) -> Option<&[u8]> {
-    attributes(bytes).find_map(|(of, value)| (of == kind).then_some(value))
+    attributes(bytes).find_map(|(found, value)| (found == kind).then_some(value))
 }
 
-/// The first bytes of that value.
+/// The first `N` bytes of the first attribute of this kind.
 pub fn bytes<const N: usize>(attributes: &[u8], kind: u16) -> Option<[u8; N]> {
     value(attributes, kind)?.first_chunk().copied()
 }
 
-/// That value as a text.
+/// The first attribute of this kind, as text.
 pub fn text(attributes: &[u8], kind: u16) -> Option<String> {
     value(attributes, kind).map(c_text)
 }

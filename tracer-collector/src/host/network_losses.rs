@@ -17,9 +17,9 @@ const ENA: &str = "ena";
 
 /// Packets that the card dropped because the driver was too slow.
 const MISSED: &str = "rx_missed_errors";
-/// The same with ENA, which leaves [`MISSED`] at 0.
+/// Replaces [`MISSED`] with ENA, which leaves that counter at 0.
 const OVERRUN: &str = "rx_over_errors";
-/// The same with Google's gVNIC, which has one counter for each queue: `rx_queue_drop_cnt[0]`.
+/// Replaces [`MISSED`] with Google's gVNIC, which has one counter for each queue: `rx_queue_drop_cnt[0]`.
 const QUEUE_DROPS: &str = "rx_queue_drop_cnt";
 const GVNIC: &str = "gve";
 /// Packets that the kernel dropped because a CPU's queue of received packets was full.
@@ -33,8 +33,8 @@ const SOFTNET: &str = "/proc/net/softnet_stat";
 /// Counters by device and name. Those of the whole node have no device.
 pub type Counters = BTreeMap<(String, &'static str), u64>;
 
-/// All counters of this moment. What cannot be read is left out. So are the CPUs' queues if the kernel `is_shared`, because
-/// their counters do not show which node lost a packet.
+/// The current values of all readable counters. If the kernel `is_shared` by several nodes, the CPUs' queues are left out,
+/// because their counters do not show which node lost a packet.
 pub fn read(is_shared: bool) -> Counters {
     let mut counters = Counters::new();
     for device in fs::read_dir(DEVICES).into_iter().flatten().flatten() {
@@ -171,7 +171,7 @@ mod tests {
             values.iter().map(|(device, n)| (key(device), *n)).collect()
         };
         let before = counters(&[("eth0", 5), ("eth1", 7), ("eth2", 9)]);
-        // eth2 was made anew, and eth3 is new.
+        // eth2 was recreated, and eth3 is new.
         let now = counters(&[("eth0", 5), ("eth1", 10), ("eth2", 1), ("eth3", 4)]);
         assert_eq!(growth(&before, &now), counters(&[("eth1", 3)]));
     }

@@ -10,11 +10,11 @@ use rustix::{
 
 use super::netlink;
 
-/// Bytes for more than 5,000 messages. The kernel takes the memory only while they wait.
+/// Size of the receive buffer, enough for more than 5,000 messages. The kernel uses the memory only while messages wait.
 const BUFFER: usize = 8 << 20;
 /// Most datagrams that are taken at once.
 const BATCH: usize = 512;
-/// Of include/uapi/linux/rtnetlink.h: devices; and routes, rules and settings, each for IPv4 and IPv6.
+/// Multicast groups of include/uapi/linux/rtnetlink.h: devices; then routes, rules and settings, each for IPv4 and IPv6.
 const ROUTING: [u32; 7] = [1, 7, 11, 8, 19, 24, 25];
 
 /// One report of the kernel.
@@ -41,7 +41,7 @@ impl Notifications {
         Ok(Self(socket))
     }
 
-    /// Makes space for a burst. Without `CAP_NET_ADMIN`, as much as `net.core.rmem_max` allows.
+    /// Enlarges the receive buffer for bursts. Without `CAP_NET_ADMIN`, `net.core.rmem_max` limits its size.
     pub(super) fn enlarged(self) -> io::Result<Self> {
         sockopt::set_socket_recv_buffer_size_force(&self.0, BUFFER)
             .or_else(|_| sockopt::set_socket_recv_buffer_size(&self.0, BUFFER))?;
@@ -53,7 +53,7 @@ impl Notifications {
         Self::follow(NETLINK_ROUTE, &ROUTING)?.enlarged()
     }
 
-    /// Passes on the messages that wait. False if the kernel had no space for some.
+    /// Calls `each` for the waiting messages. Returns false if messages were lost because the receive buffer was full.
     pub fn take(&self, mut each: impl FnMut(Message)) -> bool {
         let mut is_complete = true;
         let mut datagram = Vec::with_capacity(1 << 15);
@@ -79,7 +79,9 @@ impl Notifications {
 
 /// Waits until one of these has a message. False if none came in time.
 pub fn wait<'a>(all: impl Iterator<Item = &'a Notifications>, timeout: Duration) -> bool {
-    let mut sockets: Vec<PollFd> = all.map(|of| PollFd::new(&of.0, PollFlags::IN)).collect();
+    let mut sockets: Vec<PollFd> = all
+        .map(|socket| PollFd::new(&socket.0, PollFlags::IN))
+        .collect();
     let timeout = Timespec::try_from(timeout).unwrap_or_default();
     poll(&mut sockets, Some(&timeout)) != Ok(0)
 }

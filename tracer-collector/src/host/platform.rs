@@ -4,17 +4,18 @@ use std::fs;
 
 use tracer_model::platform::Platform;
 
-/// This node's. The kernel's version string is readable in every pod, and os-release of the host is not.
+/// This node's platform. It is detected from the kernel's version string, which every pod can read, unlike the host's
+/// os-release.
 pub fn detect() -> Platform {
     of(&fs::read_to_string("/proc/version").unwrap_or_default())
 }
 
-/// The command that makes these kernel settings on this node.
+/// The command that applies these kernel settings on this node.
 pub fn set(settings: &[(&str, u64)]) -> String {
     detect().set(&host_name(), settings)
 }
 
-/// The same as a list of short commands.
+/// Like [`set`], but as a list of short commands.
 pub fn set_each(settings: &[(&str, u64)]) -> Vec<String> {
     detect().set_each(&host_name(), settings)
 }

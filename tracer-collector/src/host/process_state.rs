@@ -44,7 +44,7 @@ fn reached_limit(pid: u32) -> Option<u64> {
             .count() as u64,
         open => open,
     };
-    // Such a process closes a file now and then.
+    // Allow a margin, because a process at its limit still closes a file now and then.
     (open + 1 + limit / 100 >= limit).then_some(limit)
 }
 

@@ -1,4 +1,5 @@
-//! A process's `/etc/resolv.conf` and `/etc/hosts`. Its pod controls those files: each may be a pipe, a device, a link to the host's files, or huge.
+//! A process's `/etc/resolv.conf` and `/etc/hosts`. Its pod controls those files: each may be a pipe, a device, a link to
+//! the host's files, or huge.
 
 use std::{fs::File, io::Read as _, net::IpAddr, os::fd::AsRawFd as _, path::Path};
 
@@ -28,7 +29,7 @@ pub struct ResolvConf {
 }
 
 impl ResolvConf {
-    /// Reads it below a root folder, such as `/proc/PID/root`. A network file system may block this for ever.
+    /// Reads both files below a root folder, such as `/proc/PID/root`. A network file system may block this forever.
     pub fn read(root: &Path) -> Option<Self> {
         let conf = Self::parse(&read(root, "/etc/resolv.conf")?);
         let hosts = read(root, "/etc/hosts").unwrap_or_default();
@@ -55,7 +56,7 @@ impl ResolvConf {
                 Some("nameserver") if conf.servers.len() < MOST_SERVERS => {
                     let address = words.next().and_then(|word| word.split('%').next());
                     conf.servers
-                        .extend(address.and_then(|of| of.parse::<IpAddr>().ok()));
+                        .extend(address.and_then(|value| value.parse::<IpAddr>().ok()));
                 }
                 // The last such line counts.
                 Some("search" | "domain") => {
@@ -69,7 +70,9 @@ impl ResolvConf {
                 }
                 Some("options") => {
                     let mut values = words.filter_map(|word| word.strip_prefix("ndots:"));
-                    let ndots = values.next_back().and_then(|of| of.parse::<u32>().ok());
+                    let ndots = values
+                        .next_back()
+                        .and_then(|value| value.parse::<u32>().ok());
                     conf.ndots = ndots.map_or(conf.ndots, |ndots| ndots.min(15) as u8);
                 }
                 _ => {}

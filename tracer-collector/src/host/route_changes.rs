@@ -1,4 +1,4 @@
-//! Routes and routing rules that somebody deletes on this node, as the kernel reports them by netlink.
+//! Routes and routing rules that are deleted or added on this node, as the kernel reports them by netlink.
 
 use std::{fs, net::IpAddr};
 
@@ -31,7 +31,8 @@ pub struct Change {
     pub address: Option<IpAddr>,
     /// The same bytes for the deletion and the addition of one route or rule.
     pub identity: Vec<u8>,
-    /// Who changed it: a process ID, or 0 for the kernel. A process with several netlink sockets also has other numbers.
+    /// The netlink port that made the change: a process ID, or 0 for the kernel. A process with several netlink sockets also
+    /// uses other numbers.
     pub sender: u32,
 }
 
@@ -47,12 +48,14 @@ pub fn change(Message { kind, sender, body }: Message) -> Option<Change> {
             )
         }
         RTM_NEWROUTE | RTM_DELROUTE => {
-            let (key, _) = route_entries::route(body).filter(|(_, of)| of.discards.is_none())?;
+            let (key, _) =
+                route_entries::route(body).filter(|(_, target)| target.discards.is_none())?;
             let what = match (key.range.bits, key.table) {
                 (0, MAIN) => RouteKind::DefaultRoute,
                 _ => RouteKind::Route,
             };
-            // A route that is replaced may get another metric. There is a route again, so it is the same.
+            // A replaced route may get another metric. It still counts as the same route, so the metric is not part of its
+            // identity.
             (
                 what,
                 key.range.host(),
@@ -70,8 +73,9 @@ pub fn change(Message { kind, sender, body }: Message) -> Option<Change> {
     })
 }
 
-/// The name of a process that has sent a change, if it still runs. Netlink numbers a socket by the process id that its owner
-/// has in its own container, which may be another process's here: so it must have that socket.
+/// The name of the process that has sent a change, if it still runs. Netlink numbers a socket by its owner's process ID
+/// inside the owner's container, and here that ID may belong to another process. So this checks that the process has the
+/// socket.
 pub fn name_of(process: u32) -> Option<String> {
     if process == 0 {
         return Some("the kernel".to_owned());
@@ -90,7 +94,7 @@ pub fn name_of(process: u32) -> Option<String> {
     Some(whole_name(name, &read("cmdline").unwrap_or_default()))
 }
 
-/// Inode of the socket with this number for routes and rules, in a text like /proc/net/netlink.
+/// Inode of the routing socket with this port number, in a text like /proc/net/netlink.
 fn socket_of(sockets: &str, number: u32) -> Option<&str> {
     let number = number.to_string();
     sockets.lines().find_map(|line| {
@@ -127,10 +131,10 @@ mod tests {
     const NETLINK_HEADER: usize = 16;
 
     fn parse(datagram: &[u8]) -> Vec<Change> {
-        let changes = netlink::messages(datagram).filter_map(|(of, body)| {
+        let changes = netlink::messages(datagram).filter_map(|(header, body)| {
             change(Message {
-                kind: of.message_type,
-                sender: of.port_number,
+                kind: header.message_type,
+                sender: header.port_number,
                 body: &body,
             })
         });

@@ -21,7 +21,7 @@ pub struct Key {
     pub table: u32,
     /// Its destinations.
     pub range: Range,
-    /// The lowest wins.
+    /// The route with the lowest metric wins.
     pub metric: u32,
 }
 
@@ -51,7 +51,8 @@ fn number(attributes: &[u8], kind: u16) -> Option<u32> {
     bytes(attributes, kind).map(u32::from_ne_bytes)
 }
 
-/// `end`: `RTA_DST` or `RTA_SRC`. That is also where the header has the length of the prefix.
+/// The destination or source range of a route or rule. `end` is `RTA_DST` or `RTA_SRC`, which is also the offset of the
+/// prefix length in the header.
 fn range(header: &[u8], attributes: &[u8], end: u16) -> Option<Range> {
     let all = match i32::from(*header.first()?) {
         libc::AF_INET => IpAddr::from([0_u8; 4]),
@@ -98,7 +99,7 @@ pub fn route(body: &[u8]) -> Option<(Key, Target)> {
     parse(header, attributes)
 }
 
-/// The rule in a message. These of its attributes have the same numbers as those of a route.
+/// The rule in a message. The attributes that are read here have the same numbers as those of a route.
 pub fn rule(body: &[u8]) -> Option<Rule> {
     let (header, attributes) = body.split_at_checked(HEADER)?;
     Some(Rule {
@@ -108,7 +109,7 @@ pub fn rule(body: &[u8]) -> Option<Rule> {
     })
 }
 
-/// At most so many of the present routes.
+/// The current routes, up to `most` of them.
 pub fn present(most: usize) -> io::Result<Vec<(Key, Target)>> {
     let question = Question {
         protocol: NETLINK_ROUTE,

@@ -99,7 +99,7 @@ impl Route {
 
 /// The route that packets to this address take. `None` if there is none, or one that forbids them.
 pub fn route(to: IpAddr) -> Option<Route> {
-    // The first answer has the chosen one of several next hops, and the second the range.
+    // The first answer has the next hop that the kernel chose among several. The second has the route's range.
     let (taken, entry) = (
         ask_route(to, None, 0)?,
         ask_route(to, None, RTM_F_FIB_MATCH)?,
@@ -153,25 +153,29 @@ pub struct Routed {
 }
 
 impl Routed {
-    /// Its route. One with several next hops has no device.
+    /// The packet's route. A route with several next hops has no device.
     pub fn route(&self) -> Option<Route> {
         ask_route(self.to, Some(self), RTM_F_FIB_MATCH)
     }
 
-    /// The wider route that would send it another way, were it not for this one. Never the default route.
+    /// The wider route that would send the packet another way if `route` did not exist. Never the default route.
     pub fn overridden_by(&self, route: Route) -> Option<Route> {
-        // The nearest address outside a range differs in the last bit of its prefix. That one may have its own route too.
+        // The nearest address outside a range differs in the last bit of the prefix. That address may have its own route
+        // too, so several bits are tried.
         let wider = (1..route.bits).rev().take(8).find_map(|bit| {
             let mut beside = octets(self.to);
             *beside.get_mut(usize::from(bit / 8))? ^= 0x80 >> (bit % 8);
             ask_route(netlink::address(&beside)?, Some(self), RTM_F_FIB_MATCH)
-                .filter(|of| of.bits <= bit)
+                .filter(|other| other.bits <= bit)
         });
-        wider.filter(|of| of.bits > 0 && (of.device, of.gateway) != (route.device, route.gateway))
+        wider.filter(|other| {
+            other.bits > 0 && (other.device, other.gateway) != (route.device, route.gateway)
+        })
     }
 }
 
-/// The device and the gateway for an address that is reserved for documentation, and so has no route of its own.
+/// The device and the gateway of the default route. They are found by routing an address that is reserved for documentation,
+/// and so has no route of its own.
 pub fn default_gateway(is_ipv6: bool) -> Option<(u32, IpAddr)> {
     let to = if is_ipv6 {
         [0x2001, 0xdb8, 0xffff, 0, 0, 0, 0, 1].into()
@@ -187,23 +191,24 @@ pub fn is_local(address: IpAddr) -> bool {
     route(address).is_some_and(|route| route.is_local)
 }
 
-/// The routes that may lead to the pods of one other node each. Those for a single host do not, such as the one to a DHCP
-/// lease's DNS server. Nor do those whose gateway is the node itself, as with Cilium.
+/// The routes that may each lead to the pods of one other node. Left out are routes for a single host, such as the route to
+/// a DHCP lease's DNS server, and routes with the node itself as their gateway, as with Cilium.
 pub fn routes_to_nodes() -> io::Result<Vec<Route>> {
     let (mut routes, _) =
         question(libc::RTM_GETROUTE, vec![0; 12], Vec::new()).all(MOST, Route::parse)?;
     let own: HashSet<IpAddr> = routes
         .iter()
-        .filter(|of| of.is_local)
-        .filter_map(|of| of.first)
+        .filter(|entry| entry.is_local)
+        .filter_map(|entry| entry.first)
         .collect();
     routes.retain(|route| {
-        let of_a_node = if route.first.is_some_and(|of| of.is_ipv4()) {
+        let of_a_node = if route.first.is_some_and(|first| first.is_ipv4()) {
             20..=28
         } else {
             64..=124
         };
-        of_a_node.contains(&route.bits) && route.gateway.is_some_and(|of| !own.contains(&of))
+        of_a_node.contains(&route.bits)
+            && route.gateway.is_some_and(|gateway| !own.contains(&gateway))
     });
     Ok(routes)
 }
@@ -226,7 +231,7 @@ pub fn devices_with_advertised_routes() -> Vec<u32> {
     devices_of_routes(libc::AF_INET6 as u8, |protocol, _| protocol == RTPROT_RA)
 }
 
-/// `fits` gets the protocol that has added a route.
+/// The devices of the routes for which `fits` is true. `fits` also gets the routing protocol that added the route.
 fn devices_of_routes(family: u8, fits: impl Fn(u8, &Route) -> bool) -> Vec<u32> {
     let mut header = vec![0; 12];
     header[0] = family;
@@ -249,19 +254,19 @@ pub struct Device {
     pub index: u32,
     /// Its name.
     pub name: String,
-    /// True if it is not switched on.
+    /// True if the device is administratively down.
     pub is_disabled: bool,
-    /// True if it is, and has a carrier.
+    /// True if the device is administratively up and has a carrier.
     pub is_up: bool,
     /// Bytes of its largest packet.
     pub mtu: u32,
     /// The [`namespace_id`] of its other end.
     pub peer_namespace: Option<u32>,
-    /// The index of that end.
+    /// The index of the device at its other end.
     pub peer: Option<u32>,
-    /// Its MAC address, if it has one and finds its neighbours by theirs.
+    /// Its MAC address. `None` if it has none, or does not use MAC addresses to reach its neighbours.
     pub mac: Option<[u8; 6]>,
-    /// Of a bridge's port: true if packets may leave where they came in.
+    /// For a bridge's port: true if packets may leave through the port on which they arrived.
     pub hairpin: Option<bool>,
     /// True for a bridge's port that gets no frames for unknown MAC addresses.
     pub needs_entry: bool,
@@ -271,13 +276,13 @@ pub struct Device {
     pub is_netkit: bool,
     /// True if its driver or its hardware runs an XDP program.
     pub has_native_xdp: bool,
-    /// If it is a tunnel.
+    /// The tunnel's settings, if the device is a tunnel.
     pub tunnel: Option<Tunnel>,
-    /// Packets.
+    /// Packets received.
     pub received: u64,
-    /// Packets.
+    /// Packets sent.
     pub sent: u64,
-    /// Received packets that were dropped for their destination MAC address. 0 before Linux 5.19.
+    /// Received packets that were dropped because their destination MAC address was another host's. 0 before Linux 5.19.
     pub for_other_hosts: u64,
 }
 
@@ -293,7 +298,8 @@ pub struct Tunnel {
 }
 
 impl Device {
-    /// The device in a notification. `None` for those in which a bridge reports its ports, which have a family.
+    /// The device in a notification. `None` for a bridge's notifications about its ports, which are recognized by their
+    /// non-zero address family.
     pub fn of_message(body: &[u8]) -> Option<Self> {
         let (header, attributes) = body.split_at_checked(16)?;
         Self::parse(header, attributes).filter(|_| header[0] == 0)
@@ -391,7 +397,7 @@ pub fn addresses() -> Vec<(u32, IpAddr)> {
     all.unwrap_or_default().0
 }
 
-/// The port to which a bridge sends frames with this MAC address, and whether a program has set that.
+/// The port to which a bridge sends frames with this MAC address, and true if that entry is static (set by a program).
 pub fn bridge_port(bridge: u32, mac: [u8; 6]) -> Option<(u32, bool)> {
     let asked = vec![
         DefaultNla::new(libc::NDA_LLADDR, mac.to_vec()),
@@ -409,7 +415,7 @@ pub fn bridge_port(bridge: u32, mac: [u8; 6]) -> Option<(u32, bool)> {
         .ok()?
 }
 
-/// The number by which devices name this other network namespace.
+/// The ID by which this namespace's devices refer to another network namespace.
 pub fn namespace_id(namespace: BorrowedFd) -> Option<u32> {
     let asked = vec![DefaultNla::new(
         NETNSA_FD,
@@ -446,14 +452,14 @@ fn ask_neighbour(
         .ok()?
 }
 
-/// The state (`NUD_…`) of a neighbour entry, and its MAC address. That is zero if it has none.
+/// The state (`NUD_…`) of a neighbour entry, and its MAC address. The MAC address is all zeros if the entry has none.
 pub fn neighbour(device: u32, address: IpAddr) -> Option<(u16, [u8; 6])> {
     let key = DefaultNla::new(libc::NDA_DST, octets(address));
     let (state, mac) = ask_neighbour((family(address), 0), device, key, libc::NDA_LLADDR)?;
     Some((state, mac.try_into().unwrap_or_default()))
 }
 
-/// The host to which a VXLAN device sends frames with this MAC address, and whether a program has set that.
+/// The host to which a VXLAN device sends frames with this MAC address, and true if that entry is static (set by a program).
 pub fn tunnel_entry(device: u32, mac: [u8; 6]) -> Option<(IpAddr, bool)> {
     let key = DefaultNla::new(libc::NDA_LLADDR, mac.to_vec());
     let table = (libc::AF_BRIDGE as u8, libc::NTF_SELF);
@@ -465,7 +471,7 @@ const fn is_static(state: u16) -> bool {
     state & (libc::NUD_NOARP | libc::NUD_PERMANENT) != 0
 }
 
-/// The host to which a VXLAN device sends what is meant for this gateway.
+/// The host to which a VXLAN device sends the packets for this gateway.
 pub fn tunnel_end(device: u32, gateway: IpAddr) -> Option<IpAddr> {
     let (_, mac) = neighbour(device, gateway).filter(|(_, mac)| *mac != [0; 6])?;
     Some(tunnel_entry(device, mac)?.0)
@@ -496,7 +502,7 @@ mod tests {
         let devices = devices().unwrap();
         let device = devices
             .iter()
-            .find(|of| Some(of.index) == route.device)
+            .find(|candidate| Some(candidate.index) == route.device)
             .unwrap();
         assert_eq!(
             (&*device.name, device.is_up, &device.tunnel),

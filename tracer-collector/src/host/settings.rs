@@ -1,4 +1,4 @@
-//! The kernel's settings that causes read.
+//! The kernel settings (sysctls) that the judge's causes need.
 
 use std::{
     fs::{self, File},
@@ -57,7 +57,7 @@ impl Polled {
 
     /// The present value.
     pub fn read(&mut self) -> io::Result<u64> {
-        // The open file fails once its kernel module was unloaded, even if that is loaded again.
+        // Reading the open file fails once its kernel module has been unloaded, even if the module is loaded again.
         if let Some(Ok(value)) = self.file.as_ref().map(number) {
             return Ok(value);
         }
@@ -73,7 +73,7 @@ fn number(file: &File) -> io::Result<u64> {
     text.trim().parse().map_err(io::Error::other)
 }
 
-/// The name, the index of the device and the new value in such a message.
+/// The setting's name, the device's index and the new value in an [`RTM_NEWNETCONF`] message.
 pub fn changed(body: &[u8]) -> Option<(&'static str, Option<u32>, u64)> {
     let (header, attributes) = body.split_at_checked(4)?;
     let number = |kind| bytes(attributes, kind).map(i32::from_ne_bytes);

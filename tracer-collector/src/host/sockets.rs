@@ -11,13 +11,13 @@ use std::{
 /// Most rows of a table that are read. Each takes about 2 µs.
 const MOST_ROWS: usize = 1000;
 
-/// Of include/net/tcp_states.h. A UDP socket that is not connected has `CLOSE`.
+/// Socket states of include/net/tcp_states.h. A UDP socket that is not connected has `CLOSE`.
 const ESTABLISHED: u8 = 1;
 const CLOSE: u8 = 7;
 const CLOSE_WAIT: u8 = 8;
 const LISTEN: u8 = 10;
 
-/// One row.
+/// One row of a socket table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Socket {
     /// Its own end.
@@ -28,7 +28,7 @@ pub struct Socket {
     pub unacknowledged: u32,
     /// Retransmission timeouts since the last acknowledgement.
     pub timeouts: u32,
-    /// Bytes that wait to be read. Of a listener: connections that wait to be accepted.
+    /// Bytes that wait to be read. For a listener: connections that wait to be accepted.
     pub waiting: u32,
     /// As in the links of `/proc/PID/fd`.
     pub inode: u64,
@@ -88,12 +88,13 @@ fn parse_address(text: &str) -> Option<IpAddr> {
 }
 
 fn rows(file: &Path) -> Option<impl Iterator<Item = String> + use<>> {
-    // The kernel fills the buffer, and may search a large table for that.
+    // The buffer is small, because the kernel may have to search a large table to fill it.
     let lines = BufReader::with_capacity(512, File::open(file).ok()?).lines();
     Some(lines.map_while(Result::ok).take(MOST_ROWS))
 }
 
-/// True if the namespace has no such socket. To print even an empty table, the kernel searches the sockets of all namespaces.
+/// True if the namespace has no socket of this protocol and family. This check saves time: to print even an empty table, the
+/// kernel searches the sockets of all namespaces.
 fn is_unused(net: &Path, name: &str, family: &str) -> bool {
     let label = format!("{}{family}:", name.to_uppercase());
     let mut counts = rows(&net.join(format!("sockstat{family}")))
@@ -102,7 +103,8 @@ fn is_unused(net: &Path, name: &str, family: &str) -> bool {
     counts.any(|row| row.split(' ').take(3).eq([&label, "inuse", "0"]))
 }
 
-/// The tables of both families, as far as `goes_on` holds. Also returns whether that is all. `None` if they cannot be read.
+/// Reads the IPv4 and the IPv6 table, each up to the first socket for which `goes_on` is false. Also returns false if the
+/// row limit cut a table short. `None` if the tables cannot be read.
 fn tables(net: &Path, name: &str, goes_on: fn(&Socket) -> bool) -> Option<(Vec<Socket>, bool)> {
     let (mut sockets, mut is_complete) = (Vec::new(), true);
     let v6 = rows(&net.join(format!("{name}6")));
@@ -130,12 +132,12 @@ pub fn listeners(net: &Path, is_udp: bool) -> Option<Vec<SocketAddr>> {
     let (sockets, is_complete) = if is_udp {
         tables(net, "udp", |_| true)?
     } else {
-        // Listeners stand first.
+        // Listeners come first in the table.
         tables(net, "tcp", Socket::listens)?
     };
     let open = sockets
         .iter()
-        .filter(|of| matches!(of.state, LISTEN | CLOSE));
+        .filter(|entry| matches!(entry.state, LISTEN | CLOSE));
     is_complete.then(|| open.map(|socket| socket.address).collect())
 }
 
@@ -185,11 +187,11 @@ pub fn ipv4_routes(net: &Path) -> Option<Vec<Ipv4Route>> {
     )
 }
 
-/// The device and the next hop for packets to an address, by the longest route. Routing rules are left out.
+/// The device and the next hop for packets to an address, by the route with the longest prefix. Routing rules are ignored.
 pub fn next_hop(net: &Path, to: IpAddr) -> Option<(String, IpAddr)> {
     let number = |address: IpAddr| match address {
-        IpAddr::V4(of) => u128::from(of.to_bits()) << 96,
-        IpAddr::V6(of) => of.to_bits(),
+        IpAddr::V4(v4) => u128::from(v4.to_bits()) << 96,
+        IpAddr::V6(v6) => v6.to_bits(),
     };
     let parse = |row: String| {
         let columns: Vec<&str> = row.split_whitespace().collect();
@@ -276,7 +278,9 @@ mod tests {
         let _waiting = [(); 2].map(|()| TcpStream::connect(at).unwrap());
         assert!(listeners(OWN.as_ref(), false).unwrap().contains(&at));
         let sockets = tcp(OWN.as_ref()).unwrap();
-        let own = sockets.iter().find(|of| of.listens() && of.address == at);
+        let own = sockets
+            .iter()
+            .find(|socket| socket.listens() && socket.address == at);
         assert_eq!(own.unwrap().waiting, 2);
     }
 
@@ -285,7 +289,7 @@ mod tests {
         let [server, client] = [(); 2].map(|()| UdpSocket::bind("127.0.0.1:0").unwrap());
         client.connect(server.local_addr().unwrap()).unwrap();
         let found = listeners(OWN.as_ref(), true).unwrap();
-        let is_found = [server, client].map(|of| found.contains(&of.local_addr().unwrap()));
+        let is_found = [server, client].map(|socket| found.contains(&socket.local_addr().unwrap()));
         assert_eq!(is_found, [true, false]);
     }
 

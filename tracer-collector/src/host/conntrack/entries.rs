@@ -34,7 +34,7 @@ const MOST_ZONES: usize = 64;
 const IPS_SEEN_REPLY: u32 = 2;
 const CTA_TUPLE_IP: u16 = 1;
 const CTA_TUPLE_PROTO: u16 = 2;
-/// Source and destination, which is the next number.
+/// The attributes of the source address. The destination's attribute has the next number.
 const CTA_IP_V4_SRC: u16 = 1;
 const CTA_IP_V6_SRC: u16 = 3;
 const CTA_PROTO_NUM: u16 = 1;
@@ -59,7 +59,7 @@ pub enum TcpState {
     Established,
     /// Only one end has sent its FIN.
     HalfClosed,
-    /// Both have.
+    /// Both ends have sent their FIN.
     TimeWait,
 }
 
@@ -70,7 +70,7 @@ pub struct Entry {
     pub original: Tuple,
     /// What the server answers.
     pub reply: Tuple,
-    /// True if it has done so.
+    /// True if the server has answered.
     pub is_answered: bool,
     /// `None` for other states and protocols.
     pub state: Option<TcpState>,
@@ -78,13 +78,14 @@ pub struct Entry {
     pub timeout: u32,
 }
 
-/// The connection with these answers, if there is one.
+/// The connection with this reply tuple, if there is one.
 pub fn with_reply(reply: Tuple) -> io::Result<Option<Entry>> {
     let entry = Table::default().find(CTA_TUPLE_REPLY, reply)?;
     Ok(entry.filter(|entry| entry.reply == reply))
 }
 
-/// [`Table::with_original`] in any zone, and of several the one that is translated. The kernel walks the whole table for this.
+/// Like [`Table::with_original`], but in any conntrack zone. Of several entries, it prefers one that is translated. The
+/// kernel walks the whole table for this.
 pub fn in_any_zone(original: Tuple) -> io::Result<Option<Entry>> {
     let family = if original.source.is_ipv4() {
         AF_INET
@@ -102,7 +103,7 @@ pub fn in_any_zone(original: Tuple) -> io::Result<Option<Entry>> {
     Ok(own.max_by_key(|entry| entry.reply.source != original.destination))
 }
 
-/// Asks for many connections on one socket, because opening a socket costs more than a question.
+/// Looks up many connections on one socket, because opening a socket costs more than a request.
 #[derive(Default)]
 pub struct Table(Option<Socket>);
 
@@ -137,7 +138,7 @@ impl Table {
     }
 }
 
-/// The table's first entries: a fair sample, because the table is in the order of a hash.
+/// The table's first entries. They are a fair sample, because the table is in hash order.
 pub fn sample(size: usize) -> io::Result<Vec<Entry>> {
     let question = Question::netfilter(SUBSYSTEM, IPCTNL_MSG_CT_GET, 0, Vec::new());
     Ok(question.all(size, |_, entry| Entry::parse(entry))?.0)
@@ -218,8 +219,8 @@ impl Tuple {
 mod tests {
     use super::*;
 
-    /// The attributes of an entry as Linux 6.18 wrote them: 10.244.0.6:40130 asked 192.168.0.9:5432, and the masquerade
-    /// gave it 192.168.0.1:40052.
+    /// The attributes of an entry as Linux 6.18 wrote them: 10.244.0.6:40130 called 192.168.0.9:5432, and was masqueraded as
+    /// 192.168.0.1:40052.
     #[cfg(target_endian = "little")]
     const RECORDED: &str = "\
         3400018014000180080001000af4000608000200c0a800091c0002800500010006000000060002009cc20000\
@@ -259,7 +260,7 @@ mod tests {
         // The question has the same form as the answer.
         let asked = netlink::emit(&[entry.reply.attribute(CTA_TUPLE_REPLY)]);
         assert!(bytes.windows(asked.len()).any(|part| part == asked));
-        // Whatever is cut off.
+        // A truncated entry never gives a wrong tuple.
         for end in 0..bytes.len() {
             let cut = Entry::parse(&bytes[..end]);
             assert!(cut.is_none_or(|cut| cut.reply == entry.reply), "{end}");

@@ -1,5 +1,5 @@
-//! What is added to the rules, and deleted. nftables reports that. `iptables-legacy` does not, so its rules must be compared.
-//! The numbers are those of include/uapi/linux/netfilter/nf_tables.h.
+//! Additions and deletions of firewall rules. nftables reports them. `iptables-legacy` does not, so its rules must be
+//! compared with an earlier reading. The numbers are those of include/uapi/linux/netfilter/nf_tables.h.
 
 use std::collections::{BTreeSet, HashMap};
 
@@ -40,13 +40,13 @@ const NAT: [&str; 7] = [
 /// What a message of nftables means.
 #[derive(Debug)]
 pub enum Edit {
-    /// This was added. For a policy: it drops, and may have done so before.
+    /// This was added. For a chain's policy, it means that the policy is now to drop, which it may have been before too.
     Added(Outline),
-    /// The opposite.
+    /// This was deleted. For a chain's policy, it means that the chain does not drop by default any more, or never did.
     Deleted(Outline),
-    /// The set with this table and name is gone. Its addresses get no messages.
+    /// The set with this table and name was deleted. No messages are sent for its addresses.
     SetDeleted(String, String),
-    /// A transaction of this thread has ended.
+    /// A transaction has ended. The text is the name of the thread that made it.
     Committed(Option<String>),
 }
 
@@ -57,7 +57,7 @@ pub fn follow() -> Option<Notifications> {
     socket.and_then(Notifications::enlarged).ok()
 }
 
-/// `None` for what is routine or has no effect on packets.
+/// The edit that a message reports. `None` if it is routine or has no effect on packets.
 pub fn parse(message: Message) -> Option<Edit> {
     let ([family, ..], body) = message.body.split_first_chunk::<4>()?;
     let kind = message.kind & 0xff;
@@ -83,9 +83,9 @@ pub fn parse(message: Message) -> Option<Edit> {
         ),
         NEW_ELEMENT | DELETE_ELEMENT => {
             // A set without a name is a part of its rule.
-            let set = outline(2, Effect::Element).filter(|of| !of.chain.starts_with("__"))?;
-            // An element with flags only ends a range.
-            let element = value(value(body, 3)?, 1).filter(|of| value(of, 3).is_none())?;
+            let set = outline(2, Effect::Element).filter(|found| !found.chain.starts_with("__"))?;
+            // An element with flags only marks the end of a range.
+            let element = value(value(body, 3)?, 1).filter(|fields| value(fields, 3).is_none())?;
             let to = Some(address(value(value(element, 1)?, 1)?)?.into());
             (Outline { to, ..set }, kind == NEW_ELEMENT)
         }
@@ -103,7 +103,8 @@ fn rule(mut outline: Outline, expressions: &[u8]) -> Option<Outline> {
     let mut targets = Vec::new();
     for (_, expression) in attributes(expressions) {
         let data = value(expression, 2).unwrap_or_default();
-        let name = (text(expression, 1).filter(|of| of != "target")).or_else(|| text(data, 1))?;
+        let name =
+            (text(expression, 1).filter(|kind| kind != "target")).or_else(|| text(data, 1))?;
         if NAT.contains(&name.as_str()) {
             outline.effect = Effect::Nat;
             targets.push(data);
@@ -118,7 +119,7 @@ fn rule(mut outline: Outline, expressions: &[u8]) -> Option<Outline> {
 pub fn policies() -> BTreeSet<Outline> {
     let question = Question::netfilter(nftables::SUBSYSTEM, nftables::GET_CHAIN, 0, Vec::new());
     let found = question.all(nftables::MOST, |header, chain| {
-        nftables::base(chain).filter(|of| of.drops)?;
+        nftables::base(chain).filter(|settings| settings.drops)?;
         Some(Outline::new(
             *header.first()?,
             &text(chain, 1)?,
@@ -129,18 +130,22 @@ pub fn policies() -> BTreeSet<Outline> {
     found.into_iter().flat_map(|(all, _)| all).collect()
 }
 
-/// The rules and such policies of each table of `iptables-legacy` that can be read now, except `nat`.
+/// The rules and drop policies of each table of `iptables-legacy` that can be read now, except `nat`.
 pub fn legacy() -> impl Iterator<Item = ((u8, String), BTreeSet<Outline>)> {
-    legacy::read().into_iter().map(|of| {
+    legacy::read().into_iter().map(|ruleset| {
         let mut all = BTreeSet::new();
-        for (name, chain) in of.chains.iter().filter(|(name, _)| !is_managed("", name)) {
-            let outline = |effect| Outline::new(of.family, &of.table, name, effect);
-            let drops = chain.base.as_ref().is_some_and(|of| of.drops);
+        for (name, chain) in ruleset
+            .chains
+            .iter()
+            .filter(|(name, _)| !is_managed("", name))
+        {
+            let outline = |effect| Outline::new(ruleset.family, &ruleset.table, name, effect);
+            let drops = chain.base.as_ref().is_some_and(|base| base.drops);
             all.extend(drops.then(|| outline(Effect::Policy)));
             all.extend(
                 (chain.rules.iter()).filter_map(|rule| outline(Effect::Other).with(rule, ())),
             );
         }
-        ((of.family, of.table), all)
+        ((ruleset.family, ruleset.table), all)
     })
 }

@@ -27,14 +27,14 @@ const HOOKS: [&str; 5] = ["PREROUTING", "INPUT", "FORWARD", "OUTPUT", "POSTROUTI
 struct Layout {
     family: AddressFamily,
     level: i32,
-    /// The file with the names of the tables that exist. Asking for another would create it.
+    /// The file that lists the existing tables. A request for any other table would create it.
     names: &'static str,
     /// Bytes of an address, and the offset of the source in the IP header.
     address: (usize, usize),
-    /// `flags`, which `invflags` follows.
+    /// The offset of `flags`. `invflags` comes next.
     flags: usize,
     goto_flag: u8,
-    /// `target_offset`, which `next_offset` follows.
+    /// The offset of `target_offset`. `next_offset` comes next.
     offsets: usize,
     counters: usize,
 }
@@ -186,7 +186,7 @@ impl Layout {
         Some(entries)
     }
 
-    /// `None` if the entry is malformed, and `Some(None)` if it is no rule.
+    /// `None` if the entry is malformed, and `Some(None)` if it is not a rule.
     #[expect(clippy::option_option, reason = "each level is described")]
     fn rule(&self, entry: &[u8], starts: &HashMap<usize, String>) -> Option<Option<Rule>> {
         let target = half(entry, self.offsets)?;

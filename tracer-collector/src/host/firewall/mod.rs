@@ -1,5 +1,5 @@
-//! Finds the rule that drops a packet: reads the rules of the agent's network namespace, and follows the packet through them.
-//! Nothing here changes a rule.
+//! Finds the rule that drops a packet: reads the rules of the agent's network namespace, and follows the packet through
+//! them. Nothing here changes a rule.
 
 pub mod edits;
 mod legacy;
@@ -20,14 +20,14 @@ pub use self::{
     rules::{Culprit, Tool},
 };
 
-/// Most rules that are named for one packet. More say nothing.
+/// The most rules that are named for one packet. A longer list would not help, so none is named then.
 const MOST: usize = 3;
 
 /// The rules at one moment.
 #[derive(Default)]
 pub struct Firewall {
     rulesets: Vec<Ruleset>,
-    /// The counters of the rules that drop, at the reading before.
+    /// The counters of the rules that drop, at the previous reading.
     earlier: HashMap<Culprit, u64>,
 }
 
@@ -52,19 +52,19 @@ impl Firewall {
     /// The rule that drops this packet, or the few that may. Empty if that is not known.
     pub fn culprits(&self, packet: &Packet) -> Vec<Culprit> {
         let mut found = walk::suspects(&self.rulesets, packet);
-        found.retain(|of| of.packets != Some(0));
+        found.retain(|rule| rule.packets != Some(0));
         // A counter that grows is better evidence than a rule that fits.
-        let grows = |of: &walk::Suspect| {
-            of.packets > Some(self.earlier.get(&of.culprit).copied().unwrap_or_default())
+        let grows = |rule: &walk::Suspect| {
+            rule.packets > Some(self.earlier.get(&rule.culprit).copied().unwrap_or_default())
         };
-        if found.iter().any(|of| of.is_certain && grows(of)) {
+        if found.iter().any(|rule| rule.is_certain && grows(rule)) {
             found.retain(grows);
         } else if found.iter().any(grows) {
-            found.retain(|of| of.is_certain || grows(of));
+            found.retain(|rule| rule.is_certain || grows(rule));
         } else {
-            found.retain(|of| of.is_certain || of.packets.is_none());
+            found.retain(|rule| rule.is_certain || rule.packets.is_none());
         }
-        let culprits: Vec<Culprit> = found.into_iter().map(|of| of.culprit).collect();
+        let culprits: Vec<Culprit> = found.into_iter().map(|rule| rule.culprit).collect();
         if culprits.len() <= MOST {
             culprits
         } else {

@@ -27,7 +27,8 @@ fn name(kind: u16, name: &str) -> DefaultNla {
     DefaultNla::new(kind, [name.as_bytes(), &[0]].concat())
 }
 
-/// False if a question would load the module. It has no folder if it is built in, but then iptables is no module either.
+/// False if a netlink request would load the module `nf_tables`. A built-in `nf_tables` has no folder in `/sys/module`, but
+/// then `x_tables` is not a module either.
 pub(super) fn is_loaded() -> bool {
     Path::new("/sys/module/nf_tables").exists()
         || !Path::new("/sys/module/x_tables/refcnt").exists()
@@ -143,7 +144,7 @@ pub(super) fn parse(expressions: &[u8], sets: &HashMap<String, usize>) -> Rule {
                 if let Some(expression) = known(kind, data, sets) {
                     all.push(expression);
                 } else {
-                    // It may be a condition, and may load any register.
+                    // An unknown expression may be a condition, and may load any register.
                     let forget = |register| Expression::Load {
                         register,
                         source: Source::Unknown,
@@ -159,7 +160,7 @@ pub(super) fn parse(expressions: &[u8], sets: &HashMap<String, usize>) -> Rule {
 }
 
 fn known(kind: &str, data: &[u8], sets: &HashMap<String, usize>) -> Option<Expression> {
-    // The first four have 16 bytes. The others are the same memory in parts of 4 bytes.
+    // Registers 1 to 4 have 16 bytes each. The other registers are the same memory, in parts of 4 bytes.
     let register = |kind| match number(data, kind)? as usize {
         old @ 1..=4 => Some(16 * (old - 1)),
         new => Some(4 * new.checked_sub(8)?),
@@ -259,7 +260,8 @@ fn verdict(data: &[u8]) -> Option<Verdict> {
     }
 }
 
-/// Asks a set for a key. `None`: not known. `Some(None)`: it lacks the key. Otherwise the element's verdict, if it has one.
+/// Looks up a key in a set. `None` if the lookup failed, and `Some(None)` if the set lacks the key. Otherwise the innermost
+/// option is the element's verdict, if it has one.
 #[expect(clippy::option_option, reason = "each level is described")]
 pub(super) fn element(
     ruleset: &Ruleset,

@@ -1,4 +1,4 @@
-//! A rule, reduced to what shows which calls it may touch.
+//! A firewall rule, reduced to the parts that show which calls it may affect.
 
 use std::{
     hash::{DefaultHasher, Hash, Hasher as _},
@@ -10,7 +10,8 @@ use tracer_model::{change::Effect, range::Range};
 use super::rules::{Expression, Rule, Source, Verdict};
 use crate::host::netlink::{address, c_text};
 
-/// Chains that their programs rewrite for each pod and Service. The changes of those objects say more.
+/// Prefixes of chains that are rewritten automatically for each pod and Service. The changes of those pods and Services are
+/// more informative.
 const MANAGED_CHAINS: [&str; 6] = [
     "KUBE-",
     "cali-",
@@ -19,16 +20,19 @@ const MANAGED_CHAINS: [&str; 6] = [
     "OLD_CILIUM_",
     "WEAVE-NPC",
 ];
-/// The same for whole tables.
+/// Whole tables that are rewritten in that way.
 const MANAGED_TABLES: [&str; 2] = ["kube-proxy", "calico"];
 
 /// True if changes of this chain are routine.
 pub(super) fn is_managed(table: &str, chain: &str) -> bool {
-    MANAGED_TABLES.contains(&table) || MANAGED_CHAINS.iter().any(|of| chain.starts_with(of))
+    MANAGED_TABLES.contains(&table)
+        || MANAGED_CHAINS
+            .iter()
+            .any(|prefix| chain.starts_with(prefix))
 }
 
-/// A rule, the policy of a chain, or an address in a set. Conditions that are not understood are left out, so it may touch
-/// fewer packets than it seems to.
+/// A rule, the policy of a chain, or an address in a set. Conditions that are not understood are left out, so the real rule
+/// may match fewer packets than its outline.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Outline {
     /// `NFPROTO_…`
@@ -49,7 +53,7 @@ pub struct Outline {
     pub device: Option<String>,
     /// The chain that it leads to.
     pub jump: Option<String>,
-    /// The same if the rule is written again.
+    /// A hash of the rule's content. It stays the same if the rule is written again.
     pub content: u64,
 }
 
@@ -64,8 +68,8 @@ impl Outline {
         }
     }
 
-    /// Adds the conditions and the verdict of a rule. `rest`: what else distinguishes it. `None` for one that only counts, logs
-    /// or marks, and for one that leads to the managed chain of one pod.
+    /// Adds the conditions and the verdict of a rule. `rest` is any other data that distinguishes the rule. `None` for a
+    /// rule that only counts, logs or marks, and for a rule that leads to the managed chain of one pod.
     pub(super) fn with(mut self, rule: &Rule, rest: impl Hash) -> Option<Self> {
         let (mut loaded, mut masked) = (&Source::Unknown, None);
         for expression in &rule.expressions {
@@ -105,7 +109,7 @@ impl Outline {
             [only] if only.start() == only.end() => &only.start()[..],
             _ => &[],
         };
-        let ones = |mask: &[u8]| mask.iter().map(|of| of.count_ones() as usize).sum();
+        let ones = |mask: &[u8]| mask.iter().map(|byte| byte.count_ones() as usize).sum();
         let bits = mask.map_or(8 * exact.len(), ones);
         // nft loads only the bytes of the prefix.
         let range = |length: usize| {
@@ -120,19 +124,20 @@ impl Outline {
         match source {
             Source::Network(12) => self.from = range(4),
             Source::Network(16) => self.to = range(4),
-            // IPv4 has the time to live there.
+            // This is the source address of IPv6. IPv4 has its one-byte TTL at the same offset.
             Source::Network(8) if exact.len() > 1 => self.from = range(16),
             Source::Network(24) => self.to = range(16),
             Source::CalledAddress => self.to = range(exact.len()),
             Source::Transport(0 | 2) | Source::CalledPort => {
                 let ports = ranges
                     .iter()
-                    .filter_map(|of| Some([port(of.start())?, port(of.end())?]));
-                self.ports.extend(ports.filter(|of| *of != [0, u16::MAX]));
+                    .filter_map(|span| Some([port(span.start())?, port(span.end())?]));
+                self.ports
+                    .extend(ports.filter(|span| *span != [0, u16::MAX]));
             }
             // Without its final zero, a name is a prefix.
             Source::InputName | Source::OutputName
-                if exact.iter().take(bits / 8).any(|of| *of == 0) =>
+                if exact.iter().take(bits / 8).any(|byte| *byte == 0) =>
             {
                 self.device = Some(c_text(exact));
             }

@@ -7,7 +7,7 @@ use tracer_common::drops::ARP;
 use super::rules::{Base, family};
 use crate::host::netlink::octets;
 
-/// Some bytes, of which each may be unknown.
+/// Bytes, each of which may be unknown.
 pub type Bytes = Vec<Option<u8>>;
 
 /// The way of a packet through the node.
@@ -37,9 +37,9 @@ impl Way {
 pub struct Packet {
     /// Its sender.
     pub source: SocketAddr,
-    /// After any translation.
+    /// The destination after any translation.
     pub destination: SocketAddr,
-    /// Before it.
+    /// The destination before translation.
     pub called: SocketAddr,
     /// Number of the IP protocol, or [`ARP`].
     pub protocol: u8,
@@ -51,7 +51,7 @@ pub struct Packet {
     pub way: Way,
     /// Index and name of the device on which it arrived.
     pub input: Option<(u32, String)>,
-    /// The same for the device on which it would leave.
+    /// Index and name of the device on which it would leave.
     pub output: Option<(u32, String)>,
 }
 
@@ -74,13 +74,13 @@ impl Packet {
         if self.source.is_ipv4() { 2 } else { 10 }
     }
 
-    /// True if it passes this chain of a table of this family.
+    /// True if the packet passes through this chain, in a table of the family `of_table`.
     pub(super) fn meets(&self, of_table: u8, chain: &Base) -> bool {
         let is_of_link = matches!(self.protocol, ARP | ICMPV6);
         let mut own = self.input.iter().chain(&self.output);
         match of_table {
             family::BRIDGE => is_of_link,
-            // Both have the hooks 0 and 1, for the two directions.
+            // Both families have the hooks 0 and 1, for the two directions.
             family::ARP | family::NETDEV => {
                 (self.protocol == ARP || is_of_link && of_table == family::NETDEV)
                     && chain.hook == u32::from(self.way == Way::Out)
@@ -136,7 +136,7 @@ impl Packet {
         header
     }
 
-    /// The header after that.
+    /// The header that follows the IP header.
     pub(super) fn transport_header(&self) -> Bytes {
         if matches!(self.protocol, ARP | ICMPV6) {
             let is_solicitation = self.protocol == ICMPV6 && self.destination.ip().is_multicast();

@@ -1,4 +1,5 @@
-//! Rules in one form for nftables and iptables. It is that of nftables: expressions that load registers and compare them.
+//! One representation of rules for both nftables and iptables. It follows nftables: expressions load registers and compare
+//! them.
 
 use std::{collections::HashMap, ops::RangeInclusive};
 
@@ -22,13 +23,13 @@ pub struct Culprit {
     pub table: String,
     /// Its chain.
     pub chain: String,
-    /// Its place in the chain, from 1. `None` for the chain's policy.
+    /// Its position in the chain, counted from 1. `None` for the chain's policy.
     pub number: Option<usize>,
     /// Its comment.
     pub comment: Option<String>,
 }
 
-/// Of `NFPROTO_…`, those that only ARP and neighbour discovery are followed through.
+/// The `NFPROTO_…` families of tables in which only ARP and neighbour discovery packets are followed.
 pub(super) mod family {
     pub const ARP: u8 = 3;
     pub const NETDEV: u8 = 5;
@@ -50,7 +51,7 @@ pub(super) struct Chain {
     pub rules: Vec<Rule>,
 }
 
-/// Of a chain that a hook calls.
+/// The settings of a base chain, which a netfilter hook calls.
 pub(super) struct Base {
     pub hook: u32,
     pub priority: i32,
@@ -58,13 +59,13 @@ pub(super) struct Base {
     pub devices: Vec<String>,
     /// True if its policy is to drop.
     pub drops: bool,
-    /// Those that met the policy, if they are counted.
+    /// The number of packets that reached the policy, if they are counted.
     pub packets: Option<u64>,
 }
 
 pub(super) struct Rule {
     pub expressions: Vec<Expression>,
-    /// Those that matched, if they are counted.
+    /// The number of packets that matched, if they are counted.
     pub packets: Option<u64>,
     pub comment: Option<String>,
 }
@@ -100,10 +101,10 @@ pub(super) enum Source {
     Unknown,
 }
 
-/// Registers are offsets in bytes.
+/// One step of a rule. Registers are given as offsets in bytes.
 #[derive(Hash)]
 pub(super) enum Expression {
-    /// Without a length, all of the value.
+    /// Loads a register. Without a length, it loads the whole value.
     Load {
         register: usize,
         source: Source,
@@ -121,7 +122,7 @@ pub(super) enum Expression {
         ranges: Vec<RangeInclusive<Vec<u8>>>,
         is_inverted: bool,
     },
-    /// Goes on if a set has the key. `to`: what a map loads; `Some(None)` for the verdict.
+    /// Goes on if a set has the key. For a map, `to` is the register that it loads, or `Some(None)` if it gives a verdict.
     #[expect(clippy::option_option, reason = "the verdict has no offset")]
     Lookup {
         register: usize,
@@ -156,7 +157,7 @@ impl Expression {
         ]
     }
 
-    /// The same for some bits of a value.
+    /// Like [`Self::test`], but compares only the bits in `mask`.
     pub fn test_bits(source: Source, mask: &[u8], wanted: &[u8], is_inverted: bool) -> [Self; 3] {
         let wanted: Vec<u8> = wanted
             .iter()

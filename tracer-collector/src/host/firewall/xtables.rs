@@ -2,7 +2,7 @@
 
 use super::rules::{Expression, Source, Verdict};
 
-/// Of `xt_conntrack_mtinfo3`: where `match_flags` is, which `invert_flags` and `state_mask` follow.
+/// The offset of `match_flags` in `xt_conntrack_mtinfo3`. `invert_flags` and `state_mask` come next.
 const CONNTRACK_FLAGS: usize = 146;
 const CONNTRACK_STATE: u16 = 1;
 const CONNTRACK_ALIAS: u16 = 1 << 13;
