@@ -2,10 +2,9 @@
 //! its services; `tracer top` runs it in its own process if no agent answers.
 //!
 //! Two workers share the resolver, which knows the pods. The [`collector`] reads the counters and publishes reports. The
-//! [`reader`] turns the ring's records into events; some of them pass through the thread of [`port_holders`], and most through
-//! that of [`peer_names`]. Another thread collects what may explain failures ([`node_facts`]), and one follows [`names`] through
-//! their search lists. [`locks`] lists all locks and
-//! their order.
+//! [`reader`] turns the ring's records into events. Some events then pass through the [`port_holders`] thread, and most
+//! through the [`peer_names`] thread. Another thread collects facts that may explain failures ([`node_facts`]), and one
+//! follows DNS [`names`] through their search lists. [`locks`] lists all locks and their order.
 
 mod blocked;
 mod clues;
@@ -91,10 +90,10 @@ use crate::{
 /// The agent is not ready if its figures are older than this.
 const READ_AGE: Duration = Duration::from_secs(30);
 
-/// tracer at work. It shows what its workers publish, and has no figures of its own. [`Self::stop`] ends it.
+/// The running engine. It serves the data that its workers publish, and has no figures of its own. [`Self::stop`] ends it.
 pub struct Engine {
     agent: Arc<AgentInfo>,
-    /// That of `--listen`.
+    /// The port of `--listen`.
     port: u16,
     reports: Reports,
     flows: Arc<Mutex<Flows>>,
@@ -124,7 +123,7 @@ impl Engine {
     /// Needs a tokio runtime.
     pub fn start(settings: &Settings, mut state: Option<StateDir>) -> Result<Arc<Self>> {
         capabilities::check()?;
-        // First, so that a wrong setting is reported before anything that takes long.
+        // First, so that a wrong setting is reported before the slow steps.
         let mut resolver = Resolver::new(settings)?;
         let functions = load::functions();
         test_settings::warn();
@@ -292,7 +291,7 @@ impl Engine {
         }))
     }
 
-    /// Ends the workers. The programs leave the kernel, unless there is a state directory.
+    /// Ends the workers. The programs are detached, unless there is a state directory.
     pub async fn stop(self: Arc<Self>) {
         self.stop.cancel();
         let Some(workers) = lock(&self.workers).take() else {
@@ -302,7 +301,7 @@ impl Engine {
             tracing::error!("the ring's reader ended badly: {error}");
         }
         self.reports.stop();
-        // If it panicked, the next agent continues with what was last written, as after a kill.
+        // If the collector panicked, the next agent continues with the last saved state, as after a kill.
         if workers.collector.join().is_err() {
             tracing::error!("the collector ended badly");
         }
@@ -313,7 +312,7 @@ impl Engine {
         &self.agent.node
     }
 
-    /// Returns once a worker has ended. Before [`Self::stop`] that means that it panicked, which is in the log.
+    /// Returns once a worker has ended. Before [`Self::stop`], this means that the worker panicked. The panic is logged.
     pub async fn broken(&self) {
         self.worker_ended.cancelled().await;
     }
@@ -391,13 +390,14 @@ impl Engine {
         Ok(recording)
     }
 
-    /// After a pause of the agent, blocks until the events of that time have been read. True if it did.
+    /// After a pause of the agent, blocks until the events from the pause have been read. True if it had to wait.
     pub fn catch_up(&self) -> bool {
         let time = self.report().pauses.time_to_catch_up();
         time.inspect(|time| thread::sleep(*time)).is_some()
     }
 
-    /// What the history judges. It needs the flows only to recognise rollouts, which takes an API server.
+    /// The snapshot that the history judges. The history needs flows only to recognise rollouts, which requires an API
+    /// server.
     pub fn snapshot_of(&self, report: &NodeReport) -> Snapshot {
         if self.directory.is_some() {
             self.whole_snapshot(report, Detail::ForVerdicts)
@@ -431,12 +431,12 @@ impl Engine {
         snapshot
     }
 
-    /// When the faults began, for the snapshots.
+    /// Sets the start times of faults that snapshots show.
     pub fn show_onsets(&self, onsets: Vec<Onset>) {
         *lock(&self.onsets) = onsets;
     }
 
-    /// The findings that last, for the metrics. Whoever judges the reports gives them.
+    /// Sets the open findings that the metrics show. The caller is the code that judges the reports.
     pub fn show_findings(&self, findings: Vec<OpenFinding>) {
         self.findings.send_if_modified(|shown| {
             let is_new = **shown != findings;
@@ -447,7 +447,7 @@ impl Engine {
         });
     }
 
-    /// Which failures are harmless, for the metrics.
+    /// Sets which failures the metrics show as harmless.
     pub fn show_assessment(&self, assessment: Assessment) {
         *lock(&self.assessment) = assessment.into();
     }
@@ -464,7 +464,7 @@ impl Engine {
     }
 }
 
-/// Logs the hooks that do not run, or not fully. An error if none counts.
+/// Logs the hooks that do not run, or not fully. An error if no hook can count anything.
 fn check_hooks(programs: &Loaded) -> Result<()> {
     let impaired = || programs.hooks.iter().filter(|of| !of.reason.is_empty());
     for status in impaired() {

@@ -17,21 +17,22 @@ use crate::pods::{
     kubernetes::{Direction, Directory, Held, Holder, Name, Span, Traffic},
 };
 
-/// Protocols that policies know, with their numbers in the IP header.
+/// The protocols that a NetworkPolicy can name, with their numbers in the IP header.
 const PROTOCOLS: [(u8, &str); 3] = [(6, "TCP"), (17, "UDP"), (132, "SCTP")];
 /// Most policies that an event names.
 const MOST: usize = 10;
 
-/// The packet that opens a connection. Its answers need no policy.
+/// The packet that opens a connection. Replies need no policy to allow them.
 #[derive(Clone, Copy, Debug)]
 struct Request {
     protocol: &'static str,
-    /// `None` for a lookup, whose event lacks it.
+    /// `None` for a lookup, because its event has no source address.
     source: Option<IpAddr>,
     destination: SocketAddr,
     /// True if a filter on this node has dropped it.
     is_dropped: bool,
-    /// True if a Service's address may not be translated yet. Behind kube-proxy, it is rejected then, and no policy is asked.
+    /// True if the destination may be a Service address that is not translated yet. With kube-proxy, an untranslated packet
+    /// is rejected before any policy applies.
     may_be_service: bool,
 }
 
@@ -86,7 +87,7 @@ impl Request {
 #[derive(Clone, Debug)]
 struct Server {
     address: SocketAddr,
-    /// `NS/NAME`, if its policies may have blocked the request.
+    /// The server's pod as `NS/NAME`, if its policies may have blocked the request.
     pod: Option<String>,
 }
 
@@ -98,7 +99,8 @@ pub struct Policies<'a> {
 }
 
 impl Policies<'_> {
-    /// Adds the policies that do not allow the call, to a drop's event or else to its peer. True if more may be known soon.
+    /// Adds the policies that do not allow the call: to the event for a drop, otherwise to `peer`. True if more may be known
+    /// soon.
     pub fn add(&self, event: &mut Event, peer: &mut Peer) -> bool {
         let (Some(request), Some(&time)) = (Request::of(event), event.time.known()) else {
             return false;
@@ -120,7 +122,7 @@ impl Policies<'_> {
             is_each_blocked &= is_blocked;
         }
         all.truncate(if is_each_blocked { MOST } else { 0 });
-        // Each node has packets that a filter drops, and that are no pod's.
+        // On every node, filters drop some packets that belong to no pod.
         if !all.is_empty() || request.is_dropped && event.pod.is_pod() && !is_pending {
             peer.policy_kinds = self.directory.policy_kinds(&event.pod);
         }
@@ -131,7 +133,7 @@ impl Policies<'_> {
         is_pending
     }
 
-    /// The destination, or for a Service's address some of its pods.
+    /// The request's destination. For a Service address, a sample of the Service's pods.
     fn servers(&self, event: &Event, peer: &Peer, request: Request, span: Span) -> Vec<Server> {
         let address = request.destination;
         let is_service =
@@ -175,14 +177,14 @@ impl Policies<'_> {
             .find(|(name, _)| *name == port.name)?;
         let server = |(address, pod): &(IpAddr, String)| Server {
             address: (*address, *target).into(),
-            // A packet that still has the Service's address has not come near the server.
+            // A packet that still has the Service's address has not reached the server's policies.
             pod: (!request.is_dropped).then(|| pod.clone()),
         };
         Some(endpoints.samples.iter().map(server).collect())
     }
 }
 
-/// The request as the policies of its sender see it, and as those of its receiver do.
+/// The request as egress traffic of its sender, and as ingress traffic of its receiver.
 fn traffic(
     event: &Event,
     request: Request,
@@ -199,11 +201,12 @@ fn traffic(
             protocol: request.protocol,
             port: server.address.port(),
             is_dns_cache: data_path.dns_cache.contains(&peer),
-            // A setting changes that, so only a drop shows it.
+            // By default, Cilium's `ipBlock` covers no address of the cluster. A setting can change that, so it is assumed
+            // only for a dropped packet.
             are_blocks_external: request.is_dropped && data_path.is(Plugin::Cilium),
         })
     };
-    // A request counts for its sender, whose address may not be known yet.
+    // A request is attributed to its sender, even if the sender's address is not known yet.
     let sender = event.pod.is_pod().then(|| event.pod.to_string());
     let sender = sender.filter(|sender| server.pod.as_ref() != Some(sender) && !to.is_loopback());
     // The source of any other call may be masqueraded on its way.
@@ -304,7 +307,7 @@ mod tests {
             dropped(17, "10.0.0.9:40000", "10.9.0.2:53", false),
             [(egress, cart, 53)]
         );
-        // Answers, and protocols that no policy knows.
+        // Replies, and protocols that policies do not cover.
         assert!(dropped(6, "10.0.0.1:80", "10.0.0.2:40000", false).is_empty());
         assert!(dropped(17, "10.0.0.1:53", "10.0.0.2:40000", false).is_empty());
         assert!(dropped(1, "10.0.0.1:0", "10.0.0.2:0", false).is_empty());

@@ -1,4 +1,4 @@
-//! What the ring's reader and the thread that follows names tell each other about failed lookups.
+//! Information about failed lookups that the ring's reader and the `names` thread share.
 
 use std::{collections::VecDeque, net::SocketAddr};
 
@@ -10,7 +10,7 @@ use crate::hooks::{Record, answers::Answer};
 
 /// Most entries of each kind.
 const MOST: usize = 1024;
-/// Most failed lookups between two steps of the thread.
+/// Most failed lookups that are kept between two steps of the `names` thread.
 const MOST_FAILED: usize = 256;
 
 /// A lookup that failed.
@@ -22,20 +22,21 @@ pub struct FailedLookup {
     pub netns: u32,
     /// The name in its query.
     pub name: Option<question::Name>,
-    /// The server, as it was asked.
+    /// The server address that the client asked.
     pub server: SocketAddr,
     /// False if the server answered with an error.
     pub is_unanswered: bool,
 }
 
-/// See the module. Its memory is taken at once, because the reader must not allocate.
+/// The shared information. Memory is allocated in advance, because the ring's reader must not allocate.
 #[derive(Debug)]
 pub struct Clues {
-    /// The sources of answers that were not asked, by the client's namespace, port and id.
+    /// The source of each answer that came from an address the client had not asked, by the client's namespace, port and
+    /// query id.
     strays: HashMap<(u64, u16, u16), SocketAddr>,
-    /// Processes that answer queries from their own network namespace, with its cookie.
+    /// Processes that answer queries from their own network namespace: the namespace's cookie and the PID.
     servers: VecDeque<(u64, u32)>,
-    /// Those that the thread has not taken yet.
+    /// Failed lookups that the `names` thread has not taken yet.
     pub failed: Vec<FailedLookup>,
 }
 
@@ -65,7 +66,7 @@ impl Clues {
         }
     }
 
-    /// Adds what is known to a failed lookup, and keeps that for the thread.
+    /// Adds the known clues to the record of a failed lookup, and queues the lookup for the `names` thread.
     pub fn exchange(&mut self, record: &mut Record) {
         let Details::DnsFailure(lookup) = &mut record.details else {
             return;

@@ -45,20 +45,20 @@ use crate::{
 
 /// How often the pod sources are asked whether anything has changed.
 const WATCH_INTERVAL: Duration = Duration::from_millis(50);
-/// How often lookups past their deadline are looked for. A collector at rest wakes only for this.
+/// Interval of the search for lookups past their deadline. A resting collector wakes only for this.
 const AGE_INTERVAL: Duration = Duration::from_millis(200);
 /// How often the allocator gives unused memory back, which takes some milliseconds.
 const TRIM_INTERVAL: Duration = Duration::from_mins(1);
-/// Failures of the window may have been towards pods that ended this long before it.
+/// Failed calls in the window may have gone to pods that ended up to this long before the window.
 const ENDED_BEFORE: Duration = Duration::from_secs(10);
 /// How long a pod may be starting, whatever its startup probes allow.
 const NEW_POD: Duration = Duration::from_mins(15);
-/// How often keys and figures that are no longer needed are looked for.
+/// Interval of the search for keys and figures that are no longer needed.
 const RETIRE_INTERVAL: Duration = Duration::from_secs(30);
 
 /// What the collector takes over from the agent's start.
 pub struct Parts {
-    /// What stays the same from now on.
+    /// The data that stays the same while the agent runs.
     pub agent: AgentInfo,
     /// The programs and their maps.
     pub probes: Probes,
@@ -68,19 +68,19 @@ pub struct Parts {
     pub peers: Peers,
     /// Shared with the readers of snapshots.
     pub flows: Arc<Mutex<Flows>>,
-    /// Empty.
+    /// An empty aggregate.
     pub aggregate: Aggregate,
     /// Where events go.
     pub hub: Arc<Hub>,
-    /// What may explain failures.
+    /// Facts that may explain failures.
     pub node_facts: watch::Receiver<Arc<NodeFacts>>,
     /// Names that do not resolve.
     pub names: watch::Receiver<Arc<NameReport>>,
-    /// The findings that last.
+    /// The open findings.
     pub findings: watch::Receiver<Arc<Vec<OpenFinding>>>,
     /// Ring records that could not be decoded.
     pub undecodable: Arc<AtomicU64>,
-    /// Where the next agent finds what this one knows.
+    /// The directory in which this agent saves its state for the next one.
     pub state: Option<StateDir>,
 }
 
@@ -98,7 +98,7 @@ pub struct Collector {
     undecodable: Arc<AtomicU64>,
     state: Option<StateDir>,
     writer: Writer,
-    /// The zero of the seconds that the figures count in.
+    /// The moment from which the figures count their seconds.
     epoch: Instant,
     /// Inode of the host's network namespace.
     host_netns: u32,
@@ -107,9 +107,9 @@ pub struct Collector {
     conntrack: conntrack::Reader,
     conntrack_full: FullConntrack,
     conntrack_holders: ConntrackHolders,
-    /// Refusals for forwarded packets, and dropped packets without a socket.
+    /// The count of neighbour entries refused for forwarded packets, plus dropped packets without a socket.
     forwarded: u64,
-    /// When keys and figures that are no longer needed were last looked for.
+    /// The time of the last search for keys and figures that are no longer needed.
     retired: Option<Instant>,
     /// True while a pod source reports changes.
     pods_change: bool,
@@ -122,13 +122,13 @@ pub struct Collector {
     connections_aged: Option<Instant>,
     aged: Instant,
     trimmed: Instant,
-    /// The next report. What a reading cannot renew stays as it was.
+    /// The next report. Fields that a reading cannot update keep their previous values.
     report: NodeReport,
     latest: watch::Sender<Arc<NodeReport>>,
 }
 
 impl Collector {
-    /// Has read nothing yet.
+    /// A collector that has not read anything yet.
     pub fn new(parts: Parts) -> Self {
         let epoch = parts.agent.started;
         let report = NodeReport::before_first_reading(parts.agent.into());
@@ -184,7 +184,7 @@ impl Collector {
         self.latest.subscribe()
     }
 
-    /// Works until it is asked to stop, or nobody is left to ask.
+    /// Runs until it gets a request to stop, or all senders of requests are dropped.
     pub fn run(mut self, requests: &Receiver<Request>) {
         let mut watched = Instant::now();
         self.follow_others();
@@ -200,7 +200,7 @@ impl Collector {
                         self.remember(Duration::ZERO);
                         self.send();
                     }
-                    // Whoever asked may be gone.
+                    // The requester may be gone.
                     let _ = reply.send(self.latest.borrow().clone());
                 }
                 Err(RecvTimeoutError::Timeout) => {
@@ -215,7 +215,7 @@ impl Collector {
     }
 
     fn watch_interval(&self) -> Duration {
-        // On a shared kernel, the programs may not count a pod before they know it.
+        // On a shared kernel, the programs may not count a pod until they know its network namespace.
         let must_hurry = (self.report.agent.shared_kernel).is_some_and(|node| node.has_pods);
         if self.rest.has_begun() && !must_hurry {
             AGE_INTERVAL
@@ -224,7 +224,7 @@ impl Collector {
         }
     }
 
-    /// Writes down everything for the next agent. The programs leave the kernel, unless there is a state directory.
+    /// Saves the state for the next agent. The programs are detached, unless there is a state directory.
     fn finish(mut self) {
         if self.state.is_some() {
             self.collect();
@@ -233,18 +233,18 @@ impl Collector {
         self.probes.programs.detach();
     }
 
-    /// Reads the counters before and after a change of pods, so that each pod gets what was counted in its time.
+    /// Reads the counters before and after a change of pods, so that each pod gets only the counts from its own lifetime.
     fn watch_pods(&mut self) {
         let change = lock(&self.resolver).has_changed();
         if change || lock(&self.resolver).must_be_asked() {
             self.rest.disturb();
         }
         if change && !self.pods_change {
-            // What was counted until now belongs to the pods that were there until now.
+            // The counts up to now belong to the pods from before the change.
             self.collect();
         }
         if change && lock(&self.resolver).refresh(Ask::Changed) == Some(AddressOwners::Changed) {
-            // What is counted from now on does not belong to the pods that have just gone.
+            // Later counts must not go to the pods that have just ended.
             self.collect();
         }
         if change
@@ -254,7 +254,7 @@ impl Collector {
                 .shared_kernel
                 .is_some_and(|node| node.has_pods)
         {
-            // At once, because the programs may not count a pod before they know it.
+            // At once, because the programs may not count a pod until they know its network namespace.
             let resolver = lock(&self.resolver);
             self.probes
                 .maps
@@ -305,8 +305,8 @@ impl Collector {
         }
     }
 
-    /// At rest: reads the node's totals and tables, and publishes a report with the pods' earlier figures. False if a full
-    /// reading is needed instead.
+    /// While the collector rests: reads the node's totals and tables, and publishes a report with the pods' earlier figures.
+    /// False if a full reading is needed instead.
     fn check_totals(&mut self) -> bool {
         // Each step of the history needs a full reading.
         let step = |at: Instant| at.duration_since(self.epoch).as_secs() / history::STEP;
@@ -328,7 +328,7 @@ impl Collector {
         is_calm
     }
 
-    /// Reads how full the tables are, and takes the latest names. After an error, the reading goes on.
+    /// Reads how full the tables are, and takes the latest report on DNS names. An error does not stop the reading.
     fn read_node(&mut self) {
         match self.conntrack.read() {
             Ok(figures) => {
@@ -376,7 +376,7 @@ impl Collector {
                     table.kernel = kernel;
                 }
             }
-            // The programs' counters do not come from there, so the reading goes on.
+            // The programs' counters do not depend on these tables, so the reading continues.
             Err(error) => self.probes.note(&error),
         }
         self.probes.age_lookups();
@@ -387,8 +387,8 @@ impl Collector {
         self.read_tables(second)?;
 
         let maps = &mut self.probes.maps;
-        // Before the reading: the ring's reader may refresh the resolver, and what was counted for an address until now
-        // belongs to the pod that had it until now.
+        // Locked before the reading, because the ring's reader may refresh the resolver. The counts of an address up to now
+        // belong to the pod that had the address up to now.
         let mut resolver = lock(&self.resolver);
         let reading = maps.read()?;
         resolver.refresh(Ask::Regularly);
@@ -495,7 +495,7 @@ impl Collector {
         Ok(())
     }
 
-    /// Writes down what the next agent must know, if anything was decided or the last writing is older than `age`.
+    /// Saves the state for the next agent, if the attribution has changed or the last save is older than `age`.
     fn remember(&mut self, age: Duration) {
         let Some(state) = &self.state else {
             return;

@@ -1,10 +1,10 @@
-//! Remembers when connection tracking dropped packets while it was full. It also drops some for other reasons.
+//! Remembers when conntrack dropped packets while its table was full. Conntrack also drops packets for other reasons.
 
 use std::time::{Duration, Instant};
 
 use crate::host::conntrack::Conntrack;
 
-/// Needs every reading, because a table may be full in only one.
+/// Must get every reading, because the table may be full in only one of them.
 #[derive(Default)]
 pub struct FullConntrack {
     before: Option<Conntrack>,
@@ -12,7 +12,7 @@ pub struct FullConntrack {
 }
 
 impl FullConntrack {
-    /// Adds a reading. Returns when it last happened, if that is in the window.
+    /// Adds a reading. Returns when the full table last dropped packets, if that is in the window.
     pub fn note(&mut self, table: Conntrack, now: Instant, window: Duration) -> Option<Instant> {
         let before = self.before.replace(table)?;
         let is_full =

@@ -17,9 +17,9 @@ use crate::{
     pods::Resolver,
 };
 
-/// How often the table is looked at, if it is nearly full. That takes some milliseconds.
+/// How often a nearly full table is sampled. A sample takes some milliseconds.
 const INTERVAL: Duration = Duration::from_secs(10);
-/// Entries that are read: enough to know a share to two percentage points.
+/// The number of entries in a sample: enough to estimate a share to within two percentage points.
 const SAMPLE: usize = 2_000;
 /// Clients that are reported.
 const REPORTED: usize = 3;
@@ -28,12 +28,12 @@ const REPORTED: usize = 3;
 #[derive(Default)]
 pub struct ConntrackHolders {
     sampled: Option<Instant>,
-    /// True once the log has the reason why the table cannot be read.
+    /// True once the reason why the table cannot be read has been logged.
     is_logged: bool,
 }
 
 impl ConntrackHolders {
-    /// Renews `holders` if it is time to. They are empty unless the table is at least 90 % full.
+    /// Updates `holders` if that is due. The list is empty unless the table is at least 90 % full.
     pub fn update(
         &mut self,
         table: Option<Conntrack>,
@@ -69,7 +69,7 @@ fn is_nearly_full(table: Conntrack) -> bool {
     table.limit != 0 && u64::from(table.entries) * 10 >= u64::from(table.limit) * 9
 }
 
-/// The clients with the most entries, the first with most. A pod may have several addresses.
+/// The clients with the most entries, in descending order. The addresses of one pod count together.
 fn rank(clients: &[IpAddr], owner: impl Fn(&IpAddr) -> Option<Arc<Owner>>) -> Vec<ConntrackHolder> {
     let mut by_address: HashMap<IpAddr, usize> = HashMap::new();
     for client in clients {

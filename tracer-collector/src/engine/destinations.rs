@@ -1,5 +1,5 @@
-//! Reads where the node has sent its connections and UDP flows, also those that work. The kernel walks its whole table for this, so it is
-//! done only when somebody asks.
+//! Reads from conntrack where the node has sent its connections and UDP flows, including those that work. The kernel walks
+//! its whole table for this, so it is done only on request.
 
 use std::{cmp::Reverse, collections::BTreeMap, net::SocketAddr};
 
@@ -13,10 +13,10 @@ use crate::host::conntrack::{
     entries::{self, TcpState},
 };
 
-/// Of a larger table, so many entries are a fair sample.
+/// Most entries that are read. For a larger table, this many are a fair sample.
 const MOST_ENTRIES: usize = 16_384;
 const MOST_DESTINATIONS: usize = 256;
-/// Most times of closed connections, for each receiver.
+/// Most close times of connections that are kept for each receiver.
 const MOST_CLOSED: usize = 16;
 /// The number of this IP protocol.
 const UDP: u8 = 17;
@@ -24,7 +24,7 @@ const DNS_PORT: u16 = 53;
 /// More than for TCP, because a single flow can be a fault.
 const MOST_UDP_RECEIVERS: usize = 64;
 
-/// Adds them to a snapshot. There are none if the table cannot be read.
+/// Adds the destinations to a snapshot. There are none if the conntrack table cannot be read.
 pub fn add(snapshot: &mut Snapshot) {
     let Some(Ok(entries)) = conntrack::is_active().then(|| entries::sample(MOST_ENTRIES)) else {
         return;

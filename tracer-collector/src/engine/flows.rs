@@ -1,4 +1,4 @@
-//! Turns the kernel's totals of each flow into those of the window, by pod and peer.
+//! Turns the kernel's totals for each flow into totals for the window, by pod and peer.
 
 use std::{
     cmp::Reverse,
@@ -28,11 +28,11 @@ use crate::{
     pods::{Identity, Resolver, When},
 };
 
-/// The window moves in so many steps.
+/// The window moves in this many steps.
 const STEPS: u32 = 12;
 /// The longest time between two readings. A pod that has ended must still be known at the next one.
 const INTERVAL: Duration = Duration::from_secs(5);
-/// Open connections are counted once a second. An older count is of connections that have ended.
+/// Open connections are counted once a second. A count older than this refers to connections that have ended.
 const OPEN_MS: u32 = 2_500;
 /// Most flows of a snapshot.
 const MOST: usize = 2_000;
@@ -43,11 +43,11 @@ pub struct Flows {
     resolver: Arc<Mutex<Resolver>>,
     window: Duration,
     read_at: Option<Instant>,
-    /// By place and time of creation.
+    /// By position in the map and time of creation.
     entries: HashMap<(u32, u64), Entry>,
-    /// The last count of each tally of errors, by place and time of creation.
+    /// The last count of each tally of errors, by position in the map and time of creation.
     tallies: HashMap<(u32, u64), u64>,
-    /// What the clients' flows have added since [`Self::paths`] was last called.
+    /// By server address: the growth of the clients' path counters since the last call of [`Self::paths`].
     paths: HashMap<IpAddr, Path>,
 }
 
@@ -55,7 +55,7 @@ struct Entry {
     owner: Option<Arc<Owner>>,
     container: Option<Arc<str>>,
     latest: flow::Flow,
-    /// The time of the last reading that had it.
+    /// The time of the last reading that included this flow.
     seen: Instant,
     /// For each step with traffic: its start, and the totals before it.
     steps: VecDeque<(Instant, Counts)>,
@@ -80,7 +80,7 @@ struct Sum {
 type Key = (Arc<Owner>, Side, IpAddr, u16, bool);
 
 impl Flows {
-    /// What an earlier agent has left is not of the window.
+    /// Counts that an earlier agent left in the map do not count for the window.
     pub fn new(map: FlowMap, resolver: Arc<Mutex<Resolver>>, window: Duration) -> Self {
         let mut flows = Self {
             map,
@@ -107,13 +107,13 @@ impl Flows {
         }
     }
 
-    /// What the connections to each known server address have added since the last call.
+    /// The growth of the path counters of each known server address since the last call.
     pub fn paths(&mut self) -> HashMap<IpAddr, Path> {
         self.read();
         std::mem::take(&mut self.paths)
     }
 
-    /// The server addresses that have answered, and how long ago that last was.
+    /// The server addresses that have answered, each with the time since its last answer.
     pub fn answering(&self) -> HashMap<IpAddr, Duration> {
         let (now, mut ages) = (monotonic(), HashMap::new());
         self.map.each(|_, flow| {
@@ -131,7 +131,7 @@ impl Flows {
         let (now, step) = (Instant::now(), self.window / STEPS);
         self.read_at = Some(now);
         self.map.each(|place, flow| {
-            // Only connects so far, perhaps those of a port scan.
+            // The flow has only connection attempts so far, perhaps from a port scan.
             if flow.counts == Counts::default() && flow.open.all == 0 && flow.path.samples == 0 {
                 return;
             }
@@ -213,7 +213,7 @@ impl Flows {
         });
     }
 
-    /// The flows of the window. If there are too many, each pod keeps those with most failures, then its busiest.
+    /// The flows of the window. If there are too many, each pod keeps those with the most failures, then its busiest ones.
     pub fn now(&mut self) -> Vec<Flow> {
         self.read();
         let resolver = lock(&self.resolver);

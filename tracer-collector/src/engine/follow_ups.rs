@@ -15,26 +15,26 @@ use tracer_model::event::{Connection, Details, Missing};
 
 use crate::{bpf::address::address, hooks::Record};
 
-/// How long a failure waits: the client's next attempt begins within [`FALLBACK_NS`], and takes a round trip.
+/// How long a failure is held back. The client's next attempt begins within [`FALLBACK_NS`], and takes a round trip.
 const HOLD: Duration = Duration::from_millis(500);
 /// A server on a busy node may close its end late, and would then look hung. So if the client waited at least `LONG_WAIT` seconds,
 /// the event is held longer: by half of that wait, up to `LONGEST_EXTRA`.
 const LONG_WAIT: f64 = 2.5;
 const LONGEST_EXTRA: Duration = Duration::from_secs(2);
-/// Most failures that wait. After that, the oldest is published as it is.
+/// Most failures that are held back. Above that, the oldest is published as it is.
 const MOST: usize = 1_000;
-/// A client that waits longer than so many seconds before it tries another address is harmed by the delay.
+/// A client that waits longer than this many seconds before it tries another address is harmed by the delay.
 const PATIENCE: f64 = 1.0;
-/// An attempt that begins so soon after a failure is a reaction to it, even in a busy client. Nanoseconds.
+/// An attempt that begins within this many nanoseconds of a failure is a reaction to it, even in a busy client.
 const AT_ONCE_NS: u64 = 1_000_000;
 /// Most addresses that a client tries in vain before one works.
 const MOST_TRIED: usize = 8;
 
-/// Failures that wait, in the order in which they are due. Each has the time from which [`HOLD`] counts, and
-/// something that the caller keeps with it.
+/// The failures that are held back, in the order in which they are due. Each has the time from which [`HOLD`] counts, and a
+/// value that the caller stores with it.
 pub struct FollowUps<T>(VecDeque<Held<T>>);
 
-/// A failure that waits.
+/// A failure that is held back.
 pub type Held<T> = (Instant, Record, T);
 
 impl<T> Default for FollowUps<T> {
@@ -67,7 +67,7 @@ impl<T> FollowUps<T> {
         self.0.is_empty()
     }
 
-    /// Lets a failure wait. Returns the oldest one if there are too many.
+    /// Holds a failure back. Returns the oldest one if there are too many.
     pub fn hold(&mut self, record: Record, kept: T) -> Option<Held<T>> {
         let oldest = self.0.len() == MOST;
         let oldest = oldest.then(|| self.0.pop_front()).flatten();
@@ -83,14 +83,14 @@ impl<T> FollowUps<T> {
         oldest
     }
 
-    /// The oldest failure, if it has waited long enough at this moment. Without a moment, in any case.
+    /// Removes and returns the oldest failure if it is due at `now`. If `now` is `None`, every failure is due.
     pub fn due(&mut self, now: Option<Instant>) -> Option<Held<T>> {
         let (since, ..) = self.0.front()?;
         let is_due = now.is_none_or(|now| now >= *since + HOLD);
         is_due.then(|| self.0.pop_front())?
     }
 
-    /// Adds this to the failures that it follows, and passes on those that are complete.
+    /// Adds a follow-up to the failures that it refers to, and calls `complete` with each failure that is now complete.
     pub fn add(&mut self, follow_up: &FollowUp, mut complete: impl FnMut(Held<T>)) {
         let ends = &follow_up.ends;
         let own = SocketAddr::new(address(ends.family, ends.source), ends.source_port);
@@ -137,7 +137,7 @@ impl<T> FollowUps<T> {
         }
     }
 
-    /// The oldest failure that fits, and its place.
+    /// The oldest failure that `fits` accepts, and its index.
     fn find(
         &mut self,
         fits: impl Fn(&Record, &Connection) -> bool,
@@ -180,8 +180,8 @@ fn is_fallback(
     if tried.is_ipv4() != next.is_ipv4() {
         return follow_up.started_ns > began_ns && pause_ns.is_none_or(|pause| pause < FALLBACK_NS);
     }
-    // A process may call many servers at one port. Its next call then follows a failure by chance, about as late as its
-    // last call came before.
+    // A process may call many servers on one port. Its next call can then follow a failure by chance, after a pause about as
+    // long as the one before the failed call.
     let idle_ns = began_ns.saturating_sub(follow_up.previous_ns);
     follow_up.next == Next::Connected as u8
         && pause_ns.is_some_and(|pause| pause < (idle_ns / 4).clamp(AT_ONCE_NS, FALLBACK_NS))

@@ -1,4 +1,4 @@
-//! The pod of this node that has, or had last, the address that a failed connection or a dropped packet was to.
+//! Finds the pod of this node that has, or last had, the destination address of a failed connection or a dropped packet.
 
 use std::{
     net::SocketAddr,
@@ -26,7 +26,7 @@ pub fn waited(details: &Details) -> Duration {
     Duration::try_from_secs_f64(seconds.unwrap_or_default()).unwrap_or_default()
 }
 
-/// Adds it to the event of a failure that ended so long ago.
+/// Adds the destination's last owner to the event of a failure that ended `age` ago.
 pub fn add(details: &mut Details, age: Duration, resolver: &Mutex<Resolver>) {
     let began = Instant::now().checked_sub(age.saturating_add(waited(details)));
     let (asked, last_owner, owner_gone_since) = match details {
@@ -58,7 +58,7 @@ pub fn add(details: &mut Details, age: Duration, resolver: &Mutex<Resolver>) {
     *owner_gone_since = until.map(|until| Box::new(time_of(until).into()));
 }
 
-/// The same for a lookup. This allocates, so it is not for the ring's reader.
+/// Like [`add`], for a lookup. This allocates, so the ring's reader must not call it.
 pub fn add_to_lookup(details: &mut Details, resolver: &Mutex<Resolver>) {
     let began = Instant::now().checked_sub(waited(details));
     if let Details::DnsFailure(lookup) | Details::DnsSlow(lookup) = details
@@ -113,7 +113,7 @@ mod tests {
         let mut resolver = Resolver::with(vec![Box::new(Pods)]);
         resolver.refresh(Ask::Addresses);
         let resolver = Mutex::new(resolver);
-        // The pod has just come.
+        // The pod has just been created.
         for (waited, expected) in [(0.0, true), (60.0, false)] {
             let mut details = Details::ConnectFailure(Connection {
                 destination: SocketAddr::from(([10, 0, 0, 1], 80)).into(),

@@ -1,4 +1,4 @@
-//! Collects the stages of the pods that a verdict may need. They come from objects that were read anyway.
+//! Collects the lifecycle stages of the pods that a verdict may need. They come from objects that were read anyway.
 
 use std::{
     collections::{HashMap, HashSet},
@@ -19,21 +19,21 @@ use crate::{
     pods::{Resolver, kubernetes::Directory},
 };
 
-/// Most pods of this node, most of others, and most vacant addresses.
+/// The limit for each of these: pods of this node, pods of other nodes, and vacant addresses.
 const MOST: usize = 200;
 /// Most ports of one pod.
 const MOST_PORTS: usize = 16;
 /// How long the ports of a pod are valid.
 const PORTS_AGE: Duration = Duration::from_secs(3);
-/// After this time, a snapshot reads the ports of no further pod.
+/// A snapshot stops reading the ports of further pods after this time.
 const READING: Duration = Duration::from_millis(20);
-/// Failures are still judged so long after they have left the window.
+/// Failures are still judged for this long after they have left the window.
 const MARGIN: Duration = Duration::from_secs(30);
 
 /// See the module.
 pub struct Lifecycles {
     resolver: Arc<Mutex<Resolver>>,
-    /// By `NS/NAME` and time of creation: when they were read, and the ports.
+    /// By `NS/NAME` and time of creation: when the pod's ports were read, and the ports.
     ports: HashMap<(String, String), (Instant, Vec<u16>)>,
 }
 
@@ -49,7 +49,8 @@ impl Lifecycles {
         }
     }
 
-    /// The pods that fail, are called in vain, are not ready or were deleted, and the members of StatefulSets.
+    /// The stages of the pods that fail, receive failed calls, are not ready or were deleted, and of the members of
+    /// StatefulSets.
     pub fn now(
         &mut self,
         snapshot: &Snapshot,
@@ -121,7 +122,8 @@ impl Lifecycles {
         all
     }
 
-    /// Reads those first that have waited longest. A pod that is being deleted keeps the ports that it had.
+    /// Reads the pods' listening ports, the least recently read first. A pod that is being deleted keeps the ports that it
+    /// had.
     fn read_ports(&mut self, mut pods: Vec<&(Arc<Owner>, PodLife)>) {
         let read_at = |life: &PodLife| self.ports.get(&key(life)).map(|(at, _)| *at);
         pods.retain(|(_, of)| {

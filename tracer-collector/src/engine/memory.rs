@@ -1,6 +1,6 @@
-//! What an agent knows and the kernel does not: which pod each of the kernel's keys belongs to, and the counts of keys that
-//! are gone. It is written into the state directory whenever it changes, so that a restart affects the figures no more than a
-//! pause. It cannot show which pod got an address while no agent ran (docs/tasks/upgrade.md).
+//! The state that only the agent has, not the kernel: the pod that each kernel key belongs to, and the counts of removed
+//! keys. It is saved in the state directory whenever it changes, so that a restart affects the figures no more than a pause.
+//! It cannot show which pod got an address while no agent ran (docs/tasks/upgrade.md).
 
 use std::time::{Duration, Instant, SystemTime};
 
@@ -15,20 +15,20 @@ use crate::{
     pods::{GoneAddresses, SavedPod},
 };
 
-/// The version of what is written. It stays when a field is added with `#[serde(default)]`, and is raised when a field
-/// changes its meaning.
+/// The version of the saved format. It stays the same when a field is added with `#[serde(default)]`, and is raised when a
+/// field changes its meaning.
 const FORMAT: u32 = 1;
-/// How old it may get while nothing is decided: the kernel has the counters themselves.
+/// How old the saved state may get while the attribution does not change. The counters themselves are in the kernel.
 pub const STALE: Duration = Duration::from_secs(10);
-/// After a writing, this many times as long as it took passes until the next.
+/// The pause after a save is this many times as long as the save took.
 const PAUSE_FACTOR: u32 = 10;
 
-/// What is read.
+/// The saved state, as it is read.
 #[derive(Deserialize)]
 pub struct Memory {
     /// When counting began.
     pub since: SystemTime,
-    /// The zero of the seconds in `aggregate`.
+    /// The moment from which `aggregate` counts its seconds.
     #[serde(with = "moment")]
     pub epoch: Instant,
     /// Highest `gc_entries`, by family.
@@ -43,7 +43,7 @@ pub struct Memory {
     pub peers: PeerCounts,
     /// Addresses that pods have and had.
     pub gone: GoneAddresses,
-    /// Their network namespaces and cgroups.
+    /// The pods' network namespaces and cgroups.
     #[serde(default)]
     pub pods: Vec<SavedPod>,
     /// Names that did not resolve.
@@ -51,7 +51,7 @@ pub struct Memory {
     pub names: NameCounts,
 }
 
-/// The same to be written.
+/// [`Memory`] as it is written.
 #[derive(Serialize)]
 pub struct Written<'a> {
     pub since: SystemTime,
@@ -79,7 +79,7 @@ impl Memory {
 }
 
 impl Written<'_> {
-    /// In MessagePack, with names: another version of tracer may have more fields.
+    /// Encodes as MessagePack with field names, because another version of tracer may have more fields.
     pub fn to_bytes(&self) -> Result<Vec<u8>> {
         let mut bytes = FORMAT.to_ne_bytes().to_vec();
         rmp_serde::encode::write_named(&mut bytes, self)?;
@@ -87,31 +87,31 @@ impl Written<'_> {
     }
 }
 
-/// Writes for the next agent, and remembers when it did.
+/// Saves the state for the next agent, and remembers when it did.
 #[derive(Default)]
 pub struct Writer {
     at: Option<Instant>,
-    /// How long the last writing took.
+    /// How long the last save took.
     took: Duration,
-    /// The number of decisions that the last writing includes.
+    /// The number of attribution decisions that the last save includes.
     decisions: u64,
     failed: bool,
 }
 
 impl Writer {
-    /// True if anything was decided since the last writing, or that is older than `age`. Never sooner than ten times as
-    /// long as the last writing took: if pods come and go without end, writing takes a tenth of one CPU at most.
+    /// True if the last save is older than `age`, or if there are new decisions. New decisions wait for ten times as long as
+    /// the last save took, so that saving takes at most a tenth of one CPU even if pods change constantly.
     pub fn is_due(&self, decisions: u64, age: Duration) -> bool {
         let elapsed = self.at.map_or(Duration::MAX, |at| at.elapsed());
         elapsed >= age || (decisions != self.decisions && elapsed >= self.took * PAUSE_FACTOR)
     }
 
-    /// True if a writing has been put off. Not if writing fails, because readers cannot wait for that.
+    /// True if a save has been postponed. False while saving fails, because readers cannot wait for it to work again.
     pub fn is_behind(&self, decisions: u64) -> bool {
         decisions != self.decisions && !self.failed
     }
 
-    /// Writes.
+    /// Saves the state.
     pub fn write(
         &mut self,
         state: &StateDir,
@@ -136,7 +136,7 @@ impl Writer {
     }
 }
 
-/// What the earlier agent wrote.
+/// Reads the state that the previous agent saved.
 pub fn recall(state: &mut StateDir) -> Option<Memory> {
     let read = state
         .memory()

@@ -1,6 +1,6 @@
 //! A thread that reads the answers to lookups, and finds the names that do not resolve ([`crate::aggregate::searches`]).
-//! [`pods`] counts them, [`services`] looks for what was meant, and [`servers`] notes which DNS servers work. [`sampler`]
-//! counts all kinds of queries while lookups fail.
+//! [`pods`] counts these names, [`services`] looks for the Service that each was meant for, and [`servers`] notes which DNS
+//! servers work. [`sampler`] counts all kinds of queries while lookups fail.
 
 mod clients;
 mod clock;
@@ -49,9 +49,9 @@ use crate::{
     settings::{NamePattern, Settings},
 };
 
-/// How often lookups are decided and the report is renewed.
+/// How often the results of searches are decided and the report is updated.
 const STEP: Duration = Duration::from_millis(250);
-/// The same while no name is in progress.
+/// Replaces [`STEP`] while no search is in progress.
 const IDLE_STEP: Duration = Duration::from_secs(1);
 /// Shortest pause between two readings of the ring.
 const PAUSE: Duration = Duration::from_millis(2);
@@ -59,21 +59,21 @@ const PAUSE: Duration = Duration::from_millis(2);
 const COST_FACTOR: u32 = 4;
 /// Most records that are read without a pause.
 const BATCH: usize = 4096;
-/// How long the kernel leaves out a name that a successful search passes. If the search then fails, it is still counted, but
-/// it is not known to have tried that name.
+/// How long the kernel mutes a name that a successful search tried on its way. If the search fails in this time, it is still
+/// counted, but the agent does not know that it tried that name.
 const MUTED_NS: u64 = 5_000_000_000;
-/// Most questions that are muted in one step. A crawler never asks one again.
+/// Most questions that are muted in one step. A crawler never repeats a question.
 const MUTES: u32 = 256;
 
 /// What the thread works with.
 pub struct Parts {
-    /// The ring.
+    /// The ring buffer of DNS answers.
     pub answers: Answers,
     /// The Services behind the backends that answer.
     pub translations: Option<Translations>,
     /// Shared with the ring's reader.
     pub clues: Arc<Mutex<Clues>>,
-    /// They list the owners that have counters. The thread exits when their sender is dropped.
+    /// The reports list the owners that have counters. The thread exits when their sender is dropped.
     pub reports: watch::Receiver<Arc<NodeReport>>,
     /// Where events go.
     pub hub: Arc<Hub>,
@@ -133,7 +133,7 @@ struct Worker {
     lost: u64,
     /// Questions that may still be muted in this step.
     mutes_left: u32,
-    /// Older records came while no agent ran, and some of them may be missing.
+    /// When this worker started. Older records were written while no agent ran, and some of them may be missing.
     started_ns: u64,
 }
 
@@ -164,7 +164,8 @@ impl Worker {
             }
             is_behind = has_lost;
             if stepped.elapsed() >= pauses::SHORTEST {
-                // The timeouts of the pause are not reported yet, and their searches would count as names that do not exist.
+                // Timeouts from the agent's pause are not reported yet. Without them, their searches would count as names
+                // that do not exist.
                 thread::sleep(IDLE_STEP);
             }
             if stepped.elapsed() >= step {
@@ -224,13 +225,13 @@ impl Worker {
         self.searches.add(answer, &name, client.conf.as_ref());
     }
 
-    /// The address that a client asked, if a load balancer at the socket has sent it to this backend.
+    /// The address that a client asked, if a socket-level load balancer has sent its query to this backend.
     fn called(&self, client: Key, backend: SocketAddr) -> Option<SocketAddr> {
         let translations = self.parts.translations.as_ref()?;
         Some(translations.called(client.net_cookie, backend)?.0)
     }
 
-    /// Takes what the searches have decided.
+    /// Counts the results of the searches.
     fn count(&mut self) {
         for (key, decided) in self.searches.take() {
             match decided {
@@ -331,7 +332,7 @@ impl Worker {
             .pods
             .report(&report, &mut self.servers, directory, now_ns);
         self.servers.add_facts(&mut names.facts, now_ns);
-        // Servers may disagree about a name that has come back.
+        // Servers may disagree about a name that has resolved again.
         let mut missing = names.facts.missing.iter();
         if missing.any(|of| of.recoveries > 0 && of.failed > 0) {
             self.sampler.note_failure(now_ns);

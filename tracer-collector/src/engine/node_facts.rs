@@ -78,22 +78,22 @@ use crate::{
     pods::{Resolver, kubernetes::Directory},
 };
 
-/// How long the thread receives changes before it looks whether something fails.
+/// How long the thread receives changes before it checks for failures.
 const PAUSE: Duration = Duration::from_secs(1);
 
 /// What the thread works with.
 pub struct Watcher {
-    /// The figures that show what fails. The thread ends with their sender.
+    /// The reports show what fails. The thread exits when their sender is dropped.
     pub reports: watch::Receiver<Arc<NodeReport>>,
-    /// Where events are.
+    /// Holds the recent events.
     pub hub: Arc<Hub>,
     /// Knows where the processes of a pod are.
     pub resolver: Arc<Mutex<Resolver>>,
-    /// Knows the Services that failures have led to.
+    /// Knows the Services that failed calls went to.
     pub directory: Option<Arc<Directory>>,
-    /// Show what still works.
+    /// The maps that show which calls still work.
     pub hints: Hints,
-    /// Have the losses and round-trip times.
+    /// The flows, for their losses and round-trip times.
     pub flows: Arc<Mutex<Flows>>,
     /// Where the facts go.
     pub facts: watch::Sender<Arc<NodeFacts>>,
@@ -214,11 +214,11 @@ fn fails(report: &NodeReport) -> bool {
     all.any(|figures| figures.episodes.iter().any(|e| e.recent.failed > 0))
 }
 
-/// What was read since something began to fail.
+/// The facts that were read since the failures began.
 #[derive(Default)]
 struct Failing {
     schedule: Schedule,
-    /// Those of the last reading.
+    /// The suspects of the last reading.
     suspects: Suspects,
     /// The readings of the window, and the last one before it.
     losses: VecDeque<(Instant, Counters)>,

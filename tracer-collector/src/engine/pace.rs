@@ -3,9 +3,9 @@
 
 use std::time::{Duration, Instant};
 
-/// Up to so many events a second are handled as they come.
+/// Up to this many events a second are handled as they come.
 const AT_ONCE: u64 = 100;
-/// With more, each may wait this long.
+/// At a higher rate, each event may wait this long.
 const PAUSE: Duration = Duration::from_millis(40);
 /// With a higher `--event-rate`, the ring could overflow during a pause.
 const HIGHEST_RATE: u64 = 1_000;
@@ -16,7 +16,7 @@ pub struct Pace {
     may_pause: bool,
     second: Instant,
     events: u64,
-    /// True if the second before had many.
+    /// True if the previous second had more than [`AT_ONCE`] events.
     was_flood: bool,
 }
 

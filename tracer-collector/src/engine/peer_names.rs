@@ -1,7 +1,8 @@
 //! Adds the names of the other end to events: the Service that was called, the pod that got the packets, its node.
 //!
-//! A thread of its own does that, so that the ring's reader waits neither for the table of connections nor for names. An
-//! event waits for a name no longer than it may wait for its pod's. If nothing can be learned soon, it does not wait.
+//! A separate thread does this, so that the ring's reader waits neither for the conntrack table nor for names. An event
+//! waits for the peer's name no longer than it may wait for its own pod's name. If nothing can be learned soon, it does not
+//! wait.
 
 mod ends;
 mod naming;
@@ -40,18 +41,18 @@ use crate::{
 
 /// How often waiting events look for new names.
 const RETRY: Duration = Duration::from_millis(50);
-/// A dropped SYN may wait so long for names in any case. One from outside the node has used up its time waiting for a pod, and
-/// may be the only event of its call.
+/// A dropped SYN may always wait this long for names. A SYN from outside the node has already used up its time waiting for a
+/// pod, and may be the only event of its call.
 const SYN_WAIT: Duration = Duration::from_millis(500);
-/// Most events on their way through the thread. Others are published without names.
+/// Most events that the thread holds at a time. Further events are published without names.
 const MOST: usize = 5_000;
-/// Most questions to the table of connections in a second. Each takes about 12 µs.
+/// Most conntrack lookups in a second. Each takes about 12 µs.
 const MOST_LOOKUPS: usize = 500;
-/// The default of `nf_conntrack_tcp_timeout_close`. For an older event, a missing entry shows nothing.
+/// The default of `nf_conntrack_tcp_timeout_close`. For an older event, a missing conntrack entry proves nothing.
 const KEPT_AFTER_RESET: Duration = Duration::from_secs(10);
-/// Protocol errors get only the first of them, and no walk.
+/// Protocol errors may use only the first `ERROR_LOOKUPS` lookups of each second, and no walk through the table.
 const ERROR_LOOKUPS: usize = 20;
-/// A walk through the whole table counts as so many of them.
+/// A walk through the whole table counts as this many lookups.
 const WALK_COST: usize = 249;
 /// Most addresses of a client that are tried.
 const MOST_SOURCES: usize = 2;
@@ -77,7 +78,7 @@ pub struct Publisher {
 )]
 enum Message {
     Event(Unnamed),
-    /// Nothing follows.
+    /// No more events follow.
     End,
 }
 
@@ -85,7 +86,7 @@ enum Message {
 struct Unnamed {
     /// When it failed.
     at: Instant,
-    /// When it is published at the latest.
+    /// The deadline for publishing it.
     due: Instant,
     event: Event,
     /// True if connection tracking has its call.
@@ -117,7 +118,7 @@ impl Publisher {
             event,
             is_tracked: false,
         });
-        // The thread has ended after a fault of its own.
+        // Sending fails only if the thread has ended after an internal error.
         if let Err(lost) = names.send(message)
             && let Message::Event(lost) = lost.0
         {
@@ -133,7 +134,7 @@ pub struct PeerNames {
 }
 
 impl PeerNames {
-    /// Starts the thread on the node with this name, and returns where it takes events.
+    /// Starts the thread for the node with this name. Also returns the publisher that sends events to the thread.
     pub fn start(
         node: Arc<str>,
         hub: Arc<Hub>,
@@ -171,7 +172,7 @@ impl PeerNames {
         Ok((Self { names, worker }, publisher))
     }
 
-    /// Publishes what still waits.
+    /// Publishes the waiting events, and ends the thread.
     pub fn finish(self) {
         // It fails only if the thread has ended.
         let _ = self.names.send(Message::End);
@@ -187,7 +188,7 @@ struct Worker {
     hub: Arc<Hub>,
     resolver: Arc<Mutex<Resolver>>,
     directory: Option<Arc<Directory>>,
-    /// Has the data path.
+    /// The node's facts, for their data path.
     facts: watch::Receiver<Arc<NodeFacts>>,
     /// Events that were sent to this thread and are not published yet.
     passing: Arc<AtomicUsize>,
@@ -197,7 +198,7 @@ struct Worker {
     /// [`Directory::ended`] when the waiting events last looked for names.
     seen: u64,
     second: Instant,
-    /// Questions to the table of connections since then.
+    /// Conntrack lookups since `second`.
     looked_up: usize,
     conntrack: Table,
     /// True if the kernel was seen to track connections in this second.
@@ -240,7 +241,8 @@ impl Worker {
         }
     }
 
-    /// Looks for names again: for all waiting events if there are new ones, else for those that are due.
+    /// Looks for names again: for all waiting events if the directory has new answers, otherwise only for events that are
+    /// due.
     fn retry(&mut self) {
         let ended = self.directory.as_ref().map_or(0, |of| of.ended());
         let has_news = ended != self.seen;
@@ -262,7 +264,7 @@ impl Worker {
             dns_cache: &facts.data_path.dns_cache,
             node: &self.node,
             resolver: &self.resolver,
-            // Applications may return errors all day, so the plugin names their servers.
+            // Applications may return errors all day, so the agent leaves it to the kubectl plugin to name their servers.
             directory: self
                 .directory
                 .as_deref()
@@ -298,8 +300,8 @@ impl Worker {
         self.hub.publish(unnamed.at, unnamed.event);
     }
 
-    /// Adds the address that netfilter sent the packets to, if the table of connections still shows it. It does not if the
-    /// other end has refused the connection. True if it has the connection.
+    /// Adds the backend that netfilter sent the packets to, if conntrack still has the entry. The entry is gone if the other
+    /// end has refused the connection. True if conntrack has the connection.
     fn find_backend(&mut self, event: &mut Event) -> bool {
         let Some((protocol, sources, called)) = self.connection(event) else {
             return false;
@@ -415,7 +417,8 @@ impl Worker {
     }
 }
 
-/// True if the connection was established, and its packets have left the client's pod. Only then must its entry have replies.
+/// True if the connection was established, and its packets have left the client's pod. Only then must its conntrack entry
+/// show replies.
 fn was_open_at_client(connection: &Connection) -> bool {
     use Outcome::{Other, Refused, Timeout, Unreachable};
     connection.dialogue.side == Some(Side::Client)

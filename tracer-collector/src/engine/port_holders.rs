@@ -1,8 +1,8 @@
-//! Who has the source port that a masquerade gave to a dropped packet.
+//! Finds the client that holds the source port that a masquerade gave to a dropped packet.
 //!
-//! If netfilter finds no free port, or two packets get the same one at the same time, the kernel drops the packet for the
-//! same reason as a rule does. Only the table of connections shows the difference. A thread of its own looks there, so
-//! that the ring's reader does not wait for the kernel, and then publishes the event.
+//! If netfilter finds no free port, or two packets get the same port at the same time, the kernel drops the packet with the
+//! same drop reason as a rule does. Only the conntrack table shows the difference. A separate thread looks the port up and
+//! then publishes the event, so that the ring's reader does not wait for the kernel.
 
 use std::{
     fs, io,
@@ -24,7 +24,7 @@ use crate::{
     pods::{self, Resolver},
 };
 
-/// Most questions in a second.
+/// Most conntrack lookups in a second.
 const MOST: usize = 20;
 /// After this time, the connection in the table may be a later attempt of the same client: TCP repeats after one second.
 const RETRIED: Duration = Duration::from_millis(500);
@@ -40,15 +40,15 @@ pub struct PortHolders {
     /// Started with the first question.
     worker: Option<(SyncSender<Question>, JoinHandle<()>)>,
     second: Instant,
-    /// Questions since then.
+    /// Lookups since `second`.
     asked: usize,
 }
 
-/// An event that waits for its answer.
+/// An event that waits for its conntrack lookup.
 struct Question {
     /// When the packet was dropped.
     at: Instant,
-    /// When the event is published at the latest.
+    /// The deadline for publishing the event.
     due: Instant,
     /// Inode of the namespace that it was dropped in; 0 if unknown.
     netns: u32,
@@ -67,7 +67,7 @@ impl PortHolders {
         }
     }
 
-    /// Takes an event that the table may explain, to publish it with the answer. Returns all others.
+    /// Takes an event that conntrack may explain, and publishes it after the lookup. Returns any other event to the caller.
     pub fn take(&mut self, at: Instant, due: Instant, netns: u32, event: Event) -> Option<Event> {
         if Packet::of(&event.details).is_none() || !self.may_ask() {
             return Some(event);
@@ -111,7 +111,7 @@ impl PortHolders {
         Some((sender, worker.ok()?))
     }
 
-    /// Publishes what still waits.
+    /// Publishes the waiting events, and ends the thread.
     pub fn finish(&mut self) {
         if let Some((questions, worker)) = self.worker.take() {
             drop(questions);
@@ -153,7 +153,7 @@ fn answer(questions: &Receiver<Question>, resolver: &Mutex<Resolver>, publisher:
     }
 }
 
-/// The connection with these answers, in another namespace than the agent's if there is one.
+/// The conntrack entry with this reply tuple. Searches in `netns` if it is given, otherwise in the agent's namespace.
 fn find(answer: Tuple, netns: Option<u32>) -> io::Result<Option<Entry>> {
     let Some(netns) = netns else {
         return entries::with_reply(answer);
@@ -185,9 +185,9 @@ fn complete(details: &mut Details, holder: Option<SocketAddr>, resolver: &Mutex<
 /// The first packet of a connection, dropped after its source was translated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Packet {
-    /// As the client sent it.
+    /// The tuple that the client sent.
     original: Tuple,
-    /// What its answer would be.
+    /// The tuple that a reply would have.
     answer: Tuple,
 }
 
@@ -231,14 +231,14 @@ impl Packet {
         })
     }
 
-    /// The client of the connection that has the port. The packet's own client if another packet of the same connection
-    /// was faster.
+    /// The client of the connection that holds the port. That is the packet's own client if another packet of the same
+    /// connection was faster.
     fn holder(&self, entry: &Entry, is_retried: bool) -> Option<SocketAddr> {
         let client = entry.original.source;
         let is_known = if entry.original == self.original {
             !is_retried
         } else {
-            // Its own address would mean the same connection.
+            // The packet's own source address would be read as the same connection.
             client != self.original.source
         };
         is_known.then_some(client)

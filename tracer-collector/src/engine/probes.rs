@@ -1,5 +1,4 @@
-//! What the agent has in the kernel: the loaded programs and their maps. Some programs are attached to nothing; the agent
-//! runs them itself.
+//! The agent's loaded eBPF programs and their maps. Some programs are not attached to any hook; the agent runs them itself.
 
 use anyhow::Result;
 use aya::util::online_cpus;
@@ -22,7 +21,7 @@ pub struct Probes {
 }
 
 impl Probes {
-    /// Without an error so far.
+    /// Starts with an error count of 0.
     pub fn new(programs: Loaded, maps: Maps) -> Self {
         Self {
             programs,
@@ -79,7 +78,7 @@ impl Probes {
         }
     }
 
-    /// Settles refusals that wait for a packet on a CPU where nothing happens any more.
+    /// Settles refused neighbour entries that still wait for their packet on a CPU where nothing happens any more.
     pub fn end_stale_refusals(&mut self) {
         if !self.programs.runs() {
             return;
@@ -101,7 +100,7 @@ impl Probes {
         }
     }
 
-    /// Removes keys that cannot be counted under again from the kernel's maps.
+    /// Removes the keys that can get no further counts from the kernel's maps.
     pub fn delete_expired(&mut self, expired: &dead_endpoints::Expired) {
         for key in &expired.attempts {
             self.maps.delete_attempts(key);

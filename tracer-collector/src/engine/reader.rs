@@ -43,13 +43,14 @@ use crate::{
     sys,
 };
 
-/// How long an event may wait for its pod's name and for that of the other end. Shorter than the counters' wait, because events should arrive quickly.
+/// How long an event may wait for the names of its pod and of the other end. Shorter than the counters' wait, because events
+/// should arrive quickly.
 const HOLD: Duration = Duration::from_secs(2);
 /// How often the pods of waiting events are looked up again.
 const RETRY: Duration = Duration::from_millis(100);
 /// How many events may wait. After that, the oldest is published without a name.
 const MAX_WAITING: usize = 10_000;
-/// How old the pods' addresses may be. They are not asked for more often, because that enters every network namespace.
+/// How old the pods' addresses may be. They are not refreshed more often, because a refresh enters every network namespace.
 const ADDRESSES_AGE: Duration = Duration::from_millis(200);
 /// Records read before other tasks of the runtime get a turn.
 const BATCH: usize = 256;
@@ -62,7 +63,7 @@ pub struct Reader {
     resolver: Arc<Mutex<Resolver>>,
     publisher: Publisher,
     waiting: VecDeque<(Instant, Record)>,
-    /// With the pod, if it was known at once.
+    /// The failures that wait for a follow-up, each with its pod if that was known at once.
     follow_ups: FollowUps<Option<Arc<Owner>>>,
     port_holders: PortHolders,
     peer_names: Option<PeerNames>,
@@ -88,7 +89,7 @@ pub fn run(
             tokio::select! {
                 () = stop.cancelled() => break,
                 _ = retry.tick(), if !reader.waiting.is_empty() || !reader.follow_ups.is_empty() => {
-                    // What follows a failure may be in the ring already.
+                    // A failure's follow-up may be in the ring already.
                     let now = Instant::now();
                     let is_empty = drain(ring.get_mut(), &mut reader, &undecodable);
                     reader.release(Some(if is_empty { now } else { moment(reader.read_until_ns) }));
@@ -130,7 +131,7 @@ fn drain(ring: &mut Ring, reader: &mut Reader, undecodable: &AtomicU64) -> bool 
 }
 
 impl Reader {
-    /// With the node's name and the other `settings`.
+    /// Takes the node's name and the other options from `settings`.
     pub fn new(
         settings: &Settings,
         reasons: Arc<Reasons>,
@@ -155,7 +156,7 @@ impl Reader {
         }
     }
 
-    /// What it shares with the thread that follows names.
+    /// The clues that the reader shares with the `names` thread.
     pub(super) fn clues(&self) -> Arc<Mutex<Clues>> {
         self.clues.clone()
     }
@@ -165,7 +166,7 @@ impl Reader {
         self.translations = translations;
     }
 
-    /// From now on, events get the names of the other end. The directory knows those of other nodes.
+    /// From now on, events get the names of the other end. The directory knows the names on other nodes.
     pub fn name_peers(
         &mut self,
         hub: Arc<Hub>,
@@ -181,7 +182,7 @@ impl Reader {
         Ok(())
     }
 
-    /// Decodes a record of the ring. Publishes it, or keeps it until its pod's name and what follows it are known.
+    /// Decodes a record of the ring. Publishes it, or keeps it until its pod's name and its follow-up are known.
     pub fn read(&mut self, record: &[u8]) -> Result<()> {
         self.pace.count();
         if let Some(follow_up) = hooks::follow_up(record) {
@@ -208,7 +209,7 @@ impl Reader {
         Ok(())
     }
 
-    /// Goes on with the failures that nothing has followed until this moment. Without a moment, with all.
+    /// Passes on the held failures that have got no follow-up by `now`. If `now` is `None`, passes on all of them.
     fn release(&mut self, now: Option<Instant>) {
         while let Some(due) = self.follow_ups.due(now) {
             self.take(due);
@@ -216,7 +217,7 @@ impl Reader {
     }
 
     fn take(&mut self, (since, record, owner): Held<Option<Arc<Owner>>>) {
-        // That of a long poll may lie ahead.
+        // For a long poll, `since` may be in the future.
         let since = since.min(Instant::now());
         if let Some(owner) = owner {
             self.publish(owner, record, since);
@@ -316,7 +317,7 @@ impl Reader {
     }
 }
 
-/// How long ago the kernel saw it.
+/// The time since a kernel timestamp.
 fn age(ktime_ns: u64) -> Duration {
     monotonic().saturating_sub(Duration::from_nanos(ktime_ns))
 }

@@ -16,10 +16,10 @@ use tokio::sync::watch;
 
 use crate::export::report::NodeReport;
 
-/// How often the counters are read while nobody scrapes.
+/// How often the counters are read while nothing scrapes the metrics.
 pub const COLLECT_INTERVAL: Duration = Duration::from_secs(1);
-/// A report is fresh until it is this many times as old as its reading took. So reading takes at most a tenth of one CPU,
-/// however many pods there are and however often somebody scrapes.
+/// A report stays fresh for this many times as long as its reading took. So reading takes at most a tenth of one CPU,
+/// regardless of the number of pods and scrapes.
 const FRESH_FACTOR: u32 = 10;
 /// A report is fresh at least this long.
 const FRESH_MIN: Duration = Duration::from_millis(100);
@@ -28,7 +28,7 @@ const FRESH_MIN: Duration = Duration::from_millis(100);
 pub enum Request {
     /// A fresh report.
     Report(SyncSender<Arc<NodeReport>>),
-    /// Its end.
+    /// The collector must stop.
     Stop,
 }
 
@@ -44,7 +44,7 @@ pub struct Reports {
 }
 
 impl Reports {
-    /// With the collector's side of the requests.
+    /// Also returns the receiver from which the collector reads the requests.
     pub fn new(latest: watch::Receiver<Arc<NodeReport>>) -> (Self, Receiver<Request>) {
         let (requests, received) = channel();
         (Self { requests, latest }, received)
@@ -55,8 +55,8 @@ impl Reports {
         self.latest.borrow().clone()
     }
 
-    /// A fresh report. Blocks during a reading of the counters if there is none. An error if the collector has ended:
-    /// figures that stand still are worse than none.
+    /// A fresh report. If there is none, blocks while the counters are read. An error if the collector has ended, because
+    /// frozen figures are worse than none.
     pub fn fresh(&self) -> Result<Arc<NodeReport>> {
         let latest = self.latest();
         if is_fresh(&latest) && !latest.is_unsaved {
@@ -142,7 +142,7 @@ mod tests {
         });
         assert!(Arc::ptr_eq(&reports.fresh().unwrap(), &second));
         collector.join().unwrap();
-        // The collector has ended, and nobody waits for it in vain.
+        // The collector has ended, so a request fails instead of blocking.
         reports.fresh().err().unwrap();
         assert_eq!(reports.latest().at, aged(&first, Duration::from_secs(1)).at);
         reports.stop();

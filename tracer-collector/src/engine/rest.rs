@@ -1,7 +1,7 @@
 //! Decides when the collector may rest: wake less often, and read only the node's totals instead of every pod's counters.
 //!
-//! Every failure is in those totals, so it is noticed as soon as without the rest. Only successful calls reach the pods' figures
-//! later. A request for a report always gets a full reading.
+//! Every failure shows in those totals, so resting does not delay its detection. Only successful calls reach the pods'
+//! figures later. A request for a report always gets a full reading.
 
 use std::time::{Duration, Instant};
 
@@ -43,9 +43,9 @@ impl Rest {
         self.disturbed = Instant::now();
     }
 
-    /// Ends it if the report has anything that must be followed. True if it goes on, and the node's totals have no new
-    /// failure. A dropped packet alone does not end it, because most nodes drop a few.
-    /// `events`: how many were published, without protocol errors.
+    /// Ends the rest if the report shows anything that needs attention. True if the rest continues and the node's totals
+    /// have no new failure. A dropped packet alone does not end the rest, because most nodes drop a few.
+    /// `events`: the number of published events, without protocol errors.
     pub fn note(&mut self, totals: &Reading, report: &NodeReport, events: u64) -> bool {
         if needs_attention(report) {
             self.disturb();
@@ -73,7 +73,7 @@ fn failure_sum(totals: &Reading, report: &NodeReport) -> u64 {
     let hooks = Hook::ALL.into_iter().filter(|hook| *hook != Hook::Cgroups);
     let records = hooks.map(|hook| {
         let of = totals.ring[hook as usize];
-        // These records include protocol errors, which need no reading.
+        // The TCP hook's records include protocol errors, which need no full reading.
         let sent = if hook == Hook::Tcp { 0 } else { of.sent };
         sent + of.lost + of.suppressed
     });

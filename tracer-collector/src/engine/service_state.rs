@@ -26,7 +26,7 @@ pub struct Call<'a> {
     pub is_to_node: bool,
     /// `TCP` or `UDP`.
     pub protocol: &'static str,
-    /// When.
+    /// When the call began and ended.
     pub span: Span,
     /// True if the node is known to have left its destination unchanged.
     pub is_untranslated: bool,
@@ -34,11 +34,11 @@ pub struct Call<'a> {
     pub is_refused: bool,
     /// True for a dropped packet. The other calls are those of this node's clients.
     pub is_dropped: bool,
-    /// This node's name, unless the call leaves it for a node's address.
+    /// This node's name. `None` if the call goes to the address of another node.
     pub node: Option<&'a str>,
 }
 
-/// `selection` finds the Service's pods, which takes a request.
+/// The state of the Service that may explain the call. `selection` finds the Service's pods, which takes an API request.
 pub fn of(
     call: Call,
     spec: &Spec,

@@ -25,7 +25,7 @@ use crate::bpf::trace::Probe;
 
 /// Most traces at a time.
 const MOST_SESSIONS: usize = 32;
-/// A trace ends if its asker is silent for so long.
+/// A trace ends if its requester has not polled for this long.
 const LEASE: Duration = Duration::from_secs(7);
 /// How long the agent's own traces last.
 const AUTOMATIC: Duration = Duration::from_secs(10);
@@ -33,11 +33,11 @@ const AUTOMATIC: Duration = Duration::from_secs(10);
 const READ_INTERVAL: Duration = Duration::from_millis(10);
 /// How long a finished trace stays in the snapshot.
 const KEPT_FOR: Duration = Duration::from_mins(10);
-/// Most traces that stay, and most packets in all of them.
+/// Most finished traces that are kept, and most packets in all of them.
 const KEPT_TRACES: usize = 16;
 const KEPT_PACKETS: usize = 4096;
 
-/// Finished traces with their ends, the newest first.
+/// Finished traces with their end times, the newest first.
 type Kept = Arc<Mutex<Vec<(Instant, Trace)>>>;
 
 enum Request {
@@ -46,7 +46,7 @@ enum Request {
     Suggest(Vec<Target>),
 }
 
-/// The way to that thread, which ends when this is dropped.
+/// The handle of the tracing thread. The thread ends when this is dropped.
 pub struct Traces {
     /// The error is the reason why this agent does not trace.
     requests: Result<SyncSender<Request>, String>,
@@ -97,7 +97,7 @@ impl Traces {
     /// Traces these targets if the budget allows it.
     pub fn suggest(&self, targets: Vec<Target>) {
         if let (Ok(requests), false) = (&self.requests, targets.is_empty()) {
-            // The next look suggests them again.
+            // If the queue is full, the next check suggests the targets again.
             let _ = requests.try_send(Request::Suggest(targets));
         }
     }
@@ -126,17 +126,17 @@ impl Tracer {
             } else {
                 READ_INTERVAL
             });
-            // Before a poll, so that its answer has all packets up to it.
+            // Read before a poll is answered, so that the answer has all packets up to the poll.
             let records = self.probe.read();
             for session in &mut self.sessions {
                 session.note(&records, &mut self.probe);
             }
             match request {
-                // If the asker is gone, the lease ends the trace.
+                // If the requester is gone, its lease expires and ends the trace.
                 Ok(Request::Poll(poll, reply)) => {
                     let began = Instant::now();
                     drop(reply.send(self.poll(&poll)));
-                    // Attaching may take seconds on a busy node, in which no asker could be heard.
+                    // Attaching may take seconds on a busy node. No poll is received in that time, so extend the leases.
                     for session in &mut self.sessions {
                         session.polled += began.elapsed();
                     }
@@ -167,7 +167,7 @@ impl Tracer {
             poll.targets.len() <= MOST_TARGETS,
             "a trace has at most {MOST_TARGETS} targets"
         );
-        // A user gets all of the ring and the maps.
+        // A user's trace gets the whole ring and all maps, so automatic traces end.
         if self.sessions.iter().any(|of| of.is_automatic) {
             self.budget.interrupt(&poll.targets);
             self.end(|of| of.is_automatic);

@@ -1,5 +1,5 @@
-//! Gives a failure back the address that the application called, if a BPF program replaced that at the socket. The socket
-//! knows only the backend then.
+//! Restores the address that the application called in a failure's record, if a BPF program replaced that address at the
+//! socket. The socket itself then knows only the backend.
 
 use std::{mem, net::SocketAddr, time::Duration};
 

@@ -25,7 +25,7 @@ use crate::{
 const IDLE_NS: u64 = 120 * SECOND_NS;
 /// The settings of a client are read again after this time.
 const SETTINGS_NS: u64 = 60 * SECOND_NS;
-/// The same for another process of that client, or if they could not be read.
+/// Replaces [`SETTINGS_NS`] if another process of the client asks, or if the settings could not be read.
 const RETRY_NS: u64 = SECOND_NS;
 /// How long the thread waits for a file.
 const PATIENCE: Duration = Duration::from_secs(1);
@@ -43,20 +43,20 @@ pub struct Client {
     pub conf: Option<Arc<ResolvConf>>,
     /// Answers since the last step.
     pub answers: u64,
-    /// Those that were detours.
+    /// How many of these answers were detours: NXDOMAIN on the way through a search list.
     pub detours: u64,
-    /// When some were last skipped.
+    /// When answers to this client were last skipped.
     pub gap_ns: u64,
-    /// When one last became a sample of what works.
+    /// When an answer to this client was last taken as a sample of a working server.
     pub sampled_ns: u64,
     /// Outside names that got an address below a search domain.
     pub captures: Captures,
-    /// Its `resolv.conf`, whichever server it asks, and when that was read.
+    /// Its `resolv.conf`, even if it asks a server that is not listed there, and when the file was read.
     file: (Option<Arc<ResolvConf>>, u64),
     owner: Option<Arc<Owner>>,
     /// When the settings were read, and for which process.
     read: Option<(u64, u32)>,
-    /// True if reading its file did not end.
+    /// True if reading its `resolv.conf` timed out.
     is_stuck: bool,
     last_ns: u64,
 }
@@ -118,19 +118,19 @@ impl Clients {
         client.file.0.clone()
     }
 
-    /// True if a later pod has the name of this one.
+    /// True if a later pod has the same name as this one.
     pub fn is_replaced(&self, owner: &Arc<Owner>) -> bool {
         lock(&self.resolver).is_replaced(owner)
     }
 
-    /// Its pod.
+    /// The client's pod.
     pub fn owner(&mut self, key: Key) -> Arc<Owner> {
         let client = self.known.get_mut(&key);
         let owner = client.and_then(|client| client.owner(key, &self.resolver));
         owner.unwrap_or_else(Owner::unknown)
     }
 
-    /// The same for a client that may never have got an answer.
+    /// Like [`Self::owner`], for a client that may never have got an answer.
     pub fn owner_of_failing(&mut self, key: Key, netns: u32, at_ns: u64) -> Option<Arc<Owner>> {
         let mut unknown = Client {
             netns,
@@ -141,7 +141,7 @@ impl Clients {
         client.owner(key, &self.resolver)
     }
 
-    /// The addresses from which it may ask.
+    /// The source addresses that the client's queries may have.
     pub fn addresses(&mut self, key: Key) -> Vec<std::net::IpAddr> {
         let owner = self.owner(key);
         let resolver = lock(&self.resolver);
@@ -162,7 +162,7 @@ impl Clients {
         }
     }
 
-    /// Calls back with each client that has counted something and with its pod. Forgets the idle ones.
+    /// Calls `take` with each client that has new counts, and with its pod. Forgets idle clients.
     pub fn hand_over(&mut self, now_ns: u64, mut take: impl FnMut(&Arc<Owner>, &mut Client)) {
         self.known.retain(|key, client| {
             if client.answers > 0
@@ -198,7 +198,8 @@ impl Client {
         self.owner.clone()
     }
 
-    /// From the process that asked. If that has ended, or has another ID for the agent, from another one of its pod.
+    /// Reads the settings from the process that asked. If that process has ended, or the agent sees it under another PID,
+    /// reads them from another process of its pod.
     fn read_settings(&mut self, answer: &Answer, resolver: &Mutex<Resolver>, readers: &Arc<()>) {
         let server = answer.server().ip().to_canonical();
         // An application that asks another server has settings of its own.

@@ -15,7 +15,7 @@ pub fn time_of(ktime_ns: u64) -> SystemTime {
     before(SystemTime::now(), Duration::from_nanos(age))
 }
 
-/// The same as facts have it.
+/// [`time_of`] as RFC 3339 text, the format that facts use.
 pub fn stamp(ktime_ns: u64) -> String {
     humantime::format_rfc3339_millis(time_of(ktime_ns)).to_string()
 }

@@ -30,19 +30,19 @@ use crate::{
     },
 };
 
-/// Names of a pod with a count of their own.
+/// Most names of a pod that are counted separately.
 const MOST_NAMES: usize = 16;
 /// This many of them are reported. The others are added up.
 const REPORTED: usize = 5;
-/// Examples of those.
+/// How many of the other names are reported as examples.
 const EXAMPLES: usize = 3;
 /// A name is remembered for this long after its last failure, because a pod that crashes asks only once in five minutes.
 const REMEMBERED_NS: u64 = 600 * SECOND_NS;
 /// The API server is asked about a name for this long after its last failure.
 const ASKED_NS: u64 = 10 * SECOND_NS;
-/// Events a second for each pod.
+/// Most events a second for each pod.
 const EVENTS_OF_POD: u32 = 20;
-/// The same for the node. A pod's first event in a second always passes.
+/// Most events a second for the node. A pod's first event in a second always passes.
 const EVENTS_OF_NODE: u32 = 100;
 /// With fewer wasted queries in the window, `ndots` is not worth a hint.
 const MANY_DETOURS: u64 = 100;
@@ -94,7 +94,7 @@ pub struct Pods {
     window_ns: u64,
     known: BTreeMap<Instance, Pod>,
     unresolved: u64,
-    /// With the time of the last count.
+    /// The count of each owner, and when it last grew.
     by_owner: BTreeMap<Arc<Owner>, (u64, u64)>,
     events: Rate,
     /// The inode of the host's network namespace.
@@ -118,7 +118,7 @@ impl Pods {
         }
     }
 
-    /// Counts failed lookups. True if they may have an event.
+    /// Counts failed lookups. True if the rate limits allow an event for them.
     pub fn add(&mut self, owner: &Arc<Owner>, miss: &Miss, report: &NodeReport) -> bool {
         let at_ns = miss.head.ktime_ns;
         let owners = &report.figures.owners;
@@ -135,7 +135,7 @@ impl Pods {
         let pod = self.known.entry(instance(owner)).or_default();
         let known = pod.names.iter().position(|of| of.last.name == miss.name);
         let place = known.unwrap_or_else(|| {
-            // Names that fail again and again stay in a flood of others.
+            // Names that fail repeatedly are kept, even during a flood of other names.
             let worth = |of: &Missing| (of.failed.total.min(3), of.failed.last_ns);
             let least = (0..pod.names.len()).min_by_key(|place| worth(&pod.names[*place]));
             if let Some(least) = least.filter(|_| pod.names.len() == MOST_NAMES) {
@@ -152,7 +152,7 @@ impl Pods {
             pod.names.len() - 1
         });
         let name = &mut pod.names[place];
-        // It has worked in between, so this is another failure.
+        // The name has resolved in between, so this is a new failure.
         if name
             .resolved_ns
             .is_some_and(|resolved_ns| resolved_ns > name.failed.last_ns)
@@ -167,7 +167,7 @@ impl Pods {
         events == 1 || events <= EVENTS_OF_POD && self.events.add(second) <= EVENTS_OF_NODE
     }
 
-    /// A name that had failed got an address.
+    /// Notes that a name that had failed got an address.
     pub fn found(&mut self, owner: &Arc<Owner>, name: &DnsName, server: SocketAddr, now_ns: u64) {
         let names = self
             .known
@@ -181,7 +181,7 @@ impl Pods {
         }
     }
 
-    /// Takes what one of its clients has counted.
+    /// Adds the counts of a client to its pod.
     pub fn take_from(&mut self, owner: &Arc<Owner>, client: &mut Client, now_ns: u64) {
         let pod = self.known.entry(instance(owner)).or_default();
         pod.answers.add(now_ns, client.answers);
@@ -194,7 +194,7 @@ impl Pods {
         }
     }
 
-    /// Forgets the facts of replaced pods, because they would be taken for those of their successors.
+    /// Forgets the facts of replaced pods, because they would be attributed to the new pods with the same names.
     pub fn forget_replaced(&mut self, resolver: &Resolver) {
         self.known
             .retain(|(owner, _), _| !resolver.is_replaced(owner));
@@ -236,7 +236,7 @@ impl Pods {
     }
 }
 
-/// What one report is made with.
+/// The inputs for one report.
 struct Look<'a> {
     servers: &'a mut Servers,
     directory: Option<&'a Directory>,
@@ -247,7 +247,7 @@ struct Look<'a> {
 }
 
 impl Pod {
-    /// False if it has nothing to remember.
+    /// Adds the pod's facts. False if the pod can be forgotten.
     fn add_facts(&mut self, owner: &Arc<Owner>, look: &mut Look, facts: &mut NameFacts) -> bool {
         let from_ns = look.from_ns;
         let (queries, wasted) = (self.answers.since(from_ns), self.detours.since(from_ns));
@@ -345,7 +345,8 @@ impl Missing {
         let searched_in = conf.and_then(|conf| conf.cluster_domain());
         let domains = look.servers.domains(server).to_vec();
         let known = match &domains[..] {
-            // The server knows better than the kubelet. Multi-cluster Services have a domain of their own.
+            // The server's answers are more reliable than the kubelet's search list. Multi-cluster Services have a domain of
+            // their own.
             [only] if !only.starts_with("clusterset.") => Some(only.as_str()),
             _ => searched_in,
         };

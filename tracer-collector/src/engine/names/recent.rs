@@ -5,20 +5,20 @@ use std::collections::VecDeque;
 /// The kernel's clock counts nanoseconds.
 pub const SECOND_NS: u64 = 1_000_000_000;
 
-/// What happened, by second.
+/// Counts by second.
 #[derive(Debug, Default)]
 pub struct Recent {
     seconds: VecDeque<(u64, u64)>,
-    /// All that was ever added.
+    /// The sum of all counts that were ever added.
     pub total: u64,
-    /// When the first of it happened.
+    /// When the first count was added.
     pub first_ns: u64,
-    /// When the last did.
+    /// The time of the latest count.
     pub last_ns: u64,
 }
 
 impl Recent {
-    /// Adds what happened at that time.
+    /// Adds a count for the time `at_ns`.
     pub fn add(&mut self, at_ns: u64, count: u64) {
         if self.total == 0 {
             self.first_ns = at_ns;
@@ -31,14 +31,14 @@ impl Recent {
         }
     }
 
-    /// Takes over another count.
+    /// Adds the counts of `other`.
     pub fn absorb(&mut self, other: &Self) {
         for (second, count) in &other.seconds {
             self.add((second * SECOND_NS).max(other.first_ns), *count);
         }
     }
 
-    /// Forgets what happened before, and returns the rest.
+    /// Forgets the counts before `from_ns`, and returns the sum of the rest.
     pub fn since(&mut self, from_ns: u64) -> u64 {
         let old = self
             .seconds

@@ -18,7 +18,7 @@ pub fn of(named: &Named, host: Option<&str>, client: &str) -> Option<Replicas> {
             .filter(|pod| pod.life.deleted.is_none())
     };
     let unready = || staying().filter(|pod| pod.life.ready.is_none());
-    // Only pods that have a host name show that the others' names are right.
+    // Only pods that have a host name prove that such names are valid for the Service.
     let hosts = || {
         staying()
             .filter(|pod| pod.life.service.is_some())

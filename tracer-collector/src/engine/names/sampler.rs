@@ -19,16 +19,17 @@ use crate::{
 };
 
 const PERIOD_NS: u64 = 10 * SECOND_NS;
-/// Queries of the node in a period while lookups fail. One share may have two thirds: two seconds of a server that forwards
-/// 1,000 queries a second, which is the limit on AWS.
+/// The node's budget of queries for one period while lookups fail. One share (a group of network namespaces) may use two
+/// thirds of it: two seconds of a server that forwards 1,000 queries a second, which is the limit on AWS.
 const WHILE_FAILING: u32 = 6000;
-/// The same while the node only has a DNS server. Its own counters do not show all that its clients suffer from.
+/// The budget while nothing fails, but the node has a DNS server. A server's own counters do not show all problems of its
+/// clients.
 const WHILE_SERVING: u32 = 200;
-/// Each share gets at least so many.
+/// Each share gets at least this many queries.
 const FEWEST: u32 = 16;
 /// Most records that are read without a pause.
 const BATCH: usize = 4096;
-/// The facts are renewed at most this often, and with at most one part in so many of a CPU.
+/// The facts are updated at most once per `RENEWED`, and with at most 1/`COST_FACTOR` of a CPU.
 const RENEWED: Duration = Duration::from_secs(2);
 const COST_FACTOR: u32 = 100;
 
@@ -38,15 +39,15 @@ pub struct Sampler {
     window_ns: u64,
     started_ns: u64,
     sampling: Sampling,
-    /// The last period that had a number.
+    /// The number of the latest period.
     period: u32,
     period_ns: u64,
-    /// What the node may have in this period.
+    /// The node's budget of queries in this period.
     budget: u32,
-    /// What each share has had in it.
+    /// The queries that each share has used in this period.
     used: Vec<u32>,
     lost: u64,
-    /// The queries that the node's servers have got, and their errors, each with the time of its last change.
+    /// The counts of queries and of errors at the node's DNS servers, each with the time of its last change.
     served: [(u64, u64); 2],
     failed_ns: u64,
     facts: Vec<QuerySample>,
@@ -67,7 +68,7 @@ impl Sampler {
             window_ns: nanoseconds(settings.window),
             started_ns,
             sampling: Sampling::default(),
-            // Not that of an earlier agent.
+            // Differs from the period numbers of an earlier agent.
             period: (started_ns / SECOND_NS) as u32,
             period_ns: 0,
             budget: 0,
@@ -80,7 +81,7 @@ impl Sampler {
         }
     }
 
-    /// An application has got no address, in a way that the counters do not show.
+    /// Notes that an application got no address, in a way that the counters do not show.
     pub const fn note_failure(&mut self, now_ns: u64) {
         self.failed_ns = now_ns;
     }
@@ -178,7 +179,7 @@ impl Sampler {
     }
 
     fn begin_period(&mut self, budget: u32, now_ns: u64) {
-        // The last period without queries lets their answers in.
+        // One last period without queries follows, so that the answers to the earlier queries still arrive.
         let is_over = budget == 0 && self.budget == 0;
         if budget == 0 || budget > self.budget {
             self.log.begin_gap(None, now_ns);
@@ -218,8 +219,8 @@ impl Sampler {
     }
 }
 
-/// The most that each share may have, so that all stay within the budget if they are as busy as in the last period. Those that
-/// have reached the `last` limit may want any number.
+/// The limit for each share that keeps the total within the budget, if the shares are as busy as in the last period. A share
+/// that reached the `last` limit is assumed to need any number of queries.
 fn limit(budget: u32, used: &[u32], last: u32) -> u32 {
     let wants = |used: &u32| if *used >= last { u32::MAX } else { *used };
     let mut wanted: Vec<u32> = used.iter().filter(|of| **of > 0).map(wants).collect();

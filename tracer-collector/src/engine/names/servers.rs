@@ -31,15 +31,15 @@ use crate::{
 
 /// Most entries of each kind.
 const MOST: usize = 64;
-/// A client gives a sample at most this often.
+/// A sample is taken from each client at most this often.
 const SAMPLE_NS: u64 = SECOND_NS / 2;
 /// Connection tracking forgets a lookup after this time.
 const TRACKED_NS: u64 = 30 * SECOND_NS;
 /// Most samples that are looked up in one step.
 const LOOKED_UP: usize = 16;
-/// Domains that are kept of each server.
+/// Most domains that are kept for each server.
 const DOMAINS: usize = 4;
-/// Samples that are kept of each backend.
+/// Most samples that are kept for each backend.
 const KEPT: usize = 32;
 
 /// A lookup that got an answer.
@@ -47,12 +47,12 @@ struct Sample {
     key: Key,
     port: u16,
     server: SocketAddr,
-    /// Known at once behind a load balancer at the socket.
+    /// Known at once if a socket-level load balancer chose it.
     backend: Option<SocketAddr>,
     at_ns: u64,
 }
 
-/// The latest entries of a map that hostile pods can fill.
+/// Inserts an entry, and keeps only the latest [`MOST`] entries, because hostile pods can fill the map.
 fn put<K: Ord + Copy, V>(map: &mut BTreeMap<K, (u64, V)>, key: K, at_ns: u64, value: V) {
     map.insert(key, (at_ns, value));
     if map.len() > MOST {
@@ -73,9 +73,10 @@ pub struct Servers {
     kube_dns: Option<(u64, Vec<IpAddr>)>,
     /// Servers at which lookups fail.
     failing: BTreeMap<SocketAddr, (u64, ())>,
-    /// Those that leave queries for cluster names unanswered, with a client.
+    /// Servers that leave queries for cluster names unanswered, each with one of its clients.
     silent: BTreeMap<IpAddr, (u64, Key)>,
-    /// Those that leave a name without a dot unanswered. It is a cluster name if the client's namespace has such a Service.
+    /// Servers that leave a name without a dot unanswered. It is a cluster name if the client's namespace has such a
+    /// Service.
     short_names: BTreeMap<IpAddr, (u64, (Key, u32, String))>,
     samples: VecDeque<Sample>,
     conntrack: Table,
@@ -106,7 +107,7 @@ impl Servers {
         if address.is_loopback() || answer.reply == Reply::Error {
             return;
         }
-        // A wildcard record may answer a cluster name with a search domain behind it.
+        // A wildcard record may answer a cluster name that has a search domain appended.
         if answer.reply == Reply::Address
             && let Some(domain) = cluster_domain(name)
             && !domain.contains(".svc.")
@@ -154,14 +155,14 @@ impl Servers {
         }
     }
 
-    /// A search has got no address from this server. Its backends lead to the nodes that may know why.
+    /// Notes that a search got no address from this server. The server's backends lead to the nodes that may know why.
     pub fn note_miss(&mut self, server: SocketAddr, now_ns: u64) {
         if !server.ip().to_canonical().is_loopback() {
             put(&mut self.failing, server, now_ns, ());
         }
     }
 
-    /// Finds the backends of samples, while lookups fail at their server.
+    /// Finds the backend of each sampled lookup, as long as lookups fail at its server.
     pub fn step(&mut self, clients: &mut Clients, directory: Option<&Directory>, now_ns: u64) {
         let from_ns = now_ns.saturating_sub(self.window_ns);
         self.failing.retain(|_, (at_ns, ())| *at_ns >= from_ns);
@@ -282,7 +283,7 @@ impl Servers {
     }
 }
 
-/// The address to which connection tracking sent the lookup in place of its server.
+/// The backend to which conntrack sent the lookup, if that differs from the server that was asked.
 fn backend(sample: &Sample, clients: &mut Clients, conntrack: &mut Table) -> Option<SocketAddr> {
     let sources = clients.addresses(sample.key).into_iter();
     let mut sources = sources

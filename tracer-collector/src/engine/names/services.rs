@@ -8,7 +8,7 @@ use crate::{aggregate::searches::DnsName, pods::kubernetes::Named};
 /// The domain of nearly all clusters.
 pub const USUAL_DOMAIN: &str = "cluster.local";
 
-/// First labels of names that programs ask for to learn where they run.
+/// First labels of the names that programs look up to detect their environment.
 const PROBES: [&str; 4] = ["instance-data", "isatap", "metadata", "wpad"];
 
 /// `cluster.local` of `db.shop.svc.cluster.local` and of `db-0.db.shop.svc.cluster.local`.
@@ -24,7 +24,7 @@ pub struct Meant {
     pub form: NameForm,
     /// The pod of a headless Service.
     pub host: Option<String>,
-    /// `None` if it is no name of a Service.
+    /// `None` if the name is not that of a Service.
     pub service: Option<String>,
     pub namespace: String,
     /// What follows `svc`.
@@ -34,7 +34,7 @@ pub struct Meant {
 }
 
 impl Meant {
-    /// `own`: the namespace of the pod that asks. `domain`: the cluster's.
+    /// `own`: the namespace of the pod that asks. `domain`: the cluster domain.
     pub fn of(name: &DnsName, own: &str, domain: &str) -> Self {
         let text = name.to_string();
         let labels: Vec<&str> = text.split('.').collect();

@@ -1,5 +1,6 @@
 //! Finds outside names that get an address below a search domain, such as `github.com.corp.example`. Only a wildcard record
-//! answers those. `db.prod.corp.example` and `db.eu.corp.example` may be meant, so the name must end like one of the internet.
+//! answers those. Names such as `db.prod.corp.example` and `db.eu.corp.example` may be intended, so the part before the
+//! search domain must end like an internet name.
 
 use std::net::Ipv4Addr;
 
@@ -7,11 +8,11 @@ use tracer_common::dns::Reply;
 
 use crate::{aggregate::searches::DnsName, hooks::answers::Answer, host::resolv_conf::ResolvConf};
 
-/// Top-level domains that companies do not use for a part of their own domain. Some do use `net`, as in `gw.net`, so that
-/// needs one more label.
+/// Top-level domains that companies do not use as a label inside their own domain. Some do use `net`, as in `gw.net`, so a
+/// name that ends in `net` needs one more label.
 const PUBLIC: [&str; 7] = ["com", "edu", "example", "gov", "io", "net", "org"];
 
-/// True if a name with this last label is one of the internet.
+/// True if a name with this last label is an internet name.
 pub fn is_public(label: &[u8]) -> bool {
     PUBLIC.iter().any(|of| of.as_bytes() == label)
 }

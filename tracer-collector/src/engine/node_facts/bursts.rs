@@ -1,6 +1,6 @@
-//! When CPU limits stop pods. An average hides a burst, so the counters of a few pods are read each second: those at the ends of
-//! calls that time out, and those that a survey finds throttled most. A client may miss its deadline although every answer
-//! arrives in time, so the survey runs while nothing fails too.
+//! Finds when CPU limits throttle pods. An average hides a burst, so the counters of a few pods are read each second: the
+//! pods at the ends of calls that time out, and those that a survey finds most throttled. A client may miss its deadline
+//! although every answer arrives in time, so the survey also runs while nothing fails.
 
 use std::{
     cmp::Reverse,
@@ -21,9 +21,9 @@ use crate::{
     pods::Resolver,
 };
 
-/// The survey adds pods until so many are watched.
+/// The survey adds pods until this many are watched.
 const MOST: usize = 8;
-/// It adds those that were stopped for so long since the last one.
+/// The survey adds pods that were throttled for at least this long since the last survey.
 const NOTABLE: Duration = Duration::from_millis(200);
 /// Shorter stops explain no timeout.
 const SHORTEST: Duration = Duration::from_millis(20);
@@ -44,7 +44,7 @@ struct Watched {
     is_suspect: bool,
     since: Instant,
     read: (Instant, SystemTime),
-    /// Two readings, and for how long the pod was stopped between them.
+    /// The times of two consecutive readings, and for how long the pod was throttled between them.
     stops: VecDeque<(Instant, Instant, Duration)>,
 }
 
@@ -67,7 +67,7 @@ fn mounted() -> MountedCgroups {
 }
 
 impl Bursts {
-    /// Watches these pods, whose calls time out, in place of the earlier ones.
+    /// Watches these pods, which have calls that time out, instead of the earlier suspects.
     pub fn suspect(&mut self, pods: &[Running], now: Instant) {
         (self.watched)
             .retain(|owner, of| !of.is_suspect || pods.iter().any(|(pod, ..)| pod == owner));

@@ -42,7 +42,7 @@ use crate::{
 /// The log, its sources, and the other facts that come from the same notifications.
 pub struct Changes {
     routing: Option<Notifications>,
-    /// True if the kernel had no space for some messages of that socket.
+    /// True if the kernel dropped messages because the `routing` socket's buffer was full.
     has_gap: bool,
     routes: Routes,
     devices: Devices,
@@ -50,7 +50,7 @@ pub struct Changes {
     settings: Settings,
     pods: Pods,
     directory: Option<Arc<Directory>>,
-    /// How many of its questions had ended at the last look.
+    /// How many of the directory's queries had ended at the last step.
     answers: u64,
     deletions: RouteDeletions,
     takeovers: Takeovers,
@@ -79,7 +79,7 @@ impl Changes {
         }
     }
 
-    /// Receives notifications for this long. They have no time, so they must be read at once.
+    /// Receives notifications for this long. They have no timestamp, so they must be read at once.
     pub fn listen(&mut self, pause: Duration) {
         let end = Instant::now() + pause;
         while let Some(left) = end.checked_duration_since(Instant::now())
@@ -108,7 +108,7 @@ impl Changes {
         });
     }
 
-    /// Logs what has settled, and reads what has no notifications.
+    /// Logs the changes that have settled, and polls the sources that send no notifications.
     pub fn step(&mut self, resolver: &Mutex<Resolver>, report: &NodeReport, is_failing: bool) {
         let (now, log) = (Instant::now(), &mut self.log);
         self.pods.step(resolver, log, now, is_failing);

@@ -9,23 +9,23 @@ use std::{
 
 use tracer_model::facts::{DAEMONS, Daemon, DaemonState};
 
-/// Time between two searches, each of which reads a file of every process: as a rule, and while something fails and a daemon
-/// has ended.
+/// Time between two searches, each of which reads a file of every process. `CALM` applies normally, `FAILING` while
+/// something fails and a daemon has ended.
 const CALM: Duration = Duration::from_mins(5);
 const FAILING: Duration = Duration::from_secs(10);
 const KUBELET: &str = "kubelet";
 
 #[derive(Default)]
 pub struct Daemons {
-    /// The folder of each one's process. `None` if it has ended.
+    /// The `/proc` folder of each daemon's process. `None` if the process has ended.
     processes: BTreeMap<&'static str, Option<PathBuf>>,
-    /// When they were searched, and whether something failed then.
+    /// When the processes were last searched, and whether something failed then.
     searched: Option<(Instant, bool)>,
     facts: Vec<Daemon>,
 }
 
 impl Daemons {
-    /// `proc`: where the processes are.
+    /// `proc`: the path of `/proc`.
     pub fn look(&mut self, proc: &Path, now: Instant, is_failing: bool) {
         let is_due = self.searched.is_none_or(|(at, was_failing)| {
             let has_ended = |(name, folder): (&&str, &Option<PathBuf>)| match folder {

@@ -10,7 +10,7 @@ use tracer_model::data_path::{DataPath, DnsCache};
 use crate::host::data_path;
 use crate::pods::{local, run_inside};
 
-/// Time between two readings, each of which lists all devices: while nothing fails, and while something does.
+/// Time between two readings, each of which lists all devices. `CALM` applies while nothing fails, `FAILING` otherwise.
 const CALM: Duration = Duration::from_mins(5);
 const FAILING: Duration = Duration::from_secs(30);
 /// Most named network namespaces that are searched.
@@ -57,7 +57,7 @@ impl Detection {
     }
 }
 
-/// False for what a pod's namespace may have too.
+/// True if the data path has a feature that only a node's namespace has, not a pod's.
 fn shows_node(path: &DataPath) -> bool {
     path.plugin.is_some()
         || path.ipvs

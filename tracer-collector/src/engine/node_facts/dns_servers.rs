@@ -14,7 +14,7 @@ const SPREAD: Duration = Duration::from_secs(30);
 
 #[derive(Default)]
 pub struct DnsServers {
-    /// For each server, its queries, and those of them whose answer was not timed.
+    /// For each server: the count of its queries, and the count of queries whose answer was not timed.
     counts: HashMap<Arc<Owner>, [Counter; 2]>,
 }
 
@@ -25,7 +25,7 @@ struct Counter {
 }
 
 impl Counter {
-    /// Takes the current value. True if it has changed within this time.
+    /// Stores the current value. True if the counter has changed in the last `within`.
     fn update(&mut self, value: u64, now: Instant, within: Duration) -> bool {
         if value != self.value {
             (self.value, self.changed) = (value, Some(now));
@@ -35,7 +35,8 @@ impl Counter {
 }
 
 impl DnsServers {
-    /// `NS/NAME` of those servers. `may_be_slow` tells whether one may have given a slow answer within a time.
+    /// `NS/NAME` of each server that answers at once. `may_be_slow` returns whether a server may have given a slow answer
+    /// within the given time.
     pub fn prompt<'a>(
         &mut self,
         pods: impl Iterator<Item = (&'a Arc<Owner>, &'a Counts)>,

@@ -1,4 +1,4 @@
-//! What stops packets on the node itself: its firewall, a switch for forwarding, a pod's device, or a neighbour entry.
+//! Finds what stops packets on the node itself: its firewall, a forwarding setting, a pod's device, or a neighbour entry.
 
 use std::{
     net::{IpAddr, SocketAddr},
@@ -118,7 +118,7 @@ impl Host {
             }
         }
         for (key @ (place, device), _) in suspects.path_filters.worst() {
-            // After somebody has changed them, they no longer explain the drops.
+            // Keep the first reading: once the settings have been changed, they no longer explain the drops.
             if self.path_filters.get(key).is_some() {
                 continue;
             }
@@ -152,7 +152,7 @@ impl Host {
         self.read_next_hops(suspects, devices, resolver);
     }
 
-    /// Only for calls that have failed since the last reading, so that a fault keeps its entry after the repair.
+    /// Reads only for calls that have failed since the last reading, so that the faulty entry is kept after a repair.
     fn read_next_hops(
         &mut self,
         suspects: &Suspects,
@@ -213,7 +213,7 @@ fn in_pod(
     let namespace = inside::Inside::of(pod, resolver)?.open()?;
     let own = lock(resolver).addresses_of(pod);
     let chains = match (own.contains(&source), own.contains(&destination.ip())) {
-        // A link-local address does not show whose it is.
+        // A link-local address does not show its owner, so the direction is unknown.
         (false, false) => [false, true]
             .map(|is_sent| netfilter_chain::of(&namespace, source.is_ipv6(), is_sent))
             .concat(),

@@ -24,7 +24,7 @@ pub struct HostAddresses {
 }
 
 impl HostAddresses {
-    /// Reads them again if that is due.
+    /// The addresses. They are read again if that is due.
     pub fn facts(&mut self) -> Vec<IpAddr> {
         if self.due.is_none_or(|due| Instant::now() >= due) {
             let began = thread_time();

@@ -16,10 +16,10 @@ use crate::{
     pods::{Resolver, local, run_inside},
 };
 
-/// A way into a network namespace.
+/// A way to access a network namespace.
 #[derive(Clone, Debug)]
 pub enum Inside {
-    /// It is the agent's.
+    /// The namespace is the agent's own.
     Own,
     /// Through a process that is in the namespace with this inode.
     Process(u32, u32),
@@ -47,7 +47,7 @@ impl Inside {
         Some(Self::Process(pid, netns))
     }
 
-    /// `None` if the way is gone.
+    /// Calls `read` with the namespace's `net` folder. `None` if the namespace can no longer be accessed this way.
     pub fn read<T: Send>(&self, read: impl FnOnce(&Path) -> Option<T> + Send) -> Option<T> {
         match self {
             Self::Own => read(Path::new("/proc/self/net")),

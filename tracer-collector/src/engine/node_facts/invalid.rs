@@ -9,7 +9,7 @@ use tracer_model::facts::InvalidPackets;
 
 use crate::host::conntrack;
 
-/// A client may wait so long after the packet that has ended its connection.
+/// A client may wait this long after the packet that ended its connection.
 const LONGEST_WAIT: Duration = Duration::from_mins(2);
 
 #[derive(Default)]

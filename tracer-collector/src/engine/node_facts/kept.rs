@@ -1,4 +1,4 @@
-//! Facts that stay for the window. The failures that they explain do, even if the fault has been repaired.
+//! Keeps facts for the length of the window, because the failures that they explain stay that long, even after a repair.
 
 use std::{
     collections::BTreeMap,
@@ -18,7 +18,7 @@ impl<K, V> Default for Kept<K, V> {
 }
 
 impl<K: Ord + Clone, V: Clone> Kept<K, V> {
-    /// Notes a fact. If there are too many, the oldest goes.
+    /// Stores a fact. If there are too many, the oldest is removed.
     pub fn put(&mut self, key: K, fact: V) {
         self.0.insert(key, (Instant::now(), fact));
         if self.0.len() > MOST {
@@ -34,12 +34,12 @@ impl<K: Ord + Clone, V: Clone> Kept<K, V> {
         self.0.get(key)
     }
 
-    /// The fact, for a change that does not make it stay longer.
+    /// Mutable access to the fact. A change does not extend the time for which it is kept.
     pub fn get_mut(&mut self, key: &K) -> Option<&mut V> {
         self.0.get_mut(key).map(|(_, fact)| fact)
     }
 
-    /// Takes a fact back.
+    /// Removes a fact.
     pub fn remove(&mut self, key: &K) {
         self.0.remove(key);
     }
@@ -51,17 +51,17 @@ impl<K: Ord + Clone, V: Clone> Kept<K, V> {
     }
 }
 
-/// A time as facts have it.
+/// A time as RFC 3339 text, the format that facts use.
 pub fn stamp(time: SystemTime) -> String {
     humantime::format_rfc3339_millis(time).to_string()
 }
 
-/// The same for a moment that was so long ago.
+/// [`stamp`] for the moment `age` ago.
 pub fn stamp_before(age: Duration) -> String {
     stamp(crate::export::time_of_day::before(SystemTime::now(), age))
 }
 
-/// The same for now.
+/// [`stamp`] for the current time.
 pub fn now() -> String {
     stamp(SystemTime::now())
 }

@@ -1,4 +1,4 @@
-//! Where the pods listen at which packets find no socket.
+//! Finds the listening sockets of pods in which packets find no socket.
 
 use std::{
     collections::HashMap,
@@ -43,7 +43,7 @@ impl Listeners {
             if is_over && !was_closed {
                 continue;
             }
-            // Otherwise the namespace is that of a pod which has no name yet.
+            // If the address is not the node's, the namespace belongs to a pod that has no name yet.
             if place.is_none() && !routing::route(address.ip()).is_some_and(|route| route.is_local)
             {
                 continue;
@@ -70,13 +70,14 @@ impl Listeners {
             if let Some(fact) = self.facts.get_mut(key) {
                 fact.still_closed = fact.listeners == listeners;
             }
-            // What is there now does not explain failures that are over.
+            // The current listeners do not explain failures that are over.
             if is_over {
                 continue;
             }
             self.read
                 .put(key.clone(), (SystemTime::now(), listeners.clone()));
-            // The pod may have changed since the last failure, unless that came between two equal readings.
+            // The pod's listeners may have changed since the last failure, unless the failure came between two equal
+            // readings.
             let is_confirmed = earlier.is_some_and(|(_, earlier)| earlier == listeners);
             let has = |host: IpAddr| listeners.contains(&(host, address.port()).into());
             // The table does not show whether a listener for all IPv6 addresses takes IPv4 too.

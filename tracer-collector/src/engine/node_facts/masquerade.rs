@@ -1,5 +1,5 @@
-//! Finds calls that leave the node with a pod's private address. Some networks route such addresses, so that is a fault
-//! only if no such packet gets an answer from outside, and something shows that it should have had another source.
+//! Finds calls that leave the node with a pod's private address. Some networks route such addresses. So this is a fault only
+//! if no such packet gets an answer from outside, and there is evidence that the source should have been masqueraded.
 
 use std::{collections::BTreeSet, net::IpAddr};
 
@@ -36,13 +36,13 @@ pub struct Server<'a> {
     pub call: &'a Call,
     /// True if a client on this node has connected to it, however long ago.
     pub has_answered: bool,
-    /// The last result, because the entries of answered calls expire after two minutes.
+    /// The previous result. It is needed because the conntrack entries of answered calls expire after two minutes.
     pub earlier: Option<&'a RouteFault>,
 }
 
 impl Server<'_> {
-    /// True if it has answered before, or may have. Only TCP connects are remembered, and a lookup has no source. Link-local
-    /// addresses often have no server, and are not masqueraded.
+    /// True if the server has answered before, or may have: only TCP connects are remembered, and a lookup has no source.
+    /// Also true for link-local addresses, which often have no server and are not masqueraded.
     fn may_be_down(&self) -> bool {
         self.has_answered
             || self.call.source.is_none() && is_private(self.address)
@@ -63,7 +63,7 @@ pub const fn is_lost(fault: &RouteFault) -> bool {
 
 fn is_private(address: IpAddr) -> bool {
     match address {
-        // With the shared address space (RFC 6598), which clusters use too.
+        // Includes the shared address space (RFC 6598), which clusters use too.
         IpAddr::V4(v4) => {
             v4.is_private()
                 || v4.is_link_local()
@@ -82,7 +82,8 @@ fn server(entry: &Entry) -> IpAddr {
     entry.reply.source.ip()
 }
 
-/// The tunnel to the pods of other nodes, if all routes to them lead into one. Then the network itself never sees a pod's address.
+/// The tunnel device, if all routes to the pods of other nodes use a tunnel. The underlying network then never sees a pod's
+/// address.
 fn overlay(pod: IpAddr, to_nodes: &[Route], devices: &[Device]) -> Option<String> {
     let near = to_nodes
         .iter()
@@ -103,7 +104,7 @@ impl Connections {
         }
     }
 
-    /// The clients that call these servers without a masquerade, and get answers or none.
+    /// The clients that call these servers without a masquerade. `is_answered` selects answered or unanswered calls.
     fn clients(&self, is_answered: bool, servers: impl Fn(IpAddr) -> bool) -> BTreeSet<IpAddr> {
         let entries = self.entries.iter();
         entries
@@ -112,7 +113,8 @@ impl Connections {
             .collect()
     }
 
-    /// One of these addresses that is the node's own, or one that it only forwards.
+    /// One of these clients: an address of the node itself if `is_local`, otherwise one whose packets the node only
+    /// forwards.
     fn find(&self, clients: &BTreeSet<IpAddr>, is_local: bool) -> Option<IpAddr> {
         let mut clients = clients.iter().copied().take(MOST_COMPARED);
         clients.find(|of| (self.route)(*of).is_some_and(|route| route.is_local == is_local))

@@ -23,7 +23,7 @@ use crate::{
     pods::Resolver,
 };
 
-/// Most pairs of addresses that are read for.
+/// Most pairs of addresses for which entries are read.
 const MOST_PAIRS: usize = 32;
 /// Most devices of the node that are reported, and most addresses of each.
 const MOST_INTERFACES: usize = 16;
@@ -117,7 +117,8 @@ impl Link {
     }
 }
 
-/// The entry with its MAC address. `None` if there is none, or the device needs none. `namespace`: a pod's.
+/// The neighbour entry for `address`, and its MAC address. `None` if there is no entry, or the device needs none.
+/// `namespace`: a pod's network namespace, or `None` for the node's.
 fn entry(
     namespace: Option<&File>,
     device: &Device,
@@ -183,7 +184,7 @@ impl Reader<'_> {
             .filter(|_| port.hairpin.is_some())
             .and_then(|index| self.device(index));
         let owner = match (port.master, bridge) {
-            // Only the other end can get the frames, whatever address it answers for.
+            // Without a bridge, only the node's end of the link can get the frames, whatever address it answers for.
             (None, _) => self.interface(port),
             (_, Some(bridge)) if self.addresses.contains(&(bridge.index, address)) => {
                 self.interface(bridge)
@@ -229,14 +230,14 @@ impl Reader<'_> {
         })
     }
 
-    /// The node's entry, and that for the outer packets of a tunnel.
+    /// The node's neighbour entry for packets to `to`. If they take a tunnel, also the entry for the outer packets.
     fn on_node(&self, to: IpAddr) -> Vec<NextHop> {
         let (inner, end) = self.towards(to, to).unwrap_or_default();
         let outer = end.and_then(|end| self.towards(end, to)?.0);
         inner.into_iter().chain(outer).collect()
     }
 
-    /// The entry for packets to `next`, and the other end if they take a tunnel.
+    /// The neighbour entry for packets to `next`, and the tunnel's remote end if they take a tunnel.
     fn towards(&self, next: IpAddr, to: IpAddr) -> Option<(Option<NextHop>, Option<IpAddr>)> {
         let route = routing::route(next).filter(|of| !of.is_local)?;
         let (device, address) = (self.device(route.device?)?, route.gateway.unwrap_or(next));

@@ -15,16 +15,16 @@ use crate::host::routing;
 
 /// Time between two readings.
 const INTERVAL: Duration = Duration::from_secs(3);
-/// A path loses packets if at least so many segments and this share were sent again, in three or more intervals. Lost SYNs
-/// add to the number, but not to the share or the intervals.
+/// A path loses packets if at least `RESENT` segments and a share of `RESENT_SHARE` were resent, in three or more intervals.
+/// Lost SYNs add to the number, but not to the share or the intervals.
 const RESENT: u64 = 10;
 const RESENT_SHARE: f64 = 0.03;
-/// Segments a second from which clients may fill the path themselves. TCP finds its rate by causing losses.
+/// Above this many segments a second, the clients may saturate the path themselves. TCP finds its rate by causing losses.
 const BULK: f64 = 2000.0;
-/// A path delays packets if its round-trip time is so many times the usual one, and so many seconds more.
+/// A path delays packets if its round-trip time is at least `SLOWER` times the usual one, plus `LONGER` seconds.
 const SLOWER: f64 = 5.0;
 const LONGER: f64 = 0.02;
-/// That must hold in so many intervals in a row, with so many connections.
+/// The delay must last for `SLOW_INTERVALS` intervals in a row, with at least `SLOW_SAMPLES` connections.
 const SLOW_INTERVALS: usize = 2;
 const SLOW_SAMPLES: u64 = 10;
 /// A longer round-trip time becomes the usual one after this time.
@@ -40,7 +40,7 @@ pub struct Paths {
 
 #[derive(Default)]
 struct Peer {
-    /// What was added in each interval of the window that had a sample.
+    /// The growth of the counters in each interval of the window that had a sample.
     intervals: VecDeque<(Instant, Path)>,
     /// The shortest round-trip time in seconds, and when it was last confirmed.
     usual: Option<(f64, Instant)>,
@@ -63,7 +63,7 @@ impl Paths {
         self.read.is_none_or(|at| now >= at + INTERVAL)
     }
 
-    /// Takes what each known address has added since the last call.
+    /// Adds the growth of each known address's counters since the last call.
     pub fn note(
         &mut self,
         added: impl IntoIterator<Item = (IpAddr, Path)>,
@@ -144,14 +144,14 @@ impl Peer {
         let lasting = current.min(previous.unwrap_or(current));
         self.usual = Some(match self.usual {
             Some((usual, at)) if is_slow(current, usual) && now < at + USUAL_AFTER => (usual, at),
-            // It follows the recent intervals, so that one lucky connection does not set it for good.
+            // The usual time follows the recent intervals, so that one fast connection does not set it permanently.
             Some((usual, _)) if !is_slow(current, usual) => (usual + (lasting - usual) / 8.0, now),
             _ => (current, now),
         });
         self.intervals.push_back((now, added));
     }
 
-    /// Segments and resent ones since the first loss of the window, and the first and last interval with a loss.
+    /// The numbers of all and of resent segments since the window's first loss, and the first and last interval with a loss.
     fn loss(&self) -> Option<((u64, u64), [Instant; 2])> {
         let since = self.intervals.iter().skip_while(|(_, of)| of.resent == 0);
         let mut lossy = since.clone().filter(|(_, of)| of.resent > 0);

@@ -17,9 +17,9 @@ use crate::{
     pods::{Resolver, on_new_thread},
 };
 
-/// Pods that are looked at in one step, and most whose counters are followed.
+/// The number of pods that are checked in one step. Also the most pods whose counters are followed.
 const AT_ONCE: usize = 8;
-/// The least time between two looks at one pod.
+/// The shortest time between two checks of one pod.
 const ROUND: Duration = Duration::from_secs(5);
 
 #[derive(Default)]
@@ -27,7 +27,7 @@ pub struct Routeless {
     began: Option<Instant>,
     /// Pods that are still to be looked at in this round.
     next: Vec<Arc<Owner>>,
-    /// Finding a way into a pod takes longer than the look.
+    /// The access to each pod's namespace. It is cached, because finding it takes longer than the check.
     ways: HashMap<Arc<Owner>, Inside>,
     followed: HashMap<Arc<Owner>, Followed>,
     /// Pods that were replaced under the same name.
@@ -51,7 +51,7 @@ impl Routeless {
             let resolver = lock(resolver);
             let owners = resolver.owners();
             self.ways.retain(|pod, _| owners.contains(pod));
-            // Those that do not fail leave their places to others.
+            // Pods without failures free their slots for other pods.
             if self.followed.len() == AT_ONCE {
                 self.followed.retain(|_, of| !of.growth.is_empty());
             }
@@ -68,7 +68,7 @@ impl Routeless {
             }
             Ok(())
         };
-        // Starting a thread costs more than a look. If none can be started, these pods wait for the next round.
+        // Starting a thread costs more than checking a pod. If no thread can be started, these pods wait for the next round.
         let _ = if has_named {
             on_new_thread(look)
         } else {
@@ -139,7 +139,7 @@ impl Routeless {
                 followed.count = count.map(|count| followed.count.unwrap_or(count));
                 followed.is_looped = is_looped;
             }
-            // A pod that has never lacked a route takes no place.
+            // A pod that has never lacked a route gets no slot.
             None if has_room && count.is_some_and(|count| count > 0 || is_looped) => {
                 self.followed.insert(
                     pod,

@@ -25,7 +25,7 @@ use crate::{
 
 /// Most addresses that have answered whose routes are looked up.
 const MOST_ANSWERING: usize = 64;
-/// What was answered so shortly after the first failure may have been on its way before the fault.
+/// An answer this soon after the first failure may have been in flight before the fault.
 const MARGIN: Duration = Duration::from_secs(1);
 
 /// Cilium and OVN-Kubernetes route all pods to one device, and choose the tunnel and the node without a route. These are the
@@ -40,9 +40,10 @@ fn tunnel_behind(device: &Device) -> Option<&'static str> {
 #[derive(Default)]
 pub struct Routes {
     facts: Kept<IpAddr, BrokenRoute>,
-    /// By tunnel: when it had last received a packet, its counter of those, and that of sent ones then.
+    /// By tunnel: when it last received a packet, and its counters of received and of sent packets at that time.
     heard: HashMap<u32, (Instant, u64, u64)>,
-    /// By tunnel: how many packets it has taken as its own, and its counter of those for other hosts at the last of them.
+    /// By tunnel: how many packets it has accepted as its own, and its counter of packets for other hosts when it accepted
+    /// the last one.
     taken: HashMap<u32, (u64, u64)>,
 }
 
@@ -96,7 +97,8 @@ impl<'a> Way<'a> {
         })
     }
 
-    /// Only the nodes of failing pods are known in such an overlay. The addresses next to them are on the same nodes.
+    /// In one of the [`OVERLAYS`], only the nodes of failing pods are known. An address in the same subnet as a failing pod
+    /// is on the same node.
     fn beside(mut self, failing: &[Way]) -> Self {
         if tunnel_behind(self.device).is_some() {
             let is_beside =
@@ -202,7 +204,7 @@ impl Routes {
                     .elapsed()
                     .is_ok_and(|last| last < read.min(MARGIN))
             }) {
-                // The fault is gone, and the failures are not.
+                // The fault is gone, but the failures continue, so it does not explain them.
                 self.facts.remove(&way.to);
             }
         }
@@ -294,7 +296,7 @@ impl Routes {
     }
 }
 
-/// The addresses that have answered last, and how long ago.
+/// The addresses that answered most recently, each with the time since its last answer.
 fn answering<'a>(
     devices: &'a [Device],
     flows: &Mutex<Flows>,
@@ -328,7 +330,7 @@ fn is_outside(way: &Way, call: &Call, to_nodes: &[Route]) -> bool {
         && tunnel_behind(way.device).is_none()
 }
 
-/// The kernel gives no reason when it drops such packets over IPv6.
+/// True if IPv6 forwarding is off and the call needs it. The kernel gives no reason when it drops such packets.
 fn is_not_forwarded(way: &Way, call: &Call) -> bool {
     let is_from_other_device =
         |client: Route| !client.is_local && client.bits > 0 && client.device != way.route.device;
@@ -352,8 +354,8 @@ pub fn next_node(to: IpAddr, devices: &[Device]) -> Option<IpAddr> {
     Way::to(to, devices)?.next_node
 }
 
-/// True if the node looks for the address on its own link, although its ranges nearby are behind gateways. Some networks do
-/// have all pods on the nodes' link, but those have no such routes.
+/// True if the node looks for the address on its own link, although the nearby ranges are routed through gateways. Some
+/// networks do have all pods on the nodes' link, but they have no such gateway routes.
 fn lacks_gateway(way: &Way, others: &[Route]) -> bool {
     way.route.bits > 0
         && way.device.tunnel.is_none()
@@ -370,7 +372,8 @@ fn is_route_used(way: &Way, answering: &[(Way, Duration)], age: Duration) -> boo
         .any(|(other, last)| *last < age && is_same(other))
 }
 
-/// Many networks take the packets for other nodes by the default route. One that has a route for each node does not.
+/// Detects a missing route. Many networks carry the packets for other nodes over the default route, but a network that has a
+/// route for each node does not.
 fn missing(way: &Way, call: &Call, others: &[Route], devices: &[Device]) -> Option<RouteFault> {
     let similar = ranges_near(way.to, others);
     // The kernel creates some tunnels by itself, which never carry a packet. WireGuard is also used without an overlay.

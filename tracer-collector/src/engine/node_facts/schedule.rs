@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 pub const INTERVAL: Duration = Duration::from_secs(10);
 /// Shortest time between two readings.
 const SHORTEST: Duration = Duration::from_secs(2);
-/// The readings that follow the first one of a suspect, counted from that.
+/// The times of the follow-up readings, counted from the first reading of a new suspect.
 const FOLLOW_UPS: [Duration; 3] = [SHORTEST, Duration::from_secs(5), INTERVAL];
 /// A reading waits this many times as long as the CPU worked for the last one. So readings take at most 0.5 % of one CPU,
 /// however often the suspects change.
@@ -48,7 +48,8 @@ impl Schedule {
 mod tests {
     use super::*;
 
-    /// The seconds of the readings in 45 s, if each takes `millis` and pods become suspects in the seconds `news`.
+    /// The seconds at which readings happen within 45 s. Each takes `millis`, and `news` is true for the seconds in which a
+    /// pod becomes a suspect.
     fn readings(millis: u64, news: impl Fn(u64) -> bool) -> Vec<u64> {
         let start = Instant::now();
         let mut schedule = Schedule::default();

@@ -1,4 +1,4 @@
-//! Why pods leave their clients waiting: what waits in their sockets, and whether their processes can run.
+//! Finds why pods leave their clients waiting: the queues of their sockets, and whether their processes can run.
 
 use std::{
     collections::HashMap,

@@ -1,6 +1,7 @@
 //! Finds the times in which the node is short of CPU, memory or I/O. The kernel's pressure (PSI) also counts the waits of a
-//! container at its own limit, so CPU and memory must be used up as well. Without PSI, the usage alone decides, at a higher bar.
-//! A wait in io_uring counts as I/O even if it is for a socket, so a disk must be busy for as long as the processes wait.
+//! container at its own limit, so CPU and memory must be used up as well. Without PSI, the usage alone decides, with a
+//! stricter threshold. A wait in io_uring counts as I/O even if it is for a socket, so a disk must be busy for as long as
+//! the processes wait.
 
 use std::{
     collections::HashMap,
@@ -22,13 +23,13 @@ const RESOURCES: [(Resource, &str); 3] = [
 ];
 /// Processes wait for a CPU or a disk on every node, but not for this share of the time.
 const LONG_WAIT: f64 = 0.5;
-/// They wait for memory only if the kernel must reclaim it.
+/// The threshold for memory. Processes wait for memory only if the kernel must reclaim it.
 const MEMORY_WAIT: f64 = 0.1;
 /// CPUs or memory are used up if less than this share is left.
 const LITTLE_LEFT: f64 = 0.1;
-/// The same without PSI.
+/// Replaces [`LITTLE_LEFT`] without PSI.
 const NOTHING_LEFT: f64 = 0.03;
-/// Without PSI: busy CPUs are a shortage with more than so many runnable threads each.
+/// Without PSI: busy CPUs are a shortage if each has more than this many runnable threads.
 const QUEUE: usize = 2;
 /// Without PSI: the share of the CPUs' time that is spent waiting for I/O.
 const IO_WAIT: f64 = 0.3;
@@ -128,7 +129,7 @@ mod tests {
         *,
     };
 
-    /// What two CPUs are short of. All but `runnable` are per cent.
+    /// The shortages that are found on a node with two CPUs. All arguments but `runnable` are percentages.
     fn found(
         pressure: Option<[u32; 3]>,
         [idle, io_wait, available, runnable, disk]: [u32; 5],

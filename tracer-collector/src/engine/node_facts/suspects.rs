@@ -1,4 +1,4 @@
-//! What is worth a look, according to the failures of the window. Finding that out needs no file.
+//! Derives from the failures of the window which pods, addresses and devices to examine. This reads no file.
 
 use std::{
     collections::BTreeSet,
@@ -17,9 +17,9 @@ use tracer_model::{
 
 use crate::export::{events::Hub, report::NodeReport};
 
-/// Most suspects of one kind that are looked at: those with most failures.
+/// Most suspects of one kind that are examined: those with the most failures.
 const MOST: usize = 8;
-/// The same for servers without an answer, whose check is cheap.
+/// Replaces [`MOST`] for servers that do not answer, because their check is cheap.
 const MOST_SERVERS: usize = 32;
 pub const TCP: u8 = 6;
 pub const UDP: u8 = 17;
@@ -31,7 +31,7 @@ pub struct Failures<T = ()> {
     pub count: u64,
     pub first: SystemTime,
     pub last: SystemTime,
-    /// Of the last one.
+    /// The details of the last failure.
     pub details: T,
 }
 
@@ -60,7 +60,7 @@ impl<K: Ord + Hash, T, const N: usize> Tally<K, T, N> {
         }
     }
 
-    /// Those with most failures.
+    /// The `N` suspects with the most failures.
     pub fn worst(&self) -> Vec<(&K, &Failures<T>)> {
         let mut all: Vec<_> = self.0.iter().collect();
         all.sort_unstable_by(|(a, of_a), (b, of_b)| {
@@ -78,7 +78,7 @@ impl<K: Ord + Hash, T, const N: usize> Tally<K, T, N> {
         self.0.is_empty()
     }
 
-    /// A change of places among many suspects does not count.
+    /// True if one of the worst suspects was no suspect in `earlier`. A change of order among many suspects does not count.
     fn has_new(&self, earlier: &Self) -> bool {
         self.worst()
             .iter()
@@ -94,11 +94,11 @@ pub type Place = Option<Arc<Owner>>;
 pub struct Call {
     pub source: Option<IpAddr>,
     pub called: SocketAddr,
-    /// True if the API server knows the server's address, or that of the Service before it.
+    /// True if the API server knows the server's address, or that of the Service in front of it.
     pub is_in_cluster: bool,
-    /// True if it knows a pod with the server's address.
+    /// True if the API server knows a pod with the server's address.
     pub is_pod: bool,
-    /// What it knows of the server.
+    /// What the API server knows of the server.
     pub peer: Option<Arc<Peer>>,
 }
 
@@ -125,15 +125,15 @@ pub struct Suspects {
     pub has_broken_connections: bool,
     /// Failing pods that have addresses of their own.
     pub failing: Tally<Arc<Owner>>,
-    /// Addresses without a socket. True for UDP.
+    /// Addresses at which packets found no socket. The flag is true for UDP.
     pub closed: Tally<(Place, SocketAddr, bool)>,
     /// Servers from which no packet comes.
     pub unanswered: Tally<IpAddr, Call, MOST_SERVERS>,
-    /// The pods at both ends of such calls.
+    /// The pods at both ends of unanswered calls.
     pub cut_off: Tally<Arc<Owner>>,
     /// The ends of calls and packets that may have gone to the wrong neighbour, or to none.
     pub ends: Tally<(IpAddr, IpAddr), (), MOST_SERVERS>,
-    /// The same for lookups, whose events lack the client's address.
+    /// Like `ends`, for lookups. The key has the pod, because a lookup's event lacks the client's address.
     pub asked: Tally<(Arc<Owner>, IpAddr)>,
     /// Pods whose connects get no local port.
     pub portless: Tally<Arc<Owner>>,
@@ -141,9 +141,9 @@ pub struct Suspects {
     pub resending: Tally<Arc<Owner>>,
     /// Addresses outside the cluster to which connects needed a second try. Nothing is read for them.
     pub retried: Tally<IpAddr, (), MOST_SERVERS>,
-    /// Addresses at which connections fail that were idle.
+    /// Addresses at which connections fail after being idle.
     pub idle: Tally<SocketAddr, (), MOST_SERVERS>,
-    /// By source and destination.
+    /// Packets that netfilter dropped, by source and destination.
     pub filtered: Tally<(Place, IpAddr, SocketAddr), Filtered>,
     /// Devices that got packets for another host.
     pub not_forwarding: Tally<(Place, String)>,
@@ -182,7 +182,7 @@ impl Suspects {
         suspects
     }
 
-    /// True if something would be looked at that was no suspect earlier.
+    /// True if a suspect would be examined that was no suspect in `earlier`.
     pub fn has_new(&self, earlier: &Self) -> bool {
         self.servers.has_new(&earlier.servers)
             || self.timing_out.has_new(&earlier.timing_out)
@@ -282,7 +282,8 @@ impl Suspects {
         Some(())
     }
 
-    /// A server's full accept queue looks the same. In the cluster, its own node can tell.
+    /// Notes a connect that needed a second try. A server's full accept queue looks the same as a lost SYN. Servers in the
+    /// cluster are skipped, because their own node can detect a full queue.
     fn add_retry(
         &mut self,
         event: &Event,
@@ -416,7 +417,7 @@ impl Suspects {
                     .add((place, device.text()?), 1, time, ());
             }
             DropReason::IpRpfilter => self.path_filters.add((place, device.text()?), 1, time, ()),
-            // The rules that filter come before a masquerade.
+            // Filter rules apply before a masquerade.
             DropReason::NetfilterDrop if client.is_none() => {
                 let packet = Filtered {
                     source_port: from.port(),

@@ -1,4 +1,4 @@
-//! Addresses on the node's links that another host has taken, although the first one had not stopped answering.
+//! Finds addresses on the node's links that another host has taken over while the first host was still answering.
 
 use std::{
     collections::HashMap,
@@ -13,7 +13,7 @@ use crate::host::neighbour_changes::{self, Neighbour, NeighbourChanges};
 
 /// Most neighbours whose MAC address is remembered.
 const MOST: usize = 4096;
-/// For so long after it, a change may explain failures.
+/// A change may explain failures for this long.
 const KEPT: Duration = Duration::from_hours(1);
 
 /// Changes that are further apart are separate failovers. Two hosts with one address compete whenever the entry is renewed,
@@ -43,7 +43,8 @@ impl Takeovers {
         takeovers
     }
 
-    /// Returns the new ones. A new pod may get the address of an old one, so those of `is_pod` do not count.
+    /// Returns the new takeovers. Addresses for which `is_pod` is true do not count, because a new pod may get the address
+    /// of an old one.
     pub fn step(&mut self, is_pod: impl Fn(IpAddr) -> bool) -> Vec<Takeover> {
         let Some(changed) = self.changes.as_ref().and_then(NeighbourChanges::take) else {
             // An entry may have been deleted unseen.

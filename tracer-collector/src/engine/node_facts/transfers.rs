@@ -23,9 +23,9 @@ use crate::{
 
 /// Fewer bytes fit into one packet on any path that can carry IPv6.
 const LARGE: u32 = 1200;
-/// A connection is stuck after so many timeouts in a row.
+/// A connection is stuck after this many timeouts in a row.
 const TIMEOUTS: u32 = 3;
-/// Fewer connections may be chance.
+/// Fewer stuck connections than this may be chance.
 const PATTERN: usize = 3;
 /// Entries of connection tracking that are read.
 const SAMPLE: usize = 2000;
@@ -41,7 +41,7 @@ struct Queue {
     timeouts: u32,
 }
 
-/// The connections with one host, by their own end and the host's port.
+/// The connections with one host, by their local address and the host's port.
 type Queues = HashMap<(SocketAddr, u16), Queue>;
 
 #[derive(Default)]
@@ -89,8 +89,8 @@ impl Transfers {
     }
 }
 
-/// Compares two readings. A dead host completes no handshake. A path with random losses lets connections recover, and
-/// loses small packets too.
+/// True if two readings show that only large packets are lost. An unreachable host would complete no handshake. A path with
+/// random losses would let connections recover, and would lose small packets too.
 fn loses_large_packets(before: &Queues, after: &Queues) -> bool {
     let waiting = before.iter().filter(|(_, of)| of.timeouts > 0);
     let stuck = waiting.clone().filter(|(ends, old)| {
@@ -104,14 +104,14 @@ fn loses_large_packets(before: &Queues, after: &Queues) -> bool {
     stuck >= PATTERN
         // Behind a NAT, some of many clients vanish during a transfer.
         && after.values().filter(is_flowing).count() < stuck
-        // The kernel gives up on the oldest ones.
+        // Not all of them, because the kernel gives up on the oldest connections.
         && 4 * stuck >= 3 * waiting.count()
         && resending.clone().all(|(_, of)| of.bytes >= LARGE)
         && resending.any(|(ends, _)| !before.contains_key(ends))
 }
 
-/// The addresses of the nodes whose servers have not finished several connections that the clients have closed. That is no
-/// failure, but it is the only trace of a stalled download on the client's node.
+/// The addresses of the nodes on which servers have left several connections half-closed after the clients closed them. That
+/// is no failure, but it is the only sign of a stalled download on the client's node.
 pub fn nodes_with_unfinished_transfers() -> Vec<IpAddr> {
     let entries = conntrack::is_active().then(|| conntrack::entries::sample(SAMPLE).ok());
     let mut servers: BTreeMap<IpAddr, usize> = BTreeMap::new();

@@ -1,5 +1,5 @@
-//! Follows the counters of tunnel devices. A node whose tunnel receives nothing sees no failure itself, so this cannot wait
-//! for one.
+//! Follows the counters of tunnel devices. A node whose tunnel receives nothing sees no failure itself, so the counters are
+//! read even while nothing fails.
 
 use std::time::{Duration, Instant};
 
@@ -13,7 +13,7 @@ use crate::host::{
 
 /// Shortest time between two readings.
 const INTERVAL: Duration = Duration::from_secs(2);
-/// The same on a node that has never had a tunnel.
+/// Replaces [`INTERVAL`] on a node that has never had a tunnel.
 const WITHOUT_TUNNEL: Duration = Duration::from_secs(30);
 /// A reading waits this many times as long as the CPU worked for the last one: at most 0.1 % of one CPU.
 const COST_FACTOR: u32 = 1000;
@@ -24,7 +24,7 @@ const MOST: usize = 16;
 pub struct TunnelCounters {
     due: Option<Instant>,
     followed: Vec<Followed>,
-    /// The first reading with the current devices. `None` if there has never been one.
+    /// The first reading with the current devices. `None` if the node has never had a tunnel.
     changed: Option<Instant>,
     fact: Option<Tunnels>,
 }
@@ -34,7 +34,7 @@ struct Followed {
     device: Device,
     sent: Instant,
     received: Instant,
-    /// Of the packets for its own MAC address, with the counter of the others at that reading.
+    /// When the count of packets to its own MAC address last changed, and the count of packets for other hosts at that time.
     addressed: (Instant, u64),
 }
 

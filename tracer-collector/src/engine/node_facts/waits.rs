@@ -36,8 +36,8 @@ impl Waits {
         }
     }
 
-    /// Takes what was measured since the current measurement began. `None`: nothing, because all threads are new. True if
-    /// the next measurement begins now.
+    /// Stores the wait since the current measurement began. `wait` is `None` if nothing was measured, because all threads
+    /// are new. True if the next measurement begins now.
     pub fn note(&mut self, wait: Option<MeasuredWait>, now: Instant, window: Duration) -> bool {
         (self.complete).retain(|(at, ..)| now.duration_since(*at) <= window);
         let ended = wait.map(|wait| (now, SystemTime::now(), wait));

@@ -7,9 +7,9 @@ use tracer_model::event::{Details, Event};
 /// The addresses of a failure.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Ends {
-    /// As it was called.
+    /// The address that the client called.
     pub called: SocketAddr,
-    /// Behind it, after a translation.
+    /// The address that the call went to after a translation.
     pub reached: Option<SocketAddr>,
 }
 

@@ -35,7 +35,8 @@ pub struct Naming<'a> {
     pub dns_cache: &'a [IpAddr],
 }
 
-/// True if a socket was connected to a backend before the API server showed these endpoints, which lack it.
+/// True if the socket was connected to a backend before the API server showed these endpoints, and the endpoints lack that
+/// backend.
 fn has_left(event: &Event, backend: Option<SocketAddr>, endpoints: &Endpoints, span: Span) -> bool {
     let ago = match &event.details {
         Details::DnsFailure(lookup) => lookup.translated_seconds,
@@ -110,7 +111,7 @@ impl Naming<'_> {
             }
         }
         let host = match (called, ends.reached) {
-            // Usually the answer names what is behind it too.
+            // The pending answer usually names the backend too.
             (Name::Later, _) => return (peer, true),
             (Name::Unallocated, None) => {
                 // A program on the node may serve such an address without a Service.
@@ -166,7 +167,7 @@ impl Naming<'_> {
             match holder {
                 Holder::Pod { name, node } => {
                     peer.is_gone |= is_gone && peer.service.is_none();
-                    // Of a Service, the flag says that the Service is gone.
+                    // If there is a Service, `peer.is_gone` refers to the Service, not to the pod.
                     if !is_gone || peer.service.is_none() {
                         (peer.pod, peer.node) = (Some(name), node);
                     }
@@ -178,7 +179,8 @@ impl Naming<'_> {
         (peer, is_pending)
     }
 
-    /// `None` for failures that say nothing about a Service's settings: those of calls that had reached a pod.
+    /// The call, for a comparison with its Service. `None` if it had reached a pod, because such a failure shows nothing
+    /// about a Service's settings.
     fn call(&self, event: &Event, ends: Ends, span: Span, is_tracked: bool) -> Option<Call<'_>> {
         let (is_tcp, is_refused, is_seen) = match &event.details {
             Details::DnsFailure(lookup) => {
@@ -226,11 +228,11 @@ impl Naming<'_> {
         })
     }
 
-    /// Who had the address: a pod of this node, or what the API server knows.
+    /// The owner of the address during `span`: a pod of this node, or the owner that the API server knows.
     fn find(&self, address: IpAddr, span: Span, ask: impl FnOnce(&Directory) -> Name) -> Name {
         let lease = lock(self.resolver).lease(&address);
         let time = |at: Instant| before(SystemTime::now(), at.elapsed());
-        // It may have got the address during the attempt.
+        // The pod may have got the address during the attempt.
         let was_there = lease.noticed.is_none_or(|at| time(at) <= span.from);
         let owner = lease.owner.filter(|owner| owner.is_pod() && was_there);
         let pod = owner.map(|owner| {

@@ -33,7 +33,7 @@ fn peer_address_is_taken_from_each_kind_of_failure() {
         ..ends
     };
     assert_eq!(of(Details::DnsFailure(lookup)), Some(ends));
-    // Neither a table nor an event without an address has one.
+    // Neither an event about a neighbour table nor an event without an address has a peer.
     assert_eq!(Ends::of(&event()), None);
     assert_eq!(of(Details::DnsFailure(Lookup::default())), None);
 }

@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use tracer_model::trace::Target;
 
-/// At most [`TRACES`] start in this time, and one for the same calls.
+/// At most [`TRACES`] traces start in this time, and only one for the same calls.
 const PERIOD: Duration = Duration::from_mins(5);
 const TRACES: usize = 3;
 
@@ -13,7 +13,8 @@ const TRACES: usize = 3;
 pub struct Budget(Vec<(Instant, Vec<Target>)>);
 
 impl Budget {
-    /// A user's trace of `others` has ended the latest one. It does not count, unless the user traces the same calls.
+    /// Notes that a user's trace of `others` has ended the latest automatic trace. The ended trace does not count against
+    /// the budget, unless the user traces the same calls.
     pub fn interrupt(&mut self, others: &[Target]) {
         self.0
             .pop_if(|(_, own)| !own.iter().all(|of| others.contains(of)));

@@ -1,4 +1,5 @@
-//! Joins the kernel's records into packets, by what NAT and tunnels do not change, and notes which packets were answered.
+//! Joins the kernel's records into packets, by the fields that NAT and tunnels do not change. Notes which packets were
+//! answered.
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -14,7 +15,8 @@ use zerocopy::IntoBytes as _;
 const MOST_PACKETS: usize = 1024;
 const MOST_RECORDS: usize = 6144;
 
-/// A hash that shows nothing of these numbers without the key. It has 40 bits, because an observation has no larger numbers.
+/// A keyed hash, which reveals nothing about the numbers without the key. It has 40 bits, because an observation has no
+/// larger numbers.
 pub fn hash(key: Key, numbers: &[u32]) -> u64 {
     SipHasher24::new_with_key(&zerocopy::transmute!(key.0)).hash(numbers.as_bytes()) >> 24
 }
@@ -35,7 +37,7 @@ pub fn ends(packet: &Headers, direction: Direction) -> Ends {
     )
 }
 
-/// The same for all transmissions of a packet, and for a SYN or a query and its reply.
+/// An identifier that is the same for all transmissions of a packet, and for a SYN or a query and its reply.
 fn identity(packet: &Headers, kind: Kind, direction: Direction) -> [u32; 2] {
     match (kind, direction) {
         (Kind::Connects, Direction::Reply) => [packet.acknowledged.wrapping_sub(1), 0],
@@ -66,7 +68,7 @@ pub struct Passage {
     pub is_merged: bool,
     /// The ends with which its connection was first seen.
     connection: Ends,
-    /// The place of its watch, and its lane there.
+    /// The index of its watch, and its lane in that watch. A lane groups calls by the client's port.
     lane: (usize, u8),
 }
 
@@ -267,7 +269,8 @@ impl Packets {
         }
     }
 
-    /// The fullest lane of the fullest watch, if the trace is above a limit. So a busy client takes nothing from a quiet one.
+    /// The fullest lane of the fullest watch, if the trace is above a limit. This way, a busy client cannot displace a quiet
+    /// one.
     pub fn lane_to_close(&self) -> Option<(usize, u8)> {
         if self.passages.len() <= MOST_PACKETS
             && self.records.max(self.connections.len()) <= MOST_RECORDS

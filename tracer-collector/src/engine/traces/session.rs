@@ -1,4 +1,4 @@
-//! One trace on this node: its targets, and the packets that were seen of them.
+//! One trace on this node: its targets, and the packets that were seen for them.
 
 use std::{
     net::{IpAddr, Ipv6Addr},
@@ -25,13 +25,13 @@ pub struct Session {
     /// When the present round began.
     pub polled: Instant,
     pub round: u32,
-    /// As they were asked for.
+    /// The targets as they were requested.
     targets: Vec<Target>,
     watches: Vec<Watch>,
     own_addresses: Vec<IpAddr>,
     packets: Packets,
     ways: Ways,
-    /// With the time and the number of pairs at their reading.
+    /// The neighbour entries, with the time of their reading and the number of address pairs that it covered.
     neighbours: Option<(Instant, usize, Neighbours)>,
 }
 
@@ -107,7 +107,7 @@ impl Session {
         Ok(())
     }
 
-    /// Takes the records of its own targets. At the limit of packets, it gives up the fullest lane.
+    /// Adds the records that belong to this trace's targets. At the limit of packets, closes the fullest lane.
     pub fn note(&mut self, records: &[Record], probe: &mut Probe) {
         let now = Now {
             round: self.round,
@@ -125,7 +125,7 @@ impl Session {
         }
     }
 
-    /// What it has seen so far.
+    /// The trace with all packets seen so far.
     pub fn trace(&mut self, probe: &Probe, names: &Names) -> Result<Trace> {
         for watch in &mut self.watches {
             watch.closed_lanes = probe.closed(&filter(&watch.target))?;
@@ -148,7 +148,7 @@ impl Session {
         })
     }
 
-    /// For the targets, and for the addresses that their packets have had on this node.
+    /// The neighbour entries for the targets, and for the addresses that their packets have had on this node.
     fn neighbours(&mut self, ways: &[Way], names: &Names) -> Neighbours {
         let seen = ways
             .iter()

@@ -1,4 +1,4 @@
-//! Groups packets by their ways, names the places, and adds the node's routes.
+//! Groups packets by their paths through the node, names the places on each path, and adds the node's routes.
 
 use std::{
     cell::LazyCell,
@@ -161,7 +161,7 @@ impl Ways {
     ) -> Vec<Sighting> {
         let mut pod = None;
         let sighting = |record: &Record| {
-            // A dropped packet without a namespace is where it was last seen.
+            // A dropped packet without a namespace is placed in the namespace where it was last seen.
             if record.net_cookie != 0 {
                 pod.clone_from(
                     self.namespaces
@@ -198,7 +198,7 @@ impl Ways {
         records.iter().map(sighting).collect()
     }
 
-    /// Asks for the route as the kernel did: with the source before a masquerade, the device of the arrival, and the mark.
+    /// Looks up the route as the kernel did: with the source before a masquerade, the input device, and the mark.
     fn route(
         &mut self,
         records: &[Record],
@@ -229,7 +229,7 @@ impl Ways {
             arrived_at: arrival.map(|of| of.device_index),
             mark: out.mark,
             protocol: headers(out).protocol,
-            // Rules seldom read the client's port, and one answer then serves all connections.
+            // Rules seldom match on the client's port. Without that port, one route lookup serves all connections.
             ports: match (out.outer.protocol, direction) {
                 (0, Direction::Reply) => [out.packet.source_port, 0],
                 _ => [0, headers(out).destination_port],

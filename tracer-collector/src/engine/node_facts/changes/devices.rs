@@ -1,4 +1,4 @@
-//! Devices that go down, are deleted or get another MTU, and whose packets pass through them.
+//! Follows devices that go down, are deleted or get another MTU, and finds the addresses and pods that use them.
 
 use std::{
     collections::HashMap,
@@ -36,7 +36,7 @@ struct Followed {
     device: Device,
     /// `None` if it is older than the agent.
     created: Option<Instant>,
-    /// Where it led when it last had routes, or the addresses of its pod.
+    /// The address ranges of its last known routes, or the addresses of its pod.
     ranges: Vec<String>,
     /// The pod at its other end, if no route shows that.
     pod: Option<String>,
@@ -67,7 +67,8 @@ impl Followed {
             peer_namespace,
             ..
         } = self.device;
-        // A card in a bond or a bridge carries its packets. A pod's port carries only those of the pod.
+        // A card in a bond or a bridge carries the packets of that bond or bridge. A pod's port carries only the pod's
+        // packets.
         let carried = master.filter(|_| peer_namespace.is_none()).unwrap_or(index);
         let ranges = routes.ranges(|of| of.device == Some(index) || of.device == Some(carried));
         if !ranges.is_empty() {
@@ -120,7 +121,7 @@ impl Devices {
         let loses_routes = now.is_disabled && !before.is_disabled;
         let mtu = (before.mtu != now.mtu).then_some([before.mtu, now.mtu]);
         let action = if is_deleted {
-            // It goes down first.
+            // A device goes down before it is deleted. Only the deletion is reported.
             known.waiting.clear();
             Some(Action::Deleted)
         } else if before.is_up && !now.is_up {
@@ -141,14 +142,14 @@ impl Devices {
         (known.device, known.is_deleted) = (now, is_deleted);
     }
 
-    /// Takes a change that touches only the packets of one device.
+    /// Reports a change that affects only the packets of the device with this name.
     pub fn report_by_name(&mut self, name: &str, change: Change, routes: &Routes) {
         if let Some(known) = self.all.values_mut().find(|of| of.device.name == name) {
             known.report(change, routes);
         }
     }
 
-    /// Logs the changes of devices that lead somewhere.
+    /// Logs the changes of devices that have routes or a pod behind them.
     pub fn step(&mut self, resolver: &Mutex<Resolver>, log: &mut Log) {
         let may_search = Instant::now() >= self.next_search;
         if may_search && self.all.values().any(Followed::lacks_pod) {

@@ -24,14 +24,14 @@ const MOST: usize = 4096;
 const MOST_REPORTED: usize = 12;
 /// Rules have settled if none has changed for this long.
 const SETTLE: Duration = Duration::from_millis(500);
-/// A rule waits at most this long for that.
+/// A rule waits at most this long for the rules to settle.
 const LONGEST: Duration = Duration::from_secs(3);
 /// Time between two readings of `iptables-legacy` while nothing fails.
 const INTERVAL: Duration = Duration::from_secs(5);
 /// A reading waits this many times as long as the last one took: at most 0.1 % of one CPU.
 const COST_FACTOR: u32 = 1000;
 
-/// How many more there are of a rule than before, since when, and by whom.
+/// The change in the number of copies of a rule, when the change began, and which program made it.
 struct Difference {
     more: i64,
     at: Instant,
@@ -42,17 +42,17 @@ struct Difference {
 #[derive(Default)]
 pub struct Firewall {
     socket: Option<Notifications>,
-    /// The policies of nftables that drop.
+    /// The nftables chain policies that drop packets.
     policies: BTreeSet<Outline>,
     waiting: BTreeMap<Outline, Difference>,
-    /// Those that the current transaction has added to `waiting`.
+    /// The rules that the current transaction has added to `waiting`. Their author is known only at the commit.
     unsigned: Vec<Outline>,
     deleted_sets: BTreeSet<(String, String)>,
     last_edit: Option<Instant>,
-    /// True if edits are missing, so that the rest of them would mislead.
+    /// True if edits were lost, so that the remaining edits would be misleading.
     has_gap: bool,
     legacy: BTreeMap<(u8, String), BTreeSet<Outline>>,
-    /// When that was read, and how long it took.
+    /// When the rules of `iptables-legacy` were last read, and how long that took.
     polled: Option<(Instant, Duration)>,
 }
 
@@ -139,7 +139,7 @@ impl Firewall {
         }
     }
 
-    /// Compares the rules of `iptables-legacy`, and looks whether nftables has been loaded.
+    /// Compares the rules of `iptables-legacy` with the last reading, and checks whether nftables has been loaded.
     fn poll(&mut self, now: Instant) {
         if self.socket.is_none() {
             self.socket = edits::follow().inspect(|_| self.policies = edits::policies());
@@ -156,7 +156,7 @@ impl Firewall {
         self.polled = Some((now, thread_time().saturating_sub(began)));
     }
 
-    /// The changes that have settled, each with the device that it is for.
+    /// The changes that have settled, each with the device that it applies to.
     pub fn step(&mut self, now: Instant, is_failing: bool) -> Vec<(Change, Option<String>)> {
         let settled = self.settled(now);
         let is_due = |(at, took): (Instant, Duration)| {
@@ -176,7 +176,7 @@ impl Firewall {
         let (mut settled, rest): (Vec<_>, Vec<_>) =
             all.partition(|(_, of)| is_quiet || now >= of.at + LONGEST);
         self.waiting.extend(rest);
-        // A chain that comes or goes with the jump to it gets only the packets of that jump.
+        // If a chain is added or deleted together with the jump to it, it gets only the packets of that jump.
         let jumps = settled
             .iter()
             .filter_map(|(of, _)| Some((of.table.clone(), of.jump.clone()?)));
@@ -196,7 +196,7 @@ impl Firewall {
             }
             self.deleted_sets.clear();
         }
-        // Of many, those that touch most.
+        // If there are too many, keep the rules that match the most packets.
         settled.sort_by_key(|(of, _)| {
             (
                 of.from.max(of.to).map(|of| of.bits),
@@ -209,18 +209,18 @@ impl Firewall {
             .into_iter()
             .map(|(rule, of)| described(rule, of))
             .collect();
-        // Rules that differ only in other conditions are no repetition.
+        // Rules that differ only in other conditions look the same here, and must not count as a repetition.
         let mut known = HashSet::new();
         changes.retain(|(of, device)| known.insert((of.object.clone(), of.action, device.clone())));
         changes
     }
 }
 
-/// False for what only lets more packets through.
+/// False for a change that only lets more packets through.
 fn may_harm(rule: &Outline, is_added: bool) -> bool {
     match rule.effect {
         Effect::Drop | Effect::Policy => is_added,
-        // There it prevents a translation.
+        // In the `nat` table, an accept prevents a translation.
         Effect::Accept => !is_added || rule.table == "nat",
         Effect::Table => !is_added,
         Effect::Nat | Effect::Element | Effect::Other => true,

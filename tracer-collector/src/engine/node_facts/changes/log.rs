@@ -1,4 +1,4 @@
-//! The log of changes. Each kind has its own space, and what happens again stays one entry.
+//! The log of changes. Each kind of change has its own capacity, and a repeated change stays one entry.
 
 use std::{
     cmp::Reverse,
@@ -12,13 +12,13 @@ use crate::engine::node_facts::kept::stamp;
 
 /// Most entries of one kind.
 const MOST: usize = 24;
-/// Most times of one entry after its first: half are the earliest, and half the latest.
+/// Most repetition times that an entry keeps: half are the earliest, and half the latest.
 const TIMES: usize = 8;
-/// An entry stays for this long, unless failures that followed it go on.
+/// An entry is kept for this long, or longer while the failures that followed it continue.
 const KEPT: Duration = Duration::from_hours(24);
 /// The same change within this time is a repetition. Configuration management often runs twice an hour.
 const REPEATS_WITHIN: Duration = Duration::from_hours(1);
-/// Failures that begin within this time may get a line about the change.
+/// If failures begin within this time after a change, their verdict may mention the change.
 const FOLLOWED_WITHIN: Duration = Duration::from_secs(90);
 /// A change may be noticed this long after its first failure.
 const LATE: Duration = Duration::from_secs(3);
@@ -34,12 +34,12 @@ struct Entry {
     change: Change,
     first: SystemTime,
     last: SystemTime,
-    /// True if failures began soon after it, and go on.
+    /// True if failures began soon after the change, and still continue.
     is_followed: bool,
 }
 
 impl Entry {
-    /// True if it is a part of setting up this pod, or of removing it.
+    /// True if this change is part of setting up or removing the pod.
     fn comes_with(&self, pod: &Self) -> bool {
         let (own, addresses) = (&self.change, &pod.change.ranges);
         let is_its = |range: &String| addresses.contains(range);
@@ -117,10 +117,10 @@ impl Log {
         }
     }
 
-    /// Forgets what is old. `starts`: when the failures began that go on.
+    /// Removes old entries. `starts`: the start times of the failures that still continue.
     pub fn tidy(&mut self, starts: &[SystemTime], now: SystemTime) {
         for entries in self.0.values_mut() {
-            // Where something new fails all the time, new entries must still find space.
+            // Even if new failures begin all the time, there must be space left for new entries.
             let mut left = MOST / 2;
             entries.sort_by_key(|of| (!of.is_followed, Reverse(of.last)));
             for of in entries.iter_mut() {
@@ -134,7 +134,7 @@ impl Log {
         }
     }
 
-    /// The kinds take turns, each with its most important entry first, so that the end can be cut off.
+    /// All changes. The kinds alternate, each with its most important entry first, so that the list can be truncated.
     pub fn changes(&self) -> Vec<Change> {
         let turn = |place: usize| self.0.values().filter_map(move |of| of.get(place));
         (0..MOST)
@@ -144,7 +144,7 @@ impl Log {
     }
 }
 
-/// Sorts the least important entry last: the oldest of the device, table or namespace that has most.
+/// Moves the least important entry to the end: the oldest entry of the device, table or namespace with the most entries.
 fn rank(entries: &mut Vec<Entry>) {
     entries.sort_by_key(|of| Reverse((of.is_followed, of.last)));
     let sources: Vec<String> = entries.iter().map(|of| source(&of.change.object)).collect();
@@ -156,14 +156,14 @@ fn rank(entries: &mut Vec<Entry>) {
     }
 }
 
-/// What may make many changes of one kind.
+/// The name by which [`rank`] groups changes: the device, table or namespace that may cause many changes of one kind.
 fn source(object: &Object) -> String {
     match object {
         Object::Device { device, .. } => device.clone(),
         Object::Firewall { table, chain, .. } => format!("{table} {chain}"),
         Object::Neighbour { address, .. } => address.to_string(),
         Object::Setting(setting) => setting.name.clone(),
-        // Routes to single pods, and to the ranges of nodes.
+        // The prefix length separates routes to single pods from routes to the ranges of nodes.
         Object::Route { range, .. } => range.split('/').nth(1).unwrap_or_default().to_owned(),
         Object::Pod { pod: name }
         | Object::Service { service: name }

@@ -15,13 +15,13 @@ use tracer_model::{
 use super::log::{Log, change};
 use crate::{engine::locks::lock, export::time_of_day::before, pods::Resolver};
 
-/// Time between two looks while nothing fails. The leases have the exact times.
+/// Time between two checks while nothing fails. The address leases have the exact times of the changes.
 const INTERVAL: Duration = Duration::from_secs(3);
 
 /// The owner of each address, and when it was noticed.
 type Owners = HashMap<IpAddr, (Arc<Owner>, Instant)>;
 
-/// The last look.
+/// The time of the last check, and the owners at that time.
 #[derive(Default)]
 pub struct Pods(Option<(Instant, Owners)>);
 

@@ -25,10 +25,10 @@ const MOST: usize = 20_000;
 const MOST_WAITING: usize = 1024;
 /// Most senders whose names are looked up between two steps.
 const MOST_SENDERS: usize = 8;
-/// What is deleted and back within this time was only written again.
+/// A route or rule that is deleted and restored within this time was only rewritten.
 const SETTLE: Duration = Duration::from_millis(500);
 
-/// When something began to change, and by whom.
+/// When a change began, and which program made it.
 struct Began {
     at: Instant,
     time: SystemTime,
@@ -47,9 +47,9 @@ impl Began {
 #[derive(Default)]
 pub struct Routes {
     present: BTreeMap<Key, Target>,
-    /// With what each was before.
+    /// The routes that are changing, each with its previous target.
     changing: HashMap<Key, (Began, Option<Target>)>,
-    /// By their messages, with how many more there are than before.
+    /// The rules that are changing, by their netlink message, each with the change in its number of copies.
     rules: HashMap<Vec<u8>, (Began, Rule, i64)>,
     senders: HashMap<u32, Option<String>>,
 }
@@ -116,7 +116,7 @@ impl Routes {
         }
     }
 
-    /// Logs what has settled. `name` returns that of a device.
+    /// Logs the changes that have settled. `name` returns the name of a device.
     pub fn step(&mut self, log: &mut Log, now: Instant, name: impl Fn(u32) -> Option<String>) {
         self.senders.clear();
         let settled = self.changing.extract_if(|_, (of, _)| now >= of.at + SETTLE);
@@ -163,7 +163,8 @@ impl Routes {
         }
     }
 
-    /// Where such routes lead. Many ranges are joined into one for each family.
+    /// The destination ranges of the routes that `is_wanted` accepts. If there are many, they are joined into one for each
+    /// family.
     pub fn ranges(&self, is_wanted: impl Fn(&Target) -> bool) -> Vec<String> {
         let wanted = self.present.iter().filter(|(_, target)| is_wanted(target));
         let ranges: BTreeSet<Range> = wanted.map(|(key, _)| key.range).collect();
@@ -181,7 +182,7 @@ impl Routes {
     }
 }
 
-/// The widest ranges whose routes win against this one.
+/// The widest ranges inside this route's range whose own routes take precedence.
 fn narrower(routes: &BTreeMap<Key, Target>, key: Key) -> Vec<String> {
     let within = (routes.range(Key { metric: 0, ..key }..).map(|(of, _)| of))
         .take_while(|of| of.table == key.table && key.range.covers(of.range.first));
@@ -199,7 +200,8 @@ fn narrower(routes: &BTreeMap<Key, Target>, key: Key) -> Vec<String> {
 mod tests {
     use super::*;
 
-    /// What is logged if routes are added (true) or deleted, each with the last byte of its gateway.
+    /// The changes that are logged after these edits. Each edit has a range, the last byte of the gateway, and true to add
+    /// the route or false to delete it.
     fn logged(routes: &mut Routes, edits: &[(&str, u8, bool)]) -> Vec<Change> {
         for (range, gateway, is_added) in edits {
             let key = Key {

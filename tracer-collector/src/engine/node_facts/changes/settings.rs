@@ -1,4 +1,4 @@
-//! Changes of the settings that causes read, and their present values.
+//! Changes and current values of the kernel settings that the judge's causes read.
 
 use std::time::{Duration, Instant, SystemTime};
 
@@ -48,7 +48,7 @@ fn poll(files: &mut [Polled]) -> Vec<Setting> {
         .collect()
 }
 
-/// That setting of the devices whose routes depend on it.
+/// The `accept_ra` setting of each device that has routes from router advertisements.
 fn accept_ra() -> Vec<Setting> {
     let advertised = routing::devices_with_advertised_routes();
     if advertised.is_empty() {
@@ -84,7 +84,7 @@ impl Settings {
                 }
                 log.note(set(Setting::new(name, None, value)));
             }
-            // Each device follows the main switch.
+            // Setting `ip_forward` also sets the forwarding of each device.
             Some((setting::DEVICE_FORWARDING, _, value))
                 if self.ip_forward.is_some_and(|(all, _)| all == value) => {}
             Some((name, Some(index), value)) => {
@@ -110,7 +110,7 @@ impl Settings {
             .take_if(|(value, _)| *value == 0 && routing::forwards(false, "all") == Some(true));
         let before = std::mem::replace(&mut self.polled, poll(&mut self.files));
         for new in &self.polled {
-            // Each of them does harm only if it is lowered.
+            // Each of these settings does harm only if it is lowered.
             if before
                 .iter()
                 .any(|old| old.name == new.name && old.value > new.value)
@@ -133,7 +133,8 @@ impl Settings {
         })
     }
 
-    /// The values of what a verdict may advise for these facts, which stay for a while after a repair.
+    /// The current values of the settings that a verdict may advise changing for these facts. The facts themselves stay for
+    /// a while after a repair.
     pub fn present(&self, facts: &NodeFacts) -> Vec<Setting> {
         let mut names = vec![
             (setting::IP_FORWARD, None),

@@ -5,7 +5,7 @@ const OTHER_POD: &str = "10.244.1.7";
 const NODE: &str = "172.30.0.11";
 const CARD: u32 = 2;
 const TUNNEL: u32 = 3;
-/// Each server with another one behind the same route: public, private, on the node's link, and in the pods' range.
+/// Pairs of servers behind the same route: public, private, on the node's link, and in the pods' range.
 const SERVERS: [[&str; 2]; 4] = [
     ["198.51.100.10", "198.51.100.11"],
     ["192.168.7.10", "192.168.7.11"],
