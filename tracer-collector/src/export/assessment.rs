@@ -7,7 +7,7 @@ use tracer_common::peers::Kind;
 /// Failures of the last window.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Tally {
-    /// Those that the verdict on the node leaves out.
+    /// The failures that the verdict on the node leaves out.
     pub harmless: u64,
     /// All of them.
     pub all: u64,
@@ -26,7 +26,7 @@ impl Tally {
     }
 }
 
-/// The failures of the last window. What has not failed in it has no entry.
+/// The failures of the last window. Anything without a failure in that window has no entry.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Assessment {
     /// Of the whole node.

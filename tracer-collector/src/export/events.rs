@@ -1,5 +1,5 @@
-//! The latest events, for readers who connect later or are slow. They are held as they were decoded, and written as JSON only
-//! when somebody reads them.
+//! The latest events, for readers that connect later or are slow. They are held as they were decoded, and written as JSON
+//! only when they are read.
 
 use std::{
     collections::{BTreeSet, VecDeque},
@@ -12,7 +12,7 @@ use tracer_model::event::Event;
 
 /// Events held for `--since`, and for slow readers.
 const HELD: usize = 10_000;
-/// The same for protocol errors.
+/// Protocol errors that are held, in addition to [`HELD`].
 const HELD_ERRORS: usize = 2_000;
 /// Events that a reader takes at once: about 50 kB.
 const BATCH: usize = 128;
@@ -35,7 +35,7 @@ struct Held {
 }
 
 struct Queue {
-    /// The number of the first.
+    /// The sequence number of the first event.
     first: u64,
     events: VecDeque<(Instant, Event)>,
     limit: usize,
@@ -45,7 +45,7 @@ impl Queue {
     fn new(limit: usize) -> Self {
         Self {
             first: 0,
-            // The kernel gives the memory only as it is filled. Growing by doubling would take twice as much.
+            // The kernel provides the memory only as it is filled. Growing by doubling would take twice as much.
             events: VecDeque::with_capacity(limit),
             limit,
         }
@@ -82,7 +82,7 @@ impl Hub {
         self.held.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Publishes an event that happened `at` this moment. Not at a time of day, because the clock may be set.
+    /// Publishes an event that happened `at` this moment. `at` is monotonic, because the wall clock may be changed.
     pub fn publish(&self, at: Instant, mut event: Event) {
         let mut held = self.held();
         mark(&mut event, &held.replaced);
@@ -194,7 +194,8 @@ impl Follower {
         Batch { missed, events }
     }
 
-    /// The same without copies. Returns the number of missed events. `see` must be quick, because new events wait meanwhile.
+    /// Like [`Self::ready`], but without copies. Returns the number of missed events. `see` must be quick, because new
+    /// events wait meanwhile.
     pub fn read(&mut self, mut see: impl FnMut(&Event)) -> u64 {
         let mut held = self.hub.held();
         let (mut missed, mut seen) = (0, 0);
@@ -252,7 +253,7 @@ impl Follower {
         other
     }
 
-    /// How many events from before it connected it has still to read.
+    /// How many events from before the reader connected are still unread.
     pub fn past(&self) -> usize {
         let held = self.hub.held();
         let is_young = |(at, _): &&(Instant, Event)| self.from.is_none_or(|from| *at >= from);

@@ -45,14 +45,14 @@ impl Exposition {
     }
 }
 
-/// The latest in each format.
+/// The latest text in each format.
 #[derive(Default)]
 pub struct Latest {
     text: Slot,
     openmetrics: Slot,
 }
 
-/// With the moment of its reading. Locked while it is made, so that others wait and share it.
+/// A text and the time of its reading. Locked while the text is built, so that other scrapes wait and share it.
 type Slot = Mutex<Option<(Instant, Arc<Exposition>)>>;
 
 impl Latest {
@@ -73,7 +73,7 @@ impl Latest {
         {
             return Ok(exposition.clone());
         }
-        // The old text goes first, so that there are never two.
+        // The old text is freed first, so that two are never in memory at once.
         *slot = None;
         let exposition = Arc::new(Exposition::new(make()?));
         *slot = Some((reading, exposition.clone()));

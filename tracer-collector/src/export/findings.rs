@@ -1,8 +1,8 @@
-//! The findings that last, as metrics show them.
+//! The open findings, as metrics show them.
 
 use std::{collections::BTreeSet, net::IpAddr};
 
-/// A finding that lasts.
+/// A finding that has not ended.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct OpenFinding {
     /// The rule's name.
@@ -19,11 +19,11 @@ pub struct OpenFinding {
     pub headline: String,
     /// Namespace of the only pod that is affected; empty for several.
     pub namespace: String,
-    /// Its name.
+    /// The name of that pod.
     pub pod: String,
     /// Namespace of the only pod at which the calls fail; else empty.
     pub blamed_namespace: String,
-    /// Its name.
+    /// The name of that pod.
     pub blamed_pod: String,
     /// `info`, `warning` or `critical`.
     pub severity: &'static str,

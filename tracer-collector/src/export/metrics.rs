@@ -343,7 +343,7 @@ fn own(out: &mut Families, report: &NodeReport) {
             &labels,
             source.pods as f64,
         );
-        // One that has never answered is as old as the agent.
+        // A source that has never answered gets the age of the agent.
         let never = (!source.idle).then(|| report.agent.started.elapsed());
         if let Some(age) = source.age.or(never) {
             out.gauge(

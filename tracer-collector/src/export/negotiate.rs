@@ -28,7 +28,7 @@ impl Format {
                 .reduce(f64::max)
         };
         let openmetrics = weight("application/openmetrics-text", "1.0.0").unwrap_or(0.0);
-        // The most exact range decides.
+        // The most specific media range decides.
         let text = weight("text/plain", "0.0.4")
             .or_else(|| weight("text/*", "0.0.4"))
             .or_else(|| weight("*/*", "0.0.4"))

@@ -21,7 +21,7 @@ use super::{
 
 /// The agent's threads work once a second. A gap of this length is a pause.
 pub const SHORTEST: Duration = Duration::from_secs(4);
-/// After so long, the counters have been read again, and the events have waited for their names.
+/// After this time, the counters have been read again, and the events have waited for their names.
 const CATCH_UP: Duration = Duration::from_millis(2500);
 /// The windows and the times of episodes are in whole seconds.
 const ROUNDING: Duration = Duration::from_secs(1);
@@ -58,10 +58,11 @@ impl Pauses {
         CATCH_UP.checked_sub(self.recent.last()?.1.elapsed())
     }
 
-    /// Adds the pauses to a snapshot, and corrects its window and the times of its episodes. `port`: that of `--listen`.
+    /// Adds the pauses to a snapshot, and corrects its window and the times of its episodes. `port`: the port of `--listen`.
     pub fn correct(&self, snapshot: &mut Snapshot, hub: &Hub, port: u16) {
         for &(start, end) in &self.recent {
-            // The counts of a pause leave the window together, so it reaches back to the start until then.
+            // The counts of a pause leave the window together. Until then, the window reaches back to the start of the
+            // pause.
             snapshot.window_seconds = snapshot
                 .window_seconds
                 .max(start.elapsed().as_secs() as f64);
@@ -75,7 +76,7 @@ impl Pauses {
     }
 }
 
-/// Gives the episodes that seem to begin or end with a pause the times of their events.
+/// Corrects the episodes that seem to begin or end at the end of a pause: they get the times of their events.
 fn date_episodes(snapshot: &mut Snapshot, hub: &Hub, start: Instant, end: Instant) {
     let end = before(SystemTime::now(), end.elapsed());
     let around_end = before(end, CATCH_UP)..end + CATCH_UP;
@@ -89,7 +90,7 @@ fn date_episodes(snapshot: &mut Snapshot, hub: &Hub, start: Instant, end: Instan
     if !of_pods.chain(&snapshot.total.episodes).any(is_late) {
         return;
     }
-    // The first and the last event of each kind, by `NS/NAME`. The node has no name.
+    // The times of the first and the last event of each kind, by `NS/NAME`. The node's totals have the empty name.
     let mut spans: HashMap<String, Vec<(FailureKind, SystemTime, SystemTime)>> = HashMap::new();
     hub.look_back(start.elapsed() + ROUNDING, |event| {
         let time = event.time.known().filter(|at| **at < around_end.end);
@@ -151,7 +152,7 @@ fn kind(details: &Details) -> Option<FailureKind> {
 mod tests {
     use super::*;
 
-    /// The window of a snapshot, if it is 20 s and the agent did not run between these ages.
+    /// The length of a snapshot's window, if `--window` is 20 s and the agent was paused from `from` to `to` seconds ago.
     fn window(from: u64, to: u64) -> u64 {
         let (mut pauses, now) = (Pauses::default(), Instant::now());
         for age in [from].into_iter().chain((0..=to).rev()) {

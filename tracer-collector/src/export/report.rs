@@ -52,9 +52,9 @@ pub struct AgentInfo {
     pub window: Duration,
     /// When counting began. This is before `watched_since` if the agent continues the counters of an earlier one.
     pub since: SystemTime,
-    /// When this agent started, by the clock that shows the time of day.
+    /// When this agent started, by the wall clock.
     pub watched_since: SystemTime,
-    /// The same by the monotonic clock.
+    /// When this agent started, by the monotonic clock.
     pub started: Instant,
     /// The state of each hook.
     pub hooks: Vec<HookStatus>,
@@ -88,7 +88,7 @@ pub struct TableReport {
 pub struct NodeReport {
     /// What stays the same from one report to the next.
     pub agent: Arc<AgentInfo>,
-    /// When the reading ended that this report shows.
+    /// The end time of the reading that this report shows.
     pub at: Instant,
     /// How long the reading took.
     pub took: Duration,
@@ -105,7 +105,7 @@ pub struct NodeReport {
     pub history: Vec<Sample>,
     /// Connection tracking; `None` if the kernel has none.
     pub conntrack: Option<Conntrack>,
-    /// The clients with the most entries there, if the table is nearly full.
+    /// The clients with the most conntrack entries, if the table is nearly full.
     pub conntrack_holders: Vec<ConntrackHolder>,
     /// When details of failures were last lost or held back, by hook.
     pub details_lost: [Option<Instant>; HOOKS],
@@ -137,17 +137,18 @@ pub struct NodeReport {
     pub peers: Vec<(Kind, String, u64)>,
     /// Failures by kind and Service. Empty without an API server.
     pub services: Vec<(Kind, String, u64)>,
-    /// What may explain the failures.
+    /// Facts that may explain the failures.
     pub node_facts: Arc<NodeFacts>,
     /// Names that do not resolve.
     pub names: Arc<NameReport>,
     /// When the full table of connection tracking last dropped packets, if that was in the window.
     pub conntrack_full_at: Option<Instant>,
-    /// The findings that last.
+    /// The open findings.
     pub findings: Arc<Vec<OpenFinding>>,
     /// Readings of the kernel's counters that failed.
     pub read_errors: u64,
-    /// True if it has owners that the state directory lacks. After a crash, such counts could go to another owner.
+    /// True if the report has owners that are not saved in the state directory yet. After a crash, their counts could go to
+    /// another owner.
     pub is_unsaved: bool,
     /// Ring records that could not be decoded.
     pub undecodable: u64,
@@ -201,25 +202,25 @@ impl NodeReport {
 /// What the answers to lookups show.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct NameReport {
-    /// Of the window.
+    /// The facts of the window.
     pub facts: NameFacts,
-    /// Since counting began.
+    /// The counts since counting began.
     pub counts: NameCounts,
-    /// Answers that were not followed.
+    /// The number of answers that were not followed through their search list.
     pub skipped: u64,
 }
 
 /// Lookups of applications that got no address. The kernel does not have these counts, so they are saved for the next agent.
 #[derive(Clone, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct NameCounts {
-    /// Of the node.
+    /// The count of the whole node.
     pub unresolved: u64,
-    /// The same by owner.
+    /// The counts by owner.
     pub by_owner: std::collections::BTreeMap<Arc<Owner>, u64>,
 }
 
 impl NameCounts {
-    /// Those of one owner.
+    /// The count of one owner.
     pub fn of(&self, owner: &Owner) -> u64 {
         self.by_owner.get(owner).copied().unwrap_or_default()
     }

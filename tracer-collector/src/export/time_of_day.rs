@@ -9,9 +9,9 @@ pub fn time_of(moment: Instant) -> Rfc3339Timestamp {
     humantime::format_rfc3339_millis(before(SystemTime::now(), moment.elapsed()))
 }
 
-/// The time of day `age` before `now`. The age is measured by the kernel's monotonic clock, which nobody can set. So if
-/// the time of day is set, an event's time is expressed by the clock in force when it is written, but its age stays
-/// right. A clock can be set to before 1970 or after 9999, which RFC 3339 cannot express: the result stays between.
+/// The time of day `age` before `now`. The age is measured by the kernel's monotonic clock, which cannot be set. So if the
+/// wall clock is changed, an event's time follows the clock in force when the event is written, but its age stays right. The
+/// result is clamped to the years 1970 to 9999, because RFC 3339 times cannot express a clock set outside them.
 pub fn before(now: SystemTime, age: Duration) -> SystemTime {
     const END: Duration = Duration::from_secs(253_402_300_799);
     let at = now.checked_sub(age).unwrap_or(now);
@@ -34,7 +34,7 @@ mod tests {
             told(epoch + Duration::from_secs(10), 3),
             "1970-01-01T00:00:07.000000Z"
         );
-        // A machine without a battery starts there.
+        // A machine without a clock battery starts at the epoch.
         assert_eq!(told(epoch, 3), "1970-01-01T00:00:00.000000Z");
         let far = epoch + Duration::from_secs(400_000_000_000);
         assert_eq!(told(far, 0), "9999-12-31T23:59:59.000000Z");

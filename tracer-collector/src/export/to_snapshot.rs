@@ -37,8 +37,8 @@ use crate::{
 pub enum Detail {
     /// As in the API.
     All,
-    /// Without the largest parts that an observation removes, because no verdict reads them: counts of 0, histograms, and
-    /// neighbour entries while their tables are calm.
+    /// Omits the largest parts that no verdict reads, and that an observation removes anyway: counts of 0, histograms, and
+    /// neighbour entries if no table has been under pressure.
     ForVerdicts,
 }
 

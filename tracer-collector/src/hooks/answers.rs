@@ -11,15 +11,15 @@ use crate::bpf::address::address;
 /// An answer to a question for an address.
 #[derive(Clone, Copy, Debug)]
 pub struct Answer<'a> {
-    /// Who got it, and when.
+    /// The client that got the answer, and when.
     pub head: AnswerHead,
-    /// What it is.
+    /// The kind of answer.
     pub reply: Reply,
     /// The name as on the wire, without its final 0. Empty if the record has no valid one.
     pub name: &'a [u8],
     /// True if an IPv6 address was asked for.
     pub is_ipv6: bool,
-    /// The address that the client asked, if a program has replaced that at the socket.
+    /// The address that the client asked, if a BPF program has replaced it at the socket.
     pub called: Option<SocketAddr>,
 }
 

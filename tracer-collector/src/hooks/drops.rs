@@ -86,7 +86,7 @@ fn port(record: &Dropped, reason: &DropReason) -> PortHistory {
 }
 
 /// What the kernel knows of the packet's owner, in this order: its socket, the namespace that it came from, its source
-/// address. `netns`: inode of the sender's namespace, where the key has one, or else of the device's.
+/// address. `netns`: the inode of the sender's namespace if the key has a sender, otherwise of the device's namespace.
 pub fn identity(key: &Key, netns: u32) -> Identity {
     let sender = NetworkNamespace {
         cookie: key.sender,
@@ -103,7 +103,8 @@ pub fn identity(key: &Key, netns: u32) -> Identity {
     }
 }
 
-/// Every namespace has the loopback addresses, so they identify no pod: the device's namespace does.
+/// The packet's source address, unless it is a loopback address. Every namespace has those, so the device's namespace
+/// identifies the pod instead.
 fn source(key: &Key) -> Option<IpAddr> {
     let source = (key.family != 0).then(|| address(key.family, key.address))?;
     (!source.is_loopback()).then_some(source)

@@ -101,10 +101,11 @@ pub fn decode(bytes: &[u8], reasons: &Reasons) -> Result<Record> {
 
 /// Bytes of a [`Dropped`] as the first released programs wrote it. After an upgrade the ring may still have some of these.
 const FIRST_DROPPED: usize = 160;
-/// The same for a failed connection.
+/// Like [`FIRST_DROPPED`], for a failed connection.
 const FIRST_CONNECT_FAILURE: usize = std::mem::offset_of!(tracer_common::tcp::Failure, context);
 
-/// New fields come behind the others, and are 0 in a shorter record of an earlier version. That has at least `first` bytes.
+/// Reads a record that may come from an earlier version, and so be shorter, but has at least `first` bytes. New fields are
+/// appended at the end, and are 0 in a shorter record.
 fn extended<T: FromBytes + IntoBytes>(bytes: &[u8], first: usize) -> Result<T> {
     if bytes.len() < first {
         return whole(bytes);
@@ -115,7 +116,7 @@ fn extended<T: FromBytes + IntoBytes>(bytes: &[u8], first: usize) -> Result<T> {
     Ok(record)
 }
 
-/// The record, if it is an addition to an earlier one and no failure of its own.
+/// Decodes a follow-up: a record that adds to an earlier one, and is no failure itself. `None` for all other records.
 pub fn follow_up(bytes: &[u8]) -> Option<FollowUp> {
     let (record, _) = FollowUp::read_from_prefix(bytes).ok()?;
     let event::Header { kind, version, .. } = record.header;

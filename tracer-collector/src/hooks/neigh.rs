@@ -22,7 +22,7 @@ pub fn details(record: &Overflow) -> Details {
     }
 }
 
-/// Source of the packet that was dropped, if it was forwarded: the refusal is attributed to it.
+/// The source of the dropped packet, if the packet was forwarded. The refusal is attributed to this address.
 pub fn source(record: &Overflow) -> Option<IpAddr> {
     (record.wanted_by == WANTED_BY_SOURCE)
         .then(|| address(record.source_family as u16, record.source))

@@ -26,7 +26,7 @@ impl<'a> Message<'a> {
                 question: None,
             });
         }
-        // What follows the message is left from earlier records.
+        // The bytes after the message are left over from earlier records.
         let rest = &rest[..usize::from(head.len).checked_sub(HEADER)?.min(rest.len())];
         let (name, kind) = rest.split_at(question::end(rest)?);
         let kind = u16::from_be_bytes(*kind.first_chunk()?);

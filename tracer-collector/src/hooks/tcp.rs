@@ -30,7 +30,7 @@ pub fn details(record: &Failure, reasons: &Reasons) -> Details {
     let outcome = Outcome::ALL.get(usize::from(record.outcome)).copied();
     let outcome = outcome.unwrap_or(Outcome::Other);
     let reset_reason = u32::from(record.reset_reason).checked_sub(1);
-    // Only there, it may explain the failure.
+    // The MTU may explain the failure only for these outcomes.
     let is_open = matches!(
         outcome,
         Outcome::Silent | Outcome::Unanswered | Outcome::Stalled

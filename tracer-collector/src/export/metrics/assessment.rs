@@ -5,10 +5,10 @@ use tracer_common::peers::Kind;
 use super::families::{Families, Samples as _};
 use crate::export::assessment::Assessment;
 
-/// Most series that name a Service: as many as dead endpoints have a name.
+/// Most series that name a Service: the same as the number of dead endpoints that have a name.
 const MOST_SERVICES: usize = 100;
 
-/// `peers`: those that have a counter. The others get no series, so that a scan of many hosts adds none.
+/// `peers`: the peers that have a counter. Other peers get no series, so that a scan of many hosts adds none.
 pub(super) fn add(out: &mut Families, assessment: &Assessment, peers: &[(Kind, String, u64)]) {
     for signal in [Kind::Dns, Kind::Connect] {
         if let Some(tally) = assessment.node.get(&signal) {

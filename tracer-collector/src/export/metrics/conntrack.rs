@@ -3,7 +3,7 @@
 use super::families::{Families, Samples as _};
 use crate::host::conntrack::Conntrack;
 
-/// Adds them.
+/// Adds the conntrack metrics.
 pub(super) fn add(out: &mut Families, figures: Conntrack) {
     out.gauge(
         "node_conntrack_entries",

@@ -1,4 +1,4 @@
-//! Lookups.
+//! Metrics of DNS lookups.
 
 use prometheus::proto::{Bucket, Histogram, MetricType};
 use tracer_common::dns::{BUCKETS_NS, Cause, Counts, Outcome};
@@ -9,7 +9,7 @@ use super::{
 };
 use crate::export::report::NameReport;
 
-/// The node's.
+/// Adds the node's DNS metrics.
 pub fn node(out: &mut Families, counts: &Counts, pending: u64) {
     for (outcome, n) in counts.by_outcome() {
         out.counter(
@@ -96,7 +96,7 @@ pub fn names(out: &mut Families, names: &NameReport) {
     );
 }
 
-/// A pod's, as a client.
+/// Adds a pod's metrics as a DNS client.
 pub fn pod(out: &mut dyn Samples, dns: &Counts) {
     out.counter(
         "pod_dns_queries_total",

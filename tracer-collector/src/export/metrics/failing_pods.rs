@@ -1,8 +1,8 @@
 //! `--pod-series failing`: which pods have series, and with which values.
 //!
-//! `rate()` needs a sample from before a failure. So new series first have the values of the previous scrape, their baseline,
-//! until every scraper has fetched them. All scrapers get the same values, and no counter falls, because Prometheus would take
-//! that for a restart and count everything again.
+//! `rate()` needs a sample from before a failure. So a new series starts with its baseline, the value at the previous
+//! scrape, and keeps it until every scraper has fetched it. All scrapers get the same values. No counter falls, because
+//! Prometheus would take that for a restart and count everything again.
 
 mod baseline;
 #[cfg(test)]
@@ -27,13 +27,13 @@ use crate::{aggregate::Figures, export::report::NodeReport};
 
 /// How long series stay after the last failure: twice the longest range of a rule that reads them.
 const KEPT: Duration = Duration::from_mins(10);
-/// A scraper that has not come for this long is not waited for. The rules support intervals of up to 60 s.
+/// The agent does not wait for a scraper that has been absent for this long. The rules support intervals of up to 60 s.
 const SCRAPER_GONE: Duration = Duration::from_secs(75);
 /// After a longer gap between scrapes there is no baseline, because old failures would look like a new burst.
 const OLDEST_BASELINE: Duration = Duration::from_mins(3);
 /// Most scrapers that are waited for.
 const MOST_SCRAPERS: usize = 64;
-/// So many pods with the most entries in each neighbour table show that number: as many as the dashboard lists.
+/// For each neighbour table, this many pods with the most entries show their number of entries. The dashboard lists as many.
 const HOLDERS: usize = 10;
 
 /// Series of a pod that appear together. A failure shows all groups.
@@ -76,7 +76,7 @@ fn triggers(report: &NodeReport, owner: &Owner) -> [u64; 3] {
 struct Shown {
     since: Instant,
     until: Instant,
-    /// `None` once every scraper has it.
+    /// `None` once every scraper has fetched the baseline.
     baseline: Option<Arc<Baseline>>,
 }
 
@@ -93,12 +93,13 @@ pub struct Selection {
 /// What is remembered from one scrape to the next.
 pub struct FailingPods {
     latest: Arc<Selection>,
-    /// The time of the last reading that each has fetched.
+    /// For each scraper, the time of the last reading that it fetched.
     scrapers: HashMap<Option<IpAddr>, Instant>,
 }
 
 impl FailingPods {
-    /// Failures up to this first reading show no pod. Otherwise a rollout of tracer would show all pods that ever failed.
+    /// Failures up to this first reading give no pod a series. Otherwise a rollout of tracer would show all pods that ever
+    /// failed.
     pub fn new(report: Arc<NodeReport>) -> Self {
         let pods = HashMap::new();
         Self {
@@ -178,7 +179,7 @@ impl Selection {
         );
     }
 
-    /// A pod that fills a neighbour table need not fail itself, but alerts name it.
+    /// The pods with the most neighbour entries. A pod that fills a table may have no failures itself, but alerts name it.
     fn holders(&self) -> HashSet<&Owner> {
         let of_family = |family: usize| {
             let owners = self.report.figures.owners.iter();

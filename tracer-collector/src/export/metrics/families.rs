@@ -48,7 +48,7 @@ pub trait Samples {
 pub struct Families {
     /// The labels that the next samples begin with: the node's name, then those of [`Self::with_labels`].
     common: Vec<(&'static str, String)>,
-    /// The same as text.
+    /// The labels of `common` as text.
     common_text: String,
     format: Format,
     /// The text of each family so far.
@@ -132,7 +132,7 @@ impl Families {
         true
     }
 
-    /// The text of all.
+    /// The text of all families.
     pub fn finish(mut self) -> Result<String> {
         self.result?;
         if self.format == Format::OpenMetrics {

@@ -1,4 +1,4 @@
-//! The findings that last.
+//! Metrics of the open findings.
 
 use std::collections::BTreeMap;
 
@@ -10,9 +10,9 @@ use super::{
 };
 use crate::export::findings::OpenFinding;
 
-/// Most series of each metric. The last one stands for what is above that.
+/// Most series of each metric. If there are more, the last series stands for all the rest.
 const MOST: usize = 100;
-/// Stands for the clients of a finding that has no address of any.
+/// The label `client` of a finding that has no client address.
 const UNKNOWN: &str = "(unknown)";
 
 /// Adds the series of each finding.
@@ -150,8 +150,8 @@ fn rank(finding: &OpenFinding) -> &'static str {
     ["0", "1", "2"][usize::from(finding.rank.min(2))]
 }
 
-/// Both ends of a call know its client's address, so the rules can check whether the findings of two nodes are about the same
-/// calls. Ports would not do: the client's node may know only the port of a Service.
+/// Adds the clients' addresses. Both ends of a call know the client's address, so the rules can check whether the findings
+/// of two nodes are about the same calls. Ports would not work: the client's node may know only the port of a Service.
 fn clients<'a>(out: &mut Families, findings: impl Iterator<Item = &'a OpenFinding>) {
     let addresses = |of: &OpenFinding| -> Vec<String> {
         let known = of.clients.iter().map(|at| at.to_canonical().to_string());
@@ -174,7 +174,8 @@ fn clients<'a>(out: &mut Families, findings: impl Iterator<Item = &'a OpenFindin
 /// The series of one metric. Each also has the label `severity`.
 struct Gauge<'a, const N: usize> {
     labels: [&'static str; N],
-    /// The place of each among the series of its finding, and whether it is 1. Two findings may have the same labels.
+    /// For each series: its position among the series of its finding, and whether its value is 1. Two findings may have the
+    /// same labels.
     series: BTreeMap<(&'static str, [&'a str; N]), (usize, bool)>,
 }
 
@@ -198,7 +199,7 @@ impl<'a, const N: usize> Gauge<'a, N> {
         }
     }
 
-    /// Writes the worst first. Findings take turns, so that a large one does not crowd out the others.
+    /// Writes the most severe series first. Findings take turns, so that a large one does not crowd out the others.
     fn write(self, out: &mut Families, name: &'static str, help: &'static str) {
         let mut series: Vec<_> = self.series.into_iter().collect();
         series.sort_by_key(|((severity, _), (place, _))| {

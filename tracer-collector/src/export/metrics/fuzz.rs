@@ -1,12 +1,12 @@
-//! [`crate::fuzz`]: what goes into an exposition comes out of it, when it is read by the formats' own rules
-//! (<https://prometheus.io/docs/instrumenting/exposition_formats/>), apart from what writes it.
+//! For [`crate::fuzz`]: checks that the samples of an exposition can be read back unchanged. The parser is independent of
+//! the writer, and follows the formats' own rules (<https://prometheus.io/docs/instrumenting/exposition_formats/>).
 
 use super::*;
 
 /// A sample: its name, its labels, its value.
 type Sample = (String, Vec<(String, String)>, f64);
 
-/// Label values, the node's first, and help, in both formats.
+/// Writes samples in both formats and reads them back. `values`: three label values, of which the first is the node's name.
 pub(crate) fn round_trip(values: &[&str; 3], help: &str, counted: u64, measured: f64) {
     let [node, first, second] = *values;
     let labels = [("first", first), ("second", second)];
@@ -40,7 +40,7 @@ pub(crate) fn round_trip(values: &[&str; 3], help: &str, counted: u64, measured:
     }
 }
 
-/// A line; `None` for a comment.
+/// Parses a line. `None` for a comment.
 fn sample(line: &str) -> Option<Sample> {
     if line.is_empty() || line.starts_with('#') {
         return None;
@@ -66,7 +66,7 @@ fn sample(line: &str) -> Option<Sample> {
         rest = chars.as_str();
     }
     let value = rest.strip_prefix("} ").expect("a value comes last");
-    // As the format has it; Rust would take this too.
+    // The format requires `+Inf`, but Rust would parse `inf` too.
     assert_ne!(value, "inf");
     Some((name.to_owned(), labels, value.parse().expect("a number")))
 }
@@ -81,7 +81,7 @@ mod tests {
         #[test]
         fn any_labels_and_values_round_trip(
             values in any::<[String; 3]>(),
-            // Characters that the formats escape, more often than chance has them.
+            // Characters that the formats escape. Random strings would have too few of them.
             odd in "[\\\\\"\n\r{}=, #]{0,12}",
             help in any::<String>(),
             counted in any::<u64>(),

@@ -19,22 +19,22 @@ use crate::{
     export::report::{AgentInfo, NodeReport},
 };
 
-/// The metric with its entries in a neighbour table.
+/// The metric of a pod's entries in a neighbour table.
 pub(super) const ENTRIES: &str = "pod_neighbour_entries";
 
-/// The labels that all its series have.
+/// The labels that all series of a pod have.
 pub(super) fn labels(owner: &Owner) -> [(&'static str, &str); 2] {
     [("namespace", owner.namespace()), ("pod", owner.pod())]
 }
 
-/// Adds them, without those labels.
+/// Adds a pod's samples, without the labels from [`labels`].
 pub(super) fn add(out: &mut dyn Samples, report: &NodeReport, owner: &Owner) {
     let Some(figures) = report.figures.owners.get(owner) else {
         return;
     };
     samples(out, figures, &report.agent);
     let unresolved = report.names.counts.of(owner);
-    // With 0 after NXDOMAIN, which most search lists cause.
+    // The series appears with 0 after the first NXDOMAIN answer. Most search lists cause such answers.
     if unresolved + figures.dns.outcomes[Outcome::NxDomain as usize] > 0 {
         out.counter(
             "pod_dns_unresolved_total",
@@ -66,7 +66,7 @@ fn samples(out: &mut dyn Samples, figures: &Figures, agent: &AgentInfo) {
     }
     let lost = &figures.receive_drops;
     if dns.received > 0 {
-        // With 0 for a server, so that its first loss is an increase.
+        // A DNS server has this series with 0, so that its first loss is an increase.
         for port in &agent.dns_ports {
             if !lost.contains_key(&Some(*port)) {
                 receive_drops(out, &port.to_string(), 0);
@@ -130,7 +130,7 @@ fn neighbours(out: &mut dyn Samples, family: &str, counts: &neigh::Counts, entri
             n,
         );
     }
-    // Both results at once: a table that overflows is what tracer is there for.
+    // Both results appear together, because detecting a table overflow is a main purpose of tracer.
     if counts.attempts() > 0 {
         for (result, n) in [
             ("created", counts.created),

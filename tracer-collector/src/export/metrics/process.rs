@@ -63,7 +63,7 @@ pub fn add(out: &mut Families) {
     }
 }
 
-/// What changes while a process runs; `None` if it cannot be read.
+/// The figures that change while a process runs. Each is `None` if it cannot be read.
 struct Figures {
     cpu_seconds: Option<f64>,
     open_fds: Option<f64>,
@@ -97,8 +97,8 @@ fn open_fds(process: &Path) -> Option<f64> {
     }
 }
 
-/// From `status`: the sum in `stat` lacks what each CPU has not added to it yet, 384 KiB for each or more (Linux 6.2 and
-/// later, `percpu_counter_batch` of lib/percpu_counter.c).
+/// Read from `status`, because the sum in `stat` lacks the amounts that each CPU has not added to it yet: 384 KiB or more
+/// for each CPU (Linux 6.2 and later, `percpu_counter_batch` of lib/percpu_counter.c).
 fn resident_bytes(process: &Path) -> Option<f64> {
     let status = fs::read_to_string(process.join("status")).ok()?;
     let resident = status

@@ -36,7 +36,7 @@ pub fn write<'a>(
     for (name, value) in labels {
         add_label(out, name, value);
     }
-    // The last comma; or the brace, if there is no label.
+    // Removes the last comma, or the opening brace if there is no label.
     if out.pop() == Some(',') {
         out.push('}');
     }

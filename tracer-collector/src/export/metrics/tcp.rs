@@ -1,4 +1,4 @@
-//! Connections, and destinations that answer nobody.
+//! Metrics of TCP connections, and of destinations that answer no client.
 
 use tracer_common::{
     ending::Ending,
@@ -18,7 +18,7 @@ use crate::aggregate::{Figures, NodeFigures};
 pub const RETRANSMITS: &str = "pod_retransmits_total";
 pub const RESETS: &str = "pod_resets_total";
 
-/// The outcomes of established connections, once one has failed. So healthy pods and nodes have no such series.
+/// The outcomes of established connections. Empty until one has failed, so that healthy pods and nodes have no such series.
 fn endings(counts: &Counts) -> impl Iterator<Item = ([(&'static str, &'static str); 2], u64)> {
     let has_failed = counts.failed_endings() > 0;
     let sides = Side::ALL.into_iter().zip(counts.endings);
@@ -39,7 +39,7 @@ fn errors(counts: &Counts) -> impl Iterator<Item = ([(&'static str, &'static str
     })
 }
 
-/// The node's.
+/// Adds the node's TCP metrics.
 pub fn node(out: &mut Families, node: &NodeFigures) {
     let counts = &node.total.tcp;
     for (result, n) in Outcome::RESULTS.iter().zip(counts.results) {
@@ -88,7 +88,7 @@ pub fn node(out: &mut Families, node: &NodeFigures) {
     }
 }
 
-/// A pod's.
+/// Adds a pod's TCP metrics.
 pub fn pod(out: &mut dyn Samples, figures: &Figures) {
     let counts = &figures.tcp;
     let kind = Kind::tcp(counts);

@@ -90,7 +90,7 @@ impl Kind {
             .filter(move |(value, n)| self.shows(*n) || T::USUAL.contains(value))
     }
 
-    /// True if a counter is shown that a healthy pod does not need.
+    /// Decides whether to show a counter that a healthy pod does not need: only if it is above 0, or this kind has failed.
     pub fn shows(self, n: u64) -> bool {
         n > 0 || self.has_failed
     }
