@@ -205,7 +205,7 @@ impl Engine {
                 reads_headers: settings.reads_headers,
                 dns_ports: settings.dns_ports.clone(),
                 window: settings.window,
-                since: memory.as_ref().map_or(watched_since, |of| of.since),
+                since: memory.as_ref().map_or(watched_since, |saved| saved.since),
                 watched_since,
                 started,
                 hooks: programs.hooks.clone(),
@@ -354,7 +354,9 @@ impl Engine {
         let pods = self.failing_pods.as_ref();
         let selection = pods.map(|pods| lock(pods).scrape(&report, scraper));
         // A concurrent scrape may have brought a later reading.
-        let report = selection.as_ref().map_or(report, |of| of.report.clone());
+        let report = selection
+            .as_ref()
+            .map_or(report, |selected| selected.report.clone());
         let assessment = lock(&self.assessment).clone();
         let render = || metrics::render(&report, &assessment, selection.as_deref(), format);
         let exposition = self.exposition.of(report.at, format, render);
@@ -454,7 +456,10 @@ impl Engine {
 
     /// The label `peer` of an address: the name of its node if that is known, else the address.
     pub fn peer_name(&self, address: IpAddr) -> String {
-        let node = self.directory.as_ref().and_then(|of| of.node(address));
+        let node = self
+            .directory
+            .as_ref()
+            .and_then(|directory| directory.node(address));
         node.unwrap_or_else(|| address.to_string())
     }
 
@@ -466,7 +471,7 @@ impl Engine {
 
 /// Logs the hooks that do not run, or not fully. An error if no hook can count anything.
 fn check_hooks(programs: &Loaded) -> Result<()> {
-    let impaired = || programs.hooks.iter().filter(|of| !of.reason.is_empty());
+    let impaired = || programs.hooks.iter().filter(|hook| !hook.reason.is_empty());
     for status in impaired() {
         tracing::warn!(
             "hook {} is {}: {}",
@@ -476,7 +481,7 @@ fn check_hooks(programs: &Loaded) -> Result<()> {
         );
     }
     if !programs.counts() {
-        let why = impaired().map(|of| format!("{}: {}", of.hook.name(), of.reason));
+        let why = impaired().map(|hook| format!("{}: {}", hook.hook.name(), hook.reason));
         bail!(
             "no hook can run on this node ({}); see `tracer doctor`",
             why.collect::<Vec<_>>().join("; ")

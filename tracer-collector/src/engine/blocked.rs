@@ -58,7 +58,8 @@ impl Request {
             } if reason.may_be_policy() => {
                 let (source, destination) = (*source.known()?, *destination.known()?);
                 let mut protocols = PROTOCOLS.into_iter();
-                let (number, protocol) = protocols.find(|of| *protocol == Protocol::Ip(of.0))?;
+                let (number, protocol) =
+                    protocols.find(|known| *protocol == Protocol::Ip(known.0))?;
                 // Clients have the higher port.
                 (*opens || number != 6 && source.port() >= destination.port()).then_some(Self {
                     protocol,
@@ -68,15 +69,20 @@ impl Request {
                     may_be_service: asked.is_none() && reason.is_of_data_path(),
                 })
             }
-            Details::ConnectFailure(of) if of.result == Outcome::Timeout => Some(unanswered(
-                "TCP",
-                Some(of.source.known()?.ip()),
-                *of.destination.known()?,
-                of.backend.as_ref().and_then(|at| at.known().copied()),
-            )),
-            Details::DnsFailure(of) if of.cause == Cause::NoAnswer && !of.over_tcp => {
-                let backend = of.backend.as_ref().and_then(|at| at.known().copied());
-                Some(unanswered("UDP", None, *of.server.known()?, backend))
+            Details::ConnectFailure(connection) if connection.result == Outcome::Timeout => {
+                Some(unanswered(
+                    "TCP",
+                    Some(connection.source.known()?.ip()),
+                    *connection.destination.known()?,
+                    connection
+                        .backend
+                        .as_ref()
+                        .and_then(|at| at.known().copied()),
+                ))
+            }
+            Details::DnsFailure(lookup) if lookup.cause == Cause::NoAnswer && !lookup.over_tcp => {
+                let backend = lookup.backend.as_ref().and_then(|at| at.known().copied());
+                Some(unanswered("UDP", None, *lookup.server.known()?, backend))
             }
             _ => None,
         }
@@ -116,7 +122,10 @@ impl Policies<'_> {
                     (self.directory).blocking(traffic, span, &event.pod, request.is_dropped);
                 is_pending |= found.is_none();
                 is_blocked |= found.as_ref().is_some_and(|found| !found.is_empty());
-                let new = found.into_iter().flatten().filter(|of| !all.contains(of));
+                let new = found
+                    .into_iter()
+                    .flatten()
+                    .filter(|policy| !all.contains(policy));
                 all.extend(new.collect::<Vec<_>>());
             }
             is_each_blocked &= is_blocked;
@@ -169,8 +178,9 @@ impl Policies<'_> {
             return None;
         };
         let mut ports = spec.ports.iter();
-        let port =
-            ports.find(|of| (of.number, &*of.protocol) == (called.port(), request.protocol))?;
+        let port = ports.find(|service_port| {
+            (service_port.number, &*service_port.protocol) == (called.port(), request.protocol)
+        })?;
         let (_, target) = endpoints
             .ports
             .iter()
@@ -287,7 +297,9 @@ mod tests {
         };
         let (resolver, plain) = (Mutex::new(resolver), DataPath::default());
         let traffic = traffic(&event, request, &server, &resolver, &plain).into_iter();
-        traffic.map(|of| (of.direction, of.pod, of.port)).collect()
+        traffic
+            .map(|seen| (seen.direction, seen.pod, seen.port))
+            .collect()
     }
 
     #[test]

@@ -93,7 +93,7 @@ impl Clues {
                 is_unanswered: lookup
                     .outcome
                     .known()
-                    .is_none_or(|of| !Outcome::is_error(*of as u8)),
+                    .is_none_or(|outcome| !Outcome::is_error(*outcome as u8)),
             });
         }
     }

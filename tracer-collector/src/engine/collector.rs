@@ -449,13 +449,18 @@ impl Collector {
         }
 
         let figures = self.aggregate.figures();
-        let entries = self.report.tables.map(|of| of.entries.unwrap_or_default());
+        let entries = self
+            .report
+            .tables
+            .map(|neighbours| neighbours.entries.unwrap_or_default());
         self.history.note(second, entries, figures.total.totals());
         let maps = &self.probes.maps;
         self.report.fillings = maps.fillings(self.aggregate.reading(), figures.dns_pending());
         self.report.misses = self.probes.programs.misses();
         // An agent that continues the counters of an earlier one does not know when details were lost: perhaps just now.
-        let lost = |of: &NodeFigures, hook: usize| of.ring[hook].lost + of.ring[hook].suppressed;
+        let lost = |node_figures: &NodeFigures, hook: usize| {
+            node_figures.ring[hook].lost + node_figures.ring[hook].suppressed
+        };
         for (hook, at) in self.report.details_lost.iter_mut().enumerate() {
             if lost(&figures, hook) > lost(&self.report.figures, hook) {
                 *at = Some(now);

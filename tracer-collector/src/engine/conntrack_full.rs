@@ -15,8 +15,9 @@ impl FullConntrack {
     /// Adds a reading. Returns when the full table last dropped packets, if that is in the window.
     pub fn note(&mut self, table: Conntrack, now: Instant, window: Duration) -> Option<Instant> {
         let before = self.before.replace(table)?;
-        let is_full =
-            |of: Conntrack| of.limit > 0 && 100 * u64::from(of.entries) >= 95 * u64::from(of.limit);
+        let is_full = |reading: Conntrack| {
+            reading.limit > 0 && 100 * u64::from(reading.entries) >= 95 * u64::from(reading.limit)
+        };
         if table.counters?.drops > before.counters?.drops && (is_full(table) || is_full(before)) {
             self.last = Some(now);
         }

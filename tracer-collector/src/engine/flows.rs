@@ -171,7 +171,7 @@ impl Flows {
             let is_open = entry
                 .owner
                 .as_ref()
-                .is_none_or(|of| resolver.is_replaced(of));
+                .is_none_or(|current| resolver.is_replaced(current));
             if is_open && entry.is_current() {
                 entry.owner = resolver.resolve(&entry.identity(), When::at(now));
             }
@@ -205,8 +205,10 @@ impl Flows {
             // Errors leave the window together with the answers of their step.
             let start = entry.steps.back().map(|(at, _)| *at);
             let start = start.filter(|at| now < *at + step).unwrap_or(now);
-            match (entry.errors.iter_mut()).find(|(at, of)| now < *at + step && of.error == error) {
-                Some((_, of)) => of.count += count,
+            match (entry.errors.iter_mut())
+                .find(|(at, counted)| now < *at + step && counted.error == error)
+            {
+                Some((_, counted)) => counted.count += count,
                 None => entry.errors.push((start, ErrorCount { error, count })),
             }
             entry.changed = now;
@@ -218,7 +220,11 @@ impl Flows {
         self.read();
         let resolver = lock(&self.resolver);
         let mut sums: BTreeMap<(Key, bool), Sum> = BTreeMap::new();
-        for entry in self.entries.values().filter(|of| of.is_current()) {
+        for entry in self
+            .entries
+            .values()
+            .filter(|flow_entry| flow_entry.is_current())
+        {
             if let Some(key) = entry.key() {
                 let is_replaced = resolver.is_replaced(&key.0);
                 sums.entry((key, is_replaced)).or_default().add(entry);
@@ -234,7 +240,7 @@ impl Flows {
                     side,
                     address,
                     port,
-                    last_owner: other.map(|of| of.to_string()),
+                    last_owner: other.map(|pod| pod.to_string()),
                     via_proxy,
                     traffic: sum.traffic(),
                     containers: sum.containers,
@@ -248,18 +254,22 @@ impl Flows {
 fn most_important(mut flows: Vec<Flow>, most: usize) -> Vec<Flow> {
     let mut ranks = Vec::new();
     for own in flows.chunk_by_mut(|a, b| (&a.pod, a.side) == (&b.pod, b.side)) {
-        own.sort_by_key(|of| {
+        own.sort_by_key(|flow| {
             Reverse((
-                of.traffic.failed(),
-                !of.traffic.errors.is_empty(),
-                of.traffic.answers,
+                flow.traffic.failed(),
+                !flow.traffic.errors.is_empty(),
+                flow.traffic.answers,
             ))
         });
         ranks.extend(0..own.len());
     }
     let mut ranked: Vec<(usize, Flow)> = ranks.into_iter().zip(flows).collect();
     ranked.sort_by_key(|(rank, _)| *rank);
-    ranked.into_iter().take(most).map(|(_, of)| of).collect()
+    ranked
+        .into_iter()
+        .take(most)
+        .map(|(_, flow)| flow)
+        .collect()
 }
 
 impl Entry {
@@ -285,10 +295,16 @@ impl Entry {
     }
 
     fn key(&self) -> Option<Key> {
-        let of = &self.latest;
-        let side = Side::ALL[usize::from(of.is_server != 0)];
-        let peer = address(of.family, of.address);
-        Some((self.owner.clone()?, side, peer, of.port, of.via_proxy != 0))
+        let flow = &self.latest;
+        let side = Side::ALL[usize::from(flow.is_server != 0)];
+        let peer = address(flow.family, flow.address);
+        Some((
+            self.owner.clone()?,
+            side,
+            peer,
+            flow.port,
+            flow.via_proxy != 0,
+        ))
     }
 }
 
@@ -298,8 +314,8 @@ impl Sum {
             self.counts.add(&entry.latest.counts.since(before));
         }
         self.gave_up_ms = self.gave_up_ms.max(entry.latest.gave_up_ms);
-        for (_, of) in &entry.errors {
-            *self.errors.entry(of.error).or_default() += of.count;
+        for (_, counted) in &entry.errors {
+            *self.errors.entry(counted.error).or_default() += counted.count;
         }
         self.protocols.0 |= entry.latest.protocols;
         self.containers
@@ -368,7 +384,7 @@ mod tests {
         };
         let all = (10..100).map(|port| flow("a/crawler", port));
         let kept = most_important(all.chain([flow("b/cart", 1)]).collect(), 3);
-        let ports: Vec<u16> = kept.iter().map(|of| of.port).collect();
+        let ports: Vec<u16> = kept.iter().map(|kept_flow| kept_flow.port).collect();
         assert_eq!(ports, [99, 1, 98]);
     }
 }

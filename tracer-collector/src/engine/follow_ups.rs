@@ -72,8 +72,10 @@ impl<T> FollowUps<T> {
         let oldest = self.0.len() == MOST;
         let oldest = oldest.then(|| self.0.pop_front()).flatten();
         let mut since = Instant::now();
-        if let Details::ConnectFailure(of) = &record.details
-            && let Some(waited) = of.waited_seconds.filter(|waited| *waited >= LONG_WAIT)
+        if let Details::ConnectFailure(connection) = &record.details
+            && let Some(waited) = connection
+                .waited_seconds
+                .filter(|waited| *waited >= LONG_WAIT)
         {
             since += Duration::from_secs_f64(waited / 2.0).min(LONGEST_EXTRA);
         }
@@ -116,20 +118,20 @@ impl<T> FollowUps<T> {
                 }
             }
             Some(next @ (Next::ServerClosed | Next::ServerClosedLate)) => {
-                if let Some((place, connection)) = self.find(|_, of| is_given_up(of, own)) {
+                if let Some((place, connection)) = self.find(|_, held| is_given_up(held, own)) {
                     connection.circumstances.server_closed = *next == Next::ServerClosed;
                     connection.circumstances.server_closed_late = *next == Next::ServerClosedLate;
                     self.0.remove(place).map(complete);
                 }
             }
             Some(Next::AnswerLost) => {
-                if let Some((place, connection)) = self.find(|_, of| is_given_up(of, own)) {
+                if let Some((place, connection)) = self.find(|_, held| is_given_up(held, own)) {
                     connection.missing = Some(Missing::Received.into());
                     self.0.remove(place).map(complete);
                 }
             }
             Some(next @ (Next::RequestRead | Next::RequestUnread)) => {
-                if let Some((_, connection)) = self.find(|_, of| is_given_up(of, other)) {
+                if let Some((_, connection)) = self.find(|_, held| is_given_up(held, other)) {
                     connection.circumstances.request_read = Some(*next == Next::RequestRead);
                 }
             }
@@ -249,13 +251,13 @@ mod tests {
         assert_eq!(fallbacks(&tried, "10.0.0.1:80", |_| {}), 0, "a retry");
         assert_eq!(fallbacks(&tried, "10.0.0.2:81", |_| {}), 0, "another port");
         let changes: [fn(&mut FollowUp); 6] = [
-            |of| of.header.pid = 8,
-            |of| of.header.net_cookie = 8,
-            |of| of.next = Next::ConnectedAnyway as u8,
-            |of| of.started_ns = FAILED - 1,
-            |of| of.started_ns = FAILED + FALLBACK_NS,
+            |next| next.header.pid = 8,
+            |next| next.header.net_cookie = 8,
+            |next| next.next = Next::ConnectedAnyway as u8,
+            |next| next.started_ns = FAILED - 1,
+            |next| next.started_ns = FAILED + FALLBACK_NS,
             // The process connects every 30 ms anyway.
-            |of| of.previous_ns = FAILED - 10 * MS,
+            |next| next.previous_ns = FAILED - 10 * MS,
         ];
         for (number, change) in changes.into_iter().enumerate() {
             assert_eq!(fallbacks(&tried, "10.0.0.2:80", change), 0, "{number}");
@@ -265,8 +267,9 @@ mod tests {
     #[test]
     fn a_long_poll_waits_longer_and_delays_no_other_failure() {
         let mut poll = refused("10.0.0.1:80");
-        if let Details::ConnectFailure(of) = &mut poll.details {
-            (of.result, of.waited_seconds) = (Outcome::Unanswered.into(), Some(9.9));
+        if let Details::ConnectFailure(connection) = &mut poll.details {
+            (connection.result, connection.waited_seconds) =
+                (Outcome::Unanswered.into(), Some(9.9));
         }
         let (mut held, start) = (FollowUps::default(), Instant::now());
         held.hold(poll, "poll");

@@ -57,56 +57,64 @@ impl Lifecycles {
         directory: &Directory,
         window: Duration,
     ) -> Lifecycle {
-        let failing = snapshot
-            .pods
-            .iter()
-            .filter(|pod| pod.figures.episodes.iter().any(|of| of.recent_failed > 0));
+        let failing = snapshot.pods.iter().filter(|pod| {
+            pod.figures
+                .episodes
+                .iter()
+                .any(|episode| episode.recent_failed > 0)
+        });
         let unresolved = snapshot
             .node_facts
             .names
             .missing
             .iter()
-            .map(|of| of.pod.clone());
+            .map(|name| name.pod.clone());
         let refusing = snapshot
             .node_facts
             .closed_ports
             .iter()
-            .filter_map(|of| of.pod.clone());
+            .filter_map(|port| port.pod.clone());
         let unanswered = snapshot
             .flows
             .iter()
             .flatten()
-            .filter(|of| of.traffic.failed() > 0)
-            .map(|of| of.pod.clone());
+            .filter(|flow| flow.traffic.failed() > 0)
+            .map(|flow| flow.pod.clone());
         let failing: HashSet<String> = failing
-            .map(|of| format!("{}/{}", of.namespace, of.pod))
+            .map(|failing_pod| format!("{}/{}", failing_pod.namespace, failing_pod.pod))
             .chain(unresolved)
             .chain(refusing)
             .chain(unanswered)
             .collect();
 
         let mut own = lock(&self.resolver).lives();
-        own.retain(|(_, of)| {
-            failing.contains(&of.pod)
-                || of.ready.is_none()
-                || of.deleted.is_some()
-                || of.service.is_some()
+        own.retain(|(_, pod_life)| {
+            failing.contains(&pod_life.pod)
+                || pod_life.ready.is_none()
+                || pod_life.deleted.is_some()
+                || pod_life.service.is_some()
         });
-        own.sort_by_cached_key(|(_, of)| (!failing.contains(&of.pod), key(of)));
+        own.sort_by_cached_key(|(_, pod_life)| (!failing.contains(&pod_life.pod), key(pod_life)));
         own.truncate(MOST);
-        let known: HashSet<_> = own.iter().map(|(_, of)| key(of)).collect();
+        let known: HashSet<_> = own.iter().map(|(_, pod_life)| key(pod_life)).collect();
         self.ports.retain(|key, _| known.contains(key));
-        let needs_ports =
-            |of: &PodLife| of.ready.is_none() || of.service.is_some() && failing.contains(&of.pod);
-        self.read_ports(own.iter().filter(|(_, of)| needs_ports(of)).collect());
+        let needs_ports = |pod_life: &PodLife| {
+            pod_life.ready.is_none()
+                || pod_life.service.is_some() && failing.contains(&pod_life.pod)
+        };
+        self.read_ports(
+            own.iter()
+                .filter(|(_, pod_life)| needs_ports(pod_life))
+                .collect(),
+        );
 
         let mut all = directory.lifecycle(window + MARGIN);
         // The API server learns of a new pod's address after its first packets.
         let used: HashSet<_> = snapshot.addresses.pods.iter().flatten().collect();
-        all.vacant.retain(|of| !used.contains(&of.address));
-        all.vacant.sort_by_key(|of| of.address);
+        all.vacant.retain(|vacant| !used.contains(&vacant.address));
+        all.vacant.sort_by_key(|vacant| vacant.address);
         all.vacant.truncate(MOST);
-        all.pods.retain(|of| !known.contains(&key(of)));
+        all.pods.retain(|pod_life| !known.contains(&key(pod_life)));
         all.pods.sort_by_cached_key(key);
         all.pods.truncate(MOST);
         all.pods.extend(own.into_iter().map(|(_, life)| {
@@ -126,14 +134,17 @@ impl Lifecycles {
     /// had.
     fn read_ports(&mut self, mut pods: Vec<&(Arc<Owner>, PodLife)>) {
         let read_at = |life: &PodLife| self.ports.get(&key(life)).map(|(at, _)| *at);
-        pods.retain(|(_, of)| {
-            read_at(of).is_none_or(|at| of.deleted.is_none() && at.elapsed() >= PORTS_AGE)
+        pods.retain(|(_, pod_life)| {
+            read_at(pod_life)
+                .is_none_or(|at| pod_life.deleted.is_none() && at.elapsed() >= PORTS_AGE)
         });
-        pods.sort_by_cached_key(|(_, of)| read_at(of));
+        pods.sort_by_cached_key(|(_, pod_life)| read_at(pod_life));
         let began = Instant::now();
         for (owner, life) in pods.into_iter().take_while(|_| began.elapsed() < READING) {
-            let inside = Inside::of(owner, &self.resolver).filter(|of| !matches!(of, Inside::Own));
-            let listeners = inside.and_then(|of| of.read(|net| sockets::listeners(net, false)));
+            let inside = Inside::of(owner, &self.resolver)
+                .filter(|namespace| !matches!(namespace, Inside::Own));
+            let listeners =
+                inside.and_then(|namespace| namespace.read(|net| sockets::listeners(net, false)));
             let mut ports: Vec<u16> = listeners.iter().flatten().map(SocketAddr::port).collect();
             ports.sort_unstable();
             ports.dedup();

@@ -88,7 +88,7 @@ pub struct Parts {
 /// The report before the thread has run: the counts that an earlier agent has left.
 pub fn first_report(memory: Option<&Memory>) -> Arc<NameReport> {
     Arc::new(NameReport {
-        counts: memory.map(|of| of.names.clone()).unwrap_or_default(),
+        counts: memory.map(|saved| saved.names.clone()).unwrap_or_default(),
         ..NameReport::default()
     })
 }
@@ -334,7 +334,7 @@ impl Worker {
         self.servers.add_facts(&mut names.facts, now_ns);
         // Servers may disagree about a name that has resolved again.
         let mut missing = names.facts.missing.iter();
-        if missing.any(|of| of.recoveries > 0 && of.failed > 0) {
+        if missing.any(|missing_name| missing_name.recoveries > 0 && missing_name.failed > 0) {
             self.sampler.note_failure(now_ns);
         }
         let samples = &mut self.parts.answers.samples;

@@ -128,8 +128,8 @@ impl Watcher {
             let report = self.reports.borrow().clone();
             let (now, window) = (Instant::now(), report.agent.window);
             let suspects = Suspects::of(&report, &self.hub);
-            let counters = report.conntrack.and_then(|of| of.counters);
-            invalid.note(counters.map(|of| of.invalid), now, window);
+            let counters = report.conntrack.and_then(|table| table.counters);
+            invalid.note(counters.map(|conntrack| conntrack.invalid), now, window);
             let invalid_packets = suspects
                 .has_broken_connections
                 .then(|| invalid.fact())
@@ -157,7 +157,11 @@ impl Watcher {
                 paths.note(added, now, window);
                 paths.locate();
             }
-            let pods = report.figures.owners.iter().map(|(pod, of)| (pod, &of.dns));
+            let pods = report
+                .figures
+                .owners
+                .iter()
+                .map(|(pod, figures)| (pod, &figures.dns));
             let mut facts = NodeFacts {
                 prompt_dns_servers: dns_servers.prompt(pods, now, window, |pod, within| {
                     let netns = lock(&self.resolver)
@@ -174,7 +178,7 @@ impl Watcher {
                 bad_paths: paths.facts(),
                 data_path: data_path.path(),
                 daemons: daemons.facts(),
-                ..(failing.as_ref()).map_or_else(NodeFacts::default, |of| of.facts(window))
+                ..(failing.as_ref()).map_or_else(NodeFacts::default, |state| state.facts(window))
             };
             changes.add_to(&mut facts, window, failing.is_some());
             self.facts.send_if_modified(|current| {

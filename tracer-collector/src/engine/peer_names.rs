@@ -244,7 +244,10 @@ impl Worker {
     /// Looks for names again: for all waiting events if the directory has new answers, otherwise only for events that are
     /// due.
     fn retry(&mut self) {
-        let ended = self.directory.as_ref().map_or(0, |of| of.ended());
+        let ended = self
+            .directory
+            .as_ref()
+            .map_or(0, |directory| directory.ended());
         let has_news = ended != self.seen;
         self.seen = ended;
         let now = Instant::now();
@@ -342,7 +345,7 @@ impl Worker {
             if let (Ok(entry), Details::ConnectFailure(connection)) = (&found, &mut event.details) {
                 connection.circumstances.untracked = was_open_at_client(connection)
                     && age < KEPT_AFTER_RESET
-                    && entry.as_ref().is_none_or(|of| !of.is_answered);
+                    && entry.as_ref().is_none_or(|tracked| !tracked.is_answered);
             }
             match found {
                 Ok(Some(entry)) if entry.reply.source != called => {
@@ -389,7 +392,9 @@ impl Worker {
         };
         let is_usual = |address: &IpAddr| address.is_ipv4() == called.is_ipv4();
         let (protocol, sources) = match &event.details {
-            Details::ProtocolError(of) if of.dialogue.side == Some(Side::Server) => return None,
+            Details::ProtocolError(error) if error.dialogue.side == Some(Side::Server) => {
+                return None;
+            }
             Details::DnsFailure(lookup) | Details::DnsSlow(lookup) => {
                 let port = lookup.client_port?;
                 let resolver = lock(&self.resolver);

@@ -286,7 +286,7 @@ mod tests {
     #[test]
     fn connection_does_not_conflict_with_its_own_conntrack_entry() {
         let packet = dropped(&json!({})).unwrap();
-        let of = |original| Entry {
+        let entry = |original| Entry {
             is_answered: true,
             state: None,
             timeout: 0,
@@ -294,19 +294,19 @@ mod tests {
             reply: packet.answer,
         };
         let own = packet.original.source;
-        assert_eq!(packet.holder(&of(packet.original), false), Some(own));
+        assert_eq!(packet.holder(&entry(packet.original), false), Some(own));
         // The client has tried again, with success.
-        assert_eq!(packet.holder(&of(packet.original), true), None);
+        assert_eq!(packet.holder(&entry(packet.original), true), None);
         let jobs = "10.244.0.6:40130".parse().unwrap();
         let other = Tuple {
             source: jobs,
             ..packet.original
         };
-        assert_eq!(packet.holder(&of(other), true), Some(jobs));
+        assert_eq!(packet.holder(&entry(other), true), Some(jobs));
         let elsewhere = Tuple {
             destination: jobs,
             ..packet.original
         };
-        assert_eq!(packet.holder(&of(elsewhere), false), None);
+        assert_eq!(packet.holder(&entry(elsewhere), false), None);
     }
 }

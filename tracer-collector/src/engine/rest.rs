@@ -57,7 +57,7 @@ impl Rest {
 
 fn failure_sum(totals: &Reading, report: &NodeReport) -> u64 {
     let reasons = &report.agent.failure_reasons;
-    let is_failure = |(number, _): &(u32, u64)| reasons.iter().any(|(of, _)| of == number);
+    let is_failure = |(number, _): &(u32, u64)| reasons.iter().any(|(reason, _)| reason == number);
     let node = Figures {
         neigh: totals.neigh_node,
         dns: totals.dns_node,
@@ -72,23 +72,23 @@ fn failure_sum(totals: &Reading, report: &NodeReport) -> u64 {
     };
     let hooks = Hook::ALL.into_iter().filter(|hook| *hook != Hook::Cgroups);
     let records = hooks.map(|hook| {
-        let of = totals.ring[hook as usize];
+        let ring = totals.ring[hook as usize];
         // The TCP hook's records include protocol errors, which need no full reading.
-        let sent = if hook == Hook::Tcp { 0 } else { of.sent };
-        sent + of.lost + of.suppressed
+        let sent = if hook == Hook::Tcp { 0 } else { ring.sent };
+        sent + ring.lost + ring.suppressed
     });
-    let received = totals.receive_drops.iter().map(|(_, of)| of.dropped);
+    let received = totals.receive_drops.iter().map(|(_, drops)| drops.dropped);
     node.failure_sum() + records.chain(received).sum::<u64>() + report.names.counts.unresolved
 }
 
 fn needs_attention(report: &NodeReport) -> bool {
     let figures = &report.figures;
     let all = figures.owners.values().chain([&figures.total]);
-    all.flat_map(|of| &of.episodes)
-        .any(|of| of.recent.failed > 0)
+    all.flat_map(|pod| &pod.episodes)
+        .any(|episode| episode.recent.failed > 0)
         || figures.pending.iter().any(|n| *n > 0)
         || report
             .tables
             .iter()
-            .any(|of| of.pressure != PressureState::Normal)
+            .any(|table| table.pressure != PressureState::Normal)
 }

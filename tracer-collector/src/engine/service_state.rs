@@ -50,7 +50,7 @@ pub fn of(
             && spec
                 .ports
                 .iter()
-                .any(|of| of.node_port == Some(call.called.port()));
+                .any(|listed| listed.node_port == Some(call.called.port()));
         let number = |port: &Port| {
             if is_node_port {
                 port.node_port
@@ -61,12 +61,12 @@ pub fn of(
         let ports = spec
             .ports
             .iter()
-            .filter_map(|of| Some(format!("{}/{}", number(of)?, of.protocol)));
+            .filter_map(|listed| Some(format!("{}/{}", number(listed)?, listed.protocol)));
         return (spec.since <= call.span.to).then(|| ServiceState::PortMissing {
             ports: plain(ports),
         });
     };
-    let endpoints = endpoints.filter(|of| of.since <= call.span.to)?;
+    let endpoints = endpoints.filter(|current| current.since <= call.span.to)?;
     let selection = || {
         (!spec.selector.is_empty() && endpoints.all <= MOST_PODS).then(|| selection(endpoints))?
     };
@@ -168,9 +168,9 @@ fn backends(target_port: u16, ready: usize, pods: &[SelectedPod]) -> Backends {
         .filter(|_| has_others)
         .flat_map(|pod| pod.ports.clone())
         .collect();
-    let odd = others
-        .iter()
-        .filter(|pod| !fitting.is_empty() && fitting.iter().all(|of| of.workload != pod.workload));
+    let odd = others.iter().filter(|pod| {
+        !fitting.is_empty() && fitting.iter().all(|other| other.workload != pod.workload)
+    });
     Backends {
         target_port,
         pods: ready,

@@ -152,12 +152,13 @@ impl Tracer {
             for session in self
                 .sessions
                 .iter_mut()
-                .filter(|of| of.is_automatic && of.polled.elapsed() >= ROUND)
+                .filter(|running| running.is_automatic && running.polled.elapsed() >= ROUND)
             {
                 (session.round, session.polled) = (session.round + 1, Instant::now());
             }
-            self.end(|of| {
-                of.is_automatic && of.started.elapsed() > AUTOMATIC || of.polled.elapsed() > LEASE
+            self.end(|running| {
+                running.is_automatic && running.started.elapsed() > AUTOMATIC
+                    || running.polled.elapsed() > LEASE
             });
         }
     }
@@ -168,11 +169,14 @@ impl Tracer {
             "a trace has at most {MOST_TARGETS} targets"
         );
         // A user's trace gets the whole ring and all maps, so automatic traces end.
-        if self.sessions.iter().any(|of| of.is_automatic) {
+        if self.sessions.iter().any(|running| running.is_automatic) {
             self.budget.interrupt(&poll.targets);
-            self.end(|of| of.is_automatic);
+            self.end(|running| running.is_automatic);
         }
-        let known = self.sessions.iter().position(|of| of.key == poll.key);
+        let known = self
+            .sessions
+            .iter()
+            .position(|running| running.key == poll.key);
         if known.is_none() {
             ensure!(
                 self.sessions.len() < MOST_SESSIONS,
@@ -190,7 +194,7 @@ impl Tracer {
                 .and_then(|()| session.trace(&self.probe, &self.names))
         };
         if poll.last || trace.is_err() {
-            self.end(|of| of.key == poll.key);
+            self.end(|running| running.key == poll.key);
         }
         trace
     }
@@ -206,7 +210,7 @@ impl Tracer {
     }
 
     fn end(&mut self, is_due: impl Fn(&Session) -> bool) {
-        for mut session in self.sessions.extract_if(.., |of| is_due(of)) {
+        for mut session in self.sessions.extract_if(.., |running| is_due(running)) {
             let trace = session.trace(&self.probe, &self.names);
             match session.end(&mut self.probe).and(trace) {
                 Ok(trace) if trace.watches.is_empty() => {}
@@ -220,7 +224,12 @@ impl Tracer {
 fn keep(kept: &mut Vec<(Instant, Trace)>, trace: Trace) {
     kept.insert(0, (Instant::now(), trace));
     kept.truncate(KEPT_TRACES);
-    while kept.iter().map(|(_, of)| of.packets()).sum::<usize>() > KEPT_PACKETS {
+    while kept
+        .iter()
+        .map(|(_, kept_trace)| kept_trace.packets())
+        .sum::<usize>()
+        > KEPT_PACKETS
+    {
         kept.pop();
     }
 }

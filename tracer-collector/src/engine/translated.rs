@@ -22,11 +22,16 @@ pub fn add(record: &mut Record, translations: &Translations) {
                 (lookup.backend, lookup.translated_seconds) = (Some(backend.into()), Some(ago));
             }
         }
-        Details::ConnectFailure(of) | Details::ConnectSlow(of) | Details::ProtocolError(of)
-            if of.backend.is_none() =>
+        Details::ConnectFailure(connection)
+        | Details::ConnectSlow(connection)
+        | Details::ProtocolError(connection)
+            if connection.backend.is_none() =>
         {
-            if let Some((backend, ago)) = swap(&mut of.destination) {
-                (of.backend, of.circumstances.translated_seconds) = (Some(backend), Some(ago));
+            if let Some((backend, ago)) = swap(&mut connection.destination) {
+                (
+                    connection.backend,
+                    connection.circumstances.translated_seconds,
+                ) = (Some(backend), Some(ago));
             }
         }
         _ => {}

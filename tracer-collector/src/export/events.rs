@@ -103,7 +103,7 @@ impl Hub {
         if !uids.is_subset(&held.replaced) {
             held.queues
                 .iter_mut()
-                .flat_map(|of| &mut of.events)
+                .flat_map(|queue| &mut queue.events)
                 .for_each(|(_, event)| mark(event, &uids));
         }
         held.replaced = uids;
@@ -112,7 +112,7 @@ impl Hub {
     /// Calls back with each event of the last `since` that is still held.
     pub fn look_back(&self, since: Duration, mut see: impl FnMut(&Event)) {
         let from = Instant::now().checked_sub(since);
-        for (at, event) in self.held().queues.iter().flat_map(|of| &of.events) {
+        for (at, event) in self.held().queues.iter().flat_map(|queue| &queue.events) {
             if from.is_none_or(|from| *at >= from) {
                 see(event);
             }
@@ -216,7 +216,7 @@ impl Follower {
                 });
             // All events from before the reader connected come first, because `past` has announced their number.
             let Some(((at, event), cursor)) =
-                heads.min_by_key(|((at, _), of)| (of.next >= of.now, *at))
+                heads.min_by_key(|((at, _), position)| (position.next >= position.now, *at))
             else {
                 break;
             };
@@ -234,7 +234,7 @@ impl Follower {
     pub fn skip_all(&mut self) -> u64 {
         let held = self.hub.held();
         let all = self.cursors.iter_mut().zip(&held.queues);
-        all.map(|(of, queue)| queue.next() - std::mem::replace(&mut of.next, queue.next()))
+        all.map(|(cursor, queue)| queue.next() - std::mem::replace(&mut cursor.next, queue.next()))
             .sum()
     }
 
@@ -257,8 +257,8 @@ impl Follower {
     pub fn past(&self) -> usize {
         let held = self.hub.held();
         let is_young = |(at, _): &&(Instant, Event)| self.from.is_none_or(|from| *at >= from);
-        let past = |(of, queue): (&Cursor, &Queue)| {
-            let [start, end] = [of.next.min(of.now), of.now]
+        let past = |(cursor, queue): (&Cursor, &Queue)| {
+            let [start, end] = [cursor.next.min(cursor.now), cursor.now]
                 .map(|number| number.saturating_sub(queue.first) as usize);
             queue.events.range(start..end).filter(is_young).count()
         };
@@ -267,7 +267,7 @@ impl Follower {
 
     /// True once it has read all events from before it connected.
     pub fn is_through(&self) -> bool {
-        self.cursors.iter().all(|of| of.next >= of.now)
+        self.cursors.iter().all(|cursor| cursor.next >= cursor.now)
     }
 
     /// As [`Self::ready`], but waits until there is an event. Can be cancelled without losing any.

@@ -69,8 +69,8 @@ fn node(out: &mut Families, report: &NodeReport) {
             1.0,
         );
     }
-    for (family, of) in FAMILY_NAMES.iter().zip(&report.tables) {
-        if let Some(entries) = of.entries {
+    for (family, table_report) in FAMILY_NAMES.iter().zip(&report.tables) {
+        if let Some(entries) = table_report.entries {
             out.gauge(
                 "node_neighbour_entries",
                 "Neighbour entries that count against the limit (the kernel's gc_entries).",
@@ -81,16 +81,16 @@ fn node(out: &mut Families, report: &NodeReport) {
                 "node_neighbour_entries_peak",
                 "Most neighbour entries in the last 60 s.",
                 &[("family", family)],
-                of.peak.max(entries).into(),
+                table_report.peak.max(entries).into(),
             );
             out.gauge(
                 "node_neighbour_time_until_full_seconds",
                 "Time until the neighbour table is full at the present trend; +Inf without a trend.",
                 &[("family", family)],
-                of.seconds_until_full,
+                table_report.seconds_until_full,
             );
         }
-        let Some(table) = of.kernel else {
+        let Some(table) = table_report.kernel else {
             continue;
         };
         for (threshold, limit) in ["1", "2", "3"].iter().zip(table.limits) {

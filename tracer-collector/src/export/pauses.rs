@@ -85,8 +85,15 @@ fn date_episodes(snapshot: &mut Snapshot, hub: &Hub, start: Instant, end: Instan
             .ok()
             .filter(|at| around_end.contains(at))
     };
-    let is_late = |of: &Episode| at_end(&of.since).or(at_end(&of.last)).is_some();
-    let of_pods = snapshot.pods.iter().flat_map(|of| &of.figures.episodes);
+    let is_late = |counted_episode: &Episode| {
+        at_end(&counted_episode.since)
+            .or(at_end(&counted_episode.last))
+            .is_some()
+    };
+    let of_pods = snapshot
+        .pods
+        .iter()
+        .flat_map(|pod_entry| &pod_entry.figures.episodes);
     if !of_pods.chain(&snapshot.total.episodes).any(is_late) {
         return;
     }
@@ -99,25 +106,27 @@ fn date_episodes(snapshot: &mut Snapshot, hub: &Hub, start: Instant, end: Instan
         };
         for pod in [event.pod.to_string(), String::new()] {
             let own = spans.entry(pod).or_default();
-            match own.iter_mut().find(|(of, ..)| *of == kind) {
+            match own.iter_mut().find(|(span_kind, ..)| *span_kind == kind) {
                 Some((_, first, last)) => (*first, *last) = (time.min(*first), time.max(*last)),
                 None => own.push((kind, time, time)),
             }
         }
     });
     // A full ring loses the latest events.
-    let may_have_lost = |of: &Hook| {
-        let time = of
+    let may_have_lost = |hook: &Hook| {
+        let time = hook
             .last_lost
             .as_deref()
             .and_then(|time| humantime::parse_rfc3339(time).ok());
-        of.lost > 0 && time >= Some(around_end.start)
+        hook.lost > 0 && time >= Some(around_end.start)
     };
     let has_latest = !snapshot.hooks.iter().any(may_have_lost);
-    let pods = snapshot
-        .pods
-        .iter_mut()
-        .map(|of| (format!("{}/{}", of.namespace, of.pod), &mut of.figures));
+    let pods = snapshot.pods.iter_mut().map(|pod_entry| {
+        (
+            format!("{}/{}", pod_entry.namespace, pod_entry.pod),
+            &mut pod_entry.figures,
+        )
+    });
     for (pod, figures) in pods.chain([(String::new(), &mut snapshot.total)]) {
         for episode in &mut figures.episodes {
             let mut own = spans.get(&pod).into_iter().flatten();
@@ -139,9 +148,9 @@ fn date_episodes(snapshot: &mut Snapshot, hub: &Hub, start: Instant, end: Instan
 
 fn kind(details: &Details) -> Option<FailureKind> {
     Some(match details {
-        Details::DnsFailure(of) => FailureKind::Dns(*of.cause.known()?),
-        Details::DnsSlow(of) => FailureKind::Slow(*of.cause.known()?),
-        Details::ConnectFailure(of) => FailureKind::Connect(*of.result.known()?),
+        Details::DnsFailure(lookup) => FailureKind::Dns(*lookup.cause.known()?),
+        Details::DnsSlow(lookup) => FailureKind::Slow(*lookup.cause.known()?),
+        Details::ConnectFailure(connection) => FailureKind::Connect(*connection.result.known()?),
         Details::ConnectSlow(_) => FailureKind::SynLost,
         Details::NeighbourOverflow { family, .. } => FailureKind::TableFull(*family.known()?),
         _ => return None,

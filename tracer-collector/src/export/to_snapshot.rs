@@ -117,7 +117,7 @@ pub fn snapshot(report: &NodeReport, detail: Detail) -> Snapshot {
         watched_since: time(agent.watched_since),
         window_seconds: agent.window.as_secs_f64(),
         tables: tables
-            .filter_map(|(family, of)| table(family, of))
+            .filter_map(|(family, table_report)| table(family, table_report))
             .collect(),
         conntrack: report
             .conntrack
@@ -154,18 +154,27 @@ pub fn snapshot(report: &NodeReport, detail: Detail) -> Snapshot {
         pods: Vec::new(),
     };
     let has_neighbours = detail == Detail::All || !are_tables_calm(&snapshot);
-    let pod = |(owner, of): (&Arc<Owner>, &Figures)| {
-        let pending = of.dns.started.saturating_sub(of.dns.ended());
+    let pod = |(owner, pod_figures): (&Arc<Owner>, &Figures)| {
+        let pending = pod_figures
+            .dns
+            .started
+            .saturating_sub(pod_figures.dns.ended());
         snapshot::Pod {
             namespace: owner.namespace().to_owned(),
             pod: owner.pod().to_owned(),
             figures: snapshot::Figures {
                 neighbour: if has_neighbours {
-                    neighbours(of)
+                    neighbours(pod_figures)
                 } else {
                     BTreeMap::new()
                 },
-                ..figures_of(of, &figures.dead_endpoints, pending, &agent.reasons, detail)
+                ..figures_of(
+                    pod_figures,
+                    &figures.dead_endpoints,
+                    pending,
+                    &agent.reasons,
+                    detail,
+                )
             },
         }
     };
@@ -173,15 +182,16 @@ pub fn snapshot(report: &NodeReport, detail: Detail) -> Snapshot {
     snapshot
 }
 
-fn table(family: Family, of: &TableReport) -> Option<snapshot::Table> {
-    let kernel = of.kernel?;
+fn table(family: Family, report: &TableReport) -> Option<snapshot::Table> {
+    let kernel = report.kernel?;
     Some(snapshot::Table {
         family: family.into(),
-        entries: of.entries.map(u64::from),
-        entries_peak: of.peak.max(of.entries.unwrap_or_default()).into(),
-        entries_peak_since_start: of.highest.into(),
-        time_until_full_seconds: Some(of.seconds_until_full).filter(|seconds| seconds.is_finite()),
-        pressure: of.pressure.into(),
+        entries: report.entries.map(u64::from),
+        entries_peak: report.peak.max(report.entries.unwrap_or_default()).into(),
+        entries_peak_since_start: report.highest.into(),
+        time_until_full_seconds: Some(report.seconds_until_full)
+            .filter(|seconds| seconds.is_finite()),
+        pressure: report.pressure.into(),
         limits: kernel.limits.map(u64::from),
         table_fulls: kernel.table_fulls,
         gc_forced: kernel.gc_forced,
@@ -204,14 +214,14 @@ fn hook(status: &HookStatus, report: &NodeReport) -> snapshot::Hook {
     }
 }
 
-fn source(of: &SourceStatus) -> snapshot::Source {
+fn source(status: &SourceStatus) -> snapshot::Source {
     snapshot::Source {
-        name: of.name.to_owned(),
-        pods: of.pods as u64,
-        age_seconds: of.age.map(|age| age.as_secs_f64()),
-        reason: of.reason.clone(),
-        idle: of.idle,
-        detail: of.detail.clone(),
+        name: status.name.to_owned(),
+        pods: status.pods as u64,
+        age_seconds: status.age.map(|age| age.as_secs_f64()),
+        reason: status.reason.clone(),
+        idle: status.idle,
+        detail: status.detail.clone(),
     }
 }
 
@@ -247,34 +257,34 @@ fn history(samples: &[Sample]) -> snapshot::History {
     }
 }
 
-fn episode(of: &Episode) -> snapshot::Episode {
+fn episode(episode: &Episode) -> snapshot::Episode {
     let time = |at| humantime::format_rfc3339_seconds(at).to_string().into();
     snapshot::Episode {
-        signal: of.kind.signal().into(),
-        cause: of.kind.cause().into(),
-        since: time(of.since),
-        last: time(of.last),
-        failed: of.whole.failed,
-        attempts: of.whole.all,
-        recent_failed: of.recent.failed,
-        recent_attempts: of.recent.all,
-        recent_attempts_since_failure: Some(of.recent_since_failure),
-        last_success: of.last_success.map(time),
+        signal: episode.kind.signal().into(),
+        cause: episode.kind.cause().into(),
+        since: time(episode.since),
+        last: time(episode.last),
+        failed: episode.whole.failed,
+        attempts: episode.whole.all,
+        recent_failed: episode.recent.failed,
+        recent_attempts: episode.recent.all,
+        recent_attempts_since_failure: Some(episode.recent_since_failure),
+        last_success: episode.last_success.map(time),
     }
 }
 
-fn conntrack(of: Conntrack, holders: &[ConntrackHolder]) -> snapshot::Conntrack {
+fn conntrack(table: Conntrack, holders: &[ConntrackHolder]) -> snapshot::Conntrack {
     let holders = holders.iter().map(|holder| snapshot::ConntrackHolder {
         pod: holder.owner.as_ref().map(ToString::to_string),
         address: holder.address.to_string(),
         share: holder.share,
     });
     snapshot::Conntrack {
-        entries: of.entries.into(),
-        limit: of.limit.into(),
-        insert_failed: of.counters.map(|counters| counters.insert_failed),
-        drops: of.counters.map(|counters| counters.drops),
-        early_drops: of.counters.map(|counters| counters.early_drops),
+        entries: table.entries.into(),
+        limit: table.limit.into(),
+        insert_failed: table.counters.map(|counters| counters.insert_failed),
+        drops: table.counters.map(|counters| counters.drops),
+        early_drops: table.counters.map(|counters| counters.early_drops),
         holders: holders.collect(),
     }
 }
@@ -296,8 +306,8 @@ fn dead_endpoint(dead: &DeadEndpoint) -> snapshot::DeadEndpoint {
 }
 
 /// The dead destinations that an owner calls, most attempts first.
-fn called(of: &Figures, dead: &[DeadEndpoint]) -> Vec<snapshot::DeadEndpoint> {
-    let mut called: Vec<_> = of
+fn called(figures: &Figures, dead: &[DeadEndpoint]) -> Vec<snapshot::DeadEndpoint> {
+    let mut called: Vec<_> = figures
         .dead_attempts
         .iter()
         .map(|(destination, attempts)| {
@@ -347,11 +357,11 @@ fn peers(failures: &[(Kind, String, u64)]) -> Vec<snapshot::Peer> {
         .collect()
 }
 
-fn neighbours(of: &Figures) -> BTreeMap<String, snapshot::Neighbour> {
+fn neighbours(figures: &Figures) -> BTreeMap<String, snapshot::Neighbour> {
     FAMILY_NAMES
         .iter()
-        .zip(&of.neigh)
-        .zip(of.entries)
+        .zip(&figures.neigh)
+        .zip(figures.entries)
         .map(|((family, counts), entries)| {
             (
                 (*family).to_owned(),
@@ -376,7 +386,7 @@ fn neighbours(of: &Figures) -> BTreeMap<String, snapshot::Neighbour> {
 
 /// Without the [`neighbours`].
 fn figures_of(
-    of: &Figures,
+    figures: &Figures,
     dead: &[DeadEndpoint],
     pending: u64,
     reasons: &Reasons,
@@ -384,15 +394,15 @@ fn figures_of(
 ) -> snapshot::Figures {
     let mut failure_ratio = snapshot::SmallMap::default();
     for (signal, ratio) in [
-        ("dns", of.dns_ratio),
-        ("neighbour", of.neigh_ratio),
-        ("connect", of.connect_ratio),
+        ("dns", figures.dns_ratio),
+        ("neighbour", figures.neigh_ratio),
+        ("connect", figures.connect_ratio),
     ] {
         if let Some(ratio) = ratio {
             failure_ratio.insert(signal.into(), ratio);
         }
     }
-    let dns = &of.dns;
+    let dns = &figures.dns;
     let causes = || dns::Cause::ALL.iter().map(|cause| cause.name());
     let results = tcp::Outcome::RESULTS.iter().map(|result| result.name());
     snapshot::Figures {
@@ -405,7 +415,7 @@ fn figures_of(
             causes: detail.counts(causes().zip(dns.causes)),
             slow: detail.counts(causes().zip(dns.slow)),
             truncated: dns.truncated,
-            recent_truncated: Some(of.recent_truncated),
+            recent_truncated: Some(figures.recent_truncated),
             late: dns.late,
             unmatched: dns.unmatched,
             untracked: dns.untracked,
@@ -422,30 +432,34 @@ fn figures_of(
                 Vec::new()
             },
         },
-        connects: detail.counts(results.zip(of.tcp.results).filter(|_| of.tcp.ended() > 0)),
-        retransmits: of.tcp.retransmits,
-        resets: of.tcp.resets,
-        slow_connects: of.tcp.slow,
-        proxied_connects: of.tcp.proxied,
-        silent: of.tcp.silent,
-        unanswered: of.tcp.unanswered,
-        connections: connections(&of.tcp),
-        server_failures_since: server_failures(of),
-        drops: of
+        connects: detail.counts(
+            results
+                .zip(figures.tcp.results)
+                .filter(|_| figures.tcp.ended() > 0),
+        ),
+        retransmits: figures.tcp.retransmits,
+        resets: figures.tcp.resets,
+        slow_connects: figures.tcp.slow,
+        proxied_connects: figures.tcp.proxied,
+        silent: figures.tcp.silent,
+        unanswered: figures.tcp.unanswered,
+        connections: connections(&figures.tcp),
+        server_failures_since: server_failures(figures),
+        drops: figures
             .drops
             .iter()
             .map(|(reason, n)| (reasons.name(*reason).into_owned(), *n))
             .collect(),
-        receive_drops: of.receive_drops.values().sum(),
-        receive_drops_by_port: of
+        receive_drops: figures.receive_drops.values().sum(),
+        receive_drops_by_port: figures
             .receive_drops
             .iter()
             .map(|(port, n)| (port.map_or_else(other, |port| port.to_string()), *n))
             .collect(),
-        dead_endpoints: called(of, dead),
-        episodes: of.episodes.iter().map(episode).collect(),
+        dead_endpoints: called(figures, dead),
+        episodes: figures.episodes.iter().map(episode).collect(),
         failure_ratio,
-        recent_attempts: (["dns", "connect"].into_iter().zip(of.recent_attempts))
+        recent_attempts: (["dns", "connect"].into_iter().zip(figures.recent_attempts))
             .filter(|(_, attempts)| *attempts > 0)
             .map(|(signal, attempts)| (signal.to_owned(), attempts))
             .collect(),
@@ -463,9 +477,9 @@ fn connections(counts: &tcp::Counts) -> BTreeMap<String, BTreeMap<String, u64>> 
     sides
 }
 
-fn server_failures(of: &Figures) -> BTreeMap<String, String> {
+fn server_failures(figures: &Figures) -> BTreeMap<String, String> {
     let time = |at| humantime::format_rfc3339_seconds(at).to_string();
-    let all = of.server_failures.iter();
+    let all = figures.server_failures.iter();
     all.map(|(ending, since)| (ending.name().to_owned(), time(*since)))
         .collect()
 }

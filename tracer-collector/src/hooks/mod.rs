@@ -189,12 +189,12 @@ mod tests {
             source_family: AF_INET.into(),
             ..Overflow::new_zeroed()
         };
-        let of = |record: &Overflow| {
+        let identity_of = |record: &Overflow| {
             let record = decode(record.as_bytes(), &Reasons::default());
             record.unwrap().identity
         };
         let pods = Identity::local(None, 6, 60);
-        assert_eq!(of(&record), pods);
+        assert_eq!(identity_of(&record), pods);
 
         record.wanted_by = WANTED_BY_SOURCE;
         record.refused.net_cookie = 5;
@@ -210,12 +210,12 @@ mod tests {
             }),
             ..pods
         };
-        assert_eq!(of(&record), forwarded);
+        assert_eq!(identity_of(&record), forwarded);
         record.header.net_cookie = 5;
         let unknown = Identity {
             sender: None,
             ..forwarded
         };
-        assert_eq!(of(&record), unknown);
+        assert_eq!(identity_of(&record), unknown);
     }
 }

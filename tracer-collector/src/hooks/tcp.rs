@@ -84,24 +84,24 @@ pub fn details(record: &Failure, reasons: &Reasons) -> Details {
     }
 }
 
-fn dialogue(of: &tcp::Dialogue, stateless_reset: bool) -> Option<Dialogue> {
-    let has = |flag: u32| of.flags & flag != 0;
+fn dialogue(raw: &tcp::Dialogue, stateless_reset: bool) -> Option<Dialogue> {
+    let has = |flag: u32| raw.flags & flag != 0;
     let side = |flag: u32| Side::ALL[usize::from(has(flag))];
     let seconds = |ms: u32| (ms != 0).then_some(ms as f32 / 1e3);
-    let ending = Ending::ALL.get(usize::from(of.ending)).copied();
-    let protocol = Protocol::of(of.protocol).filter(|of| *of != Protocol::Unknown);
+    let ending = Ending::ALL.get(usize::from(raw.ending)).copied();
+    let protocol = Protocol::of(raw.protocol).filter(|detected| *detected != Protocol::Unknown);
     Some(Dialogue {
-        answers: Some(of.answers),
+        answers: Some(raw.answers),
         protocol,
-        tls_step: Step::of(of.step).filter(|_| protocol == Some(Protocol::Tls)),
-        error: ProtocolError::of(of.error),
-        errors: NonZeroU32::new(of.errors),
-        turns: Some(of.turns.checked_sub(1)?),
+        tls_step: Step::of(raw.step).filter(|_| protocol == Some(Protocol::Tls)),
+        error: ProtocolError::of(raw.error),
+        errors: NonZeroU32::new(raw.errors),
+        turns: Some(raw.turns.checked_sub(1)?),
         side: Some(side(flag::SERVER)),
         ending: ending.filter(|_| has(flag::ENDED)),
         ended_by: has(flag::ENDED).then(|| side(flag::BY_SERVER)),
-        bytes_sent: Some(of.sent),
-        bytes_received: Some(of.received),
+        bytes_sent: Some(raw.sent),
+        bytes_received: Some(raw.received),
         blocked: has(flag::BLOCKED),
         expected: has(flag::EXPECTED),
         requested: has(flag::ASKS),
@@ -112,8 +112,8 @@ fn dialogue(of: &tcp::Dialogue, stateless_reset: bool) -> Option<Dialogue> {
         halfway: has(flag::HALFWAY),
         unacknowledged: has(flag::UNACKNOWLEDGED),
         unaccepted: has(flag::UNACCEPTED),
-        reused_seconds: seconds(of.reused_ms),
-        idle_close_seconds: seconds(of.idle_close_ms).filter(|_| of.reused_ms != 0),
+        reused_seconds: seconds(raw.reused_ms),
+        idle_close_seconds: seconds(raw.idle_close_ms).filter(|_| raw.reused_ms != 0),
     })
 }
 

@@ -230,8 +230,11 @@ impl Client {
 
     fn read_from(&mut self, key: Key, pid: u32, readers: &Arc<()>) -> Option<ResolvConf> {
         // Another pod may have the process ID and the inode by now.
-        let is_inside = identify_process(pid).is_some_and(|of| {
-            of.inode == self.netns && of.cookie.is_none_or(|of| of == key.net_cookie)
+        let is_inside = identify_process(pid).is_some_and(|namespace| {
+            namespace.inode == self.netns
+                && namespace
+                    .cookie
+                    .is_none_or(|cookie| cookie == key.net_cookie)
         });
         if self.is_stuck || !is_inside {
             return None;

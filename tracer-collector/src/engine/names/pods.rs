@@ -133,10 +133,13 @@ impl Pods {
         self.unresolved += miss.lookups;
 
         let pod = self.known.entry(instance(owner)).or_default();
-        let known = pod.names.iter().position(|of| of.last.name == miss.name);
+        let known = pod
+            .names
+            .iter()
+            .position(|missing| missing.last.name == miss.name);
         let place = known.unwrap_or_else(|| {
             // Names that fail repeatedly are kept, even during a flood of other names.
-            let worth = |of: &Missing| (of.failed.total.min(3), of.failed.last_ns);
+            let worth = |missing: &Missing| (missing.failed.total.min(3), missing.failed.last_ns);
             let least = (0..pod.names.len()).min_by_key(|place| worth(&pod.names[*place]));
             if let Some(least) = least.filter(|_| pod.names.len() == MOST_NAMES) {
                 pod.others.absorb(&pod.names.swap_remove(least).failed);
@@ -174,7 +177,7 @@ impl Pods {
             .get_mut(&instance(owner))
             .into_iter()
             .flat_map(|pod| &mut pod.names);
-        for missing in names.filter(|of| of.last.name == *name) {
+        for missing in names.filter(|known| known.last.name == *name) {
             missing.recoveries += u64::from(missing.resolved_ns < Some(missing.failed.last_ns));
             missing.resolved_ns = Some(now_ns);
             missing.resolved_by = Some(server);
@@ -277,7 +280,7 @@ impl Pod {
     fn add_missing(&mut self, owner: &Arc<Owner>, look: &mut Look, facts: &mut NameFacts) {
         let from_ns = look.from_ns;
         self.names
-            .retain(|of| of.failed.last_ns + REMEMBERED_NS >= from_ns);
+            .retain(|missing| missing.failed.last_ns + REMEMBERED_NS >= from_ns);
         let mut others = self.others.since(from_ns);
         if others == 0 {
             self.others = Recent::default();
@@ -285,7 +288,7 @@ impl Pod {
         let counted = self
             .names
             .iter_mut()
-            .map(|of| (of.failed.since(from_ns), of));
+            .map(|missing| (missing.failed.since(from_ns), missing));
         let mut names: Vec<_> = counted.filter(|(failed, _)| *failed > 0).collect();
         names.sort_by_key(|(failed, _)| std::cmp::Reverse(*failed));
         // Among many names, one that failed once is only an example.
@@ -293,7 +296,7 @@ impl Pod {
         let own = names
             .iter()
             .take(REPORTED)
-            .take_while(|(_, of)| is_few || of.failed.total > 1)
+            .take_while(|(_, missing)| is_few || missing.failed.total > 1)
             .count();
         let (own, rest) = names.split_at_mut(own);
         let is_incomplete = self.gap_ns > from_ns;
@@ -310,15 +313,15 @@ impl Pod {
         others += rest.iter().map(|(failed, _)| failed).sum::<u64>();
         let counts = rest
             .iter()
-            .map(|(_, of)| &of.failed)
+            .map(|(_, missing)| &missing.failed)
             .chain([&self.others])
-            .filter(|of| of.total > 0);
+            .filter(|count| count.total > 0);
         facts.missing.push(MissingName {
             pod: owner.to_string(),
             examples: rest
                 .iter()
                 .take(EXAMPLES)
-                .map(|(_, of)| of.last.name.to_string())
+                .map(|(_, missing)| missing.last.name.to_string())
                 .collect(),
             answer: example.last.answer,
             server: Some(example.last.server),
@@ -328,11 +331,11 @@ impl Pod {
             since: stamp(
                 counts
                     .clone()
-                    .map(|of| of.first_ns)
+                    .map(|count| count.first_ns)
                     .min()
                     .unwrap_or_default(),
             ),
-            time: stamp(counts.map(|of| of.last_ns).max().unwrap_or_default()),
+            time: stamp(counts.map(|count| count.last_ns).max().unwrap_or_default()),
             ..MissingName::default()
         });
     }
@@ -358,7 +361,7 @@ impl Missing {
         {
             let named = look
                 .directory
-                .and_then(|of| of.named(&meant.namespace, service, owner));
+                .and_then(|directory| directory.named(&meant.namespace, service, owner));
             self.named = named.or(self.named.take());
             if searched_in.is_none() {
                 look.servers
@@ -398,7 +401,9 @@ impl Missing {
             is_cluster_dns: look.servers.is_cluster_dns(server),
             domain: known
                 .filter(|known| {
-                    used.is_some_and(|used| used != *known && !domains.iter().any(|of| of == used))
+                    used.is_some_and(|used| {
+                        used != *known && !domains.iter().any(|listed| listed == used)
+                    })
                 })
                 .map(str::to_owned),
             found,

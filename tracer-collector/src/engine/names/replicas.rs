@@ -24,7 +24,7 @@ pub fn of(named: &Named, host: Option<&str>, client: &str) -> Option<Replicas> {
             .filter(|pod| pod.life.service.is_some())
             .filter_map(|pod| Some(pod.name.split_once('/')?.1))
     };
-    let is_sibling = |of: &str, other| set_of(of).is_some_and(|set| set_of(other) == Some(set));
+    let is_sibling = |name: &str, other| set_of(name).is_some_and(|set| set_of(other) == Some(set));
     Some(Replicas {
         addresses: staying()
             .flat_map(|pod| pod.life.addresses.iter().copied())
@@ -35,7 +35,8 @@ pub fn of(named: &Named, host: Option<&str>, client: &str) -> Option<Replicas> {
             .iter()
             .any(|pod| pod.name == client || is_sibling(&pod.name, client)),
         lacks_host: host.is_some_and(|host| {
-            hosts().any(|of| is_sibling(of, host)) && hosts().all(|of| of != host)
+            hosts().any(|replica| is_sibling(replica, host))
+                && hosts().all(|replica| replica != host)
         }),
         troubled: unready().any(|pod| pod.start().is_none()),
         newest: unready()

@@ -91,7 +91,9 @@ impl Sampler {
         let (mut until_ns, mut last_ns, mut left) = (now_ns(), 0, BATCH);
         let mut add = |bytes: &[u8]| {
             let message = Message::decode(bytes);
-            if let Some(message) = message.filter(|of| of.head.ktime_ns >= self.started_ns) {
+            if let Some(message) =
+                message.filter(|decoded| decoded.head.ktime_ns >= self.started_ns)
+            {
                 let share = share_of(message.head.key.net_cookie) as usize;
                 self.used[share] += u32::from(message.question.is_some() || message.has(MORE));
                 last_ns = message.head.ktime_ns;
@@ -163,7 +165,7 @@ impl Sampler {
         }
         let fails = |signal: Signal| {
             let mut episodes = total.episodes.iter();
-            episodes.any(|of| of.kind.signal() == signal && of.recent.failed > 0)
+            episodes.any(|episode| episode.kind.signal() == signal && episode.recent.failed > 0)
         };
         let is_recent = |at_ns: u64| at_ns != 0 && now_ns < at_ns + self.window_ns;
         if [Signal::Dns, Signal::Slow].into_iter().any(fails)
@@ -203,7 +205,7 @@ impl Sampler {
         let unix_ns = (unix.as_nanos() as u64).saturating_sub(now_ns());
         let owner = |asker: Asker, at_ns| {
             let owner = clients.owner_of_failing(asker.key, asker.netns, at_ns);
-            owner.filter(|of: &Arc<_>| !clients.is_replaced(of))
+            owner.filter(|pod: &Arc<_>| !clients.is_replaced(pod))
         };
         self.facts.clear();
         for (mut sample, asker) in self.log.samples(unix_ns, owner) {
@@ -223,7 +225,7 @@ impl Sampler {
 /// that reached the `last` limit is assumed to need any number of queries.
 fn limit(budget: u32, used: &[u32], last: u32) -> u32 {
     let wants = |used: &u32| if *used >= last { u32::MAX } else { *used };
-    let mut wanted: Vec<u32> = used.iter().filter(|of| **of > 0).map(wants).collect();
+    let mut wanted: Vec<u32> = used.iter().filter(|count| **count > 0).map(wants).collect();
     wanted.sort_unstable();
     let (most, mut left) = (budget / 3 * 2, budget);
     for (place, wants) in wanted.iter().enumerate() {

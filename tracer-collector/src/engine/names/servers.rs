@@ -169,7 +169,8 @@ impl Servers {
         self.silent.retain(|_, (at_ns, _)| *at_ns >= from_ns);
         self.answering
             .retain(|(server, _), _| self.failing.contains_key(server));
-        self.samples.retain(|of| now_ns < of.at_ns + TRACKED_NS);
+        self.samples
+            .retain(|candidate| now_ns < candidate.at_ns + TRACKED_NS);
         self.short_names
             .retain(|at, (at_ns, _)| *at_ns >= from_ns && !self.cluster.contains_key(at));
         let latest = self.short_names.iter().max_by_key(|(_, (at_ns, _))| *at_ns);
@@ -197,7 +198,7 @@ impl Servers {
             let oldest = self
                 .samples
                 .iter()
-                .rposition(|of| self.failing.contains_key(&of.server));
+                .rposition(|candidate| self.failing.contains_key(&candidate.server));
             let Some(sample) = oldest.and_then(|place| self.samples.remove(place)) else {
                 break;
             };
@@ -224,7 +225,8 @@ impl Servers {
             .kube_dns
             .as_ref()
             .is_none_or(|(at_ns, _)| now_ns >= at_ns + 300 * SECOND_NS)
-            && let Some(named) = directory.and_then(|of| of.named("kube-system", "kube-dns", asker))
+            && let Some(named) =
+                directory.and_then(|cluster| cluster.named("kube-system", "kube-dns", asker))
         {
             let own = named
                 .service

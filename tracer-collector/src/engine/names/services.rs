@@ -122,15 +122,18 @@ impl Meant {
         let found = FoundService {
             relation,
             service: Some(format!("{namespace}/{name}")),
-            alias: named.service.as_ref().and_then(|of| of.alias.clone()),
+            alias: named
+                .service
+                .as_ref()
+                .and_then(|existing| existing.alias.clone()),
             others: named.elsewhere.len().saturating_sub(1),
             since: since.map(|since| since.to_string()),
             publishes_unready: named
                 .service
                 .as_ref()
-                .is_some_and(|of| of.publishes_unready),
+                .is_some_and(|existing| existing.publishes_unready),
             is_pod_nameless: (named.service.as_ref().zip(self.host.as_ref()))
-                .is_some_and(|(of, host)| of.nameless_pods.contains(host)),
+                .is_some_and(|(existing, host)| existing.nameless_pods.contains(host)),
             replicas: None,
         };
         let host = self
@@ -178,10 +181,11 @@ mod tests {
         ] {
             let label = |label: &str| [&[label.len() as u8], label.as_bytes()].concat();
             let name = DnsName::new(&text.split('.').flat_map(label).collect::<Vec<u8>>()).unwrap();
-            let of = Meant::of(&name, "shop", USUAL_DOMAIN);
-            let [host, service] = [of.host, of.service].map(|part| part.unwrap_or("-".into()));
+            let meant = Meant::of(&name, "shop", USUAL_DOMAIN);
+            let [host, service] =
+                [meant.host, meant.service].map(|part| part.unwrap_or("-".into()));
             assert_eq!(
-                format!("{:?} {host} {service} {}", of.form, of.namespace),
+                format!("{:?} {host} {service} {}", meant.form, meant.namespace),
                 expected,
                 "{text}"
             );

@@ -14,7 +14,7 @@ const PUBLIC: [&str; 7] = ["com", "edu", "example", "gov", "io", "net", "org"];
 
 /// True if a name with this last label is an internet name.
 pub fn is_public(label: &[u8]) -> bool {
-    PUBLIC.iter().any(|of| of.as_bytes() == label)
+    PUBLIC.iter().any(|public| public.as_bytes() == label)
 }
 
 /// The captured names of one client.
@@ -33,8 +33,9 @@ impl Captures {
         let mut domains = conf
             .search
             .iter()
-            .filter(|of| own.is_none_or(|own| !of.ends_with(own)));
-        let Some((domain, labels @ 2..)) = domains.find_map(|of| Some((of, name.before(of)?)))
+            .filter(|suffix| own.is_none_or(|own| !suffix.ends_with(own)));
+        let Some((domain, labels @ 2..)) =
+            domains.find_map(|suffix| Some((suffix, name.before(suffix)?)))
         else {
             return;
         };

@@ -69,8 +69,9 @@ fn mounted() -> MountedCgroups {
 impl Bursts {
     /// Watches these pods, which have calls that time out, instead of the earlier suspects.
     pub fn suspect(&mut self, pods: &[Running], now: Instant) {
-        (self.watched)
-            .retain(|owner, of| !of.is_suspect || pods.iter().any(|(pod, ..)| pod == owner));
+        (self.watched).retain(|owner, watched| {
+            !watched.is_suspect || pods.iter().any(|(pod, ..)| pod == owner)
+        });
         for (owner, place, processes) in pods {
             if !self.watched.contains_key(owner)
                 && let Some(limits) =
@@ -97,15 +98,15 @@ impl Bursts {
         }
         self.surveyed_at = Some(now);
         let (mut earlier, mut notable) = (std::mem::take(&mut self.surveyed), Vec::new());
-        for owner in pods.filter(|of| of.is_pod()) {
+        for owner in pods.filter(|pod_owner| pod_owner.is_pod()) {
             let known = earlier
                 .remove_entry(owner)
                 .and_then(|(pod, limits)| pod.is_same(owner).then_some(limits))
-                .filter(|of| !of.as_ref().is_some_and(Limits::is_gone));
+                .filter(|cached| !cached.as_ref().is_some_and(Limits::is_gone));
             let found = known.or_else(|| {
                 let place = lock(resolver)
                     .place(owner)
-                    .filter(|of| of.cgroup.is_some())?;
+                    .filter(|location| location.cgroup.is_some())?;
                 Some(Limits::of(
                     &place,
                     &[],
@@ -134,8 +135,9 @@ impl Bursts {
 
     /// Reads one small file for each limit that is watched.
     pub fn step(&mut self, now: Instant, window: Duration) {
-        (self.watched)
-            .retain(|_, of| !of.limits.is_gone() && now - of.wanted <= window.max(2 * INTERVAL));
+        (self.watched).retain(|_, watched| {
+            !watched.limits.is_gone() && now - watched.wanted <= window.max(2 * INTERVAL)
+        });
         for pod in self.watched.values_mut() {
             let (before, _) = std::mem::replace(&mut pod.read, (now, SystemTime::now()));
             let stopped = pod.limits.stopped().min(now - before);

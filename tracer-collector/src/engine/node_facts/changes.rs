@@ -129,24 +129,28 @@ impl Changes {
                 Object::Neighbour { address, mac },
                 Action::Changed,
             );
-            change.ranges = self.routes.ranges(|of| of.gateway == Some(address));
+            change.ranges = self.routes.ranges(|target| target.gateway == Some(address));
             change.ranges.push(address.to_string());
             log.note(change);
         }
         if let Some(directory) = self
             .directory
             .as_ref()
-            .filter(|of| of.ended() != self.answers)
+            .filter(|source| source.ended() != self.answers)
         {
             self.answers = directory.ended();
             for (time, object, action) in directory.changes() {
                 log.note(change(time, object, action));
             }
         }
-        let episodes = report.figures.owners.values().flat_map(|of| &of.episodes);
+        let episodes = report
+            .figures
+            .owners
+            .values()
+            .flat_map(|figures| &figures.episodes);
         let starts: Vec<_> = episodes
-            .filter(|of| of.recent.failed > 0)
-            .map(|of| of.since)
+            .filter(|episode| episode.recent.failed > 0)
+            .map(|episode| episode.since)
             .collect();
         log.tidy(&starts, SystemTime::now());
         if std::mem::take(&mut self.has_gap) {
@@ -163,7 +167,10 @@ impl Changes {
                 let lease = resolver.lease(address);
                 let was_there =
                     lease.until.is_none() && lease.noticed.is_none_or(|noticed| noticed <= at);
-                lease.owner.filter(|_| was_there).map(|of| of.to_string())
+                lease
+                    .owner
+                    .filter(|_| was_there)
+                    .map(|owner| owner.to_string())
             });
         }
     }
@@ -171,13 +178,13 @@ impl Changes {
     /// Adds its facts to the others.
     pub fn add_to(&self, facts: &mut NodeFacts, window: Duration, is_failing: bool) {
         facts.changes = self.log.changes();
-        let deletions = self.deletions.reported().map(|of| RouteDeletion {
-            time: humantime::format_rfc3339_seconds(of.time).to_string(),
-            by: of.by.clone(),
-            rules: of.rules,
-            routes: of.routes,
-            default_routes: of.default_routes,
-            pods: of.pods.iter().cloned().collect(),
+        let deletions = self.deletions.reported().map(|deletion| RouteDeletion {
+            time: humantime::format_rfc3339_seconds(deletion.time).to_string(),
+            by: deletion.by.clone(),
+            rules: deletion.rules,
+            routes: deletion.routes,
+            default_routes: deletion.default_routes,
+            pods: deletion.pods.iter().cloned().collect(),
         });
         facts.route_deletions = deletions.collect();
         if is_failing {

@@ -70,7 +70,7 @@ impl Daemons {
             .into_iter()
             .flatten()
             .flatten()
-            .map(|of| of.path())
+            .map(|entry| entry.path())
         {
             let comm = fs::read_to_string(folder.join("comm")).unwrap_or_default();
             let name = DAEMONS
@@ -79,7 +79,7 @@ impl Daemons {
                 .find(|name| *name == comm.trim_end());
             // Any pod can give its processes such a name.
             if let Some(name) = name
-                && network(&folder).is_none_or(|of| Some(of) == own)
+                && network(&folder).is_none_or(|namespace| Some(namespace) == own)
                 && state(name, &folder) != DaemonState::Ended
             {
                 self.processes
@@ -122,7 +122,7 @@ mod tests {
         let mut after = |pause: Duration| {
             now += pause;
             daemons.look(proc.path(), now, true);
-            daemons.facts().first().map(|of| of.state)
+            daemons.facts().first().map(|daemon| daemon.state)
         };
         process("self", "tracer", 'R', "node");
         process("1", "k3s-server", 'S', "node");

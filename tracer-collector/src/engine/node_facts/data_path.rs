@@ -61,5 +61,7 @@ impl Detection {
 fn shows_node(path: &DataPath) -> bool {
     path.plugin.is_some()
         || path.ipvs
-        || path.dns_cache_kind.is_some_and(|of| of != DnsCache::Other)
+        || path
+            .dns_cache_kind
+            .is_some_and(|kind| kind != DnsCache::Other)
 }

@@ -124,9 +124,8 @@ impl Host {
             }
             let read = || routing::rp_filter(device).zip(routing::rp_filter("all"));
             let modes = match place.as_ref().filter(|_| !is_here(place)) {
-                Some(pod) => {
-                    inside::Inside::of(pod, resolver).and_then(|of| of.read_settings(read))
-                }
+                Some(pod) => inside::Inside::of(pod, resolver)
+                    .and_then(|namespace| namespace.read_settings(read)),
                 None => read(),
             };
             if let Some((own, all)) = modes {
@@ -164,13 +163,13 @@ impl Host {
             .ends
             .worst()
             .into_iter()
-            .filter(|(_, of)| is_current(of.last));
+            .filter(|(_, failures)| is_current(failures.last));
         let mut pairs: Vec<(IpAddr, IpAddr)> = of_calls.map(|(ends, _)| *ends).collect();
         for ((pod, server), _) in suspects
             .asked
             .worst()
             .into_iter()
-            .filter(|(_, of)| is_current(of.last))
+            .filter(|(_, failures)| is_current(failures.last))
         {
             let own = lock(resolver).addresses_of(pod);
             pairs.extend(own.into_iter().map(|own| (own, *server)));
@@ -239,15 +238,15 @@ fn packet(
     let device = |route: Option<routing::Route>| {
         let device = devices
             .iter()
-            .find(|of| Some(of.index) == route.and_then(|route| route.device))?;
+            .find(|interface| Some(interface.index) == route.and_then(|route| route.device))?;
         Some((device.index, device.name.clone()))
     };
     // ARP and neighbour discovery stay on their link.
     let link = dropped
         .device
         .as_ref()
-        .and_then(|name| devices.iter().find(|of| of.name == *name));
-    let link = link.map(|of| (of.index, of.name.clone()));
+        .and_then(|name| devices.iter().find(|interface| interface.name == *name));
+    let link = link.map(|interface| (interface.index, interface.name.clone()));
     let is_own = || routing::addresses().iter().any(|(_, own)| *own == source);
     Packet {
         source: (source, dropped.source_port).into(),

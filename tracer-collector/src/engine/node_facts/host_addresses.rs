@@ -29,7 +29,8 @@ impl HostAddresses {
         if self.due.is_none_or(|due| Instant::now() >= due) {
             let began = thread_time();
             if let Ok(all) = getifaddrs() {
-                let all: BTreeSet<IpAddr> = all.filter_map(|of| source(&of)).collect();
+                let all: BTreeSet<IpAddr> =
+                    all.filter_map(|interface| source(&interface)).collect();
                 self.known = all.into_iter().take(MOST).collect();
             }
             let pause = thread_time().saturating_sub(began) * COST_FACTOR;
@@ -40,8 +41,10 @@ impl HostAddresses {
 }
 
 /// The address, if a masquerade may use it.
-fn source(of: &InterfaceAddress) -> Option<IpAddr> {
-    let address = of.address.filter(|_| of.interface_name != IPVS_DEVICE)?;
+fn source(interface: &InterfaceAddress) -> Option<IpAddr> {
+    let address = interface
+        .address
+        .filter(|_| interface.interface_name != IPVS_DEVICE)?;
     let address: IpAddr = match (address.as_sockaddr_in(), address.as_sockaddr_in6()) {
         (Some(v4), _) => v4.ip().into(),
         (_, Some(v6)) if !v6.ip().is_unicast_link_local() => v6.ip().into(),

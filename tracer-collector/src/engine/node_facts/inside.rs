@@ -65,7 +65,10 @@ impl Inside {
     /// A process in the namespace, and the namespace's inode.
     pub fn process(&self) -> Option<(u32, u32)> {
         match *self {
-            Self::Own => Some((1, processes::network_namespace(1).filter(|of| is_own(*of))?)),
+            Self::Own => Some((
+                1,
+                processes::network_namespace(1).filter(|inode| is_own(*inode))?,
+            )),
             Self::Process(pid, netns) => Some((pid, netns)),
             Self::Named(_) => None,
         }

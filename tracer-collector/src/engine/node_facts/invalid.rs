@@ -51,7 +51,7 @@ mod tests {
                 start + Duration::from_secs(second),
                 Duration::from_mins(1),
             );
-            invalid.fact().map(|of| of.grown)
+            invalid.fact().map(|fact| fact.grown)
         });
         assert_eq!(grown, [None, Some(2), Some(3), Some(1), None]);
     }

@@ -16,11 +16,17 @@ use crate::{
 
 /// `None` if the link works, or is not known.
 pub fn broken(pod: &Owner, devices: &[Device], resolver: &Mutex<Resolver>) -> Option<PodLink> {
-    let master = |device: &Device| devices.iter().find(|of| Some(of.index) == device.master);
-    let is_odd = |of: &Device| {
-        !of.is_up || of.hairpin == Some(false) || master(of).is_some_and(|of| of.is_disabled)
+    let master = |device: &Device| {
+        devices
+            .iter()
+            .find(|other| Some(other.index) == device.master)
     };
-    let links = || devices.iter().filter(|of| of.peer_namespace.is_some());
+    let is_odd = |link: &Device| {
+        !link.is_up
+            || link.hairpin == Some(false)
+            || master(link).is_some_and(|bridge| bridge.is_disabled)
+    };
+    let links = || devices.iter().filter(|link| link.peer_namespace.is_some());
     links().next()?;
     let by_default = |address: IpAddr| {
         let route = routing::route(address).filter(|route| route.bits == 0 && !route.is_local)?;
@@ -34,19 +40,20 @@ pub fn broken(pod: &Owner, devices: &[Device], resolver: &Mutex<Resolver>) -> Op
     }
     let inside = Inside::of(pod, resolver)?;
     let id = routing::namespace_id(inside.open()?.as_fd())?;
-    let own = || links().filter(|of| of.peer_namespace == Some(id));
-    let device = own().find(|of| is_odd(of)).or(own().next())?;
+    let own = || links().filter(|link| link.peer_namespace == Some(id));
+    let device = own().find(|link| is_odd(link)).or(own().next())?;
     // Behind a bridge, a pod needs a route only if the node is its gateway. Open vSwitch needs none.
     let is_gateway = || {
         let routes = inside.read(sockets::ipv4_routes).unwrap_or_default();
         let mut defaults = routes
             .iter()
-            .filter(|of| of.is_default && !of.gateway.is_unspecified());
-        defaults.any(|of| routing::route(of.gateway).is_some_and(|route| route.is_local))
+            .filter(|pod_route| pod_route.is_default && !pod_route.gateway.is_unspecified());
+        defaults
+            .any(|pod_route| routing::route(pod_route.gateway).is_some_and(|route| route.is_local))
     };
     let is_bridged = device.hairpin.is_some();
     unrouted.retain(|(address, through)| {
-        let is_own = own().any(|of| Some(of.index) == *through || of.master == *through);
+        let is_own = own().any(|link| Some(link.index) == *through || link.master == *through);
         !is_own && (device.master.is_none() || is_bridged && address.is_ipv4() && is_gateway())
     });
     // A bridge's port must not get a route of its own when it is switched on again.
@@ -62,8 +69,8 @@ pub fn broken(pod: &Owner, devices: &[Device], resolver: &Mutex<Resolver>) -> Op
         disabled: device.is_disabled,
         hairpin_off: device.hairpin == Some(false),
         disabled_bridge: master(device)
-            .filter(|of| is_bridged && of.is_disabled)
-            .map(|of| of.name.clone()),
+            .filter(|bridge| is_bridged && bridge.is_disabled)
+            .map(|bridge| bridge.name.clone()),
         unrouted: unrouted.into_iter().map(|(address, _)| address).collect(),
         time: now(),
     })

@@ -39,7 +39,7 @@ impl Listeners {
             let earlier = self.read.get(key).map(|(_, earlier)| earlier.clone());
             let is_over = earlier.as_ref().is_some_and(|(at, _)| failures.last < *at);
             let fact = self.facts.get_mut(key);
-            let was_closed = fact.is_some_and(|of| std::mem::take(&mut of.still_closed));
+            let was_closed = fact.is_some_and(|port| std::mem::take(&mut port.still_closed));
             if is_over && !was_closed {
                 continue;
             }

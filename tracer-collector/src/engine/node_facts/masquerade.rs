@@ -87,9 +87,11 @@ fn server(entry: &Entry) -> IpAddr {
 fn overlay(pod: IpAddr, to_nodes: &[Route], devices: &[Device]) -> Option<String> {
     let near = to_nodes
         .iter()
-        .filter(|of| of.first.is_some_and(|first| is_near(first, pod)));
+        .filter(|node_route| node_route.first.is_some_and(|first| is_near(first, pod)));
     let tunnels = near.map(|route| {
-        let device = devices.iter().find(|of| Some(of.index) == route.device)?;
+        let device = devices
+            .iter()
+            .find(|interface| Some(interface.index) == route.device)?;
         device.tunnel.is_some().then_some(&device.name)
     });
     tunnels.collect::<Option<Vec<_>>>()?.pop().cloned()
@@ -108,8 +110,10 @@ impl Connections {
     fn clients(&self, is_answered: bool, servers: impl Fn(IpAddr) -> bool) -> BTreeSet<IpAddr> {
         let entries = self.entries.iter();
         entries
-            .filter(|of| of.is_answered == is_answered && !is_translated(of) && servers(server(of)))
-            .map(|of| of.original.source.ip())
+            .filter(|entry| {
+                entry.is_answered == is_answered && !is_translated(entry) && servers(server(entry))
+            })
+            .map(|entry| entry.original.source.ip())
             .collect()
     }
 
@@ -117,21 +121,25 @@ impl Connections {
     /// forwards.
     fn find(&self, clients: &BTreeSet<IpAddr>, is_local: bool) -> Option<IpAddr> {
         let mut clients = clients.iter().copied().take(MOST_COMPARED);
-        clients.find(|of| (self.route)(*of).is_some_and(|route| route.is_local == is_local))
+        clients.find(|client| (self.route)(*client).is_some_and(|route| route.is_local == is_local))
     }
 
     /// True if the address of a pod gets answers from a private server by this route, or by the default route.
     fn routes_privately(&self, route: Route) -> bool {
-        let answered = self.entries.iter().filter(|of| of.is_answered);
-        let servers: BTreeSet<IpAddr> = answered.map(server).filter(|of| is_private(*of)).collect();
-        let is_outside =
-            |of: &IpAddr| (self.route)(*of).is_some_and(|of| of.bits == 0 || of == route);
+        let answered = self.entries.iter().filter(|entry| entry.is_answered);
+        let servers: BTreeSet<IpAddr> = answered
+            .map(server)
+            .filter(|address| is_private(*address))
+            .collect();
+        let is_outside = |address: &IpAddr| {
+            (self.route)(*address).is_some_and(|found| found.bits == 0 || found == route)
+        };
         let outside: BTreeSet<IpAddr> = servers
             .into_iter()
             .take(MOST_SERVERS)
             .filter(is_outside)
             .collect();
-        let clients = self.clients(true, |of| outside.contains(&of));
+        let clients = self.clients(true, |address| outside.contains(&address));
         self.find(&clients, false).is_some()
     }
 
@@ -139,32 +147,35 @@ impl Connections {
     fn lost_masquerade(&self, to: &Server) -> Option<IpAddr> {
         let was_found = |client: IpAddr| matches!(to.earlier, Some(RouteFault::NoMasquerade { source, was_masqueraded: true, .. }) if *source == client);
         let masqueraded = || {
-            self.entries.iter().filter(|of| {
-                of.original.destination == to.call.called
-                    && server(of) == to.address
-                    && is_translated(of)
+            self.entries.iter().filter(|entry| {
+                entry.original.destination == to.call.called
+                    && server(entry) == to.address
+                    && is_translated(entry)
             })
         };
         let had_answers = |client: &IpAddr| {
-            was_found(*client) || masqueraded().any(|of| of.original.source.ip() == *client)
+            was_found(*client) || masqueraded().any(|entry| entry.original.source.ip() == *client)
         };
-        let unanswered = self.clients(false, |of| of == to.address);
+        let unanswered = self.clients(false, |address| address == to.address);
         let source = unanswered.into_iter().find(had_answers)?;
-        masqueraded().all(|of| of.is_answered).then_some(source)
+        masqueraded()
+            .all(|entry| entry.is_answered)
+            .then_some(source)
     }
 
     /// `to_nodes` are the routes to the pods of other nodes.
     pub fn fault(&self, to: &Server, to_nodes: &[Route], devices: &[Device]) -> Option<RouteFault> {
-        let answered = self.clients(true, |of| of == to.address);
+        let answered = self.clients(true, |address| address == to.address);
         let lost = self.lost_masquerade(to);
-        let source =
-            lost.or_else(|| self.find(&self.clients(false, |of| of == to.address), false))?;
+        let source = lost
+            .or_else(|| self.find(&self.clients(false, |address| address == to.address), false))?;
         if self.find(&answered, false).is_some() {
             return None;
         }
         let node_reaches = self.find(&answered, true).is_some();
         let tunnel = overlay(source, to_nodes, devices).filter(|_| !to.may_be_down());
-        let is_public = |of: IpAddr| !is_private(of) && of.is_ipv4() == to.address.is_ipv4();
+        let is_public =
+            |address: IpAddr| !is_private(address) && address.is_ipv4() == to.address.is_ipv4();
         let is_routed = || {
             // The pod has an address of the server's own network.
             let bits = u32::from(to.route.bits);
@@ -175,7 +186,7 @@ impl Connections {
                 || is_private(to.address) && self.routes_privately(to.route)
         };
         let fails_elsewhere = || {
-            let others = self.clients(false, |of| of != to.address && is_public(of));
+            let others = self.clients(false, |address| address != to.address && is_public(address));
             !is_private(to.address) && self.find(&others, false).is_some()
         };
         let is_missing = lost.is_some()

@@ -77,8 +77,8 @@ pub fn read(
     let on_node = ends.iter().flat_map(|to| reader.on_node(*to));
     // The node's ends of pods' links have only link-local addresses.
     let is_global = |at: &IpAddr| !matches!(at, IpAddr::V6(at) if at.is_unicast_link_local());
-    let own = devices.iter().filter_map(|of| reader.interface(of));
-    let own = own.filter(|of| of.addresses.iter().any(is_global));
+    let own = devices.iter().filter_map(|device| reader.interface(device));
+    let own = own.filter(|interface| interface.addresses.iter().any(is_global));
     Neighbours {
         next_hops: in_pods.chain(on_node).collect(),
         interfaces: own.take(MOST_INTERFACES).collect(),
@@ -92,8 +92,11 @@ impl Link {
         let inside = Inside::of(&pod, resolver)?;
         let namespace = inside.open()?;
         let id = routing::namespace_id(namespace.as_fd())?;
-        let own = devices.iter().filter(|of| of.peer_namespace == Some(id));
-        let ends = own.filter_map(|of| Some((of.clone(), routing::device_in(id, of.peer?)?)));
+        let own = devices
+            .iter()
+            .filter(|device| device.peer_namespace == Some(id));
+        let ends =
+            own.filter_map(|device| Some((device.clone(), routing::device_in(id, device.peer?)?)));
         Some(Self {
             pod: pod.to_string(),
             ends: ends.collect(),
@@ -156,7 +159,7 @@ fn entry(
 
 impl Reader<'_> {
     fn device(&self, index: u32) -> Option<&Device> {
-        self.devices.iter().find(|of| of.index == index)
+        self.devices.iter().find(|device| device.index == index)
     }
 
     fn interface(&self, device: &Device) -> Option<Interface> {
@@ -192,7 +195,7 @@ impl Reader<'_> {
             (_, Some(bridge)) => self
                 .links
                 .get(&address)
-                .and_then(|of| of.behind(bridge.index)),
+                .and_then(|peer_link| peer_link.behind(bridge.index)),
             _ => None,
         };
         Some(NextHop {
@@ -220,7 +223,7 @@ impl Reader<'_> {
             let port = owner?.port.as_ref()?;
             let mut devices = self.devices.iter();
             return devices
-                .any(|of| of.name == *port && of.needs_entry)
+                .any(|device| device.name == *port && device.needs_entry)
                 .then_some(table);
         };
         Some(Forwarding {
@@ -239,7 +242,7 @@ impl Reader<'_> {
 
     /// The neighbour entry for packets to `next`, and the tunnel's remote end if they take a tunnel.
     fn towards(&self, next: IpAddr, to: IpAddr) -> Option<(Option<NextHop>, Option<IpAddr>)> {
-        let route = routing::route(next).filter(|of| !of.is_local)?;
+        let route = routing::route(next).filter(|found| !found.is_local)?;
         let (device, address) = (self.device(route.device?)?, route.gateway.unwrap_or(next));
         let end = device.tunnel.as_ref().and_then(|tunnel| match device.mac {
             Some(_) => routing::tunnel_end(device.index, address).or(tunnel.remote),
@@ -249,23 +252,26 @@ impl Reader<'_> {
             let is_bridge = self
                 .devices
                 .iter()
-                .any(|of| of.master == Some(device.index) && of.hairpin.is_some());
-            let of_tunnel =
-                (device.tunnel.as_ref().filter(|of| of.kind == "vxlan")).map(|_| Forwarding {
-                    device: device.name.clone(),
-                    next_node: end,
-                    is_static: mac
-                        .and_then(|mac| routing::tunnel_entry(device.index, mac))
-                        .is_some_and(|(_, is_static)| is_static),
-                    ..Forwarding::default()
-                });
+                .any(|port| port.master == Some(device.index) && port.hairpin.is_some());
+            let of_tunnel = (device
+                .tunnel
+                .as_ref()
+                .filter(|settings| settings.kind == "vxlan"))
+            .map(|_| Forwarding {
+                device: device.name.clone(),
+                next_node: end,
+                is_static: mac
+                    .and_then(|mac| routing::tunnel_entry(device.index, mac))
+                    .is_some_and(|(_, is_static)| is_static),
+                ..Forwarding::default()
+            });
             let router = routing::default_gateway(address.is_ipv6())
                 .filter(|(index, router)| *index == device.index && *router != address)
                 .and_then(|(_, router)| entry(None, device, router, to)?.1);
             let owner = self
                 .links
                 .get(&address)
-                .and_then(|of| of.behind(device.index));
+                .and_then(|link| link.behind(device.index));
             NextHop {
                 is_routers: mac.is_some() && router == mac,
                 forwarding: mac.and_then(|mac| {

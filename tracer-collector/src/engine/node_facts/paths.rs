@@ -50,8 +50,8 @@ struct Peer {
     next_node: Option<IpAddr>,
 }
 
-fn round_trip(of: &Path) -> f64 {
-    of.round_trips_us as f64 / 1e6 / of.samples as f64
+fn round_trip(path: &Path) -> f64 {
+    path.round_trips_us as f64 / 1e6 / path.samples as f64
 }
 
 fn is_slow(round_trip: f64, usual: f64) -> bool {
@@ -140,7 +140,10 @@ impl Peer {
         let current = round_trip(&added);
         // The interval in which a delay begins has fast and slow connections. It must not raise the usual time, or the limit
         // would rise above the delay.
-        let previous = self.intervals.back().map(|(_, of)| round_trip(of));
+        let previous = self
+            .intervals
+            .back()
+            .map(|(_, interval)| round_trip(interval));
         let lasting = current.min(previous.unwrap_or(current));
         self.usual = Some(match self.usual {
             Some((usual, at)) if is_slow(current, usual) && now < at + USUAL_AFTER => (usual, at),
@@ -153,11 +156,14 @@ impl Peer {
 
     /// The numbers of all and of resent segments since the window's first loss, and the first and last interval with a loss.
     fn loss(&self) -> Option<((u64, u64), [Instant; 2])> {
-        let since = self.intervals.iter().skip_while(|(_, of)| of.resent == 0);
-        let mut lossy = since.clone().filter(|(_, of)| of.resent > 0);
+        let since = self
+            .intervals
+            .iter()
+            .skip_while(|(_, interval)| interval.resent == 0);
+        let mut lossy = since.clone().filter(|(_, interval)| interval.resent > 0);
         let span = [lossy.next()?.0, lossy.skip(1).last()?.0];
-        let (segments, resent) = since.clone().fold((0, 0), |sum, (_, of)| {
-            (sum.0 + of.segments, sum.1 + of.resent)
+        let (segments, resent) = since.clone().fold((0, 0), |sum, (_, interval)| {
+            (sum.0 + interval.segments, sum.1 + interval.resent)
         });
         let is_bulk = segments as f64 > BULK * INTERVAL.as_secs_f64() * since.count() as f64;
         (resent + self.lost_syns >= RESENT
@@ -173,9 +179,9 @@ impl Peer {
             .intervals
             .iter()
             .rev()
-            .take_while(|(_, of)| is_slow(round_trip(of), usual));
+            .take_while(|(_, interval)| is_slow(round_trip(interval), usual));
         let (last, first) = (slow.clone().next()?, slow.clone().last()?);
-        let samples: u64 = slow.clone().map(|(_, of)| of.samples).sum();
+        let samples: u64 = slow.clone().map(|(_, interval)| interval.samples).sum();
         (slow.count() >= SLOW_INTERVALS && samples >= SLOW_SAMPLES)
             .then(|| ((round_trip(&last.1), usual), [first.0, last.0]))
     }
@@ -206,7 +212,9 @@ mod tests {
             peer.lost_syns = lost_syns;
         }
         let fact = paths.facts().pop();
-        fact.map_or((false, false), |of| (of.loss.is_some(), of.delay.is_some()))
+        fact.map_or((false, false), |path| {
+            (path.loss.is_some(), path.delay.is_some())
+        })
     }
 
     #[test]

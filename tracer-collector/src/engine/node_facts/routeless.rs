@@ -53,7 +53,8 @@ impl Routeless {
             self.ways.retain(|pod, _| owners.contains(pod));
             // Pods without failures free their slots for other pods.
             if self.followed.len() == AT_ONCE {
-                self.followed.retain(|_, of| !of.growth.is_empty());
+                self.followed
+                    .retain(|_, pod_state| !pod_state.growth.is_empty());
             }
             self.next = owners.into_iter().cloned().collect();
             self.began = Some(now);
@@ -89,17 +90,17 @@ impl Routeless {
             followed.growth.retain(|(at, _)| now < *at + window);
         }
         self.followed
-            .retain(|_, of| of.count.is_some() || !of.growth.is_empty());
+            .retain(|_, pod_state| pod_state.count.is_some() || !pod_state.growth.is_empty());
     }
 
     fn set_replaced_aside(&mut self, resolver: &Resolver, now: Instant, window: Duration) {
         self.next.retain(|pod| !resolver.is_replaced(pod));
         self.replaced
             .extend(self.followed.extract_if(|pod, _| resolver.is_replaced(pod)));
-        self.replaced.retain(|_, of| {
-            of.is_looped = false;
-            of.growth.retain(|(at, _)| now < *at + window);
-            !of.growth.is_empty()
+        self.replaced.retain(|_, pod_state| {
+            pod_state.is_looped = false;
+            pod_state.growth.retain(|(at, _)| now < *at + window);
+            !pod_state.growth.is_empty()
         });
     }
 
@@ -120,8 +121,8 @@ impl Routeless {
             let routes = (!is_ipv6).then(|| sockets::ipv4_routes(net)).flatten();
             // But a pod with an IPv4 address has at least a route to its own network.
             let is_cut_off =
-                (routes.as_ref()).is_some_and(|all| all.iter().all(|of| of.is_on_loopback));
-            let is_looped = is_cut_off && routes.iter().flatten().any(|of| of.is_default);
+                (routes.as_ref()).is_some_and(|all| all.iter().all(|route| route.is_on_loopback));
+            let is_looped = is_cut_off && routes.iter().flatten().any(|route| route.is_default);
             let has_other = sockets::has_default_route(net, !is_ipv6) == Some(true);
             Some((has_other && !is_cut_off, is_looped))
         };
@@ -174,9 +175,9 @@ impl Routeless {
         let mut facts: Vec<_> = self
             .followed
             .iter()
-            .filter_map(|of| fact(of, false))
+            .filter_map(|entry| fact(entry, false))
             .collect();
-        facts.extend(self.replaced.iter().filter_map(|of| fact(of, true)));
+        facts.extend(self.replaced.iter().filter_map(|entry| fact(entry, true)));
         facts.sort_by(|a, b| a.pod.cmp(&b.pod));
         facts
     }

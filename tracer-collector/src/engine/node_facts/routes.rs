@@ -60,7 +60,9 @@ struct Way<'a> {
 impl<'a> Way<'a> {
     fn to(to: IpAddr, devices: &'a [Device]) -> Option<Self> {
         let route = routing::route(to).filter(|route| !route.is_local)?;
-        let device = devices.iter().find(|of| Some(of.index) == route.device)?;
+        let device = devices
+            .iter()
+            .find(|interface| Some(interface.index) == route.device)?;
         let next_node = match &device.tunnel {
             Some(tunnel) if tunnel.port.is_some() => {
                 routing::tunnel_end(device.index, route.gateway.unwrap_or(to)).or(tunnel.remote)
@@ -86,10 +88,17 @@ impl<'a> Way<'a> {
     ) -> Option<Self> {
         let prefix = tunnel_behind(self.device).filter(|_| self.device.is_up && call.is_pod)?;
         let node = directory?.node_address(call.peer.as_ref()?.node.as_ref()?)?;
-        let is_tunnel = |of: &&Device| {
-            of.name.starts_with(prefix) && of.tunnel.as_ref().is_some_and(|it| it.port.is_some())
+        let is_tunnel = |interface: &&Device| {
+            interface.name.starts_with(prefix)
+                && interface
+                    .tunnel
+                    .as_ref()
+                    .is_some_and(|it| it.port.is_some())
         };
-        let device = devices.iter().filter(is_tunnel).max_by_key(|of| of.sent)?;
+        let device = devices
+            .iter()
+            .filter(is_tunnel)
+            .max_by_key(|interface| interface.sent)?;
         (!routing::is_local(node)).then_some(Self {
             device,
             next_node: Some(node),
@@ -102,8 +111,11 @@ impl<'a> Way<'a> {
     fn beside(mut self, failing: &[Way]) -> Self {
         if tunnel_behind(self.device).is_some() {
             let is_beside =
-                |of: &&Way| of.route == self.route && share_prefix(of.to, self.to, (24, 64));
-            self.next_node = failing.iter().filter(is_beside).find_map(|of| of.next_node);
+                |way: &&Way| way.route == self.route && share_prefix(way.to, self.to, (24, 64));
+            self.next_node = failing
+                .iter()
+                .filter(is_beside)
+                .find_map(|way| way.next_node);
         }
         self
     }
@@ -118,8 +130,9 @@ impl Routes {
         directory: Option<&Directory>,
     ) {
         self.listen_to_tunnels(devices);
-        let age = |of: &Failures<Call>| {
-            of.first
+        let age = |failed: &Failures<Call>| {
+            failed
+                .first
                 .elapsed()
                 .unwrap_or_default()
                 .saturating_sub(MARGIN)
@@ -132,14 +145,14 @@ impl Routes {
                 Some((in_overlay.unwrap_or(way), failures))
             })
             .collect();
-        let is_reached = |of: &Failures<Call>| {
+        let is_reached = |failed: &Failures<Call>| {
             hints
-                .last_connect(of.details.called)
-                .is_some_and(|last| last < age(of))
+                .last_connect(failed.details.called)
+                .is_some_and(|last| last < age(failed))
         };
         let silent: Vec<Way> = ways
             .iter()
-            .filter(|(_, of)| !is_reached(of))
+            .filter(|(_, failed)| !is_reached(failed))
             .map(|(way, _)| *way)
             .collect();
         let others = LazyCell::new(|| routing::routes_to_nodes().unwrap_or_default());
@@ -153,7 +166,7 @@ impl Routes {
                     route: way.route,
                     call,
                     has_answered: hints.has_connected(call.called),
-                    earlier: self.facts.get(&way.to).map(|(_, of)| &of.fault),
+                    earlier: self.facts.get(&way.to).map(|(_, broken)| &broken.fault),
                 };
                 is_outside(way, call, &others)
                     .then(|| connections.fault(&server, &others, devices))?
@@ -181,9 +194,9 @@ impl Routes {
             } else {
                 let silence = self.silence(way, &silent, &answering, age(failures));
                 // The node's answered connections may be older than the failure of a gateway to several servers.
-                let has_gateway_failed = silence.as_ref().is_some_and(|of| of.servers > 1);
+                let has_gateway_failed = silence.as_ref().is_some_and(|quiet| quiet.servers > 1);
                 no_masquerade()
-                    .filter(|of| !has_gateway_failed || masquerade::is_lost(of))
+                    .filter(|found| !has_gateway_failed || masquerade::is_lost(found))
                     .or(silence.map(RouteFault::Silent))
             };
             let was_read = self.facts.get(&way.to).map(|(at, _)| at.elapsed());
@@ -236,7 +249,9 @@ impl Routes {
                 earlier.unwrap_or((own, device.for_other_hosts)),
             )
         };
-        let tunnels = devices.iter().filter(|of| of.tunnel.is_some());
+        let tunnels = devices
+            .iter()
+            .filter(|interface| interface.tunnel.is_some());
         (self.heard, self.taken) = (
             tunnels.clone().map(heard).collect(),
             tunnels.map(taken).collect(),
@@ -255,8 +270,10 @@ impl Routes {
             .iter()
             .filter(|(_, last)| *last < age)
             .map(|(way, _)| way);
-        let next_nodes: BTreeSet<IpAddr> =
-            answering.clone().filter_map(|of| of.next_node).collect();
+        let next_nodes: BTreeSet<IpAddr> = answering
+            .clone()
+            .filter_map(|other| other.next_node)
+            .collect();
         if way.next_node.map_or(way.device.tunnel.is_none(), |node| {
             next_nodes.contains(&node)
         }) {
@@ -264,7 +281,7 @@ impl Routes {
         }
         let same_device = silent
             .iter()
-            .filter(|of| of.device.index == way.device.index);
+            .filter(|other| other.device.index == way.device.index);
         let tunnel = way
             .device
             .tunnel
@@ -274,9 +291,11 @@ impl Routes {
             next_node: way.next_node,
             servers: same_device
                 .clone()
-                .filter(|of| of.next_node == way.next_node)
+                .filter(|other| other.next_node == way.next_node)
                 .count(),
-            node_answers: answering.clone().any(|of| Some(of.to) == way.next_node),
+            node_answers: answering
+                .clone()
+                .any(|other| Some(other.to) == way.next_node),
             others_answer: next_nodes.len(),
             tunnel: tunnel.map(|(tunnel, (since, _, sent))| Tunnel {
                 kind: tunnel.kind.clone(),
@@ -288,7 +307,7 @@ impl Routes {
                 seconds: since.elapsed().as_secs_f64().round(),
                 servers: same_device.clone().count(),
                 nodes: same_device
-                    .filter_map(|of| of.next_node)
+                    .filter_map(|other| other.next_node)
                     .collect::<BTreeSet<_>>()
                     .len(),
             }),
@@ -319,7 +338,7 @@ fn is_outside(way: &Way, call: &Call, to_nodes: &[Route]) -> bool {
         .peer
         .as_deref()
         .is_some_and(|peer| peer.pod.is_some() || peer.node.is_some() || peer.range_node.is_some());
-    let is_to_node = |of: &Route| (of.first, of.bits) == (way.route.first, way.route.bits);
+    let is_to_node = |route: &Route| (route.first, route.bits) == (way.route.first, way.route.bits);
     // The route to a node that was removed is gone before its endpoints are.
     let may_be_pod = call.source.is_none_or(|source| is_near(source, way.to))
         && (to_nodes.iter().any(is_to_node) || call.is_in_cluster && way.route.bits == 0);
@@ -345,7 +364,7 @@ fn is_not_forwarded(way: &Way, call: &Call) -> bool {
 fn ranges_near(to: IpAddr, routes: &[Route]) -> usize {
     routes
         .iter()
-        .filter(|of| of.first.is_some_and(|first| is_near(first, to)))
+        .filter(|route| route.first.is_some_and(|first| is_near(first, to)))
         .count()
 }
 
@@ -377,11 +396,16 @@ fn is_route_used(way: &Way, answering: &[(Way, Duration)], age: Duration) -> boo
 fn missing(way: &Way, call: &Call, others: &[Route], devices: &[Device]) -> Option<RouteFault> {
     let similar = ranges_near(way.to, others);
     // The kernel creates some tunnels by itself, which never carry a packet. WireGuard is also used without an overlay.
-    let is_overlay = |of: &Device| of.tunnel.as_ref().is_some_and(|it| it.kind != "wireguard");
+    let is_overlay = |device: &Device| {
+        device
+            .tunnel
+            .as_ref()
+            .is_some_and(|it| it.kind != "wireguard")
+    };
     let tunnel = devices
         .iter()
-        .find(|of| is_overlay(of) && of.sent + of.received > 0);
-    let disabled = tunnel.filter(|of| of.is_disabled);
+        .find(|device| is_overlay(device) && device.sent + device.received > 0);
+    let disabled = tunnel.filter(|device| device.is_disabled);
     let is_missing = if call.is_pod {
         similar > 0 || tunnel.is_some()
     } else {
@@ -389,6 +413,6 @@ fn missing(way: &Way, call: &Call, others: &[Route], devices: &[Device]) -> Opti
     };
     is_missing.then(|| RouteFault::Missing {
         similar,
-        device: disabled.map(|of| of.name.clone()),
+        device: disabled.map(|device| device.name.clone()),
     })
 }

@@ -59,7 +59,7 @@ impl Servers {
         window: Duration,
     ) {
         self.measured
-            .retain(|owner, _| servers.iter().any(|(of, ..)| of == owner));
+            .retain(|owner, _| servers.iter().any(|(pod, ..)| pod == owner));
         if servers.is_empty() {
             return;
         }
@@ -117,7 +117,7 @@ fn stalled(owner: &Owner, processes: &[u32], resolver: &Mutex<Resolver>) -> Opti
         let port = listener.address.port();
         let unread = table
             .iter()
-            .filter(|of| of.address.port() == port && of.has_unread_data());
+            .filter(|socket| socket.address.port() == port && socket.has_unread_data());
         let queue = AcceptQueue {
             port,
             waiting: listener.waiting,
@@ -125,7 +125,7 @@ fn stalled(owner: &Owner, processes: &[u32], resolver: &Mutex<Resolver>) -> Opti
         };
         (queue.waiting + queue.unread > 0).then_some((queue, listener.inode))
     };
-    let listeners = table.iter().filter(|of| of.listens());
+    let listeners = table.iter().filter(|socket| socket.listens());
     let (queues, inodes): (Vec<_>, Vec<_>) = listeners.filter_map(queue).take(MOST_PORTS).unzip();
     let process = processes.iter().find_map(|&pid| {
         let (comm, trouble) = process_state::trouble(pid)?;

@@ -50,7 +50,11 @@ pub struct Shortages {
 impl Shortages {
     /// Measures if that is due.
     pub fn step(&mut self, proc: &Path, now: Instant, window: Duration) {
-        if self.last.as_ref().is_some_and(|of| now < of.at + INTERVAL) {
+        if self
+            .last
+            .as_ref()
+            .is_some_and(|reading| now < reading.at + INTERVAL)
+        {
             return;
         }
         let Some(cpu) = load::cpu_times(proc) else {
@@ -71,8 +75,9 @@ impl Shortages {
             return;
         };
         let span = now - before.at;
-        let ticks = |of: fn(CpuTimes) -> u64| of(cpu).saturating_sub(of(before.cpu)) as f64;
-        let idle = ticks(|of| of.idle) / ticks(|of| of.all);
+        let ticks =
+            |field: fn(CpuTimes) -> u64| field(cpu).saturating_sub(field(before.cpu)) as f64;
+        let idle = ticks(|times| times.idle) / ticks(|times| times.all);
         let disk_use = busiest.div_duration_f64(span);
         let lacks_memory =
             |least: f64| load::available_memory(proc).is_some_and(|left| left < least);
@@ -91,7 +96,8 @@ impl Shortages {
                 (Resource::Memory, None) => lacks_memory(NOTHING_LEFT),
                 (_, Some(share)) => share.min(disk_use) >= LONG_WAIT,
                 (_, None) => {
-                    ticks(|of| of.io_wait) / ticks(|of| of.all) >= IO_WAIT && disk_use >= IO_WAIT
+                    ticks(|times| times.io_wait) / ticks(|times| times.all) >= IO_WAIT
+                        && disk_use >= IO_WAIT
                 }
             };
             if is_short {
@@ -105,10 +111,15 @@ impl Shortages {
             .found
             .get(&kind)
             .filter(|(at, _)| at.elapsed() <= window + span);
-        let most = earlier.and_then(|(_, of)| of.waiting).unwrap_or_default();
+        let most = earlier
+            .and_then(|(_, previous)| previous.waiting)
+            .unwrap_or_default();
         let shortage = Shortage {
             kind,
-            since: earlier.map_or_else(|| kept::stamp_before(span), |(_, of)| of.since.clone()),
+            since: earlier.map_or_else(
+                || kept::stamp_before(span),
+                |(_, previous)| previous.since.clone(),
+            ),
             time: kept::now(),
             waiting: waiting.map(|share| (100.0 * share.clamp(most, 1.0)).round() / 100.0),
         };
@@ -144,7 +155,8 @@ mod tests {
         write("loadavg", format!("0.10 0.10 0.10 {runnable}/300 77\n"));
         let (mut shortages, start) = (Shortages::default(), Instant::now());
         for turn in 1..=2 {
-            let [user, idle, io_wait] = [100 - idle - io_wait, idle, io_wait].map(|of| of * turn);
+            let [user, idle, io_wait] =
+                [100 - idle - io_wait, idle, io_wait].map(|percent| percent * turn);
             write(
                 "stat",
                 format!("cpu  {user} 0 0 {idle} {io_wait} 0 0 0 0 0\ncpu0\ncpu1\nintr 0\n"),
@@ -168,7 +180,7 @@ mod tests {
         shortages
             .facts(Duration::MAX)
             .iter()
-            .map(|of| of.kind)
+            .map(|shortage| shortage.kind)
             .collect()
     }
 

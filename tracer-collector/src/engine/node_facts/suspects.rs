@@ -71,7 +71,7 @@ impl<K: Ord + Hash, T, const N: usize> Tally<K, T, N> {
     }
 
     pub fn count(&self, key: &K) -> u64 {
-        self.0.get(key).map_or(0, |of| of.count)
+        self.0.get(key).map_or(0, |failures| failures.count)
     }
 
     pub fn is_empty(&self) -> bool {
@@ -155,7 +155,11 @@ impl Suspects {
     pub fn of(report: &NodeReport, hub: &Hub) -> Self {
         let (mut suspects, now) = (Self::default(), SystemTime::now());
         for (owner, figures) in &report.figures.owners {
-            for episode in figures.episodes.iter().filter(|of| of.recent.failed > 0) {
+            for episode in figures
+                .episodes
+                .iter()
+                .filter(|candidate| candidate.recent.failed > 0)
+            {
                 let failed = episode.recent.failed;
                 if matches!(episode.kind.signal(), Signal::Served | Signal::Receive) {
                     suspects.servers.add(owner.clone(), failed, now, ());
@@ -202,10 +206,21 @@ impl Suspects {
     /// The pods in which somebody may want to run a command: those that fail, leave clients waiting, or drop packets.
     pub fn pods(&self) -> BTreeSet<&Arc<Owner>> {
         let named = [&self.failing, &self.servers, &self.timing_out];
-        let named = named.into_iter().flat_map(Tally::worst).map(|of| of.0);
-        let closed = self.closed.worst().into_iter().map(|of| &of.0.0);
-        let filtered = self.filtered.worst().into_iter().map(|of| &of.0.0);
-        let unrouted = self.path_filters.worst().into_iter().map(|of| &of.0.0);
+        let named = named
+            .into_iter()
+            .flat_map(Tally::worst)
+            .map(|suspect| suspect.0);
+        let closed = self.closed.worst().into_iter().map(|suspect| &suspect.0.0);
+        let filtered = self
+            .filtered
+            .worst()
+            .into_iter()
+            .map(|suspect| &suspect.0.0);
+        let unrouted = self
+            .path_filters
+            .worst()
+            .into_iter()
+            .map(|suspect| &suspect.0.0);
         let dropping = closed.chain(filtered).chain(unrouted).flatten();
         named.chain(dropping).collect()
     }
@@ -306,8 +321,8 @@ impl Suspects {
         let server = lookup
             .server_pod
             .as_deref()
-            .filter(|of| of.owner_gone_since.is_none());
-        let owner = server.and_then(|of| of.last_owner.known());
+            .filter(|pod| pod.owner_gone_since.is_none());
+        let owner = server.and_then(|pod| pod.last_owner.known());
         if let Some(owner) =
             owner.filter(|_| cause == Cause::NoAnswer || cause == Cause::Server && is_slow)
         {

@@ -73,8 +73,8 @@ impl Takeovers {
         let earlier = self
             .facts
             .get(&address)
-            .filter(|(at, of)| noticed < *at + APART && of.from == to);
-        let changes = earlier.map_or(1, |(_, of)| of.changes.saturating_add(1));
+            .filter(|(at, previous)| noticed < *at + APART && previous.from == to);
+        let changes = earlier.map_or(1, |(_, previous)| previous.changes.saturating_add(1));
         let takeover = Takeover {
             address,
             from,
@@ -110,7 +110,11 @@ mod tests {
             };
             takeovers.note(neighbour, Instant::now() + pause, |_| is_pod);
         }
-        takeovers.facts().iter().map(|of| of.changes).sum()
+        takeovers
+            .facts()
+            .iter()
+            .map(|takeover| takeover.changes)
+            .sum()
     }
 
     #[test]

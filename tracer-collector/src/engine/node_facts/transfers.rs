@@ -68,7 +68,7 @@ impl Transfers {
             }
         }
         self.last
-            .retain(|_, queues| queues.values().any(|of| of.timeouts > 0));
+            .retain(|_, queues| queues.values().any(|connection| connection.timeouts > 0));
         for (key, queues) in &self.last {
             if earlier
                 .get(key)
@@ -92,21 +92,25 @@ impl Transfers {
 /// True if two readings show that only large packets are lost. An unreachable host would complete no handshake. A path with
 /// random losses would let connections recover, and would lose small packets too.
 fn loses_large_packets(before: &Queues, after: &Queues) -> bool {
-    let waiting = before.iter().filter(|(_, of)| of.timeouts > 0);
+    let waiting = before
+        .iter()
+        .filter(|(_, connection)| connection.timeouts > 0);
     let stuck = waiting.clone().filter(|(ends, old)| {
         after
             .get(ends)
             .is_some_and(|new| new.bytes >= old.bytes && new.timeouts >= old.timeouts.max(TIMEOUTS))
     });
     let stuck = stuck.count();
-    let mut resending = after.iter().filter(|(_, of)| of.timeouts > 0);
-    let is_flowing = |of: &&Queue| of.timeouts == 0 && of.bytes >= LARGE;
+    let mut resending = after
+        .iter()
+        .filter(|(_, connection)| connection.timeouts > 0);
+    let is_flowing = |connection: &&Queue| connection.timeouts == 0 && connection.bytes >= LARGE;
     stuck >= PATTERN
         // Behind a NAT, some of many clients vanish during a transfer.
         && after.values().filter(is_flowing).count() < stuck
         // Not all of them, because the kernel gives up on the oldest connections.
         && 4 * stuck >= 3 * waiting.count()
-        && resending.clone().all(|(_, of)| of.bytes >= LARGE)
+        && resending.clone().all(|(_, connection)| connection.bytes >= LARGE)
         && resending.any(|(ends, _)| !before.contains_key(ends))
 }
 
@@ -119,7 +123,7 @@ pub fn nodes_with_unfinished_transfers() -> Vec<IpAddr> {
         .iter()
         .flatten()
         .flatten()
-        .filter(|of| of.state == Some(conntrack::entries::TcpState::HalfClosed))
+        .filter(|tracked| tracked.state == Some(conntrack::entries::TcpState::HalfClosed))
     {
         *servers.entry(entry.reply.source.ip()).or_default() += 1;
     }

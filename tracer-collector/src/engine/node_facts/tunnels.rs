@@ -40,13 +40,14 @@ struct Followed {
 
 impl Followed {
     fn of(device: Device, earlier: Option<&Self>, now: Instant) -> Self {
-        let same =
-            |count: fn(&Device) -> u64| earlier.filter(|of| count(&of.device) == count(&device));
+        let same = |count: fn(&Device) -> u64| {
+            earlier.filter(|previous| count(&previous.device) == count(&device))
+        };
         Self {
-            sent: same(|of| of.sent).map_or(now, |of| of.sent),
-            received: same(|of| of.received).map_or(now, |of| of.received),
-            addressed: same(|of| of.received.saturating_sub(of.for_other_hosts))
-                .map_or((now, device.for_other_hosts), |of| of.addressed),
+            sent: same(|current| current.sent).map_or(now, |previous| previous.sent),
+            received: same(|current| current.received).map_or(now, |previous| previous.received),
+            addressed: same(|current| current.received.saturating_sub(current.for_other_hosts))
+                .map_or((now, device.for_other_hosts), |previous| previous.addressed),
             device,
         }
     }
@@ -91,26 +92,35 @@ impl TunnelCounters {
 
     fn note(&mut self, mut devices: Vec<Device>, now: Instant) {
         // The kernel creates some tunnels by itself, which stay switched off.
-        devices.retain(|of| of.tunnel.is_some() && (!of.is_disabled || of.sent + of.received > 0));
+        devices.retain(|interface| {
+            interface.tunnel.is_some()
+                && (!interface.is_disabled || interface.sent + interface.received > 0)
+        });
         if devices.len() > MOST {
             *self = Self::default();
             return;
         }
         let earlier = std::mem::take(&mut self.followed);
-        let state = |of: &Device| (of.index, of.is_disabled);
+        let state = |interface: &Device| (interface.index, interface.is_disabled);
         if devices
             .iter()
             .map(state)
-            .ne(earlier.iter().map(|of| state(&of.device)))
+            .ne(earlier.iter().map(|followed| state(&followed.device)))
         {
             self.changed = Some(now);
         }
         for device in devices {
-            let earlier = earlier.iter().find(|of| of.device.index == device.index);
+            let earlier = earlier
+                .iter()
+                .find(|followed| followed.device.index == device.index);
             self.followed.push(Followed::of(device, earlier, now));
         }
         self.fact = self.changed.map(|changed| Tunnels {
-            devices: self.followed.iter().filter_map(|of| of.fact(now)).collect(),
+            devices: self
+                .followed
+                .iter()
+                .filter_map(|followed| followed.fact(now))
+                .collect(),
             unchanged_seconds: seconds(changed, now),
             time: kept::now(),
         });
@@ -149,12 +159,12 @@ mod tests {
     #[test]
     fn packets_for_other_hosts_count_since_the_last_accepted_one() {
         let readings = [(5, 0), (9, 1), (12, 4), (12, 4)].map(Some);
-        let of = after(&readings).unwrap().devices.remove(0);
+        let device = after(&readings).unwrap().devices.remove(0);
         assert_eq!(
             (
-                of.silent_seconds,
-                of.unaddressed_seconds,
-                of.for_other_hosts
+                device.silent_seconds,
+                device.unaddressed_seconds,
+                device.for_other_hosts
             ),
             (2.0, 4.0, 3)
         );
@@ -163,7 +173,7 @@ mod tests {
     #[test]
     fn only_a_node_that_had_a_tunnel_reports_that_it_has_none() {
         assert_eq!(after(&[None, None]), None);
-        let of = after(&[Some((5, 0)), None, None]).unwrap();
-        assert_eq!((of.devices.len(), of.unchanged_seconds), (0, 2.0));
+        let tunnels = after(&[Some((5, 0)), None, None]).unwrap();
+        assert_eq!((tunnels.devices.len(), tunnels.unchanged_seconds), (0, 2.0));
     }
 }

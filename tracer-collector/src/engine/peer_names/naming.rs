@@ -94,10 +94,13 @@ impl Naming<'_> {
         }
         let call = self.call(event, ends, span, is_tracked);
         let is_untranslated = call.is_some_and(|call| call.is_untranslated);
-        let find =
-            |at: SocketAddr| self.find(at.ip(), span, |of| of.find(at.ip(), span, &event.pod));
-        let mut called = self.find(ends.called.ip(), span, |of| {
-            of.find_called(ends.called, span, &event.pod, is_untranslated)
+        let find = |at: SocketAddr| {
+            self.find(at.ip(), span, |cluster| {
+                cluster.find(at.ip(), span, &event.pod)
+            })
+        };
+        let mut called = self.find(ends.called.ip(), span, |cluster| {
+            cluster.find_called(ends.called, span, &event.pod, is_untranslated)
         });
         let mut is_pending = false;
         if let (Some(directory), Name::Held(held)) = (self.directory, &called)
@@ -141,11 +144,13 @@ impl Naming<'_> {
                 let call = call.filter(|_| !is_gone).map(as_routed);
                 peer.service_state =
                     call.and_then(|call| service_state::of(call, &spec, endpoints, selection));
-                peer.no_ready_endpoints = endpoints.is_some_and(|of| of.lacked_ready(span.to));
-                peer.left_service = endpoints.is_some_and(|of| has_left(event, reached, of, span));
+                peer.no_ready_endpoints =
+                    endpoints.is_some_and(|current| current.lacked_ready(span.to));
+                peer.left_service =
+                    endpoints.is_some_and(|current| has_left(event, reached, current, span));
                 (peer.service, peer.is_gone) = (Some(name), is_gone);
                 let listed = |at: SocketAddr| {
-                    let endpoints = endpoints.filter(|of| of.since <= span.from)?;
+                    let endpoints = endpoints.filter(|current| current.since <= span.from)?;
                     let mut pods = endpoints.pods.iter();
                     let (_, holder) = pods.find(|(address, _)| *address == at.ip())?;
                     Some(Name::Held(Held {
@@ -160,7 +165,9 @@ impl Naming<'_> {
         };
         is_pending |= host == Some(Name::Later);
         if host == Some(Name::Unknown) && !is_drop {
-            let node = self.directory.and_then(|of| of.range_node(reached.ip()));
+            let node = self
+                .directory
+                .and_then(|cluster| cluster.range_node(reached.ip()));
             peer.range_node = node.filter(|node| node != self.node);
         }
         if let Some(Name::Held(Held { holder, is_gone })) = host {
@@ -187,11 +194,11 @@ impl Naming<'_> {
                 let is_unsent = lookup.drop_reason == Some(DropReason::RefusedAtSocket);
                 (lookup.over_tcp, false, is_tracked || is_unsent)
             }
-            Details::ConnectFailure(of) if of.circumstances.refused_at_socket => {
+            Details::ConnectFailure(connection) if connection.circumstances.refused_at_socket => {
                 (true, false, true)
             }
-            Details::ConnectFailure(of) => match of.result.known()? {
-                Outcome::Refused => (true, of.circumstances.icmp.is_none(), is_tracked),
+            Details::ConnectFailure(connection) => match connection.result.known()? {
+                Outcome::Refused => (true, connection.circumstances.icmp.is_none(), is_tracked),
                 Outcome::Timeout | Outcome::Unreachable => (true, false, is_tracked),
                 _ => return None,
             },

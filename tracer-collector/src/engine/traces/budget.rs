@@ -17,7 +17,7 @@ impl Budget {
     /// the budget, unless the user traces the same calls.
     pub fn interrupt(&mut self, others: &[Target]) {
         self.0
-            .pop_if(|(_, own)| !own.iter().all(|of| others.contains(of)));
+            .pop_if(|(_, own)| !own.iter().all(|target| others.contains(target)));
     }
 
     /// If a trace of these targets may start, counts it and returns true.

@@ -75,8 +75,8 @@ pub struct Passage {
 impl Passage {
     /// False if this is a record of another transmission, or if the packet has left and comes back.
     fn goes_on_with(&self, record: &Record) -> bool {
-        let device = |of: &Record| (of.net_cookie, of.device_index, of.outer.protocol);
-        let place = |of: &Record| (of.point, device(of), of.packet.ttl);
+        let device = |other: &Record| (other.net_cookie, other.device_index, other.outer.protocol);
+        let place = |other: &Record| (other.point, device(other), other.packet.ttl);
         let last = &self.records[self.records.len() - 1];
         // Only another host lowers the time to live between two devices.
         let comes_back = (last.point, record.point) == (point::OUT, point::IN)
@@ -85,7 +85,10 @@ impl Passage {
             && self.records[0].point != point::DROPPED
             && record.packet.ttl <= self.records[0].packet.ttl
             && !comes_back
-            && self.records.iter().all(|of| place(of) != place(record))
+            && self
+                .records
+                .iter()
+                .all(|other| place(other) != place(record))
     }
 }
 
@@ -110,7 +113,7 @@ fn open_lane(watches: &[Watch], kind: Kind, (client, server): Ends) -> Option<(u
     Some((
         watches
             .iter()
-            .position(|of| of.wants(kind, client, server))?,
+            .position(|watch| watch.wants(kind, client, server))?,
         lane(client.port()),
     ))
 }
@@ -151,19 +154,19 @@ impl Packets {
         let packet = &record.packet;
         let (ends, identity) = (ends(packet, direction), identity(packet, kind, direction));
         let known = self.connections.get(&(kind, ends)).copied();
-        let is_same = |of: &&mut Passage| {
-            let first = &of.records[0].packet;
-            of.identity == identity
-                && (of.kind, of.direction, first.flags & flag::RST)
+        let is_same = |candidate: &&mut Passage| {
+            let first = &candidate.records[0].packet;
+            candidate.identity == identity
+                && (candidate.kind, candidate.direction, first.flags & flag::RST)
                     == (kind, direction, packet.flags & flag::RST)
-                && of.goes_on_with(record)
+                && candidate.goes_on_with(record)
         };
         // The latest transmission first, because an earlier one may have been lost before this place.
         if let Some(passage) = self.passages.iter_mut().rev().find(is_same) {
             let has_grown = passage
                 .records
                 .last()
-                .is_some_and(|of| of.packet.payload < packet.payload);
+                .is_some_and(|last| last.packet.payload < packet.payload);
             passage.records.push(*record);
             self.records += 1;
             let connection = Connection {
@@ -175,21 +178,21 @@ impl Packets {
                 .entry((kind, ends))
                 .or_insert(connection)
                 .first_ends = passage.connection;
-            let is_inside = |of: &&mut Passage| {
-                (of.kind, of.direction, of.connection)
+            let is_inside = |candidate: &&mut Passage| {
+                (candidate.kind, candidate.direction, candidate.connection)
                     == (Kind::Segments, direction, connection.first_ends)
                     && (1..packet.payload.into())
-                        .contains(&of.identity[0].wrapping_sub(packet.sequence))
+                        .contains(&candidate.identity[0].wrapping_sub(packet.sequence))
             };
             if has_grown {
                 self.passages
                     .iter_mut()
                     .filter(is_inside)
-                    .for_each(|of| of.is_merged = true);
+                    .for_each(|candidate| candidate.is_merged = true);
             }
             return Some(());
         }
-        let lane = open_lane(watches, kind, ends).or(known.map(|of| of.lane))?;
+        let lane = open_lane(watches, kind, ends).or(known.map(|tracked| tracked.lane))?;
         let connection = known.unwrap_or(Connection {
             first_ends: ends,
             lane,
@@ -205,7 +208,9 @@ impl Packets {
             },
         );
         // The last acknowledgements go to sockets that are gone, so their arrival cannot be seen.
-        let is_closing = |of: &Connection| of.is_closing && of.first_ends == connection.first_ends;
+        let is_closing = |tracked: &Connection| {
+            tracked.is_closing && tracked.first_ends == connection.first_ends
+        };
         if kind == Kind::Segments
             && packet.payload == 0
             && self.connections.values().any(is_closing)
@@ -240,24 +245,24 @@ impl Packets {
         (kind, direction): (Kind, Direction),
         connection: Ends,
     ) {
-        let is_answered = |of: &&mut Passage| {
-            (of.kind, of.connection) == (kind, connection)
-                && of.direction != direction
-                && of.answered.is_some()
+        let is_answered = |candidate: &&mut Passage| {
+            (candidate.kind, candidate.connection) == (kind, connection)
+                && candidate.direction != direction
+                && candidate.answered.is_some()
                 && match kind {
                     Kind::Segments => {
                         packet.flags & flag::RST != 0
                             || packet
                                 .acknowledged
-                                .wrapping_sub(of.identity[0])
+                                .wrapping_sub(candidate.identity[0])
                                 .cast_signed()
                                 > 0
                     }
-                    Kind::Connects => of.identity == identity(packet, kind, direction),
+                    Kind::Connects => candidate.identity == identity(packet, kind, direction),
                     // Each transmission of a query gets its own answer.
                     Kind::Lookups => {
-                        of.identity == identity(packet, kind, direction)
-                            && of.answered == Some(false)
+                        candidate.identity == identity(packet, kind, direction)
+                            && candidate.answered == Some(false)
                     }
                 }
         };
@@ -278,10 +283,15 @@ impl Packets {
             return None;
         }
         let mut sizes: BTreeMap<usize, BTreeMap<u8, usize>> = BTreeMap::new();
-        let of_packets = self.passages.iter().map(|of| (of.lane, of.records.len()));
-        for ((watch, lane), size) in
-            of_packets.chain(self.connections.values().map(|of| (of.lane, 1)))
-        {
+        let of_packets = self
+            .passages
+            .iter()
+            .map(|passage| (passage.lane, passage.records.len()));
+        for ((watch, lane), size) in of_packets.chain(
+            self.connections
+                .values()
+                .map(|connection| (connection.lane, 1)),
+        ) {
             *sizes.entry(watch).or_default().entry(lane).or_default() += size;
         }
         let (watch, lanes) = sizes
@@ -298,15 +308,19 @@ impl Packets {
                     .map(|other| *lane = other)
                     .is_some()
         };
-        self.passages.retain_mut(|of| {
+        self.passages.retain_mut(|passage| {
             keep(
-                &mut of.lane,
-                of.kind,
-                ends(&of.records[0].packet, of.direction),
+                &mut passage.lane,
+                passage.kind,
+                ends(&passage.records[0].packet, passage.direction),
             )
         });
         self.connections
-            .retain(|(kind, ends), of| keep(&mut of.lane, *kind, *ends));
-        self.records = self.passages.iter().map(|of| of.records.len()).sum();
+            .retain(|(kind, ends), connection| keep(&mut connection.lane, *kind, *ends));
+        self.records = self
+            .passages
+            .iter()
+            .map(|passage| passage.records.len())
+            .sum();
     }
 }

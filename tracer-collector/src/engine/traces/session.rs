@@ -152,12 +152,12 @@ impl Session {
     fn neighbours(&mut self, ways: &[Way], names: &Names) -> Neighbours {
         let seen = ways
             .iter()
-            .flat_map(|of| &of.sightings)
-            .map(|of| (of.client, of.server.ip()));
-        let targets = self.watches.iter().map(|of| &of.target);
+            .flat_map(|way| &way.sightings)
+            .map(|sighting| (sighting.client, sighting.server.ip()));
+        let targets = self.watches.iter().map(|watch| &watch.target);
         let mut pairs = Vec::new();
         for pair in targets
-            .filter_map(|of| Some((of.client?, of.server.ip())))
+            .filter_map(|target| Some((target.client?, target.server.ip())))
             .chain(seen)
         {
             if !pairs.contains(&pair) {
@@ -181,7 +181,7 @@ impl Session {
         let results: Vec<Result<()>> = self
             .watches
             .iter()
-            .map(|of| probe.remove(&filter(&of.target)))
+            .map(|watch| probe.remove(&filter(&watch.target)))
             .collect();
         results.into_iter().collect()
     }

@@ -35,12 +35,12 @@ impl Names {
         let owners = resolver
             .owners()
             .into_iter()
-            .filter(|of| of.to_string() == pod);
+            .filter(|owner| owner.to_string() == pod);
         let mut addresses = owners
-            .flat_map(|of| resolver.addresses_of(of))
-            .filter(|of| match of {
+            .flat_map(|owner| resolver.addresses_of(owner))
+            .filter(|address| match address {
                 IpAddr::V4(_) => is_ipv4,
-                IpAddr::V6(of) => !is_ipv4 && !of.is_unicast_link_local(),
+                IpAddr::V6(v6) => !is_ipv4 && !v6.is_unicast_link_local(),
             });
         addresses.next().filter(|_| addresses.next().is_none())
     }
@@ -98,11 +98,12 @@ impl Ways {
         let devices = routing::devices().unwrap_or_default();
         // The card of a node in a container is a veth, like the devices of its pods.
         let uplinks = LazyCell::new(routing::devices_with_gateways);
-        let cards = devices.iter().filter(|of| {
-            of.has_native_xdp && (of.peer_namespace.is_none() || uplinks.contains(&of.index))
+        let cards = devices.iter().filter(|device| {
+            device.has_native_xdp
+                && (device.peer_namespace.is_none() || uplinks.contains(&device.index))
         });
         Self {
-            xdp_devices: cards.map(|of| of.name.clone()).collect(),
+            xdp_devices: cards.map(|device| device.name.clone()).collect(),
             devices,
             namespaces: HashMap::new(),
             routes: HashMap::new(),
@@ -131,7 +132,7 @@ impl Ways {
                         next_node: names.node_at(
                             sightings[sightings.len() - 1]
                                 .tunnel
-                                .map_or(address(last.destination), |of| of.to),
+                                .map_or(address(last.destination), |tunnel| tunnel.to),
                         ),
                         route: self.route(records, sightings, direction),
                         sightings: sightings.clone(),
@@ -143,7 +144,7 @@ impl Ways {
                 id: hash(key, &passage.identity),
                 round: passage.round,
                 milliseconds: passage.milliseconds,
-                ports: [first, last].map(|of| ends(of, direction).0.port()),
+                ports: [first, last].map(|headers| ends(headers, direction).0.port()),
                 size: first.size,
                 ttl: first.ttl,
                 answered: passage.answered,
@@ -208,25 +209,25 @@ impl Ways {
         let on_node = records
             .iter()
             .zip(sightings)
-            .filter(|(_, of)| of.pod.is_none());
+            .filter(|(_, sighting)| sighting.pod.is_none());
         let mut on_node = on_node.map(|(record, _)| record).rev();
-        let out = on_node.find(|of| of.point == point::OUT)?;
-        let is_alike = |of: &&Record| of.outer.destination == out.outer.destination;
+        let out = on_node.find(|seen| seen.point == point::OUT)?;
+        let is_alike = |seen: &&Record| seen.outer.destination == out.outer.destination;
         let arrival = on_node
             .clone()
-            .find(|of| of.point == point::IN)
+            .find(|seen| seen.point == point::IN)
             .filter(is_alike);
-        let headers = |of: &Record| {
-            if of.outer.protocol == 0 {
-                of.packet
+        let headers = |seen: &Record| {
+            if seen.outer.protocol == 0 {
+                seen.packet
             } else {
-                of.outer
+                seen.outer
             }
         };
         let packet = Routed {
             from: address(headers(arrival.unwrap_or(out)).source),
             to: address(headers(out).destination),
-            arrived_at: arrival.map(|of| of.device_index),
+            arrived_at: arrival.map(|seen| seen.device_index),
             mark: out.mark,
             protocol: headers(out).protocol,
             // Rules seldom match on the client's port. Without that port, one route lookup serves all connections.
@@ -235,11 +236,15 @@ impl Ways {
                 _ => [0, headers(out).destination_port],
             },
         };
-        let device = |index: Option<u32>| self.devices.iter().find(|of| Some(of.index) == index);
-        let named = |of: routing::Route| {
+        let device = |index: Option<u32>| {
+            self.devices
+                .iter()
+                .find(|interface| Some(interface.index) == index)
+        };
+        let named = |found: routing::Route| {
             Some(Route {
-                device: device(of.device)?.name.clone(),
-                next_hop: of.gateway.unwrap_or(packet.to),
+                device: device(found.device)?.name.clone(),
+                next_hop: found.gateway.unwrap_or(packet.to),
                 overridden: None,
             })
         };
@@ -247,12 +252,12 @@ impl Ways {
             let route = packet.route()?;
             // IPVS routes by the translated destination alone.
             let is_translated =
-                arrival.is_some_and(|of| of.packet.destination != out.packet.destination);
+                arrival.is_some_and(|seen| seen.packet.destination != out.packet.destination);
             let plain = (is_translated && route.device != Some(out.device_index))
                 .then(|| routing::route(packet.to));
             match plain
                 .flatten()
-                .filter(|of| of.device == Some(out.device_index))
+                .filter(|found| found.device == Some(out.device_index))
             {
                 Some(plain) => named(plain),
                 None => Some(Route {
@@ -262,9 +267,12 @@ impl Ways {
             }
         });
         // A bridge or a switch sends to its ports without a route.
-        let is_port = device(Some(out.device_index)).is_some_and(|of| of.master.is_some());
+        let is_port =
+            device(Some(out.device_index)).is_some_and(|interface| interface.master.is_some());
         route.clone().filter(|route| {
-            !is_port || on_node.any(|of| of.point == point::OUT && text(&of.device) == route.device)
+            !is_port
+                || on_node
+                    .any(|seen| seen.point == point::OUT && text(&seen.device) == route.device)
         })
     }
 }

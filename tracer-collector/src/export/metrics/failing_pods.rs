@@ -183,8 +183,10 @@ impl Selection {
     fn holders(&self) -> HashSet<&Owner> {
         let of_family = |family: usize| {
             let owners = self.report.figures.owners.iter();
-            let mut owners: Vec<_> = owners.filter(|(_, of)| of.entries[family] > 0).collect();
-            owners.sort_by_key(|(_, of)| Reverse(of.entries[family]));
+            let mut owners: Vec<_> = owners
+                .filter(|(_, figures)| figures.entries[family] > 0)
+                .collect();
+            owners.sort_by_key(|(_, figures)| Reverse(figures.entries[family]));
             owners.into_iter().take(HOLDERS).map(|(owner, _)| &**owner)
         };
         of_family(0).chain(of_family(1)).collect()
@@ -212,7 +214,7 @@ impl Samples for Filter<'_> {
         if let Some(Shown { baseline, .. }) = self.shown(name) {
             let value = baseline
                 .as_ref()
-                .map_or(value, |of| of.get(name, labels).1.min(value));
+                .map_or(value, |earlier| earlier.get(name, labels).1.min(value));
             self.out.counter(name, help, labels, value);
         }
     }
@@ -234,7 +236,7 @@ impl Samples for Filter<'_> {
         if let Some(Shown { baseline, .. }) = self.shown(name) {
             let (sum, count) = baseline
                 .as_ref()
-                .map_or((sum, count), |of| of.get(name, labels));
+                .map_or((sum, count), |earlier| earlier.get(name, labels));
             self.out.summary(name, help, labels, sum, count);
         }
     }

@@ -21,10 +21,10 @@ pub(super) fn add(out: &mut Families, findings: &[OpenFinding]) {
     causes(out, findings);
     let harmful = findings
         .iter()
-        .filter(|of| of.severity != Severity::Info.name());
+        .filter(|finding| finding.severity != Severity::Info.name());
     subjects(out, harmful.clone());
     pods(out, harmful.clone());
-    clients(out, harmful.filter(|of| of.about.are_servers));
+    clients(out, harmful.filter(|finding| finding.about.are_servers));
 }
 
 fn rules(out: &mut Families, findings: &[OpenFinding]) {
@@ -36,19 +36,19 @@ fn rules(out: &mut Families, findings: &[OpenFinding]) {
         "blamed_pod",
         "subject",
     ]);
-    for of in findings {
-        let rules = [&of.rule].into_iter().chain(&of.other_rules);
+    for finding in findings {
+        let rules = [&finding.rule].into_iter().chain(&finding.other_rules);
         let series = rules.map(|rule| {
             [
                 &**rule,
-                &of.namespace,
-                &of.pod,
-                &of.blamed_namespace,
-                &of.blamed_pod,
-                of.only_subject(),
+                &finding.namespace,
+                &finding.pod,
+                &finding.blamed_namespace,
+                &finding.blamed_pod,
+                finding.only_subject(),
             ]
         });
-        gauge.extend(of.severity, true, series);
+        gauge.extend(finding.severity, true, series);
     }
     gauge.write(out, "finding", "1 while the finding lasts.");
 }
@@ -65,19 +65,19 @@ fn causes(out: &mut Families, findings: &[OpenFinding]) {
         "subject",
         "headline",
     ]);
-    for of in findings {
+    for finding in findings {
         let series = [
-            &*of.cause,
-            &of.hop,
-            &of.rule,
-            &of.namespace,
-            &of.pod,
-            &of.blamed_namespace,
-            &of.blamed_pod,
-            of.only_subject(),
-            &of.headline,
+            &*finding.cause,
+            &finding.hop,
+            &finding.rule,
+            &finding.namespace,
+            &finding.pod,
+            &finding.blamed_namespace,
+            &finding.blamed_pod,
+            finding.only_subject(),
+            &finding.headline,
         ];
-        gauge.extend(of.severity, true, [series]);
+        gauge.extend(finding.severity, true, [series]);
     }
     let help = "1 while the finding lasts, with its cause.";
     gauge.write(out, "finding_cause", help);
@@ -93,8 +93,8 @@ fn subjects<'a>(out: &mut Families, findings: impl Iterator<Item = &'a OpenFindi
         "rule",
         "headline",
     ]);
-    for of in findings {
-        let about = &of.about;
+    for finding in findings {
+        let about = &finding.about;
         let side = match (about.subjects.is_empty(), about.are_servers) {
             (true, _) => "",
             (_, true) => Side::Server.name(),
@@ -107,13 +107,13 @@ fn subjects<'a>(out: &mut Families, findings: impl Iterator<Item = &'a OpenFindi
                 subject,
                 side,
                 &about.server_node,
-                &of.cause,
-                rank(of),
-                &of.rule,
-                &of.headline,
+                &finding.cause,
+                rank(finding),
+                &finding.rule,
+                &finding.headline,
             ]
         });
-        gauge.extend(of.severity, of.is_failing, series);
+        gauge.extend(finding.severity, finding.is_failing, series);
     }
     let help = "For each workload or Service that a finding is about: 1 while calls fail, then 0 until the finding ends.";
     gauge.write(out, "finding_subject", help);
@@ -128,19 +128,19 @@ fn pods<'a>(out: &mut Families, findings: impl Iterator<Item = &'a OpenFinding>)
         "cause",
         "rule",
     ]);
-    for of in findings {
-        let series = of.affected.iter().map(|affected| {
+    for finding in findings {
+        let series = finding.affected.iter().map(|affected| {
             let pod = OwnerRef::of(&affected.pod);
             [
                 pod.namespace,
                 pod.name,
                 &affected.destination,
                 &affected.subject,
-                &of.cause,
-                &of.rule,
+                &finding.cause,
+                &finding.rule,
             ]
         });
-        gauge.extend(of.severity, true, series);
+        gauge.extend(finding.severity, true, series);
     }
     let help = "1 for each pod that a finding affects, with the finding's subject.";
     gauge.write(out, "finding_pod", help);
@@ -153,19 +153,32 @@ fn rank(finding: &OpenFinding) -> &'static str {
 /// Adds the clients' addresses. Both ends of a call know the client's address, so the rules can check whether the findings
 /// of two nodes are about the same calls. Ports would not work: the client's node may know only the port of a Service.
 fn clients<'a>(out: &mut Families, findings: impl Iterator<Item = &'a OpenFinding>) {
-    let addresses = |of: &OpenFinding| -> Vec<String> {
-        let known = of.clients.iter().map(|at| at.to_canonical().to_string());
-        let unknown = of.clients.is_empty().then(|| UNKNOWN.to_owned());
+    let addresses = |finding: &OpenFinding| -> Vec<String> {
+        let known = finding
+            .clients
+            .iter()
+            .map(|at| at.to_canonical().to_string());
+        let unknown = finding.clients.is_empty().then(|| UNKNOWN.to_owned());
         known.chain(unknown).collect()
     };
-    let findings: Vec<_> = findings.map(|of| (of, addresses(of))).collect();
+    let findings: Vec<_> = findings
+        .map(|finding| (finding, addresses(finding)))
+        .collect();
     let mut gauge = Gauge::new(["client", "subject", "cause", "rank", "rule"]);
-    for (of, addresses) in &findings {
+    for (finding, addresses) in &findings {
         let series = addresses.iter().flat_map(|client| {
-            let subjects = of.about.subjects.iter();
-            subjects.map(move |subject| [&**client, subject, &of.cause, rank(of), &of.rule])
+            let subjects = finding.about.subjects.iter();
+            subjects.map(move |subject| {
+                [
+                    &**client,
+                    subject,
+                    &finding.cause,
+                    rank(finding),
+                    &finding.rule,
+                ]
+            })
         });
-        gauge.extend(of.severity, of.is_failing, series);
+        gauge.extend(finding.severity, finding.is_failing, series);
     }
     let help = "For each client address of a finding about a server: 1 while calls fail, then 0 until the finding ends.";
     gauge.write(out, "finding_client", help);
@@ -267,14 +280,17 @@ mod tests {
                     are_servers,
                     ..About::default()
                 },
-                clients: clients.iter().map(|of| of.parse().unwrap()).collect(),
+                clients: clients
+                    .iter()
+                    .map(|client| client.parse().unwrap())
+                    .collect(),
                 ..OpenFinding::default()
             };
             let mut out = Families::new("n1", Format::Text);
             add(&mut out, &[finding]);
             let text = out.finish().unwrap();
             let labels = text.split(['{', ',', '}']);
-            let labels = labels.filter(|of| of.starts_with("client="));
+            let labels = labels.filter(|label| label.starts_with("client="));
             labels.collect::<Vec<_>>().join(" ").replace('"', "")
         };
         assert_eq!(

@@ -70,7 +70,8 @@ impl Followed {
         // A card in a bond or a bridge carries the packets of that bond or bridge. A pod's port carries only the pod's
         // packets.
         let carried = master.filter(|_| peer_namespace.is_none()).unwrap_or(index);
-        let ranges = routes.ranges(|of| of.device == Some(index) || of.device == Some(carried));
+        let ranges =
+            routes.ranges(|target| target.device == Some(index) || target.device == Some(carried));
         if !ranges.is_empty() {
             self.ranges = ranges;
         }
@@ -95,7 +96,9 @@ impl Devices {
     pub fn read() -> Self {
         let all = routing::devices().unwrap_or_default().into_iter();
         Self {
-            all: all.map(|of| (of.index, Followed::of(of, None))).collect(),
+            all: all
+                .map(|device| (device.index, Followed::of(device, None)))
+                .collect(),
             next_search: Instant::now(),
         }
     }
@@ -110,7 +113,11 @@ impl Devices {
         };
         let is_deleted = message.kind == libc::RTM_DELLINK;
         // A new device may get the index of a deleted one.
-        let Some(known) = self.all.get_mut(&now.index).filter(|of| !of.is_deleted) else {
+        let Some(known) = self
+            .all
+            .get_mut(&now.index)
+            .filter(|followed| !followed.is_deleted)
+        else {
             if !is_deleted && self.all.len() < MOST {
                 self.all
                     .insert(now.index, Followed::of(now, Some(Instant::now())));
@@ -144,7 +151,11 @@ impl Devices {
 
     /// Reports a change that affects only the packets of the device with this name.
     pub fn report_by_name(&mut self, name: &str, change: Change, routes: &Routes) {
-        if let Some(known) = self.all.values_mut().find(|of| of.device.name == name) {
+        if let Some(known) = self
+            .all
+            .values_mut()
+            .find(|followed| followed.device.name == name)
+        {
             known.report(change, routes);
         }
     }
@@ -157,34 +168,38 @@ impl Devices {
             self.find_pods(resolver);
             self.next_search = Instant::now() + thread_time().saturating_sub(began) * COST_FACTOR;
         }
-        for of in self
+        for followed in self
             .all
             .values_mut()
-            .filter(|of| may_search || !of.lacks_pod())
+            .filter(|followed| may_search || !followed.lacks_pod())
         {
-            for change in of.waiting.drain(..).filter(|_| !of.ranges.is_empty()) {
+            for change in followed
+                .waiting
+                .drain(..)
+                .filter(|_| !followed.ranges.is_empty())
+            {
                 log.note(Change {
-                    ranges: of.ranges.clone(),
-                    pods: Vec::from_iter(of.pod.clone()),
+                    ranges: followed.ranges.clone(),
+                    pods: Vec::from_iter(followed.pod.clone()),
                     ..change
                 });
             }
         }
-        self.all.retain(|_, of| !of.is_deleted);
+        self.all.retain(|_, followed| !followed.is_deleted);
     }
 
     fn find_pods(&mut self, resolver: &Mutex<Resolver>) {
         let pods: Vec<_> = lock(resolver).owners().into_iter().cloned().collect();
         for pod in pods {
-            let namespace = Inside::of(&pod, resolver).and_then(|of| of.open());
-            let Some(id) = namespace.and_then(|of| routing::namespace_id(of.as_fd())) else {
+            let namespace = Inside::of(&pod, resolver).and_then(|inside| inside.open());
+            let Some(id) = namespace.and_then(|file| routing::namespace_id(file.as_fd())) else {
                 continue;
             };
             let addresses = lock(resolver).addresses_of(&pod);
-            for of in self.all.values_mut() {
-                if of.device.peer_namespace == Some(id) && of.ranges.is_empty() {
-                    of.ranges = addresses.iter().map(ToString::to_string).collect();
-                    of.pod = Some(pod.to_string());
+            for followed in self.all.values_mut() {
+                if followed.device.peer_namespace == Some(id) && followed.ranges.is_empty() {
+                    followed.ranges = addresses.iter().map(ToString::to_string).collect();
+                    followed.pod = Some(pod.to_string());
                 }
             }
         }

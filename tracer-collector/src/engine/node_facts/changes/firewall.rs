@@ -88,16 +88,16 @@ impl Firewall {
 
     fn note(&mut self, edit: Edit) {
         match edit {
-            Edit::Added(of) => {
-                if of.effect != Effect::Policy
-                    || self.policies.len() < MOST && self.policies.insert(of.clone())
+            Edit::Added(outline) => {
+                if outline.effect != Effect::Policy
+                    || self.policies.len() < MOST && self.policies.insert(outline.clone())
                 {
-                    self.count(of, 1);
+                    self.count(outline, 1);
                 }
             }
-            Edit::Deleted(of) => {
-                if of.effect != Effect::Policy || self.policies.remove(&of) {
-                    self.count(of, -1);
+            Edit::Deleted(outline) => {
+                if outline.effect != Effect::Policy || self.policies.remove(&outline) {
+                    self.count(outline, -1);
                 }
             }
             Edit::SetDeleted(table, set) => {
@@ -109,7 +109,7 @@ impl Firewall {
                 for rule in mem::take(&mut self.unsigned) {
                     self.waiting
                         .entry(rule)
-                        .and_modify(|of| of.by.clone_from(&by));
+                        .and_modify(|difference| difference.by.clone_from(&by));
                 }
             }
         }
@@ -174,20 +174,20 @@ impl Firewall {
             .into_iter()
             .filter(|_| !self.has_gap);
         let (mut settled, rest): (Vec<_>, Vec<_>) =
-            all.partition(|(_, of)| is_quiet || now >= of.at + LONGEST);
+            all.partition(|(_, difference)| is_quiet || now >= difference.at + LONGEST);
         self.waiting.extend(rest);
         // If a chain is added or deleted together with the jump to it, it gets only the packets of that jump.
         let jumps = settled
             .iter()
-            .filter_map(|(of, _)| Some((of.table.clone(), of.jump.clone()?)));
+            .filter_map(|(outline, _)| Some((outline.table.clone(), outline.jump.clone()?)));
         let entered: BTreeSet<_> = jumps.collect();
-        settled.retain(|(rule, of)| {
+        settled.retain(|(rule, difference)| {
             let hidden = if rule.effect == Effect::Element {
                 &self.deleted_sets
             } else {
                 &entered
             };
-            may_harm(rule, of.more > 0)
+            may_harm(rule, difference.more > 0)
                 && !hidden.contains(&(rule.table.clone(), rule.chain.clone()))
         });
         if is_quiet {
@@ -197,21 +197,23 @@ impl Firewall {
             self.deleted_sets.clear();
         }
         // If there are too many, keep the rules that match the most packets.
-        settled.sort_by_key(|(of, _)| {
+        settled.sort_by_key(|(outline, _)| {
             (
-                of.from.max(of.to).map(|of| of.bits),
-                of.ports.len(),
-                of.effect,
+                outline.from.max(outline.to).map(|range| range.bits),
+                outline.ports.len(),
+                outline.effect,
             )
         });
         settled.truncate(MOST_REPORTED);
         let mut changes: Vec<_> = settled
             .into_iter()
-            .map(|(rule, of)| described(rule, of))
+            .map(|(rule, difference)| described(rule, difference))
             .collect();
         // Rules that differ only in other conditions look the same here, and must not count as a repetition.
         let mut known = HashSet::new();
-        changes.retain(|(of, device)| known.insert((of.object.clone(), of.action, device.clone())));
+        changes.retain(|(change, device)| {
+            known.insert((change.object.clone(), change.action, device.clone()))
+        });
         changes
     }
 }
@@ -227,15 +229,15 @@ fn may_harm(rule: &Outline, is_added: bool) -> bool {
     }
 }
 
-fn described(rule: Outline, of: Difference) -> (Change, Option<String>) {
+fn described(rule: Outline, difference: Difference) -> (Change, Option<String>) {
     let packets = Packets {
         ipv6: match i32::from(rule.family) {
             libc::AF_INET => Some(false),
             libc::AF_INET6 => Some(true),
             _ => None,
         },
-        sources: rule.from.map(|of| of.to_string()),
-        destinations: rule.to.map(|of| of.to_string()),
+        sources: rule.from.map(|range| range.to_string()),
+        destinations: rule.to.map(|range| range.to_string()),
         ports: rule.ports,
     };
     let object = Object::Firewall {
@@ -244,15 +246,15 @@ fn described(rule: Outline, of: Difference) -> (Change, Option<String>) {
         effect: rule.effect,
         packets,
     };
-    let action = if of.more > 0 {
+    let action = if difference.more > 0 {
         Action::Created
     } else {
         Action::Deleted
     };
     (
         Change {
-            by: of.by,
-            ..change(of.time, object, action)
+            by: difference.by,
+            ..change(difference.time, object, action)
         },
         rule.device,
     )

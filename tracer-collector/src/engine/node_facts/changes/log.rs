@@ -84,7 +84,7 @@ impl Log {
         };
         if matches!(new.change.object, Object::Pod { .. }) {
             for entries in self.0.values_mut() {
-                entries.retain(|of| !of.comes_with(&new));
+                entries.retain(|entry| !entry.comes_with(&new));
             }
         } else if self
             .0
@@ -94,9 +94,9 @@ impl Log {
             return;
         }
         let entries = self.0.entry(new.change.object.kind()).or_default();
-        let is_same = |of: &&mut Entry| {
-            (&of.change.object, of.change.action) == (&new.change.object, new.change.action)
-                && time < of.last + REPEATS_WITHIN
+        let is_same = |entry: &&mut Entry| {
+            (&entry.change.object, entry.change.action) == (&new.change.object, new.change.action)
+                && time < entry.last + REPEATS_WITHIN
         };
         match entries.iter_mut().rfind(is_same) {
             Some(same) if time <= same.last => {}
@@ -122,33 +122,45 @@ impl Log {
         for entries in self.0.values_mut() {
             // Even if new failures begin all the time, there must be space left for new entries.
             let mut left = MOST / 2;
-            entries.sort_by_key(|of| (!of.is_followed, Reverse(of.last)));
-            for of in entries.iter_mut() {
+            entries.sort_by_key(|entry| (!entry.is_followed, Reverse(entry.last)));
+            for entry in entries.iter_mut() {
                 let follows = |start: &SystemTime| {
-                    of.first <= *start + LATE && *start <= of.last + FOLLOWED_WITHIN
+                    entry.first <= *start + LATE && *start <= entry.last + FOLLOWED_WITHIN
                 };
-                of.is_followed = left > 0 && starts.iter().any(follows);
-                left -= usize::from(of.is_followed);
+                entry.is_followed = left > 0 && starts.iter().any(follows);
+                left -= usize::from(entry.is_followed);
             }
-            entries.retain(|of| of.is_followed || now < of.last + KEPT);
+            entries.retain(|entry| entry.is_followed || now < entry.last + KEPT);
         }
     }
 
     /// All changes. The kinds alternate, each with its most important entry first, so that the list can be truncated.
     pub fn changes(&self) -> Vec<Change> {
-        let turn = |place: usize| self.0.values().filter_map(move |of| of.get(place));
+        let turn = |place: usize| {
+            self.0
+                .values()
+                .filter_map(move |entries| entries.get(place))
+        };
         (0..MOST)
             .flat_map(turn)
-            .map(|of| of.change.clone())
+            .map(|entry| entry.change.clone())
             .collect()
     }
 }
 
 /// Moves the least important entry to the end: the oldest entry of the device, table or namespace with the most entries.
 fn rank(entries: &mut Vec<Entry>) {
-    entries.sort_by_key(|of| Reverse((of.is_followed, of.last)));
-    let sources: Vec<String> = entries.iter().map(|of| source(&of.change.object)).collect();
-    let crowd = |place: &usize| sources.iter().filter(|of| **of == sources[*place]).count();
+    entries.sort_by_key(|entry| Reverse((entry.is_followed, entry.last)));
+    let sources: Vec<String> = entries
+        .iter()
+        .map(|entry| source(&entry.change.object))
+        .collect();
+    let crowd = |place: &usize| {
+        sources
+            .iter()
+            .filter(|other| **other == sources[*place])
+            .count()
+    };
     let unfollowed = (0..entries.len()).filter(|place| !entries[*place].is_followed);
     if let Some(place) = unfollowed.max_by_key(crowd) {
         let least = entries.remove(place);
@@ -206,13 +218,13 @@ mod tests {
     fn churn_evicts_neither_other_kinds_nor_other_namespaces() {
         let mut log = Log::default();
         let rare = [route(1, "10.1.0.0/16"), pod(2, "shop/db")];
-        for of in &rare {
-            log.note(of.clone());
+        for rare_change in &rare {
+            log.note(rare_change.clone());
         }
         (3..500).for_each(|n| log.note(pod(n, &format!("jobs/job-{n}"))));
         let kept = log.changes();
         assert_eq!(kept.len(), MOST + 1);
-        assert!(rare.iter().all(|of| kept.contains(of)));
+        assert!(rare.iter().all(|rare_change| kept.contains(rare_change)));
         assert!(kept[..2].contains(&rare[0]));
     }
 

@@ -44,19 +44,23 @@ impl Pods {
             let lease = resolver.lease(&address);
             Some((
                 address,
-                (lease.owner.filter(|of| of.is_pod())?, lease.noticed?),
+                (
+                    lease.owner.filter(|candidate| candidate.is_pod())?,
+                    lease.noticed?,
+                ),
             ))
         };
         let present: Owners = resolver.addresses().filter_map(owned).collect();
-        let earlier = self.0.as_ref().map_or(&present, |(_, of)| of);
+        let earlier = self.0.as_ref().map_or(&present, |(_, owners)| owners);
         let mut changes = Vec::new();
         for (has, lacks, action) in [
             (earlier, &present, Action::Deleted),
             (&present, earlier, Action::Created),
         ] {
             let mut pods: BTreeMap<String, (Instant, Vec<String>)> = BTreeMap::new();
-            for (address, (pod, noticed)) in
-                has.iter().filter(|(at, of)| lacks.get(*at) != Some(*of))
+            for (address, (pod, noticed)) in has
+                .iter()
+                .filter(|(at, holder)| lacks.get(*at) != Some(*holder))
             {
                 let at = match action {
                     Action::Created => *noticed,

@@ -119,7 +119,9 @@ impl Routes {
     /// Logs the changes that have settled. `name` returns the name of a device.
     pub fn step(&mut self, log: &mut Log, now: Instant, name: impl Fn(u32) -> Option<String>) {
         self.senders.clear();
-        let settled = self.changing.extract_if(|_, (of, _)| now >= of.at + SETTLE);
+        let settled = self
+            .changing
+            .extract_if(|_, (start, _)| now >= start.at + SETTLE);
         for (key, (began, before)) in settled {
             let (action, target) = match (before, self.present.get(&key)) {
                 (None, Some(after)) => (Action::Created, *after),
@@ -139,7 +141,9 @@ impl Routes {
                 ..began.change(object, action)
             });
         }
-        let settled = self.rules.extract_if(|_, (of, ..)| now >= of.at + SETTLE);
+        let settled = self
+            .rules
+            .extract_if(|_, (start, ..)| now >= start.at + SETTLE);
         for (_, (began, rule, more)) in settled.filter(|(_, (.., more))| *more != 0) {
             let text = |range: Range| (range.bits > 0).then(|| range.to_string());
             let packets = Packets {
@@ -184,11 +188,14 @@ impl Routes {
 
 /// The widest ranges inside this route's range whose own routes take precedence.
 fn narrower(routes: &BTreeMap<Key, Target>, key: Key) -> Vec<String> {
-    let within = (routes.range(Key { metric: 0, ..key }..).map(|(of, _)| of))
-        .take_while(|of| of.table == key.table && key.range.covers(of.range.first));
-    let winners = within.filter(|of| of.range.bits > key.range.bits || of.metric < key.metric);
-    let mut ranges: Vec<Range> = winners.map(|of| of.range).collect();
-    ranges.sort_by_key(|of| of.bits);
+    let within = (routes
+        .range(Key { metric: 0, ..key }..)
+        .map(|(other, _)| other))
+    .take_while(|other| other.table == key.table && key.range.covers(other.range.first));
+    let winners =
+        within.filter(|other| other.range.bits > key.range.bits || other.metric < key.metric);
+    let mut ranges: Vec<Range> = winners.map(|other| other.range).collect();
+    ranges.sort_by_key(|range| range.bits);
     ranges
         .iter()
         .take(MOST_RANGES)

@@ -56,8 +56,8 @@ fn accept_ra() -> Vec<Setting> {
     }
     let devices = routing::devices().into_iter().flatten();
     devices
-        .filter(|of| advertised.contains(&of.index))
-        .filter_map(|of| settings::read(setting::ACCEPT_RA, Some(&of.name)))
+        .filter(|device| advertised.contains(&device.index))
+        .filter_map(|device| settings::read(setting::ACCEPT_RA, Some(&device.name)))
         .collect()
 }
 
@@ -141,15 +141,19 @@ impl Settings {
             (setting::IPV6_FORWARDING, None),
         ];
         names.extend(
-            (facts.forwarding_off.iter()).map(|of| (setting::DEVICE_FORWARDING, Some(&*of.device))),
+            (facts.forwarding_off.iter())
+                .map(|forwarding| (setting::DEVICE_FORWARDING, Some(&*forwarding.device))),
         );
         if !facts.path_filters.is_empty() {
-            let own = facts.path_filters.iter().filter(|of| of.pod.is_none());
-            let devices = own.map(|of| &*of.device);
+            let own = facts
+                .path_filters
+                .iter()
+                .filter(|filter| filter.pod.is_none());
+            let devices = own.map(|filter| &*filter.device);
             names.extend(
                 devices
                     .chain(["all", "default"])
-                    .map(|of| (setting::DEVICE_RP_FILTER, Some(of))),
+                    .map(|interface| (setting::DEVICE_RP_FILTER, Some(interface))),
             );
         }
         let mut all = self.polled.clone();
@@ -161,12 +165,12 @@ impl Settings {
         if facts
             .broken_routes
             .iter()
-            .any(|of| of.fault == RouteFault::NotForwarded)
+            .any(|route| route.fault == RouteFault::NotForwarded)
         {
             all.extend(accept_ra());
         }
-        let devices =
-            (facts.pod_links.iter()).flat_map(|of| of.disabled_bridge.iter().chain([&of.device]));
+        let devices = (facts.pod_links.iter())
+            .flat_map(|link| link.disabled_bridge.iter().chain([&link.device]));
         for device in devices.filter_map(|name| routing::device(name)) {
             let flag = |name, is_on: bool| Setting::new(name, Some(&device.name), is_on.into());
             all.push(flag(setting::UP, !device.is_disabled));

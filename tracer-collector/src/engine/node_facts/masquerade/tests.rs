@@ -101,7 +101,7 @@ fn grid() -> impl Iterator<Item = (Node<'static>, [&'static str; 2])> {
     });
     nodes
         .into_iter()
-        .flat_map(|node| SERVERS.map(|of| (node, of)))
+        .flat_map(|node| SERVERS.map(|servers| (node, servers)))
 }
 
 #[test]
