@@ -1,5 +1,5 @@
-//! Leaves a state directory as an agent of schema 7 did, the first whose state all later versions go on with: its programs
-//! count until another agent takes over. For `tests/tests/upgrade.rs`.
+//! Leaves a state directory as an agent of schema 7 did: its programs count until another agent takes over. Schema 7 is the
+//! first whose state all later versions can continue with. For `tests/tests/upgrade.rs`.
 //!
 //!     schema_7 OBJECT.o.gz STATE_DIR
 
@@ -90,7 +90,7 @@ fn main() -> Result<()> {
         let link = program.attach(tracepoint)?;
         FdLink::from(program.take_link(link)?).pin(links.join(name))?;
     }
-    // Once a second in an agent: it finds the node's own namespace.
+    // This program finds the node's own namespace. An agent runs it once a second.
     let tables: &mut RawTracePoint = program(&mut ebpf, "tables")?.try_into()?;
     tables.load().context("tables")?;
     tables.test_run(RawTracePointRunOptions::default())?;

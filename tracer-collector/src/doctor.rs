@@ -109,7 +109,7 @@ const NOT_SEEN: &[&str] = &[
     "queries in several pieces (writev) that fail before IP output",
 ];
 
-/// Looks at the node. `agent`: the snapshot of the agent on it, if one answers; it knows the past.
+/// Examines the node. `agent`: the snapshot of the node's agent, if one answers; it adds figures from the past.
 /// `is_shared`: the setting `--shared-kernel`.
 pub fn examine(
     agent: Option<&Snapshot>,

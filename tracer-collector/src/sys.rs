@@ -27,7 +27,7 @@ const SO_NETNS_COOKIE: libc::c_int = 71;
 pub fn has_unread(socket: RawFd) -> bool {
     let mut byte = 0u8;
     let flags = libc::MSG_PEEK | libc::MSG_DONTWAIT;
-    // SAFETY: `byte` is valid for a write of one byte. The call takes no data, whatever the descriptor is by now.
+    // SAFETY: `byte` is valid for a write of one byte. The call consumes no data, whatever the descriptor refers to by now.
     unsafe { libc::recv(socket, (&raw mut byte).cast(), 1, flags) > 0 }
 }
 
@@ -71,12 +71,12 @@ pub fn get_socket_option(
     }
 }
 
-/// Limits fragmentation in glibc's allocator. By default it has an arena for each thread, and after a large block was
-/// freed it takes the next one from an arena too: an agent that reads and writes hundreds of kilobytes each second while pods
-/// come and go grows by 1.6 MiB a minute, with 7 MiB in use.
+/// Limits fragmentation in glibc's allocator. By default it has an arena for each thread, and after a large block was freed
+/// it takes the next one from an arena too. An agent that reads and writes hundreds of kilobytes each second while pods come
+/// and go then grows by 1.6 MiB a minute, with only 7 MiB in use.
 pub fn keep_memory_together() {
     #[cfg(target_env = "gnu")]
-    // SAFETY: no other thread is there yet.
+    // SAFETY: no other thread exists yet.
     unsafe {
         libc::mallopt(libc::M_ARENA_MAX, 1);
         // Larger blocks return to the kernel as soon as they are freed. Setting the threshold keeps it from growing.
@@ -98,7 +98,7 @@ pub fn resolve_without_plugins() {
         }
         // SAFETY: both strings live for ever, and no other thread looks up names yet.
         unsafe {
-            // The loader's address: a static binary has none.
+            // `AT_BASE` is the dynamic loader's address, and a static binary has no loader.
             if libc::getauxval(libc::AT_BASE) == 0 {
                 __nss_configure_lookup(c"hosts".as_ptr(), c"files dns".as_ptr());
             }
@@ -112,7 +112,7 @@ pub const COUNTER_NAME: usize = 32;
 /// Names and values of a network device's own counters.
 pub type DeviceCounters = (Vec<[u8; COUNTER_NAME]>, Vec<u64>);
 
-/// The counters that a network device's driver keeps, if it is this driver. Needs no capability.
+/// The counters that a network device's driver keeps; `None` unless the device uses `driver`. Needs no capability.
 pub fn device_counters(device: &str, driver: &str) -> io::Result<Option<DeviceCounters>> {
     /// Requests (include/uapi/linux/ethtool.h).
     const ETHTOOL_GDRVINFO: u32 = 0x3;
@@ -153,7 +153,8 @@ pub fn device_counters(device: &str, driver: &str) -> io::Result<Option<DeviceCo
     if count > MOST {
         return Err(io::Error::other("it has too many counters"));
     }
-    // The kernel writes as many as there are by then, so there is space for far more. It uses no memory until it is written.
+    // The kernel writes as many counters as the device has by then, so the buffers have space for far more.
+    // Unwritten space uses no memory.
     let space = 8 * MOST;
     // The names follow 12 bytes: request, set and number.
     let mut names = vec![0_u64; 2 + space * COUNTER_NAME / 8];
@@ -169,7 +170,7 @@ pub fn device_counters(device: &str, driver: &str) -> io::Result<Option<DeviceCo
     // The values follow 8 bytes: request and number.
     let mut values = vec![0_u64; 1 + space];
     values[0] = fields(ETHTOOL_GSTATS, count as u32);
-    // SAFETY: the same for values.
+    // SAFETY: there is space for eight times as many values as any device has.
     unsafe { ethtool(socket.as_fd(), device, &mut values) }?;
     let names = names.as_chunks::<COUNTER_NAME>().0[..count].to_vec();
     Ok(Some((names, values[1..=count].to_vec())))
@@ -198,7 +199,7 @@ unsafe fn ethtool(socket: BorrowedFd<'_>, device: &str, request: &mut [u64]) -> 
         data: request.as_mut_ptr(),
         _rest: [0; 2],
     };
-    // SAFETY: both live until the call returns; the size of the answer is the caller's duty.
+    // SAFETY: the request and its data live until the call returns. The caller guarantees space for the answer.
     let ret = unsafe { libc::ioctl(socket.as_raw_fd(), libc::SIOCETHTOOL as _, &raw mut request) };
     if ret == 0 {
         Ok(())
@@ -210,21 +211,21 @@ unsafe fn ethtool(socket: BorrowedFd<'_>, device: &str, request: &mut [u64]) -> 
 /// Returns free memory to the kernel, which glibc's allocator would keep.
 pub fn trim_memory() {
     #[cfg(target_env = "gnu")]
-    // SAFETY: it locks what it touches.
+    // SAFETY: `malloc_trim` locks what it touches.
     unsafe {
         libc::malloc_trim(0);
     }
 }
 
-/// The eBPF ring, to be waited for. Needs a tokio runtime.
+/// Wraps an eBPF ring buffer so that a task can wait for it. Needs a tokio runtime.
 pub fn async_ring(ring: RingBuf<MapData>) -> io::Result<AsyncFd<RingBuf<MapData>>> {
-    // SAFETY: the ring owns its file descriptor for as long as it lives, and always has the same.
+    // SAFETY: the ring owns its file descriptor for as long as it lives, and the descriptor never changes.
     unsafe { AsyncFd::register_with_interest(ring, Interest::READABLE) }.map_err(io::Error::from)
 }
 
-/// A command of bpf(2) (include/uapi/linux/bpf.h).
+/// The command of bpf(2) that loads a program (include/uapi/linux/bpf.h).
 pub const BPF_PROG_LOAD: u32 = 5;
-/// Another.
+/// The command of bpf(2) that runs a program.
 pub const BPF_PROG_TEST_RUN: u32 = 10;
 /// `BPF_PROG_TYPE_RAW_TRACEPOINT`.
 const RAW_TRACEPOINT: u32 = 17;
@@ -232,7 +233,7 @@ const RAW_TRACEPOINT: u32 = 17;
 /// True if this command of bpf(2) reaches the kernel. The kernel rejects attributes larger than a page (`E2BIG`) before it
 /// looks at anything else, so any other error comes from something in front of it. Needs `CAP_BPF`.
 pub fn reaches_bpf(command: u32) -> bool {
-    // SAFETY: the kernel reads nothing: not of a null pointer, and not of that size.
+    // SAFETY: the kernel reads nothing, because the pointer is null and the size is too large.
     unsafe { libc::syscall(libc::SYS_bpf, command, ptr::null::<u8>(), u32::MAX) };
     io::Error::last_os_error().raw_os_error() == Some(libc::E2BIG)
 }
@@ -249,7 +250,7 @@ struct ProgLoad {
     prog_flags: u32,
 }
 
-/// Loads the least of programs: `r0 = 0; exit`.
+/// Loads the smallest possible program: `r0 = 0; exit`.
 pub fn load_nothing() -> io::Result<OwnedFd> {
     load_program(&[0xb7, 0x95])
 }
@@ -277,7 +278,7 @@ pub fn load_program(instructions: &[u64]) -> io::Result<OwnedFd> {
     if fd < 0 {
         return Err(io::Error::last_os_error());
     }
-    // SAFETY: the kernel has just made it, for us alone.
+    // SAFETY: the kernel has just created the descriptor, and nothing else owns it.
     Ok(unsafe { OwnedFd::from_raw_fd(fd as i32) })
 }
 
@@ -292,7 +293,7 @@ pub fn recursion_misses(program: BorrowedFd<'_>) -> io::Result<u64> {
     }
     /// include/uapi/linux/bpf.h
     const BPF_OBJ_GET_INFO_BY_FD: u32 = 15;
-    // SAFETY: it consists of numbers.
+    // SAFETY: the structure has only numbers, so zeros are valid.
     let mut info: bpf_prog_info = unsafe { std::mem::zeroed() };
     let mut request = Request {
         fd: program.as_raw_fd().cast_unsigned(),
@@ -314,10 +315,11 @@ pub fn recursion_misses(program: BorrowedFd<'_>) -> io::Result<u64> {
     Ok(info.recursion_misses)
 }
 
-/// Programs attached directly to a cgroup, at one place.
+/// Programs attached directly to a cgroup, at one attach point.
 #[derive(Debug, Default)]
 pub struct AttachedPrograms {
-    /// How the first was attached, which binds all that follow: `BPF_F_ALLOW_MULTI`, `BPF_F_ALLOW_OVERRIDE` or 0.
+    /// The flags with which the first program was attached, which all later ones must match: `BPF_F_ALLOW_MULTI`,
+    /// `BPF_F_ALLOW_OVERRIDE` or 0.
     pub flags: u32,
     /// Their ids.
     pub ids: Vec<u32>,
@@ -328,7 +330,7 @@ pub fn programs_at(cgroup: BorrowedFd<'_>, place: u32) -> io::Result<AttachedPro
     query_programs(cgroup, place, 0)
 }
 
-/// The same with those of the cgroups above it.
+/// Like [`programs_at`], but includes the programs of the cgroups above.
 pub fn effective_programs_at(cgroup: BorrowedFd<'_>, place: u32) -> io::Result<AttachedPrograms> {
     /// `BPF_F_QUERY_EFFECTIVE`.
     const EFFECTIVE: u32 = 1;
@@ -423,7 +425,7 @@ unsafe fn on_element(
         value: value as u64,
         flags,
     };
-    // SAFETY: the attributes live until the call returns; the rest is the caller's.
+    // SAFETY: the attributes live until the call returns. The caller guarantees the sizes of key and value.
     let ret = unsafe {
         libc::syscall(
             libc::SYS_bpf,
@@ -439,7 +441,7 @@ unsafe fn on_element(
     }
 }
 
-/// Adds counters to others.
+/// Adds each 64-bit counter of `more` to the corresponding one of `to`.
 pub fn add_words(to: &mut [u8], more: &[u8]) {
     const WORD: usize = size_of::<u64>();
     let more = more.as_chunks::<WORD>().0;
@@ -464,7 +466,7 @@ pub struct BytesMap {
 }
 
 impl BytesMap {
-    /// With the sizes that the kernel gives.
+    /// Wraps a map, with the sizes that the kernel reports.
     pub fn new(data: MapData) -> Result<Self, MapError> {
         let info = data.info()?;
         let kind = info.map_type()?;
@@ -505,7 +507,7 @@ impl BytesMap {
         Ok(keys)
     }
 
-    /// The key behind this one; the first where there is none before it.
+    /// The key after `key`, or the first key for `None`.
     fn next_key(&self, key: Option<&[u8]>) -> io::Result<Option<Vec<u8>>> {
         let mut next = vec![0; self.key_size];
         let key = key.map_or(ptr::null(), |key| self.checked_key(key));
@@ -517,7 +519,7 @@ impl BytesMap {
         }
     }
 
-    /// The value; of a per-CPU map those of all CPUs, one after the other.
+    /// The value of a key. For a per-CPU map, the values of all CPUs, one after the other.
     pub fn get(&self, key: &[u8]) -> io::Result<Vec<u8>> {
         let mut value = vec![0; self.stride() * self.copies];
         let key = self.checked_key(key);
@@ -526,7 +528,7 @@ impl BytesMap {
         Ok(value)
     }
 
-    /// The values of counters in sum over all CPUs.
+    /// The counters of a key, summed over all CPUs.
     pub fn sum(&self, key: &[u8]) -> io::Result<Vec<u8>> {
         let values = self.get(key)?;
         let mut of_cpus = values.chunks(self.stride());
@@ -569,7 +571,7 @@ pub fn lookup_and_delete<K: aya::Pod, V: aya::Pod>(map: BorrowedFd<'_>, key: &K)
     let (key, place) = (ptr::from_ref(key).cast(), value.as_mut_ptr().cast());
     // SAFETY: key and value are of the map's sizes: its types are `K` and `V`.
     unsafe { on_element(OnElement::LookupAndDelete, map, key, place, 0) }?;
-    // SAFETY: every pattern of bytes is valid of what is `Pod`, and all are written, at first with zeros.
+    // SAFETY: every bit pattern is valid for a `Pod` type, and all bytes were initialised with zeros.
     Ok(unsafe { value.assume_init() })
 }
 
@@ -623,7 +625,7 @@ unsafe fn lookup_batches<K: Pod, V: Pod>(
     /// include/uapi/linux/bpf.h
     const BPF_MAP_LOOKUP_BATCH: u32 = 24;
     const ENTRIES: usize = 64;
-    // SAFETY: every pattern of bytes is valid of what is `Pod`.
+    // SAFETY: every bit pattern is valid for a `Pod` type.
     let (key, value): (K, V) = unsafe { std::mem::zeroed() };
     let (mut keys, mut values) = (vec![key; ENTRIES], vec![value; ENTRIES * copies]);
     // A bucket of a hash map, or an index of an array.
@@ -686,7 +688,7 @@ pub fn run_program(program: &OwnedFd, arguments: &[u64]) -> io::Result<i32> {
         context: arguments.first().map_or(0, |_| arguments.as_ptr() as u64),
         ..Attributes::default()
     };
-    // SAFETY: the attributes are valid for reads and writes, and as large as the call is given.
+    // SAFETY: the attributes are valid for reads and writes, and the call gets their true size.
     let ret = unsafe {
         libc::syscall(
             libc::SYS_bpf,
@@ -711,10 +713,10 @@ pub struct Block([u8; Block::SIZE]);
 unsafe impl aya::Pod for Block {}
 
 impl Block {
-    /// Bytes in one.
+    /// The size of a block, in bytes.
     pub const SIZE: usize = 8192;
 
-    /// The first of these bytes, and zeros.
+    /// A block with as many of these bytes as fit, padded with zeros.
     pub fn of(bytes: &[u8]) -> Self {
         let mut block = Self([0; Self::SIZE]);
         for (place, byte) in block.0.iter_mut().zip(bytes) {
@@ -723,7 +725,7 @@ impl Block {
         block
     }
 
-    /// All of it.
+    /// All bytes of the block.
     pub fn bytes(&self) -> &[u8] {
         &self.0
     }

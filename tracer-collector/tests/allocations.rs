@@ -1,5 +1,5 @@
-//! What an event takes of the allocator on its way from the ring to those who may read it: nothing, once as many are
-//! held as ever are. A binary of its own, because it counts every allocation of the process.
+//! Checks that an event needs no allocation on its way from the ring buffer to its readers, once the agent holds its maximum
+//! number of events. This is a separate binary, because it counts every allocation of the process.
 
 use std::{
     alloc::{GlobalAlloc, Layout, System},
@@ -22,7 +22,7 @@ use tracer_collector::{
 use tracer_common::{AF_INET, dns, drops, event, neigh, tcp};
 use zerocopy::{FromZeros as _, Immutable, IntoBytes};
 
-/// As many as the agent holds, and more.
+/// At least as many events as the agent holds.
 const ROUND: usize = 12_000;
 
 static ALLOCATIONS: AtomicUsize = AtomicUsize::new(0);
@@ -30,18 +30,18 @@ static BYTES: AtomicIsize = AtomicIsize::new(0);
 
 struct Counting;
 
-// SAFETY: all is the system's allocator's work.
+// SAFETY: the system's allocator does all the work.
 unsafe impl GlobalAlloc for Counting {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         ALLOCATIONS.fetch_add(1, Relaxed);
         BYTES.fetch_add(layout.size().cast_signed(), Relaxed);
-        // SAFETY: as the caller's.
+        // SAFETY: the caller guarantees what `System.alloc` requires.
         unsafe { System.alloc(layout) }
     }
 
     unsafe fn dealloc(&self, pointer: *mut u8, layout: Layout) {
         BYTES.fetch_sub(layout.size().cast_signed(), Relaxed);
-        // SAFETY: as the caller's.
+        // SAFETY: the caller guarantees what `System.dealloc` requires.
         unsafe { System.dealloc(pointer, layout) }
     }
 }
@@ -69,7 +69,7 @@ fn name(text: &[u8]) -> [u8; 16] {
     name
 }
 
-/// A record with its header, of this moment.
+/// A record with its header, and the current time.
 fn record<T: zerocopy::FromBytes + IntoBytes + Immutable>(
     kind: u16,
     fill: impl FnOnce(&mut T),
@@ -101,7 +101,7 @@ fn records(reason: u16) -> Vec<(&'static str, Vec<u8>)> {
         overflow.refused.limit = 1024;
     };
     let lookup = |failure: &mut dns::Failure| {
-        // Longer than what libraries keep in place.
+        // Longer than the strings that libraries store inline.
         let asked = b"\x05redis\x08payments\x03svc\x07cluster\x05local\x02eu\x07example\x03com\0\0\x1c\0\x01";
         failure.question[..asked.len()].copy_from_slice(asked);
         failure.question_len = asked.len() as u16;
@@ -181,10 +181,11 @@ fn an_event_of_a_known_pod_takes_nothing_from_the_allocator() {
             ALLOCATIONS.load(Relaxed) - before
         };
         read(ROUND);
-        // The sources are asked for addresses now and then, whatever happens: not in each of the rounds.
+        // The pod sources are asked for addresses now and then, regardless of events. That allocates, but not
+        // in every round.
         let least = (0..20).map(|_| read(100)).min();
         assert_eq!(least, Some(0), "{kind}");
-        // It was this event, with the pod's name.
+        // The reader has produced the expected event, with the pod's name.
         let held = hub.follow(Some(Duration::MAX)).ready();
         let line = held.lines().next().unwrap();
         let event: serde_json::Value = serde_json::from_str(&line).unwrap();

@@ -1,6 +1,6 @@
-//! What tracer finds in the BTF of kernels that the tests need not boot: which programs can run
-//! there, where the fields are, what the drop reasons are called. The fixtures and where they come
-//! from are in `btf/`; what is expected is in `snapshots/`, one file a kernel.
+//! Checks what tracer finds in the BTF of kernels that the tests need not boot: which programs can run there, where the
+//! fields are, and what the drop reasons are called. `btf/` has the fixtures and their origins; `snapshots/` has the
+//! expected results, one file per kernel.
 
 use std::{fmt::Write as _, fs, path::PathBuf};
 
@@ -83,7 +83,8 @@ fn every_kernel_is_understood() {
     }
 }
 
-/// Before 5.10.28 the kernel freed what tasks that sleep in the function return to. That has no type of its own there.
+/// Before 5.10.28, detaching an fexit freed the code that tasks sleeping in the function return to. Such kernels lack the
+/// type `bpf_tramp_image`.
 #[test]
 fn no_fexit_where_to_detach_it_may_crash_the_node() {
     const SINCE: &[u8] = b"\0bpf_tramp_image\0";

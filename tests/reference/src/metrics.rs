@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::{files, markdown::table};
 
-/// The blocks of the page. A metric is in the first that has a word of its name.
+/// The blocks of the page. A metric belongs to the first block that lists a part of its name.
 const GROUPS: [(&str, &[&str]); 8] = [
     ("ratios", &["_ratio"]),
     ("DNS", &["_dns_"]),

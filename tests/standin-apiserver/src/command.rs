@@ -7,7 +7,7 @@ use std::{sync::Arc, time::Duration};
 pub struct Exec {
     /// The pod's name.
     pub pod: String,
-    /// Without `tracer`.
+    /// The arguments after `tracer`.
     pub arguments: Vec<String>,
     /// True if the client asks for a terminal.
     pub has_terminal: bool,
@@ -18,7 +18,7 @@ pub struct Exec {
 /// What a command does.
 #[derive(Clone)]
 pub struct Reply {
-    /// Between stderr and stdout.
+    /// The time between the output on stderr and that on stdout.
     pub delay: Duration,
     /// Sent after the delay.
     pub stdout: String,
@@ -37,7 +37,7 @@ pub enum End {
     Error(&'static str),
     /// It runs until the client disconnects or sends Ctrl-C.
     Never,
-    /// The same, and it answers each line of its input.
+    /// Like `Never`, but it answers each line of its input.
     Answers(Arc<dyn Fn(&str) -> String + Send + Sync>),
 }
 

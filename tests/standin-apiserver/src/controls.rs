@@ -46,7 +46,7 @@ impl StandinApiserver {
         self.state().gate = Some(Box::new(gate));
     }
 
-    /// Sets a gate at which requests that contain one of these texts fail with this status.
+    /// Sets a gate that fails each request with this status if it contains one of these texts.
     pub fn refuse(&self, code: u16, texts: &'static [&str]) {
         let is_refused = move |seen: &Seen| texts.iter().any(|text| seen.line.contains(text));
         self.gate(move |seen, _| is_refused(seen).then_some(code));

@@ -45,12 +45,12 @@ impl StandinApiserver {
         self.apply_pod_with(name, uid, &[address], json!({}));
     }
 
-    /// The same with several addresses.
+    /// Like [`Self::apply_pod`], with several addresses.
     pub fn apply_dual_pod(&self, name: &str, uid: &str, addresses: &[&str]) {
         self.apply_pod_with(name, uid, addresses, json!({}));
     }
 
-    /// The same on the host's network, with the node's address.
+    /// Like [`Self::apply_pod`], for a pod on the host's network, with the node's address.
     pub fn apply_host_pod(&self, name: &str, uid: &str) {
         let spec = json!({"hostNetwork": true});
         self.apply_pod_with(name, uid, &[NODE], spec);
@@ -78,7 +78,7 @@ impl StandinApiserver {
         self.apply_node_with(name, address, "10.7.0.0/24");
     }
 
-    /// The same with an address range for its pods.
+    /// Like [`Self::apply_node`], with an address range for the node's pods.
     pub fn apply_node_with(&self, name: &str, address: &str, range: &str) {
         let node = json!({
             "metadata": {"name": name},

@@ -1,4 +1,4 @@
-//! Nodes and pods as large as those of a real cluster: random in the same fields, so that they compress equally.
+//! Nodes and pods as large as those of a real cluster. The same fields are random, so that they compress equally well.
 
 use std::fmt::Write as _;
 use std::hash::{DefaultHasher, Hash, Hasher};

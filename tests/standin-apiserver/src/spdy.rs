@@ -1,4 +1,4 @@
-//! As much of SPDY/3.1 as `kubectl exec` needs. Its streams become the channels of the WebSocket protocol.
+//! The subset of SPDY/3.1 that `kubectl exec` needs. Its streams become the channels of the WebSocket protocol.
 //!
 //! It reads no headers, because kubectl opens its streams in a fixed order.
 

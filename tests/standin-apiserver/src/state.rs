@@ -44,7 +44,7 @@ pub struct State {
     pub is_uncompressed: bool,
     /// The time before each answer. Open watches are not affected.
     pub delay: Duration,
-    /// Each list of nodes has this many more, of a realistic size.
+    /// This many extra nodes, of a realistic size, are added to each list of nodes.
     pub crowd: usize,
     /// The user's verbs on `pods/exec`. `None` allows all, and has no access reviews.
     pub exec_verbs: Option<&'static [&'static str]>,

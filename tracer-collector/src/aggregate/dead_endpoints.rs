@@ -1,4 +1,4 @@
-//! Destinations that answer nobody.
+//! Finds dead destinations: those that answer no client.
 //!
 //! The kernel counts failed attempts by client and destination, and starts from 0 when the destination answers. A destination
 //! is dead if [`IN_A_ROW`] attempts in a row have failed, whichever clients made them. It stays dead until it answers or its
@@ -24,52 +24,54 @@ use crate::{
     pods::AddressLease,
 };
 
-/// Attempts in a row that must have failed.
+/// A destination is dead after this many failed attempts in a row.
 const IN_A_ROW: u64 = 3;
-/// Destinations with a name.
+/// Maximum number of destinations with a label of their own.
 const NAMED: usize = 100;
-/// A destination that nobody has tried for this long is removed. It is long because a job may try every ten minutes.
+/// A destination that no client has tried for this long is removed. The time is long because a job may try only
+/// every ten minutes.
 const IDLE: Duration = Duration::from_mins(30);
-/// The same for a destination that is not dead, if there are many. The kernel tries to connect for half of this time.
+/// Replaces [`IDLE`] for a destination that is not dead, while the map is [`CROWDED`]. The kernel keeps trying to connect
+/// for half of this time.
 const IDLE_CROWDED: Duration = Duration::from_mins(5);
-/// From this number of destinations on there are many: half of what one client may have.
+/// The map counts as crowded from this number of destinations on. That is half of one client's quota.
 const CROWDED: usize = 1_024;
 
-/// The time between two answers of a destination: the destination, and how often it had answered.
+/// Identifies the period between two answers of a destination: the destination, and its number of answers until then.
 type Silence = (Destination, u64);
 
-/// A destination that answers nobody.
+/// A destination that answers no client.
 #[derive(Clone, Debug)]
 pub struct DeadEndpoint {
     /// `ip:port`.
     pub destination: String,
     /// The current or last owner of the address.
     pub lease: AddressLease,
-    /// The first of its failures.
+    /// The time of its first failure.
     pub since: Instant,
     /// Failed attempts since then, of all clients.
     pub attempts: u64,
 }
 
-/// Failed attempts to dead destinations, by owner and `ip:port`; `None` is the rest.
+/// One owner's failed attempts to dead destinations, by `ip:port`. `None` sums the destinations without a label.
 pub type Attempts = BTreeMap<Option<String>, u64>;
 
 /// Keys to remove from the kernel's maps.
 #[derive(Debug, Default)]
 pub struct Expired {
-    /// Of the map `ATTEMPTS`.
+    /// Keys of the map `ATTEMPTS`.
     pub attempts: Vec<AttemptsKey>,
-    /// Of the map `DESTINATIONS`.
+    /// Keys of the map `DESTINATIONS`.
     pub destinations: Vec<Destination>,
 }
 
-/// The failures in a silence.
+/// The failures during one [`Silence`].
 #[derive(Debug, Serialize, Deserialize)]
 struct Failures {
     /// The first failure that counts.
     #[serde(with = "moment")]
     since: Instant,
-    /// Failures that do not count, because the address has a new owner since.
+    /// Failures that do not count, because the address has got a new owner since then.
     forgiven: u64,
     /// Failures of deleted clients, whose keys were removed from the kernel.
     #[serde(default, rename = "left")]
@@ -77,14 +79,14 @@ struct Failures {
     /// The known owner of the address.
     #[serde(default, rename = "tenant")]
     address_owner: Option<Arc<Owner>>,
-    /// When this agent first heard of that; `None`: it has not.
+    /// When this agent first learned of that owner; `None` if it has not yet.
     #[serde(skip)]
     noticed: Option<Instant>,
 }
 
 impl Failures {
-    /// When the address got a new owner, if that was after the first failure. An agent hears of every pod at its start, so an
-    /// owner that an earlier agent knew is not new.
+    /// Returns when the address got a new owner, if that was after the first failure. A starting agent learns of every pod
+    /// again, so an owner that an earlier agent knew does not count as new.
     fn new_owner_since(&mut self, lease: &AddressLease) -> Option<Instant> {
         let (Some(owner), Some(noticed), None) = (&lease.owner, lease.noticed, lease.until) else {
             return None;
@@ -140,8 +142,8 @@ fn is_over(value: &DestinationValue) -> bool {
 }
 
 impl DeadEndpoints {
-    /// Takes a reading over. `owner` names a client, once it is decided; `lease` returns the current or last owner of an
-    /// address.
+    /// Adds a reading. `owner` returns a client's owner once it is known; `lease` returns the current or last
+    /// owner of an address.
     pub fn update(
         &mut self,
         reading: &Reading,
@@ -222,7 +224,7 @@ impl DeadEndpoints {
                 .then_with(|| a.destination.cmp(&b.destination))
         });
         self.shares.add_up(second);
-        // A destination that answers again loses its name.
+        // A destination that answers again loses its label.
         let listed: HashSet<&String> = self.list.iter().map(|dead| &dead.destination).collect();
         let named = self.shares.named();
         let answering: Vec<String> = named
@@ -239,11 +241,11 @@ impl DeadEndpoints {
         self.shares.all()
     }
 
-    /// The destinations that have a name, the one with most attempts first.
+    /// The dead destinations that have a label, the one with the most attempts first.
     pub fn endpoints(&self) -> Vec<DeadEndpoint> {
         let named: HashSet<&String> = self.shares.named().collect();
         let mut listed = HashSet::new();
-        // A loopback address is a different destination in each namespace, but they share one name.
+        // A loopback address is a different destination in each namespace, but they share one label.
         self.list
             .iter()
             .filter(|dead| named.contains(&dead.destination) && listed.insert(&dead.destination))
@@ -251,9 +253,9 @@ impl DeadEndpoints {
             .collect()
     }
 
-    /// The keys to remove from the kernel's maps, once their counts are taken over:
+    /// The keys to remove from the kernel's maps, once user space has their counts:
     /// - attempts from before a destination's last answer;
-    /// - attempts of clients that are gone, because each start of a container makes a client;
+    /// - attempts of clients that are gone, because each start of a container creates a new client;
     /// - destinations where no attempt has failed for [`IDLE`].
     ///
     /// `now` is `CLOCK_MONOTONIC`.
@@ -274,7 +276,7 @@ impl DeadEndpoints {
             } else {
                 IDLE
             };
-            // 0: the kernel is just making the entry.
+            // 0 means that the kernel is still creating the entry.
             let is_idle = value.last_failed_ns != 0 && age(value.last_failed_ns) >= idle;
             if is_idle {
                 // Failures that follow are counted from 0.
@@ -292,7 +294,7 @@ impl DeadEndpoints {
             let is_dead = self.deadly.contains(&silence);
             let is_counted = is_dead && value.failed > 0 && self.shares.seen(key) == value.failed;
             let can_go = if is_over {
-                is_counted || !is_dead // no counts to take over if it is not dead
+                is_counted || !is_dead // its counts are needed only if it is dead
             } else {
                 is_counted && is_gone(&key.client)
             };
@@ -300,7 +302,7 @@ impl DeadEndpoints {
                 continue;
             }
             if !is_over && let Some(row) = self.rows.get_mut(&silence) {
-                row.by_deleted += value.failed; // the destination stays as dead as it was
+                row.by_deleted += value.failed; // these failures still count against the destination
             }
             self.shares.remove_key(key);
             expired.attempts.push(*key);
@@ -309,12 +311,12 @@ impl DeadEndpoints {
         expired
     }
 
-    /// How many keys were removed. What was written before the last removal is out of date.
+    /// How many keys were removed. State that was saved before the last removal is out of date.
     pub fn decisions(&self) -> u64 {
         self.removed
     }
 
-    /// Drops the figures of all other owners.
+    /// Drops the counts of the owners for which `stays` is false.
     pub fn retain_owners(&mut self, stays: impl FnMut(&Arc<Owner>) -> bool) {
         self.shares.retain_owners(stays);
     }

@@ -1,5 +1,5 @@
-//! Since when something fails: an episode begins with the first failure of its kind and ends with five minutes without one.
-//! The last episode of each kind is kept, so that it can still be shown when it is over.
+//! Tracks episodes of failures. An episode begins with the first failure of its kind and ends after five minutes
+//! without one. The last episode of each kind is kept, so that it can still be shown when it is over.
 
 use std::time::{Duration, SystemTime};
 
@@ -12,12 +12,12 @@ use super::window::{Attempts, Window};
 /// minute are one episode.
 const CALM: Duration = Duration::from_mins(5);
 
-/// Totals of one kind: `failed` for its cause, `all` of its signal.
+/// The totals for one kind of failure: `failed` counts failures with its cause, `all` counts all attempts of its signal.
 #[derive(Clone, Copy, Debug)]
 pub struct Observation {
-    /// Which.
+    /// The kind of failure.
     pub kind: FailureKind,
-    /// Since counting began.
+    /// The totals since counting began.
     pub totals: Attempts,
 }
 
@@ -28,11 +28,11 @@ pub struct Episode {
     pub kind: FailureKind,
     /// First failure, to the second.
     pub since: SystemTime,
-    /// Last failure, likewise.
+    /// Last failure, to the second.
     pub last: SystemTime,
-    /// From the first failure to the last look.
+    /// Attempts and failures from the first failure to the last reading.
     pub whole: Attempts,
-    /// In the window of the ratios.
+    /// Attempts and failures in the window that the ratios use.
     pub recent: Attempts,
     /// The attempts from the window's first failure on.
     pub recent_since_failure: u64,
@@ -47,7 +47,7 @@ struct Track {
     totals: Attempts,
     window: Window,
     failed: Option<Failed>,
-    /// Only for [`Episodes::attempts`]: how many have succeeded, and when the last one did.
+    /// Only for [`Episodes::attempts`]: the number of successful attempts, and the time of the last one.
     succeeded: (u64, Option<SystemTime>),
 }
 
@@ -56,9 +56,9 @@ struct Track {
 struct Failed {
     first: SystemTime,
     last: SystemTime,
-    /// The same in the seconds of the windows, because the clock may be set in between.
+    /// The last failure on the windows' clock, because the system clock may be set between two failures.
     last_second: u64,
-    /// The totals before the first.
+    /// The totals before the first failure.
     base: Attempts,
 }
 
@@ -103,8 +103,8 @@ fn share_attempts(one: FailureKind, other: FailureKind) -> bool {
 pub struct Episodes {
     /// The kinds that have failed, in the order of the observations.
     tracks: Vec<Track>,
-    /// Attempts without failures, once for all kinds that share them. At its first failure a kind continues a copy. Most kinds
-    /// never fail, and the window of a busy pod takes 1.5 kB.
+    /// Tracks that count only attempts, one for all kinds that share those attempts. At its first failure, a kind starts
+    /// from a copy. This saves memory: most kinds never fail, and the window of a busy pod takes 1.5 kB.
     attempts: Vec<Track>,
 }
 
@@ -186,12 +186,12 @@ impl Episodes {
     }
 }
 
-/// Since when the connections that a server has accepted fail. Their clients may be outside the cluster, and then no event
-/// shows that.
+/// Tracks since when a server's accepted connections have been failing. Their clients may be outside the cluster, and then
+/// no event shows these failures.
 #[derive(Debug, Default)]
 pub struct ServerFailures {
     totals: [u64; ENDINGS],
-    /// Each with the time of its first failure, and the second of its last.
+    /// The current series of failures: the ending, the time of the first failure, and the second of the last.
     lasting: Vec<(Ending, SystemTime, u64)>,
 }
 
@@ -282,7 +282,7 @@ mod tests {
             only(&episodes),
             Some((20, 50, counts(20, 5), counts(70, 5)))
         );
-        // The window forgets, the episode does not.
+        // The failures drop out of the window, but stay in the episode.
         note(&mut episodes, 200, 70, 5);
         assert_eq!(only(&episodes), Some((20, 50, counts(20, 5), counts(0, 0))));
     }
@@ -323,7 +323,7 @@ mod tests {
         observe(&mut episodes, 3, 90_000, 3);
         let (since, last, whole, _) = only(&episodes).unwrap();
         assert_eq!((since, last, whole), (10_000, 90_000, counts(30, 3)));
-        // Nor does it make one of two.
+        // A clock change does not merge two episodes either.
         observe(&mut episodes, 303, 90_001, 4);
         assert_eq!(only(&episodes).map(|e| e.0), Some(90_001));
     }

@@ -18,7 +18,7 @@ use super::{
 };
 use crate::bpf::maps::HOOKS;
 
-/// Creations of both families.
+/// Neighbour creations, for IPv4 and IPv6.
 pub type NeighCounts = [neigh::Counts; 2];
 
 impl Additive for NeighCounts {
@@ -59,7 +59,7 @@ impl Additive for tcp::Counts {
     }
 }
 
-/// Datagrams lost in full receive buffers, by port; `None` is the rest.
+/// Datagrams lost in full receive buffers, by port. `None` sums the ports without a label.
 pub type ReceiveDrops = BTreeMap<Option<u16>, u64>;
 
 impl Additive for dns::Counts {
@@ -77,19 +77,19 @@ impl Additive for dns::Counts {
 /// Figures of one owner, or of the node.
 #[derive(Clone, Debug, Default)]
 pub struct Figures {
-    /// Creations, by family.
+    /// Neighbour creations, by family.
     pub neigh: NeighCounts,
     /// Entries in the tables whose device is in the owner's namespace, by family.
     pub entries: [u32; 2],
     /// Lookups.
     pub dns: dns::Counts,
-    /// Datagrams lost in full receive buffers. Not of the node.
+    /// Datagrams lost in full receive buffers. Empty for the node.
     pub receive_drops: ReceiveDrops,
-    /// Packets dropped for a reason that means failure, by the kernel's number. Not of the node.
+    /// Packets dropped for a reason that means failure, by the kernel's number of the reason. Empty for the node.
     pub drops: BTreeMap<u32, u64>,
     /// Connections.
     pub tcp: tcp::Counts,
-    /// Failed attempts to destinations that answer nobody. Not of the node.
+    /// Failed attempts to dead destinations. Empty for the node.
     pub dead_attempts: DeadAttempts,
     /// Truncated answers in the window.
     pub recent_truncated: u64,
@@ -99,29 +99,29 @@ pub struct Figures {
     pub neigh_ratio: Option<f64>,
     /// Failures ÷ attempts over the window.
     pub connect_ratio: Option<f64>,
-    /// The lookups and the connects that those two ratios are of.
+    /// The denominators of `dns_ratio` and `connect_ratio`: the lookups and the connects in the window.
     pub recent_attempts: [u64; 2],
     /// What has failed, and since when.
     pub episodes: Vec<Episode>,
-    /// Since when the connections that it accepts have failed.
+    /// Since when its accepted connections have been failing, by ending.
     pub server_failures: Vec<(Ending, SystemTime)>,
 }
 
-/// What happened lately.
+/// The recent history of one owner, or of the node.
 #[derive(Debug, Default)]
 pub(super) struct Windows {
     dns: Window,
     neigh: Window,
     connect: Window,
-    /// Truncated answers; none of them failed.
+    /// Truncated answers. They count as attempts, never as failures.
     truncated: Window,
     episodes: Episodes,
     server_failures: ServerFailures,
 }
 
 impl Windows {
-    /// Adds by how much the counters have `grown` since this agent's start, and sets the ratios and the episodes. Earlier
-    /// counts belong to no window, because nobody knows when they came.
+    /// Adds the counters' growth since this agent's start (`grown`), and sets the ratios and the episodes in `figures`.
+    /// Earlier counts belong to no window, because their time is unknown.
     pub(super) fn note(
         &mut self,
         (second, span): (u64, u64),
@@ -153,7 +153,7 @@ impl Windows {
 }
 
 impl Figures {
-    /// The attempts and failures that the ratios are made of.
+    /// The attempts and failures from which the ratios are computed.
     pub fn totals(&self) -> Totals {
         Totals {
             dns: Attempts {
@@ -188,7 +188,7 @@ impl Figures {
         all.chain(self.drops.values().copied()).sum()
     }
 
-    /// The counters that windows use, without their `earlier` values.
+    /// The counters that windows use, minus their `earlier` values.
     pub(super) fn since(&self, earlier: &Self) -> Self {
         Self {
             neigh: Additive::since(&self.neigh, &earlier.neigh),
@@ -198,7 +198,7 @@ impl Figures {
         }
     }
 
-    /// Everything that can fail, with its failures.
+    /// The attempts and failures for each kind of failure.
     fn observations(&self) -> impl Iterator<Item = Observation> {
         let observation = |kind, failed, all| Observation {
             kind,
@@ -255,17 +255,17 @@ impl Figures {
 /// The figures of the node and of every owner at one moment.
 #[derive(Clone, Debug, Default)]
 pub struct NodeFigures {
-    /// The whole node, including what is attributed to nobody.
+    /// The whole node, including counts without an owner.
     pub total: Figures,
     /// By owner, sorted by name.
     pub owners: BTreeMap<Arc<Owner>, Figures>,
-    /// Packets dropped on the node, by reason number, whatever it means.
+    /// Packets dropped on the node, by reason number, including reasons that mean no failure.
     pub drops: Vec<(u32, u64)>,
-    /// Destinations that answer nobody, the busiest.
+    /// The dead destinations with the most attempts.
     pub dead_endpoints: Vec<DeadEndpoint>,
-    /// The ring, by hook.
+    /// Statistics of the event ring buffer, by hook.
     pub ring: [RingStats; HOOKS],
-    /// Open connections that were evicted: those that did not wait, and those that did.
+    /// Open connections that were evicted from `EXCHANGES`: those that were not waiting, and those that were.
     pub evicted: [u64; 2],
     /// Events that wait for a pod's name, by hook index.
     pub pending: [u64; HOOKS],

@@ -1,4 +1,4 @@
-//! When a table will be full, from the trend of its last minutes.
+//! Forecasts when a neighbour table will be full, from the trend of the last minutes.
 //!
 //! Garbage collection makes the number of entries go up and down. A rise from a low point back to the last peak means nothing
 //! for the limit. So the trend is that of the **crest**, the highest number of the last 20 s. It is measured over the latest
@@ -9,36 +9,37 @@
 
 use std::collections::VecDeque;
 
-/// How far a trend looks back.
+/// How far a trend looks back, in seconds.
 const MEMORY: u64 = 300;
 
-/// Periodic garbage collection runs every 15 s, forced collection every 5 s (above gc_thresh2). The highest number of this
+/// Periodic garbage collection runs every 15 s, forced collection every 5 s (above gc_thresh2). So the maximum over this
 /// many seconds includes a peak of both.
 const CREST: u64 = 20;
 
-/// The stretches tried for a trend, longest first. Each is only so much shorter than the one before that a rise which began in
-/// between bends the line by at most a fifth.
+/// The lengths of the stretches that are tried for a trend, in seconds, longest first. They are so close together that a
+/// rise which began between two of them distorts the fitted line by at most a fifth.
 const SPANS: [f64; 21] = [
     300.0, 240.0, 190.0, 150.0, 120.0, 96.0, 77.0, 61.0, 49.0, 39.0, 31.0, 25.0, 20.0, 16.0, 13.0,
     10.0, 8.0, 7.0, 6.0, 5.0, 4.0,
 ];
 
-/// No trend from fewer samples than this, or from a shorter time in seconds.
+/// A trend needs at least this many samples, and this many seconds.
 const SHORTEST: u8 = 4;
 
-/// Waves in this many seconds make a short trend doubtful. That is a little more than three periods of garbage collection.
+/// Waves within the last this many seconds make a short trend doubtful. That is a little more than three
+/// periods of garbage collection.
 const WAVES: f64 = 60.0;
 
 /// The fill of one table over time.
 #[derive(Clone, Debug, Default)]
 pub struct Forecast {
-    /// At most one a second, of the last `MEMORY + CREST` seconds.
+    /// The second and the number of entries: at most one sample per second, for the last `MEMORY + CREST` seconds.
     samples: VecDeque<(u64, u32)>,
 }
 
 impl Forecast {
-    /// Adds the entries in a second. If there are several numbers for a second, the highest counts. Seconds may be missing. A
-    /// second before the last one is ignored.
+    /// Adds the number of entries at `second`. Of several samples in one second, the highest counts. Seconds may be missing.
+    /// A sample older than the last one is ignored.
     pub fn note(&mut self, second: u64, entries: u32) {
         match self.samples.back_mut() {
             Some((last, _)) if *last > second => return,
@@ -68,7 +69,7 @@ impl Forecast {
         let noise = (f64::from(limit) / 200.0).max(3.0);
         let points = self.points(noise);
         let crest = points.last().map_or(0.0, |point| point.crest);
-        // If the crest was at the limit, one entry is left, because the table is below it now.
+        // The crest may have been at the limit, but the table is below it now, so at least one entry is left.
         let room = (f64::from(limit) - crest).max(1.0);
         trend(&points, noise).map_or(f64::INFINITY, |slope| room / slope)
     }
@@ -96,7 +97,7 @@ impl Forecast {
 struct Point {
     /// Seconds from now: 0 or less.
     at: f64,
-    /// The highest of the last seconds.
+    /// The highest number of entries in the last [`CREST`] seconds.
     crest: f64,
     /// Whether the table is clearly below its crest.
     below: bool,
@@ -123,8 +124,8 @@ fn trend(points: &[Point], noise: f64) -> Option<f64> {
         if rise < 2.0 * noise {
             return None;
         }
-        // A single step (a burst, then flat) is a third of its fitted rise away from the line: that is no trend. Fewer than
-        // four waves show the rise of a wave, not that of the crest.
+        // A single step (a burst, then flat) deviates from the line by a third of its fitted rise, and is no trend. With
+        // fewer than four waves, the line shows the rise of a wave, not that of the crest.
         if deviation <= 0.25 * rise && length >= 4.0 * wave {
             return Some(line.slope);
         }
@@ -159,7 +160,7 @@ fn longest_wave(points: &[Point]) -> f64 {
     began.map_or(longest, |at: f64| longest.max(-at))
 }
 
-/// Least squares.
+/// A line fitted by least squares.
 struct Line {
     slope: f64,
     now: f64,
@@ -212,7 +213,7 @@ mod tests {
         forecasts.iter().filter(|t| t.is_finite()).count()
     }
 
-    /// Even between -1 and 1, always the same.
+    /// Uniform noise between -1 and 1, always the same for a seed.
     fn noise(seed: u64) -> impl Iterator<Item = f64> {
         let mut state = seed;
         std::iter::repeat_with(move || {
@@ -223,8 +224,8 @@ mod tests {
         })
     }
 
-    /// Flat for a while, then full within `fill` seconds: the second of the fill from which the
-    /// forecast stays within a fifth, until a tenth of the time is left.
+    /// Simulates a table that is flat for `flat` seconds and then fills within `fill` seconds. Returns the second of the
+    /// fill from which the forecast is off by at most a fifth. The last tenth of the fill is not checked.
     fn learned(flat: usize, fill: usize, spread: f64) -> usize {
         let rate = f64::from(LIMIT - 100) / fill as f64;
         let series = (0..flat + fill)
@@ -252,7 +253,7 @@ mod tests {
         assert_eq!(forecast.samples, [(3, 9)]);
     }
 
-    /// Half a per cent of the table either way, in all that is looked back on.
+    /// Noise is half a per cent of the table in either direction, over the whole time that a trend looks back.
     #[test]
     fn a_rise_within_the_noise_is_no_trend() {
         let limit = 100_000;
@@ -261,7 +262,7 @@ mod tests {
         assert!(finite(&rising(4.0)) > 50, "1,200");
     }
 
-    /// A table that has fallen below its crest may come back to it: until then a climb is that of a wave.
+    /// A table that has fallen below its crest may return to it. Until then, the rise counts as part of a wave.
     #[test]
     fn rise_followed_by_a_fall_gives_no_forecast() {
         let climb = (0..10).map(|n| 100.0 + 10.0 * f64::from(n));
@@ -332,11 +333,11 @@ mod tests {
     fn garbage_collection_is_no_trend() {
         for (rate, period) in [(10.0, 15), (30.0, 15), (5.0, 15), (20.0, 5), (60.0, 5)] {
             let series = (0..1800).map(|s| 400.0 + rate * f64::from(s % period));
-            // The first rise may be one: nothing else has been seen.
+            // The first rise may count as a trend, because no wave has been seen yet.
             let first = finite(&forecasts(LIMIT, series)[25..]);
             assert_eq!(first, 0, "{rate} a second, every {period} s");
 
-            // Where the waves are not all as high, their crests may climb for a while.
+            // If the waves differ in height, their crests may climb for a while.
             let series = (0..1800)
                 .zip(noise(5))
                 .map(|(s, noise)| 400.0 + rate * f64::from(s % period) * (1.0 + 0.1 * noise));
@@ -347,7 +348,7 @@ mod tests {
 
     #[test]
     fn a_climbing_saw_tooth_is_forecast_by_its_crest() {
-        // 10 a second, of which garbage collection takes 5: crests climb by 5 a second.
+        // 10 new entries a second, of which garbage collection removes 5: the crests climb by 5 a second.
         let series = (0..190).map(|s| 100.0 + 10.0 * f64::from(s) - 75.0 * f64::from(s / 15));
         let forecasts = forecasts(LIMIT, series);
         // It is full at the crest at or before second 170.

@@ -1,11 +1,11 @@
 //! The node's last ten minutes in steps of five seconds, for people who look only after something went wrong. 120 steps of
-//! ten numbers take little memory. Pods have no history, because that of a thousand pods would take much.
+//! ten numbers take little memory. Pods have no history, because it would take too much memory for a thousand pods.
 
 use std::collections::VecDeque;
 
 use super::window::Attempts;
 
-/// Seconds of a step.
+/// The length of a step, in seconds.
 pub const STEP: u64 = 5;
 /// Steps kept.
 const STEPS: usize = 120;
@@ -26,11 +26,11 @@ pub struct Totals {
 pub struct Sample {
     /// Highest number of neighbour entries seen, by family.
     pub entries: [u32; 2],
-    /// In this step.
+    /// Lookups that ended in this step.
     pub dns: Attempts,
-    /// In this step.
+    /// Neighbour creations in this step.
     pub neighbour: Attempts,
-    /// In this step.
+    /// TCP connection attempts that ended in this step.
     pub connect: Attempts,
 }
 
@@ -39,9 +39,9 @@ pub struct Sample {
 pub struct History {
     samples: VecDeque<Sample>,
     step: u64,
-    /// As of the end of the step before.
+    /// The totals at the end of the previous step.
     base: Totals,
-    /// As of the last reading.
+    /// The totals at the last reading.
     last: Totals,
 }
 
@@ -128,7 +128,7 @@ mod tests {
             .samples()
             .map(|s| (s.entries[0], s.dns.all, s.dns.failed))
             .collect();
-        // What was there at the first reading happened before.
+        // Counts that existed at the first reading belong to no step.
         let expected = [(30, 10, 0), (20, 20, 4), (20, 3, 0), (20, 3, 0), (6, 4, 0)];
         assert_eq!(samples, expected);
     }

@@ -1,9 +1,10 @@
-//! From counters by kernel key to counters by owner.
+//! Turns counters by kernel key into counters by owner.
 //!
-//! The kernel's maps count by what identifies a pod in the kernel; the ledger decides which owner each key belongs to. The
-//! counts of a key without an owner are pending for [`HOLD`], then they are attributed to `(unknown)` for good. If a key gets
-//! another owner (a stronger source has answered, or an address now belongs to a new pod), earlier counts stay with the old
-//! owner: an owner's figure never falls, and no count moves. Counts under an address that nobody has are pending again.
+//! The kernel's maps count by keys that identify a pod in the kernel; the ledger decides which owner each key belongs to.
+//! The counts of a key without an owner are pending for [`HOLD`], then they are attributed to `(unknown)` for good. If a key
+//! gets another owner (a more reliable source has answered, or an address now belongs to a new pod), earlier counts stay
+//! with the old owner: an owner's figure never falls, and no count moves. New counts under an address that has lost its
+//! owner are pending again.
 
 use std::{
     hash::Hash,
@@ -23,19 +24,19 @@ pub const HOLD: Duration = Duration::from_secs(30);
 /// How long an owner that is gone keeps its series, and an idle key its entry in the kernel.
 pub const GRACE: Duration = Duration::from_mins(5);
 
-/// How long any idle key keeps its entry in a map that is nearly full: one pod can make thousands of keys, with network
-/// namespaces of its own, and the next pod needs a key too. This is longer than a lookup may wait, because the kernel counts
+/// How long any idle key keeps its entry in a map that is nearly full. One pod can create thousands of keys by creating
+/// network namespaces, and the next pod needs a key too. This is longer than a lookup may wait, because the kernel counts
 /// waiting lookups under the key.
 pub const CROWDED_GRACE: Duration = Duration::from_mins(2);
 
 /// Counters that can be added up.
 pub trait Additive: Copy + Default + PartialEq {
-    /// Adds another's.
+    /// Adds the counts of `other`.
     fn plus(&mut self, other: &Self);
     /// What was counted since `earlier`; 0 if `earlier` has more.
     #[must_use]
     fn since(&self, earlier: &Self) -> Self;
-    /// True if `earlier` has more of anything.
+    /// True if any counter of `earlier` is higher.
     fn is_below(&self, earlier: &Self) -> bool {
         let mut back = self.since(earlier);
         back.plus(earlier);
@@ -45,9 +46,9 @@ pub trait Additive: Copy + Default + PartialEq {
     fn events(&self) -> u64;
 }
 
-/// What the kernel counts under.
+/// A key under which the kernel counts.
 pub trait Key: Copy + Eq + Hash {
-    /// True if it has nothing but an address to find its pod by.
+    /// True if the key's pod can be found only by an address.
     fn is_address(&self) -> bool {
         false
     }
@@ -72,17 +73,17 @@ impl Key for neigh::ForwardedKey {
 #[derive(Debug, Serialize, Deserialize)]
 struct Entry<C> {
     owner: Option<Arc<Owner>>,
-    /// What had been counted when the owner got the key.
+    /// The key's counts when the owner got the key.
     base: C,
-    /// What had been counted at the last reading.
+    /// The key's counts at the last reading.
     seen: C,
-    /// What had been counted at this agent's first reading. For a replaced pod, everything.
+    /// The key's counts at this agent's first reading. For a replaced pod, all its counts.
     #[serde(skip)]
     found: C,
     /// Since when its counts are pending.
     #[serde(with = "moment", rename = "waits")]
     pending_since: Instant,
-    /// The last reading without the pending counts. `None`: there was none.
+    /// The last reading before the pending counts appeared. `None` if there was none.
     #[serde(with = "moment::option", rename = "since")]
     read_before: Option<Instant>,
     #[serde(with = "moment")]
@@ -90,12 +91,12 @@ struct Entry<C> {
 }
 
 impl<C: Additive> Entry<C> {
-    /// What belongs to the owner.
+    /// The counts that belong to the current owner.
     fn share(&self) -> C {
         self.seen.since(&self.base)
     }
 
-    /// The part of it from before this agent's start.
+    /// The part of the owner's counts from before this agent's start.
     fn before(&self) -> C {
         self.found.since(&self.base)
     }
@@ -109,7 +110,7 @@ impl<C: Additive> Entry<C> {
 )]
 struct Attributed<C> {
     all: HashMap<Arc<Owner>, C>,
-    /// The part of it from before this agent's start.
+    /// The part of `all` from before this agent's start.
     #[serde(skip)]
     before: HashMap<Arc<Owner>, C>,
 }
@@ -143,22 +144,22 @@ pub struct Ledger<K, C> {
     awaits_sources: bool,
     #[serde(skip, default = "resumed")]
     stage: Stage,
-    /// The last reading.
+    /// The time of the last reading.
     #[serde(with = "moment::option")]
     read: Option<Instant>,
-    /// How often it was decided who owns a key.
+    /// The number of decisions about the owners of keys.
     #[serde(skip)]
     decisions: u64,
 }
 
-/// What a ledger has taken from this agent.
+/// Whether this agent has added a reading to a ledger yet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Stage {
-    /// Nothing: it is empty.
+    /// No reading yet, and the ledger is empty.
     New,
-    /// Nothing: an earlier agent has written it.
+    /// No reading yet, and the ledger has the state that an earlier agent saved.
     Resumed,
-    /// Counters.
+    /// At least one reading was added.
     Read,
 }
 
@@ -217,7 +218,7 @@ impl<K: Key, C: Additive> Ledger<K, C> {
                 })
             });
             if resumed && entry.owner.is_none() {
-                // While no agent ran, nothing could find its owner.
+                // The hold time restarts, because the key's owner could not be found while no agent ran.
                 entry.pending_since = now;
             }
             let from = match entry.owner {
@@ -233,7 +234,8 @@ impl<K: Key, C: Additive> Ledger<K, C> {
                 }
             }
             let owner = owner.map(&mut admit);
-            // If the earlier agent was killed while it removed the key, more may have been counted than it knew.
+            // If the earlier agent was killed while it removed the key, the kernel may since have counted more events than
+            // that agent saved. So after a restart, each counter is compared.
             let began_anew =
                 counts.events() < entry.seen.events() || resumed && counts.is_below(&entry.seen);
             if began_anew {
@@ -251,7 +253,7 @@ impl<K: Key, C: Additive> Ledger<K, C> {
             let may_have_moved =
                 key.is_address() && entry.owner.as_deref().is_some_and(Owner::is_pod);
             match (&entry.owner, owner) {
-                // Counts from after the last writing may have been shown already: they stay with their owner.
+                // Counts from after the last save may have been shown already, so they stay with their owner.
                 (Some(_), _) if resumed && !may_have_moved => {}
                 (Some(old), Some(new)) if !old.is_same(&new) => {
                     // Counts since the last reading belong to the new owner.
@@ -280,14 +282,15 @@ impl<K: Key, C: Additive> Ledger<K, C> {
             if grown {
                 entry.seen = counts;
                 entry.changed = now;
-                // The next agent could not find out which of the counts were this pod's.
+                // Counts as a decision so that the ledger is saved: the next agent could not find out which
+                // counts were this pod's.
                 self.decisions += u64::from(may_have_moved);
             }
         }
         self.read = Some(now);
         if self.stage != Stage::Read {
             self.stage = Stage::Read;
-            // Including keys that were removed from the kernel meanwhile.
+            // This includes keys that were removed from the kernel meanwhile.
             for entry in self.keys.values_mut() {
                 entry.found = entry.seen;
             }
@@ -295,14 +298,14 @@ impl<K: Key, C: Additive> Ledger<K, C> {
         }
     }
 
-    /// Attributes counts that have been pending for [`HOLD`] by a guess: now it is better than no owner.
+    /// Attributes counts that have been pending for [`HOLD`] by a guess, because by then a guess is better than no owner.
     pub fn attribute_by_guess(
         &mut self,
         now: Instant,
         mut guess: impl FnMut(&K) -> Option<Arc<Owner>>,
     ) {
         if self.stage == Stage::Resumed {
-            return; // as in `update`
+            return; // the hold time restarts, as in `update`
         }
         for (key, entry) in &mut self.keys {
             if entry.owner.is_none() && now.duration_since(entry.pending_since) >= HOLD {
@@ -313,7 +316,7 @@ impl<K: Key, C: Additive> Ledger<K, C> {
     }
 
     /// Moves the counts of replaced pods into [`Self::before`], so that they are in no window of the pod that has their name now.
-    /// `just_replaced` are those since the last reading.
+    /// `just_replaced` has the pods that were replaced since the last reading.
     pub fn set_aside(
         &mut self,
         just_replaced: &[Arc<Owner>],
@@ -346,12 +349,12 @@ impl<K: Key, C: Additive> Ledger<K, C> {
         self.awaits_sources = !answered;
     }
 
-    /// How often it was decided who owns a key. What was written before the last decision is out of date.
+    /// The number of decisions about the owners of keys. State that was saved before the last decision is out of date.
     pub fn decisions(&self) -> u64 {
         self.decisions
     }
 
-    /// The parts of the owners' figures. An owner may have several.
+    /// Each owner's counts, in parts. An owner may appear several times.
     pub fn shares(&self) -> impl Iterator<Item = (&Arc<Owner>, C)> {
         let attributed = self.attributed.all.iter();
         let keys = self.keys.values();
@@ -368,7 +371,8 @@ impl<K: Key, C: Additive> Ledger<K, C> {
         totals
     }
 
-    /// The part of them from before this agent's start. It belongs to no window, because nobody knows when it was counted.
+    /// The part of each owner's counts from before this agent's start. It belongs to no window, because the time of these
+    /// counts is unknown.
     pub fn before(&self) -> HashMap<Arc<Owner>, C> {
         let mut before = self.attributed.before.clone();
         for entry in self
@@ -395,10 +399,12 @@ impl<K: Key, C: Additive> Ledger<K, C> {
             .sum()
     }
 
-    /// Removes keys that `is_over` and that have been idle for `idle` from the kernel. `delete` removes one and returns its last
-    /// counts, because more may have been counted since the last reading. Returns the removed keys with their owners. A key
-    /// that comes back is counted from 0, and its owner's figure continues. The figures of an owner that `has_ended` are
-    /// dropped with its last key.
+    /// Removes keys from the kernel if `is_over` is true for them and they have been idle for `idle`. Returns the removed
+    /// keys with their owners.
+    ///
+    /// `delete` removes one key and returns its last counts, because more may have been counted since the last reading. A
+    /// key that comes back is counted from 0, and its owner's figure continues. If `has_ended` is true for an owner, its
+    /// figures are dropped with its last key.
     pub fn retire(
         &mut self,
         now: Instant,

@@ -49,11 +49,11 @@ use crate::{
 
 pub use self::figures::{Figures, NeighCounts, NodeFigures, ReceiveDrops};
 
-/// Ports with figures of their own.
+/// Maximum number of ports with figures of their own.
 const NAMED_PORTS: usize = 20;
 
-/// The state between readings. The owners of the kernel's keys and the counts of keys that are gone are written down for the
-/// next agent. The windows start again with each agent.
+/// The state between readings. The owners of the kernel's keys and the counts of keys that are gone are saved for the next
+/// agent. The windows start again with each agent.
 #[derive(Serialize, Deserialize)]
 pub struct Aggregate {
     #[serde(skip)]
@@ -65,7 +65,7 @@ pub struct Aggregate {
     dns: Ledger<dns::Key, dns::Counts>,
     receivers: Ledger<ReceiverKey, u64>,
     ports: Shares<ReceiverKey, Arc<Owner>, u16>,
-    /// By owner: the reason is 0.
+    /// Drops for all reasons together: the keys have reason 0.
     drops: Ledger<drops::Key, u64>,
     reasons: Shares<drops::Key, Arc<Owner>, u32>,
     tcp: Ledger<tcp::Key, tcp::Counts>,
@@ -112,7 +112,7 @@ impl Aggregate {
         }
     }
 
-    /// One that an earlier agent has written, with the settings of [`Self::new`].
+    /// Completes the state that an earlier agent has saved with the settings of [`Self::new`].
     #[must_use]
     pub fn restored(self, window: Duration, max_pods: usize) -> Self {
         Self {
@@ -122,7 +122,7 @@ impl Aggregate {
         }
     }
 
-    /// How often it was decided who owns a key.
+    /// The number of decisions about the owners of keys.
     pub fn decisions(&self) -> u64 {
         self.neigh.decisions()
             + self.forwarded.decisions()
@@ -187,7 +187,7 @@ impl Aggregate {
             admitted.insert(owner.clone());
             owner
         };
-        netns.remove(&0); // the kernel's rest key, which no namespace has
+        netns.remove(&0); // the kernel's overflow key, which belongs to no namespace
         let inode = |net_cookie: u64| netns.get(&net_cookie).copied().unwrap_or_default();
         let identity =
             |net_cookie: u64, cgroup_id| Identity::local(cgroup_id, net_cookie, inode(net_cookie));
@@ -274,7 +274,7 @@ impl Aggregate {
             now,
             second,
             |client| {
-                // A client without a key found the map of clients full, or was removed from it.
+                // A client has no key if the map of clients was full, or if its key was removed.
                 let nobody = || (!self.tcp.has(client)).then(Owner::other);
                 self.tcp.owner(client).cloned().or_else(nobody)
             },
@@ -339,7 +339,7 @@ impl Aggregate {
     }
 
     /// A pod that is recreated under its name continues the counters, because it has the same labels. Its windows and episodes
-    /// start empty, and its uid stands for the name from then on.
+    /// start empty, and the name refers to the new pod's uid from then on.
     fn follow_replacements(&mut self, node: &mut NodeFigures, resolver: &Resolver) {
         let is_replaced = |owner: &Owner| resolver.is_replaced(owner);
         let ended = self.windows.extract_if(|owner, _| is_replaced(owner));
@@ -413,13 +413,13 @@ impl Aggregate {
     }
 }
 
-/// Adds a ledger's counts to that part of their owners' figures.
+/// Adds a ledger's counts to their owners' figures. `part` selects the field.
 fn add_shares<K: ledger::Key, C: Additive>(
     node: &mut NodeFigures,
     ledger: &Ledger<K, C>,
     part: impl Fn(&mut Figures) -> &mut C,
 ) {
-    // The rest keys always exist. They are shown once something was counted under them.
+    // The overflow keys always exist. They are shown once something was counted under them.
     for (owner, share) in ledger.shares().filter(|(_, share)| *share != C::default()) {
         part(node.owners.entry(owner.clone()).or_default()).plus(&share);
     }
@@ -433,7 +433,7 @@ fn without_reason(key: &drops::Key) -> drops::Key {
     drops::Key { reason: 0, ..*key }
 }
 
-/// True for the key that the kernel counts under when the map is full.
+/// True for the overflow key, which the kernel counts under when the map is full.
 fn is_rest(key: &drops::Key) -> bool {
     key.net_cookie == 0 && key.family == 0
 }

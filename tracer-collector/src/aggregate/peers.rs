@@ -1,6 +1,6 @@
-//! Failures by peer: the node that an address is on, where nodes are known, else the address.
+//! Counts failures by peer. The peer is the node that an address is on if nodes are known, and otherwise the address.
 //!
-//! The same by Service, where an API server is known.
+//! If an API server is known, failures are also counted by Service.
 //!
 //! A failure is counted under the name that the peer has at that time: no counter falls, and no count moves.
 
@@ -25,9 +25,9 @@ use crate::{
     settings::Pods,
 };
 
-/// Peers with a name of their own.
+/// Maximum number of peers with a label of their own.
 const NAMED: usize = 20;
-/// The label of the peers without a name of their own.
+/// The label of all other peers.
 const OTHER: &str = "(other)";
 /// How long figures wait for the list of nodes.
 const HOLD: Duration = Duration::from_secs(30);
@@ -50,11 +50,11 @@ pub struct Peers {
     retired: u64,
 }
 
-/// The part that the next agent continues with.
+/// The state that is saved for the next agent.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct PeerCounts {
     shares: Shares<Key, Kind, String>,
-    /// The same by Service.
+    /// The failures by Service.
     #[serde(default)]
     services: Option<Shares<Key, Kind, String>>,
     /// What the kernel had counted, by key.
@@ -71,7 +71,7 @@ impl Default for PeerCounts {
     }
 }
 
-/// What the kernel had counted, and when it had grown last.
+/// The kernel's count for a key, and when it last grew.
 #[derive(Debug, Serialize, Deserialize)]
 struct Grown {
     total: u64,
@@ -80,8 +80,8 @@ struct Grown {
 }
 
 impl Peers {
-    /// On the node of this name; with the nodes' names, where the pods come from an API server too. Needs a tokio
-    /// runtime of several threads.
+    /// Starts counting on the node `node`. If the pods come from an API server, peers get the names of their nodes. Needs a
+    /// multi-threaded tokio runtime.
     pub fn start(pods: &Pods, node: &str) -> Result<Self> {
         let access = match pods {
             Pods::Kubernetes => Access::any(),
@@ -98,7 +98,7 @@ impl Peers {
         Ok(peers)
     }
 
-    /// Names of Services, and of what is on other nodes.
+    /// The directory that names Services, and addresses on other nodes.
     pub fn directory(&self) -> Option<Arc<Directory>> {
         self.directory.clone()
     }
@@ -115,12 +115,12 @@ impl Peers {
         }
     }
 
-    /// For the next agent.
+    /// The counts to save for the next agent.
     pub fn counts(&self) -> &PeerCounts {
         &self.counts
     }
 
-    /// From an earlier agent.
+    /// Continues with the counts of an earlier agent.
     pub fn remember(&mut self, counts: PeerCounts) {
         self.counts = counts;
         if self.directory.is_some() {
@@ -128,7 +128,8 @@ impl Peers {
         }
     }
 
-    /// Begins to count by Service, if no earlier agent did. Nobody knows which Services the failures until now were of.
+    /// Begins to count by Service, if no earlier agent did. Earlier failures are skipped, because their
+    /// Services are unknown.
     fn count_services(&mut self) {
         let PeerCounts {
             services, grown, ..
@@ -223,7 +224,7 @@ impl Peers {
         Some(node.unwrap_or_else(|| address.to_string()))
     }
 
-    /// How many keys were removed. What was written before the last removal is out of date.
+    /// How many keys were removed. State that was saved before the last removal is out of date.
     pub fn decisions(&self) -> u64 {
         self.retired
     }
@@ -256,7 +257,8 @@ impl Peers {
         }
     }
 
-    /// Kinds, Services and failures, of those that have failed. `(other)`: what is no Service, or has no name.
+    /// The number of failures by kind and Service, for those with failures. `(other)` sums addresses that are no Service,
+    /// and Services without a label of their own.
     pub fn services(&self) -> Vec<(Kind, String, u64)> {
         let all = self.counts.services.iter().flat_map(Shares::all);
         let mut failures: Vec<_> = all
@@ -269,7 +271,7 @@ impl Peers {
         failures
     }
 
-    /// Kinds, names and failures. The failures of a kind add up to those of the node.
+    /// The number of failures by kind and peer. The failures of a kind add up to those of the node.
     pub fn failures(&self) -> Vec<(Kind, String, u64)> {
         let mut failures: Vec<_> = self
             .counts
@@ -312,7 +314,7 @@ mod tests {
         }
     }
 
-    /// Keys that leave, each of which had been counted so often by then.
+    /// Returns the keys that are removed. Each has the count `failed` at its removal.
     fn retire(peers: &mut Peers, now: Instant, failed: u64) -> Vec<Key> {
         let mut over = Vec::new();
         peers.retire(now, |key| {
@@ -385,7 +387,7 @@ mod tests {
         let start = Instant::now();
         peers.update(&[(key(1, Kind::Dns), times(2))], start, 0);
         assert!(retire(&mut peers, start, 2).is_empty());
-        // One more came after the last reading.
+        // One more failure came after the last reading.
         let over = retire(&mut peers, start + IDLE, 3);
         assert_eq!(over, [key(1, Kind::Dns)]);
         peers.update(&[(key(1, Kind::Dns), times(1))], start + IDLE, 600);

@@ -2,26 +2,28 @@
 
 pub use tracer_model::event::PressureState;
 
-/// Share of the limit, in per cent, from which the table is under pressure, whatever its trend.
+/// The table is under pressure from this percentage of its limit on, whatever its trend.
 const RISING: u64 = 70;
-/// The same for [`PressureState::Critical`].
+/// The percentage for [`PressureState::Critical`].
 const CRITICAL: u64 = 90;
-/// Below this share the pressure may end.
+/// Below this percentage the pressure may end.
 const CALM: u64 = 60;
 
-/// Seconds until full below which the trend is pressure.
+/// A trend counts as pressure if the table will be full in fewer seconds than this.
 const RISING_FORECAST: f64 = 600.0;
-/// The same for [`PressureState::Critical`].
+/// The seconds for [`PressureState::Critical`].
 const CRITICAL_FORECAST: f64 = 60.0;
 
-/// Share from which a forecast can raise the pressure. Below it, a forecast would often be wrong: a pod that starts and talks
-/// to its first peers makes a trend too, and most tables are small and grow in bursts. This limit delays the warning only a
-/// little. If a table fills steadily in the time T, 0.7 T is left at this share. So the warning comes about 35 s before the
-/// first drop if the table fills in one minute, and 210 s before it if it fills in five. If the table takes more than 15
-/// minutes, its forecast falls below 600 s only above this share anyway.
+/// A forecast can raise the pressure only from this percentage of the limit on. Below it, a forecast would often be wrong: a
+/// pod that starts and talks to its first peers makes a trend too, and most tables are small and grow in bursts.
+///
+/// This threshold delays the warning only a little. If a table fills steadily in the time T, 0.7 T is left at
+/// this percentage. So the warning comes about 35 s before the first drop if the table fills in one minute, and
+/// 210 s before it if it fills in five. If the table takes more than 15 minutes, its forecast falls below 600 s
+/// only above this percentage anyway.
 const FORECAST_COUNTS: u64 = 30;
-/// Share below which forecasts are ignored. It is lower than [`FORECAST_COUNTS`], so that the pressure does not end for a moment
-/// if the table is flushed while it is being filled.
+/// Below this percentage, forecasts are ignored. It is lower than [`FORECAST_COUNTS`], so that the pressure does not end for
+/// a moment if the table is flushed while it is being filled.
 const FORECAST_IGNORED: u64 = 15;
 
 /// Seconds that a trend must have lasted before its forecast can raise the pressure. That is longer than a burst, and longer
@@ -44,9 +46,9 @@ pub struct Pressure {
     state: PressureState,
     /// Since when there has been a forecast at all, without a break.
     trend: Option<u64>,
-    /// Since when it has been below [`RISING_FORECAST`].
+    /// Since when the forecast has been below [`RISING_FORECAST`].
     soon: Option<u64>,
-    /// The same for [`CRITICAL_FORECAST`].
+    /// Since when the forecast has been below [`CRITICAL_FORECAST`].
     imminent: Option<u64>,
     calm: Option<u64>,
 }
@@ -121,7 +123,7 @@ mod tests {
 
     const NEVER: f64 = f64::INFINITY;
 
-    /// Changes while one reading is repeated, from a second to another.
+    /// Repeats one reading in each of these seconds, and returns the changes of state.
     fn hold(
         pressure: &mut Pressure,
         seconds: std::ops::Range<u64>,
@@ -179,14 +181,14 @@ mod tests {
             hold(&mut pressure, 21..50, (400, 1000, 599.0)),
             [(41, Rising)]
         );
-        // A burst on top, then for good.
+        // A short burst on top of the trend changes nothing; a lasting one does.
         assert_eq!(hold(&mut pressure, 50..55, (400, 1000, 59.0)), []);
         assert_eq!(hold(&mut pressure, 55..60, (400, 1000, 60.0)), []);
         assert_eq!(
             hold(&mut pressure, 60..80, (400, 1000, 59.0)),
             [(65, Critical)]
         );
-        // It goes on below 0.6: no calm.
+        // The trend continues, so the table is not calm although it is below 0.6 of the limit.
         assert_eq!(hold(&mut pressure, 80..200, (400, 1000, 300.0)), []);
         assert_eq!(
             hold(&mut pressure, 200..300, (400, 1000, 601.0)),
@@ -199,7 +201,7 @@ mod tests {
         let mut pressure = Pressure::default();
         assert_eq!(hold(&mut pressure, 0..100, (299, 1000, 10.0)), []);
         assert_eq!(pressure.update(100, 300, 1000, 10.0), Some(Critical));
-        // Between the two shares it does not alarm, but holds.
+        // Between `FORECAST_IGNORED` and `FORECAST_COUNTS`, a forecast cannot raise the pressure, but keeps it up.
         assert_eq!(hold(&mut pressure, 101..200, (150, 1000, 500.0)), []);
         assert_eq!(
             hold(&mut pressure, 200..300, (149, 1000, 10.0)),
@@ -221,7 +223,7 @@ mod tests {
         assert_eq!(pressure.update(62, 0, 0, NEVER), None);
     }
 
-    /// Changes of a table that is forecast second by second.
+    /// The changes of state for a table with these entries, one sample and one forecast per second.
     fn changes(limit: u32, entries: impl Iterator<Item = f64>) -> Vec<(u64, PressureState)> {
         let (mut forecast, mut pressure) = (Forecast::default(), Pressure::default());
         (0..)
@@ -237,7 +239,7 @@ mod tests {
 
     #[test]
     fn the_warning_comes_before_the_table_is_full() {
-        // Full after so many seconds; at least so many before it: the first word, and critical.
+        // Seconds until the table is full, and the minimum lead times of the first warning and of the critical state.
         for (fill, first, critical) in [(20, 5, 1), (60, 35, 35), (300, 200, 45), (1800, 580, 45)] {
             let rate = 924.0 / f64::from(fill);
             let series = (0..600 + fill).map(|s| 100.0 + rate * f64::from((s - 600).max(0)));

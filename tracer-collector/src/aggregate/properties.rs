@@ -1,5 +1,4 @@
-//! What holds of the figures whatever happens, the agent's end and its successor's beginning included: tried
-//! with made-up histories.
+//! Property tests: invariants of the figures under random sequences of events, including restarts of the agent.
 
 use std::{
     collections::BTreeMap,
@@ -20,7 +19,7 @@ use super::{
 };
 use crate::bpf::maps::Deletion;
 
-/// As the next agent finds it.
+/// Saves and loads the state, as across a restart.
 fn remembered<T: Serialize + DeserializeOwned>(state: &T) -> T {
     let mut bytes = Vec::new();
     rmp_serde::encode::write_named(&mut bytes, state).unwrap();
@@ -32,20 +31,19 @@ fn remembered<T: Serialize + DeserializeOwned>(state: &T) -> T {
 enum Event {
     /// The kernel counts under a key.
     Count(u8, u64),
-    /// From now on a key is known to be somebody's, or nobody's.
+    /// From now on, the pod sources report this owner for a key, or none.
     Own(u8, Option<u8>),
     /// Time goes by.
     Wait(u64),
-    /// The agent reads.
+    /// The agent reads the counters.
     Read,
-    /// It decides about those that have waited long enough.
+    /// The agent guesses the owners of counts that have been pending long enough.
     GiveUp,
     /// Idle keys are removed from the kernel.
     Retire,
-    /// The agent is killed; the next one knows what was written last, and at first no pod
-    /// source has answered.
+    /// The agent is killed. The next one has the last saved state, and at first no pod source has answered.
     Restart,
-    /// All who know have spoken.
+    /// All pod sources have answered.
     Hear,
 }
 
@@ -62,7 +60,7 @@ fn event() -> impl Strategy<Value = Event> {
     ]
 }
 
-/// A kernel that counts, sources that know, and the agent between them.
+/// Simulates the kernel's counters, the pod sources, and the agent between them.
 struct Node {
     ledger: Ledger<u8, u64>,
     kernel: BTreeMap<u8, u64>,
@@ -70,7 +68,7 @@ struct Node {
     known: BTreeMap<u8, Option<u8>>,
     heard: bool,
     now: Instant,
-    /// What was written last: it is whenever something was decided.
+    /// The last saved state. It is saved after each decision about an owner.
     written: Ledger<u8, u64>,
     decisions: u64,
 }
@@ -107,7 +105,7 @@ impl Node {
         }
     }
 
-    /// True where the agent has read.
+    /// Applies an event. Returns true if it was a reading.
     fn happens(&mut self, event: &Event) -> bool {
         match event {
             Event::Count(key, n) => {
@@ -168,7 +166,7 @@ proptest! {
         let mut node = Node::new(reused);
         let mut before: HashMap<Arc<Owner>, u64> = HashMap::new();
         for event in events {
-            // What has left the kernel is read first, as the engine does.
+            // Read the counters before keys are removed from the kernel, as the engine does.
             if matches!(event, Event::Retire | Event::Restart) {
                 node.happens(&Event::Read);
             }
@@ -218,7 +216,7 @@ proptest! {
                 1 => second += n,
                 2 => shares = remembered(&shares),
                 3 => {
-                    // It is removed from the kernel, and comes back.
+                    // The key is removed from the kernel, and comes back.
                     shares.remove_key(&key);
                     kernel[usize::from(key)] = 0;
                 }
@@ -262,7 +260,7 @@ proptest! {
             totals.failed += failed;
             window.note(second, totals, span);
             all.push((second, totals));
-            // The last that is as old as the window is long.
+            // The latest totals that are at least as old as the window's span.
             let last_before = |second: u64| {
                 let old = all.iter().rev().find(|(at, _)| at + span <= second);
                 old.map_or(Attempts::default(), |(_, totals)| *totals)
@@ -289,7 +287,7 @@ proptest! {
         for (wait, entries) in steps {
             second += wait;
             forecast.note(second, entries);
-            // The highest of a second counts.
+            // The highest sample of a second counts.
             last = (second, if wait == 0 { entries.max(last.1) } else { entries });
             let until = forecast.seconds_until(limit);
             prop_assert!(until >= 0.0, "{}", until);
@@ -303,7 +301,7 @@ proptest! {
         start in 0..200_u32,
         seconds in 30..120_u32,
     ) {
-        // The limit is large against the noise that is let pass, which grows with it.
+        // The tolerated noise grows with the limit, and the limit is large compared with that noise.
         let limit = start + rate * (seconds + 60);
         let mut forecast = Forecast::default();
         for second in 0..=seconds {

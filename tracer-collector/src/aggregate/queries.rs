@@ -20,16 +20,16 @@ use tracer_model::facts::QueryResult;
 use super::searches::DnsName;
 use crate::{bpf::address::address, hooks::samples::Message, settings::NamePattern};
 
-/// Most queries that are kept, and most that wait for their answers.
+/// Maximum number of ended queries that are kept, and of queries that wait for their answers.
 const MOST: usize = 12_288;
 const MOST_WAITING: usize = 4096;
-/// Most copies of one query that wait.
+/// Maximum number of waiting copies of one query.
 const MOST_COPIES: usize = 8;
-/// An answer may come so much later than usual without a fault. Nanoseconds.
+/// An answer may come this much later than usual without a fault. Nanoseconds.
 const JITTER_NS: u64 = 100_000_000;
-/// Most holes in the sample that are kept.
+/// Maximum number of gaps in the sample that are kept.
 const MOST_GAPS: usize = 256;
-/// So many of a name's last labels can form a domain.
+/// A domain consists of at most this many last labels of a name.
 const DEPTH: usize = 8;
 /// An answer with more bytes needs EDNS or TCP.
 const LARGE: u16 = 512;
@@ -49,7 +49,7 @@ pub struct Asker {
 #[derive(Clone, Debug)]
 struct Query {
     at_ns: u64,
-    /// When its answer passed, or its time was up.
+    /// When its answer was seen, or when it timed out.
     end_ns: u64,
     asker: Asker,
     own: IpAddr,
@@ -57,7 +57,7 @@ struct Query {
     /// Hashes of its last label, its last two labels and so on, and then of the whole name.
     ends: [u32; DEPTH + 1],
     kind: u16,
-    /// Those of its sample.
+    /// The flags of its sample.
     flags: u8,
     of_cluster: bool,
     is_large: bool,
@@ -78,23 +78,24 @@ impl Query {
     }
 }
 
-/// The cookie of the namespace, whether it is the server's, the client's port, and the transaction id.
+/// Matches an answer to its query: the namespace's cookie, whether this is the server's side, the client's
+/// port, and the transaction id.
 type Exchange = (u64, bool, u16, u16);
 
-/// See the module.
+/// The sampled queries: those that wait for an answer, and those that have ended in the window.
 pub struct Queries {
     slow_ns: u64,
     timeout_ns: u64,
     ignored: Vec<NamePattern>,
     hasher: RandomState,
     waiting: HashMap<Exchange, Vec<Query>>,
-    /// For each share, the time that the last answers took, if their queries were sent only once.
+    /// For each group of namespaces ([`share_of`]), the usual time until an answer. Only queries that were sent once count.
     usual_ns: Vec<u64>,
-    /// In the order in which they were decided.
+    /// The queries that have a result, in the order in which they got it.
     ended: VecDeque<Query>,
-    /// Whether a question of those has got records, and whether it has got NXDOMAIN.
+    /// For each question in `ended`: whether it has got records, and whether it has got NXDOMAIN.
     answers: HashMap<Question, [bool; 2]>,
-    /// The times in which queries of a share, or of all, may be missing.
+    /// The periods in which queries may be missing: those of one group of namespaces, or of all (`None`).
     gaps: VecDeque<(Option<u32>, Range<u64>)>,
     /// The start of the last query that failed. Truncation does not count, because it is usual.
     pub failed_ns: u64,
@@ -186,7 +187,7 @@ impl Queries {
         let took_ns = at_ns.saturating_sub(last.at_ns);
         let usual_ns = &mut self.usual_ns[share_of(exchange.0) as usize];
         let query = match copies.iter().position(|of| of.peer == last.peer) {
-            // The first copy was not lost, and the client has only repeated it while it waited.
+            // The answer is for the first copy: that was not lost, and the client only repeated it while it waited.
             Some(first) if took_ns > JITTER_NS + 2 * *usual_ns => {
                 let first = copies.remove(first);
                 copies.retain(|of| of.peer != last.peer);
@@ -236,7 +237,7 @@ impl Queries {
         }
     }
 
-    /// True if its name needs no address. A search domain may follow that name.
+    /// True if the query's name matches `--ignore-name`, so that it needs no address. A search domain may follow that name.
     fn is_ignored(&self, query: &Query) -> bool {
         let name = query.name.iter().filter(|_| !self.ignored.is_empty());
         name.flat_map(|name| (1..=name.count()).map(|labels| name.first(labels).to_string()))
@@ -253,7 +254,7 @@ impl Queries {
         if self.ended.len() >= MOST
             && let Some(oldest) = self.ended.pop_front()
         {
-            // The first gap has all that came before.
+            // The first gap covers everything before the oldest query that is kept.
             self.gaps[0].1.end = self.gaps[0].1.end.max(oldest.end_ns);
         }
         self.ended.push_back(query);
@@ -270,7 +271,7 @@ impl Queries {
         *seen
     }
 
-    /// From this time on, queries of this share or of all may be missing.
+    /// From this time on, queries of this group of namespaces, or of all (`None`), may be missing.
     pub fn begin_gap(&mut self, share: Option<u32>, at_ns: u64) {
         let mut open = self.gaps.iter().filter(|(_, of)| of.end == u64::MAX);
         if open.any(|(of, _)| of.is_none() || *of == share) {
@@ -291,13 +292,14 @@ impl Queries {
         }
     }
 
-    /// Records were lost, so the queries that wait may have had their answers.
+    /// Discards the waiting queries after records were lost, because their answers may be among those records.
     pub fn give_up(&mut self, now_ns: u64) {
         let waiting = std::mem::take(&mut self.waiting).into_values().flatten();
         self.begin_gap(None, waiting.map(|of| of.at_ns).fold(now_ns, u64::min));
     }
 
-    /// Ends the queries whose time is up, and forgets those before the window. All records until now must have been added.
+    /// Ends the queries that have timed out, and discards those before the window. All records until now must
+    /// have been added.
     pub fn expire(&mut self, now_ns: u64, from_ns: u64) {
         let mut silent = Vec::new();
         self.waiting.retain(|_, copies| {
@@ -323,7 +325,7 @@ impl Queries {
         }
     }
 
-    /// Forgets the answers that are no longer kept.
+    /// Rebuilds `answers` from the queries that are still kept.
     fn renew_answers(&mut self) {
         let ended = std::mem::take(&mut self.ended);
         self.answers.clear();
@@ -333,7 +335,7 @@ impl Queries {
         self.ended = ended;
     }
 
-    /// The result, with what is known of the same question by now.
+    /// A query's result, corrected by other answers to the same question.
     fn result(&self, query: &Query) -> QueryResult {
         let is_contradicted = query.result == QueryResult::Negative
             && self.answers.get(&query.question()) == Some(&[true; 2]);

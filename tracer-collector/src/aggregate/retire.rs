@@ -1,5 +1,5 @@
-//! Removes keys from the kernel's maps, and figures: those of pods that are gone, and if a map is nearly full, those of idle
-//! clients.
+//! Removes the keys of deleted pods from the kernel's maps, and drops their figures. If a map is nearly full, the keys of
+//! idle clients are removed too.
 
 use std::{
     collections::{HashMap, HashSet},
@@ -29,7 +29,7 @@ use crate::{
 /// pod can create thousands of network namespaces.
 const CROWDED: usize = 6_000;
 
-/// From this number of attempts on, a client may soon reach its limit in the map `ATTEMPTS`: it is half of that limit.
+/// From this number of keys on, a client may soon reach its quota in the map `ATTEMPTS`. It is half of that quota.
 const CROWDED_ATTEMPTS: usize = 2_048;
 
 impl Aggregate {
@@ -50,8 +50,8 @@ impl Aggregate {
     /// - those of namespaces whose pod has another namespace now;
     /// - those of cgroups and namespaces without an owner that have been idle for [`ledger::GRACE`].
     ///
-    /// The figures of a unit of the host end as a pod's do, once there is no unit of that name. Figures of owners that are
-    /// neither pod nor unit stay.
+    /// The figures of a host's unit are dropped like a pod's, once there is no unit of that name. The figures of owners that
+    /// are neither pod nor unit stay.
     pub fn retire(&mut self, resolver: &Resolver, now: Instant, maps: &mut impl DeleteKeys) {
         if !resolver.have_sources_answered() {
             return;
@@ -79,8 +79,8 @@ impl Aggregate {
                 ledger::GRACE
             }
         };
-        // If a map is nearly full, idle keys of live pods are removed too. Not those of neighbours: the pod's live entries are
-        // counted under them, used or not.
+        // If a map is nearly full, idle keys of live pods are removed too. The map `NEIGH` is an exception, because a pod's
+        // live neighbour entries are counted under its key even while it is idle.
         let forwarded = crowded(reading.forwarded.len());
         let (lookups, receivers) = (
             crowded(reading.dns.len()),
@@ -178,7 +178,8 @@ impl Aggregate {
             now,
             idle(drops),
             |key, owner| {
-                // Otherwise the namespace is a socket's, or one that a packet from the owner's address passed through.
+                // Only such a key names the owner's own namespace. Other keys name a socket's namespace, or one that a
+                // packet from the owner's address passed through.
                 let in_it =
                     (key.family == 0 && key.cgroup_id == 0).then(|| (owner, inode(key.net_cookie)));
                 !is_rest(key)
@@ -228,7 +229,7 @@ impl Aggregate {
             }
             self.reasons.remove_key(&key);
         }
-        // These figures end as those in the ledgers do: with the last key.
+        // As in the ledgers, an owner's figures are dropped with its last key.
         let ends_without = |holders: HashSet<Arc<Owner>>| {
             let ended = &ended;
             move |owner: &Arc<Owner>| !ended(owner) || holders.contains(owner)
@@ -239,7 +240,7 @@ impl Aggregate {
         self.reasons.retain_owners(ends_without(dropped));
         let clients = self.tcp.holders().cloned().collect();
         self.dead.retain_owners(ends_without(clients));
-        // Not earlier: the figures of an owner that is no longer in `gone` would never end.
+        // An owner must not be removed from `gone` any earlier, because its figures would then never be dropped.
         let is_over = |since: &Instant| now.duration_since(*since) >= 2 * ledger::GRACE;
         if gone.values().any(is_over) {
             let holders: HashSet<&Arc<Owner>> = (self.neigh.holders())
@@ -269,7 +270,7 @@ fn by_family(family: u32, value: &neigh::Value) -> NeighCounts {
     counts
 }
 
-/// A namespace may have used one family only.
+/// Deletes a namespace's keys of both families. It may have used only one of them.
 fn delete_neigh(net_cookie: u64, maps: &mut impl DeleteKeys) -> Deletion<NeighCounts> {
     let mut sum = Deletion::NotFound;
     for family in [AF_INET, AF_INET6] {
@@ -286,7 +287,7 @@ fn delete_neigh(net_cookie: u64, maps: &mut impl DeleteKeys) -> Deletion<NeighCo
     sum
 }
 
-/// Notes what was counted for each reason.
+/// Deletes one owner's keys, and adds the last count for each reason to `last`.
 fn delete_drops(
     keys: &[drops::Key],
     last: &mut Vec<(drops::Key, u64)>,
@@ -303,7 +304,7 @@ fn delete_drops(
     sum
 }
 
-/// The result for several keys that stand for one.
+/// Combines the results of deleting several kernel keys that are one key in the ledger.
 fn both<C>(sum: Deletion<C>, next: Deletion<C>, add: impl FnOnce(&mut C, &C)) -> Deletion<C> {
     match (sum, next) {
         (Deletion::Failed, _) | (_, Deletion::Failed) => Deletion::Failed,

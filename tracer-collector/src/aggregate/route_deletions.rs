@@ -1,5 +1,5 @@
-//! Deleted routes and routing rules that somebody may miss: those of pods that still exist, default routes, and many rules
-//! at once. That the routes of a pod are deleted when it ends is normal.
+//! Finds deletions of routes and routing rules that may break traffic: those of pods that still exist, default routes, and
+//! many rules at once. It is normal that a pod's routes are deleted when it ends.
 
 use std::{
     collections::{BTreeSet, HashMap, VecDeque},
@@ -11,16 +11,16 @@ use crate::host::route_changes::{Change, RouteKind};
 
 /// Deletions by one process belong together if no more time than this is between them.
 const GAP: Duration = Duration::from_secs(5);
-/// Time after the last deletion until it is judged. A pod that ends is gone by then, and what was only replaced is there
-/// again.
+/// Time from the last deletion until a burst is judged. By then a terminating pod is gone, and a route or rule that was only
+/// replaced is back.
 const SETTLE: Duration = Duration::from_secs(10);
 /// Fewer deleted rules than this are not reported, unless one was for the address of a pod.
 const MANY: u64 = 5;
-/// Most deletions that wait to be judged. More are not counted.
+/// Maximum number of deletions that wait to be judged. Further ones are not counted.
 const MOST_WAITING: usize = 10_000;
-/// A daemon may delete something every few seconds: then its deletions are reported in parts.
+/// Maximum length of a burst. A daemon may delete something every few seconds; its deletions are then reported in parts.
 const LONGEST: Duration = Duration::from_mins(1);
-/// Most pods that a report lists.
+/// Maximum number of pods that a report lists.
 const MOST_PODS: usize = 16;
 /// How many reports are kept, and for how long.
 const KEPT: usize = 16;
@@ -61,7 +61,7 @@ pub struct RouteDeletions {
 }
 
 impl RouteDeletions {
-    /// Takes over a change. `name` returns the name of a process.
+    /// Adds a change. `name` returns the name of a process.
     pub fn note(&mut self, change: Change, now: Instant, name: impl Fn(u32) -> Option<String>) {
         let key = (change.what, change.identity);
         if !change.is_deleted {
@@ -100,8 +100,8 @@ impl RouteDeletions {
             || (self.reported.front()).is_some_and(|(at, _)| now.duration_since(*at) > KEPT_FOR)
     }
 
-    /// Judges the deletions that are old enough. `pod_of`: the pod of this node that has that address, and had it at that
-    /// moment.
+    /// Judges the deletions that are old enough. `pod_of` returns the pod of this node that has an address now, and already
+    /// had it at the given time.
     pub fn judge(&mut self, now: Instant, pod_of: impl Fn(&IpAddr, Instant) -> Option<String>) {
         for burst in self.waiting.extract_if(.., |burst| burst.is_due(now)) {
             let deletion = burst.judge(&pod_of);
@@ -116,7 +116,7 @@ impl RouteDeletions {
         }
     }
 
-    /// Those that somebody may miss, oldest first.
+    /// The deletions that may break traffic, oldest first.
     pub fn reported(&self) -> impl Iterator<Item = &RouteDeletion> {
         self.reported.iter().map(|(_, deletion)| deletion)
     }
@@ -175,7 +175,7 @@ mod tests {
         }
     }
 
-    /// What is reported of these changes: rules, routes, default routes.
+    /// The reports for these changes: the numbers of rules, routes and default routes.
     fn reported(changes: impl IntoIterator<Item = Change>) -> Vec<(u64, u64, u64)> {
         let mut deletions = RouteDeletions::default();
         let now = Instant::now();

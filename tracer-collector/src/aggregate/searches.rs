@@ -25,16 +25,16 @@ const TWINS_NS: u64 = SECOND_NS / 2;
 const QUICK_NS: u64 = SECOND_NS / 20;
 /// A client that had no answer for this long is forgotten. Nanoseconds.
 const IDLE_NS: u64 = 600 * SECOND_NS;
-/// With this many names in progress, those of a client are decided early.
+/// With this many names in progress, a client's searches are decided early.
 const MOST_NAMES: usize = 512;
-/// The same for all clients.
+/// The limit for all clients together. Above it, the searches of the client with the most names are decided early.
 const MOST_ON_NODE: usize = 8192;
-/// Most names with the same first label, which are searched one by one.
+/// Maximum number of a client's names with the same first label, because they are searched one by one.
 const MOST_ALIKE: usize = 128;
-/// Failed names of a client that are watched for an address.
+/// This many failed names of a client are remembered, to notice when one of them gets an address.
 const WATCHED: usize = 16;
 
-/// What an answer or the time has decided.
+/// A result that follows from an answer, or from a timeout.
 #[derive(Clone, Debug)]
 pub enum Decided {
     /// Lookups have failed.
@@ -43,7 +43,7 @@ pub enum Decided {
     Found(DnsName, SocketAddr),
     /// This many queries were answered NXDOMAIN for a name that then got an address.
     Detour(u64),
-    /// The question with this tag is on the way of a search that succeeds.
+    /// The question with this tag got NXDOMAIN in a search that then succeeded.
     Passed(u64),
     /// Searches were forgotten, because there were too many.
     Incomplete,
@@ -76,7 +76,7 @@ struct Alike {
 #[derive(Default)]
 struct Client {
     names: HashMap<DnsName, Alike>,
-    /// At least the number of searches and ended names.
+    /// An upper bound for the number of searches and ended names.
     size: usize,
     failed: VecDeque<DnsName>,
     /// False for a client that asks for IPv6 addresses only.
@@ -160,7 +160,8 @@ impl Searches {
         }
     }
 
-    /// Answers of this client are missing, or of any. Only lookups that have tried every name count as failed.
+    /// Ends the searches of one client, or of all (`None`), because answers are missing. Only lookups that have tried every
+    /// name count as failed.
     pub fn give_up(&mut self, only: Option<Key>) {
         let mut give_up = |key: Key, client: &mut Client| {
             self.size -= client.size;
@@ -207,7 +208,7 @@ impl Searches {
 }
 
 impl Client {
-    /// True if it has too many names now.
+    /// Adds an answer. Returns true if the client has too many names now.
     fn add(
         &mut self,
         answer: &Answer,
@@ -287,7 +288,7 @@ impl Client {
                 .extract_if(.., |of| !of.has_tried_itself())
                 .count();
         }
-        // One is always in progress.
+        // One search is always in progress.
         if forgotten > 1 {
             decide(Decided::Incomplete);
         }

@@ -1,8 +1,8 @@
-//! Counters by owner and by a second label with too many values for a series each: ports, peers, destinations. The busiest
-//! values have a name; the others are counted together as the rest.
+//! Counters by owner and by a second label that has too many values for a series each: ports, peers, destinations. The
+//! busiest values are *named*: they have counters of their own. The others are counted together as the *rest*.
 //!
-//! New counts go to the name that is valid when they are read, so that no count moves. The counts of a value that loses its
-//! name go to the rest, so that the sum never falls.
+//! New counts go to a value's own counter only if it is named when they are read, so that no count moves. The counts of a
+//! value that is no longer named go to the rest, so that the sum never falls.
 
 use std::{collections::BTreeMap, hash::Hash};
 
@@ -11,12 +11,12 @@ use serde::{Deserialize, Serialize};
 
 /// A score falls to half in this many seconds.
 const HALF_LIFE: f64 = 60.0;
-/// A label with a score below this has been idle for long. It is removed, if it has no name.
+/// A label with a score below this has been idle for long. It is removed unless it is named.
 const IDLE: f64 = 0.01;
 
 #[derive(Debug, Serialize, Deserialize)]
 struct Score {
-    /// New counts; the older they are, the less they weigh.
+    /// The sum of the label's counts, in which older counts weigh less.
     score: f64,
     named: bool,
 }
@@ -31,7 +31,7 @@ struct Score {
 pub struct Shares<K, O, L> {
     most: usize,
     seen: HashMap<K, u64>,
-    /// New counts since names were last given.
+    /// New counts since the last [`Self::add_up`].
     fresh: Vec<(O, Option<L>, u64)>,
     counts: HashMap<O, BTreeMap<Option<L>, u64>>,
     scores: HashMap<L, Score>,
@@ -44,7 +44,7 @@ where
     O: Clone + Eq + Hash,
     L: Clone + Eq + Hash + Ord,
 {
-    /// With names for at most `most` labels.
+    /// At most `most` labels will be named.
     pub fn new(most: usize) -> Self {
         Self {
             most,
@@ -56,8 +56,8 @@ where
         }
     }
 
-    /// Adds what the kernel has counted under a key since the last time to its owner. Without a label it goes to the rest. The
-    /// figures change with the next [`Self::add_up`].
+    /// Credits `owner` with the growth of a key's `total` since the last call. Without a label, the counts go to the rest.
+    /// The figures change with the next [`Self::add_up`].
     pub fn take(&mut self, key: K, total: u64, owner: &O, label: Option<L>) {
         let seen = self.seen.entry(key).or_default();
         // Less than before: the key was removed from the kernel, which now counts from 0 again.
@@ -76,8 +76,8 @@ where
         self.fresh.push((owner.clone(), label, grown));
     }
 
-    /// Gives names, then adds the new counts under them. If no name is free, a label gets one only if it is more than twice as
-    /// busy as the idlest label with a name. `second` counts up with time.
+    /// Chooses the named labels, then adds the new counts. At the limit, a label becomes named only if it is more than twice
+    /// as busy as the idlest named label. `second` counts up with time.
     pub fn add_up(&mut self, second: u64) {
         self.give_names();
         for (owner, label, grown) in std::mem::take(&mut self.fresh) {
@@ -136,12 +136,12 @@ where
         }
     }
 
-    /// For a key that was removed from the kernel.
+    /// Forgets a key that was removed from the kernel.
     pub fn remove_key(&mut self, key: &K) {
         self.seen.remove(key);
     }
 
-    /// Drops the figures of all other owners.
+    /// Drops the counts of the owners for which `stays` is false.
     pub fn retain_owners(&mut self, mut stays: impl FnMut(&O) -> bool) {
         self.counts.retain(|owner, _| stays(owner));
         self.fresh.retain(|(owner, _, _)| stays(owner));
@@ -152,7 +152,7 @@ where
         self.counts.iter()
     }
 
-    /// The labels that have a name.
+    /// The named labels.
     pub fn named(&self) -> impl Iterator<Item = &L> {
         let named = self.scores.iter().filter(|(_, score)| score.named);
         named.map(|(label, _)| label)
@@ -209,7 +209,7 @@ mod tests {
         ports.take(1, 100, &"a", Some(1));
         ports.take(3, 60, &"a", Some(3));
         ports.add_up(2);
-        // What came before stays in the rest, and what lost its name joins it.
+        // Port 3's earlier counts stay in the rest, and those of port 2, which is no longer named, join them.
         assert_eq!((of(&ports, Some(3)), of(&ports, None)), (48, 22));
         assert_eq!(of(&ports, Some(2)), 0);
         assert_eq!(sum(&ports), 100 + 10 + 60);

@@ -1,4 +1,4 @@
-//! What becomes of a reading: whose each of its counters is.
+//! Tests which owner gets each counter of a reading.
 
 use std::{
     net::IpAddr,
@@ -24,13 +24,13 @@ impl PodSource for Changing {
 }
 
 const SPAN: Duration = Duration::from_mins(1);
-/// The pod that has it is `shop/web`; its only address is [`WEBS`].
+/// The namespace cookie of the pod `shop/web`. Its only address is [`WEBS`].
 pub const WEB: u64 = 5;
 pub const WEBS: [u8; 4] = [10, 0, 0, 5];
-/// Likewise of `shop/api`.
+/// The namespace cookie and the address of `shop/api`.
 const API: u64 = 6;
 const APIS: [u8; 4] = [10, 0, 0, 6];
-/// Nobody's that is known.
+/// A namespace cookie and an address without a known owner.
 const UNKNOWN_SOURCE: u64 = 7;
 const UNKNOWN_SOURCES: [u8; 4] = [10, 0, 0, 7];
 
@@ -58,7 +58,7 @@ fn words(address: [u8; 4]) -> [u32; 4] {
     [u32::from_ne_bytes(address), 0, 0, 0]
 }
 
-/// One of everything that is counted under a namespace and an address: `n` makes the counts differ.
+/// A reading with every kind of counter for one namespace and one address. `n` makes the counts differ.
 pub fn counted(net_cookie: u64, source: [u8; 4], n: u64) -> Reading {
     let creations = |created| neigh::Value {
         counts: neigh::Counts {
@@ -166,7 +166,7 @@ pub fn both(one: Reading, other: Reading) -> Reading {
     }
 }
 
-/// What [`counted`] comes to.
+/// Asserts that the figures match a reading from [`counted`].
 pub fn assert_is(figures: &Figures, n: u64) {
     let [v4, v6] = &figures.neigh;
     assert_eq!((v4.created, v4.table_full), (n, n + 1 + n + 3));
@@ -192,7 +192,7 @@ fn every_counter_is_attributed_to_its_owner() {
     assert_is(&node.owners[&web()], 100);
     assert_is(&node.owners[&api()], 3000);
     assert_eq!(node.pending, [0; crate::bpf::maps::HOOKS]);
-    // Two of each ledger, but drops: by socket and by address.
+    // Two decisions in each ledger, but four for drops, which have keys by socket and by address.
     assert_eq!(aggregate.decisions(), 2 * 5 + 4);
 }
 
@@ -216,7 +216,7 @@ fn unattributed_counts_are_pending_and_then_unknown() {
     let node = aggregate.figures();
     assert!(node.owners.is_empty(), "{:?}", node.owners.keys());
     let of = |hook: Hook| node.pending[hook as usize];
-    // Creations and refusals of both families, and the forwarded packets'.
+    // Creations and refusals of both families, and refusals for forwarded packets.
     assert_eq!(of(Hook::Neigh), (100 + 101) + (101 + 102) + 103);
     assert_eq!(of(Hook::Dns), 104);
     assert_eq!(of(Hook::Tcp), 105);
@@ -224,7 +224,7 @@ fn unattributed_counts_are_pending_and_then_unknown() {
     assert_eq!(aggregate.decisions(), 0);
 
     aggregate.update(reading.clone(), &resolver(), now + ledger::HOLD, 30);
-    // Those whose keys may be another's next time are given up one reading after.
+    // Keys that can get another owner are attributed to `(unknown)` one reading later.
     aggregate.update(reading, &resolver(), now + 2 * ledger::HOLD, 60);
     let node = aggregate.figures();
     assert_eq!(node.pending, [0; crate::bpf::maps::HOOKS]);
@@ -240,7 +240,7 @@ fn pod_beyond_the_limit_counts_as_other() {
     resolver.set_host(crate::pods::Host::Cookie(1));
     let now = Instant::now();
     aggregate.update(counted(WEB, WEBS, 100), &resolver, now, 0);
-    // Entries of the host's devices are the kernel's, which needs no room, nor does what nobody owns.
+    // Entries of the host's devices belong to the kernel. Neither the kernel nor unknown owners count towards the limit.
     let mut host = counted(1, UNKNOWN_SOURCES, 0);
     host.neigh.truncate(1);
     let (key, value) = host.neigh[0];
@@ -255,7 +255,7 @@ fn pod_beyond_the_limit_counts_as_other() {
     assert_is(&owners[&Owner::other()], 3000);
     assert_eq!(owners[&kernel].neigh[0].table_full, 1);
 
-    // With more room at the next start what was other's stays other's, and the next pod has a name.
+    // After a restart with a higher limit, the counts of `(other)` stay there, and the next pod gets its own figures.
     let bytes = rmp_serde::to_vec_named(&aggregate).unwrap();
     let written: Aggregate = rmp_serde::from_slice(&bytes).unwrap();
     let mut next = written.restored(SPAN, 2);
@@ -273,7 +273,7 @@ fn pod_beyond_the_limit_counts_as_other() {
     assert_eq!(owners[&api()].dns.queries, 104);
 }
 
-/// What another agent has counted is of no window: nobody knows when it was.
+/// An earlier agent's counts belong to no window, because their time is unknown.
 #[test]
 fn ratios_exclude_counts_from_before_the_agent_started() {
     let of = |lookups: u64, failed| {
@@ -304,7 +304,7 @@ fn ratios_exclude_counts_from_before_the_agent_started() {
     assert_eq!(ratios(&next), [Some(0.5), Some(0.5), None]);
 }
 
-/// However late a pod gets its name: what was there when the agent began was nobody's for a while.
+/// Counts from before the agent's start stay out of the window, even if their pod is found only later.
 #[test]
 fn late_attribution_does_not_make_old_failures_recent() {
     let pods = Arc::new(Mutex::new(Vec::new()));
@@ -331,7 +331,7 @@ fn late_attribution_does_not_make_old_failures_recent() {
     let figures = &node.owners[&web()];
     assert_eq!(figures.dns.outcomes[dns::Outcome::Timeout as usize], 103);
     assert_eq!(figures.dns_ratio, Some(1.0), "three of three");
-    // The same for a key that comes to a pod which others have been counted for.
+    // The same holds for a new key of a pod that already has counts under other keys.
     let mut more = of(103);
     let key = dns::Key {
         cgroup_id: 9,
@@ -340,13 +340,13 @@ fn late_attribution_does_not_make_old_failures_recent() {
     more.dns.push((key, of(50).dns[0].1));
     aggregate.update(more.clone(), &resolver, now, 2);
     assert_eq!(aggregate.figures().owners[&web()].dns_ratio, Some(1.0));
-    // And one that leaves takes nothing of it along.
+    // The ratio also stays the same when that key is removed.
     more.dns.pop();
     aggregate.update(more, &resolver, now, 3);
     assert_eq!(aggregate.figures().owners[&web()].dns_ratio, Some(1.0));
 }
 
-/// Counts that wait for a name, and how a key that was counted anew is recognized.
+/// The number of events is used for pending counts, and to recognise a key that counts from 0 again.
 #[test]
 fn event_count_sums_all_kinds_of_counters() {
     let mut connections = tcp::Counts::default();
@@ -458,6 +458,6 @@ fn node_totals_come_from_the_kernels_node_counters() {
     assert_eq!(node.total.tcp.results[0], 7);
     assert_eq!(node.drops, [(2, 9), (77, 8)]);
     assert_eq!(node.ring[1].sent, 6);
-    // What has failed since it was first looked at has an episode, what had failed before has none.
+    // Only failures after the first reading start an episode.
     assert_eq!(node.total.episodes.len(), 1);
 }

@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 /// Attempts and failures since counting began.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Attempts {
-    /// All.
+    /// All attempts.
     pub all: u64,
     /// Those that failed.
     pub failed: u64,
@@ -36,7 +36,8 @@ impl Window {
         }
     }
 
-    /// Attempts and failures in the window, at least 0: totals can fall when figures of an owner end.
+    /// Attempts and failures in the window. They are clamped at 0, because totals can fall when an owner's
+    /// figures are dropped.
     pub fn counts(&self) -> Attempts {
         let now = self.seconds.back().map_or(self.base, |(_, now)| *now);
         Attempts {
@@ -77,7 +78,7 @@ mod tests {
         assert_eq!(window.ratio(), Some(1.0));
         window.note(5, at(20, 10), 10);
         assert_eq!(window.ratio(), Some(0.5));
-        // Second 1 leaves: ten attempts without a failure remain.
+        // Second 1 drops out of the window: ten attempts without a failure remain.
         window.note(11, at(20, 10), 10);
         assert_eq!(window.ratio(), Some(0.0));
         window.note(15, at(20, 10), 10);

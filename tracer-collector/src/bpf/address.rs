@@ -16,7 +16,7 @@ pub fn address(family: u16, words: [u32; 4]) -> IpAddr {
     }
 }
 
-/// The other way round.
+/// The inverse of [`address`].
 pub fn words(address: IpAddr) -> [u32; 4] {
     let mut words = [0; 4];
     match address {

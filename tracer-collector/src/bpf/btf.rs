@@ -1,4 +1,4 @@
-//! What the running kernel's BTF has: offsets of fields, values of enums, indices of arguments.
+//! Reads the running kernel's BTF: offsets of fields, values of enums, indices of arguments.
 
 use std::{
     cell::OnceCell,
@@ -11,7 +11,7 @@ use btf_rs::{Backend, BtfType, Struct, Type};
 
 /// Where the kernel shows its own BTF.
 pub const VMLINUX: &str = "/sys/kernel/btf/vmlinux";
-/// The size of the index of names.
+/// The number of buckets in the index of names.
 const BUCKETS: usize = 4096;
 
 /// The running kernel's type information. Parsed on demand, meant to be dropped after start.
@@ -33,7 +33,7 @@ impl Btf {
                 path.display()
             );
         }
-        // Mapped, it costs 3 ms and 1 MB; older kernels refuse to map their BTF.
+        // Mapping the file costs 3 ms and 1 MB. Older kernels refuse to map their BTF, so it is read there.
         let btf = btf_rs::Btf::from_file_with_backend(path, Backend::Mmap)
             .or_else(|_| btf_rs::Btf::from_file(path))
             .with_context(|| format!("cannot read the kernel's BTF at {}", path.display()))?;
@@ -44,7 +44,7 @@ impl Btf {
         })
     }
 
-    /// The type information of a kernel module on top of this, where the module is loaded.
+    /// The type information of a kernel module, on top of the kernel's. Fails unless the module is loaded.
     pub fn module(&self, name: &str) -> Result<Self> {
         let path = Path::new("/sys/kernel/btf").join(name);
         let btf = btf_rs::Btf::from_split_file(&path, &self.types)
@@ -149,7 +149,7 @@ impl Btf {
     /// How many raw arguments a tracepoint has.
     pub fn tracepoint_arguments(&self, tracepoint: &str) -> Result<u32> {
         let parameters = self.tracepoint(tracepoint)?.len();
-        Ok(u32::try_from(parameters)?.saturating_sub(1)) // without the probe's own
+        Ok(u32::try_from(parameters)?.saturating_sub(1)) // without the probe's own `void *`
     }
 
     /// Parameters of a tracepoint's probe.
@@ -171,7 +171,7 @@ impl Btf {
         }
     }
 
-    /// Follows pointers, typedefs and qualifiers to what they mean.
+    /// Follows pointers, typedefs and qualifiers to the underlying type.
     fn follow(&self, from: &dyn BtfType) -> Result<Type> {
         let mut found = self.types.resolve_chained_type(from)?;
         while matches!(
@@ -220,7 +220,7 @@ impl Btf {
         ids
     }
 
-    /// The name of a type that somebody may ask for.
+    /// The name of a type, if it is of a kind that is looked up by name.
     fn name_of(&self, kind: &Type) -> Option<String> {
         match kind {
             Type::Struct(_) | Type::Enum(_) | Type::Typedef(_) | Type::Func(_) => {

@@ -1,4 +1,4 @@
-//! The user half of hook `cgroups`: reads the names of new cgroups.
+//! The user-space half of the hook `cgroups`: reads the names of new cgroups.
 
 use std::{ffi::CStr, mem::offset_of};
 
@@ -7,11 +7,11 @@ use zerocopy::FromBytes as _;
 
 use crate::bpf::maps::Ring;
 
-/// The names that nobody has taken yet. Dropping it loses them.
+/// The names that have not been read yet. Dropping this loses them.
 pub struct Names(Ring);
 
 impl Names {
-    /// Of a ring that holds nothing else.
+    /// `ring` must hold only the names of cgroups.
     pub fn of(ring: Ring) -> Self {
         Self(ring)
     }
@@ -27,12 +27,12 @@ impl Names {
     }
 }
 
-/// `None`: no name could be read.
+/// Decodes a cgroup's id and path. `None` if no path could be read.
 pub(crate) fn decode(bytes: &[u8]) -> Option<(u64, String)> {
     let (made, _) = Made::<0>::ref_from_prefix(bytes).ok()?;
     let path = bytes.get(offset_of!(Made<0>, path)..)?;
     let path = CStr::from_bytes_until_nul(path).ok()?;
-    // As a walk would find it.
+    // The same text that a walk of the hierarchy would give.
     let path = path.to_string_lossy().into_owned();
     path.starts_with('/').then_some((made.id, path))
 }

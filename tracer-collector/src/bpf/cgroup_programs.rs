@@ -1,4 +1,4 @@
-//! Programs of others at a cgroup that leave no place for tracer's.
+//! Finds other software's programs at a cgroup that prevent tracer from attaching its own.
 
 use std::{fs::File, os::fd::AsFd as _, path::Path};
 
@@ -8,8 +8,8 @@ use aya::programs::loaded_programs;
 use super::obstacle::{self, Obstacle};
 use crate::sys::{AttachedPrograms, programs_at};
 
-/// `BPF_F_ALLOW_MULTI` (include/uapi/linux/bpf.h). The kernel attaches several programs at one place of a cgroup only if
-/// all have it (`__cgroup_bpf_attach`, kernel/bpf/cgroup.c). tracer's always have.
+/// `BPF_F_ALLOW_MULTI` (include/uapi/linux/bpf.h). The kernel allows several programs at one attach point of a cgroup only
+/// if all have this flag (`__cgroup_bpf_attach`, kernel/bpf/cgroup.c). tracer's programs always have it.
 const ALLOW_MULTI: u32 = 1 << 1;
 
 /// `BPF_CGROUP_INET_INGRESS` and `BPF_CGROUP_INET_EGRESS`, where the hook `dns` attaches.
@@ -40,7 +40,7 @@ fn is_exclusive(programs: &AttachedPrograms) -> bool {
     !programs.ids.is_empty() && programs.flags & ALLOW_MULTI == 0
 }
 
-/// As `bpftool prog show` has them. The kernel gives the names with `CAP_SYS_ADMIN` only, the ids always.
+/// The programs' names and ids, as `bpftool prog show` prints them. Names need `CAP_SYS_ADMIN`; ids are always available.
 fn names(ids: &[u32]) -> String {
     let known: Vec<_> = loaded_programs().filter_map(Result::ok).collect();
     let name = |id: &u32| {
@@ -66,7 +66,7 @@ mod tests {
         assert!(is_exclusive(&attached(0, &[7])));
         assert!(is_exclusive(&attached(1, &[7]))); // BPF_F_ALLOW_OVERRIDE
         assert!(!is_exclusive(&attached(ALLOW_MULTI, &[7, 8])));
-        // The flags of the last one remain.
+        // The flags remain after the last program is detached.
         assert!(!is_exclusive(&attached(0, &[])));
     }
 }

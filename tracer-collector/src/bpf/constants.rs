@@ -8,7 +8,8 @@ use tracer_common::programs::{CONSTANT_PLACEHOLDER, constant_id};
 
 use super::elf;
 
-/// `BPF_LD | BPF_IMM | BPF_DW` (include/uapi/linux/bpf.h). Each half of this long instruction ends with four bytes of its number.
+/// `BPF_LD | BPF_IMM | BPF_DW` (include/uapi/linux/bpf.h). Each half of this 16-byte instruction ends with four bytes of its
+/// immediate value.
 const LOAD: u8 = 0x18;
 
 /// The object with these values. The other constants keep their defaults.
@@ -40,7 +41,7 @@ pub fn set(object: &[u8], values: &[(&str, &[u8])]) -> Result<Vec<u8>> {
     Ok(changed)
 }
 
-/// The id of the constant that this long instruction loads, if it loads one.
+/// The id of the constant that this 16-byte instruction loads, if it loads one.
 fn placeholder(low: [u8; 8], high: [u8; 8]) -> Option<u32> {
     let number = |half| (u64::from_le_bytes(half) >> 32) as u32;
     (low[0] == LOAD && number(high) == CONSTANT_PLACEHOLDER).then(|| number(low))
@@ -53,7 +54,7 @@ mod tests {
     use super::*;
     use crate::bpf::elf::OBJECT;
 
-    /// The numbers of all long instructions.
+    /// The immediate values of all 16-byte instructions.
     fn numbers(object: &[u8]) -> Vec<u64> {
         let half = |bytes: [u8; 8]| u64::from_le_bytes(bytes) >> 32;
         let sections = elf::code(object).unwrap().into_iter();

@@ -11,7 +11,8 @@ use tracer_common::programs::CAST_PLACEHOLDER;
 use super::{btf::Btf, elf, test_settings::is_without};
 
 const FUNCTION: &str = "bpf_rdonly_cast";
-/// What addresses are cast to: 16 bytes without pointers, so that whatever is read is a plain number to the verifier.
+/// The type that addresses are cast to. It has 16 bytes and no pointers, so the verifier treats every read as a
+/// plain number.
 const BYTES: &str = "in6_addr";
 
 /// `BPF_JMP | BPF_CALL`, and the source register `BPF_PSEUDO_KFUNC_CALL` (include/uapi/linux/bpf.h).

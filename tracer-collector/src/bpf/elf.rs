@@ -1,4 +1,4 @@
-//! The eBPF object, and where its sections are, for changes to it before it is loaded.
+//! The eBPF object, and the positions of its sections, so that it can be patched before it is loaded.
 
 use std::{collections::HashMap, ops::Range};
 
@@ -12,7 +12,7 @@ pub static OBJECT: &[u8] = aya::include_bytes_aligned!(concat!(env!("OUT_DIR"), 
 
 const READ_ONLY: &str = ".rodata";
 
-/// The bytes of an object that a section takes.
+/// The byte range of a section in the object.
 pub fn section(object: &[u8], name: &str) -> Result<Range<usize>> {
     let file = parse(object)?;
     let range = file
@@ -22,7 +22,7 @@ pub fn section(object: &[u8], name: &str) -> Result<Range<usize>> {
     checked(object, range)
 }
 
-/// The bytes of an object that are instructions, by section.
+/// The byte ranges of the sections with instructions.
 pub fn code(object: &[u8]) -> Result<Vec<Range<usize>>> {
     parse(object)?
         .sections()
@@ -32,7 +32,7 @@ pub fn code(object: &[u8]) -> Result<Vec<Range<usize>>> {
         .collect()
 }
 
-/// The bytes of an object that each read-only global takes.
+/// The byte range of each read-only global in the object.
 pub fn read_only_globals(object: &[u8]) -> Result<HashMap<&str, Range<usize>>> {
     let file = parse(object)?;
     let data = file.section_by_name(READ_ONLY).map(|of| of.index());
@@ -49,7 +49,7 @@ pub fn read_only_globals(object: &[u8]) -> Result<HashMap<&str, Range<usize>>> {
         .collect()
 }
 
-/// The object with this instruction instead of each that `is_wanted`.
+/// A copy of the object in which `by` replaces each instruction that `is_wanted` accepts.
 pub fn replaced(
     object: &[u8],
     is_wanted: impl Fn(&[u8; 8]) -> bool,
@@ -58,7 +58,7 @@ pub fn replaced(
     let code = code(object)?;
     let mut object = object.to_vec();
     for section in code {
-        // The second half of a long instruction has the operation 0, so it looks like no other.
+        // The second half of a 16-byte instruction has the opcode 0, so it cannot be mistaken for another instruction.
         for instruction in object[section].as_chunks_mut().0 {
             if is_wanted(instruction) {
                 *instruction = by;

@@ -1,8 +1,8 @@
-//! The atomic compare-and-exchange of the eBPF object, for kernels that do not have it.
+//! Removes the atomic compare-and-exchange from the eBPF object, for kernels that do not have it.
 //!
-//! The programs take slots in a table with it (`tracer-ebpf/src/dns/slots.rs`). Kernels before 5.12 do not know the
-//! instruction, and arm64 cannot compile it before 5.18 (arch/arm64/net/bpf_jit_comp.c). There it is replaced, so that
-//! every attempt to take a place fails: all entries are in the hash maps then, which takes longer and counts the same.
+//! The programs use it to claim slots in a table (`tracer-ebpf/src/dns/slots.rs`). Kernels before 5.12 do not know the
+//! instruction, and arm64 cannot compile it before 5.18 (arch/arm64/net/bpf_jit_comp.c). There it is replaced, so that every
+//! attempt to claim a slot fails. All entries are then in the hash maps, which is slower but gives the same counts.
 
 use std::env::consts::ARCH;
 
@@ -13,18 +13,18 @@ use super::{elf, features::Features, test_settings::is_without};
 /// `BPF_STX | BPF_ATOMIC | BPF_DW`, and `BPF_CMPXCHG` in the immediate (include/uapi/linux/bpf.h).
 const ATOMIC: u8 = 0xdb;
 const EXCHANGE: [u8; 4] = 0xf1_u32.to_le_bytes();
-/// `r0 = 1`: an old state that is neither that of a free place nor the mark of a claim, so every claim fails.
+/// `r0 = 1`: an old value that means neither a free slot nor a claimed one, so every claim fails.
 const ONE_WAS_THERE: [u8; 8] = [0xb7, 0, 0, 0, 1, 0, 0, 0];
 
-/// True if the kernel has the instruction, and can walk through arrays, which entries in places need. Its BTF does not
-/// list instructions, so this looks for helpers that came one version later.
+/// True if the kernel has the instruction, and can iterate over arrays, which entries in slots need. Its BTF does not list
+/// instructions, so this looks for helpers that came one version later.
 pub fn has_exchange(features: &Features) -> bool {
     let walks = features.has_helper("bpf_for_each_map_elem"); // 5.13
     let compiles = ARCH != "aarch64" || features.has_helper("bpf_kptr_xchg"); // 5.19
     walks && compiles && !is_without("cmpxchg")
 }
 
-/// The object without it.
+/// The object without the instruction.
 pub fn removed(object: &[u8]) -> Result<Vec<u8>> {
     let is_exchange = |found: &[u8; 8]| found[0] == ATOMIC && found[4..] == EXCHANGE;
     elf::replaced(object, is_exchange, ONE_WAS_THERE)
@@ -53,7 +53,7 @@ mod tests {
             .chunks_exact(8)
             .zip(without.chunks_exact(8))
             .filter(|(before, after)| before != after);
-        // An instruction may lie across two of these.
+        // An instruction may span two of these chunks.
         assert!((found..=2 * found).contains(&changed.count()));
         assert_eq!(removed(&without).unwrap(), without);
         aya_obj::Object::parse(&without).unwrap();

@@ -1,5 +1,5 @@
-//! What the running kernel has for the programs, besides fields: tracepoints, BPF helpers, functions
-//! to attach to. All by its BTF, never by its version: distributions carry much of newer kernels.
+//! The running kernel's features that the programs need, besides fields: tracepoints, BPF helpers, and functions to attach
+//! to. All are detected by BTF, never by the kernel's version, because distributions backport many features.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -12,8 +12,7 @@ pub use tracer_common::programs::PROGRAMS;
 use super::{btf::Btf, direct_reads::Cast, obstacle::Obstacle, test_settings::is_without};
 use crate::host::platform;
 
-/// What came after 5.10, the oldest kernel that tracer runs on, and when; for the reasons that
-/// people read.
+/// Features that came after 5.10, the oldest kernel that tracer runs on, with their versions. Used in messages for people.
 const SINCE: &[(&str, &str)] = &[
     ("bpf_for_each_map_elem", "5.13"),
     ("inet_sk_error_report", "5.14"),
@@ -31,16 +30,17 @@ const FUNCTIONS: &[&str] = &[
     "sk_error_report",
 ];
 
-/// What each map was charged (include/linux/bpf.h, 5.3 to 5.10).
+/// The type that records each map's memory charge (include/linux/bpf.h, 5.3 to 5.10).
 const MAP_MEMORY: &str = "bpf_map_memory";
-/// What made maps that allocate at run time safe for tracing programs (6.1). Older kernels warn of them, or refuse them
-/// if built with `PREEMPT_RT`.
+/// The allocator that made maps which allocate at run time safe for tracing programs (6.1). Older kernels warn about such
+/// maps, or refuse them if built with `PREEMPT_RT`.
 const MEM_ALLOC: &str = "bpf_mem_alloc";
 
-/// What outlives an fexit that is detached while tasks sleep in the function (include/linux/bpf.h; 5.12, 5.11.11, 5.10.28).
+/// The type that keeps an fexit's code alive if it is detached while tasks sleep in the function (include/linux/bpf.h; 5.12,
+/// 5.11.11, 5.10.28).
 const TRAMP_IMAGE: &str = "bpf_tramp_image";
 
-/// As sysctl(8) has it.
+/// The setting's name for sysctl(8).
 pub const PANIC_ON_WARN: &str = "kernel.panic_on_warn";
 
 /// Contained in the version string (`uname -v`) of kernels that are built with it.
@@ -49,18 +49,18 @@ const PREEMPT_RT: &str = "PREEMPT_RT";
 /// What the kernel has, according to its BTF.
 #[derive(Clone, Debug, Default)]
 pub struct Features {
-    /// `kfree_skb` has the reason of each drop, and netfilter has a reason: since 5.18. 5.17's few are
-    /// numbered from 0, which means since then that nothing was dropped.
+    /// True if `kfree_skb` has the reason of each drop, and netfilter has a reason: since 5.18. The few reasons of 5.17 are
+    /// numbered from 0, which in later kernels means that nothing was dropped.
     pub drop_reasons: bool,
-    /// A namespace has its cookie from its making: since 5.12. Before, it was given one when it
-    /// was first asked for (`atomic64_t`), so most have none.
+    /// True if a namespace gets its cookie when it is created: since 5.12. Older kernels assign the cookie when it is first
+    /// asked for (`atomic64_t`), so most namespaces have none.
     pub net_cookie: bool,
-    /// What lets programs read kernel memory without a helper: since 6.2.
+    /// The cast that lets programs read kernel memory without a helper: since 6.2.
     pub cast: Option<Cast>,
     types: BTreeSet<&'static str>,
     tracepoints: BTreeSet<&'static str>,
     helpers: BTreeSet<String>,
-    /// With their ids in the kernel's BTF.
+    /// The functions to attach to, with their ids in the kernel's BTF.
     functions: BTreeMap<&'static str, u32>,
 }
 
@@ -118,7 +118,7 @@ impl Features {
         self.types.contains(TRAMP_IMAGE) || self.has_helper("bpf_for_each_map_elem")
     }
 
-    /// Why no program is loaded on this node: the kernel would refuse all that count something, or panic.
+    /// Why no program may be loaded on this node: the kernel would refuse all programs that count, or would panic.
     pub fn why_never(&self) -> Option<(Obstacle, String)> {
         let uname = rustix::system::uname();
         let panics = fs::read_to_string("/proc/sys/kernel/panic_on_warn")
@@ -126,7 +126,7 @@ impl Features {
         self.why_refused(&uname.version().to_string_lossy(), panics)
     }
 
-    /// `version`: as `uname -v` has it. `panics`: on a warning.
+    /// `version`: the output of `uname -v`. `panics`: true if the kernel panics on a warning.
     fn why_refused(&self, version: &str, panics: bool) -> Option<(Obstacle, String)> {
         if !self.warns_of_maps() {
             None
@@ -192,7 +192,7 @@ impl Features {
     }
 }
 
-/// In which kernel something came, where it is worth a word.
+/// A note for messages about the kernel version that added a feature. Empty unless it is in [`SINCE`].
 fn since(name: &str) -> String {
     SINCE
         .iter()

@@ -1,9 +1,8 @@
-//! Global functions of the eBPF object, for kernels that do not take them.
+//! Makes global functions of the eBPF object static, for kernels that do not accept them.
 //!
-//! The verifier walks through a global function once, whoever calls it, with arguments of which it knows
-//! the types only. Kernels before 5.12 take no addresses among these (`btf_prepare_func_args`,
-//! kernel/bpf/btf.c): there such functions are made static, and walked through for each call. Those that take only numbers
-//! stay global, which works since 5.6.
+//! The verifier checks a global function once for all callers, and knows only the types of its arguments. Kernels before
+//! 5.12 accept no pointers as arguments (`btf_prepare_func_args`, kernel/bpf/btf.c). There such functions are made static,
+//! and are checked again for each call. Functions that take only numbers stay global, which works since 5.6.
 
 use anyhow::{Context as _, Result, bail, ensure};
 use zerocopy::{
@@ -21,12 +20,12 @@ struct Header {
     _version: u8,
     _flags: u8,
     len: U32,
-    /// Where the types begin behind the header.
+    /// The offset of the types, from the end of the header.
     types: U32,
     types_len: U32,
 }
 
-/// `struct btf_type`, which some kinds follow with more.
+/// `struct btf_type`. For some kinds, more data follows it.
 #[repr(C)]
 #[derive(FromBytes, Immutable, IntoBytes, KnownLayout, Unaligned)]
 struct Type {
@@ -50,13 +49,13 @@ const DATASEC: u32 = 15;
 const DECL_TAG: u32 = 17;
 const ENUM64: u32 = 19;
 
-/// True if the kernel takes addresses as arguments of global functions. Its BTF does not show it, so this looks for a helper
-/// that came one version later.
+/// True if the kernel accepts pointers as arguments of global functions. Its BTF does not show that, so this looks for a
+/// helper that came one version later.
 pub fn takes_globals(features: &Features) -> bool {
     features.has_helper("bpf_for_each_map_elem")
 }
 
-/// The object, with all functions static that take or return anything but integers.
+/// A copy of the object in which all functions that take or return anything but integers are static.
 pub fn without_pointer_globals(object: &[u8]) -> Result<Vec<u8>> {
     let btf = section(object, ".BTF")?;
     let mut object = object.to_vec();
@@ -67,7 +66,7 @@ pub fn without_pointer_globals(object: &[u8]) -> Result<Vec<u8>> {
         [header.len, header.types, header.types_len].map(|field| field.get() as usize);
     let start = len + types;
     let mut types = btf.get_mut(start..start + types_len).context(CUT)?;
-    // Each with what follows it. The first has the id 1.
+    // Each type with the data that follows it. The first has the id 1.
     let mut all: Vec<(&mut Type, &[u8])> = Vec::new();
     while !types.is_empty() {
         let (of_type, rest) = Type::mut_from_prefix(types).ok().context(CUT)?;

@@ -72,11 +72,11 @@ pub struct Loaded {
     pub hooks: Vec<HookStatus>,
     /// Where programs and attachments are pinned, if they are.
     pins: Option<Pins>,
-    /// The attachments that are, by program.
+    /// The pinned attachments, by program.
     links: HashMap<String, PinnedLink>,
     /// Results of the verifier for the programs that were loaded in parallel, until each is needed.
     verdicts: Verdicts,
-    /// True if the programs at the ends of sends are attached.
+    /// True if the fexit programs at the end of UDP sends are attached.
     sees_sends: bool,
     /// True if user space can run the programs that are attached to nothing.
     runs: bool,
@@ -86,8 +86,8 @@ pub struct Loaded {
 }
 
 impl Loaded {
-    /// Loads every hook that this kernel supports. `attach` false loads only: what `doctor` does. With a
-    /// state directory, what is pinned there continues. `functions`: from [`functions`].
+    /// Loads every hook that this kernel supports. If `attach` is false, it only loads them, as `doctor` does. With a state
+    /// directory, it continues with the maps and programs that are pinned there. `functions` comes from [`functions`].
     pub fn load(
         parameters: &Parameters,
         offsets: &Offsets,
@@ -100,7 +100,7 @@ impl Loaded {
             return Err(obstacle::error(obstacle, why));
         }
         let declared = object_maps::declared()?;
-        // Before the wait for the functions: a new loader parses the kernel's BTF, which takes as long.
+        // Created before the wait for the functions' addresses: a new loader parses the kernel's BTF, which takes as long.
         let mut first_loader = Some(loader());
         let functions = functions.ranges();
         let no_collections = why_no_collections(&functions);
@@ -112,13 +112,13 @@ impl Loaded {
             Some(state) => state.fit_maps(declared.clone()).map_err(explained)?,
             None => Vec::new(),
         };
-        // Programs are attached to the root that their agent saw.
+        // Programs are attached to the cgroup root that their agent saw, so the root is part of the fingerprint.
         let root = cgroup::mount_point().and_then(|root| Ok(fs::metadata(root)?.ino()));
         let root = root.ok();
         let no_runs = refusal::of_running();
         let hidden = functions.as_ref().err().map(|why| format!("{why:#}"));
-        // Names before what is counted under them; drops and answers before queries: no query is
-        // counted whose end could go unseen.
+        // The order matters. Cgroup names come before the counters that use them. Drops and answers come before queries, so
+        // that the end of every counted query is seen.
         let plans = [
             Hook::Cgroups,
             Hook::Drops,
@@ -202,7 +202,7 @@ impl Loaded {
         for (program, instructions) in programs.hooks.iter().flat_map(|status| &status.verified) {
             tracing::debug!("verified {program}: {instructions} instructions");
         }
-        // With nothing to count, those that count go on.
+        // If no hook of this build counts, the programs of an earlier build stay active.
         if attach && programs.counts() {
             programs.activate(build)?;
             write_reasons(
@@ -218,7 +218,7 @@ impl Loaded {
         Ok((programs, maps))
     }
 
-    /// Gives the verifier what the hooks are made of, but what is in the state directory already.
+    /// Runs the verifier on the hooks' programs, except those that are pinned in the state directory already.
     fn verify(&mut self, plans: &[(Hook, Result<Plan>)], offsets: &Offsets) {
         let plans = plans.iter().filter_map(|(_, plan)| plan.as_ref().ok());
         let mut names: Vec<_> = plans.flat_map(|plan| plan.load.iter().copied()).collect();
@@ -235,8 +235,8 @@ impl Loaded {
         self.verdicts = verify::all(&mut self.ebpf, &names, &offsets.features);
     }
 
-    /// Why the kernel has refused a program, if it has. Not of those at the ends of sends and at socket calls, which many
-    /// kernels refuse.
+    /// Why the kernel has refused a program, if it has. Ignores the programs at the end of sends and at socket calls, which
+    /// many kernels refuse.
     fn first_refusal(&self) -> Option<&anyhow::Error> {
         let optional = || mechanisms::sends().chain(mechanisms::socket_calls());
         self.verdicts
@@ -282,7 +282,7 @@ impl Loaded {
         Probe::take(&mut self.ebpf)
     }
 
-    /// The second-best way to find what removes an entry, if the stack does not show it.
+    /// The fallback for finding out what removes a neighbour entry, if the kernel stack does not show it.
     fn watch_periodic_work(&mut self, attach: bool, why: &str) {
         if self.hooks[Hook::Gc as usize].state == State::Unavailable {
             return;
@@ -301,7 +301,7 @@ impl Loaded {
             });
         }
         if result.is_err() {
-            // One without the other would call all work periodic.
+            // With only one of the two programs, all work would count as periodic.
             for (name, _) in marks() {
                 self.unload(name);
             }
@@ -320,8 +320,8 @@ impl Loaded {
         self.degrade(Hook::Gc, &format!("{lost}: {why}"));
     }
 
-    /// Where the kernel can: the queries that never become a packet. Attached by `doctor` too, for some
-    /// kernels take the programs and cannot attach them.
+    /// Watches for queries that never become a packet, if the kernel allows it. `doctor` attaches these programs too,
+    /// because some kernels load them but cannot attach them.
     fn watch_sends(&mut self, offsets: &Offsets) {
         if !self.is_attached(Hook::Dns) {
             return;
@@ -345,7 +345,7 @@ impl Loaded {
         }
     }
 
-    /// The hook runs, but not as well as it should.
+    /// Marks a hook as degraded: it runs, but not as well as it should.
     fn degrade(&mut self, hook: Hook, why: &str) {
         let status = &mut self.hooks[hook as usize];
         if status.state == State::Attached {
@@ -354,8 +354,8 @@ impl Loaded {
         }
     }
 
-    /// Takes over the program that is pinned, or pins one that has passed the verifier. Gives the instructions
-    /// that the verifier walked through, if the kernel reports them.
+    /// Takes over the pinned program, or pins one that has passed the verifier. Returns the number of instructions that the
+    /// verifier processed, if the kernel reports it.
     pub(super) fn load_program(&mut self, name: &str) -> Result<Option<u32>> {
         if test_settings::is_without(&format!("load:{name}")) {
             return Err(anyhow!("disabled by TRACER_WITHOUT"));
@@ -404,7 +404,7 @@ impl Loaded {
         self.hooks[hook as usize].state.counts()
     }
 
-    /// Takes everything out of the kernel that holds on to a hook, unless the next agent continues it.
+    /// Removes all programs of the hooks from the kernel, unless they are pinned for the next agent.
     pub fn detach(&mut self) {
         if self.pins.is_some() {
             return;
@@ -415,7 +415,7 @@ impl Loaded {
         }
     }
 
-    /// Runs that the kernel skipped because the program was at work on that CPU already, by hook.
+    /// Runs that the kernel skipped because the program was already running on that CPU, by hook.
     /// The kernel shows them since 5.12.
     pub fn misses(&self) -> Vec<(Hook, u64)> {
         Hook::ALL
@@ -462,8 +462,8 @@ fn object(offsets: &Offsets, cast: Option<Cast>) -> Result<Cow<'static, [u8]>> {
     Ok(object)
 }
 
-/// Writes what the kernel's drop reasons mean for the programs. Until this build `is_active`, those of an earlier one
-/// may read the map, and would take [`AT_ITS_DESTINATION`] for every packet.
+/// Writes the meanings of the kernel's drop reasons for the programs. Reasons marked [`AT_ITS_DESTINATION`] are left out
+/// until this build `is_active`: an earlier build's programs may read the map until then, and would count every such packet.
 fn write_reasons(
     ebpf: &mut Ebpf,
     reasons: &Reasons,
@@ -473,7 +473,7 @@ fn write_reasons(
     let map = ebpf.map_mut("REASONS");
     let map = map.ok_or_else(|| anyhow!("the eBPF object has no map REASONS"))?;
     let mut meanings: Array<_, Reason> = Array::try_from(map)?;
-    // The last stands for all beyond: here for every packet.
+    // The last entry stands for all higher reasons. On a kernel without drop reasons, it applies to every packet.
     let unknown = Reason {
         is_failure: 0,
         cause: Cause::Dropped as u8,

@@ -63,9 +63,9 @@ pub struct Maps {
     tables: Array<MapData, neigh::Table>,
     forwarded: HashMap<MapData, neigh::ForwardedKey, neigh::Value>,
     pod_addresses: HashMap<MapData, [u32; 4], u32>,
-    /// What is in `POD_ADDRESSES`; `None` until it was written for the first time: an earlier agent may have left entries.
+    /// The content of `POD_ADDRESSES`. `None` until the first write, because an earlier agent may have left entries.
     written_addresses: Option<BTreeMap<[u32; 4], u32>>,
-    /// Addresses that did not fit into it.
+    /// Addresses that did not fit into `POD_ADDRESSES`.
     rejected: HashSet<[u32; 4]>,
     /// How many did not fit, since this agent started.
     rejected_total: u64,
@@ -111,7 +111,7 @@ fn take<T: TryFrom<Map, Error = MapError>>(ebpf: &mut Ebpf, name: &str) -> Resul
     T::try_from(map).with_context(|| format!("the eBPF map {name} is of another kind"))
 }
 
-/// The same without removing it from the object, because `run.rs` reads it too.
+/// Like [`take`], but leaves the map in the object, because `run.rs` reads it too.
 fn share<V: aya::Pod>(ebpf: &Ebpf, name: &str) -> Result<Array<MapData, V>> {
     let Some(Map::Array(data)) = ebpf.map(name) else {
         return Err(anyhow!("the eBPF object has no array {name}"));
@@ -129,13 +129,14 @@ fn max_entries(ebpf: &Ebpf, name: &str) -> Result<u64> {
 }
 
 impl Maps {
-    /// Takes them out of the loaded object, and enters the keys that new clients are counted under while a map is full.
+    /// Takes the maps out of the loaded object, and adds the overflow keys, under which new clients count while
+    /// a map is full.
     pub fn take(ebpf: &mut Ebpf, reasons: &Reasons) -> Result<Self> {
         let pod_addresses_max = max_entries(ebpf, "POD_ADDRESSES")?;
         let mut max_entries_of = [0; ClientMap::ALL.len()];
         for (entries, map) in max_entries_of.iter_mut().zip(ClientMap::ALL) {
             *entries = max_entries(ebpf, map.name())?;
-            // Most of these have a place outside the hash map.
+            // Most of these entries are in slots outside the hash map.
             if matches!(map, ClientMap::Pending | ClientMap::Served) {
                 *entries += u64::from(dns::PLACES);
             }
@@ -233,37 +234,37 @@ impl Maps {
         })
     }
 
-    /// The ring, once.
+    /// Takes the ring of events. Like the other `take_` methods, it returns `None` after the first call.
     pub fn take_ring(&mut self) -> Option<RingBuf<MapData>> {
         self.ring.take()
     }
 
-    /// The arrays that show what still works, once.
+    /// Takes the arrays that show what still works.
     pub fn take_hints(&mut self) -> Option<Hints> {
         self.hints.take()
     }
 
-    /// The flows, once.
+    /// Takes the maps of flows.
     pub fn take_flows(&mut self) -> Option<FlowMap> {
         self.flows.take()
     }
 
-    /// The translations at the socket, once.
+    /// Takes the map of translations at the socket.
     pub fn take_translations(&mut self) -> Option<Translations> {
         self.translations.take()
     }
 
-    /// Notes whether programs of others translate calls now.
+    /// Notes whether other software's programs translate calls now.
     pub fn use_translations(&self, is_used: bool) {
         self.are_translations_used.store(is_used, Ordering::Relaxed);
     }
 
-    /// The ring of answers, once.
+    /// Takes the ring of answers.
     pub fn take_answers(&mut self) -> Option<Answers> {
         self.answers.take()
     }
 
-    /// The ring of new cgroups' names, once.
+    /// Takes the ring with the names of new cgroups.
     pub fn take_cgroups(&mut self) -> Option<RingBuf<MapData>> {
         self.cgroups.take()
     }
@@ -283,7 +284,7 @@ fn put<K: aya::Pod, V: aya::Pod>(
     };
     match kind {
         Some(ErrorKind::AlreadyExists) => Ok(()),
-        // An earlier agent has left it full. Idle clients are removed once this one runs.
+        // An earlier agent has left the map full. Idle clients are removed once this agent runs.
         Some(ErrorKind::ArgumentListTooLong) => {
             tracing::warn!("BPF map {name} is full: new clients count in the node's totals only");
             Ok(())

@@ -13,7 +13,7 @@ use super::{
     obstacle::{self, Obstacle},
 };
 
-/// Added for the ends of sends if they were not tried: some kernels accept the programs but cannot attach them.
+/// Appended to the mechanism if the fexit programs were not tried, because some kernels load them but cannot attach them.
 pub const IF_TAKEN: &str = " where the kernel takes it";
 
 /// What a hook attaches to with those of its programs for which `has` is true.
@@ -29,7 +29,7 @@ pub fn mechanism(hook: Hook, has: impl Fn(&str) -> bool) -> String {
     }
     let own = tracepoints(hook).filter(|(program, _)| !is_periodic_work(program) && has(program));
     let mut tracepoints: Vec<&str> = own.map(|(_, tracepoint)| tracepoint).collect();
-    tracepoints.dedup(); // pairs stand beside each other
+    tracepoints.dedup(); // the two programs of a tracepoint are adjacent
     let stack = match hook {
         Hook::Gc => ", kernel stack",
         _ => "",
@@ -61,7 +61,7 @@ pub fn cgroup_programs() -> impl Iterator<Item = (&'static str, CgroupSkbAttachT
     })
 }
 
-/// Programs at the ends of sends, and the functions that they end with.
+/// The fexit programs at the end of sends, and the functions that they attach to.
 pub fn sends() -> impl Iterator<Item = (&'static str, &'static str)> {
     PROGRAMS.iter().filter_map(|info| match info.at {
         Attachment::FunctionEnd(function) => Some((info.program, function)),
@@ -69,7 +69,7 @@ pub fn sends() -> impl Iterator<Item = (&'static str, &'static str)> {
     })
 }
 
-/// Programs behind those of others at socket calls, and their calls.
+/// The programs that run behind other software's programs at socket calls, and their calls.
 pub fn socket_calls() -> impl Iterator<Item = (&'static str, &'static str)> {
     PROGRAMS.iter().filter_map(|info| match info.at {
         Attachment::SocketCall(call) => Some((info.program, call)),
@@ -77,7 +77,7 @@ pub fn socket_calls() -> impl Iterator<Item = (&'static str, &'static str)> {
     })
 }
 
-/// The call of such a program, as the library names it.
+/// The attach type of such a program, as aya names it.
 pub fn socket_call_type(program: &str) -> Option<CgroupSockAddrAttachType> {
     match socket_calls().find(|(name, _)| *name == program)?.1 {
         "connect4" => Some(CgroupSockAddrAttachType::Connect4),
@@ -88,7 +88,7 @@ pub fn socket_call_type(program: &str) -> Option<CgroupSockAddrAttachType> {
     }
 }
 
-/// True for the programs that mark the kernel threads at the periodic collection.
+/// True for the programs that mark a kernel thread while it runs the periodic garbage collection.
 pub fn is_periodic_work(program: &str) -> bool {
     matches!(program, "work_start" | "work_end")
 }
@@ -117,7 +117,7 @@ const DISPENSABLE: &[(&str, &str)] = &[
     ("tcp_error_again", ""),
 ];
 
-/// Of these, the one whose events no other program counts. Without the others only details are missing.
+/// True for the only dispensable program whose events no other program counts. Without the others, only details are missing.
 pub fn counts_by_itself(name: &str) -> bool {
     name == "udp_fail_queue"
 }
@@ -137,8 +137,8 @@ const WITHOUT_RUNS: [(Hook, &str); 4] = [
     ),
 ];
 
-/// What `drops` loses where the kernel gives no reasons with `kfree_skb`, or where the addresses of its functions are
-/// hidden, and why they are: by them it knows who freed a packet that has no reason.
+/// Describes what the hook `drops` loses if `kfree_skb` has no drop reasons, or if the addresses of kernel functions are
+/// hidden (`hidden` has the reason). The hook needs the addresses to find the function that freed a packet without a reason.
 fn without_reasons(has_reasons: bool, hidden: Option<&str>) -> Option<String> {
     let (known, hides) = match (has_reasons, hidden) {
         (true, None) => return None,
@@ -159,21 +159,21 @@ fn without_reasons(has_reasons: bool, hidden: Option<&str>) -> Option<String> {
     ))
 }
 
-/// What of a hook is loaded, and what is lost.
+/// The programs that a hook loads, and what it loses on this kernel.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Plan {
     /// Programs.
     pub load: Vec<&'static str>,
-    /// For people; empty where nothing is.
+    /// Descriptions of what is lost, for people. Empty if nothing is.
     pub lost: Vec<String>,
-    /// The first obstacle behind that, if there is advice for one.
+    /// The first obstacle that causes a loss, if there is advice for one.
     pub obstacle: Option<Obstacle>,
     /// True if events are lost that this kernel could count.
     pub misses_events: bool,
 }
 
 impl Plan {
-    /// Fails where the hook cannot do without what the kernel lacks. `hidden`: why the addresses of the kernel's
+    /// Fails if the kernel lacks something that the hook needs. `hidden`: why the addresses of the kernel's
     /// functions are not known.
     pub fn of(hook: Hook, features: &Features, hidden: Option<&str>) -> Result<Self> {
         let mut plan = Self::default();
@@ -207,7 +207,7 @@ impl Plan {
         Ok(plan)
     }
 
-    /// What is left of it where user space cannot run programs. Fails where what the hook counts would be false.
+    /// Reduces the plan for a node on which user space cannot run programs. Fails if the hook's counts would then be wrong.
     pub fn without_runs(mut self, hook: Hook, why: &Error) -> Result<Self> {
         let Some((_, lost)) = WITHOUT_RUNS.iter().find(|(of, _)| *of == hook) else {
             return Ok(self);
@@ -332,7 +332,7 @@ mod tests {
         assert!(tcp.misses_events);
         assert_eq!(tcp.obstacle, Some(Obstacle::SeccompFilter));
         assert_eq!((tcp.load, tcp.lost.len()), (vec!["tcp_state"], 1));
-        // What is lost anyhow is reported once.
+        // A loss that the plan has anyway is not reported again.
         let drops = Plan {
             load: vec!["kfree_skb"],
             ..Plan::default()

@@ -1,5 +1,5 @@
-//! `RLIMIT_MEMLOCK`: kernels before 5.11 count what maps and programs take against it (later ones count it
-//! against the memory cgroup). aya raises it where the process may.
+//! `RLIMIT_MEMLOCK`: kernels before 5.11 count the memory of maps and programs against this limit; later ones count it
+//! against the memory cgroup. aya raises the limit if the process is allowed to.
 
 use anyhow::Error;
 use rustix::{
@@ -12,10 +12,10 @@ use super::{
     obstacle::{self, Obstacle},
 };
 
-/// As getrlimit(2) has it.
+/// The limit's name in getrlimit(2).
 pub const NAME: &str = "RLIMIT_MEMLOCK";
 
-/// The error, and the limit where that is what the kernel refused by.
+/// Adds advice about the limit to an error, if the limit is why the kernel refused.
 pub fn explain(error: Error, features: &Features) -> Error {
     let limit = getrlimit(Resource::Memlock).current;
     match limit.filter(|_| features.charges_memlock() && is_refusal(&error)) {

@@ -17,10 +17,10 @@ use crate::sys;
 
 /// The program's name.
 pub(super) const NAME: &str = "neighbour_entry";
-/// What is lost without it.
+/// What is lost without the program.
 pub(super) const LOST: &str = "the neighbour entries inside pods are not checked";
 
-/// It has no state, so all threads share it like a system call.
+/// The program has no state, so all threads share it like a system call.
 static PROGRAM: OnceLock<OwnedFd> = OnceLock::new();
 
 /// Makes [`of`] use this program.

@@ -16,11 +16,11 @@ use crate::sys;
 /// The program's name.
 pub(super) const NAME: &str = "netfilter_chain";
 
-/// Most functions of one hook that are looked at, and most bytes of a name.
+/// At most this many functions of one netfilter hook are looked at, and this many bytes of a name.
 const MOST_FUNCTIONS: u64 = 8;
 const MOST_BYTES: u64 = 64;
 
-/// It has no state, so all threads share it like a system call.
+/// The program has no state, so all threads share it like a system call.
 static PROGRAM: OnceLock<OwnedFd> = OnceLock::new();
 
 /// Makes [`of`] use this program.
@@ -28,7 +28,7 @@ pub(super) fn install(program: OwnedFd) {
     PROGRAM.get_or_init(|| program);
 }
 
-/// Those for the packets that the pod sends, or for those that it gets.
+/// The chains for the packets that the pod sends (`is_sent`), or for those that it receives.
 pub fn of(namespace: &File, is_ipv6: bool, is_sent: bool) -> Vec<Chain> {
     let hooks: &[libc::c_int] = match (is_ipv6, is_sent) {
         (false, false) => &[libc::NF_ARP_IN],

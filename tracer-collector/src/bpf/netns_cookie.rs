@@ -18,11 +18,11 @@ use crate::sys;
 
 /// The program's name.
 pub(super) const NAME: &str = "netns_cookie";
-/// What is lost without it.
+/// What is lost without the program.
 pub(super) const LOST: &str =
     "without CAP_SYS_ADMIN, a new pod may get the dropped packets of a deleted one";
 
-/// It has no state, so all threads and pod sources share it like a system call.
+/// The program has no state, so all threads and pod sources share it like a system call.
 static PROGRAM: OnceLock<OwnedFd> = OnceLock::new();
 
 /// Makes [`of`] use this program. Fails if it does not work for the agent's own namespace.

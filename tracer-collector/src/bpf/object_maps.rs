@@ -9,9 +9,9 @@ use tracer_common::maps::MAPS;
 
 use super::{elf::OBJECT, test_settings};
 
-/// Entries of an LRU map for each CPU that the kernel may bring up. From 5.10 to 6.6 each CPU that adds entries takes
-/// 128 free ones for itself (`LOCAL_FREE_TARGET`, kernel/bpf/bpf_lru_list.c): a map with fewer for all of them drops
-/// what was entered a moment ago.
+/// Entries of an LRU map for each CPU that the kernel may bring up. From 5.10 to 6.6, each CPU that adds entries reserves
+/// 128 free ones (`LOCAL_FREE_TARGET`, kernel/bpf/bpf_lru_list.c). A map that is too small for all these reserves evicts
+/// entries that were added a moment ago.
 const LRU_ENTRIES_PER_CPU: u32 = 256;
 /// Enough for 512 CPUs. All LRU maps together take 178 KB for each CPU, and the agent's memory is limited.
 const MAX_LRU_ENTRIES: u32 = 131_072;

@@ -5,7 +5,7 @@ use std::fmt::{self, Display, Formatter};
 
 use anyhow::Error;
 
-/// Why hooks do not run. The first obstacle is to be removed first.
+/// Why hooks do not run, in the order in which the obstacles should be removed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Obstacle {
     /// `RLIMIT_MEMLOCK` is too low.

@@ -6,7 +6,7 @@ use tracer_common::{Hook, drops::LISTEN_OVERFLOW, fields::FIELDS};
 
 use super::{btf::Btf, features::Features};
 
-/// What a global that names no field is set to: "not in this kernel".
+/// The value of a global whose field this kernel does not have.
 pub const ABSENT: u32 = u32::MAX;
 
 /// Set by [`Offsets::conntrack`], all or none.
@@ -31,7 +31,7 @@ const TYPE_WITHOUT_DIRECTION: u32 = 0xfe;
 /// `SKB_DROP_REASON_SUBSYS_SHIFT` (include/net/dropreason.h).
 const SUBSYSTEM_SHIFT: u32 = 16;
 
-/// What the kernel's BTF gave.
+/// The results of the lookups in the kernel's BTF.
 #[derive(Debug, Default)]
 pub struct Offsets {
     /// Global and value, each once.
@@ -52,8 +52,8 @@ impl Offsets {
             ..Self::default()
         };
         if !offsets.features.net_cookie {
-            // The member is there, but most namespaces have none: `net_cookie()` in the programs
-            // makes one of what every namespace has.
+            // The member exists, but most namespaces have no cookie. So `net_cookie()` in the programs derives one from data
+            // that every namespace has.
             offsets.set("OFF_NET_NET_COOKIE", ABSENT);
         }
         if let Err(_no_pointer) = btf.offset("sock", "sk_cgrp_data.cgroup")
@@ -100,7 +100,7 @@ impl Offsets {
         }
         offsets.set("ARG_DROP_REASON", reason);
         offsets.set("ARG_DROP_SOCKET", socket);
-        // With queues for each NUMA node (6.18), the kernel drops them without `udp_fail_queue_rcv_skb`.
+        // With queues for each NUMA node (6.18), the kernel drops UDP datagrams without `udp_fail_queue_rcv_skb`.
         let reasons = btf.enumeration("skb_drop_reason").unwrap_or_default();
         let reason = |name| reasons.get(name).copied().unwrap_or(ABSENT);
         let has_queues = btf.size("udp_prod_queue").is_ok();
@@ -150,8 +150,7 @@ impl Offsets {
         offsets
     }
 
-    /// Conntrack: its figures, and of `struct nf_conn` the state and where the original direction
-    /// leads.
+    /// Conntrack's offsets: its statistics, and the status and both tuples of `struct nf_conn`.
     fn conntrack(&mut self, btf: &Btf) -> Result<()> {
         let tuple = btf.offset("nf_conn", "tuplehash")? // [IP_CT_DIR_ORIGINAL], the first
             + btf.offset("nf_conntrack_tuple_hash", "tuple")?;
@@ -176,7 +175,8 @@ impl Offsets {
         Ok(())
     }
 
-    /// What shows which pod a packet came from, besides fields. Without it, the packet's source address is taken.
+    /// The values, besides fields, that the programs need to find the pod that a packet came from. Without them, the
+    /// programs use the packet's source address.
     fn sender(&mut self, btf: &Btf) {
         /// `NETDEV_ALIGN`; since 6.9 the structure is itself a multiple of it.
         const ALIGNED: u32 = 32;
@@ -187,7 +187,7 @@ impl Offsets {
         self.set("SKB_EXT_BRIDGE_NF", bridged.unwrap_or(ABSENT));
     }
 
-    /// The names of chains and tables: all or none. nftables may be a module too.
+    /// The offsets for the names of chains and tables: all or none. nftables may be a module too.
     fn nftables(&mut self, btf: &Btf) {
         let fields = |btf: &Btf| -> Result<[u32; 3]> {
             Ok([
@@ -207,8 +207,8 @@ impl Offsets {
         }
     }
 
-    /// The hash table of neighbours: since 6.13 an array of hlist heads that runs through
-    /// `neighbour.hash`, before an array of pointers to entries that point at each other.
+    /// The layout of the hash table of neighbours. Since 6.13 it is an array of hlist heads, linked through
+    /// `neighbour.hash`. Before, it is an array of pointers to entries that point at each other.
     fn hash_layout(&mut self, btf: &Btf) -> Result<()> {
         let (buckets, node, next) = if let Ok(heads) = btf.offset("neigh_hash_table", "hash_heads")
         {
@@ -227,7 +227,7 @@ impl Offsets {
         Ok(())
     }
 
-    /// The message that `udp_sendmsg()` is given: all or none.
+    /// The offsets for the message that is passed to `udp_sendmsg()`: all or none.
     fn messages(&mut self, btf: &Btf) -> Result<()> {
         let (kind, mask) = match btf.offset("iov_iter", "iter_type") {
             Ok(offset) => (offset, 0xff),
@@ -235,7 +235,7 @@ impl Offsets {
         };
         let kinds = btf.enumeration("iter_type")?;
         let of_kind = |name: &str| kinds.get(name).copied().unwrap_or(ABSENT);
-        // Called so since 6.4.
+        // The member has this name since 6.4.
         let iov = btf.offset("iov_iter", "__iov");
         for (global, value) in [
             ("OFF_MSGHDR_NAME", btf.offset("msghdr", "msg_name")?),

@@ -12,15 +12,15 @@ use super::btf::Btf;
 /// The reasons of the running kernel, by number.
 #[derive(Debug, Default)]
 pub struct Reasons {
-    /// For as long as the process lives: they are read once, and each event of a drop has one.
+    /// The names are `'static` because they are read only once, and each event of a drop refers to one.
     names: BTreeMap<u32, &'static str>,
     /// Reasons for which the kernel sends a reset (6.11), by number.
     resets: BTreeMap<u32, &'static str>,
-    /// Changes to what means failure: names as in [`FAILURES`], in their order.
+    /// The user's changes to which reasons mean failure, in the order given. Names are as in [`FAILURES`].
     changes: Vec<(String, bool)>,
 }
 
-/// Reasons that mean failure, with the cause that they are to a lookup. Names as in
+/// Reasons that mean failure, each with the cause that it gives a failed lookup. Names as in
 /// include/net/dropreason-core.h, without `SKB_DROP_REASON_` and in lower case; those that a kernel lacks are left out.
 const FAILURES: &[(&str, Cause)] = &[
     ("neigh_createfail", Cause::NeighbourTableFull),
@@ -91,11 +91,11 @@ const OWN: [(u32, &str); 4] = [
     (drops::OPEN_VSWITCH, "ovs_drop"),
 ];
 
-/// Mostly drops of copies, such as a bridge floods to all its ports while the packet itself goes on. They mean failure only in
-/// the pod that the packet is meant for, unless `--drop-reasons` asks for all.
+/// Reasons that mostly apply to copies, such as those that a bridge floods to all its ports while the packet itself goes on.
+/// They mean failure only in the pod that the packet is meant for, unless `--drop-reasons` asks for all.
 const COPIES: &[&str] = &["otherhost"];
 
-/// No drops at all.
+/// Members of the kernel's enum that mean no drop at all.
 const CONSUMED: &[&str] = &["not_dropped_yet", "consumed", "max", "subsys_mask"];
 
 impl Reasons {
@@ -113,7 +113,7 @@ impl Reasons {
             btf.enumeration("skb_drop_reason").unwrap_or_default(),
             "SKB_DROP_REASON_",
         );
-        // Found without the kernel's help.
+        // On kernels without this reason, the programs detect the overflow by themselves.
         let overflow = "tcp_listen_overflow";
         if !known.values().any(|name| *name == overflow) {
             known.insert(LISTEN_OVERFLOW, overflow);
@@ -129,8 +129,8 @@ impl Reasons {
         }
     }
 
-    /// Changes what means failure (`--drop-reasons`): names as in metrics, and whether they do. Gives
-    /// the names that this kernel does not know.
+    /// Changes which reasons mean failure (`--drop-reasons`). Each change has a name as in metrics, and whether it means
+    /// failure. Returns the names that this kernel does not know.
     pub fn change(&mut self, changes: &[(String, bool)]) -> Vec<String> {
         self.changes = changes
             .iter()
@@ -162,7 +162,7 @@ impl Reasons {
         name.map_or_else(|| format!("reason_{number}").into(), Cow::Borrowed)
     }
 
-    /// Numbers and names, as in metrics, of those that mean failure.
+    /// The numbers and names, as in metrics, of the reasons that mean failure.
     pub fn names_of_failures(&self) -> Vec<(u32, String)> {
         self.meanings()
             .filter(|(_, meaning)| meaning.is_failure != 0)
@@ -170,11 +170,11 @@ impl Reasons {
             .collect()
     }
 
-    /// Numbers and meanings of those that mean something: what the map `REASONS` holds.
+    /// The numbers and meanings of the reasons for real drops: the content of the map `REASONS`.
     pub fn meanings(&self) -> impl Iterator<Item = (u32, Reason)> {
         self.names.iter().filter_map(|(&number, &name)| {
             let failure = FAILURES.iter().find(|(failure, _)| *failure == name);
-            // The last stands for all beyond; what is consumed is not dropped.
+            // The map's last entry stands for all higher reasons. A consumed packet is not dropped.
             if number >= MAX_REASONS - 1 || CONSUMED.contains(&name) {
                 return None;
             }

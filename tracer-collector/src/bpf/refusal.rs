@@ -7,35 +7,36 @@ use anyhow::{Context as _, Error, Result, anyhow};
 use super::obstacle::{self, Obstacle};
 use crate::sys;
 
-/// Said where a seccomp filter is what refuses; the commands follow.
+/// The message if a seccomp filter refuses bpf(2). The names of the commands follow it.
 const BY_FILTER: &str = "a seccomp filter is in force on this process and forbids";
 
-/// Said where the verifier refuses what all hooks need: `security_locked_down(LOCKDOWN_BPF_READ_KERNEL)`
-/// (`bpf_base_func_proto`, kernel/bpf/helpers.c), which security modules may refuse by rules of their own.
+/// The message if the verifier refuses to let programs read kernel memory, which all hooks need. The check is
+/// `security_locked_down(LOCKDOWN_BPF_READ_KERNEL)` (`bpf_base_func_proto`, kernel/bpf/helpers.c), and security modules may
+/// also fail it by rules of their own.
 const NO_READS: &str =
     "the kernel lets no program read its memory, as under lockdown=confidentiality";
 
 /// A command of bpf(2), by name (include/uapi/linux/bpf.h).
 pub type Command = (u32, &'static str);
 
-/// What making maps and loading programs takes.
+/// The commands that are needed to create maps and load programs.
 pub const LOADING: &[Command] = &[
     (0, "BPF_MAP_CREATE"),
     (2, "BPF_MAP_UPDATE_ELEM"),
     (sys::BPF_PROG_LOAD, "BPF_PROG_LOAD"),
     (22, "BPF_MAP_FREEZE"),
 ];
-/// What running programs takes that are attached to nothing.
+/// The commands that are needed to run programs that are attached to nothing.
 const RUNNING: &[Command] = &[(sys::BPF_PROG_TEST_RUN, "BPF_PROG_TEST_RUN")];
 
-/// The error, with what refused it if one of these commands was refused.
+/// If the error is a refusal of one of these commands, adds what has refused it.
 pub fn explain(error: Error, commands: &[Command]) -> Error {
     if !is_refusal(&error) {
         return error;
     }
     let mut forbidden = Vec::new();
     for (command, name) in commands {
-        // Not the kernel's answer to this: something is in front of it.
+        // The answer is not the kernel's, so something in front of the kernel blocks the command.
         if !sys::reaches_bpf(*command) {
             forbidden.push(*name);
         }
@@ -75,8 +76,8 @@ fn is_refusal(error: &Error) -> bool {
     })
 }
 
-/// Why the eBPF object cannot be loaded. The loader tries what the kernel has by loading programs: where it may load
-/// none, it takes the kernel for one that lacks everything, and fails over that.
+/// Explains why the eBPF object cannot be loaded. The loader probes the kernel's features by loading programs. If it may
+/// load none, it concludes that the kernel lacks every feature, and fails with a misleading error.
 pub fn of_object(error: Error) -> Error {
     match try_load() {
         Err(why) => why,
@@ -92,7 +93,7 @@ pub fn of_running() -> Option<Error> {
     Some(explain(error, RUNNING))
 }
 
-/// A program that does nothing, of the kind that most are.
+/// Loads a program that does nothing, of the same type as most of tracer's programs.
 fn try_load() -> Result<OwnedFd> {
     sys::load_nothing().context("cannot load any eBPF program")
 }

@@ -17,7 +17,7 @@ use tracer_common::{
 use super::load::Loaded;
 use crate::host::clock::monotonic;
 
-/// Rounds that one walk may take: a table of a million entries.
+/// Maximum number of rounds for one walk: enough for a table of a million entries.
 const MAX_ROUNDS: u32 = 1 << 16;
 
 /// Arguments of a program.
@@ -79,7 +79,7 @@ impl Loaded {
         self.run_with("tcp_watch", None, arguments)
     }
 
-    /// Runs a program for every key of a map; its words come behind the first arguments.
+    /// Runs a program for every key of a map. Its arguments are `first`, followed by the words of the key.
     fn age_each<K: Pod + AsRef<[u64]>, V: Pod>(
         &self,
         map: &str,
@@ -87,7 +87,7 @@ impl Loaded {
         first: &[u64],
     ) -> Result<()> {
         let map: HashMap<_, K, V> = HashMap::try_from(self.read_map(map)?)?;
-        // All keys first: the program removes some.
+        // Collect all keys first, because the program removes some.
         let keys: Vec<K> = map.keys().collect::<Result<_, _>>()?;
         for key in keys {
             let mut arguments = Arguments::default();
@@ -110,7 +110,7 @@ impl Loaded {
         map.ok_or_else(|| anyhow!("the eBPF object has no map {name}"))
     }
 
-    /// What the program returns does not come back: aya's programs at raw tracepoints end with 0.
+    /// The program's return value is not available, because aya's programs at raw tracepoints always return 0.
     fn run_with(&self, name: &str, cpu: Option<u32>, args: Arguments) -> Result<()> {
         let program: &RawTracePoint = self
             .ebpf

@@ -12,7 +12,7 @@ use anyhow::{Context as _, Result};
 use super::{btf::Btf, offsets::ABSENT, test_settings};
 use crate::host::cgroup::{self, ROOT_INODE};
 
-/// Names of programs of which every node runs one.
+/// Every node runs at least one of these programs.
 const NODE_PROGRAMS: [&str; 7] = [
     "kubelet",
     "kubelite",
@@ -34,7 +34,7 @@ const INIT_CGROUPS: [&str; 2] = ["/init.scope", "/init"];
 pub struct Node {
     /// Inode of its network namespace.
     pub netns: u32,
-    /// How the programs find out who created a network namespace.
+    /// How the programs find out whether this node created a network namespace.
     pub creators: Creators,
     /// False if only `netns` counts (`TRACER_ONLY_NETNS`).
     pub has_pods: bool,
@@ -52,7 +52,7 @@ pub struct Creators {
 }
 
 impl Creators {
-    /// The programs then go by the namespaces that the pod sources know.
+    /// With this value, the programs rely on the namespaces that the pod sources know.
     pub const UNKNOWN: Self = Self {
         cgroup: 0,
         socket_offset: ABSENT,
@@ -60,7 +60,7 @@ impl Creators {
     };
 
     fn of(cgroup: u64, btf: &Btf) -> Option<Self> {
-        // The programs take the parent's first member for the parent.
+        // The programs use the address of the parent's member `self` as that of the parent, so it must be the first member.
         btf.offset("cgroup", "self").ok().filter(|at| *at == 0)?;
         Some(Self {
             cgroup,

@@ -1,4 +1,5 @@
-//! Programs of others that may refuse or translate `connect()` and `sendmsg()`, as the load balancers of Cilium and Calico do.
+//! Finds other software's programs that may refuse or translate `connect()` and `sendmsg()`, as the load
+//! balancers of Cilium and Calico do.
 
 use std::{
     collections::HashSet,
@@ -17,7 +18,7 @@ use crate::{
 const ALLOW_MULTI: u32 = 1 << 1;
 /// Cgroups below the root that one search looks at.
 const SEARCHED: usize = 8;
-/// Most cgroups that wait for their turn.
+/// Maximum number of cgroups that wait for their turn.
 const MOST_WAITING: usize = 10_000;
 
 /// The calls, with their numbers in `enum bpf_attach_type`.
@@ -66,7 +67,7 @@ impl Search {
         &self.folder
     }
 
-    /// Empty if the kernel does not show them.
+    /// The programs for this call at the root. Empty if the kernel does not show them.
     pub fn at_root(&self, call: &str) -> AtRoot {
         let place = CALLS.iter().find(|(name, _)| *name == call);
         let found = place.and_then(|(_, place)| programs_at(self.folder.as_fd(), *place).ok());
@@ -84,8 +85,8 @@ impl Search {
         })
     }
 
-    /// True if a cgroup below the root is known to have programs. The kernel announces none, so each search looks at the
-    /// root's new children, and at a few other cgroups in turn.
+    /// True if a cgroup below the root is known to have programs. The kernel does not announce new programs, so each search
+    /// looks at the root's new children, and at a few other cgroups in turn.
     pub fn has_below(&mut self) -> bool {
         if self.found.as_deref().is_some_and(has_programs) {
             return true;
@@ -106,14 +107,14 @@ impl Search {
                 self.waiting.extend(cgroup::children(path));
             }
         }
-        // A program may follow its cgroup by a moment, so a new one gets a second look.
+        // A program may be attached a moment after its cgroup is created, so a new cgroup is checked a second time.
         self.waiting.splice(..0, new.iter().cloned());
         self.found = new.into_iter().chain(turn).find(|path| has_programs(path));
         self.found.is_some()
     }
 }
 
-/// A load balancer always has one for `connect()`.
+/// True if the cgroup has a program for `connect()`, which a load balancer always has.
 fn has_programs(cgroup: &Path) -> bool {
     File::open(cgroup).is_ok_and(|folder| {
         let mut places = CALLS[..2].iter();

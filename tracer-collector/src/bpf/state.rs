@@ -1,5 +1,5 @@
-//! The state directory (`--state-dir`): a directory on a bpf file system that one agent holds, and what
-//! outlives that agent in it.
+//! The state directory (`--state-dir`): a directory on a bpf file system that one agent holds. Its content
+//! outlives that agent.
 //!
 //! ```text
 //! DIR/schema-N/maps/NAME            the maps: what was counted, and what is under way
@@ -44,19 +44,19 @@ pub const BPFFS: &str = "/sys/fs/bpf";
 /// `BPF_FS_MAGIC` (include/uapi/linux/magic.h).
 const BPF_FS_MAGIC: u64 = 0xcafe_4a11;
 
-/// What the folders of tracer's own are called: others may pin something beside them.
+/// The prefix of tracer's own folders. Other software may pin something beside them.
 const SCHEMA_PREFIX: &str = "schema-";
 /// Folders get such a name before they are removed, so that no agent continues with one that is half removed.
 const GOING_PREFIX: &str = "going-";
 /// The map that names the build whose programs count.
 const SWITCH: &str = "ACTIVE";
-/// What counts the resets.
+/// The name under which the number of resets is stored.
 const RESETS: &str = "resets";
 
 /// Where the history of findings is. It does not depend on the maps, so it is not in their folder.
 const FINDINGS: [&str; 2] = ["findings", "findings_seen"];
 
-/// The folder, held for as long as this lives.
+/// The state directory. It stays locked until this is dropped.
 #[derive(Debug)]
 pub struct StateDir {
     root: PathBuf,
@@ -74,8 +74,8 @@ pub struct Pins {
 }
 
 impl StateDir {
-    /// Makes the folder, mounting a bpf file system at `/sys/fs/bpf` where none is, and takes it.
-    /// `None` where it may not mount one: the agent goes on without.
+    /// Creates and locks the folder, and first mounts a bpf file system at `/sys/fs/bpf` if there is none. Returns `None` if
+    /// it cannot mount one; the agent then runs without a state directory.
     pub fn open(path: &Path) -> Result<Option<Self>> {
         if path.starts_with(BPFFS)
             && !is_bpffs(Path::new(BPFFS))
@@ -168,7 +168,7 @@ impl StateDir {
     pub fn take_over_replaced(&mut self) -> Result<()> {
         let mut taken = BTreeSet::new();
         let mut lost = Vec::new();
-        // Twice: what was about to count in an old map has done so by then.
+        // Two passes: a program that was about to count in an old map has done so by the second pass.
         for is_last in [false, true] {
             for path in entries(&self.replaced())? {
                 let file = path.file_name().unwrap_or_default().to_string_lossy();
@@ -177,8 +177,8 @@ impl StateDir {
                     Ok(true) => _ = taken.insert(name.to_owned()),
                     // The second time may succeed.
                     Err(_) if !is_last => {}
-                    // Without them the agent would take what each pod has counted for over, and add it once more when they
-                    // come back.
+                    // Without these counters, the agent would conclude that each pod's keys were removed, and would add
+                    // their counts a second time when they come back.
                     Err(why) if fit::is_denied(&*why) => {
                         return Err(why).with_context(|| {
                             format!(
@@ -213,7 +213,7 @@ impl StateDir {
         self.resets
     }
 
-    /// Some of it could not be used.
+    /// Counts a reset: some of the state could not be used.
     pub fn note_reset(&mut self) {
         self.resets += 1;
         if let Err(error) = blob::write(&self.root.join(RESETS), &self.resets.to_ne_bytes()) {
@@ -244,12 +244,12 @@ impl StateDir {
         Ok(pins)
     }
 
-    /// What the last agent remembered, if anything.
+    /// The state that the last agent saved, if any.
     pub fn memory(&self) -> Result<Option<Vec<u8>>> {
         blob::read(&self.folder.join("memory"))
     }
 
-    /// For the next agent to remember.
+    /// Saves state for the next agent.
     pub fn remember(&self, memory: &[u8]) -> Result<()> {
         blob::write(&self.folder.join("memory"), memory)
     }
@@ -292,7 +292,7 @@ impl StateDir {
     }
 }
 
-/// Why a folder is not to be trusted, if it is not.
+/// Why a folder cannot be trusted; `None` if it can.
 pub fn unsafe_folder(found: &fs::Metadata) -> Option<&'static str> {
     (found.uid() != geteuid().as_raw() || found.mode() & 0o022 != 0)
         .then_some("another user's, or others may write in it: remove it, or use another one")
@@ -310,7 +310,7 @@ pub struct Contents {
 }
 
 impl Contents {
-    /// Looks into a folder, which needs not be one's own.
+    /// Lists the content of a state directory, which this process need not hold.
     pub fn of(path: &Path) -> Result<Self> {
         let mut contents = Self::default();
         for entry in named(path, SCHEMA_PREFIX)? {
@@ -338,7 +338,7 @@ impl Pins {
         self.folder.join("links").join(&self.build).join(name)
     }
 
-    /// Takes away what other builds have left, once one's own programs are at work.
+    /// Removes the programs and attachments of other builds. Call it once this build's programs are active.
     pub fn relieve_all(&self) -> Result<()> {
         for kind in ["links", "programs"] {
             for build in entries(&self.folder.join(kind))? {
@@ -350,7 +350,7 @@ impl Pins {
         Ok(())
     }
 
-    /// Takes a program and its attachment out, unless the kernel has none of it.
+    /// Unpins a program and its attachment. It is no error if they are not pinned.
     pub fn unpin(&self, name: &str) -> io::Result<()> {
         for path in [self.link(name), self.program(name)] {
             match fs::remove_file(path) {
@@ -379,7 +379,7 @@ fn take(path: &Path) -> Result<File> {
     Ok(folder)
 }
 
-/// The process that has locked a folder, where it is of this pid namespace.
+/// The process that has locked a folder, if it is in this PID namespace.
 pub fn holder(path: &Path) -> Option<u32> {
     let folder = fs::metadata(path).ok()?;
     let (major, minor) = (major(folder.dev()), minor(folder.dev()));
@@ -389,8 +389,8 @@ pub fn holder(path: &Path) -> Option<u32> {
     )
 }
 
-/// `1: FLOCK  ADVISORY  WRITE 4711 00:1f:12345 0 EOF`; who waits for it has `->` behind the number
-/// (fs/locks.c, `lock_get_status`).
+/// Finds the holder in `/proc/locks`. A line looks like `1: FLOCK  ADVISORY  WRITE 4711 00:1f:12345 0 EOF`. The line of a
+/// process that waits for the lock has `->` after the number (fs/locks.c, `lock_get_status`).
 pub(crate) fn find_holder(locks: &str, file: &str) -> Option<u32> {
     locks.lines().find_map(|line| {
         let fields: Vec<&str> = line.split_ascii_whitespace().collect();
@@ -401,7 +401,7 @@ pub(crate) fn find_holder(locks: &str, file: &str) -> Option<u32> {
     })
 }
 
-/// What a folder holds; nothing where it is not there.
+/// The entries of a folder; empty if the folder does not exist.
 fn entries(folder: &Path) -> Result<Vec<PathBuf>> {
     let read = match fs::read_dir(folder) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
@@ -412,7 +412,7 @@ fn entries(folder: &Path) -> Result<Vec<PathBuf>> {
         .with_context(|| format!("cannot read the folder {}", folder.display()))
 }
 
-/// Entries of a folder with names that begin so.
+/// The entries of a folder whose names begin with `prefix`.
 fn named(folder: &Path, prefix: &str) -> Result<Vec<PathBuf>> {
     let mut found = entries(folder)?;
     found.retain(|entry| {
@@ -435,7 +435,7 @@ fn discard(folder: &Path) -> Result<()> {
     }
 }
 
-/// Ends what an agent that was killed began to remove.
+/// Finishes the removals that a killed agent had begun.
 fn sweep(folder: &Path) -> Result<()> {
     named(folder, GOING_PREFIX)?
         .iter()

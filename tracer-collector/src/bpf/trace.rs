@@ -104,7 +104,7 @@ impl Probe {
         })
     }
 
-    /// Traces these packets until as many calls of [`Self::remove`].
+    /// Starts to trace the packets that match a filter. The filter stays until each call has a matching [`Self::remove`].
     pub fn add(&mut self, filter: Filter) -> Result<()> {
         if let Some(slot) = self.slots.get_mut(&filter) {
             slot.users += 1;
@@ -144,7 +144,7 @@ impl Probe {
         self.programs.iter().map(attach).collect()
     }
 
-    /// After the last filter, detaches the programs and empties the maps.
+    /// Removes one user of a filter. After the last filter, detaches the programs and empties the maps.
     pub fn remove(&mut self, filter: &Filter) -> Result<()> {
         let slot = self.slots.get_mut(filter).context("no such filter")?;
         slot.users -= 1;

@@ -1,4 +1,4 @@
-//! The cgroup layout, and what it costs in attribution.
+//! The cgroup layout, and how it limits the attribution to pods.
 
 use std::{fs, os::unix::fs::MetadataExt as _, path::Path};
 
@@ -63,15 +63,15 @@ pub fn examine(btf: Option<&Btf>, is_shared: bool) -> Cgroups {
             .filter(|_| !is_shared),
         pods_in_v2: mounted.v2.as_deref().is_some_and(is_used),
         pods_in_v1: mounted.v1.iter().any(|(path, _)| has_pods(path)),
-        // Until 5.15 a socket could store its cgroup or its class, not both, and the first cgroup of net_cls or
-        // net_prio took the cgroup from all sockets (commit 8520e224f547). Distributions backport this, so the
-        // structure is looked at, not the version.
+        // Until 5.15 a socket could store its cgroup or its class, not both, and the first cgroup of net_cls or net_prio
+        // removed the cgroup from all sockets (commit 8520e224f547). Distributions backport the fix, so this checks the
+        // structure, not the version.
         room_for_both: btf.is_none_or(|btf| btf.offset("sock_cgroup_data", "cgroup").is_ok()),
     };
     judge(&mounted, &seen)
 }
 
-/// What else was looked at.
+/// What was found besides the mounts.
 struct Seen {
     inode: Option<u64>,
     pods_in_v2: bool,

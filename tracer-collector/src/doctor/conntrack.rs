@@ -8,7 +8,7 @@ use serde::Serialize;
 use crate::host::conntrack::{Conntrack, Reader};
 use crate::host::platform;
 
-/// Share of the limit from which the table is too full, per cent.
+/// Above this percentage of its limit, the table is too full.
 const TOO_FULL: u64 = 80;
 
 /// What was found.
@@ -39,7 +39,7 @@ pub struct Advice {
     pub sysctl: String,
 }
 
-/// Looks at it; `None` where the kernel tracks no connections.
+/// Examines the conntrack table; `None` if the kernel tracks no connections.
 pub fn examine() -> Option<Report> {
     // A table that cannot be read counts as missing.
     let figures = Reader::default().read().ok()??;

@@ -106,7 +106,7 @@ fn try_all(btf: &Btf, node: Option<Node>, entries: &mut [Option<u32>; 2]) -> Vec
             _ => format!("{lacks}; {lack:#}"),
         })
     };
-    // Loading takes these two; attaching also takes CAP_NET_ADMIN.
+    // Loading needs these two; attaching also needs CAP_NET_ADMIN.
     let loading: Vec<&str> = ["CAP_BPF", "CAP_PERFMON"]
         .into_iter()
         .filter(|name| missing.contains(name))
@@ -120,7 +120,7 @@ fn try_all(btf: &Btf, node: Option<Node>, entries: &mut [Option<u32>; 2]) -> Vec
         dns_ports: vec![53],
         dns_timeout: Duration::from_secs(5),
         dns_slow: Duration::from_secs(1),
-        // As an agent has them: without ports, the verifier would skip the code for such connections.
+        // The agent's default ports. Without ports, the verifier would skip the code for such connections.
         silent_ports: DEFAULT_SILENT_PORTS.to_vec(),
         silent_after: Duration::from_secs(10),
         reads_headers: true,
@@ -158,8 +158,8 @@ fn why_not_attachable(missing: &[&str]) -> Option<Error> {
     cgroup_programs::why_occupied(&cgroup::mount_point().ok()?)
 }
 
-/// Reports for hooks that were not tried: what they would attach to, and what the kernel lacks for each, comes from its
-/// BTF, if at all. `why` makes the reason from what the kernel lacks.
+/// The statuses of hooks that were not tried. What each would attach to, and what the kernel lacks for it, comes from the
+/// kernel's BTF if that is available. `why` makes the reason from what the kernel lacks.
 fn cannot(
     offsets: Option<&Offsets>,
     obstacle: Option<Obstacle>,

@@ -30,7 +30,7 @@ impl Step {
     }
 }
 
-/// The most pressing first. `agent`: true if an agent answers on this node already.
+/// The steps to take, the most pressing first. `agent`: true if an agent answers on this node already.
 pub fn steps(report: &Report, agent: bool) -> Vec<Step> {
     let mut steps = obstacles(report);
     if steps.is_empty() && !report.main_job_can_run {
@@ -163,7 +163,7 @@ fn remove(obstacle: Obstacle, report: &Report) -> Option<Step> {
             "let the seccomp profile allow bpf(2); in Kubernetes: seccompProfile.type Unconfined",
             None,
         ),
-        // Where the lockdown is known, it has a step of its own, or rules of a security module are the cause.
+        // If the lockdown mode is known, it has a step of its own, or else rules of a security module are the cause.
         Obstacle::NoKernelReads if report.lockdown.ok.is_some() => return None,
         Obstacle::NoKernelReads => Step::new(
             "read /sys/kernel/security/lockdown on the node: where it says confidentiality, boot with \
@@ -179,8 +179,8 @@ mod tests {
     use crate::doctor::{Check, cgroups, hooks::HookReport, state, system::Lockdown};
     use tracer_model::hook::State;
 
-    /// Steps for a pod under the runtime's own filter, where a hook does not run because of this obstacle, or for a reason
-    /// without advice.
+    /// The steps for a pod under the runtime's default seccomp filter, if a hook does not run because of this obstacle.
+    /// `None` stands for a reason without advice.
     fn steps_for(obstacle: Option<Obstacle>) -> String {
         let ok = || Check {
             ok: true,
@@ -240,7 +240,7 @@ mod tests {
             (Obstacle::PanicOnWarn, "the node would panic"),
             (Obstacle::ExclusiveProgram, "BPF_F_ALLOW_MULTI"),
             (Obstacle::SeccompFilter, "seccompProfile.type"),
-            // The lockdown is looked for where it cannot be read.
+            // The advice mentions lockdown if the mode cannot be read.
             (Obstacle::NoKernelReads, "lockdown=integrity"),
         ];
         for (obstacle, _) in advice {
@@ -269,7 +269,7 @@ mod tests {
     fn unknown_obstacle_reports_that_no_fix_is_known() {
         let steps = steps_for(None);
         assert!(steps.contains("no step is known"), "{steps}");
-        // A filter is blamed for what it refused only.
+        // A seccomp filter is blamed only for what it has refused.
         assert!(!steps.contains("seccomp"), "{steps}");
     }
 }

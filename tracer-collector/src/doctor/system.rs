@@ -41,7 +41,7 @@ pub fn lockdown() -> Lockdown {
     }
 }
 
-/// All modes in one line, the one in force in brackets.
+/// Parses the file, which lists all modes in one line, with the active one in brackets.
 fn lockdown_of(text: &str) -> Lockdown {
     let mode = text
         .split_once('[')
@@ -87,7 +87,8 @@ pub struct Setting {
     pub command: Option<String>,
 }
 
-/// Name, the right value, and a function that judges a value: whether it is fine, and what it does to tracer.
+/// A setting's name, its recommended value, and a function that judges a value: whether it is fine, and how it
+/// affects tracer.
 type Judge = (&'static str, u64, fn(i64) -> (bool, &'static str));
 
 const SETTINGS: &[Judge] = &[
@@ -95,7 +96,7 @@ const SETTINGS: &[Judge] = &[
         (true, "tracer has CAP_BPF or does not run: no matter")
     }),
     ("kernel.perf_event_paranoid", 2, |value| match value {
-        // Debian's and Ubuntu's patch; others end at 2.
+        // Values above 2 come from Debian's and Ubuntu's patch; other kernels end at 2.
         3.. => (
             true,
             "perf events are for CAP_SYS_ADMIN only: kprobes need it, raw tracepoints and fentry do not",
@@ -126,7 +127,7 @@ const SETTINGS: &[Judge] = &[
     }),
 ];
 
-/// The settings that matter on a kernel with these types.
+/// The settings that matter on a kernel with this BTF.
 pub fn settings(btf: Option<&Btf>) -> Vec<Setting> {
     let read = |name: &str| {
         let path = format!("/proc/sys/{}", name.replace('.', "/"));
@@ -142,7 +143,7 @@ pub fn settings(btf: Option<&Btf>) -> Vec<Setting> {
         .collect()
 }
 
-/// Root can raise it on the host; a pod cannot.
+/// The limit `RLIMIT_MEMLOCK`. Root can raise it on the host; a pod cannot.
 fn memlock() -> Setting {
     let limit = getrlimit(Resource::Memlock).current;
     Setting {
@@ -159,7 +160,7 @@ fn memlock() -> Setting {
 fn setting((name, right, judge): &Judge, value: Option<i64>) -> Setting {
     let (ok, detail) = match value {
         Some(value) => judge(value),
-        // Some are in the host's network namespace only, some for root, some of newer kernels.
+        // Some settings exist only in the host's network namespace or in newer kernels, and some only root may read.
         None => (true, "cannot be read here"),
     };
     Setting {

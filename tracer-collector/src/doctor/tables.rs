@@ -78,14 +78,14 @@ pub fn examine(entries: [Option<u32>; 2], agent: Option<&Snapshot>) -> Vec<Neigh
         .collect()
 }
 
-/// The kernel's gc_thresh3 (net/ipv4/arp.c, net/ipv6/ndisc.c); few set a lower one.
+/// The kernel's default for gc_thresh3 (net/ipv4/arp.c, net/ipv6/ndisc.c). Few nodes have a lower limit.
 const DEFAULT_LIMIT: u64 = 1024;
 /// One entry in the kernel's slab: `struct neighbour` and its key are 330 to 350 bytes.
 const ENTRY_BYTES: u64 = 512;
 
 /// What is known of a table's past.
 struct Seen {
-    /// Most entries.
+    /// The highest number of entries.
     highest: u64,
     /// Creations refused while an agent counted.
     refused: Option<u64>,
@@ -93,8 +93,8 @@ struct Seen {
     pods: u64,
 }
 
-/// What to do about a table, from the most entries seen and what was refused. The kernel's count of refusals stays when
-/// the limits are raised.
+/// Advice for a table, from its highest number of entries and its refusals. Raising the limits does not reset the kernel's
+/// count of refusals.
 fn advice(family: &str, seen: &Seen, limits: [u32; 3], table_fulls: u64) -> Option<Advice> {
     let (limit, highest) = (u64::from(limits[2]), seen.highest);
     let is_short = highest * 10 >= limit * 7;

@@ -6,7 +6,7 @@ use tracer_model::{hook::State, text::printable};
 
 use super::{Capability, Report, hooks::HookReport};
 
-/// Marks of a row: there, there in part, missing, unknown.
+/// The marks of a row: present, partly present, missing, unknown.
 const OK: &str = "ok";
 const PART: &str = "part";
 const NO: &str = "NO";
@@ -21,7 +21,7 @@ fn row(f: &mut Formatter<'_>, mark: &str, name: &str, detail: &str) -> Result {
     )
 }
 
-/// A line more for the row above.
+/// Adds a line to the row above.
 fn more(f: &mut Formatter<'_>, detail: &str) -> Result {
     writeln!(f, "  {:<4} {:<15} {}", "", "", printable(detail))
 }

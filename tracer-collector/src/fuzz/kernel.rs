@@ -1,4 +1,4 @@
-//! What the kernel hands over, pods' own bytes in it.
+//! Fuzz targets for input from the kernel, which includes bytes that pods control.
 
 use std::sync::LazyLock;
 
@@ -62,7 +62,7 @@ pub fn segments(mut bytes: &[u8]) -> bool {
     Protocol::of(exchange.reader.protocol).expect("a protocol") > Protocol::Other
 }
 
-/// A cgroup's name, as a record, and what is read of its path.
+/// The record of a new cgroup, and the parsers of its path.
 pub fn cgroup(bytes: &[u8]) -> bool {
     let Some((_, path)) = cgroup_names::decode(bytes) else {
         return false;
@@ -75,7 +75,7 @@ pub fn cgroup(bytes: &[u8]) -> bool {
     true
 }
 
-/// Functions of which there are two, one or none.
+/// The kernel's symbol table, in which the wanted functions may occur twice, once or not at all.
 pub fn kallsyms(bytes: &[u8]) -> bool {
     let Ok(ranges) = kallsyms::ranges_in(bytes, &["neigh_forced_gc", "neigh_periodic_work", "a"])
     else {
@@ -87,7 +87,7 @@ pub fn kallsyms(bytes: &[u8]) -> bool {
     !ranges.is_empty()
 }
 
-/// Who has a lock, and where cgroups are mounted.
+/// Files of `/proc`: the holder of a lock, and the mounts of cgroups.
 pub fn proc(bytes: &[u8]) -> bool {
     let text = String::from_utf8_lossy(bytes);
     let holder = state::find_holder(&text, "00:1f:7");

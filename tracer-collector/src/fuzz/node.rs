@@ -15,7 +15,7 @@ pub fn pod_file(bytes: &[u8]) -> bool {
     crate::pods::file::fuzz(&String::from_utf8_lossy(bytes))
 }
 
-/// What the agent before has written: what can be read can be written, and read again.
+/// The state that an earlier agent has saved. Any state that can be read can also be written and read again.
 pub fn memory(bytes: &[u8]) -> bool {
     let Ok(memory) = Memory::of(bytes) else {
         return false;
@@ -43,7 +43,7 @@ pub fn memory(bytes: &[u8]) -> bool {
         pods,
         names: &names,
     };
-    // A time before 1970 is no time to serde.
+    // serde cannot serialize a time before 1970.
     let Ok(bytes) = written.to_bytes() else {
         return false;
     };
@@ -56,7 +56,7 @@ pub fn memory(bytes: &[u8]) -> bool {
 pub fn accept(bytes: &[u8]) -> bool {
     let text = String::from_utf8_lossy(bytes);
     let is_openmetrics = Format::wanted(&text) == Format::OpenMetrics;
-    // Who gets something else than the usual has asked for it.
+    // A client gets OpenMetrics or gzip only if it has asked for that.
     let lower = text.to_ascii_lowercase();
     assert!(!is_openmetrics || lower.contains("application/openmetrics-text"));
     let gzip = wants_gzip(&text);

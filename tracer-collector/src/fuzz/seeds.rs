@@ -24,7 +24,7 @@ pub fn records() -> Vec<(String, Vec<u8>)> {
         .collect()
 }
 
-/// What an agent has written that had counted something of everything.
+/// The saved state of an agent that has counted some events of each kind.
 pub fn memory() -> Vec<u8> {
     let mut aggregate = Aggregate::new(Duration::from_mins(1), 10);
     let now = Instant::now();

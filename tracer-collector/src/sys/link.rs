@@ -44,7 +44,7 @@ pub fn to_cgroup(
 ///
 /// The command must only read these attributes, and return a new descriptor.
 unsafe fn create<T>(command: u32, attributes: &T) -> io::Result<OwnedFd> {
-    // SAFETY: the caller's.
+    // SAFETY: the caller guarantees that the command only reads the attributes.
     match unsafe {
         libc::syscall(
             libc::SYS_bpf,
@@ -54,7 +54,7 @@ unsafe fn create<T>(command: u32, attributes: &T) -> io::Result<OwnedFd> {
         )
     } {
         ..0 => Err(io::Error::last_os_error()),
-        // SAFETY: nothing else owns it.
+        // SAFETY: the descriptor is new, so nothing else owns it.
         descriptor => Ok(unsafe { OwnedFd::from_raw_fd(descriptor as RawFd) }),
     }
 }

@@ -55,7 +55,7 @@ impl<V: Pod> ArrayView<V> {
     pub fn get(&self, index: u32) -> V {
         let start = index as usize * size_of::<V>();
         assert!(self.bytes.start <= start && start + size_of::<V>() <= self.bytes.end);
-        // SAFETY: the value is mapped and aligned, and every pattern of bytes is valid of what is `Pod`.
+        // SAFETY: the value is mapped and aligned, and every bit pattern is valid for a `Pod` type.
         unsafe {
             let value = self.mapping.byte_add(start - self.bytes.start);
             value.cast::<V>().read_volatile()

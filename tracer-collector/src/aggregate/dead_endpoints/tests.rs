@@ -20,7 +20,8 @@ fn destination() -> Destination {
     }
 }
 
-/// Failed attempts of each client, by how often the destination had answered then.
+/// A reading in which the destination has answered `answered` times. Each entry of `failed` has a client, the number of
+/// answers when it failed, and its failed attempts.
 fn reading(answered: u64, failed: &[(Key, u64, u64)]) -> Reading {
     let now_ns = monotonic().as_nanos() as u64;
     let value = DestinationValue {
@@ -85,7 +86,7 @@ fn endpoint_that_answers_is_cleared_and_its_totals_are_kept() {
     let mut dead = DeadEndpoints::default();
     let nobody = AddressLease::default();
     update(&mut dead, &reading(0, &[(A, 0, 3)]), &nobody);
-    // Two more before it answered.
+    // Two more attempts failed before the destination answered.
     let after = reading(1, &[(A, 0, 5), (A, 1, 1)]);
     update(&mut dead, &after, &nobody);
     assert!(dead.endpoints().is_empty());
@@ -99,7 +100,7 @@ fn endpoint_that_answers_is_cleared_and_its_totals_are_kept() {
     assert_eq!(attempts(&dead, "a"), []);
 }
 
-/// A job each minute that calls what is gone.
+/// For example, a job that runs every minute and calls a destination that no longer exists.
 #[test]
 fn endpoint_stays_dead_after_its_clients_are_removed() {
     let mut dead = DeadEndpoints::default();
@@ -118,14 +119,14 @@ fn endpoint_stays_dead_after_its_clients_are_removed() {
     let over = dead.expire(&both, now, |client| *client == A);
     assert_eq!((over.attempts.len(), over.attempts[0].client), (1, A));
     assert!(over.destinations.is_empty());
-    // What was written meanwhile knows of them too.
+    // The saved state includes the removed client's failures too.
     let bytes = rmp_serde::to_vec_named(&dead).unwrap();
     let mut next: DeadEndpoints = rmp_serde::from_slice(&bytes).unwrap();
     for dead in [&mut dead, &mut next] {
         update(dead, &reading(0, &[(B, 0, 3)]), &nobody);
         assert_eq!(listed(dead), Some(5));
         assert_eq!(attempts(dead, "a"), [(name.clone(), 2)]);
-        // Nobody is left but the destination, until it answers.
+        // All clients are gone, but the destination stays dead until it answers.
         let last = reading(0, &[(B, 0, 3)]);
         assert_eq!(dead.expire(&last, now, |_| true).attempts.len(), 1);
         update(dead, &reading(0, &[]), &nobody);
@@ -159,7 +160,7 @@ fn reassigned_address_is_cleared_until_it_fails_again() {
     assert_eq!(dead.endpoints()[0].attempts, 3);
     let counted: u64 = attempts(&dead, "a").iter().map(|(_, n)| n).sum();
     assert_eq!(counted, 6, "the one while it was forgiven does not count");
-    // And so does the next owner's.
+    // The address is cleared again when it gets its next owner.
     let next = AddressLease {
         noticed: Some(Instant::now() + Duration::from_secs(2)),
         ..anew
@@ -190,7 +191,7 @@ fn dead_endpoints_survive_an_agent_restart() {
     let bytes = rmp_serde::to_vec_named(&dead).unwrap();
     let next = || -> DeadEndpoints { rmp_serde::from_slice(&bytes).unwrap() };
 
-    // At first the next agent does not know who owns the address.
+    // At first the next agent does not know the owner of the address.
     let mut same = next();
     update(
         &mut same,
@@ -200,7 +201,7 @@ fn dead_endpoints_survive_an_agent_restart() {
     update(&mut same, &reading(0, &[(A, 0, 6)]), &noticed_now(pod("1")));
     assert_eq!(same.endpoints()[0].attempts, 6);
     assert_eq!(attempts(&same, "a")[0].1, 6);
-    // It was made anew meanwhile.
+    // The pod was recreated while no agent ran.
     let mut other = next();
     update(
         &mut other,
@@ -261,7 +262,7 @@ fn cleared_and_expired_endpoint_counts_from_zero() {
     let over = dead.expire(&old, monotonic() + IDLE, |_| false);
     assert_eq!((over.attempts.len(), over.destinations.len()), (1, 1));
     assert_eq!(dead.decisions(), 2);
-    // The next attempt comes before a reading without any.
+    // The next attempt fails before the agent has seen a reading without attempts.
     for failed in 1..=3 {
         update(&mut dead, &reading(0, &[(A, 0, failed)]), &anew);
         assert_eq!(dead.endpoints().len(), usize::from(failed == 3));
@@ -281,7 +282,7 @@ fn loopback_endpoint_is_listed_once_for_all_namespaces() {
     assert_eq!((listed.len(), listed[0].attempts), (1, 4));
 }
 
-/// Three in a row may be an hour's, as of a job that runs every ten minutes.
+/// Three failures in a row may be spread over an hour, as with a job that runs every ten minutes.
 #[test]
 fn rarely_called_endpoint_is_kept_until_the_map_is_crowded() {
     for (others, is_forgotten) in [(0, false), (CROWDED, true)] {
@@ -316,7 +317,7 @@ fn attempts_without_a_destination_expire() {
 #[test]
 fn a_client_without_a_name_is_counted_later() {
     let mut dead = DeadEndpoints::default();
-    // The first of B is being entered.
+    // The kernel is still creating the entry for B's first attempt.
     let reading = reading(0, &[(A, 0, 3), (B, 0, 0)]);
     let now = Instant::now();
     dead.update(&reading, now, 1, |_| None, |_| AddressLease::default());

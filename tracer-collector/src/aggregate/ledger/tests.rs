@@ -1,4 +1,4 @@
-//! Whose what becomes.
+//! Tests which owner gets which counts.
 
 use super::*;
 
@@ -28,10 +28,10 @@ fn counts_are_pending_until_attributed_and_never_move() {
     assert!(ledger.totals().is_empty());
     ledger.update([(1, 7)], start, |_, _| Some(Owner::new("shop", "a")), |o| o);
     assert_eq!((ledger.pending(), total(&ledger, "a")), (0, Some(7)));
-    // Not known for a moment: still the same.
+    // The key keeps its owner while the sources do not know it for a moment.
     ledger.update([(1, 9)], start, |_, _| None, |o| o);
     assert_eq!(total(&ledger, "a"), Some(9));
-    // A new owner gets what comes from now on.
+    // A new owner gets only the new counts.
     ledger.update(
         [(1, 12)],
         start,
@@ -54,7 +54,7 @@ fn unattributed_counts_become_unknown_after_the_hold_time() {
         (ledger.pending(), total(&ledger, "(unknown)")),
         (0, Some(5))
     );
-    // A name that comes too late gets what comes from then on.
+    // An owner that is found too late gets only the new counts.
     ledger.update(
         [(1, 6)],
         start + HOLD,
@@ -77,7 +77,7 @@ fn counts_of_an_unassigned_address_go_to_its_next_owner() {
     assert_eq!((ledger.pending(), total(&ledger, "a")), (0, Some(5)));
     ledger.update([(1, 7)], at(2), |_, _| None, |o| o);
     assert_eq!((ledger.pending(), total(&ledger, "a")), (2, Some(5)));
-    // Asked for what came after the reading at 1, though there was one since.
+    // The ledger asks for the owner since the reading at 1 s, although there was a later reading.
     let mut asked = None;
     let next = |_: &u32, when: When| {
         asked = when.from;
@@ -142,7 +142,7 @@ fn counts_reported_after_the_last_save_keep_their_owner() {
     ledger.update([(1, 5)], start, named("a"), |o| o);
     let mut written = Vec::new();
     rmp_serde::encode::write_named(&mut written, &ledger).unwrap();
-    // Told, and not written again: nothing was decided.
+    // These counts are reported, but not saved, because no owner has changed.
     ledger.update([(1, 9)], start, named("a"), |o| o);
     assert_eq!(total(&ledger, "a"), Some(9));
     let mut next: Ledger<u32, u64> = rmp_serde::from_slice(&written).unwrap();
@@ -170,13 +170,13 @@ fn key_recreated_since_the_last_save_counts_from_zero() {
     rmp_serde::encode::write_named(&mut written, &ledger).unwrap();
     let mut next: Ledger<u32, crate::aggregate::figures::NeighCounts> =
         rmp_serde::from_slice(&written).unwrap();
-    // More than there was, and not what there was.
+    // The sum is higher than before, but one counter is lower.
     next.update([(1, counts(200, 2))], now, name, |o| o);
     let totals = next.totals();
     assert_eq!(totals[&Owner::new("shop", "a")], counts(205, 92));
 }
 
-/// Takes out what is idle, whoever's it is; nothing was counted since the last reading.
+/// Removes the idle keys of all owners. Nothing was counted since the last reading.
 fn retire(
     ledger: &mut Ledger<u32, u64>,
     now: Instant,
@@ -187,7 +187,7 @@ fn retire(
     left.into_iter().map(|(key, _)| key).collect()
 }
 
-/// Whoever was idle may begin again before the kernel has let the key go.
+/// An idle client may become active again before its key is removed from the kernel.
 #[test]
 fn counts_added_during_key_removal_go_to_the_owner() {
     let mut ledger = Ledger::default();
@@ -202,14 +202,14 @@ fn counts_added_during_key_removal_go_to_the_owner() {
         |key| match key {
             1 => Deletion::Done(7),
             2 => Deletion::Failed,
-            // It had left before, and was back.
+            // This key had been removed before, and has come back.
             4 => Deletion::Done(0),
             _ => Deletion::NotFound,
         },
     );
     assert_eq!(left.len(), 3);
     assert_eq!(total(&ledger, "a"), Some(12));
-    // What could not be taken out is not counted twice.
+    // A key that could not be removed is not counted twice.
     ledger.update([(2, 4)], start + GRACE, name, |o| o);
     assert_eq!(total(&ledger, "a"), Some(15));
 }
@@ -245,7 +245,7 @@ fn total_is_kept_until_the_owners_last_key_is_removed() {
     ledger.update([(1, 5), (2, 1)], start, name, |o| o);
     let later = start + GRACE;
     ledger.update([(1, 5), (2, 2)], later, name, |o| o);
-    // Gone, and a process of its goes on.
+    // The pod is gone, but one of its processes still runs.
     let ended = |_: &Owner| true;
     assert_eq!(retire(&mut ledger, later, GRACE, ended), [1]);
     assert_eq!(total(&ledger, "a"), Some(7));
@@ -284,10 +284,10 @@ fn owner_is_guessed_after_the_hold_time() {
     assert_eq!(total(&ledger, "b"), Some(5));
     ledger.update([(2, 7)], start, name, |o| o);
     assert_eq!(ledger.decisions(), 2);
-    // Nothing is decided by what is known already.
+    // A key with a known owner needs no new decision.
     ledger.update([(2, 8)], start, name, |o| o);
     assert_eq!((total(&ledger, "a"), ledger.decisions()), (Some(8), 2));
-    // It had left the kernel.
+    // The count is lower, so the key had been removed from the kernel.
     ledger.update([(2, 1)], start, name, |o| o);
     assert_eq!((total(&ledger, "a"), ledger.decisions()), (Some(9), 3));
     let next = |_: &u32, _| Some(Owner::new("shop", "c"));
@@ -303,7 +303,7 @@ fn evicted_key_adds_to_its_total_when_it_returns() {
     ledger.update([(1, 5), (2, 1)], start, name, |o| o);
     let later = start + CROWDED_GRACE;
     ledger.update([(1, 5), (2, 2)], later, name, |o| o);
-    // The pod lives, and one of its keys is in use.
+    // The pod still exists, and one of its keys is in use.
     let left = retire(&mut ledger, later, CROWDED_GRACE, |_| false);
     assert_eq!((left, total(&ledger, "a")), (vec![1], Some(7)));
     assert!(!ledger.has(&1) && ledger.has(&2));

@@ -1,4 +1,4 @@
-//! Finds the query that a DNS server has sent upstream for one that it has failed.
+//! For a client's query that failed at a DNS server, finds the query that the server has sent upstream.
 
 use foldhash::HashMap;
 use tracer_model::facts::{Forwarded, QueryResult};
@@ -7,7 +7,7 @@ use super::{Queries, Query, Question};
 
 /// CoreDNS repeats an answer from its cache for up to this time. Nanoseconds.
 const CACHED_NS: u64 = 30_000_000_000;
-/// Of a frequent question, so many queries before a client's are compared with it.
+/// A client's query is compared with at most this many earlier upstream queries for the same question.
 const MOST_COMPARED: usize = 32;
 
 /// The queries that the node's DNS servers have sent, by question, the oldest first.
@@ -38,7 +38,7 @@ impl<'a> Upstream<'a> {
         Self { log, sent }
     }
 
-    /// `None` if the server has not forwarded it, or not in a way that explains its result.
+    /// The upstream query for `served`. `None` if the server has not forwarded it, or not in a way that explains its result.
     pub fn find(&self, served: &Query) -> Option<Forwarded> {
         let (all, own) = (self.sent.get(&served.question())?, self.log.result(served));
         let earlier = all[..all.partition_point(|of| of.at_ns <= served.end_ns)].iter();
@@ -48,7 +48,7 @@ impl<'a> Upstream<'a> {
             result: self.log.result(of),
         };
         let last = **earlier.peek()?;
-        // A server may join the queries of several clients.
+        // A server may send one upstream query for the queries of several clients.
         let meanwhile: Vec<&Query> = earlier
             .copied()
             .filter(|of| of.end_ns >= served.at_ns)
@@ -57,7 +57,7 @@ impl<'a> Upstream<'a> {
         let own_ones = own_ones.map(|of| forwarded(of));
         let explains = |of: &Forwarded| explains(of.result, own);
         let is_cached = forwarded(last).result == own && served.at_ns < last.end_ns + CACHED_NS;
-        // It may have waited for one query in vain, before another got an answer.
+        // The server may have waited in vain for one upstream query before another got an answer.
         (own_ones.clone().find(explains))
             .or_else(|| own_ones.clone().find(|of| !of.result.is_failure()))
             .or_else(|| meanwhile.iter().map(|of| forwarded(of)).find(explains))
@@ -65,7 +65,7 @@ impl<'a> Upstream<'a> {
     }
 }
 
-/// True if a server gives its client this result because its own query had that one.
+/// True if the result of a server's upstream query explains the result that it gave its client.
 fn explains(upstream: QueryResult, served: QueryResult) -> bool {
     use QueryResult::{Contradicted, Empty, Servfail, Silent, Slow};
     match served {

@@ -18,18 +18,18 @@ use tracer_model::{
 
 use super::{Asker, DnsName, Queries, Query, forwarded::Upstream};
 
-/// Most samples of a node.
+/// Maximum number of samples for a node.
 const MOST_SAMPLES: usize = 48;
-/// Most groups of a sample. With more, it names fewer domains and peers.
+/// Maximum number of groups in a sample. A sample that would have more names fewer domains and peers.
 const MOST_GROUPS: usize = 96;
-/// Most domains that it names. It names a third as many peers.
+/// Maximum number of domains that a sample names. It names a third as many peers.
 const MOST_DOMAINS: usize = 24;
-/// Most own addresses.
+/// Maximum number of the pod's own addresses in a sample.
 const MOST_ADDRESSES: usize = 4;
-/// The load counts from so long before the first failure until so long after the last. Nanoseconds.
+/// The load is counted from this long before the first failure until this long after the last. Nanoseconds.
 const MARGIN_NS: u64 = 1_000_000_000;
 
-/// A query with all that is known of it.
+/// A query with its final result, and its upstream query if there is one.
 pub(super) struct Counted<'a> {
     pub query: &'a Query,
     pub result: QueryResult,
@@ -94,7 +94,7 @@ impl Queries {
             queries.sort_by_key(|of| of.query.at_ns);
             keep(&mut queries, MARGIN_NS);
             let loads = self.loads(&queries, unix_ns);
-            // What works before the fault or after it does not show which queries it spares.
+            // Successful queries before or after the fault do not show which queries the fault spares.
             keep(&mut queries, 0);
             let addresses: BTreeSet<IpAddr> = queries.iter().map(|of| of.query.own).collect();
             let sample = QuerySample {

@@ -1,4 +1,4 @@
-//! Counts queries by their second, and by the number of others in flight. A limit shows as a ceiling in one of the two.
+//! Counts queries per second, and by the number of other queries in flight. A limit shows as a ceiling in one of the two.
 
 use std::{
     cmp::Reverse,
@@ -12,12 +12,13 @@ use tracer_model::facts::{QueryLoad, QueryResult};
 use super::{DEPTH, Queries, groups::Counted};
 
 const SECOND_NS: u64 = 1_000_000_000;
-/// Most servers of a client whose load is counted.
+/// A client's load is counted for at most this many servers.
 const MOST_SERVERS: usize = 3;
-/// Most counts by queries in flight. They are the highest.
+/// Maximum number of rows by queries in flight. The rows with the most queries in flight are kept.
 const MOST_STEPS: usize = 64;
 
-/// A server's own failures, or all of a client.
+/// True for a failed query, except a contradicted one. At a server, a failure does not count if its upstream query has
+/// failed too.
 fn is_failed(of: &Counted) -> bool {
     of.result.is_failure()
         && of.result != QueryResult::Contradicted
@@ -46,7 +47,7 @@ impl Queries {
 
     fn seconds(&self, queries: &[&Counted], unix_ns: u64) -> Vec<[u64; 3]> {
         let second = |of: &Counted| (of.query.at_ns + unix_ns) / SECOND_NS;
-        // An empty answer for AAAA is usual, but not beside an empty one for A.
+        // An empty answer for AAAA is usual. It counts as a failure only if the answer for A is empty too.
         let question = |of: &Counted| (second(of), of.query.ends[DEPTH]);
         let empty = queries
             .iter()
@@ -97,14 +98,14 @@ fn in_flight(queries: &[&Counted]) -> Vec<[u64; 3]> {
         }
     }
     let mut rows: Vec<[u64; 3]> = steps.rows().collect();
-    // The lowest ones become one.
+    // The rows with the fewest queries in flight are merged into one.
     let lowest = rows.len().saturating_sub(MOST_STEPS);
     let sum = |all: [u64; 3], of: [u64; 3]| [0, all[1] + of[1], all[2] + of[2]];
     let sum = rows.drain(..lowest).reduce(sum);
     sum.into_iter().chain(rows).collect()
 }
 
-/// The queries that worked and those that failed, by a number.
+/// The numbers of successful and failed queries, by second or by queries in flight.
 #[derive(Default)]
 struct Steps(BTreeMap<u64, [u64; 2]>);
 

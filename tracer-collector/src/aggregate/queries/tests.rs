@@ -11,7 +11,7 @@ const CLIENT: u8 = 1;
 const SERVER: u8 = 2;
 const UPSTREAM: u8 = 3;
 
-/// The socket of one pod, and the last byte of the address at its other end.
+/// The pod's side of a query: it serves the query, or sends it to the address with this last byte.
 #[derive(Clone, Copy)]
 enum End {
     Served,
@@ -27,7 +27,7 @@ impl Lab {
         Self(log, 0)
     }
 
-    /// A query at this millisecond, and its answer after so many more.
+    /// Adds a query at the millisecond `at`. `answer` has its outcome and its delay in milliseconds.
     fn ask(&mut self, end: End, name: &str, at: u64, answer: Option<(Outcome, u64)>) {
         let host = |last: u8| Server {
             address: [u32::from_ne_bytes([10, 0, 0, last]), 0, 0, 0],
@@ -151,7 +151,7 @@ fn a_servers_failure_is_its_own_unless_its_query_or_its_cache_has_the_same() {
         Some((Outcome::NoError, 5)),
     );
     lab.ask(End::Served, "passed", 900, fails);
-    // It is at its limit while the first query waits.
+    // The server is at its limit while the first query waits.
     lab.ask(End::Served, "waited", 900, Some((Outcome::Refused, 0)));
     assert_eq!(
         lab.groups(Side::Server),

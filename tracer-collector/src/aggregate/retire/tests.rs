@@ -20,7 +20,7 @@ fn web(net_cookie: u64) -> PodRecord {
     }
 }
 
-/// What left; nothing was counted since the last reading.
+/// Records the removed keys. Nothing was counted since the last reading.
 #[derive(Default)]
 struct Out {
     neigh: Vec<u64>,
@@ -68,7 +68,7 @@ fn retire(aggregate: &mut Aggregate, resolver: &Resolver, now: Instant) -> Out {
     out
 }
 
-/// With the walks that there were; those up to the second found entries of the first namespace.
+/// A reading after `walks` walks of the table. Only the first two walks found entries of the first namespace.
 fn reading(walks: u32) -> Reading {
     let key = |net_cookie| neigh::Key {
         net_cookie,
@@ -138,7 +138,7 @@ fn outdated_attempts_are_removed_even_if_unattributed() {
     assert_eq!(over.attempts.len(), CROWDED_ATTEMPTS);
 }
 
-/// It has not answered yet.
+/// A pod source that has not answered yet.
 struct Unheard;
 
 impl PodSource for Unheard {
@@ -220,11 +220,11 @@ fn keys_are_removed_a_grace_period_after_their_pod() {
     assert_eq!([3, 4].map(|after| left(&resolver, after)), [0, 3]);
 }
 
-/// Cgroups that are there: nobody's, and a pod's.
+/// Cgroups that exist: one without an owner, and one of a pod.
 const THERE: u64 = 9;
 const PODS: u64 = 10;
 
-/// All that is counted for a socket's owner.
+/// A reading with one key in each map that counts by a socket's owner.
 fn of_socket(cgroup_id: u64, net_cookie: u64) -> Reading {
     let client = dns::Key {
         cgroup_id,
@@ -256,7 +256,7 @@ fn of_packet(key: drops::Key) -> Reading {
     }
 }
 
-/// The same of packets that were refused an entry; 1 is the node's namespace.
+/// A reading for forwarded packets that were refused a neighbour entry. 1 is the node's namespace.
 fn of_forwarded(source: [u8; 4], sender: u64) -> Reading {
     let key = neigh::ForwardedKey {
         source: address::words(source.into()),
@@ -271,7 +271,7 @@ fn of_forwarded(source: [u8; 4], sender: u64) -> Reading {
     }
 }
 
-/// The kernel counts until it lets a key go.
+/// Returns the final counts of deleted keys, because the kernel counts until a key is removed.
 struct Last {
     reading: Reading,
     stays: bool,
@@ -338,7 +338,7 @@ fn counts_up_to_key_removal_go_to_the_owner() {
         let mut aggregate = Aggregate::new(ledger::GRACE, 10);
         let start = Instant::now();
         aggregate.update(counted(100), &resolver, start, 0);
-        // It is made anew, and what was its first namespace counts a little more.
+        // The pod is recreated, and its old namespace counts a little more.
         *pods.lock().unwrap() = vec![web(99)];
         resolver.refresh(Ask::Changed);
         let idle = start + ledger::GRACE;

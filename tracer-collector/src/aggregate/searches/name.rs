@@ -15,7 +15,7 @@ impl DnsName {
         while let Some(length @ 1..=63) = wire.get(end) {
             end += 1 + usize::from(*length);
         }
-        // No length of a label is a capital letter.
+        // Lowercasing leaves the length bytes intact, because no valid length is the code of a capital letter.
         let name = wire
             .get(..end)
             .filter(|name| (1..255).contains(&name.len()))?;
@@ -61,7 +61,7 @@ impl DnsName {
         })
     }
 
-    /// How many labels stand before this domain, if it ends with it and has some.
+    /// The number of labels before `domain`, if the name ends with that domain and is longer than it.
     pub fn before(&self, domain: &str) -> Option<usize> {
         // Most names differ in their last label.
         let last = domain.rsplit('.').next()?;
@@ -79,7 +79,7 @@ impl DnsName {
             .any(|label| label == b"svc" || label == b"cluster")
     }
 
-    /// As events have it.
+    /// The name in the form that events use.
     pub fn question(&self) -> question::Name {
         question::decode(&[&self.0[..], &[0]].concat()).0
     }

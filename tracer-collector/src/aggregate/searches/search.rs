@@ -10,15 +10,16 @@ use crate::{hooks::answers::Answer, host::resolv_conf::ResolvConf};
 
 /// Lookups within this time are kept together. Nanoseconds.
 const TOGETHER_NS: u64 = 100_000_000;
-/// A search list and the name itself are at most this many.
+/// Maximum number of names that a search tries: one for each search domain, and the name itself.
 const MOST_CANDIDATES: usize = 33;
 
-/// What the application may have written, if its resolver asks for a name: a bit for each number of first labels.
+/// The names that the application may have passed to its resolver, given a name that the resolver asks for. Bit N is set if
+/// the first N labels are such a name (a *stem*).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Stems(u128);
 
 impl Stems {
-    /// The name itself, or the name without a search domain. Without a search list, any of its beginnings.
+    /// The name itself, or the name without a search domain. If the search list is unknown, any prefix of its labels.
     pub fn of(name: &DnsName, conf: Option<&ResolvConf>) -> Self {
         let all = name.count();
         let Some(conf) = conf else {
@@ -37,7 +38,7 @@ impl Stems {
         Some(Self(self.0 & other.0 & Self::up_to(common).0)).filter(|shared| shared.0 != 0)
     }
 
-    /// True if the first this many labels are one.
+    /// True if the first `labels` labels form a stem.
     pub const fn has(self, labels: usize) -> bool {
         self.0 >> labels & 1 == 1
     }
@@ -52,7 +53,7 @@ struct Candidate {
     name: DnsName,
     ipv4: u64,
     ipv6: u64,
-    /// A whole answer may follow each of these.
+    /// Truncated answers. A complete answer may follow each of them.
     truncated: u64,
     answer: NoAddress,
     /// The kernel's tags of its questions that got NXDOMAIN, by family.
@@ -79,7 +80,7 @@ pub struct Miss {
     pub head: AnswerHead,
     /// The server that gave it.
     pub server: SocketAddr,
-    /// How many.
+    /// The number of lookups.
     pub lookups: u64,
     /// Why there is no address.
     pub answer: NoAddress,
@@ -91,14 +92,14 @@ pub struct Miss {
     pub conf: Option<Arc<ResolvConf>>,
 }
 
-/// See the module.
+/// The lookups of one name by one client that have not got an address yet.
 pub struct Search {
     /// Not empty.
     candidates: Vec<Candidate>,
     stems: Stems,
     conf: Option<Arc<ResolvConf>>,
     last: (AnswerHead, SocketAddr),
-    /// The lookups that are not decided yet: when, and how many.
+    /// The lookups that are not decided yet: their time and their number.
     waiting: VecDeque<(u64, u64)>,
     /// All lookups, decided or not.
     begun: u64,
@@ -109,7 +110,7 @@ pub struct Search {
 }
 
 impl Search {
-    /// [`Self::add`] must follow.
+    /// The caller must call [`Self::add`] next.
     pub fn new(answer: &Answer, stems: Stems, conf: Option<Arc<ResolvConf>>) -> Self {
         Self {
             candidates: Vec::new(),
@@ -189,8 +190,8 @@ impl Search {
         self.conf.is_some()
     }
 
-    /// The tags of the names with a search domain, once the name is known to have one of these stems. If the name fails later,
-    /// the others still show that.
+    /// The tags of the candidates with a search domain, once the name is known to have one of these stems. If the name fails
+    /// later, the remaining candidates still show the failure.
     pub fn detours(&self, stems: Stems) -> impl Iterator<Item = u64> {
         let longer = self
             .candidates
@@ -219,7 +220,7 @@ impl Search {
         })
     }
 
-    /// True if this may be its second name. Some resolvers try the name itself first, whatever `ndots` is.
+    /// True if `name` may be the search's second name. Some resolvers try the name itself first, whatever `ndots` is.
     fn may_go_on_with(&self, name: &DnsName) -> bool {
         matches!(&self.candidates[..], [only] if only.name != *name)
     }
@@ -256,7 +257,7 @@ impl Search {
         if self.may_go_on_with(name) {
             return;
         }
-        // The kernel mutes the names that successful lookups pass, so a failed lookup may not show all of its names.
+        // The kernel mutes the names that successful lookups try in vain, so a failed lookup may not show all of its names.
         let both = self
             .itself()
             .zip(self.candidate(name))
@@ -322,7 +323,7 @@ impl Search {
         }
     }
 
-    /// True if all its lookups are decided, and it has had no answer since then.
+    /// True if all its lookups are decided, and it has had no answer since `since_ns`.
     pub fn is_idle(&self, since_ns: u64) -> bool {
         self.waiting.is_empty() && self.last.0.ktime_ns < since_ns
     }

@@ -1,4 +1,4 @@
-//! Attaches programs, and takes them away again.
+//! Attaches and detaches programs.
 
 use std::{fs::File, path::Path};
 

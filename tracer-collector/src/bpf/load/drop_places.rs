@@ -8,7 +8,8 @@ use tracer_common::drops::{NETKIT, NFQUEUE, Place, Places};
 
 use crate::host::kallsyms::{Ranges, Reading};
 
-/// A verdict of the queue's program arrives in one of the two `reinject` functions. `nf_queue` drops what no program takes.
+/// The verdict of a queue's user-space program arrives in one of the two `reinject` functions. `nf_queue` drops the packets
+/// that no program takes.
 const FUNCTIONS: [(&str, u32); 4] = [
     ("netkit_xmit", NETKIT),
     ("nf_reinject", NFQUEUE),
@@ -24,10 +25,10 @@ pub(super) fn names() -> impl Iterator<Item = &'static str> {
     FUNCTIONS.into_iter().map(|(name, _)| name)
 }
 
-/// Follows the module.
+/// Watches for the module to be loaded.
 #[derive(Default)]
 pub(super) struct DropPlaces {
-    /// True once the addresses were read while it was loaded.
+    /// True once the addresses were read while the module was loaded.
     has_module: bool,
 }
 
@@ -40,13 +41,13 @@ impl DropPlaces {
         })
     }
 
-    /// Reads them again if the module has come since.
+    /// Reads the addresses again if the module has been loaded since.
     pub(super) fn follow(&mut self, ebpf: &mut Ebpf) -> Result<()> {
         if self.has_module || !Path::new(MODULE).exists() {
             return Ok(());
         }
         self.has_module = true;
-        // Hidden addresses are reported with the hook.
+        // If the addresses are hidden, the hook's status reports that already.
         let ranges = Reading::of(names().collect()).ranges();
         ranges.map_or(Ok(()), |ranges| write(ebpf, &ranges))
     }

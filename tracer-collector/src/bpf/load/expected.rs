@@ -1,4 +1,4 @@
-//! What a hook would load and see here, by the kernel's BTF alone.
+//! Predicts from the kernel's BTF alone what a hook would load and see on this node.
 
 use anyhow::{Result, anyhow};
 use tracer_common::Hook;
@@ -10,7 +10,7 @@ use crate::bpf::{
     test_settings,
 };
 
-/// What a hook loads, unless the kernel lacks what it cannot do without.
+/// The programs that a hook loads. Fails if the kernel lacks something that the hook needs.
 pub(super) fn plan(hook: Hook, offsets: &Offsets, hidden: Option<&str>) -> Result<Plan> {
     match offsets.why_not(hook) {
         Some(why) => Err(anyhow!("{why}")),
@@ -18,7 +18,7 @@ pub(super) fn plan(hook: Hook, offsets: &Offsets, hidden: Option<&str>) -> Resul
     }
 }
 
-/// What is known of a hook that is not tried, by the kernel's BTF.
+/// What the kernel's BTF shows about a hook that is not loaded.
 pub struct Expected {
     /// What it would attach to.
     pub mechanism: String,
@@ -58,7 +58,7 @@ pub fn expected(hook: Hook, offsets: &Offsets) -> Expected {
     }
 }
 
-/// What is not seen without the ends of sends.
+/// The message about what is not seen without the fexit programs at the end of sends.
 pub(super) fn no_sends(why: &anyhow::Error) -> String {
     format!("{NOT_SEEN}; no fexit here: {why:#}")
 }

@@ -23,9 +23,9 @@ use crate::{
 /// Parameters of the programs.
 #[derive(Clone, Debug)]
 pub struct Parameters {
-    /// Ring records a second for each hook.
+    /// Maximum number of ring buffer records per second, for each hook.
     pub event_rate: u64,
-    /// Server ports followed, at most [`MAX_PORTS`].
+    /// The ports of DNS servers to watch, at most [`MAX_PORTS`].
     pub dns_ports: Vec<u16>,
     /// Deadline of a lookup.
     pub dns_timeout: Duration,
@@ -33,7 +33,7 @@ pub struct Parameters {
     pub dns_slow: Duration,
     /// Ports where requests over TCP must be answered, at most [`MAX_SILENT_PORTS`].
     pub silent_ports: Vec<u16>,
-    /// How long a request may wait there.
+    /// How long a request to one of these ports may wait.
     pub silent_after: Duration,
     /// Whether the programs read the headers of protocols.
     pub reads_headers: bool,
@@ -69,10 +69,10 @@ static SYSCALL_LAYOUT: [u32; 5] = if cfg!(target_arch = "x86_64") {
     [0; 5]
 };
 
-/// Of these, the functions on the kernel's stack that distinguish the kinds of collections.
+/// The functions in [`BOUNDS`] whose presence on the kernel's stack shows the kind of a garbage collection.
 const COLLECTIONS: [&str; 2] = ["___neigh_create", "neigh_periodic_work"];
 
-/// Begins to look for these functions.
+/// Starts to look up the addresses of these functions.
 pub fn functions() -> Reading {
     let names = BOUNDS.map(|(name, _, _)| name);
     let wanted = names
@@ -82,7 +82,7 @@ pub fn functions() -> Reading {
     Reading::of(wanted.collect())
 }
 
-/// Why the kernel's stack does not show the kind of a collection; `None` if it does.
+/// Why the kernel's stack does not show the kind of a garbage collection; `None` if it does.
 pub(super) fn why_no_collections(functions: &Result<Ranges>) -> Option<String> {
     match functions {
         Err(why) => Some(format!("{why:#}")),
@@ -136,7 +136,7 @@ impl<'a> Globals<'a> {
         let follows_tcp = linkage::takes_globals(&offsets.features);
         let mut silent_ports = parameters.silent_ports.clone();
         if !follows_tcp {
-            // Instead, a connection on which a query stays unanswered is silent.
+            // DNS over TCP is not followed here. Instead, a connection with an unanswered query is reported as silent.
             silent_ports.extend(&parameters.dns_ports);
         }
         Ok(Self {
@@ -152,7 +152,7 @@ impl<'a> Globals<'a> {
             creators: parameters
                 .node
                 .map_or(Creators::UNKNOWN, |node| node.creators),
-            // With static functions, the verifier would take more steps than it may.
+            // With static functions, the verifier would exceed its limit of steps.
             stream_messages: if follows_tcp { 8 } else { 0 },
             reads_headers: parameters.reads_headers.into(),
             cast_type: cast.map_or(0, |cast| cast.to_type),
@@ -188,13 +188,14 @@ impl<'a> Globals<'a> {
     }
 }
 
-/// When a lookup is over, or slow: a little before that time. Resolvers have timeouts of whole seconds, and glibc asks again up
-/// to 1 ms before they end. That query must be a new lookup every time, and what it costs the client a slow one.
+/// The time after which a lookup counts as timed out or slow: a little less than `timeout`. Resolvers have timeouts of whole
+/// seconds, and glibc repeats its query up to 1 ms before they end. The repeated query must always count as a new lookup,
+/// and the client's wait as a slow one.
 fn deadline(timeout: Duration) -> Duration {
     timeout.saturating_sub((timeout / 100).min(Duration::from_millis(10)))
 }
 
-/// Ports in as many places as the programs have; 0 is none.
+/// The ports in an array of the size that the programs expect. 0 marks an unused element.
 fn filled<const N: usize>(ports: &[u16]) -> [u16; N] {
     let mut places = [0; N];
     for (place, port) in places.iter_mut().zip(ports) {

@@ -29,15 +29,16 @@ use crate::bpf::{
 
 /// Identifies the object with its parameters.
 pub(super) fn fingerprint(told: impl Hash) -> u64 {
-    // Two builds with different hash functions have different objects or compilers: a mere exchange.
+    // If the hash function differs between two builds, their objects or compilers differ too. The programs are
+    // then merely replaced.
     let mut hasher = DefaultHasher::new();
     OBJECT.hash(&mut hasher);
     told.hash(&mut hasher);
-    hasher.finish().max(1) // 0: nobody counts
+    hasher.finish().max(1) // 0 means that no build counts
 }
 
 impl Loaded {
-    /// Takes a program over that is pinned. `false`: there is none.
+    /// Takes over a pinned program. Returns false if there is none.
     pub(in crate::bpf) fn adopt(&mut self, name: &str) -> Result<bool> {
         let Some(path) = self.pins.as_ref().map(|pins| pins.program(name)) else {
             return Ok(false);
@@ -90,7 +91,7 @@ impl Loaded {
         pins.is_some_and(|pins| pins.link(name).exists())
     }
 
-    /// Before a program is attached. `true`: its attachment is there, and taken over.
+    /// Takes over a program's pinned attachment. Returns false if there is none, so that the caller must attach the program.
     pub(super) fn adopt_link(&mut self, name: &str) -> Result<bool> {
         let Some(pins) = &self.pins else {
             return Ok(false);
@@ -110,7 +111,7 @@ impl Loaded {
         if self.sees_sends {
             sends::start_noting(&mut self.ebpf)?;
         }
-        // A refusal waits for the dropped packet only if a program sees dropped packets.
+        // A refused neighbour entry waits for its dropped packet only if a program sees dropped packets.
         let sees_drops = u32::from(self.is_attached(Hook::Drops));
         Array::try_from(self.map("DROPS_WATCHED")?)?
             .set(0, sees_drops, 0)

@@ -1,10 +1,9 @@
-//! The ends of sends: fexit at `udp_sendmsg()` and `udpv6_sendmsg()`, for the hook `dns`. The programs are in
+//! Attaches fexit programs to the end of `udp_sendmsg()` and `udpv6_sendmsg()`, for the hook `dns`. The programs are in
 //! `tracer-ebpf/src/dns/unsent.rs`.
 //!
-//! Chosen at run time: where the kernel takes no such programs (no BPF trampolines, no function
-//! tracer, a security module that forbids them), queries that never became a packet are not seen.
-//! Kprobes could do the same, but take two breakpoints at each UDP send of the node, and CAP_SYS_ADMIN
-//! where `kernel.perf_event_paranoid` is 3.
+//! They are optional. If the kernel accepts no such programs (no BPF trampolines, no function tracer, or a security module
+//! that forbids them), queries that never became a packet are not seen. Kprobes could do the same, but cost two breakpoints
+//! at each UDP send of the node, and need CAP_SYS_ADMIN if `kernel.perf_event_paranoid` is 3.
 
 use anyhow::{Context as _, Result, anyhow};
 use aya::{
@@ -16,19 +15,19 @@ use tracer_common::dns::{COUNTED_SENDS_LEN, CountedSend};
 use super::Loaded;
 use crate::bpf::mechanisms::sends;
 
-/// What is not seen without them, for `tracer doctor`.
+/// What is not seen without these programs, for `tracer doctor`.
 pub(super) const NOT_SEEN: &str = "sends that fail before IP output, such as without a route in the pod: the application has the \
      error (ENETUNREACH)";
 
-/// Takes them out of the kernel. An earlier agent may have left them there.
+/// Removes these programs from the kernel. An earlier agent may have left them there.
 pub(super) fn detach(loaded: &mut Loaded) {
     for (name, _) in sends() {
         loaded.unload(name);
     }
 }
 
-/// Loads and attaches both; gives the instructions that the verifier walked through, by program. If
-/// it fails, call [`detach`].
+/// Loads and attaches both programs. Returns the number of instructions that the verifier processed, by program. If it
+/// fails, call [`detach`].
 pub(super) fn watch(loaded: &mut Loaded) -> Result<Vec<(String, u32)>> {
     let mut verified = Vec::new();
     for (name, _) in sends() {

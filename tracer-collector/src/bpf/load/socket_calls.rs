@@ -1,4 +1,5 @@
-//! Keeps the programs of `tracer-ebpf/src/calls.rs` behind those of others, and attached only while there are such.
+//! Keeps the programs of `tracer-ebpf/src/calls.rs` behind the socket programs of other software, and attached only while
+//! such programs exist.
 //!
 //! The kernel runs the programs of a cgroup in the order in which they were attached, and after those of the cgroups below
 //! it. It announces no change, so the agent looks several times a second.
@@ -22,17 +23,17 @@ use crate::{
     host::cgroup,
 };
 
-/// What the hook loses without them.
+/// What the hook loses without these programs.
 const NOT_SEEN: &str = "calls that another BPF program refuses or translates at the socket, as Cilium and Calico do, are not seen";
 /// Time between two searches in other cgroups than the root.
 const SEARCH: Duration = Duration::from_secs(1);
-/// A program that moves behind tracer's so often, each time within [`SEARCH`], is that of another tracer.
+/// A program that moves behind tracer's this many times, each time within [`SEARCH`], belongs to another tracer.
 const MOST_MOVES: u8 = 3;
 
 /// The state of these programs.
 pub(super) struct SocketCalls {
     search: Search,
-    /// Their ids, or why they cannot be loaded.
+    /// The programs' ids, or why they cannot be loaded.
     ids: Result<Vec<u32>, String>,
     /// The attachments that are not pinned.
     links: HashMap<&'static str, CgroupSockAddrLink>,
@@ -42,20 +43,20 @@ pub(super) struct SocketCalls {
     searched: Option<(Instant, bool, bool)>,
     /// The hook's status without these programs.
     plain: HookStatus,
-    /// True if others have such programs.
+    /// True if other software has socket programs.
     is_needed: bool,
 }
 
-/// Why the kernel cannot take them, as far as its BTF shows.
+/// Why the kernel cannot load these programs, as far as its BTF shows.
 pub(super) fn why_not(features: &Features) -> Option<String> {
     socket_calls().find_map(|(name, _)| features.why_not(name))
 }
 
 impl Loaded {
-    /// Loads the programs. `attach` false: only finds out whether they could do their work.
+    /// Loads the programs. If `attach` is false, it only finds out whether they could do their work.
     pub(super) fn watch_socket_calls(&mut self, features: &Features, attach: bool) {
         let search = cgroup::mount_point().and_then(|root| Ok(Search::new(root)?));
-        // Without cgroup2 nobody has such programs.
+        // Without cgroup2 there can be no such programs.
         let Some(search) = search.ok().filter(|_| self.is_attached(Hook::Tcp)) else {
             return;
         };
@@ -86,7 +87,7 @@ impl Loaded {
         Ok(program.info()?.id())
     }
 
-    /// True if programs of others may refuse or translate calls at the socket.
+    /// True if other software's programs may refuse or translate calls at the socket.
     pub fn has_socket_programs(&self) -> bool {
         self.hooks[Hook::Tcp as usize].has_socket_programs
     }

@@ -117,12 +117,12 @@ impl Loaded {
         Ok(())
     }
 
-    /// Notes what conntrack has refused until now, on each CPU.
+    /// Records conntrack's refusals until now as a baseline, on each CPU.
     fn begin_conntrack(&mut self) -> Result<()> {
         let online = || online_cpus().map_err(|(file, error)| anyhow!("{file}: {error}"));
         for cpu in online()? {
             let run = self.begin_conntrack_on(cpu);
-            // It may have gone offline meanwhile.
+            // The CPU may have gone offline meanwhile.
             if run.is_err() && online()?.contains(&cpu) {
                 run?;
             }
@@ -148,7 +148,7 @@ impl Loaded {
         bail!("conntrack_begin found no network namespace on CPU {cpu}")
     }
 
-    /// Goes on without a program that failed so, or fails where the hook cannot.
+    /// Continues without a program that has failed with `why`. Returns that error if the hook needs the program.
     fn do_without(&mut self, name: &str, plan: &mut Plan, why: anyhow::Error) -> Result<()> {
         let Some(lost) = dispensable(name) else {
             return Err(why);

@@ -8,7 +8,7 @@ use crate::bpf::obstacle::Obstacle;
 /// State of one hook.
 #[derive(Clone, Debug)]
 pub struct HookStatus {
-    /// Which.
+    /// The hook.
     pub hook: Hook,
     /// Its state.
     pub state: State,
@@ -18,15 +18,14 @@ pub struct HookStatus {
     pub reason: String,
     /// The obstacle behind the reason, if there is advice for it.
     pub obstacle: Option<Obstacle>,
-    /// Of a degraded hook: true if it misses events that this kernel could show. If false, it only knows fewer details, or
+    /// For a degraded hook: true if it misses events that this kernel could show. If false, it only knows fewer details, or
     /// the kernel shows no more.
     pub misses_events: bool,
-    /// What it does not see here, although it runs as it should, and why. Empty: all that it sees
-    /// anywhere.
+    /// What it does not see here, although it runs as it should, and why. Empty if it sees as much as on any other node.
     pub not_seen: String,
-    /// Of the hook `tcp`: true if BPF programs of others may refuse or translate calls at the socket.
+    /// For the hook `tcp`: true if other software's BPF programs may refuse or translate calls at the socket.
     pub has_socket_programs: bool,
-    /// Instructions that the verifier walked through, by program.
+    /// The number of instructions that the verifier processed, by program.
     pub verified: Vec<(String, u32)>,
 }
 

@@ -1,4 +1,4 @@
-//! Loads the programs in parallel: the verifier takes most of an agent's start, on one processor for each program.
+//! Loads the programs in parallel, because the verifier takes most of an agent's start time and uses one CPU per program.
 
 use std::{
     collections::HashMap,
@@ -18,10 +18,11 @@ use aya_obj::btf::{BtfType, Func, FuncLinkage, Ptr};
 
 use crate::bpf::{features::Features, mechanisms::sends, obstacle, refusal};
 
-/// At most so many processors of a node are used.
+/// At most this many CPUs of a node are used.
 const THREADS: usize = 4;
 
-/// These take the verifier longest, the last one most. They come first, so that all threads end at about the same time.
+/// The programs that take longest to verify, the slowest last. They are loaded first, so that all threads end
+/// at about the same time.
 const SLOWEST: [&str; 8] = [
     "tcp_state_again",
     "tcp_state",
@@ -40,7 +41,7 @@ pub(super) type Verdicts = HashMap<String, Result<()>>;
 pub(super) fn all(ebpf: &mut Ebpf, names: &[&str], features: &Features) -> Verdicts {
     let of_name = |(name, _): &(&str, &mut Program)| names.contains(name);
     let mut programs: Vec<_> = ebpf.programs_mut().filter(of_name).collect();
-    // They are taken from the end.
+    // The threads take programs from the end of the list.
     programs.sort_by_key(|(name, _)| SLOWEST.iter().position(|slow| slow == name));
     let programs = Mutex::new(programs);
     let next = || {
@@ -66,7 +67,7 @@ pub(super) fn all(ebpf: &mut Ebpf, names: &[&str], features: &Features) -> Verdi
             .collect();
         let mut verdicts = rest();
         for thread in beside {
-            // What is missing then is loaded again, by itself.
+            // If a thread has panicked, its programs are loaded again later, one by one.
             verdicts.extend(thread.join().unwrap_or_default());
         }
         verdicts
@@ -91,8 +92,8 @@ fn load_send(name: &str, program: &mut FExit, features: &Features) -> Result<()>
     }
 }
 
-/// Type information with nothing but this function under this id. The library wants the kernel's only to look up the id,
-/// and parsing that slows every start.
+/// Type information that has only this function, under this id. aya needs the kernel's BTF only to look up the id, and
+/// parsing all of it would slow every start.
 fn only_function(name: &str, id: u32) -> Btf {
     let mut btf = Btf::new();
     let function = Func::new(btf.add_string(name), 0, FuncLinkage::Global);
@@ -104,7 +105,7 @@ fn only_function(name: &str, id: u32) -> Btf {
     btf
 }
 
-/// Loads one.
+/// Loads one program.
 pub(super) fn load(name: &str, program: &mut Program) -> Result<()> {
     let result = match program {
         Program::RawTracePoint(program) => program.load(),
@@ -115,7 +116,7 @@ pub(super) fn load(name: &str, program: &mut Program) -> Result<()> {
     result.map_err(|error| explain(name, error))
 }
 
-/// An error with the last line of the verifier's log, which is written to a file.
+/// Makes an error from the last line of the verifier's log, and writes the whole log to a file.
 fn explain(name: &str, error: ProgramError) -> anyhow::Error {
     let ProgramError::LoadError {
         io_error,
@@ -144,7 +145,7 @@ fn explain(name: &str, error: ProgramError) -> anyhow::Error {
         .to_owned();
     let kept = match write_private(&path, &log) {
         Ok(()) => format!(" (its log: {})", path.display()),
-        Err(_) => String::new(), // the last words must do
+        Err(_) => String::new(), // the log's last line must be enough
     };
     let (obstacle, meaning) = refusal::of_verifier(&said).unzip();
     let meaning = meaning.map_or(String::new(), |meaning| format!(": {meaning}"));
@@ -152,7 +153,7 @@ fn explain(name: &str, error: ProgramError) -> anyhow::Error {
     obstacle::error(obstacle, why)
 }
 
-/// A new file, never one that somebody else put there.
+/// Writes to a new file, never to one that somebody else put there.
 fn write_private(path: &Path, text: &str) -> io::Result<()> {
     match fs::remove_file(path) {
         Err(error) if error.kind() != ErrorKind::NotFound => return Err(error),

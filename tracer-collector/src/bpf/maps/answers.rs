@@ -13,7 +13,7 @@ use super::samples::Samples;
 
 /// The maps `NAMES`, `NAMES_MISSED` and `MUTED`.
 pub struct Answers {
-    /// Their ring wakes the same reader.
+    /// The ring of samples wakes the same reader.
     pub samples: Samples,
     ring: RingBuf<MapData>,
     /// Edge-triggered, because `poll()` would return for every record, and not only when the programs ask for a reader.
@@ -50,7 +50,7 @@ impl Answers {
     pub fn wait(&self, timeout: Duration) {
         if self.is_drained {
             let timeout = Timespec::try_from(timeout).ok();
-            // After an error, the ring is only read early.
+            // An error only means that the ring is read early.
             let _ = epoll::wait(
                 &self.wakeups,
                 &mut [MaybeUninit::uninit()],
@@ -65,9 +65,9 @@ impl Answers {
         !self.is_drained
     }
 
-    /// Leaves the NXDOMAIN for a question out of the ring until then.
+    /// Keeps NXDOMAIN answers for the question with this tag out of the ring until `until_ns`.
     pub fn mute(&mut self, tag: u64, until_ns: u64) {
-        // After an error, it is only reported as before.
+        // An error only means that the answers are still reported.
         let _ = self
             .muted
             .set(Muted::place(tag), Muted { tag, until_ns }, 0);

@@ -30,7 +30,7 @@ pub enum Deletion<V> {
 }
 
 impl<V> Deletion<V> {
-    /// The same of a part of the value.
+    /// Converts the last value, if there is one.
     pub fn map<P>(self, part: impl FnOnce(V) -> P) -> Deletion<P> {
         match self {
             Self::Done(value) => Deletion::Done(part(value)),
@@ -43,17 +43,17 @@ impl<V> Deletion<V> {
 /// Maps whose keys are deleted once nothing counts in them any more. The result has the final counters, which may be higher
 /// than those of the last reading.
 pub trait DeleteKeys {
-    /// Of the map `NEIGH`.
+    /// Deletes a key of the map `NEIGH`.
     fn neigh(&mut self, key: &neigh::Key) -> Deletion<neigh::Value>;
-    /// Of the map `NEIGH_FORWARDED`.
+    /// Deletes a key of the map `NEIGH_FORWARDED`.
     fn forwarded(&mut self, key: &neigh::ForwardedKey) -> Deletion<neigh::Value>;
-    /// Of the map `DNS`.
+    /// Deletes a key of the map `DNS`.
     fn dns(&mut self, key: &dns::Key) -> Deletion<dns::Value>;
-    /// Of the map `RECEIVE_PORTS`, or where the port is 0, of `RECEIVE_DROPS`.
+    /// Deletes a key of the map `RECEIVE_PORTS`, or of `RECEIVE_DROPS` if the port is 0.
     fn receiver(&mut self, key: &ReceiverKey) -> Deletion<ReceiverValue>;
-    /// Of the map `DROPS`.
+    /// Deletes a key of the map `DROPS`.
     fn drops(&mut self, key: &drops::Key) -> Deletion<drops::Value>;
-    /// Of the map `TCP`.
+    /// Deletes a key of the map `TCP`.
     fn tcp(&mut self, key: &tcp::Key) -> Deletion<tcp::Value>;
 }
 
@@ -114,7 +114,7 @@ impl Maps {
         }
     }
 
-    /// Releases the quota of a deleted entry, by its place in the map `QUOTAS`.
+    /// Releases the quota of a deleted entry. `place` is its index in the map `QUOTAS`.
     fn release(&mut self, place: u32, share: Share) {
         for (place, index) in [(place, share as usize), (quota::ALL, share.map())] {
             let returned = self.returned.get(&place, 0).and_then(|mut returned| {
@@ -128,10 +128,11 @@ impl Maps {
     }
 }
 
-/// Deletes a key. A program that found the entry just before may still add to it for some nanoseconds: that is lost.
+/// Deletes a key. A program that found the entry just before may still add to it for some nanoseconds; those
+/// counts are lost.
 fn delete<K: Pod, V: Pod>(map: &mut HashMap<MapData, K, V>, name: &str, key: &K) -> Deletion<V> {
     let last = match sys::lookup_and_delete(map.map().fd().as_fd(), key) {
-        // Hash maps have it since 5.14. Before, counts between the two steps are lost.
+        // Hash maps support this command since 5.14. On older kernels, counts between the lookup and the deletion are lost.
         Err(error) if is_unsupported(&error) => look_and_delete(map, key),
         last => last,
     };

@@ -11,9 +11,9 @@ use tracer_common::{flow::Flow, protocol::Tally, slots::Set};
 use super::sets::used_places;
 use crate::sys::{self, memory::ArrayView};
 
-/// Most entries that are mapped at once, because they count as resident memory.
+/// Maximum number of entries that are mapped at once, because they count as resident memory.
 const MAPPED: u32 = 1024;
-/// An entry that is read by itself takes about as long as so many in a batch.
+/// Reading one entry by itself takes about as long as reading this many in a batch.
 const BATCH_GAIN: usize = 4;
 
 /// The maps `FLOWS` and `ERRORS`, each with its tags.
@@ -23,7 +23,7 @@ pub struct FlowMap {
 }
 
 impl FlowMap {
-    /// Calls back with each flow and its place. After an error, some come twice.
+    /// Calls back with each flow and its index. After an error, some flows come twice.
     pub fn each(&self, mut see: impl FnMut(u32, Flow)) {
         let mut see = |place, flow: Flow| {
             if flow.created_ns != 0 {
@@ -35,7 +35,7 @@ impl FlowMap {
         }
     }
 
-    /// Calls back with each tally of errors and its place.
+    /// Calls back with each tally of errors and its index.
     pub fn each_tally(&self, mut see: impl FnMut(u32, Tally)) {
         each(&self.errors, |place, tally| {
             if tally.created_ns != 0 {
@@ -45,7 +45,8 @@ impl FlowMap {
     }
 }
 
-/// Reads the used places from memory. That is several times as quick as [`each`], but only for arrays that can be mapped.
+/// Reads the used entries from mapped memory. That is several times as quick as [`each`], but needs an array
+/// that can be mapped.
 fn each_mapped<T: Pod>(
     (sets, array): &(Array<MapData, Set>, Array<MapData, T>),
     mut see: impl FnMut(u32, T),
@@ -62,7 +63,7 @@ fn each_mapped<T: Pod>(
     Ok(())
 }
 
-/// It may leave out free places. Most of them are free on most nodes.
+/// Reads the entries with system calls. It may leave out free entries, which are the majority on most nodes.
 fn each<T: Pod + Default>(
     (sets, array): &(Array<MapData, Set>, Array<MapData, T>),
     mut see: impl FnMut(u32, T),

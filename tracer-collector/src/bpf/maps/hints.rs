@@ -28,7 +28,7 @@ impl Hints {
         self.reached_ns(to).is_some()
     }
 
-    /// 0 after a client that had connected has failed.
+    /// The time of the last connect. 0 if a client that had connected has failed since.
     fn reached_ns(&self, to: SocketAddr) -> Option<u64> {
         let tag = hash(&words(to.ip()), to.port(), 0);
         let reached = self.reached.get(&(tag as u32 % SLOTS), 0).ok()?;

@@ -8,8 +8,9 @@ use tracer_common::quota::{self, ByAddress, UnknownSources};
 use super::{Maps, Reading};
 
 impl Maps {
-    /// Writes the addresses of this node's pods for the programs, which count answers to them for the pod. An address that
-    /// does not fit is an unknown source until it does. `all` false: the list may be incomplete, so existing entries stay.
+    /// Writes the addresses of this node's pods for the programs, which count answers to these addresses for the pod. An
+    /// address that does not fit into the map is an unknown source until it does. If `all` is false, the list may be
+    /// incomplete, so existing entries stay.
     pub fn write_pod_addresses(
         &mut self,
         addresses: impl Iterator<Item = ([u32; 4], u32)>,
@@ -33,7 +34,8 @@ impl Maps {
                 tracing::debug!("{gone:?} is not in POD_ADDRESSES: {error}");
             }
         }
-        // If one does not fit, none does. They are tried again with the next reading, when others may be gone.
+        // Once one new address does not fit, no other will. They are tried again with the next reading, when
+        // others may be gone.
         let mut rejected = HashSet::new();
         for (address, netns) in &known {
             let there = written.get(address);
@@ -52,7 +54,7 @@ impl Maps {
 
     /// Writes the number of entries for unknown sources. The programs only count new ones, while pods come and go.
     pub fn write_unknown_sources(&mut self, reading: &Reading) -> Result<()> {
-        // As the programs decide it.
+        // The same test as in the programs.
         let is_unknown = |address: &[u32; 4], sender, netns| {
             let owner = self
                 .written_addresses

@@ -5,7 +5,7 @@ use std::collections::HashSet;
 use super::Maps;
 
 impl Maps {
-    /// Writes the inodes of the namespaces. `all` false: the list may be incomplete, so existing entries stay.
+    /// Writes the inodes of the namespaces. If `all` is false, the list may be incomplete, so existing entries stay.
     pub fn write_pod_namespaces(&mut self, inodes: impl Iterator<Item = u32>, all: bool) {
         let map = &mut self.pod_namespaces;
         let wanted: HashSet<u32> = inodes.collect();

@@ -20,17 +20,17 @@ use crate::sys;
 
 /// Span of the peaks, seconds.
 const PEAK_SPAN: u64 = 60;
-/// A map with so many entries is read in batches.
+/// A map with at least this many entries is read in batches.
 const FEW: usize = 32;
 
 /// What the counter maps hold at one moment.
 #[derive(Clone, Debug, Default)]
 pub struct Reading {
-    /// Creations, by namespace and family.
+    /// Neighbour creations, by namespace and family.
     pub neigh: Vec<(neigh::Key, neigh::Value)>,
-    /// Creations of the node, by family.
+    /// Neighbour creations of the node, by family.
     pub neigh_node: [neigh::Counts; 2],
-    /// Refusals for forwarded packets, by source address.
+    /// Refused neighbour entries for forwarded packets, by source address.
     pub forwarded: Vec<(neigh::ForwardedKey, neigh::Value)>,
     /// The last walks of the tables, by family.
     pub walks: [neigh::Walk; 2],
@@ -42,7 +42,7 @@ pub struct Reading {
     pub peers: Vec<(peers::Key, peers::Value)>,
     /// Datagrams lost in full receive buffers, by socket's owner.
     pub receive_drops: Vec<(ReceiverKey, ReceiverValue)>,
-    /// The same by owner and port, for those that fit into the map.
+    /// The lost datagrams by owner and port, for the ports that fit into the map.
     pub receive_ports: Vec<(ReceiverKey, ReceiverValue)>,
     /// Packets dropped, by owner and reason.
     pub drops: Vec<(drops::Key, drops::Value)>,
@@ -52,26 +52,26 @@ pub struct Reading {
     pub tcp_node: tcp::Counts,
     /// Connections to ports where requests must be answered.
     pub connections: u64,
-    /// Where attempts failed.
+    /// The destinations of failed attempts.
     pub destinations: Vec<(tcp::Destination, tcp::DestinationValue)>,
     /// Failed attempts by client and destination.
     pub attempts: Vec<(tcp::AttemptsKey, tcp::AttemptsValue)>,
     /// When `attempts` was read. The history adds the failures of later events to it, so this has to be exact.
     pub at: Option<Instant>,
-    /// Packets dropped on the node, by reason, whatever it means; only reasons that occurred.
+    /// Packets dropped on the node, by reason, including reasons that mean no failure. Has only reasons that occurred.
     pub drops_node: Vec<(u32, u64)>,
     /// The ring's figures, by hook.
     pub ring: [RingStats; HOOKS],
-    /// Keys that found their map full, by hook.
+    /// How often a new key found its map full, by map.
     pub full: [u64; ClientMap::COUNT as usize],
-    /// Open connections that were evicted: those that did not wait, and those that did.
+    /// Open connections that were evicted from `EXCHANGES`: those that were not waiting, and those that were.
     pub evicted: [u64; 2],
     /// Keys ever made for unknown sources, by map, read before the other figures.
     pub unknown_sources: [u64; ByAddress::COUNT as usize],
 }
 
 impl Maps {
-    /// Reads the counters. The clients before the node: a client's sum is never ahead of the node's.
+    /// Reads the counters. The clients are read before the node, so that their sum is never ahead of the node's.
     pub fn read(&self) -> Result<Reading> {
         let sources = &self.unknown_sources;
         let unknown_sources = [sources.get(&0, 0)?, sources.get(&1, 0)?];
@@ -83,8 +83,8 @@ impl Maps {
             walks: [self.walk.get(&0, 0)?, self.walk.get(&1, 0)?],
             dns: many_entries(&self.dns).context("cannot read the eBPF map DNS")?,
             peers: entries(&self.peers).context("cannot read the eBPF map PEERS")?,
-            // Ports before their owners, attempts before what has become of their destinations: a
-            // part is never ahead of the whole.
+            // Ports are read before their owners, and attempts before their destinations, so that a part is
+            // never ahead of the whole.
             receive_ports: entries(&self.receive_ports)
                 .context("cannot read the eBPF map RECEIVE_PORTS")?,
             drops: many_entries(&self.drops).context("cannot read the eBPF map DROPS")?,
@@ -146,8 +146,8 @@ impl Maps {
         Ok([self.tables.get(&0, 0)?, self.tables.get(&1, 0)?])
     }
 
-    /// Connections to ports where requests must be answered. Their map is not walked for it: most nodes have none, and
-    /// a walk through its empty buckets takes half a millisecond.
+    /// The number of connections to ports where requests must be answered. It does not come from a walk of their map: most
+    /// nodes have no such connections, and a walk through the empty buckets takes half a millisecond.
     pub fn connections(&self) -> Result<u64> {
         let all = self.quotas.get(&quota::ALL, 0)?;
         Ok(all.0[Share::Connections as usize])
@@ -167,7 +167,7 @@ impl Maps {
         Ok(node)
     }
 
-    /// CPUs on which a refusal has waited for its packet for too long.
+    /// CPUs on which a refused neighbour entry has waited too long for its dropped packet.
     pub fn stale_refusals(&self, now_ns: u64) -> Result<Vec<u32>> {
         Ok(self
             .refused
@@ -210,8 +210,8 @@ fn entries<K: aya::Pod, V: aya::Pod>(map: &HashMap<MapData, K, V>) -> Result<Vec
     }
 }
 
-/// With two system calls for each. Only user space removes any, so the walk neither restarts nor repeats; an entry that appears
-/// meanwhile may be missed until the next reading.
+/// Reads up to `most` entries, with two system calls for each. Only user space removes entries, so the walk neither restarts
+/// nor repeats. An entry that appears meanwhile may be missed until the next reading.
 fn one_by_one<K: aya::Pod, V: aya::Pod>(
     map: &HashMap<MapData, K, V>,
     most: usize,

@@ -16,9 +16,9 @@ impl Samples {
         self.ring.next().map(|record| read(&record)).is_some()
     }
 
-    /// Tells the programs what to report.
+    /// Sets what the programs report.
     pub fn set(&mut self, sampling: Sampling) {
-        // After an error, they go on as before.
+        // After an error, the programs keep their previous settings.
         let _ = self.sampling.set(0, sampling, 0);
     }
 

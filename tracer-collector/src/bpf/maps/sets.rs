@@ -7,7 +7,7 @@ use tracer_common::slots::{Set, place};
 
 use crate::sys::{self, memory::ArrayView};
 
-/// The places that are in use, with their tags. `len`: the length of the array of values.
+/// The indexes of the values that are in use, with their tags. `len`: the length of the array of values.
 pub fn used_places(
     sets: &Array<impl Borrow<MapData>, Set>,
     len: u32,

@@ -1,6 +1,6 @@
-//! Adds the counters of one entry to those of another map, where programs count at the same time: by an eBPF program,
-//! as user space can only overwrite. The same run takes them out of the old map, so each counter is in one of the
-//! two maps at any moment, also if the agent is killed.
+//! Adds the counters of an entry to an entry of another map, in which programs count at the same time. An eBPF program does
+//! this, because user space can only overwrite. The same run subtracts them from the old map, so each counter is in one of
+//! the two maps at any moment, even if the agent is killed.
 
 use std::{
     io,
@@ -23,10 +23,10 @@ pub struct Adder<'a> {
     /// The bytes of the new map's values that are counters.
     counters: Range<usize>,
     program: OwnedFd,
-    /// What the program is given: a map with one value.
+    /// The program's input: a map with one value.
     given: BytesMap,
     layout: Layout,
-    /// False where a seccomp filter forbids it.
+    /// False if a seccomp filter forbids running the program.
     can_run: bool,
 }
 
@@ -59,8 +59,8 @@ impl<'a> Adder<'a> {
         })
     }
 
-    /// Adds the new entry's counters to those under its key, and takes the old entry's value from what is under the
-    /// old key. `false`: there is no such key in one of the maps, and nothing was done.
+    /// `old` and `new` are each a key and a value. Adds the counters of `new` to the new map, and subtracts the value of
+    /// `old` from the old map. Returns false, and changes nothing, if one of the maps lacks its key.
     pub fn add(&self, old: (&[u8], &[u8]), new: (&[u8], &[u8])) -> io::Result<bool> {
         if !self.can_run {
             return self.overwrite(old.0, new);
@@ -78,8 +78,8 @@ impl<'a> Adder<'a> {
         Ok(sys::run_program(&self.program, &[])? == 1)
     }
 
-    /// The same without a program: what is counted in this entry in the same microsecond is lost. If the agent is
-    /// killed between the two writes, the entry counts twice.
+    /// Like [`Self::add`], but without a program. Counts that reach this entry in the same microsecond are lost. If the
+    /// agent is killed between the two writes, the entry counts twice.
     fn overwrite(&self, old_key: &[u8], (key, value): (&[u8], &[u8])) -> io::Result<bool> {
         let mut there = match self.new.get(key) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(false),
@@ -96,7 +96,7 @@ impl<'a> Adder<'a> {
     }
 }
 
-/// Where the parts begin of what the program is given: the new key is at 0. And the end.
+/// The offsets of the parts of the program's input, and its end. The new key is at offset 0.
 struct Layout {
     old_key: usize,
     new_value: usize,
@@ -167,7 +167,7 @@ fn instructions(
     let mut code = load(R6, MAP_VALUE, given).to_vec();
     code.extend(look_up(old, layout.old_key));
     let find_new = look_up(new, 0);
-    // Where there is none: to the last instruction, which returns 0.
+    // If a key is missing, jump to the last instruction, which returns 0.
     let rest = 1 + find_new.len() + 1 + change.len();
     code.push(instruction(0x15, R0, 0, rest as i16, 0)); // if r0 == 0
     code.push(instruction(0xbf, R7, R0, 0, 0)); // r7 = r0

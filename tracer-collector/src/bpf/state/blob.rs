@@ -1,5 +1,5 @@
-//! Bytes in a bpf file system, which has no files: the values of an array, pinned under a name. A new one
-//! takes the old one's place by a rename, so that whoever reads finds the one or the other.
+//! Stores bytes in a bpf file system. That has no regular files, so the bytes are the values of a pinned array. A new array
+//! replaces the old one by a rename, so that a reader finds either the old bytes or the new ones.
 
 use std::{fs, io, path::Path};
 
@@ -8,7 +8,7 @@ use aya::maps::{Array, Map, MapData};
 
 use crate::sys::Block;
 
-/// Bytes of the length, in front.
+/// The size of the length field that precedes the bytes.
 const HEAD: usize = size_of::<u64>();
 
 /// Writes the bytes under a name.
@@ -21,7 +21,7 @@ pub fn write(path: &Path, bytes: &[u8]) -> Result<()> {
     for (index, block) in (0..).zip(blocks) {
         array.set(index, block, 0).context("cannot fill a map")?;
     }
-    // No dots: a bpf file system keeps names with them for itself.
+    // No dots, because a bpf file system reserves names with dots.
     let new = path.with_file_name(format!(
         "{}_new",
         path.file_name().unwrap_or_default().to_string_lossy()
@@ -38,8 +38,8 @@ pub fn write(path: &Path, bytes: &[u8]) -> Result<()> {
     fs::rename(&new, path).with_context(|| format!("cannot rename {}", new.display()))
 }
 
-/// Writes other bytes under a name that exists, in the place of the first ones. That is one system call, so whoever reads
-/// finds the old ones or the new ones.
+/// Overwrites the bytes under an existing name in place. That is one system call, so a reader finds either the
+/// old bytes or the new ones.
 pub fn renew(path: &Path, bytes: &[u8]) -> Result<()> {
     let mut content = (bytes.len() as u64).to_ne_bytes().to_vec();
     content.extend_from_slice(bytes);
@@ -58,7 +58,7 @@ fn open(path: &Path) -> Result<Array<MapData, Block>> {
     array.with_context(|| format!("{} is another kind of map", path.display()))
 }
 
-/// Reads them; `None` where there is no such name.
+/// Reads the bytes under a name; `None` if there is no such name.
 pub fn read(path: &Path) -> Result<Option<Vec<u8>>> {
     if !path.exists() {
         return Ok(None);

@@ -15,7 +15,7 @@ use crate::sys::BytesMap;
 /// `BPF_NOEXIST` (include/uapi/linux/bpf.h): an update makes a new entry or fails.
 const BPF_NOEXIST: u64 = 1;
 
-/// What is done with the entries of a map; `None`: no version has it.
+/// What is done with the entries of a map; `None` if no version has this map.
 fn entries_of(name: &str) -> Option<Entries> {
     let map = MAPS.iter().find(|map| map.name == name);
     let retired = RETIRED.contains(&name).then_some(Entries::Discard);
@@ -24,20 +24,22 @@ fn entries_of(name: &str) -> Option<Entries> {
 
 /// Key and value.
 type Entry = (Vec<u8>, Vec<u8>);
-/// Bytes of both.
+/// The sizes of key and value, in bytes.
 type Sizes = (usize, usize);
 type Convert = fn(Entry) -> Entry;
 
-/// Layouts that maps had in earlier versions: the map, the sizes of its keys and values then, and what makes an entry
-/// of the present layout. Who changes a layout adds a line here, unless fields are only added behind the others of a
-/// value: these begin at 0. As a layout is known by its sizes, these must change with it.
+/// Layouts that maps had in earlier versions: the map, the old sizes of its keys and values, and the function that converts
+/// an entry to the present layout.
+///
+/// If you change a layout, add a line here. That is not needed if you only append fields to a value: these begin at 0. A
+/// layout is recognised by its sizes, so they must change with it.
 const EARLIER: &[(&str, Sizes, Convert)] = &[
     ("TCP", (16, 120), with_more_counters),
     ("TCP", (16, 128), with_more_counters),
     ("TCP", (16, 288), with_more_counters),
 ];
 
-/// `tcp::Counts` has got more counters at its end, where other fields of the value follow.
+/// Converts an entry from before `tcp::Counts` got more counters at its end. The value's other fields follow them.
 fn with_more_counters((key, mut value): Entry) -> Entry {
     use tracer_common::tcp::{Counts, Value};
     let others = value.split_off(value.len() - (size_of::<Value>() - size_of::<Counts>()));
@@ -62,7 +64,8 @@ fn converted(map: &str, entry: Entry, sizes: Sizes) -> Result<Entry> {
     Ok((key, value))
 }
 
-/// Takes over what the old map holds that was pinned as `name`, if it is to be kept. No program counts in it any more.
+/// Carries over the entries of the old map that was pinned as `name`. Returns false if they are not to be kept. No program
+/// may count in the old map any more.
 pub fn carry(name: &str, old: &Path, new: &Path) -> Result<bool> {
     let entries = entries_of(name).context("there is no such map any more")?;
     if entries == Entries::Discard {
@@ -100,7 +103,7 @@ pub fn carry(name: &str, old: &Path, new: &Path) -> Result<bool> {
         if new.is_hash {
             let mut fresh = value.clone();
             fresh[counters.clone()].fill(0);
-            let _ = new.put(&to, &fresh, BPF_NOEXIST); // it may be there; where it cannot be made, the next line fails
+            let _ = new.put(&to, &fresh, BPF_NOEXIST); // it may exist already; if it cannot be created, the next line fails
         }
         without_place += u64::from(!adder.add((&key, &was), (&to, &value))?);
     }
@@ -125,8 +128,8 @@ mod tests {
     use super::*;
     use crate::bpf::object_maps::declared;
 
-    /// What the maps hold is described by these. When it changes, the maps that earlier versions left must go on with
-    /// the right counters: see [`EARLIER`]. Then note the new sum here.
+    /// These files define the layouts of the maps. When a layout changes, the counters in maps of earlier versions must
+    /// still be carried over correctly: see [`EARLIER`]. Then enter the new checksum here.
     #[test]
     fn map_layout_change_requires_a_migration_review() {
         let sources = [
@@ -152,7 +155,7 @@ mod tests {
             include_str!("../../../../tracer-common/src/tcp.rs"),
         ];
         let mut hasher = DefaultHasher::new();
-        // Their tests stand last, and mean nothing.
+        // The tests are at the end of each file, and do not affect the layouts.
         let until_tests = |source: &&'static str| {
             let lines = source.lines();
             lines.take_while(|line| *line != "#[cfg(test)]")
@@ -177,7 +180,7 @@ mod tests {
         }
     }
 
-    /// As `tests/tests/upgrade.rs` tries it with a kernel.
+    /// `tests/tests/upgrade.rs` tests the same with a real kernel.
     #[test]
     fn every_counter_of_schema_7_can_be_migrated() {
         let path = concat!(

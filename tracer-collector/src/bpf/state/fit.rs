@@ -14,12 +14,12 @@ use crate::sys::BytesMap;
 /// Length of a map's name in the kernel (`BPF_OBJ_NAME_LEN`, less the NUL).
 const NAME: usize = 15;
 
-/// The maps of the state directory, all of them there.
+/// The maps of the state directory, after all missing ones were created.
 #[derive(Debug, Default)]
 pub struct Fitted {
     /// The kernel's ids, in the order of the names: no two sets of maps have the same.
     pub ids: Vec<u32>,
-    /// Those that were not there.
+    /// The maps that were missing.
     pub missing: Vec<String>,
     /// True if the map `ACTIVE`, which names the build that counts, is one of the new ones.
     pub has_new_switch: bool,
@@ -59,7 +59,7 @@ pub fn fit(folder: &Path, replaced: &Path, expected: BTreeMap<String, Map>) -> R
     Ok(fitted)
 }
 
-/// What is pinned there; `None` where it is no map. Fails where it cannot be looked at.
+/// Information about the map that is pinned at `path`; `None` if it is no map. Fails if it cannot be opened.
 fn info(path: &Path) -> Result<Option<MapInfo>> {
     match MapInfo::from_pin(path) {
         Ok(info) => Ok(Some(info)),
@@ -106,7 +106,7 @@ fn keep_entries(map: &mut Map, info: &MapInfo, path: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Moves a map out of the way; others of the name may be there.
+/// Moves a map into the folder `replaced`, which may already have others of that name.
 fn replace(path: &Path, name: &str, replaced: &Path) -> Result<()> {
     let to = (0..=u16::MAX)
         .map(|n| replaced.join(format!("{name}-{n}")))
@@ -115,7 +115,7 @@ fn replace(path: &Path, name: &str, replaced: &Path) -> Result<()> {
     fs::rename(path, to).with_context(|| format!("cannot rename {}", path.display()))
 }
 
-/// True if it cannot be opened for lack of rights, memory or file descriptors. Then it may fit nevertheless.
+/// True if a map cannot be opened for lack of rights, memory or file descriptors. The map itself may still be as expected.
 pub(super) fn is_denied(error: &(dyn Error + 'static)) -> bool {
     let causes = std::iter::successors(Some(error), |error: &&(dyn Error + 'static)| {
         (*error).source()

@@ -1,4 +1,4 @@
-//! Pods and units that are gone, or made anew under the same name.
+//! Tests for pods and units that are gone, or recreated under the same name.
 
 use super::*;
 
@@ -7,7 +7,7 @@ fn recreated_pod_keeps_its_totals_and_loses_its_old_keys() {
     made_anew(web);
 }
 
-/// Where no cookie can be had: without CAP_SYS_ADMIN.
+/// For agents that cannot get a namespace's cookie, because they lack CAP_SYS_ADMIN.
 #[test]
 fn recreated_pod_known_only_by_inode_keeps_totals_and_loses_old_keys() {
     made_anew(|net_cookie| PodRecord {
@@ -27,7 +27,7 @@ fn made_anew(web: impl Fn(u64) -> PodRecord) {
     *pods.lock().unwrap() = vec![web(6)];
     assert!(resolver.refresh(Ask::Changed).is_some());
     let later = start + ledger::GRACE;
-    // As long as it has entries in the table, they are counted under the key.
+    // The key stays while the namespace has entries in the table, because they are counted under it.
     for walks in [2, 3] {
         aggregate.update(reading(walks), &resolver, start, 0);
         assert!(retire(&mut aggregate, &resolver, later).neigh.is_empty());
@@ -114,7 +114,7 @@ fn deleted_pod_is_removed_even_if_its_keys_stay_active() {
     assert_eq!(created(&aggregate), None);
 }
 
-/// Else units that are made under a name of their own each time would take the room of all pods.
+/// Otherwise, units that get a new name each time would use up the limit for pods.
 #[test]
 fn stopped_host_unit_is_removed_like_a_pod() {
     let of = |unit, net_cookie| PodRecord {
@@ -156,7 +156,7 @@ fn portless_receive_drops_count_from_zero_when_their_key_returns() {
     let start = Instant::now();
     let lost = |portless| {
         let key = ReceiverKey {
-            cgroup_id: u64::MAX, // there is none
+            cgroup_id: u64::MAX, // no such cgroup exists
             net_cookie: 5,
             ..ReceiverKey::default()
         };

@@ -1,8 +1,8 @@
-//! Each reason for which the keys of sockets and packets leave.
+//! Tests each reason for removing the keys of sockets and packets.
 
 use super::*;
 
-/// What leaves that has been idle for long, where the pods are others than they were.
+/// The maps from which long-idle keys are removed after the pods have changed from `before` to `after`.
 fn leaves(reading: &Reading, before: &[PodRecord], after: &[PodRecord]) -> Vec<&'static str> {
     let pods = Arc::new(Mutex::new(before.to_vec()));
     let mut resolver = Resolver::with(vec![Box::new(Changing(pods.clone()))])
@@ -38,7 +38,7 @@ fn each_condition_alone_removes_a_socket_key() {
     let alive = [by_cgroup];
     assert_eq!(leaves(&of_socket(PODS, 7), &alive, &alive), stays);
     assert_eq!(leaves(&of_socket(PODS, 7), &alive, &gone), ALL);
-    // The rest keys.
+    // The overflow keys.
     assert_eq!(leaves(&of_socket(0, 0), &alive, &gone), stays);
 }
 
