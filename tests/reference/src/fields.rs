@@ -66,7 +66,8 @@ impl<'a> Page<'a> {
         }
         for (index, variant) in alternatives(schema).enumerate() {
             let mut earlier = alternatives(schema).take(index);
-            let twin = earlier.find(|of| of["$ref"].is_string() && of["$ref"] == variant["$ref"]);
+            let twin =
+                earlier.find(|other| other["$ref"].is_string() && other["$ref"] == variant["$ref"]);
             match (tag(variant), twin.and_then(tag)) {
                 (Some((name, value)), Some((_, twin))) => self.parts.push(format!(
                     "\n### With `{name}` `{value}`\n\n{} It has the fields of `{twin}`.\n",
@@ -80,7 +81,9 @@ impl<'a> Page<'a> {
     fn row(&mut self, path: &str, object: &Value, name: &str, field: &'a Value) -> [String; 3] {
         let mut meaning = vec![text(&field["description"]).to_owned()];
         let mut types = self.types(&format!("{path}.{name}"), field, &mut meaning);
-        let is_required = list(&object["required"]).iter().any(|of| of == name);
+        let is_required = list(&object["required"])
+            .iter()
+            .any(|required| required == name);
         if !is_required {
             // Such a field is left out instead.
             types.retain(|name| name != "null");
@@ -100,7 +103,9 @@ impl<'a> Page<'a> {
         if let Some(reference) = schema.get("$ref") {
             return self.types(path, resolve(self.root, reference), meaning);
         }
-        if schema["properties"].is_object() || alternatives(schema).any(|of| tag(of).is_some()) {
+        if schema["properties"].is_object()
+            || alternatives(schema).any(|variant| tag(variant).is_some())
+        {
             return vec![self.link(path, schema)];
         }
         if let Some(value) = schema["const"].as_str() {
@@ -112,7 +117,7 @@ impl<'a> Page<'a> {
                 .map(|value| format!("`{}`", text(value))),
         );
         let mut types: Vec<_> = alternatives(schema)
-            .flat_map(|of| self.types(path, of, meaning))
+            .flat_map(|variant| self.types(path, variant, meaning))
             .collect();
         for name in list(&schema["type"]).iter().map(text) {
             let (container, inner) = match name {
@@ -134,7 +139,10 @@ impl<'a> Page<'a> {
     }
 
     fn link(&mut self, path: &str, object: &'a Value) -> String {
-        let known = self.objects.iter().position(|(_, of)| *of == object);
+        let known = self
+            .objects
+            .iter()
+            .position(|(_, listed)| *listed == object);
         let index = known.unwrap_or_else(|| {
             self.objects.push((path.to_owned(), object));
             self.objects.len() - 1

@@ -20,14 +20,14 @@ impl StandinApiserver {
     pub fn apply(&self, plural: &str, uid: &str, mut object: Value) {
         object["metadata"]["uid"] = uid.into();
         let store = &mut self.state().store;
-        let position = store.position(plural, |of| of["metadata"]["uid"] == uid);
+        let position = store.position(plural, |stored| stored["metadata"]["uid"] == uid);
         store.put(plural, position, object);
     }
 
     /// Deletes the pod with this uid.
     pub fn delete_pod(&self, uid: &str) {
         let store = &mut self.state().store;
-        let position = store.position("pods", |of| of["metadata"]["uid"] == uid);
+        let position = store.position("pods", |pod| pod["metadata"]["uid"] == uid);
         store.remove("pods", position.expect("there is such a pod"));
     }
 
@@ -89,7 +89,7 @@ impl StandinApiserver {
     /// The number of open watches.
     pub fn watches(&self) -> usize {
         let watches = &self.state().store.watches;
-        watches.iter().filter(|of| !of.1.is_closed()).count()
+        watches.iter().filter(|watch| !watch.1.is_closed()).count()
     }
 
     /// The requests since the last call, each as `METHOD TARGET HEADERS`. The target keeps its escapes.

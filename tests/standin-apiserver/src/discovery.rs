@@ -41,7 +41,7 @@ pub fn answer(path: &str) -> Option<Value> {
     };
     let resources: Vec<Value> = TYPES
         .iter()
-        .filter(|of| of.0 == group)
+        .filter(|entry| entry.0 == group)
         .map(resource)
         .collect();
     (!resources.is_empty()).then(|| {

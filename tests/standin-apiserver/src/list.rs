@@ -28,7 +28,8 @@ pub fn page(state: &mut State, plural: &str, namespace: Option<&str>, seen: &See
         is_in(object, namespace)
             && fits(&labels, |key| &object["metadata"]["labels"][key])
             && fits(&fields, |path| {
-                path.split('.').fold(*object, |of, field| &of[field])
+                path.split('.')
+                    .fold(*object, |parent, field| &parent[field])
             })
     };
     let selected: Vec<&Value> = state.store.all(plural).iter().filter(is_selected).collect();

@@ -56,7 +56,7 @@ pub async fn serve(
         },
     };
     let encoding = seen.headers.get("accept-encoding");
-    if encoding.is_some_and(|of| of == "gzip") && !shared.lock().is_uncompressed {
+    if encoding.is_some_and(|value| value == "gzip") && !shared.lock().is_uncompressed {
         response::compress(&mut response)?;
     }
     shared.lock().sent += HEAD_BYTES + response.body().len();
@@ -110,7 +110,11 @@ fn answer(state: &mut State, seen: &Seen) -> Response<Bytes> {
     match (seen.method.as_str(), &parts[..]) {
         ("POST", ["selfsubjectaccessreviews"]) if state.exec_verbs.is_some() => {
             let verb = &seen.body["spec"]["resourceAttributes"]["verb"];
-            let is_allowed = state.exec_verbs.into_iter().flatten().any(|of| verb == of);
+            let is_allowed = state
+                .exec_verbs
+                .into_iter()
+                .flatten()
+                .any(|allowed| verb == allowed);
             response::object(&json!({"status": {"allowed": is_allowed}}))
         }
         // Kubernetes has ServiceCIDRs only since 1.33.
@@ -137,7 +141,8 @@ fn answer(state: &mut State, seen: &Seen) -> Response<Bytes> {
 }
 
 fn find(state: &State, plural: &str, namespace: Option<&str>, name: &str) -> Option<usize> {
-    let is_it = |of: &Value| of["metadata"]["name"] == name && list::is_in(of, namespace);
+    let is_it =
+        |object: &Value| object["metadata"]["name"] == name && list::is_in(object, namespace);
     state.store.position(plural, is_it)
 }
 

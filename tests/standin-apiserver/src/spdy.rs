@@ -33,7 +33,10 @@ pub async fn accept(
 ) -> Option<(impl Sink<Message>, impl Stream<Item = Message>)> {
     let (mut reader, mut writer) = io::split(connection);
     let mut streams = Vec::new();
-    for channel in [3, 0, 1, 2].into_iter().filter(|of| *of != 0 || has_stdin) {
+    for channel in [3, 0, 1, 2]
+        .into_iter()
+        .filter(|number| *number != 0 || has_stdin)
+    {
         let id: [u8; 4] = loop {
             if let (SYN_STREAM, data) = read(&mut reader).await? {
                 break *data.first_chunk()?;
@@ -56,7 +59,7 @@ pub async fn accept(
             };
             for (_, id) in streams
                 .iter()
-                .filter(|of| of.0 == data[0] && data.len() > 1)
+                .filter(|opened| opened.0 == data[0] && data.len() > 1)
             {
                 writer.write_all(&frame(*id, 0, &data[1..])).await?;
             }

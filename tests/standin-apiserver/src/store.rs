@@ -70,7 +70,7 @@ impl Store {
     /// Sends a line to the open watches of a kind.
     pub(crate) fn send(&mut self, plural: &str, line: &Bytes) {
         self.watches
-            .retain(|(of, watch)| of != plural || watch.send(line.clone()).is_ok());
+            .retain(|(kind, watch)| kind != plural || watch.send(line.clone()).is_ok());
     }
 
     /// All changes of a kind after this version, including future ones. `None` if the version has expired.
@@ -79,8 +79,8 @@ impl Store {
             return None;
         }
         let (sender, receiver) = mpsc::unbounded_channel();
-        for (version, of, line) in &self.changes {
-            if of == plural && *version > from {
+        for (version, kind, line) in &self.changes {
+            if kind == plural && *version > from {
                 sender.send(line.clone()).ok()?;
             }
         }

@@ -120,9 +120,14 @@ impl Episodes {
         let mut next = 0;
         for group in observations.chunk_by(|a, b| share_attempts(a.kind, b.kind)) {
             let Observation { kind, totals } = group[0];
-            let index = match self.attempts.iter().position(|of| of.kind == kind) {
+            let index = match self.attempts.iter().position(|shared| shared.kind == kind) {
                 Some(index) => index,
-                None if group.iter().all(|of| of.totals == Attempts::default()) => continue,
+                None if group
+                    .iter()
+                    .all(|observation| observation.totals == Attempts::default()) =>
+                {
+                    continue;
+                }
                 None => {
                     self.attempts.push(Track::new(kind));
                     self.attempts.len() - 1
@@ -145,7 +150,10 @@ impl Episodes {
                 self.tracks[next].note(totals, seconds, now);
                 next += 1;
             }
-            let failed: u64 = group.iter().map(|of| of.totals.failed).sum();
+            let failed: u64 = group
+                .iter()
+                .map(|observation| observation.totals.failed)
+                .sum();
             let succeeded = totals.all.saturating_sub(failed);
             if succeeded > attempts.succeeded.0 {
                 attempts.succeeded = (succeeded, Some(now));
@@ -169,7 +177,7 @@ impl Episodes {
             let attempts = self
                 .attempts
                 .iter()
-                .find(|of| share_attempts(of.kind, track.kind));
+                .find(|shared| share_attempts(shared.kind, track.kind));
             Some(Episode {
                 kind: track.kind,
                 since: failed.first,
@@ -180,7 +188,7 @@ impl Episodes {
                 },
                 recent: track.window.counts(),
                 recent_since_failure: track.window.attempts_since_failure(),
-                last_success: attempts.and_then(|of| of.succeeded.1),
+                last_success: attempts.and_then(|shared| shared.succeeded.1),
             })
         })
     }
@@ -199,9 +207,12 @@ impl ServerFailures {
     /// Adds a reading. A series ends when its last failure leaves the window.
     pub fn note(&mut self, totals: [u64; ENDINGS], (second, span): (u64, u64), now: SystemTime) {
         self.lasting.retain(|(.., last)| second < last + span);
-        for ending in Ending::ALL.into_iter().filter(|of| of.is_failure()) {
+        for ending in Ending::ALL
+            .into_iter()
+            .filter(|candidate| candidate.is_failure())
+        {
             if totals[ending as usize] > self.totals[ending as usize] {
-                match self.lasting.iter_mut().find(|(of, ..)| *of == ending) {
+                match self.lasting.iter_mut().find(|(known, ..)| *known == ending) {
                     Some((.., last)) => *last = second,
                     None => self.lasting.push((ending, now, second)),
                 }
@@ -212,7 +223,9 @@ impl ServerFailures {
 
     /// The first failure of each series.
     pub fn since(&self) -> impl Iterator<Item = (Ending, SystemTime)> {
-        self.lasting.iter().map(|(of, first, _)| (*of, *first))
+        self.lasting
+            .iter()
+            .map(|(ending, first, _)| (*ending, *first))
     }
 }
 

@@ -174,11 +174,13 @@ impl Figures {
     /// A sum that grows with every failed or slow call and every dropped packet. One failure may add more than 1.
     /// Retransmissions and resets are left out, because healthy pods have them too.
     pub fn failure_sum(&self) -> u64 {
-        let of_episodes = self.observations().map(|of| of.totals.failed);
+        let of_episodes = self
+            .observations()
+            .map(|observation| observation.totals.failed);
         let served = dns::Outcome::SERVED.iter().zip(self.dns.served);
         let errors = served.filter_map(|(outcome, n)| outcome.is_failure().then_some(n));
-        let evicted =
-            (self.neigh.iter()).map(|of| of.forced_gc + of.evictions[neigh::Gc::Forced as usize]);
+        let evicted = (self.neigh.iter())
+            .map(|counts| counts.forced_gc + counts.evictions[neigh::Gc::Forced as usize]);
         let others = [
             self.tcp.silent,
             self.tcp.unanswered,

@@ -349,7 +349,7 @@ impl Aggregate {
         self.dns.set_aside(&ended, is_replaced);
         self.tcp.set_aside(&ended, is_replaced);
         self.receivers.set_aside(&ended, is_replaced);
-        let successors = node.owners.keys().filter_map(|of| resolver.successor(of));
+        let successors = node.owners.keys().filter_map(|pod| resolver.successor(pod));
         for latest in successors.collect::<Vec<_>>() {
             let figures = node.owners.remove(latest).unwrap_or_default();
             node.owners.insert(latest.clone(), figures);

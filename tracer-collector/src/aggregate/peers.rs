@@ -264,7 +264,9 @@ impl Peers {
         let mut failures: Vec<_> = all
             .flat_map(|(kind, counts)| {
                 let name = |service: &Option<String>| service.clone().unwrap_or(OTHER.to_owned());
-                counts.iter().map(move |(of, n)| (*kind, name(of), *n))
+                counts
+                    .iter()
+                    .map(move |(label, n)| (*kind, name(label), *n))
             })
             .collect();
         failures.sort_unstable();

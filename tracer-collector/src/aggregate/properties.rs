@@ -229,8 +229,8 @@ proptest! {
             shares.take(key, kernel[usize::from(key)], &owner, label);
             shares.add_up(second);
             for (owner, expected) in (0..).zip(&counted) {
-                let of = shares.all().find(|(o, _)| **o == owner);
-                let sum: u64 = of.map_or(0, |(_, counts)| counts.values().sum());
+                let found = shares.all().find(|(o, _)| **o == owner);
+                let sum: u64 = found.map_or(0, |(_, counts)| counts.values().sum());
                 prop_assert_eq!(sum, *expected, "of {}", owner);
             }
             prop_assert!(shares.named().count() <= most);

@@ -182,15 +182,15 @@ impl Queries {
     /// The copy of a query that an answer belongs to. NAT may have changed the peer.
     fn answered(&mut self, exchange: Exchange, peer: IpAddr, at_ns: u64) -> Option<Query> {
         let mut copies = self.waiting.remove(&exchange)?;
-        let place = copies.iter().rposition(|of| of.peer == peer);
+        let place = copies.iter().rposition(|copy| copy.peer == peer);
         let last = copies.remove(place.unwrap_or(copies.len() - 1));
         let took_ns = at_ns.saturating_sub(last.at_ns);
         let usual_ns = &mut self.usual_ns[share_of(exchange.0) as usize];
-        let query = match copies.iter().position(|of| of.peer == last.peer) {
+        let query = match copies.iter().position(|copy| copy.peer == last.peer) {
             // The answer is for the first copy: that was not lost, and the client only repeated it while it waited.
             Some(first) if took_ns > JITTER_NS + 2 * *usual_ns => {
                 let first = copies.remove(first);
-                copies.retain(|of| of.peer != last.peer);
+                copies.retain(|copy| copy.peer != last.peer);
                 first
             }
             Some(_) => last,
@@ -232,8 +232,8 @@ impl Queries {
         }
         if message.has(MORE) {
             let is_same =
-                |of: &Exchange| (of.0, of.1, of.2) == (exchange.0, exchange.1, exchange.2);
-            (self.waiting).retain(|of, copies| !is_same(of) || copies[0].flags & OVER_TCP == 0);
+                |key: &Exchange| (key.0, key.1, key.2) == (exchange.0, exchange.1, exchange.2);
+            (self.waiting).retain(|key, copies| !is_same(key) || copies[0].flags & OVER_TCP == 0);
         }
     }
 
@@ -273,8 +273,11 @@ impl Queries {
 
     /// From this time on, queries of this group of namespaces, or of all (`None`), may be missing.
     pub fn begin_gap(&mut self, share: Option<u32>, at_ns: u64) {
-        let mut open = self.gaps.iter().filter(|(_, of)| of.end == u64::MAX);
-        if open.any(|(of, _)| of.is_none() || *of == share) {
+        let mut open = self
+            .gaps
+            .iter()
+            .filter(|(_, period)| period.end == u64::MAX);
+        if open.any(|(gap_share, _)| gap_share.is_none() || *gap_share == share) {
             return;
         }
         if self.gaps.len() >= MOST_GAPS
@@ -287,7 +290,11 @@ impl Queries {
 
     /// From this time on, the sample is complete again.
     pub fn end_gaps(&mut self, at_ns: u64) {
-        for (_, gap) in self.gaps.iter_mut().filter(|(_, of)| of.end == u64::MAX) {
+        for (_, gap) in self
+            .gaps
+            .iter_mut()
+            .filter(|(_, period)| period.end == u64::MAX)
+        {
             gap.end = at_ns;
         }
     }
@@ -295,7 +302,10 @@ impl Queries {
     /// Discards the waiting queries after records were lost, because their answers may be among those records.
     pub fn give_up(&mut self, now_ns: u64) {
         let waiting = std::mem::take(&mut self.waiting).into_values().flatten();
-        self.begin_gap(None, waiting.map(|of| of.at_ns).fold(now_ns, u64::min));
+        self.begin_gap(
+            None,
+            waiting.map(|query| query.at_ns).fold(now_ns, u64::min),
+        );
     }
 
     /// Ends the queries that have timed out, and discards those before the window. All records until now must
@@ -303,17 +313,17 @@ impl Queries {
     pub fn expire(&mut self, now_ns: u64, from_ns: u64) {
         let mut silent = Vec::new();
         self.waiting.retain(|_, copies| {
-            silent.extend(copies.extract_if(.., |of| of.end_ns <= now_ns));
+            silent.extend(copies.extract_if(.., |sent| sent.end_ns <= now_ns));
             !copies.is_empty()
         });
-        silent.sort_unstable_by_key(|of| of.at_ns);
+        silent.sort_unstable_by_key(|sent| sent.at_ns);
         for query in silent {
             self.end(query);
         }
         let old = self
             .ended
             .iter()
-            .take_while(|of| of.end_ns < from_ns)
+            .take_while(|done| done.end_ns < from_ns)
             .count();
         self.ended.drain(..old);
         self.gaps[0].1.end = self.gaps[0].1.end.max(from_ns);

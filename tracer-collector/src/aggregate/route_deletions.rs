@@ -189,20 +189,20 @@ mod tests {
         deletions.judge(now + SETTLE, has_pod);
         let found = deletions.reported();
         found
-            .map(|of| (of.rules, of.routes, of.default_routes))
+            .map(|deletion| (deletion.rules, deletion.routes, deletion.default_routes))
             .collect()
     }
 
     #[test]
     fn routes_and_rules_of_a_pod_that_ends_are_normal() {
-        let of = |address| {
+        let deletions = |address| {
             [
                 deleted(RouteKind::Route, 1, Some(address)),
                 deleted(RouteKind::Rule, 2, Some(address)),
             ]
         };
-        assert_eq!(reported(of(GONE)), []);
-        assert_eq!(reported(of(POD)), [(1, 1, 0)]);
+        assert_eq!(reported(deletions(GONE)), []);
+        assert_eq!(reported(deletions(POD)), [(1, 1, 0)]);
         // Many pods at once, on a node that is drained.
         let drained = (0..200).map(|number| deleted(RouteKind::Rule, number, Some(GONE)));
         assert_eq!(reported(drained), []);
@@ -244,7 +244,10 @@ mod tests {
             });
         }
         deletions.judge(now + GAP * 2 + SETTLE, |_, _| None);
-        let by: Vec<_> = deletions.reported().map(|of| of.by.as_deref()).collect();
+        let by: Vec<_> = deletions
+            .reported()
+            .map(|deletion| deletion.by.as_deref())
+            .collect();
         assert_eq!(by, [Some("dhcpcd"), None, Some("dhcpcd")]);
         deletions.judge(now + KEPT_FOR * 2, |_, _| None);
         assert_eq!(deletions.reported().count(), 0);

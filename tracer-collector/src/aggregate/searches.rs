@@ -122,9 +122,9 @@ impl Searches {
             let earlier = self
                 .clients
                 .iter()
-                .filter(|(of, _)| of.net_cookie == key.net_cookie);
+                .filter(|(other_key, _)| other_key.net_cookie == key.net_cookie);
             let failed = earlier
-                .flat_map(|(_, of)| &of.failed)
+                .flat_map(|(_, other)| &other.failed)
                 .take(WATCHED)
                 .cloned()
                 .collect();
@@ -144,7 +144,8 @@ impl Searches {
         }
         self.size = self.size + client.size - before;
         if self.size > MOST_ON_NODE
-            && let Some((key, largest)) = self.clients.iter_mut().max_by_key(|(_, of)| of.size)
+            && let Some((key, largest)) =
+                self.clients.iter_mut().max_by_key(|(_, other)| other.size)
         {
             self.size -= largest.size;
             largest.decide_early(&mut |decided| self.decided.push((*key, decided)));
@@ -156,7 +157,9 @@ impl Searches {
         let client = self.clients.get_mut(&key);
         if let Some(alike) = client.and_then(|client| client.names.get_mut(&name.first(1))) {
             let any = Stems::of(name, None);
-            alike.searches.retain(|of| of.shared(name, any).is_none());
+            alike
+                .searches
+                .retain(|search| search.shared(name, any).is_none());
         }
     }
 
@@ -175,11 +178,11 @@ impl Searches {
                 .clients
                 .get_mut(&key)
                 .into_iter()
-                .for_each(|of| give_up(key, of)),
+                .for_each(|state| give_up(key, state)),
             None => self
                 .clients
                 .iter_mut()
-                .for_each(|(key, of)| give_up(*key, of)),
+                .for_each(|(key, state)| give_up(*key, state)),
         }
     }
 
@@ -192,8 +195,12 @@ impl Searches {
             client.decide(ago(self.patience_ns), ago(TWINS_NS), &mut decide);
             client.size = 0;
             client.names.retain(|_, alike| {
-                alike.searches.retain(|of| !of.is_idle(ago(TWINS_NS)));
-                alike.ended.retain(|of| of.at_ns >= ago(self.patience_ns));
+                alike
+                    .searches
+                    .retain(|search| !search.is_idle(ago(TWINS_NS)));
+                alike
+                    .ended
+                    .retain(|ended| ended.at_ns >= ago(self.patience_ns));
                 let size = alike.searches.len() + alike.ended.len();
                 client.size += size;
                 size > 0
@@ -251,7 +258,11 @@ impl Client {
     }
 
     fn decide(&mut self, until_ns: u64, certain_ns: u64, decide: &mut impl FnMut(Decided)) {
-        for search in self.names.values_mut().flat_map(|of| &mut of.searches) {
+        for search in self
+            .names
+            .values_mut()
+            .flat_map(|alike| &mut alike.searches)
+        {
             search.decide(until_ns, certain_ns, self.asks_ipv4, |miss| {
                 if !self.failed.contains(&miss.name) {
                     self.failed.truncate(WATCHED - 1);
@@ -266,13 +277,13 @@ impl Client {
     fn shrink(&mut self, now_ns: u64, decide: &mut impl FnMut(Decided)) {
         self.names.retain(|_, alike| {
             alike.ended.drain(..alike.ended.len().saturating_sub(1));
-            alike.ended.retain(|of| now_ns < of.at_ns + QUICK_NS);
+            alike.ended.retain(|ended| now_ns < ended.at_ns + QUICK_NS);
             !alike.searches.is_empty() || !alike.ended.is_empty()
         });
         let sizes = self
             .names
             .values()
-            .map(|of| of.searches.len() + of.ended.len());
+            .map(|group| group.searches.len() + group.ended.len());
         self.size = sizes.clone().sum();
         if self.size > MOST_NAMES / 2 || sizes.max() > Some(MOST_ALIKE / 2) {
             self.decide_early(decide);
@@ -285,7 +296,7 @@ impl Client {
         for alike in self.names.values_mut() {
             forgotten += alike
                 .searches
-                .extract_if(.., |of| !of.has_tried_itself())
+                .extract_if(.., |search| !search.has_tried_itself())
                 .count();
         }
         // One search is always in progress.
@@ -305,7 +316,8 @@ impl Client {
 impl Alike {
     /// True if the name has just had an IPv4 address. NXDOMAIN for that family then belongs to another lookup.
     fn has_ipv4(&self, ended: &Ended) -> bool {
-        let is_twin = |of: &Ended| of.ending == Ending::Ipv4Address && of.name == ended.name;
+        let is_twin =
+            |other: &Ended| other.ending == Ending::Ipv4Address && other.name == ended.name;
         match ended.ending {
             Ending::Ipv4Address => true,
             Ending::Ipv6Address => self.ended.iter().any(is_twin),
@@ -336,7 +348,7 @@ impl Alike {
         let has_ipv4 = self.has_ipv4(&ended);
         for mut search in self
             .searches
-            .extract_if(.., |of| of.is_ended_by(name, stems))
+            .extract_if(.., |pending| pending.is_ended_by(name, stems))
         {
             ended.stems = search.shared(name, stems).unwrap_or(stems);
             // A name that has just failed is not muted, because that would hide its next failure.
@@ -360,7 +372,7 @@ impl Alike {
             }
         }
         self.ended
-            .retain(|of| of.name != *name || of.ending != ended.ending);
+            .retain(|earlier| earlier.name != *name || earlier.ending != ended.ending);
         self.ended.push(ended);
     }
 
@@ -373,15 +385,17 @@ impl Alike {
         conf: Option<&Arc<ResolvConf>>,
         decide: &mut impl FnMut(Decided),
     ) {
-        let may_belong_to = |of: &&Ended| match answer.reply {
+        let may_belong_to = |earlier: &&Ended| match answer.reply {
             _ if answer.is_ipv6 => true,
             // musl sends a query to all servers, and takes the first answer.
-            _ if of.query == (answer.head.client_port, answer.head.id) => true,
-            Reply::NxDomain => !self.has_ipv4(of),
-            _ => of.ending != Ending::Ipv4Address,
+            _ if earlier.query == (answer.head.client_port, answer.head.id) => true,
+            Reply::NxDomain => !self.has_ipv4(earlier),
+            _ => earlier.ending != Ending::Ipv4Address,
         };
         let mut ended = self.ended.iter().filter(may_belong_to);
-        if let Some(shared) = ended.find_map(|of| of.stems.shared(stems, of.name.common(name))) {
+        if let Some(shared) =
+            ended.find_map(|earlier| earlier.stems.shared(stems, earlier.name.common(name)))
+        {
             if answer.reply == Reply::NxDomain {
                 decide(Decided::Detour(1));
                 if answer.is_ipv6 && conf.is_some() && !shared.has(name.count()) {
@@ -391,7 +405,8 @@ impl Alike {
             return;
         }
         let mut searches = self.searches.iter_mut();
-        if let Some((shared, search)) = searches.find_map(|of| Some((of.shared(name, stems)?, of)))
+        if let Some((shared, search)) =
+            searches.find_map(|pending| Some((pending.shared(name, stems)?, pending)))
         {
             return search.add(answer, name, shared);
         }

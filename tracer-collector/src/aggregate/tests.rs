@@ -215,12 +215,12 @@ fn unattributed_counts_are_pending_and_then_unknown() {
     aggregate.update(reading.clone(), &resolver(), now, 0);
     let node = aggregate.figures();
     assert!(node.owners.is_empty(), "{:?}", node.owners.keys());
-    let of = |hook: Hook| node.pending[hook as usize];
+    let pending = |hook: Hook| node.pending[hook as usize];
     // Creations and refusals of both families, and refusals for forwarded packets.
-    assert_eq!(of(Hook::Neigh), (100 + 101) + (101 + 102) + 103);
-    assert_eq!(of(Hook::Dns), 104);
-    assert_eq!(of(Hook::Tcp), 105);
-    assert_eq!(of(Hook::Drops), 106 + 107 + 108 + 109);
+    assert_eq!(pending(Hook::Neigh), (100 + 101) + (101 + 102) + 103);
+    assert_eq!(pending(Hook::Dns), 104);
+    assert_eq!(pending(Hook::Tcp), 105);
+    assert_eq!(pending(Hook::Drops), 106 + 107 + 108 + 109);
     assert_eq!(aggregate.decisions(), 0);
 
     aggregate.update(reading.clone(), &resolver(), now + ledger::HOLD, 30);
@@ -276,7 +276,7 @@ fn pod_beyond_the_limit_counts_as_other() {
 /// An earlier agent's counts belong to no window, because their time is unknown.
 #[test]
 fn ratios_exclude_counts_from_before_the_agent_started() {
-    let of = |lookups: u64, failed| {
+    let sample = |lookups: u64, failed| {
         let mut reading = counted(WEB, WEBS, 0);
         for counts in [&mut reading.dns[0].1.counts, &mut reading.dns_node] {
             counts.outcomes[dns::Outcome::NoError as usize] = lookups - failed;
@@ -286,8 +286,8 @@ fn ratios_exclude_counts_from_before_the_agent_started() {
     };
     let mut aggregate = Aggregate::new(SPAN, 10);
     let now = Instant::now();
-    aggregate.update(of(0, 0), &resolver(), now, 0);
-    aggregate.update(of(1000, 900), &resolver(), now, 1);
+    aggregate.update(sample(0, 0), &resolver(), now, 0);
+    aggregate.update(sample(1000, 900), &resolver(), now, 1);
     let ratios = |aggregate: &Aggregate| {
         let node = aggregate.figures();
         let web = &node.owners[&web()];
@@ -298,9 +298,9 @@ fn ratios_exclude_counts_from_before_the_agent_started() {
     let bytes = rmp_serde::to_vec_named(&aggregate).unwrap();
     let written: Aggregate = rmp_serde::from_slice(&bytes).unwrap();
     let mut next = written.restored(SPAN, 10);
-    next.update(of(1000, 900), &resolver(), now, 2);
+    next.update(sample(1000, 900), &resolver(), now, 2);
     assert_eq!(ratios(&next), [None; 3]);
-    next.update(of(1010, 905), &resolver(), now, 3);
+    next.update(sample(1010, 905), &resolver(), now, 3);
     assert_eq!(ratios(&next), [Some(0.5), Some(0.5), None]);
 }
 
@@ -310,7 +310,7 @@ fn late_attribution_does_not_make_old_failures_recent() {
     let pods = Arc::new(Mutex::new(Vec::new()));
     let mut resolver = Resolver::with(vec![Box::new(Changing(pods.clone()))]);
     resolver.refresh(Ask::Regularly);
-    let of = |timeouts| {
+    let sample = |timeouts| {
         let mut reading = counted(WEB, WEBS, 0);
         reading.dns[0].1.counts.outcomes[dns::Outcome::Timeout as usize] = timeouts;
         reading.dns[0].1.counts.outcomes[dns::Outcome::NoError as usize] = 900;
@@ -318,7 +318,7 @@ fn late_attribution_does_not_make_old_failures_recent() {
     };
     let mut aggregate = Aggregate::new(SPAN, 10);
     let now = Instant::now();
-    aggregate.update(of(100), &resolver, now, 0);
+    aggregate.update(sample(100), &resolver, now, 0);
     assert!(aggregate.figures().owners.is_empty());
     let known = PodRecord {
         net_cookie: Some(WEB),
@@ -326,18 +326,18 @@ fn late_attribution_does_not_make_old_failures_recent() {
     };
     pods.lock().unwrap().push(known);
     resolver.refresh(Ask::Changed);
-    aggregate.update(of(103), &resolver, now, 1);
+    aggregate.update(sample(103), &resolver, now, 1);
     let node = aggregate.figures();
     let figures = &node.owners[&web()];
     assert_eq!(figures.dns.outcomes[dns::Outcome::Timeout as usize], 103);
     assert_eq!(figures.dns_ratio, Some(1.0), "three of three");
     // The same holds for a new key of a pod that already has counts under other keys.
-    let mut more = of(103);
+    let mut more = sample(103);
     let key = dns::Key {
         cgroup_id: 9,
         net_cookie: API,
     };
-    more.dns.push((key, of(50).dns[0].1));
+    more.dns.push((key, sample(50).dns[0].1));
     aggregate.update(more.clone(), &resolver, now, 2);
     assert_eq!(aggregate.figures().owners[&web()].dns_ratio, Some(1.0));
     // The ratio also stays the same when that key is removed.

@@ -49,8 +49,10 @@ impl Window {
     /// The attempts from the second of the window's first failure on.
     pub fn attempts_since_failure(&self) -> u64 {
         let totals = self.seconds.iter().map(|(_, totals)| totals);
-        let before = totals.take_while(|of| of.failed <= self.base.failed).last();
-        let earlier = before.map_or(0, |of| of.all.saturating_sub(self.base.all));
+        let before = totals
+            .take_while(|attempts| attempts.failed <= self.base.failed)
+            .last();
+        let earlier = before.map_or(0, |attempts| attempts.all.saturating_sub(self.base.all));
         self.counts().all.saturating_sub(earlier)
     }
 

@@ -86,7 +86,7 @@ impl Btf {
     pub fn is_integer(&self, structure: &str, member: &str) -> bool {
         self.structure(structure)
             .ok()
-            .and_then(|of| self.member(&of, member))
+            .and_then(|found| self.member(&found, member))
             .is_some_and(|(_, kind)| match kind {
                 Type::Int(_) => true,
                 other => other
@@ -252,8 +252,8 @@ impl Btf {
     }
 
     /// Bit offset and type of a member.
-    fn member(&self, of: &Struct, name: &str) -> Option<(u32, Type)> {
-        for member in &of.members {
+    fn member(&self, structure: &Struct, name: &str) -> Option<(u32, Type)> {
+        for member in &structure.members {
             let kind = self.types.resolve_chained_type(member).ok()?;
             let member_name = self.types.resolve_name(member).unwrap_or_default();
             if member_name == name {

@@ -60,7 +60,9 @@ mod tests {
         let sections = elf::code(object).unwrap().into_iter();
         let pairs = sections.flat_map(|section| object[section].as_chunks().0.windows(2));
         let loads = pairs.filter(|pair| pair[0][0] == LOAD);
-        loads.map(|of| half(of[1]) << 32 | half(of[0])).collect()
+        loads
+            .map(|load| half(load[1]) << 32 | half(load[0]))
+            .collect()
     }
 
     #[test]

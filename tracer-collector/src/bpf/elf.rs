@@ -35,15 +35,15 @@ pub fn code(object: &[u8]) -> Result<Vec<Range<usize>>> {
 /// The byte range of each read-only global in the object.
 pub fn read_only_globals(object: &[u8]) -> Result<HashMap<&str, Range<usize>>> {
     let file = parse(object)?;
-    let data = file.section_by_name(READ_ONLY).map(|of| of.index());
+    let data = file.section_by_name(READ_ONLY).map(|rodata| rodata.index());
     let start = section(object, READ_ONLY)?.start as u64;
     let globals = file.symbols().filter(ObjectSymbol::is_global);
     globals
-        .filter(|of| of.section_index() == data)
-        .map(|of| {
+        .filter(|symbol| symbol.section_index() == data)
+        .map(|symbol| {
             Ok((
-                of.name()?,
-                checked(object, (start + of.address(), of.size()))?,
+                symbol.name()?,
+                checked(object, (start + symbol.address(), symbol.size()))?,
             ))
         })
         .collect()

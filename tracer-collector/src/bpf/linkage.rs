@@ -95,10 +95,10 @@ pub fn without_pointer_globals(object: &[u8]) -> Result<Vec<u8>> {
 /// `prototype`: the id of a function's type. Each of its parameters is a name and a type.
 fn has_only_integers(all: &[(&mut Type, &[u8])], prototype: u32) -> bool {
     let by_id = |id: u32| all.get((id as usize).checked_sub(1)?);
-    let is_integer = |id: U32| by_id(id.get()).is_some_and(|(of, _)| of.kind() == INT);
-    by_id(prototype).is_some_and(|(of, parameters)| {
+    let is_integer = |id: U32| by_id(id.get()).is_some_and(|(found, _)| found.kind() == INT);
+    by_id(prototype).is_some_and(|(signature, parameters)| {
         let parameters = <[[U32; 2]]>::ref_from_bytes(parameters);
-        is_integer(of.target)
+        is_integer(signature.target)
             && parameters.is_ok_and(|all| all.iter().all(|[_, id]| is_integer(*id)))
     })
 }

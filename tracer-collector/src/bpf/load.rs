@@ -271,8 +271,13 @@ impl Loaded {
         let names = tracer_common::trace::PROGRAMS.map(|(name, _)| name);
         for (name, verdict) in verify::all(&mut self.ebpf, &names, &offsets.features) {
             verdict?;
-            let info = self.ebpf.program(&name).and_then(|of| of.info().ok());
-            if let Some(instructions) = info.and_then(|of| of.verified_instruction_count()) {
+            let info = self
+                .ebpf
+                .program(&name)
+                .and_then(|program| program.info().ok());
+            if let Some(instructions) =
+                info.and_then(|details| details.verified_instruction_count())
+            {
                 tracing::debug!("verified {name}: {instructions} instructions");
                 self.hooks[Hook::Drops as usize]
                     .verified
@@ -482,7 +487,9 @@ fn write_reasons(
     };
     let unknown = (!are_given).then_some((MAX_REASONS - 1, unknown));
     let all = reasons.meanings().chain(unknown);
-    for (number, reason) in all.filter(|(_, of)| is_active || of.is_failure != AT_ITS_DESTINATION) {
+    for (number, reason) in
+        all.filter(|(_, meaning)| is_active || meaning.is_failure != AT_ITS_DESTINATION)
+    {
         meanings
             .set(number, reason, 0)
             .context("cannot fill the map REASONS")?;

@@ -209,7 +209,7 @@ impl Plan {
 
     /// Reduces the plan for a node on which user space cannot run programs. Fails if the hook's counts would then be wrong.
     pub fn without_runs(mut self, hook: Hook, why: &Error) -> Result<Self> {
-        let Some((_, lost)) = WITHOUT_RUNS.iter().find(|(of, _)| *of == hook) else {
+        let Some((_, lost)) = WITHOUT_RUNS.iter().find(|(listed, _)| *listed == hook) else {
             return Ok(self);
         };
         if hook == Hook::Dns {

@@ -235,13 +235,13 @@ mod tests {
             names: names.into(),
             ..Reasons::default()
         };
-        let of = |reasons: &Reasons| {
+        let unspecified = |reasons: &Reasons| {
             let meanings = reasons
                 .meanings()
                 .map(|(n, meaning)| (n, meaning.is_unspecified));
             meanings.collect::<Vec<_>>()
         };
-        assert_eq!(of(&reasons), [(2, SAYS_NOTHING), (20, 0), (21, 1)]);
+        assert_eq!(unspecified(&reasons), [(2, SAYS_NOTHING), (20, 0), (21, 1)]);
         let counted = |reasons: &Reasons| reasons.meanings().nth(1).unwrap().1.is_failure;
         assert_eq!(counted(&reasons), AT_ITS_DESTINATION);
         // Unless the user wants all, or none.

@@ -141,18 +141,18 @@ mod tests {
 
     #[test]
     fn seccomp_is_blamed_only_if_it_refused_a_command() {
-        let of = |forbidden: &[&str], filter| by_whom(forbidden, filter);
+        let blame = |forbidden: &[&str], filter| by_whom(forbidden, filter);
         // A filter that lets bpf(2) through has refused nothing.
         for filter in [true, false] {
-            let (obstacle, module) = of(&[], filter);
+            let (obstacle, module) = blame(&[], filter);
             assert_eq!(obstacle, None);
             assert!(module.contains("security module"), "{module}");
             assert!(!module.contains(BY_FILTER), "{module}");
         }
-        let (obstacle, filtered) = of(&["BPF_PROG_LOAD"], true);
+        let (obstacle, filtered) = blame(&["BPF_PROG_LOAD"], true);
         assert_eq!(obstacle, Some(Obstacle::SeccompFilter));
         assert!(filtered.starts_with(BY_FILTER) && filtered.ends_with("BPF_PROG_LOAD"));
-        let (obstacle, absent) = of(&["BPF_PROG_LOAD"], false);
+        let (obstacle, absent) = blame(&["BPF_PROG_LOAD"], false);
         assert_eq!(obstacle, None);
         assert!(!absent.contains("seccomp"));
     }

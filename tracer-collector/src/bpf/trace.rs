@@ -110,7 +110,8 @@ impl Probe {
             slot.users += 1;
             return Ok(());
         }
-        let number = (0..SLOTS).find(|number| self.slots.values().all(|of| of.number != *number));
+        let number =
+            (0..SLOTS).find(|number| self.slots.values().all(|used| used.number != *number));
         let number = number.with_context(|| format!("other traces use all {SLOTS} filters"))?;
         let links = if self.links.is_empty() {
             self.attach()?

@@ -78,12 +78,13 @@ pub fn release_binary() {
         let first = libc::getauxval(libc::AT_PHDR) as *const libc::Elf64_Phdr;
         slice::from_raw_parts(first, libc::getauxval(libc::AT_PHNUM) as usize)
     };
-    let Some(own) = headers.iter().find(|of| of.p_type == libc::PT_PHDR) else {
+    let Some(own) = headers.iter().find(|header| header.p_type == libc::PT_PHDR) else {
         return;
     };
     let base = headers.as_ptr() as usize - own.p_vaddr as usize;
-    let is_constant =
-        |of: &&libc::Elf64_Phdr| of.p_type == libc::PT_LOAD && of.p_flags & libc::PF_W == 0;
+    let is_constant = |header: &&libc::Elf64_Phdr| {
+        header.p_type == libc::PT_LOAD && header.p_flags & libc::PF_W == 0
+    };
     for segment in headers.iter().filter(is_constant) {
         let start = base + segment.p_vaddr as usize;
         let end = start + segment.p_filesz as usize;

@@ -59,8 +59,9 @@ fn update(dead: &mut DeadEndpoints, reading: &Reading, lease: &AddressLease) {
 }
 
 fn attempts(dead: &DeadEndpoints, pod: &str) -> Vec<(Option<String>, u64)> {
-    let of = dead.attempts().find(|(owner, _)| owner.pod() == pod);
-    of.map(|(_, n)| n.clone().into_iter().collect())
+    let found = dead.attempts().find(|(owner, _)| owner.pod() == pod);
+    found
+        .map(|(_, n)| n.clone().into_iter().collect())
         .unwrap_or_default()
 }
 
@@ -227,7 +228,10 @@ fn an_owner_that_was_saved_without_a_uid_is_not_new() {
         let mut next: DeadEndpoints = rmp_serde::from_slice(&bytes).unwrap();
         let lease = noticed_now(Owner::network_namespace_with_cookie(name, 7));
         update(&mut next, &reading(0, &[(A, 0, 30)]), &lease);
-        assert_eq!(next.endpoints().first().map(|of| of.attempts), attempts);
+        assert_eq!(
+            next.endpoints().first().map(|endpoint| endpoint.attempts),
+            attempts
+        );
     }
 }
 

@@ -19,8 +19,8 @@ pub(super) struct Upstream<'a> {
 impl<'a> Upstream<'a> {
     pub fn of(log: &'a Queries) -> Self {
         let mut sent: HashMap<Question, Vec<&Query>> = HashMap::default();
-        let served = log.ended.iter().filter(|of| of.is_at_server());
-        for query in served.filter(|of| log.result(of).is_failure()) {
+        let served = log.ended.iter().filter(|logged| logged.is_at_server());
+        for query in served.filter(|logged| log.result(logged).is_failure()) {
             sent.entry(query.question()).or_default();
         }
         // A server may give up on its own query sooner than tracer does.
@@ -33,7 +33,7 @@ impl<'a> Upstream<'a> {
             }
         }
         for all in sent.values_mut() {
-            all.sort_unstable_by_key(|of| of.at_ns);
+            all.sort_unstable_by_key(|logged| logged.at_ns);
         }
         Self { log, sent }
     }
@@ -41,26 +41,35 @@ impl<'a> Upstream<'a> {
     /// The upstream query for `served`. `None` if the server has not forwarded it, or not in a way that explains its result.
     pub fn find(&self, served: &Query) -> Option<Forwarded> {
         let (all, own) = (self.sent.get(&served.question())?, self.log.result(served));
-        let earlier = all[..all.partition_point(|of| of.at_ns <= served.end_ns)].iter();
+        let earlier = all[..all.partition_point(|query| query.at_ns <= served.end_ns)].iter();
         let mut earlier = earlier.rev().take(MOST_COMPARED).peekable();
-        let forwarded = |of: &Query| Forwarded {
-            address: of.peer,
-            result: self.log.result(of),
+        let forwarded = |query: &Query| Forwarded {
+            address: query.peer,
+            result: self.log.result(query),
         };
         let last = **earlier.peek()?;
         // A server may send one upstream query for the queries of several clients.
         let meanwhile: Vec<&Query> = earlier
             .copied()
-            .filter(|of| of.end_ns >= served.at_ns)
+            .filter(|query| query.end_ns >= served.at_ns)
             .collect();
-        let own_ones = meanwhile.iter().filter(|of| of.at_ns >= served.at_ns);
-        let own_ones = own_ones.map(|of| forwarded(of));
-        let explains = |of: &Forwarded| explains(of.result, own);
+        let own_ones = meanwhile.iter().filter(|query| query.at_ns >= served.at_ns);
+        let own_ones = own_ones.map(|query| forwarded(query));
+        let explains = |upstream: &Forwarded| explains(upstream.result, own);
         let is_cached = forwarded(last).result == own && served.at_ns < last.end_ns + CACHED_NS;
         // The server may have waited in vain for one upstream query before another got an answer.
         (own_ones.clone().find(explains))
-            .or_else(|| own_ones.clone().find(|of| !of.result.is_failure()))
-            .or_else(|| meanwhile.iter().map(|of| forwarded(of)).find(explains))
+            .or_else(|| {
+                own_ones
+                    .clone()
+                    .find(|upstream| !upstream.result.is_failure())
+            })
+            .or_else(|| {
+                meanwhile
+                    .iter()
+                    .map(|query| forwarded(query))
+                    .find(explains)
+            })
             .or_else(|| is_cached.then(|| forwarded(last)))
     }
 }

@@ -63,40 +63,51 @@ impl Queries {
                     forwarded: is_failed.then(|| upstream.find(query)).flatten(),
                 });
         }
-        let failed = all.values().flatten().filter(|of| of.result.is_failure());
-        let failing: BTreeSet<IpAddr> = failed.map(|of| of.query.peer).collect();
+        let failed = all
+            .values()
+            .flatten()
+            .filter(|counted| counted.result.is_failure());
+        let failing: BTreeSet<IpAddr> = failed.map(|counted| counted.query.peer).collect();
         let servers: BTreeSet<Arc<Owner>> = all
             .keys()
-            .filter(|of| of.1)
-            .map(|of| of.0.clone())
+            .filter(|key| key.1)
+            .map(|key| key.0.clone())
             .collect();
         let mut all = Vec::from_iter(all);
         all.retain(|((pod, _), queries)| {
-            servers.contains(pod) || queries.iter().any(|of| failing.contains(&of.query.peer))
+            servers.contains(pod)
+                || queries
+                    .iter()
+                    .any(|counted| failing.contains(&counted.query.peer))
         });
         all.sort_by_cached_key(|((pod, _), queries)| {
-            let failed = queries.iter().filter(|of| of.result.is_failure()).count();
+            let failed = queries
+                .iter()
+                .filter(|counted| counted.result.is_failure())
+                .count();
             Reverse((failed > 0 || servers.contains(pod), failed))
         });
         all.truncate(MOST_SAMPLES);
         let sample = |((pod, is_server), mut queries): ((Arc<Owner>, bool), Vec<Counted>)| {
-            let failed = queries.iter().filter(|of| of.result.is_failure());
-            let times = failed.map(|of| of.query.at_ns);
+            let failed = queries.iter().filter(|counted| counted.result.is_failure());
+            let times = failed.map(|counted| counted.query.at_ns);
             let period = times.clone().min().zip(times.max());
             let keep = |queries: &mut Vec<Counted>, margin_ns: u64| {
                 if let Some((first, last)) = period {
                     let period = first.saturating_sub(margin_ns)..=last + margin_ns;
                     // An answer keeps its name only if it contradicts another.
-                    queries
-                        .retain(|of| period.contains(&of.query.at_ns) || of.query.name.is_some());
+                    queries.retain(|counted| {
+                        period.contains(&counted.query.at_ns) || counted.query.name.is_some()
+                    });
                 }
             };
-            queries.sort_by_key(|of| of.query.at_ns);
+            queries.sort_by_key(|counted| counted.query.at_ns);
             keep(&mut queries, MARGIN_NS);
             let loads = self.loads(&queries, unix_ns);
             // Successful queries before or after the fault do not show which queries the fault spares.
             keep(&mut queries, 0);
-            let addresses: BTreeSet<IpAddr> = queries.iter().map(|of| of.query.own).collect();
+            let addresses: BTreeSet<IpAddr> =
+                queries.iter().map(|counted| counted.query.own).collect();
             let sample = QuerySample {
                 pod: pod.to_string(),
                 side: if is_server {
@@ -140,11 +151,11 @@ impl Queries {
                 .iter()
                 .take(most)
                 .map(|(end, _)| (self.hash(end), *end));
-            let peers: Vec<IpAddr> = peers.iter().take(most / 3).map(|of| of.0).collect();
+            let peers: Vec<IpAddr> = peers.iter().take(most / 3).map(|entry| entry.0).collect();
             let mut groups = count(queries, &domains.collect(), &peers);
             if groups.len() <= MOST_GROUPS || most == 0 {
                 // Only a pod that asks for very many types gets here.
-                groups.sort_by_key(|of| Reverse(of.count));
+                groups.sort_by_key(|group| Reverse(group.count));
                 groups.truncate(MOST_GROUPS);
                 return groups;
             }
@@ -155,8 +166,8 @@ impl Queries {
 
 fn count(queries: &[Counted], domains: &HashMap<u32, &[u8]>, peers: &[IpAddr]) -> Vec<QueryGroup> {
     let mut groups: BTreeMap<_, u64> = BTreeMap::new();
-    for of in queries {
-        let query = of.query;
+    for counted in queries {
+        let query = counted.query;
         let domain = query.ends.iter().rev().find_map(|hash| domains.get(hash));
         let group = (
             (
@@ -169,7 +180,7 @@ fn count(queries: &[Counted], domains: &HashMap<u32, &[u8]>, peers: &[IpAddr]) -
                 query.flags & OVER_TCP != 0,
                 query.is_large,
             ),
-            (of.result, of.forwarded),
+            (counted.result, counted.forwarded),
         );
         *groups.entry(group).or_default() += 1;
     }

@@ -19,23 +19,29 @@ const MOST_STEPS: usize = 64;
 
 /// True for a failed query, except a contradicted one. At a server, a failure does not count if its upstream query has
 /// failed too.
-fn is_failed(of: &Counted) -> bool {
-    of.result.is_failure()
-        && of.result != QueryResult::Contradicted
-        && of.forwarded.is_none_or(|of| !of.result.is_failure())
+fn is_failed(counted: &Counted) -> bool {
+    counted.result.is_failure()
+        && counted.result != QueryResult::Contradicted
+        && counted
+            .forwarded
+            .is_none_or(|upstream| !upstream.result.is_failure())
 }
 
 impl Queries {
     /// `queries`: those of one pod and side, the oldest first.
     pub(super) fn loads(&self, queries: &[Counted], unix_ns: u64) -> Vec<QueryLoad> {
-        let peer = |of: &Counted| (!of.query.is_at_server()).then_some(of.query.peer);
+        let peer =
+            |counted: &Counted| (!counted.query.is_at_server()).then_some(counted.query.peer);
         let failing: BTreeSet<Option<IpAddr>> = queries
             .iter()
-            .filter(|of| is_failed(of))
+            .filter(|counted| is_failed(counted))
             .map(peer)
             .collect();
         let load = |at: Option<IpAddr>| {
-            let own: Vec<&Counted> = queries.iter().filter(|of| peer(of) == at).collect();
+            let own: Vec<&Counted> = queries
+                .iter()
+                .filter(|counted| peer(counted) == at)
+                .collect();
             QueryLoad {
                 peer: at,
                 seconds: self.seconds(&own, unix_ns),
@@ -46,30 +52,31 @@ impl Queries {
     }
 
     fn seconds(&self, queries: &[&Counted], unix_ns: u64) -> Vec<[u64; 3]> {
-        let second = |of: &Counted| (of.query.at_ns + unix_ns) / SECOND_NS;
+        let second = |counted: &Counted| (counted.query.at_ns + unix_ns) / SECOND_NS;
         // An empty answer for AAAA is usual. It counts as a failure only if the answer for A is empty too.
-        let question = |of: &Counted| (second(of), of.query.ends[DEPTH]);
+        let question = |counted: &Counted| (second(counted), counted.query.ends[DEPTH]);
         let empty = queries
             .iter()
-            .filter(|of| is_failed(of) && of.result == QueryResult::Empty);
-        let empty: BTreeSet<_> = empty.map(|of| question(of)).collect();
+            .filter(|counted| is_failed(counted) && counted.result == QueryResult::Empty);
+        let empty: BTreeSet<_> = empty.map(|counted| question(counted)).collect();
         let mut seconds = Steps::default();
-        for of in queries {
-            let is_empty = of.result == QueryResult::Negative && empty.contains(&question(of));
-            seconds.add(second(of), is_failed(of) || is_empty);
+        for counted in queries {
+            let is_empty =
+                counted.result == QueryResult::Negative && empty.contains(&question(counted));
+            seconds.add(second(counted), is_failed(counted) || is_empty);
         }
         let share = share_of(queries[0].query.asker.key.net_cookie);
         // Queries that still wait are missing too.
         let own = (self.waiting.values().flatten())
-            .filter(|of| of.asker.key == queries[0].query.asker.key)
-            .filter(|of| of.is_at_server() == queries[0].query.is_at_server());
+            .filter(|query| query.asker.key == queries[0].query.asker.key)
+            .filter(|query| query.is_at_server() == queries[0].query.is_at_server());
         let decided_ns = own
-            .map(|of| of.at_ns)
+            .map(|query| query.at_ns)
             .fold(queries[queries.len() - 1].query.at_ns, u64::min);
         let gaps = self
             .gaps
             .iter()
-            .filter(|(of, _)| of.is_none_or(|of| of == share));
+            .filter(|(gap_share, _)| gap_share.is_none_or(|number| number == share));
         let is_whole = |[second, ..]: &[u64; 3]| {
             let start = (second * SECOND_NS).saturating_sub(unix_ns);
             let end = start + SECOND_NS;
@@ -85,22 +92,22 @@ impl Queries {
 
 fn in_flight(queries: &[&Counted]) -> Vec<[u64; 3]> {
     let (mut steps, mut ends) = (Steps::default(), BinaryHeap::new());
-    for of in queries {
+    for counted in queries {
         while ends
             .peek()
-            .is_some_and(|Reverse(end)| *end <= of.query.at_ns)
+            .is_some_and(|Reverse(end)| *end <= counted.query.at_ns)
         {
             ends.pop();
         }
-        steps.add(ends.len() as u64, is_failed(of));
-        if !is_failed(of) {
-            ends.push(Reverse(of.query.end_ns));
+        steps.add(ends.len() as u64, is_failed(counted));
+        if !is_failed(counted) {
+            ends.push(Reverse(counted.query.end_ns));
         }
     }
     let mut rows: Vec<[u64; 3]> = steps.rows().collect();
     // The rows with the fewest queries in flight are merged into one.
     let lowest = rows.len().saturating_sub(MOST_STEPS);
-    let sum = |all: [u64; 3], of: [u64; 3]| [0, all[1] + of[1], all[2] + of[2]];
+    let sum = |all: [u64; 3], row: [u64; 3]| [0, all[1] + row[1], all[2] + row[2]];
     let sum = rows.drain(..lowest).reduce(sum);
     sum.into_iter().chain(rows).collect()
 }

@@ -64,20 +64,20 @@ impl Lab {
     fn sample(&mut self, side: Side) -> QuerySample {
         self.0.expire(60_000 * MS, 0);
         let mut all = (self.0.samples(0, |_, _| Some(Owner::new("a", "dns")))).into_iter();
-        all.find(|(of, _)| of.side == side).unwrap().0
+        all.find(|(sample, _)| sample.side == side).unwrap().0
     }
 
     /// The domain, the result, that of the forwarded query, and the count of each group.
     fn groups(&mut self, side: Side) -> Vec<String> {
         let groups = self.sample(side).groups.into_iter();
         let mut all: Vec<String> = groups
-            .map(|of| {
+            .map(|group| {
                 format!(
                     "{} {:?} {:?} {}",
-                    of.domain,
-                    of.result,
-                    of.forwarded.map(|of| of.result),
-                    of.count
+                    group.domain,
+                    group.result,
+                    group.forwarded.map(|forwarded| forwarded.result),
+                    group.count
                 )
             })
             .collect();
@@ -245,7 +245,7 @@ fn only_whole_seconds_count_and_lost_answers_are_no_silence() {
         sample
             .groups
             .iter()
-            .all(|of| of.result != QueryResult::Silent)
+            .all(|group| group.result != QueryResult::Silent)
     );
     assert_eq!(sample.loads[0].seconds, [[0, 7, 3], [1, 7, 3], [4, 7, 3]]);
     assert_eq!(sample.loads[0].in_flight.last().unwrap()[0], 1);

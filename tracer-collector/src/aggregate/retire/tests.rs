@@ -368,13 +368,13 @@ fn idle_keys_are_removed_sooner_from_a_crowded_map() {
     let pods = Arc::new(Mutex::new(vec![web(5)]));
     let mut resolver = Resolver::with(vec![Box::new(Changing(pods))]).knowing(&cgroups);
     resolver.refresh(Ask::Regularly);
-    let crowd = |of: fn(&mut Reading, Reading), n: usize| {
+    let crowd = |add_keys: fn(&mut Reading, Reading), n: usize| {
         let mut crowd = Reading::default();
         for (id, _) in &cgroups[..n] {
             let mut one = of_socket(*id, 5);
             one.forwarded = of_forwarded([0; 4], 5).forwarded;
             one.forwarded[0].0.net_cookie = *id;
-            of(&mut crowd, one);
+            add_keys(&mut crowd, one);
         }
         crowd
     };
@@ -385,11 +385,11 @@ fn idle_keys_are_removed_sooner_from_a_crowded_map() {
         |crowd, one| crowd.receive_drops.extend(one.receive_drops),
         |crowd, one| crowd.forwarded.extend(one.forwarded),
     ];
-    for (kind, of) in kinds.into_iter().enumerate() {
+    for (kind, add_keys) in kinds.into_iter().enumerate() {
         for n in [CROWDED - 1, CROWDED] {
             let mut aggregate = Aggregate::new(ledger::GRACE, 10);
             let start = Instant::now();
-            aggregate.update(crowd(of, n), &resolver, start, 0);
+            aggregate.update(crowd(add_keys, n), &resolver, start, 0);
             let mut left = |after| {
                 let out = retire(&mut aggregate, &resolver, start + after);
                 out.others.len() + out.receivers.len()

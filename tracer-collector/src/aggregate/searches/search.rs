@@ -141,7 +141,7 @@ impl Search {
     pub fn add(&mut self, answer: &Answer, name: &DnsName, stems: Stems) {
         self.stems = stems;
         self.last = (answer.head, answer.server());
-        let known = self.candidates.iter().position(|of| of.name == *name);
+        let known = self.candidates.iter().position(|tried| tried.name == *name);
         if known.is_none() && self.candidates.len() < MOST_CANDIDATES {
             self.candidates.push(Candidate {
                 name: name.clone(),
@@ -196,19 +196,21 @@ impl Search {
         let longer = self
             .candidates
             .iter()
-            .filter(move |of| of.name.count() > stems.longest());
-        longer.flat_map(|of| of.tags).flatten()
+            .filter(move |candidate| candidate.name.count() > stems.longest());
+        longer.flat_map(|candidate| candidate.tags).flatten()
     }
 
     /// True if a question for an IPv4 address got no address.
     pub fn lacks_ipv4(&self) -> bool {
-        self.candidates.iter().any(|of| of.ipv4 + of.truncated > 0)
+        self.candidates
+            .iter()
+            .any(|candidate| candidate.ipv4 + candidate.truncated > 0)
     }
 
     /// The name without a search domain, if it was tried.
     fn itself(&self) -> Option<&Candidate> {
         let mut candidates = self.candidates.iter();
-        candidates.find(|of| of.name.count() == self.stems.longest())
+        candidates.find(|candidate| candidate.name.count() == self.stems.longest())
     }
 
     /// True if the name itself was tried, and is not just the first name of a search that goes on.
@@ -243,13 +245,15 @@ impl Search {
     }
 
     fn candidate(&self, name: &DnsName) -> Option<&Candidate> {
-        self.candidates.iter().find(|of| of.name == *name)
+        self.candidates
+            .iter()
+            .find(|candidate| candidate.name == *name)
     }
 
     /// True if a query for this name and this family got NXDOMAIN.
     pub fn was_denied(&self, name: &DnsName, is_ipv6: bool) -> bool {
         self.candidate(name)
-            .is_some_and(|of| of.tags[usize::from(is_ipv6)].is_some())
+            .is_some_and(|candidate| candidate.tags[usize::from(is_ipv6)].is_some())
     }
 
     /// Counts the lookups that failed before this name got an address. Those since `recent_ns` may still be under way.
@@ -273,7 +277,7 @@ impl Search {
 
     /// True if the resolver has no reason to go on. A search that breaks off in the middle has met another failure.
     fn has_failed(&self, asks_ipv4: bool) -> bool {
-        let is_stopped = |of: &Candidate| of.answer != NoAddress::Nxdomain;
+        let is_stopped = |candidate: &Candidate| candidate.answer != NoAddress::Nxdomain;
         let has_tried_all =
             |conf: &Arc<ResolvConf>| self.candidates.len() >= conf.search.len().max(2);
         (self.lacks_ipv4() || !asks_ipv4 && self.is_whole)
@@ -331,10 +335,15 @@ impl Search {
     fn miss(&self, ktime_ns: u64, lookups: u64) -> Miss {
         let labels = self.stems.longest();
         let last = self.candidates.last().filter(|_| self.itself().is_none());
-        let stopped_at = last.filter(|of| of.answer == NoAddress::Empty).map(|of| {
-            let (whole, own) = (of.name.to_string(), of.name.first(labels).to_string());
-            whole[own.len()..].trim_start_matches('.').to_owned()
-        });
+        let stopped_at = last
+            .filter(|candidate| candidate.answer == NoAddress::Empty)
+            .map(|candidate| {
+                let (whole, own) = (
+                    candidate.name.to_string(),
+                    candidate.name.first(labels).to_string(),
+                );
+                whole[own.len()..].trim_start_matches('.').to_owned()
+            });
         Miss {
             name: self.candidates[0].name.first(labels),
             head: AnswerHead {
@@ -346,7 +355,7 @@ impl Search {
             answer: self
                 .candidates
                 .iter()
-                .map(|of| of.answer)
+                .map(|candidate| candidate.answer)
                 .max()
                 .unwrap_or_default(),
             searched: self.candidates.len() > 1,

@@ -89,7 +89,7 @@ impl Lab {
     fn failed(&mut self) -> Vec<String> {
         let misses = self.misses_after(10).into_iter();
         let mut failed: Vec<String> = misses
-            .map(|of| format!("{} {}", of.lookups, of.name))
+            .map(|miss| format!("{} {}", miss.lookups, miss.name))
             .collect();
         failed.sort();
         failed
@@ -204,7 +204,9 @@ fn failures_between_successes_are_counted_whichever_names_are_muted() {
     names.push("db.data".into());
     let orders: [&[bool]; 3] = [&[false], &[false, true], &[true, false]];
     for (found, existing) in names.iter().enumerate() {
-        for (muted, families) in (0..1 << found).flat_map(|muted| orders.map(|of| (muted, of))) {
+        for (muted, families) in
+            (0..1 << found).flat_map(|muted| orders.map(|order| (muted, order)))
+        {
             let mut lab = Lab::new(Some(POD));
             for exists in [false, true, false, true, true, false, false, true] {
                 let missing = if exists { found } else { names.len() };
@@ -215,7 +217,7 @@ fn failures_between_successes_are_counted_whichever_names_are_muted() {
                     lab.answer(existing, is_ipv6, Reply::Address);
                 }
             }
-            let failed: u64 = lab.misses_after(10).iter().map(|of| of.lookups).sum();
+            let failed: u64 = lab.misses_after(10).iter().map(|miss| miss.lookups).sum();
             assert_eq!(failed, 4, "{existing}, muted {muted:b}, IPv6 {families:?}");
         }
     }

@@ -182,8 +182,16 @@ impl<'a> Globals<'a> {
             ("CAST_TYPE", self.cast_type.as_bytes()),
             ("STREAM_MESSAGES", self.stream_messages.as_bytes()),
         ];
-        values.extend(self.bounds.iter().map(|(name, of)| (*name, of.as_bytes())));
-        values.extend(self.offsets.iter().map(|(name, of)| (*name, of.as_bytes())));
+        values.extend(
+            self.bounds
+                .iter()
+                .map(|(name, address)| (*name, address.as_bytes())),
+        );
+        values.extend(
+            self.offsets
+                .iter()
+                .map(|(name, offset)| (*name, offset.as_bytes())),
+        );
         constants::set(object, &values)
     }
 }

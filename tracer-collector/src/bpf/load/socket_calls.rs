@@ -131,7 +131,12 @@ impl Loaded {
         for (place, (name, call)) in socket_calls().enumerate() {
             let own = calls.ids.as_ref().ok().map(|ids| ids[place]);
             let mut at_root = calls.search.at_root(call);
-            let is_tracer = |id: &u32| calls.moves.get(id).is_some_and(|of| of.0 >= MOST_MOVES);
+            let is_tracer = |id: &u32| {
+                calls
+                    .moves
+                    .get(id)
+                    .is_some_and(|history| history.0 >= MOST_MOVES)
+            };
             at_root.ids.retain(|id| !is_tracer(id));
             let last = at_root.ids.last().copied();
             if !has_below && at_root.ids.iter().all(|id| Some(*id) == own) {
@@ -147,7 +152,7 @@ impl Loaded {
                 if let Some(other) = last.filter(|_| at_root.ids.contains(&own)) {
                     calls
                         .moves
-                        .retain(|_, of| of.0 >= MOST_MOVES || now < of.1 + SEARCH);
+                        .retain(|_, history| history.0 >= MOST_MOVES || now < history.1 + SEARCH);
                     let moves = calls.moves.entry(other).or_insert((0, now));
                     *moves = (moves.0 + 1, now);
                 }

@@ -24,6 +24,8 @@ impl Samples {
 
     /// The records that did not fit into the ring.
     pub fn lost(&self) -> u64 {
-        self.sampled.get(&SHARES, 0).map_or(0, |of| of.queries)
+        self.sampled
+            .get(&SHARES, 0)
+            .map_or(0, |sampled| sampled.queries)
     }
 }

@@ -117,11 +117,11 @@ fn deleted_pod_is_removed_even_if_its_keys_stay_active() {
 /// Otherwise, units that get a new name each time would use up the limit for pods.
 #[test]
 fn stopped_host_unit_is_removed_like_a_pod() {
-    let of = |unit, net_cookie| PodRecord {
+    let record = |unit, net_cookie| PodRecord {
         net_cookie: Some(net_cookie),
         ..PodRecord::of(Owner::new("(host)", unit))
     };
-    let pods = Arc::new(Mutex::new(vec![of("job-17", 5), of("(kernel)", 6)]));
+    let pods = Arc::new(Mutex::new(vec![record("job-17", 5), record("(kernel)", 6)]));
     let mut resolver = Resolver::with(vec![Box::new(Changing(pods.clone()))]);
     resolver.refresh(Ask::Regularly);
     let mut aggregate = Aggregate::new(ledger::GRACE, 1);

@@ -60,19 +60,19 @@ fn each_condition_alone_removes_a_packet_key() {
     };
     let stays: [&str; 0] = [];
     let (alive, anew, gone) = ([at(5)], [at(6)], []);
-    for (of, name) in [
+    for (packet, name) in [
         (
             &(|address, sender| dropped(1, address, sender)) as &dyn Fn(_, _) -> _,
             "drops",
         ),
         (&of_forwarded, "forwarded"),
     ] {
-        assert_eq!(leaves(&of(WEBS, 0), &alive, &alive), stays, "{name}");
-        assert_eq!(leaves(&of(WEBS, 0), &alive, &anew), stays, "{name}");
-        assert_eq!(leaves(&of(WEBS, 5), &alive, &alive), stays, "{name}");
-        assert_eq!(leaves(&of(WEBS, 5), &alive, &anew), [name]);
-        assert_eq!(leaves(&of(WEBS, 0), &alive, &gone), [name]);
-        assert_eq!(leaves(&of([10, 0, 0, 7], 0), &alive, &alive), [name]);
+        assert_eq!(leaves(&packet(WEBS, 0), &alive, &alive), stays, "{name}");
+        assert_eq!(leaves(&packet(WEBS, 0), &alive, &anew), stays, "{name}");
+        assert_eq!(leaves(&packet(WEBS, 5), &alive, &alive), stays, "{name}");
+        assert_eq!(leaves(&packet(WEBS, 5), &alive, &anew), [name]);
+        assert_eq!(leaves(&packet(WEBS, 0), &alive, &gone), [name]);
+        assert_eq!(leaves(&packet([10, 0, 0, 7], 0), &alive, &alive), [name]);
     }
     let in_the_pod = dropped(5, WEBS, 0);
     assert_eq!(leaves(&in_the_pod, &alive, &alive), stays);
