@@ -94,7 +94,7 @@ impl RouteDeletions {
         });
     }
 
-    /// True if [`Self::add_up`] has something to do.
+    /// True if [`Self::judge`] has something to do.
     pub fn is_due(&self, now: Instant) -> bool {
         self.waiting.iter().any(|burst| burst.is_due(now))
             || (self.reported.front()).is_some_and(|(at, _)| now.duration_since(*at) > KEPT_FOR)
