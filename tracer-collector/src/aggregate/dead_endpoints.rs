@@ -1,8 +1,8 @@
 //! Finds dead destinations: those that answer no client.
 //!
-//! The kernel counts failed attempts by client and destination, and starts from 0 when the destination answers. A destination
-//! is dead if [`IN_A_ROW`] attempts in a row have failed, whichever clients made them. It stays dead until it answers or its
-//! address has a new owner.
+//! The kernel counts failed attempts by client and destination, and starts from 0 when the destination answers. A
+//! destination is dead if [`IN_A_ROW`] attempts in a row have failed, whichever clients made them. It stays dead until it
+//! answers or its address has a new owner.
 
 use std::{
     collections::BTreeMap,

@@ -1,11 +1,12 @@
 //! Forecasts when a neighbour table will be full, from the trend of the last minutes.
 //!
-//! Garbage collection makes the number of entries go up and down. A rise from a low point back to the last peak means nothing
-//! for the limit. So the trend is that of the **crest**, the highest number of the last 20 s. It is measured over the latest
-//! straight stretch of the crest, which is as long as possible: short after a change, so that the forecast follows, and long
-//! if the table fills slowly, so that noise does not matter.
+//! Garbage collection makes the number of entries go up and down. A rise from a low point back to the last peak means
+//! nothing for the limit. So the trend is that of the **crest**, the highest number of the last 20 s. It is measured over
+//! the latest straight stretch of the crest, which is as long as possible: short after a change, so that the forecast
+//! follows, and long if the table fills slowly, so that noise does not matter.
 //!
-//! A forecast can be wrong: forced garbage collection begins only above gc_thresh2, and may then keep the table from filling.
+//! A forecast can be wrong: forced garbage collection begins only above gc_thresh2, and may then keep the
+//! table from filling.
 
 use std::collections::VecDeque;
 
@@ -137,8 +138,8 @@ fn since(points: &[Point], span: f64) -> &[Point] {
     &points[points.partition_point(|point| point.at < -span)..]
 }
 
-/// The longest time between a crest and the moment when the table reached it again, or until now if it still may. A crest that
-/// left the window before the table reached it again makes no wave.
+/// The longest time between a crest and the moment when the table reached it again, or until now if it still may. A crest
+/// that left the window before the table reached it again makes no wave.
 fn longest_wave(points: &[Point]) -> f64 {
     let mut longest = 0.0_f64;
     let mut began = None;

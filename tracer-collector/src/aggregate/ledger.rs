@@ -315,8 +315,8 @@ impl<K: Key, C: Additive> Ledger<K, C> {
         }
     }
 
-    /// Moves the counts of replaced pods into [`Self::before`], so that they are in no window of the pod that has their name now.
-    /// `just_replaced` has the pods that were replaced since the last reading.
+    /// Moves the counts of replaced pods into [`Self::before`], so that they are in no window of the pod that has their name
+    /// now. `just_replaced` has the pods that were replaced since the last reading.
     pub fn set_aside(
         &mut self,
         just_replaced: &[Arc<Owner>],

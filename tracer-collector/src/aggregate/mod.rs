@@ -338,8 +338,8 @@ impl Aggregate {
         self.figures = Arc::new(node);
     }
 
-    /// A pod that is recreated under its name continues the counters, because it has the same labels. Its windows and episodes
-    /// start empty, and the name refers to the new pod's uid from then on.
+    /// A pod that is recreated under its name continues the counters, because it has the same labels. Its windows and
+    /// episodes start empty, and the name refers to the new pod's uid from then on.
     fn follow_replacements(&mut self, node: &mut NodeFigures, resolver: &Resolver) {
         let is_replaced = |owner: &Owner| resolver.is_replaced(owner);
         let ended = self.windows.extract_if(|owner, _| is_replaced(owner));

@@ -27,8 +27,8 @@ const FORECAST_COUNTS: u64 = 30;
 const FORECAST_IGNORED: u64 = 15;
 
 /// Seconds that a trend must have lasted before its forecast can raise the pressure. That is longer than a burst, and longer
-/// than the rise between two periodic garbage collections (15 s, plus the time until its end can be seen), which looks like a
-/// trend to an agent that has just started.
+/// than the rise between two periodic garbage collections (15 s, plus the time until its end can be seen), which looks like
+/// a trend to an agent that has just started.
 const TREND_HOLDS: u64 = 20;
 /// Seconds that the forecast must then be below its threshold. A burst on top of a slow trend is over by then.
 const FORECAST_HOLDS: u64 = 5;
@@ -37,10 +37,10 @@ const CALM_FOR: u64 = 30;
 
 /// The pressure on one table over time.
 ///
-/// It rises at once with the entries, or with a forecast that lasts. It falls only to normal, after 30 s of calm: below 0.6 of
-/// the limit and without a forecast of less than 600 s. It never falls from critical to rising. Otherwise a table that goes up
-/// and down between the two would cause an event with each wave, and an episode would end with "rising". So an episode has at
-/// most three changes.
+/// It rises at once with the entries, or with a forecast that lasts. It falls only to normal, after 30 s of calm: below 0.6
+/// of the limit and without a forecast of less than 600 s. It never falls from critical to rising. Otherwise a table that
+/// goes up and down between the two would cause an event with each wave, and an episode would end with "rising". So an
+/// episode has at most three changes.
 #[derive(Clone, Debug, Default)]
 pub struct Pressure {
     state: PressureState,

@@ -1,5 +1,5 @@
-//! The sampled DNS queries of the window, each with its result. Only failures keep their names; the others keep hashes, which
-//! show whether they are in the same domain. [`groups`] and [`load`] turn them into facts.
+//! The sampled DNS queries of the window, each with its result. Only failures keep their names; the others keep hashes,
+//! which show whether they are in the same domain. [`groups`] and [`load`] turn them into facts.
 
 mod forwarded;
 mod groups;

@@ -33,8 +33,8 @@ const CROWDED: usize = 6_000;
 const CROWDED_ATTEMPTS: usize = 2_048;
 
 impl Aggregate {
-    /// True if a client may soon reach its limit in the map `ATTEMPTS`. A destination that fails and answers in turn makes a new
-    /// key each time.
+    /// True if a client may soon reach its limit in the map `ATTEMPTS`. A destination that fails and answers in turn makes a
+    /// new key each time.
     pub fn is_crowded_by_attempts(&self) -> bool {
         self.reading.attempts.len() >= CROWDED_ATTEMPTS
     }

@@ -28,7 +28,8 @@ pub(super) fn install(program: OwnedFd) {
     PROGRAM.get_or_init(|| program);
 }
 
-/// The state (`NUD_…`) and the MAC address of the entry for an address on a device. `None` if there is none, or it cannot be read.
+/// The state (`NUD_…`) and the MAC address of the entry for an address on a device. `None` if there is none,
+/// or it cannot be read.
 pub fn of(namespace: &File, device: u32, address: IpAddr) -> Option<(u16, [u8; 6])> {
     let [first, second]: [u64; 2] = zerocopy::transmute!(words(address));
     let (descriptor, inode) = (

@@ -1,4 +1,5 @@
-//! The nftables chains that ARP or IPv6 packets pass in a pod, read by an eBPF program (`tracer-ebpf/src/netfilter_chain.rs`).
+//! The nftables chains that ARP or IPv6 packets pass in a pod, read by an eBPF program
+//! (`tracer-ebpf/src/netfilter_chain.rs`).
 
 use std::{
     fs::File,

@@ -1,7 +1,7 @@
 //! The cookie of a network namespace, read by an eBPF program (`tracer-ebpf/src/netns.rs`).
 //!
-//! The kernel gives a namespace's inode number to the next one within milliseconds, but never reuses a cookie. Asking a socket
-//! for the cookie would need Linux 5.14, and `CAP_SYS_ADMIN` to enter the namespace.
+//! The kernel gives a namespace's inode number to the next one within milliseconds, but never reuses a cookie. Asking a
+//! socket for the cookie would need Linux 5.14, and `CAP_SYS_ADMIN` to enter the namespace.
 
 use std::{
     fs::File,

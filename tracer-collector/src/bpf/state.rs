@@ -14,8 +14,8 @@
 //! DIR/going-N                       what is being removed
 //! ```
 //!
-//! `N` is [`SCHEMA`]. `BUILD` identifies the object, its settings and its maps: an agent of another build or with other flags
-//! takes the maps over and replaces the programs. Everything stays until `tracer agent --detach-all` or the next boot.
+//! `N` is [`SCHEMA`]. `BUILD` identifies the object, its settings and its maps: an agent of another build or with other
+//! flags takes the maps over and replaces the programs. Everything stays until `tracer agent --detach-all` or the next boot.
 
 mod add;
 pub mod blob;

@@ -1,5 +1,5 @@
-//! Attaches a program by its descriptor alone, which aya cannot do. The attachment ends when the returned descriptor is closed.
-//! The numbers are those of include/uapi/linux/bpf.h.
+//! Attaches a program by its descriptor alone, which aya cannot do. The attachment ends when the returned descriptor is
+//! closed. The numbers are those of include/uapi/linux/bpf.h.
 
 use std::{
     ffi::CString,

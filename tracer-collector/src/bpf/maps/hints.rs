@@ -35,8 +35,8 @@ impl Hints {
         (reached.tag == tag).then_some(reached.ktime_ns)
     }
 
-    /// False if no DNS server in this network namespace has given a slow answer within this time. Any note in its slot counts,
-    /// because it may have replaced the server's.
+    /// False if no DNS server in this network namespace has given a slow answer within this time. Any note in its slot
+    /// counts, because it may have replaced the server's.
     pub fn may_have_answered_slowly(&self, netns: u32, within: Duration) -> bool {
         let note = self
             .notes

@@ -219,8 +219,8 @@ fn one_by_one<K: aya::Pod, V: aya::Pod>(
     map.iter().take(most).map(|entry| Ok(entry?)).collect()
 }
 
-/// All entries in batches, if the kernel allows them. That is quicker for each entry and slower for each empty bucket, so it is
-/// for the maps that have entries on a healthy node.
+/// All entries in batches, if the kernel allows them. That is quicker for each entry and slower for each empty bucket, so it
+/// is for the maps that have entries on a healthy node.
 fn many_entries<K: aya::Pod, V: aya::Pod>(map: &HashMap<MapData, K, V>) -> Result<Vec<(K, V)>> {
     sys::hash_entries(map).or_else(|_| one_by_one(map, usize::MAX))
 }
