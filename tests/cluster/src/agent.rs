@@ -1,4 +1,4 @@
-//! Questions to the agent of one node.
+//! Queries the agent of one node.
 
 use std::{
     fs,
@@ -28,7 +28,7 @@ pub struct Agent<'a> {
     pub node: &'a Machine,
     /// The name of its pod.
     pub pod: String,
-    /// Its API.
+    /// The Unix socket of its API.
     pub socket: PathBuf,
 }
 
@@ -60,8 +60,8 @@ impl<'a> Agent<'a> {
         })
     }
 
-    /// The command `tracer` in the namespaces and with the environment of its container. `kubectl exec` would take several times
-    /// the CPU time, and the plugin's scenes cover it.
+    /// The command `tracer`, in the namespaces and with the environment of the agent's container.
+    /// `kubectl exec` would take several times the CPU time, and the plugin's scenes already test it.
     pub fn command(&self) -> Result<Command> {
         let pid = socket_peercred(http::connect(&self.socket)?)?
             .pid
@@ -123,8 +123,8 @@ impl<'a> Agent<'a> {
         })
     }
 
-    /// Fails if a lookup or a connect was counted as `(unknown)`. A dropped packet may be: as in a real cluster, one that
-    /// came from another node has no owner on this one.
+    /// Fails if a lookup or a connect was counted for the pod `(unknown)`.
+    /// Dropped packets are not checked: as in a real cluster, a packet from another node has no owner on this node.
     pub fn knows_every_owner(&self) -> Result<()> {
         let metrics = self.metrics()?;
         for counted in ["dns_queries", "connects"] {
@@ -148,13 +148,13 @@ impl<'a> Agent<'a> {
         Ok(all.filter(|event| event["kind"] == kind).collect())
     }
 
-    /// The events from now on, until the deadline of a wait.
+    /// Streams new events for at most [`wait::DEADLINE`].
     pub fn follow(&self) -> Result<impl Iterator<Item = Value> + use<>> {
         let mut stream = http::connect(&self.socket)?;
         stream.set_read_timeout(Some(wait::DEADLINE))?;
         http::send(&mut stream, "GET /api/v1/events")?;
         let mut lines = BufReader::new(stream).lines().map_while(Result::ok);
-        // The agent has subscribed when it sends the head.
+        // The agent has subscribed to the events by the time it sends the HTTP headers.
         lines
             .find(String::is_empty)
             .context("no stream of events")?;

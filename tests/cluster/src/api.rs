@@ -28,7 +28,7 @@ impl Api {
         serde_json::from_value(items).with_context(|| format!("{path} is no list"))
     }
 
-    /// Creates or changes an object, and returns it as stored. `namespace` is empty for kinds that have none.
+    /// Creates or changes an object, and returns it as stored. `namespace` is empty for cluster-scoped kinds.
     pub fn apply(&self, namespace: &str, object: &Value) -> Result<Value> {
         let path = path_of(namespace, object);
         let request = format!("PATCH {path}?fieldManager=xtask&force=true");

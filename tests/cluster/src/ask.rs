@@ -37,9 +37,10 @@ impl Scene<'_> {
         command
     }
 
-    /// Its output.
+    /// Runs `kubectl tracer WORDS`, and returns its output.
     pub fn ask(&self, words: &[&str]) -> Result<String> {
-        // Other tests may keep all processors busy. A later flag wins.
+        // Long timeouts, because other tests may keep all CPUs busy.
+        // The same flag in `words` comes later, and overrides these.
         let patience = ["--node-timeout", "60", "--time-limit", "120"];
         let words = [&words[..1], &patience, &words[1..]].concat();
         sh::output(self.plugin(&words).stdin(Stdio::null()))
@@ -57,7 +58,8 @@ impl Scene<'_> {
         Ok(serde_json::from_str(&answer)?)
     }
 
-    /// Waits until the plugin gives a pod a finding with this cause, and these words in its sentence. Then saves the evidence.
+    /// Waits until the plugin reports a finding for the pod with this cause, and with these words in its sentence.
+    /// Then saves a recording with [`Self::save`].
     pub fn expect(&self, pod: &str, cause: &str, words: &[&str]) -> Result<()> {
         let name = self.qualified(pod);
         let named = wait::until(&format!("{pod} has the cause {cause}"), || {
@@ -74,12 +76,12 @@ impl Scene<'_> {
         named.and(self.save(&format!("{}-{pod}", self.namespace), &[&name]))
     }
 
-    /// With `TRACER_RECORD`, saves the evidence for a question.
+    /// If `TRACER_RECORD` is set, saves the output of `kubectl tracer record WORDS` in that folder.
     pub fn save(&self, name: &str, words: &[&str]) -> Result<()> {
         save(name, || self.ask(&[&["record"], words].concat()))
     }
 
-    /// The same for all that one node knows.
+    /// Like [`Self::save`], but records everything that one node's agent knows.
     pub fn save_node(&self, name: &str, node: usize) -> Result<()> {
         save(&format!("cluster-{name}"), || {
             self.tracer(node, &["record"])

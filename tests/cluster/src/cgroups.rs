@@ -73,7 +73,7 @@ impl Cgroup {
     }
 
     pub fn create(&self) -> Result<()> {
-        // First, and removed last: the cgroups of an aborted run are found by this one.
+        // The cgroup2 folder is created first and removed last, because it is used to find the cgroups of an aborted run.
         disk::create_dir_all(&self.v2)?;
         for cgroup in &self.v1 {
             disk::create_dir_all(cgroup)?;

@@ -14,7 +14,7 @@ use super::{
 
 pub const REPLICAS: usize = 2;
 
-/// As kubeadm's, without metrics and reloads.
+/// The same as kubeadm's Corefile, without metrics and reloads.
 pub const COREFILE: &str = ".:53 {
     errors
     ready

@@ -12,7 +12,8 @@ use xtask::{disk, sh};
 pub struct Evidence(pub PathBuf);
 
 impl Evidence {
-    /// Saves the error if there is no content, so that the cell keeps its grade. Returns what it has saved.
+    /// Saves the content, or the error in its place, so that the error does not change the cell's grade.
+    /// Returns the saved text.
     pub fn save(&self, extension: &str, content: Result<String>) -> Result<String> {
         let content = content.unwrap_or_else(|error| format!("{error:#}"));
         disk::write(self.0.with_extension(extension), format!("{content}\n"))?;

@@ -1,4 +1,4 @@
-//! All that a cluster puts on this machine outside its namespaces: one folder, and one cgroup in each hierarchy.
+//! Everything that a cluster creates on this machine outside its namespaces: one folder, and one cgroup in each hierarchy.
 
 use std::{
     env,
@@ -17,21 +17,21 @@ use super::{
     lifeline,
 };
 
-/// Both have this name, followed by xtask's process ID.
+/// The folder and the cgroups are named with this prefix and the ID of this process.
 const PREFIX: &str = "tracer-cluster-";
 
-/// Dropping it ends the cluster and removes both.
+/// Dropping it stops the cluster, and removes the folder and the cgroups.
 pub struct Footprint {
     pub folder: PathBuf,
     pub cgroup: Cgroup,
-    /// The input of each process 1.
+    /// The standard input of process 1 on each machine.
     pub lifeline: PipeReader,
     /// A lock on the cgroup, which shows other runs that it is in use.
     _in_use: File,
 }
 
 impl Footprint {
-    /// Also removes what killed runs have left.
+    /// Also removes the folders and cgroups that killed runs have left behind.
     pub fn create() -> Result<Self> {
         let root = Cgroup::root()?;
         root.check_controllers()?;
@@ -53,7 +53,7 @@ impl Footprint {
         };
         footprint.cgroup.create()?;
         footprint.cgroup.delegate()?;
-        // It has the administrator's key.
+        // The folder is private, because it holds the administrator's key.
         let private = DirBuilder::new().mode(0o700).create(&footprint.folder);
         private.with_context(|| format!("failed to make {}", footprint.folder.display()))?;
         Ok(footprint)

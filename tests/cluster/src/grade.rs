@@ -2,7 +2,7 @@
 
 use clap::ValueEnum;
 
-/// The best is first. The grid of places has `Located` and `Vague`, where the others have `Named` and `Partial`.
+/// Ordered from best to worst. The grid of places uses `Located` and `Vague`, and the other grids use `Named` and `Partial`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
 pub enum Grade {
     Named,

@@ -11,7 +11,7 @@ use xtask::{arch::Arch, build, disk, dist, setup::unpacked, sh};
 
 use super::programs::Programs;
 
-/// The image of all pods but tracer's: busybox, CoreDNS, and xtask with its clients and servers.
+/// The image of all pods except tracer's: busybox, CoreDNS, and `/bin/xtask` with the test clients and servers.
 pub const WORKLOAD: &str = "localhost/workload:1";
 /// tracer's binary, in the cluster's folder.
 pub const TRACER: &str = "tracer";
@@ -39,7 +39,8 @@ fn workload(folder: &Path, programs: &Programs) -> Result<PathBuf> {
     pack(folder, WORKLOAD)
 }
 
-/// A stand-in for the image that a verdict's commands name: busybox, and those of these programs that this machine has.
+/// Builds a stand-in for the image that a verdict's commands use.
+/// It contains busybox, and each of `programs` that is installed on this machine.
 pub fn tools_standin(folder: &Path, name: &str, programs: &[&str]) -> Result<PathBuf> {
     let root = busybox_root(folder)?;
     for program in programs {
@@ -50,7 +51,7 @@ pub fn tools_standin(folder: &Path, name: &str, programs: &[&str]) -> Result<Pat
     pack(folder, name)
 }
 
-/// Begins the files of an image, and returns their folder.
+/// Creates the root folder of an image with busybox in it, and returns its path.
 fn busybox_root(folder: &Path) -> Result<PathBuf> {
     let root = folder.join("root");
     for part in ["bin", "tmp", "etc"] {
@@ -65,7 +66,7 @@ fn busybox_root(folder: &Path) -> Result<PathBuf> {
     Ok(root)
 }
 
-/// It replaces the applet of that name.
+/// Copies a program and its libraries into the image. It replaces any busybox applet of the same name.
 fn add_program(path: &Path, name: &str, root: &Path) -> Result<()> {
     let target = root.join("bin").join(name);
     if target.is_symlink() {

@@ -14,7 +14,7 @@ use xtask::disk;
 
 use super::cgroups::{self, Hierarchy};
 
-/// Settings of the whole machine that a kubelet changes, with the values that it wants. It gets files in their place.
+/// Machine-wide sysctls that a kubelet would change, with the values that it expects. Ordinary files are mounted over them.
 const SYSCTLS: &[(&str, &str)] = &[
     ("vm/overcommit_memory", "1"),
     ("vm/panic_on_oom", "0"),
@@ -24,7 +24,7 @@ const SYSCTLS: &[(&str, &str)] = &[
     ("kernel/keys/root_maxbytes", "25000000"),
 ];
 
-/// Prints its process ID outside the node when the node is set up.
+/// Once the node is set up, prints its own process ID as seen from outside the node.
 pub fn run(hostname: &str) -> Result<()> {
     ensure!(process::id() == 1, "only `cargo xtask cluster` starts this");
     let outer_id = fs::read_link("/proc/self")?;
@@ -39,7 +39,7 @@ pub fn run(hostname: &str) -> Result<()> {
 
 fn mount_file_systems() -> Result<()> {
     let hierarchies = cgroups::hierarchies()?;
-    // Such as cpu -> cpu,cpuacct.
+    // Symbolic links, such as cpu -> cpu,cpuacct.
     let links: Vec<(PathBuf, PathBuf)> = disk::read_dir(cgroups::MOUNT_POINT)?
         .flatten()
         .filter_map(|entry| Some((fs::read_link(entry.path()).ok()?, entry.path())))
@@ -84,7 +84,8 @@ fn mount_cgroups(hierarchies: &[Hierarchy]) -> Result<()> {
     Ok(())
 }
 
-/// Mounts a new file system. What was mounted there is removed, because programs would find it in the mount table.
+/// Mounts a new file system.
+/// Earlier mounts at `target` are removed first, because programs would still find them in the mount table.
 fn replace(kind: &str, target: &str) -> Result<()> {
     let path = CString::new(target)?;
     // SAFETY: the path is a C string. The call fails, and does nothing, if that is no mount point.

@@ -1,4 +1,4 @@
-//! kube-proxy on a node, and what its rules have of a Service.
+//! Starts kube-proxy on a node, and checks its rules for a Service.
 
 use anyhow::{Result, ensure};
 use serde_json::Value;
@@ -15,7 +15,7 @@ pub fn start(node: &Machine, number: usize, layout: Layout) -> Result<()> {
     } else {
         "nftables"
     };
-    // With 0, the limits of connection tracking stay as they are. Some are those of the whole machine.
+    // The value 0 leaves the conntrack limits unchanged. Some of them apply to the whole machine.
     node.start_daemon(&format!(
         "kube-proxy --kubeconfig=kube-proxy.kubeconfig --proxy-mode={mode} --cluster-cidr={} --oom-score-adj=0
          --conntrack-max-per-core=0 --conntrack-min=0
@@ -24,8 +24,8 @@ pub fn start(node: &Machine, number: usize, layout: Layout) -> Result<()> {
     ))
 }
 
-/// Fails unless the node has rules for each address of the Service, with so many pods behind each port. It reads only the
-/// rules of the mode that the node should use.
+/// Fails unless the node has rules for each address of the Service, with `pods` endpoints behind each port.
+/// Reads only the rules of the proxy mode that the node should use.
 pub fn has_rules(node: &Machine, uses_iptables: bool, service: &Value, pods: usize) -> Result<()> {
     let metadata = &service["metadata"];
     let name = format!(
@@ -57,7 +57,7 @@ pub fn has_rules(node: &Machine, uses_iptables: bool, service: &Value, pods: usi
     Ok(())
 }
 
-/// How many endpoints of the Service `NAMESPACE/NAME` the rules have.
+/// Counts the endpoints of the Service `NAMESPACE/NAME` in the rules.
 fn endpoints(rules: &str, service: &str) -> usize {
     let is_endpoint = |line: &&str| {
         if let Some(chain) = line.trim_start().strip_prefix("chain endpoint-") {

@@ -40,7 +40,7 @@ pub struct Cluster {
     pub control_plane: Machine,
     /// The folder with etcd and the programs of Kubernetes.
     pub programs: PathBuf,
-    /// Replaces kube-proxy in the shape of Cilium.
+    /// Replaces kube-proxy with `--platform cilium`.
     pub balancer: Option<SocketBalancer>,
     nodes: Vec<Machine>,
     policies: PolicyStandIn,
@@ -132,7 +132,8 @@ impl Cluster {
                 let (working, ended) = mpsc::channel::<()>();
                 scope.spawn(move || {
                     while ended.recv_timeout(pause) == Err(RecvTimeoutError::Timeout) {
-                        // A scene may have stopped the API server. One that needs the update gets the error itself.
+                        // Errors are ignored, because a scene may have stopped the API server.
+                        // A scene that needs the update runs it itself, and gets the error.
                         let _ = update(self);
                     }
                 });
@@ -166,7 +167,8 @@ impl Cluster {
         &self.footprint.folder
     }
 
-    /// Runs `work` with a high CPU weight for the cluster. Other programs get little more than the CPU time that it does not use.
+    /// Runs `work` with a high CPU weight for the cluster.
+    /// Other programs get little more than the CPU time that it does not use.
     pub fn with_priority(&self, work: impl FnOnce() -> Result<()>) -> Result<()> {
         self.footprint.cgroup.set_cpu_weight(10)?;
         work().and(self.footprint.cgroup.set_cpu_weight(1))
@@ -192,7 +194,7 @@ impl Cluster {
         sh::output(self.control_plane.command("kubectl").args(words))
     }
 
-    /// Waits until all nodes send the Service's traffic to so many pods.
+    /// Waits until all nodes send the Service's traffic to this number of pods.
     pub fn wait_for_service(&self, service: &Value, pods: usize) -> Result<()> {
         let what = format!("the Service {} has its rules", service["metadata"]["name"]);
         if let Some(balancer) = &self.balancer {
@@ -250,7 +252,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// How a person uses it.
+    /// Instructions for using the cluster by hand.
     pub fn instructions(&self) -> String {
         let folder = self.folder().display();
         format!(
@@ -272,7 +274,7 @@ fn plugin() -> Result<PathBuf> {
     }
 }
 
-/// The definition of Cilium's policies, without Cilium: verdicts must mention such kinds where a cluster has them.
+/// The CRD of Cilium's policies, without Cilium itself. Verdicts must mention such policy kinds if a cluster has them.
 fn other_policy_kind() -> serde_json::Value {
     serde_json::json!({
         "apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition",

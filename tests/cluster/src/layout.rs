@@ -6,7 +6,7 @@ use clap::{Args, Command, FromArgMatches as _, ValueEnum};
 
 /// The numbers of the nodes.
 pub const NODES: [usize; 3] = [1, 2, 3];
-/// The number of the control plane, which is no node.
+/// The machine number of the control plane, which is not a node.
 pub const CONTROL_PLANE: usize = 0;
 
 /// The name of a node.
@@ -16,10 +16,10 @@ pub fn node_name(node: usize) -> String {
 
 #[derive(Args, Clone, Copy)]
 pub struct Layout {
-    /// Give the cluster the shape of a platform, with stand-ins and only IPv4
+    /// Set the cluster up like a platform, with stand-ins and IPv4 only
     #[arg(long, value_enum, conflicts_with_all = ["network", "ip_family"])]
     pub platform: Option<Platform>,
-    /// How packets of pods get to another node
+    /// How pod traffic reaches another node
     #[arg(long, value_enum, default_value = "vxlan")]
     network: Network,
     /// The addresses of nodes, pods and Services
@@ -37,7 +37,7 @@ pub struct Layout {
 pub enum Platform {
     /// No overlay: pods are on the nodes' link, with routing rules for each pod
     Eks,
-    /// The same, with a DNS server on each node and no Service for it
+    /// Like eks, with a DNS server on each node and no Service for it
     EksAuto,
     /// The nodes' addresses are the ingress of each LoadBalancer Service
     K3s,
@@ -51,7 +51,7 @@ pub enum Network {
     Routes,
     /// Routes, and the pods of each node share a bridge
     Bridge,
-    /// That of EKS.
+    /// The network of EKS.
     #[value(skip)]
     Vpc,
 }
@@ -84,7 +84,7 @@ impl Layout {
         Self::from_arg_matches(&options.try_get_matches_from(["layout"])?)
     }
 
-    /// The same with the shape of a platform, if there is one.
+    /// The standard layout, set up like the platform if one is given.
     pub fn of(platform: Option<Platform>) -> Result<Self, clap::Error> {
         Ok(Self {
             platform,

@@ -65,10 +65,10 @@ pub struct Options {
     /// Choose only among the scenes that need a quiet machine
     #[arg(long)]
     quiet_scenes: bool,
-    /// Leave the cluster up until Ctrl-C. Runs only the scenes that a FILTER names
+    /// Leave the cluster up until Ctrl-C. Only scenes that match a FILTER run
     #[arg(long)]
     keep: bool,
-    /// A folder with the programs of Kubernetes, and etcd, CoreDNS and helm [default: TRACER_CLUSTER_PROGRAMS, else
+    /// A folder with the Kubernetes programs, etcd, CoreDNS and helm [default: TRACER_CLUSTER_PROGRAMS, else
     /// micromamba installs them]
     #[arg(long, value_name = "DIR")]
     programs: Option<PathBuf>,

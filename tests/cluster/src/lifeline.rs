@@ -14,7 +14,7 @@ use anyhow::{Result, ensure};
 
 /// The pipe's end for writing; -1 if it is closed.
 static WRITER: AtomicI32 = AtomicI32::new(-1);
-/// It ends all waits too.
+/// Set by the signal handler. It also ends all waits.
 static IS_INTERRUPTED: LazyLock<Arc<AtomicBool>> = LazyLock::new(|| {
     let flag = Arc::default();
     tests::wait::end_on(Arc::clone(&flag));
@@ -27,7 +27,7 @@ pub fn open() -> Result<PipeReader> {
         IS_INTERRUPTED.store(true, Ordering::SeqCst);
         cut();
     }
-    // The handler must not initialize it.
+    // Initialize the flag now, because the signal handler must not do that.
     LazyLock::force(&IS_INTERRUPTED);
     let (reader, writer) = io::pipe()?;
     WRITER.store(writer.into_raw_fd(), Ordering::SeqCst);
@@ -36,7 +36,7 @@ pub fn open() -> Result<PipeReader> {
         // SAFETY: the handler only uses atomics and close(), which are safe in a signal handler.
         unsafe {
             let before = libc::signal(signal, on_signal as *const () as libc::sighandler_t);
-            // Under nohup.
+            // Under nohup, SIGHUP stays ignored.
             if signal == libc::SIGHUP && before == libc::SIG_IGN {
                 libc::signal(signal, libc::SIG_IGN);
             }

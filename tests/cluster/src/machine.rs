@@ -38,7 +38,7 @@ pub struct Machine {
 }
 
 impl Machine {
-    /// Starts one with nothing but process 1. `path` is the `PATH` of its commands.
+    /// Starts a machine that runs only process 1. `path` is the `PATH` of its commands.
     pub fn start(footprint: &Footprint, name: &str, path: &OsStr) -> Result<Self> {
         let cgroup = footprint.cgroup.child(name);
         cgroup.create()?;
@@ -51,7 +51,7 @@ impl Machine {
             .current_dir(&footprint.folder)
             .stdin(footprint.lifeline.try_clone()?)
             .stdout(Stdio::piped());
-        // The cgroups that it is in become the root of its cgroup namespace.
+        // The cgroups that `unshare` starts in become the root of the new cgroup namespace.
         start_in(&mut unshare, &cgroup.v1, cgroup.v2.clone());
         let mut child = unshare.spawn().context("failed to start unshare")?;
         let mut line = String::new();
@@ -128,7 +128,7 @@ impl Machine {
         Ok(written.context("no input")??)
     }
 
-    /// Where one of its files is, as seen from outside.
+    /// The path of one of the machine's files, as seen from outside the machine.
     pub fn file(&self, path: &str) -> PathBuf {
         format!("/proc/{}/root{path}", self.init).into()
     }
@@ -210,7 +210,7 @@ impl Machine {
 
 /// Makes a command start in these cgroups, and in a process group that Ctrl-C does not reach.
 fn start_in(command: &mut Command, v1: &[PathBuf], v2: PathBuf) {
-    // If this fails, so does the start of the command.
+    // If this fails, the command fails to start too.
     let _ = fs::create_dir_all(&v2);
     let file = |cgroup: &Path| CString::new(cgroup.join("cgroup.procs").as_os_str().as_bytes());
     let cgroups = std::iter::once(v2).chain(v1.iter().cloned());

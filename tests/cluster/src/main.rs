@@ -18,7 +18,7 @@ enum Verb {
     /// Test the chart and the agent in a real Kubernetes cluster of three nodes; needs root. TRACER_BIN=PATH tests
     /// another binary
     Cluster(cluster::Options),
-    /// Run the healthy scene with this binary, for so many minutes
+    /// Run the healthy scene with this binary, for this many minutes
     Soak { tracer: PathBuf, minutes: f64 },
     /// Process 1 of a node
     ClusterInit { hostname: String },

@@ -28,7 +28,7 @@ pub const TUNNEL_PORT: u16 = 4789;
 pub fn make_underlay(control_plane: &Machine, layout: Layout) -> Result<()> {
     let mut script = sysctls(false);
     script.push("ip link add eth0 type bridge mcast_snooping 0".to_owned());
-    // Else it takes the lowest address of its ports, which changes while nodes are added.
+    // Otherwise the bridge takes the lowest MAC address of its ports, which changes while nodes are added.
     script.push(format!("ip link set eth0 address {UNDERLAY_MAC}"));
     script.extend(addresses(layout, CONTROL_PLANE));
     if layout.network() == Network::Vpc {
@@ -71,7 +71,8 @@ pub fn connect(
 
 /// Gives a node a network card that is connected to a new port of the bridge.
 fn add_card(control_plane: &Machine, port: &str, node: &Machine, card: &str) -> Result<()> {
-    // The node's namespace has no name, and its processes are not visible on the control plane. A descriptor works.
+    // The node's network namespace has no name, and the control plane cannot see the node's processes.
+    // So the namespace is passed as a file descriptor.
     let mut veth = control_plane.command("ip");
     veth.args(["link", "add", port, "up", "master", "eth0"])
         .args(["type", "veth", "peer", "name", card])
@@ -187,7 +188,7 @@ fn tunnel(layout: Layout, node: usize) -> Vec<String> {
     script
 }
 
-/// Pods reach everything but other pods with the address of their node.
+/// Masquerades pod traffic with the node's address, unless it goes to another pod.
 fn masquerade(layout: Layout) -> String {
     let rules = layout.each(|family| {
         let (ip, pods) = (family.nft(), family.all_pods());

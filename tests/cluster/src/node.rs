@@ -1,4 +1,4 @@
-//! What makes a machine a node: containerd and the kubelet.
+//! Starts containerd and the kubelet, which make a machine a node.
 
 use std::path::{Path, PathBuf};
 
@@ -14,7 +14,7 @@ use super::{
     network, wait,
 };
 
-/// Starts containerd and gives it the images.
+/// Starts containerd and imports the images.
 pub fn start_runtime(
     node: &Machine,
     number: usize,
@@ -30,7 +30,7 @@ pub fn start_runtime(
     images.iter().try_for_each(|image| import(node, image))
 }
 
-/// Gives the node's runtime an image.
+/// Imports an image into the node's container runtime.
 pub fn import(node: &Machine, image: &Path) -> Result<()> {
     let import = ["--namespace", "k8s.io", "images", "import"];
     sh::quietly(node.command("ctr").args(import).arg(image))
@@ -94,7 +94,8 @@ fn kubelet(node: &Machine, layout: Layout) -> Value {
             "x509": {"clientCAFile": node.folder.join("ca.crt")},
         },
         "authorization": {"mode": "AlwaysAllow"},
-        // Saves making an RSA key. The API server does not verify a kubelet's certificate.
+        // Reusing the node's certificate avoids generating an RSA key.
+        // The API server does not verify a kubelet's certificate.
         "tlsCertFile": node.folder.join(format!("{}.crt", node.name)),
         "tlsPrivateKeyFile": node.folder.join(format!("{}.key", node.name)),
         "clusterDNS": [layout.primary().dns_service()], "clusterDomain": "cluster.local",

@@ -17,14 +17,14 @@ pub fn job(name: &str, node: usize, command: &str) -> Value {
             "terminationGracePeriodSeconds": 0, "automountServiceAccountToken": false,
             "containers": [{
                 "name": "main", "image": image::WORKLOAD, "imagePullPolicy": "Never", "command": ["sh", "-c", command],
-                // Without a request, it would get almost no processor time beside a busy pod that has one.
+                // Without a CPU request, the pod would get almost no CPU time beside a busy pod that has one.
                 "resources": {"requests": {"cpu": "20m"}},
             }],
         },
     })
 }
 
-/// The same, but the pod stays after the command.
+/// Like [`job`], but the pod keeps running after the command.
 pub fn pod(name: &str, node: usize, command: &str) -> Value {
     job(name, node, &format!("{command}\nexec sleep 2147483647"))
 }

@@ -36,7 +36,7 @@ const SECONDS: &str = "90";
 
 /// How a command has ended.
 pub struct Pasted {
-    /// Its exit code. kubectl does not pass on that of a debug container, so it is read from the pod.
+    /// Its exit code. kubectl does not return the exit code of a debug container, so that code is read from the pod.
     pub code: i64,
     /// What the user sees.
     pub output: String,
@@ -94,7 +94,7 @@ fn exit_code(cluster: &Cluster, pod: &str, list: &str, container: &str) -> Resul
     })
 }
 
-/// Gives all nodes a stand-in for the image, once, because they have no registry.
+/// Imports a stand-in for the image into all nodes, because they have no registry. Does this only once.
 fn provide(cluster: &Cluster, name: &str) -> Result<()> {
     static TURN: Mutex<()> = Mutex::new(());
     let _turn = TURN.lock().map_err(|_| anyhow!("a thread panicked"))?;

@@ -1,7 +1,7 @@
 //! A stand-in for a CNI plugin that enforces NetworkPolicies: it turns them into nftables rules for each node.
 //!
-//! It filters only what a node forwards, so a pod and its own node always reach each other. Named ports match nothing.
-//! The exception is a DNS server on the node, which egress policies must allow.
+//! It filters only forwarded packets, so a pod and its own node always reach each other.
+//! The exception is a DNS server on the node, which egress policies must allow. Named ports match nothing.
 
 use std::sync::{Mutex, PoisonError};
 
@@ -115,7 +115,7 @@ impl Objects {
         chains.into_iter().flatten().collect()
     }
 
-    /// The rules that accept what the pod's policies allow, and drop the rest. None if no policy selects it.
+    /// The rules that accept what the pod's policies allow, and drop the rest. Empty if no policy selects the pod.
     fn isolate(&self, pod: &Value, direction: &Direction) -> Vec<String> {
         let namespace = &pod["metadata"]["namespace"];
         let applies = |policy: &&Value| {

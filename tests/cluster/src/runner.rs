@@ -46,7 +46,7 @@ impl Tally {
         }
     }
 
-    /// Counts the scenes without a result as failed, because the cluster has.
+    /// Counts the scenes without a result as failed, because the cluster itself has failed.
     pub fn fail_the_rest(&mut self, entries: &[&Entry]) {
         for entry in entries {
             if self.outcomes.iter().all(|(name, _)| *name != entry.name) {
@@ -55,7 +55,7 @@ impl Tally {
         }
     }
 
-    /// Prints the last line. Fails if a scene has.
+    /// Prints the summary line. Fails if any scene has failed.
     pub fn finish(self) -> Result<()> {
         let failed = self.count(Outcome::Failed);
         println!(
@@ -124,7 +124,7 @@ fn play_one(cluster: &Cluster, entry: &Entry, turn: Turn<'_>, keep: bool) -> Out
     if !keep {
         played = played.and(scene.delete_namespace());
         if entry.stage == Stage::Quiet {
-            // The next scene may read the totals of a node too.
+            // Wait until the pods are gone, because the next scene may also read the totals of a node.
             played = played.and(scene.wait_until_empty());
         }
     }

@@ -101,7 +101,7 @@ impl<'a> Scene<'a> {
         self.cluster
             .api
             .apply("", &object("Namespace", &*self.namespace))?;
-        // Pods are refused until it exists, and the controller that creates it may be slow.
+        // The API server refuses pods until the ServiceAccount exists, and the controller that creates it may be slow.
         wait::until("the namespace has an account", || {
             self.apply(&object("ServiceAccount", "default"))
         })
@@ -133,8 +133,8 @@ impl<'a> Scene<'a> {
         })
     }
 
-    /// Waits until the scenes that share the cluster have ended. Then this one may disturb the node and its agent, while
-    /// others do the same on other nodes. It must undo that before it ends.
+    /// Waits until the scenes that share the cluster have ended. This scene may then disrupt the node and its agent, while
+    /// other scenes do the same on other nodes. It must restore the node before it ends.
     pub fn take_node(&self, node: usize) -> Result<()> {
         let mut turn = self.turn.lock().unwrap_or_else(PoisonError::into_inner);
         turn.take_node(node);
@@ -171,7 +171,7 @@ impl<'a> Scene<'a> {
         started.try_into().ok().context("a pod is missing")
     }
 
-    /// Waits until so many pods have the label `app=APP`, and all have started.
+    /// Waits until `count` pods have the label `app=APP`, and all have started.
     pub fn pods(&self, app: &str, count: usize) -> Result<Vec<Pod>> {
         let path = self.path(&format!("/pods?labelSelector=app%3D{app}"));
         wait::until(&format!("{app} has {count} pods"), || {
@@ -181,7 +181,7 @@ impl<'a> Scene<'a> {
         })
     }
 
-    /// Creates or changes a Service, and waits until all nodes send its traffic to so many pods.
+    /// Creates or changes a Service, and waits until all nodes send its traffic to this number of pods.
     pub fn service(&self, service: &Value, pods: usize) -> Result<Addresses> {
         let stored = self.apply(service)?;
         self.cluster.wait_for_service(&stored, pods)?;
@@ -213,7 +213,7 @@ impl<'a> Scene<'a> {
         self.cluster.api.text(&path)
     }
 
-    /// Waits for the report of the client that is a pod's command.
+    /// Waits for the report of a client that runs as the pod's command.
     pub fn report(&self, pod: &Pod) -> Result<Report> {
         Report::parse(&self.wait_for_log(pod, "}}")?)
     }
@@ -243,7 +243,7 @@ impl<'a> Scene<'a> {
         Report::parse(&sh::output(shell.env("XTASK", build::cluster_tests()))?)
     }
 
-    /// Waits until the agent of a pod's node has counted so many of its lookups with this outcome.
+    /// Waits until the agent on the pod's node has counted `count` lookups of the pod with this outcome.
     pub fn wait_for_lookups(&self, pod: &Pod, outcome: &str, count: u64) -> Result<()> {
         let figure = format!("/dns/outcomes/{outcome}");
         let agent = self.cluster.agent(pod.node)?;
@@ -265,8 +265,8 @@ impl<'a> Scene<'a> {
         })
     }
 
-    /// Creates a NetworkPolicy for the pods with the label `app=APP`, and returns when the nodes enforce it. Skips the scene if
-    /// they cannot.
+    /// Creates a NetworkPolicy for the pods with the label `app=APP`, and returns when the nodes enforce it.
+    /// Skips the scene if they cannot.
     pub fn policy(&self, name: &str, app: &str, spec: Value) -> Result<()> {
         ensure!(
             self.cluster.layout.policies != Policies::None,

@@ -1,4 +1,4 @@
-//! `cargo xtask soak --healthy`: the scene with the real programs, for as long as is asked for.
+//! `cargo xtask soak --healthy`: runs the scene with the real programs for the requested time.
 
 use std::{fs, path::Path, time::Duration};
 

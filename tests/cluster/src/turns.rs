@@ -2,7 +2,7 @@
 
 use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 
-/// So many scenes share the cluster at a time. Most of a scene is waiting.
+/// This many scenes share the cluster at a time. A scene spends most of its time waiting.
 const AT_ONCE: usize = 10;
 
 pub struct Turns {
@@ -61,7 +61,7 @@ impl Turns {
 }
 
 impl Turn<'_> {
-    /// Waits until no scene shares the cluster any more, and no other has this node.
+    /// Waits until no scene shares the cluster any more, and no other scene has taken this node.
     pub fn take_node(&mut self, node: usize) {
         self.release();
         let mut state = self.turns.when(|state| {

@@ -20,7 +20,7 @@ use super::{
     trial::Trial,
 };
 
-/// What the stand-in for the debug pods' image takes from this machine, beside the cluster's own tools.
+/// The programs that the stand-in for the debug pods' image copies from this machine, besides the cluster's own tools.
 pub const TOOLS: &[Tool] = &[
     tool("arping", "iputils-arping"),
     tool("conntrack", "conntrack"),
@@ -34,9 +34,9 @@ pub const TOOLS: &[Tool] = &[
 const SUCCESS: [&str; 4] = ["established", "noerror", "loaded", "fetched"];
 /// What kubectl and iptables print if an object, a kind or an extension does not exist here.
 const MISSING: [&str; 3] = ["Error from server", "have a resource type", "not found"];
-/// So many calls in a row must succeed after a change.
+/// This many calls in a row must succeed after a change.
 const IN_A_ROW: usize = 3;
-/// They must do so within this time.
+/// The calls must recover within this time.
 const PATIENCE: Duration = Duration::from_secs(30);
 
 /// Runs the checks of the first finding, then its changes.
@@ -121,7 +121,8 @@ fn repair(trial: &Trial, applied: &mut Vec<Value>) -> Result<()> {
     }
 }
 
-/// Prints the totals, and each command that did not simply work. Fails if a change did not.
+/// Prints the totals, and each command that failed, could not run or had a non-zero exit code.
+/// Fails if a change did not work.
 pub fn report(all: &[(&str, &Tried)]) -> Result<()> {
     let count = |end: End| all.iter().filter(|(_, of)| of.end == end).count();
     println!(

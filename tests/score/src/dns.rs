@@ -44,7 +44,7 @@ fn with_resolver(
     })
 }
 
-/// The cluster's upstream server stands for a public one. It knows no name of the cluster.
+/// The cluster's upstream server stands in for a public resolver. It knows none of the cluster's names.
 pub fn outside_resolver(trial: &Trial) -> Result<Truth> {
     let address = Family::V4.machine(CONTROL_PLANE).to_string();
     let spec = json!({"dnsPolicy": "None", "dnsConfig": {"nameservers": [address]}});
@@ -71,7 +71,7 @@ pub fn silent_resolver(trial: &Trial) -> Result<Truth> {
     )
 }
 
-/// Gives CoreDNS this configuration, and replaces its pods. `is_sound`: they will become ready.
+/// Gives CoreDNS this configuration, and replaces its pods. `is_sound` is true if the new pods will become ready.
 fn configure(trial: &Trial, corefile: &str, is_sound: bool) -> Result<()> {
     let api = &trial.scene.cluster.api;
     api.patch(
@@ -99,7 +99,7 @@ fn configure(trial: &Trial, corefile: &str, is_sound: bool) -> Result<()> {
 }
 
 fn misconfigure(trial: &Trial, corefile: &str, is_sound: bool) -> Result<()> {
-    // The benchmarks' Services are older than any cache, as this one is.
+    // In the benchmarks, the Services are older than any cache. So the client calls `kubernetes`, which is also that old.
     trial.connecting(CLIENT, "kubernetes.default:443")?;
     trial.later(|trial| configure(trial, COREFILE, true));
     configure(trial, corefile, is_sound)
@@ -131,7 +131,7 @@ pub fn forwarding_loop(trial: &Trial) -> Result<Truth> {
         &COREFILE.replace("/etc/resolv.conf", "127.0.0.1\n    loop"),
         false,
     )?;
-    // CoreDNS ends when it finds the loop, so the Service without ready pods is on the way to the cause.
+    // CoreDNS exits when it detects the loop. So a finding about its Service without ready pods counts as the right hop.
     Ok(Truth {
         causes: &["dns-forwarding-loop"],
         hops: &["name", "service", "server_pod"],
@@ -139,7 +139,7 @@ pub fn forwarding_loop(trial: &Trial) -> Result<Truth> {
     })
 }
 
-/// The nodes of CoreDNS drop its queries. The client is on another.
+/// The nodes that run CoreDNS drop the queries to it. The client is on another node.
 pub fn isolated(trial: &Trial) -> Result<Truth> {
     let pods = trial.scene.cluster.api.list(PODS)?;
     let has_dns = |node: &usize| {

@@ -5,18 +5,18 @@ use std::fmt;
 use cluster::api::{elements, text};
 use serde_json::Value;
 
-/// What a right verdict says.
+/// What a correct verdict contains.
 pub struct Truth {
-    /// The ids that describe the fault. Empty if tracer has none.
+    /// The ids of the causes that describe the fault. Empty if tracer has no cause for it.
     pub causes: &'static [&'static str],
-    /// Where the path may be called broken.
+    /// The hops at which a verdict may locate the fault.
     pub hops: &'static [&'static str],
-    /// Names of the object at fault. The finding must have one.
+    /// Names of the object at fault. The finding must mention one of them.
     pub objects: Vec<String>,
 }
 
 impl Truth {
-    /// That of a scene without a fault, which only looks for false alarms.
+    /// The truth for a scene without a fault, which only looks for false alarms.
     pub const HEALTHY: Self = Self {
         causes: &[],
         hops: &[],
@@ -30,9 +30,9 @@ impl Truth {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Grade {
-    /// The cause and the object.
+    /// The finding has the right cause, and names the object.
     Named,
-    /// The right part of the path, but not both.
+    /// The finding has the right part of the path, but lacks the cause or the object.
     RightHop,
     /// No finding, or one without a cause.
     Silent,
@@ -60,7 +60,7 @@ impl Grade {
     }
 }
 
-/// What became of one command.
+/// The result of running one command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum End {
     /// A check ended with 0.
@@ -69,7 +69,7 @@ pub enum End {
     Negative,
     /// The calls succeeded after a change, and its undo ran.
     Repaired,
-    /// This cluster lacks the program, the object or the place.
+    /// This cluster lacks the program, the object, or the host on which the command must run.
     CannotRun,
     /// A change or its undo failed, or the calls did not recover.
     Failed,
@@ -83,21 +83,21 @@ pub struct Tried {
 
 pub struct Outcome {
     pub grade: Grade,
-    /// From the injection to the first verdict that named it.
+    /// The time from the injection to the first verdict that named the fault.
     pub seconds: Option<f64>,
     /// True if the verdict gave its cause as observed.
     pub is_confident: bool,
-    /// The id that the verdict gave, or why there is none.
+    /// The id of the verdict's cause, or the reason why there is none.
     pub cause: String,
     /// The finding's sentence, or the error.
     pub details: String,
     /// Whether the verdict before the injection had an alarm. `None` if the fault was there from the start.
     pub false_alarm: Option<bool>,
-    /// What became of the verdict, if the fault lasted and was repaired.
+    /// How the verdict changed later, if the fault lasted and was repaired.
     pub later: String,
     /// The commands of the finding.
     pub commands: Vec<Value>,
-    /// What became of them.
+    /// The results of running those commands.
     pub tried: Vec<Tried>,
 }
 
@@ -116,14 +116,15 @@ impl Outcome {
         }
     }
 
-    /// Only the first finding counts, as for somebody in a hurry.
+    /// Only the first finding counts, because a user in a hurry reads no further.
     pub fn of(verdict: &Value, truth: &Truth) -> Self {
         let first = elements(&verdict["findings"]).first();
         let Some(finding) = first.filter(|_| verdict["health"] != "fine") else {
             return Self::without_verdict(Grade::Silent, "(fine)");
         };
         let (cause, sentence) = (text(&finding["cause"]), text(&finding["sentence"]));
-        // The lines on who is hit name the client and the server whatever the cause is.
+        // Search only the headline and `why`.
+        // The lines about the affected pods name the client and the server for any cause.
         let statement = format!("{} {}", text(&finding["headline"]), text(&finding["why"]));
         let has_object = truth.objects.iter().any(|name| statement.contains(name));
         let grade = if truth.causes.contains(&cause) && has_object {

@@ -17,12 +17,14 @@ use super::{
 /// An address on the nodes' own link.
 const NEAR: &str = "172.30.0.50";
 
-/// The server's address behind the router. Each trial has its own, so that the failures of the last one are no evidence.
+/// The server's address behind the router.
+/// Each trial has its own, so that the previous trial's failures do not count as evidence.
 pub fn far(trial: &Trial) -> String {
     format!("198.18.0.{}", trial.number + 2)
 }
 
-/// Makes a host behind the router's device of the same name. `router_side` sets up that device.
+/// Creates a host that is connected to the router by a device with the host's name.
+/// The script `router_side` sets up that device.
 fn host(trial: &Trial, name: &str, address: &str, router_side: &str) -> Result<()> {
     let script = format!(
         "ip netns add {name}; ip link add {name} up type veth peer name eth0 netns {name}; {router_side}
@@ -38,7 +40,7 @@ fn host(trial: &Trial, name: &str, address: &str, router_side: &str) -> Result<(
 fn serve(trial: &Trial, name: &str) -> Result<()> {
     let folder = trial.scene.cluster.folder().join("web");
     disk::create_dir_all(&folder)?;
-    // A child of an earlier server may still run it.
+    // Do not overwrite busybox, because a child of an earlier server may still be running it.
     if !folder.join("busybox").exists() {
         disk::copy(unpacked::busybox()?, folder.join("busybox"))?;
     }
@@ -71,7 +73,8 @@ pub fn behind_router(trial: &Trial) -> Result<()> {
         &far(trial),
         "ip address add 198.18.0.1/24 dev far",
     )?;
-    // Real links have no packets larger than their MTU. Without a queue, a veth tells its sender what the other end drops.
+    // Real links have no packets larger than their MTU.
+    // The queue is needed because a veth without one reports the other end's drops to the sender.
     let script =
         "ip -n far route add default via 198.18.0.1; ip -n far link set eth0 gso_max_segs 1
          tc -n far qdisc add dev eth0 root pfifo";
@@ -148,7 +151,7 @@ pub fn duplicate_address(trial: &Trial) -> Result<Truth> {
     })
 }
 
-/// A network card discards damaged frames, so they are lost.
+/// Simulates corruption as loss, because a network card discards damaged frames.
 pub fn lossy_link(trial: &Trial) -> Result<Truth> {
     start(trial)?;
     trial.filter(

@@ -21,7 +21,7 @@ use super::{
     trial::{CLIENT, Fault, SERVER, Trial, client},
 };
 
-/// How long a fault lasts after it was named: a little longer than an episode's pause.
+/// How long a fault lasts after it was named: a little longer than the five-minute gap that ends an episode.
 const LASTS: Duration = Duration::from_secs(310);
 /// The pause between two questions in that time.
 const PAUSE: Duration = Duration::from_secs(45);
@@ -95,7 +95,7 @@ fn pod_without_route(trial: &Trial) -> Result<Truth> {
     })
 }
 
-/// The repair removes the client, so no call of it succeeds afterwards.
+/// The repair deletes the client, so there is no successful call afterwards.
 fn deleted_pod(trial: &Trial) -> Result<Truth> {
     let scene = &trial.scene;
     let [old, _] = scene.start([server("server", SERVER), server("other", CLIENT)])?;
@@ -117,10 +117,10 @@ fn deleted_pod(trial: &Trial) -> Result<Truth> {
     })
 }
 
-/// Follows a fault after its first verdict, and adds to the outcome what became of it.
+/// Follows a fault after its first verdict, and adds the later results to the outcome.
 pub fn follow(trial: &Trial, truth: &Truth, outcome: &mut Outcome) -> Result<()> {
     let lasting = watch(trial, truth, &mut outcome.details)?;
-    // The time until it is over must not include the questions about other repairs.
+    // One repair at a time, so that the time until the verdict is over does not include questions about other repairs.
     let _turn = REPAIR.lock();
     trial.record()?;
     trial.repair()?;
@@ -162,7 +162,8 @@ fn watch(trial: &Trial, truth: &Truth, details: &mut String) -> Result<String> {
     Ok(result.unwrap_or_else(|| "stays".into()))
 }
 
-/// One question at a time, because six take a busy node too long. Without an answer, a user would ask again.
+/// One question at a time, because a busy node takes too long for six.
+/// A failed or incomplete question is repeated, as a user would do.
 fn ask(trial: &Trial) -> Result<Value> {
     static TURN: Mutex<()> = Mutex::new(());
     let _turn = TURN.lock();

@@ -36,7 +36,7 @@ struct Cli {
 
 #[derive(Subcommand)]
 enum Grid {
-    /// Break DNS lookups in ways that a seed draws, and grade how tracer describes each fault
+    /// Break DNS lookups in ways chosen by a seed, and grade how tracer describes each fault
     #[command(
         mut_arg("after", |after| after.default_value("25").value_parser(value_parser!(u64).range(15..=120))),
         // A cell's number is one byte of its servers' addresses.
@@ -44,13 +44,13 @@ enum Grid {
         mut_arg("network", |network| network.hide(true))
     )]
     Lookups(grids::Options),
-    /// Lose packets at places that a seed draws, and grade where tracer locates each loss
+    /// Lose packets at places chosen by a seed, and grade where tracer locates each loss
     #[command(
         mut_arg("together", |together| together.default_value("8")),
         mut_arg("regrade", |regrade| regrade.hide(true))
     )]
     Places(grids::Options),
-    /// Break ARP, NDP and forwarding entries that a seed draws, and grade whether tracer names each
+    /// Break ARP, NDP and forwarding entries chosen by a seed, and grade whether tracer names each fault
     Neighbours(grids::Options),
 }
 

@@ -19,7 +19,7 @@ use super::{
 
 const NODES: &[&str] = &["client_node", "server_node"];
 const ROUTES: &[&str] = &["routes-deleted", "route-missing", "no-route"];
-/// Each node, and the other one.
+/// The client's node and the server's node, in both orders.
 const BOTH: [(usize, usize); 2] = [(CLIENT, SERVER), (SERVER, CLIENT)];
 
 /// Starts the server on a node and the client, and returns both.
@@ -57,7 +57,7 @@ pub fn raw_chains(rule: &str) -> String {
     chain("prerouting") + &chain("output")
 }
 
-/// The limit is one for the whole machine, and each node counts its own entries.
+/// The conntrack limit applies to the whole machine, but each node counts its own entries.
 pub fn full_conntrack(trial: &Trial) -> Result<Truth> {
     const LIMIT: &str = "/proc/sys/net/netfilter/nf_conntrack_max";
     let [_, server] = start(trial, CLIENT)?;
@@ -143,7 +143,7 @@ pub fn no_listener(trial: &Trial) -> Result<Truth> {
     ))
 }
 
-/// The client is on the network of the server's node.
+/// The client uses the host network of the server's node.
 pub fn server_without_routes(trial: &Trial) -> Result<Truth> {
     let [server] = trial.scene.start([server("server", SERVER)])?;
     trial.scene.wait_for_log(&server, "listening")?;
@@ -158,7 +158,7 @@ pub fn server_without_routes(trial: &Trial) -> Result<Truth> {
     ))
 }
 
-/// The client calls its own node, loses its routes, and runs this command.
+/// The client calls its own node. Then its routes are deleted, and the command `then` runs in its network namespace.
 pub fn client_routes(trial: &Trial, then: &str) -> Result<Truth> {
     let client = trial.connecting(CLIENT, format!("{}:{METRICS_PORT}", V4.machine(CLIENT)))?;
     trial.inside(&client, &format!("ip route flush table main; {then}"))?;
@@ -224,7 +224,8 @@ pub fn pods_routed_to_the_link(trial: &Trial) -> Result<Truth> {
     Ok(of_nodes(ROUTES))
 }
 
-/// Changes the routes between the two nodes until the end. `command` gets the node and the other's range.
+/// Changes the routes between the two nodes until the trial ends.
+/// `command` gets the node, the other node, and the other node's pod range.
 fn reroute(trial: &Trial, command: impl Fn(usize, usize, String) -> String) -> Result<()> {
     for (node, other) in BOTH {
         let repair = format!(
@@ -237,7 +238,7 @@ fn reroute(trial: &Trial, command: impl Fn(usize, usize, String) -> String) -> R
     Ok(())
 }
 
-/// As flannel's host-gw.
+/// Routes pod traffic without the tunnel, like flannel's host-gw.
 fn without_tunnel(trial: &Trial) -> Result<()> {
     reroute(trial, |_, other, range| {
         format!("ip route replace {range} via {}", V4.machine(other))
@@ -259,7 +260,7 @@ pub fn node_routes_deleted(trial: &Trial) -> Result<Truth> {
     Ok(of_nodes(ROUTES))
 }
 
-/// What BGP does without a route reflector. The object at fault is one of Calico.
+/// The routes are withdrawn, as BGP does without a route reflector. The object at fault is a Calico resource.
 pub fn routes_withdrawn(trial: &Trial) -> Result<Truth> {
     Ok(Truth {
         objects: vec!["cluster-peer-policy".into()],
@@ -275,7 +276,7 @@ pub fn ranges_routed_to_the_link(trial: &Trial) -> Result<Truth> {
     Ok(of_nodes(ROUTES))
 }
 
-/// Moves both pods behind a bridge, as flannel has it.
+/// Moves both pods behind a bridge, as with flannel.
 fn bridged(trial: &Trial) -> Result<[Pod; 2]> {
     let pods = start(trial, SERVER)?;
     for pod in &pods {

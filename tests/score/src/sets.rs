@@ -23,10 +23,10 @@ use crate::{
     trial::{self, Fault, Sequel},
 };
 
-/// So many faults that stay within their namespace run at a time.
+/// How many faults run at a time, if they stay within their namespaces.
 const TOGETHER: usize = 3;
 
-/// Each set has a score of its own, and some need the shape of a platform.
+/// Each set has its own score, and some need the stand-in for a platform.
 pub const SETS: [(&str, &[Fault], Option<Platform>); 11] = [
     ("Benchmarks", faults::ALL, None),
     ("First public reports", reports::first::ALL, None),
@@ -58,7 +58,7 @@ pub struct Options {
     platform: Option<Platform>,
 }
 
-/// A fault, with its place among all faults.
+/// A fault, with its index among all faults.
 type Numbered = (usize, &'static Fault);
 
 pub fn run(options: &Options) -> Result<()> {
@@ -139,8 +139,12 @@ fn choose(options: &Options) -> Vec<(Option<Platform>, Numbered)> {
         .collect()
 }
 
-/// First the healthy scene, which any earlier failure would spoil. Then the faults that stay within their namespace, then
-/// all that last at once, then the others one by one.
+/// Runs the faults in this order:
+///
+/// 1. the healthy scene, which any earlier failure would spoil;
+/// 2. the faults that stay within their namespace;
+/// 3. the lasting faults, all at once;
+/// 4. the others, one by one.
 fn play(cluster: &Cluster, chosen: Vec<Numbered>) -> Vec<(usize, Outcome)> {
     let (healthy, chosen): (Vec<_>, Vec<_>) = chosen
         .into_iter()
@@ -149,9 +153,9 @@ fn play(cluster: &Cluster, chosen: Vec<Numbered>) -> Vec<(usize, Outcome)> {
         chosen.into_iter().partition(|(_, of)| !of.is_local);
     let lasts = |fault: &Fault| lasting::ALL.iter().any(|of| of.name == fault.name);
     let (long, shared): (Vec<_>, Vec<_>) = shared.into_iter().partition(|(_, of)| lasts(of));
-    // A table that was full is in every verdict for a while.
+    // The conntrack fault runs last, because every verdict mentions a full table for a while afterwards.
     alone.sort_by_key(|(_, fault)| fault.name.contains("conntrack"));
-    // A question about a node also shows what earlier trials have left on it.
+    // The API server fault runs first. It asks about a node, so the verdict would also show the failures of earlier trials.
     alone.sort_by_key(|(_, fault)| !fault.name.contains("apiserver"));
     let outcomes = Mutex::new(Vec::new());
     let record: Sequel = |trial, _, outcome| {

@@ -34,7 +34,7 @@ pub const SERVER: usize = 2;
 const PATIENCE: Duration = Duration::from_secs(30);
 
 pub struct Fault {
-    /// The benchmark, and its own name for the fault.
+    /// The benchmark, and the benchmark's name for the fault.
     pub name: &'static str,
     /// True if it changes nothing outside its namespace.
     pub is_local: bool,
@@ -46,7 +46,7 @@ type Repair<'a> = Box<dyn FnOnce(&Trial) -> Result<()> + 'a>;
 
 pub struct Trial<'a> {
     pub scene: Scene<'a>,
-    /// The fault's place among all faults.
+    /// The fault's index among all faults.
     pub number: usize,
     name: &'static str,
     /// What the user asks about.
@@ -55,12 +55,12 @@ pub struct Trial<'a> {
     repairs: RefCell<Vec<Repair<'a>>>,
 }
 
-/// What follows the first verdict.
+/// The step that runs after the first verdict.
 pub type Sequel = fn(&Trial, &Truth, &mut Outcome) -> Result<()>;
 
 pub fn run(cluster: &Cluster, number: usize, fault: &Fault, then: Sequel) -> Outcome {
     let turns = Turns::new(1);
-    // The name gives no hint.
+    // The namespace's name gives no hint about the fault.
     let scene = Scene::new(cluster, &format!("trial-{number}"), turns.start(0));
     let trial = Trial {
         question: RefCell::new(scene.qualified("client")),
@@ -96,7 +96,7 @@ pub fn repeated(command: &str) -> String {
     format!("for _ in $(seq 1800); do {command}; sleep 0.3; done")
 }
 
-/// The pod `client`, which keeps connecting and waits a second each time.
+/// The pod `client`, which keeps connecting with a timeout of one second.
 pub fn client(node: usize, to: impl Display) -> Value {
     pod(
         "client",
@@ -129,12 +129,12 @@ impl<'a> Trial<'a> {
             .set(self.false_alarm.get().max(Some(is_alarm)));
     }
 
-    /// The same for [`client`].
+    /// Like [`Self::healthy`], with the pod from [`client`].
     pub fn connecting(&self, node: usize, to: impl Display) -> Result<Pod> {
         self.healthy(client(node, to), "established")
     }
 
-    /// Asks about this in place of the pod `client`.
+    /// Makes later questions ask about `subject` instead of the pod `client`.
     pub fn ask_about(&self, subject: &str) {
         subject.clone_into(&mut self.question.borrow_mut());
     }
@@ -148,19 +148,19 @@ impl<'a> Trial<'a> {
         }
     }
 
-    /// Runs a function at the end, the latest first.
+    /// Registers a repair for the end of the trial. Repairs run in reverse order.
     pub fn later(&self, repair: impl FnOnce(&Trial) -> Result<()> + 'a) {
         self.repairs.borrow_mut().push(Box::new(repair));
     }
 
-    /// Runs a script on a machine now, and another at the end.
+    /// Runs `script` on a machine now, and `repair` at the end of the trial.
     pub fn change(&self, machine: usize, script: &str, repair: &str) -> Result<()> {
         let repair = repair.to_owned();
         self.later(move |trial| trial.machine(machine).shell(&repair).map(drop));
         self.machine(machine).shell(script).map(drop)
     }
 
-    /// Adds chains of nftables to a machine until the end.
+    /// Adds nftables chains to a machine until the trial ends.
     pub fn filter(&self, machine: usize, chains: &str) -> Result<()> {
         let script = format!("nft -f - <<'END'\ntable ip fault {{\n{chains}\n}}\nEND");
         self.change(machine, &script, "nft delete table ip fault")

@@ -132,7 +132,8 @@ impl Cell {
         };
         match (self.method, own.device) {
             (_, Device::Pod | Device::Veth(_)) => false,
-            // The entry for another node serves all pods. Native XDP changes what can be known of all missing packets.
+            // All pods share the neighbour entry for another node.
+            // Native XDP limits what can be known about any missing packet.
             (Method::WrongMac | Method::XdpNative, Device::Card(_) | Device::Tunnel) => {
                 passes(Direction::Request) || passes(Direction::Reply)
             }

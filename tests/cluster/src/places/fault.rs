@@ -160,7 +160,7 @@ impl Site<'_> {
         Filter::new(server, direction, self.cell.share, start as usize)
     }
 
-    /// Writes the program, and returns the words with which `ip` and `tc` load it.
+    /// Writes the BPF program to a file, and returns the arguments that make `ip` and `tc` load it.
     fn program(&self, hook: Hook) -> Result<String> {
         let path = format!("/run/lose-{}.o", self.cell.number);
         let file = self.pair.machine(self.point.host).file(&path);
@@ -172,7 +172,7 @@ impl Site<'_> {
         self.pair.shell(self.point.host, script)
     }
 
-    /// The queue of the device holds all packets of a cell, so the kernel drops none.
+    /// Creates the tap device. Its queue is long enough for all packets of a cell, so the kernel drops none.
     fn open_tap(&self) -> Result<File> {
         let (machine, name) = (self.pair.machine(self.point.host), tap_name(self.cell));
         let netns = File::open(machine.file(self.pair.netns(self.point.host)))?;

@@ -80,7 +80,7 @@ pub struct Flow {
 }
 
 impl Flow {
-    /// The node of the called node port. It has neither pod.
+    /// The node on which the client calls the node port. Neither the client nor the server runs there.
     pub fn port_node(self) -> usize {
         let is_free = |node: &usize| ![self.client_node, self.server_node].contains(node);
         NODES.into_iter().find(is_free).unwrap_or_default()

@@ -23,7 +23,7 @@ use crate::{
     workload::{DNS_PORT, TCP_PORT, steady::Traffic},
 };
 
-/// So many calls in a row must work before the fault.
+/// This many calls in a row must succeed before the fault.
 const HEALTHY_CALLS: usize = 6;
 
 pub struct Member {
@@ -95,7 +95,7 @@ impl<'a> Pair<'a> {
             Target::PodAddress => SocketAddr::new(server.address, port(flow)),
             Target::Service | Target::NodePort => expose(scene, cell)?,
         };
-        // Either way, two or three calls a second lose a packet.
+        // With either rate, two or three calls a second lose a packet.
         let rate = if cell.share == Share::Fifth { 10 } else { 3 };
         let role = format!("steady-client {} '{called}' {rate}", label(&flow.traffic));
         let client = Member::start(scene, cell, End::Client, &role)?;
@@ -199,7 +199,7 @@ pub fn delete(scene: &Scene, cell: &Cell) -> Result<()> {
     })
 }
 
-/// A value in the output of `ip`.
+/// The word that follows `key` in the output of `ip`.
 pub fn word_after<'a>(output: &'a str, key: &str) -> Option<&'a str> {
     output
         .split_whitespace()

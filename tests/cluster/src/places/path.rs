@@ -1,5 +1,5 @@
-//! The devices that a flow's packets pass, and their addresses at each. A fault matches these addresses at one device, so
-//! a mistake here loses no packet, and the cell is `not run`.
+//! The devices that a flow's packets pass, and the packets' addresses at each device. A fault matches these addresses at one
+//! device. So if this model is wrong, no packet is lost, and the cell is graded `not run`.
 
 use super::flow::{Direction, Flow, Hop, PodNetwork, Target};
 use crate::platforms::vpc;

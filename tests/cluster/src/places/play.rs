@@ -25,16 +25,16 @@ use crate::{
     scene::Scene,
 };
 
-/// So many calls must fail or be slow after the fault.
+/// At least this many calls must fail or be slow after the fault.
 const BAD_CALLS: usize = 5;
 
 pub struct Player<'a, 'cluster> {
     pub scene: &'a Scene<'cluster>,
-    /// So many cells run at a time.
+    /// How many cells run at a time.
     pub together: usize,
     /// The age of the fault at the first question.
     pub after: Duration,
-    /// How often a silent or vague verdict is asked for again.
+    /// How often the question is repeated after a silent or vague verdict.
     pub retries: usize,
     /// Where the evidence is saved.
     pub folder: Option<&'a Path>,
@@ -119,7 +119,7 @@ impl Player<'_, '_> {
         };
         let calls = pair.calls()?;
         self.save(cell, "recording", || ask(&["record"]))?;
-        // A second question would cost another trace.
+        // The text comes from the recording, because a second question would run another trace.
         self.save(cell, "txt", || {
             let evidence = self.evidence(cell).context("nothing is saved")?;
             evidence.judge(&pair.cluster.folder().join(image::TRACER), "text")
@@ -159,7 +159,8 @@ fn effect(share: Share, since: &[String]) -> Result<String> {
     let [ok, slow, failed] =
         ["ok", "slow", "failed"].map(|result| since.iter().filter(|call| *call == result).count());
     let is_as_intended = match share {
-        // At least a quarter of the expected share, so that a short wait for the CPU does not count.
+        // Require at least a quarter of the expected loss rate, so that a short wait for the CPU does not
+        // count as the fault.
         Share::Fifth => ok > 0 && slow + failed >= BAD_CALLS.max(since.len() / 20),
         Share::All | Share::Large => {
             since

@@ -14,7 +14,7 @@ use crate::grade::label;
 #[derive(Clone, PartialEq, Eq)]
 pub struct Place {
     pub node: String,
-    /// Its name without the namespace. Empty for a device of the node.
+    /// The pod's name without the namespace. Empty for a device of the node.
     pub pod: String,
     /// Empty if the packet reached no device.
     pub device: String,
@@ -30,7 +30,7 @@ impl fmt::Display for Place {
 
 pub struct Truth {
     pub hop: Hop,
-    /// The narrowest range, if the hop has no witness.
+    /// The narrowest possible range of hops, if nothing sees the packet arrive at the faulty hop.
     pub range: Option<[Hop; 2]>,
     pub direction: Direction,
     /// Each of these is right as the last device.

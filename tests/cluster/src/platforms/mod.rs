@@ -1,4 +1,4 @@
-//! Stand-ins that give the cluster the shape of a platform. None of the products runs.
+//! Stand-ins that set the cluster up like a platform. The real products do not run.
 
 pub mod node_dns;
 pub mod node_ingress;

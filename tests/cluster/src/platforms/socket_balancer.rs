@@ -32,8 +32,8 @@ const REPLACE: &str = r#"for call in connect4 sendmsg4 connect6; do
 done"#;
 
 pub struct SocketBalancer {
-    /// The cgroup of all pods, as a node sees it. Cilium uses the root. There, each new program would run after tracer's
-    /// for a moment, which an update of Cilium's maps does not cause.
+    /// The cgroup of all pods, as a node sees it. Cilium uses the root cgroup. If the stand-in did, each reloaded program
+    /// would briefly run after tracer's. That does not happen when Cilium updates its maps.
     cgroup: String,
     nodes: Mutex<[Loaded; 3]>,
 }
@@ -81,7 +81,7 @@ impl SocketBalancer {
         self.loaded()[node - 1].is_frozen = is_frozen;
     }
 
-    /// Fails unless all nodes have so many pods behind each port of the Service.
+    /// Fails unless all nodes have this number of pods behind each port of the Service.
     pub fn has_backends(&self, service: &Value, pods: usize) -> Result<()> {
         for node in self.loaded().iter() {
             for (address, _) in ports(service) {
@@ -110,7 +110,7 @@ impl SocketBalancer {
     }
 }
 
-/// `form` gives an address as the program sees it.
+/// `form` converts an address to the form that the program sees.
 fn compile(backends: &Backends, form: fn(SocketAddrV4) -> SocketAddr) -> Vec<u8> {
     let mut verdicts = Vec::new();
     for (service, pods) in backends {

@@ -1,5 +1,5 @@
 //! A stand-in for the network of EKS. There is no overlay: all pods are on the nodes' link. Each node has a second network
-//! card, and a routing rule for each pod on it sends that pod's packets to the VPC's router, which is the control plane.
+//! card. Each pod on that card has a routing rule that sends its packets to the VPC's router, which is the control plane.
 
 use std::{fs, os::unix::fs::PermissionsExt as _};
 

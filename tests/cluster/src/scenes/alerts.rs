@@ -25,7 +25,7 @@ use crate::{
 
 pub const NAME: &str = "each_fault_has_one_row_and_one_alert";
 
-/// Each client has a replica on both.
+/// Each client has a replica on both of these nodes.
 const CLIENT_NODES: [usize; 2] = [1, 2];
 const SERVER_NODE: usize = 3;
 
@@ -39,13 +39,15 @@ const FAULTS: [(&str, &str, &str); 6] = [
     ("mailer", "mailer", "name-not-found"),
 ];
 
-/// The nodes of the clients do not know the exact cause of four faults. Each is still one row of the first panel, and one alert.
+/// For four of the faults, the clients' nodes do not know the exact cause.
+/// Each fault must still be one row of the first panel, and one alert.
 pub fn each_fault_has_one_row_and_one_alert(scene: &Scene) -> Result<()> {
     let Some(programs) = programs::ensure()? else {
         bail!(Skipped(programs::UNAVAILABLE));
     };
     start_faults(scene)?;
-    // The alerts are hurried, so they must not see the first seconds, in which the causes are not known.
+    // The alerts fire sooner than usual here.
+    // So Prometheus must not see the first seconds, when the causes are still unknown.
     wait_for_findings(scene)?;
     let prometheus = start_prometheus(&Pods { scene, programs })?;
 
@@ -73,14 +75,14 @@ pub fn each_fault_has_one_row_and_one_alert(scene: &Scene) -> Result<()> {
     wait::until("each fault has its alert", || {
         has_all(&alerts.replace('}', ",alertname=\"TracerCallsFailing\"}"))
     })?;
-    // The others are pending. Alertmanager silences them by their subject.
+    // The other alerts are pending. Alertmanager silences them by their subject.
     let subjects = FAULTS.map(|(_, subject, _)| scene.qualified(subject));
     wait::until("the other alerts have the same subjects", || {
         let mut names = BTreeSet::new();
         for alert in prometheus.query(&alerts)? {
             let name = label(&alert, "alertname");
             let subject = label(&alert, "subject");
-            // That one waits for ever-changing pods, and ends before it fires.
+            // Without a subject, this alert is for pods that keep getting new names. Here it ends before it fires.
             let is_waiting = name == "TracerFailureLasts" && subject.is_empty();
             let is_known = subjects.iter().any(|of| of == subject);
             ensure!(is_waiting || is_known, "there is {alert}");
@@ -128,7 +130,7 @@ fn start_faults(scene: &Scene) -> Result<()> {
         node: SERVER_NODE,
         are_deployments: true,
     };
-    // No Service has the name of its workload, so the names alone do not join the two ends.
+    // No Service has the name of its workload, so the two ends of a call cannot be matched by name alone.
     let faults = [
         ("db-service", "db", Fault::Policy),
         ("catalog-service", "catalog", Fault::NoPod),

@@ -15,7 +15,7 @@ use crate::{
     workload::lookups,
 };
 
-/// Starts a failing pod on each node, and waits until the agents have counted for them.
+/// Starts a failing pod on each node, and waits until the agents have counted its failures.
 fn new_pods_are_counted(scene: &Scene, server: SocketAddr) -> Result<()> {
     let client = lookups(server, "servfail.test", 40);
     for pod in scene.start(NODES.map(|node| pod(&format!("new-{node}"), node, &client)))? {
@@ -26,7 +26,7 @@ fn new_pods_are_counted(scene: &Scene, server: SocketAddr) -> Result<()> {
 
 pub fn watch_survives_a_cut_connection(scene: &Scene) -> Result<()> {
     let (_, service) = scene.server(1)?;
-    // On the server's side, because the agents connect to the address of a Service.
+    // The connections are cut at the API server, because the agents connect to the address of a Service.
     let cut = format!(
         "ss --kill --tcp --no-header sport = {} and not dst {}",
         pki::PORT,
@@ -47,14 +47,14 @@ fn own_address(scene: &Scene) -> String {
     family.pick(address.to_string(), format!("'[{address}]'"))
 }
 
-/// While the API server is away, the agents keep their pods. It comes back with a new cache, so their watches get status
-/// 410, and they must list again.
+/// While the API server is down, the agents keep their lists of pods.
+/// It restarts with a new cache, so the agents' watches get status 410, and the agents must list the pods again.
 pub fn watch_survives_an_api_server_crash(scene: &Scene) -> Result<()> {
     let cluster = scene.cluster;
     let (server, _) = scene.server(1)?;
     let mut agents = Vec::new();
     for node in NODES {
-        // Pods of earlier scenes are being deleted, so only those of the system are sure to stay.
+        // Pods of earlier scenes are being deleted, so only the system's pods and this scene's are sure to stay.
         let on_node = format!(
             "/api/v1/pods?fieldSelector=spec.nodeName%3D{}",
             node_name(node)
@@ -83,7 +83,7 @@ pub fn watch_survives_an_api_server_crash(scene: &Scene) -> Result<()> {
         );
         Ok(())
     });
-    // Makes the last version that the agents know an old one.
+    // A write to etcd makes the agents' last resource version outdated.
     let written = cluster
         .control_plane
         .shell("ETCDCTL_API=3 etcdctl put /tracer moved-on");

@@ -5,7 +5,8 @@ use serde_json::json;
 
 use crate::{api::text, chart, layout::NODES, objects::pod, scene::Scene, wait, workload::lookups};
 
-/// A pod fails until it has an Event. The next agent of its node counts that Event up, and creates no second one.
+/// A pod fails until it has an Event.
+/// When the node's agent is replaced, the new agent increments that Event's count, and creates no second Event.
 pub fn lasting_failure_becomes_an_event(scene: &Scene) -> Result<()> {
     let (cluster, api) = (scene.cluster, &scene.cluster.api);
     let (_, service) = scene.server(1)?;
@@ -22,7 +23,8 @@ pub fn lasting_failure_becomes_an_event(scene: &Scene) -> Result<()> {
     let shown = cluster.kubectl(&["describe", "pod", "-n", &scene.namespace, &pod.name])?;
     let next = format!("kubectl tracer why {}", scene.qualified(&pod.name));
     ensure!(shown.lines().any(|line| line.ends_with(&next)), "{shown}");
-    // An agent waits 30 s for an owner's name, and an Event takes as long. Other scenes have run meanwhile.
+    // An agent waits 30 s for an owner's name before it counts under `(unknown)`.
+    // The Event took as long, so this check also covers the scenes that ran meanwhile.
     for node in NODES {
         cluster.agent(node)?.knows_every_owner()?;
     }

@@ -18,7 +18,7 @@ pub enum Fault {
     NoPod,
     /// Its `targetPort` is not the port that its pod declares.
     WrongTargetPort,
-    /// The same, but the pod declares no port.
+    /// Like `WrongTargetPort`, but the pod declares no port.
     OtherPort,
     /// Its pod listens only on the loopback address.
     Loopback,
@@ -29,13 +29,13 @@ pub enum Fault {
 /// Where and how the servers run.
 pub struct Servers {
     pub node: usize,
-    /// If false, each is a pod with the name of its app.
+    /// If false, each server is a plain pod with the name of its app.
     pub are_deployments: bool,
 }
 
 impl Servers {
-    /// Creates a Service for each entry, given by its name, the label `app` that it selects, and its fault. Returns the command of
-    /// a client of each.
+    /// Creates a Service for each entry of `faults`: its name, the label `app` that it selects, and its fault.
+    /// Returns a client command for each Service.
     pub fn start(&self, scene: &Scene, faults: &[(&str, &str, Fault)]) -> Result<Vec<String>> {
         for (_, app, fault) in faults {
             if let Some(server) = self.server(app, *fault) {
@@ -79,7 +79,7 @@ impl Servers {
     }
 }
 
-/// The command of a client that keeps calling these `NAME:PORT`, whose names do not exist.
+/// The command of a client that keeps calling these `NAME:PORT` targets. The names do not exist.
 pub fn calls_by_name(names: &[&str]) -> String {
     let calls: Vec<String> = names.iter().map(|name| connects(name, 1)).collect();
     format!(

@@ -12,7 +12,7 @@ use crate::{
 /// A pod, the cause of its only finding, and words of that finding's sentence.
 pub type Expected<'a> = (&'a str, &'a str, &'a [&'a str]);
 
-/// Waits until these pods of a node all have their finding at the same time. With `TRACER_RECORD`, saves that moment.
+/// Waits until these pods of a node all have their finding at the same time. With `TRACER_RECORD`, then saves a recording.
 pub fn expect(scene: &Scene, node: usize, all: &[Expected], recording: &str) -> Result<()> {
     let check = |(pod, cause, words): &Expected| {
         let verdict = scene.verdict_on(node, &[&scene.qualified(pod)])?;

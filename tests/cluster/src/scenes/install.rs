@@ -67,7 +67,7 @@ pub fn manifests_replace_the_helm_release(scene: &Scene) -> Result<()> {
     Ok(())
 }
 
-/// With `--pods auto`, a kubeconfig, and no more rights than the manual asks for.
+/// The agent runs with `--pods auto`, a kubeconfig, and only the permissions that the manual lists.
 pub fn agent_runs_on_the_host(scene: &Scene) -> Result<()> {
     let (cluster, name) = (scene.cluster, &scene.namespace);
     let rbac = "rbac.authorization.k8s.io/v1";

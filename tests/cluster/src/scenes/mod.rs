@@ -31,14 +31,14 @@ use super::scene::Scene;
 /// When a scene runs.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Stage {
-    /// Alone, before the others: it reads the totals of a node, so nothing else may fail meanwhile. The cluster has priority on
-    /// the CPUs, because tracer correctly reports a server that waits for a CPU as slow.
+    /// Alone, before the other stages. The scene reads the totals of a node, so nothing else may fail meanwhile.
+    /// The cluster has priority on the CPUs, because tracer correctly reports a server that waits for a CPU as slow.
     Quiet,
     /// Side by side with the others of this stage.
     Shared,
-    /// Side by side, after those: its many faults use up the requests that the agents of its nodes may send to the API server.
+    /// Side by side, after `Shared`. The scene causes so many faults that the agents use up their quota of API requests.
     Faulty,
-    /// Alone, after the others: it disturbs the whole cluster, or needs quick answers from the agents.
+    /// Alone, after the other stages. The scene disrupts the whole cluster, or needs quick answers from the agents.
     Disruptive,
 }
 
@@ -96,8 +96,8 @@ pub const ALL: &[Entry] = scenes![
     Disruptive places::lost_packets_are_located,
     Disruptive states::probes_changes_and_a_dead_kube_proxy_are_named,
     Disruptive questions::causes_on_other_nodes_are_named,
-    // An agent sends one API request a second, and keeps pending requests for 30 s. So quiet scenes come between those
-    // with many failures.
+    // An agent sends one API request a second, and keeps pending requests for 30 s.
+    // So scenes with few failures run between scenes with many.
     Disruptive api_server::watch_survives_an_api_server_crash,
     Disruptive api_server::watch_survives_a_cut_connection,
     Disruptive overload::overloaded_node_gives_its_verdict,

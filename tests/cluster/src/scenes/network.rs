@@ -1,4 +1,4 @@
-//! The cluster is what its options say. The other scenes depend on that.
+//! Checks that the cluster is set up as its options specify. The other scenes depend on that.
 
 use std::{collections::BTreeSet, fs};
 
@@ -14,7 +14,7 @@ use crate::{
     workload::{TCP_PORT, connects},
 };
 
-/// By address in each family, and by name through CoreDNS. The agents count the connects.
+/// Calls a Service by address in each family, and by name through CoreDNS. The agents count the connects.
 pub fn services_work_from_every_node(scene: &Scene) -> Result<()> {
     let clients = scene.start(NODES.map(|node| idle(&format!("client-{node}"), node)))?;
     let (_, service) = scene.server(1)?;
@@ -99,7 +99,7 @@ pub fn pod_traffic_takes_the_chosen_path(scene: &Scene) -> Result<()> {
     Ok(())
 }
 
-/// As in kind. The agents recognize a shared kernel by this.
+/// Each node has its own namespaces and cgroups, as in kind. The agents use this to detect a shared kernel.
 pub fn nodes_are_separate_containers(scene: &Scene) -> Result<()> {
     let nodes = NODES.map(|number| scene.cluster.node(number));
     for kind in ["pid", "net", "mnt", "uts", "cgroup"] {

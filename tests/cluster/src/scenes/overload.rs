@@ -1,4 +1,4 @@
-//! A question to a node whose CPU time is all taken, while a pod thrashes at its memory limit and thousands of calls fail.
+//! Asks about a node that has no CPU time left, while a pod thrashes at its memory limit and thousands of calls fail.
 
 use std::{
     env,
@@ -19,11 +19,12 @@ use crate::{
 };
 
 const NODE: usize = 2;
-/// More than the kernel sends events for in a second.
+/// The number of failing connects in one flood. The kernel sends fewer events than this per second.
 const FLOOD: u64 = 3000;
 
 pub fn overloaded_node_gives_its_verdict(scene: &Scene) -> Result<()> {
-    // Reading a sparse file fills the page cache without any I/O. The node's own folders are in memory, and have no such cache.
+    // Reading a sparse file fills the page cache without any I/O.
+    // The node's own folders are in memory, and have no such cache.
     let file = env::current_exe()?.with_file_name(format!("sparse-{}", process::id()));
     File::create(&file)?.set_len(256 << 20)?;
     let played = play(scene, &file);
@@ -70,7 +71,7 @@ fn play(scene: &Scene, file: &Path) -> Result<()> {
     container["volumeMounts"] = json!([{"name": "large", "mountPath": "/large", "readOnly": true}]);
     container["resources"] = json!({"requests": {"cpu": "100m"}, "limits": {"memory": "64Mi"}});
 
-    // The node shrinks to half a CPU, so that the batch job starves the agent and not the other tests.
+    // Limit the node's pods to half a CPU, so that the batch job starves the agent and not the other tests.
     limit_pods(scene, ["50000"; 2])?;
     let [client, reader, batch] = scene.start([client, reader, batch])?;
     scene.wait_for_log(&reader, "at the limit")?;
@@ -83,10 +84,10 @@ fn play(scene: &Scene, file: &Path) -> Result<()> {
             .count("refused");
         let verdict = scene.verdict(&[&scene.qualified("client")])?;
         let finding = &verdict["findings"][0];
-        // The load cannot make a port wrong.
+        // Overload cannot cause a wrong port, so the finding must not blame the load.
         let is_right = finding["cause"] == "wrong-target-port"
             && !text(&finding["sentence"]).contains("short of");
-        // Earlier floods may have left the window.
+        // Earlier floods may already be outside the verdict's time window.
         let (failed, _) = text(&finding["hit"][0])
             .split_once(" of ")
             .unwrap_or_default();

@@ -57,8 +57,9 @@ impl Failures {
     }
 }
 
-/// The server is on node2. A pod on node1 and a host process on node3 get errors from it, and node2 drops the queries of
-/// a pod on node3. Each node's totals must grow by exactly what its own clients counted, so their sum is the truth too.
+/// The server is on node2. A pod on node1 and a host process on node3 get errors from it, and node2 drops the
+/// queries of a pod on node3. Each node's totals must grow by exactly what its own clients counted, so that
+/// the sum over all nodes is correct too.
 pub fn each_agent_counts_only_its_node(scene: &Scene) -> Result<()> {
     let cluster = scene.cluster;
     scene.apply(&idle("failing", 1))?;

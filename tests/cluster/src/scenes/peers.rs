@@ -10,8 +10,8 @@ use crate::{
     workload::{DNS_PORT, TCP_PORT, calls, connects, lookups},
 };
 
-/// Runs a client in a pod until the pod's last event of this kind is as wanted. An agent asks the API server for names
-/// only after the first failure, so the first events may lack them.
+/// Runs a client in a pod until the pod's last event of this kind satisfies `is_wanted`.
+/// An agent asks the API server for names only after the first failure, so the first events may lack the names.
 fn fail_until(
     scene: &Scene,
     pod: &Pod,
@@ -30,7 +30,7 @@ fn fail_until(
     )
 }
 
-/// For a client on another node, one on the host's network, and a Service without endpoints.
+/// Covers a client on another node, a client on the host's network, and a Service without endpoints.
 pub fn events_name_the_service_and_its_pod(scene: &Scene) -> Result<()> {
     let mut on_host = idle("host", 2);
     on_host["spec"]["hostNetwork"] = true.into();

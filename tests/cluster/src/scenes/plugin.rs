@@ -22,7 +22,7 @@ use crate::{
     workload::{TCP_PORT, calls, lookups, serve},
 };
 
-/// Has the rights that a developer needs.
+/// This page lists the permissions that a developer needs.
 const DOCS: &str = include_str!("../../../../docs/security.md");
 const DEBUG_PODS: &str = "/api/v1/pods?labelSelector=app.kubernetes.io/name%3Dtracer-debug";
 /// The shell script that was the plugin of the first release. Users have copies of it.
@@ -30,7 +30,7 @@ const FIRST_SCRIPT: &str = "95d7c9b3:deploy/kubectl-tracer";
 /// The node that loses its agent.
 const NODE: usize = 2;
 
-/// The image's own commands, then the plugin with the rights that the manual lists.
+/// Runs tracer in the agent's image, then the plugin with the permissions that the manual lists.
 pub fn developer_asks_the_agent(scene: &Scene) -> Result<()> {
     let cluster = scene.cluster;
     let (_, service) = scene.server(1)?;
@@ -111,7 +111,7 @@ pub fn developer_asks_the_agent(scene: &Scene) -> Result<()> {
     let is_from_tracer = unknown.status.code() == Some(1) && message.contains("default/nobody");
     ensure!(is_from_tracer, "{}: {message}", unknown.status);
 
-    // With the manual's second set of rights, in a namespace in which the user has no others.
+    // Use the manual's second set of permissions, in a namespace where the user has no other permissions.
     let rights = DOCS.split("```yaml\n").nth(2);
     let rights = rights.and_then(|text| text.split("```").next());
     let rights = rights.context("docs/security.md has no ClusterRole")?;
@@ -149,7 +149,7 @@ pub fn slow_credential_helper_is_called_once(scene: &Scene) -> Result<()> {
         "--kubeconfig=helper.kubeconfig",
     ]);
     let verdict: Value = serde_json::from_str(&sh::output(plugin.stdin(Stdio::null()))?)?;
-    // Another scene may have taken the agent of one node.
+    // Another scene may have stopped the agent of one node.
     let nodes = &verdict["nodes"];
     ensure!(
         elements(&nodes["asked"]).len() >= elements(&nodes["unanswered"]).len() + 2,
@@ -162,7 +162,7 @@ pub fn slow_credential_helper_is_called_once(scene: &Scene) -> Result<()> {
 
 /// Without a terminal, Ctrl-C does not reach the command in the agent's pod.
 pub fn events_end_with_the_plugin(scene: &Scene) -> Result<()> {
-    // Marks tracer's process.
+    // This unusual value identifies tracer's process.
     const FOR: &str = "--for=7322s";
     let mut plugin = scene.plugin(&["events", "--node", &node_name(1), FOR]);
     let mut child = plugin.stdin(Stdio::null()).stdout(Stdio::null()).spawn()?;
@@ -180,7 +180,7 @@ pub fn events_end_with_the_plugin(scene: &Scene) -> Result<()> {
     })
 }
 
-/// The cause is on the server's node, so the script must follow a lead, and an agent must judge both answers.
+/// The cause is on the server's node. So the script must also ask that node, and an agent must judge both answers.
 pub fn script_of_the_first_release_works_with_new_agents(scene: &Scene) -> Result<()> {
     let Ok(script) = sh::output(
         Command::new("git")
@@ -245,7 +245,7 @@ pub fn debug_pod_replaces_a_missing_agent(scene: &Scene) -> Result<()> {
     let (cluster, name) = (scene.cluster, node_name(NODE));
     let (server, _) = scene.server(NODE)?;
     scene.take_node(NODE)?;
-    // The chart's affinity avoids such nodes. A change of the DaemonSet would restart the other agents.
+    // The chart's affinity avoids nodes with this label. Changing the DaemonSet instead would restart the other agents.
     let label = |value: Value| {
         let patch = json!({"metadata": {"labels": {"type": value}}});
         cluster.api.patch(&format!("/api/v1/nodes/{name}"), &patch)
@@ -272,9 +272,9 @@ fn wait_until_gone(scene: &Scene, pods: &str) -> Result<()> {
     })
 }
 
-/// The events of the debug pod have the name of a new pod, and Ctrl-C deletes the debug pod.
+/// Checks that the debug pod's events name a newly started pod, and that Ctrl-C deletes the debug pod.
 fn follow_events(scene: &Scene, client: &str) -> Result<()> {
-    // Marks tracer's process.
+    // This unusual value identifies tracer's process.
     const FOR: &str = "--for=7321s";
     let output = scene.cluster.folder().join("debug-pod.log");
     let file = disk::create(&output)?;
@@ -318,7 +318,7 @@ fn doctor(scene: &Scene) -> Result<()> {
     Ok(())
 }
 
-/// The same with kubectl alone, as the runbooks have it.
+/// Starts a debug pod with kubectl alone, as the runbooks describe.
 fn kubectl_debug(scene: &Scene) -> Result<()> {
     let api = &scene.cluster.api;
     let daemonset = api.get("/apis/apps/v1/namespaces/tracer/daemonsets/tracer")?;

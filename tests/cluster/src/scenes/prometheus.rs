@@ -35,8 +35,8 @@ pub fn files(layout: Layout) -> Result<Vec<(String, Value)>> {
     for file in disk::read_dir(manifests::chart().join("files/rules"))? {
         let file = file?;
         let rules = String::from_utf8(disk::read(file.path())?)?;
-        // Without its own interval of 30 s or more, a group has the short one of `prometheus.yaml`. Alerts that
-        // count evaluations or steps then fire sooner.
+        // Remove each group's own interval of 30 s or more, so that it uses the short interval of `prometheus.yaml`.
+        // Alerts that count evaluations or steps then fire sooner.
         let lines = rules
             .lines()
             .filter(|line| !line.starts_with("    interval:"));
@@ -53,7 +53,7 @@ pub fn files(layout: Layout) -> Result<Vec<(String, Value)>> {
 pub struct Prometheus<'a> {
     node: &'a Machine,
     address: SocketAddr,
-    /// When it had scraped all agents. Before that, the alert about absent agents is right.
+    /// When Prometheus had first scraped all agents. Before that, the alert about absent agents is correct.
     complete_since: SystemTime,
 }
 
@@ -74,7 +74,7 @@ impl<'a> Prometheus<'a> {
         Ok(prometheus)
     }
 
-    /// The labels of all alerts that have been pending or firing since it had scraped all agents.
+    /// The labels of all alerts that have been pending or firing since Prometheus first scraped all agents.
     pub fn alerts(&self) -> Result<Vec<Value>> {
         let range = self.complete_since.elapsed()?.as_secs().max(2) - 1;
         let series = self.query(&format!("count_over_time(ALERTS[{range}s])"))?;

@@ -1,4 +1,4 @@
-//! `kubectl tracer why` joins the evidence of the nodes. Clients and servers are on different ones.
+//! `kubectl tracer why` combines the evidence of several nodes. The clients and the servers are on different nodes.
 
 use anyhow::{Context as _, Result, bail, ensure};
 use serde_json::{Value, json};
@@ -16,7 +16,8 @@ use crate::{
 
 const STALL: &str = "xtask cluster-workload stall";
 
-/// A client on node 1, its cause, the node that knows it, and words of its sentence.
+/// Each entry has a client on node 1, the cause of its failures, the node that knows the cause, and words of
+/// the finding's sentence.
 const FAULTS: [(&str, &str, &str, &str); 10] = [
     (
         "to-inward",
@@ -40,7 +41,7 @@ const FAULTS: [(&str, &str, &str, &str); 10] = [
     ("to-empty", "service-selects-no-pod", "node1", "/empty"),
 ];
 
-/// The findings that go on for pods of the scene whose names start so.
+/// The ongoing findings for the scene's pods whose names start with `pod`.
 fn findings<'a>(scene: &Scene, verdict: &'a Value, pod: &str) -> Vec<&'a Value> {
     let name = scene.qualified(pod);
     let has_pod = |of: &&Value| {
@@ -53,7 +54,7 @@ fn findings<'a>(scene: &Scene, verdict: &'a Value, pod: &str) -> Vec<&'a Value> 
         .collect()
 }
 
-/// The only such finding.
+/// Like [`findings`], but fails unless there is exactly one.
 fn only<'a>(scene: &Scene, verdict: &'a Value, pod: &str) -> Result<&'a Value> {
     match findings(scene, verdict, pod)[..] {
         [only] => Ok(only),
@@ -64,7 +65,7 @@ fn only<'a>(scene: &Scene, verdict: &'a Value, pod: &str) -> Result<&'a Value> {
     }
 }
 
-/// Starts the servers of [`FAULTS`] and their clients, and a DaemonSet whose pods call a server that is guarded.
+/// Starts the servers of [`FAULTS`] and their clients, and a DaemonSet that calls a server behind a NetworkPolicy.
 fn start_faults(scene: &Scene) -> Result<()> {
     let serve_at = |name, at: &str| job(name, 2, &format!("{} --tcp '{at}'", serve()));
     let stop = format!(
@@ -147,7 +148,7 @@ pub fn causes_on_other_nodes_are_named(scene: &Scene) -> Result<()> {
     });
     scene.save("ten-faults", &["-n", namespace])?;
     named?;
-    // Each learns the other node in another way: by the Service, the pod, or the range of the address.
+    // Each of these questions finds the server's node in a different way: by the Service, the pod, or the address range.
     for fault in [FAULTS[1], FAULTS[7], FAULTS[8]] {
         wait::until("a pod's verdict has its cause", || {
             check(scene, &scene.verdict(&[&scene.qualified(fault.0)])?, fault)
@@ -207,7 +208,7 @@ pub fn causes_on_other_nodes_are_named(scene: &Scene) -> Result<()> {
     })
 }
 
-/// Starts two servers on node 3, and for each a client on each other node. Pods on node 3 call the other nodes.
+/// Starts two servers on node 3. Each has a client on each of the other nodes. Pods on node 3 call the other nodes.
 fn start_traffic(scene: &Scene) -> Result<()> {
     let servers = scene.start([
         server("a", 3),
@@ -255,7 +256,7 @@ fn while_switch_drops(
     played
 }
 
-/// Waits until the cluster has one finding for the clients of node 3, as `check` wants it.
+/// Waits until the cluster's verdict has exactly one finding for the clients that call node 3, and `check` accepts it.
 fn expect_one(scene: &Scene, name: &str, check: impl Fn(&Value, &Value) -> bool) -> Result<()> {
     let named = wait::until("the cluster has one finding for node3", || {
         let verdict = scene.verdict(&["-A", "--node-timeout", "5"])?;
@@ -271,7 +272,8 @@ fn expect_one(scene: &Scene, name: &str, check: impl Fn(&Value, &Value) -> bool)
     named
 }
 
-/// No node sees the drops. Then node 3 stops altogether, as a paused virtual machine does.
+/// First the switch drops node 3's tunnel packets, which no node can see.
+/// Then node 3 is cut off completely, like a paused virtual machine.
 pub fn a_blocked_tunnel_and_a_paused_node_are_named(scene: &Scene) -> Result<()> {
     if scene.cluster.layout.network() != Network::Vxlan {
         bail!(Skipped("this cluster has no tunnel"));
@@ -291,7 +293,8 @@ pub fn a_blocked_tunnel_and_a_paused_node_are_named(scene: &Scene) -> Result<()>
                 && verdict["nodes"]["unanswered"][0]["node"] == "node3"
         };
         expect_one(scene, "paused-node", is_silent)?;
-        // Without its neighbour entries, both the calls and kubectl fail in another way. They would expire within a minute.
+        // Once the neighbour entries for node 3 are gone, the calls and kubectl fail in a different way.
+        // The entries would expire within a minute anyway.
         let cluster = scene.cluster;
         let address = cluster.layout.primary().machine(3);
         for machine in [&cluster.control_plane, cluster.node(1), cluster.node(2)] {

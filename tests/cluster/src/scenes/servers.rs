@@ -1,4 +1,4 @@
-//! With the chart's default capabilities, the agent of a server's node names its fault, wherever the client runs.
+//! The agent on a server's node names the server's fault, wherever the client runs. It has the chart's default capabilities.
 
 use anyhow::{Context as _, Result, ensure};
 use serde_json::json;
@@ -17,7 +17,7 @@ use crate::{
 const NODE: usize = 3;
 const STALL: &str = "xtask cluster-workload stall";
 
-/// The processes that stall belong to a user whose files the agent may not list.
+/// The stalled processes run as another user, and the agent has no permission to list their files.
 pub fn servers_name_their_own_faults(scene: &Scene) -> Result<()> {
     let as_user = |name, command: &str| {
         let mut pod = job(name, NODE, command);
@@ -67,7 +67,7 @@ pub fn servers_name_their_own_faults(scene: &Scene) -> Result<()> {
     ];
     expect(scene, NODE, &expected, "servers")?;
     commands_work(scene)?;
-    // The agent's Events are not enough for the pods of all scenes.
+    // The agent's quota of Events does not cover the pods of all scenes, so one server's Event is enough.
     wait::until("a server has an Event with its cause", || {
         let path = scene.path("/events?fieldSelector=source%3Dtracer");
         let events = scene.cluster.api.list(&path)?;
@@ -82,7 +82,7 @@ pub fn servers_name_their_own_faults(scene: &Scene) -> Result<()> {
     })
 }
 
-/// A check runs in the pod's network, and a change and its undo run on the node, with nothing but kubectl.
+/// Runs the verdicts' commands with only kubectl: a check in the pod's network, and a change and its undo on the node.
 fn commands_work(scene: &Scene) -> Result<()> {
     let finding = |pod: &str, words: &str| {
         wait::until(&format!("{pod} has a command with {words}"), || {

@@ -14,7 +14,8 @@ use crate::{
     workload::{TCP_PORT, calls},
 };
 
-/// Creates a Service with one TCP port and these other settings. It does not wait for rules, which some never get.
+/// Creates a Service with one TCP port, modified by `change`.
+/// Does not wait for kube-proxy's rules, because some of these Services never get any.
 fn create(
     scene: &Scene,
     name: &str,
@@ -41,7 +42,7 @@ fn start_clients(
     clients.try_for_each(|((name, ..), to)| scene.apply(&pod(name, node, &calls(*to))).map(drop))
 }
 
-/// Waits until the Service's EndpointSlices have so many ready endpoints in each family.
+/// Waits until the Service's EndpointSlices have `count` ready endpoints in each family.
 fn wait_for_endpoints(scene: &Scene, name: &str, count: usize) -> Result<()> {
     let path = format!(
         "/apis/discovery.k8s.io/v1/namespaces/{}/endpointslices?labelSelector=kubernetes.io/service-name%3D{name}",
@@ -64,7 +65,7 @@ fn wait_for_endpoints(scene: &Scene, name: &str, count: usize) -> Result<()> {
     })
 }
 
-/// With nftables. All these calls are rejected or dropped on the client's node.
+/// All these calls are rejected or dropped on the client's node, where kube-proxy uses nftables by default.
 pub fn services_without_a_pod_to_call_are_told_apart(scene: &Scene) -> Result<()> {
     const NODE: usize = 1;
     let (search, _) = create(scene, "search", "search", |_| {})?;
@@ -75,7 +76,7 @@ pub fn services_without_a_pod_to_call_are_told_apart(scene: &Scene) -> Result<()
     scene.wait_for_log(&catalog, "listening")?;
     let named = |of: &mut Value| of["spec"]["ports"][0]["targetPort"] = "http".into();
     let local = |of: &mut Value| of["spec"]["internalTrafficPolicy"] = "Local".into();
-    // This label makes kube-proxy ignore the Service, as one that has stopped would.
+    // This label makes kube-proxy ignore the Service, as a stopped kube-proxy would.
     let ignored = |of: &mut Value| {
         of["metadata"]["labels"] = json!({"service.kubernetes.io/service-proxy-name": "nobody"});
     };
@@ -117,7 +118,8 @@ pub fn services_without_a_pod_to_call_are_told_apart(scene: &Scene) -> Result<()
     ];
     start_clients(scene, NODE, &expected[..5], &servers)?;
     wait_for_endpoints(scene, "search", 1)?;
-    // The first fault is named while it is the only one of its kind, and the last Service has run for some seconds.
+    // Check the first fault while it is the only one of its kind.
+    // This also lets `search` run for a few seconds before it is scaled to zero.
     expect(scene, NODE, &expected[..1], "selector")?;
     scene.apply(&deployment(&idle("search", 3), 0))?;
     scene.pods("search", 0)?;
@@ -216,7 +218,7 @@ pub fn wrong_ports_and_addresses_are_told_apart(scene: &Scene) -> Result<()> {
     )
 }
 
-/// The client's node knows both stages only from the API server.
+/// The client's node learns of both the first start and the crash only from the API server.
 pub fn first_start_is_a_wait_until_the_server_crashes(scene: &Scene) -> Result<()> {
     const NODE: usize = 2;
     let (address, _) = create(scene, "db", "db", |_| {})?;

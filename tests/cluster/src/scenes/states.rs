@@ -1,4 +1,4 @@
-//! The plugin reads what the kubelet and the controllers say about the objects on a failing path.
+//! The plugin reads what the kubelet and the controllers report about the objects on a failing path.
 
 use anyhow::Result;
 use serde_json::json;
@@ -47,7 +47,7 @@ pub fn probes_changes_and_a_dead_kube_proxy_are_named(scene: &Scene) -> Result<(
             "stale-service-rule",
             &["kube-proxy does not run on node node3"],
         )?;
-        // The calls may fail within the same second, so the verdict need not say "after".
+        // The calls may fail in the same second as the change, so the verdict need not contain "after".
         let change = format!("Service {} was changed", scene.qualified("edited"));
         scene.expect("caller", "service-selects-no-pod", &[&change])
     })();

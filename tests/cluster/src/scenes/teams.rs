@@ -17,7 +17,7 @@ use crate::{
 
 /// The scene that needs the MCP SDK.
 pub const MCP: &str = "mcp_client_gets_a_verdict";
-/// The other scenes of this stage use up the Events of the other nodes.
+/// The other scenes of this stage use up the Event quotas of the other nodes.
 const NODE: usize = 3;
 const OTHER_NAMESPACE: &str = "hidden-team";
 const NO_POD: &str = "service-selects-no-pod";
@@ -93,13 +93,13 @@ pub fn viewer_sees_only_one_namespace(scene: &Scene) -> Result<()> {
     })
 }
 
-/// The chart's defaults have no Events.
+/// With the chart's defaults, tracer creates no Events.
 pub fn viewer_is_not_told_fine_without_events(scene: &Scene) -> Result<()> {
     let agents = scene
         .cluster
         .api
         .text("/apis/apps/v1/namespaces/tracer/daemonsets/tracer")?;
-    // In a whole run, that scene has just been played.
+    // In a full run, the scene that reinstalls the chart without Events has already run.
     if agents.contains("--kubernetes-events") {
         install::manifests_replace_the_helm_release(scene)?;
     }
@@ -122,7 +122,7 @@ pub fn viewer_is_not_told_fine_without_events(scene: &Scene) -> Result<()> {
     Ok(())
 }
 
-/// The official SDK for Python is the client. Its script has the checks.
+/// The client is the official MCP SDK for Python. The checks are in `mcp_client.py`.
 pub fn mcp_client_gets_a_verdict(scene: &Scene) -> Result<()> {
     let sdk = mcp_sdk::ensure()?;
     start_failing_cart(scene)?;
@@ -157,7 +157,7 @@ fn start_cart(scene: &Scene, client: &str) -> Result<Pod> {
     Ok(scene.pods("cart", 1)?.remove(0))
 }
 
-/// `kubectl tracer why` as that user.
+/// Runs `kubectl tracer why` as the user `viewer`.
 fn ask(scene: &Scene, question: &str) -> Result<String> {
     let mut plugin = scene.plugin(&["why", "--as=viewer", "-n", &scene.namespace]);
     sh::output(plugin.args(question.split(' ')).stdin(Stdio::null()))

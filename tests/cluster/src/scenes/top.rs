@@ -25,7 +25,8 @@ const FAULTS: [(&str, &str, &str); 6] = [
     ("search", "service-name-misspelled", "svc.cluster.local"),
 ];
 
-/// Each fault is on the first screen at both sizes, and its verdict is one Enter away. `events` and `doctor` cover all nodes.
+/// At both terminal sizes, each fault is on the first screen, and Enter opens its verdict.
+/// `events` and `doctor` cover all nodes.
 pub fn top_shows_six_faults(scene: &Scene) -> Result<()> {
     start_faults(scene)?;
     let within = ["-n", &scene.namespace];
@@ -106,7 +107,7 @@ fn start_faults(scene: &Scene) -> Result<()> {
 
 /// The plugin's command has its own environment, so a script starts it.
 fn start_top(scene: &Scene, terminal: &Terminal, folder: &Path) -> Result<()> {
-    // A debug build of the agent would ask for long pauses.
+    // Set the interval, because a debug build of the agent would request long pauses.
     let flags = ["--interval=3s", "--node-timeout=60"];
     let command = scene.plugin(&[&["top", "-n", &scene.namespace], &flags[..]].concat());
     let quoted = |word: &OsStr| format!("'{}'", word.to_string_lossy().replace('\'', r"'\''"));

@@ -24,7 +24,7 @@ const FAULTS: [(&str, &str, &str); 6] = [
     ("checkout", "wrong-target-port", "port 8000"),
 ];
 
-/// Six faults are six findings. Each pod is shown only its own, and one that is repaired is in the past tense.
+/// Six faults give six findings. Each pod's verdict shows only its own fault, and a repaired fault is in the past tense.
 pub fn six_faults_are_told_apart(scene: &Scene) -> Result<()> {
     let (_, server) = scene.server(NODE)?;
     let empty = |name| scene.service(&service(name, "nobody"), 0);
@@ -43,7 +43,7 @@ pub fn six_faults_are_told_apart(scene: &Scene) -> Result<()> {
         let repeated = format!("for _ in $(seq 600); do {}; sleep 1; done", clients[n]);
         pod(FAULTS[n].0, NODE, &repeated)
     }))?;
-    // The policies are younger than their pods.
+    // The policies are created after their pods.
     for (name, app) in [("no-calls", "batch"), ("no-lookups", "mailer")] {
         scene.policy(name, app, json!({"policyTypes": ["Egress"]}))?;
     }
@@ -78,7 +78,7 @@ pub fn six_faults_are_told_apart(scene: &Scene) -> Result<()> {
     })
 }
 
-/// The pod's Event has its cause, and neither that nor its timeline names another client.
+/// Checks that the pod's Event has the cause, and that neither the Event nor the pod's timeline names another client.
 fn check_pod(scene: &Scene, pod: &str, cause: &str, named: &str) -> Result<()> {
     let message = findings::event(scene, pod, cause)?;
     let (headline, _) = message.split_once(": ").unwrap_or_default();

@@ -20,7 +20,7 @@ pub fn bind(port: u16) -> Result<UdpSocket> {
         .with_context(|| format!("cannot listen on port {port}"))
 }
 
-/// An answer with an address repeats it until the answer has `size` bytes.
+/// If an answer has an address record, the record is repeated until the answer has at least `size` bytes.
 pub fn serve(socket: &UdpSocket, size: usize) {
     let mut packet = [0; 512];
     while let Ok((length, client)) = socket.recv_from(&mut packet) {
@@ -29,7 +29,7 @@ pub fn serve(socket: &UdpSocket, size: usize) {
                 answer[7] += 1; // ANCOUNT
                 answer.extend(ANSWER);
             }
-            // The client counts an answer that is lost.
+            // A send error is ignored, because the client counts the lost answer.
             let _ = socket.send_to(&answer, client);
         }
     }
@@ -50,7 +50,7 @@ fn answer(query: &[u8]) -> Option<Vec<u8>> {
     Some(answer)
 }
 
-/// A, class IN.
+/// A query of type A, class IN.
 fn query(id: u16, name: &str) -> Vec<u8> {
     let mut packet = id.to_be_bytes().to_vec();
     packet.extend([1, 0, 0, 1, 0, 0, 0, 0, 0, 0]);

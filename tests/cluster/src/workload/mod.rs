@@ -39,13 +39,13 @@ pub enum Role {
     },
     /// Send a request over a new connection every 200 ms, for ten minutes, and wait half a second for its answer
     Call { server: SocketAddr },
-    /// Send so many queries for a name, one packet each, and print a report
+    /// Send COUNT queries for a name, one packet each, and print a report
     Lookup {
         server: SocketAddr,
         name: String,
         count: u16,
     },
-    /// Open so many TCP connections, one after the other, and print a report
+    /// Open COUNT TCP connections, one after the other, and print a report
     Connect {
         /// ADDRESS:PORT, or NAME:PORT for the C library's resolver
         server: String,
@@ -75,7 +75,7 @@ impl Report {
         self.results.get(result).copied().unwrap_or(0)
     }
 
-    /// Fails unless the client got this result so many times, and no other.
+    /// Fails unless the client got this result `count` times, and no other result.
     pub fn expect(&self, result: &str, count: u64) -> Result<()> {
         ensure!(
             self.count(result) == count && self.results.len() == 1,

@@ -48,7 +48,7 @@ pub struct Client {
     sizes: Sizes,
 }
 
-/// Prints `listening` when it does.
+/// Prints `listening` once it listens.
 pub fn serve(sizes: Sizes) -> Result<()> {
     let socket = dns::bind(DNS_PORT)?;
     thread::spawn(move || dns::serve(&socket, sizes.reply));

@@ -9,7 +9,7 @@ use std::{
 
 use anyhow::{Context as _, Result};
 
-/// Prints `listening` when it does.
+/// Prints `listening` once it listens.
 pub fn serve(address: SocketAddr) -> Result<()> {
     let listener =
         TcpListener::bind(address).with_context(|| format!("cannot listen on {address}"))?;
@@ -24,11 +24,11 @@ pub fn serve(address: SocketAddr) -> Result<()> {
     Ok(())
 }
 
-/// Prints `listening` when it does, and reads nothing.
+/// Prints `listening` once it listens, and reads nothing.
 pub fn stall(address: SocketAddr, accepts: bool) -> Result<()> {
     let listener =
         TcpListener::bind(address).with_context(|| format!("cannot listen on {address}"))?;
-    // A full queue would be another fault.
+    // Lengthen the accept queue, because a full queue would be a different fault.
     // SAFETY: the descriptor is open.
     let result = unsafe { libc::listen(std::os::fd::AsRawFd::as_raw_fd(&listener), 4096) };
     anyhow::ensure!(result == 0, "cannot lengthen the accept queue");
@@ -43,7 +43,7 @@ pub fn stall(address: SocketAddr, accepts: bool) -> Result<()> {
     }
 }
 
-/// Sends one request, and pauses as a client does between two.
+/// Sends one request, then pauses as a client does between requests.
 pub fn call(server: SocketAddr) -> &'static str {
     const PATIENCE: Duration = Duration::from_millis(500);
     let answer = TcpStream::connect_timeout(&server, PATIENCE).and_then(|mut stream| {

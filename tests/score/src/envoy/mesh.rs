@@ -17,14 +17,14 @@ use xtask::{disk, dist, sh};
 
 /// Names the binary of Envoy.
 const VARIABLE: &str = "TRACER_ENVOY";
-/// The rules let this user's connections pass.
+/// The redirect rules do not apply to this user's connections.
 const PROXY_USER: u32 = 1337;
 
 /// The mesh of one scene.
 pub struct Mesh {
     envoy: PathBuf,
     nft: PathBuf,
-    /// The sidecars have it as `/mesh`.
+    /// The sidecars mount this folder as `/mesh`.
     folder: PathBuf,
 }
 

@@ -64,7 +64,7 @@ fn start(trial: &Trial, mesh: &Mesh) -> Result<Pod> {
     Ok(server)
 }
 
-/// Asks for so many seconds, and notes each false alarm.
+/// Keeps asking tracer for this many seconds, and notes each false alarm.
 fn watch(trial: &Trial, seconds: u64) -> Result<()> {
     let end = Instant::now() + Duration::from_secs(seconds);
     while Instant::now() < end {
@@ -116,7 +116,7 @@ fn application_on_loopback(trial: &Trial) -> Result<Truth> {
     })
 }
 
-/// The policy exists before the client, because it would not end a connection that the proxy keeps open.
+/// The policy is created before the client, because a new policy would not end a connection that the proxy keeps open.
 fn network_policy(trial: &Trial) -> Result<Truth> {
     let scene = &trial.scene;
     let (_, client) = prepare(trial, &Mesh::new(scene)?, ANY)?;

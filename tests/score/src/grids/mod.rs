@@ -59,7 +59,7 @@ pub trait Grid {
     }
 }
 
-/// The options of every grid. `main.rs` has the defaults and limits that differ.
+/// The options of every grid. `main.rs` sets the defaults and limits that differ between grids.
 #[derive(Args)]
 #[group(skip)]
 pub struct Options {
@@ -75,7 +75,7 @@ pub struct Options {
     /// Run only the cells of this pod network
     #[arg(long, value_enum)]
     network: Option<PodNetwork>,
-    /// At most so many cells run at a time
+    /// The maximum number of cells that run at a time
     #[arg(long, default_value_t = 10, value_parser = value_parser!(u8).range(1..))]
     together: u8,
     /// The time from the fault to the question
@@ -100,7 +100,7 @@ impl Options {
 
 /// One run of a sample.
 pub struct Run {
-    /// At most so many cells run at a time.
+    /// The maximum number of cells that run at a time.
     together: usize,
     /// The age of a fault at the question.
     after: Duration,

@@ -7,7 +7,7 @@ use cluster::grade::{Grade, label};
 
 use super::Graded;
 
-/// So many percent of the faults must be named or located.
+/// The percentage of faults that must be named or located.
 const GOAL: usize = 95;
 
 /// The grade of each cell, with the reason.
@@ -26,7 +26,7 @@ pub fn conclude(graded: &[Graded]) -> Result<()> {
     let mut notes: BTreeMap<&str, usize> = BTreeMap::new();
     for (name, outcome) in graded {
         let values = name.split_once('-').map_or("", |(_number, values)| values);
-        // From the end, because the healthy cells of lookups have fewer dimensions.
+        // Dimensions are counted from the end, because the healthy cells of the grid of lookups have fewer of them.
         for (dimension, value) in values.rsplit('-').enumerate() {
             by_value
                 .entry((Reverse(dimension), value))

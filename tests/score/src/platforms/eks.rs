@@ -40,7 +40,7 @@ fn start(trial: &Trial, from: usize, to: usize) -> Result<[Pod; 2]> {
     Ok([trial.connecting(from, server.addresses.tcp())?, server])
 }
 
-/// The VPC silently drops the packets that match, until the end.
+/// Makes the VPC silently drop the matching packets until the trial ends.
 fn drop_in_vpc(trial: &Trial, matching: &str) -> Result<()> {
     let chain =
         format!("chain ports {{ type filter hook prerouting priority 0; {matching} drop; }}");
@@ -80,14 +80,15 @@ fn security_group(trial: &Trial) -> Result<Truth> {
     })
 }
 
-/// The server's node is cut off, so nothing answers ARP for its pod. The client's route without a gateway is right.
+/// The server's node is cut off, so nothing answers ARP for its pod.
+/// The client's route has no gateway, which is correct here.
 fn node_off_the_link(trial: &Trial) -> Result<Truth> {
     const DEAD: usize = 3;
     let [_, server] = start(trial, ON_FIRST_CARD, DEAD)?;
     let address = server.addresses.0[0];
     let ports = format!("{{ {}, {} }}", node_name(DEAD), vpc::second_port(DEAD));
     drop_in_vpc(trial, &format!("iifname {ports}"))?;
-    // Else the entry takes up to a minute to expire.
+    // Otherwise the neighbour entry takes up to a minute to expire.
     trial
         .machine(ON_FIRST_CARD)
         .shell(&format!("ip neighbour flush to {address}"))?;

@@ -36,7 +36,7 @@ fn start(trial: &Trial) -> Result<()> {
         .map(drop)
 }
 
-/// The policy allows the pods of `kube-dns`, as most examples do. This cluster has none.
+/// The policy allows the pods of `kube-dns`, as most examples do. This cluster has no such pods.
 fn policy_blocks_dns(trial: &Trial) -> Result<Truth> {
     start(trial)?;
     let spec = json!({"policyTypes": ["Egress"], "egress": [{"to": [

@@ -1,4 +1,4 @@
-//! Faults of a LoadBalancer Service whose ingress is the nodes' addresses. The client calls one of those.
+//! Faults of a LoadBalancer Service that has the nodes' addresses as its ingress. The client calls one of these addresses.
 
 use std::net::SocketAddr;
 

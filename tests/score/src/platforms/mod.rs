@@ -1,5 +1,5 @@
-//! A sample of faults for the stand-in of each platform: those that only it has, and common ones that take another path
-//! there. None changes anything outside its cluster.
+//! A sample of faults for the stand-in of each platform: faults specific to the platform, and common faults that take a
+//! different path there. No fault changes anything outside its cluster.
 
 pub mod cilium;
 pub mod eks;

@@ -47,8 +47,8 @@ fn download_hangs(trial: &Trial) -> Result<Truth> {
     Ok(on_the_way(trial, &["large-packets-lost"]))
 }
 
-/// A firewall drops all packets of a connection after its first 50 kB. The client's last message then follows a pause and gets
-/// no acknowledgement, as on an idle connection that a firewall has forgotten.
+/// A firewall drops all packets of a connection after its first 50 kB. The client's last message then follows a pause and
+/// gets no acknowledgement, as on an idle connection that a firewall has forgotten.
 fn firewall_cuts_downloads(trial: &Trial) -> Result<Truth> {
     behind_router(trial)?;
     let (router, folder) = (trial.machine(CONTROL_PLANE), trial.scene.cluster.folder());
@@ -65,7 +65,7 @@ fn firewall_cuts_downloads(trial: &Trial) -> Result<Truth> {
     Ok(on_the_way(trial, &["answers-stall"]))
 }
 
-/// The server's firewall drops a SYN that follows the client's last one too soon. Dropped ones count too, as with
+/// The server's firewall drops a SYN that comes too soon after the client's previous SYN. Dropped SYNs count too, as with
 /// `iptables -m recent --update`, so a connect succeeds only after the client has backed off.
 fn server_limits_connects(trial: &Trial) -> Result<Truth> {
     behind_router(trial)?;

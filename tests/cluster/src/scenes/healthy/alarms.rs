@@ -150,7 +150,7 @@ fn wrong_in(verdict: &Value) -> Vec<(String, &str)> {
     wrong
 }
 
-/// What stays the same when a finding or a timeline entry comes again, even with other pods of the same application.
+/// A key that stays the same when a finding or a timeline entry recurs, even with other pods of the same application.
 fn kind(finding: &Value) -> String {
     let apps: BTreeSet<&str> = elements(&finding["pods"])
         .iter()

@@ -66,7 +66,7 @@ fn finish_job(pods: &Pods, name: &str) -> Result<()> {
     api.delete(&format!("{path}?propagationPolicy=Background"))
 }
 
-/// Changes the Deployment `web`, and waits until it has so many pods that serve, all of this version.
+/// Changes the Deployment `web`, and waits until it has `replicas` available pods, all of this version.
 fn deploy(pods: &Pods, version: u64, replicas: usize) -> Result<()> {
     let scene = pods.scene;
     let applied = scene.apply(&servers::web(pods, version, replicas))?;

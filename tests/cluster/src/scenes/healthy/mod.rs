@@ -31,7 +31,7 @@ pub const NAME: &str = "real_programs_raise_no_alarm";
 /// The pause between two questions to all nodes.
 const PAUSE: Duration = Duration::from_secs(3);
 
-/// It must be the first scene, because the failures of another would still be in the verdicts.
+/// This must be the first scene, because the verdicts would still show the failures of an earlier one.
 pub fn real_programs_raise_no_alarm(scene: &Scene) -> Result<()> {
     run(scene, Duration::from_mins(1))
 }

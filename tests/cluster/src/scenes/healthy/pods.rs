@@ -1,5 +1,5 @@
-//! Pods that run the real programs. They mount them from this machine, because an image with all of them would have to be
-//! imported into each node.
+//! Pods that run the real programs.
+//! The programs are mounted from this machine, because an image with all of them would have to be imported into each node.
 
 use std::path::PathBuf;
 
@@ -66,7 +66,7 @@ impl Pods<'_, '_> {
         self.scene.cluster.api.list(&self.scene.path(&path))
     }
 
-    /// Waits until exactly so many pods have the label `app=APP`, and all are ready.
+    /// Waits until exactly `count` pods have the label `app=APP`, and all are ready.
     pub fn wait_until_ready(&self, app: &str, count: usize) -> Result<()> {
         self.wait(&format!("{app} has {count} ready pods"), || {
             let pods = self.list(app)?;
@@ -113,7 +113,7 @@ impl Pods<'_, '_> {
     }
 }
 
-/// Gives a pod all three probes: HTTP requests for the path, or without one, TCP connects.
+/// Gives a pod all three probes. They are HTTP requests if there is a path, and TCP connects otherwise.
 pub fn add_probes(pod: &mut Value, port: u16, path: Option<&str>) {
     for (kind, period, failures) in [
         ("startupProbe", 1, 180),

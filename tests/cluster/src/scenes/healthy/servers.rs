@@ -101,7 +101,7 @@ const PROXIES: &[Server] = &[
     },
 ];
 
-/// Starts each server when those that it needs can be reached from all nodes, so that no call fails.
+/// Starts each server only when all nodes can reach its backends, so that no call fails.
 pub fn start_all(pods: &Pods) -> Result<()> {
     let scene = pods.scene;
     let own = FILES
@@ -162,7 +162,7 @@ fn service(name: &str, app: &str, ports: &[(&str, u16)]) -> Value {
 pub fn web(pods: &Pods, version: u64, replicas: usize) -> Value {
     let mut pod = pods.pod("web", 1, &format!("exec node /files/web.js {version}"));
     pods::add_probes(&mut pod, WEB_PORT, Some("/"));
-    // The scheduler spreads them.
+    // Let the scheduler spread the pods over the nodes.
     pod["spec"]["nodeName"] = "".into();
     // The usual time for kube-proxy to take the pod out of its Services.
     pod["spec"]["containers"][0]["lifecycle"] = json!({"preStop": {"sleep": {"seconds": 5}}});

@@ -45,7 +45,7 @@ pub enum Group {
     SearchDomain,
     QueryType,
     Transport,
-    /// Those with an answer that is too large for UDP.
+    /// The queries whose answer is too large for UDP.
     Size,
     ClientPod,
     Replica,
@@ -69,7 +69,7 @@ pub struct Fault {
     pub producer: Producer,
 }
 
-/// What a healthy cell has that may look like a fault.
+/// Behaviour of a healthy cell that may look like a fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 #[value(rename_all = "snake_case")]
 pub enum Lookalike {
@@ -86,7 +86,7 @@ pub enum Case {
     Healthy(Lookalike),
 }
 
-/// The seed's choices that are no axes. Some groups override them.
+/// Random choices that are not axes of the grid. Some groups override them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Details {
     pub client_node: usize,
@@ -96,7 +96,7 @@ pub struct Details {
     pub searches_first: bool,
     /// Selects the second of two possible groups: AAAA, TCP, or the higher upstream address.
     pub hits_second: bool,
-    /// Queries a second, or in flight.
+    /// The limit on queries per second, or on queries in flight.
     pub ceiling: usize,
     /// Selects the zones.
     pub first_zone: usize,
@@ -164,7 +164,7 @@ impl Cell {
             | (_, G::Zone | G::SearchDomain, E::Silence)
             | (_, G::QueryType | G::ClientPod, E::Refused)
             | (_, G::ClientPod, E::Empty) => is_coredns,
-            // The plugin erratic answers with addresses that nginx cannot connect to.
+            // CoreDNS's plugin `erratic` answers with addresses that nginx cannot connect to.
             (_, G::All | G::Replica | G::Zone, E::Delay) => {
                 is_coredns && self.client != Client::Nginx
             }
@@ -176,7 +176,7 @@ impl Cell {
         match (self.client, fault.group) {
             // nginx has no search list, and its only socket stays with one replica.
             (Client::Nginx, Group::SearchDomain | Group::Replica) => false,
-            // It cannot ask for AAAA alone.
+            // nginx cannot ask for AAAA alone.
             (Client::Nginx, Group::QueryType) => fault.effect != Effect::Empty,
             (Client::Musl, Group::Size) => fault.effect == Effect::Truncation,
             (client, Group::Transport) => {
@@ -215,7 +215,7 @@ impl Cell {
             Case::Faulty(fault) => match fault.group {
                 Group::SearchDomain => true,
                 Group::Zone | Group::Size | Group::ClientPod | Group::Transport => is_drawn,
-                // The plugin erratic would give an address to the first name that is tried.
+                // CoreDNS's plugin `erratic` would return an address for the first name that is tried.
                 Group::All => is_drawn && fault.effect != Effect::Delay,
                 // With more queries in each lookup, too few lookups would work.
                 _ => false,
@@ -225,14 +225,14 @@ impl Cell {
 
     /// True if the names have AAAA records.
     pub fn has_ipv6(&self) -> bool {
-        // One of two answers would be enough for a lookup.
+        // With both A and AAAA records, one of the two answers would be enough for a lookup to succeed.
         let hides_fault =
             self.has_ceiling() || self.hits(Group::Upstream) || self.hits(Group::Replica);
         let is_drawn = self.details.has_ipv6 && !hides_fault && !self.shows(Lookalike::EmptyAaaa);
         self.client != Client::Nginx && (is_drawn || self.hits(Group::QueryType))
     }
 
-    /// The type that [`Group::QueryType`] hits. An empty answer for AAAA is no fault.
+    /// The query type that [`Group::QueryType`] hits. An empty answer for AAAA is not a fault.
     pub fn query_type(&self) -> &'static str {
         let is_empty = self.fault().is_some_and(|of| of.effect == Effect::Empty);
         if self.client == Client::Nginx || (self.details.hits_second && !is_empty) {

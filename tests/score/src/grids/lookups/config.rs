@@ -11,7 +11,8 @@ use super::{
 /// A configuration with this line makes the pod's script stop dnsmasq with SIGSTOP.
 pub const HANG: &str = "# hang";
 
-/// `client` is the first client pod. With it, the configuration has the fault if the server is its producer.
+/// The DNS server's configuration. `client` is the address of the first client pod.
+/// If it is given and the server produces the fault, the configuration contains the fault.
 pub fn text(upstreams: &Upstreams, client: Option<Ipv4Addr>) -> String {
     let cell = &upstreams.cell;
     let fault = cell.fault().filter(|of| of.producer == Producer::ByServer);
@@ -92,7 +93,7 @@ fn coredns(upstreams: &Upstreams, fault: Option<(Fault, Ipv4Addr)>) -> Vec<Strin
     servers
 }
 
-/// A restart would refuse some queries. So only the `server` lines change with the fault, which dnsmasq can read again.
+/// A restart would refuse some queries. So the fault changes only the `server` lines, which dnsmasq can reload.
 fn dnsmasq(upstreams: &Upstreams, fault: Option<Fault>, has_started: bool) -> Vec<String> {
     let (cell, addresses) = (&upstreams.cell, &upstreams.addresses);
     let mut lines = ["no-resolv", "no-hosts", "cache-size=0"]
@@ -101,7 +102,7 @@ fn dnsmasq(upstreams: &Upstreams, fault: Option<Fault>, has_started: bool) -> Ve
     let route = |domain: &str| format!("server=/{domain}/{}", addresses[0]);
     let mut servers: Vec<String> = addresses.iter().map(|of| format!("server={of}")).collect();
     if cell.hits(Group::Upstream) {
-        // dnsmasq would avoid the broken one of two equal servers. So that one gets two zones of its own.
+        // dnsmasq would avoid the broken one of two equivalent servers. So the broken server gets two zones of its own.
         servers.splice(..1, names::zones(cell).into_iter().take(2).map(route));
     }
     if passes_client_on(cell) {
@@ -126,7 +127,7 @@ fn dnsmasq(upstreams: &Upstreams, fault: Option<Fault>, has_started: bool) -> Ve
                 }
             }
             Effect::Silence if has_started => lines.push(HANG.to_owned()),
-            // It refuses the names for which it has no server.
+            // dnsmasq refuses the names for which it has no server.
             Effect::Refused if has_started => {
                 let domains = names::zones(cell).into_iter().chain(SEARCH);
                 let others = domains.filter(|domain| zone.is_some_and(|zone| zone != *domain));

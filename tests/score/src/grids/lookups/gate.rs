@@ -11,7 +11,7 @@ pub struct Gate {
     freed: Condvar,
 }
 
-/// It is free again when it is dropped.
+/// Dropping a slot frees it.
 pub struct Slot<'a>(&'a Gate);
 
 impl Gate {

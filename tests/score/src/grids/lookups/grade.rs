@@ -136,7 +136,7 @@ impl Finding<'_> {
     fn names_group(&self) -> bool {
         let (truth, words) = (self.truth, &self.words);
         let only = |by: &str| self.only().any(|(kind, _)| kind == by);
-        // An entry of `only` that is not true makes the finding wrong.
+        // This need not check the entries of `only`, because a false entry makes the finding wrong.
         match self.fault.group {
             Group::All => true,
             Group::Zone | Group::SearchDomain => {
@@ -173,7 +173,7 @@ impl Finding<'_> {
             "truncated-answer-not-retried" => effect == Effect::Truncation || group == Group::Size,
             "service-port-missing" => is_by_server && effect == Effect::Truncation,
             "search-ends-early" => effect == Effect::Empty,
-            // These blame the name, unless they also show the server's answer.
+            // These causes blame the name, unless the finding also shows the server's answer.
             "name-not-found" | "many-names-not-found" => {
                 effect == Effect::Empty || self.names_effect()
             }
@@ -192,7 +192,7 @@ impl Finding<'_> {
             || headline.has_other("198.19.", &truth.upstreams)
     }
 
-    /// A finding may mention both, because the server passes the upstream's errors on.
+    /// A finding may mention both the server and the upstream, because the server passes on the upstream's errors.
     fn blames_other_producer(&self) -> bool {
         match self.fault.producer {
             Producer::ByServer => self.headline.has(&self.truth.upstreams),
@@ -228,7 +228,7 @@ impl Finding<'_> {
         entries.map(|entry| (text(&entry["by"]), entry))
     }
 
-    /// True if all failing queries have what this entry of `only` names.
+    /// True if this entry of `only` holds for all failing queries.
     fn is_true(&self, by: &str, entry: &Value) -> bool {
         let (
             truth,

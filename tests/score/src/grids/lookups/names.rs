@@ -22,12 +22,12 @@ const ZONES: [&str; 7] = [
     "video.test",
 ];
 
-/// A fault of a zone hits the first.
+/// The cell's zones. A fault of a zone hits the first.
 pub fn zones(cell: &Cell) -> [&'static str; 4] {
     std::array::from_fn(|index| ZONES[(cell.details.first_zone + index) % ZONES.len()])
 }
 
-/// The names in the zones. Neighbours in the list are in different zones.
+/// The names in the zones. Consecutive names are in different zones.
 pub fn external(cell: &Cell) -> Vec<String> {
     // Under load, caches and the merging of equal queries would hide a ceiling if names were repeated soon.
     let suffixes: &[&str] = if cell.has_ceiling() {

@@ -1,7 +1,8 @@
 //! The lookups that a client repeats, and the log of their results.
 //!
 //! A plan has lines `PAUSE MODE NAME`, and a log has lines `START DURATION MODE NAME RESULT`. All times are in milliseconds.
-//! The mode is `both`, `ipv4` or `ipv6` for the address families, or `tcp` for both families over TCP. The result is `ok`, or an error.
+//! The mode is `both`, `ipv4` or `ipv6` for the address families, or `tcp` for both families over TCP.
+//! The result is `ok`, or an error.
 
 use anyhow::{Result, ensure};
 
@@ -10,9 +11,9 @@ use super::{
     names::{self, POOL, SHORT},
 };
 
-/// A lookup that takes so many milliseconds is slow.
+/// A lookup is slow if it takes at least this many milliseconds.
 const SLOW: u64 = 1000;
-/// So many lookups must show a fault, and so many must work beside a partial one.
+/// At least this many lookups must show a fault. If the fault is partial, at least this many must also succeed.
 const ENOUGH: usize = 5;
 
 /// One line of a log.
@@ -44,7 +45,7 @@ pub fn text(cell: &Cell) -> String {
         let pairs = names.into_iter().zip(short);
         names = pairs.flat_map(|(a, b)| [a, (*b).to_owned()]).collect();
     }
-    // Both lists end with the plan.
+    // The plan's length is a multiple of both the number of pauses and the number of names.
     let length = (1..=names.len()).map(|rounds| rounds * pauses.len());
     let length = length.into_iter().find(|of| of % names.len() == 0);
     let steps = pauses.iter().cycle().zip(names.iter().cycle());
@@ -73,7 +74,7 @@ fn pauses(cell: &Cell) -> Vec<usize> {
 fn mode(cell: &Cell, name: &str) -> &'static str {
     let is_second_half = name.starts_with("www") || name.starts_with("auth");
     let is_late = |effect| matches!(effect, Effect::Silence | Effect::Delay);
-    // After an error for one type, most resolvers are content with the other type's answer.
+    // After an error for one query type, most resolvers accept the answer for the other type.
     let feels_aaaa = cell.client == Client::Nginx
         || (cell.query_type() == "AAAA" && cell.fault().is_some_and(|of| is_late(of.effect)));
     match (cell.fault().map(|fault| fault.group), is_second_half) {

@@ -1,4 +1,5 @@
-//! The DNS servers and the clients of one cell. They read their files from a folder of this machine, and wait until those exist.
+//! The DNS servers and the clients of one cell.
+//! They read their files from a folder of this machine, and wait until the files exist.
 
 use std::{
     net::{IpAddr, Ipv4Addr},
@@ -27,16 +28,16 @@ use super::{
     upstream::Upstreams,
 };
 
-/// The names of the Deployments. The servers' Service has the name of theirs.
+/// The names of the Deployments. The servers' Service has the same name as their Deployment.
 pub const CLIENT: &str = "shopfront";
 pub const SERVER: &str = "nameserver";
 
-/// So many lookups in a row must work before the fault.
+/// This many lookups in a row must succeed before the fault.
 const HEALTHY_LOOKUPS: usize = 8;
 
 pub struct Pods<'a, 'cluster> {
     pub scene: &'a Scene<'cluster>,
-    /// The pods have it in `/cell`.
+    /// The pods mount this folder as `/cell`.
     folder: PathBuf,
     pub service: String,
     /// A fault of one client or one replica hits the first.
@@ -80,7 +81,7 @@ impl<'a, 'cluster> Pods<'a, 'cluster> {
         pods.write("plan", &plan::text(cell))?;
         wait::until("the lookups work", || {
             pods.logs()?.iter().try_for_each(|log| {
-                // They need not be the last ones, because dnsmasq has its ceiling from the start.
+                // The successful lookups need not be the latest ones, because dnsmasq's ceiling applies from the start.
                 let lookups: Vec<Lookup> = log.lines().filter_map(Lookup::parse).collect();
                 let mut runs = lookups.split(|lookup| !lookup.is_good);
                 let has_worked = runs.any(|run| run.len() >= HEALTHY_LOOKUPS);
@@ -91,7 +92,7 @@ impl<'a, 'cluster> Pods<'a, 'cluster> {
         Ok(pods)
     }
 
-    /// Returns the configuration of the first server when all servers use theirs.
+    /// Starts the fault, and waits until the affected servers have loaded it. Returns the first server's configuration.
     pub fn start_fault(&self, upstreams: &Upstreams) -> Result<String> {
         let (cell, client) = (&upstreams.cell, ipv4(&self.clients[0])?);
         upstreams.start_fault(client);
@@ -127,7 +128,7 @@ impl<'a, 'cluster> Pods<'a, 'cluster> {
             .collect()
     }
 
-    /// A pod never sees half of the file.
+    /// Writes the file atomically, so that a pod never sees half of it.
     fn write(&self, name: &str, content: &str) -> Result<()> {
         disk::write(self.folder.join("partial"), content)?;
         disk::rename(self.folder.join("partial"), self.folder.join(name))
@@ -171,7 +172,7 @@ impl<'a, 'cluster> Pods<'a, 'cluster> {
         );
         let option = |name: &str, value: u8| json!({"name": name, "value": value.to_string()});
         let ndots = if cell.searches_first() { 5 } else { 1 };
-        // After each failure, the search would add to the load.
+        // With a ceiling there is no search list, because searching after each failure would add to the load.
         let searches: &[&str] = if cell.has_ceiling() { &[] } else { &SEARCH };
         pod["spec"]["dnsPolicy"] = "None".into();
         pod["spec"]["dnsConfig"] = json!({
@@ -213,7 +214,7 @@ pub fn ipv4(pod: &Pod) -> Result<Ipv4Addr> {
     }
 }
 
-/// Runs a command when a file of the cell exists.
+/// A shell command that waits until a file of the cell exists, and then runs `command`.
 fn after(file: &str, command: &str) -> String {
     format!("until [ -e /cell/{file} ]; do sleep 0.5; done; {command}")
 }

@@ -6,7 +6,7 @@ use cluster::layout::NODES;
 use super::cell::{Case, Cell, Client, Details, Effect, Fault, Group, Lookalike, Producer, Server};
 use crate::grids::random::Random;
 
-/// One of so many cells is healthy.
+/// One in this many cells is healthy.
 const HEALTHY: usize = 6;
 
 /// A larger sample starts with the cells of a smaller one.
@@ -20,7 +20,7 @@ pub fn draw(seed: u64, count: usize) -> Vec<Cell> {
             cells.map(|cell| (*cell, cell.labels())).collect()
         };
         let (drawn, mut candidates) = (of_kind(&cells), of_kind(&possible));
-        // Axis by axis, it takes one of the rarest values that are still possible.
+        // For each axis in turn, pick one of the least used values that are still possible.
         for axis in 0..candidates[0].1.len() {
             let uses = |value: &String| drawn.iter().filter(|of| of.1[axis] == *value).count();
             let mut values: Vec<String> = candidates.iter().map(|of| of.1[axis].clone()).collect();

@@ -11,16 +11,16 @@ use super::{
     upstream::Upstreams,
 };
 
-/// In each list of pods, addresses or domains, a fault of that kind of group hits the first.
+/// A fault of one client pod, replica, upstream or zone hits the first entry of the corresponding list.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Truth {
     /// `None` in a healthy cell.
     pub fault: Option<Fault>,
     pub namespace: String,
-    /// The zones and search domains in which all queries are hit, if others are not.
+    /// If the fault is limited to some zones or search domains, this lists them. All of their queries are hit.
     pub hit_domains: Vec<String>,
     pub domains: Vec<String>,
-    /// The query type or the transport, in a group of that kind.
+    /// The query type or the transport that the fault hits, for the groups `QueryType` and `Transport`.
     pub value: String,
     pub ceiling: usize,
     pub clients: Vec<String>,

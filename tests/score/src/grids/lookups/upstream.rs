@@ -16,7 +16,7 @@ use super::{
 pub const DELAY: Duration = Duration::from_millis(1300);
 /// The normal time for an answer in a cell that limits the queries in flight. Without it, queries would not overlap.
 const WORK: Duration = Duration::from_millis(150);
-/// So many addresses need more than 1,232 bytes.
+/// An answer with this many addresses needs more than 1,232 bytes.
 const LARGE: u8 = 90;
 
 pub struct Upstreams {
@@ -24,9 +24,9 @@ pub struct Upstreams {
     /// A fault hits the first.
     pub addresses: Vec<Ipv4Addr>,
     names: Vec<String>,
-    /// The address of the first client pod, from the start of the fault.
+    /// The address of the first client pod. It is set when the fault starts.
     fault: OnceLock<Ipv4Addr>,
-    /// When each query that is below the ceiling stops counting.
+    /// For each admitted query, the time at which it stops counting towards the ceiling.
     admitted: Mutex<Vec<Instant>>,
 }
 
@@ -127,7 +127,7 @@ impl Upstreams {
         is_hit.then_some(fault.effect)
     }
 
-    /// Counts a query for so long, unless the ceiling is reached.
+    /// Counts a query towards the ceiling for the duration `time`. Returns false instead if the ceiling is reached.
     fn admit(&self, time: Duration) -> bool {
         let mut admitted = self.admitted.lock().unwrap_or_else(PoisonError::into_inner);
         let now = Instant::now();

@@ -49,7 +49,7 @@ impl Words {
         (0..self.0.len()).any(|at| self.0[at] == kind && is_type(at))
     }
 
-    /// The numbers that one of the units follows, with at most two words between them.
+    /// The numbers that come before one of the units, with at most two words in between.
     pub fn numbers_before(&self, units: &[&str]) -> Vec<f64> {
         let number = |at: usize| self.0[at].parse::<f64>().ok();
         let ends = (0..self.0.len()).filter(|at| self.has_at(*at, units));

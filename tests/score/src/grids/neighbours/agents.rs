@@ -1,4 +1,4 @@
-//! Stops all agents and starts new ones that know nothing.
+//! Stops all agents, and starts new ones without any saved state.
 
 use anyhow::{Result, ensure};
 use cluster::{chart, lab::Cluster, layout::NODES, wait};
@@ -21,7 +21,7 @@ pub fn stop(cluster: &Cluster) -> Result<()> {
         .try_for_each(|node| delete(node).map(drop))
 }
 
-/// Returns when they know their nodes' pods.
+/// Returns when the new agents know their nodes' pods.
 pub fn start(cluster: &Cluster) -> Result<()> {
     select(cluster, &Value::Null)?;
     NODES

@@ -87,7 +87,7 @@ pub enum Onset {
     After,
 }
 
-/// The rule of a filtered entry.
+/// Where a firewall rule blocks ARP or NDP, for [`Kind::Filtered`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 #[value(rename_all = "snake_case")]
 pub enum Rule {
@@ -173,7 +173,7 @@ impl Cell {
         }
     }
 
-    /// The holder of the entry, and the owner of its address.
+    /// The holder, which has the entry in its table, and the owner, which has the entry's address.
     pub fn stations(&self) -> [Station; 2] {
         let [sender, receiver] = self.ends();
         let has_bridge = self.flow.network == PodNetwork::Bridge;

@@ -64,7 +64,7 @@ impl Words {
         })
     }
 
-    /// True if it has this name, or that of one of this Deployment's pods.
+    /// True if the text has this name, or the name of a pod of the Deployment with this name.
     pub fn names(&self, name: &str) -> bool {
         self.0.iter().any(|word| is_name_of(word, name))
     }
@@ -81,13 +81,15 @@ impl Words {
         self.has(FORWARDING)
     }
 
-    /// A wrong MAC address is [`Kind::Stale`], also if it is pinned. The most specific kind is first.
+    /// The kinds that the text claims, the most specific first.
+    /// A wrong MAC address is [`Kind::Stale`], even if it is pinned.
     pub fn kinds(&self) -> Vec<Kind> {
         let found = KINDS.iter().filter(|(_, phrases)| self.has(phrases));
         found.map(|(kind, _)| *kind).collect()
     }
 
-    /// The pods and nodes that it gives as the holder: "the entry of X", "the entry for ADDRESS in X", "X's ARP entry".
+    /// The pods and nodes that the text names as the holder: "the entry of X", "the entry for ADDRESS in X",
+    /// "X's ARP entry".
     pub fn holders(&self) -> Vec<&str> {
         let is_filler = |word: &&str| {
             "the pod node grid neighbour arp ndp forwarding permanent static"

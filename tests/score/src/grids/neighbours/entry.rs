@@ -31,9 +31,9 @@ impl Interface {
 }
 
 pub struct Entry {
-    /// It has the entry in its table.
+    /// The interface that has the entry in its table.
     pub holder: Interface,
-    /// It has the address.
+    /// The interface that has the address.
     pub owner: Interface,
     pub address: IpAddr,
     /// Where the sending pod sends its packets.
@@ -65,13 +65,13 @@ impl Entry {
         })
     }
 
-    /// The command that gives it this MAC address and state.
+    /// The command that gives the entry this MAC address and state.
     pub fn set(&self, mac: &str, state: &str) -> String {
         let (address, device) = (self.address, &self.holder.device);
         format!("ip neighbour replace {address} dev {device} lladdr {mac} nud {state}")
     }
 
-    /// The command that deletes it, if it exists.
+    /// The command that deletes the entry, if it exists.
     pub fn delete(&self) -> String {
         let (address, device) = (self.address, &self.holder.device);
         format!("ip neighbour delete {address} dev {device} 2>/dev/null || true")

@@ -10,7 +10,7 @@ use super::{cell::Kind, grade::outcome, truth::Truth};
 
 /// Separates the calls before and after the fault in the log.
 pub const MARK: &str = "--- fault";
-/// So many calls must show the effect.
+/// At least this many calls must show the effect.
 const CALLS: usize = 5;
 
 /// Grades a verdict's JSON against the saved truth. The saved log must show the fault.

@@ -151,7 +151,8 @@ impl Fault<'_> {
         self.script.run(host, self.entry.set(&mac, state));
     }
 
-    /// A second host has the address. Both announce it, and the wrong one has the entry for five seconds in six.
+    /// A second host has the same address.
+    /// Both hosts announce it, and the entry points to the wrong one for five seconds in six.
     fn contested(&mut self) {
         let (cell, script) = (self.cell, &mut self.script);
         let Entry { owner, address, .. } = self.entry;

@@ -19,7 +19,7 @@ pub fn script(pair: &Pair, cell: &Cell, entry: &Entry) -> Script {
     }
 }
 
-/// A stale entry leads to the third node, and a pinned one to a machine that is no node.
+/// A stale entry leads to the third node, and a pinned entry to the control plane, which is not a node.
 fn tunnel(cell: &Cell, entry: &Entry) -> Script {
     let (host, mac) = (entry.holder.host, &entry.owner.mac);
     let set = |machine, state| {

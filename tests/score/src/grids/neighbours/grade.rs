@@ -13,7 +13,7 @@ use super::{
     truth::Truth,
 };
 
-/// These causes give a symptom or a place, and blame nothing.
+/// These causes describe only a symptom or a place, and blame nothing.
 const SYMPTOMS: [&str; 9] = [
     "unknown",
     "lost-in-pod",
@@ -65,7 +65,7 @@ struct Finding<'a> {
     hop: &'a str,
     /// The cause's id and the headline.
     head: Words,
-    /// The same with `why`.
+    /// The cause's id, the headline and `why`.
     all: Words,
 }
 
@@ -118,7 +118,8 @@ impl<'a> Finding<'a> {
         if !self.has_table() && is_other_table {
             return Some("blames another table");
         }
-        // "A rule drops packets" and "a wrong MAC address" fit without the table, but "a missing route" does not.
+        // "A rule drops packets" and "a wrong MAC address" are acceptable without naming the table, but "a
+        // missing route" is not.
         let fits = match kind {
             Kind::Filtered => head.contains(&kind),
             Kind::Stale => self.head.has("mac"),
@@ -139,7 +140,7 @@ impl<'a> Finding<'a> {
                 .then_some("blames the other family's table");
         }
         let holders = self.all.holders();
-        // "The table of node1" is where a rule is, which may be the owner.
+        // For a filtered entry, "the table of node1" is the place of the rule, which may be the owner and not the holder.
         if kind != Kind::Filtered
             && !holders.is_empty()
             && !holders.iter().any(|of| is_name_of(of, &truth.holder))
@@ -150,7 +151,7 @@ impl<'a> Finding<'a> {
             .then_some("blames another address")
     }
 
-    /// What a finding without a mistake must also have to be named.
+    /// What a finding without a mistake still lacks for the grade `named`.
     fn gaps(&self) -> Vec<&'static str> {
         let (truth, all) = (self.truth, &self.all);
         // All pods and nodes of a machine share the table.

@@ -133,7 +133,8 @@ fn router(script: &mut Script) {
     script.undo(host, ports.replace("STATE", "off"));
 }
 
-/// The packets pass one of two routers that share a virtual address. After 2 s, the second takes it and announces that.
+/// The packets pass one of two routers that share a virtual address.
+/// After 2 s, the second router takes over the address and announces it.
 fn moved(script: &mut Script, pair: &Pair, cell: &Cell) -> Result<()> {
     let (family, host, [sender, receiver]) = (cell.flow.family, Host::Underlay, cell.ends());
     let address = |verb, machine| {

@@ -24,9 +24,9 @@ use super::{
     trial::Trial,
 };
 
-/// The agents start after so many calls with an early fault, which take 3 s.
+/// After the early faults, the agents start once the clients have made this many calls, which takes 3 s.
 const EARLY_CALLS: usize = 9;
-/// The agents see so many good calls before a late fault, which take 6 s.
+/// The agents see this many good calls before a late fault, which takes 6 s.
 const GOOD_CALLS: usize = 18;
 
 pub struct Player<'a, 'cluster> {

@@ -12,7 +12,7 @@ use cluster::{
 use super::cell::{Cell, Kind, Onset, Rule, Site};
 use crate::grids::random::Random;
 
-/// One cell in so many is healthy.
+/// One in this many cells is healthy.
 const HEALTHY: usize = 6;
 
 /// A larger sample starts with the cells of a smaller one.
@@ -42,8 +42,8 @@ pub fn draw(seed: u64, count: usize) -> Vec<Cell> {
     cells
 }
 
-/// How often the last of these values was drawn. A cell counts more for each earlier value that it shares, so that no two
-/// dimensions alternate in step.
+/// How often the last of these values was drawn.
+/// A drawn cell weighs more for each earlier value that it also has, so that no two dimensions become correlated.
 fn uses(drawn: &[&[String]], values: &[String]) -> usize {
     let last = values.len() - 1;
     let same = drawn.iter().filter(|labels| labels[last] == values[last]);

@@ -4,7 +4,7 @@ use anyhow::Result;
 use cluster::places::{pair::Pair, path::Host};
 
 type Step = (Host, String);
-/// True if a step is due so many seconds after the start.
+/// Takes the seconds since the start, and returns true if the step is due.
 type Schedule = fn(usize) -> bool;
 
 #[derive(Default)]
@@ -77,7 +77,7 @@ impl Script {
         result
     }
 
-    /// For the evidence.
+    /// The commands as text, for the saved evidence.
     pub fn lines(&self) -> Vec<String> {
         let start = self.start.iter().map(|step| ("", step));
         let timed = self.timed.iter().map(|(_, step)| ("later ", step));

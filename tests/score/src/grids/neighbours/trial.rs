@@ -38,7 +38,7 @@ pub struct Trial<'a> {
     /// The number of calls before the fault. It is set when the injection has ended, even with an error.
     injected: OnceLock<usize>,
     seconds: AtomicUsize,
-    /// The first one. The cell is then not run.
+    /// The first error. If there is one, the cell is graded `not run`.
     error: OnceLock<anyhow::Error>,
 }
 
@@ -71,7 +71,7 @@ impl<'a> Trial<'a> {
         }
     }
 
-    /// Waits until so many more calls have ended.
+    /// Waits until `count` more calls have ended.
     pub fn wait_for_calls(&self, count: usize) {
         self.attempt(|| {
             let wanted = self.pair.calls()?.len() + count;

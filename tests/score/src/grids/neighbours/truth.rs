@@ -21,7 +21,7 @@ pub struct Truth {
     pub is_fdb: bool,
     /// The name of the node, or of the pod's Deployment, that has the entry.
     pub holder: String,
-    /// Each of these shows which entry is meant.
+    /// The addresses and names that identify the entry. A finding needs one of them.
     pub keys: Vec<String>,
     /// The table and the chain that drop the packets.
     pub rule: Vec<String>,

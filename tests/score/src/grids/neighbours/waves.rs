@@ -4,7 +4,7 @@ use cluster::layout::{Family, NODES};
 
 use super::cell::{Cell, Kind, Site};
 
-/// Moves a cell to other nodes if that saves a wave. The cells must have one network.
+/// Moves a cell to other nodes if that saves a wave. All cells must have the same network.
 pub fn plan(mut cells: Vec<Cell>, together: usize) -> Vec<Vec<Cell>> {
     // The cells that are hardest to place are first, and full tables are last.
     cells.sort_by_key(|cell| (cell.kind == Kind::Full, !cell.site.is_between_nodes()));

@@ -8,7 +8,7 @@ use cluster::{
 
 use crate::grids::random::Random;
 
-/// After so many impossible cells, a method is taken to be impossible at that hop.
+/// After this many impossible cells, a method is assumed to be impossible at that hop.
 const TRIES: usize = 500;
 
 /// The cell may be impossible.
@@ -42,7 +42,7 @@ pub fn draw(seed: u64, count: usize) -> Vec<Cell> {
     let draw_one = |number: usize| loop {
         let network = networks[number % networks.len()];
         let hop = hops[(number + number / networks.len()) % hops.len()];
-        // The method is drawn first. Otherwise those that fit only a few devices would be rare.
+        // The method is drawn first. Otherwise methods that fit only a few devices would be rare.
         let method = random.any();
         let mut tries = (0..TRIES).map(|_| any_cell(&mut random, number, network, method));
         if let Some(cell) = tries.find(|cell| cell.hop() == hop && cell.is_possible()) {

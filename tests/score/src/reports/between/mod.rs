@@ -50,7 +50,8 @@ fn need_tunnel(trial: &Trial) -> Result<()> {
     }
 }
 
-/// Adds a rule for the frames from one node to another until the end. Those of the control plane do not meet it.
+/// Adds a rule for the frames from one node to another until the trial ends.
+/// It does not apply to the control plane's frames.
 pub fn filter_in_switch(trial: &Trial, rule: &str) -> Result<()> {
     let script = format!(
         "nft -f - <<'END'\ntable bridge underlay {{\nchain ports {{\n\
@@ -149,7 +150,7 @@ fn tunnel_mac_changed(trial: &Trial) -> Result<Truth> {
     let usual = |node: usize| format!("02:00:00:00:01:{node:02x}");
     let set = |mac: &str| {
         let mut script = vec![format!("ip link set {TUNNEL} address {mac}")];
-        // With a new address, the device loses even its permanent neighbours.
+        // When its MAC address changes, the device loses even its permanent neighbour entries.
         for other in NODES.into_iter().filter(|node| *node != SERVER) {
             script.extend(layout.each(|family| {
                 let (end, mac) = (family.tunnel_end(other), usual(other));

@@ -1,4 +1,4 @@
-//! Replays of twenty public reports, which a model chose for being common, without knowing what tracer can find.
+//! Replays of twenty public reports. A model chose them because they are common, without knowing what tracer can find.
 
 pub mod names;
 mod network;

@@ -53,7 +53,7 @@ pub fn upstream_down(trial: &Trial) -> Result<Truth> {
     const NAME: &str = "db.example.test";
     start_database(trial)?;
     let original = trial.machine(CONTROL_PLANE).shell("cat /run/Corefile")?;
-    // The short lifetime keeps the cache from hiding the fault.
+    // The short TTL keeps the cache from hiding the fault.
     let with_name = format!(
         "{original}\n{NAME}:53 {{\nhosts {{\n{} {NAME}\nttl 1\n}}\n}}\n",
         DATABASE.ip()
@@ -95,7 +95,7 @@ pub fn coredns_loop(trial: &Trial) -> Result<Truth> {
             &repair,
         )?;
     }
-    // kubeadm's Corefile has this plugin.
+    // kubeadm's Corefile has the plugin `loop`.
     set_corefile(trial, &COREFILE.replace("errors", "errors\n    loop"))?;
     Ok(truth(
         &["dns-forwarding-loop"],
@@ -104,7 +104,7 @@ pub fn coredns_loop(trial: &Trial) -> Result<Truth> {
     ))
 }
 
-/// Starts a client whose name has never resolved.
+/// Starts a client that calls a name that never resolves, and waits for the first failure.
 fn start_unresolved(trial: &Trial, client: Value) -> Result<()> {
     let [client] = trial.scene.start([client])?;
     trial.scene.wait_for_log(&client, "unresolved").map(drop)

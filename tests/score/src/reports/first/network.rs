@@ -1,4 +1,4 @@
-//! The way between nodes, and the way out of the cluster.
+//! Faults on the path between nodes, and on the path out of the cluster.
 
 use anyhow::{Result, bail};
 use cluster::{
@@ -96,7 +96,7 @@ fn needs_tunnel(trial: &Trial) -> Result<()> {
     needs_ipv4(trial)
 }
 
-/// Until the end, the switch drops the packets from node to node that have this match of nftables.
+/// Makes the switch drop the packets between nodes that match this nftables expression, until the trial ends.
 fn drop_between_nodes(trial: &Trial, packets: &str) -> Result<()> {
     const TABLE: &str = "table bridge fault";
     let chain =
@@ -108,7 +108,7 @@ fn drop_between_nodes(trial: &Trial, packets: &str) -> Result<()> {
     )
 }
 
-/// The script that gives a node its tunnel over IPv4 as at the cluster's start, whether it has one or not.
+/// The script that restores a node's original tunnel over IPv4. It works whether or not the device exists.
 fn new_tunnel(layout: Layout, node: usize) -> String {
     let mac = |node: usize| format!("02:00:00:00:01:{node:02x}");
     let mut script = vec![

@@ -50,11 +50,11 @@ pub fn firewalld_reject(trial: &Trial) -> Result<Truth> {
 pub fn stale_kube_proxy(trial: &Trial) -> Result<Truth> {
     let old = start_traffic(trial)?;
     trial.later(|trial| {
-        // There must not be two, even if the first attempt to end it has failed.
+        // Kill it again in case the first attempt failed, so that two kube-proxies never run.
         trial.machine(CLIENT).kill_daemon("kube-proxy")?;
         trial.machine(CLIENT).revive_daemon("kube-proxy")
     });
-    // In the report, it lost the update in a panic and ran on. The rules are the same.
+    // In the report, kube-proxy lost the update in a panic and kept running. Killing it leaves the same rules.
     trial.machine(CLIENT).kill_daemon("kube-proxy")?;
     roll_out(trial, &old, objects::server("server-2", SERVER))?;
     Ok(truth(

@@ -90,7 +90,7 @@ pub fn roll_out(trial: &Trial, old: &Pod, mut new: Value) -> Result<Pod> {
     Ok(new)
 }
 
-/// Accepts connections at [`DATABASE`] until the end. The address is on the nodes' router, outside the cluster.
+/// Accepts connections at [`DATABASE`] until the trial ends. The address is on the nodes' router, outside the cluster.
 pub fn start_database(trial: &Trial) -> Result<()> {
     needs_ipv4(trial)?;
     let address = DATABASE.ip();

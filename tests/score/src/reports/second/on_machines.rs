@@ -34,7 +34,7 @@ fn restart(machine: &Machine, daemon: &str) -> Result<()> {
 pub fn forwarding_off(trial: &Trial) -> Result<Truth> {
     let (_, service) = trial.scene.server(SERVER)?;
     trial.connecting(CLIENT, service.tcp())?;
-    // Both belong to the node's network namespace.
+    // Both settings belong to the node's network namespace.
     let family = trial.scene.cluster.layout.primary();
     let setting = family.pick("ipv4/ip_forward", "ipv6/conf/all/forwarding");
     let set = |value: u8| format!("echo {value} >/proc/sys/net/{setting}");
@@ -73,7 +73,7 @@ pub fn stale_service_rules(trial: &Trial) -> Result<Truth> {
 /// The node lacks its masquerade rule, so a host outside the cluster gets the pod's address and has no route back.
 pub fn no_masquerade(trial: &Trial) -> Result<Truth> {
     let outside = trial.machine(CONTROL_PLANE);
-    // The daemon has the name of its first word.
+    // A daemon is named after the first word of its command, here `timeout`.
     outside.start_daemon(&format!(
         "timeout 600 {} cluster-workload stall --accept",
         build::cluster_tests().display()
