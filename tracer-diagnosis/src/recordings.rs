@@ -9,43 +9,6 @@ use tracer_model::snapshot::Snapshot;
 
 use super::evidence::Failure;
 
-/// Recordings of the cluster, each with its true cause. Most have failing lookups or wrong neighbour entries.
-pub const OF_CLUSTER: &[(&str, &str)] = &[
-    ("arp-replies-go-astray", "wrong-forwarding-entry"),
-    ("both-tables-full", "neighbour-table-full"),
-    ("bridge-entry-missing", "bridge-entry-missing"),
-    ("busy-connections-closed", "closed-before-answer"),
-    ("conntrack-entries-deleted", "conntrack-entry-missing"),
-    ("corefile-without-forward", "dns-server-error"),
-    ("dns-limit-in-flight", "dns-limit"),
-    ("dns-never-installed", "service-deleted"),
-    ("entry-fails-during-trace", "wrong-forwarding-entry"),
-    ("full-table-hits-replies", "neighbour-table-full"),
-    ("machines-in-pod-range", "masquerade-missing"),
-    ("masquerade-entry-deleted", "conntrack-entry-missing"),
-    ("masquerade-for-other-range", "masquerade-missing"),
-    ("old-mac-of-remote-pod", "wrong-mac-address"),
-    ("one-upstream-answers-empty", "dns-empty-answer"),
-    ("pinned-old-mac", "wrong-mac-address"),
-    ("pod-records-disabled", "pod-without-dns-record"),
-    ("replica-answers-empty", "dns-empty-answer"),
-    ("reply-lacks-entry", "next-hop-unreachable"),
-    ("search-domain-fails", "dns-server-error"),
-    ("server-ignores-zone", "dns-server-silent"),
-    ("server-refuses-source", "dns-server-error"),
-    ("solicitations-rejected", "neighbour-discovery-blocked"),
-    ("tunnel-entry-missing-for-replies", "tunnel-entry-missing"),
-    ("tunnel-entry-leads-elsewhere", "wrong-forwarding-entry"),
-    ("two-hosts-for-a-node", "duplicate-address"),
-    ("upstream-fails-beside-busy-cpus", "dns-upstream-truncates"),
-    ("upstream-fails-over-udp", "dns-upstream-error"),
-    ("upstream-slow-for-one-client", "dns-upstream-slow"),
-    ("upstream-throttles", "dns-limit"),
-    ("upstream-truncates", "dns-upstream-truncates"),
-    ("upstreams-disagree", "dns-upstreams-disagree"),
-    ("wrong-service-name", "pod-without-dns-record"),
-];
-
 fn folder() -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("recordings/node")
 }
@@ -55,7 +18,26 @@ pub fn cluster_folder() -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("recordings/cluster")
 }
 
-/// The names of all recordings, sorted.
+/// The recordings of all folders, sorted. Each has a name like `cluster/score/NAME`, and its path.
+pub fn all() -> Vec<(String, PathBuf)> {
+    let root = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("recordings");
+    let (mut folders, mut found) = (vec![root.clone()], Vec::new());
+    while let Some(folder) = folders.pop() {
+        for entry in fs::read_dir(folder).unwrap() {
+            let path = entry.unwrap().path();
+            let relative = path.strip_prefix(&root).unwrap().to_str().unwrap();
+            if let Some(name) = relative.trim_end_matches(".gz").strip_suffix(".recording") {
+                found.push((name.to_owned(), path));
+            } else if path.is_dir() {
+                folders.push(path);
+            }
+        }
+    }
+    found.sort_unstable();
+    found
+}
+
+/// The names of the recordings in the folder `node`, sorted.
 pub fn names() -> Vec<String> {
     let files = fs::read_dir(folder())
         .unwrap()

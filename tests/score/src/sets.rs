@@ -16,7 +16,7 @@ use xtask::{
 
 use crate::{
     commands, envoy, faults,
-    grade::{Grade, Outcome},
+    grade::{self, Grade, Outcome},
     lasting,
     platforms::{self, cilium, eks, eks_auto, k3s},
     reports,

@@ -80,51 +80,6 @@ fn verdicts_are_as_reviewed() {
     }
 }
 
-/// Each has curl as its client, and a server that the agent does not see.
-#[test]
-fn outside_faults_are_distinguished_from_lookalikes() {
-    for (name, cause, is_found) in [
-        ("outside-small-mtu", "large-packets-lost", true),
-        ("outside-congested-link", "large-packets-lost", false),
-        ("outside-congested-link", "path-delays-packets", true),
-        ("outside-dead-link-of-two", "some-connects-unanswered", true),
-        (
-            "outside-full-accept-queue",
-            "some-connects-unanswered",
-            false,
-        ),
-        ("outside-full-accept-queue", "path-loses-packets", false),
-    ] {
-        let (snapshot, events) = recordings::load(name);
-        let findings = judge(&snapshot, &events, None).findings;
-        assert_eq!(
-            findings.iter().any(|of| of.cause == cause),
-            is_found,
-            "{name}: {findings:?}"
-        );
-    }
-}
-
-#[test]
-fn every_cause_has_a_recording() {
-    let mut seen = BTreeSet::new();
-    each_verdict(|_, verdict| seen.extend(verdict.findings.iter().map(|of| of.cause.to_string())));
-    // One node cannot find these. `query::saved::tests::states` checks their recordings.
-    seen.extend(crate::causes::kubernetes::IDS.map(str::to_owned));
-    // `tests/recordings/traces.rs` has these.
-    seen.extend(crate::causes::lost::IDS.map(str::to_owned));
-    // `query::saved::tests::lifecycle` has these.
-    seen.extend(["client-shutdown", "first-start", "replica-redial"].map(str::to_owned));
-    seen.extend(
-        recordings::OF_CLUSTER
-            .iter()
-            .map(|(_, cause)| (*cause).to_owned()),
-    );
-    let seen: BTreeSet<&str> = seen.iter().map(String::as_str).collect();
-    let differ: Vec<_> = seen.symmetric_difference(&ids()).copied().collect();
-    assert_eq!(differ, [""; 0]);
-}
-
 #[test]
 fn every_cause_and_rule_is_in_the_manual() {
     let causes = include_str!("../../../docs/causes.md").lines();

@@ -1,16 +1,12 @@
 //! All recordings, each as a question with the whole evidence of its nodes.
 
-use std::{
-    collections::BTreeSet,
-    fs::{self, File},
-    path::{Path, PathBuf},
-    sync::LazyLock,
-};
+use std::{fs::File, path::Path, sync::LazyLock};
 
 use serde_json::{Value, json};
 use tracer_diagnosis::{
     Answer, Answers,
     query::saved::{self, Evidence},
+    recordings,
 };
 use tracer_model::{
     observation::Observation,
@@ -20,32 +16,10 @@ use tracer_model::{
 
 /// Each with the name of its file. One node is asked about itself, and a cluster what it was recorded for.
 pub static CASES: LazyLock<Vec<(String, Answers)>> = LazyLock::new(|| {
-    let all = files(&Path::new(env!("CARGO_MANIFEST_DIR")).join("recordings"));
+    let all = recordings::all();
     assert!(all.len() > 200, "{all:?}");
-    all.iter().map(|path| load(path)).collect()
+    all.iter().map(|(_, path)| load(path)).collect()
 });
-
-fn files(folder: &Path) -> BTreeSet<PathBuf> {
-    let paths = fs::read_dir(folder)
-        .unwrap()
-        .map(|entry| entry.unwrap().path());
-    let inside = |path: PathBuf| {
-        if path.is_dir() {
-            files(&path)
-        } else {
-            [path].into()
-        }
-    };
-    paths
-        .flat_map(inside)
-        .filter(|path| {
-            path.file_name()
-                .unwrap()
-                .to_string_lossy()
-                .contains(".recording")
-        })
-        .collect()
-}
 
 fn load(path: &Path) -> (String, Answers) {
     let name = path.file_name().unwrap().to_string_lossy().into_owned();

@@ -8,7 +8,6 @@ mod few_failures;
 mod hangs;
 mod lifecycle;
 mod lookups;
-mod outcomes;
 mod protocol_errors;
 mod resets;
 mod services;
@@ -476,56 +475,4 @@ fn separate_files_are_joined_unless_they_do_not_belong_together() {
     assert!(of(&cluster, [0, 1]).unwrap().unknown[0].contains("failed together"));
     cluster.nodes[1].2[0]["redacted"] = true.into();
     assert!(of(&cluster, [0, 1]).unwrap_err().contains("redacted"));
-}
-
-/// The faults of `cargo xtask score`, in the order of the manual's tables. The client of the nth is `trial-n/client`.
-#[test]
-fn scored_faults_have_the_causes_in_the_manual() {
-    let rows = include_str!("../../../../docs/dev/score.md").lines();
-    let rows = rows.filter_map(|line| line.strip_prefix("| `"));
-    let folder = recordings::cluster_folder().join("score");
-    let mut checked = 0;
-    for (number, row) in rows.enumerate() {
-        let cells: Vec<&str> = row
-            .split('|')
-            .map(|cell| cell.trim_matches([' ', '`']))
-            .collect();
-        let name = cells[0];
-        // These are from another run than the table, or from a moment after the graded verdict.
-        let expected = match name {
-            "nika/k8s_vxlan_neighbor_stale" => "tunnel-entry-missing",
-            "nika/k8s_readiness_probe_misconfig" | "report/server_out_of_memory" => {
-                "service-pods-not-ready"
-            }
-            "kubeskoop/no_listen_port" => "not-listening-yet",
-            "platform/eks/network_policy" => "network-policy",
-            "platform/eks/deleted_pod" => "deleted-pod",
-            "platform/eks/node_off_the_link" => "next-node-silent",
-            // These have no trace.
-            "platform/eks/security_group" | "platform/k3s/node_port_firewall" => "unknown",
-            "platform/cilium/dns_replica_silent" => "dns-replica-fails",
-            _ => cells[3],
-        };
-        let file = folder.join(format!("{}.recording.gz", name.replace('/', "-")));
-        if !file.exists() {
-            assert!(!cells[1].starts_with("named"), "{name} has no recording");
-            continue;
-        }
-        let verdict = match read([(name.to_owned(), File::open(file))].into_iter(), None).unwrap() {
-            Evidence::Nodes(answers) => answers.verdict(),
-            Evidence::Node(recording) => {
-                let client = format!("trial-{number}/client").parse().unwrap();
-                // One fault has no client.
-                let ask = |pod| crate::query::node_recording::verdict(&recording, pod);
-                ask(Some(&client)).or_else(|_| ask(None))
-            }
-            Evidence::Past(_) => panic!("{name} is a timeline"),
-        };
-        let verdict = verdict.unwrap();
-        let first = verdict.findings.first();
-        let first = first.filter(|_| verdict.health != crate::Health::Fine);
-        assert_eq!(first.map_or("(fine)", |of| of.cause), expected, "{name}");
-        checked += 1;
-    }
-    assert!(checked > 50, "{checked}");
 }

@@ -34,19 +34,13 @@ struct Replay {
 /// What an agent has: its history, the findings of its metrics, and the observations that it has kept.
 type Watched = (FindingHistory, Vec<OpenFinding>, Vec<PastObservation>);
 
-static ALL: LazyLock<Vec<Replay>> =
-    LazyLock::new(|| replays(recordings::cluster_folder().parent().unwrap()));
+static ALL: LazyLock<Vec<Replay>> = LazyLock::new(|| {
+    let all = recordings::all();
+    all.iter().map(|(_, path)| replay(path)).collect()
+});
 
-fn replays(path: &Path) -> Vec<Replay> {
-    if let Ok(folder) = fs::read_dir(path) {
-        return folder
-            .flat_map(|file| replays(&file.unwrap().path()))
-            .collect();
-    }
+fn replay(path: &Path) -> Replay {
     let name = path.file_name().unwrap().to_str().unwrap().to_owned();
-    if !name.contains(".recording") {
-        return Vec::new();
-    }
     let answers =
         match files::read([(name.clone(), fs::File::open(path))].into_iter(), None).unwrap() {
             files::Evidence::Nodes(answers) => answers,
@@ -57,11 +51,11 @@ fn replays(path: &Path) -> Vec<Replay> {
             files::Evidence::Past(_) => panic!("{name} is a timeline"),
         };
     let histories = answers.observations.iter().map(watch).collect();
-    vec![Replay {
+    Replay {
         name,
         answers,
         histories,
-    }]
+    }
 }
 
 /// An agent looks at the same evidence until it has recorded its findings.

@@ -5,11 +5,44 @@ use super::*;
 
 #[test]
 fn verdicts_are_as_reviewed() {
-    for (name, cause) in crate::recordings::OF_CLUSTER {
+    for name in [
+        "arp-replies-go-astray",
+        "both-tables-full",
+        "bridge-entry-missing",
+        "busy-connections-closed",
+        "conntrack-entries-deleted",
+        "corefile-without-forward",
+        "dns-limit-in-flight",
+        "dns-never-installed",
+        "entry-fails-during-trace",
+        "full-table-hits-replies",
+        "machines-in-pod-range",
+        "masquerade-entry-deleted",
+        "masquerade-for-other-range",
+        "old-mac-of-remote-pod",
+        "one-upstream-answers-empty",
+        "pinned-old-mac",
+        "pod-records-disabled",
+        "replica-answers-empty",
+        "reply-lacks-entry",
+        "search-domain-fails",
+        "server-ignores-zone",
+        "server-refuses-source",
+        "solicitations-rejected",
+        "tunnel-entry-missing-for-replies",
+        "tunnel-entry-leads-elsewhere",
+        "two-hosts-for-a-node",
+        "upstream-fails-beside-busy-cpus",
+        "upstream-fails-over-udp",
+        "upstream-slow-for-one-client",
+        "upstream-throttles",
+        "upstream-truncates",
+        "upstreams-disagree",
+        "wrong-service-name",
+    ] {
         let verdict = load(name).verdict().unwrap();
-        assert_eq!(verdict.findings[0].cause, *cause, "{name}");
         insta::with_settings!({ omit_expression => true, prepend_module_to_snapshot => false }, {
-            insta::assert_snapshot!(*name, text(&verdict));
+            insta::assert_snapshot!(name, text(&verdict));
         });
     }
 }

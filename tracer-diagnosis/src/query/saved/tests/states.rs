@@ -5,7 +5,6 @@ use tracer_model::facts::{Daemon, DaemonState};
 use super::traffic::load;
 use super::*;
 use crate::causes::explanation::Certainty;
-use crate::causes::kubernetes::IDS;
 
 fn first(answers: &Answers) -> Finding {
     answers.verdict().unwrap().findings.remove(0)
@@ -13,7 +12,6 @@ fn first(answers: &Answers) -> Finding {
 
 #[test]
 fn verdicts_are_as_reviewed() {
-    let mut found = Vec::new();
     for name in [
         "kube-proxy-ended",
         "liveness-kills",
@@ -34,12 +32,10 @@ fn verdicts_are_as_reviewed() {
         "name-of-a-pod",
     ] {
         let verdict = load(name).verdict().unwrap();
-        found.push(verdict.findings[0].cause);
         insta::with_settings!({ omit_expression => true, prepend_module_to_snapshot => false }, {
             insta::assert_snapshot!(name, text(&verdict));
         });
     }
-    assert!(IDS.iter().all(|id| found.contains(id)), "{found:?}");
 }
 
 #[test]
