@@ -46,6 +46,22 @@ fn a_rule_and_a_policy_of_nftables_are_named() {
     });
 }
 
+/// tracer does not know the packet's mark, so it cannot tell whether the first chain accepts it.
+#[test]
+fn a_rule_behind_a_verdict_map_with_an_unknown_key_is_named() {
+    replay(["cart", "api"], |case, [cart, api]| {
+        let (table, other) = (case.pick("four", "six"), case.pick("ipv6", "ipv4"));
+        let _rules = Rules::named(case.node, table, &format!(
+            "chain early {{ type filter hook forward priority 0; policy drop; meta mark vmap {{ 0 : accept }}; }}
+             chain late {{ type filter hook forward priority 1; meta nfproto {other} accept; tcp dport 80 counter drop; }}"
+        ));
+        let rule = format!("by rule 2 of chain late in table {table} (nftables).");
+        case.expect_after(cart, &[FIREWALL, &rule], || {
+            cart.call(3, api.at(80), TIMEOUT);
+        });
+    });
+}
+
 /// A mark decides between two rules, so only their counters tell them apart.
 fn rules_of_iptables_are_named(back_end: &str, shown: &str) {
     replay(["cart", "web", "api"], |case, [cart, web, api]| {

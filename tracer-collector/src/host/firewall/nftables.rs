@@ -6,7 +6,7 @@ use std::{collections::HashMap, io, path::Path};
 use netlink_packet_core::DefaultNla;
 
 use super::{
-    rules::{Base, Chain, Expression, Rule, Ruleset, Source, Tool, Verdict},
+    rules::{Base, Chain, Expression, Output, Rule, Ruleset, Source, Tool, Verdict},
     xtables,
 };
 use crate::host::netlink::{Question, attributes, bytes, c_text, nested, text, value};
@@ -236,7 +236,10 @@ fn known(kind: &str, data: &[u8], sets: &HashMap<String, usize>) -> Option<Expre
                 register: register(2)?,
                 length: *sets.get(&set)?,
                 set,
-                to: number(data, 3).map(|_| register(3)),
+                output: match number(data, 3) {
+                    None => Output::Nothing,
+                    Some(_) => register(3).map_or(Output::Verdict, Output::Register),
+                },
                 is_inverted: number(data, 5).is_some_and(|flags| flags & 1 != 0),
             })
         }
@@ -260,19 +263,23 @@ fn verdict(data: &[u8]) -> Option<Verdict> {
     }
 }
 
-/// Looks up a key in a set. `None` if the lookup failed, and `Some(None)` if the set lacks the key. Otherwise the innermost
-/// option is the element's verdict, if it has one.
-#[expect(clippy::option_option, reason = "each level is described")]
-pub(super) fn element(
-    ruleset: &Ruleset,
-    set: &str,
-    key: Vec<u8>,
-) -> Option<Option<Option<Verdict>>> {
+/// The result of looking up a key in a set.
+pub(super) enum Element {
+    /// In a verdict map, it has a verdict.
+    Found(Option<Verdict>),
+    Missing,
+    /// The key is not known, or the kernel did not answer.
+    Unknown,
+}
+
+/// Asks the kernel for the element of a set with this key.
+pub(super) fn element(ruleset: &Ruleset, set: &str, key: Vec<u8>) -> Element {
     let element = nested(1, &[nested(1, &[DefaultNla::new(1, key)])]);
     let asked = vec![name(1, &ruleset.table), name(2, set), nested(3, &[element])];
     let question = Question::netfilter(SUBSYSTEM, GET_ELEMENT, ruleset.family, asked);
     match question.first(|_, answer| verdict(value(value(value(answer, 3)?, 1)?, 2)?)) {
-        Ok(verdict) => Some(Some(verdict)),
-        Err(error) => (error.kind() == io::ErrorKind::NotFound).then_some(None),
+        Ok(verdict) => Element::Found(verdict),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Element::Missing,
+        Err(_) => Element::Unknown,
     }
 }

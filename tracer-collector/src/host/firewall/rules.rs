@@ -122,18 +122,28 @@ pub(super) enum Expression {
         ranges: Vec<RangeInclusive<Vec<u8>>>,
         is_inverted: bool,
     },
-    /// Goes on if a set has the key. For a map, `to` is the register that it loads, or `Some(None)` if it gives a verdict.
-    #[expect(clippy::option_option, reason = "the verdict has no offset")]
+    /// Goes on if a set has the key.
     Lookup {
         register: usize,
         set: String,
         length: usize,
-        to: Option<Option<usize>>,
+        output: Output,
         is_inverted: bool,
     },
     /// A condition that cannot be checked.
     Unknown,
     Verdict(Verdict),
+}
+
+/// What a lookup does with the element that it has found.
+#[derive(Hash)]
+pub(super) enum Output {
+    /// A plain set has only keys.
+    Nothing,
+    /// A map loads the element's value into this register.
+    Register(usize),
+    /// A verdict map ends the rule with the element's verdict.
+    Verdict,
 }
 
 impl Expression {

@@ -2,9 +2,9 @@
 //! both ways.
 
 use super::{
-    nftables,
+    nftables::{self, Element},
     packet::{Bytes, Packet, known},
-    rules::{Culprit, Expression, Rule, Ruleset, Source, Verdict},
+    rules::{Culprit, Expression, Output, Rule, Ruleset, Source, Verdict},
 };
 use crate::host::netlink::octets;
 
@@ -68,7 +68,11 @@ struct Walk<'a> {
 
 impl Walk<'_> {
     fn note(&mut self, culprit: Culprit, is_certain: bool, packets: Option<u64>) {
-        match self.found.iter_mut().find(|of| of.culprit == culprit) {
+        match self
+            .found
+            .iter_mut()
+            .find(|suspect| suspect.culprit == culprit)
+        {
             Some(known) => known.is_certain |= is_certain,
             None => self.found.push(Suspect {
                 culprit,
@@ -156,20 +160,29 @@ impl Walk<'_> {
                     register,
                     set,
                     length,
-                    to,
+                    output,
                     is_inverted,
                 } => {
                     self.lookups += 1;
                     let key = registers
                         .get(*register, *length)
                         .filter(|_| self.lookups <= MOST_LOOKUPS);
-                    let element = key.and_then(|key| nftables::element(ruleset, set, key));
-                    match (to, element) {
-                        (Some(None), Some(element)) => return Some((element??, is_certain)),
-                        (_, element) => {
-                            to.flatten().inspect(|to| registers.store(*to, None, None));
-                            element.map(|element| element.is_some() != *is_inverted)
+                    let element =
+                        key.map_or(Element::Unknown, |key| nftables::element(ruleset, set, key));
+                    if let Output::Register(to) = output {
+                        registers.store(*to, None, None);
+                    }
+                    match (output, element) {
+                        (Output::Verdict, Element::Found(verdict)) => {
+                            return Some((verdict?, is_certain));
                         }
+                        // The map may accept the packet, so later chains must be walked too.
+                        (Output::Verdict, Element::Unknown) => {
+                            return Some((Verdict::Accept, false));
+                        }
+                        (_, Element::Found(_)) => Some(!is_inverted),
+                        (_, Element::Missing) => Some(*is_inverted),
+                        (_, Element::Unknown) => None,
                     }
                 }
                 Expression::Unknown => None,
