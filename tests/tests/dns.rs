@@ -1,14 +1,15 @@
 //! Hook `dns`: lookups of several clients, and tracer's outcomes and causes are what they saw.
 
 use std::net::{IpAddr, UdpSocket};
-use std::time::{Duration, Instant};
+use std::thread;
+use std::time::Duration;
 
 use tests::dns::packet::{QUERY, STATUS, parse, query};
 use tests::dns::truth::{check_node, compare};
 use tests::dns::{A, AAAA, Client, Lookup, Server, Tally};
 use tests::neigh::FIRST_SILENT;
 use tests::netns::Pod;
-use tests::wait::{ensure, is_emulated};
+use tests::wait::{ensure, is_emulated, patient};
 use tests::{Agent, Family, Lab, eventually};
 
 /// As long as the agent's, so that both judge alike; answers come at once or half a second late.
@@ -208,13 +209,13 @@ fn outcomes_are_what_the_clients_saw() {
     agent.stop_cleanly();
 }
 
-/// Sends these queries from one socket under one id, each so long after the one before, then counts the answers that
-/// come in `listen`.
+/// Sends these queries from one socket under one id, each so long after the one before. Then waits for so many answers, and
+/// returns their names.
 fn dialogue(
     pod: &Pod,
     id: u16,
     queries: &[(Duration, &str, IpAddr)],
-    listen: Duration,
+    answers: usize,
 ) -> Vec<String> {
     let family = if queries[0].2.is_ipv4() {
         Family::V4
@@ -224,30 +225,25 @@ fn dialogue(
     let from = pod.address(family);
     pod.netns.run(|| {
         let socket = UdpSocket::bind((from, 0)).expect("pod has its address");
-        let mut names = Vec::new();
-        let mut receive_until = |end: Instant| {
-            while let Some(left) = end
-                .checked_duration_since(Instant::now())
-                .filter(|d| !d.is_zero())
-            {
-                socket.set_read_timeout(Some(left)).expect("timeout is set");
-                let mut buffer = [0; 1500];
-                if let Ok(length) = socket.recv(&mut buffer) {
-                    names.push(parse(&buffer[..length]).expect("the server sends DNS").name);
-                }
-            }
-        };
-        let mut last = Instant::now();
         for (after, name, server) in queries {
-            receive_until(last + *after);
+            // The pause is the input of the test.
+            thread::sleep(*after);
             let bytes = query(id, QUERY, name, A);
             socket
                 .send_to(&bytes, (*server, 53))
                 .expect("query is sent");
-            last = Instant::now(); // a busy machine may be late
         }
-        receive_until(last + listen);
-        names
+        // A busy machine can keep this thread or the server's from running for hundreds of milliseconds.
+        let deadline = patient(Duration::from_secs(10));
+        socket
+            .set_read_timeout(Some(deadline))
+            .expect("timeout is set");
+        let receive = |_| {
+            let mut buffer = [0; 1500];
+            let length = socket.recv(&mut buffer).expect("the server answers");
+            parse(&buffer[..length]).expect("the server sends DNS").name
+        };
+        (0..answers).map(receive).collect()
     })
 }
 
@@ -277,31 +273,31 @@ fn reused_socket_and_query_id_give_the_right_lookup_count() {
         unmatched,
     };
 
-    let (mut tallies, listen) = (Vec::new(), Duration::from_millis(300));
+    let mut tallies = Vec::new();
     // Sent again before the deadline: one lookup, two queries.
     let queries = [
         (after_ms(0), "second.test", server(retry)),
         (after_ms(400), "second.test", server(retry)),
     ];
-    assert_eq!(dialogue(retry, 1, &queries, listen), ["second.test"]);
+    assert_eq!(dialogue(retry, 1, &queries, 1), ["second.test"]);
     tallies.push((retry, ended(2, &[("noerror", 1)], 0)));
     // Sent again after it: the first has timed out, the second is a lookup of its own.
     let queries = [
         (after_ms(0), "second.test", server(after)),
         (after_ms(1300), "second.test", server(after)),
     ];
-    assert_eq!(dialogue(after, 1, &queries, listen), ["second.test"]);
+    assert_eq!(dialogue(after, 1, &queries, 1), ["second.test"]);
     tallies.push((after, ended(2, &[("noerror", 1), ("timeout", 1)], 0)));
     // As glibc with three attempts: each just after the one before is over, the last is answered.
     let queries = [0, 1010, 1010].map(|ms| (after_ms(ms), "third.test", server(thrice)));
-    assert_eq!(dialogue(thrice, 1, &queries, listen), ["third.test"]);
+    assert_eq!(dialogue(thrice, 1, &queries, 1), ["third.test"]);
     tallies.push((thrice, ended(3, &[("noerror", 1), ("timeout", 2)], 0)));
     // Another question under the same id: the first is given up.
     let queries = [
         (after_ms(0), "drop.test", server(other)),
         (after_ms(100), "ok.test", server(other)),
     ];
-    assert_eq!(dialogue(other, 1, &queries, listen), ["ok.test"]);
+    assert_eq!(dialogue(other, 1, &queries, 1), ["ok.test"]);
     tallies.push((other, ended(2, &[("noerror", 1), ("timeout", 1)], 0)));
     // All servers asked at once, as musl does: the first answer ends it, the second is one too many.
     let second = all.neighbour(Family::V4, 3);
@@ -309,7 +305,7 @@ fn reused_socket_and_query_id_give_the_right_lookup_count() {
         (after_ms(0), "late-100.test", server(all)),
         (after_ms(0), "late-100.test", second),
     ];
-    assert_eq!(dialogue(all, 1, &queries, listen).len(), 2);
+    assert_eq!(dialogue(all, 1, &queries, 2).len(), 2);
     tallies.push((all, ended(2, &[("noerror", 1)], 1)));
     // The first has answered before the second is asked, as a server nearby does: still one lookup.
     let second = quick.neighbour(Family::V4, 3);
@@ -317,7 +313,7 @@ fn reused_socket_and_query_id_give_the_right_lookup_count() {
         (after_ms(0), "ok.test", server(quick)),
         (after_ms(50), "ok.test", second),
     ];
-    assert_eq!(dialogue(quick, 1, &queries, listen).len(), 2);
+    assert_eq!(dialogue(quick, 1, &queries, 2).len(), 2);
     tallies.push((quick, ended(2, &[("noerror", 1)], 1)));
     // The second never answers, or too late for a socket that is closed by then: no failure.
     let queries = [
@@ -328,7 +324,7 @@ fn reused_socket_and_query_id_give_the_right_lookup_count() {
             closed.neighbour(Family::V4, FIRST_SILENT),
         ),
     ];
-    assert_eq!(dialogue(closed, 1, &queries, listen), ["ok.test"]);
+    assert_eq!(dialogue(closed, 1, &queries, 1), ["ok.test"]);
     tallies.push((closed, ended(2, &[("noerror", 1)], 0)));
 
     eventually(Duration::from_secs(5), || {
