@@ -16,7 +16,12 @@ use crate::process::{
     Collected, Ended, Reaped, collect, run, tracer, tracer_path, without_settings,
 };
 use crate::recordings;
-use crate::wait::{ensure, eventually, patient};
+use crate::wait::{ensure, eventually};
+
+/// An agent that needs longer to start or to stop hangs. Both compute for seconds, and get a third of a CPU or less while
+/// tests run side by side: the verifier needs up to 7 s in the modes for older kernels, and a stop judges all recent
+/// events once more. `agent::signals_stop_the_agent_without_leftovers` checks that an idle agent stops at once.
+const HANGS: Duration = Duration::from_mins(1);
 
 /// A running agent; killed on drop.
 #[derive(Debug)]
@@ -29,7 +34,7 @@ pub struct Agent {
 
 impl Agent {
     /// Starts one with these arguments more and waits until it is ready; panics with what it said
-    /// if it ends or is not ready within 15 s.
+    /// if it ends or hangs.
     pub fn start(arguments: &[&str]) -> Self {
         let arguments = [&["--node", "lab"], arguments].concat();
         let mut agent = Self::launch(&[], &arguments);
@@ -69,7 +74,7 @@ impl Agent {
 
     /// Waits for `/readyz` and the line on stderr that says so.
     pub fn wait_ready(&mut self) {
-        eventually(Duration::from_secs(15), || {
+        eventually(HANGS, || {
             let stderr = self.stderr();
             let ended = self.child.0.try_wait().expect("child can be waited for");
             assert!(
@@ -197,7 +202,7 @@ impl Agent {
     pub fn stop(&mut self, signal: Signal) -> (ExitStatus, Duration) {
         let asked = Instant::now();
         self.child.signal(signal);
-        let status = self.child.wait(Duration::from_secs(10));
+        let status = self.child.wait(HANGS);
         (status, asked.elapsed())
     }
 
@@ -213,15 +218,11 @@ impl Agent {
         recordings::save(&self.socket(), name);
     }
 
-    /// Saves a recording, stops it and panics unless that was clean and quick.
+    /// Saves a recording, stops it and panics unless that was clean.
     pub fn stop_cleanly(mut self) {
         self.save_recording(None);
-        let (status, took) = self.stop(Signal::TERM);
+        let (status, _) = self.stop(Signal::TERM);
         assert!(status.success(), "{status}; it said:\n{}", self.stderr());
-        assert!(
-            took < patient(Duration::from_secs(5)),
-            "stopping took {took:?}"
-        );
     }
 }
 
