@@ -165,11 +165,13 @@ pub fn check(without: &str, found: &Instructions) {
         skip("kernels before 5.16 do not report the verifier's steps");
         return;
     }
-    // Stand-ins are tried on kernels that they are not for, of which 6.1 takes more than half.
-    let most = if without.is_empty() {
-        LIMIT / 2
-    } else {
-        LIMIT / 4 * 3
+    // The modes for older kernels need a margin only on kernels up to 6.1, the closest to those that use them. Later
+    // verifiers need more steps for them, and there the record shows what grows.
+    let is_old = numbers(&series).is_some_and(|(version, _)| version <= (6, 1));
+    let most = match (without, is_old) {
+        ("", _) => LIMIT / 2,
+        (_, true) => LIMIT / 4 * 3,
+        (_, false) => LIMIT,
     };
     for (program, instructions) in found {
         assert!(*instructions < most, "{program}: {instructions}");

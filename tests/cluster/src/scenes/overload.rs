@@ -57,12 +57,14 @@ fn play(scene: &Scene, file: &Path) -> Result<()> {
         "for _ in $(seq $(nproc)); do timeout 300 sh -c 'while :; do :; done' & done; echo busy",
     );
     batch["spec"]["containers"][0]["resources"]["requests"]["cpu"] = "200m".into();
+    // With cgroups of version 1, the peak shows the limit. Linux 6.18 counts no failure if swap has the same limit.
     let mut reader = pod(
         "reader",
         NODE,
         "timeout 300 sh -c 'while :; do dd if=/large of=/dev/null bs=1M 2>/dev/null; done' &
          cd /sys/fs/cgroup
-         until grep -Eqs '^(max )?[1-9]' memory/memory.failcnt memory/memory.memsw.failcnt memory.events; do sleep 1; done
+         until grep -qs '^max [1-9]' memory.events || grep -qsxf memory/memory.limit_in_bytes memory/memory.max_usage_in_bytes
+         do sleep 1; done
          echo at the limit",
     );
     reader["spec"]["volumes"] =
