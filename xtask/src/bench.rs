@@ -139,7 +139,15 @@ pub fn run(subject: Option<Subject>, output: Output) -> Result<()> {
         let mut cargo = sh::cargo();
         cargo
             .envs(binary.iter().map(|binary| ("TRACER_BIN", binary)))
-            .args(["bench", "--quiet", "--package", package, "--bench", bench])
+            .args([
+                "bench",
+                build::SHIPPED,
+                "--quiet",
+                "--package",
+                package,
+                "--bench",
+                bench,
+            ])
             .args(["--", &format!("--output={output}")]);
         let mut name = bench;
         if matches!(subject, Subject::Nginx) {

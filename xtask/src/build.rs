@@ -13,10 +13,14 @@ use crate::{arch::Arch, ebpf, setup::cross, sh};
 
 /// The profile for a first look.
 const QUICK: &str = "quick";
+/// Makes cargo optimize the profiles `release` and `bench` fully. Cargo must run in the repository's root.
+pub const SHIPPED: &str = "--config=.cargo/shipped.toml";
 /// The package and the binary of the kubectl plugin.
 pub const PLUGIN: &str = "kubectl-tracer";
 /// The binary with the cluster's tests.
 const CLUSTER_TESTS: &str = "cluster-tests";
+/// The binary of `cargo xtask score`.
+const SCORE: &str = "score";
 
 #[derive(Args)]
 pub struct Options {
@@ -120,6 +124,12 @@ pub fn build_cluster_tests() -> Result<PathBuf> {
     build_only(CLUSTER_TESTS).map(|()| cluster_tests())
 }
 
+/// Also builds the cluster's tests, because that binary is process 1 of each node, and the workload of most pods.
+pub fn build_score() -> Result<PathBuf> {
+    build_cluster_tests()?;
+    build_only(SCORE).map(|()| sh::target().join("debug").join(SCORE))
+}
+
 pub fn cluster_tests() -> PathBuf {
     sh::target().join("debug").join(CLUSTER_TESTS)
 }
@@ -139,6 +149,7 @@ fn build_binary(arch: Arch, profile: &str, binary: &Path) -> Result<()> {
     let mut cargo = cross::cargo(arch);
     cargo.args([
         "rustc",
+        SHIPPED,
         "--package",
         "tracer",
         "--bin",

@@ -1,4 +1,4 @@
-//! Starts the program with the cluster's tests (`tests/cluster`).
+//! Starts the cluster's tests (`tests/cluster`) and the score (`tests/score`).
 
 use std::{
     ffi::{OsStr, OsString},
@@ -15,7 +15,7 @@ use crate::{
     sh,
 };
 
-/// That program reads the arguments, including `--help`.
+/// The started program reads the arguments, including `--help`.
 #[derive(Args)]
 #[command(disable_help_flag = true)]
 pub struct Arguments {
@@ -23,11 +23,24 @@ pub struct Arguments {
     pub all: Vec<OsString>,
 }
 
-/// Builds the program, and replaces this process with it, so that signals reach it.
+/// Builds the cluster's tests, and runs one of their verbs.
 pub fn run(verb: &str, arguments: &[impl AsRef<OsStr>]) -> Result<()> {
-    let mut command = Command::new(build::build_cluster_tests()?);
-    let error = command.arg(verb).args(arguments).exec();
-    Err(error).with_context(|| format!("failed to start `{}`", sh::shown(&command)))
+    exec(
+        Command::new(build::build_cluster_tests()?)
+            .arg(verb)
+            .args(arguments),
+    )
+}
+
+/// Builds the score, and runs it.
+pub fn score(arguments: &Arguments) -> Result<()> {
+    exec(Command::new(build::build_score()?).args(&arguments.all))
+}
+
+/// Replaces this process with the command, so that signals reach it.
+fn exec(command: &mut Command) -> Result<()> {
+    let error = command.exec();
+    Err(error).with_context(|| format!("failed to start `{}`", sh::shown(command)))
 }
 
 /// Two lists of scene names, as the results show them: the scenes that need a quiet machine, and all others.

@@ -108,7 +108,7 @@ fn main() -> ExitCode {
         Verb::Soak(options) => soak::run(&options),
         Verb::Fuzz(options) => fuzz::run(&options),
         Verb::Cluster(arguments) => cluster::run("cluster", &arguments.all),
-        Verb::Score(arguments) => cluster::run("score", &arguments.all),
+        Verb::Score(arguments) => cluster::score(&arguments),
         Verb::Verdicts(options) => verdicts::run(&options),
         Verb::Dist(wanted) => dist::run(&wanted),
         Verb::Publish(options) => dist::publish::run(&options),

@@ -6,7 +6,7 @@ pub mod agent;
 pub mod api;
 mod ask;
 mod cgroups;
-mod chart;
+pub mod chart;
 mod control_plane;
 pub mod coredns;
 pub mod evidence;
@@ -23,7 +23,7 @@ pub mod network;
 mod node;
 pub mod objects;
 pub mod paste;
-mod pki;
+pub mod pki;
 pub mod places;
 pub mod platforms;
 mod policy_standin;
@@ -43,7 +43,8 @@ use std::{
 
 use anyhow::{Context as _, Result, ensure};
 use clap::Args;
-use tests::{http, metrics, wait};
+pub use tests::wait;
+use tests::{http, metrics};
 use xtask::{arch::Arch, build, setup::cluster_programs as programs, sh, tests_lock};
 
 use self::{

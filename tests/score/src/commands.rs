@@ -10,10 +10,12 @@ use cluster::{
     api::{elements, text},
     lifeline,
     paste::paste,
-    programs::tool,
 };
 use serde_json::Value;
-use xtask::{setup::Tool, sh};
+use xtask::{
+    setup::{Tool, cluster_programs::tool},
+    sh,
+};
 
 use super::{
     grade::{End, Outcome, Tried},

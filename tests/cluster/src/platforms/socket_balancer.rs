@@ -7,9 +7,9 @@ use std::{
     sync::{Mutex, MutexGuard, PoisonError},
 };
 
+use ::tests::balancer_program::{Verdict, program};
 use anyhow::{Context as _, Result, ensure};
 use serde_json::Value;
-use tests::balancer_program::{Verdict, program};
 use xtask::disk;
 
 use crate::{

@@ -13,7 +13,6 @@ use crate::{
     workload::{TCP_PORT, calls, serve},
 };
 
-/// Its agent has just been replaced, so it may create Events at once.
 const NODE: usize = 3;
 const STALL: &str = "xtask cluster-workload stall";
 

@@ -6,7 +6,7 @@ use anyhow::{Context as _, Result};
 
 use super::platform::{Os, Platform};
 use crate::{
-    build::PLUGIN,
+    build::{PLUGIN, SHIPPED},
     disk,
     dist::licenses::{self, Library},
     setup::{cross, zig::Zig},
@@ -66,6 +66,7 @@ impl Toolchain {
         let Self { platform, zig, .. } = self;
         let arguments = [
             "--locked",
+            SHIPPED,
             "--package",
             PLUGIN,
             "--bin",

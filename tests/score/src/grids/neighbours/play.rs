@@ -54,7 +54,7 @@ impl Player<'_, '_> {
             match trial {
                 Ok(trial) => trials.push(trial),
                 Err(error) => {
-                    outcomes.push((cell.name(), Outcome::without_verdict(Grade::NotRun, &error)))
+                    outcomes.push((cell.name(), Outcome::without_verdict(Grade::NotRun, &error)));
                 }
             }
         }

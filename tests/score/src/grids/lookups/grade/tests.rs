@@ -33,7 +33,7 @@ fn grade(truth: &Truth, cause: &str, headline: &str, only: &[(&str, &str)]) -> G
     let entry = |(by, name): &(&str, &str)| json!({"by": by, "names": [name], "text": name});
     let only: Vec<Value> = only.iter().map(entry).collect();
     let finding = json!({"cause": cause, "headline": headline, "why": "", "only": only});
-    Outcome::of(
+    outcome(
         &json!({"health": "warning", "findings": [finding]}).to_string(),
         truth,
     )
@@ -123,7 +123,7 @@ fn the_article_is_no_query_type() {
 fn any_warning_in_a_healthy_cell_is_a_false_alarm() {
     let (healthy, fine) = (Truth::default(), r#"{"health": "fine", "findings": []}"#);
     assert_eq!(grade(&healthy, "unknown", "", &[]), Grade::FalseAlarm);
-    assert_eq!(Outcome::of(fine, &healthy).grade, Grade::Quiet);
+    assert_eq!(outcome(fine, &healthy).grade, Grade::Quiet);
     let faulty = truth(Group::All, Effect::Delay, Producer::ByServer);
-    assert_eq!(Outcome::of(fine, &faulty).grade, Grade::Silent);
+    assert_eq!(outcome(fine, &faulty).grade, Grade::Silent);
 }
