@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use rustix::process::setpriority_process;
+use rustix::process::{Pid, Signal, kill_process, setpriority_process};
 use rustix::thread::gettid;
 use tests::host::HostLock;
 use tests::memory::{Growth, sockets};
@@ -17,6 +17,8 @@ use tests::{Agent, eventually};
 
 /// Connections that each service keeps, as documented.
 const KEPT: usize = 128;
+/// Connections that the kernel holds until the agent accepts them, as documented.
+const QUEUED: usize = 1024;
 /// How long it waits for a request's head, and for a reader.
 const PATIENCE: Duration = Duration::from_secs(10);
 
@@ -39,6 +41,7 @@ fn assert_usable(agent: &Agent, what: &str) {
             let metrics = agent.http("GET", "/metrics");
             let took = begun.elapsed();
             assert_eq!(metrics.status, 200, "{what}: {metrics:?}");
+            // In a flood, a scrape waits for the connections before it. That takes up to a second on a busy machine.
             assert!(took < PATIENCE / 2, "{what}: a scrape took {took:?}");
             assert_eq!(agent.api("GET", "/api/v1/snapshot").status, 200, "{what}");
         }
@@ -78,12 +81,12 @@ fn a_thousand_idle_connections_do_not_block_other_clients() {
     }
     let open = sockets(agent.pid()) - idle;
     assert!(open >= KEPT, "the lab failed: {open} connections");
-    // And while more keep coming, who leave again.
+    // Then a flood of clients that close at once. It fits into the accept queue, so that no scrape loses its SYN.
     let done = AtomicBool::new(false);
     let came = thread::scope(|scope| {
         let flood = scope.spawn(|| {
             let mut count = 0;
-            while !done.load(Ordering::Relaxed) {
+            while count < QUEUED - KEPT && !done.load(Ordering::Relaxed) {
                 let stream = TcpStream::connect(agent.listen()).expect("the agent accepts");
                 let _ = (&stream).write_all(said[count % said.len()].as_bytes());
                 let _ = UnixStream::connect(agent.socket()).expect("the agent accepts");
@@ -112,6 +115,21 @@ fn a_thousand_idle_connections_do_not_block_other_clients() {
     eprintln!("2,000 connections: {} kB more", grown >> 10);
     assert!(grown < 24 << 20, "{grown} bytes more");
     drop(tcp);
+    agent.stop_cleanly();
+}
+
+/// The kernel drops a SYN if the accept queue is full, and its client waits a second before it tries again.
+#[test]
+fn a_burst_of_connections_fits_into_the_accept_queue() {
+    let _lock = HostLock::take();
+    let agent = Agent::start(&[]);
+    let pid = Pid::from_raw(agent.pid().cast_signed()).expect("it is not 0");
+    kill_process(pid, Signal::STOP).expect("the agent runs");
+    let connect = |_: &usize| TcpStream::connect_timeout(&agent.listen(), PATIENCE / 2).is_ok();
+    let queued = (0..QUEUED).take_while(connect).count();
+    kill_process(pid, Signal::CONT).expect("the agent runs");
+    assert_eq!(queued, QUEUED);
+    assert_usable(&agent, "after a burst");
     agent.stop_cleanly();
 }
 

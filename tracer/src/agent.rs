@@ -70,7 +70,7 @@ pub async fn run(config: Config, log_format: LogFormat) -> Result<()> {
     } else {
         None
     };
-    let metrics = http::bind_metrics(config.listen).await?;
+    let metrics = http::bind_metrics(config.listen)?;
     let listen = metrics.local_addr().unwrap_or(config.listen);
     let api = http::bind_api(&config.api).await?;
     let findings = state.as_ref().map(StateDir::findings);

@@ -51,7 +51,7 @@ use crate::{
 /// Answers that are made at the same time. Other requests wait in their order, so that an answer is made once for two requests,
 /// and a client that gives up before its turn causes no work.
 const MAKERS: usize = 4;
-/// Connections that the kernel holds until they are accepted.
+/// Connections that the kernel holds until they are accepted. It drops the SYN of one more, whose client then waits a second.
 const BACKLOG: u32 = 1024;
 /// Most bytes of a trace's poll.
 const MAX_POLL: usize = 64 << 10;
@@ -92,35 +92,39 @@ impl Drop for SocketFile {
 
 /// Binds a TCP address. `[::]` serves both address families, whatever `net.ipv6.bindv6only` is. Where the kernel has no
 /// IPv6, it is `0.0.0.0`.
-async fn bind_tcp(address: SocketAddr) -> io::Result<TcpListener> {
-    if address.ip() != Ipv6Addr::UNSPECIFIED {
-        return TcpListener::bind(address).await;
-    }
+fn bind_tcp(address: SocketAddr) -> io::Result<TcpListener> {
     let has_no_ipv6 = |why: &io::Error| {
         matches!(
             Errno::from_io_error(why),
             Some(Errno::AFNOSUPPORT | Errno::ADDRNOTAVAIL)
         )
     };
-    match bind_both_families(address) {
-        Err(why) if has_no_ipv6(&why) => {
-            TcpListener::bind((Ipv4Addr::UNSPECIFIED, address.port())).await
+    match listen(address) {
+        Err(why) if address.ip() == Ipv6Addr::UNSPECIFIED && has_no_ipv6(&why) => {
+            listen((Ipv4Addr::UNSPECIFIED, address.port()).into())
         }
         bound => bound,
     }
 }
 
-fn bind_both_families(address: SocketAddr) -> io::Result<TcpListener> {
-    let socket = TcpSocket::new_v6()?;
-    sockopt::set_ipv6_v6only(&socket, false)?;
+/// Like [`TcpListener::bind`], whose backlog is only 128.
+fn listen(address: SocketAddr) -> io::Result<TcpListener> {
+    let socket = if address.is_ipv4() {
+        TcpSocket::new_v4()?
+    } else {
+        TcpSocket::new_v6()?
+    };
+    if address.ip() == Ipv6Addr::UNSPECIFIED {
+        sockopt::set_ipv6_v6only(&socket, false)?;
+    }
     socket.set_reuseaddr(true)?;
     socket.bind(address)?;
     socket.listen(BACKLOG)
 }
 
 /// Binds the metrics and health service.
-pub async fn bind_metrics(address: SocketAddr) -> Result<Listener> {
-    let listener = bind_tcp(address).await.with_context(|| {
+pub fn bind_metrics(address: SocketAddr) -> Result<Listener> {
+    let listener = bind_tcp(address).with_context(|| {
         format!("cannot listen on {address} for metrics: choose another address with --listen")
     })?;
     Ok(Listener::tcp(listener))
@@ -131,7 +135,7 @@ pub async fn bind_api(api: &Api) -> Result<Option<Listener>> {
     match api {
         Api::None => Ok(None),
         Api::Tcp(address) => {
-            let listener = bind_tcp(*address).await.with_context(|| {
+            let listener = bind_tcp(*address).with_context(|| {
                 format!("cannot listen on {address} for the API: choose another address with --api")
             })?;
             Ok(Some(Listener::tcp(listener)))
