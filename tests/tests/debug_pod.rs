@@ -3,6 +3,7 @@
 
 use std::fs;
 use std::io::Write as _;
+use std::path::PathBuf;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
@@ -10,9 +11,10 @@ use serde_json::{Value, json};
 use standin_apiserver::{NODE, StandinApiserver};
 use tests::containerd::Containerd;
 use tests::cri::Mount;
+use tests::host::is_sandboxed;
 use tests::wait::ensure;
 use tests::xtask::dist;
-use tests::{daemonset, eventually};
+use tests::{cgroup, daemonset, eventually};
 
 const PLUGIN: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../deploy/kubectl-tracer");
 const SOON: Duration = Duration::from_secs(20);
@@ -67,14 +69,22 @@ fn tracer_names_pods_in_a_debug_pod() {
 
     let mut spec = daemonset::container(&json!({"spec": {"template": pod}}), "lab", folder);
     assert_eq!(spec.mounts[0].of_node, "/");
-    // The lab's containerd has its socket elsewhere than a node's.
-    let socket = node.socket();
-    spec.mounts = vec![Mount {
-        inside: "/host/run/containerd".to_owned(),
-        of_node: socket.with_file_name("").display().to_string(),
+    // Only the parts of the node's files that the agent needs, because the lab's containerd has its socket in another place.
+    let mount = |inside: &str, of_node: PathBuf| Mount {
+        inside: inside.to_owned(),
+        of_node: of_node.display().to_string(),
         read_only: false,
         propagation: 0,
-    }];
+    };
+    spec.mounts = vec![
+        mount("/host/run/containerd", node.socket().with_file_name("")),
+        mount("/host/sys/fs/cgroup", cgroup::mount()),
+    ];
+    // The failures of other tests would use up the agent's event rate, and fill its store of events.
+    if is_sandboxed() {
+        let only_this_node = ("TRACER_SHARED_KERNEL".to_owned(), "on".to_owned());
+        spec.variables.push(only_this_node);
+    }
     let agent = node.run_image("tracer-debug", &image, &spec);
     // As its readiness probe does.
     eventually(SOON, || {
