@@ -7,8 +7,9 @@ use serde_json::Value;
 
 use crate::process::{Ended, run, tracer_path, without_settings};
 
-/// It loads every program; an emulated machine takes its time.
-const LIMIT: Duration = Duration::from_mins(2);
+/// A `doctor` that needs longer hangs. It loads every program, which takes 2 s of CPU time, and gets only a share of a CPU
+/// while tests run side by side.
+pub const LIMIT: Duration = Duration::from_mins(2);
 
 /// Its report.
 #[derive(Debug)]

@@ -11,7 +11,7 @@ use tests::dns::{A, Client, Lookup, Server};
 use tests::netns::Pod;
 use tests::process::{Reaped, run, tracer};
 use tests::wait::ensure;
-use tests::{Agent, Family, Lab, eventually};
+use tests::{Agent, Family, Lab, doctor, eventually};
 
 const LIMIT: Duration = Duration::from_secs(5);
 
@@ -187,8 +187,7 @@ fn a_closed_pipe_is_no_error(scene: &Scene) {
             .stdin(Stdio::null())
             .stdout(writer)
             .stderr(Stdio::null());
-        // `doctor` loads all BPF programs, so it gets the same time limit as a starting agent.
-        let status = Reaped(child.spawn().expect("tracer runs")).wait(3 * LIMIT);
+        let status = Reaped(child.spawn().expect("tracer runs")).wait(doctor::LIMIT);
         assert!(status.success(), "{arguments:?}: {status}");
     }
 }
@@ -251,9 +250,9 @@ fn top_once_shows_the_pod_and_its_failure(scene: &Scene) {
 fn doctor_accepts_this_node() {
     let _lock = tests::host::HostLock::take();
     let before = tests::leftovers::Leftovers::now();
-    let text = run(tracer().arg("doctor"), LIMIT);
+    let text = run(tracer().arg("doctor"), doctor::LIMIT);
     assert!(text.status.success(), "{text:#?}");
-    let json = run(tracer().args(["doctor", "--output", "json"]), LIMIT);
+    let json = run(tracer().args(["doctor", "--output", "json"]), doctor::LIMIT);
     assert!(json.status.success(), "{json:#?}");
     let value: Value = serde_json::from_str(&json.stdout).expect("it is JSON");
     assert!(value.is_object(), "{value}");

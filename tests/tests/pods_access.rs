@@ -190,7 +190,7 @@ fn output_of_a_failing_credential_program_is_never_shown() {
         });
         let mut doctor = tracer();
         doctor.arg("doctor").env("KUBECONFIG", &config);
-        let doctor = run(&mut doctor, Duration::from_secs(10));
+        let doctor = run(&mut doctor, tests::doctor::LIMIT);
         assert!(doctor.stdout.contains(why), "{doctor:#?}");
         let ready = agent.http("GET", "/readyz").body;
         let snapshot = agent.api("GET", "/api/v1/snapshot").body;
