@@ -22,8 +22,6 @@ pub mod query;
 pub mod recordings;
 pub mod render;
 pub mod symptoms;
-#[cfg(test)]
-mod tests;
 pub mod thresholds;
 pub mod timeline;
 pub mod verdict;

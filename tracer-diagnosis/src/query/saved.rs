@@ -136,6 +136,3 @@ pub fn of_bundle(bundle: &Bundle, question: Option<Answers>) -> Result<Evidence>
     }
     Ok(Evidence::Nodes(answers))
 }
-
-#[cfg(test)]
-mod tests;

@@ -22,7 +22,7 @@ pub mod trace;
 mod traffic;
 mod unread;
 mod upstream;
-pub(crate) mod verdict;
+pub mod verdict;
 mod waits;
 mod works;
 

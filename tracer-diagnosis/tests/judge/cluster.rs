@@ -1,0 +1,111 @@
+//! Questions about several nodes, with recordings of single ones. `saved` has those of a cluster.
+
+use tracer_diagnosis::{Answer, Answers, Health, Verdict, recordings, render::text::text};
+use tracer_model::{
+    observation::{LIMIT, Observation},
+    question::{Scope, Subject},
+    recording::Recording,
+};
+
+use super::recorded::{RECORDED, Recorded};
+
+fn load(name: &str) -> Recording {
+    let (snapshot, events) = recordings::text(name);
+    let count = events.lines().count();
+    let text = format!("{{\"tracer_recording\":1,\"events\":{count}}}\n{snapshot}\n{events}");
+    Recording::parse(&text).unwrap()
+}
+
+/// Each observation passes through its text, as between two agents.
+fn ask(subject: Subject, nodes: &[(&str, &Recording)]) -> Verdict {
+    let scope = Scope::from_iter([subject]);
+    let report = |(name, recording): &(&str, &Recording)| {
+        let (_, line) = Observation::with_line((*recording).clone(), &scope, LIMIT);
+        Answer {
+            name: (*name).to_owned(),
+            ..Answer::of(Observation::read(&line).unwrap())
+        }
+    };
+    let answers = Answers {
+        observations: nodes.iter().map(report).collect(),
+        scope,
+        were_asked_at_once: true,
+        ..Answers::default()
+    };
+    answers.verdict().unwrap()
+}
+
+#[test]
+fn one_node_alone_has_the_verdict_of_its_agent() {
+    for Recorded { name, verdicts, .. } in &*RECORDED {
+        let recording = load(name);
+        let snapshot = &recording.snapshot;
+        let pods = snapshot.pods.iter().take(3).map(Some);
+        for (pod, own) in std::iter::once(None).chain(pods).zip(verdicts) {
+            let subject = pod.map_or_else(
+                || Subject::Node(snapshot.node.clone()),
+                |pod| Subject::Pod(format!("{}/{}", pod.namespace, pod.pod)),
+            );
+            let joined = ask(subject, &[(&snapshot.node, &recording)]);
+            assert_eq!(text(&joined), text(own), "{name}");
+            assert_eq!(joined.sentences, own.sentences, "{name}");
+        }
+    }
+}
+
+#[test]
+fn each_incident_comes_first_among_healthy_nodes() {
+    let fine = load("fine");
+    for (name, cause) in [
+        ("overflow", "neighbour-table-full"),
+        ("deleted-pod", "deleted-pod"),
+        ("table-thrashes", "neighbour-table-thrashes"),
+    ] {
+        let verdict = ask(
+            Subject::All,
+            &[("a", &fine), ("b", &load(name)), ("c", &fine)],
+        );
+        let first = &verdict.findings[0];
+        assert_eq!(
+            (first.cause, first.cause_node.as_deref()),
+            (cause, Some("b"))
+        );
+    }
+}
+
+#[test]
+fn a_warning_on_one_node_does_not_hide_an_outage_on_another() {
+    let (fills, mut fails) = (load("table-fills"), load("deleted-pod"));
+    let verdict = ask(Subject::All, &[("a", &fills), ("b", &fails)]);
+    assert_eq!(verdict.health, Health::FailsElsewhere);
+    assert_eq!(verdict.findings[0].cause, "deleted-pod");
+
+    // Among many calls that succeed, the same failures are no outage.
+    for episode in &mut fails.snapshot.total.episodes {
+        episode.attempts += 1_000_000;
+        episode.recent_attempts += 1_000_000;
+    }
+    let verdict = ask(Subject::All, &[("a", &fills), ("b", &fails)]);
+    assert_eq!(verdict.health, Health::Warning);
+    assert_eq!(verdict.findings[1].cause, "deleted-pod");
+}
+
+#[test]
+fn the_same_fault_on_200_nodes_is_one_finding() {
+    let (full, scope) = (load("overflow"), Scope::from_iter([Subject::All]));
+    let alone = ask(Subject::All, &[("n", &full)]);
+    let observation = Observation::of(full, &scope, LIMIT);
+    let node = |number| Answer {
+        name: format!("n{number}"),
+        ..Answer::of(observation.clone())
+    };
+    let answers = Answers {
+        observations: (0..200).map(node).collect(),
+        scope,
+        ..Answers::default()
+    };
+    let findings = answers.verdict().unwrap().findings;
+    assert_eq!(findings.len(), alone.findings.len());
+    assert!(findings[0].hit[0].contains("on 200 nodes"), "{findings:#?}");
+    assert!(findings[0].hit.len() <= 7);
+}

@@ -1,0 +1,93 @@
+//! Short requests on connections that had an answer before.
+
+use tracer_diagnosis::Health;
+
+use super::{traffic::load, *};
+
+const MISSING: &str = "conntrack-entry-missing";
+const DELETED: &str = "pod=s880/deleted-64d898ffd7-sqfht";
+
+/// A program deleted conntrack entries, a firewall rejected requests, and a server lost its sockets. A fourth server reset
+/// each connection after the client's goodbye.
+#[test]
+fn stateless_resets_are_failures_and_a_reset_after_a_goodbye_is_not() {
+    let cluster = Cluster::load("short-requests-reset");
+    for (about, cause, words) in [
+        (DELETED, MISSING, "7 established"),
+        (
+            "pod=s880/rejected-d8979d9d8-24mw6",
+            "firewall-rule",
+            "node3",
+        ),
+        ("pod=s880/forgotten-548597bd65-jhq5c", "unknown", "ACK"),
+    ] {
+        let verdict = cluster.ask(about);
+        assert_eq!(causes(&verdict), [cause]);
+        assert!(text(&verdict).contains(words), "{}", text(&verdict));
+    }
+    let healthy = cluster.ask("pod=s880/goodbye-7777d44cdc-86dcb");
+    assert_eq!(healthy.health, Health::Fine);
+    assert!(!text(&healthy).contains("tried to reuse"));
+}
+
+#[test]
+fn conntrack_is_blamed_only_if_a_needed_entry_is_missing_and_the_reset_is_stateless() {
+    let cluster = Cluster::load("short-requests-reset");
+    for field in ["untracked", "stateless_reset"] {
+        let without = cluster.clone().events("node1", |event| {
+            event[field] = false.into();
+            true
+        });
+        assert_eq!(causes(&without.ask(DELETED)), ["unknown"], "{field}");
+    }
+    for data_path in [json!({"plugin": "cilium"}), json!({"ipvs": true})] {
+        let mut other = cluster.clone();
+        other.snapshot("node1")["node_facts"]["data_path"] = data_path;
+        assert_eq!(causes(&other.ask(DELETED)), ["unknown"]);
+    }
+}
+
+#[test]
+fn keepalives_are_suggested_only_if_the_lost_connections_were_idle() {
+    let mut cluster = Cluster::load("short-requests-reset");
+    cluster.snapshot("node1")["node_facts"]["last_connects"] =
+        json!([{"address": "10.96.189.176:7000", "time": "2027-01-01T09:54:19Z"}]);
+    for (idle_seconds, is_suggested) in [(0.5, false), (300.0, true)] {
+        let changed = cluster.clone().events("node1", |event| {
+            event["idle_seconds"] = idle_seconds.into();
+            true
+        });
+        let verdict = changed.ask(DELETED);
+        assert_eq!(causes(&verdict), [MISSING]);
+        let text = text(&verdict);
+        assert_eq!(text.contains("keepalives"), is_suggested, "{text}");
+    }
+}
+
+/// A network plugin may delete the entries of a pod that it removes.
+#[test]
+fn entries_that_go_missing_when_their_pod_is_deleted_are_no_fault() {
+    let mut cluster = Cluster::load("short-requests-reset").events("node1", |event| {
+        if event["untracked"] == true {
+            event["time"] = "2027-01-01T09:54:10Z".into();
+        }
+        true
+    });
+    assert_eq!(causes(&cluster.ask(DELETED)), [MISSING]);
+    for (deleted, health) in [
+        ("09:54:09", Health::Fine),
+        ("09:54:19", Health::FailsElsewhere),
+    ] {
+        cluster.snapshot("node1")["node_facts"]["lifecycle"]["pods"][0]["deleted"] =
+            format!("2027-01-01T{deleted}Z").into();
+        let verdict = cluster.ask(DELETED);
+        assert_eq!(verdict.health, health, "{}", text(&verdict));
+    }
+}
+
+#[test]
+fn a_fine_verdict_shows_the_resets_of_idle_connections() {
+    let verdict = load("idle-connections-reset").verdict().unwrap();
+    assert_eq!(verdict.health, Health::Fine);
+    assert!(text(&verdict).contains("tried to reuse"));
+}
