@@ -182,7 +182,16 @@ fn pods_that_live_for_a_moment_are_named() {
     let agent = agent(&lab, "cri");
     let mut events = agent.events();
     let mut pods = Vec::new();
-    for (name, host_network) in [("short-1", false), ("short-host", true), ("short-2", false)] {
+    // The first pod creates the bridge. Its namespace makes the agent poll often for a while, so several pods in the host's
+    // network follow it.
+    for (name, host_network) in [
+        ("short-1", false),
+        ("short-host-1", true),
+        ("short-host-2", true),
+        ("short-host-3", true),
+        ("short-host-4", true),
+        ("short-2", false),
+    ] {
         let command = ["nslookup", "-type=a", name, NODE];
         let pod = lab.run(name, host_network, &command);
         // Or it dies before it has asked, where starting it took longer than it is to live.

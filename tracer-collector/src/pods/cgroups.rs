@@ -136,11 +136,14 @@ impl Cgroups {
         there.map(|cgroup| &*cgroup.path)
     }
 
-    /// Stores the paths that the kernel has reported. Costs nothing if there are none.
-    pub(super) fn listen(&mut self) {
+    /// Stores the paths that the kernel has reported, and calls `made` with each. Costs nothing if there are none.
+    pub(super) fn listen(&mut self, mut made: impl FnMut(&str)) {
         if let Some(mut names) = self.names.take() {
             let now = Instant::now();
-            names.take(|id, path| self.add(id, path, now));
+            names.take(|id, path| {
+                made(&path);
+                self.add(id, path, now);
+            });
             self.names = Some(names);
         }
     }

@@ -179,7 +179,7 @@ impl Resolver {
     /// is not made in one step.
     pub fn has_changed(&mut self) -> bool {
         // This runs many times a second, because the kernel's buffer for names is small.
-        self.cgroups.listen();
+        self.listen();
         // Every source must be asked, because each remembers what it has seen.
         let changed = self
             .sources
@@ -196,6 +196,18 @@ impl Resolver {
         self.sources
             .iter()
             .any(|state| state.source.must_be_asked())
+    }
+
+    /// Reads the names of new cgroups, and wakes the sources if one belongs to an unknown pod. A pod in the host's network
+    /// gives no other hint, and may be gone before the next regular poll.
+    fn listen(&mut self) {
+        let mut has_new_pod = false;
+        self.cgroups.listen(|path| {
+            has_new_pod |= cgroup::is_pods(path) && self.join.cgroup(path).is_none();
+        });
+        if has_new_pod {
+            self.look(Ask::Changed);
+        }
     }
 
     fn look(&mut self, why: Ask) {
@@ -219,7 +231,7 @@ impl Resolver {
     /// Asks the sources again, if the last answers are old enough for the reason `why`. `None` if they are too recent, or if
     /// there is nothing new to ask for.
     pub fn refresh(&mut self, why: Ask) -> Option<AddressOwners> {
-        self.cgroups.listen();
+        self.listen();
         if why == Ask::Unknown {
             self.look(why);
         }

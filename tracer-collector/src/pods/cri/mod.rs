@@ -2,9 +2,9 @@
 //!
 //! The runtime is polled. `GetContainerEvents` would report changes, but containerd 1.7 and CRI-O before 1.28 give each
 //! event to only one of their clients. The kubelet would then miss the events that tracer gets
-//! (<https://github.com/containerd/containerd/issues/7318>). Instead, two hints trigger an early poll: a new network
-//! namespace under `/run/netns`, which appears before the pod's sandbox is ready, and an unknown pod in the kernel's
-//! counters.
+//! (<https://github.com/containerd/containerd/issues/7318>). Instead, three hints trigger an early poll: a new network
+//! namespace under `/run/netns`, which appears before the pod's sandbox is ready, a new cgroup of an unknown pod, and an
+//! unknown pod in the kernel's counters.
 
 mod api;
 pub(crate) mod fuzz;
