@@ -45,6 +45,11 @@ impl Traced {
             |(field, value): &(&str, &str)| words.windows(2).any(|two| two == [*field, *value]);
         fields.iter().all(has)
     }
+
+    fn source_port(&self) -> Option<u16> {
+        let mut words = self.line.split_whitespace();
+        words.find_map(|word| word.strip_prefix("sport=")?.parse().ok())
+    }
 }
 
 /// Mounts tracefs, unless this machine has done so.
@@ -120,6 +125,11 @@ impl Unseen {
 
     /// Connection attempts from this address that ended unseen. Needs [`ENDS_OF_ATTEMPTS`].
     pub fn ends_of_attempts(&self, source: IpAddr) -> u64 {
+        self.ports_of_attempts(source).len() as u64
+    }
+
+    /// The source ports of those attempts.
+    pub fn ports_of_attempts(&self, source: IpAddr) -> Vec<u16> {
         let field = match source {
             IpAddr::V4(_) => format!(" saddr={source} "),
             IpAddr::V6(_) => format!(" saddrv6={source} "),
@@ -127,7 +137,8 @@ impl Unseen {
         let is_one = |traced: &&Traced| {
             traced.unseen && traced.is(ENDS_OF_ATTEMPTS.0, &[]) && traced.line.contains(&field)
         };
-        self.all().iter().filter(is_one).count() as u64
+        let port = |traced: &Traced| traced.source_port().expect("the tracepoint has a port");
+        self.all().iter().filter(is_one).map(port).collect()
     }
 
     /// All of them so far.

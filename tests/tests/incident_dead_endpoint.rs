@@ -6,9 +6,9 @@ use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
 use tests::events::Event;
-use tests::incident::dead_endpoint::DeadEndpoint;
 use tests::incident::dead_endpoint::control::{API, EchoClient, EchoServer, Etcd, PEERS};
 use tests::incident::dead_endpoint::pod_node::{PodNode, port};
+use tests::incident::dead_endpoint::{DeadEndpoint, DeadEndpointCase};
 use tests::incident::pods::Pods;
 use tests::incident::story::assert_exact;
 use tests::incident::{NAMED_WITHIN, Stage, Timeline, page};
@@ -75,6 +75,14 @@ fn check_nobody_else(scene: &DeadEndpoint) {
     }
 }
 
+/// When the client's calls to its dead endpoint failed, without the ends that the kernel hid from eBPF programs.
+fn visible_failures(way: &DeadEndpointCase, unseen: &Unseen) -> Vec<Instant> {
+    let failed = way.client.failed(way.to).into_iter();
+    let hidden = unseen.ports_of_attempts(way.pod.address);
+    let visible = failed.filter(|(_, one)| !hidden.contains(&one.source.port()));
+    visible.map(|(at, _)| at).collect()
+}
+
 /// The figures of a scrape may be so old: a second, and what a reading takes.
 const READING: Duration = Duration::from_millis(1500);
 
@@ -110,16 +118,16 @@ fn check_counts(scene: &mut DeadEndpoint, unseen: &Unseen) {
 }
 
 /// The history has the first and the last call that failed of each endpoint that is back, and who called.
-fn check_story(scene: &DeadEndpoint, timeline: &mut Timeline) {
+fn check_story(scene: &DeadEndpoint, unseen: &Unseen, timeline: &mut Timeline) {
     let stories = scene.tell(timeline);
     for (way, story) in [&scene.ways[0], &scene.ways[2]].into_iter().zip(&stories) {
-        let failed = way.client.failed(way.to);
-        let [first, .., last] = &failed[..] else {
+        let failed = visible_failures(way, unseen);
+        let [first, .., last] = failed[..] else {
             panic!("the lab failed: {failed:?}");
         };
-        assert_exact(&story[0], first.0);
+        assert_exact(&story[0], first);
         let end = &story[story.len() - 1];
-        assert_exact(end, last.0);
+        assert_exact(end, last);
         assert_eq!(
             end["figures"]["TCP_connects_failed"],
             failed.len(),
@@ -179,8 +187,8 @@ fn clients_of_a_dead_endpoint_are_named_with_its_last_owner() {
         let old_enough = Instant::now().checked_sub(READING);
         let metrics = scene.agent.metrics();
         for way in &scene.ways {
-            let failed = way.client.failed(way.to).into_iter();
-            let before = failed.filter(|(at, _)| Some(*at) <= old_enough).count() as u64;
+            let failed = visible_failures(way, &unseen).into_iter();
+            let before = failed.filter(|at| Some(*at) <= old_enough).count() as u64;
             let shown = dead_of(&metrics, way.pod.listed.labels(), &way.to.to_string());
             let after = way.client.failed(way.to).len() as u64;
             // One may have ended that the client has not noted yet.
@@ -204,7 +212,7 @@ fn clients_of_a_dead_endpoint_are_named_with_its_last_owner() {
     eventually(Duration::from_secs(10), || {
         let metrics = scene.agent.metrics();
         for way in [&scene.ways[1], &scene.ways[3]] {
-            let failed = way.client.failed(way.to).len() as u64;
+            let failed = visible_failures(way, &unseen).len() as u64;
             let shown = dead_of(&metrics, way.pod.listed.labels(), &way.to.to_string());
             ensure(shown == Some(failed), || {
                 format!("{}: {shown:?} attempts, not {failed}", way.what)
@@ -212,7 +220,7 @@ fn clients_of_a_dead_endpoint_are_named_with_its_last_owner() {
         }
         Ok::<(), String>(())
     });
-    check_story(&scene, &mut timeline);
+    check_story(&scene, &unseen, &mut timeline);
     eprintln!("{timeline:?}");
     page::renew("dead-endpoint", &timeline, "tracer why bank/proxy-0");
     scene.agent.stop_cleanly();
