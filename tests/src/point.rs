@@ -210,6 +210,11 @@ impl Hidden {
         self.creations(family, "table_full") + self.count(DROP, fields)
     }
 
+    /// Packets that were dropped because their IPv4 neighbour did not answer.
+    pub fn unresolved(&self) -> u64 {
+        self.count(DROP, &[("reason:", "NEIGH_FAILED")])
+    }
+
     fn count(&self, tracepoint: &str, fields: &[(&str, &str)]) -> u64 {
         let is_one = |traced: &&Traced| traced.unseen && traced.is(tracepoint, fields);
         self.0.all().iter().filter(is_one).count() as u64

@@ -229,9 +229,8 @@ fn all_hooks_attribute_failures_to_the_right_pod() {
         let labels = [&shouter.labels()[..], &[("reason", "neigh_failed")]].concat();
         let drops = after.metrics.count("tracer_pod_drops_total", &labels);
         let died = if has_reasons { 5 } else { 0 };
-        ensure(drops == died, || {
-            format!("{drops} of {died} datagrams to nobody")
-        })?;
+        within(drops, died, || before.hidden().unresolved())
+            .map_err(|why| format!("datagrams to nobody: {why}"))?;
         Ok::<Point, String>(after)
     });
     let pods = [&greedy, &asker, &old];
