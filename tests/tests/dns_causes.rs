@@ -23,11 +23,14 @@ fn start_agent() -> Agent {
 }
 
 /// All lookups of one pod get no answer, and tracer has to name the cause.
-fn one_cause(cause: &str, reason: &str, prepare: impl Fn(&Pod), to: u16, expected: &[(&str, u64)]) {
-    let lab = Lab::new();
-    let pod = lab.pod("cause", 1, 2);
-    prepare(&pod);
-    let agent = start_agent();
+fn one_cause(
+    agent: &Agent,
+    pod: &Pod,
+    cause: &str,
+    reason: &str,
+    to: u16,
+    expected: &[(&str, u64)],
+) {
     let _timeout = NeighbourTimeout::start(&pod.netns, "eth0");
     let mut events = agent.events();
     let mut lookups = Vec::new();
@@ -38,7 +41,7 @@ fn one_cause(cause: &str, reason: &str, prepare: impl Fn(&Pod), to: u16, expecte
             lookups.push(lookup);
         }
     }
-    let tally = CLIENT.run(&pod, lookups);
+    let tally = CLIENT.run(pod, lookups);
     assert_eq!(tally.unanswered(), 8, "{tally:?}");
     let event = events.wait(Duration::from_secs(2), |event| {
         event.is("dns_failure", pod.netns.name()) && event.text("cause") == cause
@@ -54,10 +57,9 @@ fn one_cause(cause: &str, reason: &str, prepare: impl Fn(&Pod), to: u16, expecte
     );
     eventually(Duration::from_secs(5), || {
         let metrics = agent.metrics();
-        compare(&metrics, &pod, &tally, expected)?;
+        compare(&metrics, pod, &tally, expected)?;
         check_node(&metrics)
     });
-    agent.stop_cleanly();
 }
 
 /// Sets a parameter of the pod's neighbours.
@@ -70,44 +72,50 @@ fn set_neigh(pod: &Pod, key: &str, value: &str) {
     });
 }
 
+/// Each case has its own pod.
 #[test]
-fn a_closed_port_is_named() {
-    let expected = [("port_unreachable", 8)];
-    one_cause("port_unreachable", "no_socket", |_| {}, 1, &expected);
-}
-
-#[test]
-fn a_server_that_is_not_there_is_named() {
-    let expected = [("neighbour_unresolved", 8)];
-    one_cause(
-        "neighbour_unresolved",
-        "neigh_failed",
-        |_| {},
-        FIRST_SILENT,
-        &expected,
-    );
+fn a_closed_port_an_absent_server_and_a_full_socket_are_named() {
+    let lab = Lab::new();
+    let [closed, absent] =
+        [("closed", 1), ("absent", 2)].map(|(name, index)| lab.pod(name, index, 2));
+    let deaf = lab.pod("deaf", 3, 1);
+    let agent = start_agent();
+    for (pod, cause, reason, to) in [
+        (&closed, "port_unreachable", "no_socket", 1),
+        (
+            &absent,
+            "neighbour_unresolved",
+            "neigh_failed",
+            FIRST_SILENT,
+        ),
+    ] {
+        one_cause(&agent, pod, cause, reason, to, &[(cause, 8)]);
+    }
+    answers_dropped_by_a_full_socket_count_as_timeouts(&agent, &lab, &deaf);
+    agent.stop_cleanly();
 }
 
 #[test]
 fn a_full_queue_of_a_neighbour_is_named() {
+    let lab = Lab::new();
+    let pod = lab.pod("cause", 1, 2);
     // Room for one packet: each pushes out the one before, and the last dies with the neighbour.
-    let prepare = |pod: &Pod| set_neigh(pod, "unres_qlen_bytes", "1");
+    set_neigh(&pod, "unres_qlen_bytes", "1");
+    let agent = start_agent();
     let expected = [("neighbour_queue_full", 6), ("neighbour_unresolved", 2)];
     one_cause(
+        &agent,
+        &pod,
         "neighbour_queue_full",
         "neigh_queuefull",
-        prepare,
         FIRST_SILENT,
         &expected,
     );
+    agent.stop_cleanly();
 }
 
-#[test]
-fn answers_dropped_by_a_full_socket_count_as_timeouts() {
-    let lab = Lab::new();
-    let pod = lab.pod("deaf", 1, 1);
+fn answers_dropped_by_a_full_socket_count_as_timeouts(agent: &Agent, lab: &Lab, pod: &Pod) {
     let server = Server::start(&lab.hub, &[pod.hub(Family::V4)]);
-    let agent = start_agent();
     let (from, to) = (pod.address(Family::V4), (pod.hub(Family::V4), 53));
     let asked: u16 = 32;
     let answered = pod.netns.run(|| {
@@ -142,10 +150,9 @@ fn answers_dropped_by_a_full_socket_count_as_timeouts() {
     };
     eventually(Duration::from_secs(5), || {
         let metrics = agent.metrics();
-        compare(&metrics, &pod, &tally, &[("socket_buffer_full", lost)])?;
+        compare(&metrics, pod, &tally, &[("socket_buffer_full", lost)])?;
         check_node(&metrics)
     });
-    agent.stop_cleanly();
 }
 
 /// Lookups while the pod cannot have a neighbour entry more.

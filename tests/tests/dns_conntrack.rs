@@ -120,7 +120,7 @@ fn race(pod: &Pod, to: IpAddr, ports: std::ops::Range<u16>) -> Tally {
         while Instant::now() < end && answered < asked {
             let got = sockets.iter().filter(|s| s.recv(&mut [0; 512]).is_ok());
             answered += got.count() as u64;
-            thread::yield_now();
+            thread::sleep(Duration::from_millis(20));
         }
         Tally {
             queries: asked,

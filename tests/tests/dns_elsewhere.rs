@@ -64,9 +64,11 @@ fn asked(address: IpAddr, script: &str, count: usize) -> Vec<Lookup> {
 }
 
 #[test]
-fn dropped_answers_of_a_remote_server_are_matched_by_content() {
+fn raw_sockets_change_no_count_and_their_dropped_answers_are_matched_by_content() {
     for wiring in [Wiring::Routed, Wiring::Bridged] {
         let (_lab, mut scene) = Scene::new(wiring);
+        raw_sockets_do_not_affect_dns_counts(&mut scene);
+
         // An address of the server's pod where no server listens.
         let address = scene.nth(Family::V4, tests::dns::scene::SERVERS + 2);
         scene
@@ -102,9 +104,7 @@ fn dropped_answers_of_a_remote_server_are_matched_by_content() {
 }
 
 /// A raw socket gets a copy of every datagram of its namespace, and is nobody's client or server.
-#[test]
-fn raw_sockets_do_not_affect_dns_counts() {
-    let (_lab, mut scene) = Scene::new(Wiring::Routed);
+fn raw_sockets_do_not_affect_dns_counts(scene: &mut Scene) {
     let raw = [&scene.client.netns, &scene.far.netns].map(|netns| {
         netns.run(|| {
             let raw = socket(AddressFamily::INET, SocketType::RAW, Some(ipproto::UDP));
@@ -127,7 +127,7 @@ fn raw_sockets_do_not_affect_dns_counts() {
             || format!("received {received}, {served}"),
         )
     });
-    scene.settle();
+    scene.check();
     drop(raw);
 }
 

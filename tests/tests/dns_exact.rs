@@ -194,6 +194,7 @@ fn watch(scene: &Scene, done: impl Fn() -> bool) {
     assert!(looks > 5, "the lab failed: {looks} looks");
 }
 
+/// Together the clients make 2,000 lookups a second.
 #[test]
 fn ten_thousand_mixed_lookups_of_four_clients_are_counted_exactly() {
     let unseen = watch_drops();
@@ -201,7 +202,7 @@ fn ten_thousand_mixed_lookups_of_four_clients_are_counted_exactly() {
     let pods = [("one", 11), ("two", 12)].map(|(name, index)| pod(&lab, name, index));
     let clients: Vec<_> = (0..4)
         .map(|client| {
-            let load = mixed(&scene, client, 2500, 400);
+            let load = mixed(&scene, client, 2500, 500);
             pods[client % 2].netns.spawn(move || load.run_here())
         })
         .collect();
@@ -297,20 +298,6 @@ fn latencies_are_what_the_server_took() {
         "nearly all took {p99} s at most"
     );
     scene.settle();
-}
-
-#[test]
-fn two_thousand_lookups_a_second_are_counted_exactly() {
-    let unseen = watch_drops();
-    let (lab, scene, _rules) = deadly();
-    let fast = pod(&lab, "fast", 11);
-    let load = mixed(&scene, 9, 8000, 2000);
-    let client = fast.netns.spawn(move || load.run_here());
-    watch(&scene, || client.is_finished());
-    let loaded = client.join().expect("the client ends");
-    assert_eq!(loaded.tally.lookups(), 8000, "the lab failed");
-    compare_all(&scene, &[&fast], &[vec![loaded]], &unseen);
-    scene.agent.stop_cleanly();
 }
 
 /// The later lookups find the first slots taken. When they are asked again those slots are free, but their sets are not empty.

@@ -134,9 +134,17 @@ const CLIENTS: &[Client] = &[
     },
 ];
 
+/// Each case has its own pods.
 #[test]
-fn every_message_on_a_connection_is_followed() {
+fn lookups_over_tcp_are_followed() {
     let mut stage = Stage::new();
+    // First, because it checks the server's totals.
+    resolvers_ask_over_tcp(&mut stage);
+    every_message_on_a_connection_is_followed(&mut stage);
+    stage.agent.stop_cleanly();
+}
+
+fn every_message_on_a_connection_is_followed(stage: &mut Stage) {
     let (mut pods, mut running) = (Vec::new(), Vec::new());
     for client in CLIENTS {
         let pod = stage.pod(client.name);
@@ -174,14 +182,11 @@ fn every_message_on_a_connection_is_followed() {
             "{shown}"
         );
     }
-    stage.agent.stop_cleanly();
 }
 
 /// glibc with `use-vc` sends both queries in one segment; dig keeps its connection. Where TCP is blocked, truncated
 /// answers are all that there is.
-#[test]
-fn resolvers_ask_over_tcp() {
-    let mut stage = Stage::new();
+fn resolvers_ask_over_tcp(stage: &mut Stage) {
     let pods = ["use-vc", "dig", "blocked"].map(|name| stage.pod(name));
     let [glibc, dig, blocked] = &pods;
     let server = stage.address(At::Service, Family::V4);
@@ -235,5 +240,4 @@ fn resolvers_ask_over_tcp() {
     let mut rows = snapshot["pods"].as_array().into_iter().flatten();
     let row = rows.find(|of| of["pod"] == blocked.netns.name());
     assert_eq!(row.expect("it is listed")["dns"]["recent_truncated"], 1);
-    stage.agent.stop_cleanly();
 }

@@ -178,21 +178,20 @@ fn closed(scene: &Scene) -> [IpAddr; 2] {
 fn a_closed_port_is_distinguished_from_a_silent_server() {
     let (_lab, mut scene) = Scene::new(Wiring::Bridged);
     silence_without_a_drop_is_no_answer(&mut scene);
-    a_closed_port_behind_the_node_is_named(&mut scene);
+    let closed = closed(&scene);
+    a_closed_port_behind_the_node_is_named(&mut scene, closed);
+    drop_in_a_reused_skb_does_not_affect_an_answered_lookup(&mut scene, closed);
     scene.settle();
 }
 
-fn a_closed_port_behind_the_node_is_named(scene: &mut Scene) {
-    let asked = lookups(&["ok-closed"], &closed(scene));
+fn a_closed_port_behind_the_node_is_named(scene: &mut Scene, closed: [IpAddr; 2]) {
+    let asked = lookups(&["ok-closed"], &closed);
     scene.fail("closed", &asked, "port_unreachable", &["no_socket"]);
     scene.check();
 }
 
 /// The kernel uses the memory of a packet again at once: what is dropped there next is another's.
-#[test]
-fn drop_in_a_reused_skb_does_not_affect_an_answered_lookup() {
-    let (_lab, mut scene) = Scene::new(Wiring::Routed);
-    let closed = closed(&scene);
+fn drop_in_a_reused_skb_does_not_affect_an_answered_lookup(scene: &mut Scene, closed: [IpAddr; 2]) {
     let open = Family::ALL.map(|family| scene.address(family));
     let mut asked = Vec::new();
     for n in 0..300 {
@@ -205,8 +204,8 @@ fn drop_in_a_reused_skb_does_not_affect_an_answered_lookup() {
         assert_eq!(tally.outcome("noerror"), 100, "the lab failed: {tally:?}");
         assert_eq!(tally.outcome("timeout"), 100, "the lab failed: {tally:?}");
     }
-    scene.causes.insert("port_unreachable", 300);
-    scene.settle();
+    *scene.causes.entry("port_unreachable").or_default() += 300;
+    scene.check();
 }
 
 fn silence_without_a_drop_is_no_answer(scene: &mut Scene) {

@@ -46,9 +46,15 @@ fn pod_side(to: &SocketAddr) -> IpAddr {
 }
 
 #[test]
-fn query_translated_from_another_port_counts_only_for_the_server() {
-    const EACH: usize = 5;
+fn queries_count_as_served_at_a_translated_port_but_not_at_a_transparent_proxy() {
     let (_lab, mut scene) = Scene::new(Wiring::Routed);
+    queries_to_a_transparent_proxy_do_not_count_as_served(&mut scene);
+    query_translated_from_another_port_counts_only_for_the_server(&mut scene);
+    scene.settle();
+}
+
+fn query_translated_from_another_port_counts_only_for_the_server(scene: &mut Scene) {
+    const EACH: usize = 5;
     let [v4, v6] = Family::ALL.map(|family| scene.address(family));
     let service: [IpAddr; 2] =
         ["10.96.0.10", "fd96::10"].map(|text| text.parse().expect("an address"));
@@ -89,13 +95,11 @@ fn query_translated_from_another_port_counts_only_for_the_server() {
         let (metrics, snapshot) = (scene.agent.metrics(), scene.agent.snapshot());
         compare_served(&metrics, &snapshot, scene.far.labels(), &served)
     });
-    scene.settle();
+    scene.check();
 }
 
 /// Such as Cilium's, which answers by a raw socket: it would seem to leave all unanswered.
-#[test]
-fn queries_to_a_transparent_proxy_do_not_count_as_served() {
-    let (_lab, mut scene) = Scene::new(Wiring::Routed);
+fn queries_to_a_transparent_proxy_do_not_count_as_served(scene: &mut Scene) {
     let proxy = socket(&scene.far, "0.0.0.0:5300".parse().expect("an address"));
     setsockopt(&proxy, sockopt::IpTransparent, &true).expect("root may");
     let rules = Rules::load(
@@ -116,7 +120,7 @@ fn queries_to_a_transparent_proxy_do_not_count_as_served() {
         let (metrics, snapshot) = (scene.agent.metrics(), scene.agent.snapshot());
         compare_served(&metrics, &snapshot, scene.far.labels(), &served)
     });
-    scene.settle();
+    scene.check();
 }
 
 #[test]

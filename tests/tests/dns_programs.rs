@@ -12,12 +12,11 @@ use tests::dns::programs::{Dnsmasq, Resolver, run_in};
 use tests::dns::scene::{lookups, pod};
 use tests::dns::truth::{check_node, compare, compare_served};
 use tests::dns::{Scene, Server, Tally};
-use tests::host::HostLock;
 use tests::netns::{DEVICE, Pod};
 use tests::process::check;
 use tests::router::Wiring;
 use tests::wait::{ensure, is_emulated};
-use tests::{Agent, Family, eventually};
+use tests::{Agent, Family, Lab, eventually};
 
 fn ended(queries: u64, outcomes: &[(&'static str, u64)]) -> Tally {
     Tally {
@@ -38,12 +37,14 @@ fn dig() -> Command {
 const SEARCH: &str = "search nx.test ok.test\noptions ndots:5 timeout:2 attempts:1\n";
 
 #[test]
-fn lookups_of_dig_and_glibc_and_to_a_loopback_resolver_are_counted() {
-    let (_lab, mut scene) = Scene::new(Wiring::Routed);
+fn lookups_of_dig_glibc_and_musl_and_to_loopback_resolvers_are_counted() {
+    let (lab, mut scene) = Scene::new(Wiring::Routed);
     // First, because it overwrites `scene.causes`.
     counts_match_dig(&mut scene);
     glibc_asks_pairs_and_walks_the_search_path(&mut scene);
     lookups_to_a_pods_loopback_resolver_are_counted(&mut scene);
+    musl_asks_all_servers_at_once_and_times_out_on_none(&lab, &mut scene);
+    lookups_to_the_hosts_loopback_resolver_are_counted(&scene.agent);
     scene.settle();
 }
 
@@ -95,10 +96,8 @@ int main(int argc, char **argv) {
 
 /// Asks three servers at once and closes its socket when the first has answered: what the others make
 /// of it is no failure.
-#[test]
-fn musl_asks_all_servers_at_once_and_times_out_on_none() {
-    let (lab, mut scene) = Scene::new(Wiring::Routed);
-    let second = pod(&lab, "alpine", 8);
+fn musl_asks_all_servers_at_once_and_times_out_on_none(lab: &Lab, scene: &mut Scene) {
+    let second = pod(lab, "alpine", 8);
     // The second and third say nothing.
     let silent = [60, 61].map(|n| scene.far.neighbour(Family::V4, n));
     let sockets = silent.map(|address| {
@@ -146,7 +145,7 @@ fn musl_asks_all_servers_at_once_and_times_out_on_none() {
         check_node(&metrics)
     });
     assert!(tally.unmatched <= 160, "{tally:?}");
-    scene.settle();
+    scene.check();
 }
 
 fn counts_match_dig(scene: &mut Scene) {
@@ -313,12 +312,9 @@ fn lookups_to_a_pods_loopback_resolver_are_counted(scene: &mut Scene) {
     scene.check();
 }
 
-#[test]
-fn lookups_to_the_hosts_loopback_resolver_are_counted() {
-    let _lock = HostLock::take();
+fn lookups_to_the_hosts_loopback_resolver_are_counted(agent: &Agent) {
     let stub: IpAddr = [127, 0, 0, 153].into();
     let server = Server::start_here(&[(stub, 53).into()]);
-    let agent = Agent::start(&["--dns-timeout", "1s"]);
     for script in ["ok", "nx", "servfail", "drop"] {
         // It fails where nothing is answered.
         let dig = dig()
@@ -354,5 +350,4 @@ fn lookups_to_the_hosts_loopback_resolver_are_counted() {
         ];
         ensure(silent == [1, 1], || format!("{silent:?} were not answered"))
     });
-    agent.stop_cleanly();
 }

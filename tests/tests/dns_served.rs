@@ -24,7 +24,16 @@ fn await_served(agent: &Agent, labels: [(&str, &str); 2], served: &BTreeMap<&'st
 }
 
 #[test]
-fn answers_count_as_served_for_the_server() {
+fn answers_count_as_served_also_behind_a_translation_or_a_forwarder() {
+    let (lab, mut scene) = Scene::new(Wiring::Routed);
+    // First, because it checks the server's totals.
+    answers_count_as_served_for_the_server(&mut scene);
+    queries_translated_in_the_servers_namespace_count_as_served(&mut scene);
+    dns_forwarder_is_counted_as_client_and_server(&lab, &mut scene);
+    scene.settle();
+}
+
+fn answers_count_as_served_for_the_server(scene: &mut Scene) {
     const SCRIPTS: &[&str] = &[
         "ok",
         "case",
@@ -41,7 +50,6 @@ fn answers_count_as_served_for_the_server() {
         "dup",
         "wrongid",
     ];
-    let (_lab, mut scene) = Scene::new(Wiring::Routed);
     let to = Family::ALL.map(|family| scene.address(family));
     let tally = scene.ask(&lookups(SCRIPTS, &to));
     *scene.causes.entry("server").or_default() += tally.errors();
@@ -75,14 +83,12 @@ fn answers_count_as_served_for_the_server() {
     }
     let by_client = metrics.count("tracer_pod_dns_served_total", &scene.client.labels());
     assert_eq!(by_client, 0, "asking is no serving");
-    scene.settle();
+    scene.check();
 }
 
 /// Queries translated in the server's own namespace are its own all the same, and a query sent again
 /// is served once for each answer.
-#[test]
-fn queries_translated_in_the_servers_namespace_count_as_served() {
-    let (_lab, mut scene) = Scene::new(Wiring::Routed);
+fn queries_translated_in_the_servers_namespace_count_as_served(scene: &mut Scene) {
     let [asked4, asked6] = Family::ALL.map(|family| scene.nth(family, 3));
     let [v4, v6] = Family::ALL.map(|family| scene.address(family));
     let chain = format!(
@@ -106,14 +112,12 @@ fn queries_translated_in_the_servers_namespace_count_as_served() {
         scene.far.labels(),
         &scene.server.served(TIMEOUT),
     );
-    scene.settle();
+    scene.check();
 }
 
 /// A forwarder serves its clients and asks its upstream, and is charged with each.
-#[test]
-fn dns_forwarder_is_counted_as_client_and_server() {
-    let (lab, mut scene) = Scene::new(Wiring::Routed);
-    let resolver = pod(&lab, "resolver", 5);
+fn dns_forwarder_is_counted_as_client_and_server(lab: &Lab, scene: &mut Scene) {
+    let resolver = pod(lab, "resolver", 5);
     let upstream = format!("--server={}", scene.address(Family::V4));
     let addresses = Family::ALL.map(|family| resolver.address(family));
     let _dnsmasq = Dnsmasq::start(&resolver.netns, &addresses, &[&upstream]);
@@ -161,7 +165,7 @@ fn dns_forwarder_is_counted_as_client_and_server() {
         *served.entry(outcome).or_default() += count;
     }
     await_served(&scene.agent, resolver.labels(), &served);
-    scene.settle();
+    scene.check();
 }
 
 /// Bound and never read, with the smallest buffer there is.
@@ -191,9 +195,16 @@ fn await_drops(agent: &Agent, pod: &Pod, port: &str, expected: u64) {
 }
 
 #[test]
-fn full_server_socket_counts_as_its_drop_and_the_clients_cause() {
-    let (lab, mut scene) = Scene::new(Wiring::Routed);
-    let server = pod(&lab, "slow", 6);
+fn full_sockets_count_their_drops_by_port() {
+    let ports = ["--dns-port", "53", "--dns-port", "5353"];
+    let (lab, mut scene) = Scene::with(Wiring::Routed, &ports);
+    full_server_socket_counts_as_its_drop_and_the_clients_cause(&lab, &mut scene);
+    datagrams_lost_at_another_port_are_counted_too(&lab, &scene.agent);
+    scene.settle();
+}
+
+fn full_server_socket_counts_as_its_drop_and_the_clients_cause(lab: &Lab, scene: &mut Scene) {
+    let server = pod(lab, "slow", 6);
     let _sockets = Family::ALL.map(|family| deaf(&server, family, 53));
     let asked: Vec<Lookup> = (0..128)
         .map(|n| {
@@ -224,16 +235,11 @@ fn full_server_socket_counts_as_its_drop_and_the_clients_cause() {
     );
     await_drops(&scene.agent, &server, "53", lost);
     await_served(&scene.agent, server.labels(), &[("unanswered", 128)].into());
-    scene.settle();
+    scene.check();
 }
 
-#[test]
-fn datagrams_lost_at_another_port_are_counted_too() {
-    let lab = Lab::new();
-    let [sender, receiver] = [("sender", 1), ("receiver", 2)].map(|(n, i)| pod(&lab, n, i));
-    lab.hub.sysctl("ipv4/ip_forward", "1");
-    lab.hub.sysctl("ipv6/conf/all/forwarding", "1");
-    let agent = Agent::start(&["--dns-port", "53", "--dns-port", "5353"]);
+fn datagrams_lost_at_another_port_are_counted_too(lab: &Lab, agent: &Agent) {
+    let [sender, receiver] = [("sender", 7), ("receiver", 8)].map(|(n, i)| pod(lab, n, i));
     let mut by_port = BTreeMap::new();
     for (port, label) in [(9999, "9999"), (5353, "5353")] {
         for family in Family::ALL {
@@ -256,7 +262,6 @@ fn datagrams_lost_at_another_port_are_counted_too() {
         }
     }
     for (label, lost) in by_port {
-        await_drops(&agent, &receiver, label, lost);
+        await_drops(agent, &receiver, label, lost);
     }
-    agent.stop_cleanly();
 }

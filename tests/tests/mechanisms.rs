@@ -1,4 +1,4 @@
-//! Mechanisms that are chosen at run time: each is used where the kernel has it, the doctor says which,
+//! Mechanisms that are chosen at run time: each is used where the kernel has it, the agent says which,
 //! and either way the figures are the same.
 
 use std::net::{IpAddr, SocketAddr, UdpSocket};
@@ -8,7 +8,7 @@ use tests::dns::packet::{QUERY, query};
 use tests::dns::scene::lookups;
 use tests::dns::truth::{check_node, compare};
 use tests::dns::{A, Lookup, Scene, Server, Tally};
-use tests::mechanisms::{CLIENT, agent_without, can_check_failed_sends, hook, live, send};
+use tests::mechanisms::{CLIENT, agent_without, hook, live, send};
 use tests::neigh::{FIRST_SILENT, burst, table_fulls};
 use tests::nft::Rules;
 use tests::rights::{LEAST, root_with, words};
@@ -27,9 +27,22 @@ const NOWHERE: [(&str, [&str; 2]); 4] = [
 ];
 
 #[test]
-fn queries_without_a_route_count_if_the_kernel_reports_failed_sends() {
-    let sees = can_check_failed_sends();
+fn queries_that_cannot_be_sent_are_counted_once() {
     let (_lab, mut scene) = Scene::new(Wiring::Routed);
+    let sees = scene.agent.hook("dns")["mechanism"]
+        .to_string()
+        .contains("fexit udp_sendmsg");
+    if !sees {
+        tests::skip("sends that fail before there is a packet: fexit does not work on this kernel");
+    }
+    // First, because it overwrites `scene.causes`.
+    each_failed_send_is_one_query_of_its_lookup(&mut scene, sees);
+    queries_without_a_route_count_if_the_kernel_reports_failed_sends(&mut scene, sees);
+    query_dropped_in_the_output_chain_is_counted_once(&mut scene);
+    scene.settle();
+}
+
+fn queries_without_a_route_count_if_the_kernel_reports_failed_sends(scene: &mut Scene, sees: bool) {
     for (kind, errors) in NOWHERE {
         for (family, error) in Family::ALL.into_iter().zip(errors) {
             let address = scene.nth(family, 3);
@@ -65,13 +78,10 @@ fn queries_without_a_route_count_if_the_kernel_reports_failed_sends() {
     }
     assert_eq!(scene.answered(&["ok-after"]), 4, "the lab failed");
     // Fewer or more than there were would show here.
-    scene.settle();
+    scene.check();
 }
 
-#[test]
-fn each_failed_send_is_one_query_of_its_lookup() {
-    let sees = can_check_failed_sends();
-    let (_lab, mut scene) = Scene::new(Wiring::Routed);
+fn each_failed_send_is_one_query_of_its_lookup(scene: &mut Scene, sees: bool) {
     let server = scene.address(Family::V4);
     let IpAddr::V4(plain) = server else {
         panic!("an IPv4 address")
@@ -124,12 +134,10 @@ fn each_failed_send_is_one_query_of_its_lookup() {
     let lookups: u64 = causes.iter().map(|(_, lookups)| lookups).sum();
     *scene.tally.outcomes.entry("timeout").or_default() += lookups;
     scene.causes.extend(causes);
-    scene.settle();
+    scene.check();
 }
 
-#[test]
-fn query_dropped_in_the_output_chain_is_counted_once() {
-    let (_lab, mut scene) = Scene::new(Wiring::Routed);
+fn query_dropped_in_the_output_chain_is_counted_once(scene: &mut Scene) {
     let to = Family::ALL.map(|family| scene.address(family));
     let rules = Rules::drop(&scene.client.netns, "output", "udp dport 53");
     let asked = lookups(&["ok-refused"], &to);
@@ -137,7 +145,7 @@ fn query_dropped_in_the_output_chain_is_counted_once() {
     scene.fail("OUTPUT", &asked, "netfilter", &["netfilter_drop"]);
     drop(rules);
     assert_eq!(scene.answered(&["ok-free"]), 4, "the lab failed");
-    scene.settle();
+    scene.check();
 }
 
 #[test]
@@ -266,11 +274,11 @@ fn without_drop_reasons_the_cause_comes_from_the_freeing_function() {
 
 /// What a hook can do without, and the kernel refuses, is done without: the rest counts on.
 #[test]
-fn rejected_optional_program_only_degrades_its_hook() {
+fn a_rejected_optional_program_or_a_missing_symbol_only_degrades_its_hook() {
     let lab = Lab::new();
     let pod = lab.pod("pod", 1, 1);
     let agent = agent_without(
-        "TRACER_WITHOUT=load:conntrack_begin,load:udp_fail_queue,load:walk,load:tcp_age",
+        "TRACER_WITHOUT=load:conntrack_begin,load:udp_fail_queue,load:walk,load:tcp_age,___neigh_create",
         &[],
     );
     let (state, reason) = hook(&agent, "drops");
@@ -278,6 +286,14 @@ fn rejected_optional_program_only_degrades_its_hook() {
     for lost in ["conntrack", "receive buffers", "disabled by TRACER_WITHOUT"] {
         assert!(reason.contains(lost), "{lost}: {reason}");
     }
+    // The function may be inlined, or have another name.
+    let (state, reason) = hook(&agent, "gc");
+    assert_eq!(state, "degraded", "{reason}");
+    assert!(
+        reason.contains("forced collections count as gc=\"other\"")
+            && reason.contains("no function ___neigh_create of its own"),
+        "{reason}"
+    );
     // These have stand-ins that are as exact.
     assert_eq!(hook(&agent, "neigh").0, "attached");
     if has_tracepoint("sock/inet_sk_error_report") {
@@ -327,19 +343,5 @@ fn without_the_drops_hook_overflows_count_for_the_devices_pod() {
         let shown = [of("table_full"), of("kernel_full")];
         ensure(shown == [refused, 0], || format!("{shown:?} of {refused}"))
     });
-    agent.stop_cleanly();
-}
-
-/// Where the function is inlined, or has another name, the hook says so, and what it still can tell is right.
-#[test]
-fn gc_hook_is_degraded_without_the_neigh_create_symbol() {
-    let agent = agent_without("TRACER_WITHOUT=___neigh_create", &[]);
-    let (state, reason) = hook(&agent, "gc");
-    assert_eq!(state, "degraded", "{reason}");
-    assert!(
-        reason.contains("forced collections count as gc=\"other\"")
-            && reason.contains("no function ___neigh_create of its own"),
-        "{reason}"
-    );
     agent.stop_cleanly();
 }
