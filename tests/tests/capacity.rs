@@ -211,7 +211,7 @@ fn clients_beyond_map_capacity_count_as_other() {
 
 /// Lookups on their way, and queries at their server: most of them have places outside the maps, 2,048 each.
 #[test]
-fn lookups_beyond_map_capacity_count_as_untracked() {
+fn lookups_and_connects_beyond_map_capacity_count_as_untracked() {
     const ASKED: u16 = 6_000;
     let lab = Lab::new();
     let [early, busy] = [("early", 1), ("busy", 2)].map(|(name, n)| lab.pod(name, n, 1));
@@ -220,7 +220,10 @@ fn lookups_beyond_map_capacity_count_as_untracked() {
     let _silent = lab
         .hub
         .run(|| UdpSocket::bind(to).expect("the port is free"));
-    let agent = with_entries("PENDING=8,SERVED=8");
+    let caller = lab.pod("caller", 3, 1);
+    let agent = with_entries("PENDING=8,SERVED=8,ATTEMPTS=4");
+    connects_beyond_map_capacity_count_as_untracked(&agent, &caller);
+
     let ask = || {
         let load = Load {
             lookups: (0..50)
@@ -292,19 +295,15 @@ fn lookups_beyond_map_capacity_count_as_untracked() {
 }
 
 /// Who failed at which destination: what a pod was refused counts all the same.
-#[test]
-fn connects_beyond_map_capacity_count_as_untracked() {
-    let lab = Lab::new();
-    let pod = lab.pod("busy", 1, 1);
-    let agent = with_entries("ATTEMPTS=4");
+fn connects_beyond_map_capacity_count_as_untracked(agent: &Agent, pod: &Pod) {
     let ports = 1000..1020;
-    assert_eq!(refused(&pod, pod.hub(V4), ports), 20, "the lab failed");
+    assert_eq!(refused(pod, pod.hub(V4), ports), 20, "the lab failed");
     eventually(SOON, || {
         let metrics = agent.metrics();
         let seen = of_pod(
             &metrics,
             "tracer_pod_connects_total",
-            &pod,
+            pod,
             &[("result", "refused")],
         );
         let full = metrics.count(FULL, &[("map", "ATTEMPTS")]);
@@ -313,7 +312,6 @@ fn connects_beyond_map_capacity_count_as_untracked() {
             format!("{seen} refused, full for {full}, {unwatched} not watched")
         })
     });
-    agent.stop_cleanly();
 }
 
 /// Addresses of pods: one that finds no room gets it when another leaves.

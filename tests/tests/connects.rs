@@ -23,20 +23,23 @@ fn count(ended: &[Ended], result: &str) -> usize {
 }
 
 /// Every way to fail that the node has, by every means: each counted once, each told.
-fn all_results(wiring: Wiring) {
-    let (mut scene, [client]) = Scene::new(wiring, ["client"]);
-    let tally = every_way(&mut scene, &client);
-    scene.settle(&[(&client, &tally)]);
+fn all_results(mut scene: Scene, client: &Pod) {
+    let tally = every_way(&mut scene, client);
+    scene.settle(&[(client, &tally)]);
 }
 
 #[test]
 fn every_result_of_a_routed_pod_is_what_the_client_saw() {
-    all_results(Wiring::Routed);
+    let (scene, [client]) = Scene::new(Wiring::Routed, ["client"]);
+    all_results(scene, &client);
 }
 
 #[test]
 fn every_result_of_a_bridged_pod_is_what_the_client_saw() {
-    all_results(Wiring::Bridged);
+    let (mut scene, [client, hasty]) = Scene::new(Wiring::Bridged, ["client", "hasty"]);
+    // First, because it checks the server's total.
+    a_connection_closed_at_once_is_established_once(&mut scene, &hasty);
+    all_results(scene, &client);
 }
 
 /// Each case has its own pod.
@@ -87,9 +90,7 @@ fn an_attempt_that_the_program_gives_up_is_a_timeout(scene: &mut Scene, client: 
 }
 
 /// What was answered is established, however soon the program closes it.
-#[test]
-fn a_connection_closed_at_once_is_established_once() {
-    let (scene, [client]) = Scene::new(Wiring::Bridged, ["client"]);
+fn a_connection_closed_at_once_is_established_once(scene: &mut Scene, client: &Pod) {
     let to = Family::ALL.map(|family| scene.port(family, OPEN));
     let attempts = by_all_means(&to, PATIENCE).repeat(40);
     let tally = Tally::of(&run(&client.netns, &attempts, FAST));
@@ -98,13 +99,23 @@ fn a_connection_closed_at_once_is_established_once() {
         let accepted = scene.server.accepted();
         ensure(accepted == 200, || format!("{accepted} accepted"))
     });
+    scene.check(&[(client, &tally)]);
+}
+
+#[test]
+fn failure_counters_start_at_zero_and_the_ratio_is_failures_by_attempts() {
+    let (scene, [client, idle]) = Scene::new(Wiring::Routed, ["client", "idle"]);
+    let mut tally = common_failure_counters_start_at_zero_after_a_connect(&scene, &client, &idle);
+    the_ratio_is_failures_by_attempts(&scene, &client, &idle, &mut tally);
     scene.settle(&[(&client, &tally)]);
 }
 
 /// So that the first failure shows in `increase()`.
-#[test]
-fn common_failure_counters_start_at_zero_after_a_connect() {
-    let (scene, [client, idle]) = Scene::new(Wiring::Routed, ["client", "idle"]);
+fn common_failure_counters_start_at_zero_after_a_connect(
+    scene: &Scene,
+    client: &Pod,
+    idle: &Pod,
+) -> Tally {
     let to = [scene.port(Family::V4, OPEN)];
     let attempts = [Attempt::new(to[0], Means::Polled, PATIENCE)];
     let tally = Tally::of(&run(&client.netns, &attempts, FAST));
@@ -139,17 +150,15 @@ fn common_failure_counters_start_at_zero_after_a_connect() {
         compare(&scene.agent.metrics(), client.labels(), &tally)
     });
     assert_eq!(shown(&scene.agent.metrics()), [Some(0.0); 3], "of {rare:?}");
-    scene.settle(&[(&client, &tally)]);
+    tally
 }
 
 /// All but established ÷ all, over the window.
-#[test]
-fn the_ratio_is_failures_by_attempts() {
-    let (scene, [client, other]) = Scene::new(Wiring::Routed, ["client", "other"]);
+fn the_ratio_is_failures_by_attempts(scene: &Scene, client: &Pod, idle: &Pod, tally: &mut Tally) {
     let [open, closed] = [OPEN, CLOSED].map(|port| scene.port(Family::V4, port));
     let attempt = |to| Attempt::new(to, Means::Polled, PATIENCE);
-    let attempts = [attempt(open), attempt(open), attempt(open), attempt(closed)].repeat(5);
-    let tally = Tally::of(&run(&client.netns, &attempts, FAST));
+    let attempts = [vec![attempt(open); 14], vec![attempt(closed); 4]].concat();
+    tally.join(&Tally::of(&run(&client.netns, &attempts, FAST)));
     assert_eq!(
         (tally.count("established"), tally.count("refused")),
         (15, 5),
@@ -169,13 +178,12 @@ fn the_ratio_is_failures_by_attempts() {
             format!("the node's is {node:?}")
         })
     });
-    let labels = [&other.labels()[..], &[("signal", "connect")]].concat();
+    let labels = [&idle.labels()[..], &[("signal", "connect")]].concat();
     assert_eq!(
         scene.agent.metrics().get(ratio, &labels),
         None,
         "no attempts"
     );
-    scene.settle(&[(&client, &tally)]);
 }
 
 /// The pod's own addresses, by the loopback device.

@@ -59,6 +59,10 @@ fn unusual_connects_are_one_attempt_each() {
         "caller",
         "unrouted",
         "fast",
+        "one",
+        "two",
+        "deleted",
+        "survivor",
     ];
     let (
         mut scene,
@@ -71,6 +75,10 @@ fn unusual_connects_are_one_attempt_each() {
             caller,
             unrouted,
             fast,
+            one,
+            two,
+            deleted,
+            survivor,
         ],
     ) = Scene::new(Wiring::Routed, names);
     a_socket_used_again_is_an_attempt_each_time(&mut scene, &reused);
@@ -80,6 +88,8 @@ fn unusual_connects_are_one_attempt_each() {
     a_full_listener_is_a_timeout(&mut scene, &queued);
     incoming_connections_are_not_counted_as_connects(&mut scene, &caller);
     a_call_that_fails_before_its_first_packet_is_unreachable_or_not_counted(&scene, &unrouted);
+    simultaneous_open_is_established_on_both_sides(&mut scene, &one, &two);
+    pending_connects_keep_the_name_of_a_deleted_namespace(&mut scene, deleted, &survivor);
     // Last, because it changes a setting of the server's pod.
     a_fast_open_is_one_attempt(&mut scene, &fast);
     scene.settle(&[]);
@@ -147,13 +157,11 @@ fn connect_ends_when_the_last_process_closes_the_socket(scene: &mut Scene, clien
 }
 
 /// Two ends that call each other at once: each called, and each was answered.
-#[test]
-fn simultaneous_open_is_established_on_both_sides() {
+fn simultaneous_open_is_established_on_both_sides(scene: &mut Scene, one: &Pod, two: &Pod) {
     const PORT: u16 = 4000;
-    let (scene, [one, two]) = Scene::new(Wiring::Bridged, ["one", "two"]);
     let mut met = 0;
     for family in Family::ALL {
-        let ends = [&one, &two].map(|pod| SocketAddr::new(pod.address(family), PORT));
+        let ends = [one, two].map(|pod| SocketAddr::new(pod.address(family), PORT));
         // Their SYNs are to cross: the node holds the first back until both are under way.
         let rules = tests::nft::Rules::drop(
             &scene.node.router,
@@ -168,7 +176,7 @@ fn simultaneous_open_is_established_on_both_sides() {
                 socket
             })
         };
-        let sockets = [open(&one, ends[0], ends[1]), open(&two, ends[1], ends[0])];
+        let sockets = [open(one, ends[0], ends[1]), open(two, ends[1], ends[0])];
         // Now they are sent again.
         drop(rules);
         for socket in &sockets {
@@ -180,10 +188,10 @@ fn simultaneous_open_is_established_on_both_sides() {
         // No good-bye that the other end would take for a reset.
         drop(sockets);
     }
-    assert_opened(&one, met);
-    assert_opened(&two, met);
+    assert_opened(one, met);
+    assert_opened(two, met);
     let tally = tally(&[("established", met)]);
-    scene.settle(&[(&one, &tally), (&two, &tally)]);
+    scene.check(&[(one, &tally), (two, &tally)]);
 }
 
 /// A socket that calls its own port: there is nobody but itself, and the kernel lets it.
@@ -308,9 +316,11 @@ fn a_full_listener_is_a_timeout(scene: &mut Scene, client: &Pod) {
 }
 
 /// A name under `/run/netns` goes while sockets in the namespace are under way.
-#[test]
-fn pending_connects_keep_the_name_of_a_deleted_namespace() {
-    let (scene, [client, survivor]) = Scene::new(Wiring::Routed, ["client", "survivor"]);
+fn pending_connects_keep_the_name_of_a_deleted_namespace(
+    scene: &mut Scene,
+    client: Pod,
+    survivor: &Pod,
+) {
     let sockets = Family::ALL.map(|family| under_way(&client, scene.port(family, DROPPED)));
     // Known to the agent by what it has done.
     let first = Attempt::new(scene.port(Family::V4, OPEN), Means::Polled, PATIENCE);
@@ -329,7 +339,7 @@ fn pending_connects_keep_the_name_of_a_deleted_namespace() {
         compare(&scene.agent.metrics(), labels, &done)
     });
     let after = run(&survivor.netns, &[first], 1);
-    scene.settle(&[(&survivor, &Tally::of(&after))]);
+    scene.check(&[(survivor, &Tally::of(&after))]);
 }
 
 /// The server's side of each handshake, whatever becomes of it, is no attempt; nor is a listener that

@@ -7,9 +7,9 @@ use std::time::Duration;
 use tempfile::NamedTempFile;
 use tests::netns::Pod;
 use tests::nft::Rules;
-use tests::router::{Node, Wiring};
+use tests::router::Wiring;
 use tests::snmp::no_ports;
-use tests::tcp::scene::CLOSED;
+use tests::tcp::scene::{CLOSED, prepare};
 use tests::tcp::{Attempt, Means, Scene, run};
 use tests::unresolved::NeighbourTimeout;
 use tests::wait::ensure;
@@ -70,8 +70,7 @@ fn await_drops(agent: &Agent, expected: &[(&Pod, &str, u64)]) {
 
 /// UDP to where nobody is, on the pod's own segment and behind the node: the application hears
 /// nothing, and the drops are its pod's.
-fn nobody_there(wiring: Wiring) {
-    let (mut scene, [few, many]) = Scene::new(wiring, ["few", "many"]);
+fn datagrams_to_an_absent_host_count_for_the_sender(scene: &mut Scene, few: &Pod, many: &Pod) {
     let _timeouts = [
         NeighbourTimeout::start(&few.netns, "eth0"),
         NeighbourTimeout::start(&many.netns, "eth0"),
@@ -81,7 +80,7 @@ fn nobody_there(wiring: Wiring) {
     let beyond = |n: u16| SocketAddr::new(scene.nobody(Family::V4, n).ip(), 9);
     let own = |pod: &Pod, n: u16| SocketAddr::new(pod.neighbour(Family::V4, 2000 + n), 9);
     let mut sent = Vec::new();
-    for (pod, from, count) in [(&few, 0, 5), (&many, 100, 30)] {
+    for (pod, from, count) in [(few, 0, 5), (many, 100, 30)] {
         let there: Vec<SocketAddr> = (from..from + count).map(beyond).collect();
         send(pod, &there);
         let here: Vec<SocketAddr> = (0..count / 5).map(|n| own(pod, n)).collect();
@@ -101,24 +100,21 @@ fn nobody_there(wiring: Wiring) {
     let protocol = event.text("protocol").to_lowercase();
     assert_eq!(protocol, "udp", "{shown}");
     assert_eq!(shown["device"], scene.node.far.link(), "{shown}");
+}
+
+/// Each case has its own pods.
+#[test]
+fn drops_behind_a_bridge_count_for_the_sender() {
+    let (mut scene, [one, two, few, many]) =
+        Scene::new(Wiring::Bridged, ["one", "two", "few", "many"]);
+    netfilter_drops_count_for_the_sender(&scene, &one, &two);
+    datagrams_to_an_absent_host_count_for_the_sender(&mut scene, &few, &many);
     scene.agent.stop_cleanly();
-}
-
-#[test]
-fn datagrams_to_an_absent_host_count_for_the_routed_sender() {
-    nobody_there(Wiring::Routed);
-}
-
-#[test]
-fn datagrams_to_an_absent_host_count_for_the_bridged_sender() {
-    nobody_there(Wiring::Bridged);
 }
 
 /// Wherever a rule drops a packet, the pod that it came from has the drop; ground truth is the rule's
 /// counter.
-#[test]
-fn netfilter_drops_count_for_the_sender() {
-    let (scene, [one, two]) = Scene::new(Wiring::Bridged, ["one", "two"]);
+fn netfilter_drops_count_for_the_sender(scene: &Scene, one: &Pod, two: &Pod) {
     let (router, far) = (&scene.node.router, &scene.node.far);
     let _listeners = Family::ALL.map(|family| {
         let at = (far.address(family), 9);
@@ -126,7 +122,7 @@ fn netfilter_drops_count_for_the_sender() {
             .run(|| UdpSocket::bind(at).expect("the port is free"))
     });
     let mut hits = [0, 0];
-    for (index, (pod, count)) in [(&one, 4), (&two, 7)].into_iter().enumerate() {
+    for (index, (pod, count)) in [(one, 4), (two, 7)].into_iter().enumerate() {
         for (netns, hook) in [
             (router, "forward"),
             (router, "prerouting"),
@@ -150,24 +146,27 @@ fn netfilter_drops_count_for_the_sender() {
     await_drops(
         &scene.agent,
         &[
-            (&one, "netfilter_drop", hits[0]),
-            (&two, "netfilter_drop", hits[1]),
+            (one, "netfilter_drop", hits[0]),
+            (two, "netfilter_drop", hits[1]),
             (far, "netfilter_drop", 0),
         ],
     );
-    scene.agent.stop_cleanly();
 }
 
 /// Each case has its own pod.
 #[test]
 fn dropped_requests_replies_and_fragments_count_for_the_client() {
-    let names = ["sender", "refused", "idle", "receiver", "caller"];
-    let (scene, [sender, refused, idle, receiver, caller]) = Scene::new(Wiring::Routed, names);
+    let names = [
+        "sender", "refused", "idle", "receiver", "caller", "few", "many",
+    ];
+    let (mut scene, [sender, refused, idle, receiver, caller, few, many]) =
+        Scene::new(Wiring::Routed, names);
     // First, because it also checks the node's total.
     a_datagram_in_fragments_is_one_drop(&scene, &sender);
     packets_to_a_closed_port_count_for_the_sender(&scene, &refused, &idle);
     dropped_reply_fragments_count_for_the_client(&scene, &receiver);
     replies_dropped_by_netfilter_count_for_the_client(&scene, &caller);
+    datagrams_to_an_absent_host_count_for_the_sender(&mut scene, &few, &many);
     scene.agent.stop_cleanly();
 }
 
@@ -322,24 +321,33 @@ fn await_without_socket(agent: &Agent, expected: &[(&Pod, u64)]) {
     });
 }
 
-/// What comes back after the client has closed its port is the client's drop.
+/// Each case has its own pods.
 #[test]
-fn late_replies_count_as_drops_of_the_client() {
-    let (node, [client]) = Node::new(Wiring::Routed, ["client"]);
-    let server = &node.far;
+fn late_replies_and_macvlan_packets_without_a_socket_count_for_the_client() {
+    let (node, [client]) = prepare(Wiring::Routed, ["client"]);
+    let [sender, receiver, _wire] = macvlan_pods(&node.lab);
     let addresses = |pod: &Pod| Family::ALL.map(|family| pod.address(family)).to_vec();
-    let file = known(&[(&client, addresses(&client)), (server, addresses(server))]);
+    let file = known(&[
+        (&client, addresses(&client)),
+        (&node.far, addresses(&node.far)),
+        (&sender, vec![MACVLAN[0].into()]),
+        (&receiver, vec![MACVLAN[1].into()]),
+    ]);
     let agent = Agent::start(&["--pods", &format!("file:{}", file.path().display())]);
+    late_replies_count_as_drops_of_the_client(&agent, &client, &node.far);
+    macvlan_packets_to_a_closed_port_count_for_the_sender(&agent, &sender, &receiver);
+    agent.stop_cleanly();
+}
+
+/// What comes back after the client has closed its port is the client's drop.
+fn late_replies_count_as_drops_of_the_client(agent: &Agent, client: &Pod, server: &Pod) {
     for family in Family::ALL {
-        server
-            .netns
-            .ip(&format!("route add default via {}", server.hub(family)));
         let at = (server.address(family), 4000);
         let serving = server
             .netns
             .run(|| UdpSocket::bind(at).expect("the port is free"));
         serving.set_read_timeout(Some(SOON)).expect("a time is set");
-        send(&client, &[SocketAddr::from(at); 50]);
+        send(client, &[SocketAddr::from(at); 50]);
         for _ in 0..50 {
             let (_, from) = serving.recv_from(&mut [0; 64]).expect("it is asked");
             serving.send_to(b"here", from).expect("it can be sent");
@@ -352,38 +360,44 @@ fn late_replies_count_as_drops_of_the_client() {
             format!("the lab failed: {late} came too late")
         })
     });
-    await_without_socket(&agent, &[(&client, 100), (server, 0)]);
-    agent.stop_cleanly();
+    await_without_socket(agent, &[(client, 100), (server, 0)]);
 }
 
-/// Devices that are no pairs have their own address where a pair's have the other end's.
-#[test]
-fn macvlan_packets_to_a_closed_port_count_for_the_sender() {
-    let lab = Lab::new();
-    let [client, server, wire] =
-        [("client", 1), ("server", 2), ("wire", 3)].map(|(name, index)| lab.pod(name, index, 1));
-    for (pod, number) in [(&client, 2), (&server, 3)] {
-        let (link, netns) = (wire.link(), pod.netns.name());
+/// The addresses of [`macvlan_pods`].
+const MACVLAN: [[u8; 4]; 2] = [[10, 99, 0, 2], [10, 99, 0, 3]];
+
+/// Two pods with macvlan devices on one link, and the pod at the other end of that link.
+fn macvlan_pods(lab: &Lab) -> [Pod; 3] {
+    let [sender, receiver, wire] = [("sender", 11), ("receiver", 12), ("wire", 13)]
+        .map(|(name, index)| lab.pod(name, index, 1));
+    for (pod, address) in [&sender, &receiver].into_iter().zip(MACVLAN) {
+        let (link, netns, number) = (wire.link(), pod.netns.name(), address[3]);
         lab.hub.ip_batch(&format!(
             "link add link {link} name mac{number} type macvlan mode bridge\n\
              link set mac{number} netns {netns} name eth1"
         ));
         pod.netns.ip_batch(&format!(
-            "address add 10.99.0.{number}/24 dev eth1\nlink set eth1 up"
+            "address add {}/24 dev eth1\nlink set eth1 up",
+            IpAddr::from(address)
         ));
     }
-    let address = |number| vec![IpAddr::from([10, 99, 0, number])];
-    let file = known(&[(&client, address(2)), (&server, address(3))]);
-    let agent = Agent::start(&["--pods", &format!("file:{}", file.path().display())]);
-    send(&client, &[SocketAddr::from(([10, 99, 0, 3], 9)); 50]);
+    [sender, receiver, wire]
+}
+
+/// Devices that are no pairs have their own address where a pair's have the other end's.
+fn macvlan_packets_to_a_closed_port_count_for_the_sender(
+    agent: &Agent,
+    client: &Pod,
+    server: &Pod,
+) {
+    send(client, &[SocketAddr::from((MACVLAN[1], 9)); 50]);
     eventually(SOON, || {
         let arrived = no_ports(&server.netns);
         ensure(arrived == 50, || {
             format!("the lab failed: {arrived} arrived")
         })
     });
-    await_without_socket(&agent, &[(&client, 50), (&server, 0)]);
-    agent.stop_cleanly();
+    await_without_socket(agent, &[(client, 50), (server, 0)]);
 }
 
 /// What means no failure is one figure of the node's, and a reason may be made one.

@@ -3,6 +3,7 @@
 use rustix::process::Signal;
 use tests::Family::{V4, V6};
 use tests::eventually;
+use tests::field::Case;
 use tests::field::causes::OUT_OF_FILES;
 use tests::field::{Host, shell};
 use tests::real::clients::{Client, curl};
@@ -68,64 +69,69 @@ fn counters_metrics_and_events_match_the_exit_codes_of_curl() {
     });
 }
 
+/// Each case has its own pods.
 #[test]
-fn counts_match_the_log_of_nginx() {
-    replay(V4, ["cart", "web", "api"], |case, [cart, web, api]| {
-        let (_api, nginx) = (backend::start(api), servers::nginx(web, api));
-        call_through(cart, web);
-        curl(cart, 2, &format!("http://{}/wait", web.at(80)), "given_up");
-        curl(cart, 1, &format!("http://{}/drop", web.at(80)), "closed");
-        nginx.await_log("status=", 17);
-        let log = |text| nginx.logged(text);
-        let front = [
-            ("answered", log("status=200") + log("status=50")),
-            ("given_up", log("status=499")),
-            ("closed", log("status=444")),
-        ];
-        let back = [
-            ("answered", log("status=200")),
-            ("given_up", log("upstream timed out") + log("status=499")),
-            ("closed", log("upstream prematurely closed")),
-            ("reset", log("reset by peer")),
-        ];
-        counts(
-            case.agent,
-            &[
-                (cart, "client", &front),
-                (web, "server", &front),
-                (web, "client", &back),
-                (api, "server", &back),
-            ],
-        );
+fn counts_match_the_log_of_nginx_with_and_without_tls() {
+    let names = [
+        "cart", "web", "api", "secure", "behind", "tls12", "tls13", "h2-tls12", "h2-tls13",
+    ];
+    replay(V4, names, |case, [cart, web, api, with_tls @ ..]| {
+        counts_match_the_log_of_nginx(case, [cart, web, api]);
+        a_tls_or_http2_handshake_is_not_an_answer(case, with_tls);
     });
 }
 
-#[test]
-fn a_tls_or_http2_handshake_is_not_an_answer() {
-    let names = ["web", "api", "tls12", "tls13", "h2-tls12", "h2-tls13"];
-    replay(V4, names, |case, [web, api, clients @ ..]| {
-        let (_api, nginx) = (backend::start(api), servers::nginx(web, api));
-        let versions = [("1.1", "1.2"), ("1.1", "1.3"), ("2", "1.2"), ("2", "1.3")];
-        for (client, (http, tls)) in clients.iter().zip(versions) {
-            let get = |path| {
-                format!(
-                    "--http{http} --tls-max {tls} https://{}/{path}",
-                    web.at(443)
-                )
-            };
-            curl(client, 3, &get("ok"), "answered");
-            curl(client, 2, &get("wait"), "given_up");
-        }
-        nginx.await_log("status=", 20);
-        let logged = [
-            ("answered", nginx.logged("status=200")),
-            ("given_up", nginx.logged("status=499")),
-        ];
-        let own = &[("answered", 3), ("given_up", 2)][..];
-        let mut all: Vec<_> = clients.iter().map(|of| (of, "client", own)).collect();
-        all.push((web, "server", &logged));
-        counts(case.agent, &all);
-    });
+fn counts_match_the_log_of_nginx(case: &Case, [cart, web, api]: [&Host; 3]) {
+    let (_api, nginx) = (backend::start(api), servers::nginx(web, api));
+    call_through(cart, web);
+    curl(cart, 2, &format!("http://{}/wait", web.at(80)), "given_up");
+    curl(cart, 1, &format!("http://{}/drop", web.at(80)), "closed");
+    nginx.await_log("status=", 17);
+    let log = |text| nginx.logged(text);
+    let front = [
+        ("answered", log("status=200") + log("status=50")),
+        ("given_up", log("status=499")),
+        ("closed", log("status=444")),
+    ];
+    let back = [
+        ("answered", log("status=200")),
+        ("given_up", log("upstream timed out") + log("status=499")),
+        ("closed", log("upstream prematurely closed")),
+        ("reset", log("reset by peer")),
+    ];
+    counts(
+        case.agent,
+        &[
+            (cart, "client", &front),
+            (web, "server", &front),
+            (web, "client", &back),
+            (api, "server", &back),
+        ],
+    );
+}
+
+fn a_tls_or_http2_handshake_is_not_an_answer(case: &Case, [web, api, clients @ ..]: &[Host; 6]) {
+    let (_api, nginx) = (backend::start(api), servers::nginx(web, api));
+    let versions = [("1.1", "1.2"), ("1.1", "1.3"), ("2", "1.2"), ("2", "1.3")];
+    for (client, (http, tls)) in clients.iter().zip(versions) {
+        let get = |path| {
+            format!(
+                "--http{http} --tls-max {tls} https://{}/{path}",
+                web.at(443)
+            )
+        };
+        curl(client, 3, &get("ok"), "answered");
+        curl(client, 2, &get("wait"), "given_up");
+    }
+    nginx.await_log("status=", 20);
+    let logged = [
+        ("answered", nginx.logged("status=200")),
+        ("given_up", nginx.logged("status=499")),
+    ];
+    let own = &[("answered", 3), ("given_up", 2)][..];
+    let mut all: Vec<_> = clients.iter().map(|of| (of, "client", own)).collect();
+    all.push((web, "server", &logged));
+    counts(case.agent, &all);
 }
 
 #[test]
@@ -164,73 +170,86 @@ fn await_requests(host: &Host, received: usize, unread: usize) {
     });
 }
 
+/// Each case has its own pods.
 #[test]
-fn counts_match_redis_when_it_blocks_is_stopped_and_is_killed() {
-    replay(V4, ["cart", "cache"], |case, [cart, cache]| {
-        let redis = servers::redis(cache);
-        let [client, blocked] = [(); 2].map(|()| Client::start(cart, "redis", cache.at(6379)));
-        client.call(6, "PING", "answered");
-        client.call(5, "BLPOP jobs 0", "given_up");
-        redis.signal(Signal::STOP);
-        client.call(4, "GET cart", "given_up");
-        redis.signal(Signal::CONT);
+fn counts_match_the_clients_of_databases_that_hang_and_are_killed() {
+    replay(
+        V4,
+        ["cart", "cache", "plain", "tls", "db"],
+        |case, [cart, cache, plain, tls, db]| {
+            counts_match_redis_when_it_blocks_is_stopped_and_is_killed(case, [cart, cache]);
+            counts_match_postgresql_when_queries_hang_and_it_is_killed(case, [plain, tls, db]);
+        },
+    );
+}
 
-        // The kernel resets the connections of a killed process if they have unread data, and closes the others.
-        blocked.open(3);
-        client.open(2);
-        redis.await_log("Accepted", 20);
-        blocked.send("BLPOP jobs 0");
-        await_requests(cache, 3, 0);
-        redis.signal(Signal::STOP);
-        client.send("GET cart");
-        await_requests(cache, 5, 2);
-        redis.kill();
-        blocked.expect(3, "closed");
-        client.expect(2, "reset");
-        blocked.close();
-        client.close();
+fn counts_match_redis_when_it_blocks_is_stopped_and_is_killed(
+    case: &Case,
+    [cart, cache]: [&Host; 2],
+) {
+    let redis = servers::redis(cache);
+    let [client, blocked] = [(); 2].map(|()| Client::start(cart, "redis", cache.at(6379)));
+    client.call(6, "PING", "answered");
+    client.call(5, "BLPOP jobs 0", "given_up");
+    redis.signal(Signal::STOP);
+    client.call(4, "GET cart", "given_up");
+    redis.signal(Signal::CONT);
 
-        let both = &[("answered", 6), ("closed", 3), ("reset", 2)][..];
-        let of_client = [both, &[("given_up", 9)]].concat();
-        let of_server = [both, &[("given_up", 5), ("unaccepted", 4)]].concat();
-        counts(
-            case.agent,
-            &[(cart, "client", &of_client), (cache, "server", &of_server)],
-        );
-    });
+    // The kernel resets the connections of a killed process if they have unread data, and closes the others.
+    blocked.open(3);
+    client.open(2);
+    redis.await_log("Accepted", 20);
+    blocked.send("BLPOP jobs 0");
+    await_requests(cache, 3, 0);
+    redis.signal(Signal::STOP);
+    client.send("GET cart");
+    await_requests(cache, 5, 2);
+    redis.kill();
+    blocked.expect(3, "closed");
+    client.expect(2, "reset");
+    blocked.close();
+    client.close();
+
+    let both = &[("answered", 6), ("closed", 3), ("reset", 2)][..];
+    let of_client = [both, &[("given_up", 9)]].concat();
+    let of_server = [both, &[("given_up", 5), ("unaccepted", 4)]].concat();
+    counts(
+        case.agent,
+        &[(cart, "client", &of_client), (cache, "server", &of_server)],
+    );
 }
 
 /// The client logs in before its query, and sends a last message before it closes.
-#[test]
-fn counts_match_postgresql_when_queries_hang_and_it_is_killed() {
+fn counts_match_postgresql_when_queries_hang_and_it_is_killed(
+    case: &Case,
+    [plain, tls, db]: [&Host; 3],
+) {
     const SLOW: &str = "select pg_sleep(100)";
-    replay(V4, ["plain", "tls", "db"], |case, [plain, tls, db]| {
-        let postgres = servers::postgres(db);
-        let clients = [(plain, "postgres"), (tls, "postgres-tls")];
-        let clients = clients.map(|(host, protocol)| Client::start(host, protocol, db.at(5432)));
-        for client in &clients {
-            client.call(4, "select 1", "answered");
-            client.call(3, SLOW, "given_up");
-            client.open(2);
-            client.send(SLOW);
-        }
-        postgres.await_log(SLOW, 10);
-        postgres.kill();
-        for client in &clients {
-            client.expect(2, "closed");
-            client.close();
-        }
-        let own = [("answered", 4), ("given_up", 3), ("closed", 2)];
-        let both = own.map(|(outcome, count)| (outcome, 2 * count));
-        counts(
-            case.agent,
-            &[
-                (plain, "client", &own),
-                (tls, "client", &own),
-                (db, "server", &both),
-            ],
-        );
-    });
+    let postgres = servers::postgres(db);
+    let clients = [(plain, "postgres"), (tls, "postgres-tls")];
+    let clients = clients.map(|(host, protocol)| Client::start(host, protocol, db.at(5432)));
+    for client in &clients {
+        client.call(4, "select 1", "answered");
+        client.call(3, SLOW, "given_up");
+        client.open(2);
+        client.send(SLOW);
+    }
+    postgres.await_log(SLOW, 10);
+    postgres.kill();
+    for client in &clients {
+        client.expect(2, "closed");
+        client.close();
+    }
+    let own = [("answered", 4), ("given_up", 3), ("closed", 2)];
+    let both = own.map(|(outcome, count)| (outcome, 2 * count));
+    counts(
+        case.agent,
+        &[
+            (plain, "client", &own),
+            (tls, "client", &own),
+            (db, "server", &both),
+        ],
+    );
 }
 
 #[test]

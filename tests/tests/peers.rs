@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use tests::netns::Pod;
 use tests::router::Wiring;
 use tests::tcp::client::RESULTS;
 use tests::tcp::scene::{CLOSED, DROPPED, OPEN, PATIENCE};
@@ -21,9 +22,16 @@ fn sums(metrics: &Metrics) -> (u64, u64) {
     (failed.sum(), metrics.count(PEERS, &[KIND]))
 }
 
+/// Each case has its own pods.
 #[test]
-fn failed_attempts_of_all_pods_add_up_at_the_peer() {
-    let (scene, pods) = Scene::new(Wiring::Routed, ["one", "two"]);
+fn failures_add_up_at_their_peer_and_twenty_peers_are_named() {
+    let (scene, [one, two, many]) = Scene::new(Wiring::Routed, ["one", "two", "many"]);
+    failed_attempts_of_all_pods_add_up_at_the_peer(&scene, [&one, &two]);
+    twenty_peers_are_named_and_the_rest_count_as_other(&scene, &many);
+    scene.agent.stop_cleanly();
+}
+
+fn failed_attempts_of_all_pods_add_up_at_the_peer(scene: &Scene, pods: [&Pod; 2]) {
     let [v4, v6] = Family::ALL.map(|family| scene.node.far.address(family).to_string());
     let mut failed = [0, 0];
     for (index, pod) in pods.iter().enumerate() {
@@ -58,12 +66,10 @@ fn failed_attempts_of_all_pods_add_up_at_the_peer() {
         let (node, peers) = sums(&metrics);
         ensure(node == peers, || format!("node {node}, peers {peers}"))
     });
-    scene.agent.stop_cleanly();
 }
 
-#[test]
-fn twenty_peers_are_named_and_the_rest_count_as_other() {
-    let (scene, [client]) = Scene::new(Wiring::Routed, ["client"]);
+fn twenty_peers_are_named_and_the_rest_count_as_other(scene: &Scene, client: &Pod) {
+    let (before, _) = sums(&scene.agent.metrics());
     let attempts: Vec<Attempt> = (0..40)
         .flat_map(|n| {
             let to: SocketAddr = scene.nobody(Family::ALL[n % 2], n as u16);
@@ -76,7 +82,7 @@ fn twenty_peers_are_named_and_the_rest_count_as_other() {
         let metrics = scene.agent.metrics();
         let (node, peers) = sums(&metrics);
         let unseen = scene.unseen();
-        ensure(node + unseen >= 120 && node == peers, || {
+        ensure(node + unseen >= before + 120 && node == peers, || {
             format!("node {node}, peers {peers}; {unseen} shown to no program")
         })?;
         let named = metrics.matching(PEERS, &[KIND]).count();
@@ -86,5 +92,4 @@ fn twenty_peers_are_named_and_the_rest_count_as_other() {
             format!("the rest is {other:?}")
         })
     });
-    scene.agent.stop_cleanly();
 }

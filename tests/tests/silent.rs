@@ -28,14 +28,21 @@ fn assert_told_silent(scene: &mut Scene, client: &Pod, source: SocketAddr, to: S
     assert!(event.is_some(), "no event of {source} to {to}");
 }
 
+/// Each case has its own pod.
+#[test]
+fn connections_whose_segments_get_no_acknowledgement_are_silent() {
+    let (mut scene, [client, blocked]) = Scene::new(Wiring::Routed, ["client", "blocked"]);
+    a_connection_whose_peer_vanishes_is_silent(&mut scene, &client);
+    connection_whose_retransmissions_fail_locally_is_silent(&mut scene, &blocked);
+    scene.agent.stop_cleanly();
+}
+
 /// The peer is gone without a word: the connection dies of it, and the attempt it once was stays
 /// established.
-#[test]
-fn a_connection_whose_peer_vanishes_is_silent() {
-    let (mut scene, [client]) = Scene::new(Wiring::Routed, ["client"]);
+fn a_connection_whose_peer_vanishes_is_silent(scene: &mut Scene, client: &Pod) {
     for family in Family::ALL {
         let to = scene.port(family, 4000);
-        let (mut streams, ends) = connected(&scene, &client, to, Means::Polled, 2);
+        let (mut streams, ends) = connected(scene, client, to, Means::Polled, 2);
         let source = streams[0].local_addr().expect("it has an address");
         let rules = Rules::drop(&scene.node.router, "forward", "tcp dport 4000");
         for stream in &mut streams {
@@ -46,27 +53,25 @@ fn a_connection_whose_peer_vanishes_is_silent() {
             let error = stream.read(&mut [0; 9]).expect_err("nobody answers");
             assert_eq!(error.kind(), std::io::ErrorKind::TimedOut, "the lab failed");
         }
-        assert_told_silent(&mut scene, &client, source, to);
+        assert_told_silent(scene, client, source, to);
         drop((rules, streams, ends));
     }
-    assert_eq!(count(&scene.agent, RESETS, &client), 0, "nobody reset");
+    assert_eq!(count(&scene.agent, RESETS, client), 0, "nobody reset");
     let mut tally = Tally::default();
     tally.add("established", 4);
-    scene.settle(&[(&client, &tally)]);
+    scene.check(&[(client, &tally)]);
 }
 
 /// What a full neighbour table does to a connection, or a rule of the pod's own: nothing is sent again, and nothing
 /// comes.
-#[test]
-fn connection_whose_retransmissions_fail_locally_is_silent() {
+fn connection_whose_retransmissions_fail_locally_is_silent(scene: &mut Scene, client: &Pod) {
     if !has_field("tcp/tcp_retransmit_skb", "err") {
         tests::skip("kernels before 6.17 do not report failed retransmissions");
         return;
     }
-    let (mut scene, [client]) = Scene::new(Wiring::Routed, ["client"]);
     for family in Family::ALL {
         let to = scene.port(family, 4000);
-        let (mut streams, ends) = connected(&scene, &client, to, Means::Polled, 1);
+        let (mut streams, ends) = connected(scene, client, to, Means::Polled, 1);
         let source = streams[0].local_addr().expect("it has an address");
         set_tcp_user_timeout(streams[0].as_fd(), 3000).expect("option can be set");
         // It is sent, and lost; from then on nothing leaves.
@@ -75,7 +80,7 @@ fn connection_whose_retransmissions_fail_locally_is_silent() {
         let rules = (lost, Rules::drop(&client.netns, "output", "tcp dport 4000"));
         let error = streams[0].read(&mut [0; 9]).expect_err("nobody answers");
         assert_eq!(error.kind(), std::io::ErrorKind::TimedOut, "the lab failed");
-        assert_told_silent(&mut scene, &client, source, to);
+        assert_told_silent(scene, client, source, to);
         assert!(
             rules.1.hits() >= 3,
             "the lab failed: {} refused",
@@ -85,13 +90,11 @@ fn connection_whose_retransmissions_fail_locally_is_silent() {
     }
     let mut tally = Tally::default();
     tally.add("established", 2);
-    scene.settle(&[(&client, &tally)]);
+    scene.check(&[(client, &tally)]);
 }
 
 /// An API server that hangs: it takes requests and answers none, and the connection is healthy.
-#[test]
-fn a_request_that_nobody_answers_is_silent() {
-    let (mut scene, [client, served]) = Scene::new(Wiring::Routed, ["client", "served"]);
+fn a_request_that_nobody_answers_is_silent(scene: &mut Scene, client: &Pod, served: &Pod) {
     let hangs = scene.port(Family::V4, 6443);
     let answers = scene.port(Family::V6, 6443);
     let listener = scene
@@ -100,7 +103,7 @@ fn a_request_that_nobody_answers_is_silent() {
         .netns
         .run(|| TcpListener::bind(answers).expect("the port is free"));
     let _ends_with_the_process = echo(listener, 100);
-    let (mut streams, _ends) = connected(&scene, &client, hangs, Means::Polled, 1);
+    let (mut streams, _ends) = connected(scene, client, hangs, Means::Polled, 1);
     let source = streams[0].local_addr().expect("it has an address");
     streams[0].write_all(&[1; 100]).expect("it is open");
     let mut stream = served
@@ -131,13 +134,13 @@ fn a_request_that_nobody_answers_is_silent() {
         event.is("connect_failure", served.netns.name())
     });
     assert!(again.is_none(), "{again:?}");
-    scene.agent.stop_cleanly();
 }
 
 /// Without further events, a verdict would say that the hang is over.
 #[test]
-fn a_silent_request_is_reported_again_while_it_waits_and_counted_once() {
-    let (mut scene, [client]) = Scene::new(Wiring::Routed, ["client"]);
+fn an_unanswered_request_is_silent_and_reported_again_but_counted_once() {
+    let (mut scene, [client, other, served]) =
+        Scene::new(Wiring::Routed, ["client", "other", "served"]);
     let to = scene.port(Family::V4, 6443);
     let (mut streams, mut ends) = connected(&scene, &client, to, Means::Polled, 1);
     // A later request is not counted if it follows an answer between two checks.
@@ -145,6 +148,8 @@ fn a_silent_request_is_reported_again_while_it_waits_and_counted_once() {
     stream.set_read_timeout(None).expect("option can be set");
     stream.write_all(&[1; 100]).expect("it is open");
     let reader = std::thread::spawn(move || stream.read_exact(&mut [0]));
+    a_request_that_nobody_answers_is_silent(&mut scene, &other, &served);
+
     let stalled = scene.events.wait(Duration::from_mins(1), |event| {
         event.is("connect_failure", client.netns.name()) && event.text("result") == "stalled"
     });
