@@ -1,7 +1,5 @@
 //! The end-to-end tests. They are one binary, because each binary would link the whole lab again. `cargo xtask test NAME`
 //! runs the tests of the file NAME, and those with NAME in their own name.
-
-mod accept_queue;
 mod agent;
 mod alerts;
 mod capabilities;

@@ -104,7 +104,7 @@ fn ended_incident_is_reported_as_past() {
 }
 
 #[test]
-fn a_server_that_refuses_is_not_the_nodes_fault() {
+fn a_server_that_refuses_is_not_the_nodes_fault_and_an_unknown_pod_is_an_error() {
     let lab = Lab::new();
     let pod = lab.pod("refused", 1, 1);
     let at = pod.hub(Family::V4);
@@ -137,6 +137,7 @@ fn a_server_that_refuses_is_not_the_nodes_fault() {
     assert!(said.contains("warning[dns-server-error]"), "{said}");
     assert!(said.contains("10 of 40 lookups"), "{said}");
     eprintln!("{said}");
+    unknown_pod_gives_an_error_with_advice(&agent);
     agent.stop_cleanly();
 }
 
@@ -205,15 +206,11 @@ fn rule_that_drops_connects_makes_the_node_sick() {
     agent.stop_cleanly();
 }
 
-#[test]
-fn unknown_pod_gives_an_error_with_advice() {
-    let _lock = tests::host::HostLock::take();
-    let agent = Agent::start(&[]);
+fn unknown_pod_gives_an_error_with_advice(agent: &Agent) {
     let mut command = tracer();
     command.args(["why", "shop/nobody", "--agent", &agent.address()]);
     run(&mut command, LIMIT).assert_refused(1, &["shop/nobody", "node lab", "tracer top"]);
     let mut command = tracer();
     command.args(["why", "nobody", "--agent", &agent.address()]);
     run(&mut command, LIMIT).assert_refused(2, &["NS/NAME"]);
-    agent.stop_cleanly();
 }

@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 
 use rustix::net::sockopt;
 use tests::eventually;
+use tests::field::Case;
 use tests::field::apps::{Call, SHORT, Seen};
 use tests::field::causes::{CANCELLED, CLIENT_EXIT, HANGS, ONE_WAY, failed};
 use tests::field::{Host, replay};
@@ -64,35 +65,43 @@ fn exit_while_waiting(client: &Host, to: SocketAddr) {
 }
 
 #[test]
-fn a_client_that_only_sends_is_harmless() {
-    replay(["job", "logs"], |case, [job, logs]| {
-        let _server = logs.serve_with(514, read_all);
-        for _ in 0..4 {
-            job.call(2, logs.at(514), Seen::NoAnswer);
-        }
-        case.expect_harmless(job, ONE_WAY);
-        case.expect_fine(logs);
-        case.expect_no_alarm();
-        let labels = [("pod", job.netns.name())];
-        let counted = case
-            .metrics()
-            .count("tracer_pod_unanswered_connections_total", &labels);
-        assert_eq!(counted, 8);
-    });
+fn clients_that_need_no_answer_are_harmless() {
+    replay(
+        ["job", "statsd", "logs", "worker", "queue"],
+        |case, [job, statsd, logs, worker, queue]| {
+            send_datagrams_that_nobody_answers(case, [job, statsd]);
+            // Its verdict shows that the agent has read all that came before.
+            a_client_that_only_sends_is_harmless(case, [job, logs]);
+            case.expect_fine(statsd);
+            a_process_that_exits_while_it_waits_is_harmless(case, [worker, queue]);
+        },
+    );
 }
 
-#[test]
-fn a_process_that_exits_while_it_waits_is_harmless() {
-    replay(["worker", "queue"], |case, [worker, queue]| {
-        let _server = queue.serve_with(6379, answer_or_block);
-        thread::scope(|scope| {
-            for _ in 0..6 {
-                scope.spawn(|| exit_while_waiting(worker, queue.at(6379)));
-            }
-        });
-        case.expect_harmless(worker, CLIENT_EXIT);
-        case.expect_no_alarm();
+fn a_client_that_only_sends_is_harmless(case: &Case, [job, logs]: [&Host; 2]) {
+    let _server = logs.serve_with(514, read_all);
+    for _ in 0..4 {
+        job.call(2, logs.at(514), Seen::NoAnswer);
+    }
+    case.expect_harmless(job, ONE_WAY);
+    case.expect_fine(logs);
+    case.expect_no_alarm();
+    let labels = [("pod", job.netns.name())];
+    let counted = case
+        .metrics()
+        .count("tracer_pod_unanswered_connections_total", &labels);
+    assert_eq!(counted, 8);
+}
+
+fn a_process_that_exits_while_it_waits_is_harmless(case: &Case, [worker, queue]: [&Host; 2]) {
+    let _server = queue.serve_with(6379, answer_or_block);
+    thread::scope(|scope| {
+        for _ in 0..6 {
+            scope.spawn(|| exit_while_waiting(worker, queue.at(6379)));
+        }
     });
+    case.expect_harmless(worker, CLIENT_EXIT);
+    case.expect_no_alarm();
 }
 
 #[test]
@@ -189,32 +198,23 @@ fn a_server_that_stops_answering_is_found_and_its_repair_is_seen_within_10_s() {
     });
 }
 
-#[test]
-fn datagrams_that_nobody_is_meant_to_answer_are_harmless() {
-    replay(["app", "statsd", "logs"], |case, [app, statsd, logs]| {
-        let groups = case.pick(
-            ["224.0.0.251:5353", "239.255.255.250:1900"],
-            ["[ff05::fb]:5353", "[ff05::c]:1900"],
-        );
-        let mut targets = groups
-            .map(|group| group.parse().expect("it is an address"))
-            .to_vec();
-        targets.extend([
-            statsd.at(8125),
-            SocketAddr::new(app.gateway, 8125),
-            app.at(8125),
-        ]);
-        let socket = app
-            .netns
-            .run(|| UdpSocket::bind(app.at(0)).expect("a port is free"));
-        for to in targets.iter().cycle().take(200) {
-            socket.send_to(b"requests:1|c", to).expect("it is sent");
-        }
-        // Its verdict shows that the agent has read all that came before.
-        let _server = logs.serve_with(514, read_all);
-        app.call(3, logs.at(514), Seen::NoAnswer);
-        case.expect_harmless(app, ONE_WAY);
-        case.expect_no_alarm();
-        case.expect_fine(statsd);
-    });
+fn send_datagrams_that_nobody_answers(case: &Case, [app, statsd]: [&Host; 2]) {
+    let groups = case.pick(
+        ["224.0.0.251:5353", "239.255.255.250:1900"],
+        ["[ff05::fb]:5353", "[ff05::c]:1900"],
+    );
+    let mut targets = groups
+        .map(|group| group.parse().expect("it is an address"))
+        .to_vec();
+    targets.extend([
+        statsd.at(8125),
+        SocketAddr::new(app.gateway, 8125),
+        app.at(8125),
+    ]);
+    let socket = app
+        .netns
+        .run(|| UdpSocket::bind(app.at(0)).expect("a port is free"));
+    for to in targets.iter().cycle().take(200) {
+        socket.send_to(b"requests:1|c", to).expect("it is sent");
+    }
 }

@@ -5,6 +5,7 @@ use std::net::{SocketAddr, TcpStream};
 use std::thread::{self, sleep};
 use std::time::Duration;
 
+use tests::field::Case;
 use tests::field::apps::{Call, LONG, SHORT, Seen, answer_until_idle};
 use tests::field::causes::{FORGOTTEN, IDLE_TIMEOUT};
 use tests::field::{Host, replay, shell};
@@ -34,65 +35,79 @@ fn send_late(mut stream: &TcpStream) {
     });
 }
 
-/// One client's requests cross the close, because their first copy is lost. The other's come after it. A third only says
-/// goodbye, as TLS does.
+/// Each case has its own pods.
 #[test]
-fn requests_that_meet_the_servers_idle_timeout_are_named_with_it() {
+fn an_idle_timeout_is_distinguished_from_a_restart() {
     replay(
-        ["racing", "late", "polite", "api"],
-        |case, [racing, late, polite, api]| {
-            let serve = |port| {
-                api.serve_with(port, |stream| {
-                    drop(answer_until_idle(stream, IDLE_TIMEOUT_OF_SERVER));
-                })
-            };
-            let _servers = [80, 81, 82].map(serve);
-            let _loss = case.lose(api, "tcp dport 80 meta length > 500 numgen inc mod 2 == 0");
-            let after = |client: &Host, port, pause: Duration, send: fn(&TcpStream)| {
-                let pool = used(client, 1, api.at(port));
-                sleep(pause);
-                send(&pool[0]);
-            };
-            let goodbye =
-                |mut stream: &TcpStream| stream.write_all(&[0; 24]).expect("it is not reset yet");
-            let calls = || {
-                thread::scope(|scope| {
-                    scope.spawn(|| {
-                        after(racing, 80, IDLE_TIMEOUT_OF_SERVER.mul_f32(0.9), send_late);
-                    });
-                    scope.spawn(|| after(polite, 82, IDLE_TIMEOUT_OF_SERVER + SHORT, goodbye));
-                    after(late, 81, IDLE_TIMEOUT_OF_SERVER + SHORT, send_late);
-                });
-            };
-            case.expect_after(racing, &[IDLE_TIMEOUT, "(0.8 s)|(0.9 s)", "cross"], calls);
-            case.expect_after(late, &[IDLE_TIMEOUT, "(0.8 s)|(0.9 s)", "later"], calls);
-            case.expect_fine(polite);
+        ["cart", "restarted", "racing", "late", "polite", "api"],
+        |case, [cart, restarted, racing, late, polite, api]| {
+            a_restart_that_closes_all_connections_at_once_is_no_idle_timeout(
+                case,
+                [cart, restarted],
+            );
+            requests_that_meet_the_servers_idle_timeout_are_named_with_it(
+                case,
+                [racing, late, polite, api],
+            );
         },
     );
 }
 
-#[test]
-fn a_restart_that_closes_all_connections_at_once_is_no_idle_timeout() {
-    replay(["cart", "api"], |case, [cart, api]| {
-        let listener = api.listen(80, 64);
-        let pool = cart.hold(6, api.at(80));
-        let accepted: Vec<_> = listener.incoming().take(6).collect();
-        sleep(IDLE_TIMEOUT_OF_SERVER);
-        drop(accepted);
-        sleep(SHORT);
-        pool.iter().for_each(send_late);
-        tests::eventually(LONG, || {
-            let events = case
-                .agent
-                .api("GET", "/api/v1/events?since=1m&follow=false")
-                .body;
-            let own = events
-                .lines()
-                .filter(|line| line.contains(cart.netns.name()) && line.contains("closed_seconds"));
-            tests::wait::ensure(own.count() >= 6, || events.clone())
+/// One client's requests cross the close, because their first copy is lost. The other's come after it. A third only says
+/// goodbye, as TLS does.
+fn requests_that_meet_the_servers_idle_timeout_are_named_with_it(
+    case: &Case,
+    [racing, late, polite, api]: [&Host; 4],
+) {
+    let serve = |port| {
+        api.serve_with(port, |stream| {
+            drop(answer_until_idle(stream, IDLE_TIMEOUT_OF_SERVER));
+        })
+    };
+    let _servers = [80, 81, 82].map(serve);
+    let _loss = case.lose(api, "tcp dport 80 meta length > 500 numgen inc mod 2 == 0");
+    let after = |client: &Host, port, pause: Duration, send: fn(&TcpStream)| {
+        let pool = used(client, 1, api.at(port));
+        sleep(pause);
+        send(&pool[0]);
+    };
+    let goodbye = |mut stream: &TcpStream| stream.write_all(&[0; 24]).expect("it is not reset yet");
+    let calls = || {
+        thread::scope(|scope| {
+            scope.spawn(|| {
+                after(racing, 80, IDLE_TIMEOUT_OF_SERVER.mul_f32(0.9), send_late);
+            });
+            scope.spawn(|| after(polite, 82, IDLE_TIMEOUT_OF_SERVER + SHORT, goodbye));
+            after(late, 81, IDLE_TIMEOUT_OF_SERVER + SHORT, send_late);
         });
-        case.expect_fine(cart);
+    };
+    case.expect_after(racing, &[IDLE_TIMEOUT, "(0.8 s)|(0.9 s)", "cross"], calls);
+    case.expect_after(late, &[IDLE_TIMEOUT, "(0.8 s)|(0.9 s)", "later"], calls);
+    case.expect_fine(polite);
+}
+
+fn a_restart_that_closes_all_connections_at_once_is_no_idle_timeout(
+    case: &Case,
+    [cart, api]: [&Host; 2],
+) {
+    let listener = api.listen(80, 64);
+    let pool = cart.hold(6, api.at(80));
+    let accepted: Vec<_> = listener.incoming().take(6).collect();
+    sleep(IDLE_TIMEOUT_OF_SERVER);
+    drop(accepted);
+    sleep(SHORT);
+    pool.iter().for_each(send_late);
+    tests::eventually(LONG, || {
+        let events = case
+            .agent
+            .api("GET", "/api/v1/events?since=1m&follow=false")
+            .body;
+        let own = events
+            .lines()
+            .filter(|line| line.contains(cart.netns.name()) && line.contains("closed_seconds"));
+        tests::wait::ensure(own.count() >= 6, || events.clone())
     });
+    case.expect_fine(cart);
 }
 
 /// Behind the third address, a busy connection fails too.

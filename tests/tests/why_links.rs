@@ -15,11 +15,13 @@ use tests::netns::DEVICE;
 use tests::tcp::kernel::extended;
 
 const PODS: [&str; 3] = ["caller", "asker", "server"];
+/// The pods of two cases that share an agent.
+const TWO_GROUPS: [&str; 6] = ["caller", "asker", "server", "cart", "web", "api"];
 
 /// Checks that the server is reachable, applies the fault, and expects these words for both clients.
 fn fail_with<T>(
     case: &Case,
-    [caller, asker, server]: &[Host; 3],
+    [caller, asker, server]: [&Host; 3],
     words: &[&str],
     fault: impl FnOnce() -> T,
 ) {
@@ -39,7 +41,8 @@ fn fail_with<T>(
 #[test]
 fn a_reverse_path_filter_that_drops_the_answers_is_named() {
     replay_over(&[Family::V4], PODS, |case, pods| {
-        let [caller, _, server] = &*pods;
+        let pods = pods.each_ref();
+        let [caller, _, server] = pods;
         // The server answers over a second link.
         fail_with(case, pods, &[REVERSE_PATH, "ens6"], || {
             server.netns.ip(&format!(
@@ -73,30 +76,32 @@ fn a_reverse_path_filter_that_drops_the_answers_is_named() {
 }
 
 #[test]
-fn wrong_checksums_are_named() {
-    replay(PODS, |case, pods| {
-        fail_with(case, pods, &[CHECKSUM], || {
-            for pod in &*pods {
-                shell(&pod.netns, &format!("ethtool -K {DEVICE} tx off rx off"));
-            }
-            [
-                "tcp dport 80 @th,128,16 set 1",
-                "udp dport 53 @th,48,16 set 1",
-            ]
-            .map(|rule| case.rule("filter hook forward priority 0", rule))
-        });
+fn wrong_checksums_and_a_wrong_mac_address_are_named() {
+    replay(TWO_GROUPS, |case, [caller, asker, server, second @ ..]| {
+        wrong_checksums_are_named(case, [caller, asker, server]);
+        a_mac_address_that_nobody_has_is_named(case, second.each_ref());
     });
 }
 
-#[test]
-fn a_mac_address_that_nobody_has_is_named() {
-    replay(PODS, |case, pods| {
-        let Host { ip, link, .. } = &pods[2];
-        fail_with(case, pods, &[WRONG_MAC], || {
-            case.node.ip(&format!(
-                "neigh replace {ip} lladdr 02:00:00:00:00:99 dev {link}"
-            ));
-        });
+fn wrong_checksums_are_named(case: &Case, pods: [&Host; 3]) {
+    fail_with(case, pods, &[CHECKSUM], || {
+        for pod in pods {
+            shell(&pod.netns, &format!("ethtool -K {DEVICE} tx off rx off"));
+        }
+        [
+            "tcp dport 80 @th,128,16 set 1",
+            "udp dport 53 @th,48,16 set 1",
+        ]
+        .map(|rule| case.rule("filter hook forward priority 0", rule))
+    });
+}
+
+fn a_mac_address_that_nobody_has_is_named(case: &Case, pods: [&Host; 3]) {
+    let Host { ip, link, .. } = pods[2];
+    fail_with(case, pods, &[WRONG_MAC], || {
+        case.node.ip(&format!(
+            "neigh replace {ip} lladdr 02:00:00:00:00:99 dev {link}"
+        ));
     });
 }
 
@@ -126,7 +131,7 @@ fn a_node_that_does_not_forward_is_named() {
     replay_over(&[Family::V4], PODS, |case, pods| {
         fail_with(
             case,
-            pods,
+            pods.each_ref(),
             &[FORWARDING, "net.ipv4.ip_forward is 0"],
             || {
                 case.node.sysctl("ipv4/ip_forward", "0");
@@ -136,10 +141,15 @@ fn a_node_that_does_not_forward_is_named() {
 }
 
 #[test]
-fn a_policy_at_tc_is_named() {
-    replay(PODS, |case, pods| {
-        fail_with(case, pods, &[TC_POLICY], || case.deny_at_tc(&pods[2], ""));
+fn a_policy_and_a_bandwidth_limit_at_tc_are_named() {
+    replay(TWO_GROUPS, |case, [caller, asker, server, second @ ..]| {
+        a_policy_at_tc_is_named(case, [caller, asker, server]);
+        a_full_queue_of_a_bandwidth_limit_is_named(case, second.each_ref());
     });
+}
+
+fn a_policy_at_tc_is_named(case: &Case, pods: [&Host; 3]) {
+    fail_with(case, pods, &[TC_POLICY], || case.deny_at_tc(pods[2], ""));
 }
 
 fn flood(socket: &UdpSocket, to: SocketAddr, packets: usize) {
@@ -148,22 +158,19 @@ fn flood(socket: &UdpSocket, to: SocketAddr, packets: usize) {
     }
 }
 
-#[test]
-fn a_full_queue_of_a_bandwidth_limit_is_named() {
-    replay(PODS, |case, pods| {
-        let server = &pods[2];
-        let _sink = server.netns.run(|| UdpSocket::bind(server.at(9)));
-        fail_with(case, pods, &[QDISC, &server.link], || {
-            shell(
-                case.node,
-                &format!(
-                    "tc qdisc add dev {} root tbf rate 64bit burst 200 limit 400",
-                    server.link
-                ),
-            );
-            let socket = case.node.run(|| UdpSocket::bind((server.gateway, 0)));
-            flood(&socket.expect("a port is free"), server.at(9), 30);
-        });
+fn a_full_queue_of_a_bandwidth_limit_is_named(case: &Case, pods: [&Host; 3]) {
+    let server = pods[2];
+    let _sink = server.netns.run(|| UdpSocket::bind(server.at(9)));
+    fail_with(case, pods, &[QDISC, &server.link], || {
+        shell(
+            case.node,
+            &format!(
+                "tc qdisc add dev {} root tbf rate 64bit burst 200 limit 400",
+                server.link
+            ),
+        );
+        let socket = case.node.run(|| UdpSocket::bind((server.gateway, 0)));
+        flood(&socket.expect("a port is free"), server.at(9), 30);
     });
 }
 

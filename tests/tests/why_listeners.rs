@@ -67,11 +67,13 @@ fn a_listener_on_loopback_or_in_the_other_family_is_named() {
                 listen_at(empty, loopback(case), 9000),
             ];
             let (_rules, service) = case.service(80, &[inward]);
-            let calls = || {
-                cart.call(8, service, REFUSED);
-                web.call(8, single.at(80), REFUSED);
-                jobs.call(8, empty.at(80), REFUSED);
+            let call = |count| {
+                cart.call(count, service, REFUSED);
+                web.call(count, single.at(80), REFUSED);
+                jobs.call(count, empty.at(80), REFUSED);
             };
+            call(8);
+            let calls = || call(1);
             let bound = SocketAddr::new(loopback(case), 80).to_string();
             case.expect_after(cart, &[LOOPBACK, &inward.name, &bound], calls);
             case.expect_after(
@@ -93,10 +95,12 @@ fn a_wrong_port_is_named_with_the_right_one() {
         |case, [cart, api, web, db, jobs]| {
             let _listeners = (api.listen(8080, 8), db.listen(5432, 8));
             let (_rules, service) = case.service(80, &[api]);
-            let calls = || {
-                cart.call(8, service, REFUSED);
-                web.call(8, db.at(5433), REFUSED);
+            let call = |count| {
+                cart.call(count, service, REFUSED);
+                web.call(count, db.at(5433), REFUSED);
             };
+            call(8);
+            let calls = || call(1);
             case.expect_after(
                 cart,
                 &[TARGET_PORT, "sends to port 80, but", "listens on 8080"],
@@ -104,8 +108,9 @@ fn a_wrong_port_is_named_with_the_right_one() {
             );
             case.expect_after(web, &[OTHER_PORT, "listens on 5432, not on 5433"], calls);
             let new = case.add("new");
+            jobs.call(8, new.at(80), REFUSED);
             case.expect_after(jobs, &[NOT_YET, &new.name], || {
-                jobs.call(8, new.at(80), REFUSED);
+                jobs.call(1, new.at(80), REFUSED);
             });
             case.expect(api, &[TARGET_PORT]);
             case.save_recording("wrong-ports");

@@ -111,33 +111,39 @@ fn bypass_netfilter(case: &Case) -> String {
     format!("sysctl -w net.bridge.{setting}=1")
 }
 
+/// Each case has its own pods.
 #[test]
-fn dns_answers_that_bypass_netfilter_are_named_and_the_command_ends_it() {
-    replay(["cart", "dns"], |case, [cart, dns]| {
-        case.bridge(&[cart, dns]);
-        let fix = bypass_netfilter(case);
-        let server = dns.serve_dns();
-        let (_rules, service) = case.service(53, &[dns]);
-        cart.look_up(7, service, "ok.test", Seen::NoAnswer);
-        assert_eq!(server.answered(), 7);
-        case.expect(cart, &[UNTRANSLATED, &dns.ip.to_string(), &failed(7)]);
-        case.fix(cart, &fix);
-        cart.look_up(1, service, "ok.test", Seen::Answer);
-    });
+fn answers_that_bypass_netfilter_are_named_and_the_command_ends_it() {
+    replay(
+        ["cart", "api", "web", "dns"],
+        |case, [cart, api, web, dns]| {
+            case.bridge(&[cart, api, web, dns]);
+            tcp_answers_bypass_netfilter(case, [cart, api]);
+            dns_answers_bypass_netfilter(case, [web, dns]);
+            case.expect_on_node_after(&[UNTRANSLATED, &web.name], || ());
+        },
+    );
 }
 
-#[test]
-fn tcp_answers_that_bypass_netfilter_are_named_and_the_command_ends_it() {
-    replay(["cart", "api"], |case, [cart, api]| {
-        case.bridge(&[cart, api]);
-        let fix = bypass_netfilter(case);
-        let _server = api.serve(80);
-        let (_rules, service) = case.service(80, &[api]);
-        cart.call(7, service, TIMEOUT);
-        case.expect(cart, &[UNTRANSLATED, &failed(7)]);
-        case.fix(cart, &fix);
-        cart.call(1, service, Seen::Answer);
-    });
+fn dns_answers_bypass_netfilter(case: &Case, [cart, dns]: [&Host; 2]) {
+    let fix = bypass_netfilter(case);
+    let server = dns.serve_dns();
+    let (_rules, service) = case.service(53, &[dns]);
+    cart.look_up(7, service, "ok.test", Seen::NoAnswer);
+    assert_eq!(server.answered(), 7);
+    case.expect(cart, &[UNTRANSLATED, &dns.ip.to_string(), &failed(7)]);
+    case.fix(cart, &fix);
+    cart.look_up(1, service, "ok.test", Seen::Answer);
+}
+
+fn tcp_answers_bypass_netfilter(case: &Case, [cart, api]: [&Host; 2]) {
+    let fix = bypass_netfilter(case);
+    let _server = api.serve(80);
+    let (_rules, service) = case.service(80, &[api]);
+    cart.call(7, service, TIMEOUT);
+    case.expect(cart, &[UNTRANSLATED, &failed(7)]);
+    case.fix(cart, &fix);
+    cart.call(1, service, Seen::Answer);
 }
 
 /// The node has neither a bridge nor a translation.
@@ -211,93 +217,111 @@ fn masquerade(case: &Case, to: &Host) -> Rules {
     )
 }
 
+/// Each case has its own pods.
 #[test]
 fn a_lack_of_masquerade_ports_is_named_with_their_holder() {
-    replay(["cart", "batch", "db"], |case, [cart, batch, db]| {
-        let (_rules, _listener) = (masquerade(case, db), db.listen(3306, 64));
-        let _held = batch.hold(8, db.at(3306));
-        // Long enough for a second SYN.
-        cart.send(6, Call::new(db.at(3306), 3 * SHORT), TIMEOUT);
-        assert!(conntrack(Some(case.node)).insert_failed >= 6);
-        case.expect(cart, &[MASQUERADE_PORTS, &batch.name, &failed(6)]);
-        case.expect_fine(batch);
-    });
+    replay(
+        ["cart", "batch", "db", "web", "crawler", "dns"],
+        |case, [cart, batch, db, web, crawler, dns]| {
+            connects_lack_masquerade_ports(case, [cart, batch, db]);
+            lookups_lack_masquerade_ports(case, [web, crawler, dns]);
+            case.expect_on_node_after(&[MASQUERADE_PORTS, &web.name], || ());
+        },
+    );
+}
+
+fn connects_lack_masquerade_ports(case: &Case, [cart, batch, db]: [&Host; 3]) {
+    let (_rules, _listener) = (masquerade(case, db), db.listen(3306, 64));
+    let _held = batch.hold(8, db.at(3306));
+    // Long enough for a second SYN.
+    cart.send(6, Call::new(db.at(3306), 3 * SHORT), TIMEOUT);
+    assert!(conntrack(Some(case.node)).insert_failed >= 6);
+    case.expect(cart, &[MASQUERADE_PORTS, &batch.name, &failed(6)]);
+    case.expect_fine(batch);
+}
+
+fn lookups_lack_masquerade_ports(case: &Case, [cart, batch, dns]: [&Host; 3]) {
+    let (_rules, _server) = (masquerade(case, dns), dns.serve_dns());
+    let sockets = [(); 8].map(|()| batch.socket(dns.at(53)));
+    for socket in &sockets {
+        send_query(socket, "ok.test");
+        assert_eq!(await_answer(socket, LONG), Seen::Answer);
+    }
+    cart.look_up(6, dns.at(53), "ok.test", Seen::NoAnswer);
+    case.expect(cart, &[MASQUERADE_PORTS, &batch.name, &failed(6)]);
 }
 
 #[test]
-fn a_lack_of_masquerade_ports_is_named_for_lookups() {
-    replay(["cart", "batch", "dns"], |case, [cart, batch, dns]| {
-        let (_rules, _server) = (masquerade(case, dns), dns.serve_dns());
-        let sockets = [(); 8].map(|()| batch.socket(dns.at(53)));
-        for socket in &sockets {
-            send_query(socket, "ok.test");
-            assert_eq!(await_answer(socket, LONG), Seen::Answer);
-        }
-        cart.look_up(6, dns.at(53), "ok.test", Seen::NoAnswer);
-        case.expect(cart, &[MASQUERADE_PORTS, &batch.name, &failed(6)]);
-    });
+fn the_agent_reads_where_connections_and_udp_flows_go() {
+    replay(
+        ["cart", "old", "new", "dns"],
+        |case, [cart, old, new, dns]| {
+            the_agent_reads_where_working_connections_went_only_if_asked(case, [cart, old, new]);
+            the_agent_reads_where_a_udp_flow_goes_and_when_it_was_last_used(case, [cart, dns]);
+        },
+    );
 }
 
-#[test]
-fn the_agent_reads_where_working_connections_went_only_if_asked() {
-    replay(["cart", "old", "new"], |case, [cart, old, new]| {
-        let _servers = [old.serve(80), new.serve(80)];
-        let (old_rules, service) = case.service(80, &[old]);
-        let open = |count: usize| {
-            let connect = |_| TcpStream::connect_timeout(&service, LONG).expect("it listens");
-            cart.netns
-                .run(|| (0..count).map(connect).collect::<Vec<_>>())
-        };
-        let _kept = open(3);
-        let _new_rules = case.service(80, &[new]);
-        drop(old_rules);
-        let _later = open(2);
+fn the_agent_reads_where_working_connections_went_only_if_asked(
+    case: &Case,
+    [cart, old, new]: [&Host; 3],
+) {
+    let _servers = [old.serve(80), new.serve(80)];
+    let (old_rules, service) = case.service(80, &[old]);
+    let open = |count: usize| {
+        let connect = |_| TcpStream::connect_timeout(&service, LONG).expect("it listens");
+        cart.netns
+            .run(|| (0..count).map(connect).collect::<Vec<_>>())
+    };
+    let _kept = open(3);
+    let _new_rules = case.service(80, &[new]);
+    drop(old_rules);
+    let _later = open(2);
 
-        let destinations = |target: &str| {
-            let snapshot: Value =
-                serde_json::from_str(&case.agent.api("GET", target).body).expect("it is JSON");
-            snapshot["node_facts"]["destinations"].clone()
-        };
-        let all = destinations("/api/v1/snapshot?destinations=true");
-        let own = all
-            .as_array()
-            .into_iter()
-            .flatten()
-            .find(|of| of["called"] == json!(service));
-        let receivers = &own.unwrap_or_else(|| panic!("{all:#}"))["receivers"];
-        for (place, (host, open)) in [(&old, 3), (&new, 2)].into_iter().enumerate() {
-            assert_eq!(receivers[place]["address"], json!(host.at(80)), "{all:#}");
-            assert_eq!(receivers[place]["open"], open, "{all:#}");
-        }
-        assert_eq!(destinations("/api/v1/snapshot"), Value::Null);
-    });
+    let destinations = |target: &str| {
+        let snapshot: Value =
+            serde_json::from_str(&case.agent.api("GET", target).body).expect("it is JSON");
+        snapshot["node_facts"]["destinations"].clone()
+    };
+    let all = destinations("/api/v1/snapshot?destinations=true");
+    let own = all
+        .as_array()
+        .into_iter()
+        .flatten()
+        .find(|of| of["called"] == json!(service));
+    let receivers = &own.unwrap_or_else(|| panic!("{all:#}"))["receivers"];
+    for (place, (host, open)) in [(&old, 3), (&new, 2)].into_iter().enumerate() {
+        assert_eq!(receivers[place]["address"], json!(host.at(80)), "{all:#}");
+        assert_eq!(receivers[place]["open"], open, "{all:#}");
+    }
+    assert_eq!(destinations("/api/v1/snapshot"), Value::Null);
 }
 
-#[test]
-fn the_agent_reads_where_a_udp_flow_goes_and_when_it_was_last_used() {
-    replay(["cart", "dns"], |case, [cart, dns]| {
-        let _server = dns.serve_dns();
-        let (_rules, lookups) = case.service(53, &[dns]);
-        let socket = cart.socket(lookups);
-        let sent = Instant::now();
-        send_query(&socket, "ok.test");
-        assert_eq!(await_answer(&socket, LONG), Seen::Answer);
-        // Nobody answers this one.
-        let (_more_rules, silent) = case.service(8125, &[dns]);
-        send_query(&cart.socket(silent), "ok.test");
+fn the_agent_reads_where_a_udp_flow_goes_and_when_it_was_last_used(
+    case: &Case,
+    [cart, dns]: [&Host; 2],
+) {
+    let _server = dns.serve_dns();
+    let (_rules, lookups) = case.service(53, &[dns]);
+    let socket = cart.socket(lookups);
+    let sent = Instant::now();
+    send_query(&socket, "ok.test");
+    assert_eq!(await_answer(&socket, LONG), Seen::Answer);
+    // Nobody answers this one.
+    let (_more_rules, silent) = case.service(8125, &[dns]);
+    send_query(&cart.socket(silent), "ok.test");
 
-        let answer = case.agent.api("GET", "/api/v1/snapshot?destinations=true");
-        let snapshot: Value = serde_json::from_str(&answer.body).expect("it is JSON");
-        let all = &snapshot["node_facts"]["destinations"];
-        let find = |called| {
-            let mut all = all.as_array().into_iter().flatten();
-            all.find(|of| of["udp"] == true && of["called"] == json!(called))
-        };
-        assert_eq!(find(lookups), None, "lookups are watched one by one");
-        let receiver = &find(silent).unwrap_or_else(|| panic!("{all:#}"))["receivers"][0];
-        assert_eq!(receiver["address"], json!(dns.at(8125)));
-        assert_eq!(receiver["open"], 1);
-        let idle = receiver["idle_seconds"].as_u64().expect("it is a number");
-        assert!(idle <= sent.elapsed().as_secs() + 1, "{all:#}");
-    });
+    let answer = case.agent.api("GET", "/api/v1/snapshot?destinations=true");
+    let snapshot: Value = serde_json::from_str(&answer.body).expect("it is JSON");
+    let all = &snapshot["node_facts"]["destinations"];
+    let find = |called| {
+        let mut all = all.as_array().into_iter().flatten();
+        all.find(|of| of["udp"] == true && of["called"] == json!(called))
+    };
+    assert_eq!(find(lookups), None, "lookups are watched one by one");
+    let receiver = &find(silent).unwrap_or_else(|| panic!("{all:#}"))["receivers"][0];
+    assert_eq!(receiver["address"], json!(dns.at(8125)));
+    assert_eq!(receiver["open"], 1);
+    let idle = receiver["idle_seconds"].as_u64().expect("it is a number");
+    assert!(idle <= sent.elapsed().as_secs() + 1, "{all:#}");
 }

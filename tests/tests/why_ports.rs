@@ -7,92 +7,122 @@ use rustix::net::{AddressFamily, SocketType, sockopt};
 use tests::eventually;
 use tests::field::apps::{Call, LONG, SHORT, Seen, TIMEOUT};
 use tests::field::causes::{ACCEPT_QUEUE, BOUND_PORT, LOCAL_PORTS, failed};
-use tests::field::replay;
+use tests::field::{Case, Host, replay};
 use tests::tcp::kernel::extended;
 use tests::wait::ensure;
 
 const NO_PORT: Seen = Seen::NoConnection(ErrorKind::AddrNotAvailable);
 
+/// Each case has its own pods.
 #[test]
-fn a_lack_of_local_ports_is_named_and_the_command_ends_it() {
-    replay(["proxy", "db"], |case, [proxy, db]| {
-        let _server = db.serve(6379);
-        let (_rules, service) = case.service(6379, &[db]);
-        proxy
-            .netns
-            .sysctl("ipv4/ip_local_port_range", "50000 50019");
-        let _open = proxy.hold(20, service);
-        proxy.call(9, service, NO_PORT);
-        case.expect(proxy, &[LOCAL_PORTS, &service.to_string(), "9 of 29"]);
-        case.expect_fine(db);
-        case.fix(
-            proxy,
-            &format!(
-                "ip netns exec {} sysctl -w net.ipv4.ip_local_port_range=\"16384 65535\"",
-                proxy.netns.name()
-            ),
-        );
-        proxy.call(1, service, Seen::Answer);
-    });
-}
-
-#[test]
-fn a_bound_port_in_use_is_not_a_lack_of_ports() {
-    replay(["backup", "nfs"], |case, [backup, nfs]| {
-        let _listener = nfs.listen(2049, 8);
-        let connect = || {
-            let family = case.pick(AddressFamily::INET, AddressFamily::INET6);
-            let socket = rustix::net::socket(family, SocketType::STREAM, None)?;
-            sockopt::set_socket_reuseaddr(&socket, true)?;
-            rustix::net::bind(&socket, &backup.at(871))?;
-            rustix::net::connect(&socket, &nfs.at(2049)).map(|()| socket)
-        };
-        let _first = backup.netns.run(connect).expect("the port is free");
-        for _ in 0..6 {
-            assert_eq!(
-                backup.netns.run(connect).err(),
-                Some(rustix::io::Errno::ADDRNOTAVAIL)
-            );
-        }
-        case.expect(backup, &[BOUND_PORT, "port 871", "6 of 7"]);
-        case.expect_fine(nfs);
-    });
-}
-
-#[test]
-fn the_backend_with_the_full_accept_queue_is_named() {
+fn a_lack_of_local_ports_is_distinguished_from_a_bound_port_in_use() {
     replay(
-        ["cart", "stuck", "healthy"],
-        |case, [cart, stuck, healthy]| {
-            let _servers = (stuck.listen(8443, 2), healthy.serve(8443));
-            let _queued = cart.hold(3, stuck.at(8443));
-            let (_rules, service) = case.service(8443, &[stuck, healthy]);
-            let seen = cart.at_once(14, || Call::new(service, 2 * SHORT).run());
-            assert_eq!(seen.iter().filter(|seen| **seen == TIMEOUT).count(), 7);
-            assert!(extended(&stuck.netns, "ListenOverflows") >= 7);
-            case.expect(cart, &[ACCEPT_QUEUE, &stuck.name, ":8443", &failed(7)]);
-            case.expect(stuck, &[ACCEPT_QUEUE]);
-            case.expect_fine(healthy);
+        ["backup", "nfs", "proxy", "db"],
+        |case, [backup, nfs, proxy, db]| {
+            a_bound_port_in_use_is_not_a_lack_of_ports(case, [backup, nfs]);
+            a_lack_of_local_ports_is_named_and_the_command_ends_it(case, [proxy, db]);
         },
     );
 }
 
+fn a_lack_of_local_ports_is_named_and_the_command_ends_it(case: &Case, [proxy, db]: [&Host; 2]) {
+    let _server = db.serve(6379);
+    let (_rules, service) = case.service(6379, &[db]);
+    proxy
+        .netns
+        .sysctl("ipv4/ip_local_port_range", "50000 50019");
+    let _open = proxy.hold(20, service);
+    proxy.call(9, service, NO_PORT);
+    case.expect(proxy, &[LOCAL_PORTS, &service.to_string(), "9 of 29"]);
+    case.expect_fine(db);
+    case.fix(
+        proxy,
+        &format!(
+            "ip netns exec {} sysctl -w net.ipv4.ip_local_port_range=\"16384 65535\"",
+            proxy.netns.name()
+        ),
+    );
+    proxy.call(1, service, Seen::Answer);
+}
+
+fn a_bound_port_in_use_is_not_a_lack_of_ports(case: &Case, [backup, nfs]: [&Host; 2]) {
+    let _listener = nfs.listen(2049, 8);
+    let connect = || {
+        let family = case.pick(AddressFamily::INET, AddressFamily::INET6);
+        let socket = rustix::net::socket(family, SocketType::STREAM, None)?;
+        sockopt::set_socket_reuseaddr(&socket, true)?;
+        rustix::net::bind(&socket, &backup.at(871))?;
+        rustix::net::connect(&socket, &nfs.at(2049)).map(|()| socket)
+    };
+    let _first = backup.netns.run(connect).expect("the port is free");
+    for _ in 0..6 {
+        assert_eq!(
+            backup.netns.run(connect).err(),
+            Some(rustix::io::Errno::ADDRNOTAVAIL)
+        );
+    }
+    case.expect(backup, &[BOUND_PORT, "port 871", "6 of 7"]);
+    case.expect_fine(nfs);
+}
+
+/// Each case has its own pods.
 #[test]
-fn connects_that_a_full_accept_queue_only_delays_are_explained() {
-    replay(["cart", "api"], |case, [cart, api]| {
-        let listener = api.listen(80, 1);
-        let _queued = cart.hold(2, api.at(80));
-        thread::scope(|scope| {
-            for _ in 0..8 {
-                scope.spawn(|| cart.hold(1, api.at(80)));
-            }
-            eventually(LONG, || {
-                let overflows = extended(&api.netns, "ListenOverflows");
-                ensure(overflows >= 8, || format!("{overflows} overflows"))
-            });
-            rustix::net::listen(&listener, 64).expect("the queue can grow");
-        });
-        case.expect(cart, &[ACCEPT_QUEUE, "second try", "8 of 10"]);
-        case.expect(api, &[ACCEPT_QUEUE]);
+fn full_accept_queues_are_counted_and_named() {
+    replay(
+        ["web", "api", "cart", "stuck", "healthy"],
+        |case, [web, api, cart, stuck, healthy]| {
+            connects_that_a_full_accept_queue_only_delays_are_explained(case, [web, api]);
+            the_backend_with_the_full_accept_queue_is_named(case, [cart, stuck, healthy]);
+            case.expect_on_node_after(&[ACCEPT_QUEUE, &stuck.name], || ());
+        },
+    );
+}
+
+fn the_backend_with_the_full_accept_queue_is_named(
+    case: &Case,
+    [cart, stuck, healthy]: [&Host; 3],
+) {
+    let _servers = (stuck.listen(8443, 2), healthy.serve(8443));
+    let _queued = cart.hold(3, stuck.at(8443));
+    let (_rules, service) = case.service(8443, &[stuck, healthy]);
+    let seen = cart.at_once(14, || Call::new(service, 2 * SHORT).run());
+    assert_eq!(seen.iter().filter(|seen| **seen == TIMEOUT).count(), 7);
+    assert!(extended(&stuck.netns, "ListenOverflows") >= 7);
+    // The kernel has a drop reason for these only since 6.16, and not for SYNs.
+    let labels = [
+        ("pod", stuck.netns.name()),
+        ("reason", "tcp_listen_overflow"),
+    ];
+    eventually(LONG, || {
+        let truth = extended(&stuck.netns, "ListenOverflows");
+        let counted = case.metrics().count("tracer_pod_drops_total", &labels);
+        ensure(counted == truth, || {
+            format!("{counted} counted, and the kernel had {truth}")
+        })
     });
+    let port = stuck.at(8443).to_string();
+    let queue = "accepts connections too slowly or not at all, and its queue holds 2 connections";
+    case.expect(cart, &[ACCEPT_QUEUE, &stuck.name, &port, queue, &failed(7)]);
+    case.expect(stuck, &[ACCEPT_QUEUE]);
+    case.expect_fine(healthy);
+}
+
+fn connects_that_a_full_accept_queue_only_delays_are_explained(
+    case: &Case,
+    [cart, api]: [&Host; 2],
+) {
+    let listener = api.listen(80, 1);
+    let _queued = cart.hold(2, api.at(80));
+    thread::scope(|scope| {
+        for _ in 0..8 {
+            scope.spawn(|| cart.hold(1, api.at(80)));
+        }
+        eventually(LONG, || {
+            let overflows = extended(&api.netns, "ListenOverflows");
+            ensure(overflows >= 8, || format!("{overflows} overflows"))
+        });
+        rustix::net::listen(&listener, 64).expect("the queue can grow");
+    });
+    case.expect(cart, &[ACCEPT_QUEUE, "second try", "8 of 10"]);
+    case.expect(api, &[ACCEPT_QUEUE]);
 }

@@ -5,52 +5,56 @@ use std::net::TcpStream;
 
 use tests::field::apps::{Call, LONG, Seen};
 use tests::field::causes::{FIREWALL, RESET_BY_SERVER, UNKNOWN, UNKNOWN_CONNECTION};
+use tests::field::{Case, Host};
 use tests::field::{replay, shell};
 use tests::tcp::kernel::extended;
 use tests::unseen::has_value;
 
 const RESET: Seen = Seen::Error(ErrorKind::ConnectionReset);
 
-/// A client that resets its own connections after the answer has no problem.
+/// Each case has its own pods.
 #[test]
-fn a_server_that_closes_without_reading_is_named() {
-    let has_reason = has_value("tcp/tcp_send_reset", "TCP_ABORT_ON_CLOSE");
-    if !has_reason {
-        tests::skip("the reason for the reset: this kernel does not report TCP_ABORT_ON_CLOSE");
-    }
+fn resets_of_a_firewall_and_of_a_server_get_different_causes() {
     replay(
-        ["cart", "api", "probe", "web"],
-        |case, [cart, api, probe, web]| {
-            let _closing = api.serve_with(80, |stream| drop(stream.peek(&mut [0])));
-            let _healthy = web.serve(80);
-            for stream in probe.hold(8, web.at(80)) {
-                assert_eq!(Call::new(web.at(80), LONG).over(&stream), Seen::Answer);
-                tests::tcp::server::reset(stream);
-            }
-            case.repeat_until_alarm(cart, || cart.call(1, api.at(80), RESET));
-            assert!(extended(&api.netns, "TCPAbortOnClose") >= 5);
-            if has_reason {
-                case.expect(cart, &[RESET_BY_SERVER, &api.name, "before it had read"]);
-            } else {
-                case.expect(cart, &[UNKNOWN, "reset", &api.name]);
-            }
-            case.expect_fine(probe);
-            case.expect_fine(web);
+        ["jobs", "guarded", "cart", "api", "probe", "web"],
+        |case, [jobs, guarded, cart, api, probe, web]| {
+            resets_of_a_firewall_are_not_blamed_on_the_server(case, [jobs, guarded]);
+            a_server_that_closes_without_reading_is_named(case, [cart, api, probe, web]);
         },
     );
 }
 
-#[test]
-fn resets_of_a_firewall_are_not_blamed_on_the_server() {
-    replay(["cart", "api"], |case, [cart, api]| {
-        let _listener = api.listen(80, 512);
-        let _firewall = case.rule(
-            "filter hook forward priority 0",
-            "tcp dport 80 tcp flags & psh == psh reject with tcp reset",
-        );
-        case.repeat_until_alarm(cart, || cart.call(1, api.at(80), RESET));
-        case.expect(cart, &["reset", FIREWALL]);
-    });
+/// A client that resets its own connections after the answer has no problem.
+fn a_server_that_closes_without_reading_is_named(case: &Case, [cart, api, probe, web]: [&Host; 4]) {
+    let has_reason = has_value("tcp/tcp_send_reset", "TCP_ABORT_ON_CLOSE");
+    if !has_reason {
+        tests::skip("the reason for the reset: this kernel does not report TCP_ABORT_ON_CLOSE");
+    }
+    let _closing = api.serve_with(80, |stream| drop(stream.peek(&mut [0])));
+    let _healthy = web.serve(80);
+    for stream in probe.hold(8, web.at(80)) {
+        assert_eq!(Call::new(web.at(80), LONG).over(&stream), Seen::Answer);
+        tests::tcp::server::reset(stream);
+    }
+    case.repeat_until_alarm(cart, || cart.call(1, api.at(80), RESET));
+    assert!(extended(&api.netns, "TCPAbortOnClose") >= 5);
+    if has_reason {
+        case.expect(cart, &[RESET_BY_SERVER, &api.name, "before it had read"]);
+    } else {
+        case.expect(cart, &[UNKNOWN, "reset", &api.name]);
+    }
+    case.expect_fine(probe);
+    case.expect_fine(web);
+}
+
+fn resets_of_a_firewall_are_not_blamed_on_the_server(case: &Case, [cart, api]: [&Host; 2]) {
+    let _listener = api.listen(80, 512);
+    let _firewall = case.rule(
+        "filter hook forward priority 0",
+        "tcp dport 80 tcp flags & psh == psh reject with tcp reset",
+    );
+    case.repeat_until_alarm(cart, || cart.call(1, api.at(80), RESET));
+    case.expect(cart, &["reset", FIREWALL]);
 }
 
 /// Connection tracking has lost the entries of idle connections, so their next packets reach another backend.
@@ -79,96 +83,107 @@ fn a_backend_that_does_not_know_the_connection_is_named() {
     );
 }
 
-/// Short data may be a goodbye, after which a server may reset the connection.
+/// Each case has its own pods.
 #[test]
-fn a_request_of_any_size_has_failed_if_its_connection_was_lost() {
+fn short_requests_count_as_failed_if_their_connection_is_gone() {
+    replay(
+        ["web", "api", "cart", "old", "new"],
+        |case, [web, api, cart, old, new]| {
+            an_http_request_of_any_size_is_lost_if_the_server_has_just_closed(case, [web, api]);
+            a_request_of_any_size_has_failed_if_its_connection_was_lost(case, [cart, old, new]);
+        },
+    );
+}
+
+/// Short data may be a goodbye, after which a server may reset the connection.
+fn a_request_of_any_size_has_failed_if_its_connection_was_lost(
+    case: &Case,
+    [cart, old, new]: [&Host; 3],
+) {
     let answer = |mut own: &TcpStream, mut end: &TcpStream| {
         own.write_all(&[0; 100]).expect("it is open");
         end.read_exact(&mut [0; 100]).expect("it comes");
         end.write_all(&[0; 100]).expect("it is open");
         own.read_exact(&mut [0; 100]).expect("it comes");
     };
-    replay(["cart", "old", "new"], |case, [cart, old, new]| {
-        let (listener, _other) = (old.listen(80, 16), new.listen(80, 16));
-        let mut events = case.agent.events();
-        for size in [1, 5, 24, 63, 64, 600] {
-            for way in ["other backend", "firewall", "server"] {
-                let (rules, service) = case.service(80, &[old]);
-                let mut own: TcpStream = cart.hold(1, service).remove(0);
-                let source = own.local_addr().expect("it is connected");
-                let (mut end, _) = listener.accept().expect("it is connected");
-                answer(&own, &end);
-                let _rules = case.service(80, &[new]);
-                drop(rules);
-                let reject = "tcp dport 80 tcp flags & psh == psh reject with tcp reset";
-                let _firewall = (way == "firewall")
-                    .then(|| case.rule("filter hook forward priority 0", reject));
-                if way == "other backend" {
-                    shell(case.node, &format!("conntrack -D -s {}", cart.ip));
-                }
-                own.write_all(&vec![0; size]).expect("it is open");
-                if way == "server" {
-                    end.read_exact(&mut vec![0; size]).expect("it comes");
-                    tests::tcp::server::reset(end);
-                }
-                let event = events.wait(LONG, |of| {
-                    of.is("connect_failure", cart.netns.name())
-                        && of.text("source") == source.to_string()
-                });
-                let seen = own.read(&mut [0]).map_err(|error| error.kind());
-                assert_eq!(seen, Err(ErrorKind::ConnectionReset), "the lab failed");
-                let json = &event.json;
-                let what = format!("{size} bytes, {way}: {json:#}");
-                assert_eq!(json["stateless_reset"] == true, way != "server", "{what}");
-                assert_eq!(json["untracked"] == true, way == "other backend", "{what}");
-                if way != "server" {
-                    assert_eq!(json["ending"], "reset", "{what}");
-                } else if size < 10 {
-                    // A longer goodbye counts as a request if a busy machine delays the reset.
-                    assert_eq!(json["ending"], "answered", "{what}");
-                }
-            }
-        }
-    });
-}
-
-/// The lookalikes are a WebSocket's last frame, and the body of a request that was answered early.
-#[test]
-fn an_http_request_of_any_size_is_lost_if_the_server_has_just_closed() {
-    let short = "GET / HTTP/1.1\r\nHost: a\r\n\r\n";
-    let long = short.replace(": a", &format!(": {}", "a".repeat(100)));
-    replay(["cart", "api"], |case, [cart, api]| {
-        let listener = api.listen(80, 16);
-        let mut events = case.agent.events();
-        for (status, request, reads_answer) in [
-            (204, short, true),
-            (204, &long, true),
-            (101, short, true),
-            (204, short, false),
-        ] {
-            let mut own: TcpStream = cart.hold(1, api.at(80)).remove(0);
+    let (listener, _other) = (old.listen(80, 16), new.listen(80, 16));
+    let mut events = case.agent.events();
+    for size in [1, 5, 24, 63, 64, 600] {
+        for way in ["other backend", "firewall", "server"] {
+            let (rules, service) = case.service(80, &[old]);
+            let mut own: TcpStream = cart.hold(1, service).remove(0);
             let source = own.local_addr().expect("it is connected");
             let (mut end, _) = listener.accept().expect("it is connected");
-            own.write_all(request.as_bytes()).expect("it is open");
-            end.read_exact(&mut vec![0; request.len()])
-                .expect("it comes");
-            let answer = format!("HTTP/1.1 {status} Yes\r\n\r\n");
-            end.write_all(answer.as_bytes()).expect("it is open");
-            drop(end);
-            if reads_answer {
-                own.read_to_end(&mut Vec::new()).expect("it is closed");
+            answer(&own, &end);
+            let _rules = case.service(80, &[new]);
+            drop(rules);
+            let reject = "tcp dport 80 tcp flags & psh == psh reject with tcp reset";
+            let _firewall =
+                (way == "firewall").then(|| case.rule("filter hook forward priority 0", reject));
+            if way == "other backend" {
+                shell(case.node, &format!("conntrack -D -s {}", cart.ip));
             }
-            let is_lost = reads_answer && status != 101;
-            own.write_all(if is_lost { request } else { "{}" }.as_bytes())
-                .expect("it is not reset yet");
+            own.write_all(&vec![0; size]).expect("it is open");
+            if way == "server" {
+                end.read_exact(&mut vec![0; size]).expect("it comes");
+                tests::tcp::server::reset(end);
+            }
             let event = events.wait(LONG, |of| {
                 of.is("connect_failure", cart.netns.name())
                     && of.text("source") == source.to_string()
             });
-            // If a busy machine delays the close, the outcome waits for this request.
+            let seen = own.read(&mut [0]).map_err(|error| error.kind());
+            assert_eq!(seen, Err(ErrorKind::ConnectionReset), "the lab failed");
             let json = &event.json;
-            let has_failed = json["interrupted"] == true || json["ending"] == "closed";
-            assert_eq!(has_failed, is_lost, "{json:#}");
+            let what = format!("{size} bytes, {way}: {json:#}");
+            assert_eq!(json["stateless_reset"] == true, way != "server", "{what}");
+            assert_eq!(json["untracked"] == true, way == "other backend", "{what}");
+            if way != "server" {
+                assert_eq!(json["ending"], "reset", "{what}");
+            } else if size < 10 {
+                // A longer goodbye counts as a request if a busy machine delays the reset.
+                assert_eq!(json["ending"], "answered", "{what}");
+            }
         }
-    });
+    }
+}
+
+/// The lookalikes are a WebSocket's last frame, and the body of a request that was answered early.
+fn an_http_request_of_any_size_is_lost_if_the_server_has_just_closed(
+    case: &Case,
+    [cart, api]: [&Host; 2],
+) {
+    let short = "GET / HTTP/1.1\r\nHost: a\r\n\r\n";
+    let long = short.replace(": a", &format!(": {}", "a".repeat(100)));
+    let listener = api.listen(80, 16);
+    let mut events = case.agent.events();
+    for (status, request, reads_answer) in [
+        (204, short, true),
+        (204, &long, true),
+        (101, short, true),
+        (204, short, false),
+    ] {
+        let mut own: TcpStream = cart.hold(1, api.at(80)).remove(0);
+        let source = own.local_addr().expect("it is connected");
+        let (mut end, _) = listener.accept().expect("it is connected");
+        own.write_all(request.as_bytes()).expect("it is open");
+        end.read_exact(&mut vec![0; request.len()])
+            .expect("it comes");
+        let answer = format!("HTTP/1.1 {status} Yes\r\n\r\n");
+        end.write_all(answer.as_bytes()).expect("it is open");
+        drop(end);
+        if reads_answer {
+            own.read_to_end(&mut Vec::new()).expect("it is closed");
+        }
+        let is_lost = reads_answer && status != 101;
+        own.write_all(if is_lost { request } else { "{}" }.as_bytes())
+            .expect("it is not reset yet");
+        let event = events.wait(LONG, |of| {
+            of.is("connect_failure", cart.netns.name()) && of.text("source") == source.to_string()
+        });
+        // If a busy machine delays the close, the outcome waits for this request.
+        let json = &event.json;
+        let has_failed = json["interrupted"] == true || json["ending"] == "closed";
+        assert_eq!(has_failed, is_lost, "{json:#}");
+    }
 }

@@ -91,48 +91,55 @@ fn a_link_that_is_down_is_named_at_either_end() {
     );
 }
 
-/// A pod without a default route that calls only its own network is fine.
 #[test]
-fn a_pod_without_a_route_is_named() {
+fn a_missing_route_of_a_client_of_a_server_or_to_a_server_is_named() {
     replay_over(
         &[Family::V4],
-        ["cart", "isolated", "api"],
-        |case, [cart, isolated, api]| {
-            for pod in [&*cart, isolated] {
-                pod.netns.ip("route del default");
-            }
-            let unreachable = Seen::NoConnection(ErrorKind::NetworkUnreachable);
-            case.expect_on_node_after(&[POD_ROUTE, &cart.name], || {
-                cart.call(1, api.at(80), unreachable);
-            });
-            case.expect_not_on_node(&isolated.name);
-            assert_eq!(case.why(cart)["findings"][0]["cause"], "pod-without-route");
+        [
+            "lost", "isolated", "cart", "api", "web", "db", "jobs", "mute", "wire",
+        ],
+        |case, [lost, isolated, cart, api, web, db, jobs, mute, wire]| {
+            a_pod_without_a_route_is_named(case, [lost, isolated, api]);
+            a_missing_route_in_a_server_or_to_it_is_named(
+                case,
+                [cart, api, web, db, jobs, mute, wire],
+            );
         },
     );
 }
 
+/// A pod without a default route that calls only its own network is fine.
+fn a_pod_without_a_route_is_named(case: &Case, [cart, isolated, api]: [&Host; 3]) {
+    for pod in [cart, isolated] {
+        pod.netns.ip("route del default");
+    }
+    let unreachable = Seen::NoConnection(ErrorKind::NetworkUnreachable);
+    case.expect_on_node_after(&[POD_ROUTE, &cart.name], || {
+        cart.call(1, api.at(80), unreachable);
+    });
+    case.expect_not_on_node(&isolated.name);
+    assert_eq!(case.why(cart)["findings"][0]["cause"], "pod-without-route");
+}
+
 /// A pod that only drops the packets has its routes, and the node has one to it.
-#[test]
-fn a_missing_route_in_a_server_or_to_it_is_named() {
-    replay_over(
-        &[Family::V4],
-        ["cart", "api", "web", "db", "jobs", "mute", "wire"],
-        |case, [cart, api, web, db, jobs, mute, wire]| {
-            swallow(case, wire);
-            swallow(case, mute);
-            let _servers = [api.serve(80), db.serve(80)];
-            api.netns.ip("route flush table main");
-            case.node.ip_batch(&format!(
-                "route add default via {}\nroute flush dev {}",
-                wire.ip, db.link
-            ));
-            let calls = || time_out(&[(cart, api.at(80)), (web, db.at(80)), (jobs, mute.at(80))]);
-            case.expect_after(cart, &[POD_ROUTE, &api.name, "cannot answer"], calls);
-            case.expect_after(web, &[ROUTE_MISSING, "to its pod", &db.name], calls);
-            case.expect_not(jobs, POD_ROUTE);
-            case.expect_not(jobs, "the route to its pod");
-        },
-    );
+fn a_missing_route_in_a_server_or_to_it_is_named(
+    case: &Case,
+    [cart, api, web, db, jobs, mute, wire]: [&Host; 7],
+) {
+    swallow(case, wire);
+    swallow(case, mute);
+    let _servers = [api.serve(80), db.serve(80)];
+    api.netns.ip("route flush table main");
+    case.node.ip_batch(&format!(
+        "route add default via {}\nroute flush dev {}",
+        wire.ip, db.link
+    ));
+    let calls = || time_out(&[(cart, api.at(80)), (web, db.at(80)), (jobs, mute.at(80))]);
+    case.expect_after(cart, &[POD_ROUTE, &api.name, "cannot answer"], calls);
+    case.expect_on_node_after(&[POD_ROUTE, &api.name], calls);
+    case.expect_after(web, &[ROUTE_MISSING, "to its pod", &db.name], calls);
+    case.expect_not(jobs, POD_ROUTE);
+    case.expect_not(jobs, "the route to its pod");
 }
 
 /// One silent pod behind a node that has a route says nothing about that node.
