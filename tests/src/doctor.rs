@@ -11,6 +11,9 @@ use crate::process::{Ended, run, tracer_path, without_settings};
 /// while tests run side by side.
 pub const LIMIT: Duration = Duration::from_mins(2);
 
+/// A wrapper that takes all capabilities away. Doctor then loads no eBPF program, which is most of its work.
+pub const WITHOUT_PROGRAMS: [&str; 3] = ["setpriv", "--inh-caps=-all", "--bounding-set=-all"];
+
 /// Its report.
 #[derive(Debug)]
 pub struct Doctor {

@@ -1,8 +1,11 @@
 //! An agent's life: what it serves, how it ends, what it leaves.
 
+use std::collections::BTreeSet;
 use std::net::TcpStream;
 use std::os::unix::fs::PermissionsExt;
-use std::time::Duration;
+use std::sync::Barrier;
+use std::thread;
+use std::time::{Duration, Instant};
 
 use rustix::process::Signal;
 use tests::host::HostLock;
@@ -43,19 +46,12 @@ fn signals_stop_the_agent_without_leftovers() {
 }
 
 #[test]
-fn kill_leaves_nothing_attached_without_a_state_directory() {
-    let _lock = HostLock::take();
-    let before = Leftovers::now();
-    drop(Agent::start(&[]).kill());
-    before.assert_none_new();
-}
-
-#[test]
 fn a_ready_agent_serves_the_documented_endpoints_and_series() {
     let lab = Lab::new();
     let pod = lab.pod("some", 1, 1);
     let agent = Agent::start(&[]);
     tests::neigh::burst(&pod, tests::Family::V4, tests::neigh::FIRST_SILENT, 5);
+    concurrent_scrapes_share_one_exposition(&agent);
     readiness_is_logged_once(&agent);
     every_series_is_described_and_carries_the_node(&agent);
     http_endpoints_return_the_documented_status_codes(&agent);
@@ -149,4 +145,30 @@ fn every_series_is_described_and_carries_the_node(agent: &Agent) {
     }
     assert_eq!(metrics.count("tracer_build_info", &[]), 1);
     assert!(metrics.count("tracer_node_pods", &[]) >= 1);
+}
+
+/// Two of a pair of Prometheus servers, or twenty.
+fn concurrent_scrapes_share_one_exposition(agent: &Agent) {
+    const SCRAPERS: usize = 20;
+    let barrier = Barrier::new(SCRAPERS);
+    let begun = Instant::now();
+    let bodies: BTreeSet<String> = thread::scope(|scope| {
+        let scrape = || {
+            barrier.wait();
+            agent.http("GET", "/metrics").body
+        };
+        let scrapers: Vec<_> = (0..SCRAPERS).map(|_| scope.spawn(scrape)).collect();
+        scrapers
+            .into_iter()
+            .map(|scraper| scraper.join().expect("it answers"))
+            .collect()
+    });
+    // Each exposition tells the agent's CPU time and the age of its sources, so no two are alike. A
+    // reading serves for 100 ms, and one of before serves the first.
+    let readings = 2 + begun.elapsed().as_millis() as usize / 100;
+    assert!(
+        bodies.len() <= readings && readings < SCRAPERS,
+        "{} expositions of at most {readings} readings",
+        bodies.len()
+    );
 }

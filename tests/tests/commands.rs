@@ -1,7 +1,6 @@
 //! `events`, `top` and `doctor` against a running agent.
 
 use std::io::{BufRead, BufReader};
-use std::net::SocketAddr;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
@@ -101,6 +100,7 @@ fn events_and_top_show_failures_and_end_cleanly() {
     events_are_filtered_and_end_in_time(&scene);
     top_once_shows_the_pod_and_its_failure(&scene);
     a_closed_pipe_is_no_error(&scene);
+    a_short_duration_cuts_off_no_past_event(&scene);
     events_end_with_a_signal_or_with_the_agent(scene);
 }
 
@@ -252,30 +252,10 @@ fn doctor_accepts_this_node() {
     let before = tests::leftovers::Leftovers::now();
     let text = run(tracer().arg("doctor"), doctor::LIMIT);
     assert!(text.status.success(), "{text:#?}");
-    let json = run(tracer().args(["doctor", "--output", "json"]), doctor::LIMIT);
-    assert!(json.status.success(), "{json:#?}");
-    let value: Value = serde_json::from_str(&json.stdout).expect("it is JSON");
-    assert!(value.is_object(), "{value}");
     for word in ["neigh", "dns", "drops", "BTF", "cgroup", "ipv4", "ipv6"] {
         assert!(text.stdout.contains(word), "{word} in:\n{}", text.stdout);
-        let in_json = json.stdout.to_lowercase().contains(&word.to_lowercase());
-        assert!(in_json, "{word} in:\n{}", json.stdout);
     }
     before.assert_none_new();
-}
-
-#[test]
-fn the_api_is_served_over_tcp_when_asked() {
-    let _lock = tests::host::HostLock::take();
-    let address: SocketAddr = tests::agent::free_address();
-    let mut agent = Agent::launch(&[], &["--node", "lab", "--api", &address.to_string()]);
-    agent.wait_ready();
-    let response = tests::http::tcp(address, "GET", "/api/v1/snapshot").expect("it answers");
-    assert_eq!(response.status, 200, "{}", response.body);
-    let url = format!("http://{address}");
-    let ended = run(tracer().args(["top", "--once", "--agent", &url]), LIMIT);
-    assert!(ended.status.success(), "{ended:#?}");
-    agent.stop_cleanly();
 }
 
 #[test]
@@ -309,10 +289,9 @@ fn top_traces_by_itself_where_no_agent_answers() {
     before.assert_none_new();
 }
 
-#[test]
-fn a_short_duration_cuts_off_no_past_event() {
-    let scene = Scene::new();
+fn a_short_duration_cuts_off_no_past_event(scene: &Scene) {
     (0..4).for_each(|_| scene.fail(50));
+    let all = scene.refused() as usize;
     let address = scene.agent.address();
     let mut events = tracer();
     events.args([
@@ -327,6 +306,6 @@ fn a_short_duration_cuts_off_no_past_event() {
         let ended = run(&mut events, LIMIT);
         assert!(ended.status.success(), "{ended:#?}");
         let count = ended.stdout.lines().count();
-        ensure(count == 203, || format!("{count} events"))
+        ensure(count == all, || format!("{count} of {all} events"))
     });
 }

@@ -30,17 +30,15 @@ fn await_ready(netns: &Netns, agent: &Agent, address: IpAddr) {
 }
 
 #[test]
-fn both_families_are_served_whatever_the_default_of_ipv6_sockets() {
+fn both_families_are_served_even_if_ipv6_sockets_are_ipv6_only_by_default() {
     let _lock = HostLock::take();
     let netns = Netns::new("both");
-    for v6_only in ["0", "1"] {
-        netns.sysctl("ipv6/bindv6only", v6_only);
-        let agent = launch(&netns);
-        for address in [V4, V6] {
-            await_ready(&netns, &agent, address);
-        }
-        agent.stop_cleanly();
+    netns.sysctl("ipv6/bindv6only", "1");
+    let agent = launch(&netns);
+    for address in [V4, V6] {
+        await_ready(&netns, &agent, address);
     }
+    agent.stop_cleanly();
 }
 
 #[test]

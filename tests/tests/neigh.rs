@@ -117,7 +117,7 @@ fn overflow(family: Family) {
         }
     }
 
-    eventually(Duration::from_secs(3), || {
+    eventually(Duration::from_secs(2), || {
         let limit = limit_metric(&agent.metrics(), family);
         ensure(limit == LIMITS.map(|n| Some(n as f64)), || {
             format!("limits are {limit:?}")
@@ -196,7 +196,7 @@ fn overflow(family: Family) {
         Some(0.0)
     );
     assert!(pod_creates(&after.metrics, &quiet, family, "created") >= Some(1.0));
-    eventually(Duration::from_secs(3), || {
+    eventually(Duration::from_secs(2), || {
         let limit = limit_metric(&agent.metrics(), family);
         let expected = thresholds(family).map(|n| Some(n as f64));
         ensure(limit == expected, || format!("limits are {limit:?}"))
@@ -230,11 +230,8 @@ fn ipv6_overflows_of_two_pods_are_counted_exactly() {
     overflow(Family::V6);
 }
 
-#[test]
-fn a_pod_made_after_the_agent_is_named() {
-    let lab = Lab::new();
-    let agent = Agent::start(&[]);
-    let pod = lab.pod("young", 1, 1);
+fn a_pod_made_after_the_agent_is_named(lab: &Lab, agent: &Agent) {
+    let pod = lab.pod("young", 2, 1);
     for family in Family::ALL {
         burst(&pod, family, FIRST_SILENT, 20);
     }
@@ -245,11 +242,10 @@ fn a_pod_made_after_the_agent_is_named() {
         let created = pod_creates(&metrics, &pod, Family::V6, "created");
         ensure(created >= Some(20.0), || format!("created is {created:?}"))
     });
-    agent.stop_cleanly();
 }
 
 #[test]
-fn counts_of_a_deleted_pod_stay_in_the_node_totals() {
+fn a_deleted_pod_stays_in_the_node_totals_and_a_new_one_is_named() {
     let lab = Lab::new();
     let (agent, before) = Point::begin(&[]);
     let pod = lab.pod("short", 1, 1);
@@ -265,5 +261,6 @@ fn counts_of_a_deleted_pod_stay_in_the_node_totals() {
         })?;
         ensure(grown >= 50, || format!("grew by {grown}"))
     });
+    a_pod_made_after_the_agent_is_named(&lab, &agent);
     agent.stop_cleanly();
 }

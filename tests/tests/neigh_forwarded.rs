@@ -49,112 +49,99 @@ fn assert_charged(
         .unwrap_or_else(|why| panic!("{labels:?} {family:?}: charged {why}"));
 }
 
-fn overflow(wiring: Wiring, family: Family) {
-    overflow_behind(wiring, family, "");
-}
-
-/// The same, where the router has these chains.
-fn overflow_behind(wiring: Wiring, family: Family, chains: &str) {
+/// Overflows the table of each family at a router that has these chains.
+fn overflow(wiring: Wiring, chains: &str) {
     let (mut node, [one, two]) = Node::new(wiring, ["one", "two"]);
     let _rules = Rules::load(&node.router, chains);
     let (agent, before) = Point::begin(&["--pods", "local"]);
     let mut events = agent.events();
 
-    let wanted = [1000..1200, 2000..2200, 3000..3100].map(|range| node.beyond(family, range));
-    let wire = node.far.hub(family);
-    let senders = [
-        (&*one.netns, one.address(family)),
-        (&*two.netns, two.address(family)),
-        // The router's own traffic, at the same time on the same device.
-        (&*node.router, wire),
-    ];
-    let limits = Thresholds::set(node.lab.lock(), LIMITS);
-    std::thread::scope(|scope| {
-        for ((netns, from), destinations) in senders.into_iter().zip(&wanted) {
-            scope.spawn(move || {
-                for some in destinations.chunks(25) {
-                    send(netns, from, some);
-                }
-            });
-        }
-    });
-    drop(limits);
-    let refused = wanted.each_ref().map(|to| node.refused(family, to));
-
-    let after = settled(&agent, &before);
-    let router = node.router.labels();
-    let kernel_full = figure(&agent.snapshot(), router, family, "kernel_full");
-    // A refusal is its sender's by the packet that is dropped for it; where no program sees that packet, it
-    // counts as the router's own need.
-    let hidden = before.hidden().refusals(family);
-    for (who, expected) in [
-        (one.labels(), refused[0]),
-        (two.labels(), refused[1]),
-        // Its solicitations for the others' sake are its own needs.
-        (router, refused[2] + kernel_full),
-    ] {
-        let charged = table_full(&after, &before, who, family);
-        assert!(
-            charged <= expected && charged + hidden >= expected,
-            "{who:?}: {charged} of {refused:?} and {kernel_full}; {hidden} were hidden"
-        );
-    }
-    eprintln!("{family:?}: refused {refused:?}, and {kernel_full} for the router's own needs");
-    assert!(
-        refused.iter().sum::<u64>() >= 372,
-        "the lab failed: {refused:?}"
-    );
-    if family == Family::V4 {
-        assert!(kernel_full <= hidden, "all ARP was done before");
-    }
-
-    for (pod, destinations) in [(&one, &wanted[0]), (&two, &wanted[1])] {
-        let event = events.wait(Duration::from_secs(2), |event| {
-            event.is("neighbour_overflow", pod.netns.name())
+    for family in Family::ALL {
+        let wanted = [1000..1200, 2000..2200, 3000..3100].map(|range| node.beyond(family, range));
+        let wire = node.far.hub(family);
+        let senders = [
+            (&*one.netns, one.address(family)),
+            (&*two.netns, two.address(family)),
+            // The router's own traffic, at the same time on the same device.
+            (&*node.router, wire),
+        ];
+        let limits = Thresholds::set(node.lab.lock(), LIMITS);
+        std::thread::scope(|scope| {
+            for ((netns, from), destinations) in senders.into_iter().zip(&wanted) {
+                scope.spawn(move || {
+                    for some in destinations.chunks(25) {
+                        send(netns, from, some);
+                    }
+                });
+            }
         });
-        let shown = &event.json;
-        assert_eq!(shown["pod"]["namespace"], "(netns)", "{shown}");
-        assert_eq!(shown["family"], family.label(), "{shown}");
-        assert_eq!(shown["device"], node.far.link(), "{shown}");
-        assert_eq!(shown["limit"], LIMITS[2], "{shown}");
-        let to = event.text("destination").parse().expect("an address");
-        assert!(destinations.contains(&to), "{shown}");
-        assert_eq!(
-            (&shown["comm"], &shown["pid"]),
-            (&Value::Null, &Value::Null),
-            "{shown}"
+        drop(limits);
+        let refused = wanted.each_ref().map(|to| node.refused(family, to));
+
+        let after = settled(&agent, &before);
+        let router = node.router.labels();
+        let kernel_full = figure(&agent.snapshot(), router, family, "kernel_full");
+        // A refusal is its sender's by the packet that is dropped for it; where no program sees that packet, it
+        // counts as the router's own need.
+        let hidden = before.hidden().refusals(family);
+        for (who, expected) in [
+            (one.labels(), refused[0]),
+            (two.labels(), refused[1]),
+            // Its solicitations for the others' sake are its own needs.
+            (router, refused[2] + kernel_full),
+        ] {
+            let charged = table_full(&after, &before, who, family);
+            assert!(
+                charged <= expected && charged + hidden >= expected,
+                "{who:?}: {charged} of {refused:?} and {kernel_full}; {hidden} were hidden"
+            );
+        }
+        eprintln!("{family:?}: refused {refused:?}, and {kernel_full} for the router's own needs");
+        assert!(
+            refused.iter().sum::<u64>() >= 372,
+            "the lab failed: {refused:?}"
         );
+        if family == Family::V4 {
+            assert!(kernel_full <= hidden, "all ARP was done before");
+        }
+
+        for (pod, destinations) in [(&one, &wanted[0]), (&two, &wanted[1])] {
+            let event = events.wait(Duration::from_secs(2), |event| {
+                event.is("neighbour_overflow", pod.netns.name())
+                    && event.text("family") == family.label()
+            });
+            let shown = &event.json;
+            assert_eq!(shown["pod"]["namespace"], "(netns)", "{shown}");
+            assert_eq!(shown["family"], family.label(), "{shown}");
+            assert_eq!(shown["device"], node.far.link(), "{shown}");
+            assert_eq!(shown["limit"], LIMITS[2], "{shown}");
+            let to = event.text("destination").parse().expect("an address");
+            assert!(destinations.contains(&to), "{shown}");
+            assert_eq!(
+                (&shown["comm"], &shown["pid"]),
+                (&Value::Null, &Value::Null),
+                "{shown}"
+            );
+        }
     }
     agent.stop_cleanly();
 }
 
 #[test]
-fn ipv4_routed_overflows_count_for_the_sender() {
-    overflow(Wiring::Routed, Family::V4);
+fn routed_overflows_count_for_the_sender() {
+    overflow(Wiring::Routed, "");
 }
 
 #[test]
-fn ipv6_routed_overflows_count_for_the_sender() {
-    overflow(Wiring::Routed, Family::V6);
-}
-
-#[test]
-fn ipv4_bridged_overflows_count_for_the_sender() {
-    overflow(Wiring::Bridged, Family::V4);
-}
-
-#[test]
-fn ipv6_bridged_overflows_count_for_the_sender() {
-    overflow(Wiring::Bridged, Family::V6);
+fn bridged_overflows_count_for_the_sender() {
+    overflow(Wiring::Bridged, "");
 }
 
 /// Entries are looked for behind POSTROUTING, where the packets are the router's by their addresses.
 #[test]
 fn masqueraded_overflows_count_for_the_sender() {
     let masquerade = " chain translate { type nat hook postrouting priority 100; masquerade; }";
-    for family in Family::ALL {
-        overflow_behind(Wiring::Routed, family, masquerade);
-    }
+    overflow(Wiring::Routed, masquerade);
 }
 
 #[test]

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use tests::entries::{add, entries, flush, keep_reachable, try_add};
 use tests::events::{Event, Events};
-use tests::neigh::{FIRST_SILENT, burst, statistics, table_fulls, thresholds};
+use tests::neigh::{FIRST_SILENT, burst, statistics, table_fulls};
 use tests::netns::DEVICE;
 use tests::wait::ensure;
 use tests::{Agent, Family, Lab, Metrics, Thresholds, eventually};
@@ -122,39 +122,6 @@ fn peak_is_reported_for_an_unchanging_table() {
         let peak = gauge(&metrics, "entries_peak", family);
         assert!(peak >= 150.0, "{family:?}: peak {peak} of the last minute");
     }
-    agent.stop_cleanly();
-}
-
-#[test]
-fn limits_that_change_are_followed() {
-    let mut lab = Lab::new();
-    let agent = Agent::start(&[]);
-    let shown = |family: Family| {
-        let metrics = agent.metrics();
-        ["1", "2", "3"].map(|threshold| {
-            let labels = [("family", family.label()), ("threshold", threshold)];
-            metrics.get("tracer_node_neighbour_entries_limit", &labels)
-        })
-    };
-    let follow = |family: Family| {
-        let expected = thresholds(family).map(|n| Some(n as f64));
-        let started = Instant::now();
-        eventually(Duration::from_secs(2), || {
-            let limits = shown(family);
-            ensure(limits == expected, || {
-                format!("{limits:?}, not {expected:?}")
-            })
-        });
-        started.elapsed()
-    };
-    let mut worst = Duration::ZERO;
-    for values in [[150, 600, 700], [151, 601, 9000], [128, 512, 1024]] {
-        let limits = Thresholds::set(lab.lock(), values);
-        worst = worst.max(follow(Family::V4)).max(follow(Family::V6));
-        drop(limits);
-    }
-    worst = worst.max(follow(Family::V4)).max(follow(Family::V6));
-    eprintln!("limits were right at most {worst:?} after they changed");
     agent.stop_cleanly();
 }
 

@@ -146,6 +146,7 @@ fn live_entries_are_those_of_ip_neigh_under_churn() {
         ensure(left == [0, 0], || format!("{name} still has {left:?}"))
     });
     live_entries.agree("namespace deletion", &rest);
+    the_hosts_own_entries_have_their_label(&mut live_entries, &lab);
     eprintln!(
         "the figures were right at most {:?} later",
         live_entries.worst
@@ -153,11 +154,7 @@ fn live_entries_are_those_of_ip_neigh_under_churn() {
     agent.stop_cleanly();
 }
 
-#[test]
-fn the_hosts_own_entries_have_their_label() {
-    let lab = Lab::new();
-    let agent = Agent::start(&[]);
-    let mut live_entries = Live::of(&agent);
+fn the_hosts_own_entries_have_their_label(live_entries: &mut Live, lab: &Lab) {
     live_entries.agree("before", &[&lab.hub]);
     let made = HostEntries::add(7, &lab.hub);
     for family in Family::ALL {
@@ -166,7 +163,6 @@ fn the_hosts_own_entries_have_their_label() {
     live_entries.agree("seven more", &[&lab.hub]);
     drop(made);
     live_entries.agree("seven fewer", &[&lab.hub]);
-    agent.stop_cleanly();
 }
 
 /// Four threads on all CPUs ask for the same keys at once, again and again, while entries are

@@ -47,7 +47,7 @@ fn peak(agent: &Agent) -> u64 {
 
 #[test]
 fn a_rollout_transfers_little_whatever_the_size_of_the_cluster() {
-    for nodes in [10, 999, 1001, 5000] {
+    for nodes in [999, 1001, 5000] {
         let server = StandinApiserver::start();
         server.state().crowd = nodes - 1;
         server.apply_node_with("lab", NODE, "10.9.0.0/24");

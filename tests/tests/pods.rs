@@ -35,12 +35,18 @@ fn replace(path: &Path, text: &str) {
     fs::rename(&new, path).expect("file can be renamed");
 }
 
-/// A mount does not change the time of the folder.
 #[test]
-fn a_name_that_is_unbound_and_bound_again_is_followed() {
+fn names_of_namespaces_are_followed_when_they_are_reused() {
     let lab = Lab::new();
-    let cart = Netns::new("cart");
+    let (cart, web) = (Netns::new("cart"), Netns::new("web"));
     let agent = Agent::start(&["--pods", "local"]);
+    a_name_that_is_unbound_and_bound_again_is_followed(&agent, &lab, &cart);
+    a_recreated_namespace_inherits_no_failures(&agent, web);
+    agent.stop_cleanly();
+}
+
+/// A mount does not change the time of the folder.
+fn a_name_that_is_unbound_and_bound_again_is_followed(agent: &Agent, lab: &Lab, cart: &Netns) {
     let named = || {
         agent
             .metrics()
@@ -60,16 +66,22 @@ fn a_name_that_is_unbound_and_bound_again_is_followed() {
         mount_bind(lab.hub.path(), cart.path()).expect("the file is still there");
         wait_for(all);
     }
-    agent.stop_cleanly();
 }
 
 #[test]
 fn a_file_names_pods_and_its_changes_are_followed() {
     let lab = Lab::new();
-    let [cart, till] = [("cart", 1), ("till", 2)].map(|(label, index)| lab.pod(label, index, 1));
+    let [cart, till, inode] =
+        [("cart", 1), ("till", 2), ("inode", 3)].map(|(label, index)| lab.pod(label, index, 1));
     let folder = tempfile::tempdir().expect("temporary folders can be made");
     let path = folder.path().join("pods.toml");
-    fs::write(&path, entry(&cart, "cart-1")).expect("file can be written");
+    // The file's name must win over that of the namespace, also if the file has only the inode.
+    let first = format!(
+        "{}[[pod]]\nnamespace = \"shop\"\nname = \"by-inode\"\nnetns = {}\n",
+        entry(&cart, "cart-1"),
+        inode.netns.inode()
+    );
+    fs::write(&path, &first).expect("file can be written");
     let agent = Agent::start(&["--pods", &format!("file:{}", path.display())]);
     burst(&cart, Family::V4, FIRST_SILENT, 10);
     let cart_labels = [("namespace", "shop"), ("pod", "cart-1")];
@@ -79,10 +91,7 @@ fn a_file_names_pods_and_its_changes_are_followed() {
     });
     assert_eq!(created(&agent, &[("pod", cart.netns.name())]), 0);
 
-    replace(
-        &path,
-        &format!("{}{}", entry(&cart, "cart-1"), entry(&till, "till-1")),
-    );
+    replace(&path, &(first + &entry(&till, "till-1")));
     eventually(Duration::from_secs(5), || {
         let snapshot = agent.snapshot();
         let sources = snapshot["sources"]
@@ -90,7 +99,7 @@ fn a_file_names_pods_and_its_changes_are_followed() {
             .expect("the snapshot has sources");
         let file = sources.iter().find(|source| source["name"] == "file");
         let pods = file.map(|file| &file["pods"]);
-        ensure(pods == Some(&2.into()), || {
+        ensure(pods == Some(&3.into()), || {
             format!("the file's pods: {pods:?}")
         })
     });
@@ -101,40 +110,32 @@ fn a_file_names_pods_and_its_changes_are_followed() {
         ensure(count == 20, || format!("shop/till-1 has {count}"))
     });
     assert_eq!(created(&agent, &cart_labels), 10);
+
+    a_file_that_breaks_while_it_is_followed_leaves_the_last_pods(&agent, &path, &inode);
     agent.stop_cleanly();
 }
 
 /// A file that is wrong for a moment, as editors leave it, costs no name.
-#[test]
-fn a_file_that_breaks_while_it_is_followed_leaves_the_last_pods() {
-    let lab = Lab::new();
-    let pod = lab.pod("cart", 1, 1);
-    let folder = tempfile::tempdir().expect("temporary folders can be made");
-    let path = folder.path().join("pods.toml");
-    fs::write(&path, entry(&pod, "cart-1")).expect("file can be written");
-    let agent = Agent::start(&["--pods", &format!("file:{}", path.display())]);
-    let source = || {
-        let snapshot = agent.snapshot();
-        let sources = snapshot["sources"].as_array().cloned();
-        let mut sources = sources.expect("the snapshot has sources").into_iter();
-        sources
-            .find(|source| source["name"] == "file")
-            .expect("file is among them")
-    };
+fn a_file_that_breaks_while_it_is_followed_leaves_the_last_pods(
+    agent: &Agent,
+    path: &Path,
+    pod: &Pod,
+) {
+    let source = || agent.source("file");
     for (text, why) in [
         ("[[pod]]\nnam", "line 2"),
         ("[[pod]]\ncolour = 1\n", "colour"),
     ] {
-        replace(&path, text);
+        replace(path, text);
         eventually(Duration::from_secs(5), || {
             let source = source();
             let reason = source["reason"].as_str().unwrap_or_default();
-            ensure(reason.contains(why) && source["pods"] == 1, || {
+            ensure(reason.contains(why) && source["pods"] == 3, || {
                 source.to_string()
             })
         });
     }
-    fs::remove_file(&path).expect("file can be removed");
+    fs::remove_file(path).expect("file can be removed");
     eventually(Duration::from_secs(10), || {
         let source = source();
         let reason = source["reason"].as_str().unwrap_or_default();
@@ -144,12 +145,13 @@ fn a_file_that_breaks_while_it_is_followed_leaves_the_last_pods() {
         })
     });
     assert_eq!(agent.http("GET", "/readyz").status, 200);
-    burst(&pod, Family::V4, FIRST_SILENT, 10);
+    burst(pod, Family::V4, FIRST_SILENT, 10);
     eventually(Duration::from_secs(5), || {
-        let count = created(&agent, &[("namespace", "shop"), ("pod", "cart-1")]);
-        ensure(count == 10, || format!("shop/cart-1 has {count}"))
+        let count = created(agent, &[("namespace", "shop"), ("pod", "by-inode")]);
+        ensure(count == 10, || format!("shop/by-inode has {count}"))
     });
-    fs::write(&path, "").expect("file can be written");
+    assert_eq!(created(agent, &[("pod", pod.netns.name())]), 0);
+    fs::write(path, "").expect("file can be written");
     eventually(Duration::from_secs(5), || {
         let source = source();
         ensure(source["pods"] == 0 && source["reason"] == "", || {
@@ -158,7 +160,6 @@ fn a_file_that_breaks_while_it_is_followed_leaves_the_last_pods() {
     });
     let said = agent.stderr();
     assert!(said.contains("pod source file: pod file"), "{said}");
-    agent.stop_cleanly();
 }
 
 #[test]
@@ -229,11 +230,7 @@ fn pods_that_live_for_a_moment_keep_their_counts() {
     agent.stop_cleanly();
 }
 
-#[test]
-fn a_recreated_namespace_inherits_no_failures() {
-    let _lab = Lab::new();
-    let mut web = Netns::new("web");
-    let agent = Agent::start(&["--pods", "local"]);
+fn a_recreated_namespace_inherits_no_failures(agent: &Agent, mut web: Netns) {
     let (name, mut all) = (format!("(netns)/{}", web.name()), 0);
     for (port, calls) in [(81, 14), (81, 6), (82, 9)] {
         web.run(|| {
@@ -255,27 +252,4 @@ fn a_recreated_namespace_inherits_no_failures() {
         });
         web = web.recreate();
     }
-    agent.stop_cleanly();
-}
-
-/// The name of the namespace used to win: it came with a cookie, the inode without.
-#[test]
-fn a_file_names_a_pod_by_its_inode_though_its_namespace_has_a_name() {
-    let lab = Lab::new();
-    let pod = lab.pod("inode", 1, 1);
-    let folder = tempfile::tempdir().expect("temporary folders can be made");
-    let path = folder.path().join("pods.toml");
-    let text = format!(
-        "[[pod]]\nnamespace = \"shop\"\nname = \"by-inode\"\nnetns = {}\n",
-        pod.netns.inode()
-    );
-    fs::write(&path, text).expect("file can be written");
-    let agent = Agent::start(&["--pods", &format!("file:{}", path.display())]);
-    burst(&pod, Family::V4, FIRST_SILENT, 10);
-    eventually(Duration::from_secs(5), || {
-        let count = created(&agent, &[("namespace", "shop"), ("pod", "by-inode")]);
-        ensure(count == 10, || format!("shop/by-inode has {count}"))
-    });
-    assert_eq!(created(&agent, &[("pod", pod.netns.name())]), 0);
-    agent.stop_cleanly();
 }

@@ -8,7 +8,7 @@ use serde_json::json;
 use standin_apiserver::{StandinApiserver, TOKEN, kubeconfig_of};
 use tempfile::TempDir;
 use tests::agent::run_refused;
-use tests::process::{run, tracer};
+use tests::doctor::{WITHOUT_PROGRAMS, run_doctor};
 use tests::standin_tls::StandinTls;
 use tests::wait::ensure;
 use tests::{Agent, eventually};
@@ -63,32 +63,24 @@ fn asks_a_program(server: &StandinApiserver, folder: &Path, script: &str) -> Pat
     kubeconfig_of(folder, &cluster, &user)
 }
 
-#[test]
-fn tls_connection_cut_mid_record_is_reopened() {
-    let server = StandinApiserver::start();
-    let folder = folder();
-    let tls = StandinTls::start(folder.path(), server.address);
-    let cluster = json!({
-        "server": format!("https://{}", tls.address()),
-        "certificate-authority": tls.authority(),
-    });
-    let config = kubeconfig_of(folder.path(), &cluster, &json!({"token": TOKEN}));
-    server.apply_pod("first", "uid-1", "10.9.0.1");
-    let agent = with_kubeconfig(&config);
-    await_pods(&agent, 1);
+fn tls_connection_cut_mid_record_is_reopened(
+    server: &StandinApiserver,
+    tls: &StandinTls,
+    agent: &Agent,
+) {
+    await_pods(agent, 1);
     for count in 2..=3 {
         tls.cut();
         // Half of what tells of it arrives.
         server.apply_pod(&format!("pod-{count}"), &format!("uid-{count}"), "10.9.0.2");
-        await_pods(&agent, count);
+        await_pods(agent, count);
     }
-    assert_secret(&server, &agent);
-    agent.stop_cleanly();
 }
 
 #[test]
-fn server_with_an_untrusted_certificate_is_rejected() {
+fn an_untrusted_certificate_is_rejected_and_a_cut_tls_connection_is_reopened() {
     let server = StandinApiserver::start();
+    server.apply_pod("first", "uid-1", "10.9.0.1");
     let folders = [folder(), folder()];
     let [tls, other] = folders
         .each_ref()
@@ -99,7 +91,14 @@ fn server_with_an_untrusted_certificate_is_rejected() {
     });
     let config = kubeconfig_of(folders[0].path(), &cluster, &json!({"token": TOKEN}));
     let variable = format!("KUBECONFIG={}", config.display());
-    let arguments = ["--node", "lab", "--pods", "kubernetes"];
+    let arguments = [
+        "--node",
+        "lab",
+        "--pods",
+        "kubernetes",
+        "--log-level",
+        "trace",
+    ];
     let agent = Agent::launch(&["env", &variable], &arguments);
     eventually(SOON, || {
         let ready =
@@ -117,7 +116,8 @@ fn server_with_an_untrusted_certificate_is_rejected() {
             tests::http::tcp(agent.listen(), "GET", "/readyz").map_err(|e| e.to_string())?;
         ensure(ready.status == 200, || format!("{ready:?}"))
     });
-    assert!(!server.take_requests().is_empty(), "it has not asked");
+    tls_connection_cut_mid_record_is_reopened(&server, &tls, &agent);
+    assert_secret(&server, &agent);
     agent.stop_cleanly();
 }
 
@@ -188,9 +188,7 @@ fn output_of_a_failing_credential_program_is_never_shown() {
                 format!("{ready:?}")
             })
         });
-        let mut doctor = tracer();
-        doctor.arg("doctor").env("KUBECONFIG", &config);
-        let doctor = run(&mut doctor, tests::doctor::LIMIT);
+        let doctor = run_doctor(&[&WITHOUT_PROGRAMS[..], &["env", &variable]].concat(), &[]);
         assert!(doctor.stdout.contains(why), "{doctor:#?}");
         let ready = agent.http("GET", "/readyz").body;
         let snapshot = agent.api("GET", "/api/v1/snapshot").body;

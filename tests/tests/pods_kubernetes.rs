@@ -13,8 +13,9 @@ use tempfile::TempDir;
 use tests::bpffs::{BpfFs, pinned};
 use tests::cgroup::{Cgroup, Container, Version1};
 use tests::dns::{A, Client, Lookup};
-use tests::doctor::Doctor;
+use tests::doctor::{Doctor, WITHOUT_PROGRAMS};
 use tests::neigh::{FIRST_SILENT, burst};
+use tests::netns::Pod;
 use tests::wait::ensure;
 use tests::{Agent, Family, Lab, eventually, http};
 
@@ -125,18 +126,11 @@ fn a_pod_whose_cgroup_is_of_version_1_is_named_by_the_namespace_of_its_processes
     watched.agent.stop_cleanly();
 }
 
-#[test]
-fn peer_address_is_labelled_with_its_node_name() {
-    let lab = Lab::new();
-    let pod = lab.pod("asks", 1, 1);
-    let server = StandinApiserver::start();
+fn peer_address_is_labelled_with_its_node_name(agent: &Agent, pod: &Pod) {
     let hub = Family::ALL.map(|family| pod.hub(family).to_string());
-    server.apply_node("node-2", &hub[0]);
-    let watched = watched(server, &["--pods", "kubernetes", "--dns-timeout", "1s"]);
     let failures = |peer: &str| {
         let labels = [("peer", peer), ("kind", "dns")];
-        watched
-            .agent
+        agent
             .metrics()
             .count("tracer_node_peer_failures_total", &labels)
     };
@@ -151,31 +145,34 @@ fn peer_address_is_labelled_with_its_node_name() {
         linger: Duration::ZERO,
     };
     client.run(
-        &pod,
+        pod,
         [lookups(Family::V4, 3), lookups(Family::V6, 2)].concat(),
     );
     eventually(SOON, || {
-        let (named, address) = (failures("node-2"), failures(&hub[1]));
+        let (named, address) = (failures("node-3"), failures(&hub[1]));
         ensure(named == 3 && address == 2, || {
-            format!("node-2 has {named}, {} has {address}", hub[1])
+            format!("node-3 has {named}, {} has {address}", hub[1])
         })
     });
     assert_eq!(failures("(other)"), 0);
-    watched.agent.stop_cleanly();
 }
 
 /// Where the network gives pods addresses of its own choice, a node's range says nothing of who has them.
 #[test]
-fn peer_node_is_named_only_if_pods_are_within_their_nodes_range() {
+fn peer_node_is_named_by_its_address_and_by_its_range_only_if_pods_keep_to_it() {
     let lab = Lab::new();
     let pod = lab.pod("asks", 1, 1);
+    let other = lab.pod("other", 2, 1);
     let server = StandinApiserver::start();
     // This node's pods are in its range.
     server.apply_node_with("lab", "172.30.0.11", "10.9.0.0/24");
     server.apply_node_with("node-2", "172.30.0.12", "10.1.0.0/16");
+    server.apply_node("node-3", &other.hub(Family::V4).to_string());
     server.apply_pod("own", "uid-0", "10.9.0.1");
     let Watched { server, agent, .. } =
         watched(server, &["--pods", "kubernetes", "--dns-timeout", "1s"]);
+    peer_address_is_labelled_with_its_node_name(&agent, &other);
+
     let to = pod.hub(Family::V4);
     let client = Client {
         timeout: Duration::from_secs(1),
@@ -229,7 +226,9 @@ fn pod_watch_resumes_after_every_fault() {
         "{pods:?}"
     );
 
-    let mut count = 1;
+    pods_are_kept_and_age_while_the_api_server_is_down(&server, &agent);
+
+    let mut count = 2;
     let mut one_more = |what: &str| {
         count += 1;
         server.apply_pod(&format!("pod-{count}"), &format!("uid-{count}"), "10.9.0.2");
@@ -269,19 +268,14 @@ fn pod_watch_resumes_after_every_fault() {
     agent.stop_cleanly();
 }
 
-#[test]
-fn pods_are_kept_and_age_while_the_api_server_is_down() {
-    let server = StandinApiserver::start();
-    server.apply_pod("cart", "uid-1", "10.9.0.1");
-    let Watched { server, agent, .. } = watched(server, &["--pods", "kubernetes"]);
-    await_pods(&agent, 1, SOON);
+fn pods_are_kept_and_age_while_the_api_server_is_down(server: &StandinApiserver, agent: &Agent) {
     server.set_down(true);
     let label = [("source", "kubernetes")];
     eventually(AFTER_PAUSES, || {
         let metrics = agent.metrics();
         let age = metrics.get("tracer_source_age_seconds", &label);
         let pods = metrics.get("tracer_node_pods", &label);
-        let reason = source(&agent)["reason"].to_string();
+        let reason = source(agent)["reason"].to_string();
         ensure(
             pods == Some(1.0) && age.is_some_and(|age| age > 3.0) && reason.len() > 10,
             || format!("{pods:?} pods, age {age:?}, reason {reason}"),
@@ -289,9 +283,8 @@ fn pods_are_kept_and_age_while_the_api_server_is_down() {
     });
     assert_eq!(agent.http("GET", "/readyz").status, 200);
     server.set_down(false);
-    server.apply_pod("till", "uid-2", "10.9.0.2");
-    await_pods(&agent, 2, AFTER_PAUSES);
-    agent.stop_cleanly();
+    server.apply_pod("till", "uid-till", "10.9.0.2");
+    await_pods(agent, 2, AFTER_PAUSES);
 }
 
 /// What the programs know in the state directory of the pods' addresses.
@@ -405,7 +398,10 @@ fn node_without_pods_is_logged_once() {
     let doctor = |node: &str| {
         let config = format!("KUBECONFIG={}", folder.path().join("kubeconfig").display());
         let name = format!("NODE_NAME={node}");
-        let doctor = Doctor::ask(&["env", &config, &name], &[]);
+        let doctor = Doctor::ask(
+            &[&WITHOUT_PROGRAMS[..], &["env", &config, &name]].concat(),
+            &[],
+        );
         let source = doctor.named("sources", "kubernetes").clone();
         assert_eq!(source["ok"], true, "{source}");
         source["detail"].as_str().unwrap_or_default().to_owned()

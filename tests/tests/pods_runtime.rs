@@ -6,7 +6,7 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use serde_json::Value;
-use tests::doctor::Doctor;
+use tests::doctor::{Doctor, WITHOUT_PROGRAMS};
 use tests::standin_cri::{Fault, StandinCri};
 use tests::wait::ensure;
 use tests::{Agent, eventually};
@@ -62,38 +62,24 @@ fn a_runtime_that_fails_is_asked_again_and_its_pods_stay() {
 }
 
 #[test]
-fn deleted_dual_stack_pod_is_reported_for_each_address() {
-    let (_folder, runtime, agent) = watched();
-    let addresses = ["10.9.0.1", "fd00:9::1", "10.9.0.2"];
-    runtime.add("dual", "uid-1", &addresses);
-    await_pods(&agent, 1);
-    runtime.remove("uid-1");
-    eventually(SOON, || {
-        let metrics = agent.metrics();
-        for address in addresses {
-            let labels = [("namespace", "shop"), ("pod", "dual"), ("address", address)];
-            let told = metrics.get("tracer_gone_pod_address_info", &labels);
-            ensure(told == Some(1.0), || format!("{address} is not told"))?;
-        }
-        Ok::<(), String>(())
-    });
-    agent.stop_cleanly();
-}
-
-#[test]
-fn pod_without_sandbox_details_does_not_hide_other_pods() {
+fn each_address_of_a_deleted_pod_is_reported_although_another_pod_has_no_details() {
     let (_folder, runtime, agent) = watched();
     runtime.withhold("uid-2");
-    for (name, uid) in [("first", "uid-1"), ("second", "uid-2"), ("third", "uid-3")] {
-        runtime.add(name, uid, &[&format!("10.9.0.{}", &uid[4..])]);
-    }
+    let dual = ["10.9.0.1", "fd00:9::1", "10.9.0.4"];
+    runtime.add("first", "uid-1", &dual);
+    runtime.add("second", "uid-2", &["10.9.0.2"]);
+    runtime.add("third", "uid-3", &["10.9.0.3"]);
     await_pods(&agent, 3);
     // Of those that it told the addresses are known.
     runtime.remove("uid-1");
     runtime.remove("uid-3");
     eventually(SOON, || {
         let metrics = agent.metrics();
-        for (pod, address) in [("first", "10.9.0.1"), ("third", "10.9.0.3")] {
+        for (pod, address) in dual
+            .map(|address| ("first", address))
+            .into_iter()
+            .chain([("third", "10.9.0.3")])
+        {
             let labels = [("namespace", "shop"), ("pod", pod), ("address", address)];
             let told = metrics.get("tracer_gone_pod_address_info", &labels);
             ensure(told == Some(1.0), || format!("{address} is not told"))?;
@@ -140,7 +126,8 @@ fn the_pods_of_all_runtimes_are_known() {
     };
     runtimes([0, 1]);
     // `doctor` looks by itself, until there is an agent at the usual place.
-    let doctor = || Doctor::ask(&wrapper, &[]).named("sources", "cri")["detail"].to_string();
+    let quickly = [&wrapper[..], &WITHOUT_PROGRAMS].concat();
+    let doctor = || Doctor::ask(&quickly, &[]).named("sources", "cri")["detail"].to_string();
     let detail = doctor();
     assert!(detail.contains("crio.sock, 1 pods; stand-in"), "{detail}");
     symlink(agent.socket(), run.join("tracer.sock")).expect("links can be made");

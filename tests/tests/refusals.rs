@@ -102,7 +102,7 @@ fn state_directory_that_cannot_be_created_is_refused() {
 }
 
 #[test]
-fn state_directory_locked_by_another_agent_is_refused() {
+fn state_directory_and_socket_of_another_agent_are_refused() {
     leaving_nothing(|| {
         let bpffs = BpfFs::mount();
         let path = bpffs.join("tracer");
@@ -110,10 +110,10 @@ fn state_directory_locked_by_another_agent_is_refused() {
         let first = Agent::start(&["--state-dir", path]);
         let pid = first.pid().to_string();
         run_refused(&[], &["--state-dir", path]).assert_refused(1, &[path, &pid]);
+        let socket = first.socket().display().to_string();
+        run_refused(&[], &["--api", &first.address()]).assert_refused(1, &[&socket]);
         assert_eq!(first.snapshot()["node"], "lab", "the first one goes on");
         first.stop_cleanly();
-        let second = Agent::start(&["--state-dir", path]);
-        second.stop_cleanly();
     });
 }
 
@@ -144,20 +144,11 @@ fn unusable_socket_path_is_refused() {
 }
 
 #[test]
-fn second_agent_on_the_same_socket_is_refused() {
-    let _lock = HostLock::take();
-    let first = Agent::start(&[]);
-    let path = first.socket();
-    let path = path.to_str().expect("path is text");
-    run_refused(&[], &["--api", &first.address()]).assert_refused(1, &[path]);
-    assert_eq!(first.snapshot()["node"], "lab", "the first one goes on");
-    first.stop_cleanly();
-}
-
-#[test]
-fn a_socket_left_by_a_killed_agent_is_taken_over() {
+fn a_killed_agent_leaves_only_its_socket_which_the_next_takes_over() {
     leaving_nothing(|| {
+        let before = Leftovers::now();
         let folder = Agent::start(&[]).kill();
+        before.assert_none_new();
         assert!(folder.path().join("api.sock").exists());
         let mut agent = Agent::launch_in(folder, &[], &["--node", "lab"]);
         agent.wait_ready();

@@ -6,6 +6,7 @@ use std::process::Command;
 use std::{fs, ptr, slice};
 
 use aya::maps::{MapData, MapType};
+use memchr::memmem;
 use tests::Family::V4;
 use tests::bpffs::BpfFs;
 use tests::field::{Host, replay_with};
@@ -38,7 +39,7 @@ fn ring_has(ring: &MapData, bytes: &[u8]) -> bool {
     let all = unsafe { slice::from_raw_parts(start.cast::<u8>(), size) }.to_vec();
     // SAFETY: nothing refers to the mapping any more.
     unsafe { libc::munmap(start, size) };
-    all.windows(bytes.len()).any(|of| of == bytes)
+    memmem::find(&all, bytes).is_some()
 }
 
 fn map_has(path: &Path, bytes: &[u8]) -> bool {

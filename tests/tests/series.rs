@@ -1,10 +1,8 @@
-//! How many series there are, however many names, and that many scrapers are no more work than one.
+//! How many series there are, however many names.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 use std::net::{Ipv4Addr, SocketAddr, UdpSocket};
-use std::sync::Barrier;
-use std::thread;
 use std::time::{Duration, Instant};
 
 use tests::crowd::{HUB, ManyPods, PORT};
@@ -13,7 +11,7 @@ use tests::memory::most_resident;
 use tests::nft::Rules;
 use tests::tcp::{Attempt, Manner, Means, run};
 use tests::wait::ensure;
-use tests::{Agent, Family, Lab, Metrics, dns, eventually, http, neigh, tcp};
+use tests::{Agent, Family, Lab, Metrics, dns, eventually, http, tcp};
 
 /// As many pods as a big node has.
 const CROWD: u16 = 250;
@@ -169,37 +167,5 @@ fn ten_thousand_names_have_no_more_series_than_allowed() {
     assert!(all < 20 * MOST, "{all} series");
     // The chart gives 256.
     assert!(resident < 192, "{resident} MiB");
-    agent.stop_cleanly();
-}
-
-/// Two of a pair of Prometheus servers, or twenty.
-#[test]
-fn concurrent_scrapes_share_one_exposition() {
-    const SCRAPERS: usize = 20;
-    let lab = Lab::new();
-    let pod = lab.pod("some", 1, 1);
-    let agent = Agent::start(&[]);
-    neigh::burst(&pod, Family::V4, neigh::FIRST_SILENT, 5);
-    let barrier = Barrier::new(SCRAPERS);
-    let begun = Instant::now();
-    let bodies: BTreeSet<String> = thread::scope(|scope| {
-        let scrape = || {
-            barrier.wait();
-            agent.http("GET", "/metrics").body
-        };
-        let scrapers: Vec<_> = (0..SCRAPERS).map(|_| scope.spawn(scrape)).collect();
-        scrapers
-            .into_iter()
-            .map(|scraper| scraper.join().expect("it answers"))
-            .collect()
-    });
-    // Each exposition tells the agent's CPU time and the age of its sources, so no two are alike. A
-    // reading serves for 100 ms, and one of before serves the first.
-    let readings = 2 + begun.elapsed().as_millis() as usize / 100;
-    assert!(
-        bodies.len() <= readings && readings < SCRAPERS,
-        "{} expositions of at most {readings} readings",
-        bodies.len()
-    );
     agent.stop_cleanly();
 }

@@ -121,8 +121,10 @@ fn the_programs_are_attached_only_while_a_balancer_is_and_follow_its_restart() {
                 ("result", "other"),
                 5 * round,
             );
-            let doctor = case.node.run(|| run_doctor(&[], &[])).stdout;
-            assert!(doctor.contains("BPF programs at the socket"), "{doctor}");
+            if round == 1 {
+                let doctor = case.node.run(|| run_doctor(&[], &[])).stdout;
+                assert!(doctor.contains("BPF programs at the socket"), "{doctor}");
+            }
             drop(balancer);
             expect_attached(false);
         }

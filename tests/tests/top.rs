@@ -162,13 +162,10 @@ fn an_overflow_shows_with_pod_cause_and_since_when() {
     scene.agent.stop_cleanly();
 }
 
-#[test]
-fn the_terminal_comes_back_on_every_way_out() {
-    let lab = Lab::new();
-    let agent = Agent::start(&[]);
+fn the_terminal_comes_back_on_every_way_out(agent: &Agent) {
     let folder = tempfile::tempdir().expect("temporary folders can be made");
     let terminal = Terminal::open(100, 30, folder.path());
-    start(&terminal, &agent, "");
+    start(&terminal, agent, "");
     terminal.wait_for(&["FINE", "live"]);
     assert!(terminal.is_full_screen() && terminal.wants_mouse());
 
@@ -196,7 +193,7 @@ fn the_terminal_comes_back_on_every_way_out() {
 
     for signal in ["TERM", "INT"] {
         terminal.type_line("clear");
-        start(&terminal, &agent, "--color never");
+        start(&terminal, agent, "--color never");
         terminal.wait_for(&["FINE", "live"]);
         let pattern = agent.address();
         let mut found = std::process::Command::new("pgrep");
@@ -208,12 +205,10 @@ fn the_terminal_comes_back_on_every_way_out() {
         }
         assert_given_back(&terminal, 0);
     }
-    agent.stop_cleanly();
-    drop(lab);
 }
 
 #[test]
-fn top_keeps_the_last_figures_and_reconnects_to_the_agent() {
+fn top_reconnects_to_the_agent_and_always_gives_the_terminal_back() {
     let lab = Lab::new();
     let pod = lab.pod("stays", 1, 1);
     let agent = Agent::start(&[]);
@@ -234,6 +229,7 @@ fn top_keeps_the_last_figures_and_reconnects_to_the_agent() {
     terminal.wait_for(&["live", "again"]);
     terminal.press(&["q"]);
     assert_given_back(&terminal, 0);
+    the_terminal_comes_back_on_every_way_out(&again);
     again.stop_cleanly();
     drop(lab);
 }

@@ -10,7 +10,7 @@ use tests::bpffs::BpfFs;
 use tests::field::apps::{Seen, TIMEOUT, send_query};
 use tests::field::replay_with;
 use tests::field::traces::{Leader, TRACING, links, target, while_calling};
-use tests::process::run;
+use tests::process::{run, tracer};
 use tests::wait::ensure;
 use tests::{Agent, Family, eventually};
 
@@ -94,15 +94,20 @@ fn nothing_is_attached_outside_a_trace() {
 }
 
 #[test]
-fn the_api_on_tcp_starts_no_trace() {
-    let address = free_address().to_string();
+fn the_api_on_tcp_answers_but_starts_no_trace() {
+    let socket = free_address();
+    let address = socket.to_string();
     let agent = Agent::start(&["--tracing", "--api", &address]);
+    let response = tests::http::tcp(socket, "GET", "/api/v1/snapshot").expect("it answers");
+    assert_eq!(response.status, 200, "{}", response.body);
+    let url = format!("http://{address}");
+    let ended = run(tracer().args(["top", "--once", "--agent", &url]), SOON);
+    assert!(ended.status.success(), "{ended:#?}");
+
     let at_rest = links(&agent);
-    assert!(
-        refusal(&format!("http://{address}"), &[any_target(80)])
-            .contains("the API on TCP cannot start a trace")
-    );
+    assert!(refusal(&url, &[any_target(80)]).contains("the API on TCP cannot start a trace"));
     assert_eq!(links(&agent), at_rest);
+    agent.stop_cleanly();
 }
 
 #[test]

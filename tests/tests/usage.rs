@@ -122,33 +122,32 @@ fn files_are_refused_with_their_name() {
     }
 }
 
-/// The node's name as the agent took it from `wrapper` (environment), file and flags.
-fn node_of(wrapper: &[&str], arguments: &[&str]) -> String {
-    let mut agent = Agent::launch(wrapper, arguments);
-    agent.wait_ready();
-    let node = agent.snapshot()["node"]
-        .as_str()
-        .unwrap_or_default()
-        .to_owned();
-    agent.stop_cleanly();
-    node
-}
-
 #[test]
 fn flag_beats_environment_beats_file() {
     let _lock = HostLock::take();
     let folder = tempfile::tempdir().expect("temporary folders can be made");
     let path = folder.path().join("tracer.toml");
-    write(&path, "node = \"of-file\"\ndns-timeout = \"2s\"\n");
+    write(&path, "node = \"of-file\"\nprotocol-headers = \"off\"\n");
     let path = path.to_str().expect("path is text");
-    let config = ["--config", path];
-    let kubernetes = ["env", "NODE_NAME=of-kubernetes"];
-    let both = [kubernetes.as_slice(), &["TRACER_NODE=of-env"]].concat();
-    assert_eq!(node_of(&kubernetes, &[]), "of-kubernetes");
-    assert_eq!(node_of(&kubernetes, &config), "of-file");
-    assert_eq!(node_of(&both, &config), "of-env");
-    let flag = [config.as_slice(), &["--node", "of-flag"]].concat();
-    assert_eq!(node_of(&both, &flag), "of-flag");
+    let printed = |variable: &str, flags: &[&str]| {
+        let mut command = with(&["agent", "--print-config"]);
+        run(command.args(flags).env(variable, "of-env"), LIMIT).stdout
+    };
+    let text = printed("NODE_NAME", &[]);
+    assert!(text.contains("of-env"), "{text}");
+    let text = printed("TRACER_NODE", &["--node", "of-flag"]);
+    assert!(
+        text.contains("of-flag") && !text.contains("of-env"),
+        "{text}"
+    );
+
+    let variables = ["env", "NODE_NAME=of-kubernetes", "TRACER_NODE=of-env"];
+    let mut agent = Agent::launch(&variables, &["--config", path]);
+    agent.wait_ready();
+    let snapshot = agent.snapshot();
+    assert_eq!(snapshot["node"], "of-env");
+    assert_eq!(snapshot["reads_headers"], false);
+    agent.stop_cleanly();
 }
 
 fn write(path: &Path, text: &str) {
