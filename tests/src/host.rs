@@ -18,7 +18,7 @@ pub struct HostLock {
 }
 
 const LOCK_PATH: &str = "/run/tracer-tests.lock";
-/// How often a wish to end is looked for.
+/// The interval at which a thread polls for an interrupting signal.
 const TICK: Duration = Duration::from_millis(50);
 
 impl HostLock {

@@ -4,6 +4,7 @@ use std::{
     fs,
     path::{Path, PathBuf},
     process::Command,
+    sync::atomic::{AtomicBool, Ordering},
 };
 
 use anyhow::{Context as _, Result};
@@ -67,17 +68,41 @@ pub fn build_quick() -> Result<PathBuf> {
 /// dependencies from the selection, and compiles them again for each other one.
 pub const WORKSPACE: [&str; 3] = ["--workspace", "--exclude", "tracer-ebpf"];
 
+/// The crates in which the tests spend most of their time.
+const HOT_CRATES: [&str; 3] = ["tracer-collector", "tracer-diagnosis", "tracer-model"];
+
+static IS_OPTIMIZED: AtomicBool = AtomicBool::new(false);
+
+/// From now on, builds for tests optimize [`HOT_CRATES`]. That pays only if all tests run. Cargo keeps both kinds of build.
+pub fn optimize() {
+    IS_OPTIMIZED.store(true, Ordering::Relaxed);
+}
+
 /// `cargo VERB` for a build for tests.
+pub fn workspace(verb: &str, arch: Arch) -> Command {
+    let mut cargo = for_tests(verb, arch);
+    cargo.args(WORKSPACE);
+    cargo
+}
+
+/// The same, without a selection of packages.
 ///
 /// clippy compiles our own crates, so one pass gives both the programs and the lints. `cargo clippy` would check all crates
 /// and their dependencies again.
-pub fn workspace(verb: &str, arch: Arch) -> Command {
+pub fn for_tests(verb: &str, arch: Arch) -> Command {
     let mut cargo = cross::cargo(arch);
-    cargo.arg(verb).args(WORKSPACE);
-    // With huge pages, rustc has far fewer page faults, which are expensive in a virtual machine.
-    cargo.env("MALLOC_CONF", "thp:always,metadata_thp:always");
+    cargo.arg(verb);
+    if IS_OPTIMIZED.load(Ordering::Relaxed) {
+        cargo.args(
+            HOT_CRATES.map(|name| format!("--config=profile.dev.package.{name}.opt-level=1")),
+        );
+    }
     if let Some(clippy) = clippy_driver().filter(|_| arch == Arch::HOST) {
-        cargo.env("RUSTC_WORKSPACE_WRAPPER", clippy);
+        cargo.env(
+            "RUSTC_WORKSPACE_WRAPPER",
+            sh::root().join("xtask/compile.sh"),
+        );
+        cargo.env("TRACER_CLIPPY", clippy);
     }
     if arch == Arch::HOST {
         cargo.env("TRACER_TEST_NO_PIE", "1");

@@ -40,7 +40,7 @@ enum Verb {
         args: Vec<String>,
     },
     /// Format check, lints, unit tests, end-to-end tests on this kernel and in a cluster, and the core of them in virtual
-    /// machines; without root the machines run them alone
+    /// machines; without root the machines run them alone. `--quick` runs the core in minutes
     Test(test::Options),
     /// End-to-end tests in virtual machines with other kernels; needs no root. TRACER_BIN=PATH
     /// tests another binary

@@ -6,7 +6,7 @@
 //!
 //! The order keeps the CPUs busy. Tests that need the whole kernel run one at a time and mostly wait, so everything that
 //! only computes runs beside them, in the idle time. The cluster's scenes that need a quiet machine run next. The other tests
-//! follow, several at once.
+//! follow, several at once. [`quick`] runs a part of all this.
 
 mod bpf;
 mod host;
@@ -14,6 +14,7 @@ mod jobs;
 mod lints;
 mod load;
 mod plan;
+mod quick;
 mod sandbox;
 mod stages;
 mod tally;
@@ -40,6 +41,10 @@ use crate::{arch::Arch, build, cluster, e2e::Suite, ebpf, setup, sh, tests_lock,
 /// What `cargo xtask test` takes.
 #[derive(Args)]
 pub struct Options {
+    /// Check a change in minutes: format, lints, the judge on every recording, and the core of the unit and end-to-end
+    /// tests. It prints what it leaves out
+    #[arg(long, conflicts_with = "filters")]
+    quick: bool,
     /// Leave out the core tests in virtual machines with other kernels; fail where only these could run the end-to-end
     /// tests
     #[arg(long)]
@@ -62,7 +67,11 @@ pub fn run(options: &Options) -> Result<()> {
         stages: Stages::new(),
         results: Results::default(),
     };
-    let done = run.all();
+    let done = if options.quick {
+        run.quick()
+    } else {
+        run.all()
+    };
     run.stages.print();
     let slowest = run.results.slowest();
     if !slowest.is_empty() {
@@ -97,9 +106,8 @@ impl Run<'_> {
         }
         ebpf::ensure_current()?;
         if self.is_complete() {
-            self.stages.run("format", || {
-                setup::lints::ensure().and_then(|()| lints::format())
-            })?;
+            build::optimize();
+            self.format()?;
         } else {
             sh::step("only the named tests: format check and lints are left out");
         }
@@ -138,6 +146,8 @@ impl Run<'_> {
             || stages.run("setup", || self.setup()),
         )?;
         let scenes = Scenes::of(&self.options.filters)?;
+        // So that a renamed test cannot break `--quick` unnoticed.
+        plan::require_all_exist("tests/quick.txt", quick::LIVE, &suite)?;
         let mut jobs = plan::end_to_end(&suite, &self.options.filters)?;
         let is_offline = |job: &mut Job| plan::is_offline(&job.name);
         let offline: Mutex<Vec<Job>> = Mutex::new(jobs.extract_if(.., is_offline).collect());
@@ -194,6 +204,18 @@ impl Run<'_> {
             })
         };
         beside(test, compute)?;
+        self.conclude()
+    }
+
+    fn format(&self) -> Result<()> {
+        self.stages.run("format", || {
+            setup::lints::ensure().and_then(|()| lints::format())
+        })
+    }
+
+    /// Gives a few failed tests a second try. Fails unless all have passed then.
+    fn conclude(&self) -> Result<()> {
+        let (stages, results) = (&self.stages, &self.results);
         if results.may_run_again() {
             stages.run("failed tests once more", || {
                 results.run_again();

@@ -13,16 +13,20 @@ pub fn format() -> Result<()> {
 
 /// Fails on any warning. clippy has compiled most targets already ([`build::workspace`]), and cargo repeats their warnings.
 pub fn clippy() -> Result<()> {
-    build::clippy_driver().context("clippy-driver is not in the folder of cargo")?;
     let mut cargo = build::workspace("build", Arch::HOST);
     // Not `--all-targets`, which would replace the xtask that is running.
-    cargo.args([
-        "--tests",
-        "--benches",
-        "--examples",
-        "--message-format=json",
-    ]);
-    let output = cargo.output().context("failed to start cargo")?;
+    cargo.args(["--tests", "--benches", "--examples"]);
+    require_no_warnings(cargo)?;
+    clippy_ebpf()
+}
+
+/// Runs a build for tests, and fails if it has warnings.
+pub fn require_no_warnings(mut cargo: Command) -> Result<()> {
+    build::clippy_driver().context("clippy-driver is not in the folder of cargo")?;
+    let output = cargo
+        .arg("--message-format=json")
+        .output()
+        .context("failed to start cargo")?;
     let messages = diagnostics(&String::from_utf8_lossy(&output.stdout));
     ensure!(messages.is_empty(), "\n{}", String::from_iter(messages));
     ensure!(
@@ -30,7 +34,7 @@ pub fn clippy() -> Result<()> {
         "{}",
         String::from_utf8_lossy(&output.stderr)
     );
-    sh::run(&mut clippy_ebpf())
+    Ok(())
 }
 
 /// The compiler's warnings and errors among cargo's messages.
@@ -81,7 +85,7 @@ fn dependencies(selection: &[&str]) -> Result<BTreeSet<String>> {
 
 /// The eBPF crate for the host: clippy comes with rustup's stable only, and one toolchain's lints
 /// are enough. RUSTC_BOOTSTRAP for the crate's one unstable feature; `--profile bpf` aborts on panic.
-fn clippy_ebpf() -> Command {
+pub fn clippy_ebpf() -> Result<()> {
     let mut cargo = sh::cargo();
     cargo
         .args(["clippy", "--package", "tracer-ebpf", "--profile", "bpf"])
@@ -91,5 +95,5 @@ fn clippy_ebpf() -> Command {
             "CARGO_ENCODED_RUSTFLAGS",
             format!("--cfg=bpf_target_arch=\"{}\"", std::env::consts::ARCH),
         );
-    cargo
+    sh::run(&mut cargo)
 }

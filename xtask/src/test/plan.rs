@@ -1,6 +1,9 @@
 //! Which jobs there are, and which of them need the kernel to themselves.
 
-use std::{path::Path, process::Stdio};
+use std::{
+    path::Path,
+    process::{Command, Stdio},
+};
 
 use anyhow::{Context as _, Result, ensure};
 use serde_json::Value;
@@ -16,7 +19,7 @@ use crate::{
 /// Files and tests that cannot run in a sandbox or beside others.
 const EXCLUSIVE: &str = include_str!("../../../tests/exclusive.txt");
 
-/// How the names of the slow jobs begin that only compute. They send no packet and have no short deadline.
+/// Prefixes of the slow jobs that only compute. They send no packet and have no short deadline.
 const OFFLINE: &[&str] = &[
     "tracer-common/",
     "tracer-diagnosis/",
@@ -29,30 +32,38 @@ const OFFLINE: &[&str] = &[
     "rules::dead_endpoint_callers_",
 ];
 
-/// The agent's unit tests, and those of its slow modules that only compute. These get a job of their own.
-const AGENT: &str = "tracer/src/lib.rs";
-const AGENT_OFFLINE: &str = "tracer/src/lib.rs::offline";
-const OFFLINE_MODULES: [&str; 3] = ["aggregate::", "fuzz::", "history::tests::"];
+/// Unit tests of which only these slow modules just compute. The modules get a job of their own, with [`OFFLINE_SUFFIX`].
+const OFFLINE_MODULES: [(&str, &[&str]); 2] = [
+    ("tracer/src/lib.rs", &["fuzz::", "history::tests::"]),
+    ("tracer-collector/src/lib.rs", &["aggregate::"]),
+];
+const OFFLINE_SUFFIX: &str = "::offline";
 
 /// True if the job may run in the idle time beside a test that needs the whole kernel.
 pub fn is_offline(name: &str) -> bool {
-    name == AGENT_OFFLINE || OFFLINE.iter().any(|start| name.starts_with(start))
+    name.ends_with(OFFLINE_SUFFIX) || OFFLINE.iter().any(|start| name.starts_with(start))
 }
 
 /// The entries of a list, without comments.
-fn entries(list: &str) -> impl Iterator<Item = &str> {
+pub fn entries(list: &str) -> impl Iterator<Item = &str> {
     let lines = list.lines().map(str::trim);
     lines.filter(|line| !line.is_empty() && !line.starts_with('#'))
 }
 
-/// A job for each end-to-end test that fits a filter, or for all without filters.
-pub fn end_to_end(suite: &Suite, filters: &[String]) -> Result<Vec<Job>> {
-    for entry in entries(EXCLUSIVE) {
+/// Fails if the list in this file names a test or a file that does not exist.
+pub fn require_all_exist(file: &str, list: &str, suite: &Suite) -> Result<()> {
+    for entry in entries(list) {
         ensure!(
             suite.tests().any(|test| e2e::is_named(entry, test)),
-            "tests/exclusive.txt names {entry}, but there is no such file or test"
+            "{file} names {entry}, but there is no such file or test"
         );
     }
+    Ok(())
+}
+
+/// A job for each end-to-end test that fits a filter, or for all without filters.
+pub fn end_to_end(suite: &Suite, filters: &[String]) -> Result<Vec<Job>> {
+    require_all_exist("tests/exclusive.txt", EXCLUSIVE, suite)?;
     let job = |test: &str| Job {
         name: test.to_owned(),
         program: suite.binary.clone(),
@@ -105,7 +116,7 @@ fn is_wanted(test: &str, filters: &[String]) -> bool {
 
 /// The programs with unit tests.
 pub struct UnitTests {
-    /// Those of the package `tests`, which make labs and change settings of the machine. The cluster's do not.
+    /// Those of the package `tests`, which make labs and change settings of the machine.
     pub of_lab: Vec<Job>,
     pub others: Vec<Job>,
 }
@@ -113,40 +124,50 @@ pub struct UnitTests {
 impl UnitTests {
     /// Builds them. libtest applies the filters.
     pub fn build(filters: &[String]) -> Result<Self> {
-        let mut cargo = build::workspace("test", Arch::HOST);
-        cargo
-            .args(["--no-run", "--message-format=json-render-diagnostics"])
-            .stderr(Stdio::inherit());
-        let messages = sh::output(&mut cargo).context("the tests could not be built")?;
-        let messages = messages
-            .lines()
-            .filter_map(|line| serde_json::from_str(line).ok());
-        let jobs = messages.filter_map(|message| unit_tests(&message, filters));
+        let jobs = programs(build::workspace("test", Arch::HOST), filters)?;
+        let lab = sh::root().join("tests");
         let (mut of_lab, mut others): (Vec<Job>, Vec<Job>) =
-            jobs.partition(|job| job.folder.ends_with("tests") && job.name != "tests/src/main.rs");
+            jobs.into_iter().partition(|job| job.folder == lab);
         for job in &mut of_lab {
             job.arguments.push("--test-threads=1".to_owned());
         }
         // libtest cannot combine two sets of filters.
         if filters.is_empty() {
-            let agent = others.iter_mut().find(|job| job.name == AGENT);
-            let offline = agent.map(split_off_offline_modules);
-            others.extend(offline);
+            for (name, modules) in OFFLINE_MODULES {
+                let job = others.iter_mut().find(|job| job.name == name);
+                let offline = job.map(|job| split_off(job, modules));
+                others.extend(offline);
+            }
         }
         others.sort_by(|a, b| a.name.cmp(&b.name));
         Ok(Self { of_lab, others })
     }
 }
 
-fn split_off_offline_modules(agent: &mut Job) -> Job {
-    agent.arguments = OFFLINE_MODULES
+fn split_off(job: &mut Job, modules: &[&str]) -> Job {
+    job.arguments = modules
+        .iter()
         .map(|module| format!("--skip={module}"))
-        .into();
+        .collect();
     Job {
-        name: AGENT_OFFLINE.to_owned(),
-        arguments: OFFLINE_MODULES.map(String::from).into(),
-        ..agent.clone()
+        name: format!("{}{OFFLINE_SUFFIX}", job.name),
+        arguments: modules.iter().copied().map(String::from).collect(),
+        ..job.clone()
     }
+}
+
+/// Builds the test programs of a `cargo test`, and returns a job for each, except for the end-to-end tests.
+pub fn programs(mut cargo: Command, filters: &[String]) -> Result<Vec<Job>> {
+    cargo
+        .args(["--no-run", "--message-format=json-render-diagnostics"])
+        .stderr(Stdio::inherit());
+    let messages = sh::output(&mut cargo).context("the tests could not be built")?;
+    let messages = messages
+        .lines()
+        .filter_map(|line| serde_json::from_str(line).ok());
+    Ok(messages
+        .filter_map(|message| unit_tests(&message, filters))
+        .collect())
 }
 
 /// The job for one of cargo's messages, if that is about a test program (The Cargo Book, "External tools").
