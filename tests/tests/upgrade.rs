@@ -29,7 +29,7 @@ fn leave_schema_7(state: &Path) {
     let program = tracer_path().with_file_name("examples/schema_7");
     assert!(
         program.exists(),
-        "there is no {}: run `cargo build -p tracer --examples`",
+        "there is no {}: run `cargo build --example schema_7`",
         program.display()
     );
     let object = concat!(env!("CARGO_MANIFEST_DIR"), "/fixtures/schema-7.o.gz");

@@ -90,8 +90,7 @@ pub fn workspace(verb: &str, arch: Arch) -> Command {
 /// clippy compiles our own crates, so one pass gives both the programs and the lints. `cargo clippy` would check all crates
 /// and their dependencies again.
 pub fn for_tests(verb: &str, arch: Arch) -> Command {
-    let mut cargo = cross::cargo(arch);
-    cargo.arg(verb);
+    let mut cargo = cross::cargo(verb, arch);
     if IS_OPTIMIZED.load(Ordering::Relaxed) {
         cargo.args(
             HOT_CRATES.map(|name| format!("--config=profile.dev.package.{name}.opt-level=1")),
@@ -121,7 +120,13 @@ pub fn build_for_tests(arch: Arch) -> Result<()> {
     if arch != Arch::HOST {
         // A static one, because the machine for another architecture has other libraries.
         build_binary(arch, "dev", &tested_binary(arch))?;
-        return sh::run(cross::cargo(arch).args(["build", "--package", "tracer", "--examples"]))
+        // With tracer selected too, the dependencies keep its features.
+        let examples = [
+            "--package=tracer",
+            "--package=tracer-collector",
+            "--examples",
+        ];
+        return sh::run(cross::cargo("build", arch).args(examples))
             .context("the examples could not be built");
     }
     build_for_host(&["--bin", PLUGIN])
@@ -171,9 +176,8 @@ pub fn tested_plugin() -> PathBuf {
 fn build_binary(arch: Arch, profile: &str, binary: &Path) -> Result<()> {
     ebpf::ensure_current()?;
     cross::ensure(arch)?;
-    let mut cargo = cross::cargo(arch);
+    let mut cargo = cross::cargo("rustc", arch);
     cargo.args([
-        "rustc",
         SHIPPED,
         "--package",
         "tracer",

@@ -37,12 +37,15 @@ pub fn root() -> PathBuf {
     // At run time first: the checkout may have been moved since xtask was compiled.
     let here = env::var_os("CARGO_MANIFEST_DIR")
         .map_or_else(|| PathBuf::from(env!("CARGO_MANIFEST_DIR")), PathBuf::from);
-    here.parent()
+    // The packages under `tests/` call this too, and are one level deeper.
+    here.ancestors()
+        .find(|folder| folder.join("Cargo.lock").is_file())
+        .or_else(|| here.parent())
         .map_or_else(|| here.clone(), Path::to_path_buf)
 }
 
 /// Everything is built under here, whatever the user's cargo settings are: paths in messages and
-/// in `tracer/build.rs` count on it.
+/// in the tests count on it.
 pub fn target() -> PathBuf {
     root().join("target")
 }

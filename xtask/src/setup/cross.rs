@@ -61,9 +61,11 @@ pub fn ensure(arch: Arch) -> Result<()> {
     Ok(())
 }
 
-/// A cargo that builds for an architecture; what it builds is in [`folder`].
-pub fn cargo(arch: Arch) -> Command {
+/// `cargo VERB` for an architecture; what it builds is in [`folder`].
+pub fn cargo(verb: &str, arch: Arch) -> Command {
     let mut cargo = sh::cargo();
+    // Cargo ignores a `--config` before the verb if there is another one after it.
+    cargo.arg(verb);
     if let Some(target) = arch.target() {
         let variable = target.to_uppercase().replace('-', "_");
         cargo.env("CARGO_BUILD_TARGET", &target).env(

@@ -80,8 +80,8 @@ impl Toolchain {
                 sh::target().join(platform.triple()),
             )
         } else {
-            let mut cargo = cross::cargo(platform.arch);
-            cargo.arg("build").args(arguments);
+            let mut cargo = cross::cargo("build", platform.arch);
+            cargo.args(arguments);
             (cargo, cross::folder(platform.arch))
         };
         sh::run(&mut cargo)
