@@ -5,6 +5,8 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, TcpStream};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
+use rustix::process::setpriority_process;
+use rustix::thread::gettid;
 use tests::events::Events;
 use tests::field::apps::{Call, LONG, SHORT, Seen};
 use tests::field::causes::{
@@ -28,6 +30,8 @@ fn localhost(port: u16) -> [SocketAddr; 2] {
 
 /// Connects so many times, each time to the first of these addresses that accepts.
 fn connect_to_any(addresses: &[SocketAddr], times: usize) {
+    // The next attempt is a fallback only if it begins within a quarter of `PAUSE`. Other tests must not delay this thread so long.
+    setpriority_process(Some(gettid()), -20).expect("root may raise a priority");
     for _ in 0..times {
         TcpStream::connect(addresses).expect("one of them listens");
         sleep(PAUSE);
