@@ -21,6 +21,7 @@ mod recorded;
 mod redaction;
 mod repairs;
 mod replaced;
+mod retries;
 mod rollouts;
 mod saved;
 mod scene;
