@@ -213,3 +213,21 @@ pub fn binary(arch: Arch) -> PathBuf {
 pub fn tested_binary(arch: Arch) -> PathBuf {
     cross::folder(arch).join("debug/tracer")
 }
+
+#[cfg(test)]
+mod tests {
+    use toml::Table;
+
+    #[test]
+    fn releases_replace_each_optimization_level_of_cargo_install() {
+        let [install, shipped] = [
+            include_str!("../../Cargo.toml"),
+            include_str!("../../.cargo/shipped.toml"),
+        ]
+        .map(|text| text.parse::<Table>().unwrap()["profile"]["release"]["package"].clone());
+        for name in install.as_table().unwrap().keys() {
+            let level = shipped.get(name).and_then(|entry| entry.get("opt-level"));
+            assert!(level.is_some(), "shipped.toml has no opt-level for {name}");
+        }
+    }
+}
