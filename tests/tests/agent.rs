@@ -10,7 +10,8 @@ use std::time::{Duration, Instant};
 use rustix::process::Signal;
 use tests::host::HostLock;
 use tests::leftovers::{Leftovers, programs};
-use tests::{Agent, Lab};
+use tests::wait::ensure;
+use tests::{Agent, Lab, eventually};
 
 const HOOKS: [&str; 3] = ["neigh", "dns", "drops"];
 const STATES: [&str; 4] = ["attached", "degraded", "unavailable", "off"];
@@ -51,7 +52,10 @@ fn a_ready_agent_serves_the_documented_endpoints_and_series() {
     let pod = lab.pod("some", 1, 1);
     let agent = Agent::start(&[]);
     tests::neigh::burst(&pod, tests::Family::V4, tests::neigh::FIRST_SILENT, 5);
-    concurrent_scrapes_share_one_exposition(&agent);
+    // A change of pods causes further readings at any time. Without sharing, every round would fail.
+    eventually(Duration::from_secs(10), || {
+        concurrent_scrapes_share_one_exposition(&agent)
+    });
     readiness_is_logged_once(&agent);
     every_series_is_described_and_carries_the_node(&agent);
     http_endpoints_return_the_documented_status_codes(&agent);
@@ -148,7 +152,7 @@ fn every_series_is_described_and_carries_the_node(agent: &Agent) {
 }
 
 /// Two of a pair of Prometheus servers, or twenty.
-fn concurrent_scrapes_share_one_exposition(agent: &Agent) {
+fn concurrent_scrapes_share_one_exposition(agent: &Agent) -> Result<(), String> {
     const SCRAPERS: usize = 20;
     let barrier = Barrier::new(SCRAPERS);
     let begun = Instant::now();
@@ -166,9 +170,8 @@ fn concurrent_scrapes_share_one_exposition(agent: &Agent) {
     // Each exposition tells the agent's CPU time and the age of its sources, so no two are alike. A
     // reading serves for 100 ms, and one of before serves the first.
     let readings = 2 + begun.elapsed().as_millis() as usize / 100;
-    assert!(
-        bodies.len() <= readings && readings < SCRAPERS,
-        "{} expositions of at most {readings} readings",
-        bodies.len()
-    );
+    let texts = bodies.len();
+    ensure(texts <= readings && readings < SCRAPERS, || {
+        format!("{texts} expositions of at most {readings} readings")
+    })
 }

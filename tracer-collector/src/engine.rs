@@ -351,8 +351,9 @@ impl Engine {
     /// What Prometheus scrapes. Blocks while the counters are read.
     pub fn metrics(&self, format: Format, scraper: Option<IpAddr>) -> Result<Arc<Exposition>> {
         let report = self.reports.fresh()?;
-        let pods = self.failing_pods.as_ref();
-        let selection = pods.map(|pods| lock(pods).scrape(&report, scraper));
+        // Locked until the text is made, so that this scraper gets the text of its own selection.
+        let mut pods = self.failing_pods.as_ref().map(lock);
+        let selection = pods.as_mut().map(|pods| pods.scrape(&report, scraper));
         // A concurrent scrape may have brought a later reading.
         let report = selection
             .as_ref()

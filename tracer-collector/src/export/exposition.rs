@@ -56,7 +56,7 @@ pub struct Latest {
 type Slot = Mutex<Option<(Instant, Arc<Exposition>)>>;
 
 impl Latest {
-    /// The text of the reading at that moment. It is made if there is none yet.
+    /// The text of the reading at that moment, or of a later one if another scrape was faster. It is made if there is none yet.
     pub fn of(
         &self,
         reading: Instant,
@@ -69,7 +69,7 @@ impl Latest {
         };
         let mut slot = slot.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some((at, exposition)) = &*slot
-            && *at == reading
+            && *at >= reading
         {
             return Ok(exposition.clone());
         }
@@ -116,6 +116,8 @@ mod tests {
         let second = first + Duration::from_millis(1);
         let exposition = scrape(second, Format::Text);
         assert_eq!(exposition.plain()[..], [b'2'; 1000]);
+        // A delayed scrape of the first reading must not replace the newer text.
+        assert!(Arc::ptr_eq(&scrape(first, Format::Text), &exposition));
         let mut text = Vec::new();
         let gzip = exposition.gzip();
         GzDecoder::new(&gzip[..]).read_to_end(&mut text).unwrap();
