@@ -53,7 +53,7 @@ use self::{
     flows::Flows,
     lifecycle::Lifecycles,
     locks::lock,
-    node_facts::Watcher,
+    node_facts::{Looker, Watcher},
     probes::Probes,
     reader::Reader,
     reports::Reports,
@@ -106,6 +106,7 @@ pub struct Engine {
     assessment: Mutex<Arc<Assessment>>,
     onsets: Mutex<Vec<Onset>>,
     traces: Traces,
+    looker: Looker,
     directory: Option<Arc<Directory>>,
     stop: CancellationToken,
     /// Cancelled once a worker has ended: after `stop`, or because it panicked.
@@ -241,6 +242,13 @@ impl Engine {
             report: name_report,
         };
         follower.start(settings)?;
+        let looker = Looker {
+            node: settings.node.as_str().into(),
+            hub: hub.clone(),
+            resolver: resolver.clone(),
+            directory: directory.clone(),
+            window: settings.window,
+        };
         let watcher = Watcher {
             reports: collector.reports(),
             hub: hub.clone(),
@@ -284,6 +292,7 @@ impl Engine {
             assessment: Mutex::default(),
             onsets: Mutex::default(),
             traces,
+            looker,
             directory,
             stop,
             worker_ended,
@@ -325,6 +334,11 @@ impl Engine {
     /// Follows packets on request.
     pub const fn traces(&self) -> &Traces {
         &self.traces
+    }
+
+    /// Reads the node on request.
+    pub const fn looker(&self) -> &Looker {
+        &self.looker
     }
 
     /// The state of each hook.

@@ -10,8 +10,8 @@ use serde::{Deserialize, Serialize};
 
 pub use self::corefile::{Corefile, ServerBlock, is_in_zone};
 pub use self::states::{
-    Condition, ContainerState, Endpoints, NodeState, PodState, PortOwner, Probe, ProbeKind, Series,
-    Slice, Unread,
+    Condition, ContainerState, DeclaredCaller, Endpoints, NodeState, PodState, PortOwner, Probe,
+    ProbeKind, Series, Slice, Unread,
 };
 use crate::change::Change;
 
@@ -44,6 +44,9 @@ pub struct Directory {
     /// Of the objects on the paths of failing calls.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub changes: Vec<Change>,
+    /// Those of the Service that was asked for, if it gets no call.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub callers: Vec<DeclaredCaller>,
     /// Of the DNS servers at which lookups fail.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub corefiles: Vec<Corefile>,

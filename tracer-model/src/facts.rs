@@ -5,6 +5,7 @@ mod daemons;
 mod destinations;
 mod lifecycle;
 mod load;
+mod looks;
 mod names;
 mod network;
 mod onset;
@@ -24,6 +25,7 @@ pub use self::{
     destinations::{Destination, MOST_RECEIVERS, Receiver},
     lifecycle::{Lifecycle, PodLife, Vacancy},
     load::{AgentPause, Evictions, Resource, Shortage},
+    looks::{Egress, Holder, HostListener, Look, LookTarget, MOST_LOOKS, TrackedCall},
     names::{
         AnsweringBackend, Capture, ClusterDns, Detours, FoundService, MissingName, NameFacts,
         NameFlaw, NameForm, Relation, Replicas, WrongDnsAddress,
@@ -159,6 +161,12 @@ pub struct NodeFacts {
     /// Read only for a recording, and for a question about pods or a Service. The busiest first.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub destinations: Vec<Destination>,
+    /// What a question has made the node read about some addresses.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub looks: Vec<Look>,
+    /// The listeners in the node's own network namespace, if one of those addresses is the node's.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub host_listeners: Vec<HostListener>,
 }
 
 impl NodeFacts {

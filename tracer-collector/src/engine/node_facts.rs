@@ -15,6 +15,7 @@ mod invalid;
 mod kept;
 mod links;
 mod listeners;
+mod look;
 mod masquerade;
 pub(super) mod next_hops;
 mod paths;
@@ -45,7 +46,6 @@ use tracer_model::{
     owner::Owner,
 };
 
-pub use self::transfers::nodes_with_unfinished_transfers;
 use self::{
     bursts::Bursts,
     changes::Changes,
@@ -64,6 +64,7 @@ use self::{
     transfers::Transfers,
     tunnels::TunnelCounters,
 };
+pub use self::{look::Looker, transfers::nodes_with_unfinished_transfers};
 use super::{flows::Flows, locks::lock};
 use crate::{
     bpf::maps::Hints,

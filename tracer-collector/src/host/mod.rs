@@ -10,6 +10,7 @@ mod dns_cache;
 pub mod duplicate_addresses;
 pub mod firewall;
 pub mod kallsyms;
+pub mod listeners;
 pub mod load;
 pub mod neighbour_changes;
 pub mod neighbour_tables;

@@ -30,6 +30,12 @@ pub fn trouble(pid: u32) -> Option<(String, Trouble)> {
     Some((name.to_owned(), trouble))
 }
 
+/// The name of a process.
+pub fn name(pid: u32) -> Option<String> {
+    let name = fs::read(format!("/proc/{pid}/comm")).ok()?;
+    Some(String::from_utf8_lossy(name.strip_suffix(b"\n")?).into_owned())
+}
+
 fn reached_limit(pid: u32) -> Option<u64> {
     let limits = fs::read_to_string(format!("/proc/{pid}/limits")).ok()?;
     let line = limits

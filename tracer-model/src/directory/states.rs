@@ -32,6 +32,12 @@ pub struct PodState {
     /// The search domains of its `dnsConfig`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub search: Vec<String>,
+    /// The ports whose names declare TLS.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub tls_ports: Vec<u16>,
+    /// What its workload's current template has and it lacks, such as `the port 8080`.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub lacks: Vec<String>,
     /// The init containers first.
     pub containers: Vec<ContainerState>,
 }
@@ -160,6 +166,9 @@ pub struct Endpoints {
     /// The slices that have ready endpoints.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub slices: Vec<Slice>,
+    /// The ports of `listed` whose name or `appProtocol` declares TLS.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub tls_ports: Vec<u16>,
     /// True if pods of other clusters serve it too. The slices need not list those.
     #[serde(rename = "global", skip_serializing_if = "std::ops::Not::not")]
     pub is_global: bool,
@@ -193,6 +202,25 @@ pub struct PortOwner {
     pub pod: Option<String>,
     /// The container.
     pub container: String,
+}
+
+/// An object that makes an ingress controller or the API server call a Service.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct DeclaredCaller {
+    /// `Ingress`, `APIService`, or a kind of webhook configuration.
+    pub kind: String,
+    /// Its name; `NS/NAME` for an Ingress.
+    pub caller: String,
+    /// `NS/NAME` of the Service.
+    pub service: String,
+    /// The number or the name of the port that it calls.
+    pub port: String,
+    /// True if the Service has no such port.
+    pub lacks_port: bool,
+    /// Why an APIService is not available.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub message: Option<String>,
 }
 
 /// Objects that could not be read.

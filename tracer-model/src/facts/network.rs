@@ -274,6 +274,14 @@ pub struct FirewallRule {
     /// Its comment, which is text that others choose.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub comment: Option<String>,
+    /// What it matches, such as `dport 5432`. `...` stands for conditions that the agent cannot put into words.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub conditions: Vec<String>,
+}
+
+impl FirewallRule {
+    /// The condition of a rule for packets that conntrack cannot assign to a connection.
+    pub const INVALID: &str = "ct state invalid";
 }
 
 /// The program that manages a rule.

@@ -1,5 +1,10 @@
 //! Evidence as text.
 
+use anyhow::Result;
+use serde_json::Value;
+
+use crate::facts::NodeFacts;
+
 /// The answers of an agent as it sent them, so that a recording also has the fields that this version does not know.
 #[derive(Clone, Debug, Default)]
 pub struct Raw {
@@ -11,4 +16,22 @@ pub struct Raw {
     pub is_redacted: bool,
     /// DNS names are removed.
     pub has_redacted_names: bool,
+}
+
+impl Raw {
+    /// Adds what the agent has read for a question. The snapshot keeps the other fields that this version does not know.
+    pub fn add_looks(&mut self, looks: NodeFacts) -> Result<()> {
+        let mut snapshot: Value = serde_json::from_str(&self.snapshot)?;
+        let Some(fields) = snapshot.as_object_mut() else {
+            return Ok(());
+        };
+        let facts = (fields.entry("node_facts")).or_insert_with(|| serde_json::json!({}));
+        let mut known: NodeFacts = serde_json::from_value(facts.clone())?;
+        known.add_looks(looks);
+        if let (Value::Object(old), Value::Object(new)) = (facts, serde_json::to_value(known)?) {
+            old.extend(new);
+        }
+        self.snapshot = snapshot.to_string();
+        Ok(())
+    }
 }

@@ -21,7 +21,7 @@ use super::{
     kept::{Kept, now},
     links, next_hops, port_range,
     schedule::INTERVAL,
-    suspects::{Filtered, Place, Suspects},
+    suspects::{Failures, Filtered, FilteredEnds, Place, Suspects},
 };
 use crate::{
     bpf::netfilter_chain,
@@ -50,15 +50,14 @@ pub struct Host {
 }
 
 impl Host {
-    pub fn read(&mut self, suspects: &Suspects, devices: &[Device], resolver: &Mutex<Resolver>) {
-        // The agent can read only its own network namespace.
-        let is_here = |place: &Place| {
-            let netns = |pod: &Arc<Owner>| lock(resolver).place(pod)?.netns;
-            place
-                .as_ref()
-                .is_none_or(|pod| netns(pod).is_some_and(inside::is_own))
-        };
-        let mut filtered = suspects.filtered.worst();
+    /// Finds the rules that drop these packets.
+    pub fn read_rules(
+        &mut self,
+        mut filtered: Vec<(&FilteredEnds, &Failures<Filtered>)>,
+        devices: &[Device],
+        resolver: &Mutex<Resolver>,
+    ) {
+        let is_here = |place: &Place| is_here(place, resolver);
         filtered.retain(|((place, from, to), failures)| {
             let is_explained = self.matches.get(&(*from, *to)).is_some_and(|(at, _)| {
                 failures
@@ -104,6 +103,11 @@ impl Host {
             }
         }
         self.firewall.forget_rules();
+    }
+
+    pub fn read(&mut self, suspects: &Suspects, devices: &[Device], resolver: &Mutex<Resolver>) {
+        let is_here = |place: &Place| is_here(place, resolver);
+        self.read_rules(suspects.filtered.worst(), devices, resolver);
         for ((place, device), _) in suspects.not_forwarding.worst() {
             if is_here(place) && routing::forwards(false, device) == Some(false) {
                 let everywhere = routing::forwards(false, "all") == Some(false);
@@ -202,6 +206,12 @@ impl Host {
     }
 }
 
+/// True for the agent's own network namespace, which is the only one that it can read.
+fn is_here(place: &Place, resolver: &Mutex<Resolver>) -> bool {
+    let netns = |pod: &Arc<Owner>| lock(resolver).place(pod)?.netns;
+    (place.as_ref()).is_none_or(|pod| netns(pod).is_some_and(inside::is_own))
+}
+
 /// The chains that may drop a packet of ARP or ICMPv6 inside a pod.
 fn in_pod(
     pod: &Owner,
@@ -283,5 +293,8 @@ fn rule(culprit: &Culprit) -> FirewallRule {
         number: culprit.number,
         of_kube_proxy: culprit.table == "kube-proxy" || culprit.chain.starts_with("KUBE-"),
         comment: (culprit.comment.as_deref()).map(|text| printable(text).into_owned()),
+        conditions: (culprit.conditions.iter())
+            .map(|text| printable(text).into_owned())
+            .collect(),
     }
 }

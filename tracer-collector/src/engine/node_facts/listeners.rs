@@ -3,11 +3,14 @@
 use std::{
     collections::HashMap,
     net::{IpAddr, Ipv6Addr, SocketAddr},
-    sync::Mutex,
+    sync::{Arc, Mutex},
     time::{Duration, SystemTime},
 };
 
-use tracer_model::facts::ClosedPort;
+use tracer_model::{
+    facts::{ClosedPort, LookTarget},
+    owner::Owner,
+};
 
 use super::{
     inside::Inside,
@@ -54,19 +57,9 @@ impl Listeners {
                     .map_or(Some(Inside::Own), |pod| Inside::of(pod, resolver))?;
                 inside.read(|net| sockets::listeners(net, *is_udp))
             });
-            let Some(mut listeners) = table.clone() else {
+            let Some(listeners) = table.clone().map(|all| nearest(all, *address)) else {
                 continue;
             };
-            listeners.sort_unstable_by_key(|at| {
-                (
-                    at.port() != address.port(),
-                    at.ip().is_loopback(),
-                    at.port(),
-                    at.ip(),
-                )
-            });
-            listeners.dedup();
-            listeners.truncate(MOST);
             if let Some(fact) = self.facts.get_mut(key) {
                 fact.still_closed = fact.listeners == listeners;
             }
@@ -79,30 +72,64 @@ impl Listeners {
             // The pod's listeners may have changed since the last failure, unless the failure came between two equal
             // readings.
             let is_confirmed = earlier.is_some_and(|(_, earlier)| earlier == listeners);
-            let has = |host: IpAddr| listeners.contains(&(host, address.port()).into());
-            // The table does not show whether a listener for all IPv6 addresses takes IPv4 too.
-            let is_open = has(address.ip())
-                || address.is_ipv4() && has([0; 4].into())
-                || has(Ipv6Addr::UNSPECIFIED.into()) && (address.is_ipv6() || !is_confirmed);
-            if is_open || !is_confirmed && self.facts.get(key).is_some() {
+            if is_open(&listeners, *address, !is_confirmed)
+                || !is_confirmed && self.facts.get(key).is_some()
+            {
                 continue;
             }
-            let own = place.as_ref().map(|pod| lock(resolver).addresses_of(pod));
-            let fact = ClosedPort {
-                pod: place.as_ref().map(ToString::to_string),
+            let target = LookTarget {
                 address: *address,
                 udp: *is_udp,
-                listeners,
-                dual_stack: own
-                    .is_none_or(|own| own.iter().any(|own| own.is_ipv4() != address.is_ipv4())),
-                still_closed: true,
-                time: now(),
             };
+            let fact = closed(place.as_ref(), target, listeners, resolver);
             self.facts.put(key.clone(), fact);
         }
     }
 
     pub fn facts(&self, window: Duration) -> Vec<ClosedPort> {
         self.facts.within(window)
+    }
+}
+
+/// The listeners that matter most for calls to this address.
+pub fn nearest(mut listeners: Vec<SocketAddr>, address: SocketAddr) -> Vec<SocketAddr> {
+    listeners.sort_unstable_by_key(|at| {
+        (
+            at.port() != address.port(),
+            at.ip().is_loopback(),
+            at.port(),
+            at.ip(),
+        )
+    });
+    listeners.dedup();
+    listeners.truncate(MOST);
+    listeners
+}
+
+/// True if a listener takes calls to this address. The table does not show whether a listener for all IPv6 addresses takes IPv4
+/// too, so `assumes_both` decides that.
+pub fn is_open(listeners: &[SocketAddr], address: SocketAddr, assumes_both: bool) -> bool {
+    let has = |host: IpAddr| listeners.contains(&(host, address.port()).into());
+    has(address.ip())
+        || address.is_ipv4() && has([0; 4].into())
+        || has(Ipv6Addr::UNSPECIFIED.into()) && (address.is_ipv6() || assumes_both)
+}
+
+/// The fact that a port of a pod, or of the node, is closed now.
+pub fn closed(
+    pod: Option<&Arc<Owner>>,
+    LookTarget { address, udp }: LookTarget,
+    listeners: Vec<SocketAddr>,
+    resolver: &Mutex<Resolver>,
+) -> ClosedPort {
+    let own = pod.map(|pod| lock(resolver).addresses_of(pod));
+    ClosedPort {
+        pod: pod.map(ToString::to_string),
+        address,
+        udp,
+        listeners,
+        dual_stack: own.is_none_or(|own| own.iter().any(|own| own.is_ipv4() != address.is_ipv4())),
+        still_closed: true,
+        time: now(),
     }
 }

@@ -66,7 +66,8 @@ impl Servers {
         // Without cgroups, no limit is known.
         let mounted = MountedCgroups::find().unwrap_or_default();
         for (owner, place, processes) in servers {
-            if let Some(stalled) = stalled(&owner, &processes, resolver) {
+            let inside = Inside::of(&owner, resolver);
+            if let Some(stalled) = stalled(&owner, &processes, inside, None) {
                 self.stalled.put(owner.clone(), stalled);
             }
             let reading = Reading::of(&place, &processes, &mounted);
@@ -109,9 +110,14 @@ impl Servers {
     }
 }
 
-/// `None` if nothing waits, and all processes can work.
-fn stalled(owner: &Owner, processes: &[u32], resolver: &Mutex<Resolver>) -> Option<StalledServer> {
-    let table = Inside::of(owner, resolver).and_then(|inside| inside.read(sockets::tcp));
+/// `None` if nothing waits, and all processes can work. Without a `port`, all ports of the network namespace count.
+pub fn stalled(
+    owner: &Owner,
+    processes: &[u32],
+    inside: Option<Inside>,
+    port: Option<u16>,
+) -> Option<StalledServer> {
+    let table = inside.and_then(|inside| inside.read(sockets::tcp));
     let table = table.unwrap_or_default();
     let queue = |listener: &Socket| {
         let port = listener.address.port();
@@ -125,7 +131,8 @@ fn stalled(owner: &Owner, processes: &[u32], resolver: &Mutex<Resolver>) -> Opti
         };
         (queue.waiting + queue.unread > 0).then_some((queue, listener.inode))
     };
-    let listeners = table.iter().filter(|socket| socket.listens());
+    let listeners = (table.iter())
+        .filter(|socket| socket.listens() && port.is_none_or(|port| socket.address.port() == port));
     let (queues, inodes): (Vec<_>, Vec<_>) = listeners.filter_map(queue).take(MOST_PORTS).unzip();
     let process = processes.iter().find_map(|&pid| {
         let (comm, trouble) = process_state::trouble(pid)?;

@@ -5,7 +5,7 @@ use std::{
     hash::Hash,
     net::{IpAddr, SocketAddr},
     sync::Arc,
-    time::SystemTime,
+    time::{Duration, SystemTime},
 };
 
 use foldhash::{HashMap, HashMapExt as _};
@@ -62,11 +62,17 @@ impl<K: Ord + Hash, T, const N: usize> Tally<K, T, N> {
 
     /// The `N` suspects with the most failures.
     pub fn worst(&self) -> Vec<(&K, &Failures<T>)> {
+        let mut all = self.all();
+        all.truncate(N);
+        all
+    }
+
+    /// All suspects, first those with the most failures.
+    pub fn all(&self) -> Vec<(&K, &Failures<T>)> {
         let mut all: Vec<_> = self.0.iter().collect();
         all.sort_unstable_by(|(a, of_a), (b, of_b)| {
             of_b.count.cmp(&of_a.count).then_with(|| a.cmp(b))
         });
-        all.truncate(N);
         all
     }
 
@@ -101,6 +107,9 @@ pub struct Call {
     /// What the API server knows of the server.
     pub peer: Option<Arc<Peer>>,
 }
+
+/// The place, the source and the destination of a [`Filtered`] packet.
+pub type FilteredEnds = (Place, IpAddr, SocketAddr);
 
 /// A packet that netfilter has dropped.
 #[derive(Clone, Debug)]
@@ -144,7 +153,7 @@ pub struct Suspects {
     /// Addresses at which connections fail after being idle.
     pub idle: Tally<SocketAddr, (), MOST_SERVERS>,
     /// Packets that netfilter dropped, by source and destination.
-    pub filtered: Tally<(Place, IpAddr, SocketAddr), Filtered>,
+    pub filtered: Tally<FilteredEnds, Filtered>,
     /// Devices that got packets for another host.
     pub not_forwarding: Tally<(Place, String)>,
     /// Devices on which the reverse path filter drops packets.
@@ -182,6 +191,15 @@ impl Suspects {
                 Details::ConnectSlow(connection) => suspects.add_retry(event, time, connection),
                 details => suspects.add_drop(time, details),
             };
+        });
+        suspects
+    }
+
+    /// Only those of dropped packets.
+    pub fn of_drops(hub: &Hub, window: Duration) -> Self {
+        let (mut suspects, now) = (Self::default(), SystemTime::now());
+        hub.look_back(window, |event| {
+            suspects.add_drop(event.time.known().copied().unwrap_or(now), &event.details);
         });
         suspects
     }

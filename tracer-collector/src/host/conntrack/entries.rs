@@ -29,6 +29,10 @@ const CTA_FILTER_ORIG_FLAGS: u16 = 1;
 /// The protocol and both ports (`CTA_FILTER_F_*` in net/netfilter/nf_internals.h). Not the addresses, because many kernels
 /// compare those of IPv6 wrongly.
 const FILTER_TUPLE: u32 = 0b11_1000;
+/// Only the protocol and the destination port.
+const FILTER_DESTINATION_PORT: u32 = 0b10_1000;
+/// Most entries with one destination port that are read.
+const MOST_AT_PORT: usize = 4096;
 /// Most entries with the same ports that are read.
 const MOST_ZONES: usize = 64;
 const IPS_SEEN_REPLY: u32 = 2;
@@ -87,20 +91,37 @@ pub fn with_reply(reply: Tuple) -> io::Result<Option<Entry>> {
 /// Like [`Table::with_original`], but in any conntrack zone. Of several entries, it prefers one that is translated. The
 /// kernel walks the whole table for this.
 pub fn in_any_zone(original: Tuple) -> io::Result<Option<Entry>> {
+    let found = filtered(original, FILTER_TUPLE, MOST_ZONES)?;
+    let own = found.into_iter().filter(|entry| entry.original == original);
+    Ok(own.max_by_key(|entry| entry.reply.source != original.destination))
+}
+
+/// Some of the connections that clients have opened to this address. The kernel walks the whole table for this.
+pub fn to(protocol: u8, destination: SocketAddr) -> io::Result<Vec<Entry>> {
+    let original = Tuple {
+        protocol,
+        source: destination,
+        destination,
+    };
+    let mut found = filtered(original, FILTER_DESTINATION_PORT, MOST_AT_PORT)?;
+    found.retain(|entry| entry.original.destination == destination);
+    Ok(found)
+}
+
+/// The first entries that agree with `original` in the fields that `flags` selects.
+fn filtered(original: Tuple, flags: u32, most: usize) -> io::Result<Vec<Entry>> {
     let family = if original.source.is_ipv4() {
         AF_INET
     } else {
         AF_INET6
     };
-    let flags = DefaultNla::new(CTA_FILTER_ORIG_FLAGS, FILTER_TUPLE.to_ne_bytes().to_vec());
+    let flags = DefaultNla::new(CTA_FILTER_ORIG_FLAGS, flags.to_ne_bytes().to_vec());
     let asked = vec![
         original.attribute(CTA_TUPLE_ORIG),
         nested(CTA_FILTER, &[flags]),
     ];
     let question = Question::netfilter(SUBSYSTEM, IPCTNL_MSG_CT_GET, family as u8, asked);
-    let (found, _) = question.all(MOST_ZONES, |_, entry| Entry::parse(entry))?;
-    let own = found.into_iter().filter(|entry| entry.original == original);
-    Ok(own.max_by_key(|entry| entry.reply.source != original.destination))
+    Ok(question.all(most, |_, entry| Entry::parse(entry))?.0)
 }
 
 /// Looks up many connections on one socket, because opening a socket costs more than a request.

@@ -8,6 +8,7 @@ mod outline;
 mod packet;
 mod rules;
 mod walk;
+mod words;
 mod xtables;
 
 use std::collections::HashMap;

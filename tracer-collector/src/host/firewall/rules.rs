@@ -27,6 +27,8 @@ pub struct Culprit {
     pub number: Option<usize>,
     /// Its comment.
     pub comment: Option<String>,
+    /// What it matches.
+    pub conditions: Vec<String>,
 }
 
 /// The `NFPROTO_…` families of tables in which only ARP and neighbour discovery packets are followed.
@@ -191,6 +193,7 @@ impl Expression {
 
 impl Ruleset {
     pub fn culprit(&self, chain: &str, number: Option<usize>) -> Culprit {
+        let rule = number.and_then(|number| self.chains.get(chain)?.rules.get(number - 1));
         Culprit {
             tool: self.tool,
             family: match self.family {
@@ -204,10 +207,8 @@ impl Ruleset {
             table: self.table.clone(),
             chain: chain.to_owned(),
             number,
-            comment: number.and_then(|number| {
-                let rule = self.chains.get(chain)?.rules.get(number - 1)?;
-                rule.comment.clone()
-            }),
+            comment: rule.and_then(|rule| rule.comment.clone()),
+            conditions: rule.map(super::words::conditions).unwrap_or_default(),
         }
     }
 

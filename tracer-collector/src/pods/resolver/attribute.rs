@@ -114,6 +114,14 @@ impl Resolver {
         None
     }
 
+    /// The pod or the unit that has a socket with this cgroup in the host's network namespace.
+    pub fn owner_on_host(&self, cgroup_id: u64) -> Option<Arc<Owner>> {
+        let path = self.cgroups.path(cgroup_id)?;
+        let is_awaited = self.has_pods() && cgroup::is_pods(path);
+        let unit = || (!is_awaited).then(|| Owner::host_unit(&cgroup::unit(path)));
+        self.join.cgroup(path).cloned().or_else(unit)
+    }
+
     /// True if a packet came out of the namespace that is known to have its source address. So the address has not moved.
     pub fn is_from_owner(&self, packet: &Identity) -> bool {
         let sender = (packet.sender)

@@ -136,9 +136,10 @@ impl Redactor {
             }
             (_, field) if WORDS.contains(&field) && is_word(text) => text.to_owned(),
             ("daemons", "program") if crate::facts::DAEMONS.contains(&text) => text.to_owned(),
+            (_, "conditions") if text == crate::facts::FirewallRule::INVALID => text.to_owned(),
             // Error messages can quote anything: paths, URLs, names of users.
             ("hooks" | "sources", "reason" | "detail" | "mechanism")
-            | (_, "message" | "comment") => REDACTED.to_owned(),
+            | (_, "message" | "comment" | "conditions") => REDACTED.to_owned(),
             (
                 _,
                 "qname" | "examples" | "suggestion" | "domain" | "stopped_at" | "search" | "alias"

@@ -56,6 +56,8 @@ pub(super) struct Answer {
     pub leases: Leases,
     pub occupancy: Occupancy,
     pub is_unallocated: bool,
+    /// True if the server was searched, and no object has the address.
+    pub has_no_holder: bool,
     pub blocked: Option<Blocked>,
     pub selection: Option<Arc<Selection>>,
     pub named: Option<Arc<Named>>,

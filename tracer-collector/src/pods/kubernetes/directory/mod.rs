@@ -179,6 +179,22 @@ impl Directory {
         self.find(called.ip(), span, asker)
     }
 
+    /// Like [`Self::find_called`], for a question that somebody asks now.
+    pub fn find_now(&self, called: SocketAddr) -> Name {
+        let now = SystemTime::now();
+        self.find_called(called, Span { from: now, to: now }, &Owner::other(), false)
+    }
+
+    /// True if the API server has shown that no object has the address, and it is not in the range of Services. Sends no
+    /// request.
+    pub fn has_no_holder(&self, address: IpAddr) -> bool {
+        let answers = self.shared.answers();
+        let answer = answers.known.get(&Question::Address(address));
+        answer.is_some_and(|answer| {
+            answer.is_valid(Instant::now()) && answer.has_no_holder && !answer.is_unallocated
+        })
+    }
+
     /// The Service with a load balancer at this node address and TCP port, as on k3s. Never waits.
     pub fn find_balancer(&self, called: SocketAddr, span: Span, asker: &Arc<Owner>) -> Name {
         self.holder(&Question::Balancer(called), span, asker, Why::Detail)

@@ -78,6 +78,7 @@ pub(super) async fn answer(
                 policy_kinds,
             }) => {
                 answer.policy_kinds = policy_kinds;
+                answer.has_no_holder = found.leases.as_ref().is_some_and(Vec::is_empty);
                 match found.leases {
                     Some(leases) => answer.leases.update(leases, SystemTime::now()),
                     None => answer.leases = Leases::default(),

@@ -1,0 +1,338 @@
+//! Reads what a question asks about some addresses: what has each, who listens there and in what state, which rule drops its
+//! packets, and where conntrack sends its calls. It does not depend on the suspects, so other faults cannot displace it.
+//!
+//! A request has only addresses and ports. They select among sockets, entries and events, and never become a file's name.
+
+use std::{
+    collections::BTreeMap,
+    net::{IpAddr, SocketAddr},
+    sync::{Arc, Mutex},
+    thread,
+    time::{Duration, Instant},
+};
+
+use tracer_model::{
+    facts::{
+        Egress, FirewallMatch, Holder, HostListener, Look, LookTarget, MOST_LOOKS, NodeFacts,
+        TrackedCall,
+    },
+    owner::Owner,
+    text::printable,
+};
+
+use super::{
+    host::Host,
+    inside::Inside,
+    listeners, servers,
+    suspects::{Suspects, TCP, UDP},
+};
+use crate::{
+    engine::locks::lock,
+    export::events::Hub,
+    host::{
+        self,
+        conntrack::{self, entries},
+        process_state, processes,
+        routing::{self, Device},
+        sockets,
+    },
+    pods::{
+        Resolver,
+        kubernetes::{self, Directory, Name},
+    },
+};
+
+/// No further target is begun after this time.
+const TIME_LIMIT: Duration = Duration::from_secs(4);
+/// How long the API server's answers are awaited, and the pause between two checks for them.
+const NAMES_WAIT: Duration = Duration::from_millis(1500);
+const NAMES_PAUSE: Duration = Duration::from_millis(25);
+/// Most conntrack entries of a target that are reported: without an answer, and with one.
+const MOST_UNANSWERED: usize = 32;
+const MOST_ANSWERED: usize = 16;
+/// Most listeners of the node that are reported, for each protocol.
+const MOST_LISTENERS: usize = 128;
+/// Most processes of a listener's owner that are searched for its socket.
+const MOST_SEARCHED: usize = 8;
+/// Most kinds of dropped packets of a target that are followed through the firewall.
+const MOST_FILTERED: usize = 4;
+
+/// What a look works with.
+pub struct Looker {
+    /// The name of this node.
+    pub node: Arc<str>,
+    /// Holds the recent events.
+    pub hub: Arc<Hub>,
+    /// Knows the pods of this node.
+    pub resolver: Arc<Mutex<Resolver>>,
+    /// Knows the rest of the cluster.
+    pub directory: Option<Arc<Directory>>,
+    /// The time that a verdict covers.
+    pub window: Duration,
+}
+
+/// A listener of the node, and its owner.
+type Owned = (HostListener, Option<Arc<Owner>>);
+
+impl Looker {
+    /// Looks at the first [`MOST_LOOKS`] targets. It blocks for a few seconds at most.
+    pub fn look(&self, targets: &[LookTarget]) -> NodeFacts {
+        let (began, targets) = (Instant::now(), &targets[..targets.len().min(MOST_LOOKS)]);
+        let devices = routing::devices().unwrap_or_default();
+        let holders = self.holders(targets, &devices);
+        let mut facts = NodeFacts::default();
+        let mut of_node: BTreeMap<bool, Vec<Owned>> = BTreeMap::new();
+        for (&target, holder) in targets.iter().zip(holders) {
+            if began.elapsed() > TIME_LIMIT {
+                break;
+            }
+            if let Some(pod) = self.pod_with(target.address.ip()) {
+                let inside = Inside::of(&pod, &self.resolver);
+                self.read_server(target, Some(&pod), inside, Some(&pod), &mut facts);
+            } else if matches!(&holder, Holder::Node { node } if **node == *self.node) {
+                let all = of_node.entry(target.udp);
+                let mut all = all
+                    .or_insert_with(|| self.listeners(target.udp, targets))
+                    .iter();
+                let owner =
+                    all.find_map(|(socket, owner)| owner.as_ref().filter(|_| socket.takes(target)));
+                self.read_server(target, None, Some(Inside::Own), owner, &mut facts);
+            }
+            facts.looks.push(Look {
+                target,
+                holder,
+                tracked: tracked(target),
+                egress: egress(target.address.ip(), &devices),
+            });
+        }
+        facts.host_listeners = (of_node.into_values().flatten())
+            .map(|(socket, _)| socket)
+            .collect();
+        if began.elapsed() <= TIME_LIMIT {
+            facts.firewall_matches = self.rules(targets, &devices);
+        }
+        facts
+    }
+
+    /// The pod of this node that has the address now.
+    fn pod_with(&self, address: IpAddr) -> Option<Arc<Owner>> {
+        let lease = lock(&self.resolver).lease(&address);
+        (lease.owner).filter(|owner| {
+            lease.until.is_none()
+                && matches!(**owner, Owner::Pod { .. } | Owner::NetworkNamespace { .. })
+        })
+    }
+
+    /// Asks for all names first, so that the API server's answers are awaited together.
+    fn holders(&self, targets: &[LookTarget], devices: &[Device]) -> Vec<Holder> {
+        let (began, mut found) = (Instant::now(), vec![None; targets.len()]);
+        loop {
+            for (holder, target) in found.iter_mut().zip(targets) {
+                *holder = (holder.take()).or_else(|| self.holder(target.address, devices));
+            }
+            if found.iter().all(Option::is_some) || began.elapsed() > NAMES_WAIT {
+                let or_unknown = |holder: Option<Holder>| holder.unwrap_or(Holder::Unknown);
+                return found.into_iter().map(or_unknown).collect();
+            }
+            thread::sleep(NAMES_PAUSE);
+        }
+    }
+
+    /// `None` while the API server is being asked.
+    fn holder(&self, target: SocketAddr, devices: &[Device]) -> Option<Holder> {
+        let (address, own) = (target.ip(), self.node.to_string());
+        if let Some(pod) = self.pod_with(address) {
+            let (pod, node) = (pod.to_string(), Some(own));
+            return Some(Holder::Pod { pod, node });
+        }
+        let directory = self.directory.as_deref();
+        let name = directory.map_or(Name::Unknown, |cluster| cluster.find_now(target));
+        Some(match name {
+            Name::Later => return None,
+            Name::Held(held) if !held.is_gone => match held.holder {
+                kubernetes::Holder::Service { name, .. } => Holder::Service {
+                    service: name,
+                    node: directory.and_then(|cluster| cluster.node_with(address)),
+                },
+                kubernetes::Holder::Pod { name, node } => Holder::Pod { pod: name, node },
+                kubernetes::Holder::Node(node) => Holder::Node { node },
+            },
+            _ if routing::is_local(address) => Holder::Node { node: own },
+            Name::Held(kubernetes::Held {
+                holder: kubernetes::Holder::Pod { name, node },
+                ..
+            }) => Holder::Nobody {
+                pod: Some(name),
+                node,
+            },
+            _ if directory.is_some_and(|cluster| {
+                cluster.has_no_holder(address) && cluster.range_node(address).is_some()
+            }) =>
+            {
+                Holder::Nobody {
+                    pod: None,
+                    node: directory.and_then(|cluster| cluster.range_node(address)),
+                }
+            }
+            Name::Unknown => (directory
+                .and_then(|cluster| self.outside(cluster, address, devices)))
+            .unwrap_or(Holder::Unknown),
+            Name::Held(_) | Name::Unallocated => Holder::Unknown,
+        })
+    }
+
+    /// Some network plugins have ranges that the API server does not show. The route to those leads to another node.
+    fn outside(&self, cluster: &Directory, address: IpAddr, devices: &[Device]) -> Option<Holder> {
+        let route = routing::route(address);
+        let is_tunnel = |device: &Device| {
+            device.tunnel.is_some() && Some(device.index) == route.and_then(|route| route.device)
+        };
+        let gateway = route
+            .filter(|route| route.bits > 0)
+            .and_then(|route| route.gateway);
+        let resolver = lock(&self.resolver);
+        let is_inside = !cluster.has_no_holder(address)
+            || cluster.node(address).is_some()
+            || resolver.lease(&address).owner.is_some()
+            || gateway.is_some_and(|gateway| cluster.node(gateway).is_some());
+        let mut pods = resolver.pod_addresses();
+        let like_pods = devices.iter().any(is_tunnel)
+            || pods.any(|pod| are_alike(pod, address) && cluster.range_node(pod).is_none());
+        (!is_inside).then_some(Holder::Outside { like_pods })
+    }
+
+    /// The node's listeners, first those at the ports of the targets.
+    fn listeners(&self, udp: bool, targets: &[LookTarget]) -> Vec<Owned> {
+        let mut all = host::listeners::all(udp).unwrap_or_default();
+        all.sort_unstable_by_key(|socket| {
+            let (address, port) = (socket.address, socket.address.port());
+            let is_asked = targets.iter().any(|target| target.address.port() == port);
+            (!is_asked, address.ip().is_loopback(), port, address)
+        });
+        all.dedup_by_key(|socket| socket.address);
+        all.truncate(MOST_LISTENERS);
+        let mut running: BTreeMap<Arc<Owner>, Vec<u32>> = BTreeMap::new();
+        let owned = |socket: host::listeners::Listener| {
+            let owner = (socket.cgroup_id).and_then(|id| lock(&self.resolver).owner_on_host(id));
+            let comm = owner.as_ref().and_then(|owner| {
+                let all = running.entry(owner.clone());
+                program(all.or_insert_with(|| self.processes(owner)), socket.inode)
+            });
+            let listener = HostListener {
+                address: socket.address,
+                udp,
+                pod: owner.as_ref().map(ToString::to_string),
+                comm,
+            };
+            (listener, owner)
+        };
+        all.into_iter().map(owned).collect()
+    }
+
+    fn processes(&self, owner: &Owner) -> Vec<u32> {
+        let place = lock(&self.resolver).place(owner);
+        processes::find(place.as_slice()).pop().unwrap_or_default()
+    }
+
+    /// Adds that the port is closed, or what keeps its server from answering. `pod` has the network namespace, unless that is the
+    /// node's. `server` has the processes.
+    fn read_server(
+        &self,
+        target: LookTarget,
+        pod: Option<&Arc<Owner>>,
+        inside: Option<Inside>,
+        server: Option<&Arc<Owner>>,
+        facts: &mut NodeFacts,
+    ) {
+        let Some(inside) = inside else {
+            return;
+        };
+        let open = inside.read(|net| sockets::listeners(net, target.udp));
+        let open = open.map(|all| listeners::nearest(all, target.address));
+        match open {
+            Some(open) if !listeners::is_open(&open, target.address, true) => {
+                let port = listeners::closed(pod, target, open, &self.resolver);
+                facts.closed_ports.push(port);
+            }
+            _ => facts.stalled_servers.extend(server.and_then(|owner| {
+                let port = Some(target.address.port());
+                servers::stalled(owner, &self.processes(owner), Some(inside), port)
+            })),
+        }
+    }
+
+    /// The rules that have dropped packets for these targets in the window.
+    fn rules(&self, targets: &[LookTarget], devices: &[Device]) -> Vec<FirewallMatch> {
+        let dropped = Suspects::of_drops(&self.hub, self.window);
+        let all = dropped.filtered.all();
+        let of_target = |target: &LookTarget| {
+            let address = target.address;
+            let own = all.iter().filter(move |((_, from, to), failures)| {
+                let packet = &failures.details;
+                [*to, packet.called, (*from, packet.source_port).into()].contains(&address)
+            });
+            own.copied().take(MOST_FILTERED)
+        };
+        let mut host = Host::default();
+        host.read_rules(
+            targets.iter().flat_map(of_target).collect(),
+            devices,
+            &self.resolver,
+        );
+        host.facts(self.window).firewall_matches
+    }
+}
+
+/// The name of the process that has this socket. The files of another user's processes cannot be listed, so all that may have it
+/// must agree. A pod's sandbox has no socket.
+fn program(processes: &[u32], inode: u64) -> Option<String> {
+    let all = processes.iter().take(MOST_SEARCHED);
+    let possible = all.filter(|pid| process_state::has_socket(**pid, &[inode]) != Some(false));
+    let mut names = possible
+        .filter_map(|pid| process_state::name(*pid))
+        .filter(|name| name != "pause");
+    let name = names
+        .next()
+        .filter(|first| names.all(|other| other == *first))?;
+    Some(printable(&name).into_owned())
+}
+
+/// True if both are in one /16, or for IPv6 in one /56. Those are the usual sizes of a cloud's private network.
+const fn are_alike(one: IpAddr, other: IpAddr) -> bool {
+    match (one, other) {
+        (IpAddr::V4(one), IpAddr::V4(other)) => {
+            (one.to_bits() ^ other.to_bits()).leading_zeros() >= 16
+        }
+        (IpAddr::V6(one), IpAddr::V6(other)) => {
+            (one.to_bits() ^ other.to_bits()).leading_zeros() >= 56
+        }
+        _ => false,
+    }
+}
+
+fn tracked(target: LookTarget) -> Vec<TrackedCall> {
+    let protocol = if target.udp { UDP } else { TCP };
+    let entries = conntrack::is_active().then(|| entries::to(protocol, target.address));
+    let call = |entry: entries::Entry| TrackedCall {
+        client: entry.original.source,
+        source: entry.reply.destination,
+        server: entry.reply.source,
+        answered: entry.is_answered,
+    };
+    let calls = entries.and_then(Result::ok).into_iter().flatten().map(call);
+    let (answered, mut all): (Vec<_>, Vec<_>) = calls.partition(|call| call.answered);
+    all.truncate(MOST_UNANSWERED);
+    all.extend(answered.into_iter().take(MOST_ANSWERED));
+    all
+}
+
+fn egress(address: IpAddr, devices: &[Device]) -> Option<Egress> {
+    let route = routing::route(address).filter(|route| !route.is_local)?;
+    let device = devices
+        .iter()
+        .find(|device| Some(device.index) == route.device)?;
+    Some(Egress {
+        device: device.name.clone(),
+        next_hop: route.gateway.unwrap_or(address),
+    })
+}
