@@ -8,7 +8,7 @@ use tracer_model::directory::{Directory, Endpoints, Exit, Host, ServicePort, Sli
 
 use crate::api::{
     Api, Resource,
-    objects::{ContainerStatus, Endpoint, EndpointSlice, Pod, Port, Service},
+    objects::{ContainerStatus, Endpoint, EndpointSlice, Pod, Port, Service, declares_tls},
 };
 
 /// Most endpoints of a Service that are kept.
@@ -202,6 +202,10 @@ pub fn endpoints(service: &Service, slices: &[EndpointSlice]) -> Option<Endpoint
             .iter()
             .map(slice)
             .filter(|of| !of.ready.is_empty())
+            .collect(),
+        tls_ports: (slices.iter().flat_map(|slice| slice.ports.iter().flatten()))
+            .filter(|port| declares_tls(&port.name) || declares_tls(&port.app_protocol))
+            .map(|port| port.number)
             .collect(),
         is_global: service
             .metadata

@@ -18,6 +18,7 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 use tokio_util::codec::{Decoder as _, LinesCodec, LinesCodecError};
 use tracer_model::{
+    facts::{LookTarget, NodeFacts},
     text::printable,
     trace::{Poll, Trace},
 };
@@ -28,6 +29,8 @@ use crate::{config::AgentAddr, keep_alive::keep_alive};
 pub const PAST_EVENTS: &str = "tracer-past-events";
 /// Where the polls of a trace go.
 pub const TRACE: &str = "/api/v1/trace";
+/// Where an agent is asked to look at addresses.
+pub const LOOK: &str = "/api/v1/look";
 /// A healthy agent answers within milliseconds.
 const PATIENCE: Duration = Duration::from_secs(10);
 /// 1,000 pods make about 2 MB.
@@ -125,6 +128,14 @@ impl Client {
     ) -> Result<(T, String), Error> {
         let text = self.get_text(path).await?;
         Ok((self.parse(path, text.as_bytes())?, text))
+    }
+
+    /// Makes the agent read what it can about these addresses.
+    pub async fn look(&self, targets: &[LookTarget]) -> Result<NodeFacts, Error> {
+        let query = url::form_urlencoded::Serializer::new(String::new())
+            .extend_pairs(targets.iter().map(|target| ("target", target.to_string())))
+            .finish();
+        self.get_json(&format!("{LOOK}?{query}")).await
     }
 
     /// Sends one round of a trace. An error becomes the answer's message.

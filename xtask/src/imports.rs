@@ -96,6 +96,7 @@ const DIAGNOSIS: &[&str] = &[
     "link::changes",
     "verdict",
     "verdict::finding verdict::proof",
+    "verdict::route",
     "judge",
     "link::objects link::protocol_errors",
     "link::chain",

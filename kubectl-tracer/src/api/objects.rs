@@ -128,6 +128,7 @@ objects! {
     pub struct ContainerPort {
         #[serde(rename = "containerPort")]
         pub number: u16,
+        pub name: String,
         pub host_port: Option<u16>,
         #[serde(rename = "hostIP")]
         pub host_ip: String,
@@ -212,7 +213,38 @@ objects! {
     }
 
     pub struct Ingress {
+        pub metadata: Metadata,
         spec: Value,
+    }
+
+    /// A validating or mutating webhook configuration.
+    pub struct Webhooks {
+        pub metadata: Metadata,
+        pub webhooks: Vec<Webhook>,
+    }
+
+    pub struct Webhook {
+        pub client_config: WebhookClient,
+    }
+
+    pub struct WebhookClient {
+        pub service: ServiceReference,
+    }
+
+    pub struct ServiceReference {
+        pub namespace: String,
+        pub name: String,
+        pub port: Option<u16>,
+    }
+
+    pub struct ApiService {
+        pub metadata: Metadata,
+        pub spec: ApiServiceSpec,
+        pub status: NodeStatus,
+    }
+
+    pub struct ApiServiceSpec {
+        pub service: Option<ServiceReference>,
     }
 
     pub struct ApiGroups {
@@ -286,6 +318,7 @@ objects! {
         pub number: u16,
         #[serde(rename = "nodePort")]
         pub on_nodes: Option<u16>,
+        pub app_protocol: String,
         pub protocol: String,
     }
 
@@ -397,6 +430,12 @@ impl Owner {
 impl Ingress {
     /// The names of its Services, sorted and each once.
     pub fn services(&self) -> Vec<String> {
+        let names: BTreeSet<&str> = self.backends().map(|(name, _)| name).collect();
+        names.into_iter().map(str::to_owned).collect()
+    }
+
+    /// The name of the Service of each backend, and the number or the name of its port.
+    pub fn backends(&self) -> impl Iterator<Item = (&str, &Value)> {
         let rules = self.spec["rules"].as_array().into_iter().flatten();
         let paths = rules
             .filter_map(|rule| rule["http"]["paths"].as_array())
@@ -404,10 +443,10 @@ impl Ingress {
         let backends = paths
             .map(|path| &path["backend"])
             .chain([&self.spec["defaultBackend"]]);
-        let names: BTreeSet<&str> = backends
-            .filter_map(|of| of["service"]["name"].as_str())
-            .collect();
-        names.into_iter().map(str::to_owned).collect()
+        backends.filter_map(|backend| {
+            let (name, port) = (&backend["service"]["name"], &backend["service"]["port"]);
+            Some((name.as_str()?, port.get("number").unwrap_or(&port["name"])))
+        })
     }
 }
 
@@ -508,6 +547,16 @@ impl Node {
             .iter()
             .find(|of| of.r#type == "Ready")
     }
+}
+
+/// True if a port's name or `appProtocol` declares TLS. By convention, a name is the protocol, or begins with it and a hyphen.
+pub fn declares_tls(name: &str) -> bool {
+    let protocol = name.trim_start_matches("kubernetes.io/").split('-').next();
+    protocol.is_some_and(|word| {
+        ["https", "tls", "ssl", "wss", "grpcs"]
+            .iter()
+            .any(|tls| word.eq_ignore_ascii_case(tls))
+    })
 }
 
 fn labels(labels: &BTreeMap<String, String>) -> impl Iterator<Item = String> {

@@ -30,6 +30,15 @@ impl Resource {
     pub const REPLICA_SETS: Self = Self("/apis/apps/v1", "replicasets");
     pub const REVISIONS: Self = Self("/apis/apps/v1", "controllerrevisions");
     pub const INGRESSES: Self = Self("/apis/networking.k8s.io/v1", "ingresses");
+    pub const VALIDATING_WEBHOOKS: Self = Self(
+        "/apis/admissionregistration.k8s.io/v1",
+        "validatingwebhookconfigurations",
+    );
+    pub const MUTATING_WEBHOOKS: Self = Self(
+        "/apis/admissionregistration.k8s.io/v1",
+        "mutatingwebhookconfigurations",
+    );
+    pub const API_SERVICES: Self = Self("/apis/apiregistration.k8s.io/v1", "apiservices");
     pub const NETWORK_POLICIES: Self = Self("/apis/networking.k8s.io/v1", "networkpolicies");
     pub const ENDPOINT_SLICES: Self = Self("/apis/discovery.k8s.io/v1", "endpointslices");
 

@@ -2,6 +2,7 @@
 //! those of its main servers.
 
 mod changes;
+mod declared;
 pub mod judge;
 pub mod leads;
 mod names;
@@ -10,6 +11,7 @@ mod patience;
 mod reader;
 pub mod readiness;
 pub mod requests;
+mod routes;
 mod share;
 pub mod states;
 pub mod survey;
@@ -223,6 +225,7 @@ impl<'a> Inquiry<'a> {
             &mut observed.answers.directory,
         )
         .await;
+        self.follow_routes(survey, &request, &mut observed).await?;
         Ok(observed.answers)
     }
 

@@ -4,7 +4,7 @@ use futures_util::future::join_all;
 use tracer_diagnosis::locate::involved::Involved;
 use tracer_model::directory::{Corefile, Directory, PortOwner, ServerBlock};
 
-use super::reader::Reader;
+use super::{declared, reader::Reader};
 use crate::{
     api::{
         Api, Resource,
@@ -79,6 +79,11 @@ pub async fn read(api: &Api, lists_nodes: bool, involved: &Involved, known: &mut
     known.corefiles = corefiles.into_iter().flatten().collect();
     if involved.has_findings {
         known.changes = super::changes::read(&reader, &services, &pods, &nodes).await;
+        declared::compare_templates(&reader, &pods, known).await;
+    }
+    let is_uncalled = |service: &&Service| involved.uncalled == Some(service.metadata.full_name());
+    if let Some(service) = services.iter().find(is_uncalled) {
+        known.callers = declared::callers(&reader, service).await;
     }
     known.unread = reader.unread();
 }

@@ -1,12 +1,13 @@
 //! `kubectl tracer record`: writes the recordings of the nodes as they arrive.
 
-use std::{mem, time::Duration};
+use std::{collections::HashMap, mem, time::Duration};
 
 use anyhow::{Context as _, Result, ensure};
 use tracer_diagnosis::Answers;
 use tracer_model::{
+    facts::NodeFacts,
     nodes::NoAnswer,
-    recording::{BundleWriter, redact::Redactor},
+    recording::{BundleWriter, Raw, redact::Redactor},
     text::plain_json,
 };
 
@@ -31,11 +32,25 @@ struct Recorder {
     bundle: Option<BundleWriter<Vec<u8>>>,
     redactor: Option<Redactor>,
     bytes: usize,
+    /// What each node has read for the question, by its name.
+    looks: HashMap<String, NodeFacts>,
+}
+
+fn with_looks(recording: &str, looks: NodeFacts) -> Result<String> {
+    let mut raw = Raw::parse(recording)?;
+    raw.add_looks(looks)?;
+    raw.to_file()
 }
 
 impl Collector<String> for Recorder {
     async fn take(&mut self, agent: &Agent, mut text: String) -> Result<Result<(), NoAnswer>> {
         let (mut node, mut addresses) = (agent.node.clone(), agent.addresses.clone());
+        if let Some(looks) = self.looks.remove(&node) {
+            match with_looks(&text, looks) {
+                Ok(whole) => text = whole,
+                Err(_) => return Ok(Err(NoAnswer::Malformed)),
+            }
+        }
         if let Some(redactor) = &mut self.redactor {
             node = redactor.node(&node);
             addresses = addresses
@@ -69,15 +84,22 @@ pub async fn run(mut inquiry: Inquiry<'_>) -> Result<()> {
     } else {
         Vec::new()
     };
+    let mut looks = HashMap::new();
     // Only a verdict shows which objects matter. For many nodes, it would double the time.
     let (wanted, left_out, mut directory) = if all.len() > MANY_NODES {
         (all, Vec::new(), question.directory.clone())
     } else {
         let Answers {
-            nodes, directory, ..
+            nodes,
+            directory,
+            observations,
+            ..
         } = inquiry
             .observe(&mut inquiry.survey(), FURTHER_NODES)
             .await?;
+        let facts = (observations.into_iter())
+            .map(|answer| (answer.name, answer.observation.snapshot.node_facts));
+        looks.extend(facts.filter(|(_, facts)| !facts.looks.is_empty()));
         (
             unique(question.nodes().into_iter().chain(all).chain(nodes.asked)),
             nodes.left_out,
@@ -100,6 +122,7 @@ pub async fn run(mut inquiry: Inquiry<'_>) -> Result<()> {
         bundle,
         redactor,
         bytes: 0,
+        looks,
     };
 
     let mut survey = Survey::new(

@@ -77,6 +77,15 @@ pub fn of_pod(pod: &Pod, events: &[Event]) -> PodState {
             .filter(|of| of.protocol == "TCP" && matches!(&*of.host_ip, "" | "0.0.0.0" | "::"))
             .filter_map(|of| of.host_port)
             .collect(),
+        tls_ports: (pod
+            .spec
+            .containers
+            .iter()
+            .flat_map(|container| &container.ports))
+        .filter(|port| objects::declares_tls(&port.name))
+        .map(|port| port.number)
+        .collect(),
+        lacks: Vec::new(),
         search: pod
             .spec
             .dns_config

@@ -107,6 +107,7 @@ impl fmt::Display for Object<'_> {
 
 /// The cause of one symptom.
 #[derive(Clone)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent")]
 pub struct Explanation<'a> {
     /// The cause's id.
     pub id: &'static str,
@@ -120,6 +121,8 @@ pub struct Explanation<'a> {
     pub rivals: Vec<Self>,
     /// True if it shows only how the other end reacts. The node at that end may know why.
     pub is_partial: bool,
+    /// True if a look at the server or at the rules would add to it.
+    pub lacks_facts: bool,
     /// True if it sends packets the wrong way or with a wrong address, so that they are lost at another hop.
     pub misdirects: bool,
     /// `NS/NAME` of the server, if it may fail its clients only because its own calls fail.
@@ -168,6 +171,7 @@ impl<'a> Explanation<'a> {
             builds_on: &[],
             rivals: Vec::new(),
             is_partial: false,
+            lacks_facts: false,
             misdirects: false,
             waits_for: None,
             excused: None,
@@ -213,6 +217,15 @@ impl<'a> Explanation<'a> {
     pub fn partial(self) -> Self {
         Self {
             is_partial: true,
+            ..self
+        }
+    }
+
+    /// Sets [`Self::lacks_facts`].
+    #[must_use]
+    pub fn lacking_facts(self, lacks_facts: bool) -> Self {
+        Self {
+            lacks_facts,
             ..self
         }
     }

@@ -7,6 +7,7 @@ use std::collections::HashSet;
 
 use self::shared::Failing;
 use super::network::{bad_path, large_packets, next_node};
+use super::outside;
 use super::veto::fits_trace;
 use crate::causes::diagnoses::{Diagnoses, Seen, of_all_nodes};
 use crate::causes::explanation::{Certainty, UNKNOWN};
@@ -43,6 +44,7 @@ pub fn needs_trace(evidence: &Evidence, Seen { symptom, cause, .. }: &Seen) -> b
         && !symptom.mostly(|of| of.missing.is_some());
     let is_witnessed = match cause.certainty {
         _ if IDS.contains(&cause.id) || WITHOUT_PLACE.contains(&cause.id) => false,
+        _ if outside::IDS.contains(&cause.id) => cause.id != outside::SILENT,
         Certainty::Observed => true,
         Certainty::Inferred => cause.reached.is_some(),
         Certainty::Unknown => cause.hop.is_some() && symptom.loss().is_none(),

@@ -67,6 +67,7 @@ mod node {
     pub mod routes_deleted;
     pub mod source_ports;
 }
+pub mod outside;
 pub(crate) mod prelude;
 pub mod protocol;
 pub mod remote;
@@ -78,6 +79,7 @@ mod server_pod {
     pub mod deleted_pod;
     pub mod lost_requests;
     pub mod no_keep_alive;
+    pub mod plain_to_tls;
     pub mod port_closed;
     pub mod process;
     pub mod receive_buffer;
@@ -85,6 +87,7 @@ mod server_pod {
     pub mod unread;
 }
 pub(crate) mod service {
+    pub mod behind_service;
     pub mod deleted_backend;
     pub mod dns_backend;
     pub mod hairpin;
@@ -127,6 +130,7 @@ const CAUSES: &[Cause] = &[
     service::dns_backend::STALE_ENTRY,
     name::dns_cache::CAUSE,
     name::wrong_address::CAUSE,
+    service::behind_service::CAUSE,
     service::not_sent::CAUSE,
     service::no_endpoints::CAUSE,
     service::refused_at_socket::CAUSE,
@@ -161,6 +165,7 @@ const CAUSES: &[Cause] = &[
     network::delayed_lookups::CAUSE,
     network::stalled_answers::CAUSE,
     server_pod::no_keep_alive::CAUSE,
+    server_pod::plain_to_tls::CAUSE,
     server_pod::closes::CAUSE,
     server_pod::resets::CAUSE,
     name::unresolved::CAUSE,
@@ -180,6 +185,7 @@ pub fn ids() -> BTreeSet<&'static str> {
         .chain(of_drops)
         .chain(kubernetes::IDS)
         .chain(lost::IDS)
+        .chain(outside::IDS)
         .chain(protocol::IDS)
         .chain([UNKNOWN])
         .collect()

@@ -53,7 +53,9 @@ pub fn follow(evidence: &Evidence, symptom: &Symptom, cause: &Explanation) -> Ve
         })
     };
     if let Some(place) = symptom.loss().map(|of| &of.place).filter(fits) {
-        return traced(hops(evidence, symptom, cause), place, symptom, cause);
+        let mut path = traced(hops(evidence, symptom, cause), place, symptom, cause);
+        path.retain(|step| has_hop(symptom, cause, step.hop));
+        return path;
     }
     let step = |hop: Hop| {
         let (state, evidence) = match cause.hop {
@@ -70,8 +72,22 @@ pub fn follow(evidence: &Evidence, symptom: &Symptom, cause: &Explanation) -> Ve
     };
     hops(evidence, symptom, cause)
         .into_iter()
+        .filter(|hop| has_hop(symptom, cause, *hop))
         .map(step)
         .collect()
+}
+
+/// A server outside the cluster has no node, and calls within a node pass no network, unless a trace sees them leave.
+fn has_hop(symptom: &Symptom, cause: &Explanation, hop: Hop) -> bool {
+    let Some(route) = symptom.route.as_ref().filter(|_| cause.hop != Some(hop)) else {
+        return true;
+    };
+    let stays = route.stays_on_node() && symptom.loss().is_none();
+    match hop {
+        Hop::Network => !stays || cause.hop == Some(Hop::ServerNode),
+        Hop::ServerNode => !stays && !route.leaves_cluster(),
+        _ => true,
+    }
 }
 
 /// The path by the sightings of a trace.

@@ -43,6 +43,8 @@ pub struct Cluster<'a> {
     /// The flows of all nodes.
     pub connections: Connections<'a>,
     by_name: HashMap<&'a str, Node<'a>>,
+    /// The nodes by their own addresses. `None` for an address that several have, such as that of a DNS cache.
+    by_address: foldhash::HashMap<IpAddr, Option<&'a str>>,
     /// For each node without an answer: true if it is known to be down.
     missing: HashMap<&'a str, bool>,
 }
@@ -60,7 +62,16 @@ impl<'a> Cluster<'a> {
         let snapshots = nodes
             .iter()
             .map(|of| (of.name, of.addresses, of.evidence.counters.snapshot));
+        let mut by_address = foldhash::HashMap::default();
+        let own = (nodes.iter()).flat_map(|node| node.own_addresses().map(|at| (at, node.name)));
+        let listed = directory.hosts.iter().filter(|host| host.pod.is_none());
+        let listed = listed.flat_map(|host| host.addresses.iter().map(|at| (*at, &*host.node)));
+        for (address, name) in own.chain(listed) {
+            let known: &mut Option<&str> = by_address.entry(address).or_insert(Some(name));
+            known.take_if(|other| *other != name);
+        }
         Self {
+            by_address,
             connections: Connections::of(&snapshots.collect::<Vec<_>>(), scope, directory),
             by_name: nodes.iter().map(|node| (node.name, *node)).collect(),
             missing: unanswered.map(|of| (&*of.node, of.is_down())).collect(),
@@ -74,6 +85,11 @@ impl<'a> Cluster<'a> {
     pub fn node(&self, name: &str) -> Option<Node<'a>> {
         let node = self.by_name.get(name).copied();
         node.filter(|_| self.is_simultaneous)
+    }
+
+    /// The node that has this address itself.
+    pub fn node_at(&self, address: IpAddr) -> Option<&'a str> {
+        *self.by_address.get(&address)?
     }
 
     /// What the plugin has read in the API server.

@@ -7,8 +7,8 @@ use tracer_model::{
 
 use super::node::explain_symptoms;
 use crate::causes::{
-    diagnoses::Diagnoses, explanation::Explained, kubernetes::Objects, lost, proposals::Proposed,
-    remote, sensitivity::Sensitivity,
+    diagnoses::Diagnoses, explanation::Explained, kubernetes::Objects, lost, outside,
+    proposals::Proposed, remote, sensitivity::Sensitivity,
 };
 use crate::evidence::Evidence;
 use crate::evidence::cluster::{Cluster, Node};
@@ -37,7 +37,7 @@ pub(super) fn diagnose<T>(
     then: impl FnOnce(Diagnosed) -> T,
 ) -> T {
     // Each node by itself: its symptoms, their places, their causes, and which of them are expected.
-    let locator = Locator::of(&cluster.nodes, Some(cluster.directory()));
+    let locator = Locator::of(&cluster.nodes, Some(cluster));
     let local = each_node(cluster, &locator, sensitivity);
     let stuck = Proposed::default().then(|_| stuck_starts(cluster, &local, sensitivity));
     let local: Vec<Diagnoses> = (with_proposals(cluster, &local, &stuck, sensitivity).into_iter())
@@ -47,11 +47,12 @@ pub(super) fn diagnose<T>(
 
     // All nodes together: the causes that need witnesses of the same calls, the API server, or a trace.
     let routine = routine_drops(cluster, &locator, sensitivity);
-    let witnesses = witnesses(&routine);
+    let witnesses = witnesses(cluster, &routine);
     let objects = Objects::of(cluster, &local);
     let proposed = remote::explain(cluster, &local, &witnesses)
         .then(|so_far| objects.explain(&local, so_far))
-        .then(|so_far| lost::explain(&local, so_far));
+        .then(|so_far| lost::explain(&local, so_far))
+        .then(|so_far| outside::explain(&local, so_far));
     let improved = with_proposals(cluster, &local, &proposed, sensitivity);
     drop(proposed);
     let best =
@@ -152,10 +153,10 @@ fn routine_drops<'a>(
 }
 
 /// Indexes what these nodes have seen, so that the calls of another node can be found in it.
-fn witnesses<'a>(nodes: &'a [(Node<'a>, Diagnoses<'a>)]) -> Witnesses<'a> {
+fn witnesses<'a>(cluster: &Cluster<'a>, nodes: &'a [(Node<'a>, Diagnoses<'a>)]) -> Witnesses<'a> {
     let mut witnesses = Witnesses::default();
     for (node, diagnoses) in nodes {
-        witnesses.add(*node, diagnoses);
+        witnesses.add(cluster, *node, diagnoses);
     }
     witnesses
 }

@@ -2,12 +2,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
+use std::rc::Rc;
 
 use tracer_common::{dns, tcp::Outcome};
 use tracer_model::event::{Backends, DropReason, ServiceState};
 
 use crate::evidence::drop_reasons::Meaning;
 use crate::evidence::{Evidence, Failure};
+use crate::symptoms::route::{Role, Route};
 use crate::symptoms::{Symptom, What};
 use crate::thresholds::{COMPARED_PORTS, NODES_ASKED_WITHIN, is_most};
 
@@ -37,6 +39,8 @@ pub struct Calls<'a> {
     pub server: Option<SocketAddr>,
     /// `NS/NAME` of the Service that was called.
     pub service: Option<&'a str>,
+    /// Their route, which may have several servers.
+    pub route: Option<Rc<Route<'a>>>,
     /// The Service's pods. Set only if the pod that refused the calls is unknown.
     backends: Option<&'a Backends>,
     /// `NS/NAME` of the server, on any node.
@@ -60,19 +64,34 @@ impl<'a> Calls<'a> {
         let service = peer.and_then(|peer| peer.service.as_deref());
         let is_hidden = service.is_some() && symptom.server == symptom.called;
         let age = |time: Option<_>| time.map_or(0.0, |time| evidence.counters.age(time));
+        // The node of a node port may have shown what the client's node cannot see.
+        let behind = symptom
+            .route
+            .as_ref()
+            .and_then(|route| route.observed())
+            .filter(|_| is_hidden);
+        let [served, vacant] = [true, false].map(|has_owner| {
+            behind
+                .map(|server| server.end)
+                .filter(|end| matches!(end.role, Role::Nobody | Role::Unknown) != has_owner)
+        });
         let common = Self {
+            route: symptom.route.clone(),
             client: None,
             ports: BTreeSet::new(),
-            server: symptom.server.filter(|_| !is_hidden),
+            server: (symptom.server.filter(|_| !is_hidden)).or(behind.map(|server| server.address)),
             service,
             backends: match is_hidden.then(|| symptom.service_state()).flatten() {
                 Some((ServiceState::Backends(of), _)) => Some(of),
                 _ => None,
             },
-            server_pod: symptom.called_pod(),
-            server_node: peer.and_then(|peer| peer.node.as_deref()),
+            server_pod: symptom.called_pod().or_else(|| served?.name),
+            server_node: peer
+                .and_then(|peer| peer.node.as_deref())
+                .or_else(|| served?.node),
             range_node: (symptom.events.last())
-                .and_then(|of| of.peer.as_ref()?.range_node.as_deref()),
+                .and_then(|of| of.peer.as_ref()?.range_node.as_deref())
+                .or_else(|| vacant?.node),
             reaction: reaction(symptom),
             failed: symptom.failed,
             ages: [age(symptom.first()), age(symptom.last())],
@@ -97,6 +116,15 @@ impl<'a> Calls<'a> {
         } else {
             clients.into_values().collect()
         }
+    }
+
+    /// The addresses to which the calls went, or may have gone.
+    pub fn servers(&self) -> impl Iterator<Item = SocketAddr> + Clone {
+        let route = self.route.iter().filter(|_| self.server.is_none());
+        let possible = route.flat_map(|route| &route.servers);
+        self.server
+            .into_iter()
+            .chain(possible.map(|server| server.address))
     }
 
     /// The node that has the server's address, or its range.

@@ -1,6 +1,6 @@
 //! What the client is, if only the server's node has seen its calls.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashSet;
 use std::net::IpAddr;
 
 use tracer_common::tcp::Outcome;
@@ -35,7 +35,7 @@ pub fn addresses(evidence: &Evidence, symptom: &Symptom) -> Vec<IpAddr> {
 
 /// Who has which address.
 pub struct Hosts<'a> {
-    nodes: HashMap<IpAddr, &'a str>,
+    cluster: &'a Cluster<'a>,
     /// Those of deleted pods too.
     pods: HashSet<IpAddr>,
     /// True if every node of the cluster has listed its pods.
@@ -44,9 +44,9 @@ pub struct Hosts<'a> {
 
 impl<'a> Hosts<'a> {
     /// Builds the indexes.
-    pub fn of(cluster: &Cluster<'a>) -> Self {
+    pub fn of(cluster: &'a Cluster<'a>) -> Self {
         let mut hosts = Self {
-            nodes: HashMap::new(),
+            cluster,
             pods: HashSet::new(),
             // A question about the cluster may be one about a few files.
             is_complete: cluster.connections.scope.service().is_some()
@@ -56,9 +56,6 @@ impl<'a> Hosts<'a> {
         };
         for node in &cluster.nodes {
             let known = &node.evidence.counters.snapshot.addresses;
-            hosts
-                .nodes
-                .extend(node.own_addresses().map(|at| (at, node.name)));
             hosts.pods.extend(known.pods.iter().flatten());
             hosts.pods.extend(known.former.iter().map(|of| of.address));
             hosts.is_complete &= known.pods.is_some();
@@ -66,18 +63,9 @@ impl<'a> Hosts<'a> {
         for host in &cluster.directory().hosts {
             if host.pod.is_some() {
                 hosts.pods.extend(&host.addresses);
-            } else {
-                hosts
-                    .nodes
-                    .extend(host.addresses.iter().map(|at| (*at, &*host.node)));
             }
         }
         hosts
-    }
-
-    /// The node that has this address.
-    pub fn node(&self, address: IpAddr) -> Option<&'a str> {
-        self.nodes.get(&address).copied()
     }
 
     /// What the client with one of a symptom's [`addresses`] is.
@@ -87,10 +75,10 @@ impl<'a> Hosts<'a> {
             && symptom.owner().is_some_and(|owner| !owner.is_host());
         let calls_node = symptom
             .called
-            .is_some_and(|at| self.node(at.ip()).is_some());
+            .is_some_and(|at| self.cluster.node_at(at.ip()).is_some());
         if is_sender || self.pods.contains(&address) || address.is_loopback() {
             Client::Pod
-        } else if self.node(address).is_some()
+        } else if self.cluster.node_at(address).is_some()
             || self.is_complete
             || calls_node && symptom.called != symptom.server
         {

@@ -29,6 +29,8 @@ pub struct Involved {
     pub ports: Vec<(String, u16)>,
     /// The pods that fail lookups by themselves.
     pub dns_servers: Vec<String>,
+    /// The Service that is asked for, if its pods get no call.
+    pub uncalled: Option<String>,
     /// False if all failures are harmless.
     pub has_findings: bool,
 }
@@ -42,6 +44,9 @@ impl Involved {
             let peer = symptom.peer();
             found.add_pods(symptom.called_pod().into_iter().chain(symptom.pod));
             found.add_pods(named_pod(symptom).as_deref());
+            if let Some((ServiceState::NoPod { pod: similar, .. }, _)) = symptom.service_state() {
+                found.add_pods(similar.as_deref());
+            }
             if let Some(Origin::Pod { pods, .. }) = symptom.followed.as_ref().map(|of| &of.origin) {
                 found.add_pods(pods.first().copied());
                 add(

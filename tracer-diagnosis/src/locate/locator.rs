@@ -1,14 +1,13 @@
 //! All that shows where the calls of a symptom fail, before any cause is looked for.
 
-use tracer_model::directory::Directory;
-
-use super::{lookups::Lookups, next_hops::NextHops, traced};
-use crate::evidence::cluster::Node;
+use super::{lookups::Lookups, next_hops::NextHops, route::Routes, traced};
+use crate::evidence::cluster::{Cluster, Node};
 use crate::evidence::trace::{self, Traces};
 use crate::symptoms::Symptom;
 
 /// The indexes of all nodes.
 pub struct Locator<'a> {
+    routes: Option<Routes<'a>>,
     traces: Traces<'a>,
     lookups: Lookups<'a>,
     next_hops: NextHops<'a>,
@@ -16,18 +15,22 @@ pub struct Locator<'a> {
 
 impl<'a> Locator<'a> {
     /// Builds them.
-    pub fn of(nodes: &[Node<'a>], directory: Option<&'a Directory>) -> Self {
+    pub fn of(nodes: &[Node<'a>], cluster: Option<&'a Cluster<'a>>) -> Self {
         let parts =
             (nodes.iter()).flat_map(|of| trace::Part::all(of.name, of.evidence.counters.snapshot));
         Self {
+            routes: cluster.map(Routes::of),
             traces: parts.collect(),
-            lookups: Lookups::of(nodes, directory),
+            lookups: Lookups::of(nodes, cluster.map(Cluster::directory)),
             next_hops: NextHops::of(nodes),
         }
     }
 
     /// Adds what they show to a symptom of this node.
     pub fn locate(&self, node: Node<'a>, symptom: &mut Symptom<'a>) {
+        if let Some(routes) = &self.routes {
+            routes.locate(node, symptom);
+        }
         traced::locate(&self.traces, node.name, node.evidence, symptom);
         self.lookups.locate(node.name, symptom);
         self.next_hops.locate(node.name, symptom);

@@ -1,5 +1,6 @@
 //! Where calls fail, whatever the cause is.
 //!
+//! - [`route`] finds the caller, the translations and the server.
 //! - [`traced`] gives a symptom the place at which a trace has seen its packets end.
 //! - [`witness`] finds the same calls in the evidence of other nodes, by their form in [`calls`].
 //! - [`contrast`] finds the smallest group that fails while the rest works.
@@ -14,6 +15,7 @@ pub mod involved;
 pub mod locator;
 pub mod lookups;
 pub mod next_hops;
+pub mod route;
 mod tally;
 pub mod traced;
 pub mod witness;

@@ -67,6 +67,8 @@ pub struct Sighting<'a> {
 enum Key<'a> {
     /// The client's address, and the server's if it is known.
     Ends(IpAddr, Option<SocketAddr>),
+    /// A node whose address the client has, perhaps after a masquerade, and the server if it is known.
+    FromNode(&'a str, Option<SocketAddr>),
     /// The server, and a port of the client.
     Port(SocketAddr, u16),
     /// A server that fails everybody.
@@ -88,7 +90,7 @@ pub struct Witnesses<'a> {
 
 impl<'a> Witnesses<'a> {
     /// Adds those of a node. They need no threshold: a witness counts only if a client fails.
-    pub fn add(&mut self, node: Node<'a>, diagnoses: &'a Diagnoses<'a>) {
+    pub fn add(&mut self, cluster: &Cluster<'a>, node: Node<'a>, diagnoses: &'a Diagnoses<'a>) {
         let seen = diagnoses
             .all()
             .filter(|of| may_fail_others(node, of.symptom, of.cause));
@@ -106,6 +108,9 @@ impl<'a> Witnesses<'a> {
             for calls in symptoms.flat_map(|of| Calls::of(node.evidence, of)) {
                 let client = calls.client.into_iter();
                 let ends = client.flat_map(|at| [Key::Ends(at, None), Key::Ends(at, calls.server)]);
+                let from = calls.client.and_then(|at| cluster.node_at(at)).into_iter();
+                let from =
+                    from.flat_map(|name| [None, calls.server].map(|to| Key::FromNode(name, to)));
                 let ports = calls
                     .ports
                     .iter()
@@ -115,6 +120,7 @@ impl<'a> Witnesses<'a> {
                     .map(Key::Server)
                     .or(calls.server_pod.map(Key::Pod));
                 for key in ends
+                    .chain(from)
                     .chain(ports)
                     .chain(server.filter(|_| victims == Victims::Server))
                 {
@@ -137,25 +143,27 @@ impl<'a> Witnesses<'a> {
     pub fn of(
         &'a self,
         cluster: &Cluster,
-        from: Node,
+        from: Node<'a>,
         calls: &Calls<'a>,
         is_lookup: bool,
     ) -> Option<Sighting<'a>> {
-        let own = calls.client.map(|at| Key::Ends(at, calls.server));
-        let of_node = from
-            .addresses
-            .iter()
-            .flat_map(|at| [Key::Ends(*at, calls.server), Key::Ends(*at, None)]);
+        let servers = calls
+            .servers()
+            .map(Some)
+            .chain(calls.server.is_none().then_some(None));
+        let own = servers.filter_map(|to| Some(Key::Ends(calls.client?, to)));
+        let of_node = masquerades(from, calls).flat_map(|name| {
+            let servers = calls.servers().map(Some).chain([None]);
+            servers.map(move |to| Key::FromNode(name, to))
+        });
         let ports = calls
-            .ports
-            .iter()
-            .filter_map(|port| Some(Key::Port(calls.server?, *port)));
+            .servers()
+            .flat_map(|to| calls.ports.iter().map(move |port| Key::Port(to, *port)));
         let server = calls
-            .server
+            .servers()
             .map(Key::Server)
-            .into_iter()
             .chain(calls.server_pod.map(Key::Pod));
-        let keys = own.into_iter().chain(of_node).chain(ports).chain(server);
+        let keys = own.chain(of_node).chain(ports).chain(server);
         let places: BTreeSet<&usize> = keys
             .filter_map(|key| self.index.get(&key))
             .flatten()
@@ -194,6 +202,12 @@ impl<'a> Witnesses<'a> {
     }
 }
 
+/// The nodes whose addresses the calls may have when they arrive.
+fn masquerades<'a>(from: Node<'a>, calls: &Calls<'a>) -> impl Iterator<Item = &'a str> + use<'a> {
+    let entry = calls.route.as_ref().and_then(|route| route.entry);
+    [from.name].into_iter().chain(entry)
+}
+
 /// False for the neighbour table of the other address family.
 fn is_for_family(table: &Witness, calls: &Calls) -> bool {
     let family = calls
@@ -208,7 +222,7 @@ fn fit(
     (from, calls, is_lookup): (Node, &Calls, bool),
     (witness, seen): (&Witness, &Calls),
 ) -> Option<Fit> {
-    let same_server = calls.server.is_some() && calls.server == seen.server;
+    let same_server = calls.servers().any(|to| Some(to) == seen.server);
     let same_client = calls.client.is_some() && calls.client == seen.client;
     // One stray drop does not explain a hundred failures.
     if witness.victims == Victims::Clients && 2 * seen.failed < calls.failed.min(FEW) {
@@ -223,7 +237,8 @@ fn fit(
     if !cluster.is_simultaneous || !is_alike || !calls.overlaps(seen) {
         return None;
     }
-    let is_from_node = seen.client.is_some_and(|at| from.addresses.contains(&at));
+    let seen_from = seen.client.and_then(|at| cluster.node_at(at));
+    let is_from_node = masquerades(from, calls).any(|name| Some(name) == seen_from);
     // Without a port, the fault is that of all of the pod's sockets.
     let same_pod = is_lookup
         && seen.server.is_none()

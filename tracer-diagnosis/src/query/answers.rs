@@ -217,6 +217,11 @@ impl Answers {
                     .map(|of| of.pod)
                     .take(MAIN_PEERS),
             );
+            let connections = &cluster.connections;
+            let is_called = |pod: &str| connections.served(pod).calls() > 0;
+            if !found.has_findings && !connections.subject().into_iter().any(is_called) {
+                found.uncalled = self.scope.service().map(str::to_owned);
+            }
             for stray in cluster.connections.strays.iter().take(MAIN_PEERS) {
                 add(&mut found.services, [stray.service.service.clone()]);
                 found.add_pods(cluster.connections.pod_at(stray.receiver.address.ip()));

@@ -285,7 +285,7 @@ fn name_clients(finding: &mut Finding, parts: &[(&Part, Vec<Seen>)], context: &C
             let without_pod = &context.cluster.directory().without_pod;
             let inferred = client == Client::Unknown && without_pod.contains(&address);
             if client == Client::Outside || inferred {
-                let node = hosts.node(address).map(str::to_owned);
+                let node = context.cluster.node_at(address).map(str::to_owned);
                 callers.insert(OutsideCaller {
                     address,
                     node,

@@ -44,6 +44,7 @@ use crate::locate::hop::Hop;
 use crate::symptoms::{Symptom, What};
 use crate::thresholds::{AGENT_NOTICES, CLIENTS_STOPPED, OVER_AFTER};
 use crate::verdict::finding::{Finding, Rival};
+use crate::verdict::route::RouteReport;
 use crate::words::{capital, clock, list, parse_time, seconds_between};
 
 /// A fault of one node, in the present tense.
@@ -161,6 +162,16 @@ fn of_case(case: &Case, fault: &Fault) -> Finding {
             }),
         trace,
         path,
+        route: main.route.as_deref().map(|route| {
+            let has_arrived =
+                explanation.hop >= Some(Hop::ServerNode) || explanation.reached.is_some();
+            RouteReport::of(
+                route,
+                explanation
+                    .cause_node
+                    .filter(|node| has_arrived && node != own_node),
+            )
+        }),
         totals: tally::totals(&tallies),
         outside_callers: Vec::new(),
         client: Client::Pod,
@@ -249,14 +260,16 @@ pub(crate) fn place(of: &Finding) -> Option<String> {
             || of.hop.is_none() && of.trace.is_some()
             || !of.rivals.is_empty()
     })?;
+    let server = of.route.as_ref().and_then(RouteReport::kind_of_server);
+    let label = |hop: Hop| {
+        server
+            .filter(|_| hop == Hop::ServerPod)
+            .unwrap_or(hop.label())
+    };
     Some(if first == last {
-        format!("at the {}", first.label())
+        format!("at the {}", label(first))
     } else {
-        format!(
-            "somewhere from the {} to the {}",
-            first.label(),
-            last.label()
-        )
+        format!("somewhere from the {} to the {}", label(first), label(last))
     })
 }
 

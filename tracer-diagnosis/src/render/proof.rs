@@ -1,7 +1,7 @@
 //! The proof of a `fine`: what was seen of the subject's connections, and what was not watched.
 
 use tracer_model::{
-    directory::Exit,
+    directory::{DeclaredCaller, Exit},
     flow::{Side, Traffic},
     text::printable,
 };
@@ -73,6 +73,9 @@ pub(super) fn of<'a>(judgement: &Judgement<'a>, context: &Context<'a>) -> Option
             counters.snapshot.window_seconds
         ));
     }
+    let callers = connections.directory.callers.iter();
+    let callers = callers.filter(|caller| scope.service() == Some(&caller.service));
+    notes.extend(callers.take(NOTES).map(declared_caller));
     if peers.iter().any(|of| of.via_proxy) {
         notes.push(
             "the mesh proxy (sidecar) answers in the server's place, also with errors of its own such as HTTP 503: read its log".to_owned(),
@@ -111,6 +114,19 @@ pub(super) fn of<'a>(judgement: &Judgement<'a>, context: &Context<'a>) -> Option
         not_watched: not_watched(context.cluster),
         log: exits.first().and_then(|of| log(of)),
     })
+}
+
+/// What to check if an object is meant to call a Service, and no call arrives.
+fn declared_caller(declared: &DeclaredCaller) -> String {
+    let DeclaredCaller {
+        kind, caller, port, ..
+    } = declared;
+    let advice = match (&**kind, &declared.message) {
+        ("Ingress", _) => "If requests arrive at the ingress controller, read its log".to_owned(),
+        (_, Some(message)) => format!("The API server reports {message:?}"),
+        _ => "If the API server reports timeouts, check the firewall between the control plane and the pods' port".to_owned(),
+    };
+    format!("{kind} {caller} is meant to call its port {port}. {advice}")
 }
 
 /// Printable, with a capital letter and a full stop.

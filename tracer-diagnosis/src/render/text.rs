@@ -12,7 +12,7 @@ use crate::causes::path::{State, Step};
 use crate::locate::client::Client;
 use crate::locate::hop::Hop;
 use crate::verdict::finding::{Finding, Only, Weight};
-use crate::verdict::{Health, Verdict, proof::Peer};
+use crate::verdict::{Health, Verdict, proof::Peer, route::RouteReport};
 use crate::words::{counted, list};
 
 /// So many findings get a whole block.
@@ -283,7 +283,7 @@ fn block(verdict: &Verdict, finding: &Finding, in_full: bool, limits: &Limits) -
         line("changed", &changed.text);
     }
     if in_full {
-        line("path", &path(&finding.path, finding.client));
+        line("path", &path(finding));
         if let Some(place) = crate::render::place(finding) {
             line("fails", &place);
         }
@@ -331,9 +331,16 @@ fn block(verdict: &Verdict, finding: &Finding, in_full: bool, limits: &Limits) -
     text
 }
 
-/// `client pod ok > node BROKEN`.
-fn path(steps: &[Step], client: Client) -> String {
+/// `shop/web ok > node1 BROKEN`. A hop whose name is not known has its role.
+fn path(finding: &Finding) -> String {
+    let (mut steps, client, route) = (finding.path.clone(), finding.client, finding.route.as_ref());
     let has_two_nodes = steps.iter().any(|step| step.hop == Hop::ServerNode);
+    if route.is_some_and(RouteReport::enters_elsewhere) {
+        steps.sort_by_key(|step| match step.hop {
+            Hop::Service => (Hop::Network, true),
+            hop => (hop, false),
+        });
+    }
     let step = |step: &Step| {
         let is_only_node =
             step.hop == Hop::ClientNode && (!has_two_nodes || client == Client::Outside);
@@ -344,22 +351,19 @@ fn path(steps: &[Step], client: Client) -> String {
             State::Broken => "BROKEN",
             State::Unknown => "?",
         };
-        format!(
-            "{} {state}",
-            if is_only_node {
-                "node"
-            } else if step.hop == Hop::ClientPod && client == Client::Unknown {
-                "client"
-            } else {
-                step.hop.label()
-            }
-        )
+        let role = match step.hop {
+            _ if is_only_node => "node",
+            Hop::ClientPod if client == Client::Unknown => "client",
+            hop => hop.label(),
+        };
+        let name = route.and_then(|route| route.name(step.hop));
+        format!("{} {state}", name.as_deref().unwrap_or(role))
     };
     // The calls did not get further than the broken hop.
     let known = steps.iter().rposition(|step| step.state != State::Unknown);
     let steps = match known {
         Some(last) if steps[last].state == State::Broken => &steps[..=last],
-        _ => steps,
+        _ => &steps,
     };
     let outside = (client == Client::Outside).then(|| "outside caller".to_owned());
     outside

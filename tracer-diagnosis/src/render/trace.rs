@@ -8,6 +8,7 @@ use tracer_model::{
 
 use crate::causes::explanation::{Case, Explanation, UNKNOWN};
 use crate::causes::lost::{self, words};
+use crate::causes::outside;
 use crate::evidence::trace::{Stop, Traced};
 use crate::symptoms::Symptom;
 use crate::verdict::finding::TraceReport;
@@ -96,7 +97,8 @@ pub(super) fn report(case: &Case, explanation: &Explanation) -> Option<TraceRepo
     };
     if let Some(loss) = &traced.loss {
         let (last, stops) = (loss.place.last(), at_devices(&loss.place.stops));
-        let is_in_why = (explanation.id == UNKNOWN || lost::IDS.contains(&explanation.id))
+        let is_in_why = ([UNKNOWN, outside::SILENT].contains(&explanation.id)
+            || lost::IDS.contains(&explanation.id))
             && case.main().loss().is_some();
         let route = last.way().route.as_ref().filter(|of| {
             of.device == last.at.device && last.at.point == Point::Out && last.at.pod.is_none()

@@ -12,6 +12,7 @@ pub mod lookups;
 mod packets;
 mod remote;
 pub mod resent;
+pub mod route;
 mod served;
 pub mod symptom;
 

@@ -14,7 +14,7 @@ use tracer_model::{
     snapshot::{DeadEndpoint, Episode},
 };
 
-use super::{bad_hop::BadHop, group::Group, lookups::Followed};
+use super::{bad_hop::BadHop, group::Group, lookups::Followed, route::Route};
 use crate::evidence::drop_reasons::Meaning;
 use crate::evidence::trace::{Loss, Traced};
 use crate::evidence::traffic::errors::Errors;
@@ -96,6 +96,8 @@ pub struct Symptom<'a> {
     pub is_start_unknown: bool,
     /// The path that loses or delays packets, if no call has failed on it.
     pub path: Option<&'a BadPath>,
+    /// How its calls are meant to travel.
+    pub route: Option<Rc<Route<'a>>>,
     /// What a trace shows of its packets.
     pub traced: Option<Rc<Traced<'a>>>,
     /// What it shares with the other failing calls to its Service or address, while comparable calls work.
@@ -134,6 +136,7 @@ impl<'a> Symptom<'a> {
             period: None,
             is_start_unknown: false,
             path: None,
+            route: None,
             traced: None,
             contrast: None,
             followed: None,

@@ -13,3 +13,9 @@ pub const MOST_CLUSTER_CANDIDATES: usize = 64;
 pub const COMPARED_PORTS: usize = 8;
 /// Most clients whose lookups are followed each by itself. In an outage of the cluster's DNS, all pods fail alike.
 pub const MOST_FOLLOWED: usize = 256;
+/// Most servers of one route. If a Service has more endpoints, a fault of all of them shows at these too.
+pub const MOST_SERVERS: usize = 8;
+/// Most routes of one incident that the nodes look at, and most such nodes.
+pub const LOOKED_AT_ROUTES: usize = 8;
+/// See [`LOOKED_AT_ROUTES`].
+pub const LOOKED_AT_NODES: usize = 12;

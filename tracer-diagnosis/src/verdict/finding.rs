@@ -9,6 +9,7 @@ use serde::{Serialize, Serializer};
 use serde_json::{Map, Value};
 use tracer_model::{history::PathChange, rule::Rule, trace::Direction};
 
+use super::route::RouteReport;
 use crate::causes::command::Command;
 use crate::causes::explanation::{Certainty, UNKNOWN};
 use crate::causes::path::Step;
@@ -52,6 +53,9 @@ pub struct Finding {
     pub client: Client,
     /// The hops of its most important symptom.
     pub path: Vec<Step>,
+    /// The caller, the translations and the servers of that symptom. They give the hops their names in the `path` line.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub route: Option<RouteReport>,
     /// The first and the last hop at which the calls may fail, if no witness shows the hop.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub between: Option<[Hop; 2]>,

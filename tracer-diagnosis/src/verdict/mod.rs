@@ -2,6 +2,7 @@
 
 pub mod finding;
 pub mod proof;
+pub mod route;
 
 use schemars::JsonSchema;
 use serde::Serialize;

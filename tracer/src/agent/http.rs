@@ -34,7 +34,11 @@ use tracer_collector::{
     },
     sys,
 };
-use tracer_model::{question::PodName, trace::Trace};
+use tracer_model::{
+    facts::{LookTarget, MOST_LOOKS},
+    question::PodName,
+    trace::Trace,
+};
 
 use super::{
     panics,
@@ -43,7 +47,7 @@ use super::{
     watch,
 };
 use crate::{
-    client::{PAST_EVENTS, TRACE},
+    client::{LOOK, PAST_EVENTS, TRACE},
     config::Api,
     history::{History, Observations},
 };
@@ -242,7 +246,7 @@ fn metrics_router(engine: Arc<Engine>) -> Router {
 }
 
 /// `/api/v1/snapshot`, `/api/v1/events`, `/api/v1/findings`, `/api/v1/observations`, `/api/v1/report`, `/api/v1/watch`,
-/// `/api/v1/trace`.
+/// `/api/v1/trace`, `/api/v1/look`.
 fn api_router(
     engine: Arc<Engine>,
     history: Arc<History>,
@@ -260,6 +264,12 @@ fn api_router(
         )
         .route(report::PATH, only(get(report)).with_state(reports.clone()))
         .route(watch::PATH, only(get(watch)).with_state(reports))
+        .route(
+            LOOK,
+            only(get(look))
+                .layer(middleware::from_fn(only_local))
+                .with_state(Service::new(engine.clone(), 1)),
+        )
         .route(
             TRACE,
             post(trace)
@@ -372,7 +382,24 @@ async fn watch(State(service): State<Service>, RawQuery(query): RawQuery) -> Res
     }
 }
 
-/// Anybody who can reach a TCP port could keep tracing on. Only root can open the socket.
+async fn look(State(service): State<Service>, RawQuery(query): RawQuery) -> Response {
+    let query = query.unwrap_or_default();
+    let pairs = url::form_urlencoded::parse(query.as_bytes()).filter(|(key, _)| key == "target");
+    let targets: Vec<LookTarget> = match pairs.map(|(_, target)| target.parse()).collect() {
+        Ok(targets) => targets,
+        Err(why) => return refused(&format!("target: {why}")),
+    };
+    if targets.len() > MOST_LOOKS {
+        return refused(&format!("target: at most {MOST_LOOKS} in one request"));
+    }
+    let made = service.make(move |engine| Ok(engine.looker().look(&targets)));
+    match made.await {
+        Ok(facts) => Json(facts).into_response(),
+        Err(error) => failed(&error),
+    }
+}
+
+/// Anybody who can reach a TCP port could keep the node tracing or reading. Only root can open the socket.
 async fn only_local(
     Extension(Source(peer)): Extension<Source>,
     request: Request,
@@ -381,7 +408,7 @@ async fn only_local(
     match peer {
         Some(_) => (
             StatusCode::FORBIDDEN,
-            "the API on TCP cannot start a trace\n",
+            "the API on TCP cannot start a trace or a look\n",
         )
             .into_response(),
         None => next.run(request).await,

@@ -4,6 +4,7 @@
 mod doctor;
 mod events;
 mod fetch;
+mod look;
 mod man;
 mod record;
 mod report;
@@ -96,6 +97,10 @@ fn run(cli: Cli) -> Result<ExitCode> {
             )?;
         }
         Command::Trace(args) => trace::run(args.agent(&file), &runtime()?)?,
+        Command::Look(args) => {
+            let look = look::run(args.agent.agent(&file), &args.targets);
+            print(runtime()?.block_on(look)?.as_bytes())?;
+        }
         Command::Watch(args) => watch::run(args.agent(&file), &runtime()?)?,
         Command::Doctor(args) => {
             let (text, code) = doctor::run(&args, &file, &runtime()?)?;

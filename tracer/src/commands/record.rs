@@ -7,7 +7,10 @@ use tracer_model::recording::redact;
 
 use crate::{
     client::Client,
-    commands::fetch::{Fetched, fetch_all},
+    commands::{
+        fetch::{Fetched, fetch_all},
+        look,
+    },
     config::RecordConfig,
 };
 
@@ -20,12 +23,13 @@ pub async fn run(config: &RecordConfig) -> Result<String> {
 }
 
 async fn record(config: &RecordConfig, patience: Duration) -> Result<String> {
+    let client = Client::new(config.agent.clone());
     let Fetched {
         mut raw,
+        mut recording,
         is_complete,
         missed,
-        ..
-    } = fetch_all(&Client::new(config.agent.clone()), patience).await?;
+    } = fetch_all(&client, patience).await?;
     ensure!(
         is_complete,
         "the agent at {} sent {} events but did not finish within {} s, so nothing was recorded; try again",
@@ -38,6 +42,9 @@ async fn record(config: &RecordConfig, patience: Duration) -> Result<String> {
         tracing::warn!(
             "the recording lacks {missed} events that the agent could not send; its counters are complete"
         );
+    }
+    if let Some(looks) = look::for_verdict(&client, &mut recording, None).await {
+        raw.add_looks(looks).context("cannot write the recording")?;
     }
     if config.redact_names {
         redact::dns_names(&mut raw).context("cannot redact the DNS names")?;

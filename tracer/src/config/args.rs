@@ -124,6 +124,9 @@ pub enum Command {
     /// Run this node's part of a trace, for `kubectl tracer`
     #[command(hide = true)]
     Trace(PollArgs),
+    /// Print what this node can read about some addresses, for `kubectl tracer`
+    #[command(hide = true)]
+    Look(LookArgs),
     /// Answer the requests on standard input, for `kubectl tracer top`
     #[command(hide = true)]
     Watch(PollArgs),
@@ -522,6 +525,17 @@ impl PollArgs {
         let agent = self.agent.as_ref().or(file.agent.as_ref());
         agent.cloned().unwrap_or_default()
     }
+}
+
+/// Arguments of `tracer look`.
+#[derive(Clone, Debug, Args)]
+pub struct LookArgs {
+    /// Up to 32 addresses, each as ADDRESS:PORT or ADDRESS:PORT/udp
+    #[arg(value_name = "TARGET", required = true)]
+    pub targets: Vec<tracer_model::facts::LookTarget>,
+    /// The agent to ask.
+    #[command(flatten)]
+    pub agent: PollArgs,
 }
 
 /// Arguments of `tracer report`.

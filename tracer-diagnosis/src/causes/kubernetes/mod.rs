@@ -1,5 +1,6 @@
 //! Causes that need what the plugin has read in the API server. Some are faults although no node has seen a call fail.
 
+mod declared_callers;
 mod empty_service;
 mod killed;
 mod misdirected;
@@ -62,7 +63,7 @@ impl<'a> Objects<'a> {
         }
         let found = of_all_nodes(diagnoses).filter_map(|(place, symptom, own)| {
             let (node, cause) = (self.cluster.nodes[place.node], so_far.or(&place, own));
-            let stale = stale_rules::explain(directory, node, symptom, cause);
+            let stale = stale_rules::explain(self.cluster, node, symptom, cause);
             // The calls that are answered show more of the same rule than those that fail.
             let stale = stale.map(|stale| self.answered(node, symptom).unwrap_or(stale));
             let found = stale
@@ -95,6 +96,7 @@ impl<'a> Objects<'a> {
         all.extend(unready_node::states(self.cluster));
         all.extend(unreachable_node::states(self.cluster));
         all.extend(empty_service::state(self.cluster));
+        all.extend(declared_callers::states(self.cluster));
         all.extend(self.misdirected.iter().cloned());
         all.extend(uneven_load::states(self.cluster));
         all

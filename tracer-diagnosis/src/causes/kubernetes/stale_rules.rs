@@ -1,29 +1,36 @@
-//! A node sends new connections for a Service to an address that its EndpointSlices do not have.
+//! A node sends new connections for a Service to an address that its EndpointSlices do not have. A rule does that, or an old
+//! conntrack entry for a port that the client uses again.
 
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
-use tracer_model::directory::{Directory, Endpoints};
+use tracer_model::directory::Endpoints;
 use tracer_model::facts::DaemonState;
 
 use crate::causes::prelude::*;
 use crate::causes::service::deleted_backend::{RULE, UNCLEAR};
+use crate::causes::service::dns_backend::ENTRY;
 use crate::causes::states::daemons;
-use crate::evidence::cluster::Node;
-use crate::thresholds::NODE_FOLLOWS_ENDPOINTS;
+use crate::evidence::cluster::{Cluster, Node};
+use crate::symptoms::route::Role;
+use crate::thresholds::{NODE_FOLLOWS_ENDPOINTS, PATTERN};
 use crate::words::{argument, list, parse_time, seconds_between};
 
 pub fn explain<'a>(
-    directory: &'a Directory,
-    node: Node<'a>,
+    cluster: &Cluster<'a>,
+    client_node: Node<'a>,
     symptom: &Symptom<'a>,
     cause: &Explanation,
 ) -> Option<Explanation<'a>> {
-    // Only a rule translates a new connection. A lookup may follow an old entry of connection tracking.
+    // Every lookup may follow an old entry of connection tracking.
     symptom.connect_result()?;
-    let server = symptom
-        .server
-        .filter(|at| Some(*at) != symptom.called && !at.ip().is_loopback())?;
-    let endpoints = directory.endpoints(symptom.peer()?.service.as_ref()?)?;
+    let route = symptom.route.as_deref()?;
+    let server = Some(route.observed()?.address)
+        .filter(|at| *at != route.called && !at.ip().is_loopback())?;
+    let endpoints = cluster.directory().endpoints(route.service?)?;
+    let node = route
+        .entry
+        .map_or(Some(client_node), |name| cluster.node(name))?;
     if endpoints.listed.contains(&server) {
         return None;
     }
@@ -39,13 +46,80 @@ pub fn explain<'a>(
         Some(_) => is_gone || lag.is_some_and(|lag| lag > 0.0),
         None => is_gone && lag.is_some_and(|lag| lag >= NODE_FOLLOWS_ENDPOINTS),
     };
-    let former = (last.last_owner.as_deref()).filter(|_| last.rare.gone_since.is_some());
+    let end = route.observed()?.end;
+    let former = end.name.filter(|_| end.role == Role::Nobody);
     let to = Target {
         address: server,
         called: symptom.called,
         owner: former.map(Owner::Deleted),
     };
-    is_stale.then(|| of(node, endpoints, to))
+    let ports = reused_ports(node, symptom, endpoints);
+    is_stale.then(|| match ports {
+        Some(ports) => of_entries(node, endpoints, to, ports),
+        None if node.name == client_node.name => of(node, endpoints, to),
+        None => of(node, endpoints, to).seen_on(node.name),
+    })
+}
+
+/// The client's ports, if the calls fail again and again from the same ones, while the node's entries for other ports lead to
+/// the endpoints. A rule would choose a server for each call anew.
+fn reused_ports(node: Node, symptom: &Symptom, endpoints: &Endpoints) -> Option<Vec<u16>> {
+    let ports: BTreeSet<u16> = symptom
+        .events
+        .iter()
+        .filter_map(|call| call.client_port())
+        .collect();
+    let are_reused =
+        symptom.events.distinct(Failure::client_port) * PATTERN as u64 <= symptom.events.total();
+    let route = symptom.route.as_deref()?;
+    let mut looks = node.evidence.facts().looks.iter();
+    let look = looks.find(|look| look.target == route.target(route.called))?;
+    let mut tracked = look.tracked.iter();
+    let others_work = tracked.any(|call| call.answered && endpoints.listed.contains(&call.server));
+    (are_reused && others_work).then(|| ports.into_iter().collect())
+}
+
+fn of_entries<'a>(
+    node: Node<'a>,
+    endpoints: &'a Endpoints,
+    to: Target<'a>,
+    ports: Vec<u16>,
+) -> Explanation<'a> {
+    let (service, name, server) = (&*endpoints.service, node.name, to.address);
+    let describe = move |case: &Case| {
+        let former = match to.owner {
+            Some(Owner::Deleted(pod)) => format!(", the address of the deleted pod {pod}"),
+            _ => ", which is no longer an endpoint".to_owned(),
+        };
+        Description {
+            headline: format!(
+                "old conntrack entries on node {name} {} calls to a deleted pod",
+                case.tense("send", "sent")
+            ),
+            why: format!(
+                "the client {} its source {} {} again, so each call {} the entry that translates Service {service} to {server}{former}. \
+                 Calls from other ports {} the endpoints",
+                case.tense("uses", "used"),
+                if ports.len() == 1 { "port" } else { "ports" },
+                list(ports.iter().map(ToString::to_string)),
+                case.tense("meets", "met"),
+                case.tense("reach", "reached"),
+            ),
+            commands: vec![
+                Command::check(format!("conntrack -L -p tcp --reply-src {}", server.ip()))
+                    .note("remove these entries with -D in place of -L"),
+            ],
+            figures: figures([("service", json!(service)), ("backend", json!(server))]),
+            unknown: None,
+        }
+    };
+    Explanation {
+        family: UNCLEAR,
+        ..Explanation::observed(ENTRY, Hop::Service, Blame::Node, describe)
+            .of([Object::Name(name)])
+            .of(to.called.map(Object::Socket))
+            .seen_on(name)
+    }
 }
 
 /// The address to which a stale rule sends the calls.

@@ -45,7 +45,9 @@ fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanat
     };
     let describe = move |case: &Case| describe(case, is_rejected);
     Some(
-        Explanation::observed(ID, hop_of_drop(evidence, symptom), blame, describe).of_ends(symptom),
+        Explanation::observed(ID, hop_of_drop(evidence, symptom), blame, describe)
+            .of_ends(symptom)
+            .lacking_facts(rules(evidence, symptom).is_empty()),
     )
 }
 
@@ -132,8 +134,13 @@ pub fn name(rule: &FirewallRule) -> (String, Command) {
     };
     let comment =
         (rule.comment.as_ref()).map_or_else(String::new, |text| format!(", comment {text:?}"));
+    let matches = match &rule.conditions[..] {
+        [] => String::new(),
+        [only] if only == "..." => String::new(),
+        all => format!(", which matches `{}`", all.join(" ")),
+    };
     (
-        format!("{what} of chain {chain} in table {table} ({kind}{comment})"),
+        format!("{what} of chain {chain} in table {table} ({kind}{comment}){matches}"),
         Command::check(program.with(arguments)),
     )
 }

@@ -3,7 +3,7 @@
 mod database;
 mod ends;
 mod http;
-mod mismatch;
+pub(super) mod mismatch;
 mod tls;
 
 use std::net::Ipv4Addr;

@@ -1,5 +1,6 @@
 //! Causes that need the evidence of a second node. They compete with what the client's own node has found.
 
+mod at_server;
 mod delayed;
 mod lossy_link;
 mod replied;
@@ -125,6 +126,7 @@ fn of_other_ends<'a>(
             end.filter(|of| of.is_broken()).map(tunnel::explain),
             throttled::explain(cluster, flow),
             sighting.and_then(|of| witnessed::explain(flow, of)),
+            at_server::explain(cluster, flow),
             unready::explain(flow, &closed_ports),
             delayed::explain(cluster, flow),
             vacant::explain(cluster, flow),

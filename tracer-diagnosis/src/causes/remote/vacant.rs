@@ -70,7 +70,9 @@ pub(super) fn explain<'a>(cluster: &Cluster<'a>, flow: &Flow<'a>) -> Option<Expl
         words
     };
     let explanation = Explanation::observed(id, hop, Blame::Elsewhere, describe);
+    // A look shows whether a rule or an old conntrack entry sends the calls there.
     let explanation = explanation
+        .lacking_facts(service.is_some())
         .inferred_if(id == RULE)
         .misdirecting()
         .builds_on(&[next_hop::ID]);
@@ -112,7 +114,8 @@ fn describe(
         let target = former.map_or("an unused address", |_| "a deleted pod");
         headline = format!(
             "{} still {} {target} for Service {service}",
-            case.node(),
+            (case.main().route.as_ref().and_then(|route| route.entry))
+                .map_or_else(|| case.node(), |entry| format!("node {entry}")),
             case.tense("uses", "used")
         );
     }

@@ -190,8 +190,8 @@ fn of_selector<'a>(
     ) else {
         return closed;
     };
-    let lacks_port = matches!(closed.id, PORT_CLOSED | OTHER_PORT)
-        && Closed::of(there, refused).listeners.is_some();
+    let lacks_port =
+        matches!(closed.id, PORT_CLOSED | OTHER_PORT) && Closed::of(there, refused).fact.is_some();
     if !lacks_port && closed.id != NOT_YET {
         return closed;
     }

@@ -35,7 +35,10 @@ fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanat
         .events
         .last()
         .and_then(|of| of.rare.reset_reason.as_deref());
-    let is_here = is_lost || evidence.is_closed(server) || reason == Some("no_socket");
+    let is_here = is_lost
+        || evidence.is_closed(server)
+        || reason == Some("no_socket")
+        || closed.fact.is_some();
     if !is_here && closed.backends.is_none() {
         return None;
     }
@@ -53,6 +56,8 @@ fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanat
     let explanation = Explanation {
         family: PORT_CLOSED,
         is_partial: !is_here,
+        // Only a look shows which program of a node has which port.
+        lacks_facts: closed.fact.is_none() || closed.pod().is_none(),
         // A server may open its port only once it has reached its database, or exit without it.
         waits_for: symptom
             .called_pod()
@@ -72,7 +77,7 @@ fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanat
     Some(
         explanation
             // The API server shows only the ports that pods declare.
-            .inferred_if(!is_here && id != PORT_CLOSED)
+            .inferred_if(!is_here && id != PORT_CLOSED || closed.namesake().is_some())
             .of(sockets.map(Object::Socket))
             .of(pod.map(Object::Name)),
     )

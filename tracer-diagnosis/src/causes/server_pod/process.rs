@@ -17,14 +17,23 @@ pub fn stalled<'a>(
     evidence: &Evidence<'a>,
     symptom: &Symptom,
 ) -> Option<(&'a StalledServer, Option<AcceptQueue>)> {
-    let mut servers = evidence.facts().stalled_servers.iter();
-    let server =
-        servers.find(|of| Some(&*of.pod) == symptom.server_pod && symptom.goes_with(&of.time))?;
-    let queue = server
-        .queues
-        .iter()
-        .find(|of| Some(of.port) == symptom.server.map(|at| at.port()));
-    Some((server, queue.copied()))
+    let servers = evidence.facts().stalled_servers.iter();
+    let own =
+        servers.filter(|of| Some(&*of.pod) == symptom.server_pod && symptom.goes_with(&of.time));
+    let port = symptom.server.map(|at| at.port());
+    let with_queue = |server: &'a StalledServer| {
+        (
+            server,
+            server
+                .queues
+                .iter()
+                .copied()
+                .find(|queue| Some(queue.port) == port),
+        )
+    };
+    // A look reads one port. The agent's own reading has only some of a node's ports.
+    own.map(with_queue)
+        .min_by_key(|(server, queue)| (queue.is_none(), server.process.is_none()))
 }
 
 /// `; 10 connections wait in its accept queue`.

@@ -21,6 +21,9 @@ fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanat
     let servers = symptom.called.map(Object::Socket).into_iter();
     let explanation =
         Explanation::observed(ID, Hop::ServerPod, Blame::Elsewhere, describe).may_wait(symptom);
+    let explanation = explanation.lacking_facts(
+        is_unread && stalled(evidence, symptom).is_none_or(|(_, queue)| queue.is_none()),
+    );
     is_unread.then(|| explanation.of(servers.chain(symptom.server_pod.map(Object::Name))))
 }
 

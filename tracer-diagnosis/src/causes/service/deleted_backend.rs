@@ -76,6 +76,7 @@ fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanat
     };
     Some(Explanation {
         family: UNCLEAR,
+        lacks_facts: explanation.id != ENTRY,
         ..explanation.of([Object::Socket(backend.service), Object::Name(backend.pod)])
     })
 }

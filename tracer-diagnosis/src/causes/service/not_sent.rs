@@ -7,13 +7,13 @@ use crate::causes::prelude::*;
 use crate::causes::states::daemons;
 use crate::words::{argument, counted, list, parse_time, seconds_between};
 
-const PORT: &str = "service-port-missing";
+pub(in crate::causes) const PORT_MISSING: &str = "service-port-missing";
 const TARGET: &str = "target-port-name-unknown";
 const LOCAL: &str = "service-no-local-pod";
 const DELETED: &str = "service-deleted";
 pub const NOT_TRANSLATED: &str = "service-not-translated";
 pub const CAUSE: Cause = Cause {
-    ids: &[PORT, TARGET, LOCAL, DELETED, NOT_TRANSLATED],
+    ids: &[PORT_MISSING, TARGET, LOCAL, DELETED, NOT_TRANSLATED],
     explain,
 };
 
@@ -42,7 +42,7 @@ fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanat
             .packet()
             .is_some_and(|of| of.dropped_by_end().is_some());
     let (id, blame) = match state {
-        ServiceState::PortMissing { .. } => (PORT, Blame::Involved),
+        ServiceState::PortMissing { .. } => (PORT_MISSING, Blame::Involved),
         ServiceState::UnknownTargetPort { .. } => (TARGET, Blame::Involved),
         ServiceState::NoLocalPod { .. } => (LOCAL, Blame::Involved),
         ServiceState::Unallocated => (DELETED, Blame::Involved),
@@ -62,7 +62,7 @@ fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanat
     });
     Some(match id {
         NOT_TRANSLATED => explanation,
-        PORT => explanation.of([Object::Socket(called)]),
+        PORT_MISSING => explanation.of([Object::Socket(called)]),
         _ => explanation.of([service.map_or(Object::Host(called.ip()), Object::Name)]),
     })
 }

@@ -30,6 +30,19 @@ pub fn pod(directory: &Directory, pod: &PodState, counters: &Counters) -> Option
     let mut reasons: Vec<String> = containers
         .filter_map(|of| container(directory, pod, of, counters))
         .collect();
+    let outdated = (!pod.lacks.is_empty()).then(|| {
+        format!(
+            "is outdated: it lacks {} of its workload's current template",
+            list(pod.lacks.iter())
+        )
+    });
+    if let Some(outdated) = outdated
+        .as_ref()
+        .filter(|_| reasons.is_empty() && pod.unready_since.is_none())
+    {
+        return Some(format!("pod {name} {outdated}"));
+    }
+    reasons.extend(outdated.map(|outdated| format!("the pod {outdated}")));
     let Some(since) = &pod.unready_since else {
         return (!reasons.is_empty()).then(|| format!("in pod {name}, {}", reasons.join("; ")));
     };

@@ -32,7 +32,7 @@ fn an_unread_request_is_named_for_its_client_wherever_the_server_is() {
             Cluster::load(RECORDING),
             &servers,
             &["requests-unread"],
-            "server pod",
+            "BROKEN",
         );
     }
 }

@@ -25,7 +25,7 @@ use tracer_model::{
 
 use crate::{
     client::Client,
-    commands::fetch::fetch,
+    commands::{fetch::fetch, look},
     config::{AgentAddr, UsageError, WhyConfig},
 };
 
@@ -42,11 +42,18 @@ pub(super) async fn verdict(
         Client::new(agent.clone()),
         trace.map(|time| Instant::now() + time),
     );
-    let mut fetched = fetch(&client, PATIENCE).await?;
+    let gather = async || {
+        let mut fetched = fetch(&client, PATIENCE).await?;
+        if let Some(looks) = look::for_verdict(&client, &mut fetched.recording, pod).await {
+            fetched.recording.snapshot.node_facts.add_looks(looks);
+        }
+        anyhow::Ok(fetched)
+    };
+    let mut fetched = gather().await?;
     while trace != Some(Duration::ZERO)
         && !super::trace::add(&client, &mut fetched.recording, pod, deadline).await?
     {
-        fetched = fetch(&client, PATIENCE).await?;
+        fetched = gather().await?;
     }
     let mut verdict = node_recording::verdict(&fetched.recording, pod)?;
     if !fetched.is_complete {

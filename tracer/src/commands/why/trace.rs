@@ -2,25 +2,20 @@
 
 use std::{
     io::{self, IsTerminal as _, Write as _},
-    mem,
     time::{Duration, Instant},
 };
 
 use anyhow::Result;
 use tokio::time::{sleep, timeout_at};
 use tracer_collector::engine::traces::new_key;
-use tracer_diagnosis::{
-    Answer, Answers,
-    query::tracing::{Tracing, WAITING, lost_calls},
-};
+use tracer_diagnosis::query::tracing::{Tracing, WAITING, lost_calls};
 use tracer_model::{
-    observation::Observation,
-    question::{PodName, Scope, Subject},
+    question::PodName,
     recording::Recording,
     trace::{ROUND, Trace},
 };
 
-use crate::client::Client;
+use crate::{client::Client, commands::look};
 
 /// How often the agent is asked while no call has failed yet.
 const WAIT: Duration = Duration::from_secs(1);
@@ -55,20 +50,7 @@ pub(super) async fn add(
     deadline: Option<Instant>,
 ) -> Result<bool> {
     let node = recording.snapshot.node.clone();
-    let subject = pod.map_or_else(
-        || Subject::Node(node.clone()),
-        |pod| Subject::Pod(format!("{}/{}", pod.namespace, pod.name)),
-    );
-    let observation = Observation {
-        snapshot: mem::take(&mut recording.snapshot),
-        events: mem::take(&mut recording.events),
-        ..Observation::default()
-    };
-    let mut answers = Answers {
-        scope: Scope::from_iter([subject]),
-        observations: vec![Answer::of(observation)],
-        ..Answers::default()
-    };
+    let mut answers = look::question(recording, pod);
     let (calls, mut progress) = (
         lost_calls(&answers, deadline.is_some()),
         Progress::default(),
@@ -96,7 +78,6 @@ pub(super) async fn add(
         sleep(WAIT).await;
         return Ok(false);
     }
-    let observation = answers.observations.swap_remove(0).observation;
-    (recording.snapshot, recording.events) = (observation.snapshot, observation.events);
+    look::restore(recording, answers);
     Ok(true)
 }

@@ -3,9 +3,11 @@
 use std::net::SocketAddr;
 
 use tracer_model::event::{Backends, ServiceState};
+use tracer_model::facts::ClosedPort;
 
 use crate::causes::explanation::PORT_CLOSED;
 use crate::causes::prelude::*;
+use crate::symptoms::route::Program;
 use crate::thresholds::RECENT_EXIT;
 use crate::words::parse_time;
 
@@ -26,8 +28,10 @@ pub const MAY_BE_SIDECAR: &str =
 pub struct Closed<'a> {
     /// A packet that found no socket. `None` if the pod is on another node.
     pub packet: Option<&'a Failure>,
-    /// `None` if they could not be read.
-    pub listeners: Option<&'a [SocketAddr]>,
+    /// `None` if the listeners could not be read.
+    pub fact: Option<&'a ClosedPort>,
+    /// On a node, the program that is meant to have the port.
+    program: Option<Program<'a>>,
     /// Of the Service that was called.
     pub backends: Option<&'a Backends>,
 }
@@ -43,22 +47,30 @@ impl<'a> Closed<'a> {
         // Each pod has loopback addresses of its own.
         let any = || evidence.closed(symptom.server.filter(|at| !at.ip().is_loopback())?);
         let packet = own.or(symptom.packet()).or_else(any);
-        let mut facts = evidence.facts().closed_ports.iter();
-        let fact = packet.and_then(|packet| {
-            facts.find(|of| {
-                (Some(of.address), of.udp, of.pod.as_deref())
+        let route = symptom.route.as_deref();
+        let server = route.and_then(|route| route.server(symptom.server?));
+        let is_meant = |port: &&ClosedPort| match (packet, route.zip(server)) {
+            (Some(packet), _) => {
+                (Some(port.address), port.udp, port.pod.as_deref())
                     == (
                         packet.destination,
                         packet.is_udp,
                         packet.dropped_in.as_deref(),
                     )
-            })
-        });
+            }
+            (None, Some((route, server))) => {
+                (port.address, port.udp) == (server.address, route.udp)
+                    && !port.address.ip().is_loopback()
+            }
+            (None, None) => false,
+        };
+        let mut facts = evidence.facts().closed_ports.iter().filter(is_meant);
+        let fact = facts.find(|port| symptom.goes_with(&port.time));
         Self {
             packet,
-            listeners: fact
-                .filter(|of| symptom.goes_with(&of.time))
-                .map(|of| &*of.listeners),
+            fact,
+            program: (server.and_then(|server| server.program))
+                .filter(|program| !program.listens && fact.is_some()),
             backends: match symptom.service_state() {
                 Some((ServiceState::Backends(backends), _)) => Some(backends),
                 _ => None,
@@ -67,39 +79,52 @@ impl<'a> Closed<'a> {
     }
 
     pub fn address(self) -> Option<SocketAddr> {
-        self.packet?.destination
+        (self.packet.and_then(|packet| packet.destination)).or(self.fact.map(|port| port.address))
     }
 
+    /// The pod that has the address, or the pod or unit that is meant to have this port of a node.
     pub fn pod(self) -> Option<&'a str> {
-        self.packet?.dropped_in.as_deref()
+        let inside = match self.packet {
+            Some(packet) => packet.dropped_in.as_deref(),
+            None => self.fact?.pod.as_deref(),
+        };
+        inside.or(self.program.map(|program| program.owner))
+    }
+
+    /// See [`Program::namesake`].
+    pub fn namesake(self) -> Option<(&'a str, SocketAddr)> {
+        self.program?.namesake
+    }
+
+    /// The listeners of [`Self::pod`], or else of the node. `None` if they could not be read.
+    pub fn listeners(self) -> Option<Vec<SocketAddr>> {
+        let fact = self.fact?;
+        Some(match self.program {
+            Some(program) => program.listeners(fact.udp).collect(),
+            None => fact.listeners.clone(),
+        })
     }
 
     /// The listeners at this port, on other addresses.
     pub fn same_port(self) -> impl Iterator<Item = SocketAddr> + Clone {
         let port = self.address().map(|at| at.port());
-        self.listeners
-            .into_iter()
-            .flatten()
-            .copied()
-            .filter(move |at| Some(at.port()) == port)
+        let all = self.listeners().into_iter().flatten();
+        all.filter(move |at| Some(at.port()) == port)
     }
 
     /// The other ports that this client could reach.
     pub fn other_ports(self) -> Vec<u16> {
         let is_inside = self.address().is_some_and(|at| at.ip().is_loopback());
-        let open = self
-            .listeners
-            .into_iter()
-            .flatten()
-            .filter(|at| is_inside || !at.ip().is_loopback());
-        let mut ports: Vec<u16> = open.map(SocketAddr::port).collect();
+        let all = self.listeners().into_iter().flatten();
+        let open = all.filter(|at| is_inside || !at.ip().is_loopback());
+        let mut ports: Vec<u16> = open.map(|at| at.port()).collect();
         ports.sort_unstable();
         ports.dedup();
         ports
     }
 
     pub fn id(self, evidence: &Evidence, symptom: &Symptom) -> &'static str {
-        let (Some(packet), Some(address)) = (self.packet, self.address()) else {
+        let Some(address) = self.address() else {
             return match self.backends {
                 Some(of) if !of.odd_pods.is_empty() => WRONG_POD,
                 Some(of) if !of.declared_ports.is_empty() && answers_none(evidence, symptom) => {
@@ -110,8 +135,11 @@ impl<'a> Closed<'a> {
         };
         let has_others = !self.other_ports().is_empty();
         let is_mixed = self.backends.is_some_and(|of| !of.workloads.is_empty());
-        let is_starting = self.listeners.is_some()
-            && (self.pod()).is_some_and(|pod| evidence.counters.is_starting(pod, packet.time));
+        let time = self
+            .packet
+            .map_or(evidence.counters.now, |packet| packet.time);
+        let is_starting = self.fact.is_some()
+            && (self.pod()).is_some_and(|pod| evidence.counters.is_starting(pod, time));
         // A sidecar may listen before the application does.
         let is_meant = self.backends.is_some_and(|of| {
             of.is_declared && !of.odd_pods.iter().any(|odd| Some(&**odd) == self.pod())
@@ -120,11 +148,10 @@ impl<'a> Closed<'a> {
             let is_inside =
                 !address.ip().is_loopback() && self.same_port().all(|at| at.ip().is_loopback());
             if is_inside { LOOPBACK } else { OTHER_ADDRESS }
-        } else if packet
-            .rare
-            .port
-            .closed_seconds
-            .is_some_and(|ago| ago < RECENT_EXIT || !has_others)
+        } else if (self
+            .packet
+            .and_then(|packet| packet.rare.port.closed_seconds))
+        .is_some_and(|ago| ago < RECENT_EXIT || !has_others)
         {
             STOPPED
         } else if is_meant && is_starting {
@@ -132,7 +159,7 @@ impl<'a> Closed<'a> {
         } else if is_mixed
             && !is_meant
             && (has_others || !is_starting)
-            && self.listeners.is_some()
+            && self.fact.is_some()
             && !answers_none(evidence, symptom)
         {
             WRONG_POD

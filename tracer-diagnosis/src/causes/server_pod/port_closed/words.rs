@@ -3,13 +3,14 @@
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
-use tracer_model::{directory::ProbeKind, event::PortHistory};
+use tracer_model::{directory::ProbeKind, event::PortHistory, owner::OwnerRef};
 
 use super::closed::{
     Closed, LOOPBACK, MAY_BE_SIDECAR, NOT_YET, OTHER_ADDRESS, OTHER_PORT, STOPPED, TARGET_PORT,
     WRONG_POD,
 };
 use crate::causes::prelude::*;
+use crate::symptoms::route::Role;
 use crate::words::{argument, counted, how_closed, list, seconds_between, span};
 
 /// The numbers of these signals on Linux.
@@ -140,7 +141,7 @@ fn short(ports: &[u16]) -> String {
 fn general(case: &Case, closed: Closed) -> Description {
     let main = case.main();
     if let (None, Some(backends), false) = (
-        closed.packet,
+        closed.address(),
         closed.backends,
         main.is_server_here(case.evidence),
     ) {
@@ -194,28 +195,42 @@ fn general(case: &Case, closed: Closed) -> Description {
         if is_tcp { "TCP" } else { "UDP" },
         case.tense("listens", "listened"),
     );
-    let listeners = match (closed.pod().zip(closed.listeners), &*closed.other_ports()) {
+    let owner = closed
+        .pod()
+        .filter(|pod| OwnerRef::of(pod).is_host())
+        .unwrap_or("the pod");
+    let listeners = match (closed.pod().zip(closed.fact), &*closed.other_ports()) {
         _ if closed.same_port().next().is_some() => String::new(),
         (None, _) => String::new(),
-        (Some(_), []) => format!("; the pod {listens} on no {protocol} port that they could reach"),
-        (Some(_), others) => format!("; the pod {listens} on {protocol} {}", ports(others)),
+        (Some(_), []) => format!("; {owner} {listens} on no {protocol} port that they could reach"),
+        (Some(_), others) => format!("; {owner} {listens} on {protocol} {}", ports(others)),
     };
+    let server = main
+        .route
+        .as_ref()
+        .and_then(|route| route.server(main.server?));
+    let on_node =
+        server.filter(|server| matches!(server.end.role, Role::Node | Role::HostNetworkPod));
+    let on_node = on_node.map_or_else(String::new, |_| format!(" on {}", case.node()));
+    let namesake = closed.namesake().map_or_else(String::new, |(comm, at)| {
+        format!(". It is probably the server that is meant: its program, {comm:?}, also serves the endpoint {at}")
+    });
     Description {
         headline: format!("nobody {listens} at {at}"),
         why: format!(
-            "the packets {} {}, where the kernel {} no socket for them{listeners}",
+            "the packets {} {}{on_node}, where the kernel {} no socket for them{listeners}{namesake}",
             case.tense("reach", "reached"),
             names(&servers),
             case.tense("finds", "found")
         ),
-        unknown: closed.listeners.is_none().then(|| {
+        unknown: closed.fact.is_none().then(|| {
             "where the pod does listen: its sockets were not read in time, or the agent cannot see \
              its processes"
                 .into()
         }),
         commands: Command::check(if is_tcp { "ss -ltnp" } else { "ss -ulnp" })
             .inside(case.evidence, pod),
-        figures: figures([("listeners", json!(closed.listeners))]),
+        figures: figures([("listeners", json!(closed.listeners()))]),
     }
 }
 
@@ -318,7 +333,7 @@ fn of_service(
             case.tense("selects", "selected"),
             lacks = case.tense("lacks", "lacked")
         );
-        description.why = match closed.packet {
+        description.why = match closed.address() {
             Some(_) => format!(
                 "its selector matches pods of {}; {}",
                 list(backends.workloads.iter()),
@@ -334,7 +349,7 @@ fn of_service(
             Command::of_object("get pod", odd, " --show-labels")
                 .map(|of| of.note("narrow the selector, or change these labels")),
         );
-    } else if closed.packet.is_some() {
+    } else if closed.address().is_some() {
         let others = closed.other_ports();
         let others = if others.len() == 1 {
             short(&others)

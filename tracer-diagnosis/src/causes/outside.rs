@@ -1,0 +1,238 @@
+//! The server is outside the cluster, and nothing inside explains the failures. No agent sees that server, so these causes say
+//! only how it reacts, how far the cluster is cleared, and what its operators need to know.
+
+use std::net::IpAddr;
+
+use super::diagnoses::{Diagnoses, of_all_nodes};
+use super::explanation::{Certainty, UNKNOWN};
+use super::lost::words;
+use super::proposals::{Proposals, Proposed};
+use crate::causes::prelude::*;
+use crate::evidence::trace::End;
+use crate::symptoms::route::Route;
+use crate::words::{capital, list};
+
+/// Only this one needs a trace, which shows that the packets leave the node.
+pub const SILENT: &str = "outside-server-silent";
+const REFUSES: &str = "outside-server-refuses";
+const RESETS: &str = "outside-server-resets";
+const HANGS: &str = "outside-server-hangs";
+/// The ids of these causes.
+pub const IDS: [&str; 4] = [SILENT, REFUSES, RESETS, HANGS];
+
+/// These come last, because every cause inside the cluster says more.
+pub fn explain<'a>(diagnoses: &[Diagnoses<'a>], so_far: &Proposed<'a>) -> Proposals<'a> {
+    let all = of_all_nodes(diagnoses);
+    all.filter_map(|(place, symptom, own)| Some((place, of(symptom, so_far.or(&place, own))?)))
+        .collect()
+}
+
+fn of<'a>(symptom: &Symptom<'a>, present: &Explanation<'a>) -> Option<Explanation<'a>> {
+    let route = symptom
+        .route
+        .clone()
+        .filter(|route| route.leaves_cluster())?;
+    let has_left = symptom
+        .loss()
+        .is_none_or(|loss| loss.place.end == End::Left);
+    let is_open = present.id == UNKNOWN || present.is_partial;
+    if !is_open
+        || !has_left
+        || present.blame <= Blame::Undecided
+        || symptom.dropped.is_some()
+        || symptom.is_slow()
+    {
+        return None;
+    }
+    let id = match (symptom.what, symptom.lookup_cause()) {
+        (What::Counted(FailureKind::Connect(Outcome::Refused)), _)
+        | (_, Some(dns::Cause::PortUnreachable)) => REFUSES,
+        (What::Established(Outcome::Reset | Outcome::Closed), _) => RESETS,
+        // Later packets of the answer have arrived, so the server does not hang.
+        _ if symptom.mostly(|call| call.missing.is_some()) => return None,
+        _ if symptom.is_accepted() => HANGS,
+        _ if symptom.lacks_answer() => SILENT,
+        _ => return None,
+    };
+    let is_inferred = route.servers.iter().any(|server| server.is_role_inferred);
+    let hosts: Vec<_> = route
+        .servers
+        .iter()
+        .map(|server| Object::Host(server.address.ip()))
+        .collect();
+    // What the client's node has found out about the resets still holds.
+    let general = (id == RESETS).then(|| present.describe.clone());
+    let describe = move |case: &Case| {
+        describe(
+            case,
+            id,
+            &route,
+            general.as_ref().map(|general| general(case)),
+        )
+    };
+    Some(Explanation {
+        rule: present.rule,
+        may_spread: present.may_spread,
+        certainty: if is_inferred {
+            Certainty::Inferred
+        } else {
+            Certainty::Observed
+        },
+        ..Explanation::observed(id, None, present.blame, describe).of(hosts)
+    })
+}
+
+/// The source address, the device and the next hop. A trace shows what the packets really had.
+fn departure<'a>(
+    case: &Case<'a>,
+    route: &Route<'a>,
+) -> (Option<IpAddr>, Option<(&'a str, IpAddr)>) {
+    let last = case.main().loss().map(|loss| loss.place.last());
+    let traced =
+        last.and_then(|last| Some((&*last.at.device, last.way().route.as_ref()?.next_hop)));
+    (
+        last.map(|last| last.addresses().0).or(route.source),
+        traced.or(route
+            .egress
+            .map(|egress| (&*egress.device, egress.next_hop))),
+    )
+}
+
+fn describe(case: &Case, id: &str, route: &Route, general: Option<Description>) -> Description {
+    let (main, node) = (case.main(), case.node());
+    let all = case
+        .symptoms
+        .iter()
+        .filter_map(|symptom| symptom.route.as_deref());
+    let mut addresses: Vec<_> = all
+        .flat_map(|route| &route.servers)
+        .map(|server| server.address)
+        .collect();
+    addresses.sort_unstable();
+    addresses.dedup();
+    let is_one = addresses.len() == 1;
+    let server = match &addresses[..] {
+        _ if route.is_to_api_server() => "the API server".to_owned(),
+        [only] => format!("{only}, outside the cluster,"),
+        all => format!("{} servers outside the cluster", all.len()),
+    };
+    let verb = |one, several, past| {
+        case.tense(
+            if is_one || route.is_to_api_server() {
+                one
+            } else {
+                several
+            },
+            past,
+        )
+    };
+    let does = verb("does", "do", "did");
+    let (source, exit) = departure(case, route);
+    let from = source.map(|source| format!(" from {source}"));
+    let by = exit.map(|(device, next_hop)| format!(" by {device}, to the next hop {next_hop}"));
+    let way = format!("{}{}", from.unwrap_or_default(), by.unwrap_or_default());
+    let leave = if way.is_empty() {
+        String::new()
+    } else {
+        format!(". The calls {} {node}{way}", case.tense("leave", "left"))
+    };
+    let no_drop = if case.evidence.sees_drops() {
+        format!("no drop was seen on {node}")
+    } else {
+        format!("tracer may have missed drops on {node}")
+    };
+    let caller = source.map_or_else(|| "this node".to_owned(), |source| source.to_string());
+    let (headline, mut why, advice, unknown) = match id {
+        SILENT => (
+            format!("{server} {does} not answer"),
+            match main.loss() {
+                Some(loss) => format!(
+                    "{node} {} them on: in a trace, {}",
+                    case.tense("passes", "passed"),
+                    words::fate(loss)
+                ),
+                None => format!(
+                    "no reply {} back, and {no_drop}{leave}",
+                    case.tense("comes", "came")
+                ),
+            },
+            format!(". Ask whether its firewall or allow-list admits {caller}"),
+            "whether the requests or the replies are lost beyond the node, or the server is down",
+        ),
+        REFUSES => (
+            format!(
+                "{server} {} the calls",
+                verb("refuses", "refuse", "refused")
+            ),
+            format!(
+                "a refusal {} back, and {no_drop}{leave}",
+                case.tense("comes", "came")
+            ),
+            ". Ask whether it listens at that address and port".to_owned(),
+            "whether nobody listens there, or a firewall on the way refuses the calls",
+        ),
+        HANGS => (
+            format!(
+                "{server} {} connections but {does} not answer",
+                verb("accepts", "accept", "accepted")
+            ),
+            format!(
+                "the connects {} and the requests {} acknowledged, so the way there works{leave}",
+                case.tense("succeed", "succeeded"),
+                case.tense("are", "were")
+            ),
+            ". Ask for its log".to_owned(),
+            if main.mostly(Failure::may_poll) {
+                "whether this is a long poll, the application or a proxy in front of it hangs, or its answers are lost on the way"
+            } else {
+                "whether the application or a proxy in front of it hangs, or its answers are lost on the way"
+            },
+        ),
+        _ => (
+            format!(
+                "{server} {} connections before its answer",
+                verb("ends", "end", "ended")
+            ),
+            format!(
+                "{}{leave}",
+                general.map(|general| general.why).unwrap_or_default()
+            ),
+            ". Ask for its log".to_owned(),
+            "whether the server ends them, or a proxy, load balancer or firewall on the way",
+        ),
+    };
+    if let Some(service) = route.service {
+        let to = list(addresses.iter().map(ToString::to_string));
+        why = format!(
+            "Service {service} {} the calls to {to}. {}",
+            case.tense("sends", "sent"),
+            capital(&why)
+        );
+    }
+    let is_unmasqueraded =
+        source.is_some() && source == main.events.last().and_then(|call| call.host());
+    if id == SILENT && is_unmasqueraded && route.caller.role == crate::symptoms::route::Role::Pod {
+        why += ". That source is the pod's own address, so the replies need a route back to it";
+    }
+    let deleted = if route.servers.iter().any(|server| server.is_role_inferred) {
+        "; and whether the address was a deleted pod's, because the cluster's ranges do not show that"
+    } else {
+        ""
+    };
+    let first = addresses.first().filter(|_| id == SILENT);
+    let probe = first.map(|to| {
+        Command::check(format!("mtr -rnc 20 {}", to.ip()))
+            .note("it shows the routers on the way; a firewall may treat its probes differently")
+    });
+    Description {
+        headline,
+        why: why + case.advice(&advice),
+        unknown: Some(format!("{unknown}{deleted}")),
+        commands: probe.into_iter().chain([case.events()]).collect(),
+        figures: figures([
+            ("source", json!(source)),
+            ("device", json!(exit.map(|(device, _)| device))),
+            ("next_hop", json!(exit.map(|(_, next_hop)| next_hop))),
+        ]),
+    }
+}
