@@ -5,7 +5,8 @@ use std::{net::SocketAddr, time::Duration};
 
 use tracer_model::{directory::Endpoints, facts::MOST_RECEIVERS};
 
-use super::{BadState, stale_flow, stale_rules};
+use super::{BadState, stale_flow};
+use crate::causes::old_address::{Keeper, OldAddress, Owner};
 use crate::causes::prelude::*;
 use crate::causes::service::not_sent::NOT_TRANSLATED;
 use crate::evidence::cluster::{Cluster, Node};
@@ -102,11 +103,6 @@ fn reaches_other_pod<'a>(
     if !(is_newer_pod && last < CLIENTS_STOPPED || keeps_calling) {
         return None;
     }
-    let to = stale_rules::Target {
-        address: receiver.address,
-        called: Some(stray.destination.called),
-        owner: Some(stale_rules::Owner::Answers(pod)),
-    };
     let time = |age: f64| {
         counters
             .now
@@ -126,7 +122,16 @@ fn reaches_other_pod<'a>(
     let explanation = if has_port {
         host_port(node, &endpoints.service, called, pod)
     } else {
-        stale_rules::of(node, endpoints, to).inferred_if(!is_newer_pod)
+        let found = (Keeper::Rule, Owner::Answers(pod));
+        let old = OldAddress {
+            called,
+            service: Some(&endpoints.service),
+            endpoints: Some(endpoints),
+            ..OldAddress::of(node.evidence, &symptom, found, receiver.address)
+        };
+        old.explanation()
+            .of([Object::Name(node.name)])
+            .inferred_if(!is_newer_pod)
     };
     Some((symptom, explanation.seen_on(node.name)))
 }

@@ -24,7 +24,7 @@ use crate::evidence::cluster::{Cluster, Node};
 pub const IDS: [&str; 8] = [
     pod_name::ID,
     misdirected::HOST_PORT,
-    wrong_endpoints::STALE,
+    super::old_address::ENDPOINT,
     wrong_endpoints::UNREADY,
     unreachable_node::ID,
     killed::BY_PROBE,
@@ -75,7 +75,7 @@ impl<'a> Objects<'a> {
                 });
             let found = found
                 .or_else(|| self.kills.explain(node, symptom, cause))
-                .or_else(|| wrong_endpoints::explain(directory, symptom, cause));
+                .or_else(|| wrong_endpoints::explain(directory, node.evidence, symptom, cause));
             Some((place, found?))
         });
         found.collect()

@@ -6,13 +6,13 @@ use std::time::Duration;
 
 use tracer_model::directory::Endpoints;
 
+use crate::causes::old_address::{Entries, Keeper, OldAddress, Owner};
 use crate::causes::prelude::*;
-use crate::causes::service::dns_backend::ENTRY;
 use crate::evidence::cluster::Node;
 use crate::evidence::failure::DNS_PORT;
 use crate::evidence::traffic::destinations::Stray;
 use crate::thresholds::{CLIENTS_STOPPED, NODE_FOLLOWS_ENDPOINTS};
-use crate::words::{counted, parse_time, span};
+use crate::words::parse_time;
 
 /// The fault of these flows, whose receiver is no endpoint, if they show one.
 pub fn of<'a>(node: Node<'a>, stray: Stray<'a>, endpoints: &'a Endpoints) -> Option<Explained<'a>> {
@@ -26,42 +26,29 @@ pub fn of<'a>(node: Node<'a>, stray: Stray<'a>, endpoints: &'a Endpoints) -> Opt
     if !is_in_use || endpoints.is_global || is_dns || may_be_intended(node, stray) {
         return None;
     }
-    let (service, host) = (&*endpoints.service, address.ip());
-    let describe = move |case: &Case| Description {
-        headline: format!(
-            "connection tracking still {} datagrams for Service {service} to {host}",
-            case.tense("sends", "sent")
-        ),
-        why: format!(
-            "node {} {} {} for {called} to that address, which is no endpoint. The endpoints last changed {} ago. Each datagram \
-             renews the entry, so it stays as long as the sender keeps its port",
-            node.name,
-            case.tense("translates", "translated"),
-            counted(receiver.open, "UDP flow", "UDP flows"),
-            span(changed),
-        ),
-        unknown: Some(
-            "whether a rule of the node still has that address: then new entries appear with it"
-                .into(),
-        ),
-        commands: vec![
-            Command::check(format!(
-                "conntrack -L -p udp --orig-dst {} --reply-src {host}",
-                called.ip()
-            ))
-            .note("remove these entries with -D in place of -L"),
-        ],
-        figures: figures([("service", json!(service)), ("backend", json!(address))]),
-    };
     let last = counters.now.checked_sub(Duration::from_secs_f64(idle));
     let symptom = Symptom {
         is_start_unknown: true,
         ..Symptom::of_object(None, last, last, false)
     };
-    let explanation = Explanation::inferred(ENTRY, Hop::Service, Blame::Node, describe);
+    let entries = Entries {
+        udp: true,
+        ..Entries::default()
+    };
+    let old = OldAddress {
+        called,
+        service: Some(&endpoints.service),
+        endpoints: Some(endpoints),
+        ..OldAddress::of(
+            node.evidence,
+            &symptom,
+            (Keeper::Entries(entries), Owner::Former),
+            address,
+        )
+    };
     Some((
         symptom,
-        explanation.of([Object::Socket(address)]).seen_on(node.name),
+        old.explanation().inferred_if(true).seen_on(node.name),
     ))
 }
 

@@ -5,16 +5,16 @@ use std::net::SocketAddr;
 use tracer_model::directory::{Directory, Endpoints};
 
 use crate::causes::explanation::PORT_CLOSED;
+use crate::causes::old_address::{Keeper, OldAddress, Owner, RULE};
 use crate::causes::prelude::*;
-use crate::causes::service::deleted_backend::RULE;
 use crate::words::{list, parse_time};
 
-pub const STALE: &str = "stale-endpoint";
 pub const UNREADY: &str = "service-publishes-unready-pods";
 
 /// `cause`: what the nodes have seen.
 pub fn explain<'a>(
     directory: &'a Directory,
+    evidence: &'a Evidence<'a>,
     symptom: &Symptom<'a>,
     cause: &Explanation<'a>,
 ) -> Option<Explanation<'a>> {
@@ -32,7 +32,7 @@ pub fn explain<'a>(
     };
     // This cause means that no pod has had the address for longer than a node needs to learn that.
     let explanation = if cause.id == RULE {
-        stale(endpoints, symptom)?
+        stale(evidence, endpoints, symptom)?
     } else if cause.family == PORT_CLOSED
         && endpoints.publishes_unready
         // Without a ready pod, the calls would fail anyway.
@@ -52,51 +52,23 @@ fn is_unready(directory: &Directory, pod: &str) -> bool {
         .is_some_and(|of| of.unready_since.is_some())
 }
 
-fn stale<'a>(endpoints: &'a Endpoints, symptom: &Symptom<'a>) -> Option<Explanation<'a>> {
-    let (service, address) = (&*endpoints.service, symptom.server?.ip());
+fn stale<'a>(
+    evidence: &'a Evidence<'a>,
+    endpoints: &'a Endpoints,
+    symptom: &Symptom<'a>,
+) -> Option<Explanation<'a>> {
+    let server = symptom.route.as_deref()?.observed()?;
+    let address = server.address;
     let slice = endpoints
         .slices
         .iter()
-        .find(|of| of.ready.contains(&address))?;
+        .find(|of| of.ready.contains(&address.ip()))?;
     // After the last failure, a new pod may have got the address.
     if parse_time(endpoints.changed.as_deref()?)? > symptom.last()? {
         return None;
     }
-    let pod = symptom
-        .called_pod()
-        .map_or_else(String::new, |pod| format!(", which belonged to {pod},"));
-    let describe = move |case: &Case| {
-        let keeper = match &slice.manager {
-            _ if slice.follows_selector => "Kubernetes manages this slice, so the pod's object is out of date, or the controller manager is behind".to_owned(),
-            Some(manager) => format!("This slice does not follow the Service's selector: it is managed by {manager}"),
-            None => "This slice does not follow the Service's selector, and names no manager".to_owned(),
-        };
-        Description {
-            headline: format!(
-                "an EndpointSlice of Service {service} still {} a deleted pod",
-                case.tense("lists", "listed")
-            ),
-            why: format!(
-                "no pod has the address {address}{pod} but EndpointSlice {} {} it as ready, so every node {} calls there. {keeper}",
-                slice.slice,
-                case.tense("lists", "listed"),
-                case.tense("sends", "sent"),
-            ),
-            commands: Vec::from_iter(Command::of_object(
-                "get endpointslice",
-                &slice.slice,
-                " -o yaml",
-            )),
-            figures: figures([("service", json!(service))]),
-            unknown: None,
-        }
-    };
-    Some(Explanation::observed(
-        STALE,
-        Hop::Service,
-        Blame::Elsewhere,
-        describe,
-    ))
+    let owner = (server.end.name).map_or(Owner::Unused, |pod| Owner::Deleted(pod, None));
+    Some(OldAddress::of(evidence, symptom, (Keeper::Slice(slice), owner), address).explanation())
 }
 
 fn unready<'a>(directory: &'a Directory, endpoints: &'a Endpoints) -> Explanation<'a> {

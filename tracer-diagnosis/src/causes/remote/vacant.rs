@@ -5,9 +5,8 @@ use std::net::IpAddr;
 
 use super::Flow;
 use crate::causes::network::next_hop;
+use crate::causes::old_address::{DELETED_POD, Keeper, OldAddress, Owner, RULE};
 use crate::causes::prelude::*;
-use crate::causes::server_pod::deleted_pod;
-use crate::causes::service::deleted_backend::{RULE, UNCLEAR};
 use crate::evidence::cluster::Cluster;
 use crate::locate::calls::Reaction;
 use crate::thresholds::{NODE_FOLLOWS_ENDPOINTS, SKEW};
@@ -50,96 +49,45 @@ pub(super) fn explain<'a>(cluster: &Cluster<'a>, flow: &Flow<'a>) -> Option<Expl
     // Only a rule sends new connections there. A lookup may follow an old entry of connection tracking.
     let is_new = flow.seen.symptom.connect_result().is_some();
     let lasts = calls.ages[0] - calls.ages[1] >= NODE_FOLLOWS_ENDPOINTS && !flow.is_over;
+    let symptom = flow.seen.symptom;
     // An open connection stays with its pod, whatever the Service's endpoints are now.
-    let service = calls.service.filter(|_| !is_established(flow.seen.symptom));
-    let (id, hop) = match service {
-        Some(_) if is_new && lasts => (RULE, Hop::Service),
-        Some(_) => (UNCLEAR, Hop::Service),
-        None => (deleted_pod::ID, Hop::ServerPod),
+    let keeper = match calls.service {
+        Some(_) if is_new && lasts => Keeper::Rule,
+        Some(_) if !matches!(symptom.what, What::Established(_)) => Keeper::Unclear,
+        _ => Keeper::Client,
     };
-    let is_brief = calls.range_node.is_none() && !lasts;
-    let describe = move |case: &Case| {
-        let mut words = describe(case, address, (node.name, former), service);
-        if let Some(service) = service.filter(|_| is_brief) {
-            words.headline =
-                format!("calls for Service {service} went to a pod that was being deleted");
-            words.commands = Command::of_object("describe service", service, "")
-                .into_iter()
-                .collect();
-        }
-        words
+    let is_brief = calls.range_node.is_none() && !lasts && matches!(keeper, Keeper::Unclear);
+    let owner = match former {
+        Some(pod) if is_brief => Owner::Ending(pod),
+        Some(pod) => Owner::Deleted(pod, None),
+        None => Owner::Unused,
     };
-    let explanation = Explanation::observed(id, hop, Blame::Elsewhere, describe);
-    // A look shows whether a rule or an old conntrack entry sends the calls there.
-    let explanation = explanation
-        .lacking_facts(service.is_some())
-        .inferred_if(id == RULE)
-        .misdirecting()
-        .builds_on(&[next_hop::ID]);
+    let entry = symptom
+        .route
+        .as_ref()
+        .and_then(|route| cluster.node(route.entry?));
+    let old = OldAddress {
+        service: calls.service,
+        home: Some(node.name),
+        ..OldAddress::of(
+            entry.unwrap_or(flow.node).evidence,
+            symptom,
+            (keeper, owner),
+            calls.server?,
+        )
+    };
+    let explanation = old.explanation();
+    let is_rule = explanation.id == RULE;
+    // Calls through a Service and direct calls to the address are one fault.
     Some(Explanation {
-        family: deleted_pod::ID,
-        ..explanation.of([Object::Host(address)]).seen_on(node.name)
+        family: DELETED_POD,
+        objects: vec![Object::Host(address)],
+        ..explanation
+            .inferred_if(is_rule)
+            .misdirecting()
+            .builds_on(&[next_hop::ID])
+            .seen_on(node.name)
     })
-}
-
-const fn is_established(symptom: &Symptom) -> bool {
-    matches!(symptom.what, What::Established(_))
-}
-
-fn describe(
-    case: &Case,
-    address: IpAddr,
-    (node, former): (&str, Option<&str>),
-    service: Option<&str>,
-) -> Description {
-    let call = case.tense("call", "called");
-    let (mut headline, why, unknown) = match former {
-        Some(pod) => (
-            format!("{pod} was deleted, but clients still {call} its address"),
-            format!("{address} was the address of {pod} on node {node}, and no pod has it now"),
-            None,
-        ),
-        None => (
-            format!(
-                "clients {call} {address}, which no pod {has}",
-                has = case.tense("has", "had")
-            ),
-            format!(
-                "the address is in the range of node {node}, and none of its pods has it: usually the pod was deleted"
-            ),
-            Some("which pod had the address, if any: the node does not remember one".into()),
-        ),
-    };
-    if let Some(service) = service {
-        let target = former.map_or("an unused address", |_| "a deleted pod");
-        headline = format!(
-            "{} still {} {target} for Service {service}",
-            (case.main().route.as_ref().and_then(|route| route.entry))
-                .map_or_else(|| case.node(), |entry| format!("node {entry}")),
-            case.tense("uses", "used")
-        );
-    }
-    let advice = "if it lacks that address, read the log of the node's kube-proxy";
-    let endpoints = service
-        .and_then(|service| Command::of_object("describe service", service, ""))
-        .map(|of| of.note(advice));
-    let remedy = if case.symptoms.iter().all(|of| is_established(of)) {
-        "it must notice that the old connection is dead, and connect again"
-    } else {
-        "find out where it gets this address"
-    };
-    let logs =
-        || Command::of_object("logs", case.main().pod?, " --tail=50").map(|of| of.note(remedy));
-    let command = endpoints
-        .or_else(logs)
-        .unwrap_or_else(|| Command::kubectl("get pods -A -o wide"));
-    Description {
-        headline,
-        why,
-        unknown,
-        commands: vec![command],
-        ..Description::default()
-    }
 }
 
 /// Network plugins keep the first addresses of a range for the node's own devices.

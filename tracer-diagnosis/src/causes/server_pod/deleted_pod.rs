@@ -1,11 +1,11 @@
 //! Clients call the address of a pod that no longer exists.
 
+use crate::causes::old_address::{DELETED_POD, Keeper, OldAddress, Owner};
 use crate::causes::prelude::*;
 use crate::words::parse_time;
 
-pub const ID: &str = "deleted-pod";
 pub const CAUSE: Cause = Cause {
-    ids: &[ID],
+    ids: &[DELETED_POD],
     explain,
 };
 
@@ -50,21 +50,6 @@ fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanat
             here.or(of_cluster.map(|(pod, _)| (pod, None)))?
         }
     };
-    let describe = move |case: &Case| {
-        let until =
-            gone_since.map_or_else(String::new, |gone| format!(" until {}", case.clock(gone)));
-        Description {
-            headline: format!(
-                "{pod} was deleted, but clients still {} its address",
-                case.tense("call", "called")
-            ),
-            why: format!("{called} was the address of {pod}{until}"),
-            commands: vec![case.events()],
-            ..Description::default()
-        }
-    };
-    Some(
-        Explanation::observed(ID, Hop::ServerPod, Blame::Elsewhere, describe)
-            .of([Object::Host(called.ip())]),
-    )
+    let found = (Keeper::Client, Owner::Deleted(pod, gone_since));
+    Some(OldAddress::of(evidence, symptom, found, called).explanation())
 }

@@ -10,13 +10,13 @@ use tracer_model::owner::OwnerRef;
 use crate::causes::explanation::PORT_CLOSED;
 use crate::causes::name::server_error;
 use crate::causes::network::next_hop;
+use crate::causes::old_address::{ENTRY, Entries, Keeper, OldAddress, Owner};
 use crate::causes::prelude::*;
 use crate::evidence::drop_reasons::NO_ROUTE;
 use crate::thresholds::{FEW, NEW_LOOKUPS_PER_BACKEND, PATTERN, UNDER_WAY};
 use crate::words::{list, parse_time, seconds_between};
 
 pub const REPLICA: &str = "dns-replica-fails";
-pub const ENTRY: &str = "stale-conntrack-entry";
 pub const ONE_REPLICA: Cause = Cause {
     ids: &[REPLICA],
     explain: one_replica,
@@ -138,42 +138,22 @@ fn stale_entry<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Expl
     if since_then.min(backend.answered) < NEW_LOOKUPS_PER_BACKEND * backend.others.len() {
         return None;
     }
-    let objects = [Object::Socket(backend.address)];
-    let describe = move |case: &Case| {
-        let (service, host) = (backend.service, backend.address.ip());
-        Description {
-            headline: format!(
-                "connection tracking still {} lookups to {host}",
-                case.tense("sends", "sent")
-            ),
-            why: format!(
-                "the client {} all queries from port {port}, so the old entry for {service} never \
-                 expires. New lookups {} to {} and {} answered",
-                case.tense("sends", "sent"),
-                case.tense("go", "went"),
-                backend.others(),
-                case.tense("are", "were"),
-            ),
-            commands: vec![
-                Command::check(format!(
-                    "conntrack -L -p udp --orig-dst {} --reply-src {host}",
-                    service.ip()
-                ))
-                .note(format!(
-                    "if that lists an entry with port {port}, remove it with -D in place of -L"
-                )),
-            ],
-            figures: figures([
-                ("backend", json!(backend.address)),
-                ("client_port", json!(port)),
-            ]),
-            ..Description::default()
-        }
+    let entries = Entries {
+        udp: true,
+        ports: vec![port],
+        proven: None,
+        answering: backend.others.iter().map(SocketAddr::ip).collect(),
     };
+    let old = OldAddress::of(
+        evidence,
+        symptom,
+        (Keeper::Entries(entries), Owner::Former),
+        backend.address,
+    );
     Some(
-        Explanation::inferred(ENTRY, Hop::Service, Blame::Node, describe)
-            .builds_on(&[next_hop::ID, NO_ROUTE, PORT_CLOSED])
-            .of(objects),
+        old.explanation()
+            .inferred_if(true)
+            .builds_on(&[next_hop::ID, NO_ROUTE, PORT_CLOSED]),
     )
 }
 

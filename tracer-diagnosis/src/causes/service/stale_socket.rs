@@ -2,19 +2,18 @@
 //! at `connect()`, the application cannot even know that.
 
 use std::collections::HashMap;
-use std::net::SocketAddr;
 
+use crate::causes::old_address::{Keeper, OldAddress, Owner, SOCKET};
 use crate::causes::prelude::*;
 use crate::thresholds::{FEW, SOCKET_KEPT};
 use crate::words::seconds_between;
 
-const ID: &str = "stale-socket";
 pub const CAUSE: Cause = Cause {
-    ids: &[ID],
+    ids: &[SOCKET],
     explain,
 };
 
-fn explain<'a>(_: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanation<'a>> {
+fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanation<'a>> {
     let (pod, last, backend) = (symptom.pod?, *symptom.events.last()?, symptom.server?);
     let has_left = last.peer.as_ref().is_some_and(|peer| peer.left_service);
     // A pod on another node may have the address by now.
@@ -38,12 +37,19 @@ fn explain<'a>(_: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanation<'a>
         _ => None,
     };
     let port = port.filter(|_| is_kept)?;
-    let describe = move |case: &Case| describe(case, last, backend, port);
-    let explanation = Explanation::observed(ID, Hop::ClientPod, Blame::Involved, describe);
-    Some(Explanation {
-        scope: pod,
-        ..explanation.of([Object::Host(backend.ip())])
-    })
+    let former = last.last_owner.as_deref().zip(last.rare.gone_since);
+    let owner = former.map_or(Owner::Former, |(pod, since)| {
+        Owner::Deleted(pod, Some(since))
+    });
+    Some(
+        OldAddress::of(
+            evidence,
+            symptom,
+            (Keeper::Socket(pod, port), owner),
+            backend,
+        )
+        .explanation(),
+    )
 }
 
 /// The client's port with most failures, if these are more than a resolver has in one call.
@@ -59,40 +65,4 @@ fn busiest(symptom: &Symptom) -> Option<u16> {
         .map(|(port, events)| (port, events.total_until_last()))
         .max_by_key(|(port, count)| (*count, *port))?;
     (count >= FEW).then_some(port)
-}
-
-fn describe(case: &Case, last: &Failure, backend: SocketAddr, port: u16) -> Description {
-    let (main, pod) = (case.main(), &last.pod);
-    let (whom, history) = match last.last_owner.as_deref().zip(last.rare.gone_since) {
-        Some((gone, since)) => (
-            format!("the deleted pod {gone}"),
-            format!("the address of {gone} until {}", case.clock(since)),
-        ),
-        None => (
-            format!("the former backend {}", backend.ip()),
-            "which is no longer an endpoint of the Service".to_owned(),
-        ),
-    };
-    let translation = match main.called.filter(|called| *called != backend) {
-        Some(called) => {
-            format!(". A BPF program chose that backend for {called} when the socket was connected")
-        }
-        None => String::new(),
-    };
-    let show =
-        Command::check(format!("ss -tuanp sport = :{port}")).inside(case.evidence, Some(pod));
-    Description {
-        headline: format!(
-            "{pod} {} a socket connected to {whom}",
-            case.tense("keeps", "kept")
-        ),
-        why: format!(
-            "its socket at port {port} still {} to {backend}, {history}{translation}{advice}",
-            case.tense("sends", "sent"),
-            advice = case.advice(". Reload or restart the application, so that it opens a new one")
-        ),
-        commands: show,
-        figures: figures([("backend", json!(backend)), ("client_port", json!(port))]),
-        ..Description::default()
-    }
 }
