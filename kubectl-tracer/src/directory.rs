@@ -94,13 +94,7 @@ pub async fn of_service(api: &Api, service: &Service) -> Directory {
         ready.filter_map(move |of| Some((slice, of, of.addresses.first()?.parse().ok()?)))
     });
     let ready: Vec<(&EndpointSlice, &Endpoint, IpAddr)> = ready.take(MOST_ENDPOINTS).collect();
-    let hosts = ready.iter().filter_map(|(_, endpoint, address)| {
-        Some(Host {
-            pod: Some(endpoint.pod()?),
-            node: endpoint.node_name.clone()?,
-            addresses: vec![*address],
-        })
-    });
+    let hosts = ready.iter().filter_map(|(_, endpoint, _)| host(endpoint));
     let backends = |port: &Port| {
         let targets = ready.iter().filter_map(|(slice, _, address)| {
             let target = slice
@@ -136,6 +130,14 @@ pub async fn of_service(api: &Api, service: &Service) -> Directory {
         udp_services: ports("UDP"),
         ..Directory::default()
     }
+}
+
+fn host(endpoint: &Endpoint) -> Option<Host> {
+    Some(Host {
+        pod: Some(endpoint.pod()?),
+        node: endpoint.node_name.clone()?,
+        addresses: vec![endpoint.addresses.first()?.parse().ok()?],
+    })
 }
 
 fn slice(slice: &EndpointSlice) -> Slice {
@@ -194,6 +196,9 @@ pub fn endpoints(service: &Service, slices: &[EndpointSlice]) -> Option<Endpoint
         pods: all
             .iter()
             .filter_map(|of| of.pod())
+            .take(MOST_ENDPOINTS)
+            .collect(),
+        hosts: (all.iter().copied().filter(is_ready).filter_map(host))
             .take(MOST_ENDPOINTS)
             .collect(),
         has_ready: all.iter().any(is_ready),

@@ -94,7 +94,7 @@ fn nothing_is_attached_outside_a_trace() {
 }
 
 #[test]
-fn the_api_on_tcp_answers_but_starts_no_trace() {
+fn the_api_on_tcp_answers_but_starts_no_trace_or_look() {
     let socket = free_address();
     let address = socket.to_string();
     let agent = Agent::start(&["--tracing", "--api", &address]);
@@ -107,6 +107,9 @@ fn the_api_on_tcp_answers_but_starts_no_trace() {
     let at_rest = links(&agent);
     assert!(refusal(&url, &[any_target(80)]).contains("the API on TCP cannot start a trace"));
     assert_eq!(links(&agent), at_rest);
+    let look =
+        tests::http::tcp(socket, "GET", "/api/v1/look?target=127.0.0.1:80").expect("it answers");
+    assert_eq!(look.status, 403, "{}", look.body);
     agent.stop_cleanly();
 }
 

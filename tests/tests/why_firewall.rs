@@ -31,8 +31,9 @@ fn a_rule_and_a_policy_of_nftables_are_named() {
             cart.call(3, api.at(80), TIMEOUT);
             web.call(3, api.at(8080), TIMEOUT);
         };
-        let rule =
-            format!("by rule 2 of chain guests in table {table} (nftables, comment \"banned\").");
+        let rule = format!(
+            "by rule 2 of chain guests in table {table} (nftables, comment \"banned\"), which matches `saddr @banned protocol tcp dport {{...}}`."
+        );
         case.expect_after(cart, &[FIREWALL, &rule], calls);
         case.expect_after(
             web,
@@ -55,7 +56,9 @@ fn a_rule_behind_a_verdict_map_with_an_unknown_key_is_named() {
             "chain early {{ type filter hook forward priority 0; policy drop; meta mark vmap {{ 0 : accept }}; }}
              chain late {{ type filter hook forward priority 1; meta nfproto {other} accept; tcp dport 80 counter drop; }}"
         ));
-        let rule = format!("by rule 2 of chain late in table {table} (nftables).");
+        let rule = format!(
+            "by rule 2 of chain late in table {table} (nftables), which matches `protocol tcp dport 80`."
+        );
         case.expect_after(cart, &[FIREWALL, &rule], || {
             cart.call(3, api.at(80), TIMEOUT);
         });
@@ -97,7 +100,7 @@ fn rules_of_iptables_are_named(back_end: &str, shown: &str) {
             &[
                 FIREWALL,
                 &format!(
-                    "by rule 2 of chain guests in table filter ({name}{shown}, comment \"banned\")."
+                    "by rule 2 of chain guests in table filter ({name}{shown}, comment \"banned\"), which matches `protocol tcp ...`."
                 ),
             ],
             calls,

@@ -10,13 +10,14 @@ use std::time::Duration;
 use nix::sys::socket::{setsockopt, sockopt::ReceiveTimestamp};
 use rustix::net::{AddressFamily, SocketType, sockopt};
 use rustix::process::{Pid, Resource, Rlimit, Signal, prlimit};
+use serde_json::Value;
 use tests::field::apps::{Call, LONG, Seen};
 use tests::field::causes::{
     CLOSED_PORT, LOOPBACK, NOT_YET, OTHER_BINDING, OTHER_PORT, OUT_OF_FILES, PROCESS_STOPPED,
     RECEIVE_BUFFER, SEND_ONLY, STOPPED_LISTENING, TARGET_PORT, UNREAD,
 };
 use tests::field::{Case, Host, replay};
-use tests::process::Reaped;
+use tests::process::{Reaped, run, tracer};
 
 const REFUSED: Seen = Seen::NoConnection(ErrorKind::ConnectionRefused);
 
@@ -114,8 +115,40 @@ fn a_wrong_port_is_named_with_the_right_one() {
             });
             case.expect(api, &[TARGET_PORT]);
             case.save_recording("wrong-ports");
+            check_look(case, db);
         },
     );
+}
+
+/// A look needs no failure: nobody has called these ports. The pod listens on 5432.
+fn check_look(case: &Case, db: &Host) {
+    let look = |targets: &[String]| {
+        let agent = ["look", "--agent", &case.agent.address()];
+        run(tracer().args(agent).args(targets), Duration::from_secs(20))
+    };
+    let ended = look(&[db.at(5432).to_string(), db.at(7).to_string()]);
+    let facts: Value = serde_json::from_str(&ended.stdout).expect("it prints JSON");
+    let closed = facts["closed_ports"]
+        .as_array()
+        .expect("one port is closed");
+    assert_eq!(closed.len(), 1, "{facts:#}");
+    assert_eq!(closed[0]["address"], db.at(7).to_string(), "{facts:#}");
+    assert!(
+        facts["looks"][0]["holder"].to_string().contains(&db.name),
+        "{facts:#}"
+    );
+
+    let too_many: Vec<String> = (1..=33).map(|port| db.at(port).to_string()).collect();
+    for (targets, words) in [
+        (too_many, "at most 32"),
+        (vec!["/etc/shadow".into()], "ADDRESS:PORT"),
+    ] {
+        let ended = look(&targets);
+        assert!(
+            ended.status.code() == Some(2) && ended.stderr.contains(words),
+            "{ended:#?}"
+        );
+    }
 }
 
 #[test]

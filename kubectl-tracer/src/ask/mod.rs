@@ -214,19 +214,25 @@ impl<'a> Inquiry<'a> {
             .await?;
         observed.answers.nodes = survey.nodes().await;
         observed.sort(&survey.split().0);
-        let (is_cluster, involved) = (
-            question.subject == Subject::Cluster,
-            judge(&mut observed.answers, Answers::involved).await?,
-        );
-        states::read(
+        let services = self.read_states(&mut observed.answers, &[]).await?;
+        self.follow_routes(survey, &request, &mut observed, services)
+            .await?;
+        Ok(observed.answers)
+    }
+
+    /// Reads the objects on the failing paths, and these Services before the others. Returns the names of all Services.
+    async fn read_states(&self, answers: &mut Answers, first: &[String]) -> Result<Vec<String>> {
+        let mut involved = judge(answers, Answers::involved).await?;
+        involved.services = unique(first.iter().cloned().chain(involved.services));
+        let is_cluster = self.question.subject == Subject::Cluster;
+        Box::pin(states::read(
             self.api,
             is_cluster,
             &involved,
-            &mut observed.answers.directory,
-        )
+            &mut answers.directory,
+        ))
         .await;
-        self.follow_routes(survey, &request, &mut observed).await?;
-        Ok(observed.answers)
+        Ok(involved.services)
     }
 
     async fn follow_leads(

@@ -43,11 +43,13 @@ async fn look(api: &Api, agent: &Agent, targets: &[LookTarget]) -> Option<NodeFa
 }
 
 impl Inquiry<'_> {
+    /// `services` have been read already.
     pub(super) async fn follow_routes(
         &mut self,
         survey: &mut Survey<'_>,
         request: &Observe<'_>,
         observed: &mut Observed,
+        mut services: Vec<String>,
     ) -> Result<()> {
         let mut followed: HashSet<Lead> = HashSet::new();
         let mut looked: HashSet<(String, LookTarget)> = HashSet::new();
@@ -58,6 +60,12 @@ impl Inquiry<'_> {
                 break;
             }
             let mut steps = judge(&mut observed.answers, Answers::next_steps).await?;
+            if !is_large && steps.services.iter().any(|name| !services.contains(name)) {
+                services = self
+                    .read_states(&mut observed.answers, &steps.services)
+                    .await?;
+                steps = judge(&mut observed.answers, Answers::next_steps).await?;
+            }
             steps.leads.retain(|lead| followed.insert(lead.clone()));
             let mut nodes = leads::nodes(self.api, &self.agents, &steps.leads).await;
             nodes.retain(|node| !survey.was_asked(node));

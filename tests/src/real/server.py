@@ -1,5 +1,6 @@
 """The servers that Debian has only as libraries. The argument is the protocol."""
 
+import os
 import resource
 import socket
 import sys
@@ -27,6 +28,8 @@ def serve_grpc():
 
 def serve_smtp():
     """Greets first. It never closes a connection, and has files for four."""
+    # Files that it has inherited, such as a profiler's, would count against the limit.
+    os.closerange(3, 1024)
     listener = socket.create_server(("::", 25), family=socket.AF_INET6, dualstack_ipv6=True)
     resource.setrlimit(resource.RLIMIT_NOFILE, (listener.fileno() + 5,) * 2)
     print("listening")

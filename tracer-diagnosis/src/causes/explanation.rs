@@ -92,6 +92,8 @@ pub enum Object<'a> {
     Client(&'a str),
     /// The network between two nodes.
     Link(&'a str, &'a str),
+    /// A firewall's chain, and a rule's number in it. 0 is the chain's policy.
+    Rule(&'a str, usize),
 }
 
 impl fmt::Display for Object<'_> {
@@ -100,6 +102,7 @@ impl fmt::Display for Object<'_> {
             Self::Name(name) | Self::Client(name) => name.fmt(f),
             Self::Socket(socket) => socket.fmt(f),
             Self::Host(host) => host.fmt(f),
+            Self::Rule(chain, number) => write!(f, "{chain} {number}"),
             Self::Link(one, other) => write!(f, "{one} and {other}"),
         }
     }

@@ -68,6 +68,12 @@ impl<'a> Counters<'a> {
         self.age(time) <= self.snapshot.window_seconds + self.snapshot.read_age_seconds + SKEW
     }
 
+    /// True if this pod has received DNS queries.
+    pub fn serves_dns(&self, pod: &str) -> bool {
+        self.figures(Some(pod))
+            .is_some_and(|figures| figures.dns.served.iter().any(|(_, count)| *count > 0))
+    }
+
     /// The figures of a pod, or of the whole node.
     pub fn figures(&self, pod: Option<&str>) -> Option<&'a Figures> {
         match pod {

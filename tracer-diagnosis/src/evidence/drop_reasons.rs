@@ -89,6 +89,9 @@ pub const KERNEL_DROP: &str = "kernel-drop";
 /// The id of packets that arrive with the MAC address of another host.
 pub const WRONG_MAC: &str = "wrong-mac-address";
 
+/// The id of packets that arrive at a host which does not have their address.
+pub const NOT_FORWARDED: &str = "not-forwarded";
+
 /// The id of a tunnel without an entry for another node.
 pub const ENTRY_MISSING: &str = "tunnel-entry-missing";
 
@@ -131,7 +134,7 @@ pub const MEANINGS: &[Meaning] = &[
         reasons: &[DropReason::IpInaddrerrors],
         without_client: WithoutClient::Ignored,
         cause: Some(DropCause {
-            id: "not-forwarded",
+            id: NOT_FORWARDED,
             shared: Shared::Place,
             headline: "{place} {does|did} not forward packets for {to}",
             why: "the address {is|was} not its own: a neighbour entry or a route {is|was} wrong, or IP forwarding {is|was} off",

@@ -22,6 +22,13 @@ const UDP: u8 = 17;
 
 /// The port of DNS servers.
 pub const DNS_PORT: u16 = 53;
+
+/// True for a name or a domain in the cluster's own zone.
+pub fn is_of_cluster(name: &str) -> bool {
+    name.split('.')
+        .any(|label| label == "svc" || label == "cluster")
+}
+
 /// The ports at which HTTPS is usual.
 pub const HTTPS_PORTS: [u16; 4] = [443, 6443, 8443, 9443];
 

@@ -111,9 +111,11 @@ fn parts<'a>(
     seen.retain(|of| !is_of_predecessor(of));
     let places: HashSet<usize> = seen.iter().map(|of| of.place).collect();
     let mut rest = diagnoses.node();
-    // However few they are, the failures of a proxy may explain its errors.
+    // However few they are, the failures of a proxy or a DNS server may explain its errors.
     for of in &mut rest {
-        if errors.is_some_and(|errors| errors.is_call_of_gateway(of.symptom)) {
+        let is_of_dns_server = of.symptom.is_call_to_api_server()
+            && (of.symptom.pod).is_some_and(|pod| node.evidence.counters.serves_dns(pod));
+        if is_of_dns_server || errors.is_some_and(|errors| errors.is_call_of_gateway(of.symptom)) {
             *of = diagnoses.asked(of.place);
         }
     }

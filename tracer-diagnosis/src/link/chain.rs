@@ -13,7 +13,7 @@ use tracer_model::{event::FailureKind, rule::Rule};
 use crate::causes::diagnoses::Seen;
 use crate::causes::explanation::{Blame, Certainty, Object, PORT_CLOSED};
 use crate::evidence::cluster::Node;
-use crate::evidence::failure::{DNS_PORT, Failure};
+use crate::evidence::failure::{DNS_PORT, Failure, is_of_cluster};
 use crate::evidence::traffic::errors::Errors;
 use crate::link::fault::Weight;
 use crate::link::incident::Incident;
@@ -143,6 +143,17 @@ impl Calls<'_> {
             .fold(0, u64::saturating_add);
         (CALLS_PER_ANSWER..=MOST_CALLS_PER_ANSWER)
             .contains(&ratio(failed, errors.at_server.max(errors.failed())))
+    }
+
+    /// True if these are the calls of a DNS server to the API server, and most of these lookups get errors for names of the
+    /// cluster. It learns those names only there.
+    fn explain_cluster_names(&self, lookups: &Symptom) -> bool {
+        lookups.counted() == Some(FailureKind::Dns(dns::Cause::Server))
+            && lookups.mostly(|lookup| lookup.name.as_deref().is_some_and(is_of_cluster))
+            && self
+                .seen
+                .iter()
+                .any(|seen| seen.symptom.is_call_to_api_server())
     }
 
     /// True if these are the calls of a DNS server to its own server, and explain such lookups of its clients. It answers
@@ -303,8 +314,9 @@ impl<'a> Index<'a> {
                 .errors
                 .as_ref()
                 .is_some_and(|of| calls.are_as_many_as(of));
+            let is_source = calls.explain_cluster_names(main.symptom);
             let fits = match is_lookup {
-                true if calls.explain_lookups(main.symptom) => true,
+                true if is_source || calls.explain_lookups(main.symptom) => true,
                 // Other calls do not keep a DNS server from answering, only from being ready.
                 true => began_together && main.symptom.unready_pod().is_some(),
                 false => main
@@ -323,7 +335,7 @@ impl<'a> Index<'a> {
             let distance = ((since - least).abs() / (2.0 * CAUSE_LAGS)) as u64;
             (
                 fits,
-                is_as_frequent,
+                is_as_frequent || is_source,
                 std::cmp::Reverse(distance),
                 is_named,
                 std::cmp::Reverse(calls.incident),

@@ -224,8 +224,8 @@ impl<'a> NextHops<'a> {
         ends.extend(stops().flat_map(|of| [of.at.server.ip(), of.at.client]));
         pods.extend(stops().filter_map(|of| of.at.pod.as_deref()));
         // The pod on the bridge that has sent a misaddressed packet may not be known.
-        let is_any_sender =
-            symptom.what == What::Packets && symptom.is_dropped(&DropReason::Otherhost);
+        let is_any_sender = symptom.what == What::Packets
+            && (symptom.is_dropped(&DropReason::Otherhost) || symptom.wrong_receiver().is_some());
         let age = |time| node.evidence.counters.age(time);
         let [first, last] = [symptom.first(), symptom.last()].map(|time| time.map_or(0.0, age));
         // The packets that a trace has seen get lost are failures too, and the calls report them only later.
@@ -424,6 +424,7 @@ impl<'a> NextHops<'a> {
             (None, HopFault::Contested(_, port)) => port.is_some() || returns + 1 >= PATTERN as u64,
             (None, _)
                 if symptom.is_dropped(&DropReason::Otherhost)
+                    || symptom.wrong_receiver().is_some()
                     || entry.in_tunnel && symptom.is_dropped(&DropReason::NoTxTarget) =>
             {
                 true

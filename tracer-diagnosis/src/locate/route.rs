@@ -23,6 +23,8 @@ pub struct Routes<'a> {
     holders: HashMap<LookTarget, &'a Holder>,
     /// The pods that the plugin has read, each with its node.
     pods: HashMap<IpAddr, (&'a str, &'a str)>,
+    /// The same for the last pods at addresses that no pod has now.
+    former: HashMap<IpAddr, (&'a str, &'a str)>,
 }
 
 fn plain(at: SocketAddr) -> SocketAddr {
@@ -63,14 +65,23 @@ impl<'a> Routes<'a> {
                 *known = &look.holder;
             }
         }
-        let pods = cluster.directory().hosts.iter().flat_map(|host| {
+        let directory = cluster.directory();
+        let endpoints = directory.endpoints.iter().flat_map(|all| &all.hosts);
+        let pods = endpoints.chain(&directory.hosts).flat_map(|host| {
             let named = host.pod.as_deref().map(|pod| (pod, &*host.node));
             host.addresses
                 .iter()
                 .filter_map(move |at| Some((*at, named?)))
         });
+        let former = cluster.nodes.iter().flat_map(|node| {
+            let known = &node.evidence.counters.snapshot.addresses;
+            let is_free = |at| known.pods.as_ref().is_some_and(|used| !used.contains(&at));
+            let all = known.former.iter().filter(move |old| is_free(old.address));
+            all.map(|old| (old.address, (&*old.last_owner, node.name)))
+        });
         Self {
             cluster,
+            former: former.collect(),
             holders,
             pods: pods.collect(),
         }
@@ -263,18 +274,16 @@ impl<'a> Routes<'a> {
                 end(Role::Nobody, pod.as_deref(), node.as_deref())
             }
             (Some(Holder::Outside { .. }), ..) => end(Role::Outside, None, None),
-            _ => match (
-                self.pods.get(&address.ip()),
-                peer.and_then(|peer| peer.node.as_deref()),
-            ) {
-                (Some((pod, node)), _) => end(Role::Pod, Some(pod), Some(node)),
-                (_, Some(node)) => end(Role::Node, None, Some(node)),
-                _ => end(
-                    Role::Unknown,
-                    None,
-                    last.and_then(|last| last.peer.as_ref()?.range_node.as_deref()),
-                ),
-            },
+            _ => {
+                let (pod, former) = (self.pods.get(&address.ip()), self.former.get(&address.ip()));
+                let range_node = last.and_then(|last| last.peer.as_ref()?.range_node.as_deref());
+                match (pod, peer.and_then(|peer| peer.node.as_deref()), former) {
+                    (Some((pod, node)), ..) => end(Role::Pod, Some(pod), Some(node)),
+                    (_, Some(node), _) => end(Role::Node, None, Some(node)),
+                    (.., Some((pod, node))) => end(Role::Nobody, Some(pod), Some(node)),
+                    _ => end(Role::Unknown, None, range_node),
+                }
+            }
         };
         let mut program = None;
         if found.role == Role::Node {

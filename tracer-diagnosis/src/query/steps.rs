@@ -15,6 +15,8 @@ use crate::thresholds::{LOOKED_AT_NODES, LOOKED_AT_ROUTES};
 pub struct Steps {
     /// The nodes on their routes.
     pub leads: Vec<Lead>,
+    /// `NS/NAME` of the Services on their routes. A look may have been the first to name one.
+    pub services: Vec<String>,
     /// What each node should look at, by its name.
     pub looks: BTreeMap<String, Vec<LookTarget>>,
 }
@@ -35,6 +37,9 @@ impl Steps {
 
     /// `node` has seen the calls fail. It also finds out who has an address that nobody knows yet.
     fn follow(&mut self, node: &str, route: &Route) {
+        let is_new = |name: &&str| self.services.iter().all(|known| known != name);
+        let service = route.service.filter(is_new).map(str::to_owned);
+        self.services.extend(service);
         for name in [node].into_iter().chain(route.entry) {
             self.look(name, route.target(route.called));
         }

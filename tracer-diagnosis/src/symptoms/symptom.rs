@@ -219,6 +219,27 @@ impl<'a> Symptom<'a> {
         is_call && !is_served || self.rule == Rule::PodCannotSend
     }
 
+    /// The pod that has received the packets and dropped them, if another pod has their destination address.
+    pub fn wrong_receiver(&self) -> Option<&'a str> {
+        let packet = self
+            .packet()
+            .filter(|_| self.is_dropped(&DropReason::IpInaddrerrors))?;
+        let (receiver, owner) = (packet.dropped_in.as_deref()?, packet.owner()?);
+        (receiver != owner
+            && OwnerRef::of(receiver).is_known()
+            && !OwnerRef::of(receiver).is_host())
+        .then_some(receiver)
+    }
+
+    /// True if `pod` fails to call the API server's Service.
+    pub fn is_call_to_api_server(&self) -> bool {
+        self.is_own_call()
+            && self
+                .route
+                .as_ref()
+                .is_some_and(|route| route.is_to_api_server())
+    }
+
     /// True if the calls succeed in the end.
     pub fn is_slow(&self) -> bool {
         matches!(

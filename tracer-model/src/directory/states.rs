@@ -172,6 +172,9 @@ pub struct Endpoints {
     /// True if pods of other clusters serve it too. The slices need not list those.
     #[serde(rename = "global", skip_serializing_if = "std::ops::Not::not")]
     pub is_global: bool,
+    /// The pod and the node at the addresses of the first ready endpoints.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub hosts: Vec<super::Host>,
 }
 
 /// One EndpointSlice.

@@ -224,8 +224,15 @@ impl Client {
         let owner = self.owner(key, resolver)?;
         let place = lock(resolver).place(&owner)?;
         let others = processes::find(slice::from_ref(&place)).pop()?;
-        (others.into_iter().take(MOST_TRIED))
-            .find_map(|pid| self.read_from(key, pid, readers).filter(&fits))
+        let mut all = (others.into_iter().take(MOST_TRIED))
+            .filter_map(|pid| self.read_from(key, pid, readers).filter(&fits));
+        // The pod's first process is its sandbox, which has no hosts file.
+        let first = all.next()?;
+        let with_hosts = first
+            .hosts
+            .is_empty()
+            .then(|| all.find(|conf| !conf.hosts.is_empty()));
+        Some(with_hosts.flatten().unwrap_or(first))
     }
 
     fn read_from(&mut self, key: Key, pid: u32, readers: &Arc<()>) -> Option<ResolvConf> {

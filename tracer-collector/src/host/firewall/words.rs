@@ -23,8 +23,11 @@ pub(super) fn conditions(rule: &Rule) -> Vec<String> {
     let (mut all, mut loaded, mut mask) = (Vec::new(), None, None);
     for expression in &rule.expressions {
         let words = match expression {
-            Expression::Load { source, .. } => {
-                (loaded, mask) = (Some(source), None);
+            Expression::Load {
+                source, register, ..
+            } => {
+                // Only the later parts of a concatenation use another register.
+                (loaded, mask) = (Some(source).filter(|_| *register == 0), None);
                 continue;
             }
             Expression::Bitwise { mask: bits, .. } => {
@@ -37,7 +40,22 @@ pub(super) fn conditions(rule: &Rule) -> Vec<String> {
                 is_inverted,
                 ..
             } => loaded.and_then(|source| compare(source, mask, ranges, *is_inverted)),
-            Expression::Lookup { .. } | Expression::Unknown => None,
+            Expression::Lookup {
+                set,
+                length,
+                is_inverted,
+                ..
+            } => {
+                let name = loaded.and_then(|source| field(source, *length));
+                // A set that is written inside its rule has a generated name.
+                let set = if set.starts_with("__") {
+                    format!("{{{OTHERS}}}")
+                } else {
+                    format!("@{set}")
+                };
+                name.map(|name| format!("{name} {}{set}", if *is_inverted { "!= " } else { "" }))
+            }
+            Expression::Unknown => None,
         };
         all.push(words.unwrap_or_else(|| OTHERS.to_owned()));
     }
@@ -92,25 +110,23 @@ fn compare(
             })
         })
     };
-    let (name, values) = match (source, first.len()) {
-        (Source::Family, _) => return Some(String::new()),
-        _ if prefix == Some(0) => return Some(String::new()),
-        (Source::State, _) if first.iter().all(|byte| *byte == 0) => {
+    if matches!(source, Source::Family) || prefix == Some(0) {
+        return Some(String::new());
+    }
+    let name = field(source, first.len())?;
+    let values = match source {
+        Source::State if first.iter().all(|byte| *byte == 0) => {
             let bits = u32::from_ne_bytes(*mask?.first_chunk()?);
             let states = STATES.iter().filter(|(bit, _)| bits & bit != 0);
             let states: Vec<&str> = states.map(|(_, name)| *name).collect();
             let not = if is_inverted { "" } else { "!= " };
-            return Some(format!("ct state {not}{}", states.join(",")));
+            return Some(format!("{name} {not}{}", states.join(",")));
         }
-        (Source::Protocol, _) | (Source::Network(9), 1) => ("protocol", values(&protocol)?),
-        (Source::Transport(0), 2) if mask.is_none() => ("sport", values(&port)?),
-        (Source::Transport(2), 2) if mask.is_none() => ("dport", values(&port)?),
-        (Source::Network(12), 1..=4) => ("saddr", host(4)?),
-        (Source::Network(16), 1..=4) => ("daddr", host(4)?),
-        (Source::Network(8), 2..=16) => ("saddr", host(16)?),
-        (Source::Network(24), 1..=16) => ("daddr", host(16)?),
-        (Source::InputName, _) => ("iifname", device(first)),
-        (Source::OutputName, _) => ("oifname", device(first)),
+        Source::Protocol | Source::Network(9) => values(&protocol)?,
+        Source::Transport(_) if mask.is_none() => values(&port)?,
+        Source::Network(12 | 16) => host(4)?,
+        Source::Network(_) => host(16)?,
+        Source::InputName | Source::OutputName => device(first),
         _ => return None,
     };
     // iptables compares both ports, also if the rule names only one.
@@ -119,6 +135,21 @@ fn compare(
     }
     let not = if is_inverted { "!= " } else { "" };
     Some(format!("{name} {not}{values}"))
+}
+
+/// The name of a value with so many bytes.
+const fn field(source: &Source, length: usize) -> Option<&'static str> {
+    Some(match (source, length) {
+        (Source::State, _) => "ct state",
+        (Source::Protocol, _) | (Source::Network(9), 1) => "protocol",
+        (Source::Transport(0), 2) => "sport",
+        (Source::Transport(2), 2) => "dport",
+        (Source::Network(12), 1..=4) | (Source::Network(8), 2..=16) => "saddr",
+        (Source::Network(16), 1..=4) | (Source::Network(24), 1..=16) => "daddr",
+        (Source::InputName, _) => "iifname",
+        (Source::OutputName, _) => "oifname",
+        _ => return None,
+    })
 }
 
 /// A name without its final NUL is a prefix.

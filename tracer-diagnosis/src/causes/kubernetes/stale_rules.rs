@@ -1,7 +1,7 @@
 //! A node sends new connections for a Service to an address that its EndpointSlices do not have. A rule does that, or an old
 //! conntrack entry for a port that the client uses again.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 
 use tracer_model::directory::Endpoints;
 use tracer_model::facts::DaemonState;
@@ -39,13 +39,15 @@ pub fn explain<'a>(
     let proxy = daemons::kube_proxy(node.evidence);
     let down = proxy.filter(|of| of.state != DaemonState::Running);
     // Something else may redirect the calls on purpose, such as a local cache. It would not choose a pod that is gone.
-    let is_gone = last.rare.gone_since.is_some() || [RULE, UNCLEAR].contains(&cause.id);
+    let end = route.observed()?.end;
+    let is_gone = end.role == Role::Nobody
+        || last.rare.gone_since.is_some()
+        || [RULE, UNCLEAR].contains(&cause.id);
     let is_stale = match down {
         Some(_) => is_gone || lag.is_some_and(|lag| lag > 0.0),
         None => is_gone && lag.is_some_and(|lag| lag >= NODE_FOLLOWS_ENDPOINTS),
     };
     is_stale.then_some(())?;
-    let end = route.observed()?.end;
     let former = end.name.filter(|_| end.role == Role::Nobody);
     let owner = former.map_or(Owner::Former, |pod| {
         Owner::Deleted(pod, last.rare.gone_since)
@@ -67,11 +69,11 @@ pub fn explain<'a>(
 /// The entries, if the calls fail again and again from the same ports, while the node's entries for other ports lead to
 /// the endpoints. A rule would choose a server for each call anew.
 fn old_entries(node: Node, symptom: &Symptom, endpoints: &Endpoints) -> Option<Entries> {
-    let ports: BTreeSet<u16> = symptom
-        .events
-        .iter()
-        .filter_map(|call| call.client_port())
-        .collect();
+    let mut failed: BTreeMap<u16, usize> = BTreeMap::new();
+    for port in symptom.events.iter().filter_map(|call| call.client_port()) {
+        *failed.entry(port).or_default() += 1;
+    }
+    failed.retain(|_, calls| *calls > 1);
     let are_reused =
         symptom.events.distinct(Failure::client_port) * PATTERN as u64 <= symptom.events.total();
     let route = symptom.route.as_deref()?;
@@ -80,7 +82,7 @@ fn old_entries(node: Node, symptom: &Symptom, endpoints: &Endpoints) -> Option<E
     let answered = (look.tracked.iter())
         .filter(|call| call.answered && endpoints.listed.contains(&call.server));
     let entries = Entries {
-        ports: ports.into_iter().collect(),
+        ports: failed.into_keys().collect(),
         answering: answered.map(|call| call.server.ip()).collect(),
         ..Entries::default()
     };

@@ -31,7 +31,11 @@ fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanat
         || symptom
             .peer()
             .is_some_and(|of| of.service.is_some() || of.pod.is_some() || of.node.is_some());
-    if is_link_local || has_holder || evidence.is_dns_cache(symptom.called?) {
+    // A DNS server passes on what it cannot answer, also names of the cluster.
+    let is_upstream = symptom
+        .pod
+        .is_some_and(|pod| evidence.counters.serves_dns(pod));
+    if is_link_local || has_holder || is_upstream || evidence.is_dns_cache(symptom.called?) {
         return None;
     }
     let describe = move |case: &Case| describe(case, fact);

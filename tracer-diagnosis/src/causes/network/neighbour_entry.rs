@@ -8,7 +8,7 @@ use crate::causes::explanation::PORT_CLOSED;
 use crate::causes::node::firewall;
 use crate::causes::prelude::*;
 use crate::causes::unknown::only_node;
-use crate::evidence::drop_reasons::{ENTRY_MISSING, WRONG_MAC};
+use crate::evidence::drop_reasons::{ENTRY_MISSING, NOT_FORWARDED, WRONG_MAC};
 use crate::evidence::trace::Stop;
 use crate::symptoms::bad_hop::{BadHop, Filter, HopFault, HopOwner};
 use crate::words::argument;
@@ -22,7 +22,9 @@ pub const CAUSE: Cause = Cause {
 };
 
 fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanation<'a>> {
-    let bad = symptom.bad_hop.clone()?;
+    let Some(bad) = symptom.bad_hop.clone() else {
+        return without_entries(evidence, symptom);
+    };
     let entry = bad.entry;
     let (id, object, node) = match bad.fault {
         // A node reports no drop of a reply that waits for its entry.
@@ -71,6 +73,47 @@ fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanat
         explanation
             .misdirecting()
             .builds_on(&[next_hop::ID, rejected::ID, PORT_CLOSED]),
+    )
+}
+
+/// A pod takes only frames with its own MAC address. So if it gets the packets for another pod, their sender has that address
+/// for them, although no entry could be read.
+fn without_entries<'a>(evidence: &Evidence, symptom: &Symptom<'a>) -> Option<Explanation<'a>> {
+    let (receiver, packet) = symptom.wrong_receiver().zip(symptom.packet())?;
+    let (owner, address) = (packet.owner()?, packet.destination?.ip());
+    let describe = move |case: &Case| {
+        let sender = packet.host().and_then(|from| case.evidence.owner(from));
+        Description {
+            headline: format!(
+                "packets for {owner} {} the MAC address of {receiver}",
+                case.tense("have", "had")
+            ),
+            why: format!(
+                "they {} in {receiver}, which {} not have the address {address} and {} them. A neighbour entry for that address {} the wrong MAC address",
+                case.tense("arrive", "arrived"),
+                case.tense("does", "did"),
+                case.tense("drops", "dropped"),
+                case.tense("has", "had"),
+            ),
+            unknown: Some(
+                "whether the entry is the sender's or the node's, or a route leads to that pod"
+                    .into(),
+            ),
+            commands: Command::check(format!("ip neigh show {address}"))
+                .inside(case.evidence, sender),
+            ..Description::default()
+        }
+    };
+    let explanation = Explanation::inferred(
+        WRONG_MAC,
+        hop_of_drop(evidence, symptom),
+        blame_of_drop(symptom),
+        describe,
+    );
+    Some(
+        explanation
+            .builds_on(&[NOT_FORWARDED])
+            .of([Object::Host(address)]),
     )
 }
 

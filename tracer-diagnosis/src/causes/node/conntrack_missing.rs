@@ -3,6 +3,9 @@
 
 use std::net::SocketAddr;
 
+use tracer_model::facts::FirewallRule;
+
+use super::firewall;
 use crate::causes::network::idle::FORGOTTEN;
 use crate::causes::prelude::*;
 use crate::causes::server_pod::resets::UNKNOWN_CONNECTION;
@@ -16,7 +19,35 @@ pub const CAUSE: Cause = Cause {
 };
 
 fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanation<'a>> {
-    server_sends(evidence, symptom).or_else(|| client_sends(evidence, symptom))
+    (server_sends(evidence, symptom))
+        .or_else(|| rule_drops(evidence, symptom))
+        .or_else(|| client_sends(evidence, symptom))
+}
+
+/// The rule is not at fault: it let the connection pass as long as conntrack knew it.
+fn rule_drops<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanation<'a>> {
+    let is_lost = symptom.is_dropped(&DropReason::NetfilterDrop)
+        && symptom.mostly(|call| call.circumstances.untracked);
+    let mut rules = is_lost.then(|| firewall::rules(evidence, symptom))?.iter();
+    let rule = rules.find(|rule| {
+        rule.conditions
+            .iter()
+            .any(|words| words == FirewallRule::INVALID)
+    })?;
+    let describe = move |case: &Case| {
+        let effect = format!(
+            "their packets {} then dropped by {}",
+            case.tense("are", "were"),
+            firewall::name(rule).0
+        );
+        describe(case, case.main().called, &effect)
+    };
+    Some(Explanation::observed(
+        ID,
+        Hop::ClientNode,
+        Blame::Node,
+        describe,
+    ))
 }
 
 /// Inferred, because the agent does not find entries in other conntrack zones. The node may work as it should: Calico deletes

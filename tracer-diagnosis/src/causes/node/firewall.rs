@@ -44,11 +44,26 @@ fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanat
         blame_of_filter(evidence, symptom)
     };
     let describe = move |case: &Case| describe(case, is_rejected);
-    Some(
+    let rules = rules(evidence, symptom);
+    let mut explanation =
         Explanation::observed(ID, hop_of_drop(evidence, symptom), blame, describe)
             .of_ends(symptom)
-            .lacking_facts(rules(evidence, symptom).is_empty()),
-    )
+            .lacking_facts(rules.is_empty());
+    // All servers in a node's network share its address, so only the rule shows which of them have the same fault.
+    let of_node = &evidence.counters.snapshot.addresses.node;
+    if let ([rule], Some(server)) = (
+        rules,
+        symptom.server.filter(|at| of_node.contains(&at.ip())),
+    ) {
+        explanation
+            .objects
+            .retain(|object| *object != Object::Host(server.ip()));
+        explanation.objects.extend([
+            Object::Socket(server),
+            Object::Rule(&rule.chain, rule.number.unwrap_or_default()),
+        ]);
+    }
+    Some(explanation)
 }
 
 /// True if a service of the node keeps sending on a connection to the API server, and a rule drops the packets. No call

@@ -4,6 +4,7 @@
 use std::rc::Rc;
 
 use super::Flow;
+use crate::causes::explanation::PORT_CLOSED;
 use crate::causes::prelude::*;
 use crate::causes::server_pod::{port_closed, process};
 use crate::evidence::cluster::{Cluster, Node};
@@ -55,7 +56,10 @@ fn at<'a>(
         node,
         server: *server,
         symptom,
-        cause: cause.inferred_if(is_unreached || may_be_other),
+        // The client's node knows only that the calls are refused.
+        cause: cause
+            .inferred_if(is_unreached || may_be_other)
+            .builds_on(&[PORT_CLOSED]),
     })
 }
 

@@ -4,6 +4,7 @@ mod at_server;
 mod delayed;
 mod lossy_link;
 mod replied;
+mod server_end;
 mod silent_node;
 mod throttled;
 mod tunnel;
@@ -92,6 +93,7 @@ pub fn explain<'a>(
                 .collect()
         })
         .then(|so_far| lossy_link::explain(cluster, own, so_far))
+        .then(|so_far| server_end::explain(cluster, own, so_far))
 }
 
 /// The flows with the proposals that count so far. They are not copied, because a large cluster has tens of thousands.

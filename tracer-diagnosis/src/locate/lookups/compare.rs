@@ -10,6 +10,7 @@ use super::{
     counts::{ranked, sum},
     row::Row,
 };
+use crate::evidence::failure::is_of_cluster;
 use crate::locate::tally::Tally;
 use crate::symptoms::lookups::{Property, Shared};
 use crate::thresholds::{MOST_CANDIDATES, NEARLY_ALL, PATTERN, ratio};
@@ -47,8 +48,7 @@ fn has(property: &Property, row: &Row) -> bool {
     match *property {
         // The cluster's names are a zone of their own, even below a domain such as `local`.
         Property::Zone(zone) | Property::SearchDomain(zone) => {
-            is_in_zone(&group.domain, zone)
-                && group.of_cluster == zone.split('.').any(|of| ["svc", "cluster"].contains(&of))
+            is_in_zone(&group.domain, zone) && group.of_cluster == is_of_cluster(zone)
         }
         Property::Outside(_) => !group.of_cluster,
         Property::Type(kind) => group.qtype == kind,

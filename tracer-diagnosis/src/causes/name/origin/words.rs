@@ -8,6 +8,7 @@ use crate::causes::name::search_list::WITH_NDOTS_1;
 use crate::causes::network::card_losses;
 use crate::causes::prelude::*;
 use crate::evidence::failure::DNS_PORT;
+use crate::evidence::failure::is_of_cluster;
 use crate::symptoms::lookups::{Followed, Forwards, Origin, Property};
 use crate::words::{capital, count, list};
 
@@ -130,12 +131,7 @@ fn search(case: &Case, followed: &Followed) -> Option<String> {
     let spec = case.directory.and_then(|of| of.pod(&client.pod));
     let source = match spec.map(|of| of.search.iter().any(|of| of.eq_ignore_ascii_case(domain))) {
         Some(true) => "the pod's dnsConfig",
-        _ if domain
-            .split('.')
-            .any(|label| label == "svc" || label == "cluster") =>
-        {
-            "the kubelet's clusterDomain"
-        }
+        _ if is_of_cluster(domain) => "the kubelet's clusterDomain",
         Some(false) => "the node's resolv.conf",
         None => "the pod's dnsConfig or the node's resolv.conf",
     };
