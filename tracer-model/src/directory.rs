@@ -29,6 +29,9 @@ pub struct Directory {
     /// One for each UDP port of the Service that was asked for.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub udp_services: Vec<ServicePort>,
+    /// The Services that have the address of failing calls among their `externalIPs`. Agents cannot look those up.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub external_services: Vec<ServicePort>,
     /// The states of the subject's pods, and of those on failing paths.
     pub pods: Vec<PodState>,
     /// Those of their nodes, and of nodes that are not ready.

@@ -2,7 +2,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    net::IpAddr,
+    net::{IpAddr, SocketAddr},
 };
 
 use serde::{Deserialize, de::IgnoredAny};
@@ -307,6 +307,8 @@ objects! {
         selector: BTreeMap<String, String>,
         #[serde(rename = "clusterIPs")]
         cluster_ips: Vec<String>,
+        #[serde(rename = "externalIPs")]
+        external_ips: Vec<String>,
         pub ports: Vec<Port>,
     }
 
@@ -526,6 +528,14 @@ impl ServiceSpec {
             .iter()
             .filter_map(|of| of.parse().ok())
             .collect()
+    }
+
+    /// True if this is one of its `externalIPs`, with one of its ports.
+    pub fn has_external(&self, called: SocketAddr) -> bool {
+        self.external_ips
+            .iter()
+            .any(|text| text.parse() == Ok(called.ip()))
+            && self.ports.iter().any(|port| port.number == called.port())
     }
 
     /// As for `kubectl --selector`.

@@ -1,14 +1,17 @@
 //! Reads what should be the case: who is meant to call a Service, and what a pod's workload wants it to have.
 
-use std::collections::BTreeMap;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::SocketAddr,
+};
 
 use futures_util::future::{join_all, join4};
 use serde_json::Value;
-use tracer_model::directory::{DeclaredCaller, Directory};
+use tracer_model::directory::{DeclaredCaller, Directory, ServicePort};
 
 use super::reader::Reader;
 use crate::api::{
-    Resource,
+    Api, Resource,
     objects::{ApiService, Ingress, Pod, Service, ServiceReference, Webhooks, Workload},
 };
 
@@ -22,6 +25,21 @@ const MOST_DIFFERENCES: usize = 4;
 const MESSAGE: usize = 200;
 /// The port that a webhook or an APIService calls if it names none.
 const HTTPS_PORT: u16 = 443;
+
+/// The Services that have one of these addresses as an external IP. The API server cannot select by that.
+pub async fn external_services(api: &Api, called: &BTreeSet<SocketAddr>) -> Vec<ServicePort> {
+    let all: Option<Vec<Service>> = Reader::new(api).list(Resource::SERVICES, None, &[]).await;
+    let found = called.iter().filter_map(|&address| {
+        let service = (all.iter().flatten()).find(|service| service.spec.has_external(address))?;
+        Some(ServicePort {
+            service: service.metadata.full_name(),
+            address: Some(address),
+            node_port: None,
+            backends: Vec::new(),
+        })
+    });
+    found.collect()
+}
 
 /// The Ingresses, webhooks and APIServices that name this Service.
 pub async fn callers(reader: &Reader<'_>, service: &Service) -> Vec<DeclaredCaller> {

@@ -9,7 +9,7 @@ use tracer_diagnosis::{Answers, Lead};
 use tracer_model::facts::{LookTarget, NodeFacts};
 
 use super::{
-    Inquiry, MANY_NODES, Observed, judge::judge, leads, requests::Observe, survey::Survey,
+    Inquiry, MANY_NODES, Observed, declared, judge::judge, leads, requests::Observe, survey::Survey,
 };
 use crate::{
     agents::Agent,
@@ -55,11 +55,18 @@ impl Inquiry<'_> {
         let mut looked: HashSet<(String, LookTarget)> = HashSet::new();
         // Each round runs the judge, which takes a second for the largest clusters.
         let is_large = observed.answers.observations.len() > MANY_NODES;
-        for _ in 0..if is_large { 1 } else { MOST_ROUNDS } {
+        for round in 0..if is_large { 1 } else { MOST_ROUNDS } {
             if self.limit().time <= Some(Instant::now()) {
                 break;
             }
             let mut steps = judge(&mut observed.answers, Answers::next_steps).await?;
+            if round == 0 && !steps.unnamed.is_empty() {
+                let found = declared::external_services(self.api, &steps.unnamed).await;
+                steps
+                    .services
+                    .extend(found.iter().map(|port| port.service.clone()));
+                observed.answers.directory.external_services = found;
+            }
             if !is_large && steps.services.iter().any(|name| !services.contains(name)) {
                 services = self
                     .read_states(&mut observed.answers, &steps.services)

@@ -67,7 +67,7 @@ mod node {
     pub mod routes_deleted;
     pub mod source_ports;
 }
-mod old_address;
+pub(crate) mod old_address;
 pub mod outside;
 pub(crate) mod prelude;
 pub mod protocol;

@@ -91,6 +91,8 @@ pub struct Evidence<'a> {
     pub dns_servers: DnsServers<'a>,
     /// Those that forward queries to themselves, with the address.
     pub dns_loops: std::collections::BTreeMap<&'a str, SocketAddr>,
+    /// The ready endpoints of the Service that is asked for, if they are in this node's own network. No pod has their address.
+    pub endpoints: Vec<SocketAddr>,
     /// The names and owners of addresses.
     addresses: Addresses<'a>,
     /// How destinations react.
@@ -138,6 +140,7 @@ impl<'a> Evidence<'a> {
             events: events.clone(),
             just_before,
             protocol_errors,
+            endpoints: Vec::new(),
             of_services: held
                 .iter()
                 .copied()
@@ -209,6 +212,14 @@ impl<'a> Evidence<'a> {
             .is_dns_cache(address)
             .then(|| self.data_path().dns_cache_name().to_owned());
         cache.or_else(|| self.addresses.name(address))
+    }
+
+    /// True for one of [`Self::endpoints`].
+    pub fn is_endpoint(&self, server: Option<SocketAddr>) -> bool {
+        server.is_some_and(|at| {
+            self.endpoints
+                .contains(&(at.ip().to_canonical(), at.port()).into())
+        })
     }
 
     /// True if the address is known to be that of a Service, which does not answer pings.

@@ -85,6 +85,17 @@ fn parts<'a>(
         ),
         None => (diagnoses.scope(scope), Scale::EachPod),
     };
+    if !node.evidence.endpoints.is_empty() {
+        let known: HashSet<usize> = seen.iter().map(|seen| seen.place).collect();
+        let served = diagnoses.all().filter(|seen| {
+            let symptom = seen.symptom;
+            node.evidence.is_endpoint(symptom.server)
+                && !symptom.is_own_call()
+                && !known.contains(&seen.place)
+        });
+        let served = served.map(|seen| diagnoses.asked(seen.place));
+        seen.extend(served.filter(|seen| seen.counts_if_asked));
+    }
     // A server's counts stand in for the client's events only if the client's node has not answered.
     seen.retain(|Seen { symptom, .. }| {
         let client = symptom

@@ -124,6 +124,9 @@ impl<'a> Routes<'a> {
         if let Some(Holder::Service { service, node }) = self.holders.get(&target) {
             (route.service, route.entry) = (route.service.or(Some(service)), node.as_deref());
         }
+        let mut external = self.cluster.directory().external_services.iter();
+        let external = external.find(|port| port.address == Some(route.called));
+        route.service = route.service.or(external.map(|port| &*port.service));
         if route.service.is_some() {
             route.entry = route
                 .entry
@@ -151,6 +154,10 @@ impl<'a> Routes<'a> {
         let server = symptom.server.map(plain);
         let mut observed =
             Vec::from_iter(server.filter(|at| *at != route.called || route.service.is_none()));
+        // The server's node sees only the endpoint of calls that another node has translated.
+        if !symptom.is_own_call() && node.evidence.is_endpoint(server) {
+            route.service = route.service.or(self.cluster.connections.scope.service());
+        }
         if observed.is_empty() {
             let entry = route.entry.and_then(|name| self.cluster.node(name));
             // A masquerade on the caller's node may have changed the port too.
@@ -207,16 +214,9 @@ impl<'a> Routes<'a> {
             None if ports().min() == ports().max() => ports().next(),
             None => Some(route.called.port()),
         };
-        let is_ready = |at: &SocketAddr| {
-            endpoints
-                .slices
-                .iter()
-                .any(|slice| slice.ready.contains(&at.ip()))
-        };
-        let all = endpoints.listed.iter().copied();
-        let all =
-            all.filter(|at| Some(at.port()) == port && at.is_ipv4() == route.called.is_ipv4());
-        let all: BTreeSet<SocketAddr> = all.filter(is_ready).take(MOST_SERVERS).collect();
+        let fits =
+            |at: &SocketAddr| Some(at.port()) == port && at.is_ipv4() == route.called.is_ipv4();
+        let all: BTreeSet<SocketAddr> = endpoints.ready().filter(fits).take(MOST_SERVERS).collect();
         all.into_iter().collect()
     }
 

@@ -189,9 +189,14 @@ impl<'a> Witnesses<'a> {
                 calls: None,
                 fit: Fit::Node,
             });
-        let others = seen
-            .chain(tables)
-            .filter(|of| of.witness.node.name != from.name);
+        let may_return = calls
+            .route
+            .as_ref()
+            .is_some_and(|route| route.enters_elsewhere());
+        let others = seen.chain(tables).filter(|of| {
+            of.witness.node.name != from.name
+                || may_return && of.witness.victims == Victims::Clients
+        });
         others.max_by_key(|Sighting { witness, fit, .. }| {
             (
                 witness.fault.cause().certainty != Certainty::Unknown,

@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 use std::collections::HashSet;
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 
 use anyhow::{Result, bail};
 use tracer_model::{
@@ -281,9 +281,21 @@ impl Answers {
     ) -> Option<T> {
         let all = &self.observations;
         let failures: Vec<_> = all.iter().map(Answer::failures).collect();
+        let service = self
+            .scope
+            .service()
+            .and_then(|name| self.directory.endpoints(name));
+        let asked: Option<Vec<_>> = service.map(|endpoints| endpoints.ready().collect());
+        let asked = asked.as_ref();
         let evidence = all.iter().zip(&failures).map(|(of, failures)| {
             let mut evidence = Evidence::of(&of.observation.snapshot, failures.iter());
             evidence.drops.has_gaps |= of.observation.flows_omitted > 0;
+            if let Some(asked) = asked {
+                let own = &of.observation.snapshot.addresses.node;
+                let is_here =
+                    |at: &SocketAddr| of.addresses.contains(&at.ip()) || own.contains(&at.ip());
+                evidence.endpoints = asked.iter().copied().filter(is_here).collect();
+            }
             evidence
         });
         let evidence: Vec<Evidence> = evidence.collect();

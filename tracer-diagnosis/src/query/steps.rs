@@ -1,13 +1,15 @@
 //! Decides what the nodes on the routes of failing calls should read for a question.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
+use std::net::SocketAddr;
 
 use tracer_model::facts::{LookTarget, MOST_LOOKS};
 
 use super::answers::{Answers, Lead};
 use crate::causes::explanation::{Blame, Certainty, Explanation};
+use crate::causes::lost;
 use crate::link::{chain::Chain, fault::Weight};
-use crate::symptoms::route::Route;
+use crate::symptoms::route::{Role, Route};
 use crate::thresholds::{LOOKED_AT_NODES, LOOKED_AT_ROUTES};
 
 /// What may show more of the failures that go on. Some of it may have been done already.
@@ -17,6 +19,8 @@ pub struct Steps {
     pub leads: Vec<Lead>,
     /// `NS/NAME` of the Services on their routes. A look may have been the first to name one.
     pub services: Vec<String>,
+    /// The called addresses that no agent knows as a pod's or a Service's.
+    pub unnamed: BTreeSet<SocketAddr>,
     /// What each node should look at, by its name.
     pub looks: BTreeMap<String, Vec<LookTarget>>,
 }
@@ -40,6 +44,10 @@ impl Steps {
         let is_new = |name: &&str| self.services.iter().all(|known| known != name);
         let service = route.service.filter(is_new).map(str::to_owned);
         self.services.extend(service);
+        let called = route.server(route.called).map(|server| server.end.role);
+        if route.service.is_none() && !matches!(called, Some(Role::Pod | Role::Nobody)) {
+            self.unnamed.insert(route.called);
+        }
         for name in [node].into_iter().chain(route.entry) {
             self.look(name, route.target(route.called));
         }
@@ -53,8 +61,9 @@ impl Steps {
 }
 
 fn is_settled(cause: &Explanation) -> bool {
-    cause.blame <= Blame::Past
-        || cause.certainty == Certainty::Observed && !cause.is_partial && !cause.lacks_facts
+    // A trace shows only the place.
+    let is_open = cause.is_partial || cause.lacks_facts || lost::IDS.contains(&cause.id);
+    cause.blame <= Blame::Past || cause.certainty == Certainty::Observed && !is_open
 }
 
 impl Answers {

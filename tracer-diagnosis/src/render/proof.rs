@@ -1,7 +1,10 @@
 //! The proof of a `fine`: what was seen of the subject's connections, and what was not watched.
 
+use std::collections::BTreeSet;
+use std::net::SocketAddr;
+
 use tracer_model::{
-    directory::{DeclaredCaller, Exit},
+    directory::{DeclaredCaller, Directory, Exit},
     flow::{Side, Traffic},
     text::printable,
 };
@@ -75,7 +78,11 @@ pub(super) fn of<'a>(judgement: &Judgement<'a>, context: &Context<'a>) -> Option
     }
     let callers = connections.directory.callers.iter();
     let callers = callers.filter(|caller| scope.service() == Some(&caller.service));
-    notes.extend(callers.take(NOTES).map(declared_caller));
+    notes.extend(
+        callers
+            .take(NOTES)
+            .map(|caller| declared_caller(caller, connections.directory)),
+    );
     if peers.iter().any(|of| of.via_proxy) {
         notes.push(
             "the mesh proxy (sidecar) answers in the server's place, also with errors of its own such as HTTP 503: read its log".to_owned(),
@@ -117,14 +124,24 @@ pub(super) fn of<'a>(judgement: &Judgement<'a>, context: &Context<'a>) -> Option
 }
 
 /// What to check if an object is meant to call a Service, and no call arrives.
-fn declared_caller(declared: &DeclaredCaller) -> String {
+fn declared_caller(declared: &DeclaredCaller, directory: &Directory) -> String {
     let DeclaredCaller {
         kind, caller, port, ..
     } = declared;
     let advice = match (&**kind, &declared.message) {
         ("Ingress", _) => "If requests arrive at the ingress controller, read its log".to_owned(),
         (_, Some(message)) => format!("The API server reports {message:?}"),
-        _ => "If the API server reports timeouts, check the firewall between the control plane and the pods' port".to_owned(),
+        _ => {
+            let listed = directory
+                .endpoints(&declared.service)
+                .into_iter()
+                .flat_map(|all| &all.listed);
+            let ports: BTreeSet<u16> = listed.map(SocketAddr::port).collect();
+            format!(
+                "The API server calls the pods themselves. If it reports timeouts, check that the control plane may reach their port {}",
+                list(ports.iter().map(ToString::to_string))
+            )
+        }
     };
     format!("{kind} {caller} is meant to call its port {port}. {advice}")
 }

@@ -53,6 +53,9 @@ pub(super) fn symptoms<'a>(
         if let Some((reason, flow)) = drop.drop_reason.as_ref().zip(Flow::of(drop))
             && (may_matter(drop, reason)
                 || is_fault(drop)
+                || *reason == DropReason::NoSocket
+                    && (drop.opens || drop.is_udp)
+                    && evidence.is_endpoint(drop.destination)
                 || is_refused(evidence, drop) && stays_closed(evidence, drop)
                 || requests == Requests::All && drop.is_request() && meaning(reason).is_some())
             && !explained.includes(drop, flow)

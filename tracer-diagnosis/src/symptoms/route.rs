@@ -137,13 +137,18 @@ impl<'a> Route<'a> {
         !self.servers.is_empty() && self.servers.iter().all(is_outside)
     }
 
+    /// True if another node than the caller's translates the calls. They may come back from there.
+    pub fn enters_elsewhere(&self) -> bool {
+        self.entry.is_some() && self.entry != self.caller.node
+    }
+
     /// True if the caller's node translates the calls, and has their server.
     pub fn stays_on_node(&self) -> bool {
         let (own, server) = (
             self.caller.node,
             self.observed().map(|server| server.end.node),
         );
-        own.is_some() && server == Some(own) && self.translator() == own
+        own.is_some() && server == Some(own) && !self.enters_elsewhere()
     }
 
     /// True for calls to the API server's Service.

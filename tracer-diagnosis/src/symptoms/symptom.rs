@@ -457,7 +457,16 @@ impl<'a> Symptom<'a> {
 
     /// True if the calls went through a Service.
     pub fn is_through_service(&self, evidence: &Evidence) -> bool {
-        let called = self.called.filter(|_| !self.is_server_end);
+        // A node's address is a Service's only at its node ports.
+        let is_of_node = |route: &Route| {
+            route.service.is_none()
+                && route
+                    .observed()
+                    .is_some_and(|server| server.end.node.is_some())
+        };
+        let called = self
+            .called
+            .filter(|_| !self.is_server_end && !self.route.as_deref().is_some_and(is_of_node));
         self.errors.as_ref().is_some_and(|of| of.service.is_some())
             || self.called != self.server
             || called.is_some_and(|to| evidence.is_service(to.ip()))

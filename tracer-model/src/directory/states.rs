@@ -177,6 +177,18 @@ pub struct Endpoints {
     pub hosts: Vec<super::Host>,
 }
 
+impl Endpoints {
+    /// Those of [`Self::listed`] that are ready.
+    pub fn ready(&self) -> impl Iterator<Item = SocketAddr> {
+        let is_ready = |at: &SocketAddr| {
+            self.slices
+                .iter()
+                .any(|slice| slice.ready.contains(&at.ip()))
+        };
+        self.listed.iter().copied().filter(is_ready)
+    }
+}
+
 /// One EndpointSlice.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]

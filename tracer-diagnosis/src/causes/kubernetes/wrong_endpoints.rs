@@ -5,9 +5,10 @@ use std::net::SocketAddr;
 use tracer_model::directory::{Directory, Endpoints};
 
 use crate::causes::explanation::PORT_CLOSED;
-use crate::causes::old_address::{Keeper, OldAddress, Owner, RULE};
+use crate::causes::old_address::{Keeper, OldAddress, Owner, RULE, UNCLEAR};
 use crate::causes::prelude::*;
-use crate::words::{list, parse_time};
+use crate::thresholds::NODE_FOLLOWS_ENDPOINTS;
+use crate::words::{list, parse_time, seconds_between};
 
 pub const UNREADY: &str = "service-publishes-unready-pods";
 
@@ -30,8 +31,14 @@ pub fn explain<'a>(
         }
         _ => false,
     };
-    // This cause means that no pod has had the address for longer than a node needs to learn that.
-    let explanation = if cause.id == RULE {
+    // No pod has had the address for longer than a node needs to learn that.
+    let is_long_gone = |last: &&Failure| {
+        (last.rare.gone_since)
+            .is_some_and(|gone| seconds_between(gone, last.time) >= NODE_FOLLOWS_ENDPOINTS)
+    };
+    let explanation = if cause.id == RULE
+        || cause.id == UNCLEAR && symptom.events.last().is_some_and(is_long_gone)
+    {
         stale(evidence, endpoints, symptom)?
     } else if cause.family == PORT_CLOSED
         && endpoints.publishes_unready

@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use tracer_model::owner::OwnerRef;
 use tracer_model::{
     data_path::Plugin,
-    facts::{FirewallRule, RuleKind},
+    facts::{FirewallMatch, FirewallRule, RuleKind},
 };
 
 use crate::causes::prelude::*;
@@ -64,6 +64,43 @@ fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanat
         ]);
     }
     Some(explanation)
+}
+
+/// The cause for calls whose dropped packets `node` has followed through its rules, although no symptom there shows them.
+pub fn of_match<'a>(node: &'a str, found: &'a FirewallMatch) -> Option<Explanation<'a>> {
+    let [rule] = &found.rules[..] else {
+        return None;
+    };
+    let describe = move |case: &Case| {
+        let (rule, show) = name(rule);
+        Description {
+            headline: format!(
+                "a firewall rule on node {node} {} calls to {}",
+                case.tense("blocks", "blocked"),
+                case.servers()
+            ),
+            why: format!(
+                "netfilter on node {node} {} the packets from {} to {}, by {rule}",
+                case.tense("drops", "dropped"),
+                found.source,
+                found.destination
+            ),
+            commands: vec![show],
+            ..Description::default()
+        }
+    };
+    let explanation = Explanation {
+        reached: Some((Hop::ServerNode, "the packets reached the other node")),
+        ..Explanation::observed(ID, Hop::ServerNode, Blame::Involved, describe)
+    };
+    Some(
+        explanation
+            .of([
+                Object::Socket(found.destination),
+                Object::Rule(&rule.chain, rule.number.unwrap_or_default()),
+            ])
+            .seen_on(node),
+    )
 }
 
 /// True if a service of the node keeps sending on a connection to the API server, and a rule drops the packets. No call

@@ -5,6 +5,7 @@ use std::rc::Rc;
 
 use super::Flow;
 use crate::causes::explanation::PORT_CLOSED;
+use crate::causes::node::firewall;
 use crate::causes::prelude::*;
 use crate::causes::server_pod::{port_closed, process};
 use crate::evidence::cluster::{Cluster, Node};
@@ -63,6 +64,32 @@ fn at<'a>(
     })
 }
 
+/// A rule on the server's node that drops packets of these calls, with their own source or that of a masquerade on their way.
+pub(super) fn rule<'a>(cluster: &Cluster<'a>, flow: &Flow<'a>) -> Option<Explanation<'a>> {
+    let calls = flow.seen.symptom;
+    let route = calls
+        .route
+        .as_deref()
+        .filter(|_| calls.lacks_answer() && calls.dropped.is_none())?;
+    let server = route.observed()?;
+    let node = cluster.node(
+        server
+            .end
+            .node
+            .filter(|name| *name != flow.node.name || route.enters_elsewhere())?,
+    )?;
+    let is_own = |source| {
+        let of_node = cluster.node_at(source);
+        Some(source) == flow.calls.client
+            || of_node.is_some() && [route.entry, route.caller.node].contains(&of_node)
+    };
+    let mut all = node.evidence.facts().firewall_matches.iter();
+    let found = all.find(|found| {
+        found.destination == server.address && is_own(found.source) && calls.goes_with(&found.time)
+    })?;
+    firewall::of_match(node.name, found)
+}
+
 pub(super) fn explain<'a>(cluster: &Cluster<'a>, flow: &Flow<'a>) -> Option<Explanation<'a>> {
     let calls = flow.seen.symptom;
     let route = calls.route.as_deref()?;
@@ -100,7 +127,7 @@ pub(super) fn explain<'a>(cluster: &Cluster<'a>, flow: &Flow<'a>) -> Option<Expl
             )
         });
         description.why = format!(
-            "{}{}. Node {} has read that{}",
+            "{}{}. The agent on node {} has checked that{}",
             sends.unwrap_or_default(),
             description.why,
             node.name,

@@ -129,6 +129,7 @@ fn of_other_ends<'a>(
             throttled::explain(cluster, flow),
             sighting.and_then(|of| witnessed::explain(flow, of)),
             at_server::explain(cluster, flow),
+            at_server::rule(cluster, flow),
             unready::explain(flow, &closed_ports),
             delayed::explain(cluster, flow),
             vacant::explain(cluster, flow),
