@@ -9,6 +9,7 @@ mod cgroups;
 pub mod chart;
 mod control_plane;
 pub mod coredns;
+pub mod ends;
 pub mod evidence;
 mod footprint;
 pub mod grade;

@@ -21,7 +21,7 @@ use std::process::ExitCode;
 use clap::{Parser, Subcommand, value_parser};
 use xtask::sh;
 
-use self::grids::{lookups::Lookups, neighbours::Neighbours, places::Places};
+use self::grids::{ends::Ends, lookups::Lookups, neighbours::Neighbours, places::Places};
 
 /// Inject the network faults of public benchmarks into the test cluster, and grade the verdicts; needs root.
 /// TRACER_BIN=PATH grades another binary
@@ -36,6 +36,14 @@ struct Cli {
 
 #[derive(Subcommand)]
 enum Grid {
+    /// Break servers on routes chosen by a seed, from and to pods, nodes and the outside, and grade whether tracer names each fault
+    #[command(
+        mut_arg("after", |after| after.default_value("20")),
+        // A cell's number is one byte of its addresses.
+        mut_arg("cells", |cells| cells.default_value("48").value_parser(value_parser!(u16).range(..=240))),
+        mut_arg("regrade", |regrade| regrade.hide(true))
+    )]
+    Ends(grids::Options),
     /// Break DNS lookups in ways chosen by a seed, and grade how tracer describes each fault
     #[command(
         mut_arg("after", |after| after.default_value("25").value_parser(value_parser!(u64).range(15..=120))),
@@ -57,6 +65,7 @@ enum Grid {
 fn main() -> ExitCode {
     let cli = Cli::parse();
     sh::exit_code(match &cli.grid {
+        Some(Grid::Ends(options)) => grids::run::<Ends>(options),
         Some(Grid::Lookups(options)) => grids::run::<Lookups>(options),
         Some(Grid::Places(options)) => grids::run::<Places>(options),
         Some(Grid::Neighbours(options)) => grids::run::<Neighbours>(options),

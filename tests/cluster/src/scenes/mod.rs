@@ -3,6 +3,7 @@
 mod alerts;
 mod api_server;
 mod attribution;
+mod ends;
 mod events;
 mod faults;
 mod findings;
@@ -82,6 +83,7 @@ pub const ALL: &[Entry] = scenes![
     Shared names::go_and_java_fail_as_often_as_counted,
     Shared network::services_work_from_every_node,
     Shared network::pod_traffic_takes_the_chosen_path,
+    Shared ends::webhook_with_a_wrong_port_is_named,
     Shared peers::service_without_endpoints_is_named,
     Shared network::nodes_are_separate_containers,
     Shared install::helm_test_passes,
@@ -91,6 +93,9 @@ pub const ALL: &[Entry] = scenes![
     Faulty services::services_without_a_pod_to_call_are_told_apart,
     Faulty services::wrong_ports_and_addresses_are_told_apart,
     Faulty services::first_start_is_a_wait_until_the_server_crashes,
+    Faulty ends::servers_on_a_node_and_outside_are_named,
+    Faulty ends::api_server_that_does_not_answer_is_named,
+    Faulty ends::outdated_pod_is_named,
     Faulty plugin::script_of_the_first_release_works_with_new_agents,
     // Alone, because under load its client runs out of connections before the questions are answered.
     Disruptive places::lost_packets_are_located,

@@ -35,7 +35,7 @@ pub fn serve(socket: &UdpSocket, size: usize) {
     }
 }
 
-fn answer(query: &[u8]) -> Option<Vec<u8>> {
+pub fn answer(query: &[u8]) -> Option<Vec<u8>> {
     let (length, rest) = query.get(12..)?.split_first()?;
     let mut answer = query.to_vec();
     answer[2] |= 0x80; // QR: an answer

@@ -2,6 +2,7 @@
 //! figures can be compared with the truth.
 
 mod dns;
+mod end;
 pub mod steady;
 mod tcp;
 
@@ -31,6 +32,8 @@ pub enum Role {
     SteadyServer(steady::Sizes),
     /// Call at a fixed rate for ten minutes, and print the result of each call
     SteadyClient(steady::Client),
+    /// Answer `steady-client` at one address
+    EndServer(end::Server),
     /// Listen, and never read
     Stall {
         /// Accept connections and keep them open
@@ -121,6 +124,7 @@ pub fn run(role: &Role) -> Result<()> {
         }
         Role::SteadyServer(sizes) => return steady::serve(*sizes),
         Role::SteadyClient(client) => return client.run(),
+        Role::EndServer(server) => return server.run(),
         Role::Stall { accept } => {
             return tcp::stall(SocketAddr::from(([0; 16], TCP_PORT)), *accept);
         }

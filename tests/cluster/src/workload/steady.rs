@@ -4,13 +4,13 @@ use std::{
     collections::VecDeque,
     hash::{BuildHasher as _, RandomState},
     io::{Read as _, Write as _},
-    net::{Ipv6Addr, SocketAddr, TcpListener, TcpStream},
+    net::{Ipv6Addr, SocketAddr, TcpListener, TcpStream, ToSocketAddrs as _},
     sync::Mutex,
     thread,
     time::{Duration, Instant},
 };
 
-use anyhow::Result;
+use anyhow::{Context as _, Result};
 use clap::{Args, ValueEnum};
 
 use super::{DNS_PORT, TCP_PORT, dns};
@@ -42,10 +42,17 @@ pub struct Sizes {
 #[derive(Args)]
 pub struct Client {
     traffic: Traffic,
+    /// ADDRESS:PORT, or NAME:PORT, which is resolved once
+    #[arg(value_parser = resolve)]
     server: SocketAddr,
     calls_per_second: u32,
     #[command(flatten)]
     sizes: Sizes,
+}
+
+fn resolve(server: &str) -> Result<SocketAddr> {
+    let mut addresses = server.to_socket_addrs()?;
+    addresses.next().context("the name has no address")
 }
 
 /// Prints `listening` once it listens.

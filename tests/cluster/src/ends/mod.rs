@@ -1,0 +1,7 @@
+//! The grid of ends: plain faults of a server, on routes that differ in who calls, what is called and who serves.
+//! `cargo xtask score ends` draws a sample, and a scene plays a few cells. `docs/dev/score.md` is the manual.
+
+pub mod cell;
+mod grade;
+pub mod play;
+mod stage;

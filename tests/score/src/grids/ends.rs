@@ -1,0 +1,98 @@
+//! `cargo xtask score ends`: breaks servers on routes with different ends, and grades whether tracer names each fault.
+//! `docs/dev/score.md` is the manual. A scene plays cells too, so most of the code is in [`cluster::ends`].
+
+use anyhow::Result;
+use clap::ValueEnum as _;
+use cluster::{
+    ends::{
+        cell::{Cell, Fault, Policy},
+        play::Player,
+    },
+    lab::Cluster,
+    layout::{Family, NODES},
+    places::cell::PodNetwork,
+    scene::Scene,
+    turns::Turns,
+    workload::steady::Traffic,
+};
+
+use super::{Grid, Run, random::Random};
+
+/// The default cluster has both modes of kube-proxy and both address families, so it gets half of the cells.
+const NETWORKS: [PodNetwork; 4] = [
+    PodNetwork::Vxlan,
+    PodNetwork::Eks,
+    PodNetwork::Vxlan,
+    PodNetwork::Cilium,
+];
+
+pub struct Ends;
+
+impl Grid for Ends {
+    type Cell = Cell;
+    const NAME: &str = "ends";
+
+    /// Each 24 cells have every fault in every network.
+    fn draw(seed: u64, count: usize) -> Vec<Cell> {
+        let (mut random, faults) = (Random(seed), Fault::value_variants());
+        let draw_one = |number: usize| loop {
+            let cell = Cell {
+                number,
+                network: NETWORKS[number % NETWORKS.len()],
+                caller: random.any(),
+                called: random.any(),
+                server: random.any(),
+                traffic: random.pick(&[Traffic::Connects, Traffic::Connects, Traffic::Lookups]),
+                family: random.pick(&[Family::V4, Family::V6]),
+                policy: random.pick(&[Policy::Cluster, Policy::Local]),
+                client_node: random.pick(&NODES),
+                server_node: random.pick(&NODES),
+                fault: faults[number / NETWORKS.len() % faults.len()],
+            };
+            if cell.is_possible() {
+                return cell;
+            }
+        };
+        (0..count).map(draw_one).collect()
+    }
+
+    fn name(cell: &Cell) -> String {
+        cell.name()
+    }
+
+    fn network(cell: &Cell) -> PodNetwork {
+        cell.network
+    }
+
+    fn play(cluster: &Cluster, cells: &[Cell], run: &mut Run) -> Result<()> {
+        let turns = Turns::new(1);
+        let scene = Scene::new(cluster, "ends", turns.start(0));
+        scene.create_namespace()?;
+        let player = Player {
+            scene: &scene,
+            together: run.together,
+            after: run.after,
+            retries: 0,
+            folder: Some(&run.folder),
+        };
+        let outcomes = cluster.serve(|| player.play(cells));
+        run.record(
+            outcomes
+                .into_iter()
+                .map(|(cell, outcome)| (cell.name(), outcome)),
+        )
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::*;
+
+    #[test]
+    fn a_large_sample_has_every_value_of_each_dimension() {
+        let labels: BTreeSet<String> = Ends::draw(1, 240).iter().flat_map(Cell::labels).collect();
+        assert_eq!(labels.len(), 3 + 4 + 6 + 4 + 2 + 2 + 2 + 2 + 6);
+    }
+}
