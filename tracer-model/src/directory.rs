@@ -29,7 +29,7 @@ pub struct Directory {
     /// One for each UDP port of the Service that was asked for.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub udp_services: Vec<ServicePort>,
-    /// The Services that have the address of failing calls among their `externalIPs`. Agents cannot look those up.
+    /// The Services that have the address of failing calls as an external IP, or at their load balancer.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub external_services: Vec<ServicePort>,
     /// The states of the subject's pods, and of those on failing paths.

@@ -299,6 +299,7 @@ objects! {
     pub struct Service {
         pub metadata: Metadata,
         pub spec: ServiceSpec,
+        status: Value,
     }
 
     pub struct ServiceSpec {
@@ -521,6 +522,29 @@ impl LabelSelector {
     }
 }
 
+impl Service {
+    /// True for one of its ports at one of its `externalIPs`, or at its load balancer.
+    pub fn has_external(&self, called: SocketAddr) -> bool {
+        let balancers = self.status["loadBalancer"]["ingress"]
+            .as_array()
+            .into_iter()
+            .flatten();
+        let balancers = balancers.filter_map(|ingress| ingress["ip"].as_str());
+        let mut all = self
+            .spec
+            .external_ips
+            .iter()
+            .map(String::as_str)
+            .chain(balancers);
+        all.any(|text| text.parse() == Ok(called.ip()))
+            && self
+                .spec
+                .ports
+                .iter()
+                .any(|port| port.number == called.port())
+    }
+}
+
 impl ServiceSpec {
     /// Empty for a headless Service.
     pub fn addresses(&self) -> Vec<IpAddr> {
@@ -528,14 +552,6 @@ impl ServiceSpec {
             .iter()
             .filter_map(|of| of.parse().ok())
             .collect()
-    }
-
-    /// True if this is one of its `externalIPs`, with one of its ports.
-    pub fn has_external(&self, called: SocketAddr) -> bool {
-        self.external_ips
-            .iter()
-            .any(|text| text.parse() == Ok(called.ip()))
-            && self.ports.iter().any(|port| port.number == called.port())
     }
 
     /// As for `kubectl --selector`.

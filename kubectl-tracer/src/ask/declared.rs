@@ -26,11 +26,12 @@ const MESSAGE: usize = 200;
 /// The port that a webhook or an APIService calls if it names none.
 const HTTPS_PORT: u16 = 443;
 
-/// The Services that have one of these addresses as an external IP. The API server cannot select by that.
+/// The Services that have one of these addresses as an external IP, or at their load balancer. An agent cannot select by the
+/// first, and may not know of a new load balancer yet.
 pub async fn external_services(api: &Api, called: &BTreeSet<SocketAddr>) -> Vec<ServicePort> {
     let all: Option<Vec<Service>> = Reader::new(api).list(Resource::SERVICES, None, &[]).await;
     let found = called.iter().filter_map(|&address| {
-        let service = (all.iter().flatten()).find(|service| service.spec.has_external(address))?;
+        let service = (all.iter().flatten()).find(|service| service.has_external(address))?;
         Some(ServicePort {
             service: service.metadata.full_name(),
             address: Some(address),

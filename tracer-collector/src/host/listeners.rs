@@ -90,7 +90,7 @@ mod tests {
         let all = all(false).unwrap();
         let inodes = |address| {
             let own = all.iter().filter(|listener| listener.address == address);
-            Vec::from_iter(own.map(|listener| listener.inode))
+            own.map(|listener| listener.inode).collect::<Vec<_>>()
         };
         assert_eq!(inodes(address), [file.ino()]);
         assert!(inodes(client.local_addr().unwrap()).is_empty());

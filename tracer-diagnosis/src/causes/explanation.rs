@@ -537,7 +537,14 @@ impl<'a> Case<'a> {
         let called: BTreeSet<_> = known.filter_map(|of| of.called).collect();
         let hosts: BTreeSet<IpAddr> = called.iter().map(SocketAddr::ip).collect();
         let peer = self.symptoms.iter().find_map(|of| of.peer());
-        let service = peer.and_then(|peer| peer.service.as_ref());
+        let of_route = || {
+            self.symptoms
+                .iter()
+                .find_map(|symptom| symptom.route.as_ref()?.service)
+        };
+        let service = peer
+            .and_then(|peer| peer.service.as_deref())
+            .or_else(of_route);
         match (pods.first(), called.first(), service) {
             (_, Some(first), _) if hosts.len() == 1 && self.evidence.is_dns_cache(*first) => {
                 self.evidence.data_path().dns_cache_name().to_owned()

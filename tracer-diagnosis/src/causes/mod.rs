@@ -17,6 +17,7 @@ pub mod path;
 pub(crate) mod plugin;
 pub mod proposals;
 pub(crate) mod related;
+pub(crate) mod same_calls;
 pub mod sensitivity;
 pub(crate) mod states;
 
@@ -67,7 +68,7 @@ mod node {
     pub mod routes_deleted;
     pub mod source_ports;
 }
-pub(crate) mod old_address;
+mod old_address;
 pub mod outside;
 pub(crate) mod prelude;
 pub mod protocol;

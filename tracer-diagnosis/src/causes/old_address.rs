@@ -3,7 +3,6 @@
 //! Other files find the keeper, each in its own evidence: events, dropped packets, conntrack entries, the addresses of another
 //! node, or EndpointSlices. [`OldAddress::explanation`] has the table of causes, and `words` describes them.
 
-pub mod ending;
 mod words;
 
 use std::collections::BTreeSet;

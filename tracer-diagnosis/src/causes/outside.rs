@@ -9,12 +9,13 @@ use super::lost::words;
 use super::proposals::{Proposals, Proposed};
 use crate::causes::prelude::*;
 use crate::evidence::trace::End;
-use crate::symptoms::route::Route;
+use crate::symptoms::route::{Role, Route};
 use crate::words::{capital, list};
 
 /// Only this one needs a trace, which shows that the packets leave the node.
 pub const SILENT: &str = "outside-server-silent";
-const REFUSES: &str = "outside-server-refuses";
+/// The id of a refusal.
+pub const REFUSES: &str = "outside-server-refuses";
 const RESETS: &str = "outside-server-resets";
 const HANGS: &str = "outside-server-hangs";
 /// The ids of these causes.
@@ -211,7 +212,7 @@ fn describe(case: &Case, id: &str, route: &Route, general: Option<Description>) 
     }
     let is_unmasqueraded =
         source.is_some() && source == main.events.last().and_then(|call| call.host());
-    if id == SILENT && is_unmasqueraded && route.caller.role == crate::symptoms::route::Role::Pod {
+    if id == SILENT && is_unmasqueraded && route.caller.role == Role::Pod {
         why += ". That source is the pod's own address, so the replies need a route back to it";
     }
     let deleted = if route.servers.iter().any(|server| server.is_role_inferred) {

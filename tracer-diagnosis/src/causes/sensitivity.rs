@@ -52,7 +52,12 @@ pub fn counts_if_asked(evidence: &Evidence, symptom: &Symptom, cause: &Explanati
                 && symptom
                     .first()
                     .is_some_and(|first| evidence.counters.age(first) < AGENT_NOTICES);
-            symptom.are_requests_stopped()
+            let is_datagram = symptom
+                .packet()
+                .is_some_and(|packet| packet.is_udp && evidence.is_endpoint(packet.destination))
+                && (symptom.is_dropped(&DropReason::NoSocket)
+                    || symptom.is_dropped(&DropReason::NetfilterDrop));
+            (symptom.are_requests_stopped() || is_datagram)
                 && !is_scan
                 && !is_early
                 && !is_rollout(evidence, symptom)

@@ -91,7 +91,7 @@ pub struct Evidence<'a> {
     pub dns_servers: DnsServers<'a>,
     /// Those that forward queries to themselves, with the address.
     pub dns_loops: std::collections::BTreeMap<&'a str, SocketAddr>,
-    /// The ready endpoints of the Service that is asked for, if they are in this node's own network. No pod has their address.
+    /// The ready endpoints of the Service that is asked for, if they are on this node. Packets for them are requests, whatever their port is.
     pub endpoints: Vec<SocketAddr>,
     /// The names and owners of addresses.
     addresses: Addresses<'a>,

@@ -7,8 +7,8 @@ use tracer_model::{
 
 use super::node::explain_symptoms;
 use crate::causes::{
-    diagnoses::Diagnoses, explanation::Explained, kubernetes::Objects, lost, old_address, outside,
-    proposals::Proposed, remote, sensitivity::Sensitivity,
+    diagnoses::Diagnoses, explanation::Explained, kubernetes::Objects, lost, outside,
+    proposals::Proposed, remote, same_calls, sensitivity::Sensitivity,
 };
 use crate::evidence::Evidence;
 use crate::evidence::cluster::{Cluster, Node};
@@ -51,9 +51,9 @@ pub(super) fn diagnose<T>(
     let objects = Objects::of(cluster, &local);
     let proposed = remote::explain(cluster, &local, &witnesses)
         .then(|so_far| objects.explain(&local, so_far))
-        .then(|so_far| old_address::ending::explain(&local, so_far))
         .then(|so_far| lost::explain(&local, so_far))
-        .then(|so_far| outside::explain(&local, so_far));
+        .then(|so_far| outside::explain(&local, so_far))
+        .then(|so_far| same_calls::explain(&local, so_far));
     let improved = with_proposals(cluster, &local, &proposed, sensitivity);
     drop(proposed);
     let best =

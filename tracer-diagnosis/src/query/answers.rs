@@ -291,9 +291,10 @@ impl Answers {
             let mut evidence = Evidence::of(&of.observation.snapshot, failures.iter());
             evidence.drops.has_gaps |= of.observation.flows_omitted > 0;
             if let Some(asked) = asked {
-                let own = &of.observation.snapshot.addresses.node;
-                let is_here =
-                    |at: &SocketAddr| of.addresses.contains(&at.ip()) || own.contains(&at.ip());
+                let known = &of.observation.snapshot.addresses;
+                let own =
+                    || (of.addresses.iter().chain(&known.node)).chain(known.pods.iter().flatten());
+                let is_here = |at: &SocketAddr| own().any(|address| *address == at.ip());
                 evidence.endpoints = asked.iter().copied().filter(is_here).collect();
             }
             evidence

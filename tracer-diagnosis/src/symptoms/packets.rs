@@ -50,11 +50,11 @@ pub(super) fn symptoms<'a>(
         is_refused(evidence, drop) && refused.contains_key(&(drop.destination, &drop.dropped_in))
     };
     for drop in drops {
-        if let Some((reason, flow)) = drop.drop_reason.as_ref().zip(Flow::of(drop))
+        if let Some((reason, flow)) = drop.drop_reason.as_ref().zip(Flow::of(evidence, drop))
             && (may_matter(drop, reason)
                 || is_fault(drop)
                 || *reason == DropReason::NoSocket
-                    && (drop.opens || drop.is_udp)
+                    && (drop.is_udp || drop.opens && drop.dropped_in.is_none())
                     && evidence.is_endpoint(drop.destination)
                 || is_refused(evidence, drop) && stays_closed(evidence, drop)
                 || requests == Requests::All && drop.is_request() && meaning(reason).is_some())
@@ -188,14 +188,15 @@ struct Flow {
 
 impl Flow {
     /// `None` for packets that are not between two hosts.
-    fn of(drop: &Failure) -> Option<Self> {
+    fn of(evidence: &Evidence, drop: &Failure) -> Option<Self> {
         let (from, to) = drop.source.zip(drop.destination)?;
         let is_host = |at: &SocketAddr| match at.ip() {
             IpAddr::V4(ip) => !(ip.is_multicast() || ip.is_broadcast() || ip.is_loopback()),
             IpAddr::V6(ip) => !(ip.is_multicast() || ip.is_loopback()),
         };
         // A call that is refused at the socket has no source.
-        let is_answer = !drop.opens && (1..to.port()).contains(&from.port());
+        let is_answer =
+            !drop.opens && (1..to.port()).contains(&from.port()) && !evidence.is_endpoint(Some(to));
         let (client, server) = if is_answer { (to, from) } else { (from, to) };
         ([from, to].iter().all(is_host) && server.port() != 0).then_some(Self {
             client: client.ip(),

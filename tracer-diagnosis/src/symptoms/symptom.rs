@@ -1,7 +1,7 @@
 //! Failures of one kind between one client and one server.
 
 use std::collections::HashSet;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::rc::Rc;
 use std::time::SystemTime;
 
@@ -225,10 +225,14 @@ impl<'a> Symptom<'a> {
             .packet()
             .filter(|_| self.is_dropped(&DropReason::IpInaddrerrors))?;
         let (receiver, owner) = (packet.dropped_in.as_deref()?, packet.owner()?);
-        (receiver != owner
-            && OwnerRef::of(receiver).is_known()
-            && !OwnerRef::of(receiver).is_host())
-        .then_some(receiver)
+        // A namespace that is no pod may be a router, but not between two addresses of one network.
+        let is_same_network = match (packet.host()?, packet.destination?.ip()) {
+            (IpAddr::V4(from), IpAddr::V4(to)) => from.octets()[..3] == to.octets()[..3],
+            (IpAddr::V6(from), IpAddr::V6(to)) => from.segments()[..7] == to.segments()[..7],
+            _ => false,
+        };
+        (receiver != owner && (OwnerRef::of(receiver).is_pod() || is_same_network))
+            .then_some(receiver)
     }
 
     /// True if `pod` fails to call the API server's Service.

@@ -123,8 +123,13 @@ impl Stage<'_, '_> {
                 cell.protocol(),
                 cell.port(),
             );
+            // A caller in the machine's own network may reach a pod there without passing `prerouting`.
+            let hooks = ["prerouting", "output"].map(|hook| {
+                format!("chain {hook} {{ type filter hook {hook} priority 0; jump {name}; }};")
+            });
             let rules = format!(
-                "table inet {name} {{ chain {name} {{ type filter hook prerouting priority 0; {family} daddr {server} {protocol} dport {port} drop; }}; }}\n"
+                "table inet {name} {{ chain {name} {{ {family} daddr {server} {protocol} dport {port} drop; }}; {} }}\n",
+                hooks.concat()
             );
             self.machine(cell.server_machine())
                 .feed(&["nft", "-f", "-"], &rules)?;

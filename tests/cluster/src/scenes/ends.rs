@@ -1,6 +1,6 @@
 //! Calls that have a node, the API server or an outside host at one end, and objects that are not as they are meant to be.
 
-use std::time::Duration;
+use std::{net::IpAddr, time::Duration};
 
 use anyhow::{Result, ensure};
 use serde_json::json;
@@ -12,11 +12,11 @@ use crate::{
         play::Player,
     },
     grade::Grade,
-    layout::CONTROL_PLANE,
+    layout::{CONTROL_PLANE, Family},
     objects::{daemonset, pod, server, service},
     pki,
     places::cell::PodNetwork,
-    scene::Scene,
+    scene::{Scene, Skipped},
     wait,
     workload::{TCP_PORT, calls, keeps_connecting, steady::Traffic},
 };
@@ -72,18 +72,15 @@ pub fn api_server_that_does_not_answer_is_named(scene: &Scene) -> Result<()> {
     let rule = format!(
         "table inet wall {{ chain calls {{ type filter hook input priority 0; ip saddr != {own} tcp sport 21000-21400 tcp dport {} drop; }}; }}\n",
         pki::PORT,
-        own = crate::layout::Family::V4.machine(CONTROL_PLANE),
+        own = Family::V4.machine(CONTROL_PLANE),
     );
-    ensure!(
-        family == crate::layout::Family::V4,
-        crate::scene::Skipped("its rule is for IPv4")
-    );
+    ensure!(family == Family::V4, Skipped("its rule is for IPv4"));
     machine.feed(&["nft", "-f", "-"], &rule)?;
     // kube-proxy does not masquerade these calls, and the network plugin keeps their ports.
     let mut client = pod(
         "client",
         1,
-        &keeps_connecting((family.api_service().parse::<std::net::IpAddr>()?, 443).into()),
+        &keeps_connecting((family.api_service().parse::<IpAddr>()?, 443).into()),
     );
     client["spec"]["securityContext"] =
         json!({"sysctls": [{"name": "net.ipv4.ip_local_port_range", "value": "21000 21400"}]});
@@ -98,40 +95,58 @@ pub fn api_server_that_does_not_answer_is_named(scene: &Scene) -> Result<()> {
     named.and(machine.shell("nft delete table inet wall").map(drop))
 }
 
-/// The real API server fails to call the webhook, and its error is the truth.
-pub fn webhook_with_a_wrong_port_is_named(scene: &Scene) -> Result<()> {
-    scene.server(2)?;
-    let namespace = &scene.namespace;
-    let hook = json!({
-        "name": "check.example.com", "admissionReviewVersions": ["v1"], "sideEffects": "None", "timeoutSeconds": 2,
-        "namespaceSelector": {"matchLabels": {"kubernetes.io/metadata.name": namespace}},
-        "objectSelector": {"matchLabels": {"checked": "yes"}},
-        "rules": [{"apiGroups": [""], "apiVersions": ["v1"], "operations": ["CREATE", "UPDATE"], "resources": ["configmaps"]}],
-        "clientConfig": {"service": {"namespace": namespace, "name": "server", "port": 9443}},
-    });
-    let api = &scene.cluster.api;
-    api.apply("", &json!({
-        "apiVersion": "admissionregistration.k8s.io/v1", "kind": "ValidatingWebhookConfiguration",
-        "metadata": {"name": namespace}, "webhooks": [hook],
-    }))?;
-    let named = wait::until("the webhook fails, and is named", || {
-        let object = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "a", "labels": {"checked": "yes"}}});
-        let error = scene.apply(&object).err().map(|error| format!("{error:#}"));
-        ensure!(
-            error
-                .as_ref()
-                .is_some_and(|error| error.contains("failed calling webhook")),
-            "{error:?}"
-        );
-        let verdict = scene.verdict(&["svc/server", "-n", namespace])?;
-        let first = &verdict["findings"][0];
-        let words = format!("ValidatingWebhookConfiguration {namespace} names port 9443");
-        ensure!(
-            first["cause"] == "service-port-missing" && text(&first["headline"]).contains(&words),
-            "{:#}",
-            verdict["sentences"]
-        );
-        scene.save("ends-webhook-port", &["svc/server", "-n", namespace])
+/// The real API server fails to call a webhook, and its error is the truth. First it sends nothing, because the Service lacks
+/// the port. Then the pod refuses its calls.
+pub fn faults_of_a_webhook_are_named(scene: &Scene) -> Result<()> {
+    let loopback = scene.cluster.layout.primary().pick("127.0.0.1", "[::1]");
+    let listens = format!("xtask cluster-workload end-server connects {loopback}:{TCP_PORT}");
+    let [hook] = scene.start([pod("hook", 2, &listens)])?;
+    scene.wait_for_log(&hook, "listening")?;
+    scene.service(&service("hook", "hook"), 1)?;
+    let (api, namespace) = (&scene.cluster.api, &scene.namespace);
+    let check = |port: u16, error: &str, cause: &str, words: &str| {
+        let webhook = json!({
+            "name": "check.example.com", "admissionReviewVersions": ["v1"], "sideEffects": "None", "timeoutSeconds": 2,
+            "namespaceSelector": {"matchLabels": {"kubernetes.io/metadata.name": namespace}},
+            "objectSelector": {"matchLabels": {"checked": "yes"}},
+            "rules": [{"apiGroups": [""], "apiVersions": ["v1"], "operations": ["CREATE", "UPDATE"], "resources": ["configmaps"]}],
+            "clientConfig": {"service": {"namespace": namespace, "name": "hook", "port": port}},
+        });
+        api.apply("", &json!({
+            "apiVersion": "admissionregistration.k8s.io/v1", "kind": "ValidatingWebhookConfiguration",
+            "metadata": {"name": namespace}, "webhooks": [webhook],
+        }))?;
+        wait::until(&format!("the webhook fails with {cause}"), || {
+            let object = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "a", "labels": {"checked": "yes"}}});
+            let answer = scene.apply(&object).map_err(|error| format!("{error:#}"));
+            ensure!(
+                answer.as_ref().is_err_and(|text| text.contains(error)),
+                "{answer:?}"
+            );
+            let verdict = scene.verdict(&["svc/hook", "-n", namespace])?;
+            let first = &verdict["findings"][0];
+            ensure!(
+                first["cause"] == cause && text(&first["headline"]).contains(words),
+                "{:#}",
+                verdict["sentences"]
+            );
+            scene.save(&format!("webhook-{cause}"), &["svc/hook", "-n", namespace])
+        })
+    };
+    let caller = format!("ValidatingWebhookConfiguration {namespace} names port 9443");
+    let named = check(
+        9443,
+        "failed calling webhook",
+        "service-port-missing",
+        &caller,
+    )
+    .and_then(|()| {
+        check(
+            TCP_PORT,
+            "connection refused",
+            "listens-on-loopback",
+            "/hook ",
+        )
     });
     named.and(api.delete(&format!(
         "/apis/admissionregistration.k8s.io/v1/validatingwebhookconfigurations/{namespace}"

@@ -83,7 +83,7 @@ pub const ALL: &[Entry] = scenes![
     Shared names::go_and_java_fail_as_often_as_counted,
     Shared network::services_work_from_every_node,
     Shared network::pod_traffic_takes_the_chosen_path,
-    Shared ends::webhook_with_a_wrong_port_is_named,
+    Faulty ends::faults_of_a_webhook_are_named,
     Shared peers::service_without_endpoints_is_named,
     Shared network::nodes_are_separate_containers,
     Shared install::helm_test_passes,

@@ -1,12 +1,17 @@
 //! The node does what the EndpointSlices say, but they list a pod that cannot serve.
 
+use std::collections::HashMap;
 use std::net::SocketAddr;
 
-use tracer_model::directory::{Directory, Endpoints};
+use tracer_model::change;
+use tracer_model::directory::{Directory, Endpoints, Host};
 
+use super::BadState;
 use crate::causes::explanation::PORT_CLOSED;
 use crate::causes::old_address::{Keeper, OldAddress, Owner, RULE, UNCLEAR};
 use crate::causes::prelude::*;
+use crate::evidence::cluster::Cluster;
+use crate::symptoms::route::Role;
 use crate::thresholds::NODE_FOLLOWS_ENDPOINTS;
 use crate::words::{list, parse_time, seconds_between};
 
@@ -19,7 +24,8 @@ pub fn explain<'a>(
     symptom: &Symptom<'a>,
     cause: &Explanation<'a>,
 ) -> Option<Explanation<'a>> {
-    let endpoints = directory.endpoints(symptom.peer()?.service.as_ref()?)?;
+    let route = symptom.route.as_deref()?;
+    let endpoints = directory.endpoints(route.service?)?;
     // A client that calls the endpoints itself chooses them itself.
     let is_called = |at: SocketAddr| !endpoints.listed.contains(&at);
     symptom
@@ -32,13 +38,20 @@ pub fn explain<'a>(
         _ => false,
     };
     // No pod has had the address for longer than a node needs to learn that.
-    let is_long_gone = |last: &&Failure| {
-        (last.rare.gone_since)
-            .is_some_and(|gone| seconds_between(gone, last.time) >= NODE_FOLLOWS_ENDPOINTS)
-    };
-    let explanation = if cause.id == RULE
-        || cause.id == UNCLEAR && symptom.events.last().is_some_and(is_long_gone)
-    {
+    let since = symptom
+        .events
+        .last()
+        .and_then(|last| last.rare.gone_since)
+        .or(symptom.first());
+    let lasts = (since.zip(symptom.last()))
+        .is_some_and(|(since, last)| seconds_between(since, last) >= NODE_FOLLOWS_ENDPOINTS);
+    // An open connection stays with its pod, whatever the endpoints are now.
+    let is_vacant = cause.id == UNCLEAR
+        || !matches!(symptom.what, What::Established(_))
+            && route
+                .observed()
+                .is_some_and(|server| server.end.role == Role::Nobody);
+    let explanation = if cause.id == RULE || is_vacant && lasts {
         stale(evidence, endpoints, symptom)?
     } else if cause.family == PORT_CLOSED
         && endpoints.publishes_unready
@@ -51,6 +64,48 @@ pub fn explain<'a>(
         return None;
     };
     Some(explanation.of([Object::Name(&endpoints.service)]))
+}
+
+/// The Service that is asked for lists a deleted pod as ready. Its callers may be outside the cluster, where no agent sees them fail.
+pub fn state<'a>(cluster: &Cluster<'a>) -> Option<BadState<'a>> {
+    let service = cluster.connections.scope.service()?;
+    let endpoints = cluster.directory().endpoints(service)?;
+    let ready: HashMap<_, _> = endpoints.ready().map(|at| (at.ip(), at)).collect();
+    cluster.nodes.iter().find_map(|node| {
+        let counters = &node.evidence.counters;
+        let known = &counters.snapshot.addresses;
+        let has_just_changed = |name: &str| {
+            node.evidence.facts().changes.iter().any(|change| {
+                matches!(&change.object, change::Object::Pod { pod } if pod == name)
+                    && parse_time(&change.time)
+                        .is_some_and(|at| counters.age(at) < NODE_FOLLOWS_ENDPOINTS)
+            })
+        };
+        let used = known.pods.as_ref()?;
+        let old = known.former.iter().find(|old| {
+            ready.contains_key(&old.address)
+                && !used.contains(&old.address)
+                && !has_just_changed(&old.last_owner)
+        })?;
+        let slice = (endpoints.slices.iter()).find(|slice| slice.ready.contains(&old.address))?;
+        // Another node's pod may have the address by now, and then Kubernetes lists it rightly.
+        let is_new = |host: &Host| {
+            host.addresses.contains(&old.address) && host.pod.as_deref() != Some(&old.last_owner)
+        };
+        (!endpoints.hosts.iter().any(is_new)).then_some(())?;
+        let symptom = Symptom::of_object(None, None, None, false);
+        let found = (Keeper::Slice(slice), Owner::Deleted(&old.last_owner, None));
+        let old = OldAddress {
+            service: Some(service),
+            home: Some(node.name),
+            ..OldAddress::of(node.evidence, &symptom, found, ready[&old.address])
+        };
+        let explanation = Explanation {
+            blame: Blame::Warning,
+            ..old.explanation()
+        };
+        Some((None, (symptom, explanation)))
+    })
 }
 
 fn is_unready(directory: &Directory, pod: &str) -> bool {

@@ -30,7 +30,14 @@ fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanat
     let is_refused =
         symptom.connect_result() == Some(Outcome::Refused) && symptom.dropped.is_none();
     let is_lost = symptom.is_dropped(&DropReason::NoSocket) && !symptom.is_answered_late();
-    let closed = (is_refused || is_lost).then(|| Closed::of(evidence, symptom))?;
+    let is_unreachable =
+        symptom.lookup_cause() == Some(dns::Cause::PortUnreachable) && symptom.dropped.is_none();
+    let closed =
+        (is_refused || is_lost || is_unreachable).then(|| Closed::of(evidence, symptom))?;
+    // A rule that rejects a datagram sends the same error.
+    if is_unreachable && closed.fact.is_none() {
+        return None;
+    }
     let reason = symptom
         .events
         .last()

@@ -10,6 +10,7 @@ mod lifecycle;
 mod lookups;
 mod protocol_errors;
 mod resets;
+mod routes;
 mod services;
 mod shortages;
 mod silent_node;
@@ -183,8 +184,12 @@ fn a_clock_that_is_wrong_changes_no_cause_and_is_named() {
 
 #[test]
 fn a_filter_explains_only_the_clients_that_it_drops() {
-    let cluster = Cluster::load("ten-faults");
+    let mut cluster = Cluster::load("ten-faults");
     let is_filtered = |event: &Value| event["reason"] == "netfilter_drop";
+    // The node has followed one of this client's packets through its rules, which is enough without any event.
+    let without_events = cluster.clone().events("node3", |event| !is_filtered(event));
+    assert_eq!(without_events.finding("to-guarded").cause, "firewall-rule");
+    cluster.snapshot("node3")["node_facts"]["firewall_matches"] = json!([]);
     let from = |host: &str| {
         let mut port = 2000;
         let changed = cluster.clone().events("node3", |event| {

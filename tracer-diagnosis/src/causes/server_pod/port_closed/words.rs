@@ -316,7 +316,8 @@ fn of_service(
     mut description: Description,
 ) -> Description {
     let main = case.main();
-    let service = main.peer().and_then(|peer| peer.service.as_deref());
+    let service = (main.peer().and_then(|peer| peer.service.as_deref()))
+        .or_else(|| main.route.as_ref()?.service);
     let called = service.map_or_else(
         || names(main.called),
         |service| format!("Service {service}"),
