@@ -54,7 +54,11 @@ impl Seen<'_> {
             && symptom.called.is_some()
             && !self.is_incoming
             && symptom.is_client_here(evidence)
-            && !symptom.is_server_here(evidence)
+            && (!symptom.is_server_here(evidence)
+                || symptom
+                    .route
+                    .as_ref()
+                    .is_some_and(|route| route.enters_elsewhere()))
     }
 
     /// Its name in the interface.

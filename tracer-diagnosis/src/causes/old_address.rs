@@ -121,8 +121,12 @@ impl<'a> OldAddress<'a> {
             _ => "",
         };
         // A look at the node's entries and at the EndpointSlices tells a rule from an entry.
-        let lacks_facts =
-            matches!(self.keeper, Keeper::Rule | Keeper::Unclear) && self.endpoints.is_none();
+        let lacks_facts = match self.keeper {
+            Keeper::Rule | Keeper::Unclear => self.endpoints.is_none(),
+            // Something translates the calls, and may be a Service that no agent could name.
+            Keeper::Client => self.called != self.address,
+            _ => false,
+        };
         let host = Object::Host(self.address.ip());
         let service = (hop == Hop::Service).then_some(Object::Socket(self.called));
         let describe = move |case: &Case| words::describe(case, &self);

@@ -6,6 +6,7 @@ use std::net::IpAddr;
 use super::diagnoses::{Diagnoses, of_all_nodes};
 use super::explanation::{Certainty, UNKNOWN};
 use super::lost::words;
+use super::node::network_policy;
 use super::proposals::{Proposals, Proposed};
 use crate::causes::prelude::*;
 use crate::evidence::trace::End;
@@ -36,7 +37,9 @@ fn of<'a>(symptom: &Symptom<'a>, present: &Explanation<'a>) -> Option<Explanatio
     let has_left = symptom
         .loss()
         .is_none_or(|loss| loss.place.end == End::Left);
-    let is_open = present.id == UNKNOWN || present.is_partial;
+    // No policy has denied packets that a trace has seen leave.
+    let is_refuted = present.id == network_policy::UNSEEN && symptom.loss().is_some();
+    let is_open = present.id == UNKNOWN || present.is_partial || is_refuted;
     if !is_open
         || !has_left
         || present.blame <= Blame::Undecided
@@ -55,7 +58,9 @@ fn of<'a>(symptom: &Symptom<'a>, present: &Explanation<'a>) -> Option<Explanatio
         _ if symptom.lacks_answer() => SILENT,
         _ => return None,
     };
-    let is_inferred = route.servers.iter().any(|server| server.is_role_inferred);
+    // Without a trace, the node may have lost the packets itself.
+    let is_inferred = route.servers.iter().any(|server| server.is_role_inferred)
+        || id == SILENT && symptom.loss().is_none();
     let hosts: Vec<_> = route
         .servers
         .iter()

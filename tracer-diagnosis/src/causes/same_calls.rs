@@ -65,7 +65,9 @@ fn has_same_server(own: &Symptom, other: &Symptom) -> bool {
 /// A pod refuses calls while it ends, before its address goes silent.
 fn is_start((own, cause): Known, (other, theirs): Known) -> bool {
     let times = own.first().zip(own.last()).zip(other.first());
-    cause.family == PORT_CLOSED
+    let is_refused = own.connect_result() == Some(Outcome::Refused)
+        || own.lookup_cause() == Some(dns::Cause::PortUnreachable);
+    (cause.family == PORT_CLOSED || cause.id == UNKNOWN && is_refused)
         && rank(theirs).is_some()
         && times.is_some_and(|((first, last), silent)| {
             seconds_between(silent, last) <= SKEW

@@ -138,7 +138,7 @@ fn declared_caller(declared: &DeclaredCaller, directory: &Directory) -> String {
                 .flat_map(|all| &all.listed);
             let ports: BTreeSet<u16> = listed.map(SocketAddr::port).collect();
             format!(
-                "The API server calls the pods themselves. If it reports timeouts, check that the control plane may reach their port {}",
+                "If the API server reports timeouts, check that the control plane may reach port {} of the pods",
                 list(ports.iter().map(ToString::to_string))
             )
         }

@@ -102,7 +102,10 @@ pub fn faults_of_a_webhook_are_named(scene: &Scene) -> Result<()> {
     let listens = format!("xtask cluster-workload end-server connects {loopback}:{TCP_PORT}");
     let [hook] = scene.start([pod("hook", 2, &listens)])?;
     scene.wait_for_log(&hook, "listening")?;
-    scene.service(&service("hook", "hook"), 1)?;
+    let address = scene.service(&service("hook", "hook"), 1)?.0[0];
+    // The API server calls the Service's address, and its machine has no kube-proxy.
+    let entry = scene.cluster.layout.primary().machine(1);
+    (scene.cluster.control_plane).shell(&format!("ip route replace {address} via {entry}"))?;
     let (api, namespace) = (&scene.cluster.api, &scene.namespace);
     let check = |port: u16, error: &str, cause: &str, words: &str| {
         let webhook = json!({

@@ -73,11 +73,17 @@ pub fn explain<'a>(
     own: &'a [Diagnoses<'a>],
     witnesses: &'a Witnesses<'a>,
 ) -> Proposed<'a> {
-    if cluster.is_alone() {
+    if cluster.is_alone() && cluster.directory().endpoints.is_empty() {
         return Proposed::default();
     }
     let all = (0..own.len()).flat_map(|node| flows(cluster, node, &own[node]));
     let mut all: Vec<Flow> = all.collect();
+    // Only the EndpointSlices may show that the server is on the client's own node.
+    if cluster.is_alone() {
+        let open = all.iter().filter(|flow| flow.is_open());
+        let found = open.filter_map(|flow| flow.propose(at_server::explain(cluster, flow)));
+        return Proposed::default().then(|_| found.collect());
+    }
     Proposed::default()
         .then(|_| of_other_ends(cluster, &all, witnesses))
         .then(|so_far| silent_node::explain(cluster, present(&mut all, so_far)))
