@@ -10,8 +10,8 @@ use serde::{Deserialize, Serialize};
 
 pub use self::corefile::{Corefile, ServerBlock, is_in_zone};
 pub use self::states::{
-    Condition, ContainerState, DeclaredCaller, Endpoints, NodeState, PodState, PortOwner, Probe,
-    ProbeKind, Series, Slice, Unread,
+    Condition, ContainerState, DeclaredCaller, Endpoints, Host, NodeState, PodState, PortOwner,
+    Probe, ProbeKind, Series, Slice, Unread,
 };
 use crate::change::Change;
 
@@ -106,18 +106,6 @@ impl Directory {
         times.sort_by_key(|(time, _)| std::cmp::Reverse(*time));
         times.into_iter().map(|(_, pod)| pod)
     }
-}
-
-/// A pod, or a node.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
-#[serde(default)]
-pub struct Host {
-    /// `None` for the node itself.
-    pub pod: Option<String>,
-    /// Its node.
-    pub node: String,
-    /// Empty for a pod that uses those of its node.
-    pub addresses: Vec<IpAddr>,
 }
 
 /// One port of a Service.

@@ -169,7 +169,24 @@ pub struct NodeFacts {
     pub host_listeners: Vec<HostListener>,
 }
 
+fn add_new<T: PartialEq>(known: &mut Vec<T>, mut more: Vec<T>) {
+    more.retain(|fact| !known.contains(fact));
+    known.append(&mut more);
+}
+
 impl NodeFacts {
+    /// Adds the answer to a request for looks.
+    pub fn add_looks(&mut self, answer: Self) {
+        let is_new = |old: &Look| answer.looks.iter().all(|new| new.target != old.target);
+        self.looks.retain(is_new);
+        self.looks.extend(answer.looks);
+        add_new(&mut self.host_listeners, answer.host_listeners);
+        // The judge takes the first fact that fits. Those from the time of the failures come before these.
+        add_new(&mut self.closed_ports, answer.closed_ports);
+        add_new(&mut self.stalled_servers, answer.stalled_servers);
+        add_new(&mut self.firewall_matches, answer.firewall_matches);
+    }
+
     /// The present value of a setting, by its name for sysctl(8).
     pub fn sysctl(&self, name: &str) -> Option<u64> {
         Some(self.settings.iter().find(|of| of.sysctl() == name)?.value)

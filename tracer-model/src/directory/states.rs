@@ -4,6 +4,18 @@ use std::net::{IpAddr, SocketAddr};
 
 use serde::{Deserialize, Serialize};
 
+/// A pod, or a node.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Host {
+    /// `None` for the node itself.
+    pub pod: Option<String>,
+    /// Its node.
+    pub node: String,
+    /// Empty for a pod that uses those of its node.
+    pub addresses: Vec<IpAddr>,
+}
+
 /// A pod. The exits of its containers are a list of their own.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
@@ -174,7 +186,7 @@ pub struct Endpoints {
     pub is_global: bool,
     /// The pod and the node at the addresses of the first ready endpoints.
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub hosts: Vec<super::Host>,
+    pub hosts: Vec<Host>,
 }
 
 impl Endpoints {

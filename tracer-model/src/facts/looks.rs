@@ -9,8 +9,6 @@ use std::{
 
 use serde::{Deserialize, Serialize};
 
-use super::NodeFacts;
-
 /// Most targets of one request.
 pub const MOST_LOOKS: usize = 32;
 
@@ -143,25 +141,6 @@ impl HostListener {
         (own.port(), self.udp) == (to.port(), target.udp)
             && (own.ip() == to.ip() || own.ip().is_unspecified() && (own.is_ipv6() || to.is_ipv4()))
     }
-}
-
-impl NodeFacts {
-    /// Adds the answer to a request for looks.
-    pub fn add_looks(&mut self, answer: Self) {
-        let is_new = |old: &Look| answer.looks.iter().all(|new| new.target != old.target);
-        self.looks.retain(is_new);
-        self.looks.extend(answer.looks);
-        add_new(&mut self.host_listeners, answer.host_listeners);
-        // The judge takes the first fact that fits. Those from the time of the failures come before these.
-        add_new(&mut self.closed_ports, answer.closed_ports);
-        add_new(&mut self.stalled_servers, answer.stalled_servers);
-        add_new(&mut self.firewall_matches, answer.firewall_matches);
-    }
-}
-
-fn add_new<T: PartialEq>(known: &mut Vec<T>, mut more: Vec<T>) {
-    more.retain(|fact| !known.contains(fact));
-    known.append(&mut more);
 }
 
 #[cfg(test)]

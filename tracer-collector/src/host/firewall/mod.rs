@@ -1,6 +1,7 @@
 //! Finds the rule that drops a packet: reads the rules of the agent's network namespace, and follows the packet through
 //! them. Nothing here changes a rule.
 
+mod culprits;
 pub mod edits;
 mod legacy;
 mod nftables;
