@@ -61,7 +61,7 @@ pub fn all(is_udp: bool) -> io::Result<Vec<Listener>> {
             header,
             attributes: Vec::new(),
         };
-        // An answer's structure is longer than that of the request, at whose length it is split.
+        // Each answer is split at the length of the request, but its fixed part is longer.
         let read = |start: &[u8], rest: &[u8]| {
             let (end, attributes) = rest.split_at_checked(ANSWER - REQUEST)?;
             Listener::parse(&[start, end].concat(), attributes)

@@ -317,7 +317,7 @@ impl<'a> Index<'a> {
             let is_source = calls.explain_cluster_names(main.symptom);
             let fits = match is_lookup {
                 true if is_source || calls.explain_lookups(main.symptom) => true,
-                // Other calls do not keep a DNS server from answering, only from being ready.
+                // Its remaining calls can only keep a DNS server from being ready.
                 true => began_together && main.symptom.unready_pod().is_some(),
                 false => main
                     .symptom

@@ -331,7 +331,7 @@ fn block(verdict: &Verdict, finding: &Finding, in_full: bool, limits: &Limits) -
     text
 }
 
-/// `shop/web ok > node1 BROKEN`. A hop whose name is not known has its role.
+/// `shop/web ok > node1 BROKEN`. A hop without a known name shows its role.
 fn path(finding: &Finding) -> String {
     let (mut steps, client, route) = (finding.path.clone(), finding.client, finding.route.as_ref());
     let has_two_nodes = steps.iter().any(|step| step.hop == Hop::ServerNode);

@@ -66,7 +66,7 @@ fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanat
     Some(explanation)
 }
 
-/// The cause for calls whose dropped packets `node` has followed through its rules, although no symptom there shows them.
+/// Blames the rule that `node` has found for a dropped packet. This needs no symptom on that node.
 pub fn of_match<'a>(node: &'a str, found: &'a FirewallMatch) -> Option<Explanation<'a>> {
     let [rule] = &found.rules[..] else {
         return None;

@@ -179,7 +179,7 @@ impl Directory {
         self.find(called.ip(), span, asker)
     }
 
-    /// Like [`Self::find_called`], for a question that somebody asks now.
+    /// Like [`Self::find_called`], but for the present moment.
     pub fn find_now(&self, called: SocketAddr) -> Name {
         let now = SystemTime::now();
         self.find_called(called, Span { from: now, to: now }, &Owner::other(), false)
