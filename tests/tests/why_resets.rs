@@ -190,6 +190,46 @@ fn an_http_request_of_any_size_is_lost_if_the_server_has_just_closed(
     }
 }
 
+/// The requests are as short as a goodbye, as in MQTT. One client sends its next request after the close, and the other a goodbye.
+#[test]
+fn a_short_request_after_a_close_is_lost_if_it_repeats_the_earlier_ones() {
+    const REQUEST: usize = 14;
+    replay(
+        ["busy", "leaving", "broker"],
+        |case, [busy, leaving, broker]| {
+            let listener = broker.listen(1883, 8);
+            // The pauses are the input of this test. The agent counts a close at once if it follows an answer within 100 ms.
+            let pause = |ms| std::thread::sleep(Duration::from_millis(ms));
+            let send_after_close = |client: &Host, last: usize, before_close: u64| {
+                let mut stream = client.hold(1, broker.at(1883)).remove(0);
+                let (mut accepted, _) = listener.accept().expect("the client has connected");
+                for ms in [300, 50, 50, 50, before_close] {
+                    stream.write_all(&[1; REQUEST]).expect("it is open");
+                    accepted
+                        .read_exact(&mut [0; REQUEST])
+                        .expect("the request arrives");
+                    accepted.write_all(&[1; 4]).expect("it is open");
+                    stream.read_exact(&mut [0; 4]).expect("the answer arrives");
+                    pause(ms);
+                }
+                drop(accepted);
+                assert_eq!(stream.read(&mut [0]).ok(), Some(0), "the lab failed");
+                stream
+                    .write_all(&vec![1; last])
+                    .expect("it is not reset yet");
+            };
+            case.repeat_until_alarm(busy, || {
+                for before_close in [0, 150] {
+                    send_after_close(busy, REQUEST, before_close);
+                    send_after_close(leaving, REQUEST + 10, before_close);
+                }
+            });
+            case.expect(busy, &["without an answer", &broker.name]);
+            case.expect_fine(leaving);
+        },
+    );
+}
+
 /// Both clients pause between two requests. One connection is reset in a shorter pause, and the other only in a longer one.
 #[test]
 fn a_reset_between_two_requests_counts_only_if_the_connection_was_in_use() {

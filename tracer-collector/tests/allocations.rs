@@ -195,9 +195,9 @@ fn an_event_of_a_known_pod_takes_nothing_from_the_allocator() {
         assert!(told.is_none_or(|told| *told == name), "{line}");
     }
     let held = BYTES.load(Relaxed) - before;
-    // 10,000 failures and 2,000 protocol errors.
+    // 10,000 failures, 1,000 that a flood has displaced, and 2,000 protocol errors.
     assert!(
-        held < 12_000 * 540,
+        held < 13_000 * 540,
         "{held} bytes for the events that are held"
     );
     eprintln!("{held} bytes are held");

@@ -80,7 +80,7 @@ pub mod flag {
     pub const SETTLED: u32 = 1 << 22;
     /// The request is sent again and again.
     pub const UNACKNOWLEDGED: u32 = 1 << 23;
-    /// A header shows that the client's last data needs an answer.
+    /// The client's last data needs an answer: a header shows that, or it repeats a request after the server's close.
     pub const ASKS: u32 = 1 << 24;
     /// The only reply to the first request was taken for a session ticket of TLS, and may have been the answer.
     pub const UNSURE: u32 = 1 << 25;

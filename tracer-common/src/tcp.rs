@@ -413,7 +413,8 @@ pub struct Dialogue {
     /// See [`crate::exchange::flag`].
     pub flags: u32,
     /// For how long it had been idle before the request without an answer, milliseconds; 0 for its first request.
-    pub reused_ms: u32,
+    /// See `longest_pause_ms` if no request waits.
+    pub pause_ms: u32,
     /// [`crate::flow::Flow::idle_close_ms`].
     pub idle_close_ms: u32,
     /// [`crate::ending::Ending`], if it has ended.
@@ -430,7 +431,7 @@ pub struct Dialogue {
     pub protocol: u8,
     /// For TLS: [`crate::protocol::Step`].
     pub step: u8,
-    /// [`crate::exchange::Exchange::longest_pause`], if no request waits. `reused_ms` is then the time since the last data.
+    /// [`crate::exchange::Exchange::longest_pause`], if no request waits. `pause_ms` is then the time since the last data.
     pub longest_pause_ms: u16,
 }
 

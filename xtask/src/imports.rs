@@ -98,21 +98,14 @@ const DIAGNOSIS: &[&str] = &[
     "verdict::calls verdict::finding verdict::proof",
     "verdict::route",
     "judge",
-    "link::objects link::protocol_errors",
-    "link::chain",
-    "link::upstream",
     "link",
-    "causes expected",
-    "locate causes::choose",
-    // The witnesses and causes of several nodes start from the faults that each node has found by itself.
-    "link::fault",
-    "link::merge",
-    "causes::diagnoses causes::proposals",
-    "causes::sensitivity causes::states",
-    "causes::explanation causes::plugin",
-    "symptoms causes::command evidence::cluster",
+    "expected",
+    "causes",
+    "locate",
+    "symptoms",
     "evidence",
-    "evidence::drop_reasons locate::hop causes::command::line render::nodes thresholds words",
+    // The table of drop reasons names programs.
+    "causes::command::line thresholds words",
 ];
 
 /// Crates that must build on macOS and Windows, and stay free of Kubernetes and the terminal.

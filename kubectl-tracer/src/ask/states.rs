@@ -1,7 +1,7 @@
 //! Reads what Kubernetes says about the objects on the paths of failing calls, with the user's rights.
 
 use futures_util::future::join_all;
-use tracer_diagnosis::locate::involved::Involved;
+use tracer_diagnosis::link::involved::Involved;
 use tracer_model::directory::{Corefile, Directory, PortOwner, ServerBlock};
 
 use super::{declared, reader::Reader};

@@ -10,7 +10,7 @@ use std::time::{Duration, SystemTime};
 use anyhow::{Context as _, Result};
 use tracer_diagnosis::{
     causes::explanation::UNKNOWN,
-    locate::hop::Hop,
+    evidence::hop::Hop,
     notice::{Name, Target},
 };
 

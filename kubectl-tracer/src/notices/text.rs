@@ -1,7 +1,6 @@
 //! The answer from Events for people, in the layout of a verdict.
 
 use tracer_diagnosis::{
-    causes,
     verdict::finding::Weight,
     words::{counted, list, moment, span},
 };
@@ -56,7 +55,7 @@ impl Answer {
             &printable(&self.next),
             "\n",
         ]);
-        let known = causes::ids();
+        let known = tracer_diagnosis::judge::cause_ids();
         if let Some(id) = self.findings.iter().find_map(|of| known.get(&*of.cause)) {
             out.extend(["more: kubectl tracer explain ", id, "\n"]);
         }

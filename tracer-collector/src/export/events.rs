@@ -8,12 +8,22 @@ use std::{
 };
 
 use tokio::sync::watch;
-use tracer_model::event::Event;
+use tracer_model::{event::Event, owner::Owner};
 
 /// Events held for `--since`, and for slow readers.
 const HELD: usize = 10_000;
 /// Protocol errors that are held, in addition to [`HELD`].
 const HELD_ERRORS: usize = 2_000;
+/// Events that are held after a flood has displaced them, in addition to [`HELD`].
+const HELD_DISPLACED: usize = 1_000;
+/// Only a pod with at most so many held events gets places among them. The pod with the flood has enough newer ones.
+const QUIET_POD: usize = HELD / 20;
+/// A verdict needs no older event.
+const NEEDED_FOR: Duration = Duration::from_mins(3);
+/// The places of the queues in [`Held::queues`].
+const DISPLACED: usize = 0;
+const FAILURES: usize = 1;
+const ERRORS: usize = 2;
 /// Events that a reader takes at once: about 50 kB.
 const BATCH: usize = 128;
 
@@ -26,12 +36,33 @@ pub struct Hub {
 }
 
 struct Held {
-    /// Failures of the network, and protocol errors. Neither displaces the other.
-    queues: [Queue; 2],
+    /// Failures of the network and protocol errors do not displace each other.
+    queues: [Queue; 3],
+    /// How many events each pod has in the queue [`FAILURES`].
+    counts: foldhash::HashMap<Arc<Owner>, usize>,
     /// True if a reader has found nothing new, and may be waiting.
     is_awaited: bool,
     /// The uids of pods that were replaced under the same name.
     replaced: BTreeSet<String>,
+}
+
+impl Held {
+    fn push_failure(&mut self, at: Instant, event: Event) {
+        *self.counts.entry(event.pod.clone()).or_default() += 1;
+        let Some((then, oldest)) = self.queues[FAILURES].push(at, event) else {
+            return;
+        };
+        let left = self.counts.get_mut(&oldest.pod).map_or(0, |count| {
+            *count -= 1;
+            *count
+        });
+        if left == 0 {
+            self.counts.remove(&oldest.pod);
+        }
+        if left < QUIET_POD && at.duration_since(then) < NEEDED_FOR {
+            self.queues[DISPLACED].push(then, oldest);
+        }
+    }
 }
 
 struct Queue {
@@ -51,12 +82,13 @@ impl Queue {
         }
     }
 
-    fn push(&mut self, at: Instant, event: Event) {
-        if self.events.len() == self.limit {
-            self.events.pop_front();
-            self.first += 1;
-        }
+    /// Returns the event that had to go.
+    fn push(&mut self, at: Instant, event: Event) -> Option<(Instant, Event)> {
+        let is_full = self.events.len() == self.limit;
+        let oldest = self.events.pop_front_if(|_| is_full);
+        self.first += u64::from(is_full);
         self.events.push_back((at, event));
+        oldest
     }
 
     fn next(&self) -> u64 {
@@ -68,7 +100,8 @@ impl Default for Hub {
     fn default() -> Self {
         Self {
             held: Mutex::new(Held {
-                queues: [HELD, HELD_ERRORS].map(Queue::new),
+                queues: [HELD_DISPLACED, HELD, HELD_ERRORS].map(Queue::new),
+                counts: foldhash::HashMap::default(),
                 is_awaited: false,
                 replaced: BTreeSet::new(),
             }),
@@ -86,7 +119,11 @@ impl Hub {
     pub fn publish(&self, at: Instant, mut event: Event) {
         let mut held = self.held();
         mark(&mut event, &held.replaced);
-        held.queues[usize::from(event.details.is_protocol_error())].push(at, event);
+        if event.details.is_protocol_error() {
+            held.queues[ERRORS].push(at, event);
+        } else {
+            held.push_failure(at, event);
+        }
         if std::mem::take(&mut held.is_awaited) {
             self.news.send_replace(());
         }
@@ -94,7 +131,7 @@ impl Hub {
 
     /// How many events it has published, without protocol errors.
     pub fn published(&self) -> u64 {
-        self.held().queues[0].next()
+        self.held().queues[FAILURES].next()
     }
 
     /// Sets [`Event::pod_replaced`] in the held and the future events of the pods with these uids.
@@ -125,15 +162,20 @@ impl Hub {
         let from = since.and_then(|since| Instant::now().checked_sub(since));
         // The events are not strictly in order, because some waited for their pod's name.
         let is_young = |(at, _): &(Instant, Event)| from.is_none_or(|from| *at >= from);
-        let cursor = |queue: &Queue| {
+        let cursor = |(place, queue): (usize, &Queue)| {
             let first = since.and_then(|_| queue.events.iter().position(is_young));
             Cursor {
                 next: first.map_or(queue.next(), |first| queue.first + first as u64),
                 now: queue.next(),
+                end: if place == DISPLACED {
+                    queue.next()
+                } else {
+                    u64::MAX
+                },
             }
         };
         Follower {
-            cursors: held.queues.iter().map(cursor).collect(),
+            cursors: held.queues.iter().enumerate().map(cursor).collect(),
             from,
             news: self.news.subscribe(),
             hub: Arc::clone(self),
@@ -160,6 +202,8 @@ struct Cursor {
     next: u64,
     /// The number of the first event after the reader connected.
     now: u64,
+    /// The number of the first event that it does not read. It has had its chance at those that are displaced later.
+    end: u64,
 }
 
 /// The next events of a reader.
@@ -200,7 +244,7 @@ impl Follower {
         let mut held = self.hub.held();
         let (mut missed, mut seen) = (0, 0);
         for (cursor, queue) in self.cursors.iter_mut().zip(&held.queues) {
-            missed += queue.first.saturating_sub(cursor.next);
+            missed += queue.first.min(cursor.end).saturating_sub(cursor.next);
             cursor.next = cursor.next.max(queue.first);
         }
         while seen < BATCH {
@@ -208,6 +252,7 @@ impl Follower {
                 .cursors
                 .iter_mut()
                 .zip(&held.queues)
+                .filter(|(cursor, _)| cursor.next < cursor.end)
                 .filter_map(|(cursor, queue)| {
                     Some((
                         queue.events.get((cursor.next - queue.first) as usize)?,
@@ -234,14 +279,19 @@ impl Follower {
     pub fn skip_all(&mut self) -> u64 {
         let held = self.hub.held();
         let all = self.cursors.iter_mut().zip(&held.queues);
-        all.map(|(cursor, queue)| queue.next() - std::mem::replace(&mut cursor.next, queue.next()))
-            .sum()
+        all.map(|(cursor, queue)| {
+            queue
+                .next()
+                .min(cursor.end)
+                .saturating_sub(std::mem::replace(&mut cursor.next, queue.next()))
+        })
+        .sum()
     }
 
     /// Leaves out protocol errors, which raise no alarm.
     #[must_use]
     pub fn without_protocol_errors(mut self) -> Self {
-        self.cursors.truncate(1);
+        self.cursors.truncate(ERRORS);
         self
     }
 
@@ -319,6 +369,31 @@ pub(crate) mod tests {
         assert_eq!(read(&mut all), (HELD as u64, HELD_ERRORS + 1));
         assert_eq!(read(&mut alarms), (0, 1));
         assert_eq!(alarms.again(Duration::MAX).past(), 1);
+    }
+
+    #[test]
+    fn one_pods_flood_does_not_displace_the_events_of_another() {
+        let hub = Arc::new(Hub::default());
+        let quiet: Event =
+            serde_json::from_str(r#"{"kind":"drop","pod":{"namespace":"shop","name":"db"}}"#)
+                .unwrap();
+        let (flood, mut live) = (event(), hub.follow(None));
+        for number in 0..3 * HELD {
+            hub.publish(
+                Instant::now(),
+                if number % 1000 == 0 { &quiet } else { &flood }.clone(),
+            );
+            assert_eq!(read(&mut live), (0, 1));
+        }
+        let mut held = 0;
+        hub.look_back(Duration::MAX, |event| {
+            held += usize::from(event.pod == quiet.pod)
+        });
+        assert_eq!(held, 30);
+        let mut late = hub.follow(Some(Duration::MAX));
+        assert_eq!(late.past(), HELD + 20);
+        assert_eq!(read(&mut late), (0, HELD + 20));
+        assert_eq!(live.skip_all(), 0);
     }
 
     #[test]

@@ -43,7 +43,8 @@ pub fn details(record: &Failure, reasons: &Reasons) -> Details {
     let is_stateless = outcome == Outcome::Reset
         && record.dialogue.flags & (STATELESS | flag::CLOSING | flag::AFTER_CLOSE) == STATELESS;
     let is_late_request = record.dialogue.flags & (LATE | flag::SERVER) == LATE
-        && record.dialogue.protocol == Protocol::Http as u8;
+        && (record.dialogue.protocol == Protocol::Http as u8
+            || record.dialogue.flags & flag::WAITING == 0);
     let connection = Connection {
         source: at(ends.source, ends.source_port).into(),
         destination: at(ends.destination, ends.destination_port).into(),
@@ -91,7 +92,7 @@ fn dialogue(raw: &tcp::Dialogue, stateless_reset: bool) -> Option<Dialogue> {
     let ending = Ending::ALL.get(usize::from(raw.ending)).copied();
     let protocol = Protocol::of(raw.protocol).filter(|detected| *detected != Protocol::Unknown);
     let longest_pause_ms = NonZeroU16::new(raw.longest_pause_ms);
-    let reused_seconds = seconds(raw.reused_ms).filter(|_| longest_pause_ms.is_none());
+    let reused_seconds = seconds(raw.pause_ms).filter(|_| longest_pause_ms.is_none());
     Some(Dialogue {
         answers: Some(raw.answers),
         protocol,
@@ -116,9 +117,8 @@ fn dialogue(raw: &tcp::Dialogue, stateless_reset: bool) -> Option<Dialogue> {
         unaccepted: has(flag::UNACCEPTED),
         reused_seconds,
         idle_close_seconds: reused_seconds.and(seconds(raw.idle_close_ms)),
-        quiet_ms: longest_pause_ms.and(NonZeroU16::new(
-            raw.reused_ms.try_into().unwrap_or(u16::MAX),
-        )),
+        quiet_ms: longest_pause_ms
+            .and(NonZeroU16::new(raw.pause_ms.try_into().unwrap_or(u16::MAX))),
         longest_pause_ms,
     })
 }

@@ -1,7 +1,7 @@
 //! Decides how a connection has ended, and whether an open one has stalled.
 
 use super::{
-    EARLY, Exchange, PROMPT_MS,
+    EARLY, Exchange, PROMPT_MS, RELIABLE,
     flag::{
         ABORTED, ADOPTED, ANNOUNCED, ASKS, BLOCKED, BY_SERVER, CANCELLED, CLOSING, CROWDED, ENDED,
         FRAMED, GOODBYE, GREETED, HOLE, LATE, LONE, MORE, POLLS, REACTED, SERVER, SHORT,
@@ -171,9 +171,19 @@ impl Exchange {
         self.has(WAITING) || is_opaque && !self.has(FRAMED)
     }
 
+    /// True if data of the client is its next request, however short: it is as long as the last one, each of which got an answer,
+    /// and it comes after a usual pause.
+    #[inline(always)]
+    pub(super) const fn repeats_request(&self, len: u32, now: u32) -> bool {
+        self.flags & (BY_SERVER | WAITING | FRAMED) == BY_SERVER
+            && len == self.request
+            && self.streak >= RELIABLE
+            && since(now, self.active_at) <= 2 * self.longest_pause as u32
+    }
+
     /// Notes a segment after the outcome was counted.
     #[inline(always)]
-    pub const fn note_late(&mut self, is_of_server: bool, len: u32) {
+    pub const fn note_late(&mut self, is_of_server: bool, len: u32, now: u32) {
         let may_be_alerts = self.reader.is(Protocol::Tls) || self.is_blind();
         let is_goodbye = len
             <= if may_be_alerts {
@@ -184,6 +194,8 @@ impl Exchange {
         if is_of_server {
             // More is a late answer.
             self.flags |= (is_goodbye && self.turns != 0) as u32 * REACTED;
+        } else if self.repeats_request(len, now) {
+            self.flags |= LATE | ASKS;
         } else {
             self.flags |= !is_goodbye as u32 * LATE;
         }

@@ -67,6 +67,9 @@ impl Exchange {
     #[inline(always)]
     const fn client_sends(&mut self, role: Role, len: u32, now: u32) {
         if self.flags & (WAITING | SHORT) != WAITING {
+            if self.repeats_request(len, now) {
+                self.flags |= ASKS;
+            }
             (self.request, self.burst, self.bursts) = (0, 0, 1);
             (self.asked_at, self.before_at) = (now, self.active_at);
             let pause = since(now, self.active_at);

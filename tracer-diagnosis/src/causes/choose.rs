@@ -44,7 +44,7 @@ pub fn choose<'a>(
 mod tests {
     use super::*;
     use crate::causes::explanation::{Blame, Description};
-    use crate::locate::hop::Hop;
+    use crate::evidence::hop::Hop;
 
     fn observed(id: &'static str) -> Explanation<'static> {
         Explanation::observed(id, Hop::ServerPod, Blame::Elsewhere, |_| {

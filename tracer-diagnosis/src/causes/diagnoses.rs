@@ -18,8 +18,8 @@ use tracer_model::{
 use super::explanation::{Blame, Explained, Explanation, PORT_CLOSED, UNKNOWN};
 use super::proposals::{Place, Proposed};
 use crate::evidence::drop_reasons::WithoutClient;
+use crate::evidence::hop::Hop;
 use crate::evidence::index::MultiIndex;
-use crate::locate::hop::Hop;
 use crate::symptoms::{Symptom, What};
 use crate::thresholds::FEW;
 
@@ -72,6 +72,33 @@ impl Seen<'_> {
             }
             _ => Rule::ClientsFail,
         }
+    }
+}
+
+/// Symptoms that their node takes for one fault. The causes that compare nodes get these from the judge.
+pub struct LocalFault<'a> {
+    /// The most important first. Not empty.
+    pub seen: Vec<Seen<'a>>,
+    /// How many failed, of all kinds.
+    pub failed: u64,
+    /// True if its failures have stopped.
+    pub is_over: bool,
+}
+
+impl<'a> LocalFault<'a> {
+    /// The most important symptom.
+    pub fn main(&self) -> &'a Symptom<'a> {
+        self.seen[0].symptom
+    }
+
+    /// The cause.
+    pub fn cause(&self) -> &'a Explanation<'a> {
+        self.seen[0].cause
+    }
+
+    /// All symptoms.
+    pub fn symptoms(&self) -> impl Iterator<Item = &'a Symptom<'a>> {
+        self.seen.iter().map(|seen| seen.symptom)
     }
 }
 

@@ -19,9 +19,9 @@ use tracer_model::{
 
 use super::command::Command;
 use crate::evidence::drop_reasons::WithoutClient;
+use crate::evidence::hop::Hop;
 use crate::evidence::traffic::errors::Errors;
 use crate::evidence::{Evidence, Failure};
-use crate::locate::hop::Hop;
 use crate::symptoms::{Symptom, What, excuse::Excuse};
 use crate::thresholds::FEW;
 use crate::words::{clock, counted, list};
@@ -31,6 +31,9 @@ pub const UNKNOWN: &str = "unknown";
 
 /// The family of the causes for which packets reach a pod that has no socket for them.
 pub const PORT_CLOSED: &str = "port-closed";
+
+/// The excuses for a server that is away for a moment. A killed container may explain why it was.
+pub const BRIEFLY_AWAY: [&str; 3] = ["server-restart", "brief-failure", "pod-starting"];
 
 /// The causes that know nothing about a name but that it has no address.
 pub const VAGUE_NAMES: [&str; 2] = ["name-not-found", "many-names-not-found"];

@@ -113,7 +113,6 @@ pub use self::server_pod::cpu_bursts::throttling_note;
 use self::veto::is_possible;
 use crate::evidence::Evidence;
 use crate::evidence::drop_reasons::MEANINGS;
-use crate::expected;
 use crate::symptoms::Symptom;
 
 /// The most specific first. That decides between two observations, or two inferences: see [`choose`].
@@ -182,12 +181,11 @@ const CAUSES: &[Cause] = &[
     name::search_list::CAUSE,
 ];
 
-/// All ids that a finding may have.
-pub fn ids() -> BTreeSet<&'static str> {
+/// The ids of all causes.
+pub(crate) fn ids() -> BTreeSet<&'static str> {
     let of_drops = MEANINGS.iter().filter_map(|of| Some(of.cause.as_ref()?.id));
     let own = CAUSES.iter().flat_map(|cause| cause.ids).copied();
-    own.chain(expected::ids())
-        .chain(of_drops)
+    own.chain(of_drops)
         .chain(kubernetes::IDS)
         .chain(lost::IDS)
         .chain(outside::IDS)

@@ -8,8 +8,8 @@ use tracer_model::trace::Direction;
 
 use crate::causes::explanation::{Certainty, Explanation, PORT_CLOSED, hop_of_drop};
 use crate::evidence::Evidence;
+use crate::evidence::hop::Hop;
 use crate::evidence::trace::Place;
-use crate::locate::hop::Hop;
 use crate::symptoms::{Symptom, What};
 
 /// What is known of a hop.

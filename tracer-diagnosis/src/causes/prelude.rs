@@ -12,8 +12,8 @@ pub use crate::causes::explanation::{
     blame_of_filter, figures, hop_of_drop,
 };
 pub(crate) use crate::causes::plugin;
+pub use crate::evidence::hop::Hop;
 pub use crate::evidence::{Events, Evidence, Failure};
-pub use crate::locate::hop::Hop;
 pub use crate::symptoms::{Symptom, What};
 pub use crate::thresholds::is_most;
 pub use tracer_model::event::{DropReason, FailureKind};

@@ -1,15 +1,17 @@
 //! How much must fail to be a finding. Somebody who asks about a pod, a workload or a Service has usually just seen it fail,
 //! perhaps only once and by hand. So such a question raises the sensitivity. Nothing that raises an alarm by itself does.
 
-use tracer_model::event::{DropReason, Signal};
-use tracer_model::flow::Flow;
+use tracer_model::event::DropReason;
 use tracer_model::owner::OwnerRef;
 use tracer_model::question::Scope;
 
 use crate::causes::explanation::{Blame, Certainty, Explanation};
 use crate::evidence::{Evidence, Failure, refusals::was_ending};
-use crate::symptoms::{Symptom, What};
-use crate::thresholds::{AGENT_NOTICES, FEW, RESTART_GRACE, SMALL_SHARE, ratio};
+use crate::symptoms::{
+    Symptom, What,
+    count::{is_every_try, is_large_share},
+};
+use crate::thresholds::{AGENT_NOTICES, FEW, RESTART_GRACE};
 use crate::words::seconds_between;
 
 /// How much must fail.
@@ -89,16 +91,6 @@ fn is_rollout(evidence: &Evidence, symptom: &Symptom) -> bool {
     })
 }
 
-/// True if the failures are 1 % of the client's calls to this server.
-pub fn is_large_share(evidence: &Evidence, symptom: &Symptom) -> bool {
-    Tries::of(evidence, symptom).is_some_and(|of| ratio(symptom.failed, of.calls) >= SMALL_SHARE)
-}
-
-/// True if no call of this client to this server has worked in the window.
-pub fn is_every_try(evidence: &Evidence, symptom: &Symptom) -> bool {
-    Tries::of(evidence, symptom).is_some_and(|of| of.connections <= symptom.failed)
-}
-
 /// True for a few tries, none of which has worked since. That somebody stops trying by hand does not show a repair.
 pub fn was_given_up(evidence: &Evidence, symptom: &Symptom) -> bool {
     let Some(last) = symptom.packet().filter(|_| symptom.what == What::Packets) else {
@@ -113,70 +105,4 @@ pub fn was_given_up(evidence: &Evidence, symptom: &Symptom) -> bool {
         is_same && flow.traffic.idle_seconds < evidence.counters.age(last.time)
     });
     last.opens && !has_worked && !evidence.callers.is_monitor(last)
-}
-
-/// All that a client has tried at a server in the window, failures included.
-struct Tries {
-    connections: u64,
-    /// More if connections carry several requests.
-    calls: u64,
-}
-
-impl Tries {
-    fn of(evidence: &Evidence, symptom: &Symptom) -> Option<Self> {
-        Self::of_flows(evidence, symptom).or_else(|| Self::of_pod(evidence, symptom))
-    }
-
-    fn of_flows(evidence: &Evidence, symptom: &Symptom) -> Option<Self> {
-        let flows = evidence.counters.snapshot.flows.as_ref()?;
-        let called = symptom
-            .called
-            .filter(|_| symptom.lookup_cause().is_none())?;
-        let is_between_ends = |flow: &&Flow| match flow.called() {
-            Some(to) => to == called && !symptom.is_server_end,
-            None if symptom.is_server_end => flow.address == called.ip(),
-            None => {
-                symptom.pod == symptom.server_pod
-                    && flow.port == called.port()
-                    && symptom
-                        .events
-                        .iter()
-                        .any(|of| of.destination.is_some_and(|at| at.ip() == flow.address))
-            }
-        };
-        let own = flows.iter().filter(|of| Some(&*of.pod) == symptom.pod);
-        // A failed connect has no flow.
-        let mut connections = if symptom.is_call() { symptom.failed } else { 0 };
-        let mut answers: u64 = 0;
-        for Flow { traffic, .. } in own.filter(is_between_ends) {
-            connections = connections
-                .saturating_add(traffic.ended())
-                .saturating_add(traffic.open);
-            answers = answers.saturating_add(traffic.answers);
-        }
-        (connections > 0).then_some(Self {
-            connections,
-            calls: connections.max(answers),
-        })
-    }
-
-    /// An upper limit: the client's calls to all servers.
-    fn of_pod(evidence: &Evidence, symptom: &Symptom) -> Option<Self> {
-        let is_client =
-            !symptom.is_server_end && (symptom.is_call() || symptom.pod != symptom.server_pod);
-        let signal = symptom
-            .lookup_cause()
-            .map_or(Signal::Connect, |_| Signal::Dns);
-        let figures = evidence
-            .counters
-            .figures(Some(symptom.pod.filter(|_| is_client)?))?;
-        let counted = figures.recent_attempts.get(signal.name()).copied();
-        let calls = counted
-            .max(symptom.episode.map(|of| of.recent_attempts))
-            .filter(|calls| *calls > 0)?;
-        Some(Self {
-            connections: calls,
-            calls,
-        })
-    }
 }

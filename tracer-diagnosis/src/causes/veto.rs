@@ -3,8 +3,8 @@
 use super::explanation::{Blame, Explanation};
 use super::network::next_node;
 use super::path::{State, state};
+use crate::evidence::hop::Hop;
 use crate::evidence::{Evidence, drop_reasons::WRONG_MAC, trace::End};
-use crate::locate::hop::Hop;
 use crate::symptoms::{Group, Symptom};
 
 /// False for an inference that contradicts a trace or the contrast, or that is about a node or the network which the calls are

@@ -98,7 +98,12 @@ impl<'a> Lives<'a> {
         self.by_name.get(pod).map_or(&[], Vec::as_slice)
     }
 
-    /// The creation of the latest pod with this name, if an earlier one may have had it. Deleted pods are soon forgotten, but the
+    /// The creation of the latest pod with this name.
+    pub fn created(&self, pod: &str) -> Option<SystemTime> {
+        Some(self.all(pod).last()?.created)
+    }
+
+    /// The same, if an earlier one may have had it. Deleted pods are soon forgotten, but the
     /// members of a StatefulSet have its Service.
     pub fn recreated(&self, pod: &str) -> Option<SystemTime> {
         let (life, earlier) = self.all(pod).split_last()?;

@@ -11,6 +11,7 @@ pub mod drop_reasons;
 pub mod drops;
 pub mod events;
 pub mod failure;
+pub mod hop;
 pub mod idle;
 pub mod index;
 pub mod invalid;

@@ -24,14 +24,14 @@ use crate::thresholds::{
 };
 use crate::words::{parse_time, seconds_between};
 
-/// Why refusals are no fault, the most certain first.
+/// What has become of a server that was away, the most certain first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Routine {
+pub enum Stage {
     /// The pod ended at that time.
     Ended,
     /// The server accepts connections again.
     Back,
-    /// They began less than [`RESTART_GRACE`] ago, so one of the others may still follow.
+    /// It has not been away for long, so one of the others may still follow.
     Undecided,
 }
 
@@ -39,7 +39,7 @@ pub enum Routine {
 #[derive(Debug)]
 pub struct Refusals<'a> {
     /// Servers towards which nothing else fails.
-    routine: Index<SocketAddr, Routine>,
+    routine: Index<SocketAddr, Stage>,
     /// By the address that was called.
     called: Index<&'a SocketAddr, Refused<'a>>,
     /// The first and the last refusal of the latest series, also before the window: by client, server and its pod.
@@ -103,7 +103,7 @@ impl<'a> Refusals<'a> {
         }
         servers.retain(|_, pods| pods.values().flatten().any(|f| counters.may_count(f.time)));
         let routine = servers.iter().filter_map(|(server, pods)| {
-            let routine = pods.values().try_fold(Routine::Ended, |worst, of_pod| {
+            let routine = pods.values().try_fold(Stage::Ended, |worst, of_pod| {
                 Some(worst.max(node.routine(of_pod)?))
             });
             Some((*server, routine?))
@@ -116,7 +116,7 @@ impl<'a> Refusals<'a> {
     }
 
     /// Why the failed connects to this server are no fault, if they are none.
-    pub fn routine(&self, server: SocketAddr) -> Option<Routine> {
+    pub fn routine(&self, server: SocketAddr) -> Option<Stage> {
         self.routine.get(&server).copied()
     }
 
@@ -124,7 +124,7 @@ impl<'a> Refusals<'a> {
     pub fn undecided(&self) -> impl Iterator<Item = SocketAddr> {
         self.routine
             .iter()
-            .filter_map(|(server, why)| (*why == Routine::Undecided).then_some(*server))
+            .filter_map(|(server, why)| (*why == Stage::Undecided).then_some(*server))
     }
 
     /// The first and the last refusal of the window at this address, of any client and any pod behind it.
@@ -173,9 +173,9 @@ struct Node<'a> {
 
 impl Node<'_> {
     /// Judges the failed connects to one port of one pod, oldest first.
-    fn routine(&self, attempts: &Events) -> Option<Routine> {
+    fn routine(&self, attempts: &Events) -> Option<Stage> {
         let bursts = attempts.bursts(BURST_PAUSE);
-        let (mut worst, mut refused) = (Routine::Ended, 0);
+        let (mut worst, mut refused) = (Stage::Ended, 0);
         for burst in bursts.filter(|burst| burst.iter().any(|f| self.counters.may_count(f.time))) {
             refused += burst.total();
             // A client that gets no answer at all calls an address that was gone before.
@@ -184,14 +184,14 @@ impl Node<'_> {
             }
             match (worst, self.burst(&burst)?) {
                 // A server that is down again and again is not healthy.
-                (Routine::Back, Routine::Back) => return None,
+                (Stage::Back, Stage::Back) => return None,
                 (_, routine) => worst = worst.max(routine),
             }
         }
         Some(worst)
     }
 
-    fn burst(&self, burst: &Events) -> Option<Routine> {
+    fn burst(&self, burst: &Events) -> Option<Stage> {
         let counters = self.counters;
         let (first, last) = (burst.first()?, burst.last()?);
         let dead = last.asked().find_map(|asked| counters.dead(asked));
@@ -200,7 +200,7 @@ impl Node<'_> {
             return None;
         }
         if burst.iter().all(|failure| was_ending(counters, failure)) {
-            return Some(Routine::Ended);
+            return Some(Stage::Ended);
         }
         // If all connects of a client fail, nothing shows that it ever reached the server.
         let only_fails = |f: &&Failure| {
@@ -220,7 +220,7 @@ impl Node<'_> {
         let own = dead.filter(|dead| dead.last_owner.as_deref() == first.last_owner.as_deref());
         let age = counters.age(first.time).max(own.map_or(0.0, dead_for));
         if age < RESTART_GRACE + counters.snapshot.read_age_seconds {
-            return Some(Routine::Undecided);
+            return Some(Stage::Undecided);
         }
         let has_answered =
             dead.is_none_or(|dead| dead_for(dead) < counters.age(last.time) - BURST_PAUSE / 2.0);
@@ -228,7 +228,7 @@ impl Node<'_> {
         (has_answered
             && burst.total() >= PATTERN as u64
             && seconds_between(first.time, last.time) < RESTART_GRACE)
-            .then_some(Routine::Back)
+            .then_some(Stage::Back)
     }
 }
 

@@ -7,7 +7,7 @@ use tracer_common::tcp::REQUEST;
 use tracer_model::event::LONG_POLL;
 
 use crate::causes::prelude::*;
-use crate::causes::sensitivity::is_large_share;
+use crate::symptoms::count::is_large_share;
 use crate::thresholds::{
     ANSWERS_PER_UNANSWERED, CLOSED_TOGETHER, EARLIER_ANSWERS, FEW, RELIABLE_ANSWERS,
     SHORTEST_TIMEOUT,
@@ -50,6 +50,7 @@ fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanat
     let answers_others = answered
         >= doubtful * ANSWERS_PER_UNANSWERED[usize::from(!is_long && !has_exited)]
         || answered >= doubtful && doubtful < FEW;
+    let is_served = is_served(evidence, symptom);
     let (id, headline, why) = if has_exited && is_together {
         (
             EXITED,
@@ -64,7 +65,9 @@ fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanat
         )
     } else if is_alive
         && answered_before(last) == 0
-        && !symptom.mostly(|event| event.dialogue.requested && is_timeout(event))
+        && !symptom.mostly(|event| {
+            event.dialogue.requested && (is_timeout(event) || !is_poll(event) && !is_served)
+        })
     {
         (
             ONE_WAY,
@@ -115,6 +118,17 @@ pub fn may_be_timeouts(evidence: &Evidence, symptom: &Symptom, cause: &Explanati
             || dialogue.turns == Some(0) && answered_before(of) > 0 && !of.circumstances.exited
     };
     symptom.mostly(|of| wants_answer(of) && is_timeout(of)) && is_large_share(evidence, symptom)
+}
+
+/// True if this port answers the client, at any address. A hedged request may always lose at the same replica.
+fn is_served(evidence: &Evidence, symptom: &Symptom) -> bool {
+    let port = |address: Option<std::net::SocketAddr>| address.map(|address| address.port());
+    let mut flows = evidence.counters.snapshot.flows.iter().flatten();
+    flows.any(|flow| {
+        Some(&*flow.pod) == symptom.pod
+            && port(flow.called()) == port(symptom.called)
+            && flow.traffic.answers > 0
+    })
 }
 
 fn is_timeout(event: &Failure) -> bool {

@@ -7,18 +7,26 @@ use tracer_model::{
 
 use super::node::explain_symptoms;
 use crate::causes::{
-    diagnoses::Diagnoses, explanation::Explained, kubernetes::Objects, lost, outside,
-    proposals::Proposed, remote, same_calls, sensitivity::Sensitivity,
+    diagnoses::{Diagnoses, LocalFault, Seen},
+    explanation::Explained,
+    kubernetes::Objects,
+    lost, outside,
+    proposals::Proposed,
+    remote::{
+        self,
+        witness::{Witnesses, may_fail_others},
+    },
+    same_calls,
+    sensitivity::Sensitivity,
 };
 use crate::evidence::Evidence;
 use crate::evidence::cluster::{Cluster, Node};
-use crate::expected::lifecycle::stuck_starts;
-use crate::link::merge::merge;
-use crate::locate::{
-    contrast,
-    locator::Locator,
-    witness::{Witnesses, may_fail_others},
+use crate::expected::away::stuck_starts;
+use crate::link::{
+    fault::{Scale, faults},
+    merge::merge,
 };
+use crate::locate::{contrast, locator::Locator};
 use crate::symptoms::{self, Symptom};
 
 /// The symptoms of all nodes with their causes, in the order of the nodes.
@@ -49,7 +57,9 @@ pub(super) fn diagnose<T>(
     let routine = routine_drops(cluster, &locator, sensitivity);
     let witnesses = witnesses(cluster, &routine);
     let objects = Objects::of(cluster, &local);
-    let proposed = remote::explain(cluster, &local, &witnesses)
+    let faults = (cluster.nodes.iter().zip(&local))
+        .map(|(node, own)| local_faults(node.evidence, own.node(), Scale::EachPod));
+    let proposed = remote::explain(cluster, &local, faults, &witnesses)
         .then(|so_far| objects.explain(&local, so_far))
         .then(|so_far| lost::explain(&local, so_far))
         .then(|so_far| outside::explain(cluster.directory(), &local, so_far))
@@ -157,9 +167,21 @@ fn routine_drops<'a>(
 fn witnesses<'a>(cluster: &Cluster<'a>, nodes: &'a [(Node<'a>, Diagnoses<'a>)]) -> Witnesses<'a> {
     let mut witnesses = Witnesses::default();
     for (node, diagnoses) in nodes {
-        witnesses.add(cluster, *node, diagnoses);
+        let faults = local_faults(node.evidence, diagnoses.all().collect(), Scale::Node);
+        witnesses.add(cluster, *node, faults);
     }
     witnesses
+}
+
+fn local_faults<'a>(evidence: &Evidence, seen: Vec<Seen<'a>>, scale: Scale) -> Vec<LocalFault<'a>> {
+    let faults = faults(evidence, seen, scale).into_iter();
+    faults
+        .map(|fault| LocalFault {
+            is_over: fault.is_over(&evidence.counters),
+            failed: fault.failed,
+            seen: fault.seen,
+        })
+        .collect()
 }
 
 /// The diagnoses of each node with these proposals. `None` for a node without any.

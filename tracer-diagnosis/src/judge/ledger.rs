@@ -21,10 +21,10 @@ use super::question::Question;
 use crate::causes::diagnoses::{Diagnoses, Seen};
 use crate::causes::explanation::Blame;
 use crate::evidence::cluster::{Cluster, Node};
-use crate::evidence::traffic::errors;
+use crate::evidence::traffic::{Connections, errors};
 use crate::evidence::{Events, Evidence, Failure};
 use crate::link::{chain::Chain, fault::Weight};
-use crate::symptoms::{Symptom, What, excuse::Excuse};
+use crate::symptoms::{Symptom, What, count::Count, excuse::Excuse};
 use crate::thresholds::{FEW, are_many, is_most, ratio};
 
 /// The other end of a pod's calls.
@@ -108,21 +108,10 @@ impl Row {
         }
     }
 
-    fn count_flow(&mut self, Flow { traffic, .. }: &Flow) {
-        let errors = errors::total(&traffic.errors);
-        // A failed handshake may be in both counts.
-        let unserved = traffic.failed().max(errors).saturating_add(traffic.waiting);
-        let served = (traffic.answers.saturating_sub(errors))
-            .max(traffic.connections().saturating_sub(unserved));
-        add(&mut self.served, served);
-        add(&mut self.seen, served.saturating_add(unserved));
-        add(&mut self.attempts, traffic.connections());
-    }
-
-    /// Books what no finding and no excuse covers. If the question is not about the caller, that may have failed at another server.
-    fn close(&mut self, is_caller: bool) {
+    /// Books what no finding and no excuse covers. Unless the question is about the whole row, that may have failed at another server.
+    fn close(&mut self, is_asked: bool) {
         let rest = self.rest();
-        if are_many(rest, self.seen) && !is_caller {
+        if are_many(rest, self.seen) && !is_asked {
             self.seen -= rest;
         } else if are_many(rest, self.seen) {
             self.unexplained = rest;
@@ -168,6 +157,7 @@ impl<'a> Ledger<'a> {
         for (node, diagnoses) in cluster.nodes.iter().zip(diagnoses) {
             let shown = shown.remove(node.name).unwrap_or_default();
             let mut sorter = Sorter {
+                connections: &cluster.connections,
                 question,
                 node: *node,
                 rows: BTreeMap::new(),
@@ -177,7 +167,11 @@ impl<'a> Ledger<'a> {
             sorter.add_counters();
             for (&(name, pod, peer), sources) in &sorter.rows {
                 let mut row = sources.row(node.evidence, pod, peer);
-                row.close(sorter.is_caller(pod));
+                // A client may fail by its own fault, which is no finding about its server.
+                let is_covered = sources.symptoms.iter().all(|(_, column)| column.is_some());
+                row.close(
+                    sorter.is_caller(pod) || is_covered && sorter.is_asked((name, pod, peer)),
+                );
                 rows.push(((name, pod, peer), row));
             }
         }
@@ -225,7 +219,9 @@ fn ends<'a>(node: Node<'a>, symptom: &Symptom<'a>) -> Option<Ends<'a>> {
         _ if symptom.is_slow() => return None,
         // The client counts the same requests.
         What::Established(Outcome::Unread) => return None,
-        What::Established(_) if symptom.is_server_end => Peer::Client(symptom.called?.ip()),
+        _ if symptom.is_server_end && symptom.what != What::State => {
+            Peer::Client(symptom.called?.ip())
+        }
         What::Established(_) => Peer::Server(symptom.called),
         What::Unresolved => Peer::Dns,
         _ if symptom.lookup_cause().is_some() => Peer::Dns,
@@ -250,6 +246,7 @@ fn column(Seen { symptom, cause, .. }: Seen, weight: Option<Weight>) -> Option<C
 
 /// Sorts the evidence of one node into rows.
 struct Sorter<'a, 'q> {
+    connections: &'q Connections<'a>,
     question: &'q Question<'q>,
     node: Node<'a>,
     rows: BTreeMap<Ends<'a>, Sources<'a>>,
@@ -263,6 +260,12 @@ impl<'a> Sorter<'a, '_> {
         scope.has_node(self.node.name) || scope.has_pod(pod) && scope.service().is_none() && is_here
     }
 
+    /// True if the question is about either end.
+    fn is_asked(&self, (_, pod, peer): Ends) -> bool {
+        self.is_caller(pod)
+            || matches!(peer, Peer::Server(Some(called)) if self.connections.leads_to_subject(called))
+    }
+
     /// `shown`: those that are in findings, with the weights of those.
     fn add_symptoms(&mut self, diagnoses: &'a Diagnoses<'a>, shown: &[(Seen<'a>, Weight)]) {
         let mut known = HashSet::new();
@@ -274,7 +277,7 @@ impl<'a> Sorter<'a, '_> {
             else {
                 continue;
             };
-            let is_own = symptom.is_own_call() && self.is_caller(ends.1);
+            let is_own = symptom.is_own_call() && self.is_asked(ends);
             if weight.is_some() || is_own {
                 let earlier = self
                     .question
@@ -312,7 +315,7 @@ impl<'a> Sorter<'a, '_> {
             );
             // For a question about a node or the cluster, the agents send only the flows of pods with failures.
             let is_sent = self.question.scope.has_pod(pod) || flow.traffic.failed() > 0;
-            if server.is_some() && is_sent && self.is_caller(pod) || self.rows.contains_key(&ends) {
+            if server.is_some() && is_sent && self.is_asked(ends) || self.rows.contains_key(&ends) {
                 self.rows.entry(ends).or_default().flows.push(flow);
             }
         }
@@ -368,34 +371,18 @@ impl<'a> Sorter<'a, '_> {
 impl Sources<'_> {
     /// The row with only `seen` and `served`.
     fn totals(&self) -> Row {
-        let (served, uncovered) = self.counted;
-        let sum = |is_wanted: fn(&Symptom) -> bool| {
-            let own = self
-                .symptoms
-                .iter()
-                .filter(|(symptom, _)| is_wanted(symptom));
-            own.map(|(symptom, _)| symptom.failed)
-                .fold(0, u64::saturating_add)
-        };
-        let mut row = Row::default();
-        self.flows.iter().for_each(|flow| row.count_flow(flow));
-        // The flows lack connections that are still open, and requests that were sent after the close.
-        let lost =
-            sum(|symptom| matches!(symptom.what, What::Established(_)) && symptom.errors.is_none());
-        // A failed handshake is also a closed connection.
-        let errors = sum(|symptom| symptom.errors.is_some());
-        row.seen = row.seen.max(row.served.saturating_add(lost.max(errors)));
-        // Lookups and failed connects have no flow.
-        for count in [
+        let symptoms: Vec<_> = self.symptoms.iter().map(|(symptom, _)| *symptom).collect();
+        let Count {
+            seen,
             served,
-            uncovered,
-            sum(|symptom| !matches!(symptom.what, What::Established(_))),
-        ] {
-            add(&mut row.seen, count);
-            add(&mut row.attempts, count);
+            attempts,
+        } = Count::of(&self.flows, &symptoms, self.counted);
+        Row {
+            seen,
+            served,
+            attempts,
+            ..Row::default()
         }
-        add(&mut row.served, served);
-        row
     }
 
     fn row(&self, evidence: &Evidence, pod: &str, peer: Peer) -> Row {

@@ -23,6 +23,11 @@ use crate::link::chain::{self, Chain};
 use crate::link::upstream::{self, Upstream};
 use crate::link::{incident::Incident, protocol_errors::ProtocolErrors};
 
+/// All ids that a finding may have.
+pub fn cause_ids() -> std::collections::BTreeSet<&'static str> {
+    crate::expected::ids().chain(crate::causes::ids()).collect()
+}
+
 /// All that is decided.
 pub struct Judgement<'a> {
     /// The state of the subject.

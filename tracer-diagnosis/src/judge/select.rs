@@ -85,13 +85,20 @@ fn parts<'a>(
         ),
         None => (diagnoses.scope(scope), Scale::EachPod),
     };
-    if !node.evidence.endpoints.is_empty() {
+    if scope.is_specific() {
         let known: HashSet<usize> = seen.iter().map(|seen| seen.place).collect();
         let served = diagnoses.all().filter(|seen| {
             let symptom = seen.symptom;
-            node.evidence.is_endpoint(symptom.server)
-                && !symptom.is_own_call()
-                && !known.contains(&seen.place)
+            let is_for_subject = if symptom.is_own_call() {
+                // Only events have the name of the server.
+                symptom.events.is_empty()
+                    && symptom
+                        .called
+                        .is_some_and(|called| cluster.connections.leads_to_subject(called))
+            } else {
+                node.evidence.is_endpoint(symptom.server)
+            };
+            is_for_subject && !known.contains(&seen.place)
         });
         let served = served.map(|seen| diagnoses.asked(seen.place));
         seen.extend(served.filter(|seen| seen.counts_if_asked));

@@ -19,8 +19,8 @@ pub use self::{onset::failing_calls, share::attempts_since_first_failure};
 use super::merge::{join_missing_names, merge};
 use crate::causes::diagnoses::Seen;
 use crate::causes::explanation::{Blame, Certainty, Explanation, UNKNOWN};
+use crate::evidence::hop::Hop;
 use crate::evidence::{Evidence, counters::Counters};
-use crate::locate::hop::Hop;
 use crate::symptoms::{Symptom, What};
 use crate::thresholds::{CLIENTS_STOPPED, FEW, SMALL_SHARE, ratio};
 

@@ -127,7 +127,7 @@ fn lacks_details(evidence: &Evidence, seen: &Seen) -> bool {
     let lacks_drops =
         cause.id == UNKNOWN && evidence.drops.has_gaps && symptom.lookup_cause().is_none();
     cause.blame > Blame::Undecided
-        && (symptom.is_call() && symptom.events.is_empty() || lacks_drops)
+        && (symptom.is_call() && !symptom.is_server_end && symptom.events.is_empty() || lacks_drops)
 }
 
 /// In a flood, some pods have counts but no events. Such a symptom joins those of the same kind that have details, if they

@@ -10,6 +10,7 @@ pub mod chain;
 pub(crate) mod changes;
 pub mod fault;
 pub mod incident;
+pub mod involved;
 pub mod merge;
 pub(crate) mod objects;
 mod overload;

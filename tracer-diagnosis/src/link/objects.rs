@@ -5,10 +5,10 @@ use std::collections::HashSet;
 use crate::causes::diagnoses::Seen;
 use crate::causes::kubernetes::{BadState, unready_workload};
 use crate::evidence::cluster::{Cluster, Node};
+use crate::evidence::hop::Hop;
 use crate::link::fault::{Scale, Weight, faults};
 use crate::link::incident::Part;
-use crate::locate::hop::Hop;
-use crate::locate::involved::Involved;
+use crate::link::involved::Involved;
 
 /// The states that concern the subject. `asked`: its failing calls.
 pub fn parts<'a>(

@@ -5,7 +5,8 @@ use std::net::SocketAddr;
 
 use super::{fault::Weight, incident::Incident};
 use crate::causes::diagnoses::Seen;
-use crate::causes::explanation::{Blame, PORT_CLOSED, UNKNOWN};
+use crate::causes::explanation::{Blame, PORT_CLOSED, UNKNOWN, VAGUE_NAMES};
+use crate::evidence::failure::DNS_PORT;
 use crate::symptoms::Symptom;
 use crate::thresholds::{MOST_CANDIDATES, SMALL_SHARE, ratio};
 
@@ -65,7 +66,11 @@ pub(super) fn effects(incidents: &[Incident]) -> Vec<(usize, usize)> {
                 symptom.pod.is_some_and(|pod| servers.contains(pod)),
                 |called| called == service,
             );
-            is_there && (is_at_replica || SHORTAGES.contains(&cause.id))
+            // A search that loses a query ends with the NXDOMAIN for its previous name, whichever name it is for.
+            let is_cut_search = cause.id == VAGUE_NAMES[1]
+                && service.port() == DNS_PORT
+                && clients.contains(&symptom.pod);
+            is_cut_search || is_there && (is_at_replica || SHORTAGES.contains(&cause.id))
         };
         // In a flood, a few calls fail in any way, and lose their events.
         let is_stray = |Seen { symptom, cause, .. }: Seen| {

@@ -10,12 +10,12 @@ use tracer_model::{
 };
 
 use crate::causes::diagnoses::Seen;
+use crate::causes::remote::witness::fails_all_clients;
 use crate::evidence::cluster::{Cluster, Node};
 use crate::evidence::failure::median_wait;
 use crate::evidence::traffic::{Connections, servers::Server};
 use crate::link::fault::Weight;
 use crate::link::incident::Incident;
-use crate::locate::witness::fails_all_clients;
 use crate::symptoms::{Symptom, What};
 use crate::thresholds::{
     CALLS_PER_ANSWER, FAILED_WITHOUT_WAITING, MOST_CALLS_PER_ANSWER, NEARLY_ALL, PATTERN,

@@ -114,6 +114,9 @@ fn start<'a>(node: &'a str, symptom: &Symptom<'a>) -> Option<Start<'a>> {
     let called = symptom.called.or_else(|| symptom.missing_name?.server);
     let class = match (symptom.counted(), symptom.missing_name) {
         (Some(FailureKind::Unanswered), _) => return Some((node, pod, None, Class::Waits)),
+        (Some(FailureKind::Dns(dns::Cause::Server)), _) if symptom.is_server_end => {
+            return Some((node, pod, None, Class::Errors));
+        }
         (Some(FailureKind::Dns(dns::Cause::Server)), _) => Class::Errors,
         (Some(FailureKind::Dns(_) | FailureKind::Slow(_)), _) if symptom.lacks_answer() => {
             Class::Waits

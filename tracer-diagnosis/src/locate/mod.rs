@@ -2,7 +2,7 @@
 //!
 //! - [`route`] finds the caller, the translations and the server.
 //! - [`traced`] gives a symptom the place at which a trace has seen its packets end.
-//! - [`witness`] finds the same calls in the evidence of other nodes, by their form in [`calls`].
+//! - [`calls`] gives calls a form in which two nodes can compare them.
 //! - [`contrast`] finds the smallest group that fails while the rest works.
 //! - [`lookups`] follows a lookup to the server that first fails it.
 //! - [`next_hops`] checks the neighbour entries on the way.
@@ -10,8 +10,6 @@
 pub mod calls;
 pub mod client;
 pub mod contrast;
-pub mod hop;
-pub mod involved;
 pub mod locator;
 pub mod lookups;
 pub mod next_hops;
@@ -19,4 +17,3 @@ mod rate;
 pub mod route;
 mod tally;
 pub mod traced;
-pub mod witness;

@@ -11,8 +11,8 @@ use tracer_model::{
     neighbours::{EntryState, Interface, NextHop},
 };
 
-use super::hop::Hop;
 use crate::evidence::Failure;
+use crate::evidence::hop::Hop;
 use crate::evidence::{cluster::Node, trace::Stop};
 use crate::symptoms::bad_hop::{BadHop, Filter, HopFault, HopOwner};
 use crate::symptoms::{Symptom, What};

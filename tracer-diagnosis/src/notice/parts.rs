@@ -6,7 +6,7 @@ use serde::{Deserialize, Deserializer, Serialize, de::DeserializeOwned};
 use serde_json::Value;
 
 use super::name::Name;
-use crate::{link::fault::Weight, locate::hop::Hop};
+use crate::{evidence::hop::Hop, link::fault::Weight};
 
 /// Most items of each list.
 pub const MOST: usize = 4;

@@ -20,8 +20,8 @@ use crate::{
         explanation::{Case, Certainty, PORT_CLOSED},
     },
     evidence::Evidence,
+    evidence::hop::Hop,
     link::fault::{Fault, Weight},
-    locate::hop::Hop,
     symptoms::{Symptom, What},
 };
 

@@ -1,7 +1,6 @@
 //! The headline of each cause in a notice. `words` fills in the parts in braces.
 
 use self::Extent::{AllServers, EachServer};
-use crate::causes;
 
 /// What one fault with a cause covers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -152,7 +151,7 @@ const TITLES: &[(&str, Extent, &str)] = &[
 pub(super) fn of(cause: &str) -> String {
     match TITLES.iter().find(|(id, ..)| *id == cause) {
         Some((.., title)) => (*title).to_owned(),
-        None if causes::ids().contains(cause) => cause.replace('-', " "),
+        None if crate::judge::cause_ids().contains(cause) => cause.replace('-', " "),
         None => "calls fail for a cause that this version does not know".to_owned(),
     }
 }
@@ -168,7 +167,7 @@ mod tests {
 
     #[test]
     fn every_title_belongs_to_a_cause() {
-        let ids = causes::ids();
+        let ids = crate::judge::cause_ids();
         for (id, ..) in TITLES {
             assert!(ids.contains(id), "{id}");
         }

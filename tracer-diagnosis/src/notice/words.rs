@@ -4,7 +4,7 @@ use super::{
     parts::{Detail, Failed, Hit, MOST, Notice, Target},
     titles,
 };
-use crate::locate::hop::Hop;
+use crate::evidence::hop::Hop;
 use crate::words::{capital, counted, list, seconds};
 
 impl Notice {

@@ -12,6 +12,7 @@ use crate::causes::diagnoses::Seen;
 use crate::causes::explanation::{Blame, Case, Certainty};
 use crate::causes::path::{State, span};
 use crate::evidence::cluster::Cluster;
+use crate::evidence::hop::Hop;
 use crate::evidence::traffic::replicas::Outlier;
 use crate::judge::Question;
 use crate::link::chain::{Chain, Effect, Link};
@@ -20,7 +21,6 @@ use crate::link::incident::{Incident, Part};
 use crate::link::upstream::Failing;
 use crate::locate::calls::Calls;
 use crate::locate::client::{self, Client, Hosts};
-use crate::locate::hop::Hop;
 use crate::symptoms::Symptom;
 use crate::verdict::finding::{self, Finding, OutsideCaller};
 use crate::words::{count, counted, list, seconds_between};
@@ -193,6 +193,9 @@ pub(super) fn of_incident<'a>(incident: &Incident<'a>, context: &Context<'a>) ->
                 .seen()
                 .filter_map(|(_, of)| of.symptom.contrast.as_ref()),
         );
+    }
+    if let Some(trace) = &mut finding.trace {
+        trace.lines.extend(super::trace::other_losses(incident));
     }
     finding.last = incident.parts.iter().filter_map(|of| of.fault.last()).max();
     // The fault has one start, whichever of its pods is asked for.

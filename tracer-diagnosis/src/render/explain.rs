@@ -74,7 +74,7 @@ fn without_markup(markdown: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::causes::ids;
+    use crate::judge::cause_ids as ids;
 
     #[test]
     fn every_cause_is_explained_without_markup() {

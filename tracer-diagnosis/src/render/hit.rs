@@ -56,6 +56,11 @@ pub(super) fn hit(evidence: &Evidence, tally: &Tally, earlier: Option<&Tally>) -
     let clause = match tally.unit {
         Unit::FailedLookups => format!("{} failed{}{}", lookups(), to("at"), names(tally)),
         Unit::DnsErrors => format!("{} got an error{}{}", lookups(), to("from"), names(tally)),
+        Unit::ServedErrors => format!(
+            "{who} answered at least {}{} with an error",
+            counted(tally.failed, "query", "queries"),
+            to("from")
+        ),
         Unit::Unresolved => {
             let is_incomplete = tally.symptoms().any(|of| of.is_sampled);
             format!(

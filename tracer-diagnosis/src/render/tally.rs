@@ -20,6 +20,8 @@ pub(super) enum Unit {
     FailedLookups,
     /// Lookups that were answered with an error.
     DnsErrors,
+    /// The same in the sample of their server.
+    ServedErrors,
     /// Lookups of applications that got no address.
     Unresolved,
     SlowLookups,
@@ -46,6 +48,7 @@ impl Unit {
         Some(match self {
             Self::FailedLookups => "lookups_failed".into(),
             Self::DnsErrors => "lookups_with_error".into(),
+            Self::ServedErrors => "queries_with_error".into(),
             Self::Unresolved => "lookups_without_address".into(),
             Self::SlowLookups => "lookups_slow".into(),
             Self::Connects(result) => format!("connects_{}", result.name()),
@@ -72,6 +75,7 @@ impl Unit {
             };
         }
         match symptom.what {
+            What::Counted(FailureKind::Dns(_)) if symptom.is_server_end => Self::ServedErrors,
             What::Counted(FailureKind::Dns(dns::Cause::Server)) => Self::DnsErrors,
             What::Counted(FailureKind::Dns(_)) => Self::FailedLookups,
             What::Counted(FailureKind::Slow(_)) => Self::SlowLookups,

@@ -9,7 +9,8 @@ use tracer_model::{
 use crate::causes::explanation::{Case, Explanation, UNKNOWN};
 use crate::causes::lost::{self, words};
 use crate::causes::outside;
-use crate::evidence::trace::{Stop, Traced};
+use crate::evidence::trace::{End, Stop, Traced};
+use crate::link::incident::Incident;
 use crate::symptoms::Symptom;
 use crate::verdict::finding::TraceReport;
 use crate::words::{counted, parse_time};
@@ -142,6 +143,35 @@ pub(super) fn report(case: &Case, explanation: &Explanation) -> Option<TraceRepo
             )
         }));
     Some(report)
+}
+
+/// All losses between two nodes are one finding, which describes the first. This has a line for each other direction: of the
+/// call, or of the link. A firewall may have a rule for each.
+pub(super) fn other_losses(incident: &Incident) -> Vec<String> {
+    let mut known = std::collections::HashSet::new();
+    let mut link = None;
+    let lines = incident.seen().filter_map(|(node, seen)| {
+        let loss = seen.symptom.loss()?;
+        let (End::NotArrived(to), last) = (loss.place.end, loss.place.last()) else {
+            return None;
+        };
+        let ends = (to.min(last.node()), to.max(last.node()));
+        (*link.get_or_insert(ends) == ends && known.insert((to, last.way().direction.name()))).then(
+            || {
+                let symptoms = [seen.symptom];
+                let case = Case {
+                    is_over: incident.is_over(),
+                    ..Case::of(node.evidence, &symptoms)
+                };
+                format!(
+                    "{} too: {}",
+                    words::headline(&case, loss),
+                    words::amount(loss)
+                )
+            },
+        )
+    });
+    lines.skip(1).collect()
 }
 
 /// What a timeline keeps of a symptom's trace.

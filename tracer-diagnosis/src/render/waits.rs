@@ -4,9 +4,9 @@ use tracer_model::flow::{Side, Traffic};
 
 use super::traffic;
 use crate::causes::explanation::UNKNOWN;
+use crate::evidence::hop::Hop;
 use crate::evidence::traffic::Connections;
 use crate::link::incident::Incident;
-use crate::locate::hop::Hop;
 use crate::thresholds::{CALLS_PER_ANSWER, NOTABLE_WAIT, PATTERN, ratio};
 
 pub(super) fn line(incident: &Incident, connections: &Connections) -> Option<String> {

@@ -8,7 +8,7 @@ use tracer_model::{
 };
 
 use crate::evidence::Failure;
-use crate::locate::hop::Hop;
+use crate::evidence::hop::Hop;
 
 /// That entry, and what is wrong with it.
 #[derive(Clone, Debug)]

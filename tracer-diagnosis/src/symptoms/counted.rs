@@ -224,6 +224,10 @@ fn add_dead_endpoint<'a>(evidence: &'a Evidence, symptom: &mut Symptom<'a>) {
     symptom.dead = asked.find_map(|asked| counters.dead_for(pod, asked));
     if let Some(dead) = symptom.dead {
         symptom.rule = Rule::DeadEndpoint;
+        symptom.pod_created = evidence
+            .lives
+            .created(pod)
+            .filter(|_| !symptom.is_pod_replaced);
         let owner = dead.last_owner.as_deref().filter(|owner| !owner.is_empty());
         let owner = owner.filter(|_| dead.owner_gone_since.is_none());
         symptom.server_pod = symptom.server_pod.or(owner);

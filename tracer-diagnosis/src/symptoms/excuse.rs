@@ -27,7 +27,7 @@ pub enum Excuse {
     ServerShutdown,
     /// The client waited as long as for a long poll.
     LongPoll,
-    /// The client left sooner than a timeout ends.
+    /// The client left sooner than most timeouts end, and the server answers its other requests.
     QuickCancel,
     /// The application answered with an error that is no finding.
     ErrorAnswer,
@@ -105,7 +105,7 @@ impl Excuse {
         match (ending, traffic.gave_up_seconds.unwrap_or_default()) {
             (Ending::CutOff, _) => Some(Self::IdleClose),
             (Ending::Closed | Ending::GivenUp, _) if !has_requests => Some(Self::NoAnswerNeeded),
-            (Ending::GivenUp, ..SHORTEST_TIMEOUT) => Some(Self::QuickCancel),
+            (Ending::GivenUp, ..SHORTEST_TIMEOUT) if traffic.answers > 0 => Some(Self::QuickCancel),
             (Ending::GivenUp, LONG_POLL..) => Some(Self::LongPoll),
             _ => None,
         }

@@ -1,6 +1,7 @@
 //! Groups the failures of a node into symptoms. Nothing here looks for a cause.
 
 pub mod bad_hop;
+pub mod count;
 mod counted;
 mod ended;
 pub mod errors;
@@ -40,6 +41,7 @@ fn collect<'a>(evidence: &'a Evidence, requests: Requests) -> Vec<Symptom<'a>> {
     symptoms.extend(invalid::symptoms(evidence, &symptoms));
     symptoms.extend(without_events::of_clients(evidence));
     symptoms.extend(without_events::of_servers(evidence, &symptoms));
+    symptoms.extend(without_events::of_dns_servers(evidence));
     let packets = packets::symptoms(evidence, &symptoms, requests);
     symptoms.extend(packets);
     symptoms

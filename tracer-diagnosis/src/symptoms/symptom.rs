@@ -6,6 +6,7 @@ use std::rc::Rc;
 use std::time::SystemTime;
 
 use tracer_common::{dns, tcp::Outcome};
+use tracer_model::facts::NameForm;
 use tracer_model::owner::OwnerRef;
 use tracer_model::{
     event::{DropReason, FailureKind, Peer, ServiceState},
@@ -88,6 +89,8 @@ pub struct Symptom<'a> {
     pub is_sampled: bool,
     /// The pod's attempts, if the server has answered nobody since its last failure.
     pub dead: Option<&'a DeadEndpoint>,
+    /// When `pod` was created, if it is new and `dead` is set. The address may have been dead before.
+    pub pod_created: Option<SystemTime>,
     /// Why this node dropped the packets, if it did.
     pub dropped: Option<Dropped<'a>>,
     /// The name that has no address, unless it is hidden or one of many.
@@ -121,6 +124,7 @@ impl<'a> Symptom<'a> {
             pod,
             is_pod_replaced: false,
             missing_name: None,
+            pod_created: None,
             called: None,
             server: None,
             server_pod: None,
@@ -519,6 +523,19 @@ impl<'a> Symptom<'a> {
         self.what != What::Packets || self.pod.is_some_and(is_sender)
     }
 
+    /// `NS/NAME` of the pod that a missing name would stand for, if it were a pod's: `NAME`, `NAME.NS`, or more of a Service's name.
+    pub fn named_pod(&self) -> Option<String> {
+        let fact = self
+            .missing_name
+            .filter(|of| of.form != NameForm::Outside && of.form != NameForm::Probe)?;
+        let mut labels = fact.qname.split('.');
+        let name = labels.next()?;
+        let namespace = labels
+            .next()
+            .or(fact.pod.split_once('/').map(|(namespace, _)| namespace))?;
+        Some(format!("{namespace}/{name}"))
+    }
+
     /// True if only the flows of its server show it.
     pub fn is_from_flows(&self) -> bool {
         self.is_server_end && self.events.is_empty() && self.what != What::State
@@ -547,6 +564,7 @@ impl<'a> Symptom<'a> {
                 .filter(|own| seconds_between(since, *own) > waited + BEGAN_TOGETHER)
                 .unwrap_or(since)
         });
+        let counted = counted.and_then(|since| self.pod_created.max(Some(since)));
         let recorded = self.events.first().map(|f| f.began());
         counted
             .into_iter()

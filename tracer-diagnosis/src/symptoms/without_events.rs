@@ -1,10 +1,12 @@
-//! Failed connections that appear in the flows but have no events.
+//! Failed calls that appear in the flows or the samples of queries, but have no events.
 
 use std::collections::{BTreeMap, HashSet};
 use std::time::{Duration, SystemTime};
 
-use tracer_common::{ending::Ending, tcp::Outcome};
+use tracer_common::{dns, ending::Ending, tcp::Outcome};
 use tracer_model::{
+    event::FailureKind,
+    facts::QueryResult,
     flow::{Flow, Side},
     rule::Rule,
 };
@@ -103,6 +105,66 @@ pub(super) fn of_servers<'a>(evidence: &'a Evidence, known: &[Symptom]) -> Vec<S
         })
     };
     flows.filter_map(symptom).collect()
+}
+
+/// DNS servers that answer a remote client with errors. As in [`of_servers`], that client may be outside the cluster.
+pub(super) fn of_dns_servers<'a>(evidence: &'a Evidence) -> Vec<Symptom<'a>> {
+    let mut symptoms = Vec::new();
+    for sample in evidence
+        .facts()
+        .names
+        .queries
+        .iter()
+        .filter(|sample| sample.side == Side::Server)
+    {
+        let (mut errors, mut all) = (BTreeMap::<_, u64>::new(), 0_u64);
+        for group in &sample.groups {
+            all = all.saturating_add(group.count);
+            if let (
+                Some(client),
+                QueryResult::Servfail | QueryResult::Refused | QueryResult::Error,
+            ) = (group.peer, group.result)
+            {
+                let count = errors.entry(client).or_default();
+                *count = count.saturating_add(group.count);
+            }
+        }
+        errors.retain(|client, _| !client.is_loopback() && evidence.owner(*client).is_none());
+        if !are_many(errors.values().copied().fold(0, u64::saturating_add), all) {
+            continue;
+        }
+        let seconds = sample.loads.iter().flat_map(|load| &load.seconds);
+        let failing = seconds
+            .filter(|[.., failed]| *failed > 0)
+            .filter_map(|[second, ..]| {
+                SystemTime::UNIX_EPOCH.checked_add(Duration::from_secs(*second))
+            });
+        let failing = failing.filter(|time| *time <= evidence.counters.now);
+        let period = failing
+            .clone()
+            .min()
+            .zip(failing.max())
+            .map(|(first, last)| Period {
+                first,
+                last,
+                is_over: false,
+            });
+        symptoms.extend(errors.into_iter().map(|(client, failed)| Symptom {
+            called: Some((client, 0).into()),
+            server: Some((client, 0).into()),
+            is_server_end: true,
+            is_below_threshold: true,
+            is_start_unknown: true,
+            failed,
+            period,
+            ..Symptom::new(
+                What::Counted(FailureKind::Dns(dns::Cause::Server)),
+                Rule::DnsKilledElsewhere,
+                Some(&sample.pod),
+            )
+        }));
+    }
+    symptoms
 }
 
 /// When such failures began at the port of this flow. The agent has that time for the whole pod, so it counts only if most of

@@ -6,7 +6,7 @@ use std::collections::HashSet;
 use tracer_model::history::{PathChange, Ties};
 
 use super::join::Member;
-use crate::locate::hop::Hop;
+use crate::evidence::hop::Hop;
 
 /// Most changes that a story lists.
 const MOST: usize = 5;

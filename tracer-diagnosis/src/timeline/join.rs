@@ -17,8 +17,8 @@ use std::time::{Duration, SystemTime};
 use tracer_model::history::{Change, Course, Entry, PodCourse, Severity, Ties};
 
 use super::history::PastFinding;
+use crate::evidence::hop::Hop;
 use crate::link::merge::Sets;
-use crate::locate::hop::Hop;
 use crate::thresholds::{CAUSE_LAGS, EFFECT_FOLLOWS, LONGEST_FLAP};
 use crate::words::seconds_between;
 

@@ -13,9 +13,9 @@ use super::route::RouteReport;
 use crate::causes::command::Command;
 use crate::causes::explanation::{Certainty, UNKNOWN};
 use crate::causes::path::Step;
+use crate::evidence::hop::Hop;
 pub use crate::link::fault::Weight;
 use crate::locate::client::Client;
-use crate::locate::hop::Hop;
 use crate::words::rfc3339;
 
 /// One fault.

@@ -5,7 +5,7 @@ use std::net::{IpAddr, SocketAddr};
 use schemars::JsonSchema;
 use serde::Serialize;
 
-use crate::locate::hop::Hop;
+use crate::evidence::hop::Hop;
 use crate::symptoms::route::{End, Role, Route};
 
 /// How the calls are meant to travel.

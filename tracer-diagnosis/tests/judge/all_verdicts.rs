@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, fmt::Write as _, fs::File, sync::LazyLock};
 
 use serde_json::json;
 use tracer_diagnosis::{
-    Answers, Health, Verdict, causes,
+    Answers, Health, Verdict,
     query::{
         node_recording,
         saved::{self, Evidence},
@@ -134,7 +134,7 @@ fn every_cause_has_a_recording() {
     let findings = verdicts.flat_map(|(_, verdict)| &verdict.findings);
     let found: BTreeSet<&str> = findings.map(|finding| finding.cause).collect();
     let differ: Vec<_> = found
-        .symmetric_difference(&causes::ids())
+        .symmetric_difference(&tracer_diagnosis::judge::cause_ids())
         .copied()
         .collect();
     assert_eq!(differ, [""; 0]);

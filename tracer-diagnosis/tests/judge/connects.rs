@@ -1,7 +1,7 @@
 //! Connections that fail, and what only looks like a cause.
 
 use serde_json::Value;
-use tracer_diagnosis::locate::hop::Hop;
+use tracer_diagnosis::evidence::hop::Hop;
 use tracer_model::snapshot::DeadEndpoint;
 
 use super::*;

@@ -1,7 +1,7 @@
 //! Lookups that fail here or elsewhere, and the servers that they ask.
 
 use serde_json::Value;
-use tracer_diagnosis::locate::hop::Hop;
+use tracer_diagnosis::evidence::hop::Hop;
 
 use super::*;
 

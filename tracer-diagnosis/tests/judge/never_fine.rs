@@ -86,6 +86,8 @@ impl Case {
             Connect("timeout", 10.0),
             Connect("unreachable", 3.0),
             Connect("other", 0.0),
+            Unanswered(0.3, true),
+            Unanswered(0.5, false),
             Unanswered(1.0, false),
             Unanswered(2.0, true),
             Unanswered(5.0, true),

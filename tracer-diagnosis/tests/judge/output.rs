@@ -1,7 +1,7 @@
 //! Tense, advice, commands and the layout.
 
 use serde_json::Value;
-use tracer_diagnosis::{causes::path::State, locate::hop::Hop, render::text::text};
+use tracer_diagnosis::{causes::path::State, evidence::hop::Hop, render::text::text};
 use tracer_model::{
     facts::NetworkProcess,
     snapshot::{DeadEndpoint, Snapshot, Source},

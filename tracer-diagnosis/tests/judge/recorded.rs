@@ -3,9 +3,10 @@
 use std::{collections::BTreeSet, fmt::Write as _, sync::LazyLock};
 
 use tracer_diagnosis::{
-    causes::{explanation::Certainty, ids, path::State},
+    causes::{explanation::Certainty, path::State},
     evidence::Failure,
     judge,
+    judge::cause_ids as ids,
     render::text::text,
 };
 use tracer_model::snapshot::Snapshot;

@@ -4,7 +4,7 @@
 use serde_json::{Value, from_value};
 use tracer_common::trace::{LANES, lane};
 use tracer_diagnosis::{
-    Answers, locate::hop::Hop, query::tracing::lost_calls, thresholds::TRANSIT_ROUNDS,
+    Answers, evidence::hop::Hop, query::tracing::lost_calls, thresholds::TRANSIT_ROUNDS,
 };
 use tracer_model::trace::{ROUND, Trace, Way};
 

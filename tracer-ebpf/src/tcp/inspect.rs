@@ -106,9 +106,9 @@ pub fn describe(sk: u64, dialogue: &mut Dialogue) -> Option<()> {
     dialogue.error = reader.error * (reader.has_failed() | (dialogue.errors != 0)) as u32;
     dialogue.turns = exchange.turns.min(u16::MAX as u32 - 1) as u16 + 1;
     if exchange.has(flag::WAITING) && exchange.turns != 0 && exchange.bursts == 1 {
-        dialogue.reused_ms = since(exchange.asked_at, exchange.before_at);
+        dialogue.pause_ms = since(exchange.asked_at, exchange.before_at);
     } else if !exchange.has(flag::WAITING) && exchange.longest_pause != 0 {
-        dialogue.reused_ms = since(exchanges::now(), exchange.active_at);
+        dialogue.pause_ms = since(exchanges::now(), exchange.active_at);
         dialogue.longest_pause_ms = exchange.longest_pause;
     }
     dialogue.received = read_fast::<u64>(sk, OFF_TCP_SOCK_BYTES_RECEIVED.load())?

@@ -34,7 +34,7 @@ pub fn note<const SENT: bool>(skb: *mut __sk_buff, segment: Segment) -> Option<(
     prefetch(exchange, 64);
     let is_of_server = exchange.has(flag::SERVER) == SENT;
     if exchange.has(flag::ENDED) {
-        exchange.note_late(is_of_server, segment.len);
+        exchange.note_late(is_of_server, segment.len, now());
         if SENT && !is_of_server && has_fields() {
             let unread = read_fast::<u32>(sk, OFF_TCP_SOCK_RCV_NXT.load())?
                 .wrapping_sub(read_fast(sk, OFF_TCP_SOCK_COPIED_SEQ.load())?);

@@ -62,7 +62,7 @@ pub struct Dialogue {
     /// The server used to answer or greet at once, or the client cancelled an HTTP/2 call.
     #[serde(skip_serializing_if = "Not::not", deserialize_with = "lenient")]
     pub expected: bool,
-    /// A header of the protocol shows that the client's last data needs an answer.
+    /// The client's last data needs an answer: a header of the protocol shows that, or it repeats a request after the server's close.
     #[serde(skip_serializing_if = "Not::not", deserialize_with = "lenient")]
     pub requested: bool,
     /// The only reply to the first request was taken for a session ticket of TLS. It may have been the answer.

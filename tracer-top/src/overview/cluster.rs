@@ -9,7 +9,7 @@ use std::{
 
 use anyhow::Result;
 use tracer_diagnosis::{
-    Answer, Answers, evidence::Failure, locate::involved::Involved, words::counted,
+    Answer, Answers, evidence::Failure, link::involved::Involved, words::counted,
 };
 use tracer_model::{
     directory::Directory,

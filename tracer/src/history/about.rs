@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 
 use tracer_collector::export::findings::{About, AffectedPod};
-use tracer_diagnosis::locate::hop::Hop;
+use tracer_diagnosis::evidence::hop::Hop;
 use tracer_model::{
     history::Severity,
     owner::{OwnerKind, OwnerRef, workload_by_name},

@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use tracer_diagnosis::{
     causes::{diagnoses::Seen, explanation::Blame},
     evidence::Evidence,
+    evidence::hop::Hop,
     link::fault::Fault,
-    locate::hop::Hop,
 };
 
 /// `NS/NAME`. `None` if there are several, or if the calls fail at no pod.

@@ -1,7 +1,7 @@
 //! The labels of the findings that last.
 
 use tracer_collector::export::findings::OpenFinding;
-use tracer_diagnosis::{causes::explanation::UNKNOWN, locate::hop::Hop};
+use tracer_diagnosis::{causes::explanation::UNKNOWN, evidence::hop::Hop};
 use tracer_model::{history::Ties, owner::OwnerRef};
 
 use super::{about, active::shown::Shown, tracker::Tracker};

@@ -1,7 +1,6 @@
 use std::fs::{self, File};
 
 use tracer_diagnosis::{
-    causes,
     query::saved::{self, Evidence},
     recordings,
 };
@@ -129,7 +128,11 @@ fn events_are_counted_and_the_newest_are_shown() {
 
 #[test]
 fn every_explanation_fits() {
-    for cause in causes::ids().into_iter().map(Some).chain([None]) {
+    for cause in tracer_diagnosis::judge::cause_ids()
+        .into_iter()
+        .map(Some)
+        .chain([None])
+    {
         checked(Tool::Explain, explanation(cause));
     }
 }

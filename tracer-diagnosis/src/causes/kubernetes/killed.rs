@@ -7,12 +7,12 @@ use tracer_model::owner::OwnerRef;
 
 use super::BadState;
 use crate::causes::diagnoses::Diagnoses;
+use crate::causes::explanation::BRIEFLY_AWAY;
 use crate::causes::explanation::{Certainty, UNKNOWN};
 use crate::causes::prelude::*;
 use crate::causes::service::no_endpoints::NOT_READY;
 use crate::causes::states::{kills::Kill, words};
 use crate::evidence::cluster::{Cluster, Node};
-use crate::expected::{restart, rollout, starting};
 use crate::thresholds::{KILL_MATTERS, LONGEST_RESTART, RECENT_EXIT, SKEW};
 use crate::words::{argument, counted, list, parse_time};
 
@@ -97,14 +97,8 @@ impl<'a> Kills<'a> {
         cause: &Explanation,
     ) -> Option<Explanation<'a>> {
         let is_reaction = cause.waits_for.is_some()
-            || [
-                UNKNOWN,
-                NOT_READY,
-                restart::ID,
-                rollout::ID,
-                starting::PROBED,
-            ]
-            .contains(&cause.id);
+            || [UNKNOWN, NOT_READY].contains(&cause.id)
+            || BRIEFLY_AWAY.contains(&cause.id);
         // The pod's network outlives its containers, so it still answers connects.
         if self.by_pod.is_empty() || !is_reaction || symptom.is_cut_off() && cause.id == UNKNOWN {
             return None;

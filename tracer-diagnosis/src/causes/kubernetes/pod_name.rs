@@ -5,7 +5,6 @@ use tracer_model::directory::Directory;
 use crate::causes::explanation::VAGUE_NAMES;
 use crate::causes::name::unresolved::MISSPELLED;
 use crate::causes::prelude::*;
-use crate::locate::involved::named_pod;
 
 pub const ID: &str = "name-of-a-pod";
 
@@ -18,7 +17,7 @@ pub(super) fn explain<'a>(
         .missing_name
         .filter(|_| cause.id == MISSPELLED || VAGUE_NAMES.contains(&cause.id))?
         .qname;
-    let pod = &directory.pod(&named_pod(symptom)?)?.pod;
+    let pod = &directory.pod(&symptom.named_pod()?)?.pod;
     let describe = move |case: &Case| {
         Description {
         headline: format!("{} {} DNS for the name of a pod", case.only_pod().unwrap_or("a workload"), case.tense("asks", "asked")),

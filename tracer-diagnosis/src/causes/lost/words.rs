@@ -167,8 +167,24 @@ const fn is_pod(hop: Hop) -> bool {
     matches!(hop, Hop::ClientPod | Hop::ServerPod)
 }
 
-fn headline(case: &Case, loss: &Loss) -> String {
+/// Which packets are lost, and where.
+pub fn headline(case: &Case, loss: &Loss) -> String {
     let (last, are) = (loss.place.last(), case.tense("are", "were"));
+    // The packets of other servers may be lost in the other direction.
+    let is_alike = |symptom: &&Symptom| {
+        symptom
+            .loss()
+            .is_none_or(|own| own.place.last().way().direction == last.way().direction)
+    };
+    let alike: Vec<&Symptom> = case.symptoms.iter().copied().filter(is_alike).collect();
+    let case = &Case {
+        symptoms: if alike.is_empty() {
+            case.symptoms
+        } else {
+            &alike
+        },
+        ..*case
+    };
     let server = case
         .main()
         .path

@@ -10,21 +10,21 @@ mod throttled;
 mod tunnel;
 mod unready;
 mod vacant;
+pub mod witness;
 mod witnessed;
 
 use std::collections::HashMap;
 use std::rc::Rc;
 
 use crate::causes::choose::choose;
-use crate::causes::diagnoses::{Diagnoses, Seen};
+use crate::causes::diagnoses::{Diagnoses, LocalFault, Seen};
 use crate::causes::explanation::Certainty;
 use crate::causes::prelude::*;
 use crate::causes::proposals::{Place, Proposals, Proposed};
+use crate::causes::remote::witness::{Fit, Witnesses};
 use crate::causes::veto::is_possible;
 use crate::evidence::cluster::{Cluster, Node};
-use crate::link::fault::{Scale, faults};
 use crate::locate::calls::Calls;
-use crate::locate::witness::{Fit, Witnesses};
 
 /// The failed calls of one client, and their best explanation so far.
 struct Flow<'a> {
@@ -67,16 +67,19 @@ impl<'a> Flow<'a> {
     }
 }
 
-/// The passes that compare nodes. `own` has what each node has found alone.
+/// The passes that compare nodes. `own` and `faults` have what each node has found alone.
 pub fn explain<'a>(
     cluster: &'a Cluster<'a>,
     own: &'a [Diagnoses<'a>],
+    faults: impl Iterator<Item = Vec<LocalFault<'a>>>,
     witnesses: &'a Witnesses<'a>,
 ) -> Proposed<'a> {
     if cluster.is_alone() && cluster.directory().endpoints.is_empty() {
         return Proposed::default();
     }
-    let all = (0..own.len()).flat_map(|node| flows(cluster, node, &own[node]));
+    let all = faults
+        .enumerate()
+        .flat_map(|(node, faults)| flows(cluster, node, faults));
     let mut all: Vec<Flow> = all.collect();
     // Only the EndpointSlices may show that the server is on the client's own node.
     if cluster.is_alone() {
@@ -148,11 +151,10 @@ fn of_other_ends<'a>(
     open.filter_map(propose).collect()
 }
 
-fn flows<'a>(cluster: &Cluster<'a>, number: usize, diagnoses: &'a Diagnoses<'a>) -> Vec<Flow<'a>> {
+fn flows<'a>(cluster: &Cluster<'a>, number: usize, faults: Vec<LocalFault<'a>>) -> Vec<Flow<'a>> {
     let node = cluster.nodes[number];
     let mut flows = Vec::new();
-    for fault in faults(node.evidence, diagnoses.node(), Scale::EachPod) {
-        let is_over = fault.is_over(&node.evidence.counters);
+    for fault in faults {
         for &seen in fault.seen.iter().filter(|of| !of.symptom.is_server_end) {
             let calls = Calls::of(node.evidence, seen.symptom)
                 .into_iter()
@@ -165,7 +167,7 @@ fn flows<'a>(cluster: &Cluster<'a>, number: usize, diagnoses: &'a Diagnoses<'a>)
                 },
                 seen,
                 calls: Box::new(calls),
-                is_over,
+                is_over: fault.is_over,
                 cause: None,
             }));
         }

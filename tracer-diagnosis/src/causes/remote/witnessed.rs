@@ -5,8 +5,8 @@ use std::rc::Rc;
 use super::Flow;
 use crate::causes::explanation::Certainty;
 use crate::causes::prelude::*;
+use crate::causes::remote::witness::{Fit, Sighting};
 use crate::causes::server_pod::port_closed::{self, closed::TARGET_PORT};
-use crate::locate::witness::{Fit, Sighting};
 
 pub(super) fn explain<'a>(flow: &Flow<'a>, sighting: Sighting<'a>) -> Option<Explanation<'a>> {
     let Sighting { witness, fit, .. } = sighting;

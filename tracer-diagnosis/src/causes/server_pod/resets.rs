@@ -2,7 +2,7 @@
 
 use super::lost_requests::{local_closer, of_resets};
 use crate::causes::prelude::*;
-use crate::causes::sensitivity::is_every_try;
+use crate::symptoms::count::is_every_try;
 
 pub const UNKNOWN_CONNECTION: &str = "connection-unknown-to-server";
 pub const OTHER: &str = "reset-by-server";

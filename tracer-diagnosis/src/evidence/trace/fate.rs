@@ -9,7 +9,7 @@ use super::call::{Call, Part};
 use super::devices::{ENCRYPTING, INTERNAL, PAIRED, conceals, missed_device};
 use super::journey::{Journey, Leg, Stop, is_arrival, pair};
 use super::place::{End, Place};
-use crate::locate::hop::Hop;
+use crate::evidence::hop::Hop;
 use crate::thresholds::{LONGEST_QUEUE, SLOW_TRANSIT_ROUNDS, TRANSIT_ROUNDS};
 
 pub enum Fate<'a> {

@@ -1,7 +1,7 @@
 //! Where a lost packet ends.
 
 use super::journey::Stop;
-use crate::locate::hop::Hop;
+use crate::evidence::hop::Hop;
 
 /// How the sightings of a lost packet end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

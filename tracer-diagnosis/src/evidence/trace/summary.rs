@@ -8,7 +8,7 @@ use super::call::{Call, Part};
 use super::fate::{Fate, Fates};
 use super::journey::{self, Journey, Stop};
 use super::place::{End, Place};
-use crate::locate::hop::Hop;
+use crate::evidence::hop::Hop;
 use crate::thresholds::{
     ALL_LOST, FEW, HARMFUL_LOSS, LONGEST_QUEUE, NONE_LOST, SMALL_PACKET, ratio,
 };

@@ -194,6 +194,27 @@ impl<'a> Connections<'a> {
             .collect()
     }
 
+    /// True if all calls to this address are for the pods or the Service that the question names.
+    pub fn leads_to_subject(&self, called: SocketAddr) -> bool {
+        let is_subject = |at: &SocketAddr| {
+            !self.nodes.contains_key(&at.ip())
+                && self
+                    .pod_at(at.ip())
+                    .is_some_and(|pod| self.scope.has_pod(pod))
+        };
+        self.scope.is_specific()
+            && match self
+                .service(called)
+                .filter(|port| port.address == Some(called))
+            {
+                Some(port) => {
+                    self.scope.service() == Some(&port.service)
+                        || !port.backends.is_empty() && port.backends.iter().all(is_subject)
+                }
+                None => is_subject(&called),
+            }
+    }
+
     /// The pods whose connections to the subject fail. Their own nodes know whether they needed an answer.
     pub fn failing_clients(&self) -> impl Iterator<Item = &'a str> {
         let flows = self

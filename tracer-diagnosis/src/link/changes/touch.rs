@@ -13,7 +13,7 @@ use tracer_model::{
 
 use super::path::Path;
 use crate::causes::explanation::{Blame, Certainty};
-use crate::locate::hop::Hop;
+use crate::evidence::hop::Hop;
 use crate::symptoms::What;
 
 /// How specific a change is for a path, the most specific first.

@@ -11,7 +11,7 @@ use tracer_model::question::Scope;
 use super::Incident;
 use crate::causes::diagnoses::Seen;
 use crate::causes::explanation::{Blame, Object};
-use crate::locate::hop::Hop;
+use crate::evidence::hop::Hop;
 use crate::symptoms::Symptom;
 use crate::thresholds::AGENT_NOTICES;
 use crate::words::{parse_time, seconds_between};
@@ -37,15 +37,15 @@ impl Incident<'_> {
             .flatten();
         // `None` is the least: one symptom without a new object keeps the start.
         let created = seen.map(|of| created(directory, of, servers)).min()?;
-        let created = created.max(self.asked_pod_recreated(scope))?;
-        (seconds_between(start, created) > AGENT_NOTICES).then_some(created)
+        let created = created.filter(|at| seconds_between(start, *at) > AGENT_NOTICES);
+        created.max(self.asked_pod_created(scope).filter(|at| start < *at))
     }
 
-    /// The creation of the pod that is asked for, if these are its own failures, and an earlier pod may have had its name.
-    fn asked_pod_recreated(&self, scope: &Scope) -> Option<SystemTime> {
+    /// The creation of the pod that is asked for, if these are its own failures.
+    fn asked_pod_created(&self, scope: &Scope) -> Option<SystemTime> {
         let pod = scope.only_pod().filter(|_| scope.is_one_pod())?;
         let (node, _) = self.seen().find(|(_, of)| of.symptom.pod == Some(pod))?;
-        node.evidence.lives.recreated(pod)
+        node.evidence.lives.created(pod)
     }
 
     /// The first failure from this time on. `None` if its event may be missing.

@@ -8,7 +8,7 @@ use tracer_model::{
 
 use super::{Link, Member};
 use crate::causes::explanation::PORT_CLOSED;
-use crate::locate::hop::Hop;
+use crate::evidence::hop::Hop;
 use crate::thresholds::{CAUSE_LAGS, EFFECT_FOLLOWS};
 use crate::words::seconds_between;
 

@@ -1,7 +1,7 @@
 //! Causes that need the facts of two nodes, and their lookalikes. In the recordings of the score, the client is on node1 and
 //! the server on node2.
 
-use tracer_diagnosis::locate::hop::Hop;
+use tracer_diagnosis::evidence::hop::Hop;
 
 use super::*;
 

@@ -1,6 +1,6 @@
 //! Faults that hit only some of the calls.
 
-use tracer_diagnosis::locate::hop::Hop;
+use tracer_diagnosis::evidence::hop::Hop;
 
 use super::{chains::as_recorded, *};
 

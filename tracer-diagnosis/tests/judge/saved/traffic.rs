@@ -1,6 +1,6 @@
 //! What working connections show, and lookalikes. Each recording keeps its own question and namespace.
 
-use tracer_diagnosis::{Health, locate::hop::Hop};
+use tracer_diagnosis::{Health, evidence::hop::Hop};
 use tracer_model::{
     flow::{Flow, Side},
     observation::Observation,

@@ -3,13 +3,12 @@
 use std::collections::{BTreeSet, HashMap};
 use std::net::{IpAddr, SocketAddr};
 
-use super::calls::{Calls, Reaction};
-use crate::causes::diagnoses::{Diagnoses, Seen};
+use crate::causes::diagnoses::{LocalFault, Seen};
 use crate::causes::explanation::{Blame, Certainty, Explanation, Object, PORT_CLOSED};
 use crate::evidence::Failure;
 use crate::evidence::cluster::{Cluster, Node};
-use crate::link::fault::{Fault, Scale, Weight, faults};
-use crate::locate::hop::Hop;
+use crate::evidence::hop::Hop;
+use crate::locate::calls::{Calls, Reaction};
 use crate::symptoms::{Symptom, What};
 use crate::thresholds::{FEW, MOST_CLUSTER_CANDIDATES};
 
@@ -32,7 +31,7 @@ pub struct Witness<'a> {
     /// Where it is.
     pub node: Node<'a>,
     /// What that node has seen.
-    pub fault: Fault<'a>,
+    pub fault: LocalFault<'a>,
     victims: Victims,
 }
 
@@ -90,18 +89,12 @@ pub struct Witnesses<'a> {
 
 impl<'a> Witnesses<'a> {
     /// Adds those of a node. They need no threshold: a witness counts only if a client fails.
-    pub fn add(&mut self, cluster: &Cluster<'a>, node: Node<'a>, diagnoses: &'a Diagnoses<'a>) {
-        let seen = diagnoses
-            .all()
-            .filter(|of| may_fail_others(node, of.symptom, of.cause));
-        for fault in faults(node.evidence, seen.collect(), Scale::Node) {
+    pub fn add(&mut self, cluster: &Cluster<'a>, node: Node<'a>, faults: Vec<LocalFault<'a>>) {
+        for fault in faults {
             let victims = victims(node, fault.seen[0].symptom, fault.seen[0].cause)
                 .unwrap_or(Victims::Clients);
             let place = self.all.len();
-            if victims == Victims::Node
-                && fault.weight == Weight::Node
-                && !fault.is_over(&node.evidence.counters)
-            {
+            if victims == Victims::Node && !fault.is_over {
                 self.tables.entry(node.name).or_default().push(place);
             }
             let symptoms = fault.symptoms().filter(|of| !of.is_server_end);

@@ -7,11 +7,11 @@ use std::time::SystemTime;
 
 use tracer_model::event::{ServiceState, Start, Unready};
 
+use super::awaited;
 use super::{Trial, blame};
 use crate::causes::prelude::*;
 use crate::causes::sensitivity::Sensitivity;
 use crate::causes::service::no_endpoints;
-use crate::expected::restart::awaited;
 use crate::thresholds::{FIRST_START, INSTALLED_TOGETHER, NODE_FOLLOWS_ENDPOINTS, SKEW};
 use crate::words::{parse_time, seconds_between, span};
 
@@ -110,10 +110,7 @@ pub(super) fn excuse<'a>(trial: &Trial<'a, '_>, starts: &Starts<'a>) -> Option<E
 /// Calls to the address of a pod, as a headless Service gives it.
 pub(super) fn excuse_direct<'a>(trial: &Trial<'a, '_>) -> Option<Explanation<'a>> {
     let has_connected = has_connected(trial)?;
-    let server = trial
-        .evidence
-        .lives
-        .at(trial.symptom.called?.ip(), trial.last)?;
+    let server = trial.server.life?;
     let is_starting =
         !server.fact.troubled && server.deleted.is_none() && server.fact.pod != trial.pod();
     let is_wait = has_connected || trial.own.is_unready(trial.last);

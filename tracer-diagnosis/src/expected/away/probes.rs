@@ -3,6 +3,8 @@
 use tracer_model::event::Signal;
 use tracer_model::owner::{OwnerKind, OwnerRef};
 
+use super::{blame, server::Server};
+use crate::causes::explanation::BRIEFLY_AWAY;
 use crate::causes::prelude::*;
 use crate::thresholds::{
     FEW, KUBELET_PROBE_PAUSE, MONITOR_PAUSE, NEW_POD, OWN_PORT_POLL_PAUSE, PATTERN, PROBE_JITTER,
@@ -10,12 +12,8 @@ use crate::thresholds::{
 };
 use crate::words::{parse_time, seconds_between};
 
-pub const PROBED: &str = "pod-starting";
-const OWN_PORT: &str = "own-port-probe";
-pub const CAUSE: Cause = Cause {
-    ids: &[PROBED, OWN_PORT],
-    explain,
-};
+pub const PROBED: &str = BRIEFLY_AWAY[2];
+pub const OWN_PORT: &str = "own-port-probe";
 
 /// Who calls.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -39,17 +37,13 @@ impl Prober {
     }
 }
 
-fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanation<'a>> {
+pub(super) fn excuse<'a>(
+    evidence: &'a Evidence,
+    symptom: &Symptom<'a>,
+    server: &Server<'a, '_>,
+) -> Option<Explanation<'a>> {
     let (client, last) = (symptom.pod?, *symptom.events.last()?);
-    // The kubelet's first probe may come before it has reported the pod's address.
-    let refusing = || evidence.unheard(last)?.dropped_in.as_deref();
-    // The event of the dropped packet may still wait for its names.
-    let named = || {
-        let own = Some(&*evidence.counters.snapshot.node);
-        let peer = symptom.peer().filter(|peer| peer.node.as_deref() == own)?;
-        peer.pod.as_deref()
-    };
-    let server = symptom.server_pod.or_else(refusing).or_else(named)?;
+    let (server, is_ending) = (server.local_pod?, server.left.is_some());
     if symptom.is_through_service(evidence) {
         return None;
     }
@@ -79,10 +73,6 @@ fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanat
         }
         _ => return None,
     };
-    let is_ending = evidence
-        .lives
-        .named(server, last.time)
-        .is_some_and(|life| life.deleted.is_some());
     let blame = if is_ending { Blame::Harmless } else { blame };
     let (present, past) = if symptom.rule == Rule::ConnectionsUnanswered {
         ("does not answer", "did not answer")
@@ -193,11 +183,7 @@ fn refusals<'a>(
         Prober::Itself => NEW_POD,
         Prober::Other => startup,
     };
-    (seconds_between(first, last) < allowed).then_some(if is_over {
-        Blame::Harmless
-    } else {
-        Blame::Undecided
-    })
+    (seconds_between(first, last) < allowed).then_some(blame(is_over))
 }
 
 /// True if the port was closed by the end of its process.
@@ -215,11 +201,7 @@ fn unanswered(evidence: &Evidence, symptom: &Symptom, server: &str) -> Option<Bl
         && evidence.counters.is_starting(server, last.time);
     let is_over = evidence.counters.age(last.time)
         >= RESTART_GRACE.max(2.0 * symptom.events.median_pause().unwrap_or_default());
-    is_starting.then_some(if is_over {
-        Blame::Harmless
-    } else {
-        Blame::Undecided
-    })
+    is_starting.then_some(blame(is_over))
 }
 
 /// True if this client calls at a fixed period, and reaches other servers. An application that has lost its servers also

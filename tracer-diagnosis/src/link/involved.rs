@@ -2,14 +2,13 @@
 
 use tracer_common::tcp::Outcome;
 use tracer_model::event::ServiceState;
-use tracer_model::facts::NameForm;
 use tracer_model::owner::OwnerRef;
 
 use crate::causes::diagnoses::Seen;
 use crate::causes::explanation::{Blame, PORT_CLOSED};
 use crate::evidence::cluster::Node;
-use crate::locate::hop::Hop;
-use crate::symptoms::{Symptom, What, lookups::Origin};
+use crate::evidence::hop::Hop;
+use crate::symptoms::{What, lookups::Origin};
 
 /// Most objects of each kind.
 const MOST: usize = 64;
@@ -43,7 +42,7 @@ impl Involved {
             let Seen { symptom, cause, .. } = seen;
             let peer = symptom.peer();
             found.add_pods(symptom.called_pod().into_iter().chain(symptom.pod));
-            found.add_pods(named_pod(symptom).as_deref());
+            found.add_pods(symptom.named_pod().as_deref());
             if let Some((ServiceState::NoPod { pod: similar, .. }, _)) = symptom.service_state() {
                 found.add_pods(similar.as_deref());
             }
@@ -88,19 +87,6 @@ impl Involved {
         let pods = pods.into_iter().filter(|of| OwnerRef::of(of).is_pod());
         add(&mut self.pods, pods.map(str::to_owned));
     }
-}
-
-/// `NS/NAME` of the pod that a missing name would stand for, if it were a pod's: `NAME`, `NAME.NS`, or more of a Service's name.
-pub fn named_pod(symptom: &Symptom) -> Option<String> {
-    let fact = symptom
-        .missing_name
-        .filter(|of| of.form != NameForm::Outside && of.form != NameForm::Probe)?;
-    let mut labels = fact.qname.split('.');
-    let name = labels.next()?;
-    let namespace = labels
-        .next()
-        .or(fact.pod.split_once('/').map(|(namespace, _)| namespace))?;
-    Some(format!("{namespace}/{name}"))
 }
 
 /// Adds those that are new, up to the limit.

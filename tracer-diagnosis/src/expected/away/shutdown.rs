@@ -1,8 +1,8 @@
 //! A client is being deleted together with its server, as when their namespace is deleted.
 
 use super::Trial;
+use super::awaited;
 use crate::causes::prelude::*;
-use crate::expected::restart::awaited;
 use crate::thresholds::{RESTART_GRACE, STAGE_KNOWN};
 use crate::words::seconds_between;
 
@@ -40,9 +40,7 @@ pub(super) fn excuse<'a>(trial: &Trial<'a, '_>) -> Option<Explanation<'a>> {
         return None;
     }
     // A pod that loses a living server while it finishes its work does lose calls.
-    let has_left = symptom
-        .server
-        .is_some_and(|at| evidence.lives.left(at.ip(), trial.last).is_some());
+    let has_left = trial.server.left.is_some();
     // The first calls are refused before the agent sees that the Service has changed.
     let is_brief =
         symptom.is_through_service(evidence) && seconds_between(first, trial.last) < STAGE_KNOWN;

@@ -1,17 +1,30 @@
-//! Failures that belong to a rollout, a scale-down, a first start or a deletion.
+//! The server is away for a moment: it starts, restarts or ends. [`server`] finds its stage, and each kind of caller has a limit:
 //!
-//! These rules replace only causes which say that the server is not there. So a policy, a wrong port
-//! or a fault of the node is reported even while everything is new.
+//! | the server | the caller | the limit | rule |
+//! |---|---|---|---|
+//! | starts or ends | a probe | the pod's time to start | [`probes`] |
+//! | restarts or ends | any | a few connects | [`brief`] |
+//! | ends | is being deleted too | its own end | [`shutdown`] |
+//! | starts or ends | has other replicas | the time to learn of the change | [`redial`], [`names`] |
+//! | starts for the first time | is new too | the time for a first start | [`first_start`], [`names`] |
+//! | is gone, or never was there | serves its own callers | one try, or the time to learn of the change | [`served`] |
+//!
+//! The first two need no API server. The next three replace only causes which say that the server is not there, so a policy, a
+//! wrong port or a fault of the node is reported even while everything is new.
 
+mod brief;
 mod first_start;
 mod names;
+mod probes;
 mod redial;
 mod served;
+mod server;
 mod shutdown;
 mod stuck;
 
 use std::time::SystemTime;
 
+use self::server::Server;
 pub use self::stuck::stuck_starts;
 use tracer_model::owner::OwnerRef;
 
@@ -23,7 +36,15 @@ use crate::thresholds::{CLIENTS_STOPPED, MOST_RETRIES, STAGE_KNOWN, STAGE_KNOWN_
 use crate::words::seconds_between;
 
 /// The ids of these causes.
-pub const IDS: [&str; 3] = [first_start::ID, redial::ID, shutdown::ID];
+pub const IDS: [&str; 7] = [
+    probes::PROBED,
+    probes::OWN_PORT,
+    brief::RESTART,
+    brief::FEW_CALLS,
+    first_start::ID,
+    redial::ID,
+    shutdown::ID,
+];
 
 /// The observed causes that a pod gives by not being there, or not serving.
 const ABSENT_POD: [&str; 11] = [
@@ -44,6 +65,7 @@ const ABSENT_POD: [&str; 11] = [
 struct Trial<'a, 'b> {
     evidence: &'a Evidence<'a>,
     symptom: &'b Symptom<'a>,
+    server: &'b Server<'a, 'b>,
     /// Its cause so far.
     cause: &'b Explanation<'a>,
     sensitivity: Sensitivity,
@@ -55,22 +77,21 @@ struct Trial<'a, 'b> {
 }
 
 /// What a node knows of the stages of pods and Services.
-pub struct Lifecycle<'a> {
+pub struct Away<'a> {
     evidence: &'a Evidence<'a>,
     sensitivity: Sensitivity,
     starts: first_start::Starts<'a>,
     missing: names::Missing<'a>,
 }
 
-impl<'a> Lifecycle<'a> {
-    /// `None` without an API server.
-    pub fn of(evidence: &'a Evidence<'a>, sensitivity: Sensitivity) -> Option<Self> {
-        (!evidence.facts().lifecycle.is_empty()).then(|| Self {
+impl<'a> Away<'a> {
+    pub fn of(evidence: &'a Evidence<'a>, sensitivity: Sensitivity) -> Self {
+        Self {
             evidence,
             sensitivity,
             starts: first_start::Starts::of(evidence),
             missing: names::Missing::of(evidence),
-        })
+        }
     }
 
     /// The normal change that these failures are part of.
@@ -79,7 +100,28 @@ impl<'a> Lifecycle<'a> {
         symptom: &Symptom<'a>,
         cause: &Explanation<'a>,
     ) -> Option<Explanation<'a>> {
-        let trial = Trial::of(self.evidence, symptom, cause, self.sensitivity)?;
+        let evidence = self.evidence;
+        let server = Server::of(evidence, symptom);
+        // Somebody who asks has seen a failure, so a small number is not enough.
+        let is_refuted =
+            || self.sensitivity == Sensitivity::High && brief::would_fail_again(evidence, symptom);
+        let is_in_client =
+            cause.certainty == Certainty::Observed && cause.hop == Some(Hop::ClientPod);
+        let by_calls = probes::excuse(evidence, symptom, &server)
+            .or_else(|| brief::excuse(evidence, symptom, &server).filter(|_| !is_refuted()))
+            .filter(|_| !is_in_client);
+        self.by_pods(symptom, &server, by_calls.as_ref().unwrap_or(cause))
+            .or(by_calls)
+    }
+
+    /// The rules that need the stages of the caller's pod.
+    fn by_pods(
+        &self,
+        symptom: &Symptom<'a>,
+        server: &Server<'a, '_>,
+        cause: &Explanation<'a>,
+    ) -> Option<Explanation<'a>> {
+        let trial = Trial::of(self.evidence, symptom, server, cause, self.sensitivity)?;
         shutdown::excuse(&trial)
             .or_else(|| match symptom.what {
                 _ if trial.is_flood() => None,
@@ -98,6 +140,7 @@ impl<'a, 'b> Trial<'a, 'b> {
     fn of(
         evidence: &'a Evidence,
         symptom: &'b Symptom<'a>,
+        server: &'b Server<'a, 'b>,
         cause: &'b Explanation<'a>,
         sensitivity: Sensitivity,
     ) -> Option<Self> {
@@ -123,6 +166,7 @@ impl<'a, 'b> Trial<'a, 'b> {
         Some(Self {
             evidence,
             symptom,
+            server,
             cause,
             sensitivity,
             own,
@@ -177,4 +221,14 @@ const fn blame(is_over: bool) -> Blame {
     } else {
         Blame::Undecided
     }
+}
+
+/// The cause of failures whose details are on their way.
+fn awaited<'a>() -> Explanation<'a> {
+    let describe = |_: &Case| Description {
+        headline: "calls have just begun to fail".into(),
+        why: "their details follow in a moment".into(),
+        ..Description::default()
+    };
+    Explanation::observed(UNKNOWN, None, Blame::Undecided, describe)
 }

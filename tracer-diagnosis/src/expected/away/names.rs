@@ -6,11 +6,11 @@ use std::time::SystemTime;
 
 use tracer_model::facts::{MissingName, NameForm, Relation, Replicas};
 
+use super::awaited;
 use super::first_start::{self, Wait};
 use super::{Trial, blame, redial};
 use crate::causes::prelude::*;
 use crate::causes::sensitivity::Sensitivity;
-use crate::expected::restart::awaited;
 use crate::thresholds::{CALLS_PER_REDIAL, FIRST_START, INSTALLED_TOGETHER, NXDOMAIN_CACHED};
 use crate::words::{parse_time, seconds_between, span};
 

@@ -9,10 +9,10 @@ use tracer_common::ending::Ending;
 use tracer_model::flow::{Flow, Side};
 use tracer_model::owner::workload_by_name;
 
+use super::awaited;
 use super::{Trial, blame, served};
 use crate::causes::prelude::*;
 use crate::causes::sensitivity::Sensitivity;
-use crate::expected::restart::awaited;
 use crate::thresholds::{
     CALLS_PER_REDIAL, CONFIDENCE_Z, FEW, MEMBER_REDIALS_END, PATTERN, REDIALS_END, RESTART_GRACE,
     STAGE_KNOWN_LATEST, TERMINATION_GRACE,
@@ -100,17 +100,18 @@ fn of_client<'a>(trial: &Trial<'a, '_>, called: SocketAddr) -> Option<Explanatio
     if !is_member && !is_balancer(trial, called, &others)
         || loses_calls(trial, is_member.then_some(called.port()))
     {
-        let left = lives.left(called.ip(), last)?;
+        let left = trial.server.left?;
         return served::repeated(trial, |flow| {
             is_in_pod_network(evidence, flow.address, called.ip())
         })
         .filter(|_| !others.is_empty() && is_in_time(trial, left, REDIALS_END));
     }
     let sign = if is_member { MEMBER } else { BALANCER };
-    let Some(left) = lives.left(called.ip(), last) else {
+    let Some(left) = trial.server.left else {
         // A timeout shows a blocked path, because a pod that starts refuses or accepts.
-        let server = lives
-            .at(called.ip(), last)
+        let server = trial
+            .server
+            .life
             .filter(|of| is_member && of.is_new(last) && !symptom.is_cut_off());
         let has_connected = lives.flows(trial.pod()).any(|of| {
             of.address == called.ip()
@@ -123,7 +124,7 @@ fn of_client<'a>(trial: &Trial<'a, '_>, called: SocketAddr) -> Option<Explanatio
                 format!("{} was starting, and {sign}", server.fact.pod),
                 trial.has_stopped(),
             )),
-            None if is_unread(trial, called) => {
+            None if is_unread(trial) => {
                 let why = format!(
                     "no pod is known to have {called}, the failures are brief so far, and {sign}"
                 );
@@ -144,14 +145,14 @@ fn of_client<'a>(trial: &Trial<'a, '_>, called: SocketAddr) -> Option<Explanatio
 }
 
 /// True for brief failures at a pod address that the agent has not looked up, because it had no request left.
-fn is_unread(trial: &Trial, called: SocketAddr) -> bool {
+fn is_unread(trial: &Trial) -> bool {
     let first = trial
         .symptom
         .dead
         .and_then(|of| parse_time(&of.since))
         .unwrap_or(trial.first);
     trial.sensitivity == Sensitivity::Normal
-        && trial.evidence.lives.at(called.ip(), trial.last).is_none()
+        && trial.server.life.is_none()
         && trial
             .symptom
             .mostly(|of| of.peer.as_ref().is_some_and(|of| of.range_node.is_some()))
@@ -192,10 +193,12 @@ fn is_in_pod_network(evidence: &Evidence, address: IpAddr, pod: IpAddr) -> bool 
     }
 }
 
-/// True if the pod at this address belongs to the same StatefulSet.
-fn is_sibling(trial: &Trial, address: IpAddr) -> bool {
-    let other = trial.evidence.lives.at(address, trial.last);
-    other.is_some_and(|of| of.fact.service.is_some() && of.fact.service == trial.own.fact.service)
+/// True if the server belongs to the same StatefulSet.
+fn is_sibling(trial: &Trial) -> bool {
+    trial
+        .server
+        .life
+        .is_some_and(|of| of.fact.service.is_some() && of.fact.service == trial.own.fact.service)
 }
 
 /// True if the client is a server of the same kind: in the same StatefulSet, or called at this port by a pod that it calls.
@@ -213,9 +216,9 @@ fn is_member(trial: &Trial, called: SocketAddr, others: &[&Flow]) -> bool {
     // The object of a pod that is gone cannot be read.
     let may_be_sibling = trial.own.fact.service.is_some()
         && listens
-        && lives.at(called.ip(), trial.last).is_none()
+        && trial.server.life.is_none()
         && !called.ip().is_loopback();
-    is_sibling(trial, called.ip())
+    is_sibling(trial)
         || may_be_sibling
         || served.any(|from| {
             from.address == called.ip()

@@ -4,10 +4,10 @@ use tracer_common::protocol::Protocol;
 use tracer_model::flow::{Flow, Side, Traffic};
 
 use super::Trial;
+use super::awaited;
 use crate::causes::prelude::*;
 use crate::causes::sensitivity::Sensitivity;
 use crate::evidence::traffic::errors::protocols;
-use crate::expected::restart::awaited;
 use crate::symptoms::excuse::Excuse;
 use crate::thresholds::{FEW, NEARLY_ALL, NEW_POD, OVER_AFTER, RESTART_GRACE, ratio};
 use crate::words::{parse_time, seconds_between};
