@@ -28,6 +28,7 @@ mod probes;
 pub mod reader;
 mod reports;
 mod rest;
+mod round_trip;
 mod service_state;
 pub mod traces;
 mod translated;

@@ -71,8 +71,8 @@ pub struct Caller {
     pub answered: u16,
     /// Connections that were given up without an answer since that series.
     pub unanswered: u16,
-    /// Keeps the layout free of padding.
-    pub _pad: u16,
+    /// Packets that were sent again after their first timeout, by a server too. It wraps around. Released programs leave it 0.
+    pub timeouts: u16,
 }
 
 /// What a client's connections show of the path to their server.
@@ -97,7 +97,7 @@ impl Counters for Path {}
 pub struct Flow {
     /// The hash of owner, side, address and port.
     pub tag: u64,
-    /// All 0 if the pod is the server.
+    /// If the pod is the server, it has only `timeouts`.
     pub caller: Caller,
     /// When something was last added, as the times of [`crate::exchange`].
     pub used_at: u32,

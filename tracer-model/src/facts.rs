@@ -139,6 +139,9 @@ pub struct NodeFacts {
     /// Addresses to which packets are lost or delayed.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub bad_paths: Vec<BadPath>,
+    /// Other nodes with which packets are lost or delayed, each with `loss` or `delay`. Only the metrics need them.
+    #[serde(skip)]
+    pub degraded_links: Vec<(String, &'static str)>,
     /// `NS/NAME` of the pods that got DNS queries over UDP in the window, and answered each within 0.25 s. They are always
     /// read, because they explain slow lookups on other nodes.
     #[serde(skip_serializing_if = "Vec::is_empty")]

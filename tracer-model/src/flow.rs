@@ -117,6 +117,9 @@ pub struct Traffic {
     pub answer_seconds: Option<f64>,
     /// The mean of the connections' shortest round-trip times.
     pub round_trip_seconds: Option<f64>,
+    /// What `round_trip_seconds` was before, if new connections now take much longer.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub usual_round_trip_seconds: Option<f64>,
     /// The bytes that the pod has sent.
     pub bytes_sent: u64,
     /// The bytes that the pod has received.
@@ -125,6 +128,9 @@ pub struct Traffic {
     pub packets: u64,
     /// Packets with data that the pod has sent again.
     pub resent: u64,
+    /// The part of `resent` that had waited for its first timeout, 200 ms or more. Missing if `resent` is 0.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub timeouts: Option<u64>,
     /// The time since a connection last ended or carried data.
     pub idle_seconds: f64,
 }
@@ -156,6 +162,14 @@ impl Traffic {
     /// An estimate of the requests: at least one for each connection.
     pub fn calls(&self) -> u64 {
         self.answers.max(self.connections())
+    }
+
+    /// The timeouts after which the connections went on. `None` if most did not, as with a dead peer.
+    pub fn repaired_timeouts(&self) -> Option<u64> {
+        let timeouts = self.timeouts.unwrap_or_default();
+        let is_repaired = self.failed().saturating_add(self.waiting) <= timeouts / 2
+            && self.resent / 4 < timeouts;
+        (self.answers > 0 && (timeouts == 0 || is_repaired)).then_some(timeouts)
     }
 
     /// Those that have ended without a whole answer. Some may be harmless, such as long polls.
@@ -194,6 +208,14 @@ impl<'a> std::iter::Sum<&'a Self> for Traffic {
                 .into_iter()
                 .chain(of.lost_later)
                 .reduce(u64::saturating_add);
+            sum.timeouts = sum
+                .timeouts
+                .into_iter()
+                .chain(of.timeouts)
+                .reduce(u64::saturating_add);
+            sum.usual_round_trip_seconds = sum
+                .usual_round_trip_seconds
+                .and(of.usual_round_trip_seconds);
             sum.longest_wait_seconds = sum.longest_wait_seconds.max(of.longest_wait_seconds);
             sum.gave_up_seconds = sum.gave_up_seconds.or(of.gave_up_seconds);
             sum.idle_seconds = sum.idle_seconds.min(of.idle_seconds);

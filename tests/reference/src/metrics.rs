@@ -22,7 +22,13 @@ const GROUPS: [(&str, &[&str]); 8] = [
     ),
     (
         "peers",
-        &["_peer_", "_service_", "_address_", "_shared_kernel"],
+        &[
+            "_peer_",
+            "_link_",
+            "_service_",
+            "_address_",
+            "_shared_kernel",
+        ],
     ),
     ("the agent", &[""]),
 ];

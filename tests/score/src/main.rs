@@ -21,7 +21,9 @@ use std::process::ExitCode;
 use clap::{Parser, Subcommand, value_parser};
 use xtask::sh;
 
-use self::grids::{ends::Ends, lookups::Lookups, neighbours::Neighbours, places::Places};
+use self::grids::{
+    ends::Ends, links::Links, lookups::Lookups, neighbours::Neighbours, places::Places,
+};
 
 /// Inject the network faults of public benchmarks into the test cluster, and grade the verdicts; needs root.
 /// TRACER_BIN=PATH grades another binary
@@ -44,6 +46,15 @@ enum Grid {
         mut_arg("regrade", |regrade| regrade.hide(true))
     )]
     Ends(grids::Options),
+    /// Lose or delay packets of one node or one pair of nodes, and grade whether `why -A` names it
+    #[command(
+        mut_arg("after", |after| after.default_value("45")),
+        mut_arg("cells", |cells| cells.default_value("20")),
+        mut_arg("network", |network| network.hide(true)),
+        mut_arg("together", |together| together.hide(true)),
+        mut_arg("regrade", |regrade| regrade.hide(true))
+    )]
+    Links(grids::Options),
     /// Break DNS lookups in ways chosen by a seed, and grade how tracer describes each fault
     #[command(
         mut_arg("after", |after| after.default_value("25").value_parser(value_parser!(u64).range(15..=120))),
@@ -66,6 +77,7 @@ fn main() -> ExitCode {
     let cli = Cli::parse();
     sh::exit_code(match &cli.grid {
         Some(Grid::Ends(options)) => grids::run::<Ends>(options),
+        Some(Grid::Links(options)) => grids::run::<Links>(options),
         Some(Grid::Lookups(options)) => grids::run::<Lookups>(options),
         Some(Grid::Places(options)) => grids::run::<Places>(options),
         Some(Grid::Neighbours(options)) => grids::run::<Neighbours>(options),

@@ -21,7 +21,7 @@ use tracer_model::{
     protocol::{ErrorCount, ProtocolError, Protocols},
 };
 
-use super::locks::lock;
+use super::{locks::lock, round_trip::RoundTrip};
 use crate::{
     bpf::{address::address, maps::FlowMap},
     host::clock::monotonic,
@@ -57,8 +57,9 @@ struct Entry {
     latest: flow::Flow,
     /// The time of the last reading that included this flow.
     seen: Instant,
-    /// For each step with traffic: its start, and the totals before it.
-    steps: VecDeque<(Instant, Counts)>,
+    /// For each step with traffic: its start, and the totals and the timeouts before it.
+    steps: VecDeque<(Instant, Counts, u16)>,
+    round_trip: RoundTrip,
     /// The errors of each step, with its start.
     errors: Vec<(Instant, ErrorCount)>,
     changed: Instant,
@@ -73,6 +74,8 @@ struct Sum {
     protocols: Protocols,
     containers: BTreeSet<String>,
     round_trip_us: u32,
+    usual_round_trip: Option<f64>,
+    timeouts: u64,
     gave_up_ms: u16,
     changed: Option<Instant>,
 }
@@ -127,6 +130,29 @@ impl Flows {
         ages
     }
 
+    /// The traffic of each flow at the last reading, by its peer. Empty unless two or more have timeouts or a delay.
+    pub fn if_slowed(&self, now: Instant) -> Vec<(IpAddr, Traffic)> {
+        let is_slowed =
+            |entry: &&Entry| entry.timeouts() > 0 || entry.round_trip.before_delay(now).is_some();
+        if self.entries.values().filter(is_slowed).nth(1).is_none() {
+            return Vec::new();
+        }
+        let current = self
+            .entries
+            .values()
+            .filter(|entry| entry.is_current() && entry.latest.via_proxy == 0);
+        current
+            .map(|entry| {
+                let mut sum = Sum::default();
+                sum.add(entry);
+                (
+                    address(entry.latest.family, entry.latest.address),
+                    sum.traffic(),
+                )
+            })
+            .collect()
+    }
+
     fn read(&mut self) {
         let (now, step) = (Instant::now(), self.window / STEPS);
         self.read_at = Some(now);
@@ -143,14 +169,22 @@ impl Flows {
                 latest: flow::Flow::default(),
                 seen: now,
                 steps: VecDeque::new(),
+                round_trip: RoundTrip::default(),
                 changed: now,
             });
             if flow.counts != entry.latest.counts {
-                if entry.steps.back().is_none_or(|(at, _)| now >= *at + step) {
+                if entry.steps.back().is_none_or(|(at, ..)| now >= *at + step) {
                     entry.steps.reserve_exact(1);
-                    entry.steps.push_back((now, entry.latest.counts));
+                    entry
+                        .steps
+                        .push_back((now, entry.latest.counts, entry.latest.caller.timeouts));
                 }
                 entry.changed = now;
+            }
+            if flow.round_trip_us != entry.latest.round_trip_us {
+                entry
+                    .round_trip
+                    .note(f64::from(flow.round_trip_us) / 1e6, now);
             }
             if flow.path.samples != 0 {
                 let path = self.paths.entry(address(flow.family, flow.address));
@@ -162,7 +196,7 @@ impl Flows {
         let resolver = lock(&self.resolver);
         self.entries.retain(|_, entry| {
             entry.errors.retain(|(at, _)| now < *at + self.window);
-            entry.steps.retain(|(at, _)| now < *at + self.window);
+            entry.steps.retain(|(at, ..)| now < *at + self.window);
             if entry.steps.is_empty() {
                 entry.steps.shrink_to_fit();
                 entry.errors.shrink_to_fit();
@@ -203,7 +237,7 @@ impl Flows {
                 return;
             }
             // Errors leave the window together with the answers of their step.
-            let start = entry.steps.back().map(|(at, _)| *at);
+            let start = entry.steps.back().map(|(at, ..)| *at);
             let start = start.filter(|at| now < *at + step).unwrap_or(now);
             match (entry.errors.iter_mut())
                 .find(|(at, counted)| now < *at + step && counted.error == error)
@@ -273,6 +307,12 @@ fn most_important(mut flows: Vec<Flow>, most: usize) -> Vec<Flow> {
 }
 
 impl Entry {
+    fn timeouts(&self) -> u64 {
+        self.steps.front().map_or(0, |(.., before)| {
+            self.latest.caller.timeouts.wrapping_sub(*before).into()
+        })
+    }
+
     fn open(&self) -> Open {
         let age = since(monotonic().as_millis() as u32, self.latest.open.looked_at);
         if age < OPEN_MS {
@@ -310,7 +350,8 @@ impl Entry {
 
 impl Sum {
     fn add(&mut self, entry: &Entry) {
-        if let Some((_, before)) = entry.steps.front() {
+        if let Some((_, before, _)) = entry.steps.front() {
+            self.timeouts += entry.timeouts();
             self.counts.add(&entry.latest.counts.since(before));
         }
         self.gave_up_ms = self.gave_up_ms.max(entry.latest.gave_up_ms);
@@ -326,6 +367,7 @@ impl Sum {
         self.open.longest_ms = self.open.longest_ms.max(open.longest_ms);
         if Some(entry.changed) > self.changed {
             (self.changed, self.round_trip_us) = (Some(entry.changed), entry.latest.round_trip_us);
+            self.usual_round_trip = entry.round_trip.before_delay(Instant::now());
         }
     }
 
@@ -357,6 +399,8 @@ impl Sum {
             bytes_received: counts.received,
             packets: counts.packets,
             resent: counts.resent,
+            timeouts: (counts.resent > 0).then_some(self.timeouts),
+            usual_round_trip_seconds: self.usual_round_trip,
             idle_seconds: self.changed.map_or(0, |at| at.elapsed().as_secs()) as f64,
         }
     }

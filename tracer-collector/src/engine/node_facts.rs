@@ -7,6 +7,7 @@ mod bursts;
 mod changes;
 mod daemons;
 mod data_path;
+mod degraded_links;
 mod dns_servers;
 mod host;
 mod host_addresses;
@@ -122,6 +123,7 @@ impl Watcher {
         let mut tunnels = TunnelCounters::default();
         let mut host_addresses = host_addresses::HostAddresses::default();
         let mut dns_servers = DnsServers::default();
+        let mut degraded_links = Vec::new();
         let mut invalid = Invalid::default();
         let mut bursts = Bursts::default();
         let mut shortages = shortages::Shortages::default();
@@ -158,6 +160,7 @@ impl Watcher {
                 let added = lock(&self.flows).paths();
                 paths.note(added, now, window);
                 paths.locate();
+                degraded_links = self.degraded_links(&report.agent.node, now);
             }
             let pods = report
                 .figures
@@ -178,6 +181,7 @@ impl Watcher {
                 throttling: bursts.facts(window),
                 shortages: shortages.facts(window),
                 bad_paths: paths.facts(),
+                degraded_links: degraded_links.clone(),
                 data_path: data_path.path(),
                 daemons: daemons.facts(),
                 ..(failing.as_ref()).map_or_else(NodeFacts::default, |state| state.facts(window))
@@ -191,6 +195,14 @@ impl Watcher {
                 is_new
             });
         }
+    }
+
+    fn degraded_links(&self, own: &str, now: Instant) -> Vec<(String, &'static str)> {
+        let Some(cluster) = &self.directory else {
+            return Vec::new();
+        };
+        let flows = lock(&self.flows).if_slowed(now);
+        degraded_links::of(&flows, |peer| cluster.node(peer).filter(|node| node != own))
     }
 
     /// The processes of the pods with most failures.

@@ -58,7 +58,7 @@ impl Seen<'_> {
                 || symptom
                     .route
                     .as_ref()
-                    .is_some_and(|route| route.enters_elsewhere()))
+                    .is_some_and(|route| route.enters_elsewhere() || route.host_port.is_some()))
     }
 
     /// Its name in the interface.

@@ -19,7 +19,8 @@ use crate::thresholds::{ALL_LOST, MOST_CLUSTER_CANDIDATES};
 
 const IN_POD: &str = "lost-in-pod";
 const ON_NODE: &str = "lost-on-node";
-const BETWEEN: &str = "lost-between-nodes";
+/// The id of a loss between two nodes.
+pub const BETWEEN: &str = "lost-between-nodes";
 /// The ids of these causes.
 pub const IDS: [&str; 3] = [IN_POD, ON_NODE, BETWEEN];
 

@@ -9,7 +9,7 @@ use super::node::explain_symptoms;
 use crate::causes::{
     diagnoses::{Diagnoses, LocalFault, Seen},
     explanation::Explained,
-    kubernetes::Objects,
+    kubernetes::{BadState, Objects},
     lost, outside,
     proposals::Proposed,
     remote::{
@@ -36,6 +36,8 @@ pub(super) struct Diagnosed<'a> {
     /// With all evidence.
     pub best: Vec<&'a Diagnoses<'a>>,
     pub objects: &'a Objects<'a>,
+    /// The pods that a bad link slows.
+    pub slowed: Vec<BadState<'a>>,
 }
 
 /// Runs the stages before the links, and passes the result to `then`, because it borrows from each of them.
@@ -59,7 +61,10 @@ pub(super) fn diagnose<T>(
     let objects = Objects::of(cluster, &local);
     let faults = (cluster.nodes.iter().zip(&local))
         .map(|(node, own)| local_faults(node.evidence, own.node(), Scale::EachPod));
-    let proposed = remote::explain(cluster, &local, faults, &witnesses)
+    let proposed = remote::explain(cluster, &local, faults, &witnesses);
+    let (on_links, slowed) = remote::bad_link::explain(cluster, &local, &proposed);
+    let proposed = proposed
+        .then(|_| on_links)
         .then(|so_far| objects.explain(&local, so_far))
         .then(|so_far| lost::explain(&local, so_far))
         .then(|so_far| outside::explain(cluster.directory(), &local, so_far))
@@ -72,6 +77,7 @@ pub(super) fn diagnose<T>(
         local: &local,
         best: best.collect(),
         objects: &objects,
+        slowed,
     })
 }
 

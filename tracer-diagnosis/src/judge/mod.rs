@@ -54,7 +54,8 @@ pub fn judge<T>(cluster: &Cluster, question: &Question, then: impl FnOnce(&Judge
 
     diagnose::diagnose(cluster, sensitivity, |diagnosed| {
         // Links: from symptoms to faults, incidents and chains.
-        let states = diagnosed.objects.states();
+        let mut states = diagnosed.objects.states();
+        states.extend(diagnosed.slowed);
         let errors = (sensitivity == Sensitivity::High)
             .then(|| ProtocolErrors::of(cluster))
             .flatten();

@@ -85,7 +85,6 @@ pub(super) fn of<'a>(judgement: &Judgement<'a>, context: &Context<'a>) -> Option
     }
     notes.extend(routing::notes(context.cluster).take(NOTES));
     notes.extend(context.outliers.iter().take(NOTES).map(traffic::outlier));
-    notes.extend(connections.lossy_link().map(|link| link.evidence()));
     let doubtful = judgement.upstreams.iter().filter(|of| of.doubt.is_some());
     notes.extend(
         doubtful

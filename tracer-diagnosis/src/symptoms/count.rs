@@ -81,7 +81,8 @@ impl Count {
         }
     }
 
-    fn of_symptom(evidence: &Evidence, symptom: &Symptom) -> Option<Self> {
+    /// The calls between the ends of a symptom. `None` if they are not counted.
+    pub fn of_symptom(evidence: &Evidence, symptom: &Symptom) -> Option<Self> {
         Self::of_flows(evidence, symptom).or_else(|| Self::of_pod(evidence, symptom))
     }
 

@@ -16,12 +16,18 @@ pub const MOST_CALLS_PER_ANSWER: f64 = 10.0;
 pub const STEADY_FAILURES: f64 = 5.0;
 /// A replica is slow if it takes so many times as long as the others, and so many seconds longer: times are rounded to 10 ms.
 pub const SLOW_REPLICA: (f64, f64) = (5.0, 0.05);
-/// The loss between two nodes is judged from so many packets on.
-pub const COMPARED_LINK_PACKETS: u64 = 100;
 /// A path loses packets if this share of them is sent again.
 pub const LOSSY_SHARE: f64 = 0.02;
-/// It is clean below this share. TCP also resends a packet whose acknowledgement is only late.
-pub const CLEAN_SHARE: f64 = 0.005;
+/// On a healthy link, at most this share of the packets has a timeout.
+pub const USUAL_TIMEOUTS: f64 = 0.002;
+/// On a healthy link, at most this share of the flows has longer round trips than before.
+pub const USUAL_DELAYS: f64 = 0.01;
+/// A healthy link is at most so many times as bad as the others.
+pub const LINKS_VARY: f64 = 3.0;
+/// The highest probability that a question names any node or link by chance, if packets are lost independently.
+pub const LINK_BY_CHANCE: f64 = 0.001;
+/// The same for the rest of its evidence, without its worst peer or pod.
+pub const REST_BY_CHANCE: f64 = 0.05;
 /// The end of a container or a listener is recent for so many seconds. Kubernetes resets a container's back-off after that time.
 pub const RECENT_EXIT: f64 = 600.0;
 

@@ -1,11 +1,11 @@
 //! Passes each TCP segment with data, and each reset, to the exchange of its socket.
 
 use aya_ebpf::bindings::__sk_buff;
-use tracer_common::exchange::{flag, segment::advance};
+use tracer_common::exchange::{flag, segment::advance, since};
 
 use super::{
     exchanges::{at, find, now, tcp_adopt, tcp_follow},
-    flows::tcp_save,
+    flows::{self, tcp_save},
     headers::{OF_SERVER, tcp_read_segment},
     life::unacknowledged,
     protocol_errors,
@@ -17,6 +17,10 @@ use crate::{
     sets::NOWHERE,
     util::{is_active, prefetch, read_fast},
 };
+
+/// A packet that is sent again so many milliseconds after the last new data has had its first timeout. An earlier one may only
+/// have met a delayed acknowledgement, and later ones repeat the same loss.
+const FIRST_TIMEOUT_MS: core::ops::Range<u32> = 190..400;
 
 /// Records a segment. `SENT` is true if it leaves its socket, and false if it arrives. Inlined, because a function call
 /// would take as long as the whole body.
@@ -51,6 +55,10 @@ pub fn note<const SENT: bool>(skb: *mut __sk_buff, segment: Segment) -> Option<(
     let Some(gap) = advance(next, segment.end, segment.len) else {
         if SENT {
             unsaved.resent += 1;
+            if FIRST_TIMEOUT_MS.contains(&since(now(), exchange.active_at)) {
+                let caller = &mut flows::at(tcp_save(sk, place as u64) as u32)?.caller;
+                caller.timeouts = caller.timeouts.wrapping_add(1);
+            }
         } else if is_of_server {
             // It may fill a gap, so the answer has not stopped.
             exchange.heard_at = now();

@@ -10,6 +10,9 @@ use crate::{
     snapshot::Snapshot,
 };
 
+/// A node with fewer timeouts in the window adds nothing to a comparison of links.
+const FEWEST_TIMEOUTS: u64 = 2;
+
 /// A test for the flows that an observation has even if their pods have no event. The judge compares only those across nodes,
 /// so that a whole recording gives the same verdict.
 ///
@@ -30,7 +33,14 @@ pub fn compared_flows<'a>(
             .iter()
             .flatten()
             .any(|of| of.traffic.failed() > 0 || !of.traffic.errors.is_empty());
-    let needs_all = scope.is_specific() && (has_failures || !scope.asks_all_nodes())
+    let traffic = || snapshot.flows.iter().flatten().map(|flow| &flow.traffic);
+    let timeouts = traffic()
+        .filter_map(|traffic| traffic.timeouts)
+        .fold(0, u64::saturating_add);
+    let is_slowed = timeouts >= FEWEST_TIMEOUTS
+        || traffic().any(|traffic| traffic.usual_round_trip_seconds.is_some());
+    let needs_all = is_slowed
+        || scope.is_specific() && (has_failures || !scope.asks_all_nodes())
         || (snapshot.node_facts.bad_paths.iter()).any(|of| of.loss.is_some());
     move |flow| needs_all || is_of_subject(flow, scope)
 }

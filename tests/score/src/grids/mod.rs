@@ -2,6 +2,7 @@
 //! The runner draws a sample of cells, starts the clusters that they need, and reports their grades.
 
 pub mod ends;
+pub mod links;
 pub mod lookups;
 pub mod neighbours;
 pub mod places;

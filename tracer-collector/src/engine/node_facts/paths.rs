@@ -11,6 +11,7 @@ use tracer_common::flow::{FLOWS, Path};
 use tracer_model::facts::BadPath;
 
 use super::{kept::stamp_before, routes, suspects::Tally};
+use crate::engine::round_trip::{USUAL_AFTER, is_slow};
 use crate::host::routing;
 
 /// Time between two readings.
@@ -21,14 +22,9 @@ const RESENT: u64 = 10;
 const RESENT_SHARE: f64 = 0.03;
 /// Above this many segments a second, the clients may saturate the path themselves. TCP finds its rate by causing losses.
 const BULK: f64 = 2000.0;
-/// A path delays packets if its round-trip time is at least `SLOWER` times the usual one, plus `LONGER` seconds.
-const SLOWER: f64 = 5.0;
-const LONGER: f64 = 0.02;
 /// The delay must last for `SLOW_INTERVALS` intervals in a row, with at least `SLOW_SAMPLES` connections.
 const SLOW_INTERVALS: usize = 2;
 const SLOW_SAMPLES: u64 = 10;
-/// A longer round-trip time becomes the usual one after this time.
-const USUAL_AFTER: Duration = Duration::from_hours(1);
 /// Most bad paths in the facts: those with the lowest addresses.
 const MOST: usize = 256;
 
@@ -52,10 +48,6 @@ struct Peer {
 
 fn round_trip(path: &Path) -> f64 {
     path.round_trips_us as f64 / 1e6 / path.samples as f64
-}
-
-fn is_slow(round_trip: f64, usual: f64) -> bool {
-    round_trip >= SLOWER * usual + LONGER
 }
 
 impl Paths {

@@ -186,6 +186,7 @@ fn reference_of_metrics() {
         .map(|owner| (owner.clone(), 1))
         .collect();
     std::sync::Arc::make_mut(&mut report.names).counts.by_owner = by_owner;
+    Arc::make_mut(&mut report.node_facts).degraded_links = vec![("n2".to_owned(), "loss")];
     let report = Arc::new(report);
     let failing = FailingPods::new(report.clone()).scrape(&report, None);
     let text = super::render(

@@ -1,8 +1,8 @@
 //! Causes that need the evidence of a second node. They compete with what the client's own node has found.
 
 mod at_server;
+pub mod bad_link;
 mod delayed;
-mod lossy_link;
 mod replied;
 mod server_end;
 mod silent_node;
@@ -101,7 +101,6 @@ pub fn explain<'a>(
             open.filter_map(|flow| flow.propose(replied::explain(cluster, flow)))
                 .collect()
         })
-        .then(|so_far| lossy_link::explain(cluster, own, so_far))
         .then(|so_far| server_end::explain(cluster, own, so_far))
 }
 

@@ -5,12 +5,10 @@
 //! - [`replicas`] compares the pods of a Service or workload.
 //! - [`destinations`] compares where the calls to a Service went with its endpoints.
 //! - [`errors`] sorts their error answers and failed handshakes.
-//! - [`links`] compares the pairs of nodes.
 //! - [`working`] finds the pairs of nodes between which calls work.
 
 pub mod destinations;
 pub mod errors;
-pub mod links;
 pub mod peers;
 pub mod replicas;
 pub mod servers;
@@ -238,7 +236,7 @@ impl<'a> Connections<'a> {
     }
 
     /// The node that has an address, or its pod.
-    fn node_at(&self, address: IpAddr) -> Option<&'a str> {
+    pub fn node_at(&self, address: IpAddr) -> Option<&'a str> {
         self.nodes
             .get(&address)
             .or(self.places.get(&address))

@@ -1,0 +1,290 @@
+//! `cargo xtask score links`: the network loses or delays the packets of one node or one pair, while all pairs have traffic.
+//! `docs/dev/score.md` is the manual.
+
+use std::{
+    thread,
+    time::{Duration, Instant},
+};
+
+use anyhow::Result;
+use clap::ValueEnum;
+use cluster::{
+    api::{elements, text},
+    evidence::Evidence,
+    grade::{Grade, Outcome, label},
+    lab::Cluster,
+    layout::{Family, NODES, node_name},
+    lifeline, objects,
+    places::cell::PodNetwork,
+    scene::Scene,
+    turns::Turns,
+    workload::steady::Traffic,
+};
+use serde_json::Value;
+use xtask::sh;
+
+use super::{Grid, Run, random::Random};
+
+/// The agents' window, and the time that a call may still wait. Then nothing of the last cell is left.
+const FORGOTTEN: Duration = Duration::from_secs(66);
+/// The agents see the usual round trips for this long.
+const BEFORE_FAULT: Duration = Duration::from_secs(8);
+
+#[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
+enum Fault {
+    Loss5,
+    Delay,
+    Loss20,
+    /// The delay is there before the first call.
+    AlwaysFar,
+    Loss2,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
+enum Way {
+    To,
+    From,
+    Both,
+}
+
+#[derive(Clone, Copy)]
+pub struct Cell {
+    number: usize,
+    fault: Fault,
+    way: Way,
+    node: usize,
+    /// Set if only the packets between the two are hit.
+    other: Option<usize>,
+    is_heavy: bool,
+    traffic: Traffic,
+}
+
+pub struct Links;
+
+impl Grid for Links {
+    type Cell = Cell;
+    const NAME: &str = "links";
+
+    fn draw(seed: u64, count: usize) -> Vec<Cell> {
+        let (mut random, faults) = (Random(seed), Fault::value_variants());
+        let draw_one = |number: usize| {
+            let node = random.pick(&NODES);
+            Cell {
+                number,
+                fault: faults[number % faults.len()],
+                way: random.any(),
+                node,
+                other: random.pick(&[None, Some(node % NODES.len() + 1)]),
+                is_heavy: random.pick(&[false, true]),
+                traffic: random.any(),
+            }
+        };
+        (0..count).map(draw_one).collect()
+    }
+
+    fn name(cell: &Cell) -> String {
+        format!(
+            "{:03}-{}-{}-{}-{}-{}",
+            cell.number,
+            label(&cell.fault),
+            label(&cell.way),
+            cell.other.map_or("node", |_| "pair"),
+            if cell.is_heavy { "heavy" } else { "light" },
+            label(&cell.traffic)
+        )
+    }
+
+    fn network(_: &Cell) -> PodNetwork {
+        PodNetwork::Vxlan
+    }
+
+    fn play(cluster: &Cluster, cells: &[Cell], run: &mut Run) -> Result<()> {
+        let switch = &cluster.control_plane;
+        switch.shell("ip tuntap add delay mode tap && ip link set delay up")?;
+        // The relay ends with the machine.
+        let mut relay = switch.command("setsid");
+        sh::run(relay.args([
+            "--fork",
+            "python3",
+            "-c",
+            include_str!("../../../corpus/delay.py"),
+            "tap",
+            "0.05",
+        ]))?;
+        let mut forgotten = Instant::now();
+        for cell in cells {
+            let (name, turns) = (Self::name(cell), Turns::new(1));
+            let scene = Scene::new(cluster, &format!("links-{}", cell.number), turns.start(0));
+            let played = cluster.serve(|| cell.play(&scene, run, forgotten));
+            switch.shell("nft add table netdev link && nft delete table netdev link")?;
+            // The servers stay until their clients are gone, so that no call fails.
+            cluster.kubectl(&[
+                "delete",
+                "pods",
+                "-n",
+                &scene.namespace,
+                "-l",
+                "role=client",
+            ])?;
+            forgotten = Instant::now() + FORGOTTEN;
+            let outcome =
+                played.unwrap_or_else(|error| Outcome::without_verdict(Grade::NotRun, &error));
+            sh::step(outcome.entry(&name));
+            run.record([(name, outcome)])?;
+            scene.delete_namespace()?;
+        }
+        Ok(())
+    }
+}
+
+/// The age of a fault is a parameter of the measurement.
+fn sleep_until(time: Instant) -> Result<()> {
+    while Instant::now() < time {
+        lifeline::check()?;
+        thread::sleep(Duration::from_millis(200));
+    }
+    Ok(())
+}
+
+impl Cell {
+    /// `forgotten`: the earliest time for the question.
+    fn play(&self, scene: &Scene, run: &Run, forgotten: Instant) -> Result<Outcome> {
+        let inject = || scene.cluster.control_plane.shell(&self.rules());
+        scene.create_namespace()?;
+        if self.fault == Fault::AlwaysFar {
+            inject()?;
+        }
+        self.start_pods(scene)?;
+        sleep_until(
+            (Instant::now() + BEFORE_FAULT)
+                .max(forgotten.checked_sub(run.after).unwrap_or(forgotten)),
+        )?;
+        if self.fault != Fault::AlwaysFar {
+            inject()?;
+        }
+        sleep_until(Instant::now() + run.after)?;
+        let verdict = scene.verdict(&["-A"])?;
+        let evidence = Evidence(run.folder.join(Links::name(self)));
+        evidence.save("json", Ok(verdict.to_string()))?;
+        evidence.save("recording", scene.ask(&["record", "-A"]))?;
+        Ok(self.grade(&verdict))
+    }
+
+    /// Each node has two servers, each behind a Service, and two clients that each call one server on both other nodes.
+    fn start_pods(&self, scene: &Scene) -> Result<()> {
+        let places = || {
+            NODES
+                .into_iter()
+                .flat_map(|node| ['a', 'b'].map(|side| (node, side)))
+        };
+        for (node, side) in places() {
+            let name = format!("server-{node}{side}");
+            scene.apply(&objects::job(
+                &name,
+                node,
+                "xtask cluster-workload steady-server 100 100",
+            ))?;
+            scene.apply(&objects::service(&name, &name))?;
+        }
+        let mut calls = Vec::new();
+        for (node, side) in places() {
+            let name = format!("server-{node}{side}");
+            let service = scene.service(&objects::service(&name, &name), 1)?;
+            scene.wait_for_log(&scene.pods(&name, 1)?[0], "listening")?;
+            let address = if self.traffic == Traffic::Lookups {
+                service.dns()
+            } else {
+                service.tcp()
+            };
+            let rate = if self.is_heavy { 15 } else { 2 };
+            calls.push((
+                node,
+                side,
+                format!(
+                    "xtask cluster-workload steady-client {} {address} {rate} 100 100 & ",
+                    label(&self.traffic)
+                ),
+            ));
+        }
+        for (node, side) in places() {
+            let own = calls.iter().filter(|call| call.0 != node && call.1 == side);
+            let command = own.map(|call| call.2.as_str()).collect::<String>() + "wait";
+            let mut client = objects::job(&format!("client-{node}{side}"), node, &command);
+            client["metadata"]["labels"]["role"] = "client".into();
+            scene.apply(&client)?;
+        }
+        for (node, side) in places() {
+            scene.wait_for_log(&scene.pods(&format!("client-{node}{side}"), 1)?[0], "ok")?;
+        }
+        Ok(())
+    }
+
+    /// Rules at the ports of the switch, where no agent sees them.
+    fn rules(&self) -> String {
+        let address = |node| Family::V4.machine(node).to_string();
+        let others = NODES
+            .into_iter()
+            .filter(|node| *node != self.node && self.other.is_none_or(|other| other == *node));
+        let (own, others) = (
+            address(self.node),
+            others.map(address).collect::<Vec<_>>().join(", "),
+        );
+        let action = match self.fault {
+            Fault::Loss2 => "numgen random mod 100 < 2 drop",
+            Fault::Loss5 => "numgen random mod 100 < 5 drop",
+            Fault::Loss20 => "numgen random mod 100 < 20 drop",
+            Fault::Delay | Fault::AlwaysFar => "fwd to delay",
+        };
+        let rules = [(Way::From, &own, &others), (Way::To, &others, &own)]
+            .into_iter()
+            .filter(|(way, ..)| [*way, Way::Both].contains(&self.way));
+        let rules: Vec<_> = rules
+            .map(|(_, from, to)| format!("ip saddr {{ {from} }} ip daddr {{ {to} }} {action};"))
+            .collect();
+        let back =
+            NODES.map(|node| format!("ip daddr {} fwd to {};", address(node), node_name(node)));
+        format!(
+            "nft 'table netdev link {{ chain fault {{ type filter hook ingress devices = {{ {} }} priority 0; {} }}; \
+             chain back {{ type filter hook ingress device delay priority 0; {} }}; }}'",
+            NODES.map(node_name).join(", "),
+            rules.concat(),
+            back.concat()
+        )
+    }
+
+    fn grade(&self, verdict: &Value) -> Outcome {
+        let findings: Vec<&Value> = elements(&verdict["findings"])
+            .iter()
+            .filter(|finding| !matches!(text(&finding["weight"]), "few" | "past"))
+            .collect();
+        let headlines: Vec<&str> = findings
+            .iter()
+            .map(|finding| text(&finding["headline"]))
+            .collect();
+        let named = |headline: &str| {
+            NODES
+                .into_iter()
+                .filter(|node| headline.contains(&node_name(*node)))
+                .collect::<Vec<_>>()
+        };
+        let mut truth: Vec<usize> = self.other.into_iter().chain([self.node]).collect();
+        truth.sort_unstable();
+        let is_wrong = |headline: &&str| {
+            !named(headline).is_empty() && !truth.iter().all(|node| named(headline).contains(node))
+        };
+        let verb = if self.fault == Fault::Delay {
+            "delay"
+        } else {
+            "los"
+        };
+        let grade = match headlines[..] {
+            [] if self.fault == Fault::AlwaysFar => Grade::Quiet,
+            _ if self.fault == Fault::AlwaysFar => Grade::FalseAlarm,
+            [] => Grade::Silent,
+            _ if headlines.iter().any(is_wrong) => Grade::Wrong,
+            [only] if named(only) == truth && only.contains(verb) => Grade::Named,
+            _ => Grade::Partial,
+        };
+        Outcome::new(grade, headlines.join("\n"))
+    }
+}

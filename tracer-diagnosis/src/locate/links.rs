@@ -1,0 +1,302 @@
+//! Finds the node, or the pair of nodes, at which lost or delayed packets gather.
+//!
+//! Each node and each pair is tested against the others. For `n` tries with a bad share `q`, the probability of so many at a true
+//! share `p` is at most `exp(-n KL(q, p))` (Chernoff's bound). That is multiplied by the number of tests.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+
+use crate::thresholds::{LINK_BY_CHANCE, LINKS_VARY, REST_BY_CHANCE, ratio};
+
+/// Most suspects that are tested further. Each test reads all samples.
+const CANDIDATES: usize = 8;
+
+/// Packets, calls or flows, and how many of them were bad.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Tries {
+    /// All.
+    pub all: u64,
+    /// Those that were lost or delayed.
+    pub bad: u64,
+}
+
+impl Tries {
+    const fn plus(self, other: Self) -> Self {
+        Self {
+            all: self.all.saturating_add(other.all),
+            bad: self.bad.saturating_add(other.bad),
+        }
+    }
+
+    const fn minus(self, part: Self) -> Self {
+        Self {
+            all: self.all.saturating_sub(part.all),
+            bad: self.bad.saturating_sub(part.bad),
+        }
+    }
+
+    /// The bad share, 0 to 1.
+    pub fn share(self) -> f64 {
+        ratio(self.bad, self.all).min(1.0)
+    }
+
+    /// The negative logarithm of the bound. 0 unless the share is higher than `usual`.
+    fn surprise(self, usual: f64) -> f64 {
+        let term = |seen: f64, usual: f64| {
+            if seen > 0.0 {
+                seen * (seen / usual).ln()
+            } else {
+                0.0
+            }
+        };
+        match self.share() {
+            share if share > usual => {
+                self.all as f64 * (term(share, usual) + term(1.0 - share, 1.0 - usual))
+            }
+            _ => 0.0,
+        }
+    }
+}
+
+/// What one pod has sent to one address on another node.
+#[derive(Clone, Copy, Debug)]
+pub struct Sample<'a> {
+    /// The node of the pod, and that of the address.
+    pub nodes: [&'a str; 2],
+    /// `NS/NAME`.
+    pub pod: &'a str,
+    /// That address.
+    pub peer: IpAddr,
+    /// What became of it.
+    pub tries: Tries,
+}
+
+/// Where the trouble may be.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Suspect<'a> {
+    /// Between this node and all others.
+    Node(&'a str),
+    /// Between these two, in the order of their names.
+    Pair([&'a str; 2]),
+}
+
+impl<'a> Suspect<'a> {
+    fn pair([one, other]: [&'a str; 2]) -> Self {
+        Self::Pair([one.min(other), one.max(other)])
+    }
+
+    /// Its one or two nodes.
+    pub const fn nodes(&self) -> &[&'a str] {
+        match self {
+            Self::Node(node) => std::slice::from_ref(node),
+            Self::Pair(nodes) => nodes,
+        }
+    }
+
+    /// True if packets between these nodes pass it.
+    pub fn is_between(self, ends: [&str; 2]) -> bool {
+        ends[0] != ends[1] && self.nodes().iter().all(|node| ends.contains(node))
+    }
+}
+
+/// A suspect that has passed all tests.
+#[derive(Clone, Debug)]
+pub struct Outlier<'a> {
+    /// Where.
+    pub suspect: Suspect<'a>,
+    /// What passes it.
+    pub own: Tries,
+    /// What passes neither it nor an earlier outlier.
+    pub others: Tries,
+    /// The other nodes that have trouble with it, sorted.
+    pub peers: Vec<&'a str>,
+}
+
+fn sum<'s, 'a: 's>(samples: impl Iterator<Item = &'s Sample<'a>>) -> Tries {
+    samples.fold(Tries::default(), |sum, sample| sum.plus(sample.tries))
+}
+
+/// The key with the most bad tries.
+fn worst<'a, K: Ord>(samples: &[Sample<'a>], key: impl Fn(&Sample<'a>) -> Option<K>) -> Option<K> {
+    let mut groups: BTreeMap<K, Tries> = BTreeMap::new();
+    for sample in samples {
+        if let Some(key) = key(sample) {
+            let group = groups.entry(key).or_default();
+            *group = group.plus(sample.tries);
+        }
+    }
+    groups
+        .into_iter()
+        .max_by_key(|(_, tries)| tries.bad)
+        .map(|(key, _)| key)
+}
+
+/// True unless one peer of a node, or one pod, explains the trouble. A pod may use up its own bandwidth limit.
+fn is_spread(suspect: Suspect, own: &[Sample], usual: f64) -> bool {
+    let holds_without = |is_worst: &dyn Fn(&Sample) -> bool| {
+        sum(own.iter().filter(|sample| !is_worst(sample))).surprise(usual) >= -REST_BY_CHANCE.ln()
+    };
+    let pair = worst(own, |sample| Some(Suspect::pair(sample.nodes)));
+    let has_peers =
+        pair == Some(suspect) || holds_without(&|sample| Some(Suspect::pair(sample.nodes)) == pair);
+    // Its own node knows a pod by name, and the others by address.
+    has_peers
+        && suspect.nodes().iter().all(|node| {
+            let pod = worst(own, |sample| {
+                (sample.nodes[0] == *node).then_some(sample.pod)
+            });
+            let address = worst(own, |sample| {
+                (sample.nodes[1] == *node).then_some(sample.peer)
+            });
+            holds_without(&|sample| Some(sample.pod) == pod || Some(sample.peer) == address)
+        })
+}
+
+/// Nodes come first, and explain their pairs. `least`: the bad share that is usual even if the others have none.
+pub fn outliers(mut samples: Vec<Sample<'_>>, least: f64) -> Vec<Outlier<'_>> {
+    let mut total = sum(samples.iter());
+    let mut sums: BTreeMap<Suspect, Tries> = BTreeMap::new();
+    for Sample { nodes, tries, .. } in samples.iter().filter(|_| total.bad > 0) {
+        for suspect in [
+            Suspect::Node(nodes[0]),
+            Suspect::Node(nodes[1]),
+            Suspect::pair(*nodes),
+        ] {
+            let sum = sums.entry(suspect).or_default();
+            *sum = sum.plus(*tries);
+        }
+    }
+    let needed = (sums.len() as f64 / LINK_BY_CHANCE).ln();
+    let usual = |others: Tries| (LINKS_VARY * others.share()).max(least);
+    let mut ranked: Vec<_> = sums
+        .into_iter()
+        .map(|(suspect, own)| (suspect, own.surprise(usual(total.minus(own)))))
+        .filter(|(_, surprise)| *surprise >= needed)
+        .collect();
+    ranked.sort_by(|(_, one), (_, other)| other.total_cmp(one));
+    let (nodes, pairs): (Vec<_>, Vec<_>) = ranked
+        .into_iter()
+        .map(|(suspect, _)| suspect)
+        .partition(|suspect| matches!(suspect, Suspect::Node(_)));
+    let mut found = Vec::new();
+    for suspect in [nodes, pairs]
+        .into_iter()
+        .flat_map(|kind| kind.into_iter().take(CANDIDATES))
+    {
+        let passing: Vec<Sample> = samples
+            .iter()
+            .copied()
+            .filter(|sample| suspect.is_between(sample.nodes))
+            .collect();
+        let own = sum(passing.iter());
+        let others = total.minus(own);
+        if own.surprise(usual(others)) >= needed && is_spread(suspect, &passing, usual(others)) {
+            let hit = passing
+                .iter()
+                .filter(|sample| sample.tries.bad > 0)
+                .flat_map(|sample| sample.nodes);
+            let mut peers: Vec<_> = hit.filter(|node| !suspect.nodes().contains(node)).collect();
+            peers.sort_unstable();
+            peers.dedup();
+            found.push(Outlier {
+                suspect,
+                own,
+                others,
+                peers,
+            });
+            samples.retain(|sample| !suspect.is_between(sample.nodes));
+            total = others;
+        }
+    }
+    found
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::{
+        prelude::RngExt as _,
+        test_runner::{RngAlgorithm, TestRng},
+    };
+
+    use super::*;
+    use crate::thresholds::USUAL_TIMEOUTS;
+
+    /// Each of six pods on a node sends 25 packets, so 300 pass a node. `loss` gets the node and the pod at both ends.
+    fn simulate(nodes: u16, seed: u8, loss: fn([(u16, u16); 2]) -> f64) -> Vec<String> {
+        let mut random = TestRng::from_seed(RngAlgorithm::XorShift, &[seed; 16]);
+        let names: Vec<String> = (0..6 * nodes).map(|number| number.to_string()).collect();
+        let samples = (0..6 * nodes).map(|number| {
+            let (node, pod) = (number / 6, number % 6);
+            let other = (node + 1 + pod % (nodes - 1)) % nodes;
+            let share = loss([(node, pod), (other, pod)]).max(USUAL_TIMEOUTS / 4.0);
+            Sample {
+                nodes: [node, other].map(|node| &*names[usize::from(node)]),
+                pod: &names[usize::from(number)],
+                peer: [0xfd00, 0, 0, 0, 0, 0, other, pod].into(),
+                tries: Tries {
+                    all: 25,
+                    bad: (0..25).filter(|_| random.random_bool(share)).count() as u64,
+                },
+            }
+        });
+        outliers(samples.collect(), USUAL_TIMEOUTS)
+            .iter()
+            .map(|found| found.suspect.nodes().join("-"))
+            .collect()
+    }
+
+    fn share_if(is_lossy: bool, share: f64) -> f64 {
+        if is_lossy { share } else { 0.0 }
+    }
+
+    #[test]
+    fn a_simulated_node_that_loses_five_percent_is_named_and_no_other() {
+        for nodes in [3, 1000] {
+            let runs: Vec<_> = (1..=40)
+                .map(|seed| {
+                    simulate(nodes, seed, |[from, to]| {
+                        share_if(from.0 == 2 || to.0 == 2, 0.05)
+                    })
+                })
+                .collect();
+            assert!(
+                runs.iter()
+                    .flatten()
+                    .all(|found| found.split('-').any(|node| node == "2")),
+                "{runs:?}"
+            );
+            let named = runs.iter().filter(|found| **found == ["2"]).count();
+            assert!(named >= 38, "{nodes} nodes: {named} of 40: {runs:?}");
+        }
+    }
+
+    #[test]
+    fn a_simulated_pair_is_not_taken_for_a_node() {
+        for seed in 1..=40 {
+            assert_eq!(
+                simulate(3, seed, |[from, to]| share_if(from.0 + to.0 == 1, 0.2)),
+                ["0-1"]
+            );
+        }
+    }
+
+    #[test]
+    fn simulated_loss_everywhere_nowhere_or_at_one_pod_names_no_node() {
+        for (nodes, seed) in (1..=40)
+            .map(|seed| (3, seed))
+            .chain((1..=5).map(|seed| (1000, seed)))
+        {
+            for loss in [
+                |_| 0.0,
+                |_| 0.05,
+                |ends: [_; 2]| share_if(ends.contains(&(2, 1)), 0.3),
+            ] {
+                assert_eq!(
+                    simulate(nodes, seed, loss),
+                    [""; 0],
+                    "{nodes} nodes, seed {seed}"
+                );
+            }
+        }
+    }
+}
