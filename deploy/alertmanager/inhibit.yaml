@@ -1,6 +1,6 @@
 # For Alertmanager: one trouble, one page. Take `inhibit_rules` into your configuration, and `group_by`
 # of the route for tracer's alerts; the rest is here to make the file whole
-# (`amtool check-config inhibit.yaml`).
+# (`amtool check-config inhibit.yaml`). The chart's `alerts: recommended` does not need this file.
 #
 # `equal: [cluster, …]` also holds where no series has a label `cluster`.
 route:
@@ -48,6 +48,9 @@ inhibit_rules:
     equal: [cluster, node]
   - source_matchers: [alertname =~ "TracerConntrackTableFull|TracerNodeDropsCalls"]
     target_matchers: [alertname = TracerDNSFailingOnNode, cause != server]
+    equal: [cluster, node]
+  - source_matchers: [alertname =~ "TracerNeighbourTableFull|TracerConntrackTableFull|TracerNodeDropsCalls|TracerManyNodesFailTowardsPeer"]
+    target_matchers: [alertname = TracerNodeNetworkDegraded]
     equal: [cluster, node]
   # The table is full: that lookups die of it is the same trouble.
   - source_matchers: [alertname = TracerNeighbourTableFull]

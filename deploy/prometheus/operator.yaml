@@ -521,6 +521,21 @@ spec:
         labels:
           scope: cluster
           severity: warning
+      - alert: TracerNodeNetworkDegraded
+        annotations:
+          description: Calls from and to the pods on {{ $labels.node }} are slow, even
+            if none fails. kubectl tracer why -A shows the loss or delay, and who is slowed.
+          runbook_url: https://tracer.example/docs/runbooks/TracerNodeNetworkDegraded.md
+          summary: Traffic between node {{ $labels.node }} and {{ $value }} other nodes
+            is lost or delayed
+        expr: |
+          max by (cluster, node) (
+            label_replace(count by (cluster, peer) (node_peer:tracer_link_witness:max) >= 2, "node", "$1", "peer", "(.+)")
+          )
+        for: 5m
+        labels:
+          scope: node
+          severity: critical
       - alert: TracerNodeOutlier
         annotations:
           description: '{{ with printf "node:tracer_outlier:figure{cluster=''%s'',node=''%s'',signal=''%s''}"
@@ -836,6 +851,10 @@ spec:
         record: node:tracer_failures:rate3m
       - expr: node:tracer_failures:rate3m / (node:tracer_attempts:rate3m > 0)
         record: node:tracer_failures:ratio_rate3m
+      - expr: sum by (cluster, node) (rate(tracer_node_dns_unresolved_total[3m]))
+        record: node:tracer_dns_unresolved:rate3m
+      - expr: node:tracer_dns_unresolved:rate3m + sum by (cluster, node) (rate(tracer_node_dns_lookups_total{outcome="noerror"}[3m]))
+        record: node:tracer_dns_names:rate3m
       - expr: |
           sum by (cluster, node) (rate(tracer_node_connections_total{side="client",outcome=~"closed|reset|cut_off|given_up|stalled"}[3m]))
           / (sum by (cluster, node) (rate(tracer_node_connections_total{side="client",outcome!="unused"}[3m])) > 0)
@@ -883,6 +902,9 @@ spec:
       - expr: |
           sum by (cluster, node, peer) (increase(tracer_node_peer_failures_total{peer!="(other)",kind!="retransmit"}[2m])) > 0
         record: node_peer:tracer_failures:increase2m
+      - expr: max by (cluster, node, peer, signal) (max_over_time(tracer_node_link_degraded[2m]))
+          > 0
+        record: node_peer:tracer_link_degraded:max
       - expr: |
           node:tracer_failures:rate3m
           * (1 - min by (cluster, node, signal) (min_over_time(tracer_node_harmless_ratio[3m])))
@@ -1012,6 +1034,16 @@ spec:
               "workload", "$1", "pod", "(.+?)(?:(?:-[b-df-hj-np-tv-xz24-9]{6,10}|-[0-9]{8})?-[b-df-hj-np-tv-xz24-9]{5}|-[0-9]{1,4})")
           )
         record: node:tracer_workload_failures:rate3m
+      - expr: |
+          sum by (cluster, node, namespace, workload, kind) (
+            label_replace(label_replace(label_replace(label_replace(
+              label_replace(pod:tracer_dns_failures:rate3m, "kind", "error", "", "")
+              or label_replace(rate(tracer_pod_dns_unresolved_total[3m]) > 0, "kind", "not_found", "", ""),
+              "namespace", "$1", "exported_namespace", "(.+)"), "pod", "$1", "exported_pod", "(.+)"),
+              "workload", "$1", "pod", "(.+)"),
+              "workload", "$1", "pod", "(.+?)(?:(?:-[b-df-hj-np-tv-xz24-9]{6,10}|-[0-9]{8})?-[b-df-hj-np-tv-xz24-9]{5}|-[0-9]{1,4})")
+          )
+        record: node:tracer_workload_dns_failures:rate3m
       - expr: |
           max by (cluster, node, namespace, pod, blamed_namespace, blamed_pod, subject, severity, rule, cause, headline) (
             label_replace(label_replace(
@@ -1159,12 +1191,12 @@ spec:
         record: peer:tracer_address_node:count
       - expr: |
           group by (cluster, peer, peer_node) (
-            label_replace(count by (cluster, peer) (node_peer:tracer_failures:increase5m), "address", "$1", "peer", "(.+)")
+            label_replace(count by (cluster, peer) (node_peer:tracer_failures:increase5m or node_peer:tracer_link_degraded:max), "address", "$1", "peer", "(.+)")
             * on (cluster, address) group_left (peer_node) peer:tracer_address_node:count
             or on (cluster, peer)
             label_replace(
               label_replace(
-                count by (cluster, peer) (node_peer:tracer_failures:increase5m),
+                count by (cluster, peer) (node_peer:tracer_failures:increase5m or node_peer:tracer_link_degraded:max),
                 "address", "$1.0/24", "peer", "([0-9]+[.][0-9]+[.][0-9]+)[.][0-9]+"),
               "address", "$1::/64", "peer", "([0-9a-f]+:[0-9a-f]+:[0-9a-f]+(?::[0-9a-f]+)?)::?.*")
             * on (cluster, address) group_left (peer_node) peer:tracer_address_node:count
@@ -1194,6 +1226,26 @@ spec:
             unless on (cluster, peer) peer:tracer_peer_node:count
           )
         record: node_peer:tracer_named_relevant_failures:increase5m
+      - expr: |
+          group by (cluster, node, peer) (
+            label_replace(
+              group by (cluster, node, peer_node) (
+                node_peer:tracer_link_degraded:max * on (cluster, peer) group_left (peer_node) peer:tracer_peer_node:count
+              ),
+              "peer", "$1", "peer_node", "(.+)")
+            or node_peer:tracer_link_degraded:max unless on (cluster, peer) peer:tracer_peer_node:count
+          )
+        record: node_peer:tracer_named_link_degraded:max
+      - expr: count by (cluster, peer) (node_peer:tracer_named_link_degraded:max)
+        record: peer:tracer_degraded_links:count
+      - expr: |
+          node_peer:tracer_named_link_degraded:max
+          unless (
+            node_peer:tracer_named_link_degraded:max * on (cluster, peer) group_left () peer:tracer_degraded_links:count
+            <= on (cluster, node) group_left () label_replace(peer:tracer_degraded_links:count, "node", "$1", "peer", "(.+)")
+          )
+          unless on (cluster, node) count by (cluster, node) (node_peer:tracer_named_link_degraded:max) >= 5
+        record: node_peer:tracer_link_witness:max
       - expr: |
           (
             node_peer:tracer_named_relevant_failures:increase5m{kind="dns"}

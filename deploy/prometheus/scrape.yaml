@@ -1,5 +1,5 @@
 # For a Prometheus without operator that runs in the cluster and may list pods: under scrape_configs.
-# The rules are beside: rule_files: [deploy/helm/tracer/files/rules/*.yaml].
+# For rule_files, use recommended.yaml in this folder, or deploy/helm/tracer/files/rules/*.yaml for all alerts.
 scrape_configs:
   - job_name: tracer
     # namespace and pod are those that a figure is about, not the agent's own.

@@ -281,6 +281,15 @@ pub fn hurried_rules(folder: &Path, wait: Option<Duration>) -> [PathBuf; 2] {
     })
 }
 
+/// The queries that the manual suggests.
+pub fn recipes() -> Vec<String> {
+    let page = kubernetes::read("docs/tasks/queries.md");
+    let blocks = page
+        .split("```")
+        .filter_map(|of| of.strip_prefix("promql\n"));
+    blocks.map(|query| query.trim().to_owned()).collect()
+}
+
 /// `promtool`, to be given arguments.
 pub fn promtool() -> Command {
     Command::new(unpacked::program(NAME, "promtool"))

@@ -11,7 +11,7 @@ use tests::metrics::Labels;
 use tests::neigh::table_fulls;
 use tests::nft::Rules;
 use tests::overflow::{LIMITS, Overflow};
-use tests::prometheus::{INTERVAL, Prometheus, Sample, hurried_rules};
+use tests::prometheus::{INTERVAL, Prometheus, Sample, hurried_rules, recipes};
 use tests::tcp::{Attempt, Manner, Means, Server, run};
 use tests::wait::ensure;
 use tests::{Family, Lab, Thresholds, eventually};
@@ -45,13 +45,19 @@ fn chosen(values: &[String]) -> String {
     }
 }
 
-/// `label_values(SELECTOR, LABEL)` of a variable.
-fn label_values(prometheus: &Prometheus, query: &str) -> Vec<String> {
-    let inside = query
-        .strip_prefix("label_values(")
-        .and_then(|rest| rest.strip_suffix(')'))
-        .unwrap_or_else(|| panic!("not a query of label values: {query}"));
-    let (selector, label) = inside.rsplit_once(", ").expect("a selector and a label");
+/// The values of a variable, from `label_values(SELECTOR, LABEL)`, or from `query_result(QUERY)` and a regular expression.
+fn label_values(prometheus: &Prometheus, query: &str, regex: &str) -> Vec<String> {
+    let call = query.strip_suffix(')').and_then(|of| of.split_once('('));
+    let (selector, label) = match call {
+        Some(("label_values", inside)) => inside.rsplit_once(", ").expect("a selector and a label"),
+        Some(("query_result", inside)) => {
+            let label = regex
+                .strip_prefix('/')
+                .and_then(|of| of.strip_suffix(r#"="([^"]+)"/"#));
+            (inside, label.expect("it captures a label's value"))
+        }
+        _ => panic!("not a query of label values: {query}"),
+    };
     let by = format!("count by ({label}) ({selector})");
     let values: Vec<String> = prometheus
         .query(&by)
@@ -72,7 +78,8 @@ fn variables(dashboard: &Value, prometheus: &Prometheus, all: bool) -> Vec<(Stri
         }
         let name = variable["name"].as_str().expect("a name").to_owned();
         let query = variable["query"]["query"].as_str().expect("a query");
-        let values = label_values(prometheus, &substituted(query, &known));
+        let regex = variable["regex"].as_str().expect("it is text");
+        let values = label_values(prometheus, &substituted(query, &known), regex);
         let value = if all {
             variable["allValue"].as_str().expect("a value").to_owned()
         } else {
@@ -83,14 +90,27 @@ fn variables(dashboard: &Value, prometheus: &Prometheus, all: bool) -> Vec<(Stri
     known
 }
 
-/// What is asked as soon as it is opened, for all nodes, does not read a series of each pod over time, and
-/// draws no line for each node.
+#[test]
+fn about_fifteen_panels_are_open() {
+    let open = panels(&dashboard::read(), false).len();
+    assert!((12..=16).contains(&open), "{open} panels");
+}
+
+/// Google's managed Prometheus refuses such queries.
+#[test]
+fn no_query_matches_metric_names_by_pattern() {
+    assert!(!dashboard::read().to_string().contains("__name__"));
+}
+
+/// No panel reads a series of each pod over time or draws a line for each node, unless the title of its row warns of that.
 #[test]
 fn expanded_dashboard_rows_scale_to_thousands_of_nodes() {
-    let dashboard = dashboard::read();
-    let open = panels(&dashboard, false);
-    assert!(open.len() > 20 && panels(&dashboard, true).len() > 5);
-    for panel in open {
+    let mut dashboard = dashboard::read();
+    let rows = dashboard["panels"].as_array_mut().expect("panels");
+    rows.retain(|row| !row["title"].to_string().contains("choose nodes first"));
+    let checked = [panels(&dashboard, false), panels(&dashboard, true)].concat();
+    assert!(checked.len() > 20);
+    for panel in checked {
         let title = panel["title"].as_str().expect("a title");
         for target in panel["targets"].as_array().expect("targets") {
             if target["range"] != true {
@@ -253,7 +273,8 @@ fn no_panel_is_empty_and_no_rule_fails() {
         eventually(SOON, || {
             let variables = variables(&dashboard, &prometheus, all);
             let left = left.get_or_insert_with(|| queries(&dashboard, &variables));
-            // This lab has no Services. The cluster's scene about alerts checks that panel.
+            // This lab has no Services and no missing names. The cluster's scene about alerts checks these panels.
+            left.retain(|query| query.panel != "Names not found by workload");
             left.retain(|query| query.panel != "Failed calls by Service");
             left.retain(|query| answer(&prometheus, query).is_empty());
             ensure(left.is_empty(), || {
@@ -271,13 +292,13 @@ fn no_panel_is_empty_and_no_rule_fails() {
     let (greedy, victim) = (greedy.netns.name(), victim.netns.name());
     let destination = closed.to_string();
     let shown = [
-        ("Failed lookups by workload", vec![pod("workload", greedy)]),
+        ("Lookup errors by workload", vec![pod("workload", greedy)]),
         ("Failed connects by workload", vec![pod("workload", victim)]),
         ("Failed requests by workload", vec![pod("workload", victim)]),
         ("Refused neighbour entries by pod", vec![pod("pod", greedy)]),
         ("Neighbour entries by pod", vec![pod("pod", greedy)]),
         (
-            "Failed lookups by pod and cause",
+            "Lookup errors by pod and cause",
             vec![pod("pod", greedy), pod("cause", "neighbour_table_full")],
         ),
         (
@@ -321,5 +342,10 @@ fn no_panel_is_empty_and_no_rule_fails() {
         assert_eq!(ended.result, "refused", "the lab failed: {ended:?}");
     }
     check_rules(&prometheus, &scene, &destination);
+    // `tests/rules/recipes.yaml` checks their values. This lab has no second node and no missing names.
+    for recipe in recipes() {
+        let may_be_empty = recipe.contains("peer") || recipe.contains("pod_dns_unresolved");
+        prometheus.await_query(SOON, &recipe, |found| may_be_empty || !found.is_empty());
+    }
     scene.agent.stop_cleanly();
 }

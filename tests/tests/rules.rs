@@ -11,7 +11,7 @@ use std::time::Duration;
 use serde_json::{Value, json};
 use tests::alertmanager::{Alertmanager, amtool};
 use tests::process::{Ended, run, tracer};
-use tests::prometheus::{Prometheus, promtool};
+use tests::prometheus::{Prometheus, promtool, recipes};
 
 /// The slow tests of this file run only while a CPU is idle.
 const LIMIT: Duration = Duration::from_mins(10);
@@ -95,6 +95,37 @@ fn promtool_accepts_the_rules_and_their_tests_hold() {
     for file in with_extension("tests/rules", "yaml") {
         println!("{}", file.display());
         each_case_holds(yaml(&file), |_| true);
+    }
+}
+
+#[test]
+fn each_recipe_of_the_manual_is_tested() {
+    let file = yaml(&workspace("tests/rules/recipes.yaml"));
+    let checks = list(&file["tests"][0]["promql_expr_test"]).iter();
+    let tested: Vec<&str> = checks.map(|of| text(&of["expr"]).trim()).collect();
+    assert_eq!(recipes(), tested);
+}
+
+/// A misspelled name in the selection would silently lose an alert, or make a filter match nothing.
+#[test]
+fn recommended_set_names_only_rules_and_causes_that_exist() {
+    let selection = yaml(&workspace("deploy/helm/tracer/files/recommended.yaml"));
+    let file = yaml(&workspace("deploy/prometheus/recommended.yaml"));
+    let groups = list(&file["groups"]).iter();
+    let rules: Vec<&Value> = groups.flat_map(|of| list(&of["rules"])).collect();
+    let names = |key| rules.iter().filter_map(move |rule| rule.get(key)).map(text);
+    assert_eq!(names("alert").count(), list(&selection["alerts"]).len());
+
+    let known: BTreeSet<&str> = names("alert").chain(names("record")).collect();
+    for word in rules.iter().flat_map(|rule| words(&rule["expr"])) {
+        let is_rule = word.starts_with("Tracer") || word.contains(":tracer_");
+        assert!(!is_rule || known.contains(word), "{word} is not in the set");
+    }
+    let causes = read(&workspace("docs/causes.md"));
+    for term in ["network_causes", "stale_causes", "workload_causes"] {
+        for cause in text(&selection["terms"][term]).split('|') {
+            assert!(causes.contains(&format!("# {cause}\n")), "{cause}");
+        }
     }
 }
 
@@ -562,6 +593,7 @@ fn a_wider_alert_silences_the_narrower() {
         "TracerDNSFailingForPod warning pod node=n1 namespace=shop pod=web cause=neighbour_table_full",
         "TracerDeadEndpointTraffic warning pod node=n1 namespace=shop pod=web destination=10.0.0.9:80",
         "TracerNodeOutlier warning node node=n1 signal=neighbour",
+        "TracerNodeNetworkDegraded critical node node=n1",
         // Another node, another table, another cause: each tells something of its own.
         "TracerNeighbourTableFilling critical node node=n1 family=ipv6",
         "TracerDNSFailingForPod warning pod node=n2 namespace=shop pod=cart cause=server",

@@ -62,6 +62,9 @@ struct Variable {
     name: String,
     label: String,
     query: String,
+    /// Takes the value out of each line of a `query_result`.
+    #[serde(default)]
+    regex: String,
 }
 
 #[derive(Deserialize)]
@@ -218,6 +221,7 @@ impl Source {
                 "datasource": datasource(),
                 "definition": variable.query,
                 "query": {"query": variable.query, "refId": "variable"},
+                "regex": variable.regex,
                 // At each change of the range: nodes and pods come and go.
                 "refresh": 2,
                 "sort": 1,

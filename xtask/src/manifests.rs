@@ -21,8 +21,17 @@ struct Rendered {
     values: &'static str,
     /// The kinds that go into it; empty: all.
     kinds: &'static [&'static str],
-    /// True if all its kinds are Kubernetes' own.
-    is_plain: bool,
+    form: Form,
+}
+
+#[derive(PartialEq)]
+enum Form {
+    /// Objects of Kubernetes' own kinds.
+    Plain,
+    /// Custom resources.
+    Custom,
+    /// Only the `spec` of one object.
+    Spec,
 }
 
 const RENDERED: &[Rendered] = &[
@@ -31,21 +40,28 @@ const RENDERED: &[Rendered] = &[
         about: "Everything but monitoring: kubectl apply -f deploy/tracer.yaml (Kubernetes 1.30 or newer)",
         values: "createNamespace=true",
         kinds: &[],
-        is_plain: true,
+        form: Form::Plain,
     },
     Rendered {
         path: "prometheus/operator.yaml",
         about: "For the Prometheus operator: what is scraped, and the rules",
         values: "podMonitor.enabled=true,prometheusRule.enabled=true",
         kinds: &["PodMonitor", "PrometheusRule"],
-        is_plain: false,
+        form: Form::Custom,
     },
     Rendered {
         path: "prometheus/managed.yaml",
         about: "For Google's managed Prometheus: what is scraped, and the rules",
         values: "managedPrometheus.enabled=true",
         kinds: &["PodMonitoring", "ClusterRules"],
-        is_plain: false,
+        form: Form::Custom,
+    },
+    Rendered {
+        path: "prometheus/recommended.yaml",
+        about: "For rule_files of a plain Prometheus: the recording rules and the recommended alerts",
+        values: "prometheusRule.enabled=true,alerts=recommended",
+        kinds: &["PrometheusRule"],
+        form: Form::Spec,
     },
 ];
 
@@ -77,13 +93,16 @@ pub fn run(check: bool) -> Result<()> {
     let mut plain = Vec::new();
     for rendered in RENDERED {
         let path = sh::root().join("deploy").join(rendered.path);
+        let mut text = only(
+            &render(&tools, &["--set", rendered.values])?,
+            rendered.kinds,
+        );
+        if rendered.form == Form::Spec {
+            text = spec(&text)?;
+        }
         let wanted = format!(
-            "# {}.\n# Made from deploy/helm/tracer by `cargo xtask manifests`: change that.\n{}",
+            "# {}.\n# Made from deploy/helm/tracer by `cargo xtask manifests`: change that.\n{text}",
             rendered.about,
-            only(
-                &render(&tools, &["--set", rendered.values])?,
-                rendered.kinds
-            )
         );
         if !check {
             fs::write(&path, &wanted)
@@ -95,7 +114,7 @@ pub fn run(check: bool) -> Result<()> {
                 path.display()
             );
         }
-        if rendered.is_plain {
+        if rendered.form == Form::Plain {
             plain.push(path);
         }
     }
@@ -152,6 +171,17 @@ fn only(text: &str, kinds: &[&str]) -> String {
         .map(String::as_str)
         .filter(is_wanted)
         .collect()
+}
+
+/// The content of `spec`, which must be the object's last field.
+fn spec(object: &str) -> Result<String> {
+    let (_, spec) = object
+        .split_once("\nspec:\n")
+        .context("the object has no spec")?;
+    let lines = spec.split_inclusive('\n');
+    Ok(lines
+        .map(|line| line.strip_prefix("  ").unwrap_or(line))
+        .collect())
 }
 
 /// The chart's folder.

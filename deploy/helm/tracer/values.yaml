@@ -194,6 +194,8 @@ prometheusRule:
   enabled: auto
   # The labels by which your Prometheus selects rules.
   labels: {}
+# Which alerts the rules have. recommended: a small set that needs no inhibit rules in Alertmanager. all: every alert.
+alerts: all
 # Where you publish docs/runbooks, for the alerts' runbook_url. It ends with a slash.
 runbookUrl: https://tracer.example/docs/runbooks/
 managedPrometheus:

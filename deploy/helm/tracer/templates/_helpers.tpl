@@ -42,11 +42,46 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
 {{- define "tracer.ruleGroups" -}}
 {{- range $path, $_ := .Files.Glob "files/rules/*.yaml" }}
 {{- with ($.Files.Get $path | fromYaml) }}
-{{- with .groups }}
+{{- $groups := .groups }}
+{{- if eq ($.Values.alerts | default "all") "recommended" }}
+{{- $groups = include "tracer.recommendedGroups" (list $ $groups) | fromJsonArray }}
+{{- end }}
+{{- with $groups }}
 {{ toYaml . | replace "https://tracer.example/docs/runbooks/" $.Values.runbookUrl }}
 {{- end }}
 {{- end }}
 {{- end }}
+{{- end -}}
+
+{{- /* Takes the root and rule groups. Returns the groups as JSON, with only the alerts of files/recommended.yaml. */ -}}
+{{- define "tracer.recommendedGroups" -}}
+{{- $set := (first .).Files.Get "files/recommended.yaml" | fromYaml }}
+{{- $groups := list }}
+{{- range $group := last . }}
+  {{- $rules := list }}
+  {{- range $rule := $group.rules }}
+    {{- if $rule.record }}
+      {{- $rules = append $rules $rule }}
+    {{- else }}
+      {{- range required "files/recommended.yaml is not valid" $set.alerts }}
+        {{- $hasLabels := deepEqual $rule.labels (merge (pick . "severity" "scope") $rule.labels) }}
+        {{- if and (eq .alert $rule.alert) $hasLabels }}
+          {{- with $filter := .filter }}
+            {{- range $name, $term := $set.terms }}
+              {{- $filter = replace (print "@" $name) $term $filter }}
+            {{- end }}
+            {{- $_ := set $rule "expr" (printf "(\n%s\n)\n%s" (trim $rule.expr | indent 2) $filter) }}
+          {{- end }}
+          {{- $rules = append $rules $rule }}
+        {{- end }}
+      {{- end }}
+    {{- end }}
+  {{- end }}
+  {{- if $rules }}
+    {{- $groups = append $groups (set $group "rules" $rules) }}
+  {{- end }}
+{{- end }}
+{{- toJson $groups }}
 {{- end -}}
 
 {{- /* "true" if the agent asks the API server for pods. */ -}}

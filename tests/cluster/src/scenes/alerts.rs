@@ -93,7 +93,7 @@ pub fn each_fault_has_one_row_and_one_alert(scene: &Scene) -> Result<()> {
     })?;
 
     for (panel, name, value) in [
-        ("Failed lookups by workload", "workload", "mailer"),
+        ("Names not found by workload", "workload", "mailer"),
         ("Failed connects by workload", "workload", "cart"),
         ("Failed requests by workload", "workload", "report"),
         ("Failed calls by Service", "service", &subjects[1]),

@@ -63,7 +63,7 @@ fn fill_in(path: &Path, version: &str, to: &Addresses) -> Result<()> {
 fn commands(version: &str, to: &Addresses) -> String {
     format!(
         "\nTo install this release in a cluster:\n\n```sh\n\
-         helm install tracer {}/tracer --version {version} -n tracer --create-namespace --wait\n\
+         helm install tracer {}/tracer --version {version} -n tracer --create-namespace --wait --set alerts=recommended\n\
          kubectl krew install --manifest-url {}/{}\n\
          kubectl tracer why -A\n```\n",
         to.charts(),

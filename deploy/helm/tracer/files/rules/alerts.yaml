@@ -1,6 +1,7 @@
 # Alerts. `severity`: critical wakes somebody, warning is a ticket, info is for whoever looks anyway.
 # `scope`: whose trouble it is; deploy/alertmanager/inhibit.yaml keeps the narrower ones quiet
 # while a wider one fires. What to do: docs/runbooks/, one page each.
+# ../recommended.yaml selects a smaller set, which needs no inhibit rules.
 #
 # `subject`: the workload or Service at which a fault is. Alerts with the same subject are about the same
 # fault, and TracerCallsFailing silences the others.
@@ -425,6 +426,20 @@ groups:
             {{ $labels.peer }} is no node: a service, a pod or something outside the cluster.
             By kind, in 5 minutes:{{ range printf "sum by (kind) (node_peer:tracer_named_relevant_failures:increase5m{cluster='%s',peer='%s'})" $labels.cluster $labels.peer | query }} {{ .Labels.kind }} {{ .Value | printf "%.0f" }};{{ end }}
           runbook_url: https://tracer.example/docs/runbooks/TracerManyNodesFailTowardsPeer.md
+      - alert: TracerNodeNetworkDegraded
+        # It has no label `signal`, so that loss and delay together are one alert.
+        expr: |
+          max by (cluster, node) (
+            label_replace(count by (cluster, peer) (node_peer:tracer_link_witness:max) >= 2, "node", "$1", "peer", "(.+)")
+          )
+        for: 5m
+        labels: {severity: critical, scope: node}
+        annotations:
+          summary: 'Traffic between node {{ $labels.node }} and {{ $value }} other nodes is lost or delayed'
+          description: >-
+            Calls from and to the pods on {{ $labels.node }} are slow, even if none fails.
+            kubectl tracer why -A shows the loss or delay, and who is slowed.
+          runbook_url: https://tracer.example/docs/runbooks/TracerNodeNetworkDegraded.md
       - alert: TracerNodeOutlier
         # A burst is in the figures for less than 5 minutes. Where the median itself is bad no node is
         # to blame for what all have. Segments sent again are left out: a busy node has more, for ever.

@@ -52,6 +52,13 @@ groups:
       - record: node:tracer_failures:ratio_rate3m
         expr: node:tracer_failures:rate3m / (node:tracer_attempts:rate3m > 0)
 
+      # Names that do not exist, per second. A search through the whole search list counts once.
+      - record: node:tracer_dns_unresolved:rate3m
+        expr: sum by (cluster, node) (rate(tracer_node_dns_unresolved_total[3m]))
+      # Those and the names that were found.
+      - record: node:tracer_dns_names:rate3m
+        expr: node:tracer_dns_unresolved:rate3m + sum by (cluster, node) (rate(tracer_node_dns_lookups_total{outcome="noerror"}[3m]))
+
       # The share of the clients' used connections that ended without a complete answer. A node has series once one has.
       - record: node:tracer_request_failures:ratio_rate3m
         expr: |
@@ -101,7 +108,11 @@ groups:
         expr: |
           sum by (cluster, node, peer) (increase(tracer_node_peer_failures_total{peer!="(other)",kind!="retransmit"}[2m])) > 0
 
-      # The same without harmless failures. They are no attempts either: a port scan would lower the share of real failures.
+      # Traffic with another node is lost or delayed. The range bridges a lost scrape or a pause in the traffic.
+      - record: node_peer:tracer_link_degraded:max
+        expr: max by (cluster, node, peer, signal) (max_over_time(tracer_node_link_degraded[2m])) > 0
+
+      # Failures without the harmless ones. They are no attempts either: a port scan would lower the share of real failures.
       - record: node:tracer_relevant_failures:rate3m
         expr: |
           node:tracer_failures:rate3m
@@ -248,6 +259,17 @@ groups:
               or label_replace(
                 rate(tracer_pod_connections_total{side="client",outcome=~"closed|reset|cut_off|given_up|stalled"}[3m]) > 0,
                 "signal", "request", "", ""),
+              "namespace", "$1", "exported_namespace", "(.+)"), "pod", "$1", "exported_pod", "(.+)"),
+              "workload", "$1", "pod", "(.+)"),
+              "workload", "$1", "pod", "(.+?)(?:(?:-[b-df-hj-np-tv-xz24-9]{6,10}|-[0-9]{8})?-[b-df-hj-np-tv-xz24-9]{5}|-[0-9]{1,4})")
+          )
+      # The same lookups as two figures: those with an error or no answer, and names that do not exist.
+      - record: node:tracer_workload_dns_failures:rate3m
+        expr: |
+          sum by (cluster, node, namespace, workload, kind) (
+            label_replace(label_replace(label_replace(label_replace(
+              label_replace(pod:tracer_dns_failures:rate3m, "kind", "error", "", "")
+              or label_replace(rate(tracer_pod_dns_unresolved_total[3m]) > 0, "kind", "not_found", "", ""),
               "namespace", "$1", "exported_namespace", "(.+)"), "pod", "$1", "exported_pod", "(.+)"),
               "workload", "$1", "pod", "(.+)"),
               "workload", "$1", "pod", "(.+?)(?:(?:-[b-df-hj-np-tv-xz24-9]{6,10}|-[0-9]{8})?-[b-df-hj-np-tv-xz24-9]{5}|-[0-9]{1,4})")
@@ -430,12 +452,12 @@ groups:
       - record: peer:tracer_peer_node:count
         expr: |
           group by (cluster, peer, peer_node) (
-            label_replace(count by (cluster, peer) (node_peer:tracer_failures:increase5m), "address", "$1", "peer", "(.+)")
+            label_replace(count by (cluster, peer) (node_peer:tracer_failures:increase5m or node_peer:tracer_link_degraded:max), "address", "$1", "peer", "(.+)")
             * on (cluster, address) group_left (peer_node) peer:tracer_address_node:count
             or on (cluster, peer)
             label_replace(
               label_replace(
-                count by (cluster, peer) (node_peer:tracer_failures:increase5m),
+                count by (cluster, peer) (node_peer:tracer_failures:increase5m or node_peer:tracer_link_degraded:max),
                 "address", "$1.0/24", "peer", "([0-9]+[.][0-9]+[.][0-9]+)[.][0-9]+"),
               "address", "$1::/64", "peer", "([0-9a-f]+:[0-9a-f]+:[0-9a-f]+(?::[0-9a-f]+)?)::?.*")
             * on (cluster, address) group_left (peer_node) peer:tracer_address_node:count
@@ -466,6 +488,30 @@ groups:
             node_peer:tracer_relevant_failures:increase5m{peer!~"127[.].+|::1|169[.]254[.].+|fe80:.+"}
             unless on (cluster, peer) peer:tracer_peer_node:count
           )
+      # Degraded links, with nodes by their names.
+      - record: node_peer:tracer_named_link_degraded:max
+        expr: |
+          group by (cluster, node, peer) (
+            label_replace(
+              group by (cluster, node, peer_node) (
+                node_peer:tracer_link_degraded:max * on (cluster, peer) group_left (peer_node) peer:tracer_peer_node:count
+              ),
+              "peer", "$1", "peer_node", "(.+)")
+            or node_peer:tracer_link_degraded:max unless on (cluster, peer) peer:tracer_peer_node:count
+          )
+      - record: peer:tracer_degraded_links:count
+        expr: count by (cluster, peer) (node_peer:tracer_named_link_degraded:max)
+      # The reports that count against a peer. Both ends report a bad link, so two sick nodes would accuse all their victims.
+      # So a report counts only if more nodes report the peer than the reporter. Nor does it count if the reporter
+      # has reached the agent's limit of 5 peers: then it is sick itself, or the whole network is.
+      - record: node_peer:tracer_link_witness:max
+        expr: |
+          node_peer:tracer_named_link_degraded:max
+          unless (
+            node_peer:tracer_named_link_degraded:max * on (cluster, peer) group_left () peer:tracer_degraded_links:count
+            <= on (cluster, node) group_left () label_replace(peer:tracer_degraded_links:count, "node", "$1", "peer", "(.+)")
+          )
+          unless on (cluster, node) count by (cluster, node) (node_peer:tracer_named_link_degraded:max) >= 5
       # Relevant failures of other nodes towards a peer, whatever it is. Segments are sent again on every
       # network, and most often towards whom everybody talks to: they accuse nobody, and from 150 of a node
       # on excuse it where their receiver is accused of something else. Lookups
