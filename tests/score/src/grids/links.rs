@@ -36,7 +36,7 @@ enum Fault {
     Delay,
     Loss20,
     /// The delay is there before the first call.
-    AlwaysFar,
+    Far,
     Loss2,
 }
 
@@ -151,7 +151,7 @@ impl Cell {
     fn play(&self, scene: &Scene, run: &Run, forgotten: Instant) -> Result<Outcome> {
         let inject = || scene.cluster.control_plane.shell(&self.rules());
         scene.create_namespace()?;
-        if self.fault == Fault::AlwaysFar {
+        if self.fault == Fault::Far {
             inject()?;
         }
         self.start_pods(scene)?;
@@ -159,7 +159,7 @@ impl Cell {
             (Instant::now() + BEFORE_FAULT)
                 .max(forgotten.checked_sub(run.after).unwrap_or(forgotten)),
         )?;
-        if self.fault != Fault::AlwaysFar {
+        if self.fault != Fault::Far {
             inject()?;
         }
         sleep_until(Instant::now() + run.after)?;
@@ -233,7 +233,7 @@ impl Cell {
             Fault::Loss2 => "numgen random mod 100 < 2 drop",
             Fault::Loss5 => "numgen random mod 100 < 5 drop",
             Fault::Loss20 => "numgen random mod 100 < 20 drop",
-            Fault::Delay | Fault::AlwaysFar => "fwd to delay",
+            Fault::Delay | Fault::Far => "fwd to delay",
         };
         let rules = [(Way::From, &own, &others), (Way::To, &others, &own)]
             .into_iter()
@@ -278,8 +278,8 @@ impl Cell {
             "los"
         };
         let grade = match headlines[..] {
-            [] if self.fault == Fault::AlwaysFar => Grade::Quiet,
-            _ if self.fault == Fault::AlwaysFar => Grade::FalseAlarm,
+            [] if self.fault == Fault::Far => Grade::Quiet,
+            _ if self.fault == Fault::Far => Grade::FalseAlarm,
             [] => Grade::Silent,
             _ if headlines.iter().any(is_wrong) => Grade::Wrong,
             [only] if named(only) == truth && only.contains(verb) => Grade::Named,

@@ -21,7 +21,7 @@ use crate::evidence::trace::End;
 use crate::locate::links::{Outlier, Suspect, outliers};
 use crate::locate::locator::Locator;
 use crate::symptoms::count::Count;
-use crate::thresholds::{FEW, MOST_CANDIDATES, USUAL_DELAYS, USUAL_TIMEOUTS};
+use crate::thresholds::{MOST_CANDIDATES, USUAL_DELAYS, USUAL_TIMEOUTS};
 
 /// One such fault.
 struct BadLink<'a> {
@@ -169,7 +169,7 @@ impl<'a> BadLink<'a> {
         // A call needs a packet in each direction. A server that is down fails more calls than that explains.
         let is_likely = |calls: Count| {
             let expected = 2.0 * self.found.own.share() * calls.seen as f64;
-            calls.served > 0 && symptom.failed as f64 <= 2.0 * expected + FEW as f64
+            calls.served > symptom.failed && symptom.failed as f64 <= 2.0 * expected + 1.0
         };
         self.id == LOSS
             && is_unexplained(cause)

@@ -74,14 +74,22 @@ pub fn explain<'a>(
     faults: impl Iterator<Item = Vec<LocalFault<'a>>>,
     witnesses: &'a Witnesses<'a>,
 ) -> Proposed<'a> {
-    if cluster.is_alone() && cluster.directory().endpoints.is_empty() {
+    let has_host_port = || {
+        cluster.nodes[0]
+            .evidence
+            .facts()
+            .looks
+            .iter()
+            .any(|look| look.host_port.is_some())
+    };
+    if cluster.is_alone() && cluster.directory().endpoints.is_empty() && !has_host_port() {
         return Proposed::default();
     }
     let all = faults
         .enumerate()
         .flat_map(|(node, faults)| flows(cluster, node, faults));
     let mut all: Vec<Flow> = all.collect();
-    // Only the EndpointSlices may show that the server is on the client's own node.
+    // Only an EndpointSlice or a host port may show that the server is on the client's own node.
     if cluster.is_alone() {
         let open = all.iter().filter(|flow| flow.is_open());
         let found = open.filter_map(|flow| flow.propose(at_server::explain(cluster, flow)));

@@ -1,6 +1,7 @@
 //! What counts, and what has an excuse. `verdicts.snap` has the lookalikes that were recorded.
 
 use tracer_diagnosis::{Health, render::text::text};
+use tracer_model::question::{Scope, Subject};
 
 use super::routes::changed;
 
@@ -82,4 +83,17 @@ fn of_real_pools_only_those_in_use_lose_their_connections() {
     let pods: Vec<&String> = findings.iter().flat_map(|finding| &finding.pods).collect();
     assert_eq!(pods.len(), 6, "{pods:?}");
     assert!(pods.iter().all(|pod| !pod.contains("-idle")), "{pods:?}");
+}
+
+/// Only the lost events had the name of the server.
+#[test]
+fn a_server_is_not_fine_if_the_events_of_its_failing_client_are_lost() {
+    let mut answers = super::traffic::load("sidecar-resets");
+    answers.scope = Scope::from_iter([Subject::Pod("s925/api-5fc559869d-xvfsn".into())]);
+    for node in &mut answers.observations {
+        node.observation.events.clear();
+    }
+    let verdict = answers.verdict().unwrap();
+    assert_eq!(verdict.health, Health::FailsElsewhere, "{}", text(&verdict));
+    assert!(verdict.calls[0].caller.starts_with("s925/client-"));
 }

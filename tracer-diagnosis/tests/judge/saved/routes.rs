@@ -202,3 +202,23 @@ fn a_finding_shows_what_the_route_does_to_the_calls() {
         crate::says(&changed(name, &[]), &[words]);
     }
 }
+
+#[test]
+fn one_finding_shows_the_lost_requests_and_the_lost_replies_of_a_link() {
+    let verdict = changed("two-losses-on-one-link", &[]);
+    crate::says(
+        &verdict,
+        &[
+            "equests to Service ends/server-66",
+            "eplies from Service ends/server-70",
+        ],
+    );
+}
+
+#[test]
+fn a_dns_servers_errors_to_the_outside_count_and_its_missing_names_do_not() {
+    let name = "dns-errors-to-outside";
+    assert_eq!(changed(name, &[]).findings[0].cause, "dns-server-error");
+    let no_such_name = (r#""result":"servfail""#, r#""result":"negative""#);
+    assert!(changed(name, &[no_such_name]).findings.is_empty());
+}
