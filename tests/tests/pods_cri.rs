@@ -45,7 +45,7 @@ fn lookups(count: u32) -> String {
 
 /// Fills the neighbour table until the kernel has refused 50 entries or more, and returns their number. On a busy machine, one
 /// burst is not enough: its first entries fail after 3 s, and later ones take their places.
-fn overflow(lock: &mut HostLock, lab: &Containerd, pod: &CriPod, network: &str) -> u64 {
+fn overflow(lock: &mut HostLock, lab: &mut Containerd, pod: &CriPod, network: &str) -> u64 {
     let before = table_fulls(Family::V4);
     let limits = Thresholds::set(lock, [8, 16, 64]);
     eventually(Duration::from_secs(30), || {
@@ -103,7 +103,7 @@ fn pods_fail_each_in_its_own_way_and_are_named() {
     await_dns_failures(&agent, &host, 2);
     await_dns_failures(&agent, &asker, 3);
 
-    let truth = overflow(&mut lock, &lab, &crowd, "10.244.0");
+    let truth = overflow(&mut lock, &mut lab, &crowd, "10.244.0");
     eventually(Duration::from_secs(5), || {
         let metrics = agent.metrics();
         let count = refused(&metrics, &crowd.labels());
@@ -151,7 +151,7 @@ fn address_reuse_does_not_move_counts_to_the_new_pod() {
         let pod = lab.pod(name);
         // The way to the node is known before the table is full.
         lab.sh(&pod, &format!("ping -c 1 -W 1 {NODE} >/dev/null"));
-        let truth = overflow(&mut lock, &lab, &pod, NOWHERE);
+        let truth = overflow(&mut lock, &mut lab, &pod, NOWHERE);
         lab.remove(&pod);
         let count = eventually(Duration::from_secs(5), || {
             let count = refused(&agent.metrics(), &pod.labels());
