@@ -333,6 +333,9 @@ pub struct Figures {
     /// The lookups (`dns`) and connects (`connect`) of the window, also without failures. An older agent does not report them.
     #[serde(default, skip_serializing_if = "SmallMap::is_empty")]
     pub recent_attempts: SmallMap<u64>,
+    /// The lookups of the window with the outcome `noerror`. `None` without lookups, and from an older agent.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub recent_found: Option<u64>,
     /// TCP connection attempts that ended, by result; empty without any.
     #[serde(default)]
     pub connects: SmallMap<u64>,

@@ -41,6 +41,10 @@ pub struct Calls {
     pub lookups: u32,
     /// Those that failed.
     pub lookups_failed: u32,
+    /// Lookups that got records, and those in `names_unresolved`.
+    pub names: u32,
+    /// Lookups of applications for which no name of the search list had an address.
+    pub names_unresolved: u32,
     /// TCP connects.
     pub connects: u32,
     /// Those that failed.
@@ -50,7 +54,8 @@ pub struct Calls {
 }
 
 impl Calls {
-    fn of(figures: &Figures) -> Self {
+    /// Without the requests. `unresolved`: the client's lookups that got no address.
+    pub fn of(figures: &Figures, unresolved: u64) -> Self {
         let count = |signal: Signal| {
             let episodes = || figures.episodes.iter().filter(|of| of.signal == signal);
             // An older agent reports the attempts only with failures.
@@ -62,9 +67,14 @@ impl Calls {
         };
         let (lookups, lookups_failed) = count(Signal::Dns);
         let (connects, connects_failed) = count(Signal::Connect);
+        let found = figures
+            .recent_found
+            .map_or(lookups - lookups_failed, narrow);
         Self {
             lookups,
             lookups_failed,
+            names: found.saturating_add(narrow(unresolved)),
+            names_unresolved: narrow(unresolved),
             connects,
             connects_failed,
             requests: 0,
@@ -75,6 +85,8 @@ impl Calls {
         for (sum, more) in [
             (&mut self.lookups, more.lookups),
             (&mut self.lookups_failed, more.lookups_failed),
+            (&mut self.names, more.names),
+            (&mut self.names_unresolved, more.names_unresolved),
             (&mut self.connects, more.connects),
             (&mut self.connects_failed, more.connects_failed),
             (&mut self.requests, more.requests),
@@ -121,7 +133,8 @@ impl NodeCalls {
     pub fn of(snapshot: &Snapshot, scope: &Scope, most: usize) -> Self {
         let figures = snapshot.pods.iter().map(|of| {
             let name = format!("{}/{}", of.namespace, of.pod);
-            (name, Calls::of(&of.figures))
+            let unresolved = snapshot.node_facts.names.unresolved(Some(&name));
+            (name, Calls::of(&of.figures, unresolved))
         });
         let mut by_name: BTreeMap<String, Calls> = figures.collect();
         for flow in snapshot.flows.iter().flatten() {
@@ -145,7 +158,12 @@ impl NodeCalls {
         pods.sort_by_key(|PodCalls { calls, deleted, .. }| {
             let failed = calls.lookups_failed.saturating_add(calls.connects_failed);
             let all = calls.lookups.saturating_add(calls.connects);
-            Reverse((failed, !deleted, all.max(calls.requests)))
+            Reverse((
+                failed,
+                calls.names_unresolved,
+                !deleted,
+                all.max(calls.requests),
+            ))
         });
         let mut all = Self {
             pods,

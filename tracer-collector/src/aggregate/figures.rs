@@ -93,6 +93,8 @@ pub struct Figures {
     pub dead_attempts: DeadAttempts,
     /// Truncated answers in the window.
     pub recent_truncated: u64,
+    /// Lookups in the window with the outcome `noerror`.
+    pub recent_found: u64,
     /// Failures ÷ attempts over the window.
     pub dns_ratio: Option<f64>,
     /// Failures ÷ attempts over the window.
@@ -115,6 +117,8 @@ pub(super) struct Windows {
     connect: Window,
     /// Truncated answers. They count as attempts, never as failures.
     truncated: Window,
+    /// Lookups that got records, counted in the same way.
+    found: Window,
     episodes: Episodes,
     server_failures: ServerFailures,
 }
@@ -137,6 +141,11 @@ impl Windows {
             failed: 0,
         };
         self.truncated.note(second, truncated, span);
+        let found = Attempts {
+            all: grown.dns.outcomes[dns::Outcome::NoError as usize],
+            failed: 0,
+        };
+        self.found.note(second, found, span);
         let now = SystemTime::now();
         self.episodes
             .note(grown.observations(), (second, span), now);
@@ -145,6 +154,7 @@ impl Windows {
         figures.connect_ratio = self.connect.ratio();
         figures.recent_attempts = [self.dns.counts().all, self.connect.counts().all];
         figures.recent_truncated = self.truncated.counts().all;
+        figures.recent_found = self.found.counts().all;
         figures.episodes = self.episodes.all().collect();
         let served = grown.tcp.endings[Side::Server as usize];
         self.server_failures.note(served, (second, span), now);
@@ -169,6 +179,13 @@ impl Figures {
                 failed: self.tcp.failed(),
             },
         }
+    }
+
+    /// The share of names without an address, given their number in the window. Empty answers are no attempts, because most
+    /// resolvers also ask for an IPv6 address that does not exist.
+    pub fn unresolved_ratio(&self, unresolved: u64) -> Option<f64> {
+        let all = unresolved + self.recent_found;
+        (all > 0).then(|| unresolved as f64 / all as f64)
     }
 
     /// A sum that grows with every failed or slow call and every dropped packet. One failure may add more than 1.

@@ -156,7 +156,7 @@ fn node(out: &mut Families, report: &NodeReport) {
     }
     if attached(Hook::Dns) {
         dns::node(out, &figures.dns, report.figures.dns_pending());
-        dns::names(out, &report.names);
+        dns::names(out, &report.names, figures);
     }
     if attached(Hook::Tcp) {
         tcp::node(out, &report.figures);

@@ -459,6 +459,7 @@ fn figures_of(
         dead_endpoints: called(figures, dead),
         episodes: figures.episodes.iter().map(episode).collect(),
         failure_ratio,
+        recent_found: figures.dns_ratio.map(|_| figures.recent_found),
         recent_attempts: (["dns", "connect"].into_iter().zip(figures.recent_attempts))
             .filter(|(_, attempts)| *attempts > 0)
             .map(|(signal, attempts)| (signal.to_owned(), attempts))

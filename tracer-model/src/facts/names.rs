@@ -37,6 +37,15 @@ impl NameFacts {
         *self == Self::default()
     }
 
+    /// The lookups that got no address: those of one pod (`NS/NAME`), or of all.
+    pub fn unresolved(&self, pod: Option<&str>) -> u64 {
+        let own = self
+            .missing
+            .iter()
+            .filter(|of| pod.is_none_or(|pod| of.pod == pod));
+        own.fold(0, |sum, of| sum.saturating_add(of.failed))
+    }
+
     /// Takes out what pods asked for, and all that shows a part of it.
     pub fn redact(&mut self) {
         for name in &mut self.missing {

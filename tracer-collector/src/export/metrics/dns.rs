@@ -7,7 +7,7 @@ use super::{
     families::{Families, Samples},
     zeros::Kind,
 };
-use crate::export::report::NameReport;
+use crate::{aggregate::Figures, export::report::NameReport};
 
 /// Adds the node's DNS metrics.
 pub fn node(out: &mut Families, counts: &Counts, pending: u64) {
@@ -81,7 +81,15 @@ pub fn node(out: &mut Families, counts: &Counts, pending: u64) {
 }
 
 /// The node's names that did not resolve.
-pub fn names(out: &mut Families, names: &NameReport) {
+pub fn names(out: &mut Families, names: &NameReport, figures: &Figures) {
+    if let Some(ratio) = figures.unresolved_ratio(names.facts.unresolved(None)) {
+        out.gauge(
+            "node_dns_unresolved_ratio",
+            "Share of the node's lookups of names in the last window that got no address.",
+            &[],
+            ratio,
+        );
+    }
     out.counter(
         "node_dns_unresolved_total",
         "Lookups of the node's applications for which no name of the search list had an address.",

@@ -43,6 +43,17 @@ pub(super) fn add(out: &mut dyn Samples, report: &NodeReport, owner: &Owner) {
             unresolved,
         );
     }
+    if unresolved > 0
+        && let recent @ 1.. = report.names.facts.unresolved(Some(&owner.to_string()))
+        && let Some(ratio) = figures.unresolved_ratio(recent)
+    {
+        out.gauge(
+            "pod_dns_unresolved_ratio",
+            "Share of the pod's lookups of names in the last window that got no address. Shown while above 0.",
+            &[],
+            ratio,
+        );
+    }
 }
 
 fn samples(out: &mut dyn Samples, figures: &Figures, agent: &AgentInfo) {

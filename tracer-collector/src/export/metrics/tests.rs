@@ -185,7 +185,13 @@ fn reference_of_metrics() {
         .keys()
         .map(|owner| (owner.clone(), 1))
         .collect();
-    std::sync::Arc::make_mut(&mut report.names).counts.by_owner = by_owner;
+    let names = Arc::make_mut(&mut report.names);
+    names.counts.by_owner = by_owner;
+    names.facts.missing.push(tracer_model::facts::MissingName {
+        pod: "shop/cart".into(),
+        failed: 1,
+        ..Default::default()
+    });
     let report = Arc::new(report);
     let failing = FailingPods::new(report.clone()).scrape(&report, None);
     let text = super::render(
