@@ -80,6 +80,7 @@ mod pods_runtime;
 mod programs;
 mod prometheus;
 mod quotas;
+mod rates;
 mod record;
 mod refusals;
 mod refused;

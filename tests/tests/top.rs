@@ -56,7 +56,7 @@ fn an_overflow_shows_with_pod_cause_and_since_when() {
         "live",
         "IPv4",
         "IPv6",
-        "FAIL% TREND",
+        "DNS% NAME% CONN%",
         greedy,
         victim,
     ]);
@@ -97,7 +97,7 @@ fn an_overflow_shows_with_pod_cause_and_since_when() {
     terminal.wait_for(&["failed lookups, by cause", "last failures"]);
     keep(&terminal, "detail-80x24");
     terminal.press(&["Escape"]);
-    terminal.wait_for(&["FAIL% TREND"]);
+    terminal.wait_for(&["DNS% NAME% CONN%"]);
 
     // Events, filtered.
     terminal.press(&["e"]);
@@ -120,7 +120,7 @@ fn an_overflow_shows_with_pod_cause_and_since_when() {
         "events without a filter",
     );
     terminal.press(&["Escape"]);
-    terminal.wait_for(&["FAIL% TREND"]);
+    terminal.wait_for(&["DNS% NAME% CONN%"]);
 
     terminal.press(&["?"]);
     terminal.wait_for(&["gc_thresh3", "suspend;"]);

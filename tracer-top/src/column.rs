@@ -44,11 +44,13 @@ pub enum Column {
     Since,
     /// Share of the answered lookups that were slow.
     Slow,
+    /// Share of the names that got no address.
+    Unresolved,
 }
 
 impl Column {
     /// In the order of the table. [`Column::Worst`] comes first and has no column.
-    pub const ALL: [(Self, &str); 19] = [
+    pub const ALL: [(Self, &str); 20] = [
         (Self::Worst, "worst"),
         (Self::Namespace, "namespace"),
         (Self::Pod, "pod"),
@@ -68,6 +70,7 @@ impl Column {
         (Self::Retransmits, "retransmits/s"),
         (Self::Since, "since"),
         (Self::Slow, "slow%"),
+        (Self::Unresolved, "name%"),
     ];
 
     /// The name in the table's header.

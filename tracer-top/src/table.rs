@@ -8,9 +8,10 @@ use tracer_common::dns::Outcome;
 use tracer_model::{
     event::{FailureKind, Family, Signal},
     snapshot::{Episode, Figures, Snapshot},
+    watch::Calls,
 };
 
-use crate::column::Column;
+use crate::{column::Column, overview::Rates};
 
 /// The figures of a pod: rates over the interval, and totals since counting started.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -24,6 +25,8 @@ pub struct Row {
     /// Failed lookups ÷ lookups over the agent's window, without those that show neither that DNS works nor that it
     /// fails; `None` without lookups.
     pub failed_ratio: Option<f64>,
+    /// The share of names without an address over the agent's window; `None` without names.
+    pub unresolved_ratio: Option<f64>,
     /// Failed lookups per second.
     pub failures: f64,
     /// Lookups per second that timed out.
@@ -95,7 +98,13 @@ impl Row {
 /// The row of the whole node, including pods that no longer exist. It has no name.
 pub fn total(before: &Snapshot, after: &Snapshot, interval: Duration) -> Row {
     let before = comparable(before, after).map(|s| &s.total);
-    row(before.unwrap_or(&after.total), &after.total, interval)
+    let unresolved = after.node_facts.names.unresolved(None);
+    row(
+        before.unwrap_or(&after.total),
+        &after.total,
+        unresolved,
+        interval,
+    )
 }
 
 /// Returns a sorted row for each pod of `after`.
@@ -116,10 +125,12 @@ pub fn rows(before: &Snapshot, after: &Snapshot, interval: Duration, sort: Colum
                 Some(before) => before.get(&key).copied().unwrap_or(&nothing),
                 None => &pod.figures,
             };
+            let name = tracer_diagnosis::words::name(pod);
+            let unresolved = after.node_facts.names.unresolved(Some(&name));
             Row {
                 namespace: pod.namespace.clone(),
                 pod: pod.pod.clone(),
-                ..row(old, &pod.figures, interval)
+                ..row(old, &pod.figures, unresolved, interval)
             }
         })
         .collect();
@@ -144,6 +155,7 @@ impl Column {
             Self::Worst => falling(|r| r.failures + r.overflows + r.drops)
                 .then_with(|| falling(|r| r.connect_failed_ratio.unwrap_or(0.0)))
                 .then_with(|| falling(|r| r.failed_ratio.unwrap_or(0.0)))
+                .then_with(|| falling(|r| r.unresolved_ratio.unwrap_or(0.0)))
                 .then_with(|| falling(|r| r.slow_ratio.unwrap_or(0.0)))
                 .then_with(|| a.is_healthy().cmp(&b.is_healthy()))
                 .then_with(|| falling(|r| (r.failures_total + r.overflows_total) as f64))
@@ -169,6 +181,7 @@ impl Column {
             Self::Retransmits => falling(|r| r.retransmits),
             // The most recent failures are at the top.
             Self::Since => b.since.cmp(&a.since),
+            Self::Unresolved => optional(|r| r.unresolved_ratio),
             Self::Slow => optional(|r| r.slow_ratio),
         }
     }
@@ -179,7 +192,7 @@ fn comparable<'a>(before: &'a Snapshot, after: &Snapshot) -> Option<&'a Snapshot
     (before.since == after.since).then_some(before)
 }
 
-fn row(old: &Figures, new: &Figures, interval: Duration) -> Row {
+fn row(old: &Figures, new: &Figures, unresolved: u64, interval: Duration) -> Row {
     let interval = interval.as_secs_f64();
     let rate = |count: fn(&Figures) -> u64| {
         let grown = count(new).saturating_sub(count(old));
@@ -194,6 +207,7 @@ fn row(old: &Figures, new: &Figures, interval: Duration) -> Row {
         pod: String::new(),
         lookups: rate(|f| f.dns.outcomes.values().sum()),
         failed_ratio: new.failure_ratio.get(Signal::Dns.name()).copied(),
+        unresolved_ratio: Rates::of(Calls::of(new, unresolved)).names.ratio(),
         failures: rate(failures),
         timeouts: rate(|f| {
             let timeouts = f.dns.outcomes.get(Outcome::Timeout.name());

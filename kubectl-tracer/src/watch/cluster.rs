@@ -70,6 +70,8 @@ pub struct Watch<'a> {
     left_out: Cell<usize>,
     /// Changes with the findings.
     findings: watch::Sender<u64>,
+    /// True once the objects have been read with the answers of all nodes.
+    is_loaded: Cell<bool>,
     /// Why the last lookup has failed.
     problem: RefCell<Option<String>>,
 }
@@ -115,6 +117,7 @@ impl<'a> Watch<'a> {
             followed: Default::default(),
             left_out: Cell::new(0),
             findings: watch::Sender::new(0),
+            is_loaded: Cell::new(false),
             problem: RefCell::default(),
         };
         watch.choose_nodes();
@@ -134,17 +137,13 @@ impl<'a> Watch<'a> {
 
     /// One overview, when all nodes have answered or failed.
     pub async fn once(&self) -> Result<Overview> {
-        let is_complete = || {
-            let (followed, cluster) = (self.followed.0.borrow(), self.shared.cluster.borrow());
-            followed.iter().all(|of| cluster.has_heard_of(&of.node))
-        };
         let settle = async {
             loop {
-                while !is_complete() {
+                while !self.is_complete() {
                     self.shared.changed.notified().await;
                 }
                 self.read_objects().await;
-                if is_complete() {
+                if self.is_complete() {
                     return;
                 }
             }
@@ -154,6 +153,12 @@ impl<'a> Watch<'a> {
             ended = self.follow_nodes() => match ended? {},
             _ = timeout(limit, settle) => self.overview(),
         }
+    }
+
+    /// True if all nodes have answered or failed.
+    fn is_complete(&self) -> bool {
+        let (followed, cluster) = (self.followed.0.borrow(), self.shared.cluster.borrow());
+        followed.iter().all(|of| cluster.has_heard_of(&of.node))
     }
 
     fn agents(&self) -> Rc<Agents<'a>> {
@@ -284,15 +289,30 @@ impl<'a> Watch<'a> {
                 count(self.shared.nodes.get() as u64)
             ));
         }
-        self.shared.cluster.borrow_mut().overview(&notes)
+        let mut overview = self.shared.cluster.borrow_mut().overview(&notes)?;
+        overview.is_loading = !self.is_loaded.get();
+        Ok(overview)
     }
 
     async fn follow_objects(&self) -> Infallible {
         let mut findings = self.findings.subscribe();
+        let mut pause = Duration::ZERO;
         loop {
-            let _ = timeout(STATES[1].saturating_sub(STATES[0]), findings.changed()).await;
+            let due = async {
+                sleep(pause).await;
+                let _ = timeout(STATES[1].saturating_sub(STATES[0]), findings.changed()).await;
+            };
+            let complete = async {
+                while !self.is_complete() {
+                    sleep(GATHER).await;
+                }
+            };
+            tokio::select! {
+                () = due => {}
+                () = complete, if !self.is_loaded.get() => {}
+            }
             self.read_objects().await;
-            sleep(STATES[0]).await;
+            pause = STATES[0];
         }
     }
 
@@ -301,10 +321,12 @@ impl<'a> Watch<'a> {
         let (api, question, agents) = (self.shared.api, self.shared.question(), self.agents());
         let is_cluster =
             question.subject == Subject::Cluster && self.shared.nodes.get() <= MANY_NODES;
+        let is_loaded = self.is_loaded.get() || self.is_complete();
         let involved = self.shared.cluster.borrow_mut().involved();
         let mut directory = question.directory.clone();
         states::read(api, is_cluster, &involved, &mut directory).await;
         self.shared.cluster.borrow_mut().answers.directory = directory;
+        self.is_loaded.set(is_loaded);
         self.shared.changed.notify_one();
         if super::nodes(&question, &agents).len() < agents.nodes().len() {
             let mut open = self.shared.cluster.borrow().answers.leads();

@@ -69,6 +69,7 @@ fn refreshes_start_no_process_and_the_saved_recording_has_the_findings() {
     let cluster = with_faults(|_| None);
     let mut terminal = Terminal::open(&cluster, "top --interval 100ms --node-timeout 120");
     terminal.wait_for(&[
+        "  live",
         "context: test  ",
         "UTC  3 nodes",
         "listens-on-loopback",
@@ -196,7 +197,11 @@ fn silent_node_blocks_nothing_and_is_asked_again() {
         _ => quiet(exec),
     });
     let mut terminal = Terminal::open(&cluster, "top -A --node-timeout 600");
-    terminal.wait_for(&["1 of 3 nodes", "no answer from n3: the kubelet is away"]);
+    terminal.wait_for(&[
+        "LOADING",
+        "1 of 3 nodes",
+        "no answer from n3: the kubelet is away",
+    ]);
     is_down.store(false, Ordering::Relaxed);
     terminal.wait_for(&["2 of 3 nodes"]);
     terminal.press("2");
@@ -243,7 +248,12 @@ fn namespace_in_a_large_cluster_asks_only_its_nodes() {
 fn view_of_one_node_saves_its_files_on_this_machine() {
     let cluster = with_faults(|exec| (exec.arguments[0] == "events").then(hanging));
     let mut terminal = Terminal::open(&cluster, "top node/node1 --node-timeout 120");
-    terminal.wait_for(&["IPv4 neighbours", "shop/to-inward", "CONN%"]);
+    terminal.wait_for(&[
+        "this node only",
+        "IPv4 neighbours",
+        "shop/to-inward",
+        "CONN%",
+    ]);
     terminal.press("x");
     let screen = terminal.wait_for(&["exported to ./", ".json"]);
     let name = screen.split("exported to ").nth(1).unwrap().trim();

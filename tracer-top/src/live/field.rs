@@ -11,13 +11,17 @@ pub(super) enum Field {
     #[default]
     Worst,
     Name,
-    /// The failed share of all calls.
+    /// The failed share of the worst kind of call.
     Share,
     Trend,
     Cause,
     Node,
     /// The failed share of the lookups.
     Lookups,
+    /// The share of names without an address.
+    Names,
+    /// The failed share of the connects.
+    Connects,
     /// The failed share of the TCP calls.
     Tcp,
     /// The number of calls.
@@ -55,9 +59,17 @@ impl Field {
             List::Findings | List::Workloads => &[(Self::Node, "node"), (Self::Pods, "pods")],
             List::Pods => &[(Self::Node, "node")],
         };
-        let common = [(Self::Worst, "worst"), (Self::Name, "name"), share];
+        let common = [
+            (Self::Worst, "worst"),
+            (Self::Name, "name"),
+            share,
+            (Self::Lookups, "dns%"),
+            (Self::Names, "name%"),
+            (Self::Connects, "conn%"),
+        ];
         let rest = [
             (Self::Cause, "cause"),
+            (Self::Tcp, "tcp%"),
             (Self::Calls, "calls"),
             (Self::Since, "since"),
         ];
@@ -74,14 +86,16 @@ impl Field {
         match self {
             Self::Worst => Ordering::Equal,
             Self::Name => a.name.cmp(&b.name),
-            Self::Share | Self::Trend => by_share(Entry::calls),
+            Self::Share | Self::Trend => falling(a.worst_ratio(), b.worst_ratio()),
             Self::Cause => (a.cause.is_empty(), &a.cause).cmp(&(b.cause.is_empty(), &b.cause)),
             Self::Node => a.node.cmp(&b.node),
-            Self::Lookups => by_share(|of| of.lookups),
+            Self::Lookups => by_share(|of| of.rates.lookups),
+            Self::Names => by_share(|of| of.rates.names),
+            Self::Connects => by_share(|of| of.rates.connects),
             Self::Tcp => by_share(|of| of.tcp),
             Self::Calls => b.calls().all.cmp(&a.calls().all),
             Self::Gathered => b.calls().failed.cmp(&a.calls().failed),
-            Self::Table => falling(a.table, b.table),
+            Self::Table => falling(a.table_ratio(), b.table_ratio()),
             Self::Pods => (b.pods.failed, b.pods.all).cmp(&(a.pods.failed, a.pods.all)),
             // The most recent failures are at the top.
             Self::Since => b.since.cmp(&a.since),

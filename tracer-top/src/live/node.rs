@@ -2,9 +2,9 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
-use tracer_diagnosis::words::name;
+use tracer_diagnosis::words::{name, parse_time};
 use tracer_model::{
     question::{Scope, Subject},
     snapshot::Snapshot,
@@ -16,6 +16,9 @@ use super::log::Log;
 use crate::column::Column;
 use crate::overview::{Overview, fullest, lists};
 use crate::table::{Row, rows, total};
+
+/// For so many seconds after the start, findings without any event mean that the events are still on their way.
+const EVENTS_EXPECTED: f64 = 15.0;
 
 /// What only the view of one node shows.
 #[derive(Debug)]
@@ -32,9 +35,18 @@ pub(super) struct Snapshots {
     /// Seconds between the first and the last one.
     seconds: f64,
     pub latencies: Latencies,
+    /// The node's time of the first one.
+    started: Option<SystemTime>,
+    /// True if an event from before that time has arrived since the last one.
+    has_backlog: bool,
 }
 
 impl Snapshots {
+    /// Notes the time of an event. The agent first sends its old events, and does not mark their end.
+    pub fn note_event(&mut self, time: SystemTime) {
+        self.has_backlog |= self.started.is_none_or(|started| time < started);
+    }
+
     /// Takes the next snapshot, and judges it with these events.
     pub fn next(&mut self, snapshot: Snapshot, passed: Duration, log: &Log) -> (Overview, Figures) {
         self.seconds += passed.as_secs_f64();
@@ -59,7 +71,11 @@ impl Snapshots {
             old: None,
         };
         let verdict = tracer_diagnosis::judge(&snapshot, log.failures(), None);
-        let overview = lists::overview(verdict, &[node], by_name);
+        self.started = self.started.or_else(|| parse_time(&verdict.time));
+        let lacks_events = !verdict.findings.is_empty() && log.iter().next().is_none();
+        let mut overview = lists::overview(verdict, &[node], by_name);
+        overview.is_loading =
+            std::mem::take(&mut self.has_backlog) || lacks_events && self.seconds < EVENTS_EXPECTED;
         let total = total(before, &snapshot, passed);
         (overview, Figures { snapshot, total })
     }

@@ -144,6 +144,7 @@ impl Top {
             }
             Update::Event(failure, line) => {
                 if !self.repeated.remove(&mark(&failure)) {
+                    self.snapshots.note_event(failure.time);
                     self.log.push(Logged {
                         node: String::new(),
                         failure: *failure,
@@ -172,12 +173,17 @@ impl Top {
         evidence: Option<Box<Evidence>>,
     ) {
         self.trends.add_to(&mut overview);
+        // The same figures are judged again after objects have been read.
+        let latest = self.waiting.as_ref().or(self.shown.as_ref());
+        if latest.is_none_or(|of| of.overview.verdict.time != overview.verdict.time) {
+            self.age = Duration::ZERO;
+        }
         let shown = Some(Shown {
             overview,
             node,
             evidence,
         });
-        (self.silent, self.age) = (None, Duration::ZERO);
+        self.silent = None;
         let place = if self.controls.frozen {
             &mut self.waiting
         } else {

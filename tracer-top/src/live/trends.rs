@@ -20,7 +20,7 @@ pub(super) struct Trends {
 }
 
 fn share(entry: &Entry) -> f64 {
-    entry.calls().ratio().unwrap_or(0.0)
+    entry.worst_ratio().unwrap_or(0.0)
 }
 
 impl Trends {

@@ -19,7 +19,7 @@ use tracer_model::{
     watch::NodeCalls,
 };
 
-use super::{Logged, Overview, fullest, lists};
+use super::{Logged, Overview, Usage, fullest, lists};
 
 /// The events that all pods share. A pod gets at least one, and at most a hundredth of them.
 const EVENTS: usize = 5_000;
@@ -28,7 +28,7 @@ const EVENTS: usize = 5_000;
 #[derive(Debug)]
 struct Figures {
     calls: NodeCalls,
-    table: Option<f64>,
+    table: Option<Usage>,
     received: Instant,
     /// The answer as the node has sent it.
     text: Arc<str>,

@@ -1,7 +1,7 @@
 //! Makes the rows of an overview from a verdict and the calls of each pod.
 //!
 //! The kernel counts failed lookups and connects. A request without an answer may be a long poll, and a name without an address
-//! may be a step of a search. So these two count as failed only if a finding has them.
+//! may be optional. So these two count in the overall share only if a finding has them.
 
 use std::{
     cmp::{Ordering, Reverse},
@@ -20,7 +20,7 @@ use tracer_model::{
     watch::{Calls, NodeCalls, PodCalls},
 };
 
-use super::{Entry, Overview, Share, State, is_of_slow_calls, workload};
+use super::{Entry, Overview, Rates, Share, State, Usage, is_of_slow_calls, workload};
 use crate::{numbers::short_cause, table::Row};
 
 /// A node whose neighbour table is so full is marked, also without a finding.
@@ -30,7 +30,7 @@ pub const NEARLY_FULL: f64 = 0.8;
 pub struct Node<'a> {
     pub name: &'a str,
     pub calls: &'a NodeCalls,
-    pub table: Option<f64>,
+    pub table: Option<Usage>,
     /// Why it has no current figures.
     pub silence: Option<String>,
     /// The age of `calls` and `table`, if they are not current.
@@ -59,10 +59,11 @@ pub fn overview(verdict: Verdict, nodes: &[Node], mut figures: HashMap<String, R
             all[*at].weight == Weight::Node && all[*at].cause_node.as_ref() == Some(&of.name)
         });
         let rank = (of.state, is_sick, of.calls().failed, of.silence.is_some());
-        Reverse((rank, of.table.map(|full| (full * 100.0) as u64)))
+        Reverse((rank, of.table_ratio().map(|full| (full * 100.0) as u64)))
     });
     let omitted = nodes.iter().map(|of| u64::from(of.calls.pods_omitted));
     Overview {
+        is_loading: false,
         lists: [findings, of_nodes, workloads, pods],
         pods_omitted: omitted.sum(),
         notes: Vec::new(),
@@ -76,7 +77,7 @@ fn worst_first(a: &Entry, b: &Entry) -> Ordering {
         let is_history = of.is_deleted && of.state != State::Failing;
         (!is_history, of.state, !of.is_deleted)
     };
-    let ratio = |of: &Entry| of.calls().ratio().unwrap_or(0.0);
+    let ratio = |of: &Entry| of.worst_ratio().unwrap_or(0.0);
     let size = |of: &Entry| (of.calls().failed, of.calls().all);
     (rank(b).cmp(&rank(a)))
         .then_with(|| ratio(b).total_cmp(&ratio(a)))
@@ -89,6 +90,18 @@ struct Hit {
     finding: usize,
     unresolved: u64,
     requests: u64,
+}
+
+fn is_of_names(total: &Total) -> bool {
+    total.kind == "lookups_without_address"
+}
+
+fn is_of_lookups(total: &Total) -> bool {
+    total.kind.starts_with("lookups_")
+}
+
+fn is_of_connects(total: &Total) -> bool {
+    total.kind.starts_with("connects_")
 }
 
 fn is_of_requests(total: &Total) -> bool {
@@ -110,7 +123,7 @@ fn hits(findings: &[Finding]) -> HashMap<&str, Vec<Hit>> {
             };
             hits.entry(pod).or_default().push(Hit {
                 finding: place,
-                unresolved: sum(|of| of.kind == "lookups_without_address"),
+                unresolved: sum(is_of_names),
                 requests: sum(is_of_requests),
             });
         }
@@ -150,6 +163,14 @@ fn pod(all: &[Finding], node: &Node, calls: &PodCalls, hits: &[Hit], row: Option
         }
     }
     let (lookups, tcp) = shares(calls.calls, unresolved, requests);
+    let mut rates = Rates::of(calls.calls);
+    if rates.names.all == 0 && unresolved > 0 {
+        // An older agent does not count the names.
+        rates.names = Share {
+            failed: unresolved,
+            all: lookups.all - rates.lookups.failed,
+        };
+    }
     let state = match &row {
         Some(row) if row.is_failing() => State::Failing,
         Some(row) if !row.is_healthy() => State::Troubled,
@@ -168,7 +189,8 @@ fn pod(all: &[Finding], node: &Node, calls: &PodCalls, hits: &[Hit], row: Option
         name: name.into_owned(),
         node: on.into_owned(),
         state,
-        lookups,
+        rates,
+        dns: lookups,
         tcp,
         findings,
         cause,
@@ -208,7 +230,8 @@ fn sum<'a>(name: &str, pods: impl Iterator<Item = &'a Entry> + Clone) -> Entry {
         ..Entry::default()
     };
     for pod in pods.clone() {
-        sum.lookups = sum.lookups.plus(pod.lookups);
+        sum.rates = sum.rates.plus(pod.rates);
+        sum.dns = sum.dns.plus(pod.dns);
         sum.tcp = sum.tcp.plus(pod.tcp);
         sum.pods = sum.pods.plus(pod.pods);
         sum.findings.extend(&pod.findings);
@@ -225,7 +248,8 @@ fn sum<'a>(name: &str, pods: impl Iterator<Item = &'a Entry> + Clone) -> Entry {
 fn of_node(verdict: &Verdict, node: &Node, pods: &[Entry]) -> Entry {
     let mut entry = sum(&printable(node.name), pods.iter());
     let (lookups, tcp) = shares(node.calls.omitted, 0, 0);
-    (entry.lookups, entry.tcp) = (entry.lookups.plus(lookups), entry.tcp.plus(tcp));
+    (entry.dns, entry.tcp) = (entry.dns.plus(lookups), entry.tcp.plus(tcp));
+    entry.rates = entry.rates.plus(Rates::of(node.calls.omitted));
     entry.pods.all += u64::from(node.calls.pods_omitted);
     let is_here = |of: &Finding| {
         let mut nodes = of.nodes.iter().chain(&of.cause_node);
@@ -237,7 +261,7 @@ fn of_node(verdict: &Verdict, node: &Node, pods: &[Entry]) -> Entry {
     if entry.silence.is_some() {
         "no answer".clone_into(&mut entry.cause);
     }
-    if entry.silence.is_some() || node.table >= Some(NEARLY_FULL) {
+    if entry.silence.is_some() || node.table.map(Usage::ratio) >= Some(NEARLY_FULL) {
         entry.state = entry.state.max(State::Troubled);
     }
     (entry.table, entry.old) = (node.table, node.old);
@@ -299,9 +323,16 @@ fn findings(verdict: &Verdict, pods: &[Entry]) -> Vec<Entry> {
                     .chain(finding.nodes.is_empty().then_some(node)),
             ),
             state: State::of(finding),
-            lookups: share_of(finding, sum.lookups, |of| of.kind.starts_with("lookups_")),
+            rates: Rates {
+                lookups: share_of(finding, sum.rates.lookups, |of| {
+                    is_of_lookups(of) && !is_of_names(of)
+                }),
+                names: share_of(finding, sum.rates.names, is_of_names),
+                connects: share_of(finding, sum.rates.connects, is_of_connects),
+            },
+            dns: share_of(finding, sum.dns, is_of_lookups),
             tcp: share_of(finding, sum.tcp, |of| {
-                of.kind.starts_with("connects_") || is_of_requests(of)
+                is_of_connects(of) || is_of_requests(of)
             }),
             findings: vec![at],
             cause: finding.cause.to_owned(),

@@ -16,7 +16,7 @@ use tracer_diagnosis::{
     evidence::Failure,
     verdict::finding::{Finding, Total, Weight},
 };
-use tracer_model::{owner::workload_by_name, snapshot::Table};
+use tracer_model::{owner::workload_by_name, snapshot::Table, watch::Calls};
 
 use crate::table::Row;
 
@@ -66,6 +66,52 @@ impl Share {
     }
 }
 
+/// The rates that the metrics also have. They include harmless failures.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Rates {
+    /// Lookups that got an error or no answer.
+    pub lookups: Share,
+    /// Names without an address.
+    pub names: Share,
+    pub connects: Share,
+}
+
+impl Rates {
+    pub fn of(calls: Calls) -> Self {
+        let share = |failed: u32, all: u32| Share {
+            failed: failed.into(),
+            all: all.max(failed).into(),
+        };
+        Self {
+            lookups: share(calls.lookups_failed, calls.lookups),
+            names: share(calls.names_unresolved, calls.names),
+            connects: share(calls.connects_failed, calls.connects),
+        }
+    }
+
+    pub const fn plus(self, other: Self) -> Self {
+        Self {
+            lookups: self.lookups.plus(other.lookups),
+            names: self.names.plus(other.names),
+            connects: self.connects.plus(other.connects),
+        }
+    }
+}
+
+/// How full a neighbour table is.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Usage {
+    pub entries: u64,
+    /// Above 0.
+    pub limit: u64,
+}
+
+impl Usage {
+    pub fn ratio(self) -> f64 {
+        self.entries as f64 / self.limit as f64
+    }
+}
+
 /// How bad a row is.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum State {
@@ -99,7 +145,9 @@ pub(crate) struct Entry {
     /// Where it fails or runs: one node, or their number.
     pub node: String,
     pub state: State,
-    pub lookups: Share,
+    pub rates: Rates,
+    /// Failed lookups, and the names without an address that a finding has.
+    pub dns: Share,
     /// Failed connects, and requests. A connection without a request counts as one.
     pub tcp: Share,
     /// Places in the verdict, the worst first.
@@ -112,8 +160,8 @@ pub(crate) struct Entry {
     pub old: Option<Duration>,
     /// Its pods that fail, and all that exist.
     pub pods: Share,
-    /// For a node: its fullest neighbour table, 0 to 1.
-    pub table: Option<f64>,
+    /// For a node: its fullest neighbour table.
+    pub table: Option<Usage>,
     /// For a node: why it has no current figures.
     pub silence: Option<String>,
     /// The failed share while the view is open, oldest first. Empty if nothing has failed.
@@ -125,7 +173,28 @@ pub(crate) struct Entry {
 impl Entry {
     /// Calls of all kinds.
     pub const fn calls(&self) -> Share {
-        self.lookups.plus(self.tcp)
+        self.dns.plus(self.tcp)
+    }
+
+    /// The failed share of the worst kind of call, so that lookups that work do not hide connects that fail.
+    pub fn worst_ratio(&self) -> Option<f64> {
+        let Rates {
+            lookups,
+            names,
+            connects,
+        } = self.rates;
+        let in_findings = self.dns.failed.saturating_sub(lookups.failed);
+        let names = Share {
+            failed: names.failed.min(in_findings),
+            ..names
+        };
+        let kinds = [lookups, names, connects, self.tcp].into_iter();
+        kinds.filter_map(Share::ratio).max_by(f64::total_cmp)
+    }
+
+    /// For a node: how full its fullest neighbour table is, 0 to 1.
+    pub fn table_ratio(&self) -> Option<f64> {
+        self.table.map(Usage::ratio)
     }
 }
 
@@ -141,6 +210,8 @@ pub(crate) struct Logged {
 /// See the module.
 #[derive(Debug)]
 pub struct Overview {
+    /// True while the first evidence is still arriving, so that causes may change.
+    pub is_loading: bool,
     pub(crate) verdict: Verdict,
     /// In the order of [`List::ALL`], each with the worst first.
     pub(crate) lists: [Vec<Entry>; 4],
@@ -187,9 +258,14 @@ pub(crate) fn workload(pod: &str) -> &str {
     workload_by_name(pod).unwrap_or(pod)
 }
 
-/// The entries of the fullest table ÷ its limit.
-pub(crate) fn fullest(tables: &[Table]) -> Option<f64> {
+/// The table that is nearest to its limit.
+pub(crate) fn fullest(tables: &[Table]) -> Option<Usage> {
     let limited = tables.iter().filter(|of| of.limits[2] > 0);
-    let shares = limited.filter_map(|of| Some(of.entries? as f64 / of.limits[2] as f64));
-    shares.max_by(f64::total_cmp)
+    let usages = limited.filter_map(|of| {
+        Some(Usage {
+            entries: of.entries?,
+            limit: of.limits[2],
+        })
+    });
+    usages.max_by(|a, b| a.ratio().total_cmp(&b.ratio()))
 }

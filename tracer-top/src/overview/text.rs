@@ -22,7 +22,6 @@ pub fn text(overview: &Overview) -> String {
         out.push('\n');
     }
     let or_dash = |text: &str| if text.is_empty() { "-" } else { text }.to_owned();
-    let failed = |of: &Entry| percent(of.calls().ratio());
     if !findings.is_empty() {
         let head = ["WORKLOAD", "PODS", "FAILED%", "CAUSE", "FINDING"];
         let row = |of: &Entry| {
@@ -31,7 +30,7 @@ pub fn text(overview: &Overview) -> String {
             vec![
                 or_dash(&of.name),
                 finding.pods.len().to_string(),
-                failed(of),
+                percent(of.worst_ratio()),
                 of.cause.clone(),
                 format!("{}{over}", printable(&finding.headline)),
             ]
@@ -40,14 +39,29 @@ pub fn text(overview: &Overview) -> String {
         table(&mut out, head.map(String::from).into(), rows, &[0, 3, 4]);
         out.push('\n');
     }
-    let head = ["NODE", "CALLS", "FAILED%", "NEIGH-TABLE%", "CAUSE"];
+    let head = [
+        "NODE",
+        "CALLS",
+        "FAILED%",
+        "NEIGH-TABLE%",
+        "CAUSE",
+        "DNS%",
+        "NAME%",
+        "CONN%",
+        "NEIGHBOURS",
+    ];
     let row = |of: &Entry| {
         vec![
             of.name.clone(),
             of.calls().all.to_string(),
-            failed(of),
-            percent(of.table),
+            percent(of.calls().ratio()),
+            percent(of.table_ratio()),
             or_dash(&of.cause),
+            percent(of.rates.lookups.ratio()),
+            percent(of.rates.names.ratio()),
+            percent(of.rates.connects.ratio()),
+            of.table
+                .map_or_else(|| "-".into(), |of| format!("{}/{}", of.entries, of.limit)),
         ]
     };
     let rows = nodes.iter().map(row);

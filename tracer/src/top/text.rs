@@ -28,7 +28,7 @@ pub(super) fn text(snapshot: &Snapshot, total: &Row, rows: &[Row]) -> String {
 
 fn head(snapshot: &Snapshot, total: &Row) -> String {
     let mut lines = vec![format!(
-        "node {}  tracer {}  counting since {}  FAILED% over {}  P50, P99 since then",
+        "node {}  tracer {}  counting since {}  FAILED% over {}  P50, P99 since then  this node only",
         snapshot.node,
         snapshot.version,
         snapshot.since,
@@ -51,6 +51,10 @@ fn head(snapshot: &Snapshot, total: &Row) -> String {
         total.failures_total,
         total.overflows_total,
     ));
+    if total.unresolved_ratio > Some(0.0) {
+        let share = percent(total.unresolved_ratio);
+        lines.push(format!("no address: {share}% of the names"));
+    }
     if total.has_slow_lookups() {
         let share = percent(total.slow_ratio);
         lines.push(format!("slow: {share}% of the answered lookups"));
@@ -159,6 +163,7 @@ fn cell(row: &Row, column: Column) -> String {
         Column::ConnectFailed => percent(row.connect_failed_ratio),
         Column::Retransmits => figure(row.retransmits),
         Column::Since => printable(row.since.as_deref().unwrap_or("-")).into_owned(),
+        Column::Unresolved => percent(row.unresolved_ratio),
         Column::Slow => percent(row.slow_ratio),
     }
 }
@@ -223,7 +228,7 @@ mod tests {
         };
         let rows = [row("cart"), Row::default()];
         let expected = "\
-node n1  tracer 0.1.0  counting since 2026-01-01T00:00:00Z  FAILED% over 60.0s  P50, P99 since then
+node n1  tracer 0.1.0  counting since 2026-01-01T00:00:00Z  FAILED% over 60.0s  P50, P99 since then  this node only
 ipv4 neighbours: 512/1024 (50%), 170 new entries refused since boot
 ipv6 neighbours: ?/1024, 170 new entries refused since boot
 all pods: 120 lookups/s, 25.0% failed, 30.0 timeouts/s, 0 refused creations/s; \
@@ -234,11 +239,11 @@ event details lost in a full ring: dns 12
 waiting for a pod's name: dns 3
 pod source file does not answer: no such file
 NAMESPACE  POD   LOOKUPS/S  FAILED%  TIMEOUTS/S     P50    P99  MAIN-CAUSE            \
-            NEIGH-ENTRIES  NEIGH-CREATES/S  OVERFLOWS/S  FAILURES  OVERFLOWS  DROPS/S  CONNECT-FAILED%  RETRANSMITS/S                 SINCE  SLOW%
+            NEIGH-ENTRIES  NEIGH-CREATES/S  OVERFLOWS/S  FAILURES  OVERFLOWS  DROPS/S  CONNECT-FAILED%  RETRANSMITS/S                 SINCE  SLOW%  NAME%
 shop       cart        120     25.0        30.0  0.70ms  250ms  neighbour_table_full\
-            \x20             0                0            0         0        170        0                -              0  2026-01-01T00:00:09Z    4.0
+            \x20             0                0            0         0        170        0                -              0  2026-01-01T00:00:09Z    4.0      -
                          0        -           0       -      -  -\
-            \x20                                0                0            0         0          0        0                -              0                     -      -
+            \x20                                0                0            0         0          0        0                -              0                     -      -      -
 ";
         assert_eq!(text(&snapshot, &rows[0], &rows), expected);
     }

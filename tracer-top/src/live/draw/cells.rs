@@ -37,7 +37,7 @@ impl Spec {
     pub fn aligned(&self, text: &str) -> String {
         let width = self.width;
         match self.field {
-            Field::Cause | Field::Node | Field::Trend | Field::Gathered | Field::Table => {
+            Field::Cause | Field::Node | Field::Trend | Field::Gathered => {
                 format!("{text:<width$}")
             }
             _ => format!("{text:>width$}"),
@@ -48,12 +48,27 @@ impl Spec {
 /// The columns of a list, from left to right.
 pub(super) fn columns(list: List, is_of_one_node: bool) -> Vec<Spec> {
     let of_pod = |column, title, width, rank| spec(Field::Figure(column), title, width, rank);
+    // A finding is mostly about one kind of call, so its trend shows more than the three rates.
+    let (trend, rates) = if list == List::Findings {
+        (2, 12)
+    } else {
+        (6, 2)
+    };
+    let has_figures = list == List::Pods && is_of_one_node;
+    let [lookups, names, connects] = if has_figures {
+        [Column::Failed, Column::Unresolved, Column::ConnectFailed].map(Field::Figure)
+    } else {
+        [Field::Lookups, Field::Names, Field::Connects]
+    };
     let mut all = vec![
         spec(Field::Share, "FAIL%", 5, 0),
-        spec(Field::Trend, "TREND", 6, 2),
+        spec(Field::Trend, "TREND", 6, trend),
+        spec(lookups, "DNS%", 5, rates),
+        spec(names, "NAME%", 5, rates),
+        spec(connects, "CONN%", 5, rates),
     ];
     if list == List::Nodes {
-        all.push(spec(Field::Gathered, "FAILURES", 10, 3));
+        all.push(spec(Field::Gathered, "FAILURES", 10, 7));
         all.push(spec(Field::Table, "NEIGHBOURS", 10, 3));
     }
     all.push(spec(Field::Cause, "CAUSE", 5, 1));
@@ -63,10 +78,8 @@ pub(super) fn columns(list: List, is_of_one_node: bool) -> Vec<Spec> {
     if list != List::Pods {
         all.push(spec(Field::Pods, "PODS", 7, 4));
     }
-    if list == List::Pods && is_of_one_node {
+    if has_figures {
         all.extend([
-            of_pod(Column::Failed, "DNS%", 5, 4),
-            of_pod(Column::ConnectFailed, "CONN%", 5, 4),
             of_pod(Column::Lookups, "LOOK/s", 6, 7),
             of_pod(Column::Timeouts, "TMO/s", 6, 10),
             of_pod(Column::Slow, "SLOW%", 5, 9),
@@ -81,7 +94,6 @@ pub(super) fn columns(list: List, is_of_one_node: bool) -> Vec<Spec> {
         ]);
     } else {
         all.extend([
-            spec(Field::Lookups, "DNS%", 5, 12),
             spec(Field::Tcp, "TCP%", 5, 12),
             spec(Field::Calls, "CALLS", 9, 13),
         ]);
@@ -106,8 +118,10 @@ pub(super) fn cell<'a>(entry: &Entry, spec: &Spec, all_failed: u64, theme: Theme
         (percent(ratio), if has_failures { own } else { Tone::Plain })
     };
     let (text, tone) = match spec.field {
-        Field::Share => share(entry.calls().ratio()),
-        Field::Lookups => share(entry.lookups.ratio()),
+        Field::Share => share(entry.worst_ratio()),
+        Field::Lookups => share(entry.rates.lookups.ratio()),
+        Field::Names => share(entry.rates.names.ratio()),
+        Field::Connects => share(entry.rates.connects.ratio()),
         Field::Tcp => share(entry.tcp.ratio()),
         // A few failures among many calls must not fill the cells.
         Field::Trend => (theme.spark(&entry.trend, width, 0.05), own),
@@ -118,12 +132,10 @@ pub(super) fn cell<'a>(entry: &Entry, spec: &Spec, all_failed: u64, theme: Theme
         Field::Calls => (count(entry.calls().all), Tone::Plain),
         Field::Gathered => {
             let part = entry.calls().failed as f64 / all_failed.max(1) as f64;
-            return gauge(Some(part), own, width, theme);
+            return gauge(part, own, width, theme);
         }
-        Field::Table if entry.table >= Some(NEARLY_FULL) => {
-            return gauge(entry.table, Tone::Bad, width, theme);
-        }
-        Field::Table => return gauge(entry.table, Tone::Good, width, theme),
+        Field::Table if entry.table_ratio() >= Some(NEARLY_FULL) => (neighbours(entry), Tone::Bad),
+        Field::Table => (neighbours(entry), Tone::Plain),
         Field::Pods => (
             format!("{}/{}", entry.pods.failed, entry.pods.all),
             Tone::Plain,
@@ -145,11 +157,17 @@ pub(super) fn cell<'a>(entry: &Entry, spec: &Spec, all_failed: u64, theme: Theme
     vec![Span::styled(spec.aligned(&text), theme.style(tone))]
 }
 
-/// A bar and its percentage.
-fn gauge<'a>(part: Option<f64>, tone: Tone, width: usize, theme: Theme) -> Vec<Span<'a>> {
-    let Some(part) = part else {
-        return vec![Span::raw(format!("{:>width$}", "-"))];
+/// The entries, the limit and the percentage of a node's fullest neighbour table.
+pub(super) fn neighbours(entry: &Entry) -> String {
+    let Some(table) = entry.table else {
+        return "-".into();
     };
+    let (entries, limit) = (count(table.entries), count(table.limit));
+    format!("{entries}/{limit} {:>3.0}%", 100.0 * table.ratio())
+}
+
+/// A bar and its percentage.
+fn gauge<'a>(part: f64, tone: Tone, width: usize, theme: Theme) -> Vec<Span<'a>> {
     let percent = format!("{:>4.0}%", (100.0 * part).min(999.0));
     // The bar shows no more than the figure does.
     let filled = if part < 0.005 { 0.0 } else { part };
@@ -166,6 +184,8 @@ fn of_row(row: &Row, column: Column) -> (String, Tone) {
     match column {
         Column::Failed => share(row.failed_ratio),
         Column::ConnectFailed => share(row.connect_failed_ratio),
+        // The name may be optional. FAIL% shows whether it does harm.
+        Column::Unresolved => (percent(row.unresolved_ratio), Tone::Plain),
         Column::Lookups => (figure(row.lookups), Tone::Plain),
         Column::Timeouts => (figure(row.timeouts), bad(row.timeouts > 0.0)),
         Column::Slow if row.has_slow_lookups() => (percent(row.slow_ratio), Tone::Warn),

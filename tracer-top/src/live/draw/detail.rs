@@ -14,7 +14,7 @@ use tracer_model::{event::Kind, text::printable};
 use super::{cells::tone, events, figures};
 use crate::live::state::Top;
 use crate::numbers::percent;
-use crate::overview::{Entry, List, Logged, Overview, State};
+use crate::overview::{Entry, List, Logged, Overview, Share, State};
 use crate::screen::theme::{Theme, Tone};
 use crate::screen::widgets::{put, rule, wrap};
 
@@ -126,14 +126,20 @@ fn text<'a>(
 
 /// The figures of the row as a sentence.
 fn summary(entry: &Entry, window: f64) -> String {
+    let part = |of: Share| format!("{} of {}", count(of.failed), count(of.all));
+    let rates = entry.rates;
     let mut parts = vec![format!(
-        "Failed in {window:.0} s: {} of {} lookups, {} of {} TCP calls",
-        count(entry.lookups.failed),
-        count(entry.lookups.all),
-        count(entry.tcp.failed),
-        count(entry.tcp.all)
+        "Failed in {window:.0} s: {} lookups, {} connects",
+        part(rates.lookups),
+        part(rates.connects)
     )];
-    let table = entry.table.map(|full| percent(Some(full)));
+    if entry.tcp != rates.connects {
+        parts.push(format!("{} TCP calls", part(entry.tcp)));
+    }
+    if rates.names.failed > 0 {
+        parts.push(format!("{} names got no address", part(rates.names)));
+    }
+    let table = entry.table_ratio().map(|full| percent(Some(full)));
     parts.extend(table.map(|full| format!("neighbour table {full} % full")));
     parts.extend(entry.is_deleted.then(|| "deleted".to_owned()));
     let age = entry.old.map(|age| span(age.as_secs_f64()));

@@ -61,7 +61,7 @@ pub(super) fn lines<'a>(state: &Top, theme: Theme, area: Rect) -> Vec<Line<'a>> 
     let trouble = fitted(trouble, free, theme);
     if let Some(figures) = state.node().filter(|_| state.list != List::Findings) {
         let most = free.saturating_sub(trouble.len());
-        lines.extend(node::lines(&figures.snapshot, theme, width, most));
+        lines.extend(node::lines(figures, theme, width, most));
     }
     lines.extend(trouble);
     lines.extend(tabs);
@@ -109,6 +109,7 @@ fn title<'a>(state: &Top, overview: &Overview, theme: Theme) -> Line<'a> {
         _ if state.origin == Origin::Recording => {
             Span::styled(" RECORDING ", theme.badge(Tone::Title))
         }
+        _ if overview.is_loading => Span::styled(" LOADING ", theme.badge(Tone::Warn)),
         _ if state.age.as_secs() >= AGED => {
             let text = format!("live, {} old", span(state.age.as_secs_f64()));
             Span::styled(text, theme.style(Tone::Good))
@@ -130,7 +131,7 @@ fn title<'a>(state: &Top, overview: &Overview, theme: Theme) -> Line<'a> {
         let since = &figures.snapshot.since;
         details.extend(later(since, now).map(|age| {
             let (since, age) = (moment(since, now), span(age.as_secs_f64()));
-            format!("counting since {since} ({age})")
+            format!("since {since} ({age})")
         }));
     } else {
         let nodes = overview.list(List::Nodes);
@@ -143,6 +144,11 @@ fn title<'a>(state: &Top, overview: &Overview, theme: Theme) -> Line<'a> {
         });
     }
     details.extend((state.origin == Origin::InProcess).then(|| "tracing in-process".to_owned()));
+    let scope = if state.is_of_one_node() {
+        "  this node only"
+    } else {
+        ""
+    };
     Line::from(vec![
         Span::styled(" tracer top ", theme.style(Tone::Title)),
         Span::styled(
@@ -151,6 +157,7 @@ fn title<'a>(state: &Top, overview: &Overview, theme: Theme) -> Line<'a> {
         ),
         Span::raw("  "),
         badge,
+        Span::styled(scope, theme.style(Tone::Plain)),
         Span::styled(
             format!("  {}", printable(&details.join("  "))),
             theme.style(Tone::Faint),
@@ -264,9 +271,11 @@ fn summary(overview: &Overview) -> String {
     }
     if pods.failed > 0 {
         let all = counted(pods.all, "pod", "pods");
-        text = format!("{text}; {} of {all} failing", count(pods.failed));
+        text = format!("{} of {all} failing; {text}", count(pods.failed));
     }
-    let tables = nodes.iter().filter_map(|of| Some((of.table?, &of.name)));
+    let tables = nodes
+        .iter()
+        .filter_map(|of| Some((of.table_ratio()?, &of.name)));
     let fullest = tables.max_by(|a, b| a.0.total_cmp(&b.0));
     if let Some((full, node)) = fullest.filter(|(full, _)| *full >= NEARLY_FULL) {
         text = format!(

@@ -109,17 +109,22 @@ fn layout(state: &Top, rows: &[&Entry], screen: usize) -> Layout {
     let longest = |length: fn(&Entry) -> usize| rows.iter().map(|of| length(of)).max().unwrap_or(0);
     let whole_name = longest(|of| of.name.len() + tag(of).len()).max(LEAST_NAME);
     let (whole_cause, whole_node) = (longest(|of| of.cause.len()), longest(|of| of.node.len()));
-    // The columns of a node say more than the end of its name.
-    let part = if state.list == List::Nodes { 20 } else { 30 };
+    // Per cent of the screen. The rates and the neighbour table matter more than the end of a name or a cause.
+    let (part, cause_part) = match state.list {
+        List::Findings => (30, 30),
+        List::Nodes => (20, 20),
+        List::Workloads | List::Pods => (30, 25),
+    };
     let mut name = whole_name.min(screen * part / 100).max(LEAST_NAME);
     let mut all = cells::columns(state.list, state.is_of_one_node());
     all.retain(|of| of.field != Field::Trend || state.origin != Origin::Recording);
     for spec in &mut all {
         match spec.field {
-            Field::Cause => spec.width = whole_cause.min(screen * 3 / 10).max(spec.width),
+            Field::Cause => spec.width = whole_cause.min(screen * cause_part / 100).max(spec.width),
             Field::Node => spec.width = whole_node.min(screen * 3 / 20).max(spec.width),
             Field::Trend => spec.width = (screen / 13).clamp(spec.width, CELLS),
-            Field::Gathered | Field::Table => spec.width = (screen / 8).max(spec.width),
+            Field::Table => spec.width = longest(|of| cells::neighbours(of).len()).max(spec.width),
+            Field::Gathered => spec.width = (screen / 8).max(spec.width),
             _ => {}
         }
         if spec.field == state.sort().0 {
@@ -193,7 +198,11 @@ fn title<'a>(state: &Top, overview: &Overview, rows: &[&Entry], theme: Theme) ->
     let mut add = |is_shown: bool, text: String, tone: Tone| {
         spans.extend(is_shown.then(|| Span::styled(format!(", {text}"), theme.style(tone))));
     };
-    let in_state = |state: State| rows.iter().filter(|of| of.state == state).count() as u64;
+    // Deleted pods are counted apart, as in the head.
+    let existing = rows
+        .iter()
+        .filter(|of| !of.is_deleted || state.list == List::Findings);
+    let in_state = |state: State| existing.clone().filter(|of| of.state == state).count() as u64;
     let (failing, troubled) = (in_state(State::Failing), in_state(State::Troubled));
     let tone = if failing > 0 { Tone::Bad } else { Tone::Good };
     add(

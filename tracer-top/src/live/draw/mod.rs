@@ -20,7 +20,7 @@ use crate::screen::widgets::{self, put};
 /// A screen of at least this height shows the events below a list.
 const HEIGHT_FOR_EVENTS: u16 = 36;
 
-const HELP: [(&str, &str); 16] = [
+const HELP: [(&str, &str); 17] = [
     ("1 2 3 4, Tab", "findings, nodes, workloads, pods"),
     ("up down, j k", "move; PgUp PgDn, g G, mouse wheel too"),
     ("Enter, l", "the verdict of a row; again: its pods"),
@@ -35,7 +35,11 @@ const HELP: [(&str, &str); 16] = [
     ("R", "save a recording, for top --from and why --from"),
     ("Ctrl-L, Ctrl-Z", "redraw; suspend; fg comes back"),
     ("q, Ctrl-C", "quit"),
-    ("FAIL%", "failed lookups, connects and requests, of all"),
+    (
+        "DNS% NAME% CONN%",
+        "failed lookups, missing names, failed connects",
+    ),
+    ("FAIL%", "the failed share of the worst kind of call"),
     ("TREND", "FAIL% since top started, 5 s for each cell"),
 ];
 

@@ -8,7 +8,7 @@ use tracer_model::{
     text::{printable, until_full},
 };
 
-use crate::live::state::Top;
+use crate::live::{node::Figures, state::Top};
 use crate::numbers::percent;
 use crate::screen::theme::{Theme, Tone};
 
@@ -21,7 +21,7 @@ const SIGNALS: [(&str, &str); 3] = [
 
 /// At most `most` lines. The most important are kept: the fullest table, the shares, the other tables, the state of tracer.
 pub(super) fn lines<'a>(
-    snapshot: &Snapshot,
+    Figures { snapshot, total }: &Figures,
     theme: Theme,
     width: usize,
     most: usize,
@@ -34,7 +34,8 @@ pub(super) fn lines<'a>(
         lines.push((place, neighbours(table, snapshot, theme, width)));
     }
     let place = lines.len();
-    lines.insert(place.min(1), (place, ratios(snapshot, theme, width)));
+    let ratios = ratios(snapshot, total.unresolved_ratio, theme, width);
+    lines.insert(place.min(1), (place, ratios));
     lines.push((place + 1, tracing(snapshot, theme)));
     lines.truncate(most);
     lines.sort_by_key(|(place, _)| *place);
@@ -117,9 +118,19 @@ impl Theme {
 }
 
 /// The failure ratio of each signal over the window, with a sparkline of the last minutes.
-fn ratios<'a>(snapshot: &Snapshot, theme: Theme, width: usize) -> Line<'a> {
-    let each = (width.saturating_sub(8)) / SIGNALS.len();
+fn ratios<'a>(
+    snapshot: &Snapshot,
+    unresolved: Option<f64>,
+    theme: Theme,
+    width: usize,
+) -> Line<'a> {
+    let names = match unresolved {
+        Some(ratio) if ratio > 0.0 => format!(" names {}%", percent(unresolved)),
+        _ => String::new(),
+    };
+    let each = width.saturating_sub(8 + names.len()) / SIGNALS.len();
     let mut spans = vec![Span::styled(" failed", theme.style(Tone::Title))];
+    spans.push(Span::styled(names, theme.style(Tone::Warn)));
     for (signal, label) in SIGNALS {
         let ratio = snapshot.total.failure_ratio.get(signal).copied();
         let tone = match ratio {
@@ -202,7 +213,10 @@ pub(super) fn trouble(state: &Top, snapshot: &Snapshot) -> Vec<String> {
     }
     let pending: u64 = snapshot.unattributed_pending.values().sum();
     if pending > 0 {
-        lines.push(format!("{} waiting for a pod's name", count(pending)));
+        lines.push(format!(
+            "counters not yet attributed to a pod: {}",
+            count(pending)
+        ));
     }
     lines
 }

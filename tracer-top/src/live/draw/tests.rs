@@ -278,6 +278,21 @@ fn waiting_and_no_agent_messages_are_shown() {
 }
 
 #[test]
+fn view_of_one_node_is_loading_until_the_old_events_have_arrived() {
+    let (mut state, (after, events)) = (new(), recordings::load("overflow"));
+    let is_loading = |state: &mut Top| {
+        figures(state, after.clone());
+        screen(state, 80, 24).contains("LOADING")
+    };
+    assert!(is_loading(&mut state));
+    for failure in events {
+        state.update(Update::Event(Box::new(failure), String::new()));
+    }
+    assert!(is_loading(&mut state));
+    assert!(!is_loading(&mut state));
+}
+
+#[test]
 fn stale_figures_are_grey_and_marked() {
     let mut state = incident();
     state.update(Update::Silent("no agent answers at unix:/x".into()));

@@ -4,6 +4,7 @@ use std::fs::{self, File};
 
 use tracer_diagnosis::query::saved::{self, Evidence};
 use tracer_model::{
+    facts::MissingName,
     nodes::{NoAnswer, Unanswered},
     recording::Recording,
     watch::NodeCalls,
@@ -106,13 +107,77 @@ fn refused_connects_and_unanswered_requests_count_as_failed_calls() {
     press(&mut state, "4");
     let screen = screen(&state, 80, 24);
     assert_eq!(
-        row(&screen, "shop/to-inward")[2..4],
-        ["100", "listens-on-loopback"]
+        row(&screen, "shop/to-inward")[2..7],
+        ["100", "-", "-", "100", "listens-on-loopback"]
     );
-    assert_eq!(
-        row(&screen, "shop/to-blocked")[2..4],
-        ["100", "requests-unread"]
+    let blocked = row(&screen, "shop/to-blocked");
+    assert_eq!([blocked[2], blocked[6]], ["100", "requests-unread"]);
+}
+
+#[test]
+fn nodes_and_pods_are_sorted_by_each_rate_at_80_columns() {
+    let mut state = live(&mut cluster("ten-faults", |of| {
+        for pod in &mut of.pods {
+            pod.figures.recent_attempts.insert("dns".into(), 600);
+            pod.figures.recent_found = Some(300);
+            if pod.pod == "guarded" {
+                pod.figures.episodes.push(Episode {
+                    signal: "dns".into(),
+                    cause: "server".into(),
+                    recent_failed: 540,
+                    ..Episode::default()
+                });
+            }
+        }
+        of.node_facts.names.missing.push(MissingName {
+            pod: "shop/blocked".into(),
+            failed: 100,
+            ..MissingName::default()
+        });
+        (of.tables[0].entries, of.tables[0].limits[2]) = (Some(131_072), 262_144);
+    }));
+    for (keys, first, text) in [
+        ("2sss", "node3", "by dns%"),
+        ("s", "node2", "131,072/262,144  50%"),
+        ("4sss", "shop/guarded", " 90.0 "),
+        ("s", "shop/blocked", " 25.0 "),
+        ("s", "shop/to-inward", "by conn%"),
+    ] {
+        press(&mut state, keys);
+        let screen = screen(&state, 80, 24);
+        assert_eq!(state.visible_rows()[0].name, first, "{screen}");
+        assert!(
+            screen.contains("DNS% NAME% CONN%") && screen.contains(text),
+            "{screen}"
+        );
+    }
+    // Its lookups work, and do not lower its overall share.
+    assert_eq!(state.visible_rows()[0].worst_ratio(), Some(1.0));
+}
+
+#[test]
+fn head_and_list_count_the_same_failing_pods() {
+    let mut state = live(&mut cluster("ten-faults", |of| {
+        of.deleted_pods = vec!["shop/to-inward".into()];
+    }));
+    press(&mut state, "4");
+    let screen = screen(&state, 80, 24);
+    assert!(
+        screen.contains("12 of 20 pods failing") && screen.contains("20 pods, 12 failing"),
+        "{screen}"
     );
+}
+
+#[test]
+fn figures_that_are_judged_again_keep_their_age() {
+    let mut cluster = cluster("ten-faults", |_| {});
+    let mut state = live(&mut cluster);
+    state.tick(Duration::from_secs(10));
+    state.update(Update::Overview(
+        Box::new(cluster.overview(&[]).unwrap()),
+        None,
+    ));
+    assert!(screen(&state, 80, 24).contains("live, 10 s old"));
 }
 
 #[test]
@@ -200,8 +265,8 @@ fn trend_follows_the_failed_share() {
     ));
     press(&mut state, "4");
     assert_eq!(
-        row(&screen(&state, 80, 24), "shop/to-inward")[2..4],
-        ["25.0", "▓▂"]
+        row(&screen(&state, 100, 24), "shop/to-inward")[2..4],
+        ["25.0", "█▂"]
     );
 }
 

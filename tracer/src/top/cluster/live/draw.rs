@@ -26,11 +26,11 @@ const MARK: usize = 2;
 const COLUMNS: [(NodeColumn, &str, usize, u16); 7] = [
     (NodeColumn::Oddness, "ODD", 8, 0),
     (NodeColumn::Dns, "DNS%", 5, 80),
-    (NodeColumn::Connect, "CONN%", 5, 90),
+    (NodeColumn::Connect, "CONN%", 5, 80),
     (NodeColumn::Refused, "REFUSED", 7, 130),
     (NodeColumn::Towards, "TOWARDS", 7, 140),
     (NodeColumn::Retransmits, "RESENT", 7, 150),
-    (NodeColumn::Table, "TABLE%", 6, 160),
+    (NodeColumn::Table, "TABLE%", 6, 80),
 ];
 
 /// Draws the whole screen.
@@ -282,10 +282,10 @@ fn one_node(frame: &mut Frame, area: Rect, state: &ClusterView, theme: Theme) {
 /// Columns of [`POD_COLUMNS`] in the live view: index, title, and the smallest width of the screen that shows them.
 const POD_HEADS: [(usize, &str, u16); 11] = [
     (2, "LOOKUPS", 0),
-    (3, "FAIL%", 0),
+    (3, "DNS%", 0),
     (4, "MAIN CAUSE", 0),
     (5, "CONNECTS", 90),
-    (6, "FAIL%", 90),
+    (6, "CONN%", 80),
     (7, "RESULT", 100),
     (8, "REFUSED", 0),
     (9, "NEIGH", 120),
