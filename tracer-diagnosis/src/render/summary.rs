@@ -1,12 +1,14 @@
 //! What a verdict with many findings begins with: their count, and one line for each.
 
+use std::collections::BTreeMap;
+
 use tracer_model::text::{printable, width, wrap};
 
 use crate::verdict::{
     Verdict,
     finding::{Finding, Weight},
 };
-use crate::words::counted;
+use crate::words::{self, counted};
 
 /// Most lines with findings.
 const LINES: usize = 30;
@@ -95,9 +97,36 @@ pub(super) fn text(verdict: &Verdict, severity: fn(&Finding) -> &'static str) ->
     out
 }
 
+/// The share of the worst kind of call, or else a count. `None` if nothing is counted.
+fn harm(finding: &Finding) -> Option<String> {
+    // Connects that were refused and those that timed out are one kind of call.
+    let mut kinds: BTreeMap<_, (u64, u64)> = BTreeMap::new();
+    for total in finding.totals.iter().filter(|of| of.failed > 0) {
+        let (is_failure, call) = (!total.kind.ends_with("_slow"), total.kind.split('_').next());
+        let (failed, all) = kinds
+            .entry((is_failure, call, total.attempts.is_some()))
+            .or_default();
+        *failed = failed.saturating_add(total.failed);
+        *all = total.attempts.unwrap_or(0).max(*all);
+    }
+    let ranked = kinds.into_iter().map(|((is_failure, ..), (failed, all))| {
+        let percent = failed.saturating_mul(100).checked_div(all);
+        (is_failure, percent, failed, all)
+    });
+    let (is_failure, percent, failed, all) = ranked.max()?;
+    let amount = match percent {
+        Some(1..) => words::share(failed, all),
+        _ => words::count(failed),
+    };
+    let result = if is_failure { "failed" } else { "slow" };
+    Some(format!("{amount} {result}"))
+}
+
 /// A long headline is cut. Its block has all of it.
 fn line(severity: &str, finding: &Finding, count: usize) -> String {
-    let start = format!("  {severity:<10}");
+    // Most faults have the severity `warning`, however many calls fail.
+    let harm = harm(finding).filter(|_| finding.weight == Weight::Elsewhere);
+    let start = format!("  {:<14} ", harm.as_deref().unwrap_or(severity));
     let notes = [
         (count > 1).then(|| format!("{count} findings")),
         finding.is_over.then(|| "over".to_owned()),

@@ -273,7 +273,7 @@ fn many_findings_begin_with_a_line_for_each_and_the_most_harmful_first() {
         .zip(["deny-3", "deny-2", "deny-1", "deny-0"])
     {
         assert!(
-            line.starts_with("  warning ") && line.contains(policy),
+            line[..17].contains(" % failed ") && line.contains(policy),
             "{text}"
         );
     }
