@@ -376,7 +376,9 @@ fn concerns_server(seen: &Seen) -> bool {
     let is_at_client = match cause.hop {
         // The pod behind a Service must know what it refuses.
         Some(Hop::Service) => cause.family != PORT_CLOSED,
-        Some(Hop::Name | Hop::ClientPod) => true,
+        // So must a DNS server that answers with errors.
+        Some(Hop::Name) => cause.id != "dns-server-error",
+        Some(Hop::ClientPod) => true,
         Some(_) => false,
         None => cause.id == UNKNOWN && is_vague,
     };

@@ -63,6 +63,26 @@ pub(super) fn harmless<'a>(
     .collect()
 }
 
+/// False if the node of this client has not answered, or has lost events and has no flow that is known to lead to the subject.
+fn has_own_evidence(cluster: &Cluster, client: std::net::IpAddr) -> bool {
+    let connections = &cluster.connections;
+    let node = connections
+        .node_at(client)
+        .and_then(|name| cluster.node(name));
+    let shows_calls = |Node { evidence, .. }: Node| {
+        let mut flows = evidence.counters.snapshot.flows.iter().flatten();
+        !evidence.may_lack_connections()
+            || !connections.scope.is_specific()
+            || flows.any(|flow| {
+                connections.scope.has_pod(&flow.pod)
+                    || flow
+                        .called()
+                        .is_some_and(|called| connections.leads_to_subject(called))
+            })
+    };
+    connections.has_watched_pod(client) && node.is_none_or(shows_calls)
+}
+
 /// The faults of a node that the question is about, the worst first, and its others.
 fn parts<'a>(
     cluster: &Cluster,
@@ -103,12 +123,12 @@ fn parts<'a>(
         let served = served.map(|seen| diagnoses.asked(seen.place));
         seen.extend(served.filter(|seen| seen.counts_if_asked));
     }
-    // A server's counts stand in for the client's events only if the client's node has not answered.
+    // A server's counts stand in for the client's events only if the client's node does not show them.
     seen.retain(|Seen { symptom, .. }| {
         let client = symptom
             .called
             .filter(|_| symptom.is_server_end && symptom.events.is_empty());
-        client.is_none_or(|at| !cluster.connections.has_watched_pod(at.ip()))
+        client.is_none_or(|at| !has_own_evidence(cluster, at.ip()))
     });
     let is_of_predecessor = |seen: &Seen| question.is_of_earlier_pod(node, seen.symptom);
     seen.retain(|of| !is_of_predecessor(of));

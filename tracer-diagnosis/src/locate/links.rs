@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
-use crate::thresholds::{LINK_BY_CHANCE, LINKS_VARY, REST_BY_CHANCE, ratio};
+use crate::thresholds::{FEW, LINK_BY_CHANCE, LINKS_VARY, REST_BY_CHANCE, ratio};
 
 /// Most suspects that are tested further. Each test reads all samples.
 const CANDIDATES: usize = 8;
@@ -139,22 +139,62 @@ fn is_spread(suspect: Suspect, own: &[Sample], usual: f64) -> bool {
     let pair = worst(own, |sample| Some(Suspect::pair(sample.nodes)));
     let has_peers =
         pair == Some(suspect) || holds_without(&|sample| Some(Suspect::pair(sample.nodes)) == pair);
-    // Its own node knows a pod by name, and the others by address.
     has_peers
-        && suspect.nodes().iter().all(|node| {
-            let pod = worst(own, |sample| {
-                (sample.nodes[0] == *node).then_some(sample.pod)
-            });
-            let address = worst(own, |sample| {
-                (sample.nodes[1] == *node).then_some(sample.peer)
-            });
-            holds_without(&|sample| Some(sample.pod) == pod || Some(sample.peer) == address)
+        && is_even(suspect, own)
+        && suspect
+            .nodes()
+            .iter()
+            .all(|node| holds_without(&of_worst_pod(own, node)))
+}
+
+/// A test for the samples of a node's worst pod. Its own node knows it by name, and the others by its address in each family.
+fn of_worst_pod<'a>(samples: &[Sample<'a>], node: &str) -> impl Fn(&Sample) -> bool + use<'a> {
+    let pod = worst(samples, |sample| {
+        (sample.nodes[0] == node).then_some(sample.pod)
+    });
+    let addresses = [true, false].map(|is_ipv4| {
+        worst(samples, |sample| {
+            (sample.nodes[1] == node && sample.peer.is_ipv4() == is_ipv4).then_some(sample.peer)
         })
+    });
+    move |sample| Some(sample.pod) == pod || addresses.contains(&Some(sample.peer))
+}
+
+/// False if half of the busy flows in its worse direction lose nothing. A link does not choose pods.
+fn is_even(suspect: Suspect, own: &[Sample]) -> bool {
+    let direction = |sample: &Sample| Some(sample.nodes[0] == suspect.nodes()[0]);
+    let worse = worst(own, direction);
+    let flows = || own.iter().filter(|sample| direction(sample) == worse);
+    let hit = || flows().filter(|sample| sample.tries.bad > 0);
+    let share = sum(hit()).share();
+    flows()
+        .filter(|sample| sample.tries.bad == 0 && sample.tries.all as f64 * share >= FEW as f64)
+        .count()
+        < hit().count()
+}
+
+/// The highest bad share of a healthy link. Neither one stray loss nor one pod with a fault of its own raises it.
+fn usual_share(others: &[Sample], least: f64) -> f64 {
+    let allowed =
+        |tries: Tries| (LINKS_VARY * ratio(tries.bad.saturating_sub(1), tries.all)).max(least);
+    let all = sum(others.iter());
+    let nodes = worst(others, |sample| Some(sample.nodes))
+        .into_iter()
+        .flatten();
+    let without_pod = nodes.filter_map(|node| {
+        let is_worst = of_worst_pod(others, node);
+        let pod = sum(others.iter().filter(|sample| is_worst(sample)));
+        let rest = all.minus(pod);
+        // If the pod were like the others, they would have had many losses.
+        (pod.share() * rest.all as f64 >= LINKS_VARY * rest.bad.saturating_add(FEW) as f64)
+            .then(|| allowed(rest))
+    });
+    without_pod.fold(allowed(all), f64::min)
 }
 
 /// Nodes come first, and explain their pairs. `least`: the bad share that is usual even if the others have none.
 pub fn outliers(mut samples: Vec<Sample<'_>>, least: f64) -> Vec<Outlier<'_>> {
-    let mut total = sum(samples.iter());
+    let total = sum(samples.iter());
     let mut sums: BTreeMap<Suspect, Tries> = BTreeMap::new();
     for Sample { nodes, tries, .. } in samples.iter().filter(|_| total.bad > 0) {
         for suspect in [
@@ -167,11 +207,10 @@ pub fn outliers(mut samples: Vec<Sample<'_>>, least: f64) -> Vec<Outlier<'_>> {
         }
     }
     let needed = (sums.len() as f64 / LINK_BY_CHANCE).ln();
-    let usual = |others: Tries| (LINKS_VARY * others.share()).max(least);
     let mut ranked: Vec<_> = sums
         .into_iter()
-        .map(|(suspect, own)| (suspect, own.surprise(usual(total.minus(own)))))
-        .filter(|(_, surprise)| *surprise >= needed)
+        .filter(|(_, own)| own.surprise(least) >= needed)
+        .map(|(suspect, own)| (suspect, own.surprise(least.max(total.share() / LINKS_VARY))))
         .collect();
     ranked.sort_by(|(_, one), (_, other)| other.total_cmp(one));
     let (nodes, pairs): (Vec<_>, Vec<_>) = ranked
@@ -183,14 +222,15 @@ pub fn outliers(mut samples: Vec<Sample<'_>>, least: f64) -> Vec<Outlier<'_>> {
         .into_iter()
         .flat_map(|kind| kind.into_iter().take(CANDIDATES))
     {
-        let passing: Vec<Sample> = samples
+        let (passing, rest): (Vec<Sample>, Vec<Sample>) = samples
             .iter()
-            .copied()
-            .filter(|sample| suspect.is_between(sample.nodes))
-            .collect();
-        let own = sum(passing.iter());
-        let others = total.minus(own);
-        if own.surprise(usual(others)) >= needed && is_spread(suspect, &passing, usual(others)) {
+            .partition(|sample| suspect.is_between(sample.nodes));
+        let (own, others, usual) = (
+            sum(passing.iter()),
+            sum(rest.iter()),
+            usual_share(&rest, least),
+        );
+        if own.surprise(usual) >= needed && is_spread(suspect, &passing, usual) {
             let hit = passing
                 .iter()
                 .filter(|sample| sample.tries.bad > 0)
@@ -204,8 +244,7 @@ pub fn outliers(mut samples: Vec<Sample<'_>>, least: f64) -> Vec<Outlier<'_>> {
                 others,
                 peers,
             });
-            samples.retain(|sample| !suspect.is_between(sample.nodes));
-            total = others;
+            samples = rest;
         }
     }
     found
@@ -268,6 +307,42 @@ mod tests {
             let named = runs.iter().filter(|found| **found == ["2"]).count();
             assert!(named >= 38, "{nodes} nodes: {named} of 40: {runs:?}");
         }
+    }
+
+    #[test]
+    fn pods_with_faults_of_their_own_neither_hide_a_node_nor_blame_it() {
+        // The node and the name of the server, the client's node and address, and the timeouts in 1,000 packets.
+        let named = |flows: &[(&str, &str, &str, &str, u64)]| {
+            let samples = flows.iter().map(|&(node, pod, other, peer, bad)| Sample {
+                nodes: [node, other],
+                pod,
+                peer: peer.parse().unwrap(),
+                tries: Tries { all: 1000, bad },
+            });
+            outliers(samples.collect(), USUAL_TIMEOUTS)
+                .iter()
+                .map(|found| found.suspect.nodes().join("-"))
+                .collect::<Vec<_>>()
+        };
+        let node = |second| {
+            [
+                ("c", "c1", "a", "10.0.1.1", 50),
+                ("c", "c2", "b", "10.0.2.1", 50),
+                ("c", "c2", "a", "10.0.1.2", second),
+                ("c", "c1", "b", "10.0.2.2", second),
+            ]
+        };
+        let one_pod = [
+            ("a", "a1", "b", "10.0.2.1", 250),
+            ("a", "a2", "b", "10.0.2.2", 0),
+        ];
+        assert_eq!(named(&[&node(50)[..], &one_pod].concat()), ["c"]);
+        assert!(named(&node(0)).is_empty());
+        let dual_stack = [
+            ("b", "b1", "a", "10.0.1.1", 50),
+            ("c", "c1", "a", "fd00::1", 50),
+        ];
+        assert!(named(&dual_stack).is_empty());
     }
 
     #[test]

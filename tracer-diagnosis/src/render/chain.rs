@@ -194,6 +194,18 @@ pub(super) fn of_incident<'a>(incident: &Incident<'a>, context: &Context<'a>) ->
                 .filter_map(|(_, of)| of.symptom.contrast.as_ref()),
         );
     }
+    // The finding is about all these calls, so one without a loss says nothing.
+    let has_loss = || {
+        incident.seen().any(|(_, seen)| {
+            seen.symptom
+                .traced
+                .as_ref()
+                .is_some_and(|traced| traced.loss.is_some())
+        })
+    };
+    finding
+        .trace
+        .take_if(|trace| trace.lost == 0 && finding.rule == Rule::PathDegraded && has_loss());
     if let Some(trace) = &mut finding.trace {
         trace.lines.extend(super::trace::other_losses(incident));
     }

@@ -14,7 +14,7 @@ use tracer_model::{
 use super::excuse::Excuse;
 use super::symptom::{Period, Symptom, What};
 use crate::evidence::{Evidence, Failure};
-use crate::thresholds::{FEW, are_many, is_most};
+use crate::thresholds::{CLIENTS_STOPPED, FEW, are_many, is_most};
 use crate::words::parse_time;
 
 /// Clients with many failed connections, when all of their events were lost.
@@ -118,13 +118,14 @@ pub(super) fn of_dns_servers<'a>(evidence: &'a Evidence) -> Vec<Symptom<'a>> {
         .filter(|sample| sample.side == Side::Server)
     {
         let (mut errors, mut all) = (BTreeMap::<_, u64>::new(), 0_u64);
+        // A healthy server refuses other zones and other clients.
+        let answers_nothing = sample.groups.iter().all(|group| group.result.is_failure());
         for group in &sample.groups {
             all = all.saturating_add(group.count);
-            if let (
-                Some(client),
-                QueryResult::Servfail | QueryResult::Refused | QueryResult::Error,
-            ) = (group.peer, group.result)
-            {
+            let is_error = group.result == QueryResult::Servfail
+                || answers_nothing
+                    && matches!(group.result, QueryResult::Refused | QueryResult::Error);
+            if let Some(client) = group.peer.filter(|_| is_error) {
                 let count = errors.entry(client).or_default();
                 *count = count.saturating_add(group.count);
             }
@@ -134,6 +135,10 @@ pub(super) fn of_dns_servers<'a>(evidence: &'a Evidence) -> Vec<Symptom<'a>> {
             continue;
         }
         let seconds = sample.loads.iter().flat_map(|load| &load.seconds);
+        let has_recovered = seconds
+            .clone()
+            .max()
+            .is_some_and(|[_, worked, failed]| *worked > 0 && *failed == 0);
         let failing = seconds
             .filter(|[.., failed]| *failed > 0)
             .filter_map(|[second, ..]| {
@@ -147,7 +152,7 @@ pub(super) fn of_dns_servers<'a>(evidence: &'a Evidence) -> Vec<Symptom<'a>> {
             .map(|(first, last)| Period {
                 first,
                 last,
-                is_over: false,
+                is_over: evidence.counters.age(last) >= CLIENTS_STOPPED && has_recovered,
             });
         symptoms.extend(errors.into_iter().map(|(client, failed)| Symptom {
             called: Some((client, 0).into()),

@@ -22,7 +22,13 @@ struct Link {
     delayed: BTreeSet<IpAddr>,
 }
 
-/// The worst first. Trouble with only one address of a node may be that of one pod.
+/// A pod has one address in each family.
+fn are_several_pods(addresses: &BTreeSet<IpAddr>) -> bool {
+    let ipv4 = addresses.iter().filter(|address| address.is_ipv4()).count();
+    ipv4.max(addresses.len() - ipv4) > 1
+}
+
+/// The worst first. Trouble with only one pod of a node may be that pod's own.
 pub fn of(
     flows: &[(IpAddr, Traffic)],
     node_at: impl Fn(IpAddr) -> Option<String>,
@@ -41,12 +47,12 @@ pub fn of(
     let mut links = Vec::from_iter(links);
     links.sort_by_key(|(_, link)| Reverse((link.timeouts, link.delayed.len())));
     let signal = |(node, link): (String, Link)| {
-        if link.losing.len() > 1
+        if are_several_pods(&link.losing)
             && link.timeouts >= TIMEOUTS.max(link.packets / PACKETS_PER_TIMEOUT)
         {
             Some((node, "loss"))
         } else {
-            (link.delayed.len() > 1).then_some((node, "delay"))
+            are_several_pods(&link.delayed).then_some((node, "delay"))
         }
     };
     links.into_iter().filter_map(signal).take(MOST).collect()

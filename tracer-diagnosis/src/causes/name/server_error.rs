@@ -67,14 +67,15 @@ fn describe(case: &Case) -> Description {
         list(names)
     };
     let main = case.main();
-    let pod = main
-        .server_pod
+    let own = main.pod.filter(|_| main.is_server_end);
+    let pod = own
+        .or(main.server_pod)
         .or(main.peer().and_then(|peer| peer.pod.as_deref()));
     let log = pod.and_then(|pod| Command::of_object("logs", pod, " --tail=50"));
     Description {
         headline: format!(
             "DNS server {} {} with errors",
-            case.servers(),
+            own.map_or_else(|| case.servers(), str::to_owned),
             case.tense("answers", "answered")
         ),
         why: format!(

@@ -6,10 +6,11 @@ mod words;
 
 use std::cell::LazyCell;
 use std::cmp::Reverse;
+use std::net::IpAddr;
 
 use tracer_model::flow::{Flow, Traffic};
 
-use self::samples::{is_unexplained, other_node};
+use self::samples::{address, is_unexplained, other_node};
 use crate::causes::diagnoses::{Diagnoses, of_all_nodes};
 use crate::causes::kubernetes::BadState;
 use crate::causes::lost::BETWEEN;
@@ -122,13 +123,23 @@ fn state<'a>(flow: &'a Flow, id: &str) -> Symptom<'a> {
 }
 
 impl<'a> BadLink<'a> {
-    /// True if packets from this node pass it. A Service's address is on no node, so the packets to it may.
-    fn may_pass(&self, from: &str, to: Option<&str>) -> bool {
+    /// True if packets from this node to this address pass it. A Service's address is on no node, so the packets to it may.
+    fn may_pass(&self, cluster: &Cluster, from: &str, to: IpAddr) -> bool {
         let Outlier { suspect, peers, .. } = &self.found;
-        to.map_or_else(
-            || suspect.nodes().contains(&from) || peers.binary_search(&from).is_ok(),
-            |to| suspect.is_between([from, to]),
-        )
+        if let Some(node) = cluster.connections.node_at(to) {
+            return suspect.is_between([from, node]);
+        }
+        let is_private = match to {
+            IpAddr::V4(to) => to.is_private(),
+            IpAddr::V6(to) => to.is_unique_local(),
+        };
+        let may_be_service = is_private
+            || cluster
+                .node(from)
+                .is_some_and(|node| node.evidence.is_service(to));
+        *suspect == Suspect::Node(from)
+            || may_be_service
+                && (suspect.nodes().contains(&from) || peers.binary_search(&from).is_ok())
     }
 
     fn find_slowed(&mut self, cluster: &Cluster<'a>) {
@@ -143,7 +154,7 @@ impl<'a> BadLink<'a> {
             !flow.via_proxy
                 && !flow.address.is_unspecified()
                 && is_slowed(&flow.traffic)
-                && self.may_pass(node, connections.node_at(flow.address))
+                && self.may_pass(cluster, node, flow.address)
         });
         self.slowed = slowed.collect();
         self.slowed.sort_by_key(|(_, flow)| {
@@ -162,9 +173,12 @@ impl<'a> BadLink<'a> {
         symptom: &Symptom<'a>,
         cause: &Explanation,
     ) -> bool {
-        let other = other_node(cluster, symptom);
+        let passes = other_node(cluster, symptom)
+            .map(|other| self.found.suspect.is_between([node.name, other]));
         if cause.id == self.id {
-            return self.may_pass(node.name, other);
+            return passes.unwrap_or_else(|| {
+                address(symptom).is_some_and(|to| self.may_pass(cluster, node.name, to))
+            });
         }
         // A call needs a packet in each direction. A server that is down fails more calls than that explains.
         let is_likely = |calls: Count| {
@@ -174,8 +188,7 @@ impl<'a> BadLink<'a> {
         self.id == LOSS
             && is_unexplained(cause)
             && symptom.lacks_answer()
-            && other.is_some()
-            && self.may_pass(node.name, other)
+            && passes == Some(true)
             && Count::of_symptom(node.evidence, symptom).is_some_and(is_likely)
     }
 

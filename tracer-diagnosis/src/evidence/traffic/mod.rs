@@ -90,7 +90,10 @@ impl<'a> Connections<'a> {
         for flows in all.flows.values_mut() {
             flows.sort_by_key(|(node, of)| (*node, of.side, of.address, of.port, of.via_proxy));
         }
-        for &(node, own, snapshot) in nodes.iter().filter(|_| !all.flows.is_empty()) {
+        for &(node, own, snapshot) in nodes
+            .iter()
+            .filter(|_| scope.is_specific() || !all.flows.is_empty())
+        {
             let own = own.iter().chain(&snapshot.addresses.node);
             all.nodes.extend(own.map(|at| (*at, node)));
             let of_pods = snapshot.addresses.pods.iter().flatten();
@@ -200,17 +203,14 @@ impl<'a> Connections<'a> {
                     .pod_at(at.ip())
                     .is_some_and(|pod| self.scope.has_pod(pod))
         };
-        self.scope.is_specific()
-            && match self
-                .service(called)
-                .filter(|port| port.address == Some(called))
-            {
-                Some(port) => {
-                    self.scope.service() == Some(&port.service)
-                        || !port.backends.is_empty() && port.backends.iter().all(is_subject)
-                }
-                None => is_subject(&called),
+        match (self.scope.service(), self.service(called)) {
+            _ if !self.scope.is_specific() => false,
+            (Some(asked), port) => port.is_some_and(|port| port.service == asked),
+            (None, Some(port)) if port.address == Some(called) => {
+                !port.backends.is_empty() && port.backends.iter().all(is_subject)
             }
+            (None, _) => is_subject(&called),
+        }
     }
 
     /// The pods whose connections to the subject fail. Their own nodes know whether they needed an answer.

@@ -18,15 +18,19 @@ pub(super) fn is_unexplained(cause: &Explanation) -> bool {
             || cause.hop == Some(Hop::Network) && cause.certainty != Certainty::Observed)
 }
 
-/// The node at the other end, if it is known.
-pub(super) fn other_node<'a>(cluster: &Cluster<'a>, symptom: &Symptom<'a>) -> Option<&'a str> {
-    let address = symptom
+/// The address at the other end.
+pub(super) fn address(symptom: &Symptom) -> Option<std::net::IpAddr> {
+    symptom
         .server
         .map(|server| server.ip())
-        .or(symptom.path.map(|path| path.to))?;
+        .or(symptom.path.map(|path| path.to))
+}
+
+/// The node at the other end, if it is known.
+pub(super) fn other_node<'a>(cluster: &Cluster<'a>, symptom: &Symptom<'a>) -> Option<&'a str> {
     cluster
         .connections
-        .node_at(address)
+        .node_at(address(symptom)?)
         .or_else(|| symptom.peer()?.node.as_deref())
 }
 

@@ -44,7 +44,7 @@ pub(super) fn describe(case: &Case, link: &BadLink) -> Description {
         ),
     };
     let control = match others.all {
-        0 => "no such trouble was seen between other nodes".to_owned(),
+        0 => "no traffic between other nodes could be compared, so more of the network may be affected".to_owned(),
         all => format!(
             "between other nodes, {} of {}",
             count(others.bad),
@@ -113,5 +113,5 @@ fn direction(link: &BadLink) -> Option<String> {
         .filter(|(_, lost)| *lost > 0)
         .map(|(way, lost)| format!("{} {way} {node}", counted(lost, "packet", "packets")))
         .collect();
-    (!parts.is_empty()).then(|| format!("In a trace, {} got lost", list(parts.iter())))
+    (!parts.is_empty()).then(|| format!("In a trace, {} did not arrive", list(parts.iter())))
 }
