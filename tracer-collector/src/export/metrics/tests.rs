@@ -185,7 +185,6 @@ fn reference_of_metrics() {
         .keys()
         .map(|owner| (owner.clone(), 1))
         .collect();
-    std::sync::Arc::make_mut(&mut report.names).counts.by_owner = by_owner;
     Arc::make_mut(&mut report.node_facts).degraded_links = vec![("n2".to_owned(), "loss")];
     let names = Arc::make_mut(&mut report.names);
     names.counts.by_owner = by_owner;

@@ -180,6 +180,10 @@ impl<'a> BadLink<'a> {
                 address(symptom).is_some_and(|to| self.may_pass(cluster, node.name, to))
             });
         }
+        let leaves_node = || {
+            self.found.suspect == Suspect::Node(node.name)
+                && address(symptom).is_some_and(|to| !to.is_loopback())
+        };
         // A call needs a packet in each direction. A server that is down fails more calls than that explains.
         let is_likely = |calls: Count| {
             let expected = 2.0 * self.found.own.share() * calls.seen as f64;
@@ -188,8 +192,9 @@ impl<'a> BadLink<'a> {
         self.id == LOSS
             && is_unexplained(cause)
             && symptom.lacks_answer()
-            && passes == Some(true)
-            && Count::of_symptom(node.evidence, symptom).is_some_and(is_likely)
+            && passes.unwrap_or_else(leaves_node)
+            && (symptom.failed == 1
+                || Count::of_symptom(node.evidence, symptom).is_some_and(is_likely))
     }
 
     /// False if the traces have seen more packets end inside a node or a pod.

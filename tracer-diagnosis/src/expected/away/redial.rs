@@ -5,7 +5,7 @@
 use std::net::{IpAddr, SocketAddr};
 use std::time::SystemTime;
 
-use tracer_common::ending::Ending;
+use tracer_common::{ending::Ending, protocol::error::Class};
 use tracer_model::flow::{Flow, Side};
 use tracer_model::owner::workload_by_name;
 
@@ -287,7 +287,8 @@ fn backs_off(trial: &Trial) -> bool {
     symptom.failed < FEW || grows && symptom.failed <= symptom.events.total() + 1
 }
 
-/// True if the pod's own clients give up, or get more answers than it does, which are then errors. A member has its own data,
+/// True if the pod's own clients give up, get a gateway's errors, or get more answers than it does, which are then errors too.
+/// A member has its own data,
 /// and its peers call it at `member_port`.
 pub(super) fn loses_calls(trial: &Trial, member_port: Option<u16>) -> bool {
     let flows = trial
@@ -304,10 +305,26 @@ pub(super) fn loses_calls(trial: &Trial, member_port: Option<u16>) -> bool {
     };
     let given_up = sum(Side::Server, |of| of.traffic.count(Ending::GivenUp));
     let [got, given] = Side::ALL.map(|side| sum(side, |of| of.traffic.answers));
+    let [passed_on, errors] = Side::ALL.map(|side| sum(side, gateway_errors));
+    let own_errors = errors - passed_on;
     match member_port {
         Some(_) => given_up >= FEW as f64,
-        None => given_up > 0.0 || given > got + got / CALLS_PER_REDIAL + FEW as f64,
+        None => {
+            given_up > 0.0
+                || own_errors >= PATTERN as f64
+                || given > got + got / CALLS_PER_REDIAL + FEW as f64
+        }
     }
+}
+
+fn gateway_errors(flow: &Flow) -> u64 {
+    let errors = flow.traffic.errors.iter().filter(|one| {
+        matches!(
+            one.error.class(),
+            Some(Class::Http502 | Class::Http503 | Class::Http504)
+        )
+    });
+    errors.map(|one| one.count).fold(0, u64::saturating_add)
 }
 
 /// One finding for all members of a StatefulSet.
