@@ -11,5 +11,6 @@ pub mod live;
 pub mod numbers;
 pub mod overview;
 pub mod plain;
+mod rates;
 pub mod screen;
 pub mod table;

@@ -11,7 +11,7 @@ use tracer_model::{
     watch::Calls,
 };
 
-use crate::{column::Column, overview::Rates};
+use crate::{column::Column, rates::Rates};
 
 /// The figures of a pod: rates over the interval, and totals since counting started.
 #[derive(Clone, Debug, Default, PartialEq)]

@@ -74,7 +74,7 @@ const CRATES: &[(&str, &[&str])] = &[
         &[
             "live",
             "overview screen",
-            "answer table column grid held_log numbers plain",
+            "answer table column grid held_log numbers plain rates",
         ],
     ),
     ("tracer-common/src", &[]),

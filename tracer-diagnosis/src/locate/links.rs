@@ -175,8 +175,9 @@ fn is_even(suspect: Suspect, own: &[Sample]) -> bool {
 
 /// The highest bad share of a healthy link. Neither one stray loss nor one pod with a fault of its own raises it.
 fn usual_share(others: &[Sample], least: f64) -> f64 {
-    let allowed =
-        |tries: Tries| (LINKS_VARY * ratio(tries.bad.saturating_sub(1), tries.all)).max(least);
+    let allowed = |tries: Tries| {
+        (LINKS_VARY * ratio(if tries.bad > 1 { tries.bad } else { 0 }, tries.all)).max(least)
+    };
     let all = sum(others.iter());
     let nodes = worst(others, |sample| Some(sample.nodes))
         .into_iter()
@@ -185,9 +186,9 @@ fn usual_share(others: &[Sample], least: f64) -> f64 {
         let is_worst = of_worst_pod(others, node);
         let pod = sum(others.iter().filter(|sample| is_worst(sample)));
         let rest = all.minus(pod);
-        // If the pod were like the others, they would have had many losses.
-        (pod.share() * rest.all as f64 >= LINKS_VARY * rest.bad.saturating_add(FEW) as f64)
-            .then(|| allowed(rest))
+        // The few packets of the others may have been lucky.
+        let at_most = ratio(rest.bad.saturating_add(FEW), rest.all.max(1));
+        (pod.surprise(at_most) >= -LINK_BY_CHANCE.ln()).then(|| allowed(rest))
     });
     without_pod.fold(allowed(all), f64::min)
 }

@@ -207,7 +207,10 @@ pub(super) fn of_incident<'a>(incident: &Incident<'a>, context: &Context<'a>) ->
         .trace
         .take_if(|trace| trace.lost == 0 && finding.rule == Rule::PathDegraded && has_loss());
     if let Some(trace) = &mut finding.trace {
-        trace.lines.extend(super::trace::other_losses(incident));
+        // A short text has only the first line.
+        trace
+            .lines
+            .splice(..0, super::trace::other_losses(incident));
     }
     finding.last = incident.parts.iter().filter_map(|of| of.fault.last()).max();
     // The fault has one start, whichever of its pods is asked for.

@@ -253,6 +253,8 @@ fn all_clear(verdict: &Verdict, max_lines: usize, is_brief: bool) -> String {
 struct Limits {
     /// False if a backend is not named after its workload, which has the same counts.
     has_all_groups: bool,
+    /// False if a trace's list of devices is left out.
+    has_devices: bool,
     /// Of `hit`, and half as many of `trace`.
     hits: usize,
     effects: usize,
@@ -266,6 +268,7 @@ struct Limits {
 impl Limits {
     const NONE: Self = Self {
         has_all_groups: true,
+        has_devices: true,
         hits: usize::MAX,
         effects: IN_FULL,
         changes: usize::MAX,
@@ -274,6 +277,7 @@ impl Limits {
     };
     const SHORT: Self = Self {
         has_all_groups: false,
+        has_devices: true,
         hits: usize::MAX,
         effects: 2,
         changes: 1,
@@ -281,6 +285,7 @@ impl Limits {
         wrap,
     };
     const SHORTEST: Self = Self {
+        has_devices: false,
         hits: 2,
         effects: 1,
         ..Self::SHORT
@@ -335,6 +340,7 @@ fn block(verdict: &Verdict, finding: &Finding, in_full: bool, limits: &Limits) -
         .iter()
         .flat_map(|of| &of.lines)
         .take(limits.hits / 2)
+        .filter(|text| limits.has_devices || !text.starts_with(super::trace::WAY))
         .enumerate()
     {
         line(if place == 0 { "trace" } else { "" }, text);

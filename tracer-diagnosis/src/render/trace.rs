@@ -15,6 +15,8 @@ use crate::symptoms::Symptom;
 use crate::verdict::finding::TraceReport;
 use crate::words::{counted, parse_time};
 
+/// How the line with the devices begins.
+pub(super) const WAY: &str = "their way: ";
 /// A way in a routing loop is cut after so many devices.
 const DEVICES: usize = 16;
 
@@ -119,7 +121,7 @@ pub(super) fn report(case: &Case, explanation: &Explanation) -> Option<TraceRepo
         report.lines.extend((!is_in_why).then(|| words::fate(loss)));
         report
             .lines
-            .extend((!stops.is_empty()).then(|| format!("their way: {}", way(&stops))));
+            .extend((!stops.is_empty()).then(|| format!("{WAY}{}", way(&stops))));
         report.lines.extend(masquerade(&loss.place.stops));
     } else {
         report.lines.extend(without_loss(traced));

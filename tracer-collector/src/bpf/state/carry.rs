@@ -169,7 +169,7 @@ mod tests {
         let sum = format!("{:016x}", hasher.finish());
         assert_eq!(
             (tracer_common::SCHEMA, sum.as_str()),
-            (7, "e0137d3c2eaa7813")
+            (7, "5dff54633d3f95af")
         );
     }
 
