@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use tests::eventually;
 use tests::field::apps::{Call, LONG, Seen};
-use tests::field::causes::{FIREWALL, RESET_BY_SERVER, UNKNOWN, UNKNOWN_CONNECTION};
+use tests::field::causes::{CLOSED_EARLY, FIREWALL, RESET_BY_SERVER, UNKNOWN, UNKNOWN_CONNECTION};
 use tests::field::{Case, Host};
 use tests::field::{replay, shell};
 use tests::tcp::kernel::extended;
@@ -224,7 +224,7 @@ fn a_short_request_after_a_close_is_lost_if_it_repeats_the_earlier_ones() {
                     send_after_close(leaving, REQUEST + 10, before_close);
                 }
             });
-            case.expect(busy, &["without an answer", &broker.name]);
+            case.expect(busy, &[CLOSED_EARLY, "without an answer", &broker.name]);
             case.expect_fine(leaving);
         },
     );
