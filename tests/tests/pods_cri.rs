@@ -44,7 +44,7 @@ fn lookups(count: u32) -> String {
 }
 
 /// Fills the neighbour table until the kernel has refused 50 entries or more, and returns their number. On a busy machine, one
-/// burst is not enough: its first entries fail after 3 s, and later ones take their places.
+/// burst may not be enough, probably because its first entries fail after 3 s and later ones take their places.
 fn overflow(lock: &mut HostLock, lab: &mut Containerd, pod: &CriPod, network: &str) -> u64 {
     let before = table_fulls(Family::V4);
     let limits = Thresholds::set(lock, [8, 16, 64]);

@@ -223,7 +223,7 @@ const fn blame(is_over: bool) -> Blame {
     }
 }
 
-/// The cause of failures whose details are on their way.
+/// The cause to show until the details of the failures arrive.
 fn awaited<'a>() -> Explanation<'a> {
     let describe = |_: &Case| Description {
         headline: "calls have just begun to fail".into(),
