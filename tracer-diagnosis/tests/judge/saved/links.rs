@@ -152,6 +152,24 @@ fn the_sender_of_damaged_packets_is_blamed_only_if_several_nodes_drop_them() {
 }
 
 #[test]
+fn the_only_node_that_the_receivers_talk_to_is_not_blamed_for_damage() {
+    let mut answers = load("node-damages-packets");
+    for node in &mut answers.observations {
+        let flows = node.observation.snapshot.flows.as_mut().unwrap();
+        flows.retain(|flow| {
+            node.name == "node3" || flow.address.to_string().starts_with("10.244.3.")
+        });
+    }
+    let findings = answers.verdict().unwrap().findings;
+    assert_eq!(findings[0].cause, "bad-checksum");
+    assert!(
+        !findings
+            .iter()
+            .any(|of| of.headline.contains("from node node3"))
+    );
+}
+
+#[test]
 fn simulated_flows_that_are_younger_than_a_delay_neither_show_nor_hide_it() {
     let links = |old: Link| {
         move |ends: [u16; 2]| match ends {

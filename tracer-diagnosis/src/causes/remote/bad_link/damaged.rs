@@ -16,6 +16,36 @@ fn sender<'a>(cluster: &Cluster<'a>, packet: &Failure) -> Option<&'a str> {
     cluster.connections.node_at(packet.source?.ip())
 }
 
+/// True if the receivers get so much from other nodes that a fault of their own would have shown there too. Without that
+/// control, the sender may only be the one node that they talk to.
+fn spares_others(cluster: &Cluster, sender: &str, receivers: &BTreeMap<&str, u64>) -> bool {
+    let (mut of_sender, mut of_others) = (0_u64, 0_u64);
+    for (node, flow) in cluster.connections.all() {
+        let Some(peer) = cluster
+            .connections
+            .node_at(flow.address)
+            .filter(|peer| *peer != node)
+        else {
+            continue;
+        };
+        for (from, to, bytes) in [
+            (node, peer, flow.traffic.bytes_sent),
+            (peer, node, flow.traffic.bytes_received),
+        ] {
+            if receivers.contains_key(to) {
+                let sum = if from == sender {
+                    &mut of_sender
+                } else {
+                    &mut of_others
+                };
+                *sum = sum.saturating_add(bytes);
+            }
+        }
+    }
+    let damaged = receivers.values().copied().fold(0, u64::saturating_add);
+    damaged.saturating_mul(of_others) > FEW.saturating_mul(of_sender)
+}
+
 impl<'a> Damaged<'a> {
     pub fn of(
         cluster: &Cluster<'a>,
@@ -42,7 +72,9 @@ impl<'a> Damaged<'a> {
                 senders.entry(from).or_default().insert(node, packets);
             }
         }
-        senders.retain(|_, receivers| receivers.len() > 1);
+        senders.retain(|from, receivers| {
+            receivers.len() > 1 && spares_others(cluster, from, receivers)
+        });
         Self(senders)
     }
 
@@ -76,7 +108,7 @@ impl<'a> Damaged<'a> {
                 case.tense("arrive", "arrived")
             ),
             why: format!(
-                "the kernels of {names} dropped at least {} from it for that reason",
+                "the kernels of {names} dropped at least {} from it for that reason, while those of other nodes arrive intact",
                 counted(packets, "packet", "packets")
             ),
             unknown: Some(
