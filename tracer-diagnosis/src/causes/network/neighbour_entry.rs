@@ -57,6 +57,9 @@ fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanat
         (true, _) => Blame::Involved,
         (false, _) => Blame::Elsewhere,
     };
+    // Drops for the same entry are known only by their destination.
+    let destination =
+        (id == next_hop::ID && entry.to != entry.address).then_some(Object::Host(entry.to));
     let (hop, is_confirmed) = (bad.hop, bad.is_confirmed);
     let explanation = Explanation::observed(id, hop, blame, move |case| describe(case, &bad));
     let explanation = Explanation {
@@ -69,7 +72,10 @@ fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanat
         // The node that does not answer may show why.
         is_partial: hop == Hop::Network,
         cause_node: (!is_here).then_some(node),
-        ..explanation.of([object]).inferred_if(!is_confirmed)
+        ..explanation
+            .of([object])
+            .of(destination)
+            .inferred_if(!is_confirmed)
     };
     Some(
         explanation
