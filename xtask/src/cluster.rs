@@ -10,6 +10,7 @@ use anyhow::{Context as _, Result};
 use clap::Args;
 
 use crate::{
+    arch::Arch,
     build,
     setup::{cluster_programs::Programs, mcp_sdk, real_programs},
     sh,
@@ -73,4 +74,16 @@ pub fn prepare_healthy() -> Result<Option<String>> {
     }
     let is_missing = real_programs::ensure()?.is_none();
     Ok(is_missing.then(|| real_programs::UNAVAILABLE.to_owned()))
+}
+
+/// Plays one cell of the grid of cards: a silent DNS server behind VMware's card, whose driver frees each sent packet like a
+/// drop. The programs must be built already.
+pub fn play_card() -> Result<()> {
+    let cell = "020-vmxnet3-no_offloads-plain-routes-tap-portmap-lookups-request-silent_server";
+    sh::run(
+        Command::new(build::build_score()?)
+            .args(["cards", "--seed", "1", cell])
+            .env("TRACER_BIN", build::tested_binary(Arch::HOST))
+            .env("KUBECTL_TRACER_BIN", build::tested_plugin()),
+    )
 }

@@ -145,6 +145,7 @@ impl Run<'_> {
             },
             || stages.run("setup", || self.setup()),
         )?;
+        let plays_card = machines.is_some() && Arch::HOST == Arch::AMD64 && sh::is_root()?;
         let scenes = Scenes::of(&self.options.filters)?;
         // So that a renamed test cannot break `--quick` unnoticed.
         plan::require_all_exist("tests/quick.txt", quick::LIVE, &suite)?;
@@ -204,7 +205,12 @@ impl Run<'_> {
             })
         };
         beside(test, compute)?;
-        self.conclude()
+        self.conclude()?;
+        if plays_card {
+            // Last and alone, because each emulated machine needs a CPU.
+            stages.run("two machines with network cards", cluster::play_card)?;
+        }
+        Ok(())
     }
 
     fn format(&self) -> Result<()> {
