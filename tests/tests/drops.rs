@@ -2,6 +2,8 @@
 
 use std::fs;
 use std::net::{IpAddr, SocketAddr, UdpSocket};
+use std::path::Path;
+use std::process::Command;
 use std::time::Duration;
 
 use tempfile::NamedTempFile;
@@ -424,5 +426,51 @@ fn harmless_drop_reasons_share_one_counter_unless_enabled() {
     });
     let shown = dropped(&scene.agent.metrics(), &client, "no_socket");
     assert_eq!(shown, 0, "it was taken away");
+    scene.agent.stop_cleanly();
+}
+
+/// The real drops come last, so the counters are complete when they show them.
+#[test]
+fn answered_pings_and_questions_about_routes_are_no_drops() {
+    let (scene, [client]) = Scene::new(Wiring::Routed, ["client"]);
+    let (router, far) = (&scene.node.router, &scene.node.far);
+    let succeeds = |program: &Path, words: String| {
+        let output = Command::new(program).args(words.split(' ')).output();
+        output.expect("it is installed").status.success()
+    };
+    router.ip("route add prohibit 198.51.100.1");
+    for to in ["198.51.100.1", "198.51.100.2"] {
+        let (from, link) = (client.address(Family::V4), client.link());
+        let question = format!("route get {to} from {from} iif {link}");
+        assert!(
+            !router.run(|| succeeds(Path::new("ip"), question)),
+            "the lab failed"
+        );
+    }
+    for family in Family::ALL {
+        let ping = format!("ping -c 1 -W 5 {}", far.address(family));
+        assert!(
+            client
+                .netns
+                .run(|| succeeds(&tests::unpacked::busybox(), ping)),
+            "the lab failed"
+        );
+    }
+    send(
+        &client,
+        &[
+            ([198, 51, 100, 1], 9).into(),
+            scene.port(Family::V4, CLOSED),
+        ],
+    );
+    let expected = ["ip_innoroutes", "no_socket"].map(|reason| (&client, reason, 1));
+    await_drops(&scene.agent, &expected);
+    for (_, reason, count) in expected {
+        assert_eq!(
+            scene.agent.metrics().count(NODE, &[("reason", reason)]),
+            count,
+            "{reason}"
+        );
+    }
     scene.agent.stop_cleanly();
 }

@@ -168,7 +168,7 @@ fn rule_that_drops_queries_makes_the_node_sick() {
     assert_eq!(verdict["findings"][0]["figures"]["cause"], "netfilter");
     // The rule is in the server's own network namespace.
     let next = format!("ip netns exec {} nft list ruleset", lab.hub.name());
-    assert_eq!(verdict["next"], next);
+    assert_eq!(verdict["next"], next, "{verdict:#}");
     agent.stop_cleanly();
 }
 

@@ -92,6 +92,7 @@ impl Exchange {
             is_reaction: since(now, self.heard_at) < BURST_MS,
             is_answering: self.has(MORE),
             was_one_segment: self.answers != 0 && self.reply == self.last_reply,
+            server_end: *self.server_end(),
         };
         let message = self.reader.read(head, turn);
         if self.reader.is(Protocol::Http2) {
@@ -110,6 +111,10 @@ impl Exchange {
         on_error: impl FnOnce(Error),
     ) {
         let len = payload.len() as u32;
+        if is_of_server {
+            let end = self.server_end();
+            *end = end.wrapping_add(len).wrapping_add_signed(gap);
+        }
         let read = |exchange: &mut Self, offset: u32| {
             let (rest, mut bytes) = (&payload[offset as usize..], [0; HEAD]);
             let known = rest.len().min(HEAD);
@@ -128,15 +133,25 @@ impl Exchange {
             self.skip_segment(is_of_server, len, now);
         }
         if is_of_server {
-            self.end_reply((gap, len), is_pushed);
+            self.end_reply(len, is_pushed);
         }
         self.reader.take_error().map(on_error);
     }
 
+    #[inline(always)]
+    const fn server_end(&mut self) -> &mut u32 {
+        if self.has(super::flag::SERVER) {
+            &mut self.next_sent
+        } else {
+            &mut self.next_received
+        }
+    }
+
     /// Ends each segment of the server. `is_pushed`: it has the flag PSH or FIN.
     #[inline(always)]
-    pub const fn end_reply(&mut self, (gap, len): (i32, u32), is_pushed: bool) {
-        self.reader.count_body(len.wrapping_add_signed(gap));
+    pub const fn end_reply(&mut self, len: u32, is_pushed: bool) {
+        let end = *self.server_end();
+        self.reader.reach(end);
         self.last_reply = len;
         self.flags &= !MORE;
         if !is_pushed && len >= sizes::LARGE {

@@ -346,10 +346,39 @@ fn a_length_that_announces_no_body_is_ignored() {
         ("GET", "304_Not_Modified|"),
         ("GET", "200_OK|X-Original-Part-"),
         ("GET", "200_OK||"),
+        ("GET", "200_OK|Transfer-Encoding:_chunked|"),
+        (
+            "GET",
+            "200_OK|Content-Length:_9000|transfer-encoding:_chunked|",
+        ),
         ("GET", &long),
     ] {
         let script = std::format!(">90:{method}_/ <500:HTTP/1.1_{header}Content-Length:_9000||");
         assert!(!server_closes(&[&script]).is_failure(), "{script}");
         assert_eq!(play(&[&script]).0.reply, 500, "{script}");
     }
+}
+
+#[test]
+fn the_answer_to_a_pipelined_head_lacks_no_body() {
+    let header = "HTTP/1.1_200_OK|Content-Length:_9000||";
+    for (rest, ending) in [("HTTP/1.1_200_OK||", Answered), ("body", CutOff)] {
+        for answers in [
+            std::format!("<41:{header} <459:{rest}"),
+            std::format!("<500:{header}{rest}"),
+        ] {
+            assert_eq!(server_closes(&[">90:GET_/", &answers]), ending, "{answers}");
+            assert_eq!(play(&[">90:GET_/", &answers]).0.reply, 500, "{answers}");
+        }
+    }
+}
+
+/// The programs of an earlier release advance the sequence numbers, but know nothing of lengths.
+#[test]
+fn a_download_that_outlasts_a_rollback_is_whole() {
+    let (mut exchange, now) = play(&[">90:GET_/ <500:HTTP/1.1_200_OK|Content-Length:_9000||"]);
+    assert!(exchange.reader.lacks_body());
+    exchange.next_received += 8000;
+    exchange.replay(true, (0, &[0; 541], true), now, drop);
+    assert!(!exchange.reader.lacks_body());
 }

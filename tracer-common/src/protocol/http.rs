@@ -60,7 +60,7 @@ impl Reader {
         if !head.is_method() {
             return head.whole(Role::Opaque);
         }
-        if self.expects[SERVER] == expect::NOTHING && !turn.is_answering {
+        if matches!(self.expects[SERVER], expect::NOTHING | expect::BODY) && !turn.is_answering {
             self.expects[SERVER] = expect::STATUS;
         }
         self.marks &= !(mark::WANTS_BODY | mark::LACKS_BODY);

@@ -1,6 +1,6 @@
 //! Compares an answer of HTTP/1 with its `Content-Length`. Without that, a close between two writes looks like the answer's end.
 //!
-//! Only the answer's first segment is searched. The header's own bytes count as received, so a doubt never makes a failure.
+//! Only the answer's first segment is searched. The rest of the header counts as received, so a doubt never makes a failure.
 
 use super::{
     message::{HEAD, Head, Message, Role},
@@ -15,6 +15,8 @@ const NAME: u32 = 15;
 const MOST_READS: u8 = 30;
 /// A shorter segment is taken for a whole answer, if the last answer had only one. That keeps short calls cheap.
 const SHORT: u32 = 1000;
+/// Sequence numbers that are further apart cannot be compared.
+const LONGEST: u32 = i32::MAX as u32;
 const EACH_BYTE: u64 = u64::MAX / 0xff;
 const LOWER_CASE: u64 = 0x20 * EACH_BYTE;
 
@@ -34,7 +36,13 @@ impl Head {
             && (self.words[1] | LOWER_CASE) >> 8 == u64::from_be_bytes(*b"\0length:")
     }
 
-    /// The number that follows an optional space. A number above `u32::MAX` is taken for that.
+    /// `Transfer-Encoding` overrides a length (RFC 9112 6.3).
+    #[inline(always)]
+    const fn is_encoding(&self) -> bool {
+        self.words[0] | LOWER_CASE == u64::from_be_bytes(*b"transfer")
+    }
+
+    /// The number that follows an optional space, but at most [`LONGEST`].
     #[inline(always)]
     const fn decimal(&self) -> u32 {
         let ([mut first, mut second], mut number, mut index) = (self.words, 0, 0);
@@ -46,8 +54,8 @@ impl Head {
             }
             (first, second, index) = (first << 8 | second >> 56, second << 8, index + 1);
         }
-        if number > u32::MAX as u64 {
-            u32::MAX
+        if number > LONGEST as u64 {
+            LONGEST
         } else {
             number as u32
         }
@@ -68,16 +76,30 @@ impl Reader {
 
     /// Takes one step of the search.
     #[inline(always)]
-    pub(super) const fn header_line(&mut self, head: &Head) -> Message {
+    pub(super) const fn header_line(&mut self, head: &Head, turn: Turn) -> Message {
         let (next, skip) = match self.expects[SERVER] {
             expect::LENGTH => {
-                self.left = head.decimal();
+                let length = head.decimal();
+                if length <= head.len {
+                    return self.end_search(head, Role::Control, false);
+                }
+                self.left = turn.server_end.wrapping_add(length - head.len);
                 self.marks |= mark::LACKS_BODY;
-                (expect::NOTHING, head.len)
+                (expect::REST_OF_LINE, 1)
             }
+            // If the next answer follows at once, this one was for a HEAD in a pipeline, whose method was not read.
+            expect::BODY => return self.end_search(head, Role::Opaque, !head.is_status()),
             expect::LINE if head.is_length() => (expect::LENGTH, NAME),
+            expect::LINE if head.is_encoding() => {
+                return self.end_search(head, Role::Control, false);
+            }
             expect::LINE if matches!(head.byte::<0>(), b'\r' | b'\n') => {
-                (expect::NOTHING, head.len)
+                let message =
+                    self.end_search(head, Role::Control, !head.starts_with(b"\r\nHTTP/1"));
+                if head.len <= 2 && self.lacks_body() {
+                    self.expects[SERVER] = expect::BODY;
+                }
+                return message;
             }
             _ => {
                 let first = before_line_feed(head.words[0]);
@@ -90,11 +112,19 @@ impl Reader {
             }
         };
         if skip >= head.len || self.count(head) >= MOST_READS {
-            self.expects[SERVER] = expect::NOTHING;
-            return head.whole(Role::Control);
+            return self.end_search(head, Role::Control, true);
         }
         self.expects[SERVER] = next;
         Message::new(Role::Control, skip)
+    }
+
+    #[inline(always)]
+    const fn end_search(&mut self, head: &Head, role: Role, keeps_length: bool) -> Message {
+        self.expects[SERVER] = expect::NOTHING;
+        if !keeps_length {
+            self.marks &= !mark::LACKS_BODY;
+        }
+        head.whole(role)
     }
 
     /// True if the last answer is shorter than it has announced.
@@ -103,19 +133,10 @@ impl Reader {
         self.has(mark::LACKS_BODY)
     }
 
-    /// Counts so many new bytes of the server.
+    /// Notes that the server's data has reached this sequence number. Unlike a count, that stays right if segments pass unseen.
     #[inline(always)]
-    pub const fn count_body(&mut self, len: u32) {
-        self.end_body_within(len);
-        if self.lacks_body() {
-            self.left -= len;
-        }
-    }
-
-    /// Notes that the server has written so many bytes more than were counted.
-    #[inline(always)]
-    pub const fn end_body_within(&mut self, len: u32) {
-        if self.lacks_body() && len >= self.left {
+    pub const fn reach(&mut self, server_end: u32) {
+        if self.lacks_body() && server_end.wrapping_sub(self.left).cast_signed() >= 0 {
             self.marks &= !mark::LACKS_BODY;
         }
     }

@@ -34,10 +34,12 @@ pub(super) mod expect {
     pub const SUITES: u8 = 12;
     pub const COMPRESSION: u8 = 13;
     pub const EXTENSION: u8 = 14;
-    /// This and the following are places in the header of an HTTP/1 answer. They end with the segment.
+    /// This and the next two are places in the header of an HTTP/1 answer. They end with the segment.
     pub const LINE: u8 = 15;
     pub const REST_OF_LINE: u8 = 16;
     pub const LENGTH: u8 = 17;
+    /// The first bytes after a header that has ended with its segment.
+    pub const BODY: u8 = 18;
 }
 
 /// Bits of [`Reader::marks`].
@@ -84,7 +86,7 @@ pub(super) mod mark {
     pub const SQL: u32 = 1 << 21;
     /// The last HTTP request was seen, and is not HEAD.
     pub const WANTS_BODY: u32 = 1 << 22;
-    /// Its answer lacks [`super::Reader::left`] bytes or more.
+    /// Its answer has not reached its end, whose sequence number is [`super::Reader::left`] or more.
     pub const LACKS_BODY: u32 = 1 << 23;
 }
 
@@ -105,6 +107,8 @@ pub struct Turn {
     pub is_answering: bool,
     /// Its last answer had only one segment.
     pub was_one_segment: bool,
+    /// The sequence number behind its last segment.
+    pub server_end: u32,
 }
 
 /// See the module. Each segment needs the first 16 bytes.
@@ -246,7 +250,7 @@ impl Reader {
             expect::LOGIN => self.login(head, turn),
             expect::FIELD => self.error_field(head),
             expect::RECORD => self.record(head, turn),
-            expect::LINE.. => self.header_line(head),
+            expect::LINE.. => self.header_line(head, turn),
             expect::SESSION_ID..=expect::EXTENSION => self.hello_field(head),
             _ => head.whole(Role::Opaque),
         }

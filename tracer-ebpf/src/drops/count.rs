@@ -20,7 +20,7 @@ use super::{
     counters::counters,
     reason::{has_waited, refined},
     receive::drops_unreceived,
-    skb::{ETH_P_IP, ETH_P_IPV6, IPPROTO_UDP, is_copy, may_be_sent, net, route, tunnelled},
+    skb::{ETH_P_IP, ETH_P_IPV6, IPPROTO_UDP, ip_of, is_copy, may_be_sent, net, route, tunnelled},
 };
 use crate::{
     conntrack,
@@ -40,6 +40,8 @@ use crate::{
 
 const ETH_P_ARP: u16 = 0x0806;
 const HOP_BY_HOP: u8 = 0;
+const ICMP: u8 = 1;
+const ICMPV6: u8 = 58;
 const ROUTING: u8 = 43;
 const FRAGMENT: u8 = 44;
 const DESTINATION_OPTIONS: u8 = 60;
@@ -86,8 +88,14 @@ fn try_count(ctx: &RawTracePointContext) -> Option<()> {
     if may_be_sent(skb, reason) || is_copy(skb, *meaning) || !node::has_packet(skb, receiver) {
         return None;
     }
+    if meaning.cause == Cause::PortUnreachable as u8 && drops_is_icmp(skb) != 0 {
+        return None;
+    }
     // Packets to `unreachable`, `prohibit` and `blackhole` routes are freed without a reason.
     let (index, meaning) = if meaning.is_unspecified != 0 && has_failed_route(skb) {
+        if is_route_query(skb) {
+            return None;
+        }
         let index = REASON_NO_ROUTE.load();
         // SAFETY: as above.
         (index, unsafe { &*REASONS.get_ptr(index)? })
@@ -169,6 +177,22 @@ pub struct Packet {
     is_established: u8,
     /// Not 0: it opens a TCP connection.
     is_request: u8,
+}
+
+/// True for the packet that the kernel makes up for `ip route get`, and for a trace's own questions. No device has received it,
+/// and no socket has sent it.
+#[inline(always)]
+fn is_route_query(skb: u64) -> bool {
+    read::<u32>(skb, OFF_SK_BUFF_SKB_IIF.load()) == Some(0)
+        && read::<u64>(skb, OFF_SK_BUFF_SK.load()) == Some(0)
+}
+
+/// Not 0 for ICMP. A raw socket gets a copy of the reply to a ping, and the kernel then drops the original for lack of a
+/// socket. Global: see [`crate::util`].
+#[unsafe(no_mangle)]
+#[inline(never)]
+extern "C" fn drops_is_icmp(skb: u64) -> u64 {
+    matches!(ip_of(skb).and_then(Ip::protocol), Some(ICMP | ICMPV6)) as u64
 }
 
 /// True if the packet's route is one that rejects packets.

@@ -71,18 +71,14 @@ fn of_socket(sk: u64, exchange: &mut Exchange, fin: u32) -> Option<u32> {
         exchange.flags |= is_unaccepted(sk) as u32 * flag::UNACCEPTED;
         let written = read_fast::<u32>(sk, OFF_TCP_SOCK_WRITE_SEQ.load())?;
         // A server closes before its last data has left.
-        exchange
-            .reader
-            .end_body_within(since(written, exchange.next_sent));
+        exchange.reader.reach(written);
         let unacknowledged = written.wrapping_sub(read_fast(sk, OFF_TCP_SOCK_SND_UNA.load())?);
         let is_unread = unread > fin && unread >= exchange.request;
         let unsent = (unacknowledged >= LEFTOVER) as u32 * (socket::ARRIVING | socket::FULL);
         return Some(unsent | (is_unread as u32 * socket::UNREAD));
     }
     // Segments pass unseen while the programs are being replaced.
-    exchange
-        .reader
-        .end_body_within(since(received, exchange.next_received));
+    exchange.reader.reach(received);
     if unread <= fin && has_sleeper(sk) == Some(true) {
         exchange.flags |= flag::BLOCKED;
     }

@@ -83,7 +83,7 @@ pub fn note<const SENT: bool>(skb: *mut __sk_buff, segment: Segment) -> Option<(
         exchange.skip_segment(is_of_server, segment.len, now());
     }
     if is_of_server {
-        exchange.end_reply((gap, segment.len), segment.is_pushed);
+        exchange.end_reply(segment.len, segment.is_pushed);
     }
     if READS_HEADERS.load() != 0 && exchange.reader.has_new_error() {
         protocol_errors::count(sk, place as u64, tcp_save(sk, place as u64));
