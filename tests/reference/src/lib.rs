@@ -5,12 +5,7 @@
 //! samples, and so that the binaries carry none of this code.
 
 #[cfg(test)]
-mod alerts;
-#[cfg(test)]
-mod causes;
-#[cfg(test)]
 mod chart;
-mod fields;
 pub mod files;
 pub mod markdown;
 pub mod metrics;

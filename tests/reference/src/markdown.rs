@@ -27,17 +27,3 @@ pub fn anchor(heading: &str) -> String {
         .replace(' ', "-")
         .replace(|c: char| !c.is_alphanumeric() && !"-_".contains(c), "")
 }
-
-/// The first paragraph. Links keep only their text, so that it fits on any page.
-pub fn first_paragraph(text: &str) -> String {
-    let mut rest = text.trim().split("\n\n").next().unwrap_or_default();
-    let mut plain = String::new();
-    while let Some((before, after)) = rest.split_once("](")
-        && let Some((start, label)) = before.rsplit_once('[')
-        && let Some((_, end)) = after.split_once(')')
-    {
-        plain.extend([start, label]);
-        rest = end;
-    }
-    (plain + rest).replace('\n', " ")
-}

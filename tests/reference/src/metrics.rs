@@ -5,7 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::{files, markdown::table};
 
 /// The blocks of the page. A metric belongs to the first block that lists a part of its name.
-const GROUPS: [(&str, &[&str]); 8] = [
+const GROUPS: [(&str, &[&str]); 9] = [
+    ("findings", &["_finding"]),
     ("ratios", &["_ratio"]),
     ("DNS", &["_dns_"]),
     ("neighbour tables", &["_neighbour_"]),
@@ -18,6 +19,7 @@ const GROUPS: [(&str, &[&str]); 8] = [
             "_dead_endpoint_",
             "_retransmits_",
             "_pod_resets_",
+            "_protocol_errors_",
         ],
     ),
     (

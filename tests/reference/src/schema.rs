@@ -4,11 +4,11 @@ use schemars::{JsonSchema, Schema, generate::SchemaSettings, transform::Recursiv
 use serde::Serialize;
 use serde_json::Value;
 
-use crate::{fields, files, validate};
+use crate::{files, validate};
 
 const FOLDER: &str = "docs/reference/json";
 
-/// `NAME.schema.json` and the page `NAME.md` must describe this type, which is the output of `command`.
+/// `NAME.schema.json` must describe this type, which is the output of `command`. The folder's page must link to it.
 pub fn expect<T: JsonSchema>(name: &str, command: &str) {
     let settings = SchemaSettings::draft2020_12().for_serialize();
     let settings = settings.with_transform(RecursiveTransform(tidy));
@@ -22,13 +22,11 @@ pub fn expect<T: JsonSchema>(name: &str, command: &str) {
         &format!("{FOLDER}/{name}.schema.json"),
         &format!("{schema:#}\n"),
     );
-    let page = format!(
-        "<!-- `cargo xtask reference` generates this page from doc comments. -->\n\n# JSON: {name}\n\n\
-         The output of {command}. A field with `?` may be missing.\n\
-         See also the [schema]({name}.schema.json), and the [rules for all outputs](README.md).\n{}",
-        fields::tables(&schema)
+    let page = files::read(&format!("{FOLDER}/README.md"));
+    assert!(
+        page.contains(&format!("]({name}.schema.json)")),
+        "{FOLDER}/README.md has no link to {name}.schema.json"
     );
-    files::expect(&format!("{FOLDER}/{name}.md"), &page);
 }
 
 /// Removes what only concerns the Rust types.

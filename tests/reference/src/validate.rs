@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use serde_json::Value;
 
 /// The schema that a `$ref` names.
-pub fn resolve<'a>(root: &'a Value, reference: &Value) -> &'a Value {
+fn resolve<'a>(root: &'a Value, reference: &Value) -> &'a Value {
     let pointer = reference.as_str().and_then(|text| text.strip_prefix('#'));
     pointer
         .and_then(|pointer| root.pointer(pointer))
@@ -16,7 +16,7 @@ pub fn resolve<'a>(root: &'a Value, reference: &Value) -> &'a Value {
 }
 
 /// The elements of an array, one other value, or nothing for `null`.
-pub fn list(value: &Value) -> &[Value] {
+fn list(value: &Value) -> &[Value] {
     match value {
         Value::Array(all) => all,
         Value::Null => &[],
@@ -37,7 +37,7 @@ pub fn value(root: &Value, schema: &Value, json: &Value) -> Result<(), String> {
 }
 
 /// The fields of an object, or nothing.
-pub fn members(json: &Value) -> impl Iterator<Item = (&str, &Value)> {
+fn members(json: &Value) -> impl Iterator<Item = (&str, &Value)> {
     let all = json.as_object().into_iter().flatten();
     all.map(|(name, member)| (name.as_str(), member))
 }

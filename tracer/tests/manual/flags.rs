@@ -4,7 +4,7 @@ use clap::{Arg, Command, CommandFactory as _};
 use tracer::config::args::Cli;
 use tracer_reference::{files, markdown::table};
 
-fn row(flag: &Arg) -> [String; 4] {
+fn row(flag: &Arg) -> [String; 3] {
     let value = flag.get_value_names().map_or("", |names| names[0].as_str());
     let is_switch = flag.is_require_equals_set() || !flag.get_action().takes_values();
     let name = match flag.get_long() {
@@ -20,13 +20,20 @@ fn row(flag: &Arg) -> [String; 4] {
     let (help, default) = help.split_once(" [default: ").unwrap_or(no_default);
     let values = flag.get_possible_values().into_iter();
     let values = values.filter_map(|of| Some(format!("`{}`: {}", of.get_name(), of.get_help()?)));
-    let meaning: Vec<_> = [help.to_owned()].into_iter().chain(values).collect();
-    let variable = flag.get_env().map(|name| format!("`{}`", name.display()));
+    let mut meaning: Vec<_> = [help.to_owned()].into_iter().chain(values).collect();
+    // The pages give the rule for the names of variables, instead of each name.
+    match (flag.get_long(), flag.get_env()) {
+        (Some(long), Some(variable)) => assert_eq!(
+            variable.display().to_string(),
+            format!("TRACER_{}", long.to_uppercase().replace('-', "_"))
+        ),
+        (Some(_), None) => meaning.push("It has no environment variable".to_owned()),
+        (None, _) => {}
+    }
     [
         name,
         default.trim_end_matches(']').to_owned(),
         meaning.join("<br>"),
-        variable.unwrap_or_default(),
     ]
 }
 
@@ -55,7 +62,7 @@ fn tables(command: &Command, agent: Option<&Command>) -> String {
                 names.join(", ")
             )
         } else {
-            table(["argument", "default", "meaning", "variable"], rows)
+            table(["argument", "default", "meaning"], rows)
         });
     }
     parts.join("\n")
