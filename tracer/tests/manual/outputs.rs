@@ -16,7 +16,7 @@ use tracer_model::{
 };
 use tracer_reference::{files, schema};
 
-/// The recording behind the README's first verdict.
+/// The recording behind the README's verdict.
 const TRACED: &str = "places/traced-eks-network-request-connects-ipv4-two_nodes-pod_address-all-route_tap-underlay_in.recording.gz";
 
 fn why(recording: &str, output: &str) -> String {
@@ -71,18 +71,10 @@ fn reference_of_outputs() {
 }
 
 #[test]
-fn reference_of_the_examples_in_the_readme() {
+fn reference_of_the_example_in_the_readme() {
     let traced = why(TRACED, "text");
     let (start, _) = traced.split_once("  when ").unwrap();
     files::expect_block("README.md", "a trace", &format!("```text\n{start}```"));
-    for name in ["changed-policy", "probe-needs-cache", "wrong-password"] {
-        let file = format!("{name}.recording.gz");
-        files::expect_block(
-            "README.md",
-            &file,
-            &format!("```text\n{}```", why(&file, "text")),
-        );
-    }
 }
 
 #[test]
