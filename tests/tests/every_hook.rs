@@ -326,7 +326,7 @@ fn check_tables(
         };
         // One for each lookup behind the node; greedy's may be more: IPv6 wants entries to solicit with.
         // An emulated machine parts one from its packet now and then, where its task goes on on another CPU
-        // (docs/how-it-works/hooks/neigh.md), or throws an entry out just as the lab counts them.
+        // (tracer-collector/src/hooks/neigh.rs), or throws an entry out just as the lab counts them.
         let slack = u64::from(is_emulated());
         let off = || before.hidden().refusals(family) + may_be_late.max(slack);
         within(full(asker), 6, off).unwrap_or_else(|why| panic!("{family:?}: the asker's {why}"));

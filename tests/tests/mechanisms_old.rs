@@ -117,7 +117,7 @@ fn connections_are_counted_the_same_without_what_came_after_5_16() {
 fn count_connections_alike(without: &str) {
     const PORT: u16 = 7946;
     const EACH: usize = 4;
-    /// An application may take an error in the midst of the kernel's noting (`docs/how-it-works/hooks/tcp.md`), for which two agents'
+    /// An application may take an error in the midst of the kernel's noting (`tracer-collector/src/hooks/tcp.rs`), for which two agents'
     /// programs one after the other leave more time.
     const BETWEEN_THEM: u64 = 1;
     let (node, [caller, patient]) = prepare(Wiring::Routed, ["caller", "patient"]);

@@ -195,7 +195,7 @@ impl Scene {
     }
 
     /// Attempts that may have another result than the application saw: where two processors run in turn, it may take
-    /// an error in the midst of the kernel's noting (`docs/how-it-works/hooks/tcp.md`).
+    /// an error in the midst of the kernel's noting (`tracer-collector/src/hooks/tcp.rs`).
     pub fn in_between() -> u64 {
         u64::from(is_emulated())
     }

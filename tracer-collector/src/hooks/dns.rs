@@ -1,4 +1,7 @@
 //! Hook `dns`: a failed lookup becomes a `dns_failure`, a slow one a `dns_slow`.
+//!
+//! Not seen: raw sockets, packets behind IPv6 extension headers, TCP segments with IPv4 options, and more than eight messages
+//! in one segment. A lookup that repeats the socket, name and id of a pending one counts as a retransmission.
 
 use std::{borrow::Cow, net::SocketAddr};
 

@@ -1,4 +1,8 @@
 //! Hook `drops`: a dropped packet becomes a `drop`.
+//!
+//! Known inaccuracies: for a datagram to a closed port, client and server are swapped if the server's port is 32768 or above,
+//! or the client's is below. An answer to a masqueraded query is not linked to its lookup if it is dropped before it is
+//! translated back.
 
 use std::{
     net::{IpAddr, SocketAddr},

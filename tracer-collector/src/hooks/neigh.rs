@@ -1,4 +1,8 @@
 //! Hook `neigh`: a refused creation becomes a `neighbour_overflow`.
+//!
+//! Known inaccuracies: a lack of memory is rarely reported as a full table, and since Linux 6.8 the reverse can happen too. A
+//! forced collection counts for the pod that creates the next entry on the same CPU. A refusal that cannot be matched with
+//! its dropped packet counts for the namespace of the device.
 
 use std::net::IpAddr;
 

@@ -1,5 +1,9 @@
 //! Hook `tcp`: a failed attempt or connection becomes a `connect_failure`, a slow attempt a `connect_slow`, and an error in a
 //! header a `protocol_error`.
+//!
+//! Known inaccuracies: an application that reads `SO_ERROR` just before an IPv6 attempt ends takes the kernel's only copy of
+//! an ICMP error. The attempt can then count as `unreachable` or `timeout` instead of `refused`. MPTCP counts by subflow. A
+//! client that shuts down its sending side before it gives up is not reported as unanswered.
 
 use std::{
     net::SocketAddr,

@@ -1,4 +1,7 @@
 //! A client tries one address, and then connects to the next.
+//!
+//! Limit: two different servers that a process calls in a row at the same port look like a fallback, if the first has always
+//! refused it.
 
 use crate::causes::prelude::*;
 use crate::thresholds::{FEW, NEW_POD};

@@ -3,6 +3,9 @@
 //! Each suspect has two tests. The first asks whether it is bad: for `n` tries with a bad share `q`, the probability of so many at
 //! a true share `p` is at most `exp(-n KL(q, p))` (Chernoff's bound). The second, a G-test, asks whether the other links are
 //! better, and allows for chance in their sample too. Both probabilities are multiplied by the number of suspects.
+//!
+//! The bounds are approximate. They assume independent losses, and each node leaves out its packets from before its first
+//! timeout, which would dilute a new loss.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;

@@ -1,4 +1,7 @@
 //! Checks the neighbour entries and forwarding entries on the way of failing calls, in both directions and on all nodes.
+//!
+//! Limit: an entry for a host outside the cluster has nothing to be compared with. It is noticed only if it gets no answer or
+//! changes.
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::net::IpAddr;

@@ -1,4 +1,6 @@
 //! Tells a limit on calls a second from random loss.
+//!
+//! The load must vary, because both look the same under a steady load.
 
 use super::tally::Tally;
 use crate::thresholds::{CEILING_FITS_BETTER, FEW, PATTERN, ratio};

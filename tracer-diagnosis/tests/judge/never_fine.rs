@@ -1,7 +1,7 @@
 //! A pod whose calls to a peer all keep failing, and that reaches no replacement, is never `fine` when somebody asks about it.
 //!
 //! Each seed draws the failure, the peer, the client's pace and its circumstances. The failures last longer than the waits in
-//! `docs/how-it-works/rollouts.md`, and each call needs an answer.
+//! `src/expected/away.rs`, and each call needs an answer.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,7 @@
 //! Unanswered calls have one node in common, and no node has seen why. Its own agent may be silent too.
+//!
+//! Limit: a firewall that blocks the kubelet's port makes a live node look down. It may then be named if calls to it fail for
+//! another reason.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};

@@ -1,4 +1,7 @@
 //! A pod does not serve yet, and only probes call it: the kubelet's, a monitor's, or its own.
+//!
+//! Limit: the startup probe of a deleted pod is forgotten, so its slow start is reported if the refusals are still in the
+//! window.
 
 use tracer_model::event::Signal;
 use tracer_model::owner::{OwnerKind, OwnerRef};

@@ -1,6 +1,9 @@
 //! A client dials a replica that ends, is gone or starts, and sends it no calls.
 //!
 //! The kernel does not show whether a call waits for a connect. So each rule needs a sign that none does, and has a time limit.
+//!
+//! Limit: replicas are recognised by port and network. Calls to another application at the same port, or busy connections to
+//! the other replicas, can hide a needed server until the time is up.
 
 use std::net::{IpAddr, SocketAddr};
 use std::time::SystemTime;

@@ -1,4 +1,7 @@
 //! A pod's own calls fail, and its callers are served all the same. The failures keep their cause, and stay visible.
+//!
+//! Limit: this also excuses a needed call, such as a registration at startup, and an application that hides its failed calls
+//! while it makes more calls than it answers.
 
 use tracer_common::protocol::Protocol;
 use tracer_model::flow::{Flow, Side, Traffic};

@@ -1,4 +1,7 @@
 //! Compares the clients that fail with those that work.
+//!
+//! Limit: unless the question names a workload, replicas are recognised by their names. A replica that calls only other
+//! servers counts as working, unless its flows show that.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;

@@ -1,4 +1,7 @@
 //! Goes from server to server, as long as each only passes the failure on.
+//!
+//! Limit: the upstream is wrongly blamed if a server fails queries itself while about as many of its own queries, which no
+//! client asked for, fail too.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;

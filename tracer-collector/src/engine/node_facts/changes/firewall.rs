@@ -1,4 +1,7 @@
 //! Changes of the firewall. Many programs delete all their rules and write them again, so only the difference counts.
+//!
+//! Limit: a new order of the same rules is not seen. `iptables-legacy` has no notifications, so short changes are missed and
+//! the process is unknown.
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashSet},
