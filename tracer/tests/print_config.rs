@@ -34,6 +34,7 @@ fn each_setting_has_its_value_and_origin() {
         ["window", "30s", "TRACER_WINDOW"],
         ["dns-port", "53,5353", "file"],
         ["silent-port", "6443,2379", "default"],
+        ["tracing", "true", "default"],
         ["log-events", "false", "default"],
     ] {
         assert!(rows.contains(&row.to_vec()), "{row:?}: {text}");

@@ -8,6 +8,8 @@ use tracer_model::text::printable;
 
 use super::{Config, File, args::Cli};
 
+const NOT_SET: &str = "(not set)";
+
 /// One line for each setting. `line`: the command line from which `config` was made.
 pub fn describe(
     line: impl IntoIterator<Item = OsString>,
@@ -32,6 +34,8 @@ pub fn describe(
             (Some(found), _) => found,
             (None, Some(value)) => (plain(value), "file".to_owned()),
             (None, None) if key == "node" => (config.collector.node.clone(), "default".to_owned()),
+            // The help says "none", which as a value would name a file.
+            (None, None) if key == "history-file" => (NOT_SET.to_owned(), "default".to_owned()),
             (None, None) => (default(argument), "default".to_owned()),
         };
         writeln!(text, "{key:<18} {:<28} {origin}", printable(&value))?;
@@ -61,11 +65,13 @@ fn plain(value: &toml::Value) -> String {
     }
 }
 
-/// As the help has it, if that is one value or a list.
+/// As the help has it, if that is one value or a list. A switch without one is off.
 fn default(argument: &Arg) -> String {
-    if argument.is_require_equals_set() {
-        return "false".to_owned();
-    }
+    let otherwise = if argument.is_require_equals_set() {
+        "false"
+    } else {
+        NOT_SET
+    };
     let help = argument
         .get_help()
         .map(ToString::to_string)
@@ -76,5 +82,5 @@ fn default(argument: &Arg) -> String {
     let value = value
         .map(|of| of.replace(", ", ","))
         .filter(|of| !of.contains(' '));
-    value.unwrap_or_else(|| "(not set)".to_owned())
+    value.unwrap_or_else(|| otherwise.to_owned())
 }

@@ -361,3 +361,28 @@ proptest! {
 fn span(duration: Duration) -> String {
     humantime::format_duration(duration).to_string()
 }
+
+#[test]
+fn printed_defaults_are_those_that_the_agent_uses() {
+    let file = File::default();
+    let read = |flags: &[&str]| {
+        let line = [&["tracer", "agent"], flags].concat();
+        let Command::Agent(args) = Cli::read(line).unwrap().command else {
+            panic!("not the agent");
+        };
+        Config::agent(&args, &file).unwrap()
+    };
+    let default = read(&[]);
+    let line = ["tracer", "agent"].map(std::ffi::OsString::from);
+    for row in origins::describe(line, &default, &file).unwrap().lines() {
+        let words: Vec<&str> = row.split_whitespace().collect();
+        if let [key, values, "default"] = words[..] {
+            let flags: Vec<String> = values
+                .split(',')
+                .map(|value| format!("--{key}={value}"))
+                .collect();
+            let flags: Vec<&str> = flags.iter().map(String::as_str).collect();
+            assert_eq!(read(&flags), default, "{row}");
+        }
+    }
+}
