@@ -67,6 +67,12 @@ impl Args {
                 args.add_name(word)?;
                 continue;
             }
+            let mut switches = separate(word);
+            let word = &switches.pop().unwrap_or_default();
+            args.flags.extend(switches.iter().map(|short| Flag {
+                name: split(short).0.to_owned(),
+                value: "true".to_owned(),
+            }));
             let (name, attached) = split(word);
             if name == "--from" {
                 refuse!(
@@ -189,6 +195,20 @@ impl Args {
             .and_then(format)
             .unwrap_or(Format::Text)
     }
+}
+
+/// Takes combined short flags apart: `-Aojson` is `-A` and `-ojson`. All but the last are switches.
+pub fn separate(word: &str) -> Vec<String> {
+    let (mut words, mut last) = (Vec::new(), word.to_owned());
+    while let Some((first, rest)) = last.split_at_checked(2)
+        && is_switch(split(first).0)
+        && rest.starts_with(char::is_alphabetic)
+    {
+        words.push(first.to_owned());
+        last = format!("-{rest}");
+    }
+    words.push(last);
+    words
 }
 
 /// The long name of a flag, and the value in the same word.

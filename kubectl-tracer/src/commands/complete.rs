@@ -36,6 +36,7 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The last word is the one to complete.
 pub async fn run(words: &[String]) -> Result<()> {
+    let words: Vec<String> = words.iter().flat_map(|word| args::separate(word)).collect();
     let (word, mut before) = words
         .split_last()
         .map_or(("", &[][..]), |(last, before)| (last, before));

@@ -368,3 +368,17 @@ fn impossible_questions_are_refused() {
     cluster.run("").assert(2, "Usage:");
     assert_eq!(cluster.count("/exec"), 0);
 }
+
+#[test]
+fn short_flags_combine() {
+    let cluster = with_nodes(2);
+    for line in ["-Ao json", "-Aojson", "-Ao=json", "-An shop"] {
+        assert_eq!(cluster.verdict(line)["subject"], "the cluster", "{line}");
+    }
+    assert_eq!(
+        cluster.verdict("-Al app=web")["subject"],
+        "pods with app=web in all namespaces"
+    );
+    assert_eq!(cluster.text("why -Ah"), cluster.text("why --help"));
+    cluster.run("why -An").fails(2, "-n needs a value");
+}
