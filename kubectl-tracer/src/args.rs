@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use anyhow::Result;
-use tracer_model::question::TraceTime;
+use tracer_model::{question::TraceTime, typo};
 
-use crate::{error::refuse, flags, help, typo};
+use crate::{error::refuse, flags, help};
 
 /// Flags of tracer that also work in a question about several nodes.
 const FOR_SEVERAL_NODES: [&str; 13] = [

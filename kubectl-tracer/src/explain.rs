@@ -2,7 +2,7 @@
 
 use tracer_diagnosis::render::explain;
 
-use crate::typo;
+use tracer_model::typo;
 
 /// Without a cause, a list of all. The error is a sentence for the user.
 pub fn text(cause: Option<&str>) -> Result<String, String> {

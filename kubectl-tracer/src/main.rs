@@ -16,7 +16,6 @@ mod notices;
 mod output;
 mod question;
 mod subject;
-mod typo;
 mod watch;
 
 use std::{env, path::Path, process};

@@ -5,7 +5,7 @@ pub mod workload;
 use std::collections::HashSet;
 
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
-use tracer_model::{directory::Directory, question::Scope};
+use tracer_model::{directory::Directory, question::Scope, typo};
 
 use crate::{
     api::{
@@ -15,7 +15,6 @@ use crate::{
     directory,
     output::say,
     subject::{Kind, Subject},
-    typo,
 };
 
 /// Above this, a node gets only the names of its own pods, so that the request stays short.

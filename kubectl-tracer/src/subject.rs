@@ -7,6 +7,7 @@ mod syntax;
 use std::fmt;
 
 use anyhow::{Context as _, Result, bail};
+use tracer_model::typo;
 
 use self::names::Named;
 pub use self::{
@@ -17,7 +18,6 @@ use crate::{
     api::{Api, Resource, objects::Ingress},
     args::Args,
     error::refuse,
-    typo,
 };
 
 #[derive(Clone, Debug, PartialEq)]

@@ -26,4 +26,5 @@ pub mod setting;
 pub mod snapshot;
 pub mod text;
 pub mod trace;
+pub mod typo;
 pub mod watch;

@@ -52,7 +52,7 @@ const CRATES: &[(&str, &[&str])] = &[
             "event",
             "owner data_path directory flow hook neighbour_limits neighbours nodes platform",
             "change",
-            "protocol range setting text",
+            "protocol range setting text typo",
         ],
     ),
     (
@@ -66,7 +66,7 @@ const CRATES: &[(&str, &[&str])] = &[
             "api",
             "args output interrupt",
             "help explain",
-            "error flags typo",
+            "error flags",
         ],
     ),
     (

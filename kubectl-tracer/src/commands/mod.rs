@@ -16,7 +16,7 @@ mod without_exec;
 
 use anyhow::Result;
 use tokio::time::Instant;
-use tracer_model::question::Span;
+use tracer_model::{question::Span, typo};
 
 use crate::{
     agents::{Agents, NoAccess},
@@ -28,7 +28,6 @@ use crate::{
     output::{self, print, say, to_stderr},
     question::{Question, unique},
     subject::Subject,
-    typo,
 };
 
 pub async fn run(words: &[String]) -> Result<()> {

@@ -4,14 +4,12 @@ use std::time::Duration;
 
 use futures_util::{StreamExt as _, stream};
 use tokio::time::timeout;
+use tracer_model::typo;
 
 use super::syntax::is_name;
-use crate::{
-    api::{
-        Api, Resource,
-        objects::{ApiGroups, ApiResource, ApiResources},
-    },
-    typo,
+use crate::api::{
+    Api, Resource,
+    objects::{ApiGroups, ApiResource, ApiResources},
 };
 
 /// Most API groups that are read at a time.

@@ -2,6 +2,7 @@
 
 use anyhow::Result;
 use futures_util::future::join_all;
+use tracer_model::typo;
 
 use super::{
     kind::{Kind, NAMESPACE, POD},
@@ -12,7 +13,6 @@ use crate::{
     args::Args,
     error::refuse,
     output::say,
-    typo,
 };
 
 /// What a name without a type may be if it is no pod, the first choice first.

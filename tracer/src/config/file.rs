@@ -6,12 +6,13 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
 
-use serde::de::{SeqAccess, Visitor};
+use serde::de::{SeqAccess, Visitor, value::StrDeserializer};
 use serde::{Deserialize, Deserializer};
 use tracer_model::{
     event::Kind,
     question::{PodName, Span, TraceTime},
     text::printable,
+    typo,
 };
 
 use super::{
@@ -43,6 +44,7 @@ pub struct File {
     pub(super) pods: Option<Pods>,
     #[serde(deserialize_with = "text")]
     pub(super) cri_endpoint: Option<CriEndpoint>,
+    #[serde(deserialize_with = "on_or_off")]
     pub(super) shared_kernel: Option<SharedKernel>,
     #[serde(deserialize_with = "one_or_more")]
     pub(super) dns_port: Vec<u16>,
@@ -54,6 +56,7 @@ pub struct File {
     pub(super) silent_port: Vec<u16>,
     #[serde(deserialize_with = "text")]
     pub(super) silent_after: Option<SilentAfter>,
+    #[serde(deserialize_with = "on_or_off")]
     pub(super) protocol_headers: Option<ProtocolHeaders>,
     #[serde(deserialize_with = "text")]
     pub(super) drop_reasons: Option<DropReasons>,
@@ -154,6 +157,7 @@ impl File {
             let message = e
                 .span()
                 .and_then(|span| explain_space(line_at(text, span.start)))
+                .or_else(|| explain_key(e.message()))
                 .or_else(|| explain_string(e.message()))
                 .unwrap_or_else(|| printable(e.message()).into_owned());
             UsageError(format!(
@@ -201,8 +205,27 @@ fn explain_space(line: &str) -> Option<String> {
     None
 }
 
-/// Rewrites serde's message for a string in place of a number or a boolean, which names Rust's types.
+/// Rewrites serde's message for an unknown key, which lists all keys.
+fn explain_key(message: &str) -> Option<String> {
+    let rest = message.strip_prefix("unknown field `")?;
+    let (key, known) = rest.rsplit_once("`, expected one of ")?;
+    let known = || known.split(", ").map(|name| name.trim_matches('`'));
+    let plain = key.trim_start_matches('-').to_lowercase().replace('_', "-");
+    let meant = known()
+        .find(|name| *name == plain)
+        .or_else(|| typo::closest(&plain, known()));
+    Some(format!(
+        "unknown key `{}`{}; keys are spelled like the flags in --help",
+        printable(key),
+        typo::hint(meant)
+    ))
+}
+
+/// Rewrites the messages for missing and for needless quotes, which name the parser's types.
 fn explain_string(message: &str) -> Option<String> {
+    if message == "wanted string or table" {
+        return Some("expected a word in quotes; --help lists the values".into());
+    }
     let rest = message.strip_prefix("invalid type: string ")?;
     let expected = match rest.rsplit_once(", expected ")?.1 {
         "u16" | "u64" | "usize" => "a whole number",
@@ -219,8 +242,9 @@ fn place(text: &str, at: usize) -> String {
     let before = &text[..at];
     let number = before.matches('\n').count() + 1;
     let line = line_at(text, at).trim_ascii();
-    let secret = ["bearer-token", "header", "prometheus"];
-    if secret.iter().any(|key| line.contains(key)) || is_in_list_of_headers(before) {
+    // Parts of keys, because a key may be misspelled.
+    let secret = ["bearer", "token", "header", "prometheus"];
+    if secret.iter().any(|key| line.to_lowercase().contains(key)) || is_in_list_of_headers(before) {
         return format!(" line {number} (not shown, because it may hold a secret)");
     }
     let cut: String = line.chars().take(60).collect();
@@ -242,6 +266,20 @@ where
 {
     let text = String::deserialize(deserializer)?;
     text.parse().map(Some).map_err(serde::de::Error::custom)
+}
+
+/// As with the flags, `true` and `false` stand for `"on"` and `"off"`.
+fn on_or_off<'de, D: Deserializer<'de>, T: Deserialize<'de>>(
+    deserializer: D,
+) -> Result<Option<T>, D::Error> {
+    let value = toml::Value::deserialize(deserializer)?;
+    let word = match &value {
+        toml::Value::Boolean(true) => "on",
+        toml::Value::Boolean(false) => "off",
+        toml::Value::String(word) => word.as_str(),
+        _ => return Err(serde::de::Error::custom(r#"expected "on" or "off""#)),
+    };
+    T::deserialize(StrDeserializer::<D::Error>::new(word)).map(Some)
 }
 
 fn secret<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Secret>, D::Error> {
@@ -375,6 +413,7 @@ mod tests {
     fn errors_show_no_secret() {
         for bad in [
             "bearer-token = \"s3cret",
+            "bearer_token = \"s3cret\"",
             "bearer-token = [\"s3cret\"]",
             "header = [\n  \"X-Key: s3cret\",\n  \"X-Other: s3cret\n]",
             "prometheus = \"http://me:s3cret@host",
@@ -391,11 +430,11 @@ mod tests {
             parse("# head\nlisten = \"127.0.0.1:1\"\ndns_timeout = \"5s\"\n").unwrap_err();
         assert!(
             unknown.starts_with(
-                "/etc/tracer.toml line 3 (`dns_timeout = \"5s\"`): unknown field `dns_timeout`"
+                "/etc/tracer.toml line 3 (`dns_timeout = \"5s\"`): unknown key `dns_timeout`"
             ),
             "{unknown}"
         );
-        assert!(unknown.contains("`dns-timeout`"), "{unknown}");
+        assert!(unknown.contains("did you mean dns-timeout?"), "{unknown}");
         for bad in [
             "dns-timeout = \"5\"",
             "dns-timeout = 5",

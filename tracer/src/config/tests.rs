@@ -386,3 +386,28 @@ fn printed_defaults_are_those_that_the_agent_uses() {
         }
     }
 }
+
+#[test]
+fn misspelled_key_gets_one_suggestion() {
+    for key in ["DNS_TIMEOUT", "dnsTimeout", "dns-timeuot", "--dns-timeout"] {
+        let error = File::parse(&format!("{key} = '5s'"), "f".as_ref())
+            .unwrap_err()
+            .to_string();
+        assert!(
+            error.contains("did you mean dns-timeout?") && !error.contains("max-pods"),
+            "{error}"
+        );
+    }
+}
+
+#[test]
+fn on_and_off_may_be_booleans_in_the_file() {
+    for text in [
+        "protocol-headers = false\nshared-kernel = true",
+        "protocol-headers = 'off'\nshared-kernel = 'on'",
+    ] {
+        let file = File::parse(text, "f".as_ref()).unwrap();
+        assert_eq!(file.protocol_headers, Some(ProtocolHeaders::Off));
+        assert_eq!(file.shared_kernel, Some(SharedKernel::On));
+    }
+}
