@@ -14,7 +14,7 @@ use crate::{
     },
     directory,
     output::say,
-    subject::{Kind, Subject},
+    subject::{Kind, Subject, similar},
 };
 
 /// Above this, a node gets only the names of its own pods, so that the request stays short.
@@ -156,8 +156,9 @@ impl Question {
                 if has_name
                     && matches!(error.downcast_ref(), None | Some(ApiError::NotFound(_))) =>
             {
+                let hint = typo::hint(subject.similar(api).await);
                 say(format!(
-                    "nothing of the {subject} runs now, so the timeline looks for its name"
+                    "nothing of the {subject} runs now, so the timeline looks for its name{hint}"
                 ));
                 Ok(Self {
                     subject,
@@ -282,7 +283,7 @@ async fn find_pod(api: &Api, namespace: &str, name: &str) -> Result<(String, Pod
         Err(ApiError::NotFound(_)) => {
             bail!(
                 "there is no pod {name} in the namespace {namespace}{} at {}. If the pod was deleted, name the node: --node NODE",
-                typo::hint(similar(api, namespace, name).await),
+                typo::hint(instead_of_pod(api, namespace, name).await),
                 api.name()
             )
         }
@@ -296,14 +297,15 @@ async fn find_pod(api: &Api, namespace: &str, name: &str) -> Result<(String, Pod
     })
 }
 
-/// What the user may have meant by a pod that does not exist: another pod, a workload, or a type instead of the namespace.
-async fn similar(api: &Api, namespace: &str, name: &str) -> Option<String> {
+/// What the user may have meant by a pod that does not exist: another pod, a workload, another namespace, or a type instead of the namespace.
+async fn instead_of_pod(api: &Api, namespace: &str, name: &str) -> Option<String> {
     let pods = api
         .first_page(&Resource::PODS.all(Some(namespace)), &[])
         .await;
     let pods: Vec<Pod> = pods.unwrap_or_default();
     if pods.is_empty() {
-        return Kind::similar(namespace).map(|kind| format!("{kind}/{name}"));
+        let other = similar::namespace(api, namespace).await;
+        return other.or_else(|| Kind::similar(namespace).map(|kind| format!("{kind}/{name}")));
     }
     let workloads = || pods.iter().filter_map(Pod::workload);
     let meant = |(_, own): &(&str, &str)| *own == name;

@@ -2,6 +2,7 @@
 
 mod kind;
 mod names;
+pub mod similar;
 mod syntax;
 
 use std::fmt;
@@ -15,7 +16,7 @@ pub use self::{
     syntax::is_name,
 };
 use crate::{
-    api::{Api, Resource, objects::Ingress},
+    api::{Api, ApiError, Resource, objects::Ingress},
     args::Args,
     error::refuse,
 };
@@ -166,6 +167,13 @@ impl Subject {
         let ingress = api
             .get::<Ingress>(&Resource::INGRESSES.one(Some(&namespace), &name))
             .await;
+        if let Err(error @ ApiError::NotFound(_)) = &ingress {
+            let meant = similar::object(api, Resource::INGRESSES, &namespace, &name).await;
+            bail!(
+                "cannot get the Ingress {name}: {error}{}",
+                typo::hint(meant)
+            );
+        }
         let mut services = ingress
             .with_context(|| format!("cannot get the Ingress {name}"))?
             .services();
@@ -182,6 +190,17 @@ impl Subject {
                 services,
             },
         })
+    }
+
+    /// What the user may have meant, if its pods were not found.
+    pub async fn similar(&self, api: &Api) -> Option<String> {
+        let (resource, name) = match self {
+            Self::Pod { name, .. } => (Resource::PODS, name),
+            Self::Service { name, .. } => (Resource::SERVICES, name),
+            Self::Workload { kind, name, .. } => (kind.resource, name),
+            _ => return similar::namespace(api, self.namespace()?).await,
+        };
+        similar::object(api, resource, self.namespace()?, name).await
     }
 
     /// The word by which the pod or the workload is recognised after its pods were deleted, or replaced.

@@ -24,6 +24,7 @@ use crate::{
     error::Exit,
     interrupt::Cleanup,
     output::{announce, filter::plain, say, to_stderr},
+    subject::similar,
 };
 
 /// Ctrl-C cannot end the creation or the deletion, so they must end by themselves.
@@ -46,7 +47,8 @@ pub async fn run(api: &Api, args: &Args, node: &str, command: &Command) -> Resul
     if let Err(error @ ApiError::NotFound(_)) =
         api.get::<Node>(&Resource::NODES.one(None, node)).await
     {
-        return Err(error.into());
+        let meant = similar::name(api, Resource::NODES, None, node).await;
+        return Err(anyhow!("{error}{}", tracer_model::typo::hint(meant)));
     }
     let pod = DebugPod::plan(api, args, node).await?;
     // The user must know the cluster before consenting.

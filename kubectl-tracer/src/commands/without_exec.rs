@@ -1,7 +1,7 @@
 //! The commands of a user who may not run tracer in the agents' pods.
 
 use anyhow::{Error, Result, anyhow, bail};
-use tracer_model::question::Span;
+use tracer_model::{question::Span, typo};
 
 use super::answer::Printer;
 use crate::{
@@ -59,6 +59,11 @@ pub async fn about_missing_pods(
         && agents::check_access(api, args).await.is_err()
     {
         return show(api, args, &found).await;
+    }
+    // The error about a pod has its suggestion already.
+    if is_missing && !subject.is_on_one_node() {
+        let hint = typo::hint(subject.similar(api).await);
+        bail!("{error:#}{hint}");
     }
     Err(error)
 }

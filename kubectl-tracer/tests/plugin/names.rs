@@ -287,7 +287,20 @@ fn typo_gets_a_suggestion() {
     );
     replica["metadata"]["labels"] = json!({"rollouts-pod-template-hash": "5f9"});
     cluster.add("pods", [replica]);
+    add_workload(&cluster, "deployments", "orders");
+    cluster.add("services", [service("prices")]);
+    cluster.add("nodes", [node("worker", "True")]);
+    cluster.add("namespaces", [json!({"metadata": {"name": "shop"}})]);
+    cluster
+        .run("why node/wroker")
+        .assert(1, "did you mean worker?");
     for (line, code, message) in [
+        ("why deploy/ordres", 1, "did you mean orders?"),
+        ("events svc/pirces", 1, "did you mean prices?"),
+        ("why -n shpo", 1, "did you mean the namespace shop?"),
+        ("why shpo/cart", 1, "did you mean the namespace shop?"),
+        ("why deploy/orders -n shpo", 1, "the namespace shop?"),
+        ("why ing/web -n shpo", 1, "the namespace shop?"),
         ("wyh", 2, "did you mean why?"),
         ("help evnts", 2, "did you mean events?"),
         ("explain network-polcy", 2, "did you mean network-policy?"),

@@ -8,6 +8,7 @@ use tracer_model::{
     recording::Recording,
     snapshot::{Pod, Snapshot},
     text::printable,
+    typo,
 };
 
 /// Judges the node, or one pod of it.
@@ -54,10 +55,13 @@ pub fn find<'a>(snapshot: &'a Snapshot, asked: &PodName) -> anyhow::Result<&'a P
     if let Some(pod) = found {
         return Ok(pod);
     }
+    let similar = typo::closest(name, snapshot.pods.iter().map(|pod| &pod.pod));
     let near: Vec<String> = snapshot
         .pods
         .iter()
-        .filter(|pod| pod.pod.contains(&**name) || name.contains(&*pod.pod))
+        .filter(|pod| {
+            pod.pod.contains(&**name) || name.contains(&*pod.pod) || similar == Some(&pod.pod)
+        })
         .take(3)
         .map(|pod| printable(&words::name(pod)).into_owned())
         .collect();
