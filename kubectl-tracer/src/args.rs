@@ -74,11 +74,6 @@ impl Args {
                 value: "true".to_owned(),
             }));
             let (name, attached) = split(word);
-            if name == "--from" {
-                refuse!(
-                    "the node cannot read your files. Run this without kubectl: tracer why --from FILE, or tracer top --from FILE"
-                );
-            }
             let is_own = is_own(name);
             let mut typed = vec![word.clone()];
             let value = match attached {

@@ -1,5 +1,6 @@
 //! A subject with its pods and their nodes.
 
+pub mod recorded;
 pub mod workload;
 
 use std::collections::HashSet;

@@ -1,7 +1,7 @@
 //! What the command line asks about, named as with kubectl.
 
 mod kind;
-mod names;
+pub mod names;
 pub mod similar;
 mod syntax;
 
@@ -87,15 +87,25 @@ impl fmt::Display for Subject {
 impl Subject {
     /// `None` if the command line has no subject.
     pub async fn read(args: &Args, api: &Api) -> Result<Option<Self>> {
+        match Self::named(args, names::read(args, api).await?, api.namespace())? {
+            Some(Self::Ingress {
+                namespace, name, ..
+            }) => Self::of_ingress(api, namespace, name).await.map(Some),
+            subject => Ok(subject),
+        }
+    }
+
+    /// Combines a name with the flags. It needs no cluster, so an Ingress has no Services yet.
+    pub fn named(args: &Args, named: Named, default_namespace: &str) -> Result<Option<Self>> {
         let (node, selector) = (args.value("--node"), args.value("--selector"));
         let mut namespace = args.value("--namespace");
-        let mut named = match names::read(args, api).await? {
+        let mut named = match named {
             Named::Nothing => None,
             Named::One(kind, name) => Some((kind, name)),
             Named::All(kind) => match kind.resource {
                 Resource::NODES | Resource::NAMESPACES => return Ok(Some(Self::Cluster)),
                 Resource::PODS => {
-                    namespace = namespace.or(Some(api.namespace()));
+                    namespace = namespace.or(Some(default_namespace));
                     None
                 }
                 _ => refuse!("which {0}? Name one, as in {0}/NAME", kind.name),
@@ -119,7 +129,7 @@ impl Subject {
         }
         namespace.map_or(Ok(()), |name| check_name("namespace", name))?;
         node.map_or(Ok(()), |name| check_name("node", name))?;
-        let or_default = namespace.unwrap_or(api.namespace()).to_owned();
+        let or_default = namespace.unwrap_or(default_namespace).to_owned();
 
         let is_everywhere = args.is_on("--all-namespaces");
         if selector.is_some() || is_everywhere {
@@ -154,7 +164,11 @@ impl Subject {
             ),
             (Resource::NAMESPACES, None) => Self::Namespace(name),
             (Resource::SERVICES, None) => Self::Service { namespace, name },
-            (Resource::INGRESSES, None) => Self::of_ingress(api, namespace, name).await?,
+            (Resource::INGRESSES, None) => Self::Ingress {
+                namespace,
+                name,
+                services: Vec::new(),
+            },
             (_, None) => Self::Workload {
                 kind,
                 namespace,

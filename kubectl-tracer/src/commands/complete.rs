@@ -26,7 +26,8 @@ const FILES: u8 = 0;
 const NO_SPACE: u8 = 2;
 const NO_FILES: u8 = 4;
 
-const FILE_FLAGS: [&str; 4] = [
+const FILE_FLAGS: [&str; 5] = [
+    "--from",
     "--kubeconfig",
     "--certificate-authority",
     "--client-certificate",

@@ -6,6 +6,7 @@ mod debug_pod;
 mod direct;
 mod doctor;
 mod events;
+mod from_file;
 mod record;
 mod redact;
 mod stream;
@@ -67,6 +68,9 @@ async fn run_command(args: &Args) -> Result<()> {
         return version::run(args).await;
     }
     check(args)?;
+    if !args.values("--from").is_empty() {
+        return Box::pin(from_file::run(args)).await;
+    }
     match &*args.command {
         "version" => version::run(args).await,
         "mcp" => crate::mcp::run(args).await,

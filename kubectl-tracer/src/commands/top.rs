@@ -14,7 +14,7 @@ use tracer_model::nodes::NoAnswer;
 use tracer_top::{
     column::Column,
     live::{Origin, Top, Update},
-    overview::text::text,
+    overview::{Overview, text::text},
     screen::{event_loop, terminal::is_interactive, theme::Theme},
 };
 
@@ -70,9 +70,7 @@ pub async fn several_nodes(
 
 /// Shows one node. False if its agent must draw the view. It then also reports why it does not answer.
 pub async fn one_node(api: &Api, args: &Args, agent: &Agent) -> Result<bool> {
-    let sort = args.value("--sort").map(str::parse::<Column>).transpose();
-    let sort = sort.map_err(|why| Usage(format!("--sort: {why}")))?;
-    let theme = theme(args)?;
+    let (sort, theme) = (sort(args)?, theme(args)?);
     let source = OneNode {
         api,
         args,
@@ -89,13 +87,29 @@ pub async fn one_node(api: &Api, args: &Args, agent: &Agent) -> Result<bool> {
         }
         Err(_) => return Ok(false),
     };
-    let view =
-        Top::new(Origin::Agent, sort.unwrap_or_default()).in_context(api.target().short_name());
+    let view = Top::new(Origin::Agent, sort).in_context(api.target().short_name());
     show(view, theme, async |view| {
         match Box::pin(source.run(first, view)).await {}
     })
     .await?;
     Ok(true)
+}
+
+/// Shows a recording. Without a terminal, it prints one table.
+pub async fn recording(args: &Args, overview: Box<Overview>) -> Result<()> {
+    let (sort, theme) = (sort(args)?, theme(args)?);
+    if args.is_on("--once") || !is_interactive() {
+        return print(text(&overview)).await;
+    }
+    let mut view = Top::new(Origin::Recording, sort);
+    view.update(Update::Overview(overview, None));
+    show(view, theme, async |_| std::future::pending().await).await
+}
+
+fn sort(args: &Args) -> Result<Column> {
+    let sort = args.value("--sort").map(str::parse::<Column>).transpose();
+    let sort = sort.map_err(|why| Usage(format!("--sort: {why}")))?;
+    Ok(sort.unwrap_or_default())
 }
 
 fn theme(args: &Args) -> Result<Theme> {

@@ -18,6 +18,7 @@ use crate::{
 /// What a name without a type may be if it is no pod, the first choice first.
 const OTHER_KINDS: [&str; 8] = ["deploy", "sts", "ds", "cronjob", "job", "svc", "node", "ns"];
 
+#[derive(Clone, Copy)]
 pub enum Named<'a> {
     Nothing,
     /// As in `top nodes` or `why pods`.
@@ -53,6 +54,37 @@ pub async fn read<'a>(args: &'a Args, api: &Api) -> Result<Named<'a>> {
             None => without_type(args, api, only).await?,
         },
     })
+}
+
+/// All that the names may stand for if no cluster can be asked, the first choice first.
+pub fn meanings(args: &Args) -> Result<Vec<Named<'_>>> {
+    let only = match (args.value("--pod"), &args.names[..]) {
+        (Some(pod), []) => Named::One(POD, pod.strip_prefix("pod/").unwrap_or(pod)),
+        (Some(pod), [other, ..]) => refuse!("{pod} and {other} are two pods"),
+        (None, []) => Named::Nothing,
+        (None, [first, second, ..]) => match Kind::named(first) {
+            Some(kind) => Named::One(kind, second),
+            None => refuse!(
+                "{first} is no built-in type{}",
+                typo::hint(Kind::similar(first))
+            ),
+        },
+        (None, [word]) => match (word.split_once('/'), Kind::named(word)) {
+            (Some((prefix, name)), _) => {
+                Kind::named(prefix).map_or(Named::One(POD, word), |kind| Named::One(kind, name))
+            }
+            (None, Some(kind)) => Named::All(kind),
+            (None, None) if args.value("--node").is_some() => Named::One(POD, word),
+            (None, None) => {
+                let kinds = ["pod"]
+                    .into_iter()
+                    .chain(OTHER_KINDS)
+                    .filter_map(Kind::named);
+                return Ok(kinds.map(|kind| Named::One(kind, word)).collect());
+            }
+        },
+    };
+    Ok(vec![only])
 }
 
 /// `None` if it is NAMESPACE/POD, and not TYPE/NAME.

@@ -111,3 +111,41 @@ fn redacted_bundle_has_the_same_causes_and_no_names() {
         assert_eq!(causes(&verdict), causes(&expected), "{name}");
     }
 }
+
+#[test]
+fn recording_answers_other_subjects_without_a_cluster() {
+    let (cluster, bundle) = (with_nodes(0), agents::bundle("ten-faults"));
+    let from = format!("--from {}", cluster.write("saved", &bundle).display());
+    assert_eq!(causes(&cluster.verdict(&from)), causes(&judged(&bundle)));
+    for (line, subject) in [
+        ("-n shop", "namespace shop"),
+        ("-A", "the cluster"),
+        ("node/node2", "node node2"),
+        ("to-inward", "pod shop/to-inward"),
+        ("svc prices -n shop", "Service shop/prices"),
+    ] {
+        assert_eq!(
+            cluster.verdict(&format!("{from} {line}"))["subject"],
+            subject
+        );
+    }
+    for (line, code, message) in [
+        ("why -n shpo", 1, "did you mean the namespace shop?"),
+        ("top svc/pirces", 1, "did you mean prices?"),
+        ("why -l app=web", 2, "no labels"),
+    ] {
+        cluster.run(&format!("{line} {from}")).fails(code, message);
+    }
+    assert!(cluster.text(&format!("top {from}")).contains("node2"));
+    assert_eq!(cluster.count(""), 0);
+}
+
+#[test]
+fn workload_in_a_recording_is_found_by_the_names_of_its_pods() {
+    let cluster = with_nodes(0);
+    let file = cluster.write("saved", &agents::bundle("answers-lost"));
+    for line in ["deploy/api -n s964", "api -n s964"] {
+        let verdict = cluster.verdict(&format!("{line} --from {}", file.display()));
+        assert_eq!(verdict["subject"], "deployment s964/api");
+    }
+}

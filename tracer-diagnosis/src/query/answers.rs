@@ -46,6 +46,8 @@ pub struct Answers {
     pub nodes: Nodes,
     /// True if all were asked at once. Different times are then those of different clocks.
     pub were_asked_at_once: bool,
+    /// True for a file that has only the evidence for its own question.
+    pub is_for_one_question: bool,
     /// What the plugin has read in the API server.
     pub directory: Directory,
 }

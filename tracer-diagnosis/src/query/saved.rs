@@ -62,6 +62,19 @@ pub fn read<R: Read>(
     Ok(Evidence::Nodes(answers))
 }
 
+/// The recording of one node, as the answer to a question about that node.
+pub fn of_node(recording: Recording) -> Answers {
+    let answer = Answer::of(Observation::whole(recording));
+    let mut answers = Answers {
+        subject: format!("node {}", answer.name),
+        scope: Scope::from_iter([Subject::Node(answer.name.clone())]),
+        ..Answers::default()
+    };
+    answers.nodes.asked.push(answer.name.clone());
+    answers.observations.push(answer);
+    answers
+}
+
 fn add(answers: &mut Answers, recording: Recording) -> Result<()> {
     ensure!(
         !recording.is_redacted,
@@ -111,6 +124,7 @@ pub fn of_bundle(bundle: &Bundle, question: Option<Answers>) -> Result<Evidence>
                 !has_other_question,
                 "it answers only its own question; leave out the pod"
             );
+            answers.is_for_one_question = true;
             Observation::read(answer.text).map(|mut observation| {
                 observation.thin(
                     &answers.scope,

@@ -4,12 +4,11 @@ use std::{collections::HashMap, io::Read, mem};
 
 use anyhow::{Result, bail};
 use tracer_diagnosis::{
-    Answer, Answers,
-    query::saved::{Evidence, of_bundle},
+    Answers,
+    query::saved::{Evidence, of_bundle, of_node},
 };
 use tracer_model::{
     observation::Observation,
-    question::{Scope, Subject},
     recording::{Bundle, Saved},
     watch::NodeCalls,
 };
@@ -18,17 +17,17 @@ use super::{Overview, cluster::Cluster};
 
 /// Reads a file. An error is one line that calls the file "it".
 pub fn read(file: impl Read) -> Result<Overview> {
+    read_about(file, |_| Ok(()))
+}
+
+/// The same for another question, which `ask` sets.
+pub fn read_about(
+    file: impl Read,
+    ask: impl FnOnce(&mut Answers) -> Result<()>,
+) -> Result<Overview> {
     let mut calls: HashMap<String, NodeCalls> = HashMap::new();
     let mut answers = match Saved::read(file)? {
-        Saved::Node(recording) => {
-            let answer = Answer::of(Observation::whole(*recording));
-            Answers {
-                subject: format!("node {}", answer.name),
-                scope: Scope::from_iter([Subject::Node(answer.name.clone())]),
-                observations: vec![answer],
-                ..Answers::default()
-            }
-        }
+        Saved::Node(recording) => of_node(*recording),
         Saved::Bundle(text) => {
             let bundle = Bundle::parse(&text)?;
             // In a recording that `top` has saved, the calls follow the observation.
@@ -44,6 +43,7 @@ pub fn read(file: impl Read) -> Result<Overview> {
             }
         }
     };
+    ask(&mut answers)?;
     let (observations, nodes) = (
         mem::take(&mut answers.observations),
         mem::take(&mut answers.nodes),

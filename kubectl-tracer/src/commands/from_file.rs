@@ -1,0 +1,84 @@
+//! `why --from` and `top --from`: answers from recordings. They need no kubeconfig.
+
+use std::{
+    fs::File,
+    io::{self, IsTerminal as _, Read},
+};
+
+use anyhow::{Context as _, Result, bail};
+use tokio::task::spawn_blocking;
+use tracer_diagnosis::{
+    query::saved::{self, Evidence},
+    render::text,
+};
+use tracer_top::{
+    answer::styled,
+    overview::{Overview, saved::read_about},
+};
+
+use super::top;
+use crate::{
+    args::{Args, Format},
+    error::refuse,
+    output::{formats, print},
+    question::recorded,
+};
+
+pub async fn run(args: &Args) -> Result<()> {
+    let allowed: &[&str] = match &*args.command {
+        "why" if args.duration("--trace").is_some_and(|time| time.is_zero()) => {
+            &["--from", "--trace"]
+        }
+        "why" => &["--from"],
+        "top" => &["--from", "--color", "--once", "--sort"],
+        _ => refuse!("--from is for why and top"),
+    };
+    if let Some(flag) = args.passed_except(allowed) {
+        refuse!("{flag} cannot be combined with --from, which shows one recorded moment");
+    }
+    // In another thread, so that Ctrl-C ends a read that blocks.
+    let copy = args.clone();
+    if args.command == "why" {
+        print(spawn_blocking(move || why(&copy)).await??).await
+    } else {
+        top::recording(args, spawn_blocking(move || overview(&copy)).await??).await
+    }
+}
+
+fn open(path: &str) -> io::Result<Box<dyn Read>> {
+    match path {
+        "-" if io::stdin().is_terminal() => Err(io::Error::other("standard input is a terminal")),
+        "-" => Ok(Box::new(io::stdin())),
+        _ => Ok(Box::new(File::open(path)?)),
+    }
+}
+
+fn why(args: &Args) -> Result<String> {
+    let paths = args.values("--from").into_iter();
+    let mut answers = match saved::read(paths.map(|path| (path.to_owned(), open(path))), None)? {
+        Evidence::Node(recording) => saved::of_node(*recording),
+        Evidence::Nodes(answers) => answers,
+        Evidence::Past(_) => bail!("the file has a timeline, which only `tracer why --from` shows"),
+    };
+    recorded::ask(args, &mut answers)?;
+    let verdict = answers.verdict()?;
+    let wide = || text::wide(&verdict) + &text::manual(&verdict);
+    Ok(match args.format() {
+        Format::Json => formats::json(&verdict)?,
+        Format::Yaml => formats::yaml(&verdict)?,
+        Format::Text => styled(|| text::text(&verdict) + &text::manual(&verdict)),
+        Format::Wide => styled(wide),
+        Format::Markdown => formats::fenced(&wide()),
+    })
+}
+
+fn overview(args: &Args) -> Result<Box<Overview>> {
+    let paths = args.values("--from");
+    let (&[path], Format::Text) = (&paths[..], args.format()) else {
+        refuse!("top shows one recording, as text. For several files, JSON or YAML, use why");
+    };
+    let file = open(path).with_context(|| format!("cannot read {path}"))?;
+    read_about(file, |answers| recorded::ask(args, answers))
+        .map(Box::new)
+        .with_context(|| format!("cannot show {path}"))
+}
