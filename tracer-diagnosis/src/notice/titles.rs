@@ -43,7 +43,7 @@ const TITLES: &[(&str, Extent, &str)] = &[
     ("dns-empty-answer", AllServers, "a DNS server returns answers without an address"),
     ("dns-limit", AllServers, "a DNS server fails the queries beyond a limit"),
     ("first-nameserver-silent", AllServers, "the pod's first nameserver does not answer"),
-    ("name-malformed", AllServers, "the pod asks for a name that is no host name"),
+    ("name-malformed", AllServers, "the pod asks for an invalid host name"),
     ("name-of-a-pod", AllServers, "the pod asks DNS for the name of a pod"),
     ("hosts-file-ignored", AllServers, "the pod asks DNS for a name of its hosts file"),
     ("local-ports-exhausted", EachServer, "the pod has no free local port for {server}"),

@@ -67,7 +67,7 @@ fn head(snapshot: &Snapshot, total: &Row) -> String {
     let lost = pairs(snapshot.hooks.iter().map(|h| (&h.name, h.lost)));
     lines.extend(lost.map(|lost| format!("event details lost in a full ring: {lost}")));
     let pending = pairs(snapshot.unattributed_pending.iter().map(|(k, v)| (k, *v)));
-    lines.extend(pending.map(|pending| format!("waiting for a pod's name: {pending}")));
+    lines.extend(pending.map(|pending| format!("counters not yet attributed to a pod: {pending}")));
     let mute = snapshot
         .sources
         .iter()
@@ -239,7 +239,7 @@ in all 0 lookups failed, 170 creations refused
 slow: 4.0% of the answered lookups
 hook drops unavailable: no BTF
 event details lost in a full ring: dns 12
-waiting for a pod's name: dns 3
+counters not yet attributed to a pod: dns 3
 pod source file does not answer: no such file
 NAMESPACE  POD   LOOKUPS/S  FAILED%  TIMEOUTS/S     P50    P99  MAIN-CAUSE            \
             NEIGH-ENTRIES  NEIGH-CREATES/S  OVERFLOWS/S  FAILURES  OVERFLOWS  DROPS/S  CONNECT-FAILED%  RETRANSMITS/S                 SINCE  SLOW%  NAME%

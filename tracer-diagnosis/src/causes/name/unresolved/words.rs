@@ -73,7 +73,7 @@ pub(super) fn describe(case: &Case, reason: Reason, fact: &MissingName) -> Descr
     let names = missing_names(case);
     if matches!(reason, Reason::NotFound | Reason::Malformed) && names.len() > 1 {
         headline = match reason {
-            Reason::Malformed => format!("{} for several names that are no host names", words.asks),
+            Reason::Malformed => format!("{} for several invalid host names", words.asks),
             _ => format!("{} no address for several names", words.gets),
         };
         let name = |(name, (answer, failed)): (&&str, &(NoAddress, u64))| {
@@ -394,7 +394,7 @@ impl Words<'_> {
                 ),
             ),
             Reason::Malformed => (
-                format!("{asks} for a name that is no host name"),
+                format!("{asks} for an invalid host name"),
                 format!(
                     "{name} {has} {}{}",
                     fact.flaw.map_or("", flaw),
