@@ -187,6 +187,7 @@ pub(super) fn of_incident<'a>(incident: &Incident<'a>, context: &Context<'a>) ->
         ..Case::of(lead.node.evidence, &own)
     };
     let mut finding = of_case(&case, &lead.fault);
+    super::checks::keep_useful(&mut finding, &case, context.cluster);
     if !is_normal {
         finding.only = only::shared(
             incident

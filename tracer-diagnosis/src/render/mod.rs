@@ -4,6 +4,7 @@ mod blind_spots;
 mod calls;
 pub(crate) mod chain;
 mod changed;
+mod checks;
 pub mod colour;
 pub mod explain;
 mod figures;

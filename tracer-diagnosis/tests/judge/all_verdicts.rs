@@ -189,3 +189,13 @@ fn nine_in_ten_findings_and_fine_answers_are_short() {
         );
     }
 }
+
+#[test]
+fn no_check_asks_a_node_that_has_answered() {
+    let (_, asked) = ALL
+        .iter()
+        .find(|(name, _)| name == "cluster/answers-lost")
+        .unwrap();
+    let commands = json!(asked[0].1.findings[0].commands).to_string();
+    assert!(!commands.contains("tracer why"), "{commands}");
+}

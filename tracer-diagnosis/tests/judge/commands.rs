@@ -203,3 +203,12 @@ fn a_debug_container_gets_the_privileges_of_its_program_and_no_program_of_the_no
     assert!(legacy.starts_with("kubectl tracer events"), "{legacy}");
     assert!(nft.contains("--profile=netadmin"), "{nft}");
 }
+
+#[test]
+fn no_check_names_a_deleted_pod() {
+    let scene = full_buffer()
+        .with(in_cluster)
+        .with(|snapshot| snapshot.deleted_pods = vec!["shop/cart".into()]);
+    let line = first(&scene).line.to_string();
+    assert!(!line.contains("cart"), "{line}");
+}

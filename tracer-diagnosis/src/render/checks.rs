@@ -1,0 +1,61 @@
+//! Leaves out the commands that would add nothing to a verdict, or would fail.
+
+use crate::causes::command::Command;
+use crate::causes::explanation::Case;
+use crate::evidence::cluster::Cluster;
+use crate::verdict::finding::Finding;
+
+/// If no command is left, the single failures or the timeline show more.
+pub(super) fn keep_useful(finding: &mut Finding, case: &Case, cluster: &Cluster) {
+    let is_useful = |command: &Command| !is_useless(command, case, cluster);
+    finding.commands.retain(is_useful);
+    if finding.commands.is_empty() {
+        let events = case.events();
+        finding.commands.push(if is_useful(&events) {
+            events
+        } else {
+            Command::kubectl("tracer why -A --since 1h")
+        });
+    }
+    finding.next = finding.commands[0].line.to_string();
+}
+
+/// True if it asks a node whose evidence is in this verdict already, or names a deleted pod.
+fn is_useless(command: &Command, case: &Case, cluster: &Cluster) -> bool {
+    let line = command.line.to_string();
+    let Some(arguments) = line.strip_prefix("kubectl ") else {
+        return false;
+    };
+    let words: Vec<&str> = arguments.split(' ').collect();
+    match words[..] {
+        ["tracer", "why", "--node", node] => cluster.has_answered(node),
+        ["tracer", "why", pod] => {
+            let mut peers = case.symptoms.iter().filter_map(|symptom| symptom.peer());
+            let peer = peers.find(|peer| peer.pod.as_deref() == Some(pod));
+            let node = peer
+                .and_then(|peer| peer.node.as_deref())
+                .or(cluster.connections.node_of(pod));
+            node.is_some_and(|node| cluster.has_answered(node)) || is_deleted(pod, case, cluster)
+        }
+        ["tracer", "events", .., "--pod", pod, "--node", _] => is_deleted(pod, case, cluster),
+        ["logs" | "debug", "-n", namespace, name, ..]
+        | ["describe" | "get", "pod", "-n", namespace, name, ..] => {
+            is_deleted(&format!("{namespace}/{name}"), case, cluster)
+        }
+        _ => false,
+    }
+}
+
+/// The API server's state comes first, because a StatefulSet gives the name to a new pod.
+fn is_deleted(pod: &str, case: &Case, cluster: &Cluster) -> bool {
+    if let Some(state) = cluster.directory().pod(pod) {
+        return state.deleted.is_some();
+    }
+    let mut peers = case.symptoms.iter().filter_map(|symptom| symptom.peer());
+    let mut deleted = cluster
+        .nodes
+        .iter()
+        .flat_map(|node| &node.evidence.counters.snapshot.deleted_pods);
+    peers.any(|peer| peer.is_gone && peer.service.is_none() && peer.pod.as_deref() == Some(pod))
+        || deleted.any(|name| name == pod)
+}
