@@ -354,6 +354,8 @@ fn ended<'a>(events: &Events<'a>) -> Events<'a> {
         result => {
             result == Some(Outcome::Reset)
                 && !of.dialogue.after_close
+                // A client that has its answers and says goodbye loses nothing.
+                && (!of.dialogue.close_announced || of.lacks_answer())
                 && of.dialogue.error.is_none()
         }
     });

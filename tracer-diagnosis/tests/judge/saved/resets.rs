@@ -1,6 +1,7 @@
 //! Short requests on connections that had an answer before.
 
 use tracer_diagnosis::Health;
+use tracer_model::event::Details;
 
 use super::{traffic::load, *};
 
@@ -99,4 +100,22 @@ fn a_cut_download_has_the_time_limit_and_is_not_taken_for_a_later_request() {
     assert_eq!(causes(&verdict), ["closed-before-answer"]);
     let text = text(&verdict);
     assert!(text.contains("6.0 s") && !text.contains("reused"), "{text}");
+}
+
+/// On a busy node, the login can take longer than the pause before the goodbye.
+#[test]
+fn a_reset_after_the_clients_goodbye_hits_no_connection_in_use() {
+    for is_announced in [true, false] {
+        let mut answers = load("pooler-resets-after-goodbye");
+        for node in &mut answers.observations {
+            for event in &mut node.observation.events {
+                if let Details::ConnectFailure(connection) = &mut event.details {
+                    connection.dialogue.longest_pause_ms = 900.try_into().ok();
+                    connection.dialogue.close_announced &= is_announced;
+                }
+            }
+        }
+        let health = answers.verdict().unwrap().health;
+        assert_eq!(health == Health::Fine, is_announced);
+    }
 }
