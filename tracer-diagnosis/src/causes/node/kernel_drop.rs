@@ -7,7 +7,7 @@ use tracer_model::setting::{DEVICE_RP_FILTER, RP_FILTER, Setting};
 use crate::causes::prelude::*;
 
 use crate::causes::command::settings::Wanted;
-use crate::evidence::drop_reasons::{Advice, DropCause, KERNEL_DROP, Shared, Where};
+use crate::evidence::drop_reasons::{Advice, BAD_CHECKSUM, DropCause, KERNEL_DROP, Shared, Where};
 use crate::words::argument;
 
 pub const CAUSE: Cause = Cause {
@@ -33,6 +33,14 @@ fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanat
             .and_then(|of| of.drop_reason.as_ref());
         let explanation = Explanation::observed(KERNEL_DROP, hop, blame, unlisted);
         return Some(explanation.of(reason.map(|reason| Object::Name(reason.name()))));
+    };
+    // The receiver only finds the damage. It happens in the cards, or between them.
+    let source = symptom.packet().and_then(|packet| packet.source);
+    let is_from_afar = source.is_some_and(|from| evidence.owner(from.ip()).is_none());
+    let hop = if cause.id == BAD_CHECKSUM && is_from_afar {
+        Hop::Network
+    } else {
+        hop
     };
     let explanation =
         Explanation::observed(cause.id, hop, blame, move |case| describe(case, cause));

@@ -37,6 +37,14 @@ fn is_dropped(stop: &Stop, reason: &DropReason) -> bool {
     stop.at.drop_reason.as_ref() == Some(reason)
 }
 
+/// True if nothing was seen of a packet but a drop without a reason.
+fn is_only_freed(stops: &[Stop]) -> bool {
+    stops.iter().all(|stop| {
+        stop.at.point == Point::Dropped
+            && (stop.at.drop_reason.as_ref()).is_none_or(|reason| reason.name() == "not_specified")
+    })
+}
+
 /// True if the node of this reply would have recorded its request.
 fn was_tracing(reply: &Stop) -> bool {
     let Leg { part, way, packet } = reply.leg;
@@ -94,6 +102,8 @@ impl<'a> Fates<'_, 'a> {
                 })
             }
             None if journey.0.iter().any(|of| of.packet.merged) => None,
+            // A closing socket frees segments like drops, also those that it got before the trace began.
+            None if way.kind == Kind::Segments && is_only_freed(&stops) => None,
             // Its first node has joined the trace later, so the way is not complete.
             None if is_arrival(journey.first())
                 && self.owner(&stops[0], stops[0].addresses().0).is_some() =>
