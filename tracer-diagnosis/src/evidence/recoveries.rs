@@ -8,10 +8,13 @@ use super::{Events, Failure, counters::Counters, index::Index};
 use crate::thresholds::{BEGAN_TOGETHER, SKEW};
 use crate::words::parse_time;
 
-/// The end of the failures at one address, in seconds before the snapshot.
+/// The times of the failures at one address, in seconds before the snapshot.
 #[derive(Debug)]
 struct End {
+    first_failure: f64,
     last_failure: f64,
+    /// True if the pause since then is too long for calls that continue.
+    has_stopped: bool,
     /// From when on the pause is too long for a fault that continues. `None` unless all its clients work again.
     recovered: Option<f64>,
 }
@@ -32,12 +35,15 @@ impl Recoveries {
         let end = |(server, events): (IpAddr, Events)| {
             let last_failure = counters.age(events.last()?.time);
             let pause = events.pauses().into_iter().reduce(f64::max);
-            let recovered = pause
+            let stopped = pause
                 .map(|pause| last_failure - (2.0 * pause).max(BEGAN_TOGETHER))
-                .filter(|age| *age > 0.0)
+                .filter(|age| *age > 0.0);
+            let recovered = stopped
                 .filter(|_| (events.iter()).all(|of| works_since(counters, of, last_failure)));
             let end = End {
+                first_failure: counters.age(events.first()?.began()),
                 last_failure,
+                has_stopped: stopped.is_some(),
                 recovered,
             };
             Some((server, end))
@@ -50,9 +56,12 @@ impl Recoveries {
         self.0.get(&server).is_some_and(|of| of.recovered.is_some())
     }
 
-    /// True if one of the two recovered while calls to the other still failed.
+    /// True if one of the two recovered while calls to the other still failed, or if its calls had stopped before those began to fail.
     pub fn are_independent(&self, one: IpAddr, other: IpAddr) -> bool {
-        let is_before = |a: &End, b: &End| a.recovered.is_some_and(|age| age > b.last_failure);
+        let is_before = |a: &End, b: &End| {
+            a.recovered.is_some_and(|age| age > b.last_failure)
+                || a.has_stopped && a.last_failure > b.first_failure
+        };
         let ends = self.0.get(&one).zip(self.0.get(&other));
         ends.is_some_and(|(a, b)| is_before(a, b) || is_before(b, a))
     }

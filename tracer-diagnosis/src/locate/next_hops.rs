@@ -11,7 +11,7 @@ use tracer_common::{dns, tcp::Outcome};
 use tracer_model::{
     change,
     event::DropReason,
-    neighbours::{EntryState, Interface, NextHop},
+    neighbours::{EntryState, Interface, Neighbours, NextHop},
 };
 
 use crate::evidence::Failure;
@@ -41,6 +41,8 @@ pub struct NextHops<'a> {
     senders: HashMap<IpAddr, BTreeSet<&'a str>>,
     /// By address. `None` if several nodes have it.
     interfaces: HashMap<IpAddr, Option<(Node<'a>, &'a Interface)>>,
+    /// The age of each node's newest reading.
+    ages: HashMap<&'a str, f64>,
     /// The MAC addresses of each node. Linux takes packets for its addresses on any of its cards.
     macs: HashSet<(&'a str, &'a str)>,
     /// The addresses for which a node has a MAC address.
@@ -77,6 +79,14 @@ fn returns(node: Node, address: IpAddr, mac: &str) -> u64 {
         .unwrap_or_default()
 }
 
+/// The seconds since a reading. Only its entries have a time.
+fn age_of(node: Node, read: &Neighbours) -> f64 {
+    let times = read.next_hops.iter().filter_map(|of| parse_time(&of.time));
+    times
+        .max()
+        .map_or(0.0, |time| node.evidence.counters.age(time))
+}
+
 fn is_link_local(address: IpAddr) -> bool {
     matches!(address, IpAddr::V6(of) if of.is_unicast_link_local())
 }
@@ -88,10 +98,16 @@ impl<'a> NextHops<'a> {
         for node in nodes {
             let facts = node.evidence.facts();
             all.nodes.insert(node.name, *node);
-            // The newest first.
-            for read in std::iter::once(&facts.neighbours)
+            let mut readings: Vec<_> = std::iter::once(&facts.neighbours)
                 .chain(facts.traces.iter().map(|of| &of.neighbours))
-            {
+                .map(|read| (age_of(*node, read), read))
+                .collect();
+            // The newest first, because a device that is created again has another MAC address.
+            readings.retain(|(_, read)| !read.interfaces.is_empty() || !read.next_hops.is_empty());
+            readings.sort_by(|(one, _), (other, _)| one.total_cmp(other));
+            all.ages
+                .extend(readings.first().map(|(age, _)| (node.name, *age)));
+            for (_, read) in readings {
                 for entry in &read.next_hops {
                     let known = all.entries.entry((node.name, entry.to)).or_default();
                     known.extend((known.len() < MOST_CLUSTER_CANDIDATES).then_some(entry));
@@ -392,6 +408,7 @@ impl<'a> NextHops<'a> {
             is_wrong.then_some(HopFault::Forwarding(Some(owner)))?
         } else if entry.owner.is_none()
             && (entry.is_routers
+                || self.is_outdated(owner.node, own, symptom)
                 || !entry.in_tunnel && self.macs.contains(&(owner.node, mac))
                 || self
                     .answered_for
@@ -451,6 +468,15 @@ impl<'a> NextHops<'a> {
             && matches!(fault, HopFault::WrongMac(_))
             && !entry.in_tunnel;
         Some(bad(fault, is_confirmed && !may_be_router))
+    }
+
+    /// True if this node has not read its devices since these calls began to fail.
+    fn is_outdated(&self, node: &str, own: Node, symptom: &Symptom) -> bool {
+        let began = symptom
+            .events
+            .first()
+            .map(|of| own.evidence.counters.age(of.began()));
+        (self.ages.get(node).zip(began)).is_some_and(|(read, began)| *read > began)
     }
 
     /// The device that should get the packets for an entry, and its node.

@@ -64,3 +64,10 @@ pub struct Filter<'a> {
     /// The address that they ask or answer for.
     pub address: IpAddr,
 }
+
+impl BadHop<'_> {
+    /// True if a host on the entry's own node does not answer. Both then share one neighbour table.
+    pub const fn waits_for_own_node(&self) -> bool {
+        matches!(self.fault, HopFault::Unanswered) && self.entry.owner.is_some()
+    }
+}

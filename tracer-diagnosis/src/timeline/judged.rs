@@ -33,6 +33,7 @@ struct Cause {
     /// As in the ties of a finding.
     rank: u8,
     family: &'static str,
+    builds_on: &'static [&'static str],
     keys: BTreeSet<String>,
     /// The causes that this node's observation gives without the other nodes.
     weighed: BTreeSet<&'static str>,
@@ -107,7 +108,7 @@ pub(super) fn add_present(histories: &mut [(String, History)], present: &Answers
                         .map(|course| course.ties.clone());
                     if let Some(own) = own.filter(|_| place.incident == 0) {
                         has_root = true;
-                        if cause.rank >= own.rank {
+                        if cause.rank >= own.rank || cause.explains(&own) {
                             cause.apply(&own.cause, past);
                         }
                     }
@@ -240,6 +241,7 @@ impl Cause {
         Self {
             rank: cause.rank(),
             family: cause.family,
+            builds_on: cause.builds_on,
             weighed,
             keys: causes
                 .filter(|of| of.family == cause.family)
@@ -307,6 +309,11 @@ impl Cause {
         (self.rank, !self.is_over)
     }
 
+    /// True for an inference that includes what the node has observed.
+    fn explains(&self, own: &Ties) -> bool {
+        self.builds_on.iter().any(|family| own.is_of_family(family))
+    }
+
     /// False if the node has had better evidence for its own cause. An observation may be older than that evidence, or too
     /// small for it.
     fn knows_as_much_as(&self, own: &Ties) -> bool {
@@ -317,6 +324,7 @@ impl Cause {
             !was_weighed && own.cause != self.family && own.is_of_family(self.family);
         let is_too_doubtful = self.is_doubtful && self.rank == own.rank && !is_certain;
         self.words.cause == own.cause
+            || was_weighed && self.explains(own)
             || self.rank >= own.rank.max(1) && !lacks_detail && !is_too_doubtful
     }
 

@@ -43,7 +43,8 @@ fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanat
         }
         _ if symptom.is_dropped(&DropReason::NeighCreatefail)
             || is_refused_in_trace
-            || receiver_cannot_answer(counters, symptom) =>
+            || receiver_cannot_answer(counters, symptom)
+            || gateway_cannot_answer(counters, symptom) =>
         {
             family_of(counters, symptom)
         }
@@ -66,6 +67,30 @@ fn receiver_cannot_answer(counters: &Counters, symptom: &Symptom) -> bool {
             .map(drop)
     };
     symptom.is_dropped(&DropReason::NeighFailed) && symptom.packet().and_then(is_refused).is_some()
+}
+
+/// The same for a client whose entries are refused. Now and then it gets one, but its gateway on this node then has none for the
+/// answer. An address that nobody is known to have would not answer with a free table either.
+fn gateway_cannot_answer(counters: &Counters, symptom: &Symptom) -> bool {
+    let Some((pod, server)) = symptom.pod.zip(symptom.server) else {
+        return false;
+    };
+    let waits = match &symptom.bad_hop {
+        Some(bad) => bad.entry.pod.as_deref() == Some(pod) && bad.waits_for_own_node(),
+        None => {
+            symptom.is_dropped(&DropReason::NeighFailed)
+                && symptom
+                    .packet()
+                    .is_some_and(|of| of.dropped_in.as_deref() == Some(pod))
+                && symptom
+                    .peer()
+                    .is_some_and(|peer| peer.is_in_cluster() && !peer.is_gone)
+        }
+    };
+    waits
+        && counters
+            .active(Some(pod), FailureKind::TableFull(family_at(server)))
+            .is_some()
 }
 
 /// Tables that fill, and those that were full.

@@ -74,18 +74,21 @@ pub(super) fn explain<'a>(flow: &Flow<'a>, sighting: Sighting<'a>) -> Option<Exp
     Some(explanation.inferred_if(fit == Fit::Node && !is_traced))
 }
 
-/// Another node does not answer ARP or neighbour discovery, and the server's node has a full neighbour table. A host needs an
+/// The server's node, or a pod there, does not answer ARP or neighbour discovery, and that node has a full neighbour table. A host needs an
 /// entry for the one that asks.
 pub(super) fn unanswered_arp<'a>(
     cluster: &Cluster,
     flow: &Flow<'a>,
     witnesses: &'a Witnesses<'a>,
 ) -> Option<Explanation<'a>> {
-    (flow.seen.symptom.bad_hop.as_ref())
-        .filter(|bad| bad.hop == Hop::Network && cluster.is_simultaneous)?;
+    let bad = (flow.seen.symptom.bad_hop.as_ref()).filter(|_| cluster.is_simultaneous)?;
     let table = witnesses
         .full_tables(&flow.calls)
         .find(|of| of.witness.fault.cause().id == neighbour_table::FULL)?;
+    let is_there = bad.node == table.witness.node.name && bad.waits_for_own_node();
+    if bad.hop != Hop::Network && !is_there {
+        return None;
+    }
     Some(explain(flow, table)?.builds_on(&[next_hop::ID]))
 }
 

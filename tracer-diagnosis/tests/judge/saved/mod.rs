@@ -1,6 +1,7 @@
 //! Recordings of the test cluster, changed in the ways that a cluster cannot be at will. Their namespace is `shop`.
 
 mod both_ends;
+mod cards;
 mod chains;
 mod changes;
 mod contrast;
@@ -230,6 +231,9 @@ fn a_deleted_pod_is_no_evidence_against_its_node_or_the_tunnel() {
             route["fault"]["node_answers"] = node_answers.into();
         }
         let cause = |cluster: &Cluster| cluster.ask("pod=trial-132/client").findings[0].cause;
+        assert_eq!(cause(&cluster), "dns-replica-fails");
+        // The other client's events also show that its calls had stopped.
+        let mut cluster = cluster.events("node1", |event| event["pod"]["namespace"] == "trial-132");
         assert_eq!(cause(&cluster), "dns-replica-fails");
         cluster.snapshot("node1")["node_facts"]["lifecycle"]["vacant"] = json!([]);
         let of_living_pods = if node_answers {
