@@ -117,6 +117,10 @@ impl Grid for Links {
         )
     }
 
+    fn is_faint(name: &str) -> bool {
+        name.contains("-loss2-")
+    }
+
     fn network(_: &Cell) -> PodNetwork {
         PodNetwork::Vxlan
     }

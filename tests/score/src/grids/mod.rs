@@ -48,6 +48,11 @@ pub trait Grid {
         false
     }
 
+    /// True if the cell of this name has too little evidence to count for the goal. It must still not be wrong.
+    fn is_faint(_: &str) -> bool {
+        false
+    }
+
     /// Runs before the first cluster starts.
     fn download() -> Result<()> {
         Ok(())
@@ -136,7 +141,11 @@ impl Run {
 
 pub fn run<G: Grid>(options: &Options) -> Result<()> {
     if let Some(folder) = &options.regrade {
-        return report::conclude(&regrade(options, folder, G::regrade)?, report::GOAL);
+        return report::conclude(
+            &regrade(options, folder, G::regrade)?,
+            report::GOAL,
+            G::is_faint,
+        );
     }
     let mut cells = G::draw(options.seed, options.cells.into());
     cells.retain(|cell| {
@@ -152,7 +161,7 @@ pub fn run<G: Grid>(options: &Options) -> Result<()> {
         }
         return Ok(());
     }
-    report::conclude(&play::<G>(options, cells)?, report::GOAL)
+    report::conclude(&play::<G>(options, cells)?, report::GOAL, G::is_faint)
 }
 
 fn play<G: Grid>(options: &Options, mut cells: Vec<G::Cell>) -> Result<Vec<Graded>> {

@@ -21,7 +21,7 @@ pub fn cells(graded: &[Graded]) -> String {
 }
 
 /// Prints the grades for each value of each dimension, and the totals. Fails unless they meet the goal.
-pub fn conclude(graded: &[Graded], goal: usize) -> Result<()> {
+pub fn conclude(graded: &[Graded], goal: usize, is_faint: fn(&str) -> bool) -> Result<()> {
     let mut by_value: BTreeMap<_, Vec<Grade>> = BTreeMap::new();
     let mut notes: BTreeMap<&str, usize> = BTreeMap::new();
     for (name, outcome) in graded {
@@ -45,7 +45,12 @@ pub fn conclude(graded: &[Graded], goal: usize) -> Result<()> {
     for (note, cells) in notes {
         println!("{cells} {note}.");
     }
-    check(&all, goal)
+    check(&all, 0)?;
+    let counted = graded.iter().filter(|(name, _)| !is_faint(name));
+    check(
+        &Vec::from_iter(counted.map(|(_, outcome)| outcome.grade)),
+        goal,
+    )
 }
 
 fn check(grades: &[Grade], goal: usize) -> Result<()> {

@@ -5,7 +5,7 @@ use cluster::grade::{Grade, Outcome, label};
 use serde::Deserialize;
 
 use super::{
-    cell::{Cell, End, Fault},
+    cell::{Cell, End, Fault, Plugin},
     truth::Truth,
 };
 
@@ -19,6 +19,7 @@ struct Verdict {
 #[derive(Deserialize)]
 struct Finding {
     cause: String,
+    certainty: String,
     headline: String,
     hop: Hop,
     between: Option<[Hop; 2]>,
@@ -100,7 +101,11 @@ fn grade_finding(finding: &Finding, cell: Cell) -> Grade {
         .as_ref()
         .filter(|_| finding.hop != Hop::Unknown)
         .and_then(|trace| trace.direction.as_ref());
-    let fits = (finding.cause == "unknown" || true_causes(cell.fault).contains(&&*finding.cause))
+    // Only behind a tap device can tracer not tell a silent server from a loss, and then it must not be sure.
+    let blames_pod = finding.cause == "lost-in-pod"
+        && (cell.plugin != Plugin::Tap || finding.certainty == "observed");
+    let fits = !blames_pod
+        && (finding.cause == "unknown" || true_causes(cell.fault).contains(&&*finding.cause))
         && direction.is_none_or(|direction| *direction == label(&cell.direction));
     match (finding.hop, finding.between) {
         _ if !fits => Grade::Wrong,
@@ -150,7 +155,7 @@ mod tests {
     }
 
     fn right() -> Value {
-        json!({"cause": "lost-between-nodes", "headline": "", "hop": "network"})
+        json!({"cause": "lost-between-nodes", "certainty": "observed", "headline": "", "hop": "network"})
     }
 
     fn graded(findings: &[Value], truth: &Truth) -> Grade {

@@ -40,7 +40,7 @@ const GOAL: usize = 90;
 
 pub fn run(options: &Options, kernel: &Wanted) -> Result<()> {
     if let Some(folder) = &options.regrade {
-        return report::conclude(&super::regrade(options, folder, regrade)?, GOAL);
+        return report::conclude(&super::regrade(options, folder, regrade)?, GOAL, |_| false);
     }
     let mut cells = sample::draw(options.seed);
     cells.truncate(options.cells.into());
@@ -53,7 +53,7 @@ pub fn run(options: &Options, kernel: &Wanted) -> Result<()> {
         }
         return Ok(());
     }
-    report::conclude(&play(options, kernel, &cells)?, GOAL)
+    report::conclude(&play(options, kernel, &cells)?, GOAL, |_| false)
 }
 
 fn play(options: &Options, kernel: &Wanted, cells: &[Cell]) -> Result<Vec<Graded>> {

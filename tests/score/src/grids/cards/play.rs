@@ -1,7 +1,7 @@
 //! Plays one cell: builds its network, injects the fault, asks tracer once, and saves the evidence.
 
 use std::{
-    thread,
+    mem, thread,
     time::{Duration, Instant},
 };
 
@@ -17,7 +17,7 @@ use super::{
     counters::{self, Counters},
     grade,
     lab::Lab,
-    truth::Truth,
+    truth::{Counts, Truth},
     wire,
 };
 
@@ -73,7 +73,14 @@ pub fn play(lab: &mut Lab, cell: Cell, after: Duration, evidence: &Evidence) -> 
     );
     while !truth.wrong_counts().is_empty() && ended.elapsed() < COUNTED_WITHIN {
         thread::sleep(Duration::from_secs(1));
-        truth.nodes = Counters::read(lab, cell)?.since(&before, cell);
+        let later = Counters::read(lab, cell)?.since(&before, cell);
+        for (counts, later) in truth.nodes.iter_mut().zip(later) {
+            // The server has ended, so its tap device really drops packets now.
+            *counts = Counts {
+                drops: mem::take(&mut counts.drops),
+                ..later
+            };
+        }
     }
     evidence.save("truth", Ok(serde_json::to_string_pretty(&truth)?))?;
     grade::outcome(&verdict, &truth)

@@ -83,7 +83,9 @@ impl Truth {
                     ));
                 }
             }
-            if self.cell.fault == Fault::Healthy && !counts.drops.is_empty() {
+            if matches!(self.cell.fault, Fault::Healthy | Fault::SilentServer)
+                && !counts.drops.is_empty()
+            {
                 wrong.push(format!("{} counts drops: {:?}", end.node(), counts.drops));
             }
         }
