@@ -87,6 +87,11 @@ tests:
       - {series: 'tracer_node_link_degraded{cluster="sick",node="n3",peer="n2",signal="own_loss"}', values: '1x5'}
       - {series: 'tracer_node_link_degraded{cluster="sick",node="n3",peer="n2",signal="lookups"}', values: '1x5'}
       - {series: 'tracer_node_link_degraded{cluster="sick",node="n1",peer="n3",signal="lookups"}', values: '1x5'}
+      # What real agents reported while the network lost a fifth of the packets from n3, which had a shop's database.
+      - {series: 'tracer_node_link_degraded{cluster="shop",node="n1",peer="n3",signal="lookups"}', values: '1x5'}
+      - {series: 'tracer_node_link_degraded{cluster="shop",node="n2",peer="n3",signal="lookups"}', values: '1x5'}
+      - {series: 'tracer_node_link_degraded{cluster="shop",node="n3",peer="n2",signal="loss"}', values: '1x5'}
+      - {series: 'tracer_node_link_degraded{cluster="shop",node="n3",peer="n2",signal="own_loss"}', values: '1x5'}
       - {series: 'tracer_node_link_degraded{cluster="dns",node="n1",peer="n3",signal="lookups"}', values: '1x5'}
       - {series: 'tracer_node_link_degraded{cluster="dns",node="n2",peer="n3",signal="lookups"}', values: '1x5'}
       - {series: 'tracer_node_link_degraded{cluster="pod",node="n3",peer="n1",signal="loss"}', values: '1x5'}
@@ -98,3 +103,4 @@ tests:
         eval_time: 5m
         exp_samples:
           - {labels: '{cluster="sick",node="n3"}', value: 1}
+          - {labels: '{cluster="shop",node="n3"}', value: 1}
