@@ -192,12 +192,14 @@ impl Args {
     }
 }
 
-/// Takes combined short flags apart: `-Aojson` is `-A` and `-ojson`. All but the last are switches.
+/// Takes combined short flags apart: `-Aojson` is `-A` and `-ojson`. All but the last are switches. `-Afalse` stays whole.
 pub fn separate(word: &str) -> Vec<String> {
     let (mut words, mut last) = (Vec::new(), word.to_owned());
     while let Some((first, rest)) = last.split_at_checked(2)
         && is_switch(split(first).0)
-        && rest.starts_with(char::is_alphabetic)
+        && flags::SHORT
+            .iter()
+            .any(|(short, _)| rest.starts_with(&short[1..]))
     {
         words.push(first.to_owned());
         last = format!("-{rest}");

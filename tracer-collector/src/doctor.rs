@@ -1,6 +1,6 @@
 //! `tracer doctor`: what this node supports, and why something does not work. It loads every program for real, but attaches
 //! only those of fexit, which count nothing. The only thing that stays behind is the verifier's log of a program that it
-//! refuses. The comments of the fields become docs/reference/json/doctor.md.
+//! refuses. The comments of the fields become docs/reference/json/doctor.schema.json.
 
 mod cgroups;
 mod conntrack;

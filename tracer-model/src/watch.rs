@@ -1,5 +1,5 @@
 //! What `kubectl tracer top` and `tracer watch` send each other. The command runs as long as the view is open, and answers
-//! each line of its input. `docs/reference/api.md` describes the lines.
+//! each line of its input.
 
 use std::{
     cmp::Reverse,

@@ -386,7 +386,7 @@ fn impossible_questions_are_refused() {
 #[test]
 fn short_flags_combine() {
     let cluster = with_nodes(2);
-    for line in ["-Ao json", "-Aojson", "-Ao=json", "-An shop"] {
+    for line in ["-Ao json", "-Aojson", "-Ao=json", "-An shop", "-Atrue"] {
         assert_eq!(cluster.verdict(line)["subject"], "the cluster", "{line}");
     }
     assert_eq!(

@@ -1,6 +1,7 @@
 //! Compares an answer of HTTP/1 with its `Content-Length`. Without that, a close between two writes looks like the answer's end.
 //!
-//! Only the answer's first segment is searched. The rest of the header counts as received, so a doubt never makes a failure.
+//! Only the answer's first segment is searched. The rest of the header counts as received. If the header is too long to
+//! read to its end, the length holds: long headers are common, and the exceptions that could follow are rare.
 
 use super::{
     message::{HEAD, Head, Message, Role},

@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 
 use super::network::{card_losses, large_packets::ping, next_node::way};
 use crate::causes::explanation::UNKNOWN;
+use crate::evidence::trace::End;
 use crate::symptoms::Group;
 use crate::words::{argument, counted};
 
@@ -378,6 +379,8 @@ fn advice(case: &Case, is_here: bool) -> Vec<Command> {
     let own = main
         .pod
         .filter(|_| main.is_server_end && has_reached_server(evidence, main));
+    let ignored = main.loss().filter(|loss| loss.place.end == End::Unanswered);
+    let traced = ignored.and_then(|loss| loss.place.last().at.pod.as_deref());
     if let Some(pod) = main.server_pod.or(own) {
         commands.extend(Command::of_object("logs", pod, " --tail=50"));
         let is_tcp = main.lookup_cause().is_none() && main.rule != Rule::ServerDoesNotAnswer;
@@ -385,6 +388,8 @@ fn advice(case: &Case, is_here: bool) -> Vec<Command> {
             Command::check(if is_tcp { "ss -tanp" } else { "ss -uanp" })
                 .inside(evidence, Some(pod)),
         );
+    } else if let Some(pod) = traced {
+        commands.extend(Command::of_object("logs", pod, " --tail=50"));
     } else if let Some(node) = only_node(case).filter(|_| !is_here) {
         let pod = peer.and_then(|peer| peer.pod.as_deref());
         let is_only = |pod: &&str| {
@@ -403,7 +408,10 @@ fn advice(case: &Case, is_here: bool) -> Vec<Command> {
         commands.push(case.events());
     }
     // A node that drops nothing may still send the packets the wrong way.
-    let is_lost = main.lacks_answer() && main.is_call() && !has_reached_server(evidence, main);
+    let is_lost = main.lacks_answer()
+        && main.is_call()
+        && ignored.is_none()
+        && !has_reached_server(evidence, main);
     let to = main
         .server
         .map(|to| to.ip())

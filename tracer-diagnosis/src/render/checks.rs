@@ -28,7 +28,9 @@ fn is_useless(command: &Command, case: &Case, cluster: &Cluster) -> bool {
     };
     let words: Vec<&str> = arguments.split(' ').collect();
     match words[..] {
-        ["tracer", "why", "--node", node] => cluster.has_answered(node),
+        ["tracer", "why", "--node", node] => {
+            cluster.has_answered(node) && cluster.connections.scope.has_node(node)
+        }
         ["tracer", "why", pod] => {
             let mut peers = case.symptoms.iter().filter_map(|symptom| symptom.peer());
             let peer = peers.find(|peer| peer.pod.as_deref() == Some(pod));
@@ -46,10 +48,10 @@ fn is_useless(command: &Command, case: &Case, cluster: &Cluster) -> bool {
     }
 }
 
-/// The API server's state comes first, because a StatefulSet gives the name to a new pod.
+/// The API server's state comes first, because a StatefulSet gives the name to a new pod. A terminating pod still has its log.
 fn is_deleted(pod: &str, case: &Case, cluster: &Cluster) -> bool {
-    if let Some(state) = cluster.directory().pod(pod) {
-        return state.deleted.is_some();
+    if cluster.directory().pod(pod).is_some() {
+        return false;
     }
     let mut peers = case.symptoms.iter().filter_map(|symptom| symptom.peer());
     let mut deleted = cluster

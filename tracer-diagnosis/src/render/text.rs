@@ -259,8 +259,9 @@ struct Limits {
     hits: usize,
     effects: usize,
     changes: usize,
-    /// Twice as many if something is unclear, because the checks must show it.
     checks: usize,
+    /// In place of `checks` if something is unclear, because the checks must show it.
+    checks_if_unclear: usize,
     /// Appends an item, as [`wrap`] does.
     wrap: fn(&mut String, &str, &str, &str),
 }
@@ -273,6 +274,7 @@ impl Limits {
         effects: IN_FULL,
         changes: usize::MAX,
         checks: usize::MAX,
+        checks_if_unclear: usize::MAX,
         wrap,
     };
     const SHORT: Self = Self {
@@ -282,12 +284,14 @@ impl Limits {
         effects: 2,
         changes: 1,
         checks: 1,
+        checks_if_unclear: 2,
         wrap,
     };
     const SHORTEST: Self = Self {
         has_devices: false,
         hits: 2,
         effects: 1,
+        checks_if_unclear: 1,
         ..Self::SHORT
     };
 }
@@ -412,13 +416,12 @@ fn block(verdict: &Verdict, finding: &Finding, in_full: bool, limits: &Limits) -
         _ if in_full => usize::MAX,
         _ => 1,
     };
-    let mut checks = 0..limits.checks.saturating_mul(
-        if finding.certainty == Certainty::Observed && finding.unknown.is_none() {
-            1
-        } else {
-            2
-        },
-    );
+    let is_clear = finding.certainty == Certainty::Observed && finding.unknown.is_none();
+    let mut checks = 0..if is_clear {
+        limits.checks
+    } else {
+        limits.checks_if_unclear
+    };
     let shown = finding.commands.iter().take(commands);
     for command in shown.filter(|of| of.action == Action::Change || checks.next().is_some()) {
         let node = finding.cause_node.as_ref();

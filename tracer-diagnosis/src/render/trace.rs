@@ -16,7 +16,7 @@ use crate::verdict::finding::TraceReport;
 use crate::words::{counted, parse_time};
 
 /// How the line with the devices begins.
-pub(super) const WAY: &str = "devices passed: ";
+pub(super) const WAY: &str = "devices: ";
 /// A way in a routing loop is cut after so many devices.
 const DEVICES: usize = 16;
 

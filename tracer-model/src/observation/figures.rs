@@ -92,7 +92,7 @@ pub(super) fn remove_unread(observation: &mut Observation, scope: &Scope) {
         snapshot.peers = Vec::new();
     }
     snapshot.history = History::default();
-    snapshot.deleted_pods = Vec::new();
+    snapshot.deleted_pods.retain(|pod| named.contains(pod));
     snapshot.unattributed_pending = BTreeMap::new();
     for hook in &mut snapshot.hooks {
         (hook.mechanism, hook.events) = (String::new(), 0);

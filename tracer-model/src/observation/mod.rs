@@ -1,5 +1,5 @@
 //! What one node contributes to a question about several: its recording, reduced to what a verdict needs. It has typed
-//! facts and events, and no sentences. The format is described in `docs/reference/recordings.md`.
+//! facts and events, and no sentences.
 
 mod ends;
 mod figures;

@@ -488,7 +488,7 @@ pub struct WhyArgs {
     /// Wait this long for lost packets, to try a call by hand; up to 5m, and 0 never traces [default: 10s if calls are being lost]
     #[arg(long, value_name = "DURATION", env = "TRACER_TRACE")]
     pub trace: Option<TraceTime>,
-    /// Output format: sentences, one JSON object or, with --since or --at, Markdown tables [default: text]
+    /// Output format: sentences, one JSON object or, for a timeline, Markdown tables [default: text]
     #[arg(long, value_enum, value_name = "FORMAT", env = "TRACER_OUTPUT")]
     pub output: Option<WhyOutput>,
     /// With --since and --output json: add up to so many bytes of the evidence that the agent has kept, for kubectl tracer [default: 0]

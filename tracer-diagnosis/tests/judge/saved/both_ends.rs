@@ -159,7 +159,7 @@ fn a_target_port_that_no_pod_has_is_the_fault_of_the_service() {
             Hop::Service,
             "kubectl describe service -n shop prices",
         ),
-        (true, Hop::ServerPod, "kubectl describe pod -n shop prices"),
+        (true, Hop::ServerPod, "ss -ltnp"),
     ] {
         let cluster = Cluster::load("ten-faults").events("node1", |event| {
             if let Some(state) = event.pointer_mut("/peer/service_state") {

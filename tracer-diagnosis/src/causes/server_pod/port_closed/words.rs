@@ -59,15 +59,6 @@ pub fn describe(case: &Case, id: &str, closed: Closed) -> Description {
         .unwrap_or_default();
     let listens = case.tense("listens", "listened");
     let (same_port, others) = (names(closed.same_port()), closed.other_ports());
-    // The verdict shows the listeners, so `ss` adds only their processes.
-    if matches!(id, LOOPBACK | OTHER_ADDRESS | OTHER_PORT) && case.evidence.counters.is_in_cluster()
-    {
-        let note = "its arguments or its environment may set the address and the port";
-        let show = Command::of_object("describe pod", &pod, "");
-        description
-            .commands
-            .splice(0..0, show.map(|show| show.note(note)));
-    }
     let why = &description.why;
     (description.headline, description.why) = match id {
         LOOPBACK => {
