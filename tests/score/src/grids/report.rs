@@ -47,10 +47,8 @@ pub fn conclude(graded: &[Graded], goal: usize, is_faint: fn(&str) -> bool) -> R
     }
     check(&all, 0)?;
     let counted = graded.iter().filter(|(name, _)| !is_faint(name));
-    check(
-        &Vec::from_iter(counted.map(|(_, outcome)| outcome.grade)),
-        goal,
-    )
+    let counted: Vec<Grade> = counted.map(|(_, outcome)| outcome.grade).collect();
+    check(&counted, goal)
 }
 
 fn check(grades: &[Grade], goal: usize) -> Result<()> {
