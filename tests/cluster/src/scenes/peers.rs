@@ -114,7 +114,9 @@ pub fn ingress_policy_drops_on_the_servers_node(scene: &Scene) -> Result<()> {
     })?;
     wait::until("the client's node knows what the policy would do", || {
         scene.run(&denied, &blocked)?.expect("timeout", 1)?;
-        let why = scene.why(&denied)?;
+        // A long finding has its second check only in the wide text.
+        let pod = scene.qualified(&denied.name);
+        let why = scene.tracer(denied.node, &["why", &pod, "--output", "wide"])?;
         let is_named = why.contains("[network-policy-would-deny]")
             && why.contains("get ciliumnetworkpolicies.cilium.io");
         ensure!(is_named, "{why}");
