@@ -324,7 +324,6 @@ impl Cause {
             !was_weighed && own.cause != self.family && own.is_of_family(self.family);
         let is_too_doubtful = self.is_doubtful && self.rank == own.rank && !is_certain;
         self.words.cause == own.cause
-            || was_weighed && self.explains(own)
             || self.rank >= own.rank.max(1) && !lacks_detail && !is_too_doubtful
     }
 

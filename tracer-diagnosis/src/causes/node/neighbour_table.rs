@@ -69,8 +69,8 @@ fn receiver_cannot_answer(counters: &Counters, symptom: &Symptom) -> bool {
     symptom.is_dropped(&DropReason::NeighFailed) && symptom.packet().and_then(is_refused).is_some()
 }
 
-/// The same for a client whose entries are refused. Now and then it gets one, but its gateway on this node then has none for the
-/// answer. An address that nobody is known to have would not answer with a free table either.
+/// True if a client waited in vain for its gateway while the table refused its entries. A gateway on this node needs an entry in
+/// the same table to answer. If no entry was read, any known peer counts, although its next hop may be on another machine.
 fn gateway_cannot_answer(counters: &Counters, symptom: &Symptom) -> bool {
     let Some((pod, server)) = symptom.pod.zip(symptom.server) else {
         return false;
