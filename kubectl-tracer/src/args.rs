@@ -61,13 +61,18 @@ impl Args {
     /// Reads the words after the program's name.
     pub fn parse(words: &[String]) -> Result<Self> {
         let mut args = Self::default();
-        let mut words = words.iter().filter(|word| *word != "--");
+        let mut words = words.iter().filter(|word| *word != "--").peekable();
         while let Some(word) = words.next() {
             if !word.starts_with('-') {
                 args.add_name(word)?;
                 continue;
             }
-            let mut switches = separate(word);
+            let is_value = |next: &&String| {
+                let is_command =
+                    args.command.is_empty() && help::commands().any(|name| name == **next);
+                !next.starts_with('-') && !is_command
+            };
+            let mut switches = separate(word, words.peek().is_some_and(is_value));
             let word = &switches.pop().unwrap_or_default();
             args.flags.extend(switches.iter().map(|short| Flag {
                 name: split(short).0.to_owned(),
@@ -192,14 +197,19 @@ impl Args {
     }
 }
 
-/// Takes combined short flags apart: `-Aojson` is `-A` and `-ojson`. All but the last are switches. `-Afalse` stays whole.
-pub fn separate(word: &str) -> Vec<String> {
+/// Takes combined short flags apart: `-Aojson` is `-A` and `-ojson`. All but the last are switches.
+///
+/// A switch with a truth value stays whole, as `-Ano` does. `-An` can be either, and is two flags if `value_follows`.
+pub fn separate(word: &str, value_follows: bool) -> Vec<String> {
     let (mut words, mut last) = (Vec::new(), word.to_owned());
     while let Some((first, rest)) = last.split_at_checked(2)
         && is_switch(split(first).0)
-        && flags::SHORT
-            .iter()
-            .any(|(short, _)| rest.starts_with(&short[1..]))
+        && flags::SHORT.iter().any(|(short, _)| {
+            let attached = rest.strip_prefix(&short[1..]);
+            attached.is_some_and(|attached| {
+                boolean(rest).is_none() || attached.is_empty() && value_follows
+            })
+        })
     {
         words.push(first.to_owned());
         last = format!("-{rest}");
@@ -254,5 +264,54 @@ fn format(value: &str) -> Option<Format> {
         "yaml" => Some(Format::Yaml),
         "markdown" => Some(Format::Markdown),
         _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn parse(line: &str) -> Args {
+        let words: Vec<String> = line.split(' ').map(str::to_owned).collect();
+        Args::parse(&words).unwrap()
+    }
+
+    #[test]
+    fn a_short_switch_takes_every_truth_value_without_an_equals_sign() {
+        for (values, is_on) in [
+            ("true t yes y on oN 1", true),
+            ("false f no nO n off oFF 0", false),
+        ] {
+            for value in values.split(' ') {
+                for line in ["why {}", "why {} -o json", "{} why"] {
+                    for (short, long) in [("-A", "--all-namespaces"), ("-h", "--help")] {
+                        let line = line.replace("{}", &format!("{short}{value}"));
+                        let args = parse(&line);
+                        assert_eq!(args.values(long), [value], "{line}");
+                        assert_eq!((args.is_on(long), &*args.command), (is_on, "why"), "{line}");
+                    }
+                }
+            }
+        }
+        assert_eq!(parse("why -Ano cart").names, ["cart"]);
+    }
+
+    #[test]
+    fn other_letters_after_a_switch_are_flags() {
+        for (line, flag, value) in [
+            ("why -Ao json", "--output", "json"),
+            ("why -Aojson", "--output", "json"),
+            ("why -An shop", "--namespace", "shop"),
+            ("-An shop why", "--namespace", "shop"),
+            ("why -An top", "--namespace", "top"),
+            ("why -Anops", "--namespace", "ops"),
+        ] {
+            let args = parse(line);
+            assert!(
+                args.is_on("--all-namespaces") && args.names.is_empty(),
+                "{line}"
+            );
+            assert_eq!(args.value(flag), Some(value), "{line}");
+        }
     }
 }

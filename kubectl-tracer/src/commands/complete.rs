@@ -37,7 +37,8 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The last word is the one to complete.
 pub async fn run(words: &[String]) -> Result<()> {
-    let words: Vec<String> = words.iter().flat_map(|word| args::separate(word)).collect();
+    let separate = |word: &String| args::separate(word, true);
+    let words: Vec<String> = words.iter().flat_map(separate).collect();
     let (word, mut before) = words
         .split_last()
         .map_or(("", &[][..]), |(last, before)| (last, before));

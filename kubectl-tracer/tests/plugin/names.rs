@@ -386,7 +386,9 @@ fn impossible_questions_are_refused() {
 #[test]
 fn short_flags_combine() {
     let cluster = with_nodes(2);
-    for line in ["-Ao json", "-Aojson", "-Ao=json", "-An shop", "-Atrue"] {
+    for line in [
+        "-Ao json", "-Aojson", "-Ao=json", "-An shop", "-Atrue", "-Aon",
+    ] {
         assert_eq!(cluster.verdict(line)["subject"], "the cluster", "{line}");
     }
     assert_eq!(
@@ -394,5 +396,5 @@ fn short_flags_combine() {
         "pods with app=web in all namespaces"
     );
     assert_eq!(cluster.text("why -Ah"), cluster.text("why --help"));
-    cluster.run("why -An").fails(2, "-n needs a value");
+    cluster.run("why -Ao").fails(2, "-o needs a value");
 }
