@@ -244,6 +244,15 @@ impl<'a> Evidence<'a> {
         self.addresses.owners.get(&address).copied()
     }
 
+    /// True if this node or one of its pods is known to have this address.
+    pub fn has_address(&self, address: IpAddr) -> bool {
+        let known = &self.counters.snapshot.addresses;
+        let mut all = (known.pods.iter().flatten())
+            .chain(&known.node)
+            .chain(&self.facts().host_addresses);
+        address.is_loopback() || self.owner(address).is_some() || all.any(|own| *own == address)
+    }
+
     /// The pod of any node that has this address, if an event names it.
     pub fn peer(&self, address: IpAddr) -> Option<&'a str> {
         self.addresses.peers.get(&address).copied()

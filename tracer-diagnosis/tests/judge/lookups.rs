@@ -69,7 +69,7 @@ fn late_answers_make_no_node_sick_and_excuse_no_other_drop() {
         54..60,
         [NONE, &json!({"reason": "udp_csum"})],
     );
-    assert_eq!(causes(&scene.node()), ["bad-checksum", "unknown"]);
+    assert_eq!(causes(&scene.node()), ["unknown", "bad-checksum"]);
 }
 
 #[test]

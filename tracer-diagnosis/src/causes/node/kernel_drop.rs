@@ -1,4 +1,4 @@
-//! The kernel drops the packets for a reason that says it all. The reasons are in `diagnosis/drops.rs`.
+//! The kernel drops the packets for a reason that says it all. The reasons are in `evidence/drop_reasons.rs`.
 
 use std::net::SocketAddr;
 
@@ -7,7 +7,10 @@ use tracer_model::setting::{DEVICE_RP_FILTER, RP_FILTER, Setting};
 use crate::causes::prelude::*;
 
 use crate::causes::command::settings::Wanted;
-use crate::evidence::drop_reasons::{Advice, BAD_CHECKSUM, DropCause, KERNEL_DROP, Shared, Where};
+use crate::evidence::drop_reasons::{
+    Advice, BAD_CHECKSUM, DropCause, KERNEL_DROP, Shared, Where, meaning,
+};
+use crate::thresholds::FEW;
 use crate::words::argument;
 
 pub const CAUSE: Cause = Cause {
@@ -34,13 +37,10 @@ fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanat
         let explanation = Explanation::observed(KERNEL_DROP, hop, blame, unlisted);
         return Some(explanation.of(reason.map(|reason| Object::Name(reason.name()))));
     };
-    // The receiver only finds the damage. It happens in the cards, or between them.
-    let source = symptom.packet().and_then(|packet| packet.source);
-    let is_from_afar = source.is_some_and(|from| evidence.owner(from.ip()).is_none());
-    let hop = if cause.id == BAD_CHECKSUM && is_from_afar {
-        Hop::Network
+    let (hop, blame) = if is_damaged_elsewhere(evidence, symptom) {
+        (Hop::Network, blame_of_receiver(evidence, symptom))
     } else {
-        hop
+        (hop, blame)
     };
     let explanation =
         Explanation::observed(cause.id, hop, blame, move |case| describe(case, cause));
@@ -53,6 +53,36 @@ fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanat
         Shared::Destination => explanation.of(symptom.server.map(|to| Object::Host(to.ip()))),
         Shared::Ends => explanation.of_ends(symptom),
     })
+}
+
+fn is_damage(reason: &DropReason) -> bool {
+    let cause = meaning(reason).and_then(|meaning| meaning.cause.as_ref());
+    cause.is_some_and(|cause| cause.id == BAD_CHECKSUM)
+}
+
+/// True for damaged packets of another host. This node only finds the damage, which happens in the cards or between them.
+fn is_damaged_elsewhere(evidence: &Evidence, symptom: &Symptom) -> bool {
+    let is_damaged = (symptom.dropped.as_ref()).is_some_and(|dropped| is_damage(&dropped.reason));
+    let sender = symptom.packet().and_then(Failure::host);
+    is_damaged && sender.is_some_and(|sender| !evidence.has_address(sender))
+}
+
+/// Only a comparison of nodes can blame one of them (`remote/bad_link/damaged.rs`). Every network damages a packet now and then.
+fn blame_of_receiver(evidence: &Evidence, symptom: &Symptom) -> Blame {
+    let damaged = evidence.events.iter();
+    let damaged = damaged.filter(|event| event.drop_reason.as_ref().is_some_and(is_damage));
+    let are_many = || {
+        damaged
+            .take(FEW as usize)
+            .map(|event| event.count)
+            .fold(0, u64::saturating_add)
+            >= FEW
+    };
+    if symptom.what != What::Packets || are_many() {
+        Blame::Involved
+    } else {
+        Blame::Minor
+    }
 }
 
 fn unlisted(case: &Case) -> Description {
@@ -135,15 +165,18 @@ fn describe(case: &Case, entry: &DropCause) -> Description {
     let others = plugin::other_policies(case).filter(|_| case.main().is_dropped_by_plugin());
     let (kinds, list) = others.unzip();
     commands.extend(list);
+    let policy = kinds.map(|kinds| {
+        format!(
+            "which policy it is: tracer has found no NetworkPolicy, and does not read the \
+             cluster's {kinds}"
+        )
+    });
+    let damage = is_damaged_elsewhere(evidence, case.main())
+        .then(|| "whether the sender, the network or the receiving card damages them".to_owned());
     Description {
         headline: fill(case, entry.headline),
         why,
-        unknown: kinds.map(|kinds| {
-            format!(
-                "which policy it is: tracer has found no NetworkPolicy, and does not read the \
-                 cluster's {kinds}"
-            )
-        }),
+        unknown: policy.or(damage),
         commands,
         ..Description::default()
     }

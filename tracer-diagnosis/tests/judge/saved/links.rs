@@ -151,6 +151,29 @@ fn the_sender_of_damaged_packets_is_blamed_only_if_several_nodes_drop_them() {
     );
 }
 
+/// The cards of node1 and node2 damage their packets for node3.
+#[test]
+fn a_node_that_finds_damage_is_sick_only_if_the_packets_are_its_own() {
+    use tracer_diagnosis::Health;
+    use tracer_model::question::{Scope, Subject};
+
+    let mut answers = load("inner-checksums-wrong");
+    answers.scope = Scope::from_iter([Subject::All]);
+    let verdict = answers.verdict().unwrap();
+    assert_eq!(verdict.health, Health::FailsElsewhere);
+    assert_eq!(crate::causes(&verdict), ["bad-checksum"]);
+
+    answers.observations.retain(|node| node.name == "node3");
+    assert_eq!(answers.verdict().unwrap().health, Health::FailsElsewhere);
+    let mut stray = answers.clone();
+    stray.observations[0].observation.events.truncate(2);
+    assert_eq!(stray.verdict().unwrap().health, Health::Fine);
+
+    let senders = ["10.244.1.68", "10.244.2.53"].map(|address| address.parse().unwrap());
+    answers.observations[0].observation.snapshot.addresses.pods = Some(senders.into());
+    assert_eq!(answers.verdict().unwrap().health, Health::Sick);
+}
+
 #[test]
 fn the_only_node_that_the_receivers_talk_to_is_not_blamed_for_damage() {
     let mut answers = load("node-damages-packets");
