@@ -1,12 +1,13 @@
 //! All that shows where the calls of a symptom fail, before any cause is looked for.
 
-use super::{lookups::Lookups, next_hops::NextHops, route::Routes, traced};
+use super::{lookups::Lookups, next_hops::NextHops, refusing, route::Routes, traced};
 use crate::evidence::cluster::{Cluster, Node};
 use crate::evidence::trace::{self, Traces};
 use crate::symptoms::Symptom;
 
 /// The indexes of all nodes.
 pub struct Locator<'a> {
+    cluster: Option<&'a Cluster<'a>>,
     routes: Option<Routes<'a>>,
     traces: Traces<'a>,
     lookups: Lookups<'a>,
@@ -19,6 +20,7 @@ impl<'a> Locator<'a> {
         let parts =
             (nodes.iter()).flat_map(|of| trace::Part::all(of.name, of.evidence.counters.snapshot));
         Self {
+            cluster,
             routes: cluster.map(Routes::of),
             traces: parts.collect(),
             lookups: Lookups::of(nodes, cluster.map(Cluster::directory)),
@@ -34,5 +36,6 @@ impl<'a> Locator<'a> {
         traced::locate(&self.traces, node.name, node.evidence, symptom);
         self.lookups.locate(node.name, symptom);
         self.next_hops.locate(node.name, symptom);
+        refusing::locate(self.cluster, node, symptom);
     }
 }

@@ -7,6 +7,7 @@
 //! - [`links`] finds the node or the pair of nodes at which lost or delayed packets gather.
 //! - [`lookups`] follows a lookup to the server that first fails it.
 //! - [`next_hops`] checks the neighbour entries on the way.
+//! - [`refusing`] finds the host that cannot answer for such an entry, because its table is full.
 
 pub mod calls;
 pub mod client;
@@ -16,6 +17,7 @@ pub mod locator;
 pub mod lookups;
 pub mod next_hops;
 mod rate;
+pub mod refusing;
 pub mod route;
 mod tally;
 pub mod traced;

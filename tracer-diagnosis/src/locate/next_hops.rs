@@ -189,7 +189,12 @@ impl<'a> NextHops<'a> {
             self.check(*node, symptom, *placed, is_awaited)
         });
         // An entry without an answer may follow from a wrong one at the other end.
-        let rank = |of: &BadHop| (matches!(of.fault, HopFault::Unanswered), !of.is_confirmed);
+        let rank = |of: &BadHop| {
+            (
+                matches!(of.fault, HopFault::Unanswered(_)),
+                !of.is_confirmed,
+            )
+        };
         symptom.bad_hop = found.min_by_key(rank).map(Rc::new);
     }
 
@@ -356,7 +361,7 @@ impl<'a> NextHops<'a> {
                 Some(pod) if is_client(pod) => Hop::ClientPod,
                 Some(_) => Hop::ServerPod,
                 // The node has asked, so a missing answer from outside is no evidence against it.
-                None if asks_other_node && matches!(fault, HopFault::Unanswered) => Hop::Network,
+                None if asks_other_node && matches!(fault, HopFault::Unanswered(_)) => Hop::Network,
                 None if is_clients_node => Hop::ClientNode,
                 None => Hop::ServerNode,
             },
@@ -365,9 +370,13 @@ impl<'a> NextHops<'a> {
         };
         let is_refused = is_refused(symptom);
         let Some(mac) = entry.mac.as_deref() else {
+            let owner = self.owner(node, entry).map(|(node, interface)| HopOwner {
+                node: node.name,
+                interface,
+            });
             let fault = self
                 .filter((node, entry))
-                .map_or(HopFault::Unanswered, HopFault::Filtered);
+                .map_or(HopFault::Unanswered(owner), HopFault::Filtered);
             let lacks_it = |reason: &DropReason| {
                 matches!(reason, DropReason::NeighFailed | DropReason::NeighQueuefull)
             };

@@ -3,12 +3,13 @@
 use std::net::IpAddr;
 
 use tracer_model::{
+    event::Family,
     facts::{Chain, FirewallRule},
     neighbours::{Interface, NextHop},
 };
 
-use crate::evidence::Failure;
 use crate::evidence::hop::Hop;
+use crate::evidence::{Evidence, Failure};
 
 /// That entry, and what is wrong with it.
 #[derive(Clone, Debug)]
@@ -28,8 +29,8 @@ pub struct BadHop<'a> {
 /// What is wrong with an entry.
 #[derive(Clone, Debug)]
 pub enum HopFault<'a> {
-    /// It has no MAC address.
-    Unanswered,
+    /// It has no MAC address. Its owner should have answered, and may be unknown.
+    Unanswered(Option<HopOwner<'a>>),
     /// It has none, and the packets that would find one are dropped.
     Filtered(Filter<'a>),
     /// Its MAC address is not that of its owner.
@@ -65,9 +66,17 @@ pub struct Filter<'a> {
     pub address: IpAddr,
 }
 
-impl BadHop<'_> {
-    /// True if a host on the entry's own node does not answer. Both then share one neighbour table.
-    pub const fn waits_for_own_node(&self) -> bool {
-        matches!(self.fault, HopFault::Unanswered) && self.entry.owner.is_some()
-    }
+/// A host that should have answered ARP or neighbour discovery, while its table was refusing entries.
+#[derive(Clone, Copy, Debug)]
+pub struct RefusingHost<'a> {
+    /// Its node.
+    pub node: &'a str,
+    /// The evidence of that node.
+    pub evidence: &'a Evidence<'a>,
+    /// `NS/NAME`. `None` for the node itself.
+    pub pod: Option<&'a str>,
+    /// The family of the table.
+    pub family: Family,
+    /// False if the packets may have waited for another host.
+    pub is_known: bool,
 }

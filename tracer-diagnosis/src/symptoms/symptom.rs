@@ -15,7 +15,8 @@ use tracer_model::{
     snapshot::{DeadEndpoint, Episode},
 };
 
-use super::{bad_hop::BadHop, group::Group, lookups::Followed, route::Route};
+use super::bad_hop::{BadHop, RefusingHost};
+use super::{group::Group, lookups::Followed, route::Route};
 use crate::evidence::drop_reasons::Meaning;
 use crate::evidence::trace::{Loss, Traced};
 use crate::evidence::traffic::errors::Errors;
@@ -111,6 +112,8 @@ pub struct Symptom<'a> {
     pub followed: Option<Rc<Followed<'a>>>,
     /// The neighbour entry that stops its packets.
     pub bad_hop: Option<Rc<BadHop<'a>>>,
+    /// The next hop, if its full neighbour table keeps it from answering.
+    pub refusing_host: Option<Rc<RefusingHost<'a>>>,
     /// The error answers or failed handshakes that it consists of.
     pub errors: Option<Rc<Errors<'a>>>,
 }
@@ -147,6 +150,7 @@ impl<'a> Symptom<'a> {
             contrast: None,
             followed: None,
             bad_hop: None,
+            refusing_host: None,
             errors: None,
         }
     }

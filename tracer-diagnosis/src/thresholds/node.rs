@@ -14,6 +14,9 @@ pub const NEIGHBOURS_CALM_SHARE: f64 = 0.6;
 pub const NEIGHBOURS_FULL_SOON: f64 = 600.0;
 /// A table is full when it refuses. If it never held this share of its present limit, the limit has been raised since.
 pub const NEIGHBOUR_LIMIT_RAISED: f64 = 0.7;
+/// Most seconds between an entry that a host refuses and the failure of the one that asked. The kernel asks for 3 s, and the
+/// counter may be 5 s apart from the event.
+pub const REFUSAL_TO_FAILURE: f64 = 8.0;
 /// A closed socket sends at most so many packets. Rules against invalid packets drop them, which harms nobody.
 pub const CLOSING_PACKETS: usize = 10;
 /// A firewall that still rejects a client's calls sends it an error at least once in so many seconds. It may limit the rate

@@ -28,10 +28,10 @@ fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanat
     let entry = bad.entry;
     let (id, object, node) = match bad.fault {
         // A node reports no drop of a reply that waits for its entry.
-        HopFault::Unanswered if ends_at(symptom, &bad) => {
+        HopFault::Unanswered(_) if ends_at(symptom, &bad) => {
             (next_hop::ID, Object::Host(entry.address), bad.node)
         }
-        HopFault::Unanswered => return None,
+        HopFault::Unanswered(_) => return None,
         HopFault::Filtered(filter) => (
             FILTERED,
             Object::Name(filter.packet.dropped_in.as_deref().unwrap_or(filter.node)),
@@ -223,7 +223,7 @@ fn describe(case: &Case, bad: &BadHop) -> Description {
                 ..Description::default()
             }
         }
-        HopFault::Unanswered => Description {
+        HopFault::Unanswered(_) => Description {
             headline: format!(
                 "{who} {} no answer to {protocol} for {address}",
                 case.tense("gets", "got")

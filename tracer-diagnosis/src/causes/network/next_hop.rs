@@ -66,7 +66,7 @@ fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanat
 /// The entry without a MAC address, if it was read.
 fn unanswered<'a>(symptom: &Symptom<'a>) -> Option<&'a NextHop> {
     let bad = symptom.bad_hop.as_deref()?;
-    matches!(bad.fault, HopFault::Unanswered).then_some(bad.entry)
+    matches!(bad.fault, HopFault::Unanswered(_)).then_some(bad.entry)
 }
 
 fn describe(case: &Case) -> Description {

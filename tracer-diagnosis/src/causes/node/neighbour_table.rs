@@ -1,7 +1,5 @@
 //! A neighbour table is full, thrashes, fills, or was full a while ago.
 
-use std::net::SocketAddr;
-
 use tracer_model::{
     event::{Family, PressureState},
     neighbour_limits::thresholds_for,
@@ -9,8 +7,11 @@ use tracer_model::{
 };
 
 use crate::causes::command::settings::Wanted;
+use crate::causes::network::next_hop;
 use crate::causes::prelude::*;
 use crate::evidence::counters::Counters;
+use crate::locate::refusing::family_at;
+use crate::symptoms::bad_hop::RefusingHost;
 use crate::thresholds::{
     NEIGHBOUR_LIMIT_RAISED, NEIGHBOURS_CALM_SHARE, NEIGHBOURS_FULL_REMEMBERED,
     NEIGHBOURS_FULL_SOON, ratio,
@@ -41,56 +42,67 @@ fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanat
         Some(FailureKind::Recreated(family)) => {
             return Some(explanation(THRASHES, family, Blame::Table, thrashes));
         }
-        _ if symptom.is_dropped(&DropReason::NeighCreatefail)
-            || is_refused_in_trace
-            || receiver_cannot_answer(counters, symptom)
-            || gateway_cannot_answer(counters, symptom) =>
-        {
+        _ if symptom.is_dropped(&DropReason::NeighCreatefail) || is_refused_in_trace => {
             family_of(counters, symptom)
         }
-        _ => return None,
+        _ => {
+            return Some(cannot_answer(
+                evidence,
+                symptom,
+                *symptom.refusing_host.as_deref()?,
+            ));
+        }
     };
     Some(explanation(FULL, family, Blame::Table, full).with_rule(Rule::TableFull))
 }
 
-/// True if packets waited in vain for the MAC address of a pod whose new entries are refused. A host answers ARP or neighbour
-/// discovery only after it has made an entry for the one that asks.
-fn receiver_cannot_answer(counters: &Counters, symptom: &Symptom) -> bool {
-    let is_refused = |packet: &Failure| {
-        let family = family_at(packet.destination?);
-        let receiver = packet
-            .last_owner
-            .as_deref()
-            .filter(|_| packet.rare.gone_since.is_none())?;
-        counters
-            .active(Some(receiver), FailureKind::TableFull(family))
-            .map(drop)
-    };
-    symptom.is_dropped(&DropReason::NeighFailed) && symptom.packet().and_then(is_refused).is_some()
-}
-
-/// True if a client waited in vain for its gateway while the table refused its entries. A gateway on this node needs an entry in
-/// the same table to answer. If no entry was read, any known peer counts, although its next hop may be on another machine.
-fn gateway_cannot_answer(counters: &Counters, symptom: &Symptom) -> bool {
-    let Some((pod, server)) = symptom.pod.zip(symptom.server) else {
-        return false;
-    };
-    let waits = match &symptom.bad_hop {
-        Some(bad) => bad.entry.pod.as_deref() == Some(pod) && bad.waits_for_own_node(),
-        None => {
-            symptom.is_dropped(&DropReason::NeighFailed)
-                && symptom
-                    .packet()
-                    .is_some_and(|of| of.dropped_in.as_deref() == Some(pod))
-                && symptom
-                    .peer()
-                    .is_some_and(|peer| peer.is_in_cluster() && !peer.is_gone)
+/// The next hop does not answer ARP or neighbour discovery, because it cannot make an entry for the one that asks.
+fn cannot_answer<'a>(
+    evidence: &Evidence,
+    symptom: &Symptom,
+    host: RefusingHost<'a>,
+) -> Explanation<'a> {
+    let of_table = explanation(FULL, host.family, Blame::Table, full);
+    let cause = if std::ptr::eq(host.evidence.counters.snapshot, evidence.counters.snapshot) {
+        of_table.with_rule(Rule::TableFull)
+    } else {
+        let general = of_table.describe.clone();
+        let describe = move |case: &Case| {
+            let mut description = general(&Case {
+                evidence: host.evidence,
+                pod: None,
+                is_elsewhere: true,
+                ..*case
+            });
+            let protocol = match host.family {
+                Family::Ipv4 => "ARP",
+                Family::Ipv6 => "neighbour discovery",
+            };
+            let pod = host.pod.map(|pod| format!("{pod} on ")).unwrap_or_default();
+            description.why = format!(
+                "{pod}node {} {} answer {protocol} without a new entry; {}",
+                host.node,
+                case.tense("cannot", "could not"),
+                description.why
+            );
+            description
+        };
+        // On the server's node, the replies wait for the client's node.
+        let hop = if symptom.is_client_here(evidence) {
+            Hop::ServerNode
+        } else {
+            Hop::ClientNode
+        };
+        Explanation {
+            hop: Some(hop),
+            blame: Blame::Elsewhere,
+            ..of_table.described(describe).seen_on(host.node)
         }
     };
-    waits
-        && counters
-            .active(Some(pod), FailureKind::TableFull(family_at(server)))
-            .is_some()
+    cause
+        .inferred_if(!host.is_known)
+        .misdirecting()
+        .builds_on(&[next_hop::ID])
 }
 
 /// Tables that fill, and those that were full.
@@ -148,14 +160,6 @@ fn explanation<'a>(
     Explanation::observed(id, Hop::ClientNode, blame, describe).of([Object::Name(family.name())])
 }
 
-fn family_at(address: SocketAddr) -> Family {
-    if address.ip().to_canonical().is_ipv4() {
-        Family::Ipv4
-    } else {
-        Family::Ipv6
-    }
-}
-
 /// The table that refused the packets of these calls.
 fn family_of(counters: &Counters, symptom: &Symptom) -> Family {
     // A lookup ends later than the refusal that made it fail, which may have left the window by then. An agent that was
@@ -166,7 +170,7 @@ fn family_of(counters: &Counters, symptom: &Symptom) -> Family {
         let (recent, last) = episode.map_or((0, ""), |e| (e.recent_failed, &e.last));
         (recent, last, all.map_or(0, |figures| figures.table_full))
     };
-    let called = symptom.server.map(family_at);
+    let called = symptom.server.map(|server| family_at(server.ip()));
     // A tunnel may use the other family.
     match called.filter(|family| refusals(*family).0 > 0) {
         Some(family) => family,

@@ -143,7 +143,6 @@ fn of_other_ends<'a>(
         let candidates = [
             end.filter(|of| of.is_broken()).map(tunnel::explain),
             throttled::explain(cluster, flow),
-            witnessed::unanswered_arp(cluster, flow, witnesses),
             sighting.and_then(|of| witnessed::explain(flow, of)),
             at_server::explain(cluster, flow),
             at_server::rule(cluster, flow),

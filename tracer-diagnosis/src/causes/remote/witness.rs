@@ -133,7 +133,7 @@ impl<'a> Witnesses<'a> {
     }
 
     /// The full tables of the server's node.
-    pub fn full_tables(&'a self, calls: &Calls<'a>) -> impl Iterator<Item = Sighting<'a>> {
+    fn full_tables(&'a self, calls: &Calls<'a>) -> impl Iterator<Item = Sighting<'a>> {
         let places = calls.server_node.and_then(|node| self.tables.get(node));
         let tables = places.into_iter().flatten().map(|place| &self.all[*place]);
         tables

@@ -4,12 +4,9 @@ use std::rc::Rc;
 
 use super::Flow;
 use crate::causes::explanation::Certainty;
-use crate::causes::network::next_hop;
-use crate::causes::node::neighbour_table;
 use crate::causes::prelude::*;
-use crate::causes::remote::witness::{Fit, Sighting, Witnesses};
+use crate::causes::remote::witness::{Fit, Sighting};
 use crate::causes::server_pod::port_closed::{self, closed::TARGET_PORT};
-use crate::evidence::cluster::Cluster;
 
 pub(super) fn explain<'a>(flow: &Flow<'a>, sighting: Sighting<'a>) -> Option<Explanation<'a>> {
     let Sighting { witness, fit, .. } = sighting;
@@ -72,24 +69,6 @@ pub(super) fn explain<'a>(flow: &Flow<'a>, sighting: Sighting<'a>) -> Option<Exp
         ..theirs.described(describe)
     };
     Some(explanation.inferred_if(fit == Fit::Node && !is_traced))
-}
-
-/// The server's node, or a pod there, does not answer ARP or neighbour discovery, and that node has a full neighbour table. A host needs an
-/// entry for the one that asks.
-pub(super) fn unanswered_arp<'a>(
-    cluster: &Cluster,
-    flow: &Flow<'a>,
-    witnesses: &'a Witnesses<'a>,
-) -> Option<Explanation<'a>> {
-    let bad = (flow.seen.symptom.bad_hop.as_ref()).filter(|_| cluster.is_simultaneous)?;
-    let table = witnesses
-        .full_tables(&flow.calls)
-        .find(|of| of.witness.fault.cause().id == neighbour_table::FULL)?;
-    let is_there = bad.node == table.witness.node.name && bad.waits_for_own_node();
-    if bad.hop != Hop::Network && !is_there {
-        return None;
-    }
-    Some(explain(flow, table)?.builds_on(&[next_hop::ID]))
 }
 
 /// Only the server's node knows its listeners, and only the client's node the Service that has chosen the port. So the causes of a

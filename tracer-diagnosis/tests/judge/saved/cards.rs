@@ -1,8 +1,15 @@
 //! Cells of the grid of cards, and their lookalikes.
 
+use std::time::Duration;
+
+use tracer_diagnosis::causes::explanation::Certainty;
+use tracer_diagnosis::words::{parse_time, rfc3339};
+use tracer_diagnosis::{Answer, Answers};
+use tracer_model::question::{Scope, Subject};
+
 use super::traffic::load;
 
-fn causes(answers: &tracer_diagnosis::Answers) -> Vec<&'static str> {
+fn causes(answers: &Answers) -> Vec<&'static str> {
     let findings = answers.verdict().unwrap().findings;
     findings.iter().map(|finding| finding.cause).collect()
 }
@@ -16,6 +23,77 @@ fn a_full_table_explains_a_silent_gateway_but_no_unknown_host() {
             event.peer = None;
         }
     }
+    assert!(causes(&answers).contains(&"next-hop-unreachable"));
+}
+
+fn node<'a>(answers: &'a mut Answers, name: &str) -> &'a mut Answer {
+    let mut nodes = answers.observations.iter_mut();
+    nodes.find(|node| node.name == name).unwrap()
+}
+
+/// node1 gets no answer to ARP from node2, whose table is full. Only the traces have read the entries.
+fn unanswered_arp(has_entries: bool) -> Answers {
+    let mut answers = load("cards/node-with-full-table-ignores-arp");
+    for node in answers.observations.iter_mut().filter(|_| !has_entries) {
+        node.observation.snapshot.node_facts.traces.clear();
+    }
+    answers
+}
+
+#[test]
+fn a_full_table_is_observed_only_if_the_entry_shows_who_should_answer() {
+    for (has_entries, certainty) in [(true, Certainty::Observed), (false, Certainty::Inferred)] {
+        let findings = unanswered_arp(has_entries).verdict().unwrap().findings;
+        let [finding] = &findings[..] else {
+            panic!("{findings:?}");
+        };
+        assert_eq!(
+            (
+                finding.cause,
+                finding.certainty,
+                finding.cause_node.as_deref()
+            ),
+            ("neighbour-table-full", certainty, Some("node2"))
+        );
+    }
+}
+
+#[test]
+fn a_full_table_of_another_node_does_not_explain_a_dead_host() {
+    let mut answers = unanswered_arp(false);
+    let other = node(&mut answers, "node2");
+    other.name = "node3".into();
+    other.addresses.clear();
+    other.observation.snapshot.node = "node3".into();
+    other.observation.snapshot.addresses = tracer_model::snapshot::Addresses::default();
+    other.observation.snapshot.node_facts = tracer_model::facts::NodeFacts::default();
+    let found = causes(&answers);
+    assert!(found.contains(&"next-hop-unreachable"), "{found:?}");
+    assert!(!found.contains(&"neighbour-table-full"), "{found:?}");
+}
+
+#[test]
+fn a_table_that_was_full_earlier_does_not_explain_a_dead_host() {
+    for has_entries in [true, false] {
+        let mut answers = unanswered_arp(has_entries);
+        let snapshot = &mut node(&mut answers, "node2").observation.snapshot;
+        let earlier = rfc3339(parse_time(&snapshot.time).unwrap() - Duration::from_secs(30));
+        for episode in &mut snapshot.total.episodes {
+            episode.last = (&*earlier).into();
+        }
+        let found = causes(&answers);
+        assert!(found.contains(&"next-hop-unreachable"), "{found:?}");
+    }
+}
+
+/// An earlier client's lookups have only their count left. At that time, node1's tunnel packets waited for node2.
+#[test]
+fn calls_without_events_wait_for_the_same_host_as_the_packets_of_their_time() {
+    let mut answers = load("cards/gateway-with-full-table-ignores-arp");
+    answers.scope = Scope::from_iter([Subject::All]);
+    assert!(!causes(&answers).contains(&"next-hop-unreachable"));
+    // node1's own table is full too, but it is not the one that should have answered.
+    answers.observations.retain(|node| node.name == "node1");
     assert!(causes(&answers).contains(&"next-hop-unreachable"));
 }
 
