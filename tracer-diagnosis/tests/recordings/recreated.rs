@@ -2,9 +2,11 @@
 
 use std::time::{Duration, SystemTime};
 
-use tracer_diagnosis::{Answers, words::rfc3339};
+use tracer_diagnosis::Answers;
+use tracer_diagnosis::words::{parse_time, rfc3339};
 use tracer_model::change::{Action, Change, Object};
 use tracer_model::directory::{Directory, PodState};
+use tracer_model::question::{Scope, Subject};
 
 use crate::cases::CASES;
 
@@ -89,4 +91,42 @@ fn new_pods_move_the_start_unless_a_rollout_has_made_them() {
         });
         assert_eq!(has_moved, !is_rollout);
     }
+}
+
+/// The start of the loss in a question about all pods, and the creation of the oldest pod that it hits.
+fn start_of_loss(answers: &Answers) -> (SystemTime, SystemTime) {
+    let mut findings = answers.verdict().unwrap().findings.into_iter();
+    let loss = findings
+        .find(|of| of.cause == "lost-between-nodes")
+        .unwrap();
+    let nodes = answers.observations.iter();
+    let lives = nodes.flat_map(|node| &node.observation.snapshot.node_facts.lifecycle.pods);
+    let hit = lives.filter(|life| loss.pods.contains(&life.pod));
+    let created = hit.filter_map(|life| parse_time(&life.created)).min();
+    (loss.since.unwrap(), created.unwrap())
+}
+
+/// The same link had failed the calls of other pods minutes before, so the history has an older start.
+#[test]
+fn a_fault_is_no_older_than_its_pods_unless_they_replace_others() {
+    let mut cases = CASES.iter();
+    let (_, answers) = cases
+        .find(|(name, _)| name.starts_with("pair-loses-few-lookups"))
+        .unwrap();
+    let mut answers = answers.clone();
+    answers.scope = Scope::from_iter([Subject::All]);
+    let (since, created) = start_of_loss(&answers);
+    assert!(since >= created, "{since:?} {created:?}");
+
+    let object = Object::Workload {
+        workload_kind: "Deployment".into(),
+        workload: "links-11/client".into(),
+    };
+    let findings = answers.verdict().unwrap().findings;
+    answers.directory.changes.push(Change {
+        pods: findings.into_iter().flat_map(|of| of.pods).collect(),
+        ..Change::new(rfc3339(created), object, Action::Changed)
+    });
+    let (since, created) = start_of_loss(&answers);
+    assert!(since < created, "{since:?} {created:?}");
 }

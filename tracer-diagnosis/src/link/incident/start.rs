@@ -1,23 +1,24 @@
 //! A fault is no older than the object that has it. Counters and the history know objects by name and address, so their start may
 //! be that of a deleted one.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::SystemTime;
 
 use tracer_model::change::{Action, Object as Changed};
 use tracer_model::directory::Directory;
+use tracer_model::owner::workload_by_name;
 use tracer_model::question::Scope;
 
 use super::Incident;
 use crate::causes::diagnoses::Seen;
 use crate::causes::explanation::{Blame, Object};
-use crate::evidence::hop::Hop;
+use crate::evidence::{Evidence, hop::Hop};
 use crate::symptoms::Symptom;
 use crate::thresholds::AGENT_NOTICES;
 use crate::words::{parse_time, seconds_between};
 
 impl Incident<'_> {
-    /// When its policy, Service or workload, or the pod that is asked for, was created, if that was after `start`.
+    /// When its policy, Service or workload, or the pods that fail, were created, if that was after `start`.
     pub fn recreated(
         &self,
         directory: &Directory,
@@ -37,6 +38,7 @@ impl Incident<'_> {
             .flatten();
         // `None` is the least: one symptom without a new object keeps the start.
         let created = seen.map(|of| created(directory, of, servers)).min()?;
+        let created = created.max(self.oldest_pod_created(directory, start));
         let created = created.filter(|at| seconds_between(start, *at) > AGENT_NOTICES);
         created.max(self.asked_pod_created(scope).filter(|at| start < *at))
     }
@@ -46,6 +48,34 @@ impl Incident<'_> {
         let pod = scope.only_pod().filter(|_| scope.is_one_pod())?;
         let (node, _) = self.seen().find(|(_, of)| of.symptom.pod == Some(pod))?;
         node.evidence.lives.created(pod)
+    }
+
+    /// The creation of the oldest pod that fails, if all are younger than `start`. The history joins the failures of new pods to a
+    /// finding of earlier ones, even after a pause of minutes. Only a pod that replaces another continues its failures.
+    fn oldest_pod_created(&self, directory: &Directory, start: SystemTime) -> Option<SystemTime> {
+        let mut pods = BTreeMap::new();
+        for part in self.counted() {
+            let evidence = part.node.evidence;
+            for symptom in part.fault.symptoms() {
+                let pod = symptom.pod.filter(|_| !symptom.is_pod_replaced)?;
+                let created = evidence.lives.created(pod).filter(|at| start < *at)?;
+                pods.insert(pod, (created, evidence));
+            }
+        }
+        let is_successor = |pod: &str, evidence: &Evidence| {
+            let workload = workload_by_name(pod);
+            let mut lives = evidence.facts().lifecycle.pods.iter();
+            is_of_rollout(directory, pod)
+                || workload.is_some()
+                    && lives.any(|life| {
+                        life.deleted.is_some()
+                            && life.pod != pod
+                            && workload_by_name(&life.pod) == workload
+                    })
+        };
+        let all = pods.into_iter();
+        all.map(|(pod, (created, evidence))| (!is_successor(pod, evidence)).then_some(created))
+            .min()?
     }
 
     /// The first failure from this time on. `None` if its event may be missing.
@@ -108,9 +138,6 @@ fn server<'a>(symptom: &Symptom<'a>) -> Option<&'a str> {
 /// The creation of the oldest known pod of this one's workload. `None` after a rollout, which continues the same workload.
 fn workload(directory: &Directory, pod: &str) -> Option<SystemTime> {
     let own = directory.pod(pod)?;
-    let mut changes = directory.changes.iter();
-    let is_rollout = changes
-        .any(|of| matches!(of.object, Changed::Workload { .. }) && of.pods.contains(&own.pod));
     let pods = directory.pods.iter();
     let replicas = pods.filter(|of| {
         of.pod == pod
@@ -119,5 +146,12 @@ fn workload(directory: &Directory, pod: &str) -> Option<SystemTime> {
     replicas
         .filter_map(|of| parse_time(&of.created))
         .min()
-        .filter(|_| !is_rollout)
+        .filter(|_| !is_of_rollout(directory, pod))
+}
+
+fn is_of_rollout(directory: &Directory, pod: &str) -> bool {
+    directory.changes.iter().any(|change| {
+        matches!(change.object, Changed::Workload { .. })
+            && change.pods.iter().any(|new| new == pod)
+    })
 }
