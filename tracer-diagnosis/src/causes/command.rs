@@ -36,6 +36,17 @@ pub enum Shell {
     Workstation,
 }
 
+/// What a command of kubectl is about, as far as that decides whether it is useful.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Target {
+    /// It needs the pod `NS/NAME` to exist.
+    Pod(String),
+    /// It asks for the verdict on the pod `NS/NAME`.
+    VerdictOnPod(String),
+    /// It asks for the verdict on this node.
+    VerdictOnNode(String),
+}
+
 /// A command to paste into a shell.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Command {
@@ -56,6 +67,9 @@ pub struct Command {
     /// What to look for, or to do next.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub note: Option<String>,
+    /// The pod or the node that it is about.
+    #[serde(skip)]
+    pub target: Option<Target>,
 }
 
 impl Command {
@@ -67,6 +81,7 @@ impl Command {
             line: line.into(),
             undo: None,
             note: None,
+            target: None,
         }
     }
 
@@ -110,6 +125,39 @@ impl Command {
         )))
     }
 
+    /// The same for a pod.
+    pub fn of_pod(verb: &str, pod: &str, rest: &str) -> Option<Self> {
+        Some(Self::of_object(verb, pod, rest)?.about(Target::Pod(pod.to_owned())))
+    }
+
+    /// Asks the plugin for the verdict on a pod.
+    pub fn why_pod(pod: &str) -> Self {
+        Self::kubectl(&format!("tracer why {}", argument(pod)))
+            .about(Target::VerdictOnPod(pod.to_owned()))
+    }
+
+    /// Asks the plugin for the verdict on a node.
+    pub fn why_node(node: &str) -> Self {
+        Self::kubectl(&format!("tracer why --node {}", argument(node)))
+            .about(Target::VerdictOnNode(node.to_owned()))
+    }
+
+    /// Asks for the verdict on this node: through the plugin in a cluster.
+    pub fn why_here(evidence: &Evidence) -> Self {
+        if evidence.counters.is_in_cluster() {
+            Self::why_node(&evidence.counters.snapshot.node)
+        } else {
+            Self::tracer(evidence, "why")
+        }
+    }
+
+    fn about(self, target: Target) -> Self {
+        Self {
+            target: Some(target),
+            ..self
+        }
+    }
+
     /// A command of tracer that asks this node's agent: through the plugin in a cluster.
     pub fn tracer(evidence: &Evidence, arguments: &str) -> Self {
         if evidence.counters.is_in_cluster() {
@@ -122,13 +170,14 @@ impl Command {
 
     /// Prints the events of one kind, of a pod or of all.
     pub fn events(evidence: &Evidence, kind: &str, pod: Option<&str>) -> Self {
+        let is_in_cluster = evidence.counters.is_in_cluster();
         // The plugin takes `--pod` for a pod of the cluster.
-        let pod =
-            pod.filter(|pod| OwnerRef::of(pod).is_pod() || !evidence.counters.is_in_cluster());
-        let pod = pod.map_or_else(String::new, |pod| format!(" --pod {}", argument(pod)));
-        Self::tracer(
-            evidence,
-            &format!("events --since 5m --for 1s --kind {kind}{pod}"),
-        )
+        let pod = pod.filter(|pod| OwnerRef::of(pod).is_pod() || !is_in_cluster);
+        let flag = pod.map_or_else(String::new, |pod| format!(" --pod {}", argument(pod)));
+        let arguments = format!("events --since 5m --for 1s --kind {kind}{flag}");
+        Self {
+            target: (pod.filter(|_| is_in_cluster)).map(|pod| Target::Pod(pod.to_owned())),
+            ..Self::tracer(evidence, &arguments)
+        }
     }
 }

@@ -9,7 +9,7 @@ use super::network::{card_losses, large_packets::ping, next_node::way};
 use crate::causes::explanation::UNKNOWN;
 use crate::evidence::trace::End;
 use crate::symptoms::Group;
-use crate::words::{argument, counted};
+use crate::words::counted;
 
 /// How the other end reacts. Symptoms with different reactions are different faults.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -382,14 +382,14 @@ fn advice(case: &Case, is_here: bool) -> Vec<Command> {
     let ignored = main.loss().filter(|loss| loss.place.end == End::Unanswered);
     let traced = ignored.and_then(|loss| loss.place.last().at.pod.as_deref());
     if let Some(pod) = main.server_pod.or(own) {
-        commands.extend(Command::of_object("logs", pod, " --tail=50"));
+        commands.extend(Command::of_pod("logs", pod, " --tail=50"));
         let is_tcp = main.lookup_cause().is_none() && main.rule != Rule::ServerDoesNotAnswer;
         commands.extend(
             Command::check(if is_tcp { "ss -tanp" } else { "ss -uanp" })
                 .inside(evidence, Some(pod)),
         );
     } else if let Some(pod) = traced {
-        commands.extend(Command::of_object("logs", pod, " --tail=50"));
+        commands.extend(Command::of_pod("logs", pod, " --tail=50"));
     } else if let Some(node) = only_node(case).filter(|_| !is_here) {
         let pod = peer.and_then(|peer| peer.pod.as_deref());
         let is_only = |pod: &&str| {
@@ -398,8 +398,8 @@ fn advice(case: &Case, is_here: bool) -> Vec<Command> {
                 .all(|of| of.peer().and_then(|of| of.pod.as_deref()) == Some(pod))
         };
         commands.push(match pod.filter(is_only) {
-            Some(pod) => Command::kubectl(&format!("tracer why {}", argument(pod))),
-            None => Command::kubectl(&format!("tracer why --node {}", argument(node))),
+            Some(pod) => Command::why_pod(pod),
+            None => Command::why_node(node),
         });
     } else if let Some(service) = peer.and_then(|peer| peer.service.as_deref()) {
         commands.extend(Command::of_object("describe service", service, ""));

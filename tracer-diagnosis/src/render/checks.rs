@@ -1,6 +1,6 @@
 //! Leaves out the commands that would add nothing to a verdict, or would fail.
 
-use crate::causes::command::Command;
+use crate::causes::command::{Command, Target};
 use crate::causes::explanation::Case;
 use crate::evidence::cluster::Cluster;
 use crate::verdict::finding::Finding;
@@ -22,29 +22,20 @@ pub(super) fn keep_useful(finding: &mut Finding, case: &Case, cluster: &Cluster)
 
 /// True if it asks a node whose evidence is in this verdict already, or names a deleted pod.
 fn is_useless(command: &Command, case: &Case, cluster: &Cluster) -> bool {
-    let line = command.line.to_string();
-    let Some(arguments) = line.strip_prefix("kubectl ") else {
-        return false;
-    };
-    let words: Vec<&str> = arguments.split(' ').collect();
-    match words[..] {
-        ["tracer", "why", "--node", node] => {
+    match &command.target {
+        None => false,
+        Some(Target::Pod(pod)) => is_deleted(pod, case, cluster),
+        Some(Target::VerdictOnNode(node)) => {
             cluster.has_answered(node) && cluster.connections.scope.has_node(node)
         }
-        ["tracer", "why", pod] => {
+        Some(Target::VerdictOnPod(pod)) => {
             let mut peers = case.symptoms.iter().filter_map(|symptom| symptom.peer());
-            let peer = peers.find(|peer| peer.pod.as_deref() == Some(pod));
+            let peer = peers.find(|peer| peer.pod.as_ref() == Some(pod));
             let node = peer
                 .and_then(|peer| peer.node.as_deref())
                 .or(cluster.connections.node_of(pod));
             node.is_some_and(|node| cluster.has_answered(node)) || is_deleted(pod, case, cluster)
         }
-        ["tracer", "events", .., "--pod", pod, "--node", _] => is_deleted(pod, case, cluster),
-        ["logs" | "debug", "-n", namespace, name, ..]
-        | ["describe" | "get", "pod", "-n", namespace, name, ..] => {
-            is_deleted(&format!("{namespace}/{name}"), case, cluster)
-        }
-        _ => false,
     }
 }
 

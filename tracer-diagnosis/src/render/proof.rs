@@ -232,7 +232,6 @@ fn exit(connections: &Connections, exit: &Exit, counters: &Counters) -> String {
 fn log(exit: &Exit) -> Option<String> {
     let previous = if exit.runs { " --previous" } else { "" };
     let flags = format!(" -c {}{previous} --tail=50", argument(&exit.container));
-    let command =
-        Command::of_object("logs", &exit.pod, &flags).filter(|_| !exit.has_completed())?;
+    let command = Command::of_pod("logs", &exit.pod, &flags).filter(|_| !exit.has_completed())?;
     Some(printable(&command.line.to_string()).into_owned())
 }

@@ -102,7 +102,7 @@ fn down<'a>(pod: &'a str, proxy: SocketAddr, packet: &'a Failure, hop: Hop) -> E
         } else {
             ("incoming calls", "they do not reach the application")
         };
-        let containers = Command::of_object("describe pod", pod, "")
+        let containers = Command::of_pod("describe pod", pod, "")
             .map(|of| of.note("see whether the proxy's container is ready"));
         let ending = ending(case, packet).unwrap_or_default();
         let sockets = Command::check("ss -ltunp").inside(case.evidence, Some(pod));
@@ -143,7 +143,7 @@ fn accepted<'a>(_: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanation<'a
     };
     let describe = move |case: &Case| {
         let servers = case.servers();
-        let log = Command::of_object("logs", pod, " --all-containers --tail=50");
+        let log = Command::of_pod("logs", pod, " --all-containers --tail=50");
         Description {
             headline: if is_reset {
                 format!(

@@ -30,7 +30,7 @@ impl Command {
         }
         let node = argument(&format!("node/{node}"));
         self.wrapped(Shell::Workstation, |line| {
-let words = line.in_debug_pod().as_arguments();
+            let words = line.in_debug_pod().as_arguments();
             // Pod Security admits privileged pods in kube-system, also where it does so nowhere else.
             format!(
                 "kubectl debug {node} -n kube-system -it --profile=sysadmin --image={TOOLS_IMAGE} -- {words}"
@@ -41,13 +41,17 @@ let words = line.in_debug_pod().as_arguments();
     /// The command in a container that is added to a pod, and shares its network and its `/etc/resolv.conf`. `None` if it
     /// needs something of the node.
     pub fn in_debug_container(self, pod: &str) -> Option<Self> {
-        let debug = Self::of_object("debug", pod, "")?.line;
+        let Self {
+            line: debug,
+            target,
+            ..
+        } = Self::of_pod("debug", pod, "")?;
         let profile = match self.line.needs {
             Needs::Nothing => "baseline",
             Needs::NetAdmin => "netadmin",
             Needs::NodeRoot | Needs::NodeFiles(_) => return None,
         };
-        Some(self.wrapped(Shell::Workstation, |line| {
+        Some(Self { target, ..self }.wrapped(Shell::Workstation, |line| {
             let words = line.as_arguments();
             format!("{debug} -it --profile={profile} --image={TOOLS_IMAGE} -- {words}")
         }))

@@ -241,8 +241,8 @@ fn describe(case: &Case, cluster: &Cluster, kill: Kill, others: &[&str]) -> Desc
     let previous = if exit.runs { " --previous" } else { "" };
     let log = format!(" -c {}{previous} --tail=50", argument(&container.container));
     let commands = [
-        Command::of_object("describe pod", &pod.pod, ""),
-        Command::of_object("logs", &pod.pod, &log),
+        Command::of_pod("describe pod", &pod.pod, ""),
+        Command::of_pod("logs", &pod.pod, &log),
     ];
     Description {
         headline,

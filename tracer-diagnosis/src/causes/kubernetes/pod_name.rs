@@ -26,7 +26,7 @@ pub(super) fn explain<'a>(
             case.advice(": let it register its IP address, or call a Service. A StatefulSet's pods have the names POD.SERVICE"),
             is = case.tense("is", "was")
         ),
-        commands: Vec::from_iter(Command::of_object("get pod", pod, " -o wide")),
+        commands: Vec::from_iter(Command::of_pod("get pod", pod, " -o wide")),
         figures: figures([("name", json!(name)), ("named_pod", json!(pod))]),
         ..Description::default()
     }

@@ -60,7 +60,7 @@ fn state<'a>(cluster: &Cluster<'a>, outlier: Outlier<'a>) -> Option<BadState<'a>
         ),
         unknown: Some("whether the clients' deadlines are shorter than these waits, and whether the other pods are standbys".into()),
         commands: Vec::from_iter(
-            Command::of_object("describe pod", pod, "")
+            Command::of_pod("describe pod", pod, "")
                 .map(|of| of.note("raise its CPU limit, or let the clients spread their requests")),
         ),
         figures: figures([("service", json!(service))]),

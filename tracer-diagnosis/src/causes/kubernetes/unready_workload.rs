@@ -36,7 +36,7 @@ pub fn state<'a>(cluster: &Cluster<'a>) -> Option<BadState<'a>> {
             "it has {}, and a Service sends no calls to a pod that is not ready",
             counted(number, "pod", "pods")
         ),
-        commands: Vec::from_iter(Command::of_object("describe pod", first, "")),
+        commands: Vec::from_iter(Command::of_pod("describe pod", first, "")),
         ..Description::default()
     };
     let symptom = Symptom::of_object(

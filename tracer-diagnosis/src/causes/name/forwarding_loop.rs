@@ -38,7 +38,7 @@ fn describe(case: &Case, pod: &str, address: SocketAddr) -> Description {
     } else {
         "Give it an upstream server outside the cluster, in its own settings or in the node's resolv.conf"
     };
-    let log = Command::of_object("logs", pod, " --tail=20");
+    let log = Command::of_pod("logs", pod, " --tail=20");
     Description {
         headline: format!(
             "DNS server {pod} {} queries to itself",

@@ -71,7 +71,7 @@ fn describe(case: &Case) -> Description {
     let pod = own
         .or(main.server_pod)
         .or(main.peer().and_then(|peer| peer.pod.as_deref()));
-    let log = pod.and_then(|pod| Command::of_object("logs", pod, " --tail=50"));
+    let log = pod.and_then(|pod| Command::of_pod("logs", pod, " --tail=50"));
     let server = match own {
         Some(pod) => format!("DNS server {pod}"),
         None if case.symptoms.iter().all(|symptom| symptom.called.is_none()) => {

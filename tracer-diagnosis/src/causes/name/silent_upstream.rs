@@ -94,7 +94,7 @@ fn describe(case: &Case, forwarder: Forwarder) -> Description {
         ));
         description
             .commands
-            .extend(case.pod.map(|_| Command::tracer(case.evidence, "why")));
+            .extend(case.pod.map(|_| Command::why_here(case.evidence)));
     }
     card_losses::add(case, episode.recent_failed, description)
 }

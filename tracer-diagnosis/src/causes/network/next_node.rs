@@ -121,8 +121,7 @@ fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanat
                 case.tense("are", "were")
             ),
         };
-        let ask =
-            name.map(|name| Command::kubectl(&format!("tracer why --node {}", argument(name))));
+        let ask = name.map(Command::why_node);
         Description {
             headline: format!(
                 "several addresses behind {} {} not answer",

@@ -8,7 +8,7 @@ use super::firewall::{self, rules};
 use crate::causes::prelude::*;
 use crate::causes::proposals::{Known, Proposals};
 use crate::thresholds::SEARCHED_EVENTS;
-use crate::words::{argument, list};
+use crate::words::list;
 use tracer_model::owner::OwnerRef;
 
 const ID: &str = "network-policy";
@@ -149,8 +149,7 @@ fn describe(case: &Case, known: &[String]) -> Description {
     } else {
         why = format!("{why}. No drop was seen on {}", case.here());
         let server = main.peer().and_then(|peer| peer.pod.as_deref());
-        commands
-            .extend(server.map(|pod| Command::kubectl(&format!("tracer why {}", argument(pod)))));
+        commands.extend(server.map(Command::why_pod));
         (
             "would deny",
             format!("whether the network plugin enforces policies, and whether {others}"),

@@ -142,7 +142,7 @@ fn client(case: &Case, old: &OldAddress) -> Description {
     } else {
         "find out where it gets this address"
     };
-    let logs = (case.main().pod).and_then(|pod| Command::of_object("logs", pod, " --tail=50"));
+    let logs = (case.main().pod).and_then(|pod| Command::of_pod("logs", pod, " --tail=50"));
     let logs = logs.filter(|_| old.home.is_some());
     Description {
         headline: match old.owner {

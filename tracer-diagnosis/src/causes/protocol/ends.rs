@@ -128,7 +128,7 @@ impl<'a> Ends<'a> {
         }
         let log = pods
             .into_iter()
-            .find_map(|pod| Command::of_object("logs", pod?, " --all-containers --tail=50"));
+            .find_map(|pod| Command::of_pod("logs", pod?, " --all-containers --tail=50"));
         let events = Command::events(case.evidence, "protocol_error", case.only_pod());
         let events = if case.main().events.is_empty() {
             events

@@ -104,7 +104,7 @@ pub(super) fn explain<'a>(cluster: &Cluster<'a>, flow: &Flow<'a>) -> Option<Expl
     let describe = move |case: &Case| {
         let mut description = general(case);
         if hop.is_some() {
-            description.commands = Vec::from_iter(Command::of_object("logs", pod, " --tail=50"));
+            description.commands = Vec::from_iter(Command::of_pod("logs", pod, " --tail=50"));
         } else {
             description.headline = format!(
                 "answers of {pod} {} not reach the client",
@@ -146,7 +146,7 @@ fn reset<'a>(
         } else {
             (pod.to_owned(), "why: read its log")
         };
-        let log = Command::of_object("logs", pod, " --all-containers --tail=50");
+        let log = Command::of_pod("logs", pod, " --all-containers --tail=50");
         Description {
             headline: format!(
                 "{who} {} established connections",

@@ -96,7 +96,7 @@ pub fn describe(case: &Case, closer: Option<&str>) -> Description {
         when = format!(", {words}");
     }
     let log =
-        server(main).and_then(|pod| Command::of_object("logs", pod, " --all-containers --tail=50"));
+        server(main).and_then(|pod| Command::of_pod("logs", pod, " --all-containers --tail=50"));
     Description {
         headline: format!(
             "{} {} connections {}",

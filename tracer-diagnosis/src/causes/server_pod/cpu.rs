@@ -89,8 +89,8 @@ fn describe(case: &Case, wait: &CpuWait, is_throttled: bool) -> Description {
         ""
     };
     let (headline, command) = if is_throttled {
-        let limit = Command::of_object("describe pod", &pod, "")
-            .map(|of| of.note("its CPU limit is too low"));
+        let limit =
+            Command::of_pod("describe pod", &pod, "").map(|of| of.note("its CPU limit is too low"));
         (
             format!("a CPU limit {} {pod}", case.tense("throttles", "throttled")),
             limit,

@@ -155,7 +155,7 @@ fn describe(case: &Case, fact: &Throttling, hop: Hop, (covered, all): (u64, u64)
         ),
         unknown: None,
         commands: Vec::from_iter(
-            Command::of_object("describe pod", &fact.pod, "")
+            Command::of_pod("describe pod", &fact.pod, "")
                 .map(|of| of.note("raise or remove its CPU limit")),
         ),
         figures: figures([

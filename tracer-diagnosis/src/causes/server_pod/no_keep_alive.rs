@@ -40,7 +40,7 @@ fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanat
         let main = case.main();
         let own = main.pod.filter(|_| main.is_server_end);
         let log = server(main)
-            .and_then(|pod| Command::of_object("logs", pod, " --all-containers --tail=50"));
+            .and_then(|pod| Command::of_pod("logs", pod, " --all-containers --tail=50"));
         Description {
             headline: format!(
                 "{} {} connections after one answer, and clients {} them",

@@ -42,8 +42,7 @@ fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanat
     let describe = move |case: &Case| {
         let main = case.main();
         let basis = if is_declared { "declared" } else { "usual" };
-        let log =
-            closes::server(main).and_then(|pod| Command::of_object("logs", pod, " --tail=50"));
+        let log = closes::server(main).and_then(|pod| Command::of_pod("logs", pod, " --tail=50"));
         Description {
             headline: format!(
                 "{} {} plain requests to a TLS port of {}",

@@ -130,6 +130,6 @@ fn log(case: &Case) -> Vec<Command> {
     let log = case
         .main()
         .server_pod
-        .and_then(|pod| Command::of_object("logs", pod, " --tail=50"));
+        .and_then(|pod| Command::of_pod("logs", pod, " --tail=50"));
     log.into_iter().chain([case.events()]).collect()
 }

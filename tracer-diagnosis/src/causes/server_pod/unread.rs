@@ -29,7 +29,7 @@ fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanat
 
 fn describe(case: &Case) -> Description {
     let pod = case.main().server_pod;
-    let log = pod.and_then(|pod| Command::of_object("logs", pod, " --tail=50"));
+    let log = pod.and_then(|pod| Command::of_pod("logs", pod, " --tail=50"));
     let sockets = Command::check("ss -tanp").inside(case.evidence, pod);
     let queue = stalled(case.evidence, case.main()).and_then(|(_, queue)| queue);
     let waiting = waiting(case, queue);

@@ -179,9 +179,8 @@ fn one_replica<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Expl
             "no answer"
         };
         let ask = pod.filter(|pod| main.server_pod.is_none() && OwnerRef::of(pod).is_pod());
-        let ask =
-            ask.map(|pod| Command::kubectl(&format!("tracer why {}", crate::words::argument(pod))));
-        let log = pod.and_then(|pod| Command::of_object("logs", pod, " --tail=50"));
+        let ask = ask.map(Command::why_pod);
+        let log = pod.and_then(|pod| Command::of_pod("logs", pod, " --tail=50"));
         Description {
             headline: format!(
                 "one DNS replica {} while the others {}: {name}",

@@ -161,7 +161,7 @@ fn describe(case: &Case, service: &str, state: Option<&ServiceState>) -> Descrip
                     "it {has} {} and no ready endpoints: {pod} {reason}{killed}",
                     counted(*pods as u64, "pod", "pods")
                 ),
-                Command::of_object("describe pod", pod, ""),
+                Command::of_pod("describe pod", pod, ""),
             )
         }
         _ => (

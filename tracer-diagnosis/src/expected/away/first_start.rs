@@ -244,7 +244,7 @@ impl<'a> Wait<'a> {
             Description {
                 headline: format!("{client} {waits} for the first start of {server}"),
                 why,
-                commands: Command::of_object("describe pod", pod, "")
+                commands: Command::of_pod("describe pod", pod, "")
                     .into_iter()
                     .collect(),
                 figures: figures([("service", json!(service)), ("awaited_pod", json!(pod))]),

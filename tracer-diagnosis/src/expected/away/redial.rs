@@ -339,7 +339,7 @@ pub(super) fn explain<'a>(trial: &Trial<'a, '_>, why: String, is_over: bool) -> 
             if is_over { "redialled" } else { "redials" }
         ),
         why: why.clone(),
-        commands: Command::of_object("logs", case.main().pod.unwrap_or(pod), " --tail=20")
+        commands: Command::of_pod("logs", case.main().pod.unwrap_or(pod), " --tail=20")
             .into_iter()
             .collect(),
         ..Description::default()

@@ -305,7 +305,7 @@ pub(super) fn describe(case: &Case, id: &str, followed: &Followed) -> Descriptio
         Origin::Addresses(_) if is_wait && !followed.has(Property::is_in_question) => Some(format!("whether {name} or the path to it is at fault")),
         Origin::Addresses(_) => Some(format!("whether {name} fails these queries itself, or a server behind it does")),
     };
-    let log = server.and_then(|pod| Command::of_object("logs", pod, " --tail=50"));
+    let log = server.and_then(|pod| Command::of_pod("logs", pod, " --tail=50"));
     let description = Description {
         headline: headline(case, id, followed),
         why,

@@ -531,7 +531,7 @@ impl Words<'_> {
             Reason::NotReady | Reason::NoRecord => of_service("describe service"),
             Reason::UnknownToDns => return plugin::show_dns_log(case.evidence),
             Reason::OutsideResolver => {
-                Command::of_object("get pod", &fact.pod, " -o jsonpath='{.spec.dnsPolicy}'")
+                Command::of_pod("get pod", &fact.pod, " -o jsonpath='{.spec.dnsPolicy}'")
             }
             Reason::WrongDomain | Reason::SearchStopped => {
                 Command::check("cat /etc/resolv.conf").in_debug_container(&fact.pod)

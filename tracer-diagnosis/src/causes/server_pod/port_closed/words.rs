@@ -11,7 +11,7 @@ use super::closed::{
 };
 use crate::causes::prelude::*;
 use crate::symptoms::route::Role;
-use crate::words::{argument, counted, how_closed, list, seconds_between, span};
+use crate::words::{counted, how_closed, list, seconds_between, span};
 
 /// The numbers of these signals on Linux.
 const SIGINT: u8 = 2;
@@ -150,10 +150,7 @@ fn general(case: &Case, closed: Closed) -> Description {
             [] => String::new(),
             workloads => format!("; its selector matches pods of {}", list(workloads.iter())),
         };
-        let ask = backends
-            .pod
-            .iter()
-            .map(|pod| Command::kubectl(&format!("tracer why {}", argument(pod))));
+        let ask = backends.pod.as_deref().map(Command::why_pod);
         return Description {
             headline: format!(
                 "pods of {} {} connections at port {port}",
@@ -167,7 +164,7 @@ fn general(case: &Case, closed: Closed) -> Description {
                 has = case.tense("has", "had")
             ),
             unknown: Some("what the pods listen on: their node knows".into()),
-            commands: ask.collect(),
+            commands: Vec::from_iter(ask),
             figures: figures([("target_port", json!(port))]),
         };
     }
@@ -298,7 +295,7 @@ fn stopped(case: &Case, closed: Closed, mut description: Description) -> Descrip
     };
     description.why = format!("{pod} stopped listening at {at}, when {how}{others}{advice}");
     description.unknown = None;
-    let log = Command::of_object(
+    let log = Command::of_pod(
         "logs",
         &pod,
         if is_crash(history) {
@@ -353,7 +350,7 @@ fn of_service(
         };
         description.commands.splice(
             0..0,
-            Command::of_object("get pod", odd, " --show-labels")
+            Command::of_pod("get pod", odd, " --show-labels")
                 .map(|of| of.note("narrow the selector, or change these labels")),
         );
     } else if closed.address().is_some() {
