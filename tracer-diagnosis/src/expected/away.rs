@@ -8,6 +8,7 @@
 //! | starts or ends | has other replicas | the time to learn of the change | [`redial`], [`names`] |
 //! | starts for the first time | is new too | the time for a first start | [`first_start`], [`names`] |
 //! | is gone, or never was there | serves its own callers | one try, or the time to learn of the change | [`served`] |
+//! | refuses | repeats each call at another replica | none | [`served`] |
 //!
 //! The first two need no API server. The next three replace only causes which say that the server is not there, so a policy, a
 //! wrong port or a fault of the node is reported even while everything is new.
@@ -132,6 +133,7 @@ impl<'a> Away<'a> {
                 }
                 _ => redial::excuse(&trial).or_else(|| first_start::excuse_direct(&trial)),
             })
+            .or_else(|| redial::repeated(&trial))
             .or_else(|| served::tried_once(&trial))
     }
 }

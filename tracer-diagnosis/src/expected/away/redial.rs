@@ -87,27 +87,12 @@ fn of_client<'a>(trial: &Trial<'a, '_>, called: SocketAddr) -> Option<Explanatio
         ..
     } = *trial;
     let lives = &evidence.lives;
-    let others: Vec<&Flow> = lives
-        .flows(trial.pod())
-        .filter(|of| {
-            of.port == called.port()
-                && of.address != called.ip()
-                && !of.is_inside_pod()
-                && is_in_pod_network(evidence, of.address, called.ip())
-                && lives
-                    .left(of.address, evidence.counters.now)
-                    .is_none_or(|at| at > last)
-        })
-        .collect();
+    let others = other_replicas(trial, called);
     let is_member = is_member(trial, called, &others);
     if !is_member && !is_balancer(trial, called, &others)
         || loses_calls(trial, is_member.then_some(called.port()))
     {
-        let left = trial.server.left?;
-        return served::repeated(trial, |flow| {
-            is_in_pod_network(evidence, flow.address, called.ip())
-        })
-        .filter(|_| !others.is_empty() && is_in_time(trial, left, REDIALS_END));
+        return None;
     }
     let sign = if is_member { MEMBER } else { BALANCER };
     let Some(left) = trial.server.left else {
@@ -144,6 +129,48 @@ fn of_client<'a>(trial: &Trial<'a, '_>, called: SocketAddr) -> Option<Explanatio
     is_in_time(trial, left, allowed).then(|| {
         let why = format!("the pod at {called} is gone or terminating, and {sign}. This becomes a failure if it lasts more than {}", span(allowed));
         explain(trial, why, trial.has_stopped())
+    })
+}
+
+/// The pod's flows with the other pods that have the called port, and have not ended.
+fn other_replicas<'a>(trial: &Trial<'a, '_>, called: SocketAddr) -> Vec<&'a Flow> {
+    let evidence = trial.evidence;
+    let lives = &evidence.lives;
+    lives
+        .flows(trial.pod())
+        .filter(|of| {
+            of.port == called.port()
+                && of.address != called.ip()
+                && !of.is_inside_pod()
+                && is_in_pod_network(evidence, of.address, called.ip())
+                && lives
+                    .left(of.address, evidence.counters.now)
+                    .is_none_or(|at| at > trial.last)
+        })
+        .collect()
+}
+
+/// A proxy repeats its failed connects at the other replicas. It must forget a deleted pod in time. It may keep trying a pod that
+/// refuses, because that pod may return, and a refusal delays no call.
+pub(super) fn repeated<'a>(trial: &Trial<'a, '_>) -> Option<Explanation<'a>> {
+    let Trial {
+        evidence, symptom, ..
+    } = *trial;
+    let (result, called) = symptom.connect_result().zip(symptom.called)?;
+    let may_try = match trial.server.left {
+        Some(left) => is_in_time(trial, left, REDIALS_END),
+        None => result == Outcome::Refused,
+    };
+    if !may_try
+        || !trial.is_absence()
+        || trial.cause.blame == Blame::Undecided
+        || symptom.is_through_service(evidence)
+        || other_replicas(trial, called).is_empty()
+    {
+        return None;
+    }
+    served::repeated(trial, |flow| {
+        is_in_pod_network(evidence, flow.address, called.ip())
     })
 }
 

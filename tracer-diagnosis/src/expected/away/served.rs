@@ -67,6 +67,9 @@ pub(super) fn tried_once<'a>(trial: &Trial<'a, '_>) -> Option<Explanation<'a>> {
 
 /// A proxy repeats its failed connects at the other replicas. One that did not would answer with an error, or give more answers
 /// than it gets. Errors can be read only in plain HTTP/1.
+///
+/// An application that asks several servers for each request may hide the failure of one. So the excuse has no time limit only if
+/// the pod gets no more answers than it gives.
 pub(super) fn repeated<'a>(
     trial: &Trial<'a, '_>,
     is_pod: impl Fn(&Flow) -> bool,
@@ -92,6 +95,7 @@ pub(super) fn repeated<'a>(
     let is_repeated = protocols(&served).eq([Protocol::Http])
         && served.answers.saturating_sub(got.answers) < symptom.failed.div_ceil(2)
         && ratio(got.answers, served.answers) >= NEARLY_ALL
+        && (trial.server.left.is_some() || ratio(served.answers, got.answers) >= NEARLY_ALL)
         && served.answers >= symptom.failed;
     is_repeated.then(|| excuse(trial, Excuse::Repeated, "other replicas answered instead"))
 }
