@@ -7,6 +7,7 @@ pub mod full_node;
 pub mod growth;
 pub mod hooks;
 pub mod side;
+pub mod switch;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::os::fd::OwnedFd;
@@ -181,16 +182,20 @@ impl Programs {
 
     /// What each has taken so far.
     pub fn times(&self) -> Result<Times> {
-        let mut times = Times::new();
-        for program in &self.all {
-            // Asked anew: an answer does not change.
-            let id = program.id();
-            let now = loaded_programs()
-                .filter_map(Result::ok)
-                .find(|now| now.id() == id)
-                .context("a program is gone: has the agent ended?")?;
-            times.insert(id, (now.run_count(), now.run_time().as_nanos() as u64));
-        }
+        // Asked anew: an answer does not change.
+        let times: Times = (loaded_programs().flatten())
+            .filter(|now| self.all.iter().any(|own| own.id() == now.id()))
+            .map(|now| {
+                (
+                    now.id(),
+                    (now.run_count(), now.run_time().as_nanos() as u64),
+                )
+            })
+            .collect();
+        ensure!(
+            times.len() == self.all.len(),
+            "a program is gone: has the agent ended?"
+        );
         Ok(times)
     }
 

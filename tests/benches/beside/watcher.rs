@@ -1,17 +1,15 @@
 //! Who watches the node meanwhile.
 
-use std::collections::BTreeSet;
 use std::process::{Command, Stdio};
 use std::sync::OnceLock;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
 use aya::Ebpf;
-use aya::maps::{Array, Map, MapData};
-use aya::programs::loaded_programs;
 use rustix::process::Signal;
 use serde::Serialize;
 use tests::bench::empty::Hooks;
+use tests::bench::switch::Switch;
 use tests::bench::{builds, loaded};
 use tests::process::{Collected, Reaped, collect};
 use tests::wait;
@@ -206,7 +204,7 @@ impl Watcher {
                 Self::TracerHooks => {
                     let others = loaded();
                     let agent = Agent::start(&[]);
-                    switch_off(&others)?;
+                    Switch::since(&others)?.set(false)?;
                     Running::Agent(agent)
                 }
                 Self::Baseline => {
@@ -265,19 +263,6 @@ fn hooks() -> Result<&'static Hooks> {
     let hooks = Hooks::since(&others)?;
     agent.stop_cleanly();
     Ok(HOOKS.get_or_init(|| hooks))
-}
-
-/// Tells the programs that were loaded after `others` that another build counts, as during an upgrade.
-fn switch_off(others: &BTreeSet<u32>) -> Result<()> {
-    let programs = loaded_programs().flatten();
-    let maps = programs
-        .filter(|program| !others.contains(&program.id()))
-        .flat_map(|program| program.map_ids().ok().flatten().unwrap_or_default());
-    let switch = maps
-        .filter_map(|id| MapData::from_id(id).ok())
-        .find(|map| map.info().is_ok_and(|info| info.name() == b"ACTIVE"));
-    let switch = Map::Array(switch.context("the agent has no map ACTIVE")?);
-    Ok(Array::<_, u64>::try_from(switch)?.set(0, 0, 0)?)
 }
 
 impl Running {

@@ -1,169 +1,168 @@
 //! The time of the eBPF programs for one lookup, one connection, one request, and one MiB of a download.
 //!
-//! One thread is the client and the server of a connection. It never waits, so the median time of a call is CPU time.
+//! The speed of a virtual machine changes within seconds. So all agents run at once, and their programs take turns every few
+//! milliseconds. Those that do not count return early, and their time is left out. The first program at a hook is up to a tenth
+//! slower than the next, so each round starts the agents once in each rotation of their order. The build under test runs twice,
+//! which shows how exact the figures are.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::io::{Read as _, Write as _};
-use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::collections::BTreeMap;
+use std::hint::black_box;
 use std::time::Instant;
 
-use anyhow::{Context as _, Result};
-use tests::Lab;
+use anyhow::{Context as _, Result, ensure};
+use aya::Ebpf;
+use tests::bench::empty::Hooks;
 use tests::bench::side::Side;
+use tests::bench::switch::Switch;
 use tests::bench::{Interrupt, Programs, Spread, loaded, setting};
-use tests::crowd::{HUB, look_up};
+use tests::{Agent, Lab};
 
-use crate::messages::{self, Exchange};
-use crate::table::Table;
+use crate::kinds::{self, Kind};
+use crate::table::{AGAIN, EMPTY, Table};
 use crate::{Build, is_run_by_agent, node, start};
 
-/// The builds take turns often, because the machine's speed changes. `TRACER_BENCH_ROUNDS` overrides it.
-const ROUNDS: usize = 50;
-const CALLS: u16 = 1_500;
-const MIB: usize = 1 << 20;
-/// The downloads: a name, the segments that one packet may hold, and the size in MiB. The last restores the default.
-const DOWNLOADS: [(&str, u16, u16); 2] = [
-    ("a MiB without offload", 1, 30),
-    ("a MiB in bulk", u16::MAX, 300),
-];
+/// Turns of each build for each kind of call, in each order.
+const TURNS: usize = 9;
+/// Reading so many bytes empties the caches that a core has for itself, as other work does between the calls of a real node.
+const SWEPT: usize = 4 << 20;
+/// The two agents of one build may differ by this much.
+const EXACT: f64 = 0.03;
+const ALL_PROGRAMS: &str = "all eBPF programs, ns";
 
-/// The server closes first.
-fn connect(listener: &TcpListener, to: SocketAddr, with_data: bool) -> Result<()> {
-    let mut client = TcpStream::connect(to)?;
-    let (mut server, _) = listener.accept()?;
-    if with_data {
-        client.write_all(&[0; 100])?;
-        server.read_exact(&mut [0; 100])?;
-        server.write_all(&[0; 100])?;
+/// Values by figure and column.
+type Values = BTreeMap<(String, &'static str), Vec<f64>>;
+
+/// The programs of one column of the results.
+struct Contender {
+    name: &'static str,
+    programs: Programs,
+    /// `None` for the empty programs, which are always on.
+    agent: Option<(Agent, Switch)>,
+    _empty: Option<Ebpf>,
+}
+
+impl Contender {
+    /// Starts the agent of a build, or else attaches empty programs.
+    fn start(build: Option<&Build>, hooks: &Hooks) -> Result<Self> {
+        let others = loaded();
+        let empty = build.is_none().then(|| hooks.attach_empty()).transpose()?;
+        let agent = build.map(|build| anyhow::Ok((start(build, &[]), Switch::since(&others)?)));
+        let mut contender = Self {
+            name: build.map_or(EMPTY, |build| build.0),
+            agent: agent.transpose()?,
+            programs: Programs::since(&others)?,
+            _empty: empty,
+        };
+        contender.set(false)?;
+        Ok(contender)
     }
-    drop(server);
-    client.read_to_end(&mut Vec::new())?;
+
+    fn set(&mut self, is_on: bool) -> Result<()> {
+        (self.agent.as_mut()).map_or(Ok(()), |(_, switch)| switch.set(is_on))
+    }
+
+    /// The figures of one turn.
+    fn turn(&self, kind: &Kind, swept: &[u8]) -> Result<BTreeMap<String, f64>> {
+        let (calls, mut call) = (kind.calls, (kind.open)()?);
+        // The turn of another build has evicted the programs' data.
+        (calls..calls + calls / 5).try_for_each(&mut call)?;
+        let before = self.programs.times()?;
+        let times = (0..calls).map(|id| {
+            if kind.is_cold {
+                black_box(memchr::memchr(0, swept));
+            }
+            let begun = Instant::now();
+            call(id).map(|()| begun.elapsed().as_nanos() as f64)
+        });
+        let whole = median(times.collect::<Result<_>>()?)?;
+        let after = self.programs.times()?;
+        let mut figures = BTreeMap::from([("the whole call, ns".to_owned(), whole)]);
+        for program in &self.programs.all {
+            let name = program.name_as_str().unwrap_or_default();
+            let (before, after) = (before[&program.id()], after[&program.id()]);
+            if is_run_by_agent(name) {
+                continue;
+            }
+            let each = (after.1 - before.1) as f64 / f64::from(calls);
+            *figures.entry(ALL_PROGRAMS.to_owned()).or_default() += each;
+            if after.0 - before.0 >= calls.into() {
+                *figures.entry(format!("program {name}, ns")).or_default() += each;
+            }
+        }
+        Ok(figures)
+    }
+}
+
+fn median(values: Vec<f64>) -> Result<f64> {
+    Ok(Spread::of(values.into_iter()).context("no values")?.median)
+}
+
+/// Lets the contenders take turns, and adds the median of each figure.
+fn take_turns(contenders: &mut [Contender], kinds: &[Kind], medians: &mut Values) -> Result<()> {
+    let (mut values, swept) = (Values::new(), vec![1; SWEPT]);
+    for kind in kinds {
+        for _ in 0..TURNS {
+            contenders.reverse();
+            for contender in &mut *contenders {
+                contender.set(true)?;
+                for (figure, value) in contender.turn(kind, &swept)? {
+                    let key = (format!("{}: {figure}", kind.name), contender.name);
+                    values.entry(key).or_default().push(value);
+                }
+                contender.set(false)?;
+            }
+        }
+    }
+    for (key, values) in values {
+        medians.entry(key).or_default().push(median(values)?);
+    }
     Ok(())
 }
 
-/// Opens a connection. Each call of the result is a request on it.
-fn requests(
-    listener: &TcpListener,
-    opening: &Exchange,
-    call: Exchange,
-) -> Result<impl FnMut(u16) -> Result<()> + use<>> {
-    let mut client = TcpStream::connect(listener.local_addr()?)?;
-    let (mut server, _) = listener.accept()?;
-    let mut buffer = [0; 1024];
-    let mut exchange = move |[request, answer]: &Exchange| {
-        client.write_all(request)?;
-        server.read_exact(&mut buffer[..request.len()])?;
-        server.write_all(answer)?;
-        Ok(client.read_exact(&mut buffer[..answer.len()])?)
-    };
-    exchange(opening)?;
-    Ok(move |_| exchange(&call))
-}
-
-/// Sends a request. Each call of the result transfers one MiB of the answer.
-fn download(listener: &TcpListener) -> Result<impl FnMut(u16) -> Result<()>> {
-    let mut client = TcpStream::connect(listener.local_addr()?)?;
-    let (mut server, _) = listener.accept()?;
-    client.write_all(&[0; 100])?;
-    server.read_exact(&mut [0; 100])?;
-    server.set_nonblocking(true)?;
-    server.set_nodelay(true)?;
-    let mut buffer = vec![0; MIB / 4];
-    Ok(move |_| {
-        let mut left = MIB;
-        while left > 0 {
-            let sent = server.write(&buffer[..left.min(buffer.len())])?;
-            client.read_exact(&mut buffer[..sent])?;
-            left -= sent;
-        }
-        Ok(())
-    })
-}
-
-/// Nanoseconds.
-fn median_time(calls: u16, mut call: impl FnMut(u16) -> Result<()>) -> Result<f64> {
-    let times = (0..calls).map(|id| {
-        let begun = Instant::now();
-        call(id).map(|()| begun.elapsed().as_nanos() as f64)
-    });
-    let times = times.collect::<Result<Vec<_>>>()?;
-    Ok(Spread::of(times.into_iter()).context("no calls")?.median)
-}
-
-/// The figures of one kind of call. The programs in `others` are not the agent's.
-fn figures(
-    others: &BTreeSet<u32>,
-    calls: u16,
-    mut call: impl FnMut(u16) -> Result<()>,
-) -> Result<BTreeMap<String, f64>> {
-    // Without the kernel's statistics, which slow the programs down.
-    let rate = 1e9 / median_time(calls, &mut call)?;
-    let programs = Programs::since(others)?;
-    let before = programs.times()?;
-    let whole = median_time(calls, call)?;
-    let after = programs.times()?;
-    let (mut figures, mut all) = (BTreeMap::new(), 0.0);
-    for program in &programs.all {
-        let name = program.name_as_str().unwrap_or_default();
-        let (before, after) = (before[&program.id()], after[&program.id()]);
-        if is_run_by_agent(name) {
-            continue;
-        }
-        let each = (after.1 - before.1) as f64 / f64::from(calls);
-        all += each;
-        if after.0 - before.0 >= calls.into() {
-            *figures.entry(format!("program {name}, ns")).or_default() += each;
-        }
-    }
-    figures.extend([
-        ("all eBPF programs, ns".into(), all),
-        // The steadiest figure, because the machine's speed cancels out.
-        (
-            "all eBPF programs, % added CPU time".into(),
-            1e2 * all / (whole - all),
-        ),
-        ("throughput, per second".into(), rate),
-    ]);
-    Ok(figures)
-}
-
 pub fn measure(builds: &[Build], table: &mut Table, interrupt: &Interrupt) -> Result<()> {
-    let rounds = setting("TRACER_BENCH_ROUNDS", ROUNDS)?;
     let lab = Lab::new();
-    let (crowd, _names, _server) = node(&lab, 1);
-    let pod = &crowd.pods()[0];
-    for build in builds.iter().cycle().take(rounds * builds.len()) {
-        interrupt.check()?;
-        let listener = lab.hub.run(|| TcpListener::bind((HUB, 0)))?;
-        // BBR would pace the download, and the thread would wait.
-        rustix::net::sockopt::set_tcp_congestion(&listener, "reno")?;
-        let to = listener.local_addr()?;
-        let others = loaded();
-        let agent = start(build, &[]);
-        let mut time = |name: &str, calls, call: &mut (dyn FnMut(u16) -> Result<()> + Send)| {
-            let figures = pod.run(|| Side::Client.run(|| figures(&others, calls, call)))?;
-            for (figure, value) in figures {
-                table.add(&format!("{name}: {figure}"), build.0, value);
+    // The DNS server's thread stays on another CPU than the client.
+    let (crowd, _names, _server) = lab.hub.run(|| Side::Server.run(|| node(&lab, 1)));
+    let mut kinds = kinds::all(&lab.hub)?;
+    let wanted = std::env::var("TRACER_BENCH_CALL").unwrap_or_default();
+    kinds.retain(|kind| kind.name.contains(&wanted));
+    ensure!(!kinds.is_empty(), "no call has {wanted:?} in its name");
+    let others = loaded();
+    let agent = start(&builds[0], &[]);
+    let hooks = Hooks::since(&others)?;
+    agent.stop_cleanly();
+    let again = (AGAIN, builds[0].1.clone());
+    let mut order: Vec<_> = builds.iter().chain([&again]).map(Some).collect();
+    order.push(None);
+    let rounds = setting("TRACER_BENCH_ROUNDS", Spread::ENOUGH)?;
+    for round in 0..rounds {
+        let mut medians = Values::new();
+        for _ in 0..order.len() {
+            interrupt.check()?;
+            order.rotate_left(1);
+            let contenders = order.iter().map(|build| Contender::start(*build, &hooks));
+            let mut contenders = contenders.collect::<Result<Vec<_>>>()?;
+            let turns = || take_turns(&mut contenders, &kinds, &mut medians);
+            crowd.pods()[0].run(|| Side::Client.run(turns))?;
+            for (agent, _) in contenders.into_iter().filter_map(|done| done.agent) {
+                agent.stop_cleanly();
             }
-            anyhow::Ok(())
-        };
-        time("a lookup", CALLS, &mut |id| {
-            look_up(id, "ok.crowd.test");
-            Ok(())
-        })?;
-        for (name, with_data) in [("a connection", false), ("a short call", true)] {
-            time(name, CALLS, &mut |_| connect(&listener, to, with_data))?;
         }
-        for (protocol, opening, call) in messages::protocols() {
-            let mut request = pod.run(|| requests(&listener, &opening, call))?;
-            time(&format!("a request in {protocol}"), CALLS, &mut request)?;
+        for ((figure, column), medians) in medians {
+            let mean = medians.iter().sum::<f64>() / medians.len() as f64;
+            table.add(&figure, column, mean);
         }
-        for (name, segments, size) in DOWNLOADS {
-            lab.hub
-                .ip(&format!("link set crowd gso_max_segs {segments}"));
-            time(name, size, &mut pod.run(|| download(&listener))?)?;
-        }
-        agent.stop_cleanly();
+        // So that no build always follows the same other one.
+        order.reverse();
+        eprintln!("round {} of {rounds}", round + 1);
+    }
+    for Kind { name, .. } in &kinds {
+        let ratio = table.ratio(&format!("{name}: {ALL_PROGRAMS}"), AGAIN, "tracer");
+        let [low, high] = ratio.context("no rounds")?.0.confidence;
+        ensure!(
+            rounds < Spread::ENOUGH || low < 1.0 + EXACT && high > 1.0 - EXACT,
+            "two agents of one build differ by 3 % or more for {name}; is the machine busy?"
+        );
     }
     Ok(())
 }

@@ -2,10 +2,11 @@
 //! runs it. With `TRACER_BASELINE`, that binary is measured in the same run. All traffic stays in network namespaces.
 //!
 //! `TRACER_BENCH_PART` runs one part. `TRACER_BENCH_ROUNDS` sets the rounds of all parts but `full`, and
-//! `TRACER_BENCH_SECONDS` the length of one measurement in `typical` and `api`.
+//! `TRACER_BENCH_SECONDS` the length of one measurement in `typical` and `api`. `TRACER_BENCH_CALL` selects the kinds of call in `calls`.
 
 mod api;
 mod calls;
+mod kinds;
 mod load;
 mod messages;
 mod table;
@@ -26,7 +27,7 @@ use tests::memory::{
 use tests::process::Reaped;
 use tests::{Agent, Lab, dns, tcp};
 
-use crate::table::Table;
+use crate::table::{EMPTY, Table};
 
 /// Of one measurement, which has one scrape.
 const TIME: Duration = Duration::from_secs(30);
@@ -159,8 +160,8 @@ fn typical(builds: &[Build], table: &mut Table, interrupt: &Interrupt) -> Result
         let _empty = hooks.as_ref().context("no builds")?.attach_empty()?;
         let programs = Programs::since(&others)?;
         traffic(time)?;
-        let all = add_programs(table, "typical", "empty", &programs, time)?;
-        table.add("typical: process and eBPF programs, ms/s", "empty", all);
+        let all = add_programs(table, "typical", EMPTY, &programs, time)?;
+        table.add("typical: process and eBPF programs, ms/s", EMPTY, all);
         eprintln!("round {} of {rounds}", round + 1);
     }
     let folder = tempfile::tempdir()?;
@@ -287,11 +288,11 @@ fn run() -> Result<()> {
         parts.iter().any(is_wanted),
         "TRACER_BENCH_PART is api, calls, full or typical"
     );
-    for (_, part) in parts.into_iter().filter(is_wanted) {
-        part(&builds, &mut table, &interrupt)?;
-    }
+    let mut wanted = parts.into_iter().filter(is_wanted);
+    let done = wanted.try_for_each(|(_, part)| part(&builds, &mut table, &interrupt));
+    // Also after an error, so that the figures so far are not lost.
     table.print(std::env::args().any(|argument| argument == "--output=json"));
-    Ok(())
+    done
 }
 
 fn main() -> ExitCode {
