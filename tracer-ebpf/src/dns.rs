@@ -16,11 +16,14 @@ mod refused;
 mod samples;
 pub mod sends;
 mod served;
+mod short;
 pub mod slots;
 mod socket;
 mod socket_error;
 mod stream;
 mod unsent;
+
+use core::hint::cold_path;
 
 use aya_ebpf::{EbpfContext as _, programs::SkBuffContext};
 use tracer_common::dns::{
@@ -30,9 +33,10 @@ use tracer_common::dns::{
 
 use self::{
     answers::dns_take,
-    lookups::Query,
-    message::{Answer, Header},
+    lookups::{Query, dns_ask},
+    message::{Answer, Header, Message},
     question::question,
+    short::{DONE, NOT_SHORT, dns_short_ask, dns_short_receive, dns_short_reply, dns_short_take},
 };
 pub use self::{
     end::undo_answer,
@@ -44,7 +48,7 @@ use crate::{
     conntrack,
     log::log,
     packet::{self, Carrier},
-    util::{hide_from_verifier, is_active},
+    util::{has_shortcuts, hide_from_verifier, is_active},
 };
 
 /// A packet that may carry a DNS message leaves its socket.
@@ -88,8 +92,11 @@ fn on_egress(ctx: &SkBuffContext, carrier: &Carrier, query: &mut Query) -> Optio
     if from_server && is_active() {
         let header = Header::load(ctx, carrier)?;
         if header.is_response() {
-            let asked_at = served::answered(ctx, carrier, &header);
-            samples::report_since(ctx, carrier.message, AT_SERVER | ANSWER, asked_at);
+            let message = Message::of(carrier, &header);
+            if !has_shortcuts() || dns_short_reply(ctx.skb.skb, &message) == NOT_SHORT {
+                let asked_at = served::answered(ctx, &message);
+                samples::report_since(ctx, carrier.message, AT_SERVER | ANSWER, asked_at);
+            }
             return Some(());
         }
     }
@@ -129,9 +136,35 @@ fn on_egress(ctx: &SkBuffContext, carrier: &Carrier, query: &mut Query) -> Optio
     query.question = question(ctx, query.start, hide(header.questions as u32) != 0);
     // SAFETY: the verifier knows the context's fields.
     query.segments = unsafe { (*ctx.skb.skb).gso_segs } as u16;
-    lookups::ask(ctx, query);
-    samples::report(ctx, query.start, 0);
+    let skb = ctx.skb.skb;
+    pass(
+        ctx,
+        query.start,
+        0,
+        || dns_short_ask(skb, query),
+        || dns_ask(skb, query),
+    );
     Some(())
+}
+
+/// Gives a message to the short path, or else to the general one, and then to the samples.
+#[inline(always)]
+fn pass(
+    ctx: &SkBuffContext,
+    start: u32,
+    flags: u8,
+    short: impl FnOnce() -> u64,
+    general: impl FnOnce() -> u64,
+) {
+    let result = if has_shortcuts() { short() } else { NOT_SHORT };
+    if result == DONE {
+        return;
+    }
+    cold_path();
+    if result == NOT_SHORT {
+        general();
+    }
+    samples::report(ctx, start, flags);
 }
 
 /// The port that the packet's socket is bound to; 0 without one.
@@ -185,14 +218,23 @@ fn on_ingress(ctx: &SkBuffContext, carrier: &Carrier, answer: &mut Answer) -> Op
             );
             answer.read(ctx, carrier, &header)?;
             answer.question = question(ctx, carrier.message, header.questions != 0);
-            dns_take(ctx.skb.skb, answer);
-            samples::report(ctx, answer.start, ANSWER);
+            let skb = ctx.skb.skb;
+            pass(
+                ctx,
+                answer.start,
+                ANSWER,
+                || dns_short_take(skb, answer),
+                || dns_take(skb, answer),
+            );
         }
         return Some(());
     }
     if to_server && header.is_query() {
-        served::received(ctx, carrier, &header);
-        samples::report(ctx, carrier.message, AT_SERVER);
+        let message = Message::of(carrier, &header);
+        let short = || dns_short_receive(ctx.skb.skb, &message);
+        pass(ctx, carrier.message, AT_SERVER, short, || {
+            served::received(ctx, &message)
+        });
     }
     Some(())
 }

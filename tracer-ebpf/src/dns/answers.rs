@@ -1,14 +1,14 @@
 //! Matches an answer with the lookup that waits for it.
 
 use aya_ebpf::{bindings::__sk_buff, helpers::bpf_ktime_get_ns, programs::SkBuffContext};
-use tracer_common::dns::{LATE_NS, LastAnswer, LookupKey, Outcome};
+use tracer_common::dns::{LATE_NS, LastAnswer, Lookup, LookupKey, Outcome};
 
 use super::{
     counters::{client, node},
-    end::{count_arrived, dns_remember, end_answered, prefetch_answered},
+    end::{count_arrived, dns_remember, end_answered},
     message::Answer,
     names::dns_report,
-    packets, samples,
+    packets,
     slots::WAITING,
     socket::Socket,
 };
@@ -33,9 +33,7 @@ pub extern "C" fn dns_take(skb: *mut __sk_buff, answer: *const Answer) -> u64 {
 #[inline(always)]
 fn try_take(ctx: &SkBuffContext, answer: &Answer) -> Option<()> {
     let socket = Socket::of(ctx)?;
-    prefetch_answered(answer.question, &socket.key, answer.id);
-    samples::prefetch_share(socket.key.net_cookie);
-    count_arrived();
+    count_arrived::<false>();
     let packet = ctx.skb.skb as u64;
     let server = &answer.server;
     // SAFETY: the helper has no precondition.
@@ -52,7 +50,7 @@ fn try_take(ctx: &SkBuffContext, answer: &Answer) -> Option<()> {
     let mut slot = 0;
     while slot < 2 {
         key.slot = slot;
-        if let Some(lookup) = WAITING.fast().find(&key) {
+        if let Some(lookup) = WAITING.find(&key) {
             // SAFETY: as in `lookups::follow`.
             let lookup = unsafe { &mut *lookup };
             // An answer that arrived before a lookup began does not belong to it. That can happen if this CPU was delayed
@@ -66,21 +64,7 @@ fn try_take(ctx: &SkBuffContext, answer: &Answer) -> Option<()> {
                 // The lookup already has an answer. This one is unmatched, unless it fits the other slot.
                 end_answered(&key, lookup);
             } else if waits {
-                // The answer is counted later, if the kernel does not drop it after this hook: see `count_arrived`.
-                lookup.answered(answer.outcome, server, now_ns);
-                if answer.is_truncated != 0 {
-                    lookup.seen.truncated();
-                }
-                if !Outcome::is_error(answer.outcome) {
-                    dns_remember(&raw const key, lookup);
-                }
-                dns_report(ctx.skb.skb, answer, lookup, now_ns, 0);
-                // SAFETY: a per-CPU array's value; answers come in softirqs, which do not
-                // interrupt each other.
-                let answered = unsafe { &mut *LAST_ANSWER.get_ptr_mut(0)? };
-                answered.key = key;
-                answered.packet = LastAnswer::mark(packets::address(ctx), server, key.port);
-                return Some(());
+                return accept(ctx, answer, &key, lookup, now_ns);
             } else if fits && lookup.late == 0 {
                 over = Some(lookup);
             } else if is_same && !fits {
@@ -107,6 +91,30 @@ fn try_take(ctx: &SkBuffContext, answer: &Answer) -> Option<()> {
     }
     add(&mut client(socket.key, socket.netns)?.counts.unmatched, 1);
     add(&mut node()?.unmatched, 1);
+    Some(())
+}
+
+/// Gives a lookup its answer. That is counted later, if the kernel does not drop it after this hook: see `count_arrived`.
+#[inline(always)]
+pub fn accept(
+    ctx: &SkBuffContext,
+    answer: &Answer,
+    key: &LookupKey,
+    lookup: &mut Lookup,
+    now_ns: u64,
+) -> Option<()> {
+    lookup.answered(answer.outcome, &answer.server, now_ns);
+    if answer.is_truncated != 0 {
+        lookup.seen.truncated();
+    }
+    if !Outcome::is_error(answer.outcome) {
+        dns_remember(key, lookup);
+    }
+    dns_report(ctx.skb.skb, answer, lookup, now_ns, 0);
+    // SAFETY: a per-CPU array's value; answers come in softirqs, which do not interrupt each other.
+    let answered = unsafe { &mut *LAST_ANSWER.get_ptr_mut(0)? };
+    answered.key = *key;
+    answered.packet = LastAnswer::mark(packets::address(ctx), &answer.server, key.port);
     Some(())
 }
 

@@ -1,5 +1,7 @@
 //! Where lookups are counted: by client, and for the node.
 
+use core::hint::cold_path;
+
 use aya_ebpf::bindings::BPF_NOEXIST;
 use tracer_common::{
     ClientMap,
@@ -11,13 +13,20 @@ use crate::{
     ring,
 };
 
+/// The counters of a client, if it has some already.
+#[inline(always)]
+pub fn known_client(key: Key) -> Option<&'static mut Value> {
+    // SAFETY: entries are removed only long after the end of their client.
+    DNS.get_ptr_mut(key).map(|value| unsafe { &mut *value })
+}
+
 /// The counters of a client. If the map is full, the counters of the rest key.
 #[inline(always)]
 pub fn client(key: Key, netns: u32) -> Option<&'static mut Value> {
-    if let Some(value) = DNS.get_ptr_mut(key) {
-        // SAFETY: entries are removed only long after the end of their client.
-        return Some(unsafe { &mut *value });
+    if let Some(value) = known_client(key) {
+        return Some(value);
     }
+    cold_path();
     let zero = DNS_ZERO.get_ptr(0)?;
     // EEXIST is fine: another CPU has inserted the key first.
     // SAFETY: an array's value that nobody writes.

@@ -1,19 +1,19 @@
 //! How lookups end: by an answer that arrived, by the deadline, or by another question.
 
-use core::hint::black_box;
+use core::hint::{black_box, cold_path};
 
 use aya_ebpf::helpers::bpf_ktime_get_ns;
 use tracer_common::{
     Hook,
     dns::{
-        ARRIVED_NS, AnsweredLookup, Cause, Detail, Drop, Failure, Key, Lookup, LookupKey, Outcome,
-        bucket,
+        ARRIVED_NS, AnsweredLookup, Cause, Counts, Detail, Drop, Failure, Key, Lookup, LookupKey,
+        Outcome, SlotKey as _, Value, bucket,
     },
     event, peers, quota,
 };
 
 use super::{
-    counters::{client, node},
+    counters::{client, known_client, node},
     endpoints,
     slots::WAITING,
 };
@@ -24,9 +24,10 @@ use crate::{
     util::{add, hide_from_verifier, prefetch_at},
 };
 
-/// Ends the lookup of the previous answer on this CPU, which is now known not to have been dropped.
+/// Ends the lookup of the previous answer on this CPU, which is now known not to have been dropped. `IS_SHORT`: the
+/// caller is a short path.
 #[inline(always)]
-pub fn count_arrived() {
+pub fn count_arrived<const IS_SHORT: bool>() {
     let Some(answered) = LAST_ANSWER.get_ptr_mut(0) else {
         return;
     };
@@ -37,7 +38,11 @@ pub fn count_arrived() {
     }
     answered.packet = 0;
     let key = answered.key;
-    if let Some(lookup) = WAITING.fast().find(&key) {
+    if IS_SHORT && end_plain(&key).is_some() {
+        return;
+    }
+    cold_path();
+    if let Some(lookup) = WAITING.find(&key) {
         // SAFETY: as in `lookups::follow`.
         let lookup = unsafe { &mut *lookup };
         // A lookup with an error answer waits for a better answer, until `dns_age` ends it.
@@ -46,6 +51,47 @@ pub fn count_arrived() {
             end_answered(&key, lookup);
         }
     }
+}
+
+/// Ends a lookup in the first slot of its set, if its answer was prompt, complete and no error. Otherwise it changes nothing.
+#[inline(always)]
+fn end_plain(key: &LookupKey) -> Option<()> {
+    let slot = WAITING.first_slot(key.set())?;
+    let taken_ns = slot.taken_by(key)?;
+    // SAFETY: an array's value. If another lookup takes the slot meanwhile, the release fails.
+    let lookup = unsafe { &(*slot.0).value };
+    // A lookup took its slot at its start. Without an answer, the difference is negative.
+    let (outcome, waited_ns) = (lookup.outcome, lookup.answered_ns.wrapping_sub(taken_ns));
+    let is_plain = outcome <= NX_DOMAIN
+        && waited_ns < DNS_SLOW_NS.load()
+        && lookup.is_noted == 0
+        && !lookup.seen.was_resent()
+        && !lookup.seen.was_truncated();
+    if !is_plain {
+        return None;
+    }
+    let (value, node) = (known_client(lookup.key)?, node()?);
+    if slot.release(taken_ns) {
+        // black_box: LLVM checks one register and indexes with another.
+        let outcome = black_box(outcome as usize);
+        if outcome < node.outcomes.len() {
+            add(&mut value.counts.outcomes[outcome], 1);
+            add(&mut node.outcomes[outcome], 1);
+        }
+        count_duration(value, node, waited_ns);
+    }
+    Some(())
+}
+
+#[inline(always)]
+fn count_duration(value: &mut Value, node: &mut Counts, waited_ns: u64) {
+    let bucket = bucket(waited_ns);
+    if bucket < node.buckets.len() {
+        add(&mut value.counts.buckets[bucket], 1);
+        add(&mut node.buckets[bucket], 1);
+    }
+    add(&mut value.counts.duration_ns, waited_ns);
+    add(&mut node.duration_ns, waited_ns);
 }
 
 /// Ends a lookup whose answer has arrived.
@@ -263,7 +309,7 @@ fn try_end(key: &LookupKey, lookup: &Lookup, outcome: u8, now_ns: u64) -> Option
         } else if !WAITING.remove(&key, started_ns) {
             return None;
         }
-    } else if !WAITING.fast().remove(&key, started_ns) {
+    } else if !WAITING.remove(&key, started_ns) {
         return None;
     }
 
@@ -301,13 +347,7 @@ fn try_end(key: &LookupKey, lookup: &Lookup, outcome: u8, now_ns: u64) -> Option
         peer::count_here(&peer, peers::Kind::Dns, 1, (facts >> 32) as u32);
     }
     if (facts as u8) < TIMEOUT {
-        let bucket = bucket(waited_ns);
-        if bucket < node.buckets.len() {
-            add(&mut value.counts.buckets[bucket], 1);
-            add(&mut node.buckets[bucket], 1);
-        }
-        add(&mut value.counts.duration_ns, waited_ns);
-        add(&mut node.duration_ns, waited_ns);
+        count_duration(value, node, waited_ns);
     }
     Some(())
 }

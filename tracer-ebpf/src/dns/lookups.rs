@@ -10,37 +10,30 @@ use aya_ebpf::{
 use tracer_common::{
     ClientMap,
     dns::{
-        AnsweredLookup, Endpoint, Key, LookupKey, Outcome, QUESTION_LEN, RESENT_NS, Seen, Server,
-        SlotKey as _, Value,
+        AnsweredLookup, Endpoint, Key, Lookup, LookupKey, Outcome, QUESTION_LEN, RESENT_NS, Seen,
+        Server, SlotKey as _, Value,
     },
 };
 
 use super::{
     counters::{client, node},
-    end::{dns_end, find_answered, prefetch_answered},
+    end::{dns_end, find_answered},
     endpoints,
     message::HEADER,
     packets,
     question::{bounded_len, len_of},
-    samples, sends,
-    slots::{Claim, WAITING, is_in_first_slot, publish},
+    sends,
+    slots::{Claim, WAITING, publish},
     socket::Socket,
 };
 use crate::{
     layout::*,
     maps::{EXPIRED, LOOKUP_ZERO, REFUSED_QUERY},
     packet, ring,
-    util::{add, has_shortcuts, prefetch_at, read_fast, task_name},
+    util::{add, read_fast, task_name},
 };
 
 const EEXIST: i32 = -17;
-
-/// No search: the caller knows that no lookup waits under the query's key.
-const FIRST: u8 = 0;
-/// A search that also ends the finished or replaced lookups that it finds.
-const MAY_END: u8 = 1;
-/// A search that leaves such lookups to `dns_age`, for programs that have no stack left.
-pub const NO_END: u8 = 2;
 
 /// A query, as read from its packet.
 #[repr(C)]
@@ -61,39 +54,6 @@ pub struct Query {
     pub over_tcp: u16,
 }
 
-/// A query leaves a socket.
-#[inline(always)]
-pub fn ask(ctx: &SkBuffContext, query: &Query) {
-    if !has_shortcuts() || dns_ask_first(ctx.skb.skb, query) == 0 {
-        dns_ask(ctx.skb.skb, query);
-    }
-}
-
-/// The fast path: handles a query if no lookup can be waiting under its key, which is true for most. Returns 0 for other
-/// queries. Global: see [`crate::util`].
-#[unsafe(no_mangle)]
-#[inline(never)]
-extern "C" fn dns_ask_first(skb: *mut __sk_buff, query: *const Query) -> u64 {
-    let ctx = &SkBuffContext::new(skb);
-    // SAFETY: the caller passes a valid pointer, or null.
-    let (Some(query), Some(socket)) = (unsafe { query.as_ref() }, Socket::of(ctx)) else {
-        return 0;
-    };
-    let set = LookupKey::set_of(socket.port, query.id);
-    WAITING.prefetch(set);
-    packets::prefetch_place(packets::address(ctx));
-    prefetch_at(&REFUSED_QUERY, 0);
-    samples::prefetch_share(socket.key.net_cookie);
-    if !socket.is_new {
-        prefetch_answered(query.question, &socket.key, query.id);
-        if !WAITING.is_unused(set) {
-            return 0;
-        }
-    }
-    let _ = try_ask::<FIRST>(ctx, &socket, query); // on failure, the query is counted but not followed
-    1
-}
-
 /// Handles any query. Global: see [`crate::util`].
 #[unsafe(no_mangle)]
 #[inline(never)]
@@ -103,44 +63,44 @@ pub extern "C" fn dns_ask(skb: *mut __sk_buff, query: *const Query) -> u64 {
     if let Some(query) = unsafe { query.as_ref() }
         && let Some(socket) = Socket::of(ctx)
     {
-        WAITING.prefetch(LookupKey::set_of(socket.port, query.id));
-        prefetch_answered(query.question, &socket.key, query.id);
-        let _ = try_ask::<MAY_END>(ctx, &socket, query); // as above
+        let _ = try_ask(ctx, &socket, query); // on failure, the query is counted but not followed
     }
     0
 }
 
 #[inline(always)]
-fn try_ask<const SEARCH: u8>(ctx: &SkBuffContext, socket: &Socket, query: &Query) -> Option<()> {
+fn try_ask(ctx: &SkBuffContext, socket: &Socket, query: &Query) -> Option<()> {
     let endpoint = if query.over_tcp != 0 {
         0
     } else {
         endpoint(ctx, query, socket.key.net_cookie)
     };
-    let key = follow::<SEARCH>(socket, query, endpoint, |question| {
-        let start = query.start + HEADER;
-        let len = bounded_len(start, ctx.len());
-        if len > 0 {
-            // SAFETY: the field holds QUESTION_LEN bytes, and `len` is no more.
-            unsafe {
-                bpf_skb_load_bytes(ctx.skb.skb.cast(), start, question.as_mut_ptr().cast(), len)
-            };
-        }
-    })?;
+    let key = follow::<true>(socket, query, endpoint, |to| copy_question(ctx, query, to))?;
     // Only UDP packets are tracked, because a dropped TCP segment is retransmitted.
     if query.over_tcp == 0 {
         packets::note(packets::address(ctx), &key, false);
-        if endpoint != 0 && !is_in_first_slot(endpoint, query.source_port, query.id) {
+        if endpoint != 0 {
             endpoints::note(endpoint, query.source_port, &key);
         }
     }
     Some(())
 }
 
+/// Copies the question of a query from its packet.
+#[inline(always)]
+pub fn copy_question(ctx: &SkBuffContext, query: &Query, to: &mut [u8; QUESTION_LEN]) {
+    let start = query.start + HEADER;
+    let len = bounded_len(start, ctx.len());
+    if len > 0 {
+        // SAFETY: the field holds QUESTION_LEN bytes, and `len` is no more.
+        unsafe { bpf_skb_load_bytes(ctx.skb.skb.cast(), start, to.as_mut_ptr().cast(), len) };
+    }
+}
+
 /// Hash of the client's address, port and id as the query's packet has them; 0 if they cannot be read. Not inlined: it
 /// needs its own stack frame.
 #[inline(never)]
-fn endpoint(ctx: &SkBuffContext, query: &Query, net_cookie: u64) -> u64 {
+pub fn endpoint(ctx: &SkBuffContext, query: &Query, net_cookie: u64) -> u64 {
     // black_box: otherwise LLVM would make the caller read the packet's bounds and pass them as numbers.
     let ctx = &SkBuffContext::new(black_box(ctx.skb.skb));
     let Some(address) = packet::address(ctx, query.server.family, false) else {
@@ -160,9 +120,10 @@ fn endpoint(ctx: &SkBuffContext, query: &Query, net_cookie: u64) -> u64 {
 }
 
 /// Counts a query of a socket, and returns the key of its lookup, if that is pending. When a new lookup begins, `copy`
-/// writes the question's bytes into it. `SEARCH`: [`FIRST`], [`MAY_END`] or [`NO_END`].
+/// writes the question's bytes into it. With `MAY_END`, it also ends the finished or replaced lookups that it finds.
+/// Programs that have no stack left for that leave them to `dns_age`.
 #[inline(always)]
-pub fn follow<const SEARCH: u8>(
+pub fn follow<const MAY_END: bool>(
     socket: &Socket,
     query: &Query,
     endpoint: u64,
@@ -198,19 +159,13 @@ pub fn follow<const SEARCH: u8>(
         port: socket.port,
         _pad: 0,
     };
-    let is_first = SEARCH == FIRST;
-    let mut free = is_first.then_some(0);
+    let mut free = None;
     // Slot 0 is checked last, so that it is chosen if both are free: it is the cheaper one.
     let mut slot = 2;
-    while !is_first && slot > 0 {
+    while slot > 0 {
         slot -= 1;
         key.slot = slot;
-        let waiting = if SEARCH == MAY_END {
-            WAITING.fast()
-        } else {
-            WAITING
-        };
-        match waiting.find(&key) {
+        match WAITING.find(&key) {
             None => free = Some(slot),
             Some(lookup) => {
                 // SAFETY: a map's value. A concurrent reader may see a lookup that has just ended; the removal below
@@ -228,7 +183,7 @@ pub fn follow<const SEARCH: u8>(
                         }
                         return None; // asked again: see `asked_again`
                     }
-                    if SEARCH == MAY_END {
+                    if MAY_END {
                         dns_end(&key, lookup, lookup.outcome as u32, lookup.answered_ns);
                         free = Some(slot);
                     }
@@ -246,7 +201,7 @@ pub fn follow<const SEARCH: u8>(
                         }
                         return Some(key);
                     }
-                    if SEARCH == MAY_END {
+                    if MAY_END {
                         // Another question under the same id: nobody waits for the old one any more.
                         dns_end(&key, lookup, Outcome::Timeout as u32, now_ns);
                         free = Some(slot);
@@ -260,9 +215,8 @@ pub fn follow<const SEARCH: u8>(
         return untracked(value);
     };
     key.slot = slot;
-    if !(is_first && socket.is_new)
-        && (asked_again(&key, query.question, &socket.key, now_ns)
-            || query.over_tcp != 0 && has_expired(&key, query.question))
+    if asked_again(&key, query.question, &socket.key, now_ns)
+        || query.over_tcp != 0 && has_expired(&key, query.question)
     {
         return None;
     }
@@ -273,16 +227,13 @@ pub fn follow<const SEARCH: u8>(
     {
         return Some(key);
     }
-    // Checked again, because another thread may have sent the same query meanwhile.
-    let is_first = is_first && (socket.is_new || WAITING.is_unused(key.set()));
-    let first = is_first.then(|| WAITING.claim_first(&key)).flatten();
-    let lookup = match first.map_or_else(|| WAITING.claim(&key), Claim::Slot) {
+    let lookup = match WAITING.claim(&key) {
         Claim::Slot(place) => {
             // SAFETY: an array's value that only this program has claimed. Once it is published, no other program touches it
             // while `started_ns` is 0.
             let lookup = unsafe { &mut (*place).value };
             lookup.clear();
-            publish(place, &key, now_ns);
+            publish(place, key.claim_mark(), now_ns);
             lookup
         }
         // Another CPU just started the very same lookup.
@@ -307,6 +258,24 @@ pub fn follow<const SEARCH: u8>(
             unsafe { &mut *WAITING.overflow_value(&key)? }
         }
     };
+    describe(lookup, socket, query, endpoint, copy);
+    add(&mut value.counts.started, 1);
+    add(&mut node.started, 1);
+    let started: *mut u64 = &mut lookup.started_ns;
+    // SAFETY: a valid place; volatile, so that it is written last.
+    unsafe { started.write_volatile(now_ns) };
+    Some(key)
+}
+
+/// Fills in a new lookup that was cleared, except for its start.
+#[inline(always)]
+pub fn describe(
+    lookup: &mut Lookup,
+    socket: &Socket,
+    query: &Query,
+    endpoint: u64,
+    copy: impl FnOnce(&mut [u8; QUESTION_LEN]),
+) {
     lookup.key = socket.key;
     lookup.question_hash = query.question;
     lookup.endpoint = endpoint;
@@ -315,19 +284,13 @@ pub fn follow<const SEARCH: u8>(
         lookup.question_len = len_of(query.question);
     }
     lookup.netns = socket.netns;
-    lookup.asked(query.server);
+    (lookup.server, lookup.servers_len) = (query.server, 1);
     lookup.seen = Seen::new(query.over_tcp != 0);
     // A query leaves a socket in the context of the process that sends it.
     // SAFETY: the helper has no precondition.
     let task = unsafe { bpf_get_current_task() };
     lookup.pid = read_fast(task, OFF_TASK_TGID.load()).unwrap_or_default();
     lookup.comm = task_name(task);
-    add(&mut value.counts.started, 1);
-    add(&mut node.started, 1);
-    let started: *mut u64 = &mut lookup.started_ns;
-    // SAFETY: a valid place; volatile, so that it is written last.
-    unsafe { started.write_volatile(now_ns) };
-    Some(key)
 }
 
 #[inline(always)]
@@ -341,7 +304,7 @@ fn untracked(value: &mut Value) -> Option<LookupKey> {
 /// no new lookup: musl asks all servers, and may get one's answer before it asks the next. Not inlined, so that it has
 /// its own stack frame.
 #[inline(never)]
-fn asked_again(key: &LookupKey, question: u64, client: &Key, now_ns: u64) -> bool {
+pub fn asked_again(key: &LookupKey, question: u64, client: &Key, now_ns: u64) -> bool {
     let question = AnsweredLookup::question(question, client);
     // SAFETY: an array's value. A torn read, like a place that another lookup has taken, only counts one lookup too many.
     find_answered(question, key.id).is_some_and(|answered| unsafe {
@@ -362,7 +325,7 @@ fn has_expired(key: &LookupKey, question: u64) -> bool {
 
 /// True if netfilter refused a query whose lookup may still wait.
 #[inline(always)]
-fn refused_lately(now_ns: u64) -> bool {
+pub fn refused_lately(now_ns: u64) -> bool {
     let Some(last) = REFUSED_QUERY.get_ptr(0) else {
         return false;
     };

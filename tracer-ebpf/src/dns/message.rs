@@ -104,6 +104,32 @@ pub fn is_query([flags, questions, answers, authorities, additional]: [u16; 5]) 
         && (questions == 1 || questions == 0 && additional > 0)
 }
 
+/// What a server's side needs of a message over UDP.
+#[repr(C)]
+pub struct Message {
+    /// `AF_INET` or `AF_INET6`.
+    pub family: u16,
+    /// Host byte order, as the next two.
+    pub source_port: u16,
+    pub destination_port: u16,
+    pub id: u16,
+    /// The [`Outcome`] of an answer.
+    pub outcome: u64,
+}
+
+impl Message {
+    #[inline(always)]
+    pub fn of(carrier: &Carrier, header: &Header) -> Self {
+        Self {
+            family: carrier.family,
+            source_port: carrier.source_port,
+            destination_port: carrier.destination_port,
+            id: header.id,
+            outcome: header.outcome() as u64,
+        }
+    }
+}
+
 /// An answer, as read from its packet.
 #[repr(C)]
 #[derive(Default)]

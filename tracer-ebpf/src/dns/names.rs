@@ -15,13 +15,16 @@ use aya_ebpf::{
 };
 use tracer_common::dns::{
     AnswerHead, AnsweredLookup, Endpoint, Key, LONG_QUESTION, LOST, Lookup, Muted, NAMES_BYTES,
-    Outcome, QUESTION_LEN, Reply, Reporting, SHORT_QUESTION, SKIPPED, Server, TYPE_A, TYPE_AAAA,
+    Outcome, QUESTION_LEN, Reply, Reporting, SHORT_QUESTION, SKIPPED, TYPE_A, TYPE_AAAA,
 };
 
-use super::message::{Answer, HEADER};
+use super::{
+    counters::known_client,
+    message::{Answer, HEADER},
+};
 use crate::{
     layout::{OFF_TASK_TGID, STREAM_MESSAGES},
-    maps::{DNS, MUTED, NAMES, NAMES_MISSED},
+    maps::{MUTED, NAMES, NAMES_MISSED},
     packet,
     util::{add, hide_from_verifier, read_fast},
 };
@@ -74,16 +77,11 @@ fn try_report(
     now_ns: u64,
     is_stray: bool,
 ) -> Option<()> {
-    // SAFETY: entries are removed only long after the end of their client.
-    let client = unsafe { &mut *DNS.get_ptr_mut(lookup.key)? };
-    let server = &answer.server;
-    // A DNS server only forwards individual names from its clients' searches.
-    let forwards =
-        client.counts.received != 0 && !Endpoint::is_loopback(server.family, &server.address);
     let kind = question_type(lookup)?;
-    if !is_stray && (forwards || kind != TYPE_A && kind != TYPE_AAAA) {
+    if !is_stray && kind != TYPE_A && kind != TYPE_AAAA {
         return None;
     }
+    let client = known_client(lookup.key)?;
     let state = &mut client.reporting;
     let second = now_ns >> SECOND_SHIFT;
     let was_all = second < state.all_until;
@@ -95,6 +93,14 @@ fn try_report(
     };
     let is_usual = answer.outcome == usual as u8 && answer.is_truncated == 0;
     if !was_all && !is_stray && is_usual && second == state.second {
+        return None;
+    }
+    // A DNS server only forwards individual names from its clients' searches. Checked last, because other CPUs write that count.
+    let server = &answer.server;
+    if !is_stray
+        && client.counts.received != 0
+        && !Endpoint::is_loopback(server.family, &server.address)
+    {
         return None;
     }
     let (reply, address) = if is_stray {
@@ -264,11 +270,11 @@ fn write<const WORDS: usize>(
     } as u64);
 }
 
-/// Reports the current process if it answers a query from its own network namespace, at most once a second.
+/// Reports the current process, which answers a query from its own network namespace, at most once a second.
 #[inline(always)]
-pub fn note_server(state: &mut Reporting, key: &Key, client: &Server, received_ns: u64) {
+pub fn note_server(state: &mut Reporting, key: &Key, received_ns: u64) {
     let second = received_ns >> SECOND_SHIFT;
-    if state.served_second == second || !Endpoint::is_loopback(client.family, &client.address) {
+    if state.served_second == second {
         return;
     }
     state.served_second = second;

@@ -117,7 +117,7 @@ fn try_follow<const PLACE: u32>(refused: &Refused) -> Option<LookupKey> {
         // SAFETY: an array's value; the helper has no precondition.
         unsafe { *last = bpf_ktime_get_ns() };
     }
-    lookups::follow::<{ lookups::NO_END }>(&socket, &query, 0, |to| {
+    lookups::follow::<false>(&socket, &query, 0, |to| {
         // SAFETY: both `to` and `words` hold QUESTION_LEN bytes.
         unsafe {
             probe_read_kernel(

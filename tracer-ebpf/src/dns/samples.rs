@@ -28,7 +28,7 @@ use crate::{
     maps::{SAMPLED, SAMPLED_IDS, SAMPLES, SAMPLING},
     node,
     packet::{self, LENGTH_PREFIX},
-    util::{add, hide_from_verifier, is_active, net_cookie, prefetch_at, read_fast},
+    util::{add, hide_from_verifier, is_active, net_cookie, read_fast},
 };
 
 /// User space is woken each time that this many more bytes wait in the ring.
@@ -60,12 +60,13 @@ pub fn report_since(ctx: &SkBuffContext, start: u32, flags: u8, asked_at: u64) {
     }
 }
 
-/// Prefetches the entry that [`report`] needs for a socket in this network namespace.
+/// True if [`report_since`] would report nothing for a socket in this network namespace. The short paths know the namespace,
+/// so this saves them a function call.
 #[inline(always)]
-pub fn prefetch_share(net_cookie: u64) {
-    if SAMPLING.get(0).is_some_and(|sampling| sampling.period != 0) {
-        prefetch_at(&SAMPLED, share_of(net_cookie));
-    }
+pub fn is_unwanted(net_cookie: u64, flags: u8, asked_at: u64) -> bool {
+    SAMPLING.get(0).is_none_or(|sampling| {
+        sampling.period == 0 || is_wanted(sampling, net_cookie, flags, asked_at) != Some(true)
+    })
 }
 
 /// Returns 0 if the socket's share of the samples needs no such message. That is true for most messages, and saves reading
@@ -73,13 +74,16 @@ pub fn prefetch_share(net_cookie: u64) {
 #[unsafe(no_mangle)]
 #[inline(never)]
 extern "C" fn dns_is_wanted(sk: u64, flags: u32, asked_at: u64) -> u64 {
-    is_wanted(sk, flags as u8, asked_at).unwrap_or_default() as u64
+    let wants = || {
+        let net = read_fast(sk, OFF_SOCK_NET.load()).filter(|net| node::has_net(*net))?;
+        is_wanted(SAMPLING.get(0)?, net_cookie(net)?, flags as u8, asked_at)
+    };
+    wants().unwrap_or_default() as u64
 }
 
 #[inline(always)]
-fn is_wanted(sk: u64, flags: u8, asked_at: u64) -> Option<bool> {
-    let net = read_fast(sk, OFF_SOCK_NET.load()).filter(|net| node::has_net(*net))?;
-    let (sampling, share) = (SAMPLING.get(0)?, share(net_cookie(net)?)?);
+fn is_wanted(sampling: &Sampling, net_cookie: u64, flags: u8, asked_at: u64) -> Option<bool> {
+    let share = share(net_cookie)?;
     let period = sampling.period as u64;
     Some(if flags & ANSWER != 0 {
         // An answer may come in the period after its query.

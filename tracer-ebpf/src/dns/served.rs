@@ -1,28 +1,35 @@
 //! The server's side: queries that reach a socket on a DNS port, and how the server answers them.
 
+use core::hint::{black_box, cold_path};
+
 use aya_ebpf::{
     EbpfContext as _,
-    helpers::{bpf_ktime_get_ns, generated::bpf_jiffies64},
+    helpers::{
+        bpf_ktime_get_ns,
+        generated::{bpf_jiffies64, bpf_ktime_get_coarse_ns},
+    },
     programs::SkBuffContext,
 };
 use tracer_common::{
     ClientMap,
-    dns::{AGE_MARGIN_NS, Key, LookupKey, Outcome, Served, ServedKey, Server, SlotKey as _},
+    dns::{
+        AGE_MARGIN_NS, Endpoint, Key, LookupKey, Outcome, Served, ServedKey, Server, SlotKey as _,
+        Value,
+    },
     slots::{PROMPT_NS, slow_dns_server},
 };
 
 use super::{
     counters::{client, node},
-    message::Header,
+    message::Message,
     names, packets,
-    slots::{Claim, SERVING, WAITING, publish},
-    socket::Socket,
+    slots::{Claim, SERVING, publish},
+    socket::{CGROUP, NAMESPACE, Socket},
 };
 use crate::{
     conntrack,
     layout::{DNS_TIMEOUT_NS, JIFFY_NS},
-    packet::Carrier,
-    ring,
+    packet, ring,
     slots::write_note,
     util::{add, has_shortcuts},
 };
@@ -38,46 +45,84 @@ const NOT_LOCAL: LookupKey = LookupKey {
     _pad: 0,
 };
 
+/// One end of a packet.
+#[inline(always)]
+fn end_of(ctx: &SkBuffContext, message: &Message, is_destination: bool) -> Option<Server> {
+    Some(Server {
+        address: packet::address(ctx, message.family, is_destination)?,
+        port: if is_destination {
+            message.destination_port
+        } else {
+            message.source_port
+        },
+        family: message.family,
+    })
+}
+
+#[inline(always)]
+fn key(socket: &Socket, (client, server): (Server, Server), id: u16) -> ServedKey {
+    ServedKey {
+        net_cookie: socket.key.net_cookie,
+        client: client.address,
+        server,
+        client_port: client.port,
+        id,
+    }
+}
+
+/// The key of a query that reaches this socket.
+#[inline(always)]
+pub fn key_of_query(ctx: &SkBuffContext, socket: &Socket, message: &Message) -> Option<ServedKey> {
+    let ends = (end_of(ctx, message, false)?, end_of(ctx, message, true)?);
+    Some(key(socket, ends, message.id))
+}
+
+/// The key of the query whose answer leaves this socket.
+#[inline(always)]
+pub fn key_of_answer(ctx: &SkBuffContext, socket: &Socket, message: &Message) -> Option<ServedKey> {
+    let ends = match conntrack::ends_of_answer(ctx.as_ptr() as u64, message.family) {
+        Some(ends) => ends,
+        None => (end_of(ctx, message, true)?, end_of(ctx, message, false)?),
+    };
+    Some(key(socket, ends, message.id))
+}
+
+/// The time of the kernel's last tick, which is exact enough for a deadline and much cheaper than the clock. A slot is known by
+/// the time at which it was taken, so the key's mark adds a few microseconds. Only for the short path: Linux 5.10 lacks the helper.
+#[inline(always)]
+pub fn now_ns(mark: u64) -> u64 {
+    if !has_shortcuts() {
+        return 0;
+    }
+    // SAFETY: the helper has no precondition.
+    unsafe { bpf_ktime_get_coarse_ns() + (mark >> 48) }
+}
+
 /// A query reaches a server's socket. Not inlined: it needs its own stack frame.
 #[inline(never)]
-pub fn received(ctx: &SkBuffContext, carrier: &Carrier, header: &Header) -> u64 {
-    let _ = try_received(ctx, carrier, header); // an unreadable query is not followed
+pub fn received(ctx: &SkBuffContext, message: &Message) -> u64 {
+    let _ = try_received(ctx, message); // an unreadable query is not followed
     0
 }
 
 #[inline(always)]
-fn try_received(ctx: &SkBuffContext, carrier: &Carrier, header: &Header) -> Option<()> {
-    let socket = Socket::of(ctx)?;
-    let key = ServedKey {
-        net_cookie: socket.key.net_cookie,
-        client: carrier.address(ctx, false)?,
-        server: Server {
-            address: carrier.address(ctx, true)?,
-            port: carrier.destination_port,
-            family: carrier.family,
-        },
-        client_port: carrier.source_port,
-        id: header.id,
-    };
-    SERVING.prefetch(key.set());
-    SERVING.prefetch_count(key.set());
+fn try_received(ctx: &SkBuffContext, message: &Message) -> Option<()> {
+    let socket = Socket::with::<CGROUP>(ctx)?;
+    let key = key_of_query(ctx, &socket, message)?;
     let value = client(socket.key, socket.netns)?;
     add(&mut value.counts.received, 1);
     add(&mut node()?.received, 1);
     // SAFETY: the helper has no precondition.
     let now_ns = unsafe { bpf_ktime_get_ns() };
-    let is_first = has_shortcuts() && SERVING.is_unused(key.set());
-    let claim = match is_first.then(|| SERVING.claim_first(&key)).flatten() {
-        Some(first) => Claim::Slot(first),
-        None if is_repeated(SERVING.find(&key), now_ns) => return Some(()),
-        None => SERVING.claim(&key),
-    };
+    if is_repeated(SERVING.find(&key), now_ns) {
+        return Some(());
+    }
     let packet = packets::address(ctx);
-    let is_followed = match claim {
+    let is_followed = match SERVING.claim(&key) {
         Claim::Slot(place) => {
             // SAFETY: an array's value that only this program has claimed.
             unsafe { (*place).value = first_copy(&key, socket.key.cgroup_id, packet, now_ns) };
-            publish(place, &key, now_ns);
+            publish(place, key.claim_mark(), now_ns);
             true
         }
         // Another CPU handles a copy of the same query right now. Its entry may not be visible yet.
@@ -103,7 +148,7 @@ fn try_received(ctx: &SkBuffContext, carrier: &Carrier, header: &Header) -> Opti
 
 /// The entry of a query that has just reached a server in this cgroup, in the packet with this address.
 #[inline(always)]
-fn first_copy(key: &ServedKey, cgroup_id: u64, packet: u64, now_ns: u64) -> Served {
+pub fn first_copy(key: &ServedKey, cgroup_id: u64, packet: u64, now_ns: u64) -> Served {
     Served {
         key: Key {
             cgroup_id,
@@ -141,81 +186,73 @@ fn is_repeated(entry: Option<*mut Served>, now_ns: u64) -> bool {
 /// An answer leaves a server's socket. Returns when its query arrived, in jiffies, or else 0. Not inlined: it needs its own
 /// stack frame.
 #[inline(never)]
-pub fn answered(ctx: &SkBuffContext, carrier: &Carrier, header: &Header) -> u64 {
-    try_answered(ctx, carrier, header).unwrap_or_default() // an unreadable answer is not followed
+pub fn answered(ctx: &SkBuffContext, message: &Message) -> u64 {
+    try_answered(ctx, message).unwrap_or_default() // an unreadable answer is not followed
 }
 
 #[inline(always)]
-fn try_answered(ctx: &SkBuffContext, carrier: &Carrier, header: &Header) -> Option<u64> {
-    let socket = Socket::of(ctx)?;
-    let (client_end, server) = match conntrack::ends_of_answer(ctx.as_ptr() as u64, carrier.family)
-    {
-        Some(ends) => ends,
-        None => (
-            Server {
-                address: carrier.address(ctx, true)?,
-                port: carrier.destination_port,
-                family: carrier.family,
-            },
-            Server {
-                address: carrier.address(ctx, false)?,
-                port: carrier.source_port,
-                family: carrier.family,
-            },
-        ),
-    };
-    let key = ServedKey {
-        net_cookie: socket.key.net_cookie,
-        client: client_end.address,
-        server,
-        client_port: client_end.port,
-        id: header.id,
-    };
-    SERVING.prefetch(key.set());
-    // If the client is on this node, this CPU needs its lookup next.
-    WAITING.prefetch(LookupKey::set_of(key.client_port, key.id));
+fn try_answered(ctx: &SkBuffContext, message: &Message) -> Option<u64> {
+    let socket = Socket::with::<NAMESPACE>(ctx)?;
+    let key = key_of_answer(ctx, &socket, message)?;
     // An answer without a received query is ignored here. The client's side counts it as unmatched.
-    let (served, taken_ns) = SERVING.fast().find_taken(&key)?;
+    let (served, taken_ns) = SERVING.find_taken(&key)?;
     // SAFETY: as in `is_repeated`.
     let served = unsafe { &*served };
+    let (value, received_jiffies) = (client(served.key, socket.netns)?, served.received_jiffies);
+    end(
+        ctx,
+        &key,
+        served,
+        value,
+        (socket.netns, message.outcome),
+        || SERVING.remove(&key, taken_ns),
+    )?;
+    Some(received_jiffies)
+}
+
+/// Counts the answer of a server in this network namespace, if `remove` removes the query's entry. Only one program does.
+#[inline(always)]
+pub fn end(
+    ctx: &SkBuffContext,
+    key: &ServedKey,
+    served: &Served,
+    value: &mut Value,
+    (netns, outcome): (u32, u64),
+    remove: impl FnOnce() -> bool,
+) -> Option<()> {
     if served.lookup.socket != 0 {
         packets::note(packets::address(ctx), &served.lookup, true);
     }
-    let value = client(served.key, socket.netns)?;
-    let node = node()?;
-    names::note_server(
-        &mut value.reporting,
-        &served.key,
-        &client_end,
-        served.received_ns,
-    );
-    dns_note_duration(socket.netns, served.received_jiffies);
+    if Endpoint::is_loopback(key.server.family, &key.client) {
+        names::note_server(&mut value.reporting, &served.key, served.received_ns);
+    }
+    // SAFETY: the helper has no precondition.
+    let jiffies = unsafe { bpf_jiffies64() }.wrapping_sub(served.received_jiffies);
+    if (jiffies + 1).wrapping_mul(JIFFY_NS.load()) > PROMPT_NS {
+        cold_path();
+        dns_note_slow(netns);
+    }
     // One answer ends all copies of the query, because some servers answer a repeated query only once. A second answer finds
     // no entry.
-    let (copies, received_jiffies) = (served.waiting, served.received_jiffies);
-    if !SERVING.fast().remove(&key, taken_ns) {
-        return None; // only the program that removes the entry counts it
+    let (copies, node) = (served.waiting, node()?);
+    if !remove() {
+        return None;
     }
     // black_box: LLVM checks one register and indexes with another.
-    let outcome = core::hint::black_box(header.outcome() as usize);
+    let outcome = black_box(outcome as usize);
     if outcome < Outcome::SERVED.len() {
         add(&mut value.counts.served[outcome], copies);
         add(&mut node.served[outcome], copies);
     }
-    Some(received_jiffies)
+    Some(())
 }
 
 /// Records that a server was slow to answer. Global: see [`crate::util`].
 #[unsafe(no_mangle)]
 #[inline(never)]
-extern "C" fn dns_note_duration(netns: u32, received_jiffies: u64) -> u64 {
-    // SAFETY: the helper has no precondition.
-    let jiffies = unsafe { bpf_jiffies64() }.wrapping_sub(received_jiffies);
-    let is_slow = (jiffies + 1).wrapping_mul(JIFFY_NS.load()) > PROMPT_NS;
-    if is_slow {
-        write_note(slow_dns_server(netns), 0);
-    }
-    is_slow as u64
+extern "C" fn dns_note_slow(netns: u32) -> u64 {
+    write_note(slow_dns_server(netns), 0);
+    0
 }
 
 /// Ends a query that the server did not answer in time, if it took its place at `taken_ns`. For the program `dns_age`.

@@ -27,7 +27,6 @@ pub const WAITING: Table<LookupKey, Lookup> = Table {
     slots: &PENDING_PLACES,
     overflow: &PENDING,
     counts: Overflow::Pending,
-    is_fast: false,
 };
 
 /// Queries that wait for a server's answer.
@@ -35,7 +34,6 @@ pub const SERVING: Table<ServedKey, Served> = Table {
     slots: &SERVED_PLACES,
     overflow: &SERVED,
     counts: Overflow::Served,
-    is_fast: false,
 };
 
 /// The array of slots, and the overflow map.
@@ -44,8 +42,6 @@ pub struct Table<K: 'static, V: 'static> {
     slots: &'static Array<Slot<K, V>>,
     overflow: &'static HashMap<K, V>,
     counts: Overflow,
-    /// See [`Self::fast`].
-    is_fast: bool,
 }
 
 /// Result of an attempt to claim a slot.
@@ -146,65 +142,74 @@ pub fn find_endpoint(endpoint: u64, port: u16, id: u16) -> Option<LookupKey> {
         .then(|| unsafe { (*slot).key })
 }
 
-/// True if the lookup with that endpoint, port and id has the first slot of its set, as most do. Needs no function call.
-#[inline(always)]
-pub fn is_in_first_slot(endpoint: u64, port: u16, id: u16) -> bool {
-    let slot = PENDING_PLACES.get_ptr(LookupKey::set_of(port, id));
-    // SAFETY: an array's value.
-    slot.is_some_and(|slot| is_taken(state(slot)) && unsafe { (*slot).value.endpoint == endpoint })
+/// The first slot of a set. Most keys are there, and the short paths use nothing else: they find the slot once, and need no
+/// function call.
+#[derive(Clone, Copy)]
+pub struct FirstSlot<K: 'static, V: 'static>(pub *mut Slot<K, V>);
+
+impl<K: SlotKey, V> FirstSlot<K, V> {
+    /// Fetches so many of its cache lines: see [`prefetch`].
+    #[inline(always)]
+    pub fn prefetch(&self, lines: usize) {
+        for line in 0..lines {
+            prefetch(self.0, 64 * line);
+        }
+    }
+
+    /// The time at which this key took the slot, if it has it.
+    #[inline(always)]
+    pub fn taken_by(&self, key: &K) -> Option<u64> {
+        let state = state(self.0);
+        // SAFETY: an array's value; a program that writes it meanwhile has changed the state before.
+        (is_taken(state) && unsafe { (*self.0).key.equals(key) }).then_some(taken_ns(state))
+    }
+
+    /// Claims it with the key's [`SlotKey::claim_mark`], if it is free. Only for a key that is known to be nowhere else.
+    #[inline(always)]
+    pub fn claim(&self, key: &K, mark: u64) -> bool {
+        // SAFETY: an array's value.
+        unsafe {
+            let is_claimed = compare_exchange(&raw mut (*self.0).state, 0, mark) == 0;
+            if is_claimed {
+                (*self.0).key = *key;
+            }
+            is_claimed
+        }
+    }
+
+    /// Frees it, if it was taken at this time. Returns true for only one of several callers.
+    #[inline(always)]
+    pub fn release(&self, taken_ns: u64) -> bool {
+        release(self.0, taken_ns)
+    }
 }
 
 impl<K: TableKey, V> Table<K, V> {
-    /// The same table, for code that runs for every lookup. It finds most keys without a function call, but takes more stack
-    /// and code.
+    /// The first slot of a set; `None` on kernels without the short paths.
     #[inline(always)]
-    pub const fn fast(self) -> Self {
-        Self {
-            is_fast: true,
-            ..self
+    pub fn first_slot(&self, set: u32) -> Option<FirstSlot<K, V>> {
+        if !has_shortcuts() {
+            return None;
         }
+        self.slots.get_ptr_mut(set).map(FirstSlot)
     }
 
-    /// Fetches the first slot of a set into the CPU's cache: see [`prefetch`].
-    #[inline(always)]
-    pub fn prefetch(&self, set: u32) {
-        if let Some(slot) = self.slots.get_ptr(set) {
-            prefetch(slot, 0);
-            prefetch(slot, 64);
-        }
-    }
-
-    /// Prefetches the set's overflow count, which a search also needs.
+    /// Prefetches what [`Self::has_only_first`] reads.
     #[inline(always)]
     pub fn prefetch_count(&self, set: u32) {
         prefetch_at(&OVERFLOW_COUNTS, self.counts.of_set(set));
     }
 
+    /// True if a set has no entry outside its first slot.
+    #[inline(always)]
+    pub fn has_only_first(&self, set: u32) -> bool {
+        self.overflow_count(self.counts.of_set(set)) == 0
+    }
+
     /// True if a set has no entry, neither in its slots nor in the overflow map.
     #[inline(always)]
     pub fn is_unused(&self, set: u32) -> bool {
-        self.overflow_count(self.counts.of_set(set)) == 0
-            && self.slots.get_ptr(set).is_some_and(|slot| state(slot) == 0)
-    }
-
-    /// The first slot of a key's set and its state, if this table is [`Self::fast`] and the key is there.
-    #[inline(always)]
-    fn first(&self, key: &K) -> Option<(*mut Slot<K, V>, u64)> {
-        if !self.is_fast || !has_shortcuts() {
-            return None;
-        }
-        self.slot(key, key.set() as u64 + 1)
-    }
-
-    /// As [`TableKey::find_slot`], but the slot may be another key's. Most sets have no entry outside their first slot,
-    /// and need no search.
-    #[inline(always)]
-    fn candidate(&self, key: &K) -> u64 {
-        if self.is_fast && self.overflow_count(self.counts.of_set(key.set())) == 0 {
-            key.set() as u64 + 1
-        } else {
-            key.find_slot()
-        }
+        self.has_only_first(set) && self.slots.get_ptr(set).is_some_and(|slot| state(slot) == 0)
     }
 
     /// The value of a key.
@@ -216,16 +221,10 @@ impl<K: TableKey, V> Table<K, V> {
     /// The value of a key, and the time at which it took its slot. The time is 0 for a key in the overflow map.
     #[inline(always)]
     pub fn find_taken(&self, key: &K) -> Option<(*mut V, u64)> {
-        // SAFETY: an array's value.
-        let entry = |(slot, state): (*mut Slot<K, V>, u64)| unsafe {
-            (&raw mut (*slot).value, taken_ns(state))
-        };
-        if let Some(first) = self.first(key) {
-            return Some(entry(first));
-        }
-        let found = self.candidate(key);
-        if let Some(slot) = self.slot(key, found) {
-            return Some(entry(slot));
+        let found = key.find_slot();
+        if let Some((slot, state)) = self.slot(key, found) {
+            // SAFETY: an array's value.
+            return Some((unsafe { &raw mut (*slot).value }, taken_ns(state)));
         }
         if found & MAY_OVERFLOW == 0 {
             return None;
@@ -242,20 +241,6 @@ impl<K: TableKey, V> Table<K, V> {
                 .at(claimed)
                 .map_or(Claim::NoneFree, |(slot, _)| Claim::Slot(slot)),
         }
-    }
-
-    /// Claims the first slot of a key's set, if that is free. Only for a key that is known to be nowhere else.
-    #[inline(always)]
-    pub fn claim_first(&self, key: &K) -> Option<*mut Slot<K, V>> {
-        let slot = self.slots.get_ptr_mut(key.set())?;
-        // SAFETY: an array's value.
-        unsafe {
-            if compare_exchange(&raw mut (*slot).state, 0, key.claim_mark()) != 0 {
-                return None;
-            }
-            (*slot).key = *key;
-        }
-        Some(slot)
     }
 
     #[inline(always)]
@@ -337,21 +322,11 @@ impl<K: TableKey, V> Table<K, V> {
     /// callers. A later entry with the same key stays, because it claimed the slot later.
     #[inline(always)]
     pub fn remove(&self, key: &K, taken_ns: u64) -> bool {
-        let release = |slot: *mut Slot<K, V>| {
-            let there = taken(taken_ns);
-            // SAFETY: an array's value.
-            unsafe { compare_exchange(&raw mut (*slot).state, there, 0) == there }
-        };
-        if taken_ns != 0
-            && let Some((slot, _)) = self.first(key)
-        {
-            return release(slot);
-        }
         let found = key.find_slot();
         if taken_ns != 0
             && let Some((slot, _)) = self.slot(key, found)
         {
-            let removed = release(slot);
+            let removed = release(slot, taken_ns);
             if removed && found as u32 > SETS {
                 count_overflow(self.counts, key.set(), -LATER_SLOT.cast_signed());
             }
@@ -491,11 +466,19 @@ fn count_overflow(entries: Overflow, set: u32, more: i64) -> u64 {
     0
 }
 
-/// Makes a claimed slot visible to other programs.
+/// Makes a slot that was claimed with this mark visible to other programs.
 #[inline(always)]
-pub fn publish<K: SlotKey, V>(slot: *mut Slot<K, V>, key: &K, now_ns: u64) {
+pub fn publish<K, V>(slot: *mut Slot<K, V>, mark: u64, now_ns: u64) {
     // SAFETY: the caller passes a pointer to an array's value.
-    unsafe { compare_exchange(&raw mut (*slot).state, key.claim_mark(), taken(now_ns)) };
+    unsafe { compare_exchange(&raw mut (*slot).state, mark, taken(now_ns)) };
+}
+
+/// Frees a slot, if it was taken at this time.
+#[inline(always)]
+fn release<K, V>(slot: *mut Slot<K, V>, taken_ns: u64) -> bool {
+    let there = taken(taken_ns);
+    // SAFETY: the caller passes a pointer to an array's value.
+    unsafe { compare_exchange(&raw mut (*slot).state, there, 0) == there }
 }
 
 /// True if the key has this slot, or is claiming it.

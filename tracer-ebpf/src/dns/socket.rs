@@ -15,6 +15,11 @@ use crate::{
     util::{net_cookie, read_direct, read_fast},
 };
 
+/// Parts of a [`Socket`]: only its network namespace; its cgroup; its cookie and port.
+pub const NAMESPACE: u8 = 0;
+pub const CGROUP: u8 = 1;
+const IDENTITY: u8 = 2;
+
 /// The socket at this end of the packet.
 pub struct Socket {
     pub key: Key,
@@ -41,6 +46,12 @@ impl Socket {
     /// `None` for a raw socket, because raw sockets get copies of packets for other sockets.
     #[inline(always)]
     pub fn of(ctx: &SkBuffContext) -> Option<Self> {
+        Self::with::<{ CGROUP | IDENTITY }>(ctx)
+    }
+
+    /// As [`Self::of`], but only the network namespace and these parts are sure to be set. Each read has a cost.
+    #[inline(always)]
+    pub fn with<const PARTS: u8>(ctx: &SkBuffContext) -> Option<Self> {
         let can_read_directly = CAST_TYPE.load() != 0
             && OFF_SOCK_COOKIE.load() != ABSENT
             && OFF_SOCK_NUM.load() != ABSENT
@@ -49,7 +60,7 @@ impl Socket {
             && OFF_KERNFS_NODE_ID.load() != ABSENT
             && OFF_NET_NET_COOKIE.load() != ABSENT;
         if can_read_directly {
-            Self::read(ctx)
+            Self::read::<PARTS>(ctx)
         } else {
             Self::cached(ctx)
         }
@@ -57,7 +68,7 @@ impl Socket {
 
     /// Reads the socket from kernel memory, which is faster than a helper call and the cache.
     #[inline(always)]
-    fn read(ctx: &SkBuffContext) -> Option<Self> {
+    fn read<const PARTS: u8>(ctx: &SkBuffContext) -> Option<Self> {
         let sk: u64 = read_direct(ctx.as_ptr() as u64, OFF_SK_BUFF_SK.load());
         if sk == 0 || !is_followed(read_direct(sk, OFF_SOCK_TYPE.load())) {
             return None;
@@ -67,26 +78,33 @@ impl Socket {
         if !node::has_net(net) {
             return None;
         }
-        let mut cookie: u64 = read_direct(sk, OFF_SOCK_COOKIE.load());
-        let is_new = cookie == 0;
-        if is_new {
-            // The helper assigns a cookie on its first call.
-            // SAFETY: the helper takes the context.
-            cookie = unsafe { bpf_get_socket_cookie(ctx.skb.skb.cast()) };
-        }
-        let cgroup: u64 = read_direct(sk, OFF_SOCK_CGROUP.load());
-        let cgroup_node: u64 = read_direct(cgroup, OFF_CGROUP_KN.load());
-        Some(Self {
+        let mut socket = Self {
             key: Key {
-                cgroup_id: read_direct(cgroup_node, OFF_KERNFS_NODE_ID.load()),
+                cgroup_id: 0,
                 net_cookie: read_direct(net, OFF_NET_NET_COOKIE.load()),
             },
             netns,
-            cookie,
-            is_new,
+            cookie: 0,
+            is_new: false,
             sk,
-            port: read_direct(sk, OFF_SOCK_NUM.load()),
-        })
+            port: 0,
+        };
+        if PARTS & CGROUP != 0 {
+            let cgroup: u64 = read_direct(sk, OFF_SOCK_CGROUP.load());
+            let cgroup_node: u64 = read_direct(cgroup, OFF_CGROUP_KN.load());
+            socket.key.cgroup_id = read_direct(cgroup_node, OFF_KERNFS_NODE_ID.load());
+        }
+        if PARTS & IDENTITY != 0 {
+            socket.port = read_direct(sk, OFF_SOCK_NUM.load());
+            socket.cookie = read_direct(sk, OFF_SOCK_COOKIE.load());
+            socket.is_new = socket.cookie == 0;
+            if socket.is_new {
+                // The helper assigns a cookie on its first call.
+                // SAFETY: the helper takes the context.
+                socket.cookie = unsafe { bpf_get_socket_cookie(ctx.skb.skb.cast()) };
+            }
+        }
+        Some(socket)
     }
 
     /// Reads the socket from the map `SOCKETS`, for kernels on which each read is a helper call.
