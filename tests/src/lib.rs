@@ -28,6 +28,7 @@ pub mod faults;
 pub mod field;
 pub mod gossip;
 pub mod healthy;
+pub mod helper_calls;
 pub mod host;
 pub mod http;
 pub mod incident;

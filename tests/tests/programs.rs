@@ -1,18 +1,24 @@
 //! The eBPF programs themselves, as they go into the binary and as the running kernel takes them.
 
-use std::net::{Ipv4Addr, TcpStream};
+use std::io::{Read as _, Write as _};
+use std::net::{Ipv4Addr, TcpListener, TcpStream, UdpSocket};
 use std::process::Command;
 use std::time::Duration;
 
 use aya::programs::loaded_programs;
+use rustix::process::{Pid, Signal, kill_process};
+use tests::bench::loaded;
+use tests::dns::{A, packet};
 use tests::doctor::Doctor;
+use tests::helper_calls::{Helpers, can_count};
 use tests::host::HostLock;
 use tests::mechanisms::agent_without;
 use tests::process::{run, tracer_path};
 use tests::stack::{self, LIMIT};
+use tests::unseen::has_type_name;
 use tests::verified::{self, Instructions};
 use tests::wait::ensure;
-use tests::{Lab, eventually};
+use tests::{Agent, Family, Lab, eventually, skip};
 
 /// Kernels before 6.9 add frames up with more rounding: what loads here might not load there.
 #[test]
@@ -126,4 +132,82 @@ fn kernel_memory_is_read_directly_where_possible_and_by_the_helper_after_a_refus
     let by_helper = calls("bpf_rdonly_cast");
     assert_eq!(calls("") < by_helper, can_cast);
     assert_eq!(calls("link:bpf_rdonly_cast"), by_helper);
+}
+
+/// For each step of a call that succeeds, with both ends on the node: the most calls of helpers, and of lookups in hash maps.
+const BUDGET: [(&str, u64, u64); 7] = [
+    ("query", 0, 0),
+    ("answer", 0, 0),
+    ("other datagram", 0, 0),
+    ("connect", 0, 0),
+    ("request", 0, 0),
+    ("reply", 0, 0),
+    ("close", 0, 0),
+];
+
+#[test]
+fn calls_that_succeed_stay_within_their_budget_of_helpers() {
+    if !can_count() || !has_type_name("bpf_rdonly_cast") {
+        return skip("the budget of helper calls: it needs kprobes, amd64 and Linux 6.2");
+    }
+    let lab = Lab::new();
+    let pod = lab.pod("client", 1, 1);
+    let hub = pod.hub(Family::V4);
+    let bind = |port| lab.hub.run(|| UdpSocket::bind((hub, port))).unwrap();
+    let (names, statistics) = (bind(53), bind(8125));
+    let listener = lab.hub.run(|| TcpListener::bind((hub, 80))).unwrap();
+    let others = loaded();
+    let agent = Agent::start(&[]);
+    let helpers = Helpers::since(&others);
+    // It would ask for samples of the first queries.
+    let pid = Pid::from_raw(agent.pid().cast_signed()).expect("it is not 0");
+    kill_process(pid, Signal::STOP).expect("the agent runs");
+    let query = packet::query(1, packet::QUERY, "cart.shop.svc.cluster.local", A);
+    let round = |done: &mut dyn FnMut(&'static str)| {
+        let (client, mut buffer) = (UdpSocket::bind("0.0.0.0:0").unwrap(), [0; 512]);
+        client.send_to(&query, (hub, 53)).unwrap();
+        let (_, from) = names.recv_from(&mut buffer).unwrap();
+        done("query");
+        let answer = packet::answer(&query, 0, false, true);
+        names.send_to(&answer, from).unwrap();
+        client.recv(&mut buffer).unwrap();
+        done("answer");
+        client.send_to(b"requests:1|c", (hub, 8125)).unwrap();
+        statistics.recv(&mut buffer).unwrap();
+        done("other datagram");
+        let mut client = TcpStream::connect((hub, 80)).unwrap();
+        let (mut server, _) = listener.accept().unwrap();
+        done("connect");
+        let request = b"GET / HTTP/1.1\r\nHost: cart\r\n\r\n";
+        client.write_all(request).unwrap();
+        server.read_exact(&mut buffer[..request.len()]).unwrap();
+        done("request");
+        let reply = b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok";
+        server.write_all(reply).unwrap();
+        client.read_exact(&mut buffer[..reply.len()]).unwrap();
+        done("reply");
+        drop(server);
+        assert_eq!(client.read(&mut buffer).unwrap(), 0);
+        drop(client);
+        done("close");
+    };
+    let counts = pod.netns.run(|| helpers.count(round));
+    kill_process(pid, Signal::CONT).expect("the agent runs");
+    agent.stop_cleanly();
+    eprintln!("{counts:#?}");
+    let sum = |step: &str, is_lookup: bool| -> u64 {
+        let own = counts.iter().filter(|((at, name), _)| {
+            // Before 6.10, a lookup in a per-CPU array is a call too.
+            *at == step && name.contains("htab") == is_lookup && !name.contains("array")
+        });
+        own.map(|(_, calls)| calls).sum()
+    };
+    assert!(sum("query", true) > 0, "the breakpoints count nothing");
+    for (step, helpers, lookups) in BUDGET {
+        let found = (sum(step, false), sum(step, true));
+        assert!(
+            found.0 <= helpers && found.1 <= lookups,
+            "{step}: {found:?} helpers and lookups, but the budget is {helpers} and {lookups}"
+        );
+    }
 }

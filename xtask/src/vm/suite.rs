@@ -13,6 +13,7 @@ const CORE: &[&str] = &[
     DATA_PATHS,
     TRACES,
     CARDS,
+    BUDGET,
     STEPS_OLDEST,
     STEPS_BETWEEN,
 ];
@@ -20,6 +21,7 @@ const CORE: &[&str] = &[
 const DATA_PATHS: &str = "why_data_paths::drops_of_netkit_open_vswitch_and_ipvs_are_explained";
 const CARDS: &str =
     "why_traced_devices::a_real_card_a_second_card_and_a_tunnel_in_udp_are_not_blamed";
+const BUDGET: &str = "programs::calls_that_succeed_stay_within_their_budget_of_helpers";
 const TRACES: &str = "trace_sightings";
 
 /// The verifier's steps in the modes for older kernels. A new kernel needs far fewer steps, so it hides regressions.
@@ -78,13 +80,13 @@ impl Tests<'_> {
     /// True if the kernel at this place runs the test. By default the oldest of the `kernels` is the first.
     ///
     /// The oldest has the verifier that is closest to those which need the modes for older kernels, and its traces differ most
-    /// from the host's. Only the newest has all data paths.
+    /// from the host's. Only the newest has all data paths, and reads kernel memory without a helper.
     pub(super) fn runs_on(self, test: &str, place: usize, kernels: usize) -> bool {
         let is = |entry| matches!(self, Self::Core) && e2e::is_named(entry, test);
         if [STEPS_OLDEST, STEPS_BETWEEN, TRACES].into_iter().any(is) {
             place == 0
         } else {
-            ![DATA_PATHS, CARDS].into_iter().any(is) || place + 1 == kernels
+            ![DATA_PATHS, CARDS, BUDGET].into_iter().any(is) || place + 1 == kernels
         }
     }
 
