@@ -21,7 +21,7 @@ use std::{
 
 use anyhow::{Context as _, Result};
 use tokio::sync::watch;
-use tracer_common::tcp::Outcome;
+use tracer_common::{dns, tcp::Outcome};
 use tracer_model::{
     event::{Connection, Details, Event, Peer},
     facts::NodeFacts,
@@ -89,8 +89,17 @@ struct Unnamed {
     /// The deadline for publishing it.
     due: Instant,
     event: Event,
-    /// True if connection tracking has its call.
-    is_tracked: bool,
+    tracked: Tracked,
+}
+
+/// What connection tracking has of a call.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Tracked {
+    No,
+    Yes,
+    /// The entry of a UDP socket that gets answers, read after one of its lookups has timed out. When an endpoint leaves,
+    /// kube-proxy deletes its entries, and the socket's next query goes to another pod. So the entry may be younger than the lookup.
+    OfSocket,
 }
 
 impl Publisher {
@@ -116,7 +125,7 @@ impl Publisher {
             at,
             due,
             event,
-            is_tracked: false,
+            tracked: Tracked::No,
         });
         // Sending fails only if the thread has ended after an internal error.
         if let Err(lost) = names.send(message)
@@ -223,7 +232,7 @@ impl Worker {
             match message {
                 Ok(Message::Event(mut unnamed)) => {
                     pace.count();
-                    unnamed.is_tracked = self.find_backend(&mut unnamed.event);
+                    unnamed.tracked = self.find_backend(&mut unnamed.event);
                     last_owner::add_to_lookup(&mut unnamed.event.details, &self.resolver);
                     self.name(unnamed);
                 }
@@ -273,7 +282,15 @@ impl Worker {
                 .as_deref()
                 .filter(|_| !unnamed.event.details.is_protocol_error()),
         };
-        let (mut peer, mut is_pending) = naming.peer(&unnamed.event, unnamed.is_tracked);
+        if unnamed.tracked == Tracked::OfSocket
+            && naming.have_endpoints_changed(&unnamed.event)
+            && let Details::DnsFailure(lookup) = &mut unnamed.event.details
+        {
+            (lookup.backend, lookup.server_pod) = (None, None);
+            unnamed.tracked = Tracked::No;
+        }
+        let is_tracked = unnamed.tracked != Tracked::No;
+        let (mut peer, mut is_pending) = naming.peer(&unnamed.event, is_tracked);
         if let Some(directory) = naming.directory {
             let policies = Policies {
                 resolver: &self.resolver,
@@ -304,10 +321,10 @@ impl Worker {
     }
 
     /// Adds the backend that netfilter sent the packets to, if conntrack still has the entry. The entry is gone if the other
-    /// end has refused the connection. True if conntrack has the connection.
-    fn find_backend(&mut self, event: &mut Event) -> bool {
+    /// end has refused the connection.
+    fn find_backend(&mut self, event: &mut Event) -> Tracked {
         let Some((protocol, sources, called)) = self.connection(event) else {
-            return false;
+            return Tracked::No;
         };
         if self.second.elapsed() >= Duration::from_secs(1) {
             self.second = Instant::now();
@@ -316,17 +333,17 @@ impl Worker {
         }
         self.has_conntrack = self.has_conntrack || conntrack::is_active();
         if !self.has_conntrack {
-            return false;
+            return Tracked::No;
         }
         if event.details.is_protocol_error()
             && (self.looked_up >= ERROR_LOOKUPS || self.facts.borrow().data_path.is_ovs())
         {
-            return false;
+            return Tracked::No;
         }
         for source in sources {
             self.looked_up += 1;
             if self.looked_up > MOST_LOOKUPS {
-                return false;
+                return Tracked::No;
             }
             let original = Tuple {
                 protocol,
@@ -362,9 +379,15 @@ impl Worker {
                         }
                         _ => {}
                     }
-                    return true;
+                    let has_timed_out = matches!(&event.details, Details::DnsFailure(lookup)
+                        if lookup.outcome.known() == Some(&dns::Outcome::Timeout));
+                    return if protocol == UDP && entry.is_answered && has_timed_out {
+                        Tracked::OfSocket
+                    } else {
+                        Tracked::Yes
+                    };
                 }
-                Ok(Some(_)) => return true,
+                Ok(Some(_)) => return Tracked::Yes,
                 Ok(None) => {}
                 Err(why) => {
                     if !self.is_logged {
@@ -373,11 +396,11 @@ impl Worker {
                         );
                         self.is_logged = true;
                     }
-                    return false;
+                    return Tracked::No;
                 }
             }
         }
-        false
+        Tracked::No
     }
 
     /// Protocol, possible sources and destination of a failure that may have been translated. `None` if there is nothing to

@@ -64,16 +64,34 @@ fn as_routed(mut call: Call) -> Call {
     call
 }
 
+fn span_of(event: &Event) -> Option<Span> {
+    let time = *event.time.known()?;
+    Some(Span {
+        from: time.checked_sub(waited(&event.details)).unwrap_or(time),
+        to: time,
+    })
+}
+
 impl Naming<'_> {
+    /// True if the call went to a Service whose endpoints changed while it waited.
+    pub fn have_endpoints_changed(&self, event: &Event) -> bool {
+        let (Some(ends), Some(span)) = (Ends::of(event), span_of(event)) else {
+            return false;
+        };
+        let called =
+            (self.directory).map(|all| all.find_called(ends.called, span, &event.pod, false));
+        matches!(
+            called,
+            Some(Name::Held(Held { holder: Holder::Service { endpoints: Some(endpoints), .. }, .. }))
+                if endpoints.changed_after(span.from)
+        )
+    }
+
     /// What is known now, and whether more may be known soon. `is_tracked`: connection tracking has the call.
     pub fn peer(&self, event: &Event, is_tracked: bool) -> (Peer, bool) {
         let mut peer = Peer::default();
-        let (Some(ends), Some(time)) = (Ends::of(event), event.time.known()) else {
+        let (Some(ends), Some(span)) = (Ends::of(event), span_of(event)) else {
             return (peer, false);
-        };
-        let span = Span {
-            from: (time.checked_sub(waited(&event.details))).unwrap_or(*time),
-            to: *time,
         };
         let reached = ends.reached.unwrap_or(ends.called);
         let owner = lock(self.resolver).lease(&reached.ip()).owner;

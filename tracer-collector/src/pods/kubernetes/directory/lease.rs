@@ -78,6 +78,11 @@ impl Endpoints {
     pub fn lacked_ready(&self, at: SystemTime) -> bool {
         !self.any_ready && self.since <= at && at <= self.read + NOT_READY
     }
+
+    /// True if they are known to have changed after this time. For an object without a timestamp, `since` is `read`.
+    pub fn changed_after(&self, time: SystemTime) -> bool {
+        self.was_updated && self.since != self.read && self.since > time
+    }
 }
 
 /// An address, and the object that has it or had it.
