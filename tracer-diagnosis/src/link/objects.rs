@@ -33,11 +33,12 @@ pub fn parts<'a>(
     let is_asked = |(node, (symptom, cause)): &&BadState| {
         let is_of_node = node.is_some_and(|name| scope.has_node(name));
         match (symptom.pod, node) {
-            // Another finding about this pod says more, and has its state.
-            (Some(pod), _) if cause.id == unready_workload::ID => {
+            // Another finding about one of its pods says more, and has its state.
+            (Some(_), _) if cause.id == unready_workload::ID => {
                 let mut others = states.iter().filter(|(_, (_, other))| other.id != cause.id);
                 !shown.pods.iter().any(|name| scope.has_pod(name))
-                    && !others.any(|(_, (other, _))| other.pod == Some(pod))
+                    && !others
+                        .any(|(_, (other, _))| other.pod.is_some_and(|pod| scope.has_pod(pod)))
             }
             (Some(pod), _) => {
                 is_of_node || scope.has_pod(pod) || cause.keys().any(|key| explained.contains(&key))

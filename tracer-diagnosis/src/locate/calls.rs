@@ -11,7 +11,7 @@ use crate::evidence::drop_reasons::Meaning;
 use crate::evidence::{Evidence, Failure};
 use crate::symptoms::route::{Role, Route};
 use crate::symptoms::{Symptom, What};
-use crate::thresholds::{COMPARED_PORTS, NODES_ASKED_WITHIN, is_most};
+use crate::thresholds::{COMPARED_PORTS, NODES_ASKED_WITHIN, SKEW, is_most};
 
 /// How calls fail.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -156,6 +156,11 @@ impl<'a> Calls<'a> {
         };
         // Two thinned observations keep different numbers of events, so their lowest ports may differ.
         agree(COMPARED_PORTS) || other.failed >= self.failed / 2 && agree(usize::MAX)
+    }
+
+    /// True if these began only after the last of `other` had failed, so that they cannot be the reason.
+    pub fn began_after(&self, other: &Self) -> bool {
+        self.ages[0] + SKEW < other.ages[1]
     }
 
     /// True if both failed at about the same time.

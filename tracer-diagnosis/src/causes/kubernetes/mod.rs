@@ -102,7 +102,7 @@ impl<'a> Objects<'a> {
         all.extend(unready_node::states(self.cluster));
         all.extend(unreachable_node::states(self.cluster));
         all.extend(empty_service::state(self.cluster));
-        all.extend(unready_workload::state(self.cluster));
+        all.extend(unready_workload::states(self.cluster).unwrap_or_default());
         all.extend(wrong_endpoints::state(self.cluster));
         all.extend(declared_callers::states(self.cluster));
         all.extend(self.misdirected.iter().cloned());

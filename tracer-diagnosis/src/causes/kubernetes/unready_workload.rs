@@ -7,7 +7,8 @@ use crate::words::{counted, parse_time};
 
 pub const ID: &str = "workload-not-ready";
 
-pub fn state<'a>(cluster: &Cluster<'a>) -> Option<BadState<'a>> {
+/// A state for each of its pods.
+pub fn states<'a>(cluster: &Cluster<'a>) -> Option<Vec<BadState<'a>>> {
     let (scope, directory) = (cluster.connections.scope, cluster.directory());
     directory.needs_ready_pod.then_some(())?;
     // Of a large workload, the directory lacks some healthy pods.
@@ -39,15 +40,12 @@ pub fn state<'a>(cluster: &Cluster<'a>) -> Option<BadState<'a>> {
         commands: Vec::from_iter(Command::of_pod("describe pod", first, "")),
         ..Description::default()
     };
-    let symptom = Symptom::of_object(
-        Some(first),
-        times.into_iter().max(),
-        Some(cluster.clock(None).now),
-        false,
-    );
+    let (since, now) = (times.into_iter().max(), cluster.clock(None).now);
     let explanation = Explanation::observed(ID, Hop::ServerPod, Blame::Warning, describe);
-    Some((
-        pods[0].node.as_deref(),
-        (symptom, explanation.of([Object::Client(workload)])),
-    ))
+    let explanation = explanation.of([Object::Client(workload)]);
+    let states = pods.into_iter().map(|pod| {
+        let symptom = Symptom::of_object(Some(&pod.pod), since, Some(now), false);
+        (pod.node.as_deref(), (symptom, explanation.clone()))
+    });
+    Some(states.collect())
 }

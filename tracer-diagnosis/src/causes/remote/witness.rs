@@ -195,11 +195,16 @@ impl<'a> Witnesses<'a> {
             of.witness.node.name != from.name
                 || may_return && of.witness.victims == Victims::Clients
         });
-        others.max_by_key(|Sighting { witness, fit, .. }| {
+        others.max_by_key(|sighting| {
+            let fault = &sighting.witness.fault;
+            // A socket that lasts has the same port in each fault. Only a preference, because a node may have answered late.
+            let is_later = cluster.is_simultaneous
+                && sighting.calls.is_some_and(|seen| seen.began_after(calls));
             (
-                witness.fault.cause().certainty != Certainty::Unknown,
-                *fit,
-                witness.fault.failed,
+                fault.cause().certainty != Certainty::Unknown,
+                sighting.fit,
+                !is_later,
+                fault.failed,
             )
         })
     }

@@ -1,7 +1,9 @@
 //! What the states of pods, nodes and Services add, and lookalikes.
 
 use tracer_diagnosis::causes::explanation::Certainty;
+use tracer_diagnosis::link::fault::Weight;
 use tracer_model::facts::{Daemon, DaemonState};
+use tracer_model::question::Subject;
 
 use super::{traffic::load, *};
 
@@ -125,4 +127,33 @@ fn a_global_service_needs_no_endpoint_in_this_cluster() {
         assert_eq!(verdict.health, health, "{shown}");
         assert_eq!(shown.contains("in this cluster"), is_global, "{shown}");
     }
+}
+
+/// One socket sends all queries. They are lost while the first pod is killed. 18 s later, more packets from the same port overflow
+/// that pod's buffer.
+#[test]
+fn later_drops_from_the_same_port_do_not_explain_earlier_timeouts() {
+    let findings = load("dns-pods-killed-in-turn").verdict().unwrap().findings;
+    let serious = findings
+        .iter()
+        .filter(|finding| finding.weight > Weight::Few);
+    let causes: Vec<_> = serious.map(|finding| finding.cause).collect();
+    assert_eq!(causes, ["container-out-of-memory"]);
+}
+
+#[test]
+fn a_workload_without_a_ready_pod_has_one_finding_about_all_its_pods() {
+    let mut answers = load("workload-starved");
+    let mut second = answers.directory.pods[0].clone();
+    second.pod = format!("{}2", second.pod);
+    let pods = [&answers.directory.pods[0].pod, &second.pod].map(ToString::to_string);
+    answers.scope = pods
+        .iter()
+        .map(|pod| Subject::Pod(pod.as_str().into()))
+        .collect();
+    answers.directory.pods.push(second);
+    let mut findings = answers.verdict().unwrap().findings;
+    findings.retain(|finding| finding.cause == "workload-not-ready");
+    assert_eq!(findings.len(), 1);
+    assert_eq!(findings[0].pods, pods);
 }
