@@ -12,7 +12,7 @@ use std::time::Duration;
 use perf_event::Builder;
 use perf_event::events::Breakpoint;
 
-use crate::bench::loaded;
+use crate::bench::Programs;
 use crate::process::run;
 
 /// An x86 CPU has four breakpoints.
@@ -28,10 +28,13 @@ pub fn can_count() -> bool {
 pub struct Helpers(Vec<(String, u64)>);
 
 impl Helpers {
-    /// Those of the programs that were loaded after `others`, as the kernel lists their instructions.
-    pub fn since(others: &BTreeSet<u32>) -> Self {
+    /// Those of the programs that were loaded after `others` and run during `work`, as the kernel lists their instructions.
+    pub fn of(others: &BTreeSet<u32>, work: impl FnOnce()) -> Self {
+        let programs = Programs::since(others).expect("the agent has programs");
+        work();
+        let times = programs.times().expect("they are still there");
         let mut names = BTreeSet::new();
-        for id in loaded().difference(others) {
+        for (id, _) in times.iter().filter(|(_, (runs, _))| *runs > 0) {
             let mut dump = Command::new("bpftool");
             dump.args(["prog", "dump", "xlated", "id", &id.to_string()]);
             let code = run(&mut dump, Duration::from_mins(1)).stdout;

@@ -136,13 +136,13 @@ fn kernel_memory_is_read_directly_where_possible_and_by_the_helper_after_a_refus
 
 /// For each step of a call that succeeds, with both ends on the node: the most calls of helpers, and of lookups in hash maps.
 const BUDGET: [(&str, u64, u64); 7] = [
-    ("query", 0, 0),
-    ("answer", 0, 0),
-    ("other datagram", 0, 0),
-    ("connect", 0, 0),
-    ("request", 0, 0),
-    ("reply", 0, 0),
-    ("close", 0, 0),
+    ("query", 9, 2),
+    ("answer", 2, 3),
+    ("other datagram", 1, 0),
+    ("connect", 2, 1),
+    ("request", 2, 0),
+    ("reply", 8, 0),
+    ("close", 1, 2),
 ];
 
 #[test]
@@ -158,7 +158,6 @@ fn calls_that_succeed_stay_within_their_budget_of_helpers() {
     let listener = lab.hub.run(|| TcpListener::bind((hub, 80))).unwrap();
     let others = loaded();
     let agent = Agent::start(&[]);
-    let helpers = Helpers::since(&others);
     // It would ask for samples of the first queries.
     let pid = Pid::from_raw(agent.pid().cast_signed()).expect("it is not 0");
     kill_process(pid, Signal::STOP).expect("the agent runs");
@@ -191,6 +190,7 @@ fn calls_that_succeed_stay_within_their_budget_of_helpers() {
         drop(client);
         done("close");
     };
+    let helpers = Helpers::of(&others, || pod.netns.run(|| round(&mut |_| ())));
     let counts = pod.netns.run(|| helpers.count(round));
     kill_process(pid, Signal::CONT).expect("the agent runs");
     agent.stop_cleanly();

@@ -3,7 +3,10 @@
 use aya_ebpf::programs::SkBuffContext;
 use tracer_common::dns::{Outcome, Server};
 
-use crate::packet::{self, Carrier};
+use crate::{
+    packet::{self, Carrier},
+    util::hide_from_verifier,
+};
 
 /// Length of a DNS header.
 pub const HEADER: u32 = 12;
@@ -125,7 +128,8 @@ impl Message {
             source_port: carrier.source_port,
             destination_port: carrier.destination_port,
             id: header.id,
-            outcome: header.outcome() as u64,
+            // Otherwise the oldest kernels verify the server's side again for each outcome.
+            outcome: hide_from_verifier(header.outcome() as u64, header.id as u64),
         }
     }
 }
