@@ -92,7 +92,7 @@ struct Unnamed {
     tracked: Tracked,
 }
 
-/// What connection tracking has of a call.
+/// Whether conntrack has an entry for a call.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Tracked {
     No,
@@ -283,7 +283,7 @@ impl Worker {
                 .filter(|_| !unnamed.event.details.is_protocol_error()),
         };
         if unnamed.tracked == Tracked::OfSocket
-            && naming.have_endpoints_changed(&unnamed.event)
+            && naming.may_have_moved(&unnamed.event)
             && let Details::DnsFailure(lookup) = &mut unnamed.event.details
         {
             (lookup.backend, lookup.server_pod) = (None, None);

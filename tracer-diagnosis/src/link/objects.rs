@@ -33,9 +33,11 @@ pub fn parts<'a>(
     let is_asked = |(node, (symptom, cause)): &&BadState| {
         let is_of_node = node.is_some_and(|name| scope.has_node(name));
         match (symptom.pod, node) {
-            // Another finding about one of its pods says more, and has its state.
+            // Another ongoing finding about one of its pods says more, and has its state.
             (Some(_), _) if cause.id == unready_workload::ID => {
-                let mut others = states.iter().filter(|(_, (_, other))| other.id != cause.id);
+                let mut others = states.iter().filter(|(_, (state, other))| {
+                    other.id != cause.id && state.period.is_none_or(|period| !period.is_over)
+                });
                 !shown.pods.iter().any(|name| scope.has_pod(name))
                     && !others
                         .any(|(_, (other, _))| other.pod.is_some_and(|pod| scope.has_pod(pod)))

@@ -107,12 +107,11 @@ pub fn is_query([flags, questions, answers, authorities, additional]: [u16; 5]) 
         && (questions == 1 || questions == 0 && additional > 0)
 }
 
-/// What a server's side needs of a message over UDP.
+/// The fields of a UDP message that the server's side uses. The ports and the id are in host byte order.
 #[repr(C)]
 pub struct Message {
     /// `AF_INET` or `AF_INET6`.
     pub family: u16,
-    /// Host byte order, as the next two.
     pub source_port: u16,
     pub destination_port: u16,
     pub id: u16,

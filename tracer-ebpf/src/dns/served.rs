@@ -87,15 +87,16 @@ pub fn key_of_answer(ctx: &SkBuffContext, socket: &Socket, message: &Message) ->
     Some(key(socket, ends, message.id))
 }
 
-/// The time of the kernel's last tick, which is exact enough for a deadline and much cheaper than the clock. A slot is known by
-/// the time at which it was taken, so the key's mark adds a few microseconds. Only for the short path: Linux 5.10 lacks the helper.
+/// The time of the kernel's last tick, which is exact enough for a deadline and much cheaper than the clock. The time identifies
+/// a slot's entry, so this adds up to 66 µs from those bits of the key's mark that do not choose the slot. Only for the short path:
+/// Linux 5.10 lacks the helper.
 #[inline(always)]
 pub fn now_ns(mark: u64) -> u64 {
     if !has_shortcuts() {
         return 0;
     }
     // SAFETY: the helper has no precondition.
-    unsafe { bpf_ktime_get_coarse_ns() + (mark >> 48) }
+    unsafe { bpf_ktime_get_coarse_ns() + (mark >> 32 & 0xffff) }
 }
 
 /// A query reaches a server's socket. Not inlined: it needs its own stack frame.

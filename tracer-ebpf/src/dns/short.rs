@@ -1,8 +1,8 @@
 //! The short paths for the four passes of a lookup that succeeds: the query leaves its client and reaches its server, and the
 //! answer leaves the server and reaches the client.
 //!
-//! A pass is short if its owner has counters already, and its entry has the first slot of its set. Otherwise it counts nothing for this packet,
-//! and returns [`NOT_SHORT`]. The general path then handles the packet. `docs/dev/benchmarks.md` has the cost of each step.
+//! A short path handles only the usual case, in the first slot of a set. Otherwise it counts nothing for the packet, and returns
+//! [`NOT_SHORT`]. The general path then handles it. `docs/dev/benchmarks.md` has the cost of each step.
 //!
 //! The functions with C linkage are global: see [`crate::util`].
 
@@ -36,7 +36,7 @@ pub const DONE: u64 = 1;
 /// The packet is handled, and user space may want a sample of it.
 const TO_SAMPLE: u64 = 2;
 
-/// The cache lines of a slot that a lookup with a question of usual length takes, and those of a query at a server.
+/// Cache lines to prefetch: for a lookup with a typical question, and for a query at a server.
 const LOOKUP_LINES: usize = 3;
 const SERVED_LINES: usize = 2;
 
@@ -93,8 +93,11 @@ fn ask(ctx: &SkBuffContext, query: &Query) -> Option<u64> {
         _pad: 0,
     };
     let mark = key.claim_mark();
+    // The order matters: an answer is remembered before its slot is freed, and another thread may send the same query meanwhile.
     let may_repeat = !socket.is_new
-        && (asked_again(&key, query.question, &socket.key, now_ns) || !WAITING.has_only_first(set));
+        && (!WAITING.is_unused(set)
+            || asked_again(&key, query.question, &socket.key, now_ns)
+            || !WAITING.has_only_first(set));
     if may_repeat || refused_lately(now_ns) || !slot.claim(&key, mark) {
         return None;
     }
@@ -198,9 +201,9 @@ fn take(ctx: &SkBuffContext, answer: &Answer) -> Option<u64> {
     if !is_plain {
         return None;
     }
-    // No later than the query, because a jiffy has over 2^19 ns.
+    // No later than the query: a jiffy has over 2^19 ns, and the count of jiffies may have lagged then.
     // SAFETY: the helper has no precondition.
-    let asked_at = unsafe { bpf_jiffies64() }.wrapping_sub((waited_ns >> 19) + 2);
+    let asked_at = unsafe { bpf_jiffies64() }.wrapping_sub((waited_ns >> 19) + 32);
     accept(ctx, answer, &key, lookup, now_ns);
     Some(done(&socket, ANSWER, asked_at))
 }

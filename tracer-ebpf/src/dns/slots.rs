@@ -148,7 +148,7 @@ pub fn find_endpoint(endpoint: u64, port: u16, id: u16) -> Option<LookupKey> {
 pub struct FirstSlot<K: 'static, V: 'static>(pub *mut Slot<K, V>);
 
 impl<K: SlotKey, V> FirstSlot<K, V> {
-    /// Fetches so many of its cache lines: see [`prefetch`].
+    /// Fetches its first `lines` cache lines: see [`prefetch`].
     #[inline(always)]
     pub fn prefetch(&self, lines: usize) {
         for line in 0..lines {

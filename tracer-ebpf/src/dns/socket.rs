@@ -15,9 +15,11 @@ use crate::{
     util::{net_cookie, read_direct, read_fast},
 };
 
-/// Parts of a [`Socket`]: only its network namespace; its cgroup; its cookie and port.
+/// For [`Socket::with`]: only the network namespace.
 pub const NAMESPACE: u8 = 0;
+/// Also the cgroup.
 pub const CGROUP: u8 = 1;
+/// Also the cookie and the port.
 const IDENTITY: u8 = 2;
 
 /// The socket at this end of the packet.

@@ -64,6 +64,12 @@ fn as_routed(mut call: Call) -> Call {
     call
 }
 
+/// False if the backend is known to get no new calls.
+fn may_be_chosen(backend: Option<SocketAddr>, endpoints: &Endpoints) -> bool {
+    let is_listed = |at: SocketAddr| endpoints.pods.iter().any(|(pod, _)| *pod == at.ip());
+    endpoints.any_ready && (endpoints.pods.is_empty() || backend.is_some_and(is_listed))
+}
+
 fn span_of(event: &Event) -> Option<Span> {
     let time = *event.time.known()?;
     Some(Span {
@@ -73,8 +79,8 @@ fn span_of(event: &Event) -> Option<Span> {
 }
 
 impl Naming<'_> {
-    /// True if the call went to a Service whose endpoints changed while it waited.
-    pub fn have_endpoints_changed(&self, event: &Event) -> bool {
+    /// True if the Service's endpoints changed after the call began, and kube-proxy may have chosen its backend only then.
+    pub fn may_have_moved(&self, event: &Event) -> bool {
         let (Some(ends), Some(span)) = (Ends::of(event), span_of(event)) else {
             return false;
         };
@@ -83,7 +89,7 @@ impl Naming<'_> {
         matches!(
             called,
             Some(Name::Held(Held { holder: Holder::Service { endpoints: Some(endpoints), .. }, .. }))
-                if endpoints.changed_after(span.from)
+                if endpoints.changed_after(span.from) && may_be_chosen(ends.reached, &endpoints)
         )
     }
 

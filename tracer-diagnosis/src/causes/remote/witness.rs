@@ -197,7 +197,8 @@ impl<'a> Witnesses<'a> {
         });
         others.max_by_key(|sighting| {
             let fault = &sighting.witness.fault;
-            // A socket that lasts has the same port in each fault. Only a preference, because a node may have answered late.
+            // A long-lived socket keeps its port, so it also matches later faults. These only rank lower, because nodes answer at
+            // different times.
             let is_later = cluster.is_simultaneous
                 && sighting.calls.is_some_and(|seen| seen.began_after(calls));
             (
