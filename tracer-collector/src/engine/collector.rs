@@ -236,18 +236,19 @@ impl Collector {
     /// Reads the counters before and after a change of pods, so that each pod gets only the counts from its own lifetime.
     fn watch_pods(&mut self) {
         let change = lock(&self.resolver).has_changed();
-        if change || lock(&self.resolver).must_be_asked() {
+        let is_due = change || lock(&self.resolver).is_search_due();
+        if is_due || lock(&self.resolver).must_be_asked() {
             self.rest.disturb();
         }
         if change && !self.pods_change {
             // The counts up to now belong to the pods from before the change.
             self.collect();
         }
-        if change && lock(&self.resolver).refresh(Ask::Changed) == Some(AddressOwners::Changed) {
+        if is_due && lock(&self.resolver).refresh(Ask::Changed) == Some(AddressOwners::Changed) {
             // Later counts must not go to the pods that have just ended.
             self.collect();
         }
-        if change
+        if is_due
             && self
                 .report
                 .agent

@@ -44,8 +44,10 @@ pub(super) struct Cgroups {
     /// True if a pod ran in cgroup2 at the last walk. Only checked if there are hierarchies of version 1.
     has_v2_pods: bool,
     by_id: HashMap<u64, Cgroup>,
-    /// True if, since the last walk, a failure had no owner and its cgroup was unknown.
-    is_incomplete: Cell<bool>,
+    /// The highest ID of an unknown cgroup in which a failure had no owner.
+    wanted: Cell<u64>,
+    /// `wanted` at the last walk. IDs only grow, so another walk cannot find a cgroup up to this one.
+    searched: u64,
     /// Receives the names of new cgroups from the kernel.
     names: Option<Names>,
     /// The cgroups that the kernel reported lately, the latest last.
@@ -85,7 +87,8 @@ impl Cgroups {
             v1_pods: None,
             has_v2_pods: false,
             by_id: HashMap::new(),
-            is_incomplete: Cell::new(false),
+            wanted: Cell::new(0),
+            searched: 0,
             names: None,
             reported: VecDeque::new(),
             walked: None,
@@ -168,7 +171,7 @@ impl Cgroups {
     /// Notes that a failure in this cgroup has no owner.
     pub(super) fn note_unresolved(&self, id: u64) {
         if self.path(id).is_none() {
-            self.is_incomplete.set(true);
+            self.wanted.set(self.wanted.get().max(id));
         }
     }
 
@@ -188,7 +191,8 @@ impl Cgroups {
     /// many were newly confirmed, and true if a walk would add nothing. In a cgroup namespace, the reported paths differ
     /// from the paths that a walk finds.
     fn confirm_reported(&mut self) -> (usize, bool) {
-        let Some(mount) = self.mount.as_ref().filter(|_| !self.is_incomplete.get()) else {
+        let is_incomplete = self.wanted.get() > self.searched;
+        let Some(mount) = self.mount.as_ref().filter(|_| !is_incomplete) else {
             return (0, false);
         };
         let mut confirmed = 0;
@@ -219,7 +223,7 @@ impl Cgroups {
         self.by_id
             .retain(|_, cgroup| now.duration_since(cgroup.seen) < REMEMBER);
         self.walked = Some(now);
-        self.is_incomplete.set(false);
+        self.searched = self.wanted.get();
         let is_in_use = |mount: &PathBuf| cgroup::any_in_use(mount, self.v2_pods());
         self.has_v2_pods = !self.v1.is_empty() && self.mount.as_ref().is_some_and(is_in_use);
         self.v1_pods = self.find_v1_pods();
@@ -344,6 +348,13 @@ mod tests {
         assert_eq!(cgroups.confirm_reported(), (0, false));
         walk(&mut cgroups);
         assert_eq!(cgroups.confirm_reported(), (0, true));
+
+        // No walk finds a cgroup that was gone before the agent started.
+        for expected in [(0, false), (0, true)] {
+            cgroups.note_unresolved(u64::MAX);
+            assert_eq!(cgroups.confirm_reported(), expected);
+            walk(&mut cgroups);
+        }
 
         let inside = make("inside");
         cgroups.add(inside, "/node/inside".to_owned(), Instant::now());

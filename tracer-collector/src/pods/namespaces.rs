@@ -51,6 +51,8 @@ pub(super) struct Namespaces {
 
 /// The search for one pod's cgroup and network namespace, and its results.
 struct PodSearch {
+    /// As [`PodRecord::cgroup_uids`].
+    uids: Vec<String>,
     first: Instant,
     tried: Option<Instant>,
     /// Relative to the mount point, beginning with `/`.
@@ -148,6 +150,7 @@ impl Namespaces {
                 continue;
             }
             let entry = self.pods.entry(uid.clone()).or_insert_with(|| PodSearch {
+                uids: Vec::new(),
                 first: now,
                 tried: None,
                 cgroup: None,
@@ -157,7 +160,8 @@ impl Namespaces {
                 had_addresses: false,
                 own_namespace: pod.own_namespace,
             });
-            // A container runtime reports this with the details, which come later than the name.
+            // A container runtime reports these with the details, which come later than the name.
+            entry.uids.clone_from(&pod.cgroup_uids);
             entry.own_namespace = pod.own_namespace;
             if pod.own_namespace {
                 self.may_look.get_or_insert_with(|| {
@@ -179,7 +183,7 @@ impl Namespaces {
             }
         }
         self.pods.retain(|uid, _| there.contains(uid.as_str()));
-        self.look(records, mount, now);
+        self.search(mount, now);
         for pod in records {
             let Some(entry) = pod.cgroup_uids.first().and_then(|uid| self.pods.get(uid)) else {
                 continue;
@@ -223,51 +227,38 @@ impl Namespaces {
         has_changed
     }
 
-    fn look(&mut self, records: &[&mut PodRecord], mount: &Path, now: Instant) {
-        let mut due: Vec<(Option<Instant>, &[String])> = records
-            .iter()
-            .filter_map(|pod| {
-                let entry = self.pods.get(pod.cgroup_uids.first()?)?;
-                let tried = entry.is_due(now).then_some(entry.tried)?;
-                Some((tried, pod.cgroup_uids.as_slice()))
-            })
-            .collect();
-        // First the pods that were never looked for, then those that have waited longest. In the source's order, the first
-        // pods would block all others if their cgroups take long to appear.
-        due.sort_by_key(|(tried, _)| *tried);
-        due.truncate(BATCH);
-        if due.is_empty() {
-            return;
-        }
-        let lacks_cgroup = |uid| {
-            self.pods
-                .get(uid)
-                .is_some_and(|search| search.cgroup.is_none())
-        };
-        let cgroups = if due.iter().any(|(_, uids)| lacks_cgroup(&uids[0])) {
-            self.cgroups(records, mount)
+    /// Looks for the pods that are due. True if it has found a cgroup or a namespace.
+    pub(super) fn search(&mut self, mount: &Path, now: Instant) -> bool {
+        let lacks_cgroup = |search: &PodSearch| search.cgroup.is_none() && search.is_due(now);
+        let cgroups = if self.pods.values().any(lacks_cgroup) {
+            self.cgroups(mount)
         } else {
             HashMap::new()
         };
-        for (_, uids) in due {
-            let Some(entry) = self.pods.get_mut(&uids[0]) else {
-                continue;
-            };
-            entry.tried = Some(now);
-            if entry.cgroup.is_none() {
-                entry.cgroup = uids.iter().find_map(|uid| cgroups.get(uid)).cloned();
-                entry.found = entry.cgroup.is_some().then_some(now);
+        let mut due: Vec<_> = self.pods.values_mut().filter(|of| of.is_due(now)).collect();
+        // First the pods that were never looked for, then those that have waited longest. In a fixed order, the first pods
+        // would block all others if their cgroups take long to appear.
+        due.sort_by_key(|search| search.tried);
+        let mut has_found = false;
+        for search in due.into_iter().take(BATCH) {
+            search.tried = Some(now);
+            if search.cgroup.is_none() {
+                search.cgroup = search.uids.iter().find_map(|uid| cgroups.get(uid)).cloned();
+                search.found = search.cgroup.is_some().then_some(now);
+                has_found |= search.cgroup.is_some();
             }
-            if let (Some(path), true) = (&entry.cgroup, entry.own_namespace) {
-                entry.namespace = namespace_of(&mount.join(path.trim_start_matches('/')));
+            if let (Some(path), true) = (&search.cgroup, search.own_namespace) {
+                search.namespace = namespace_of(&mount.join(path.trim_start_matches('/')));
+                has_found |= search.namespace.is_some();
             }
         }
+        has_found
     }
 
     /// The pods' cgroups by uid, from the folders that hold such cgroups. Folders below a known pod's cgroup are left
     /// out: a pod that can create cgroups there can give them any name, also with another pod's uid.
-    fn cgroups(&self, records: &[&mut PodRecord], mount: &Path) -> HashMap<String, String> {
-        let uids = records.iter().flat_map(|pod| &pod.cgroup_uids);
+    fn cgroups(&self, mount: &Path) -> HashMap<String, String> {
+        let uids = self.pods.values().flat_map(|search| &search.uids);
         let uids: HashSet<&str> = uids.map(String::as_str).collect();
         let is_a_pods = |path: &str| cgroup::pod_uids(path).any(|uid| uids.contains(&*uid));
         let mut found = HashMap::new();

@@ -41,6 +41,9 @@ use crate::{
 /// For this long after its start a pod counts as young: its containers start during this time.
 const YOUNG: Duration = Duration::from_secs(3);
 
+/// Records that have not changed are joined again after this time, so that pods and addresses expire.
+const UNCHANGED: Duration = Duration::from_secs(10);
+
 const NO_CLUSTER: &str = "pods: no Kubernetes API server is known here: run in a pod with a service \
                           account, or name a kubeconfig in KUBECONFIG";
 
@@ -164,6 +167,7 @@ impl Resolver {
         self.leases.restore(gone.held.clone(), now);
         self.join.restore(pods, now);
         self.gone = gone;
+        self.joined = None;
     }
 
     /// Sets the host's network namespace.
@@ -189,7 +193,12 @@ impl Resolver {
         if changed {
             self.look(Ask::Changed);
         }
-        changed || self.namespaces.is_due(Instant::now())
+        changed
+    }
+
+    /// True if it is time to look for the cgroup or the network namespace of a pod.
+    pub fn is_search_due(&self) -> bool {
+        self.namespaces.is_due(Instant::now())
     }
 
     /// True if [`Self::has_changed`] misses the changes of a source.
@@ -254,9 +263,16 @@ impl Resolver {
         }
         let has_moved = is_for_failure
             && (self.cgroups.mount()).is_some_and(|mount| self.namespaces.verify(mount, now));
-        // Failures without an owner cause up to ten refreshes a second, and nearly all of them find nothing new.
-        let is_needless = is_for_failure && !has_new_cgroups && !has_moved && self.is_current(now);
-        let owners = (!is_needless).then(|| self.join_sources(why));
+        // A join takes time for each pod. Starting pods and failures without an owner cause up to ten refreshes a second, and
+        // nearly all of them find nothing new.
+        let is_needed = has_new_cgroups
+            || has_moved
+            || !self.is_current(now)
+            || (self.cgroups.mount()).is_some_and(|mount| self.namespaces.search(mount, now));
+        let owners = is_needed.then(|| self.join_sources(why));
+        if !is_needed {
+            self.sources.iter_mut().for_each(SourceState::note_answer);
+        }
         self.walk_young(Instant::now());
         // Not `now`: after a slow refresh, that time would already be too old, and each event would start another refresh.
         self.refreshed = Some(Instant::now());
@@ -268,9 +284,7 @@ impl Resolver {
 
     /// True if the last join is recent, and the sources' records have not changed since.
     fn is_current(&mut self, now: Instant) -> bool {
-        let interval = Ask::Regularly.interval();
-        self.joined.is_some_and(|at| now < at + interval)
-            && !self.namespaces.is_due(now)
+        self.joined.is_some_and(|at| now < at + UNCHANGED)
             && self
                 .sources
                 .iter_mut()

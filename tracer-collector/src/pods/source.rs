@@ -137,12 +137,17 @@ impl SourceState {
         match self.source.pods(addresses) {
             Ok(records) => {
                 self.records = records;
-                self.answered = Some(self.source.answered());
-                self.complain(self.source.complaint());
+                self.note_answer();
             }
             // The last known pods stay.
             Err(why) => self.complain(format!("{why:#}")),
         }
+    }
+
+    /// Notes that the records are still what the source knows.
+    pub(super) fn note_answer(&mut self) {
+        self.answered = Some(self.source.answered());
+        self.complain(self.source.complaint());
     }
 
     pub(super) fn status(&self) -> SourceStatus {

@@ -59,7 +59,7 @@ impl PodSource for Watched {
 }
 
 #[test]
-fn failure_asks_the_sources_only_if_they_have_news_or_the_records_are_old() {
+fn sources_are_asked_only_if_they_have_news_or_the_records_are_old() {
     let news = Arc::default();
     let mut r = resolver_with(vec![Box::new(Watched(Arc::clone(&news)))]);
     // Keeps the last join recent, however slowly the test runs.
@@ -72,7 +72,14 @@ fn failure_asks_the_sources_only_if_they_have_news_or_the_records_are_old() {
     assert_eq!(name(&r, None, 5, 50), "shop/a");
 
     r.joined = Instant::now().checked_sub(Ask::Regularly.interval());
-    assert!(r.refresh(Ask::Addresses).is_some());
+    r.sources[0].answered = None;
+    for why in [Ask::Regularly, Ask::Changed] {
+        assert_eq!(r.refresh(why), None);
+    }
+    assert!(r.sources()[0].age.is_some());
+
+    r.joined = Instant::now().checked_sub(UNCHANGED);
+    assert!(r.refresh(Ask::Regularly).is_some());
 }
 
 #[test]
