@@ -37,7 +37,7 @@ use super::{
 
 /// How often the thread looks.
 const INTERVAL: Duration = Duration::from_secs(1);
-/// How often it judges the node while nothing new fails.
+/// How often it judges the node while nothing fails, or the same calls keep failing.
 const CALM_INTERVAL: Duration = Duration::from_secs(3);
 /// After a look, this many times as long as it took passes until the next. So the thread takes at most 1 % of one CPU, unless
 /// a look takes more than 50 ms.
@@ -115,9 +115,9 @@ fn watch(
             engine.catch_up();
         }
         let start = Instant::now();
-        let has_failed = failures.update();
+        let is_urgent = failures.update(start);
         store.note_look(history.now());
-        if !has_failed && !is_last && judged.elapsed() < CALM_INTERVAL {
+        if !is_urgent && !is_last && judged.elapsed() < CALM_INTERVAL {
             continue;
         }
         judged = start;
