@@ -68,12 +68,13 @@ impl<'a> Calls<'a> {
             .is_some_and(|route| route.is_virtual() && route.server(route.called).is_none());
         let is_hidden = (service.is_some() || is_virtual) && symptom.server == symptom.called;
         let age = |time: Option<_>| time.map_or(0.0, |time| evidence.counters.age(time));
-        // The node of a node port may have shown what the client's node cannot see.
+        // The route has what the client's node has not seen: the server behind another node's port, or the pod at an address
+        // if the API server did not answer that node in time.
         let behind = symptom
             .route
             .as_ref()
             .and_then(|route| route.observed())
-            .filter(|_| is_hidden);
+            .filter(|server| is_hidden || server.end.role == Role::Pod);
         let [served, vacant] = [true, false].map(|has_owner| {
             behind
                 .map(|server| server.end)

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use tracer_diagnosis::causes::explanation::Certainty;
+use tracer_diagnosis::evidence::hop::Hop;
 use tracer_diagnosis::words::{parse_time, rfc3339};
 use tracer_diagnosis::{Answer, Answers};
 use tracer_model::question::{Scope, Subject};
@@ -117,5 +118,19 @@ fn an_old_reading_of_a_device_does_not_make_an_entry_wrong() {
             trace.neighbours = facts.neighbours.clone();
         }
         assert_eq!(causes(&answers), ["lost-between-nodes"]);
+    }
+}
+
+/// The API server did not answer node1 in time, so its events have only the server's address.
+#[test]
+fn the_servers_node_is_a_witness_even_if_the_clients_node_does_not_know_the_pod() {
+    for server in ["server", "resolver"] {
+        let mut answers = load(&format!("cards/silent-{server}-without-api-server"));
+        let hop = |answers: &Answers| answers.verdict().unwrap().findings[0].hop;
+        assert_eq!(hop(&answers), Some(Hop::ServerPod), "{server}");
+        let why = &answers.verdict().unwrap().findings[0].why;
+        assert!(why.matches("sampled queries").count() < 2, "{why}");
+        answers.observations.retain(|node| node.name == "node1");
+        assert_eq!(hop(&answers), None, "{server}");
     }
 }

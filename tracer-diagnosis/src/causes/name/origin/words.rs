@@ -385,7 +385,10 @@ pub fn add(case: &Case, explanation: &Explanation, description: &mut Description
             list(own.nameservers.iter().map(ToString::to_string))
         ));
     }
-    for note in notes {
-        description.why = format!("{}. {}", description.why, capital(&note));
+    for note in notes.iter().map(|note| capital(note)) {
+        // A cause from another node has that node's notes already.
+        if !description.why.contains(&note) {
+            description.why = format!("{}. {note}", description.why);
+        }
     }
 }
