@@ -71,9 +71,9 @@ impl<'a> Loads<'a> {
         })
     }
 
-    /// One run of each load: how many there were in a second, in the order of [`Load::ALL`].
-    pub fn run_all(&mut self) -> Result<Vec<f64>> {
-        Load::ALL.into_iter().map(|load| self.run(load)).collect()
+    /// One run of each of these loads: how many there were in a second.
+    pub fn run_each(&mut self, loads: &[Load]) -> Result<Vec<f64>> {
+        loads.iter().map(|load| self.run(*load)).collect()
     }
 
     fn run(&mut self, load: Load) -> Result<f64> {

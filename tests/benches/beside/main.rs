@@ -1,7 +1,7 @@
 //! What a node loses to tracer, and what it loses to the tools that people use instead: the same load
 //! beside each of them, in turn, in one run. `cargo xtask bench beside` runs it. All traffic stays in
 //! network namespaces, and what it makes is removed also after a panic or a signal. With `--nginx`, the load is
-//! that of [`nginx`].
+//! that of [`nginx`]. `TRACER_BENCH_PART=lookups` compares only tracer and `tcpdump -w`, and only on lookups.
 
 mod load;
 mod nginx;
@@ -12,7 +12,7 @@ use std::process::ExitCode;
 use std::thread::sleep;
 use std::time::Duration;
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, bail};
 use tests::Lab;
 use tests::bench::{Interrupt, Spread, exit_code};
 
@@ -56,15 +56,21 @@ impl<T> Pair<T> {
 }
 
 fn measure(interrupt: &Interrupt) -> Result<Vec<Row>> {
+    let (watchers, wanted): (&[Watcher], &[Load]) =
+        match std::env::var("TRACER_BENCH_PART").as_deref() {
+            Ok("lookups") => (&[Watcher::Tracer, Watcher::TcpdumpWrite], &[Load::Lookups]),
+            Ok(_) => bail!("TRACER_BENCH_PART can only be lookups"),
+            Err(_) => (&Watcher::ALL, &Load::ALL),
+        };
     let lab = Lab::new();
     let client = lab.pod("client", 1, 1);
     let mut loads = Loads::new(&lab, &client)?;
-    let mut pairs: Vec<(Watcher, Vec<Pair>)> = Watcher::ALL
-        .into_iter()
+    let mut pairs: Vec<(Watcher, Vec<Pair>)> = watchers
+        .iter()
         .filter(|watcher| watcher.is_here())
-        .map(|watcher| (watcher, Vec::new()))
+        .map(|watcher| (*watcher, Vec::new()))
         .collect();
-    loads.run_all()?; // warms up
+    loads.run_each(wanted)?; // warms up
     for round in 0..ROUNDS {
         for (watcher, pairs) in &mut pairs {
             if !watcher.is_close() && round % SELDOM != 0 {
@@ -73,20 +79,21 @@ fn measure(interrupt: &Interrupt) -> Result<Vec<Row>> {
             interrupt.check()?;
             // At another time after its start in each round, so that work that it does once a second is included.
             let delay = Duration::from_millis(1000 * round as u64 / ROUNDS as u64);
-            let pair = Pair::measure(&lab, *watcher, pairs.len(), delay, || loads.run_all())?;
+            let load = || loads.run_each(wanted);
+            let pair = Pair::measure(&lab, *watcher, pairs.len(), delay, load)?;
             pairs.push(pair);
         }
         eprintln!("round {} of {ROUNDS}", round + 1);
     }
     pairs
         .iter()
-        .map(|(watcher, pairs)| row(*watcher, pairs))
+        .map(|(watcher, pairs)| row(*watcher, wanted, pairs))
         .collect()
 }
 
-fn row(watcher: Watcher, pairs: &[Pair]) -> Result<Row> {
+fn row(watcher: Watcher, loads: &[Load], pairs: &[Pair]) -> Result<Row> {
     let mut row = Row::of(watcher);
-    for (n, load) in Load::ALL.into_iter().enumerate() {
+    for (n, &load) in loads.iter().enumerate() {
         let rates = Spread::of(pairs.iter().map(|pair| pair.with[n]));
         let ratios = Spread::of(pairs.iter().map(|pair| pair.with[n] / pair.without[n]));
         row.rates.insert(load, rates.context("no rounds")?);

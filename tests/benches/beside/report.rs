@@ -43,14 +43,14 @@ impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(f, "Linux {}", self.kernel)?;
         write!(f, "{:40}", "who watches")?;
-        for load in Load::ALL {
+        for load in self.rows.iter().take(1).flat_map(|row| row.rates.keys()) {
             write!(f, "  {:>12}  {:<20}", load.unit().0, "× (95 % confidence)")?;
         }
         writeln!(f)?;
         for row in &self.rows {
             write!(f, "{:40}", row.watcher.name())?;
-            for load in Load::ALL {
-                let (rate, ratio) = (row.rates[&load], row.ratios[&load]);
+            for (load, rate) in &row.rates {
+                let ratio = row.ratios[load];
                 let rate = rate.median / load.unit().1;
                 let digits = if rate < 1000.0 { 2 } else { 0 };
                 let ratio = format!(
