@@ -16,6 +16,7 @@ pub mod neighbours;
 pub mod nodes;
 pub mod observation;
 pub mod owner;
+pub mod peer_counts;
 pub mod platform;
 pub mod protocol;
 pub mod question;

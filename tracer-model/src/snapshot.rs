@@ -17,6 +17,7 @@ use crate::{
     event::{EpisodeCause, FailureKind, Family, Field, PressureState, Signal},
     flow::Flow,
     hook::State,
+    peer_counts::{Connects, Datagrams, ServerLookups},
     platform::Platform,
 };
 
@@ -91,6 +92,15 @@ pub struct Snapshot {
     /// The established connections of the window. `None` if they are not known, as with an older agent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub flows: Option<Vec<Flow>>,
+    /// The connects of the window that have failed or still wait. `None` if they are not known, as with an older agent.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub connects_by_server: Option<Vec<Connects>>,
+    /// The UDP traffic of the window other than DNS. `None` if it is not known.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub datagrams: Option<Vec<Datagrams>>,
+    /// The lookups of the window by pod and server. `None` if they are not known.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub lookups_by_server: Option<Vec<ServerLookups>>,
     /// True if the agent reads the headers of protocols (`--protocol-headers`). An older agent does not report it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reads_headers: Option<bool>,

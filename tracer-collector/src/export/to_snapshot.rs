@@ -146,6 +146,9 @@ pub fn snapshot(report: &NodeReport, detail: Detail) -> Snapshot {
             ..(*report.node_facts).clone()
         },
         flows: None,
+        connects_by_server: None,
+        datagrams: None,
+        lookups_by_server: None,
         reads_headers: Some(agent.reads_headers),
         unattributed_pending: Hook::ALL
             .iter()

@@ -1,0 +1,83 @@
+//! The calls of the window that have no established connection, by pod and peer: connects, datagrams and lookups. Like
+//! [flows](crate::flow), they come from counters, so they do not depend on events.
+
+use std::{
+    collections::BTreeMap,
+    net::{IpAddr, SocketAddr},
+    ops::Not,
+};
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::flow::Side;
+
+/// The connects of one pod to one address that have failed, or still wait.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct Connects {
+    /// `NS/NAME`.
+    pub pod: String,
+    /// True if a later pod on this node has that name by now.
+    #[serde(default, skip_serializing_if = "Not::not")]
+    pub pod_replaced: bool,
+    /// The address that the pod called, as in a flow.
+    pub called: SocketAddr,
+    /// Those that have ended, by result: `refused`, `timeout`, `unreachable` or `other`.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub failed: BTreeMap<String, u64>,
+    /// Those that have had no answer for a second or more, and have not ended.
+    #[serde(default)]
+    pub waiting: u64,
+    /// The longest wait of a `waiting` connect.
+    #[serde(default)]
+    pub longest_wait_seconds: f64,
+}
+
+/// The UDP datagrams between one pod and one peer, at one port of the server. DNS is left out.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct Datagrams {
+    /// `NS/NAME`.
+    pub pod: String,
+    /// True if a later pod on this node has that name by now.
+    #[serde(default, skip_serializing_if = "Not::not")]
+    pub pod_replaced: bool,
+    /// The end that the pod is. The client is the end that sent first.
+    pub side: Side,
+    /// The other end as the pod's socket sees it.
+    pub address: IpAddr,
+    /// The server's port.
+    pub port: u16,
+    /// The datagrams that the pod has sent.
+    #[serde(default)]
+    pub sent: u64,
+    /// The datagrams that have reached its socket.
+    #[serde(default)]
+    pub received: u64,
+    /// The payload of `sent`.
+    #[serde(default)]
+    pub bytes_sent: u64,
+    /// The payload of `received`.
+    #[serde(default)]
+    pub bytes_received: u64,
+    /// The errors that the socket was given, by name, such as `ECONNREFUSED`.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub errors: BTreeMap<String, u64>,
+}
+
+/// The lookups of one pod that have ended, at the server that it asked first.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct ServerLookups {
+    /// `NS/NAME`.
+    pub pod: String,
+    /// The address that the pod called.
+    pub server: SocketAddr,
+    /// All of them.
+    #[serde(default)]
+    pub lookups: u64,
+    /// Those that count as failed in the pod's figures.
+    #[serde(default)]
+    pub failed: u64,
+    /// The mean time of those that got an answer.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub answer_seconds: Option<f64>,
+}
