@@ -2,8 +2,10 @@
 
 use std::{collections::BTreeSet, net::IpAddr};
 
+use serde::Serialize;
+
 /// A finding that has not ended.
-#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 pub struct OpenFinding {
     /// The rule's name.
     pub rule: String,
@@ -38,7 +40,7 @@ pub struct OpenFinding {
 }
 
 /// The workloads or Services that a finding is about: its subjects. All nodes that see one fault give it the same subject.
-#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 pub struct About {
     /// `NS/NAME` of each. Empty for a fault of a node, or of the network between nodes.
     pub subjects: Vec<String>,
@@ -49,7 +51,7 @@ pub struct About {
 }
 
 /// Links a pod's failures to a subject.
-#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 pub struct AffectedPod {
     /// `NS/NAME`.
     pub pod: String,

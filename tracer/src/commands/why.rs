@@ -9,6 +9,7 @@ mod trace;
 
 use anyhow::Result;
 use serde::Serialize;
+use serde_json::{Value, json};
 use tracer_diagnosis::{
     Verdict,
     query::{node_recording, saved::Evidence},
@@ -21,6 +22,7 @@ use tracer_top::answer::styled;
 use self::cluster::ClusterHistory;
 use crate::{
     config::{UsageError, WhyConfig, WhyOutput, WhyTime},
+    history,
     output::{Output, Signals},
 };
 
@@ -81,6 +83,7 @@ async fn answer(config: &WhyConfig, saved: Option<Evidence>) -> Result<String> {
 
 fn of_files(config: &WhyConfig, saved: &Evidence) -> Result<String> {
     match (saved, config.output) {
+        (_, WhyOutput::All) => json(&all(config, saved)?),
         (Evidence::Past(timelines), WhyOutput::Json) => json(&timelines.json()),
         (Evidence::Past(timelines), output) => Ok(shown(&timelines.page(), output)),
         (_, WhyOutput::Markdown) => Err(UsageError(
@@ -91,10 +94,34 @@ fn of_files(config: &WhyConfig, saved: &Evidence) -> Result<String> {
     }
 }
 
+/// The answer in both forms. With it come the findings for alerts of each node that the question covers as a whole.
+fn all(config: &WhyConfig, saved: &Evidence) -> Result<Value> {
+    let mut alerts = Vec::new();
+    let verdict = match saved {
+        Evidence::Past(of) => return Ok(json!({"json": of.json(), "wide": of.page().text()})),
+        Evidence::Node(of) => {
+            if config.pod.is_none() {
+                alerts.push(history::replay(&of.snapshot, &of.events));
+            }
+            node_recording::verdict(of, config.pod.as_ref())?
+        }
+        Evidence::Nodes(answers) => {
+            let nodes = answers.observations.iter();
+            let nodes = nodes.filter(|of| answers.scope.has_node(&of.name));
+            let nodes = nodes.map(|of| &of.observation);
+            alerts.extend(nodes.map(|of| history::replay(&of.snapshot, &of.events)));
+            answers.verdict()?
+        }
+    };
+    let wide = text::wide(&verdict) + &text::manual(&verdict);
+    let alerts = Some(alerts).filter(|of| !of.is_empty());
+    Ok(json!({"json": verdict, "wide": wide, "alerts": alerts}))
+}
+
 fn verdict_text(verdict: &Verdict, output: WhyOutput) -> Result<String> {
     let write = match output {
         WhyOutput::Json => return json(verdict),
-        WhyOutput::Wide => text::wide,
+        WhyOutput::Wide | WhyOutput::All => text::wide,
         WhyOutput::Text | WhyOutput::Markdown => text::text,
     };
     Ok(styled(|| write(verdict) + &text::manual(verdict)))
@@ -107,7 +134,9 @@ fn json(answer: &impl Serialize) -> Result<String> {
 fn shown(page: &Page, output: WhyOutput) -> String {
     match output {
         WhyOutput::Markdown => markdown::text(page),
-        WhyOutput::Text | WhyOutput::Wide | WhyOutput::Json => styled(|| page.text()),
+        WhyOutput::Text | WhyOutput::Wide | WhyOutput::Json | WhyOutput::All => {
+            styled(|| page.text())
+        }
     }
 }
 

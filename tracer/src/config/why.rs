@@ -63,6 +63,9 @@ pub enum WhyOutput {
     Json,
     /// A Markdown table, to paste into a document.
     Markdown,
+    /// One object with the JSON, the wide text and the findings for alerts, for `cargo xtask verdicts`.
+    #[value(hide = true)]
+    All,
 }
 
 impl From<OutputFormat> for WhyOutput {
@@ -91,6 +94,9 @@ impl WhyConfig {
             return Err(UsageError(
                 "output: markdown needs --since or --at, such as --since 6h".into(),
             ));
+        }
+        if output == WhyOutput::All && from.is_empty() {
+            return Err(UsageError("output: all needs --from".into()));
         }
         let trace = args.trace.or(file.trace).map(|time| time.0);
         if args.flags.contains("trace")

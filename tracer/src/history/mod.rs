@@ -30,6 +30,7 @@ mod observed;
 mod observer;
 mod overlap;
 mod record;
+mod replay;
 mod saved;
 mod schedule;
 mod store;
@@ -41,4 +42,6 @@ mod tracker;
 mod watcher;
 mod witnesses;
 
-pub use self::{journal::History, observations::Observations, store::Store, watcher::Watcher};
+pub use self::{
+    journal::History, observations::Observations, replay::replay, store::Store, watcher::Watcher,
+};

@@ -9,8 +9,8 @@ use std::{
 };
 
 use anyhow::{Context as _, Result, ensure};
+use serde_json::{Value, json};
 
-use super::compare::Answer;
 use crate::sh;
 
 /// The text of a recording, uncompressed.
@@ -50,22 +50,37 @@ impl Recording {
     }
 }
 
+/// An object with each [part](super::details::Part) that a build has printed, or its error.
+pub type Printed = Result<Value, String>;
+
 /// A build of tracer.
 pub struct Judge {
     binary: PathBuf,
+    /// True if more than the causes is compared.
+    is_detailed: bool,
+    /// True if it has `--output all`.
+    prints_all: bool,
     /// A folder with its earlier verdicts.
     cache: Option<PathBuf>,
 }
 
 impl Judge {
-    pub fn new(binary: &Path) -> Result<Self> {
+    pub fn new(binary: &Path, is_detailed: bool) -> Result<Self> {
         ensure!(
             binary.is_file(),
             "{} is not a file; name a tracer binary",
             binary.display()
         );
+        let binary = binary.canonicalize()?;
+        // An unknown value is an error, even before --help.
+        let help = Command::new(&binary)
+            .args(["why", "--output", "all", "--help"])
+            .output()
+            .with_context(|| format!("failed to start {}", binary.display()))?;
         Ok(Self {
-            binary: binary.canonicalize()?,
+            binary,
+            is_detailed,
+            prints_all: help.status.success(),
             cache: None,
         })
     }
@@ -81,11 +96,24 @@ impl Judge {
     }
 
     /// The verdict on the recording's own question, or on a pod.
-    pub fn ask(&self, recording: &Recording, pod: Option<&str>) -> Result<Answer> {
+    pub fn ask(&self, recording: &Recording, pod: Option<&str>) -> Result<Printed> {
+        if self.is_detailed && self.prints_all {
+            return self.run(recording, pod, "all");
+        }
+        let verdict = self.run(recording, pod, "json")?;
+        let wide = if self.is_detailed {
+            self.run(recording, pod, "wide")?
+        } else {
+            Ok(Value::Null)
+        };
+        Ok(verdict.and_then(|verdict| Ok(json!({"json": verdict, "wide": wide?}))))
+    }
+
+    fn run(&self, recording: &Recording, pod: Option<&str>, format: &str) -> Result<Printed> {
         let cached = self
             .cache
             .as_ref()
-            .map(|folder| folder.join(hash((&recording.0, pod))));
+            .map(|folder| folder.join(hash((&recording.0, pod, format))));
         if let Some(json) = cached.as_ref().and_then(|path| fs::read(path).ok())
             && let Ok(verdict) = serde_json::from_slice(&json)
         {
@@ -93,7 +121,7 @@ impl Judge {
         }
         let mut command = Command::new(&self.binary);
         command
-            .args(["why", "--from", "-", "--output", "json"])
+            .args(["why", "--from", "-", "--output", format])
             .args(pod);
         command
             .stdin(Stdio::piped())
@@ -114,11 +142,14 @@ impl Judge {
             let lines: Vec<&str> = error.trim().lines().take(2).collect();
             return Ok(Err(format!("{} ({})", lines.join(" "), output.status)));
         }
-        if let Some(path) = cached {
-            fs::write(path, &output.stdout)?;
+        let printed = match format {
+            "wide" => Ok(String::from_utf8_lossy(&output.stdout).into()),
+            _ => serde_json::from_slice::<Value>(&output.stdout),
+        };
+        if let (Some(path), Ok(printed)) = (cached, &printed) {
+            fs::write(path, printed.to_string())?;
         }
-        Ok(serde_json::from_slice(&output.stdout)
-            .map_err(|error| format!("its output is not a verdict: {error}")))
+        Ok(printed.map_err(|error| format!("its output is not JSON: {error}")))
     }
 }
 
