@@ -9,6 +9,7 @@
 mod blocked;
 mod clues;
 mod collector;
+mod connects;
 mod conntrack_full;
 mod conntrack_holders;
 pub mod destinations;
@@ -436,6 +437,8 @@ impl Engine {
         };
         let mut snapshot = self.snapshot_without_flows(report, detail);
         snapshot.flows = (runs(Hook::Tcp) && runs(Hook::Dns)).then(|| lock(&self.flows).now());
+        snapshot.connects_by_server =
+            (snapshot.flows.is_some()).then(|| lock(&self.flows).connects());
         if let Some(directory) = &self.directory {
             snapshot.node_facts.lifecycle =
                 lock(&self.lifecycles).now(&snapshot, directory, self.agent.window);

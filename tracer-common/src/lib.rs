@@ -4,6 +4,7 @@
 #![no_std]
 
 pub mod cgroups;
+pub mod connects;
 pub mod counters;
 pub mod dns;
 pub mod drops;

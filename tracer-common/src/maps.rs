@@ -147,6 +147,8 @@ pub const MAPS: &[MapInfo] = &[
     map("FLOWS", Discard),
     map("ERROR_SETS", Discard),
     map("ERRORS", Discard),
+    map("CONNECT_SETS", Discard),
+    map("CONNECTS", Discard),
     map("TRANSLATIONS", Discard),
     map(
         "DESTINATIONS",

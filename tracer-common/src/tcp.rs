@@ -41,11 +41,13 @@ pub enum Outcome {
     Stalled = 10,
     /// A header has shown an error: see [`Dialogue::error`]. Each flow has at most one record a second for each error.
     Error = 11,
+    /// An attempt still waits for an answer. It has a record every 15 s, and is counted only when it ends.
+    Connecting = 12,
 }
 
 impl Outcome {
     /// All, by number.
-    pub const ALL: [Self; 12] = [
+    pub const ALL: [Self; 13] = [
         Self::Established,
         Self::Refused,
         Self::Timeout,
@@ -58,6 +60,7 @@ impl Outcome {
         Self::Closed,
         Self::Stalled,
         Self::Error,
+        Self::Connecting,
     ];
 
     /// The ends of an attempt, by number.
@@ -84,6 +87,7 @@ impl Outcome {
             Self::Closed => "closed",
             Self::Stalled => "stalled",
             Self::Error => "error",
+            Self::Connecting => "connecting",
         }
     }
 }
@@ -231,8 +235,10 @@ pub struct Connecting {
     pub comm: [u8; 16],
     /// Whose share of `CONNECTING` it is of: a place of the map `QUOTAS`.
     pub quota: u32,
-    /// Keeps the layout free of padding.
-    pub _pad: u32,
+    /// See [`crate::connects::flag`].
+    pub flags: u16,
+    /// The number of the last report that it waits.
+    pub reports: u16,
 }
 
 /// Length of the map `CONNECTING_NEAR`: small enough to stay in the CPU's cache.
@@ -400,6 +406,8 @@ pub struct Failure {
     pub icmp: Icmp,
     /// Of an established connection.
     pub dialogue: Dialogue,
+    /// Of an overdue attempt: the address of the other family to which its process has connected instead; 0: none.
+    pub fallback: [u32; 4],
 }
 
 /// The requests and answers of a connection so far.

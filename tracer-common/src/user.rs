@@ -78,6 +78,10 @@ unsafe impl Pod for tcp::Connection {}
 // SAFETY: see above.
 unsafe impl Pod for tcp::Value {}
 // SAFETY: see above.
+unsafe impl Pod for tcp::Connecting {}
+// SAFETY: see above.
+unsafe impl Pod for crate::connects::Connects {}
+// SAFETY: see above.
 unsafe impl Pod for crate::follow_up::Reached {}
 // SAFETY: see above.
 unsafe impl Pod for crate::slots::Note {}

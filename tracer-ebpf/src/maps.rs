@@ -337,6 +337,18 @@ pub static FLOW_SETS: Array<Set> =
 #[map]
 pub static FLOWS: Array<flow::Flow> = Array::with_max_entries(flow::FLOWS, IN_LINE);
 
+/// The tags of [`CONNECTS`].
+#[map]
+pub static CONNECT_SETS: Array<Set> = Array::with_max_entries(
+    sets::<tracer_common::connects::Connects>(tracer_common::connects::CONNECTS),
+    IN_LINE,
+);
+
+/// Failed and waiting connects by container and called address.
+#[map]
+pub static CONNECTS: Array<tracer_common::connects::Connects> =
+    Array::with_max_entries(tracer_common::connects::CONNECTS, IN_LINE);
+
 /// The original Service addresses of system calls that another BPF program has translated at the socket.
 #[map]
 pub static TRANSLATIONS: Array<slots::Translation> = Array::with_max_entries(SLOTS, 0);

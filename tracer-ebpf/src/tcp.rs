@@ -12,6 +12,7 @@
 //!   fires, and has `int err`.
 
 mod connecting;
+pub mod connects;
 mod context;
 mod count;
 pub mod counters;
@@ -33,6 +34,7 @@ mod reset;
 pub mod segments;
 mod silence;
 pub mod socket;
+mod waiting;
 mod watch;
 
 use aya_ebpf::{
@@ -256,7 +258,8 @@ fn try_begin(sk: u64, pass: Pass) -> Option<()> {
         error: 0,
         comm: task_name(task),
         quota: place(&key),
-        _pad: 0,
+        flags: 0,
+        reports: 0,
     };
     // Without an entry, the end is counted nevertheless, but lacks the process and the duration.
     if connecting::insert(sk, &connecting).is_none() && pass.must_count(sk, FULL_KEY) {
@@ -268,10 +271,16 @@ fn try_begin(sk: u64, pass: Pass) -> Option<()> {
 /// An attempt is over.
 #[inline(always)]
 fn end(sk: u64, state: u32, connecting: &Connecting) -> Option<()> {
+    let flags = connecting.flags as u64;
     if state == ESTABLISHED {
         count::succeeded(sk, connecting);
+        if flags != 0 {
+            connects::tcp_end_connect(sk, Outcome::Established as u64, flags);
+        }
     } else {
-        count::ended(sk, why(sk, connecting), connecting);
+        let outcome = why(sk, connecting);
+        connects::tcp_end_connect(sk, outcome as u64, flags);
+        count::ended(sk, outcome, connecting);
     }
     None
 }
@@ -447,18 +456,28 @@ fn try_retransmit(ctx: &RawTracePointContext, pass: Pass) -> Option<()> {
     None
 }
 
-/// Not attached: user space runs it (BPF_PROG_TEST_RUN) to find unanswered requests.
+/// Not attached: user space runs it (BPF_PROG_TEST_RUN) to find unanswered requests. If its argument is not 0, that is the
+/// round of [`waiting`], and it looks at the attempts instead.
 #[raw_tracepoint(tracepoint = "inet_sock_set_state")]
 pub fn tcp_age(ctx: RawTracePointContext) -> i32 {
-    let _ = ctx.as_ptr();
-    silence::age();
+    match ctx.arg(0) {
+        0 => silence::age(),
+        round => {
+            waiting::look_at_slots(round);
+            waiting::look_at_others(round);
+        }
+    }
     0
 }
 
-/// Not attached: as [`tcp_age`], for one connection, on kernels without bpf_for_each_map_elem. Its argument is the address
-/// of the `struct sock`.
+/// Not attached: as [`tcp_age`], for one connection, on kernels without bpf_for_each_map_elem. Its second argument is the
+/// address of the `struct sock`; 0 stands for the attempts in the array.
 #[raw_tracepoint(tracepoint = "inet_sock_set_state")]
 pub fn tcp_age_one(ctx: RawTracePointContext) -> i32 {
-    silence::age_one(ctx.arg(0));
+    match (ctx.arg(0), ctx.arg(1)) {
+        (0, sk) => silence::age_one(sk),
+        (round, 0) => waiting::look_at_slots(round),
+        (round, sk) => _ = waiting::look_at(round, sk),
+    }
     0
 }

@@ -3,7 +3,7 @@
 
 use std::{
     collections::BTreeMap,
-    net::{IpAddr, SocketAddr},
+    net::{IpAddr, Ipv4Addr, SocketAddr},
     ops::Not,
 };
 
@@ -11,6 +11,14 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::flow::Side;
+
+#[expect(
+    clippy::trivially_copy_pass_by_ref,
+    reason = "serde passes a reference"
+)]
+pub(crate) const fn is_zero(count: &u64) -> bool {
+    *count == 0
+}
 
 /// The connects of one pod to one address that have failed, or still wait.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
@@ -20,7 +28,7 @@ pub struct Connects {
     /// True if a later pod on this node has that name by now.
     #[serde(default, skip_serializing_if = "Not::not")]
     pub pod_replaced: bool,
-    /// The address that the pod called, as in a flow.
+    /// The address that the pod called, as in a flow. `0.0.0.0:0` stands for all those that were left out for a limit.
     pub called: SocketAddr,
     /// Those that have ended, by result: `refused`, `timeout`, `unreachable` or `other`.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
@@ -28,9 +36,53 @@ pub struct Connects {
     /// Those that have had no answer for a second or more, and have not ended.
     #[serde(default)]
     pub waiting: u64,
+    /// The part of `waiting` that has had none for 10 s. These have events.
+    #[serde(default)]
+    pub overdue: u64,
     /// The longest wait of a `waiting` connect.
     #[serde(default)]
     pub longest_wait_seconds: f64,
+}
+
+impl Connects {
+    /// The sum of `failed`.
+    pub fn all_failed(&self) -> u64 {
+        self.failed.values().copied().fold(0, u64::saturating_add)
+    }
+
+    /// True if it stands for all addresses that were left out.
+    pub const fn is_sum(&self) -> bool {
+        self.called.ip().is_unspecified() && self.called.port() == 0
+    }
+
+    /// If some must be left out, those with the highest value stay.
+    pub fn importance(&self) -> (bool, u64) {
+        let all = self.all_failed().saturating_add(self.waiting);
+        (self.overdue > 0, all)
+    }
+
+    /// Adds the figures of others.
+    pub fn add(&mut self, more: &Self) {
+        for (result, count) in &more.failed {
+            let sum = self.failed.entry(result.clone()).or_default();
+            *sum = sum.saturating_add(*count);
+        }
+        self.waiting = self.waiting.saturating_add(more.waiting);
+        self.overdue = self.overdue.saturating_add(more.overdue);
+        self.longest_wait_seconds = self.longest_wait_seconds.max(more.longest_wait_seconds);
+    }
+
+    /// Replaces all but the first `kept` by one sum for each pod, so that the pods' totals stay right.
+    pub fn sum_up_after(all: &mut Vec<Self>, kept: usize) {
+        let mut sums = BTreeMap::new();
+        for mut own in all.split_off(kept.min(all.len())) {
+            own.called = (Ipv4Addr::UNSPECIFIED, 0).into();
+            sums.entry((own.pod.clone(), own.pod_replaced))
+                .and_modify(|sum: &mut Self| sum.add(&own))
+                .or_insert(own);
+        }
+        all.extend(sums.into_values());
+    }
 }
 
 /// The UDP datagrams between one pod and one peer, at one port of the server. DNS is left out.

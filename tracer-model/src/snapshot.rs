@@ -95,6 +95,9 @@ pub struct Snapshot {
     /// The connects of the window that have failed or still wait. `None` if they are not known, as with an older agent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub connects_by_server: Option<Vec<Connects>>,
+    /// Only in an observation: how many entries of `connects_by_server` were left out for its size, and are in no sum.
+    #[serde(default, skip_serializing_if = "crate::peer_counts::is_zero")]
+    pub connects_omitted: u64,
     /// The UDP traffic of the window other than DNS. `None` if it is not known.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub datagrams: Option<Vec<Datagrams>>,

@@ -226,6 +226,7 @@ impl Maps {
             flows: Some(FlowMap {
                 flows: (take(ebpf, "FLOW_SETS")?, take(ebpf, "FLOWS")?),
                 errors: (take(ebpf, "ERROR_SETS")?, take(ebpf, "ERRORS")?),
+                connects: (take(ebpf, "CONNECT_SETS")?, take(ebpf, "CONNECTS")?),
             }),
             hints: Some(Hints {
                 reached: take(ebpf, "REACHED")?,

@@ -11,7 +11,7 @@ use tracer_common::{
     FAMILIES,
     dns::{Lookup, Served},
     neigh::Walk,
-    tcp::Connection,
+    tcp::{Connecting, Connection},
 };
 
 use super::load::Loaded;
@@ -69,7 +69,18 @@ impl Loaded {
         if self.has("tcp_age") {
             return self.run("tcp_age");
         }
-        self.age_each::<[u64; 1], Connection>("TALKING", "tcp_age_one", &[])
+        self.age_each::<[u64; 1], Connection>("TALKING", "tcp_age_one", &[0])
+    }
+
+    /// Looks at the attempts in progress.
+    pub fn watch_connects(&self) -> Result<()> {
+        let mut arguments = Arguments::default();
+        arguments[0] = monotonic().as_millis() as u64;
+        if self.has("tcp_age") {
+            return self.run_with("tcp_age", None, arguments);
+        }
+        self.run_with("tcp_age_one", None, arguments)?;
+        self.age_each::<[u64; 1], Connecting>("CONNECTING", "tcp_age_one", &arguments[..1])
     }
 
     /// Looks at the open connections.

@@ -69,7 +69,9 @@ impl Request {
                     may_be_service: asked.is_none() && reason.is_of_data_path(),
                 })
             }
-            Details::ConnectFailure(connection) if connection.result == Outcome::Timeout => {
+            Details::ConnectFailure(connection)
+                if connection.failure() == Some(Outcome::Timeout) =>
+            {
                 Some(unanswered(
                     "TCP",
                     Some(connection.source.known()?.ip()),

@@ -18,10 +18,11 @@ use tracer_common::{
 use tracer_model::{
     flow::{Flow, Side, Traffic},
     owner::Owner,
+    peer_counts::Connects,
     protocol::{ErrorCount, ProtocolError, Protocols},
 };
 
-use super::{locks::lock, round_trip::RoundTrip};
+use super::{connects::FailedConnects, locks::lock, round_trip::RoundTrip};
 use crate::{
     bpf::{address::address, maps::FlowMap},
     host::clock::monotonic,
@@ -49,6 +50,7 @@ pub struct Flows {
     tallies: HashMap<(u32, u64), u64>,
     /// By server address: the growth of the clients' path counters since the last call of [`Self::paths`].
     paths: HashMap<IpAddr, Path>,
+    connects: FailedConnects,
 }
 
 struct Entry {
@@ -94,8 +96,10 @@ impl Flows {
             entries: HashMap::new(),
             tallies: HashMap::new(),
             paths: HashMap::new(),
+            connects: FailedConnects::default(),
         };
         flows.paths();
+        flows.connects.forget_counts();
         for entry in flows.entries.values_mut() {
             entry.steps = VecDeque::new();
             entry.errors = Vec::new();
@@ -211,6 +215,8 @@ impl Flows {
         });
         self.read_errors(now);
         let resolver = lock(&self.resolver);
+        self.connects
+            .read(&self.map, &resolver, [self.window, step]);
         self.entries.retain(|_, entry| {
             entry.errors.retain(|(at, _)| now < *at + self.window);
             entry.steps.retain(|(at, ..)| now < *at + self.window);
@@ -264,6 +270,11 @@ impl Flows {
             }
             entry.changed = now;
         });
+    }
+
+    /// The failed and waiting connects of the window, as [`Self::now`] has read them.
+    pub fn connects(&self) -> Vec<Connects> {
+        self.connects.all(&lock(&self.resolver))
     }
 
     /// The flows of the window. If there are too many, each pod keeps those with the most failures, then its busiest ones.

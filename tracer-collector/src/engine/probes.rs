@@ -68,9 +68,14 @@ impl Probes {
         }
     }
 
-    /// Looks for requests without an answer.
+    /// Looks for connects and requests without an answer.
     pub fn age_connections(&mut self) {
         self.run(Hook::Tcp, Loaded::watch_connections);
+        match self.maps.connects_under_way() {
+            Ok(0) => {}
+            Ok(_) => self.run(Hook::Tcp, Loaded::watch_connects),
+            Err(error) => self.note(&error),
+        }
         match self.maps.connections() {
             Ok(0) => {}
             Ok(_) => self.run(Hook::Tcp, Loaded::age_connections),

@@ -147,6 +147,7 @@ pub fn snapshot(report: &NodeReport, detail: Detail) -> Snapshot {
         },
         flows: None,
         connects_by_server: None,
+        connects_omitted: 0,
         datagrams: None,
         lookups_by_server: None,
         reads_headers: Some(agent.reads_headers),

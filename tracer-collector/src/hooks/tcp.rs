@@ -11,6 +11,7 @@ use std::{
 };
 
 use tracer_common::{
+    AF_INET, AF_INET6,
     ending::Ending,
     exchange::flag,
     protocol::{Protocol, Step},
@@ -49,6 +50,17 @@ pub fn details(record: &Failure, reasons: &Reasons) -> Details {
     let is_late_request = record.dialogue.flags & (LATE | flag::SERVER) == LATE
         && (record.dialogue.protocol == Protocol::Http as u8
             || record.dialogue.flags & flag::WAITING == 0);
+    let other_family = if ends.family == AF_INET {
+        AF_INET6
+    } else {
+        AF_INET
+    };
+    let fallback = (record.fallback != [0; 4]).then(|| {
+        SocketAddr::new(
+            address(other_family, record.fallback),
+            ends.destination_port,
+        )
+    });
     let connection = Connection {
         source: at(ends.source, ends.source_port).into(),
         destination: at(ends.destination, ends.destination_port).into(),
@@ -63,6 +75,7 @@ pub fn details(record: &Failure, reasons: &Reasons) -> Details {
             || is_stateless,
         mtu: is_open.then_some(NonZeroU16::new(record.mtu)).flatten(),
         circumstances: Circumstances {
+            fallback,
             others_connect: record.context.others_connect != 0,
             in_a_row: NonZeroU16::new(record.context.in_a_row),
             answered_before: NonZeroU16::new(record.context.answered),
@@ -140,7 +153,7 @@ fn missing(gap: u8) -> Option<Missing> {
 #[cfg(test)]
 mod tests {
     use serde_json::json;
-    use tracer_common::{AF_INET, tcp::Ends};
+    use tracer_common::tcp::Ends;
     use zerocopy::FromZeros as _;
 
     use super::*;

@@ -134,7 +134,7 @@ impl<'a> Diagnoses<'a> {
         let mut by_pod = Vec::new();
         let mut counts = HashMap::new();
         for (place, (symptom, _)) in all.iter().enumerate() {
-            if let Some(kind) = symptom.counted() {
+            if let Some(kind) = symptom.counted().filter(|_| !symptom.is_connecting()) {
                 *counts
                     .entry((kind.signal().name(), kind.cause().name()))
                     .or_default() += 1;
@@ -230,7 +230,7 @@ impl<'a> Diagnoses<'a> {
         }
     }
 
-    /// How many symptoms have this kind, harmless ones included.
+    /// How many symptoms the counter of this kind has, harmless ones included.
     pub fn count(&self, kind: FailureKind) -> usize {
         let (signal, cause) = (kind.signal().name(), kind.cause().name());
         self.own

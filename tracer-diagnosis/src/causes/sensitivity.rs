@@ -73,7 +73,9 @@ pub fn counts_if_asked(evidence: &Evidence, symptom: &Symptom, cause: &Explanati
         What::Established(_) => {
             has_reason || symptom.mostly(Failure::is_reset_in_use) || is_large_share()
         }
-        What::Counted(_) if symptom.is_call() => is_observed || is_large_share(),
+        What::Counted(_) if symptom.is_call() => {
+            is_observed || symptom.is_connecting() || is_large_share()
+        }
         // A lost datagram is no failed call.
         What::Counted(_) | What::Unresolved | What::State => false,
     }

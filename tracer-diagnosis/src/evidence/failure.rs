@@ -114,6 +114,8 @@ pub struct Common {
     pub finds_neighbours: bool,
     /// True if the connection was reset after this client had sent the last data, which may need no answer.
     pub is_interrupted: bool,
+    /// See [`Failure::is_connecting`].
+    pub still_connects: bool,
     /// What is missing on the connection while later packets have arrived.
     pub missing: Option<Missing>,
     /// The largest packet that the route allows, as this end of an established connection knows it.
@@ -231,7 +233,14 @@ impl Failure {
         }
     }
 
-    /// True for an attempt to connect that failed. False for failures of established connections.
+    /// True for an attempt to connect that has had no answer for 10 s or more, and goes on. Its `result` is `Timeout`, but no
+    /// counter of failures has it yet.
+    pub fn is_connecting(&self) -> bool {
+        self.still_connects
+    }
+
+    /// True for an attempt to connect that failed, or [still waits](Self::is_connecting). False for failures of established
+    /// connections.
     pub fn is_failed_connect(&self) -> bool {
         use tcp::Outcome::{Other, Refused, Timeout, Unreachable};
         matches!(self.result, Some(Refused | Timeout | Unreachable | Other))
@@ -297,9 +306,14 @@ impl Failure {
         (-CALL_TO_PACKET..call.waited.unwrap_or_default() + CALL_TO_PACKET).contains(&before_end)
     }
 
+    /// True if the connect or the connection still waits, and is reported again while it does.
+    pub fn is_open(&self) -> bool {
+        self.is_connecting() || self.dialogue.is_open()
+    }
+
     /// The time of the event, or for a connection that still waits, the start of the wait.
     pub fn began(&self) -> SystemTime {
-        let waited = self.waited.filter(|_| self.dialogue.is_open());
+        let waited = self.waited.filter(|_| self.is_open());
         let waited = waited.and_then(|seconds| Duration::try_from_secs_f64(seconds).ok());
         let began = waited.and_then(|waited| self.time.checked_sub(waited));
         began
@@ -618,6 +632,7 @@ impl Common {
                 backend: connection.backend.as_ref().and_then(address),
                 last_owner: connection.last_owner.as_ref().and_then(owner),
                 is_interrupted: connection.interrupted,
+                still_connects: connection.is_connecting(),
                 mtu: connection.mtu.map(NonZeroU16::get),
                 missing: connection.missing.as_ref().and_then(|m| m.known().copied()),
                 drop_reason: (connection.circumstances.refused_at_socket)

@@ -4,6 +4,7 @@
 mod addresses;
 pub mod callers;
 pub mod cluster;
+mod connecting;
 pub mod counters;
 mod dns_loops;
 pub mod dns_servers;
@@ -120,6 +121,7 @@ impl<'a> Evidence<'a> {
         for same_time in held.chunk_by_mut(|one, next| one.time == next.time) {
             same_time.sort_by_cached_key(|f| format!("{f:?}"));
         }
+        connecting::remove_repeats(&counters, &mut held);
         let errors = held.extract_if(.., |f| f.kind == Kind::ProtocolError);
         let protocol_errors = protocol_errors::ProtocolErrors::of(errors);
         let held = Events::from_iter(held);

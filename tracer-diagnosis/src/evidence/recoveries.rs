@@ -33,7 +33,12 @@ impl Recoveries {
             }
         }
         let end = |(server, events): (IpAddr, Events)| {
-            let last_failure = counters.age(events.last()?.time);
+            let waits = events.iter().any(|of| of.is_connecting());
+            let last_failure = if waits {
+                0.0
+            } else {
+                counters.age(events.last()?.time)
+            };
             let pause = events.pauses().into_iter().reduce(f64::max);
             let stopped = pause
                 .map(|pause| last_failure - (2.0 * pause).max(BEGAN_TOGETHER))

@@ -265,7 +265,11 @@ fn shares(counters: &Counters, seen: &[Seen], scale: Scale) -> (f64, f64) {
             continue;
         };
         let own = of_pods.entry((signal.name(), symptom.pod)).or_default();
-        let attempts = symptom.episode.map_or(0, |of| of.recent_attempts);
+        let attempts = match symptom.pod.filter(|_| symptom.is_connecting()) {
+            // A connect is counted when it ends.
+            Some(pod) => (counters.attempts(pod, signal).max(own.1)).saturating_add(symptom.failed),
+            None => symptom.episode.map_or(0, |of| of.recent_attempts),
+        };
         let all = of_signals.entry(signal.name()).or_insert((signal, 0, 0));
         all.1 = all.1.saturating_add(symptom.failed);
         all.2 = all.2.saturating_add(attempts.saturating_sub(own.1));

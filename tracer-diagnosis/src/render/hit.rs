@@ -11,7 +11,7 @@ use crate::evidence::Evidence;
 use crate::evidence::failure::median_wait;
 use crate::symptoms::Symptom;
 use crate::thresholds::{PATTERN, ratio};
-use crate::words::{count, counted, list, seconds, share};
+use crate::words::{count, counted, list, seconds, share, span};
 
 /// One clause, in the past tense because it counts the window. `None` for a state. `earlier`: a tally whose clause has
 /// named its servers.
@@ -94,6 +94,20 @@ pub(super) fn hit(evidence: &Evidence, tally: &Tally, earlier: Option<&Tally>) -
             servers.as_deref().unwrap_or("their server")
         ),
         Unit::Connects(_) => format!("{}{} failed", connects(), to("to")),
+        Unit::WaitingConnects => {
+            let began = events.iter().map(|of| of.began()).min();
+            let longest = span(began.map_or(0.0, |at| evidence.counters.age(at)));
+            let (waits, up_to) = if tally.failed == 1 {
+                ("waits", "")
+            } else {
+                ("wait", "up to ")
+            };
+            format!(
+                "{} still {waits} for an answer{}, after {up_to}{longest}",
+                connects(),
+                to("from")
+            )
+        }
         Unit::SlowConnects => format!(
             "{} needed a second try or more{}{typically}",
             connects(),

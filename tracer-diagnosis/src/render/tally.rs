@@ -26,6 +26,8 @@ pub(super) enum Unit {
     Unresolved,
     SlowLookups,
     Connects(Outcome),
+    /// Connects that still wait.
+    WaitingConnects,
     SlowConnects,
     /// Established connections, and whether only their server's end is seen.
     Connections(Outcome, bool),
@@ -52,6 +54,7 @@ impl Unit {
             Self::Unresolved => "lookups_without_address".into(),
             Self::SlowLookups => "lookups_slow".into(),
             Self::Connects(result) => format!("connects_{}", result.name()),
+            Self::WaitingConnects => "connects_waiting".into(),
             Self::SlowConnects => "connects_slow".into(),
             Self::Connections(result, false) => format!("connections_{}", result.name()),
             Self::Connections(result, true) => format!("served_connections_{}", result.name()),
@@ -79,6 +82,7 @@ impl Unit {
             What::Counted(FailureKind::Dns(dns::Cause::Server)) => Self::DnsErrors,
             What::Counted(FailureKind::Dns(_)) => Self::FailedLookups,
             What::Counted(FailureKind::Slow(_)) => Self::SlowLookups,
+            _ if symptom.is_connecting() => Self::WaitingConnects,
             What::Counted(FailureKind::Connect(result)) => Self::Connects(result),
             What::Counted(FailureKind::SynLost) => Self::SlowConnects,
             What::Counted(FailureKind::Unanswered) => Self::Queries,

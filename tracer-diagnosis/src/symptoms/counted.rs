@@ -154,7 +154,7 @@ fn of_kind<'a>(evidence: &'a Evidence, kind: FailureKind) -> Vec<Symptom<'a>> {
 }
 
 /// Divides the count of one pod among its servers, in proportion to their events. The sum is exact.
-fn divide<'a>(
+pub(super) fn divide<'a>(
     evidence: &'a Evidence,
     blank: Symptom<'a>,
     events: &Events<'a>,
@@ -208,7 +208,7 @@ fn divide<'a>(
 }
 
 /// Notes whether the server of these connects answers nobody.
-fn add_dead_endpoint<'a>(evidence: &'a Evidence, symptom: &mut Symptom<'a>) {
+pub(super) fn add_dead_endpoint<'a>(evidence: &'a Evidence, symptom: &mut Symptom<'a>) {
     let counters = &evidence.counters;
     let Some(pod) = symptom.pod else {
         return;

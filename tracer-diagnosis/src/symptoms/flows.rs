@@ -112,6 +112,7 @@ pub(super) fn kind_of(event: &Failure) -> Option<FailureKind> {
         Kind::DnsFailure => event.lookup_cause.map(FailureKind::Dns),
         Kind::DnsSlow => event.lookup_cause.map(FailureKind::Slow),
         Kind::ConnectSlow => Some(FailureKind::SynLost),
+        Kind::ConnectFailure if event.is_connecting() => None,
         Kind::ConnectFailure if event.is_failed_connect() => event.result.map(FailureKind::Connect),
         _ => None,
     }

@@ -1,6 +1,7 @@
 //! Groups the failures of a node into symptoms. Nothing here looks for a cause.
 
 pub mod bad_hop;
+mod connecting;
 pub mod count;
 mod counted;
 mod ended;
@@ -36,6 +37,7 @@ pub fn with_all_requests<'a>(evidence: &'a Evidence) -> Vec<Symptom<'a>> {
 
 fn collect<'a>(evidence: &'a Evidence, requests: Requests) -> Vec<Symptom<'a>> {
     let mut symptoms = counted::symptoms(evidence);
+    symptoms.extend(connecting::symptoms(evidence));
     symptoms.extend(established::symptoms(evidence));
     symptoms.extend(remote::unread(evidence));
     symptoms.extend(invalid::symptoms(evidence, &symptoms));

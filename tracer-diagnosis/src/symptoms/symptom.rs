@@ -76,7 +76,7 @@ pub struct Symptom<'a> {
     pub are_lasting_resets: bool,
     /// True if so little fails that only a question with a [high sensitivity](crate::causes::sensitivity) sees it.
     pub is_below_threshold: bool,
-    /// When one of its silent connections was last reported as still waiting.
+    /// When one of its connects or silent connections was last known to be still waiting.
     pub still_waiting: Option<SystemTime>,
     /// The events, oldest first. Some or all may be missing.
     pub events: Events<'a>,
@@ -214,6 +214,11 @@ impl<'a> Symptom<'a> {
             FailureKind::Connect(result) => Some(result),
             _ => None,
         }
+    }
+
+    /// True if it is about connects that [still wait](Failure::is_connecting). No counter of failures has them yet.
+    pub fn is_connecting(&self) -> bool {
+        self.events.first().is_some_and(|of| of.is_connecting())
     }
 
     /// True for lookups and connects.
@@ -569,7 +574,13 @@ impl<'a> Symptom<'a> {
                 .unwrap_or(since)
         });
         let counted = counted.and_then(|since| self.pod_created.max(Some(since)));
-        let recorded = self.events.first().map(|f| f.began());
+        // The order of repeated events is not that of their connects.
+        let candidates = if self.is_connecting() {
+            SEARCHED_EVENTS
+        } else {
+            1
+        };
+        let recorded = self.events.iter().take(candidates).map(|f| f.began());
         counted
             .into_iter()
             .chain(recorded)

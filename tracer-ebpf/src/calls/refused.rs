@@ -17,6 +17,7 @@ use crate::{
     packet::is_dns_port,
     peer, ring,
     tcp::{
+        connects,
         report::{End, send_record},
         socket::owner,
     },
@@ -113,6 +114,9 @@ fn connect(key: &Key, netns: u32, to: &Server, error: u64) -> u64 {
         destination_port: to.port,
         ..Ends::default()
     };
+    if let Some(own) = connects::of(key, netns, &ends) {
+        connects::count(own, outcome as u64);
+    }
     let end = End {
         outcome: outcome as u8,
         retransmits: 0,

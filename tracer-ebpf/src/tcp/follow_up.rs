@@ -5,6 +5,7 @@
 
 use aya_ebpf::helpers::bpf_ktime_get_ns;
 use tracer_common::{
+    connects::flag,
     event,
     follow_up::{FALLBACK_NS, FollowUp, GivenUp, Next, Tries},
     tcp::{Connecting, Ends},
@@ -96,6 +97,43 @@ pub fn note_fallback(
     (tries.started_ns, tries.connected_ns) = (connecting.started_ns, now_ns);
     tries.ends = *ends;
     0
+}
+
+/// A client that races two address families begins both attempts within this time (RFC 8305, 8). Nanoseconds.
+const RACE_NS: u64 = 2_000_000_000;
+
+/// The entry of `TRIES` whose ends are those of the last attempt that has overtaken one to this destination.
+#[inline(always)]
+fn race(net_cookie: u64, ends: &Ends) -> Option<(u64, &'static mut Tries)> {
+    let tag = hash(&ends.destination, ends.destination_port, net_cookie);
+    Some((tag, slot(&TRIES, tag)?))
+}
+
+/// Marks an attempt that waits if its process has connected in the other address family meanwhile. Some clients do not close
+/// the attempt that has lost.
+#[inline(always)]
+pub fn note_race(net_cookie: u64, ends: &Ends, attempt: &mut Connecting) -> Option<()> {
+    let own = tries_tag(net_cookie, attempt.pid, ends.destination_port);
+    let last = slot(&TRIES, own).filter(|last| last.tag == own)?;
+    if last.connected_ns > attempt.started_ns
+        && last.started_ns.wrapping_sub(attempt.started_ns - RACE_NS) < 2 * RACE_NS
+        && last.ends.family != ends.family
+    {
+        attempt.flags |= flag::OVERTAKEN;
+        let (tag, race) = race(net_cookie, ends)?;
+        (race.tag, race.ends.destination) = (tag, last.ends.destination);
+    }
+    None
+}
+
+/// The address to which the process of an overdue attempt has connected instead.
+#[inline(always)]
+pub fn winner(net_cookie: u64, ends: &Ends, attempt: &Connecting) -> Option<&'static [u32; 4]> {
+    if !attempt.flags & (flag::OVERTAKEN | flag::OVERDUE) != 0 {
+        return None;
+    }
+    let (tag, race) = race(net_cookie, ends)?;
+    (race.tag == tag).then_some(&race.ends.destination)
 }
 
 /// A client has given up this connection without an answer, and a record has reported that.

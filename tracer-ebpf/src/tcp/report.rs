@@ -316,12 +316,16 @@ fn try_send_record(
         (*record).pauses = Pauses::default();
         (*record).icmp = Icmp::default();
         (*record).dialogue = Dialogue::default();
-        if end.outcome as usize >= RESULTS {
+        (*record).fallback = [0; 4];
+        if (RESULTS..Outcome::Connecting as usize).contains(&(end.outcome as usize)) {
             (*record).pauses = core::mem::transmute::<u64, Pauses>(life::tcp_pauses(end.sk));
             inspect::describe(end.sk, &mut (*record).dialogue);
         } else if end.sk != 0 {
             let icmp = errors::tcp_icmp(end.sk, ends.family as u64);
             (*record).icmp = core::mem::transmute::<u64, Icmp>(icmp);
+            if let Some(winner) = follow_up::winner(key.net_cookie, ends, connecting) {
+                (*record).fallback = *winner;
+            }
         }
     }
     entry.submit(0);

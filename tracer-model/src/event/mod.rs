@@ -385,8 +385,8 @@ pub struct Connection {
     /// `ip:port` behind the Service, if known.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub backend: Option<Field<SocketAddr>>,
-    /// For an attempt: `refused`, `timeout`, `unreachable`, `other`, or `established` if it was slow. For an established
-    /// connection: `reset`, `silent`, `unanswered`, `unread`, `closed` or `stalled`. For a `protocol_error`: `error`.
+    /// For an attempt: `refused`, `timeout`, `unreachable`, `other`, `established` if it was slow, or `connecting` if it
+    /// has waited 10 s or more and goes on. For an established connection: `reset`, `silent`, `unanswered`, `unread`, `closed` or `stalled`. For a `protocol_error`: `error`.
     #[serde(default)]
     pub result: Field<tcp::Outcome>,
     /// Why the other end sent a reset, if it is on this node (Linux 6.11 and later), such as `tcp_abort_on_close`.
@@ -431,12 +431,19 @@ pub struct Connection {
 }
 
 impl Connection {
-    /// How it fails. A connection that stays silent is reported as stalled, so that each silence has one event.
+    /// How it fails. A connection that stays silent is reported as stalled, so that each silence has one event. An
+    /// attempt that still waits has had no answer, like one that has timed out.
     pub fn failure(&self) -> Option<tcp::Outcome> {
         match *self.result.known()? {
             tcp::Outcome::Stalled if self.dialogue.unacknowledged => Some(tcp::Outcome::Silent),
+            tcp::Outcome::Connecting => Some(tcp::Outcome::Timeout),
             result => Some(result),
         }
+    }
+
+    /// True for an attempt that still waits.
+    pub fn is_connecting(&self) -> bool {
+        self.result == tcp::Outcome::Connecting
     }
 }
 

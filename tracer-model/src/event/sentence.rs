@@ -207,8 +207,13 @@ fn connected(connection: &Connection, peer: &Peer) -> String {
     let next = next(&connection.circumstances)
         + &would_deny(peer)
         + &connection.dialogue.clause().unwrap_or_default();
+    let still = if connection.is_connecting() {
+        "still "
+    } else {
+        ""
+    };
     format!(
-        "{source} -> {destination}{name}: {result}{interrupted}{reason}{waited}{missing}{backend}{owner}{next}"
+        "{source} -> {destination}{name}: {still}{result}{interrupted}{reason}{waited}{missing}{backend}{owner}{next}"
     )
 }
 

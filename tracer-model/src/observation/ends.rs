@@ -112,8 +112,7 @@ impl Ends {
     }
 
     fn of_connection(of: &Connection) -> Self {
-        let result = of.result.known();
-        let was_established = result.is_some_and(|result| !Outcome::RESULTS.contains(result));
+        let was_established = (of.failure()).is_some_and(|of| !Outcome::RESULTS.contains(&of));
         let ends = Self::between(
             address(&of.source),
             address(&of.destination),

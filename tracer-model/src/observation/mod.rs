@@ -1,6 +1,7 @@
 //! What one node contributes to a question about several: its recording, reduced to what a verdict needs. It has typed
 //! facts and events, and no sentences.
 
+mod connects;
 mod ends;
 mod figures;
 mod flows;
@@ -37,7 +38,7 @@ pub const LEAST_SHARE: usize = 16 << 10;
 const BYTES_PER_EVENT: usize = 128;
 /// The same for the flows of its snapshot.
 const BYTES_PER_FLOW: usize = 256;
-/// The same for its changes, and for its destinations.
+/// The same for its changes, its destinations and its failed connects.
 const BYTES_PER_CHANGE: usize = 512;
 /// The same for its samples of DNS queries.
 const BYTES_PER_SAMPLE: usize = 4096;
@@ -85,9 +86,11 @@ impl Observation {
             observation.snapshot.node_facts.destinations.clear();
         }
         thin::remove_unread(&mut observation);
+        connects::remove_repeats(&mut observation.events);
         figures::remove_unread(&mut observation, scope);
         observation.thin(scope, limit / BYTES_PER_EVENT);
         flows::shorten(&mut observation.snapshot, scope, limit / BYTES_PER_FLOW);
+        observation.shorten_connects(scope, limit / BYTES_PER_CHANGE);
         (observation.snapshot.node_facts.changes).truncate(limit / BYTES_PER_CHANGE);
         flows::shorten_destinations(&mut observation.snapshot, scope, limit / BYTES_PER_CHANGE);
         let samples = &mut observation.snapshot.node_facts.names.queries;
@@ -109,6 +112,7 @@ impl Observation {
                 limit / BYTES_PER_CHANGE / 4,
             );
             flows::shorten(&mut observation.snapshot, scope, limit / BYTES_PER_FLOW / 4);
+            observation.shorten_connects(scope, limit / BYTES_PER_CHANGE / 4);
             draft = Draft::of(&observation);
         }
         if !draft.fits(limit) {
@@ -151,7 +155,9 @@ impl Observation {
         let mut most = shorten::LONGEST_LIST;
         while !draft.fits(limit - of_events.min(limit / 2)) && most > 0 {
             most = most * 3 / 4;
-            let (before, snapshot) = (self.lengths(), &mut self.snapshot);
+            let before = self.lengths();
+            self.shorten_connects(scope, most);
+            let snapshot = &mut self.snapshot;
             flows::shorten(snapshot, scope, most);
             self.facts_omitted += traces::shorten(&mut snapshot.node_facts.traces, scope, most);
             self.facts_omitted += shorten::shorten(snapshot, scope, most);
@@ -175,7 +181,8 @@ impl Observation {
     /// Changes whenever a list of the snapshot is shortened. The three lists are those that [`Self::facts_omitted`] may miss.
     fn lengths(&self) -> (u64, [usize; 3]) {
         let of = &self.snapshot;
-        let flows = of.flows.as_ref().map_or(0, Vec::len);
+        let connects = of.connects_by_server.as_ref().map_or(0, Vec::len);
+        let flows = of.flows.as_ref().map_or(0, Vec::len) + connects;
         let lists = [flows, of.peers.len(), of.node_facts.traces.len()];
         (self.facts_omitted, lists)
     }

@@ -58,7 +58,7 @@ pub fn assess(
 /// The counter by peer that includes these failures, if one does.
 fn kind_of(symptom: &Symptom) -> Option<Kind> {
     match symptom.what {
-        _ if symptom.is_server_end => None,
+        _ if symptom.is_server_end || symptom.is_connecting() => None,
         What::Counted(FailureKind::Dns(_)) => Some(Kind::Dns),
         What::Counted(FailureKind::Connect(_)) => Some(Kind::Connect),
         // A silent connection that its client gives up is counted as unanswered, but keeps its first symptom.

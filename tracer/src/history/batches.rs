@@ -8,6 +8,7 @@ use std::{
     time::{Duration, SystemTime},
 };
 
+use tracer_common::connects::OVERDUE_MS;
 use tracer_diagnosis::{
     evidence::{Evidence, Failure},
     link::fault::Fault,
@@ -39,7 +40,7 @@ pub enum Key {
 #[derive(Clone, Debug)]
 pub struct Batch {
     pub key: Key,
-    /// The key that an established connection had if it was reported while it was open.
+    /// The key that a connect or a connection had if it was reported while it was open.
     pub connection: Option<Key>,
     pub words: Words,
     pub pod: Arc<str>,
@@ -56,8 +57,9 @@ impl Batch {
     /// Of an event.
     pub fn of(words: Words, pod: Arc<str>, event: &Failure) -> Self {
         let ends = (words.0, &pod, event.source, event.destination);
-        let is_established = event.result.is_some() && !event.is_failed_connect();
-        let connection = is_established.then(|| key(ends));
+        let is_quick_connect =
+            event.is_failed_connect() && event.waited < Some(f64::from(OVERDUE_MS) / 1e3);
+        let connection = (event.result.is_some() && !is_quick_connect).then(|| key(ends));
         let once = || {
             key((
                 ends,
@@ -69,9 +71,7 @@ impl Batch {
         };
         Self {
             // An open connection is reported again and again.
-            key: connection
-                .filter(|_| event.dialogue.is_open())
-                .unwrap_or_else(once),
+            key: connection.filter(|_| event.is_open()).unwrap_or_else(once),
             connection,
             words,
             pod,
@@ -125,7 +125,7 @@ pub fn of(evidence: &Evidence, fault: &Fault) -> Vec<Batch> {
             };
             let place = *places.entry(batch.key).or_insert(all.len());
             match all.get_mut(place) {
-                Some(_) if event.dialogue.is_open() => {}
+                Some(_) if event.is_open() => {}
                 Some(same) => same.count += batch.count,
                 None => all.push(batch),
             }

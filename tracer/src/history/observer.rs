@@ -91,7 +91,10 @@ impl Observer {
             ..of.clone()
         }));
         for mut dead in gone {
-            let failed = evidence.events.iter().filter(|of| of.is_failed_connect());
+            let failed = evidence
+                .events
+                .iter()
+                .filter(|of| of.is_failed_connect() && !of.is_connecting());
             let failed = failed.filter(|of| of.destination == dead.destination);
             let times: Vec<SystemTime> = failed.clone().map(|of| of.time).collect();
             let known = dead.times.iter().max().copied();
@@ -166,6 +169,7 @@ fn observed(evidence: &Evidence, diagnoses: &Diagnoses, fault: &Fault) -> Observ
     let is_connect = |kind| matches!(kind, Some(FailureKind::Connect(_)));
     let counted = fault
         .symptoms()
+        .filter(|of| !of.is_connecting())
         .filter(|of| of.counted() == kind || is_connect(kind) && is_connect(of.counted()));
     Observed {
         rule: finding.rule,
@@ -300,10 +304,11 @@ fn total(
     }
     let own = fault
         .symptoms()
-        .filter(|of| of.counted() == Some(kind))
+        .filter(|of| of.counted() == Some(kind) && !of.is_connecting())
         .count();
     let failed = counters.episode(None, kind)?.failed;
-    (own == diagnoses.count(kind)).then_some(Total { kind, failed })
+    let waits = || fault.symptoms().any(Symptom::is_connecting);
+    ((own > 0 || !waits()) && own == diagnoses.count(kind)).then_some(Total { kind, failed })
 }
 
 /// When the snapshot's counters were read.

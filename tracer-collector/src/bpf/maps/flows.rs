@@ -1,4 +1,4 @@
-//! The connections by pod and peer, and their errors. See [`tracer_common::flow`].
+//! The connections by pod and peer, their errors, and the failed connects. See [`tracer_common::flow`].
 
 use std::io;
 
@@ -6,7 +6,7 @@ use aya::{
     Pod,
     maps::{Array, MapData},
 };
-use tracer_common::{flow::Flow, protocol::Tally, slots::Set};
+use tracer_common::{connects::Connects, flow::Flow, protocol::Tally, slots::Set};
 
 use super::sets::used_places;
 use crate::sys::{self, memory::ArrayView};
@@ -16,10 +16,11 @@ const MAPPED: u32 = 1024;
 /// Reading one entry by itself takes about as long as reading this many in a batch.
 const BATCH_GAIN: usize = 4;
 
-/// The maps `FLOWS` and `ERRORS`, each with its tags.
+/// The maps `FLOWS`, `ERRORS` and `CONNECTS`, each with its tags.
 pub struct FlowMap {
     pub(super) flows: (Array<MapData, Set>, Array<MapData, Flow>),
     pub(super) errors: (Array<MapData, Set>, Array<MapData, Tally>),
+    pub(super) connects: (Array<MapData, Set>, Array<MapData, Connects>),
 }
 
 impl FlowMap {
@@ -32,6 +33,18 @@ impl FlowMap {
         };
         if each_mapped(&self.flows, &mut see).is_err() {
             each(&self.flows, see);
+        }
+    }
+
+    /// The same for the failed and waiting connects.
+    pub fn each_connects(&self, mut see: impl FnMut(u32, Connects)) {
+        let mut see = |place, connects: Connects| {
+            if connects.created_ns != 0 {
+                see(place, connects);
+            }
+        };
+        if each_mapped(&self.connects, &mut see).is_err() {
+            each(&self.connects, see);
         }
     }
 

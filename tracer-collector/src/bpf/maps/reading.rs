@@ -153,6 +153,15 @@ impl Maps {
         Ok(all.0[Share::Connections as usize])
     }
 
+    /// The number of attempts in progress.
+    pub fn connects_under_way(&self) -> Result<u64> {
+        let mut node = tcp::Counts::default();
+        for counts in self.tcp_node.get(&0, 0)?.iter() {
+            node.add(counts);
+        }
+        Ok(node.under_way())
+    }
+
     /// True while any lookup waits for its answer or to be counted, or any query waits for its server.
     pub fn dns_waiting(&self) -> Result<bool> {
         let node = self.dns_node()?;

@@ -112,9 +112,9 @@ impl Naming<'_> {
         }
         if let (Some(directory), Details::ConnectFailure(connection)) =
             (self.directory, &event.details)
-            && let Some(result) = connection.result.known()
+            && let Some(result) = connection.failure()
         {
-            directory.note_connect(reached.ip(), *result, span);
+            directory.note_connect(reached.ip(), result, span);
         }
         let call = self.call(event, ends, span, is_tracked);
         let is_untranslated = call.is_some_and(|call| call.is_untranslated);
@@ -221,7 +221,7 @@ impl Naming<'_> {
             Details::ConnectFailure(connection) if connection.circumstances.refused_at_socket => {
                 (true, false, true)
             }
-            Details::ConnectFailure(connection) => match connection.result.known()? {
+            Details::ConnectFailure(connection) => match connection.failure()? {
                 Outcome::Refused => (true, connection.circumstances.icmp.is_none(), is_tracked),
                 Outcome::Timeout | Outcome::Unreachable => (true, false, is_tracked),
                 _ => return None,

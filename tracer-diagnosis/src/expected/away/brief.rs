@@ -74,6 +74,8 @@ pub(super) fn would_fail_again(evidence: &Evidence, symptom: &Symptom) -> bool {
         .last()
         .is_some_and(|last| match evidence.unheard(last) {
             Some(packet) => stays_closed(evidence, packet),
+            // Its client still hangs, whatever its other calls do.
+            None if last.is_connecting() => true,
             None => !was_ending(&evidence.counters, last) && is_every_try(evidence, symptom),
         })
 }

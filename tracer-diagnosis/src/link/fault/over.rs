@@ -17,6 +17,9 @@ impl Fault<'_> {
                 .symptoms()
                 .all(|of| of.period.is_none_or(|period| period.is_over));
         }
+        if self.symptoms().any(Symptom::is_connecting) {
+            return false;
+        }
         let Some(quiet) = self.last().map(|last| counters.age(last)) else {
             return false;
         };
