@@ -10,8 +10,9 @@ pub const USAGE: &str = include_str!("usage.txt");
 const SUBJECTS: &str = include_str!("help/subjects.txt");
 
 /// Each command with its text.
-pub const COMMANDS: [(&str, &str); 9] = [
+pub const COMMANDS: [(&str, &str); 10] = [
     ("why", include_str!("help/why.txt")),
+    ("calls", include_str!("help/calls.txt")),
     ("events", include_str!("help/events.txt")),
     ("top", include_str!("help/top.txt")),
     ("doctor", include_str!("help/doctor.txt")),

@@ -436,7 +436,10 @@ impl Engine {
             )
         };
         let mut snapshot = self.snapshot_without_flows(report, detail);
-        snapshot.flows = (runs(Hook::Tcp) && runs(Hook::Dns)).then(|| lock(&self.flows).now());
+        if runs(Hook::Tcp) && runs(Hook::Dns) {
+            let (flows, omitted) = lock(&self.flows).now();
+            (snapshot.flows, snapshot.flows_omitted) = (Some(flows), omitted);
+        }
         snapshot.connects_by_server =
             (snapshot.flows.is_some()).then(|| lock(&self.flows).connects());
         if let Some(directory) = &self.directory {

@@ -9,8 +9,10 @@
 //! 6. [`link`] joins symptoms into faults, incidents and chains.
 //! 7. [`render`] puts the result into words, as a [`verdict`]. No decision reads those.
 //!
-//! [`query`] has the ways to ask. [`timeline`] and [`notice`] show findings over time and as Kubernetes Events.
+//! [`query`] has the ways to ask. [`calls`] shows the evidence itself, whether a cause fits or not.
+//! [`timeline`] and [`notice`] show findings over time and as Kubernetes Events.
 
+pub mod calls;
 pub mod causes;
 pub mod evidence;
 mod expected;

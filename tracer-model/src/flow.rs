@@ -85,6 +85,9 @@ pub struct Traffic {
     pub outcomes: BTreeMap<String, u64>,
     /// Connections that the server ended first.
     pub ended_by_server: u64,
+    /// For how long the last connection had been idle that the server closed after a pause.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub idle_close_seconds: Option<f64>,
     /// Connections that were `closed` or `reset` after an answer to an earlier request. Missing if none has those outcomes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub lost_later: Option<u64>,
@@ -227,6 +230,7 @@ impl<'a> std::iter::Sum<&'a Self> for Traffic {
                 .usual_round_trip_seconds
                 .and(of.usual_round_trip_seconds);
             sum.longest_wait_seconds = sum.longest_wait_seconds.max(of.longest_wait_seconds);
+            sum.idle_close_seconds = sum.idle_close_seconds.or(of.idle_close_seconds);
             sum.gave_up_seconds = sum.gave_up_seconds.or(of.gave_up_seconds);
             sum.idle_seconds = sum.idle_seconds.min(of.idle_seconds);
             sum.protocols.0 |= of.protocols.0;

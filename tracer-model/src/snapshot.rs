@@ -92,6 +92,9 @@ pub struct Snapshot {
     /// The established connections of the window. `None` if they are not known, as with an older agent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub flows: Option<Vec<Flow>>,
+    /// How many flows were left out for a limit, and are in no sum.
+    #[serde(default, skip_serializing_if = "crate::peer_counts::is_zero")]
+    pub flows_omitted: u64,
     /// The connects of the window that have failed or still wait. `None` if they are not known, as with an older agent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub connects_by_server: Option<Vec<Connects>>,

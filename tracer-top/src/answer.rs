@@ -10,14 +10,20 @@ use tracer_model::text::with_width;
 
 /// The text that `write` makes, as stdout should get it.
 pub fn styled(write: impl FnOnce() -> String) -> String {
-    if !io::stdout().is_terminal() {
-        return write();
+    let text = fitted(write);
+    if io::stdout().is_terminal() && has_colours() {
+        coloured(&text)
+    } else {
+        text
     }
-    let text = match crossterm::terminal::size() {
-        Ok((columns @ 1.., _)) => with_width(columns.into(), write),
+}
+
+/// The same without colours, for a text that is no verdict.
+pub fn fitted(write: impl FnOnce() -> String) -> String {
+    match io::stdout().is_terminal().then(crossterm::terminal::size) {
+        Some(Ok((columns @ 1.., _))) => with_width(columns.into(), write),
         _ => write(),
-    };
-    if has_colours() { coloured(&text) } else { text }
+    }
 }
 
 fn has_colours() -> bool {

@@ -10,7 +10,7 @@ use tracer::config::args::Cli;
 #[test]
 fn plugin_knows_every_switch_and_hides_no_flag() {
     let tracer = Cli::command();
-    let commands = ["why", "events", "top", "doctor", "record"]
+    let commands = ["why", "calls", "events", "top", "doctor", "record"]
         .map(|name| tracer.find_subcommand(name).unwrap());
     let mut switches = Vec::new();
     for argument in commands

@@ -47,7 +47,7 @@ const CRATES: &[(&str, &[&str])] = &[
             "observation watch",
             "recording history question",
             "snapshot rule",
-            "facts",
+            "facts peer_counts",
             "trace",
             "event",
             "owner data_path directory flow hook neighbour_limits neighbours nodes platform",
@@ -89,7 +89,7 @@ const CRATES: &[(&str, &[&str])] = &[
 /// The layers of `tracer-diagnosis`, in the same form. They are the stages of the judge, the last first.
 const DIAGNOSIS: &[&str] = &[
     "query::saved",
-    "timeline query::node_recording query::tracing render::explain recordings",
+    "calls timeline query::node_recording query::tracing render::explain recordings",
     "query notice",
     "render::text",
     "render",

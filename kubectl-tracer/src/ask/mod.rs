@@ -9,6 +9,7 @@ pub mod leads;
 mod names;
 mod pace;
 mod patience;
+mod peers;
 mod reader;
 pub mod readiness;
 pub mod requests;

@@ -1,6 +1,9 @@
 //! Follows the routes of failing calls: asks the nodes on them, and makes each look at the addresses that it has a part in.
 
-use std::{collections::HashSet, time::Duration};
+use std::{
+    collections::{BTreeMap, HashSet},
+    time::Duration,
+};
 
 use anyhow::Result;
 use futures_util::future::join_all;
@@ -12,7 +15,7 @@ use super::{
     Inquiry, MANY_NODES, Observed, declared, judge::judge, leads, requests::Observe, survey::Survey,
 };
 use crate::{
-    agents::Agent,
+    agents::{Agent, Agents},
     api::{
         Api,
         exec::{Input, Session},
@@ -40,6 +43,26 @@ async fn look(api: &Api, agent: &Agent, targets: &[LookTarget]) -> Option<NodeFa
     };
     let output = timeout(TIMEOUT, ask).await.ok()??;
     serde_json::from_str(&output.stdout).ok()
+}
+
+/// Makes each node look at its targets, and adds what it has read to its answer. False if none has read anything.
+pub(super) async fn add_looks(
+    api: &Api,
+    agents: &Agents<'_>,
+    targets: &BTreeMap<String, Vec<LookTarget>>,
+    answers: &mut Answers,
+) -> bool {
+    let looks = (targets.iter())
+        .map(async |(node, targets)| Some((node, look(api, agents.on(node)?, targets).await?)));
+    let mut has_news = false;
+    for (node, facts) in join_all(looks).await.into_iter().flatten() {
+        let mut all = answers.observations.iter_mut();
+        if let Some(answer) = all.find(|answer| answer.name == *node) {
+            answer.observation.snapshot.node_facts.add_looks(facts);
+            has_news = true;
+        }
+    }
+    has_news
 }
 
 impl Inquiry<'_> {
@@ -90,18 +113,9 @@ impl Inquiry<'_> {
                 });
                 !targets.is_empty() && survey.reason(node).is_none()
             });
-            let looks = steps.looks.iter().map(async |(node, targets)| {
-                Some((node, look(self.api, self.agents.on(node)?, targets).await?))
-            });
-            let mut has_news = !nodes.is_empty();
-            for (node, facts) in join_all(looks).await.into_iter().flatten() {
-                let mut answers = observed.answers.observations.iter_mut();
-                if let Some(answer) = answers.find(|answer| answer.name == *node) {
-                    answer.observation.snapshot.node_facts.add_looks(facts);
-                    has_news = true;
-                }
-            }
-            if !has_news {
+            let has_looked =
+                add_looks(self.api, &self.agents, &steps.looks, &mut observed.answers).await;
+            if !has_looked && nodes.is_empty() {
                 break;
             }
         }

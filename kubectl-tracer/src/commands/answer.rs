@@ -2,7 +2,7 @@
 
 use anyhow::Result;
 use serde::Serialize;
-use tracer_top::answer::styled;
+use tracer_top::answer::{fitted, styled};
 
 use crate::{
     api::Target,
@@ -18,11 +18,29 @@ pub struct Printer<'a> {
 impl Printer<'_> {
     /// As Markdown, the text is a code block.
     pub async fn print(&self, data: &impl Serialize, text: impl FnOnce() -> String) -> Result<()> {
+        self.print_with(data, text, styled).await
+    }
+
+    /// The same without the colours of a verdict.
+    pub async fn print_table(
+        &self,
+        data: &impl Serialize,
+        text: impl FnOnce() -> String,
+    ) -> Result<()> {
+        self.print_with(data, text, fitted).await
+    }
+
+    async fn print_with<'t>(
+        &'t self,
+        data: &impl Serialize,
+        text: impl FnOnce() -> String + 't,
+        style: fn(Box<dyn FnOnce() -> String + 't>) -> String,
+    ) -> Result<()> {
         let text = || text() + "\n" + &self.target.line() + "\n";
         self.finish(match self.format {
             Format::Json => formats::json(&self.target.with(data))?,
             Format::Yaml => formats::yaml(&self.target.with(data))?,
-            Format::Text | Format::Wide => styled(text),
+            Format::Text | Format::Wide => style(Box::new(text)),
             Format::Markdown => formats::fenced(&text()),
         })
         .await

@@ -224,7 +224,7 @@ impl<'a> DebugPod<'a> {
             to_stderr(&self.log().await.unwrap_or_default());
             bail!("tracer has ended in the debug pod. {}", pod.status.message);
         }
-        if matches!(&*command.arguments[0], "why" | "record") {
+        if matches!(&*command.arguments[0], "why" | "calls" | "record") {
             say(format!(
                 "watching node {} for {} seconds",
                 self.node,

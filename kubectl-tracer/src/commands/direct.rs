@@ -24,7 +24,7 @@ pub async fn on_node(
             Subject::Pod {
                 namespace, name, ..
             },
-            "why",
+            "why" | "calls",
         ) => Some(format!("{namespace}/{name}")),
         (
             Subject::Pod {

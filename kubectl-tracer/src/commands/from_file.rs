@@ -1,4 +1,4 @@
-//! `why --from` and `top --from`: answers from recordings. They need no kubeconfig.
+//! `--from` of `why`, `calls` and `top`: answers from recordings. They need no kubeconfig.
 
 use std::{
     fs::File,
@@ -8,15 +8,16 @@ use std::{
 use anyhow::{Context as _, Result, bail};
 use tokio::task::spawn_blocking;
 use tracer_diagnosis::{
+    Answers,
     query::saved::{self, Evidence},
     render::text,
 };
 use tracer_top::{
-    answer::styled,
+    answer::{fitted, styled},
     overview::{Overview, saved::read_about},
 };
 
-use super::top;
+use super::{calls, top};
 use crate::{
     args::{Args, Format},
     error::refuse,
@@ -30,18 +31,19 @@ pub async fn run(args: &Args) -> Result<()> {
             &["--from", "--trace"]
         }
         "why" => &["--from"],
+        "calls" => &["--from", "--to"],
         "top" => &["--from", "--color", "--once", "--sort"],
-        _ => refuse!("--from is for why and top"),
+        _ => refuse!("--from is for why, calls and top"),
     };
     if let Some(flag) = args.passed_except(allowed) {
         refuse!("{flag} cannot be combined with --from, which shows one recorded moment");
     }
     // In another thread, so that Ctrl-C ends a read that blocks.
     let copy = args.clone();
-    if args.command == "why" {
-        print(spawn_blocking(move || why(&copy)).await??).await
-    } else {
-        top::recording(args, spawn_blocking(move || overview(&copy)).await??).await
+    match &*args.command {
+        "why" => print(spawn_blocking(move || why(&copy)).await??).await,
+        "calls" => print(spawn_blocking(move || calls(&copy)).await??).await,
+        _ => top::recording(args, spawn_blocking(move || overview(&copy)).await??).await,
     }
 }
 
@@ -53,7 +55,7 @@ fn open(path: &str) -> io::Result<Box<dyn Read>> {
     }
 }
 
-fn why(args: &Args) -> Result<String> {
+fn read(args: &Args) -> Result<Answers> {
     let paths = args.values("--from").into_iter();
     let mut answers = match saved::read(paths.map(|path| (path.to_owned(), open(path))), None)? {
         Evidence::Node(recording) => saved::of_node(*recording),
@@ -61,7 +63,21 @@ fn why(args: &Args) -> Result<String> {
         Evidence::Past(_) => bail!("the file has a timeline, which only `tracer why --from` shows"),
     };
     recorded::ask(args, &mut answers)?;
-    let verdict = answers.verdict()?;
+    Ok(answers)
+}
+
+fn calls(args: &Args) -> Result<String> {
+    let (view, format) = (read(args)?.calls(calls::to(args)?.as_ref())?, args.format());
+    Ok(match format {
+        Format::Json => formats::json(&view)?,
+        Format::Yaml => formats::yaml(&view)?,
+        Format::Text | Format::Wide => fitted(|| calls::table(&view, format)),
+        Format::Markdown => formats::fenced(&calls::table(&view, format)),
+    })
+}
+
+fn why(args: &Args) -> Result<String> {
+    let verdict = read(args)?.verdict()?;
     let wide = || text::wide(&verdict) + &text::manual(&verdict);
     Ok(match args.format() {
         Format::Json => formats::json(&verdict)?,

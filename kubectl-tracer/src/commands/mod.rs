@@ -1,6 +1,7 @@
 //! Decides who answers a command: the plugin itself, one agent, or several.
 
 mod answer;
+mod calls;
 pub mod complete;
 mod debug_pod;
 mod direct;
@@ -115,9 +116,9 @@ fn check(args: &Args) -> Result<()> {
         ("record" | "explain" | "completion", _) if args.value("--output").is_some() => {
             refuse!("{command} has no --output")
         }
-        ("why", _) | (_, Format::Text | Format::Json | Format::Yaml) => {}
-        (_, Format::Wide) => refuse!("--output wide is for why"),
-        (_, Format::Markdown) => refuse!("--output markdown is for why"),
+        ("why" | "calls", _) | (_, Format::Text | Format::Json | Format::Yaml) => {}
+        (_, Format::Wide) => refuse!("--output wide is for why and calls"),
+        (_, Format::Markdown) => refuse!("--output markdown is for why and calls"),
     }
     if args.duration("--trace").is_some_and(|time| !time.is_zero())
         && (command != "why" || args.value("--since").is_some())
@@ -125,8 +126,15 @@ fn check(args: &Args) -> Result<()> {
         refuse!("--trace is for why without --since");
     }
     // A flag that is ignored would let the user share names that seem redacted.
-    if command == "why" && (args.is_on("--redact") || args.is_on("--redact-names")) {
-        refuse!("why cannot redact. Use: kubectl tracer record --redact");
+    if matches!(command, "why" | "calls")
+        && (args.is_on("--redact") || args.is_on("--redact-names"))
+    {
+        refuse!("{command} cannot redact. Use: kubectl tracer record --redact");
+    }
+    if command == "calls" {
+        calls::check(args)?;
+    } else if args.value("--to").is_some() {
+        refuse!("--to is for calls");
     }
     Ok(())
 }
@@ -172,8 +180,8 @@ async fn ask_agents(
         Some(subject) => subject,
         None => default_subject(args, &mut agents).await?,
     };
-    let needs_verdict = command == "why" || command == "record";
-    if needs_verdict && !subject.is_on_one_node() {
+    let needs_verdict = matches!(command, "why" | "calls" | "record");
+    if needs_verdict && command != "calls" && !subject.is_on_one_node() {
         check_flags_for_several_nodes(args)?;
     }
     let is_timeline =
@@ -203,7 +211,7 @@ async fn ask_agents(
         }
         if !needs_verdict
             || agent.is_none()
-            || args.one_node_flag.is_some()
+            || args.one_node_flag.is_some() && command != "calls"
             || args.value("--since").is_some()
         {
             return direct::on_node(api, args, &agents, &question.subject, &nodes[0]).await;
@@ -223,6 +231,7 @@ async fn ask_agents(
     };
     match command {
         "why" => why::run(inquiry).await,
+        "calls" => calls::run(inquiry).await,
         "doctor" => doctor::run(inquiry).await,
         _ => record::run(inquiry).await,
     }

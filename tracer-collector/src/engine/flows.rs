@@ -80,6 +80,7 @@ struct Sum {
     timeouts: u64,
     packets_before_loss: u64,
     gave_up_ms: u16,
+    idle_close_ms: u32,
     changed: Option<Instant>,
 }
 
@@ -278,7 +279,8 @@ impl Flows {
     }
 
     /// The flows of the window. If there are too many, each pod keeps those with the most failures, then its busiest ones.
-    pub fn now(&mut self) -> Vec<Flow> {
+    /// The number is that of the others.
+    pub fn now(&mut self) -> (Vec<Flow>, u64) {
         self.read();
         let resolver = lock(&self.resolver);
         let onset = self.onset(Instant::now());
@@ -311,7 +313,11 @@ impl Flows {
                     containers: sum.containers,
                 }
             };
-        most_important(sums.into_iter().map(flow).collect(), MOST)
+        let omitted = sums.len().saturating_sub(MOST) as u64;
+        (
+            most_important(sums.into_iter().map(flow).collect(), MOST),
+            omitted,
+        )
     }
 }
 
@@ -401,6 +407,7 @@ impl Sum {
             self.timeouts += entry.timeouts();
             self.counts.add(&entry.latest.counts.since(before));
         }
+        self.idle_close_ms = self.idle_close_ms.max(entry.latest.idle_close_ms);
         self.gave_up_ms = self.gave_up_ms.max(entry.latest.gave_up_ms);
         for (_, counted) in &entry.errors {
             *self.errors.entry(counted.error).or_default() += counted.count;
@@ -427,6 +434,8 @@ impl Sum {
                 .map(|(name, n)| (name.to_owned(), n))
                 .collect(),
             ended_by_server: counts.ended_by_server,
+            idle_close_seconds: (counts.ended_by_server > 0 && self.idle_close_ms > 0)
+                .then(|| f64::from(self.idle_close_ms) / 1e3),
             lost_later: (lost > 0).then_some(counts.lost_later),
             lost_after_seconds: counts.lost_ms.checked_div(lost).map(|ms| ms as f64 / 1e3),
             open: self.open.all.into(),

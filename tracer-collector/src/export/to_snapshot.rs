@@ -146,6 +146,7 @@ pub fn snapshot(report: &NodeReport, detail: Detail) -> Snapshot {
             ..(*report.node_facts).clone()
         },
         flows: None,
+        flows_omitted: 0,
         connects_by_server: None,
         connects_omitted: 0,
         datagrams: None,

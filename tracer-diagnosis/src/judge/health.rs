@@ -140,6 +140,6 @@ fn has_calls(cluster: &Cluster, question: &Question, ledger: &Ledger) -> Option<
     });
     let has_failures = ledger
         .rows()
-        .any(|((_, pod, _), row)| row.served < row.seen && !OwnerRef::of(pod).is_host());
+        .any(|((_, pod, _), row)| row.unserved() > 0 && !OwnerRef::of(pod).is_host());
     Some(has_connections || has_lookups || has_failures)
 }

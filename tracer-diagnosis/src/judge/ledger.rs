@@ -4,178 +4,140 @@
 //! seen = served + waiting + excused + failed
 //! ```
 //!
-//! The counters and flows give the totals. Findings and excuses only divide the calls that were not served. What none of them
-//! covers has failed, so no rule of an earlier stage can make a failure vanish.
+//! The counters and flows give `seen` and `served`. Findings and excuses only divide the calls that were not served. What none of
+//! them covers has failed, so no rule of an earlier stage can make a failure vanish. If they claim more calls than were counted,
+//! the row does not balance, and a test of all recordings fails.
+
+mod row;
+mod sources;
 
 use std::collections::{BTreeMap, HashMap, HashSet};
-use std::net::{IpAddr, SocketAddr};
+use std::mem::{discriminant, take};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
-use tracer_common::{ending::Ending, tcp::Outcome};
+use tracer_common::{Hook, tcp::Outcome};
 use tracer_model::{
     event::Signal,
-    flow::Flow,
+    flow::Side,
     owner::{OwnerKind, OwnerRef},
 };
 
+use self::row::Column;
+pub use self::{row::Row, sources::Sources};
 use super::question::Question;
 use crate::causes::diagnoses::{Diagnoses, Seen};
 use crate::causes::explanation::Blame;
+use crate::evidence::Failure;
 use crate::evidence::cluster::{Cluster, Node};
-use crate::evidence::traffic::{Connections, errors};
-use crate::evidence::{Events, Evidence, Failure};
+use crate::evidence::traffic::Connections;
 use crate::link::{chain::Chain, fault::Weight};
-use crate::symptoms::{Symptom, What, count::Count, excuse::Excuse};
-use crate::thresholds::{FEW, are_many, is_most, ratio};
+use crate::symptoms::{Symptom, What, count::sum, excuse::Excuse};
+use crate::thresholds::{FEW, are_many, ratio};
 
 /// The other end of a pod's calls.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Peer {
-    /// Its DNS servers. Lookups are not counted by server.
-    Dns,
+    /// A DNS server. `None` for all of them together.
+    Dns(Option<SocketAddr>),
     /// The address that it called over TCP. `None` if no event or flow has it.
     Server(Option<SocketAddr>),
-    /// A client that only the server's node sees.
-    Client(IpAddr),
+    /// A client as the server's node sees it, and the server's port. That is 0 for all ports together.
+    Client(IpAddr, u16),
 }
 
 /// A node, `NS/NAME` of its pod, and the other end.
 pub type Ends<'a> = (&'a str, &'a str, Peer);
 
-/// The calls between two ends in the window.
-#[derive(Debug, Default)]
-pub struct Row {
-    /// All calls.
-    pub seen: u64,
-    /// Those that got an answer, or needed none.
-    pub served: u64,
-    /// Requests that are open, and failures that may still turn out to be part of a start.
-    pub waiting: u64,
-    /// Those failures alone.
-    pub undecided: u64,
-    /// Failures that do not count, by the name of their excuse.
-    pub excused: BTreeMap<&'static str, u64>,
-    /// The other failures.
-    pub failed: u64,
-    /// The part of `failed` that is in no finding.
-    pub unexplained: u64,
-    /// The lookups, or the connections and failed connects. A connection may carry many calls.
-    attempts: u64,
-}
-
-/// Where calls go that were not served.
-#[derive(Clone, Copy)]
-enum Column {
-    Open,
-    Undecided,
-    Excused(&'static str),
-    Failed,
-}
-
-impl From<Excuse> for Column {
-    fn from(excuse: Excuse) -> Self {
-        Self::Excused(excuse.name())
-    }
-}
-
-fn add(sum: &mut u64, count: u64) {
-    *sum = sum.saturating_add(count);
-}
-
-impl Row {
-    /// The sum of `excused`.
-    pub fn all_excused(&self) -> u64 {
-        self.excused.values().copied().fold(0, u64::saturating_add)
-    }
-
-    /// The calls that are in no column yet.
-    fn rest(&self) -> u64 {
-        [self.served, self.waiting, self.all_excused(), self.failed]
-            .into_iter()
-            .fold(self.seen, u64::saturating_sub)
-    }
-
-    /// Puts up to so many of them into a column.
-    fn book(&mut self, column: Column, count: u64) {
-        match (column, count.min(self.rest())) {
-            (_, 0) => {}
-            (Column::Open, count) => self.waiting += count,
-            (Column::Undecided, count) => {
-                self.waiting += count;
-                self.undecided += count;
-            }
-            (Column::Excused(name), count) => *self.excused.entry(name).or_default() += count,
-            (Column::Failed, count) => self.failed += count,
-        }
-    }
-
-    /// Books what no finding and no excuse covers. Unless the question is about the whole row, that may have failed at another server.
-    fn close(&mut self, is_asked: bool) {
-        let rest = self.rest();
-        if are_many(rest, self.seen) && !is_asked {
-            self.seen -= rest;
-        } else if are_many(rest, self.seen) {
-            self.unexplained = rest;
-            self.book(Column::Failed, rest);
-        } else {
-            self.book(Excuse::TooFew.into(), rest);
-        }
-    }
-}
-
-/// All rows.
+/// The rows that a verdict needs: all in which a call was not served, and others that came with them.
 #[derive(Default)]
 pub struct Ledger<'a>(BTreeMap<Ends<'a>, Row>);
 
-/// What one node knows about the calls of a row.
-#[derive(Default)]
-struct Sources<'a> {
-    flows: Vec<&'a Flow>,
-    /// `None`: it is in no finding, and has no excuse.
-    symptoms: Vec<(&'a Symptom<'a>, Option<Column>)>,
-    /// Those of established connections.
-    events: Events<'a>,
-    /// The successes and the failures that only the pod's counters have.
-    counted: (u64, u64),
+/// A row with its evidence.
+pub struct Entry<'a> {
+    /// The node that has counted the calls.
+    pub node: Node<'a>,
+    /// `NS/NAME` of its pod.
+    pub pod: &'a str,
+    /// The other end.
+    pub peer: Peer,
+    /// The end that the subject is. `None` for the calls of other pods that a chain leads to.
+    pub subject: Option<Side>,
+    /// The figures.
+    pub row: Row,
+    /// What they come from.
+    pub sources: Sources<'a>,
+}
+
+/// Which rows are made.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Extent {
+    /// Those of a [`Ledger`].
+    ForVerdict,
+    /// Also those of the subject as a server, with one for each port, and one for each DNS server.
+    All,
+}
+
+/// `diagnoses`: in the order of the nodes.
+pub(super) fn entries<'a>(
+    cluster: &Cluster<'a>,
+    question: &Question,
+    (diagnoses, chains): (&[&'a Diagnoses<'a>], &[Chain<'a>]),
+    extent: Extent,
+) -> Vec<Entry<'a>> {
+    let mut shown: HashMap<&str, Vec<(Seen, Weight)>> = HashMap::new();
+    for chain in chains {
+        let weight = chain.weight();
+        for (node, seen) in chain.seen() {
+            shown.entry(node.name).or_default().push((seen, weight));
+        }
+    }
+    let of_node = |(node, diagnoses): (&Node<'a>, &&'a Diagnoses<'a>)| {
+        let mut sorter = Sorter {
+            connections: &cluster.connections,
+            question,
+            node: *node,
+            extent,
+            rows: BTreeMap::new(),
+        };
+        sorter.add_symptoms(diagnoses, &shown.remove(node.name).unwrap_or_default());
+        sorter.add_connections();
+        sorter.add_connects();
+        sorter.add_counters();
+        sorter.finish()
+    };
+    cluster
+        .nodes
+        .iter()
+        .zip(diagnoses)
+        .flat_map(of_node)
+        .collect()
+}
+
+/// Books what no finding and no excuse covers. `rows`: those of one pod in one direction.
+fn close(rows: &mut [Entry]) {
+    let Entry { node, pod, .. } = rows[0];
+    let is_few = |row: &Row| !are_many(row.rest, row.seen);
+    let few = rows
+        .iter()
+        .filter(|of| of.subject.is_some() && is_few(&of.row));
+    // A node sends only the flows with failures for some questions, so its counter has the pod's other calls.
+    let calls = sum(rows.iter().map(|of| of.row.seen))
+        .max(node.evidence.counters.attempts(pod, Signal::Connect));
+    // A few failures at each of many servers are an outage too.
+    let are_many_in_all = are_many(sum(few.map(|of| of.row.rest)), calls);
+    for Entry { row, subject, .. } in rows {
+        match (is_few(row), subject.is_some()) {
+            (false, false) => row.forget(row.rest),
+            (few, true) if !few || are_many_in_all => row.book(Column::Unexplained, row.rest),
+            _ => row.book(Excuse::TooFew.into(), row.rest),
+        }
+    }
 }
 
 impl<'a> Ledger<'a> {
-    /// `diagnoses`: in the order of the nodes.
-    pub(super) fn of(
-        cluster: &Cluster<'a>,
-        question: &Question,
-        diagnoses: &[&'a Diagnoses<'a>],
-        chains: &[Chain<'a>],
-    ) -> Self {
-        let mut shown: HashMap<&str, Vec<(Seen, Weight)>> = HashMap::new();
-        for chain in chains {
-            let weight = chain.weight();
-            for (node, seen) in chain.seen() {
-                shown.entry(node.name).or_default().push((seen, weight));
-            }
-        }
-        let mut rows = Vec::new();
-        for (node, diagnoses) in cluster.nodes.iter().zip(diagnoses) {
-            let shown = shown.remove(node.name).unwrap_or_default();
-            let mut sorter = Sorter {
-                connections: &cluster.connections,
-                question,
-                node: *node,
-                rows: BTreeMap::new(),
-            };
-            sorter.add_symptoms(diagnoses, &shown);
-            sorter.add_connections();
-            sorter.add_counters();
-            for (&(name, pod, peer), sources) in &sorter.rows {
-                let mut row = sources.row(node.evidence, pod, peer);
-                // A client may fail by its own fault, which is no finding about its server.
-                let is_covered = sources.symptoms.iter().all(|(_, column)| column.is_some());
-                row.close(
-                    sorter.is_caller(pod) || is_covered && sorter.is_asked((name, pod, peer)),
-                );
-                rows.push(((name, pod, peer), row));
-            }
-        }
-        Self(rows.into_iter().collect())
+    pub(super) fn of(entries: Vec<Entry<'a>>) -> Self {
+        let row = |of: Entry<'a>| ((of.node.name, of.pod, of.peer), of.row);
+        Self(entries.into_iter().map(row).collect())
     }
 
     /// The rows, sorted by their ends.
@@ -188,10 +150,8 @@ impl<'a> Ledger<'a> {
         let mut lost: BTreeMap<_, u64> = BTreeMap::new();
         for (node, Seen { symptom, .. }) in chain.seen() {
             if let Some(ends) = ends(node, symptom) {
-                add(
-                    lost.entry((ends, symptom.errors.is_some())).or_default(),
-                    symptom.failed,
-                );
+                let failed = lost.entry((ends, symptom.errors.is_some())).or_default();
+                *failed = failed.saturating_add(symptom.failed);
             }
         }
         lost.into_iter()
@@ -220,11 +180,11 @@ fn ends<'a>(node: Node<'a>, symptom: &Symptom<'a>) -> Option<Ends<'a>> {
         // The client counts the same requests.
         What::Established(Outcome::Unread) => return None,
         _ if symptom.is_server_end && symptom.what != What::State => {
-            Peer::Client(symptom.called?.ip())
+            Peer::Client(symptom.called?.ip(), 0)
         }
         What::Established(_) => Peer::Server(symptom.called),
-        What::Unresolved => Peer::Dns,
-        _ if symptom.lookup_cause().is_some() => Peer::Dns,
+        What::Unresolved => Peer::Dns(None),
+        _ if symptom.lookup_cause().is_some() => Peer::Dns(None),
         _ => symptom.connect_result().map(|_| Peer::Server(called))?,
     };
     Some((node.name, symptom.pod.unwrap_or_default(), peer))
@@ -249,6 +209,7 @@ struct Sorter<'a, 'q> {
     connections: &'q Connections<'a>,
     question: &'q Question<'q>,
     node: Node<'a>,
+    extent: Extent,
     rows: BTreeMap<Ends<'a>, Sources<'a>>,
 }
 
@@ -266,19 +227,67 @@ impl<'a> Sorter<'a, '_> {
             || matches!(peer, Peer::Server(Some(called)) if self.connections.leads_to_subject(called))
     }
 
+    /// True if the question is about the calls that this port of a pod gets.
+    fn is_server(&self, pod: &str, _port: u16) -> bool {
+        self.is_caller(pod) || self.question.scope.has_pod(pod)
+    }
+
+    /// True if these failed calls were for the subject.
+    fn is_for_subject(&self, symptom: &Symptom) -> bool {
+        let (scope, port) = (
+            self.question.scope,
+            symptom.server.map_or(0, |at| at.port()),
+        );
+        symptom.peer().is_some_and(|peer| scope.is_called(peer))
+            || (symptom.called_pod())
+                .is_some_and(|pod| scope.has_pod(pod) && self.is_server(pod, port))
+    }
+
+    /// The row of a symptom.
+    fn ends(&self, symptom: &Symptom<'a>) -> Option<Ends<'a>> {
+        let (node, pod, peer) = ends(self.node, symptom)?;
+        let snapshot = self.node.evidence.counters.snapshot;
+        let peer = match peer {
+            _ if self.extent == Extent::ForVerdict => peer,
+            Peer::Dns(_) => {
+                let asked = symptom
+                    .missing_name
+                    .map_or(symptom.called, |name| name.server);
+                let servers = snapshot.lookups_by_server.iter().flatten();
+                let own = servers.filter(|of| of.pod == pod);
+                let server = own.max_by_key(|of| (Some(of.server) == asked, of.failed));
+                Peer::Dns(server.map(|of| of.server))
+            }
+            Peer::Client(client, _) => {
+                let of_events = symptom.events.last().and_then(|event| event.source);
+                let flows = snapshot.flows.iter().flatten().filter(|of| of.pod == pod);
+                let own = flows.filter(|of| of.side == Side::Server && of.address == client);
+                let of_flows = own.max_by_key(|of| (of.traffic.failed(), of.traffic.errors.len()));
+                let port = of_events.map(|at| at.port()).or(of_flows.map(|of| of.port));
+                Peer::Client(client, port.unwrap_or_default())
+            }
+            Peer::Server(_) => peer,
+        };
+        Some((node, pod, peer))
+    }
+
     /// `shown`: those that are in findings, with the weights of those.
     fn add_symptoms(&mut self, diagnoses: &'a Diagnoses<'a>, shown: &[(Seen<'a>, Weight)]) {
         let mut known = HashSet::new();
         let shown = shown.iter().map(|(seen, weight)| (*seen, Some(*weight)));
         for (seen, weight) in shown.chain(diagnoses.all().map(|seen| (seen, None))) {
             let symptom = seen.symptom;
-            let Some(ends) =
-                ends(self.node, symptom).filter(|_| known.insert(std::ptr::from_ref(symptom)))
-            else {
+            let is_new = known.insert(std::ptr::from_ref(symptom));
+            let Some(ends) = is_new.then(|| self.ends(symptom)).flatten() else {
                 continue;
             };
             let is_own = symptom.is_own_call() && self.is_asked(ends);
-            if weight.is_some() || is_own {
+            let is_incoming = self.extent == Extent::All
+                && match ends {
+                    (_, pod, Peer::Client(_, port)) => self.is_server(pod, port),
+                    _ => symptom.is_own_call() && self.is_for_subject(symptom),
+                };
+            if weight.is_some() || is_own || is_incoming {
                 let earlier = self
                     .question
                     .is_of_earlier_pod(self.node, symptom)
@@ -294,43 +303,126 @@ impl<'a> Sorter<'a, '_> {
     }
 
     fn add_connections(&mut self) {
-        let Node { name, evidence, .. } = self.node;
+        let (Node { name, evidence, .. }, scope) = (self.node, self.question.scope);
+        let is_all = self.extent == Extent::All;
         let events: Vec<&Failure> = evidence.events_of_connections().collect();
-        // If a BPF program translates a Service at the socket, the flow has the backend, and the events have the Service.
-        let backends = events.iter().map(|event| (event, event.backend));
-        let called: HashMap<_, _> = (backends
-            .chain(events.iter().map(|event| (event, event.destination))))
-        .filter_map(|(event, address)| Some(((&*event.pod, address?), event.destination?)))
-        .collect();
-        let flows = evidence.counters.snapshot.flows.iter().flatten();
-        for flow in flows.filter(|flow| !flow.pod_replaced && !flow.address.is_unspecified()) {
+        let called = called_addresses(events.iter().copied());
+        for flow in evidence.counters.snapshot.flows.iter().flatten() {
             let pod = &*flow.pod;
             let server = flow
                 .called()
                 .map(|to| *called.get(&(pod, to)).unwrap_or(&to));
-            let ends = (
-                name,
-                pod,
-                server.map_or(Peer::Client(flow.address), |_| Peer::Server(server)),
-            );
-            // For a question about a node or the cluster, the agents send only the flows of pods with failures.
-            let is_sent = self.question.scope.has_pod(pod) || flow.traffic.failed() > 0;
-            if server.is_some() && is_sent && self.is_asked(ends) || self.rows.contains_key(&ends) {
+            let client = Peer::Client(flow.address, if is_all { flow.port } else { 0 });
+            let ends = (name, pod, server.map_or(client, |_| Peer::Server(server)));
+            let is_wanted = if is_all {
+                match server {
+                    _ if flow.pod_replaced && scope.is_one_pod() => continue,
+                    // The subject's own end shows the calls to it that work.
+                    Some(_) => {
+                        self.is_caller(pod) || self.is_asked(ends) && flow.traffic.failed() > 0
+                    }
+                    None => self.is_server(pod, flow.port),
+                }
+            } else if flow.pod_replaced || flow.address.is_unspecified() {
+                continue;
+            } else {
+                // For a question about a node or the cluster, the agents send only the flows of pods with failures.
+                let is_sent = scope.has_pod(pod) || flow.traffic.failed() > 0;
+                server.is_some() && is_sent && self.is_asked(ends)
+            };
+            if is_wanted || self.rows.contains_key(&ends) {
                 self.rows.entry(ends).or_default().flows.push(flow);
             }
         }
         for event in events {
-            if let Some(sources) =
-                self.rows
-                    .get_mut(&(name, &*event.pod, Peer::Server(event.destination)))
-            {
+            let peer = match event.destination.zip(event.source) {
+                Some((client, own)) if is_all && event.is_of_server() => {
+                    Peer::Client(client.ip(), own.port())
+                }
+                _ => Peer::Server(event.destination),
+            };
+            if let Some(sources) = self.rows.get_mut(&(name, &*event.pod, peer)) {
                 sources.events.push(event);
             }
         }
     }
 
+    fn add_connects(&mut self) {
+        let Node { name, evidence, .. } = self.node;
+        let events = evidence.events.iter().copied();
+        let called = called_addresses(events.filter(|event| event.is_failed_connect()));
+        let all = evidence.counters.snapshot.connects_by_server.iter();
+        for connects in all.flatten().filter(|of| !of.pod_replaced) {
+            let (pod, to) = (&*connects.pod, connects.called);
+            let server = (!connects.is_sum()).then(|| *called.get(&(pod, to)).unwrap_or(&to));
+            let ends = (name, pod, Peer::Server(server));
+            // Without a loss of events, failures that have no symptom are older than the window.
+            let has_news = connects.waiting > 0 || evidence.counters.has_gaps(Hook::Tcp);
+            if has_news && self.is_asked(ends) || self.rows.contains_key(&ends) {
+                self.rows.entry(ends).or_default().connects.push(connects);
+            }
+        }
+    }
+
+    /// The rows of a pod that have its calls of this kind.
+    fn rows_of(&mut self, pod: &'a str, signal: Signal) -> impl Iterator<Item = &mut Sources<'a>> {
+        let (first, end) = if signal == Signal::Dns {
+            (Peer::Dns(None), Peer::Server(None))
+        } else {
+            (
+                Peer::Server(None),
+                Peer::Client(Ipv4Addr::UNSPECIFIED.into(), 0),
+            )
+        };
+        let name = self.node.name;
+        let rows = self.rows.range_mut((name, pod, first)..(name, pod, end));
+        rows.map(|(_, sources)| sources)
+    }
+
+    /// Lets the pod's rows take their failures from the counters by server. Returns their sum.
+    fn use_exact_counts(&mut self, pod: &'a str, signal: Signal) -> u64 {
+        let main = |sources: &Sources| {
+            let calls = sources
+                .symptoms
+                .iter()
+                .filter(|(symptom, _)| symptom.is_call());
+            let largest = calls.max_by_key(|(symptom, _)| symptom.failed);
+            largest.map(|(symptom, column)| (symptom.failed, *column))
+        };
+        let of_rows = self
+            .rows_of(pod, signal)
+            .filter_map(|sources| main(sources));
+        let of_pod = of_rows.max_by_key(|(failed, _)| *failed);
+        sum(self.rows_of(pod, signal).map(|sources| {
+            let failed =
+                (sources.lookups).map_or_else(|| sources.failed_connects(), |of| of.failed);
+            let column = main(sources).or(of_pod).and_then(|(_, column)| column);
+            sources.exact = Some((failed, column));
+            failed
+        }))
+    }
+
     fn add_counters(&mut self) {
         let (name, counters) = (self.node.name, &self.node.evidence.counters);
+        let (snapshot, is_all) = (counters.snapshot, self.extent == Extent::All);
+        let mut by_server = HashSet::new();
+        for lookups in snapshot
+            .lookups_by_server
+            .iter()
+            .flatten()
+            .filter(|_| is_all)
+        {
+            let ends = (name, &*lookups.pod, Peer::Dns(Some(lookups.server)));
+            if self.is_caller(ends.1) || self.rows.contains_key(&ends) {
+                let sources = self.rows.entry(ends).or_default();
+                sources.lookups = Some(lookups);
+                sources.counted = (lookups.lookups.saturating_sub(lookups.failed), 0);
+                by_server.insert(ends.1);
+            }
+        }
+        for pod in &by_server {
+            self.use_exact_counts(pod, Signal::Dns);
+        }
         for (pod, _) in counters.pods.iter() {
             // The events of these failures may have the real names of their pods.
             let is_misfiled = matches!(
@@ -339,121 +431,93 @@ impl<'a> Sorter<'a, '_> {
             );
             let is_caller = self.is_caller(pod) && !is_misfiled;
             for (signal, peer) in [
-                (Signal::Dns, Peer::Dns),
+                (Signal::Dns, Peer::Dns(None)),
                 (Signal::Connect, Peer::Server(None)),
             ] {
+                let is_dns = signal == Signal::Dns;
+                if is_dns && by_server.contains(&**pod) {
+                    continue;
+                }
                 let (failed, _) = counters.totals(Some(pod), signal);
-                let rows = self
-                    .rows
-                    .range((name, &**pod, Peer::Dns)..)
-                    .take_while(|((_, other, _), _)| other == pod);
-                let symptoms = rows
-                    .flat_map(|(_, sources)| &sources.symptoms)
-                    .map(|(symptom, _)| symptom);
-                let own = symptoms.filter(|symptom| {
-                    symptom
-                        .counted()
-                        .is_some_and(|kind| kind.signal() == signal)
-                });
-                let rest = own
-                    .map(|symptom| symptom.failed)
-                    .fold(if is_caller { failed } else { 0 }, u64::saturating_sub);
+                // A verdict keeps the counts of its findings while it can.
+                let is_exact = !is_dns
+                    && failed > 0
+                    && snapshot.connects_by_server.is_some()
+                    && (is_all || counters.has_gaps(Hook::Tcp));
+                let in_rows = if is_exact {
+                    self.use_exact_counts(pod, signal)
+                } else {
+                    let symptoms = self.rows_of(pod, signal).flat_map(|of| &of.symptoms);
+                    let counted = symptoms.filter(|(of, _)| {
+                        !of.is_connecting()
+                            && of.counted().is_some_and(|kind| kind.signal() == signal)
+                    });
+                    sum(counted.map(|(symptom, _)| symptom.failed))
+                };
+                let rest = if is_caller { failed } else { 0 }.saturating_sub(in_rows);
+                // The flows have the connects that succeed, by server.
+                let successes = if is_all && !is_dns && snapshot.flows.is_some() {
+                    0
+                } else {
+                    counters.attempts(pod, signal) - failed
+                };
                 let ends = (name, &**pod, peer);
-                if rest > 0 || self.rows.contains_key(&ends) {
-                    self.rows.entry(ends).or_default().counted =
-                        (counters.attempts(pod, signal) - failed, rest);
+                if rest > 0 || is_all && is_caller && successes > 0 || self.rows.contains_key(&ends)
+                {
+                    let sources = self.rows.entry(ends).or_default();
+                    match &mut sources.exact {
+                        Some((exact, _)) => {
+                            (*exact, sources.counted) = (sum([*exact, rest]), (successes, 0));
+                        }
+                        None => sources.counted = (successes, rest),
+                    }
                 }
             }
         }
+    }
+
+    /// The end of a row that the subject is.
+    fn side_of_subject(&self, ends: Ends, sources: &Sources) -> Option<Side> {
+        let is_server = match (self.extent, ends) {
+            (Extent::All, (_, pod, Peer::Client(_, port))) => {
+                return self.is_server(pod, port).then_some(Side::Server);
+            }
+            (Extent::All, _) => {
+                self.is_asked(ends) || sources.symptoms().any(|of| self.is_for_subject(of))
+            }
+            // A client may fail by its own fault, which is no finding about its server.
+            (Extent::ForVerdict, _) => {
+                sources.symptoms.iter().all(|(_, column)| column.is_some()) && self.is_asked(ends)
+            }
+        };
+        (self.is_caller(ends.1).then_some(Side::Client)).or(is_server.then_some(Side::Server))
+    }
+
+    fn finish(mut self) -> Vec<Entry<'a>> {
+        let rows = take(&mut self.rows);
+        let entry = |(ends, sources): (Ends<'a>, Sources<'a>)| Entry {
+            node: self.node,
+            pod: ends.1,
+            peer: ends.2,
+            subject: self.side_of_subject(ends, &sources),
+            row: sources.row(self.node.evidence, ends.1, ends.2),
+            sources,
+        };
+        let mut entries: Vec<Entry> = rows.into_iter().map(entry).collect();
+        let is_alike =
+            |a: &Entry, b: &Entry| a.pod == b.pod && discriminant(&a.peer) == discriminant(&b.peer);
+        entries.chunk_by_mut(is_alike).for_each(close);
+        entries
     }
 }
 
-impl Sources<'_> {
-    /// The row with only `seen` and `served`.
-    fn totals(&self) -> Row {
-        let symptoms: Vec<_> = self.symptoms.iter().map(|(symptom, _)| *symptom).collect();
-        let Count {
-            seen,
-            served,
-            attempts,
-        } = Count::of(&self.flows, &symptoms, self.counted);
-        Row {
-            seen,
-            served,
-            attempts,
-            ..Row::default()
-        }
-    }
-
-    fn row(&self, evidence: &Evidence, pod: &str, peer: Peer) -> Row {
-        let (mut row, counters) = (self.totals(), &evidence.counters);
-        let mut covered: Vec<(Column, u64)> = (self.symptoms.iter())
-            .filter_map(|(symptom, column)| Some(((*column)?, symptom.failed)))
-            .collect();
-        for (column, count) in &covered {
-            row.book(*column, *count);
-        }
-        if peer != Peer::Dns
-            && counters.is_meshed(Some(pod))
-            && counters.totals(Some(pod), Signal::Connect).0 > 0
-        {
-            let accepted = self
-                .flows
-                .iter()
-                .filter(|flow| flow.via_proxy)
-                .map(|flow| flow.traffic.failed());
-            row.book(
-                Excuse::CountedTwice.into(),
-                accepted.fold(self.counted.1, u64::saturating_add),
-            );
-        }
-        for Flow { traffic, .. } in &self.flows {
-            row.book(Column::Open, traffic.waiting);
-            row.book(Excuse::ErrorAnswer.into(), errors::total(&traffic.errors));
-        }
-        if row.rest() == 0 {
-            return row;
-        }
-        let events = self
-            .events
-            .only(|event| counters.age(event.time) <= counters.snapshot.window_seconds);
-        for (excuse, count) in Excuse::of_events(evidence, &events) {
-            row.book(excuse.into(), count);
-            covered.push((excuse.into(), count));
-        }
-        // The flows reach back a few seconds further than the window.
-        row.seen -= (self.events.total() - events.total()).min(row.rest());
-        // Events may be lost. If most of the others are covered, so are those.
-        let all = covered
-            .iter()
-            .map(|(_, count)| *count)
-            .fold(0, u64::saturating_add);
-        if let Some((column, _)) = covered
-            .into_iter()
-            .max_by_key(|(_, count)| *count)
-            .filter(|_| is_most(all, events.total()))
-        {
-            let failed = self
-                .flows
-                .iter()
-                .map(|flow| flow.traffic.failed())
-                .fold(0, u64::saturating_add);
-            row.book(column, failed.saturating_sub(events.total()));
-        }
-        for flow in &self.flows {
-            for ending in Ending::ALL {
-                if let Some(excuse) = Excuse::of_outcome(flow, ending) {
-                    row.book(excuse.into(), flow.traffic.count(ending));
-                }
-            }
-            if !evidence.may_lack_connections() {
-                let unreported = flow
-                    .traffic
-                    .count(Ending::GivenUp)
-                    .saturating_sub(events.total());
-                row.book(Excuse::NoAnswerNeeded.into(), unreported);
-            }
-        }
-        row
-    }
+/// The address that a pod called, by the one that its counters have. If a BPF program translates a Service at the socket, those have
+/// the backend, and the events have the Service.
+fn called_addresses<'a>(
+    events: impl Iterator<Item = &'a Failure> + Clone,
+) -> HashMap<(&'a str, SocketAddr), SocketAddr> {
+    let backends = events.clone().map(|event| (event, event.backend));
+    (backends.chain(events.map(|event| (event, event.destination))))
+        .filter_map(|(event, address)| Some(((&*event.pod, address?), event.destination?)))
+        .collect()
 }

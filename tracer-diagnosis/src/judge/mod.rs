@@ -12,7 +12,7 @@ pub use self::diagnose::{explain, explain_at, explain_some};
 pub use self::question::Question;
 use self::{
     health::{Health, Watched},
-    ledger::Ledger,
+    ledger::{Entry, Extent, Ledger},
 };
 use crate::causes::{
     diagnoses::{Diagnoses, Seen},
@@ -46,6 +46,15 @@ pub struct Judgement<'a> {
     pub is_blameless: bool,
     /// The causes with the evidence of each node alone, in the order of the nodes.
     pub local: &'a [Diagnoses<'a>],
+    /// The same with the evidence of all nodes.
+    best: &'a [&'a Diagnoses<'a>],
+}
+
+impl<'a> Judgement<'a> {
+    /// All rows of the ledger with their evidence, also those that no verdict needs.
+    pub fn entries(&self, cluster: &Cluster<'a>, question: &Question) -> Vec<Entry<'a>> {
+        ledger::entries(cluster, question, (self.best, &self.chains), Extent::All)
+    }
 }
 
 /// Judges, and passes the result to `then`, because it borrows from each step.
@@ -66,7 +75,13 @@ pub fn judge<T>(cluster: &Cluster, question: &Question, then: impl FnOnce(&Judge
         let upstreams = upstream::find(cluster, &incidents);
         let mut chains = chain::follow(&incidents, &upstreams);
 
-        let ledger = Ledger::of(cluster, question, &diagnosed.best, &chains);
+        let judged = (&diagnosed.best[..], &chains[..]);
+        let ledger = Ledger::of(ledger::entries(
+            cluster,
+            question,
+            judged,
+            Extent::ForVerdict,
+        ));
         rank::sort(&mut chains, &ledger, question);
         then(&Judgement {
             health: Health::of(&ledger, &chains),
@@ -77,6 +92,7 @@ pub fn judge<T>(cluster: &Cluster, question: &Question, then: impl FnOnce(&Judge
             upstreams,
             is_blameless,
             local: diagnosed.local,
+            best: &diagnosed.best,
         })
     })
 }

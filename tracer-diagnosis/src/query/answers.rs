@@ -135,21 +135,29 @@ pub enum Lead {
 impl Answers {
     /// Judges. It is an error if nothing is known about the subject.
     pub fn verdict(&self) -> Result<Verdict> {
-        let limits = self.clocks().into_iter().chain(self.omissions()).collect();
-        let verdict = self.judge(|cluster, question, judgement| {
+        self.about_subject(|cluster, question, judgement| {
+            let asked = (Some(&*self.subject), self.limits());
+            render::verdict::verdict(cluster, question, judgement, asked)
+        })
+    }
+
+    /// Lines about what the answers lack.
+    pub(crate) fn limits(&self) -> Vec<String> {
+        self.clocks().into_iter().chain(self.omissions()).collect()
+    }
+
+    /// As [`Self::judge`], with an error if nothing is known about the subject.
+    pub(crate) fn about_subject<T>(
+        &self,
+        then: impl FnOnce(&Cluster, &Question, &Judgement) -> T,
+    ) -> Result<T> {
+        let answer = self.judge(|cluster, question, judgement| {
             let needs_home = self.scope.only_pod().or(self.scope.node()).is_some();
             let is_known = !needs_home || question.home.is_some() || !judgement.chains.is_empty();
-            is_known.then(|| {
-                render::verdict::verdict(
-                    cluster,
-                    question,
-                    judgement,
-                    (Some(&self.subject), limits),
-                )
-            })
+            is_known.then(|| then(cluster, question, judgement))
         });
-        match verdict {
-            Some(Some(verdict)) => Ok(verdict),
+        match answer {
+            Some(Some(answer)) => Ok(answer),
             Some(None) => bail!(printable(&self.nothing_known()).into_owned()),
             None => bail!(
                 "no node has answered: {}",

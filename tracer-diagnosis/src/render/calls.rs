@@ -1,10 +1,10 @@
 //! The ledger in a verdict.
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::judge::ledger::{Ends, Ledger, Peer, Row};
-use crate::symptoms::excuse::Excuse;
+use crate::symptoms::{count::sum, excuse::Excuse};
 use crate::thresholds::are_many;
 use crate::verdict::{calls::Calls, finding::Finding};
 use crate::words::{count, list};
@@ -16,17 +16,17 @@ const ROWS: usize = 20;
 pub(super) fn rows(ledger: &Ledger) -> Vec<Calls> {
     let mut rows: Vec<_> = ledger
         .rows()
-        .filter(|(_, row)| row.served < row.seen)
+        .filter(|(_, row)| row.unserved() > 0)
         .collect();
-    rows.sort_by_key(|(_, row)| Reverse((row.unexplained, row.failed, row.seen - row.served)));
+    rows.sort_by_key(|(_, row)| Reverse((row.unexplained, row.failed, row.unserved())));
     rows.into_iter().take(ROWS).map(calls).collect()
 }
 
 fn calls(((node, pod, peer), row): (Ends, &Row)) -> Calls {
     let (caller, server) = match peer {
-        Peer::Dns => (pod.to_owned(), Some("dns".to_owned())),
+        Peer::Dns(_) => (pod.to_owned(), Some("dns".to_owned())),
         Peer::Server(address) => (pod.to_owned(), address.map(|address| address.to_string())),
-        Peer::Client(address) => (address.to_string(), Some(pod.to_owned())),
+        Peer::Client(address, _) => (address.to_string(), Some(pod.to_owned())),
     };
     Calls {
         node: node.to_owned(),
@@ -69,15 +69,30 @@ pub(super) fn excuses(ledger: &Ledger, findings: &[Finding]) -> Option<String> {
     (!sums.is_empty()).then(|| format!("failed calls that are excused: {}", list(parts)))
 }
 
-/// A line for each row with failures that are in no finding.
-pub(super) fn unexplained(rows: &[Calls]) -> impl Iterator<Item = String> {
-    rows.iter().filter(|row| row.unexplained > 0).map(|row| {
-        format!(
-            "{} of {} calls from {} to {} failed, and tracer knows no cause",
-            count(row.unexplained),
-            count(row.seen),
-            row.caller,
-            row.server.as_deref().unwrap_or("unknown servers")
-        )
-    })
+/// A line for each pod with failures that are in no finding.
+pub(super) fn unexplained(ledger: &Ledger) -> Vec<String> {
+    let rows: Vec<_> = ledger
+        .rows()
+        .filter(|(_, row)| row.unexplained > 0)
+        .collect();
+    let of_pods = rows.chunk_by(|((_, a, _), _), ((_, b, _), _)| a == b);
+    let mut lines: Vec<_> = of_pods
+        .map(|rows| {
+            let rows: Vec<Calls> = rows.iter().copied().map(calls).collect();
+            let names = |name: fn(&Calls) -> &str| {
+                list(rows.iter().map(name).collect::<BTreeSet<_>>().into_iter())
+            };
+            let failed = sum(rows.iter().map(|row| row.unexplained));
+            let line = format!(
+                "{} of {} calls from {} to {} failed, and tracer knows no cause",
+                count(failed),
+                count(sum(rows.iter().map(|row| row.seen))),
+                names(|row| &row.caller),
+                names(|row| row.server.as_deref().unwrap_or("unknown servers")),
+            );
+            (Reverse(failed), line)
+        })
+        .collect();
+    lines.sort();
+    lines.into_iter().take(ROWS).map(|(_, line)| line).collect()
 }

@@ -67,7 +67,7 @@ pub fn verdict(
         .chain(
             excuses
                 .into_iter()
-                .chain(calls::unexplained(&rows))
+                .chain(calls::unexplained(&judgement.ledger))
                 .map(|line| sentence(&line)),
         )
         .chain(proof.iter().flat_map(Proof::sentences))

@@ -1,19 +1,23 @@
 //! How many calls a caller has made to a server. The [ledger](crate::judge::ledger) and the rules before it count in this one way.
 
+use tracer_common::ending::Ending;
 use tracer_model::{
     event::Signal,
     flow::{Flow, Traffic},
 };
 
 use super::symptom::{Symptom, What};
-use crate::evidence::{Evidence, traffic::errors};
+use crate::evidence::traffic::errors::{self, Problem};
+use crate::evidence::{Evidence, Failure};
 use crate::thresholds::{SMALL_SHARE, ratio};
 
 /// The calls between two ends in the window.
 #[derive(Clone, Copy, Debug)]
 pub struct Count {
-    /// All of them.
+    /// All of them: those that were served, and as many others as the counters or the symptoms have.
     pub seen: u64,
+    /// The same by the counters alone. Events add only the calls that those cannot have.
+    pub counted: u64,
     /// Those that got an answer, or needed none.
     pub served: u64,
     /// The lookups, or the connections and failed connects. A connection may carry many calls.
@@ -31,52 +35,86 @@ pub fn is_every_try(evidence: &Evidence, symptom: &Symptom) -> bool {
     Count::of_symptom(evidence, symptom).is_some_and(|count| count.attempts <= symptom.failed)
 }
 
-fn sum(counts: impl IntoIterator<Item = u64>) -> u64 {
+/// The sum, which does not overflow.
+pub fn sum(counts: impl IntoIterator<Item = u64>) -> u64 {
     counts.into_iter().fold(0, u64::saturating_add)
 }
 
-/// A failed handshake may be both a failed connection and an error.
-fn unserved(traffic: &Traffic) -> u64 {
-    sum([
-        traffic.failed().max(errors::total(&traffic.errors)),
-        traffic.waiting,
-    ])
+/// The requests of a flow. A connection without one counts as one call.
+fn calls(traffic: &Traffic) -> u64 {
+    // The other outcomes follow an answer, even if it broke off.
+    let without_answer = [
+        Ending::Unused,
+        Ending::OneWay,
+        Ending::Unaccepted,
+        Ending::Closed,
+        Ending::Reset,
+        Ending::GivenUp,
+    ];
+    let ended = sum(without_answer.map(|ending| traffic.count(ending)));
+    sum([traffic.answers, ended, traffic.waiting]).max(traffic.connections())
 }
 
-fn served(traffic: &Traffic) -> u64 {
-    let answered = traffic
-        .answers
-        .saturating_sub(errors::total(&traffic.errors));
-    answered.max(traffic.connections().saturating_sub(unserved(traffic)))
+fn unserved(traffic: &Traffic) -> u64 {
+    let errors = |of_requests: bool| {
+        let all = traffic.errors.iter();
+        errors::total(all.filter(|of| Problem::of(of.error).is_of_requests() == of_requests))
+    };
+    // A failed handshake may be both a failed connection and an error.
+    let connections = traffic.failed().max(errors(false));
+    sum([connections, errors(true), traffic.waiting]).min(calls(traffic))
+}
+
+/// True for an answer that has stopped on an open connection. Its flow counts it as an answer until the connection ends.
+fn is_broken_answer(event: &Failure) -> bool {
+    event.dialogue.is_open() && event.dialogue.halfway
+}
+
+/// True for a call that its flow lacks: the connection had ended well before the request, or it has failed between two requests.
+fn is_uncounted(event: &Failure) -> bool {
+    event
+        .dialogue
+        .ending
+        .is_none_or(|ending| !ending.is_failure())
 }
 
 impl Count {
-    /// The last argument has the successes and the failures that only the pod's counters show.
+    /// The last argument has the successes and the failures that are in no flow and no symptom.
     pub fn of(flows: &[&Flow], symptoms: &[&Symptom], (successes, failures): (u64, u64)) -> Self {
         let in_flows =
             |count: fn(&Traffic) -> u64| sum(flows.iter().map(|flow| count(&flow.traffic)));
-        let failed = |is_wanted: fn(&Symptom) -> bool| {
-            sum(symptoms
-                .iter()
-                .filter(|symptom| is_wanted(symptom))
-                .map(|symptom| symptom.failed))
+        let those =
+            |is_wanted: fn(&Symptom) -> bool| symptoms.iter().filter(move |of| is_wanted(of));
+        let failed = |is_wanted| sum(those(is_wanted).map(|symptom| symptom.failed));
+        let is_of_connections: fn(&Symptom) -> bool =
+            |symptom| matches!(symptom.what, What::Established(_)) && symptom.errors.is_none();
+        let events = |holds: fn(&Failure) -> bool| {
+            sum(those(is_of_connections).map(|symptom| symptom.events.count(holds)))
         };
-        // The flows lack connections that are still open, and requests that were sent after the close.
-        let lost = failed(|symptom| {
-            matches!(symptom.what, What::Established(_)) && symptom.errors.is_none()
-        });
-        let lost = lost
-            .max(failed(|symptom| symptom.errors.is_some()))
-            .max(in_flows(unserved));
+        let claimed = failed(is_of_connections).max(failed(|symptom| symptom.errors.is_some()));
+        let beyond_flows = claimed.saturating_sub(in_flows(unserved));
+        let answered = in_flows(calls).saturating_sub(in_flows(unserved));
+        let broken = events(is_broken_answer).min(beyond_flows).min(answered);
+        let uncounted = if flows.is_empty() {
+            beyond_flows
+        } else {
+            events(is_uncounted).min(beyond_flows - broken)
+        };
+        // The counters take the answer "no such name" for a success.
+        let unresolved = failed(|symptom| symptom.what == What::Unresolved);
         // Lookups and failed connects have no flow.
         let others = sum([
-            successes,
+            successes.max(unresolved),
             failures,
-            failed(|symptom| symptom.is_call() || symptom.what == What::Unresolved),
+            sum(symptoms
+                .iter()
+                .filter(|of| of.is_call())
+                .map(|of| of.failed)),
         ]);
         Self {
-            seen: sum([in_flows(served), lost, others]),
-            served: sum([in_flows(served), successes]),
+            seen: sum([in_flows(calls), beyond_flows - broken, others]),
+            counted: sum([in_flows(calls), uncounted, others]),
+            served: sum([answered - broken, successes.saturating_sub(unresolved)]),
             attempts: sum([in_flows(Traffic::connections), others]),
         }
     }
@@ -124,6 +162,7 @@ impl Count {
             .filter(|calls| *calls > 0)?;
         Some(Self {
             seen: calls,
+            counted: calls,
             served: calls.saturating_sub(symptom.failed),
             attempts: calls,
         })

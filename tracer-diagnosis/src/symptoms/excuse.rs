@@ -103,7 +103,6 @@ impl Excuse {
         };
         let has_requests = traffic.answers > 0 || bytes >= traffic.ended().saturating_mul(REQUEST);
         match (ending, traffic.gave_up_seconds.unwrap_or_default()) {
-            (Ending::CutOff, _) => Some(Self::IdleClose),
             (Ending::Closed | Ending::GivenUp, _) if !has_requests => Some(Self::NoAnswerNeeded),
             (Ending::GivenUp, ..SHORTEST_TIMEOUT) if traffic.answers > 0 => Some(Self::QuickCancel),
             (Ending::GivenUp, LONG_POLL..) => Some(Self::LongPoll),

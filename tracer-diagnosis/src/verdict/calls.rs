@@ -14,11 +14,11 @@ pub struct Calls {
     pub caller: String,
     /// `dns` for all lookups of the caller. Else the address that was called, or `NS/NAME` of the server. `null` if it is not known.
     pub server: Option<String>,
-    /// Lookups, failed connects and requests. A connection without a request counts as one.
+    /// Lookups, failed connects and requests, by the kernel's counters. A connection without a request counts as one.
     pub seen: u64,
     /// Those that got an answer, or needed none.
     pub served: u64,
-    /// Open requests, and failures that may still turn out to be part of a start.
+    /// Open connects and requests, and failures that may still turn out to be part of a start.
     pub waiting: u64,
     /// Failures that do not count, by the name of their excuse or their harmless cause.
     pub excused: BTreeMap<&'static str, u64>,

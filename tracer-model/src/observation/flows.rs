@@ -1,4 +1,4 @@
-//! Chooses the flows of an observation. A healthy node sends none for a question about a node or the cluster.
+//! Chooses the flows of an observation. A healthy node sends none for a question about another node or the cluster.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashSet};
@@ -51,6 +51,10 @@ fn is_of_subject(flow: &Flow, scope: &Scope) -> bool {
 
 /// `named`: the pods that events name.
 pub(super) fn keep(snapshot: &mut Snapshot, scope: &Scope, named: &HashSet<String>) {
+    // `calls` shows all flows of a node that is asked for by name.
+    if scope.node() == Some(&snapshot.node) {
+        return;
+    }
     let is_compared = compared_flows(snapshot, scope);
     if let Some(flows) = &mut snapshot.flows {
         flows.retain(|of| named.contains(&of.pod) || is_compared(of));
@@ -116,5 +120,7 @@ pub(super) fn shorten(snapshot: &mut Snapshot, scope: &Scope, most: usize) {
     let mut sums: Vec<Flow> = sums.collect();
     sums.sort_by_cached_key(rank);
     flows.extend(sums);
+    snapshot.flows_omitted =
+        (snapshot.flows_omitted).saturating_add(flows.len().saturating_sub(most) as u64);
     flows.truncate(most);
 }

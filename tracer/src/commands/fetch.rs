@@ -1,15 +1,29 @@
-//! Asks an agent for its evidence. `tracer why` and `tracer record` both use this, so that they see the same.
+//! Gets a node's evidence from its agent, or from files. `why`, `calls` and `record` all use this, so that they see the same.
 
-use std::time::Duration;
+use std::{
+    fs::File,
+    io::{self, IsTerminal as _, Read},
+    path::PathBuf,
+    time::Duration,
+};
 
 use tokio::time::{Instant, timeout_at};
+use tracer_diagnosis::query::saved::{self, Evidence};
 use tracer_model::{
     event::Line,
+    question::PodName,
     recording::{MAX_EVENTS, Raw, Recording},
 };
 
-use crate::client::{Client, Error};
+use crate::{
+    client::{Client, Error},
+    config::UsageError,
+};
 
+/// How long the held events may take on a busy node, for a question.
+pub const PATIENCE: Duration = Duration::from_secs(20);
+/// What an answer lacks after that time.
+pub const LATE: &str = "the agent did not send its latest events in time";
 /// More than the longest window, so that the events cover it.
 const ALL: Duration = Duration::from_hours(1);
 
@@ -31,7 +45,7 @@ pub async fn fetch(client: &Client, patience: Duration) -> Result<Fetched, Error
     fetch_from("/api/v1/snapshot", client, patience).await
 }
 
-/// The same with the node's destinations, which only the plugin compares with the Services.
+/// The same with the node's destinations, which the plugin and `calls` use.
 pub async fn fetch_all(client: &Client, patience: Duration) -> Result<Fetched, Error> {
     fetch_from("/api/v1/snapshot?destinations=true", client, patience).await
 }
@@ -40,6 +54,25 @@ async fn fetch_from(path: &str, client: &Client, patience: Duration) -> Result<F
     let mut fetched = Fetched::snapshot(client, path).await?;
     fetched.is_complete = fetched.add_events(client, patience).await?;
     Ok(fetched)
+}
+
+/// Reads the files, or standard input for `-`. `pod` replaces the question that a file was made for.
+pub fn files(paths: &[PathBuf], pod: Option<&PodName>) -> anyhow::Result<Evidence> {
+    if paths.iter().any(|path| path == "-") && io::stdin().is_terminal() {
+        let message =
+            "from: standard input is a terminal; name a file, or send a recording through a pipe";
+        return Err(UsageError(message.into()).into());
+    }
+    let open = |path: &PathBuf| -> (String, io::Result<Box<dyn Read>>) {
+        if path == "-" {
+            return ("standard input".into(), Ok(Box::new(io::stdin().lock())));
+        }
+        (
+            path.to_string_lossy().into_owned(),
+            File::open(path).map(|file| Box::new(file) as _),
+        )
+    };
+    saved::read(paths.iter().map(open), pod)
 }
 
 impl Fetched {

@@ -1,6 +1,7 @@
 //! The commands, and the binary's main function: arguments in, exit code out. That is part of the library, because in main.rs
 //! the async code of the commands would be compiled twice, for the library and for the binary.
 
+mod calls;
 mod doctor;
 mod events;
 mod fetch;
@@ -28,8 +29,8 @@ use tracing_subscriber::{EnvFilter, filter::LevelFilter};
 use crate::{
     agent,
     config::{
-        self, Config, EventsConfig, File, LogFormat, Logging, RecordConfig, TopConfig, UsageError,
-        WhyConfig,
+        self, CallsConfig, Config, EventsConfig, File, LogFormat, Logging, RecordConfig, TopConfig,
+        UsageError, WhyConfig,
         args::{Cli, Command},
     },
 };
@@ -77,6 +78,10 @@ fn run(cli: Cli) -> Result<ExitCode> {
         }
         Command::Why(args) => {
             runtime()?.block_on(why::run(WhyConfig::new(&args, &file)?))?;
+        }
+        Command::Calls(args) => {
+            let config = CallsConfig::new(&args, &file)?;
+            print(runtime()?.block_on(calls::run(&config))?.as_bytes())?;
         }
         Command::Explain { id } => {
             print(explain::text(id.as_deref()).map_err(UsageError)?.as_bytes())?;

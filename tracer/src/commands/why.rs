@@ -1,6 +1,6 @@
 //! `tracer why`: asks the agent what is wrong with its node or with one pod of it, now ([`now`]) or in the past
 //! ([`since`], [`moment`]), or a Prometheus what was wrong on all nodes ([`outbreaks`]), and prints the answer.
-//! Files ([`evidence::files`]) can take the place of the agent, with the evidence of one node or of several.
+//! Files ([`super::fetch::files`]) can take the place of the agent, with the evidence of one node or of several.
 
 mod cluster;
 mod evidence;
@@ -30,7 +30,7 @@ use crate::{
 pub async fn run(config: WhyConfig) -> Result<()> {
     // Before the signals are caught, so that Ctrl-C ends a read that blocks.
     let saved =
-        (!config.from.is_empty()).then(|| evidence::files(&config.from, config.pod.as_ref()));
+        (!config.from.is_empty()).then(|| super::fetch::files(&config.from, config.pod.as_ref()));
     let saved = saved.transpose()?;
     let mut signals = Signals::new()?;
     let output = Output::stdout()?;

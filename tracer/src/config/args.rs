@@ -15,8 +15,8 @@ use tracer_model::{
 };
 
 use super::{
-    AgentAddr, Api, At, Color, CriEndpoint, DnsTimeout, DropReasons, File, Interval, LogFormat,
-    LogLevel, NodeName, OutputFormat, PodSeries, Pods, ProtocolHeaders, Range, Secret,
+    AgentAddr, Api, At, CallsArgs, Color, CriEndpoint, DnsTimeout, DropReasons, File, Interval,
+    LogFormat, LogLevel, NodeName, OutputFormat, PodSeries, Pods, ProtocolHeaders, Range, Secret,
     SharedKernel, SilentAfter, Sort, StateDir, Timeout, WhyOutput, Window, help,
 };
 
@@ -50,6 +50,7 @@ impl Cli {
         let flags = match &mut cli.command {
             Command::Top(top) => &mut top.flags,
             Command::Why(why) => &mut why.flags,
+            Command::Calls(calls) => &mut calls.flags,
             _ => return Ok(cli),
         };
         if let Some((_, given)) = matches.subcommand() {
@@ -111,6 +112,9 @@ pub enum Command {
     /// Explain what is wrong on this node or with a pod, why, and since when
     #[command(after_help = help::OF_WHY)]
     Why(Box<WhyArgs>),
+    /// Show the calls of this node or a pod by peer, including those that work or still wait
+    #[command(after_help = help::OF_CALLS)]
+    Calls(Box<CallsArgs>),
     /// Show what a cause means, how to fix it, and what it is not
     Explain {
         /// Id of the cause, such as conntrack-full [default: list all]

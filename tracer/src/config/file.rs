@@ -107,6 +107,8 @@ pub struct File {
     #[serde(deserialize_with = "text")]
     pub(super) at: Option<At>,
     pub(super) from: Option<PathBuf>,
+    #[serde(deserialize_with = "text")]
+    pub(super) to: Option<tracer_diagnosis::calls::to::To>,
     pub(super) output: Option<OutputFormat>,
     #[serde(deserialize_with = "text")]
     pub(super) pod: Option<PodName>,

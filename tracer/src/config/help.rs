@@ -7,6 +7,7 @@ pub const OF_ALL: &str = "\
 Examples:
   tracer agent                   trace this node
   tracer why shop/cart           explain what fails for a pod
+  tracer calls shop/cart         show its calls, also those that work
   tracer explain conntrack-full  show what a cause means, and its fix
 
 A flag can also be set by the environment variable in its help, or by a key of the same name in the --config file. A flag \
@@ -26,6 +27,13 @@ Examples:
   tracer why                       this node, now
   tracer why shop/cart --since 6h  what was wrong with a pod
   tracer why --from n1.recording   judge saved evidence";
+
+/// The end of `tracer calls --help`.
+pub const OF_CALLS: &str = "\
+Examples:
+  tracer calls shop/cart             what a pod calls, and who calls it
+  tracer calls --to 10.0.0.0/8:5432  the calls of this node's pods and processes to some servers
+  tracer calls --from n1.recording   read saved evidence";
 
 /// The end of `tracer events --help`.
 pub const OF_EVENTS: &str = "\

@@ -4,6 +4,7 @@
 mod agent_addr;
 pub mod args;
 mod at;
+mod calls;
 mod columns;
 mod file;
 mod help;
@@ -22,6 +23,7 @@ use tracer_model::{event::Kind, question::PodName};
 
 pub use agent_addr::AgentAddr;
 pub use at::At;
+pub use calls::{CallsArgs, CallsConfig, CallsOutput};
 pub use columns::{Column, NodeColumn, Sort};
 pub use file::File;
 pub(crate) use prometheus::read_token;

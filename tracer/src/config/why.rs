@@ -1,5 +1,6 @@
 //! Configuration of `tracer why`.
 
+use std::collections::HashSet;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -83,7 +84,7 @@ impl WhyConfig {
         let agent = args.agent.as_ref().or(file.agent.as_ref());
         let output = args.output.or(file.output.map(WhyOutput::from));
         let output = output.unwrap_or_default();
-        let from = from(args, file)?;
+        let from = from(&args.from, &args.flags, file)?;
         let time = if from.is_empty() {
             time(args, file)?
         } else {
@@ -123,7 +124,11 @@ impl WhyConfig {
 
 /// A recording replaces the agent and has only one moment. If a flag and a setting of the environment or the file
 /// contradict each other, the flag wins.
-fn from(args: &WhyArgs, file: &File) -> Result<Vec<PathBuf>, UsageError> {
+pub(super) fn from(
+    given: &[PathBuf],
+    flags: &HashSet<String>,
+    file: &File,
+) -> Result<Vec<PathBuf>, UsageError> {
     const OTHER_SOURCE: &str = "a recording is judged without asking anything else";
     const ONE_MOMENT: &str = "a recording has only the moment at which it was made";
     let conflicts = [
@@ -132,14 +137,14 @@ fn from(args: &WhyArgs, file: &File) -> Result<Vec<PathBuf>, UsageError> {
         ("since", ONE_MOMENT),
         ("at", ONE_MOMENT),
     ];
-    let is_flag = |name: &str| args.flags.contains(name);
+    let is_flag = |name: &str| flags.contains(name);
     match conflicts.into_iter().find(|(flag, _)| is_flag(flag)) {
         Some((flag, reason)) if is_flag("from") => Err(UsageError(format!(
             "from: --{flag} is given too, but {reason}; leave one of them out"
         ))),
         Some(_) => Ok(Vec::new()),
-        None if args.from.is_empty() => Ok(Vec::from_iter(file.from.clone())),
-        None => Ok(args.from.clone()),
+        None if given.is_empty() => Ok(Vec::from_iter(file.from.clone())),
+        None => Ok(given.to_vec()),
     }
 }
 

@@ -87,7 +87,7 @@ fn pages_for_users_do_not_depend_on_those_for_developers() {
 fn commands_have_the_flags_that_the_manual_gives_them() {
     let is_of_word = |c: char| c.is_ascii_alphanumeric() || c == '-';
     let (pages, mut checked, mut unknown) = (pages(), 0, Vec::new());
-    for command in ["agent", "doctor", "events", "record", "top", "why"] {
+    for command in ["agent", "calls", "doctor", "events", "record", "top", "why"] {
         let help = Command::new(env!("CARGO_BIN_EXE_tracer"))
             .args([command, "--help"])
             .output();

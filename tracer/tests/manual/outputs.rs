@@ -56,6 +56,10 @@ enum Note {
 #[test]
 fn reference_of_outputs() {
     schema::expect::<OfCluster<Verdict>>("verdict", "`tracer why` and `kubectl tracer why`");
+    schema::expect::<OfCluster<tracer_diagnosis::calls::view::View>>(
+        "calls",
+        "`tracer calls` and `kubectl tracer calls`",
+    );
     schema::expect::<OfCluster<timelines::Json>>(
         "timeline",
         "`kubectl tracer why --since` for several nodes",

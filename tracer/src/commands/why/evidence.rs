@@ -1,22 +1,10 @@
-//! Gets the evidence for `tracer why`: from the agent, or from the files of `--from`.
+//! Gets the evidence for `tracer why` from the agent.
 
-use std::{
-    fs::File,
-    io::{self, IsTerminal as _, Read},
-    path::PathBuf,
-    time::{Duration, Instant},
-};
+use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, anyhow};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
-use tracer_diagnosis::{
-    Verdict,
-    query::{
-        node_recording,
-        saved::{self, Evidence},
-    },
-    timeline::history::History,
-};
+use tracer_diagnosis::{Verdict, query::node_recording, timeline::history::History};
 use tracer_model::{
     history::{FindingHistory, PastObservation},
     question::PodName,
@@ -25,12 +13,12 @@ use tracer_model::{
 
 use crate::{
     client::Client,
-    commands::{fetch::fetch, look},
-    config::{AgentAddr, UsageError, WhyConfig},
+    commands::{
+        fetch::{LATE, PATIENCE, fetch},
+        look,
+    },
+    config::{AgentAddr, WhyConfig},
 };
-
-/// How long the held events may take on a busy node.
-const PATIENCE: Duration = Duration::from_secs(20);
 
 /// Asks the agent, and judges. If it is too slow, the verdict is made from the events that have arrived, and says so.
 pub(super) async fn verdict(
@@ -57,10 +45,9 @@ pub(super) async fn verdict(
     }
     let mut verdict = node_recording::verdict(&fetched.recording, pod)?;
     if !fetched.is_complete {
-        let gap = "the agent did not send its latest events in time";
         let unknown =
-            format!("the causes of the latest failures, and whether a fault is over: {gap}");
-        (verdict.is_complete, verdict.gaps) = (false, Some(gap.to_owned()));
+            format!("the causes of the latest failures, and whether a fault is over: {LATE}");
+        (verdict.is_complete, verdict.gaps) = (false, Some(LATE.to_owned()));
         verdict.blind_spots.push(unknown.clone());
         verdict.unknown.push(unknown);
     }
@@ -104,23 +91,4 @@ pub(super) async fn observations(config: &WhyConfig, since: Duration) -> Vec<Pas
     let path = format!("/api/v1/observations?since={seconds}s&limit={limit}");
     let client = Client::new(config.agent.clone());
     client.get_json(&path).await.unwrap_or_default()
-}
-
-/// Reads the files, or standard input for `-`. `pod` replaces the question that a file was made for.
-pub(super) fn files(paths: &[PathBuf], pod: Option<&PodName>) -> Result<Evidence> {
-    if paths.iter().any(|path| path == "-") && io::stdin().is_terminal() {
-        let message =
-            "from: standard input is a terminal; name a file, or send a recording through a pipe";
-        return Err(UsageError(message.into()).into());
-    }
-    let open = |path: &PathBuf| -> (String, io::Result<Box<dyn Read>>) {
-        if path == "-" {
-            return ("standard input".into(), Ok(Box::new(io::stdin().lock())));
-        }
-        (
-            path.to_string_lossy().into_owned(),
-            File::open(path).map(|file| Box::new(file) as _),
-        )
-    };
-    saved::read(paths.iter().map(open), pod)
 }

@@ -1,0 +1,90 @@
+//! Reads what `calls` needs beyond a verdict: the names of its peers, and what the nodes know about their addresses.
+
+use std::time::Duration;
+
+use anyhow::Result;
+use tokio::time::timeout;
+use tracer_diagnosis::{
+    Answers,
+    calls::to::{Host, To},
+};
+use tracer_model::directory::Directory;
+
+use super::{Inquiry, judge::judge, names::Names, routes};
+use crate::{
+    question::{Question, unique},
+    subject::{Kind, Subject},
+};
+
+/// Most nodes that are asked to look.
+const MOST_NODES: usize = 16;
+/// For the object of `--to`.
+const TIMEOUT: Duration = Duration::from_secs(5);
+
+impl Inquiry<'_> {
+    pub async fn describe_peers(&self, answers: &mut Answers, to: Option<&To>) -> Result<()> {
+        if let Some(to) = to
+            && let Ok(Some(found)) = timeout(TIMEOUT, self.read_other_end(to)).await
+        {
+            let known = &mut answers.directory;
+            known.hosts = unique(known.hosts.drain(..).chain(found.hosts));
+            known.services.extend(found.services);
+            known.udp_services.extend(found.udp_services);
+        }
+        // An object of another namespace is found only if the rows have their names.
+        let selected = to
+            .filter(|to| matches!(to.host, Host::Any | Host::Range(_)))
+            .cloned();
+        let view = judge(answers, move |all| all.calls(selected.as_ref())).await??;
+        let mut names = Names::new(self.api, self.question);
+        names.add(view.unnamed(), &mut answers.directory).await;
+        let to = to.cloned();
+        let looks = judge(answers, move |all| all.calls(to.as_ref()))
+            .await??
+            .looks();
+        let looks = looks.into_iter().take(MOST_NODES).collect();
+        routes::add_looks(self.api, &self.agents, &looks, answers).await;
+        Ok(())
+    }
+
+    /// The addresses of the object that `--to` names, so that they are found among any number of peers.
+    async fn read_other_end(&self, to: &To) -> Option<Directory> {
+        let own = self
+            .question
+            .subject
+            .namespace()
+            .unwrap_or(self.api.namespace());
+        let subject = match (to.service(), &to.host) {
+            (Some((namespace, name)), _) => Subject::Service {
+                namespace: namespace.unwrap_or(own).to_owned(),
+                name: name.to_owned(),
+            },
+            (
+                None,
+                Host::Object {
+                    kind,
+                    namespace,
+                    name,
+                },
+            ) => {
+                let (namespace, name) =
+                    (namespace.as_deref().unwrap_or(own).to_owned(), name.clone());
+                match *kind {
+                    "node" | "namespace" => return None,
+                    "pod" => Subject::Pod {
+                        namespace,
+                        name,
+                        node: None,
+                    },
+                    _ => Subject::Workload {
+                        kind: Kind::named(kind)?,
+                        namespace,
+                        name,
+                    },
+                }
+            }
+            _ => return None,
+        };
+        Some(Question::about(subject, self.api).await.ok()?.directory)
+    }
+}

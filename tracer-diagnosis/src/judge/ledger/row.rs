@@ -1,0 +1,96 @@
+//! The figures of one row, and how calls are booked into them.
+
+use std::collections::BTreeMap;
+
+use crate::symptoms::{count::Count, excuse::Excuse};
+
+/// The calls between two ends in the window.
+#[derive(Debug, Default)]
+pub struct Row {
+    /// All calls, by the kernel's counters. It is the sum of the columns, unless findings claim more failures than those have.
+    pub seen: u64,
+    /// Those that got an answer, or needed none.
+    pub served: u64,
+    /// Connects and requests that are open, and failures that may still turn out to be part of a start.
+    pub waiting: u64,
+    /// Those failures alone.
+    pub undecided: u64,
+    /// Failures that do not count, by the name of their excuse.
+    pub excused: BTreeMap<&'static str, u64>,
+    /// The other failures.
+    pub failed: u64,
+    /// The part of `failed` that is in no finding.
+    pub unexplained: u64,
+    /// The lookups, or the connections and failed connects. A connection may carry many calls.
+    pub(super) attempts: u64,
+    /// The calls that were not served, and are in no column yet.
+    pub(super) rest: u64,
+}
+
+/// Where calls go that were not served.
+#[derive(Clone, Copy)]
+pub(super) enum Column {
+    Open,
+    Undecided,
+    Excused(&'static str),
+    Failed,
+    /// Failed, and in no finding.
+    Unexplained,
+}
+
+impl From<Excuse> for Column {
+    fn from(excuse: Excuse) -> Self {
+        Self::Excused(excuse.name())
+    }
+}
+
+impl From<Count> for Row {
+    fn from(count: Count) -> Self {
+        Self {
+            seen: count.counted,
+            served: count.served,
+            attempts: count.attempts,
+            rest: count.seen.saturating_sub(count.served),
+            ..Self::default()
+        }
+    }
+}
+
+impl Row {
+    /// The sum of `excused`.
+    pub fn all_excused(&self) -> u64 {
+        self.excused.values().copied().fold(0, u64::saturating_add)
+    }
+
+    /// The sum of all columns but `served`.
+    pub fn unserved(&self) -> u64 {
+        (self.waiting.saturating_add(self.all_excused())).saturating_add(self.failed)
+    }
+
+    /// Puts up to so many of the remaining calls into a column.
+    pub(super) fn book(&mut self, column: Column, count: u64) {
+        let count = count.min(self.rest);
+        self.rest -= count;
+        match column {
+            _ if count == 0 => {}
+            Column::Open => self.waiting += count,
+            Column::Undecided => {
+                self.waiting += count;
+                self.undecided += count;
+            }
+            Column::Excused(name) => *self.excused.entry(name).or_default() += count,
+            Column::Failed => self.failed += count,
+            Column::Unexplained => {
+                self.failed += count;
+                self.unexplained += count;
+            }
+        }
+    }
+
+    /// Takes up to so many of the remaining calls out of the row, because the question is not about them.
+    pub(super) fn forget(&mut self, count: u64) {
+        let count = count.min(self.rest);
+        self.rest -= count;
+        self.seen = self.seen.saturating_sub(count);
+    }
+}

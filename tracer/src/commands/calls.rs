@@ -1,0 +1,72 @@
+//! `tracer calls`: the calls of this node or of one pod, from the agent or from recordings.
+
+use anyhow::{Result, bail};
+use tracer_diagnosis::{
+    Answers,
+    calls::text,
+    query::{
+        node_recording,
+        saved::{self, Evidence},
+    },
+};
+use tracer_model::{question::PodName, recording::Recording, text::plain_json};
+use tracer_top::answer::fitted;
+
+use super::{
+    fetch::{self, PATIENCE, fetch_all},
+    look,
+};
+use crate::{
+    client::Client,
+    config::{CallsConfig, CallsOutput},
+};
+
+/// Returns what to print.
+pub async fn run(config: &CallsConfig) -> Result<String> {
+    let (pod, to) = (config.pod.as_ref(), config.to.as_ref());
+    let view = if config.from.is_empty() {
+        let client = Client::new(config.agent.clone());
+        let fetched = fetch_all(&client, PATIENCE).await?;
+        let mut answers = of_node(fetched.recording, pod)?;
+        // An agent that is older, or is asked over TCP, does not look.
+        if let Some(targets) = answers.calls(to)?.looks().into_values().next()
+            && let Ok(looks) = client.look(&targets).await
+        {
+            let snapshot = &mut answers.observations[0].observation.snapshot;
+            snapshot.node_facts.add_looks(looks);
+        }
+        let mut view = answers.calls(to)?;
+        if !fetched.is_complete {
+            view.is_complete = false;
+            view.missing.push(fetch::LATE.to_owned());
+        }
+        view
+    } else {
+        match fetch::files(&config.from, pod)? {
+            Evidence::Node(recording) => of_node(*recording, pod)?.calls(to)?,
+            Evidence::Nodes(answers) => answers.calls(to)?,
+            Evidence::Past(_) => {
+                bail!("the file has a timeline, which only `tracer why --from` shows")
+            }
+        }
+    };
+    Ok(match config.output {
+        CallsOutput::Text => fitted(|| text::text(&view)),
+        CallsOutput::Wide => fitted(|| text::wide(&view)),
+        CallsOutput::Json => plain_json(serde_json::to_string_pretty(&view)? + "\n"),
+    })
+}
+
+/// The question about a node, or about one of its pods. An unknown pod gets the error of `tracer why`.
+fn of_node(mut recording: Recording, pod: Option<&PodName>) -> Result<Answers> {
+    let Some(name) = pod else {
+        return Ok(saved::of_node(recording));
+    };
+    let unknown = node_recording::find(&recording.snapshot, name).err();
+    let mut answers = look::question(&mut recording, pod);
+    answers.subject = format!("pod {}/{}", name.namespace, name.name);
+    match unknown {
+        Some(error) if !answers.calls(None).is_ok_and(|view| !view.rows.is_empty()) => Err(error),
+        _ => Ok(answers),
+    }
+}
