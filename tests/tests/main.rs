@@ -15,6 +15,7 @@ mod connects_nat;
 mod connects_odd;
 mod connects_restart;
 mod dashboard;
+mod datagrams;
 mod dead_endpoints;
 mod debug_pod;
 mod dns;

@@ -23,6 +23,7 @@ mod names;
 pub mod node_facts;
 mod pace;
 mod peer_names;
+mod peer_sums;
 mod port_holders;
 mod pressure;
 mod probes;
@@ -56,6 +57,7 @@ use self::{
     lifecycle::Lifecycles,
     locks::lock,
     node_facts::{Looker, Watcher},
+    peer_sums::PeerSums,
     probes::Probes,
     reader::Reader,
     reports::Reports,
@@ -99,6 +101,7 @@ pub struct Engine {
     port: u16,
     reports: Reports,
     flows: Arc<Mutex<Flows>>,
+    peer_sums: Arc<Mutex<PeerSums>>,
     lifecycles: Mutex<Lifecycles>,
     exposition: Latest,
     /// `None` if all pods have series.
@@ -181,6 +184,11 @@ impl Engine {
             resolver.clone(),
             settings.window,
         )));
+        let peer_sums = maps
+            .take_peer_sums()
+            .context("the sums are taken already")?;
+        let peer_sums = PeerSums::new(peer_sums, resolver.clone(), settings.window);
+        let peer_sums = Arc::new(Mutex::new(peer_sums));
         let hub = Arc::<Hub>::default();
         let undecodable = Arc::<AtomicU64>::default();
         let (facts, node_facts) = watch::channel(Arc::default());
@@ -220,6 +228,7 @@ impl Engine {
             resolver: resolver.clone(),
             peers,
             flows: flows.clone(),
+            peer_sums: peer_sums.clone(),
             aggregate: Aggregate::new(settings.window, settings.max_pods),
             hub: hub.clone(),
             node_facts,
@@ -289,6 +298,7 @@ impl Engine {
                 .then(|| FailingPods::new(reports.latest()).into()),
             reports,
             flows,
+            peer_sums,
             lifecycles,
             exposition: Latest::default(),
             hub,
@@ -442,6 +452,9 @@ impl Engine {
         }
         snapshot.connects_by_server =
             (snapshot.flows.is_some()).then(|| lock(&self.flows).connects());
+        if snapshot.flows.is_some() {
+            lock(&self.peer_sums).fill(&mut snapshot);
+        }
         if let Some(directory) = &self.directory {
             snapshot.node_facts.lifecycle =
                 lock(&self.lifecycles).now(&snapshot, directory, self.agent.window);

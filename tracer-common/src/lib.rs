@@ -16,6 +16,7 @@ pub mod flow;
 pub mod follow_up;
 pub mod maps;
 pub mod neigh;
+pub mod peer_sums;
 pub mod peers;
 pub mod programs;
 pub mod protocol;

@@ -160,6 +160,10 @@ pub const MAPS: &[MapInfo] = &[
     ),
     // Of all hooks.
     map("PEERS", counters::<u64>(offset_of!(peers::Value, failed))),
+    map("PEER_SUM_SETS", Discard),
+    map("PEER_SUMS", Discard),
+    map("PEER_SUMS_LOST", Discard),
+    map("PEER_QUOTAS", Discard),
     map("POD_ADDRESSES", Keep),
     map("POD_NAMESPACES", Keep),
     map("QUOTAS", ALL),

@@ -92,6 +92,8 @@ unsafe impl Pod for drops::Place {}
 // SAFETY: as above.
 unsafe impl Pod for crate::flow::Flow {}
 // SAFETY: see above.
+unsafe impl Pod for crate::peer_sums::Entry {}
+// SAFETY: see above.
 unsafe impl Pod for crate::protocol::Tally {}
 // SAFETY: see above.
 unsafe impl Pod for crate::trace::Filter {}

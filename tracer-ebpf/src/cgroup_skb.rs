@@ -1,5 +1,5 @@
 //! The two programs that see the packets of all sockets. They pass DNS messages to [`dns`], other TCP segments to
-//! [`segments`], and SYNs to the check of the accept queue.
+//! [`segments`], other datagrams to [`udp`], and SYNs to the check of the accept queue.
 //!
 //! cgroup_skb at the root of cgroup2 sees each packet once at the sending socket and once at the receiving socket. On egress
 //! it runs before the neighbour is resolved. So it sees a query that is dropped because the neighbour table is full, which
@@ -15,6 +15,7 @@ use crate::{
     drops::accept_queue::drops_unaccepted,
     packet::{self, ACK, RST, Segment},
     tcp::segments,
+    udp,
 };
 
 /// Lets the packet pass.
@@ -24,7 +25,9 @@ const PASS: i32 = 1;
 pub fn dns_egress(ctx: SkBuffContext) -> i32 {
     let mut segment = Segment::default();
     if let Some(carrier) = packet::carrier::<true>(&ctx, |_| (), |parsed| segment = parsed) {
-        dns::leaves(&ctx, &carrier);
+        if !dns::leaves(&ctx, &carrier) {
+            udp::udp_leaves(ctx.skb.skb);
+        }
     } else {
         segments::note::<true>(ctx.skb.skb, segment);
         dns::sample_at_server(&ctx, segment.len, ANSWER);
@@ -43,7 +46,9 @@ pub fn dns_ingress(ctx: SkBuffContext) -> i32 {
     };
     let mut segment = Segment::default();
     if let Some(carrier) = packet::carrier::<false>(&ctx, on_control, |parsed| segment = parsed) {
-        dns::arrives(&ctx, &carrier);
+        if !dns::arrives(&ctx, &carrier) {
+            udp::udp_arrives(ctx.skb.skb);
+        }
     } else {
         segments::note::<false>(ctx.skb.skb, segment);
         dns::sample_at_server(&ctx, segment.len, 0);

@@ -66,6 +66,30 @@ fn try_original_destination(packet: u64, family: u16, server: &mut Server) -> Op
     Some(())
 }
 
+/// Replaces the destination of a packet that leaves its socket with the one that the socket gave it. Unlike
+/// [`original_destination`], it also undoes IPVS, and the translations of answers.
+#[inline(always)]
+pub fn restore_destination(packet: u64, to: &mut Server) -> Option<()> {
+    if OFF_SK_BUFF_NFCT.load() == ABSENT || OFF_NF_CONN_STATUS.load() == ABSENT {
+        return None;
+    }
+    let nfct = read_fast::<u64>(packet, OFF_SK_BUFF_NFCT.load())?;
+    let (address, port) = if nfct & 7 < REPLY {
+        (
+            OFF_NF_CONN_ORIGINAL_DESTINATION.load(),
+            OFF_NF_CONN_ORIGINAL_PORT.load(),
+        )
+    } else {
+        (
+            OFF_NF_CONN_REPLY_DESTINATION.load(),
+            OFF_NF_CONN_REPLY_DESTINATION_PORT.load(),
+        )
+    };
+    to.address = read_fast(nfct & !7, address)?;
+    to.port = u16::from_be(read_fast(nfct & !7, port)?);
+    Some(())
+}
+
 /// Client and server of an answer that is translated on its way out, with the addresses that the server sees.
 #[inline(always)]
 pub fn ends_of_answer(packet: u64, family: u16) -> Option<(Server, Server)> {

@@ -16,6 +16,7 @@ mod refused;
 mod samples;
 pub mod sends;
 mod served;
+pub mod servers;
 mod short;
 pub mod slots;
 mod socket;
@@ -51,27 +52,29 @@ use crate::{
     util::{has_shortcuts, hide_from_verifier, is_active},
 };
 
-/// A packet that may carry a DNS message leaves its socket.
+/// A packet that may carry a DNS message leaves its socket. Returns false for a datagram that has none.
 #[inline(always)]
-pub fn leaves(ctx: &SkBuffContext, carrier: &Carrier) {
+pub fn leaves(ctx: &SkBuffContext, carrier: &Carrier) -> bool {
     let mut query = Query::default();
     if carrier.over_tcp {
         samples::report(ctx, carrier.message, OVER_TCP);
         stream::on_egress(ctx, carrier, &mut query);
+        true
     } else {
-        let _ = on_egress(ctx, carrier, &mut query); // an unreadable packet is not DNS
+        on_egress(ctx, carrier, &mut query).is_some()
     }
 }
 
-/// A packet that may carry a DNS message arrives at its socket.
+/// A packet that may carry a DNS message arrives at its socket. Returns false for a datagram that has none.
 #[inline(always)]
-pub fn arrives(ctx: &SkBuffContext, carrier: &Carrier) {
+pub fn arrives(ctx: &SkBuffContext, carrier: &Carrier) -> bool {
     let mut answer = Answer::default();
     if carrier.over_tcp {
         samples::report(ctx, carrier.message, OVER_TCP | ANSWER);
         stream::on_ingress(ctx, carrier, &mut answer);
+        true
     } else {
-        let _ = on_ingress(ctx, carrier, &mut answer); // an unreadable packet is not DNS
+        on_ingress(ctx, carrier, &mut answer).is_some()
     }
 }
 

@@ -29,6 +29,7 @@ mod netns;
 mod node;
 mod packet;
 mod peer;
+mod peer_sums;
 mod ports;
 mod quota;
 mod ring;
@@ -40,6 +41,7 @@ mod socket;
 mod tables;
 mod tcp;
 mod trace;
+mod udp;
 mod util;
 
 /// The kernel allows `bpf_probe_read_kernel`, the ring buffer and other features only in GPL-compatible programs.

@@ -10,8 +10,8 @@ use aya_ebpf::{
     maps::{Array, HashMap, LruHashMap, PerCpuArray, RingBuf},
 };
 use tracer_common::{
-    ClientMap, FAMILIES, Hook, dns, drops, event, exchange, flow, follow_up, neigh, peers,
-    protocol,
+    ClientMap, FAMILIES, Hook, dns, drops, event, exchange, flow, follow_up, neigh, peer_sums,
+    peers, protocol,
     quota::{self, Share},
     slots::{self, SLOTS, Set, WAYS},
     tcp,
@@ -419,6 +419,24 @@ pub static ERROR_SETS: Array<Set> =
 /// Error answers and failed handshakes, by flow and error.
 #[map]
 pub static ERRORS: Array<protocol::Tally> = Array::with_max_entries(protocol::ERRORS, 0);
+
+/// The tags of [`PEER_SUMS`].
+#[map]
+pub static PEER_SUM_SETS: Array<Set> =
+    Array::with_max_entries(sets::<peer_sums::Entry>(peer_sums::PEER_SUMS), IN_LINE);
+
+/// Datagrams, their errors and lookups, by container and peer.
+#[map]
+pub static PEER_SUMS: Array<peer_sums::Entry> =
+    Array::with_max_entries(peer_sums::PEER_SUMS, IN_LINE);
+
+/// The number of those that found no place in `PEER_SUMS`.
+#[map]
+pub static PEER_SUMS_LOST: Array<u64> = Array::with_max_entries(1, 0);
+
+/// The entries of `PEER_SUMS` that containers use, by [`quota::place`].
+#[map]
+pub static PEER_QUOTAS: Array<peer_sums::Quota> = Array::with_max_entries(quota::QUOTAS, 0);
 
 /// Increase this when the places or fields of a cache move while the size of its values stays the same.
 const LAYOUT: u32 = 1;

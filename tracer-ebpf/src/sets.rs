@@ -115,6 +115,12 @@ impl Places {
         place
     }
 
+    /// Gives the tag this place of its set.
+    #[inline(always)]
+    pub fn take(&mut self, place: u32) {
+        self.set(place, self.tag);
+    }
+
     /// Frees a place.
     #[inline(always)]
     pub fn free(&mut self, place: u32) {

@@ -43,6 +43,8 @@ pub enum Topic {
     Crossed,
     /// A client's socket that has already added to the statistics of its path.
     Sampled,
+    /// A UDP socket, with the last ICMP error of its queue that was counted.
+    QueuedError,
 }
 
 impl Topic {

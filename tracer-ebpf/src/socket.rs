@@ -41,3 +41,12 @@ pub fn is_whole(sk: u64) -> bool {
     read::<u8>(sk, OFF_SOCK_STATE.load())
         .is_some_and(|state| !matches!(state, TIME_WAIT | NEW_SYN_RECV))
 }
+
+/// The last packet in the socket's queue of errors.
+#[inline(always)]
+pub fn last_icmp(sk: u64) -> Option<u64> {
+    let queue = sk + OFF_SOCK_ERROR_QUEUE_TAIL.load() as u64; // its member `prev`
+    let tail = read::<u64>(queue, 0)?;
+    // In an empty queue, `prev` points at the queue's head, which begins with `next`, right before `prev`.
+    (tail != 0 && tail + 8 != queue).then_some(tail)
+}

@@ -70,7 +70,7 @@ use crate::{
     dns,
     layout::*,
     maps::{ALREADY_COUNTED, STATE_HANDLED},
-    peer, ports, ring,
+    peer, ports, ring, udp,
     util::{add, is_active, read, read_fast, task_name},
 };
 
@@ -91,6 +91,8 @@ const RESET_KEY: u64 = u64::MAX - 1;
 const UNANSWERED_KEY: u64 = u64::MAX - 2;
 /// As [`SILENT_KEY`].
 const FULL_KEY: u64 = u64::MAX - 3;
+/// As [`SILENT_KEY`].
+const UDP_ERROR_KEY: u64 = u64::MAX - 16;
 
 /// Two programs for each tracepoint: since 6.1 the kernel does not start a program on a CPU where it already runs
 /// (`bpf_prog.active`), and a softirq may interrupt a task while one runs. The first of a pair does the work and leaves a
@@ -391,9 +393,12 @@ fn try_reset(ctx: &RawTracePointContext, pass: Pass) -> Option<()> {
 }
 
 #[inline(always)]
-fn try_error(ctx: &RawTracePointContext, _pass: Pass) -> Option<()> {
+fn try_error(ctx: &RawTracePointContext, pass: Pass) -> Option<()> {
     let sk: u64 = ctx.arg(0);
     if read::<u16>(sk, OFF_SOCK_PROTOCOL.load())? == IPPROTO_UDP {
+        if pass.must_count(sk, UDP_ERROR_KEY) {
+            udp::errors::udp_error(sk);
+        }
         return dns::note_socket_error(sk);
     }
     if read::<u8>(sk, OFF_SOCK_STATE.load())? as u32 != SYN_SENT {

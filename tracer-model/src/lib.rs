@@ -17,6 +17,7 @@ pub mod nodes;
 pub mod observation;
 pub mod owner;
 pub mod peer_counts;
+pub mod peer_rows;
 pub mod platform;
 pub mod protocol;
 pub mod question;

@@ -99,6 +99,10 @@ pub struct Datagrams {
     pub address: IpAddr,
     /// The server's port.
     pub port: u16,
+    /// True for the sum of the peers that got no row of their own. Its address is `0.0.0.0`, and its port may be 0. It may also
+    /// have a part of the counts of peers that have a row.
+    #[serde(default, skip_serializing_if = "Not::not")]
+    pub merged: bool,
     /// The datagrams that the pod has sent.
     #[serde(default)]
     pub sent: u64,
@@ -121,15 +125,43 @@ pub struct Datagrams {
 pub struct ServerLookups {
     /// `NS/NAME`.
     pub pod: String,
+    /// True if a later pod on this node has that name by now.
+    #[serde(default, skip_serializing_if = "Not::not")]
+    pub pod_replaced: bool,
     /// The address that the pod called.
     pub server: SocketAddr,
+    /// True for the sum of the servers that got no row of their own, as in [`Datagrams::merged`].
+    #[serde(default, skip_serializing_if = "Not::not")]
+    pub merged: bool,
     /// All of them.
     #[serde(default)]
     pub lookups: u64,
     /// Those that count as failed in the pod's figures.
     #[serde(default)]
     pub failed: u64,
+    /// Those that got an answer, which may be an error.
+    #[serde(default)]
+    pub answered: u64,
     /// The mean time of those that got an answer.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub answer_seconds: Option<f64>,
+}
+
+/// What is missing in the lists of [`Datagrams`] and [`ServerLookups`].
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct RowsCut {
+    /// Rows of datagrams that were merged or left out to limit the size of the list.
+    pub datagrams: u64,
+    /// The same for the rows of lookups.
+    pub lookups: u64,
+    /// Datagrams, errors and lookups of the window that are in no row, because the kernel's map was full.
+    pub uncounted: u64,
+}
+
+impl RowsCut {
+    /// True if nothing is missing.
+    pub fn is_empty(&self) -> bool {
+        *self == Self::default()
+    }
 }

@@ -17,7 +17,7 @@ use crate::{
     event::{EpisodeCause, FailureKind, Family, Field, PressureState, Signal},
     flow::Flow,
     hook::State,
-    peer_counts::{Connects, Datagrams, ServerLookups},
+    peer_counts::{Connects, Datagrams, RowsCut, ServerLookups},
     platform::Platform,
 };
 
@@ -107,6 +107,9 @@ pub struct Snapshot {
     /// The lookups of the window by pod and server. `None` if they are not known.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lookups_by_server: Option<Vec<ServerLookups>>,
+    /// What is missing in `datagrams` and `lookups_by_server`, for all pods together.
+    #[serde(default, skip_serializing_if = "RowsCut::is_empty")]
+    pub peer_rows_cut: RowsCut,
     /// True if the agent reads the headers of protocols (`--protocol-headers`). An older agent does not report it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reads_headers: Option<bool>,

@@ -45,7 +45,7 @@ const CRATES: &[(&str, &[&str])] = &[
         "tracer-model/src",
         &[
             "observation watch",
-            "recording history question",
+            "recording history question peer_rows",
             "snapshot rule",
             "facts peer_counts",
             "trace",

@@ -5,6 +5,7 @@ mod delete;
 mod filling;
 mod flows;
 mod hints;
+mod peer_sums;
 mod pod_addresses;
 mod pod_namespaces;
 mod reading;
@@ -43,6 +44,7 @@ pub use delete::{DeleteKeys, Deletion};
 pub use filling::Filling;
 pub use flows::FlowMap;
 pub use hints::Hints;
+pub use peer_sums::PeerSumMap;
 pub use reading::Reading;
 pub use samples::Samples;
 pub use translations::Translations;
@@ -99,6 +101,7 @@ pub struct Maps {
     cgroups: Option<RingBuf<MapData>>,
     hints: Option<Hints>,
     flows: Option<FlowMap>,
+    peer_sums: Option<PeerSumMap>,
     answers: Option<Answers>,
     translations: Option<Translations>,
     are_translations_used: Arc<AtomicBool>,
@@ -228,6 +231,10 @@ impl Maps {
                 errors: (take(ebpf, "ERROR_SETS")?, take(ebpf, "ERRORS")?),
                 connects: (take(ebpf, "CONNECT_SETS")?, take(ebpf, "CONNECTS")?),
             }),
+            peer_sums: Some(PeerSumMap {
+                entries: (take(ebpf, "PEER_SUM_SETS")?, take(ebpf, "PEER_SUMS")?),
+                lost: take(ebpf, "PEER_SUMS_LOST")?,
+            }),
             hints: Some(Hints {
                 reached: take(ebpf, "REACHED")?,
                 notes: take(ebpf, "NOTES")?,
@@ -248,6 +255,11 @@ impl Maps {
     /// Takes the maps of flows.
     pub fn take_flows(&mut self) -> Option<FlowMap> {
         self.flows.take()
+    }
+
+    /// Takes the maps of datagrams and lookups by peer.
+    pub fn take_peer_sums(&mut self) -> Option<PeerSumMap> {
+        self.peer_sums.take()
     }
 
     /// Takes the map of translations at the socket.

@@ -21,6 +21,7 @@ use super::{
     flows::Flows,
     locks::lock,
     memory::{self, Memory, Writer, Written},
+    peer_sums::PeerSums,
     pressure::{self, Trend},
     probes::Probes,
     reports::{COLLECT_INTERVAL, Request, is_fresh},
@@ -68,6 +69,7 @@ pub struct Parts {
     pub peers: Peers,
     /// Shared with the readers of snapshots.
     pub flows: Arc<Mutex<Flows>>,
+    pub peer_sums: Arc<Mutex<PeerSums>>,
     /// An empty aggregate.
     pub aggregate: Aggregate,
     /// Where events go.
@@ -90,6 +92,7 @@ pub struct Collector {
     resolver: Arc<Mutex<Resolver>>,
     peers: Peers,
     flows: Arc<Mutex<Flows>>,
+    peer_sums: Arc<Mutex<PeerSums>>,
     aggregate: Aggregate,
     hub: Arc<Hub>,
     node_facts: watch::Receiver<Arc<NodeFacts>>,
@@ -137,6 +140,7 @@ impl Collector {
             resolver: parts.resolver,
             peers: parts.peers,
             flows: parts.flows,
+            peer_sums: parts.peer_sums,
             aggregate: parts.aggregate,
             hub: parts.hub,
             node_facts: parts.node_facts,
@@ -281,6 +285,7 @@ impl Collector {
             self.connections_aged = Some(self.aged);
             self.probes.age_connections();
             lock(&self.flows).step();
+            lock(&self.peer_sums).step();
         }
         if self.checked.elapsed() >= COLLECT_INTERVAL && !self.check_totals() {
             self.collect();

@@ -30,9 +30,9 @@ use crate::{
 };
 
 /// The window moves in this many steps.
-const STEPS: u32 = 12;
+pub(super) const STEPS: u32 = 12;
 /// The longest time between two readings. A pod that has ended must still be known at the next one.
-const INTERVAL: Duration = Duration::from_secs(5);
+pub(super) const INTERVAL: Duration = Duration::from_secs(5);
 /// Open connections are counted once a second. A count older than this refers to connections that have ended.
 const OPEN_MS: u32 = 2_500;
 /// Most flows of a snapshot.

@@ -10,6 +10,7 @@ use tracer_model::{
     flow::Side,
     observation::are_tables_calm,
     owner::Owner,
+    peer_counts::RowsCut,
     snapshot::{self, Snapshot},
 };
 
@@ -151,6 +152,7 @@ pub fn snapshot(report: &NodeReport, detail: Detail) -> Snapshot {
         connects_omitted: 0,
         datagrams: None,
         lookups_by_server: None,
+        peer_rows_cut: RowsCut::default(),
         reads_headers: Some(agent.reads_headers),
         unattributed_pending: Hook::ALL
             .iter()

@@ -50,6 +50,7 @@ pub extern "C" fn calls_refused(sk: u64, to: *const Server, error: u64, is_send:
                 crate::dns::sends::note(sk);
             }
             lookup(&key, netns, to);
+            crate::dns::servers::count_refused(key, netns, to);
             Kind::Dns
         }
         Some(IPPROTO_UDP) => return datagram(&key, netns, to),

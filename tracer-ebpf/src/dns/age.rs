@@ -12,7 +12,7 @@ use tracer_common::dns::{
 };
 
 use super::{
-    end::{dns_end, end_answered},
+    end::{end, end_answered},
     served,
     slots::{SERVING, WAITING},
 };
@@ -169,7 +169,7 @@ unsafe extern "C" fn age(
         } else {
             lookup.started_ns
         };
-        dns_end(&key, lookup, Outcome::Unreachable as u32, over_ns);
+        end(&key, lookup, Outcome::Unreachable as u32, over_ns);
         return 0;
     }
     if lookup.started_ns == 0 || !lookup.expired(now_ns, timeout_ns + AGE_MARGIN_NS) {
@@ -187,7 +187,7 @@ unsafe extern "C" fn age(
     };
     // The lookup ends at its deadline, however late user space runs this program.
     let deadline_ns = lookup.started_ns + timeout_ns;
-    dns_end(&key, lookup, outcome as u32, deadline_ns);
+    end(&key, lookup, outcome as u32, deadline_ns);
     0
 }
 

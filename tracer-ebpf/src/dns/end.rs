@@ -14,7 +14,7 @@ use tracer_common::{
 
 use super::{
     counters::{client, known_client, node},
-    endpoints,
+    endpoints, servers,
     slots::WAITING,
 };
 use crate::{
@@ -70,8 +70,10 @@ fn end_plain(key: &LookupKey) -> Option<()> {
     if !is_plain {
         return None;
     }
+    let server = servers::place(lookup);
     let (value, node) = (known_client(lookup.key)?, node()?);
     if slot.release(taken_ns) {
+        servers::count_answered(server, waited_ns);
         // black_box: LLVM checks one register and indexes with another.
         let outcome = black_box(outcome as usize);
         if outcome < node.outcomes.len() {
@@ -97,7 +99,13 @@ fn count_duration(value: &mut Value, node: &mut Counts, waited_ns: u64) {
 /// Ends a lookup whose answer has arrived.
 #[inline(always)]
 pub fn end_answered(key: &LookupKey, lookup: &Lookup) {
-    dns_end(key, lookup, lookup.outcome as u32, lookup.answered_ns);
+    end(key, lookup, lookup.outcome as u32, lookup.answered_ns);
+}
+
+/// Ends a lookup. Its server's counters are found here, because [`dns_end`] has no stack left for that.
+#[inline(always)]
+pub fn end(key: &LookupKey, lookup: &Lookup, outcome: u32, now_ns: u64) {
+    dns_end(key, lookup, outcome, now_ns, servers::place(lookup));
 }
 
 /// Prefetches the slots for the answer to a client's question.
@@ -212,21 +220,24 @@ pub fn undo_answer(mark: u64, id: u16, drop: Drop) -> bool {
 /// Not inlined: it has several callers, and needs its own stack frame. Global: see [`crate::util`].
 #[unsafe(no_mangle)]
 #[inline(never)]
-pub extern "C" fn dns_end(
+extern "C" fn dns_end(
     key: *const LookupKey,
     lookup: *const Lookup,
     outcome: u32,
     now_ns: u64,
+    server: u64,
 ) -> u64 {
     // SAFETY: the caller passes a valid pointer, or null.
     if let (Some(key), Some(lookup)) = (unsafe { key.as_ref() }, unsafe { lookup.as_ref() }) {
-        let _ = try_end(key, lookup, outcome as u8, now_ns); // without the maps there is nothing to count
+        let facts = outcome as u8 as u64 | server << SERVER_SHIFT;
+        let _ = try_end(key, lookup, facts, now_ns); // without the maps there is nothing to count
     }
     0
 }
 
+/// `given`: the outcome, and the place of the server's counters.
 #[inline(always)]
-fn try_end(key: &LookupKey, lookup: &Lookup, outcome: u8, now_ns: u64) -> Option<()> {
+fn try_end(key: &LookupKey, lookup: &Lookup, given: u64, now_ns: u64) -> Option<()> {
     let key = *key;
     // Read only once, and after the caller's reads. If another lookup has taken this place since, its start is later than
     // the end of this lookup.
@@ -239,7 +250,7 @@ fn try_end(key: &LookupKey, lookup: &Lookup, outcome: u8, now_ns: u64) -> Option
     if lookup.is_noted != 0 {
         endpoints::remove(lookup.endpoint, &key);
     }
-    let mut outcome = outcome;
+    let mut outcome = given as u8;
     let mut is_slow = false;
     if is_failure(outcome) {
         let replaced_ns = replaced_ns(
@@ -268,6 +279,7 @@ fn try_end(key: &LookupKey, lookup: &Lookup, outcome: u8, now_ns: u64) -> Option
     };
     // Packed into one word, because the stack is full. The verifier's paths merge here.
     let mut facts = outcome as u64 | (cause as u64) << 8 | (quota::place(&lookup.key) as u64) << 32;
+    facts |= given >> SERVER_SHIFT << SERVER_SHIFT;
     if is_slow {
         facts |= SLOW;
     }
@@ -344,11 +356,12 @@ fn try_end(key: &LookupKey, lookup: &Lookup, outcome: u8, now_ns: u64) -> Option
     if is_failure(facts as u8) && cause < Cause::ALL.len() {
         add(&mut value.counts.causes[cause], 1);
         add(&mut node.causes[cause], 1);
-        peer::count_here(&peer, peers::Kind::Dns, 1, (facts >> 32) as u32);
+        peer::count_here(&peer, peers::Kind::Dns, 1, (facts >> 32) as u16 as u32);
     }
     if (facts as u8) < TIMEOUT {
         count_duration(value, node, waited_ns);
     }
+    servers::dns_count_at_server(facts >> SERVER_SHIFT, facts as u8 as u64, waited_ns);
     Some(())
 }
 
@@ -364,6 +377,8 @@ const ABANDONED: u8 = Outcome::Abandoned as u8;
 /// Flags in the word that also holds the outcome and the cause.
 const SLOW: u64 = 1 << 16;
 const TRUNCATED: u64 = 1 << 17;
+/// From this bit on, that word has the place of the server's counters. No place has all 16 bits set.
+const SERVER_SHIFT: u32 = 48;
 
 #[inline(always)]
 fn is_failure(outcome: u8) -> bool {

@@ -17,7 +17,7 @@ use tracer_common::{
 
 use super::{
     counters::{client, node},
-    end::{dns_end, find_answered},
+    end::{end, find_answered},
     endpoints,
     message::HEADER,
     packets,
@@ -184,7 +184,7 @@ pub fn follow<const MAY_END: bool>(
                         return None; // asked again: see `asked_again`
                     }
                     if MAY_END {
-                        dns_end(&key, lookup, lookup.outcome as u32, lookup.answered_ns);
+                        end(&key, lookup, lookup.outcome as u32, lookup.answered_ns);
                         free = Some(slot);
                     }
                 } else if lookup.started_ns == 0 || !lookup.expired(now_ns, DNS_TIMEOUT_NS.load()) {
@@ -203,7 +203,7 @@ pub fn follow<const MAY_END: bool>(
                     }
                     if MAY_END {
                         // Another question under the same id: nobody waits for the old one any more.
-                        dns_end(&key, lookup, Outcome::Timeout as u32, now_ns);
+                        end(&key, lookup, Outcome::Timeout as u32, now_ns);
                         free = Some(slot);
                     }
                 }

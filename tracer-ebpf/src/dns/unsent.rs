@@ -29,6 +29,7 @@ use crate::{
     maps::COUNTED_SENDS,
     node,
     packet::is_dns_port,
+    udp,
     util::{is_active, read},
 };
 
@@ -92,7 +93,10 @@ fn count<const PLACE: u32>(sk: u64, msg: u64, error: i32) -> Option<()> {
     let cause = meaning(error)?;
     let mut server = Server::default();
     destination::<PLACE>(sk, msg, &mut server)?;
-    if !is_dns_port(server.port) || !node::has_socket(sk) {
+    if !is_dns_port(server.port) {
+        return udp::errors::send_failed(sk, &server, error);
+    }
+    if !node::has_socket(sk) {
         return None;
     }
     let (start, len) = payload(msg)?;

@@ -6,7 +6,7 @@ use tracer_common::{
 };
 
 use super::socket::has_sent;
-use crate::{layout::*, packet::kernel::Ip, util::read};
+use crate::{layout::*, packet::kernel::Ip, socket::last_icmp, util::read};
 
 // include/uapi/asm-generic/errno.h
 const ENOPROTOOPT: u32 = 92;
@@ -111,15 +111,6 @@ pub fn icmp_error(sk: u64) -> Option<u32> {
         last_icmp(sk)?,
         OFF_SK_BUFF_CB.load() + OFF_SOCK_EXTERR_ERRNO.load(),
     )
-}
-
-/// The last packet in the socket's queue of errors.
-#[inline(always)]
-fn last_icmp(sk: u64) -> Option<u64> {
-    let queue = sk + OFF_SOCK_ERROR_QUEUE_TAIL.load() as u64; // its member `prev`
-    let tail = read::<u64>(queue, 0)?;
-    // In an empty queue, `prev` points at the queue's head, which begins with `next`, right before `prev`.
-    (tail != 0 && tail + 8 != queue).then_some(tail)
 }
 
 /// The [`Icmp`] of an attempt that has failed, as a word. Global: see [`crate::util`].

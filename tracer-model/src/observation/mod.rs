@@ -22,6 +22,7 @@ use thin::Ranking;
 
 use crate::{
     event::{Event, Field},
+    peer_rows,
     question::Scope,
     recording::Recording,
     snapshot::Snapshot,
@@ -38,6 +39,8 @@ pub const LEAST_SHARE: usize = 16 << 10;
 const BYTES_PER_EVENT: usize = 128;
 /// The same for the flows of its snapshot.
 const BYTES_PER_FLOW: usize = 256;
+/// The same for its rows of datagrams, and for those of lookups.
+const BYTES_PER_PEER_ROW: usize = 128;
 /// The same for its changes, its destinations and its failed connects.
 const BYTES_PER_CHANGE: usize = 512;
 /// The same for its samples of DNS queries.
@@ -91,6 +94,7 @@ impl Observation {
         observation.thin(scope, limit / BYTES_PER_EVENT);
         flows::shorten(&mut observation.snapshot, scope, limit / BYTES_PER_FLOW);
         observation.shorten_connects(scope, limit / BYTES_PER_CHANGE);
+        keep_peer_rows(&mut observation.snapshot, scope, limit / BYTES_PER_PEER_ROW);
         (observation.snapshot.node_facts.changes).truncate(limit / BYTES_PER_CHANGE);
         flows::shorten_destinations(&mut observation.snapshot, scope, limit / BYTES_PER_CHANGE);
         let samples = &mut observation.snapshot.node_facts.names.queries;
@@ -113,6 +117,7 @@ impl Observation {
             );
             flows::shorten(&mut observation.snapshot, scope, limit / BYTES_PER_FLOW / 4);
             observation.shorten_connects(scope, limit / BYTES_PER_CHANGE / 4);
+            peer_rows::shorten(&mut observation.snapshot, limit / BYTES_PER_PEER_ROW / 16);
             draft = Draft::of(&observation);
         }
         if !draft.fits(limit) {
@@ -159,6 +164,7 @@ impl Observation {
             self.shorten_connects(scope, most);
             let snapshot = &mut self.snapshot;
             flows::shorten(snapshot, scope, most);
+            peer_rows::shorten(snapshot, most);
             self.facts_omitted += traces::shorten(&mut snapshot.node_facts.traces, scope, most);
             self.facts_omitted += shorten::shorten(snapshot, scope, most);
             if most < of_facts {
@@ -182,7 +188,7 @@ impl Observation {
     fn lengths(&self) -> (u64, [usize; 3]) {
         let of = &self.snapshot;
         let connects = of.connects_by_server.as_ref().map_or(0, Vec::len);
-        let flows = of.flows.as_ref().map_or(0, Vec::len) + connects;
+        let flows = of.flows.as_ref().map_or(0, Vec::len) + connects + peer_rows::len(of);
         let lists = [flows, of.peers.len(), of.node_facts.traces.len()];
         (self.facts_omitted, lists)
     }
@@ -201,4 +207,21 @@ impl Observation {
             })
         }
     }
+}
+
+/// Keeps at most so many rows of datagrams and of lookups, and only those of the subject. A question about the whole cluster gets
+/// none.
+fn keep_peer_rows(snapshot: &mut Snapshot, scope: &Scope, most: usize) {
+    let is_node_asked = scope.node() == Some(&snapshot.node);
+    let has_merged = |of: &Snapshot| {
+        of.datagrams.iter().flatten().any(|row| row.merged)
+            || of.lookups_by_server.iter().flatten().any(|row| row.merged)
+    };
+    peer_rows::retain(snapshot, |pod| is_node_asked || scope.has_pod(pod));
+    // The cuts of other pods' rows do not concern the subject.
+    if !is_node_asked && !has_merged(snapshot) {
+        let cut = &mut snapshot.peer_rows_cut;
+        (cut.datagrams, cut.lookups) = (0, 0);
+    }
+    peer_rows::shorten(snapshot, most);
 }

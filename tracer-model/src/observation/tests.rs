@@ -188,3 +188,61 @@ fn flows_of_the_subject_stay_and_the_others_keep_their_sum() {
         assert_eq!((answers, observation.facts_omitted), (2_001_000, 0));
     }
 }
+
+/// The observation of a node on which 250 pods have one UDP peer and one DNS server each, and `shop/stats` has 1,000 clients.
+fn of_node_with_datagrams(subject: &str, limit: usize) -> Snapshot {
+    let row = |pod: &str, peer: u32| {
+        let address = std::net::Ipv4Addr::from(peer.wrapping_mul(0x9e37_79b9));
+        json!({"pod": pod, "side": "server", "address": address, "port": 8125, "received": peer})
+    };
+    let pods = || (0..250).map(|number| format!("web/app-{number}"));
+    let mut snapshot = snapshot();
+    let clients = (1..=1000).map(|client| row("shop/stats", client));
+    snapshot["datagrams"] = clients.chain(pods().map(|pod| row(&pod, 1))).collect();
+    let lookups = |pod| json!({"pod": pod, "server": "10.96.0.10:53", "lookups": 3});
+    snapshot["lookups_by_server"] = pods().map(lookups).collect();
+    (snapshot["node"], snapshot["flows"]) = ("n1".into(), json!([]));
+    let recording = Recording {
+        snapshot: serde_json::from_value(snapshot).unwrap(),
+        ..Recording::default()
+    };
+    let line = Observation::of(recording, &Scope::from_iter(subject.parse()), limit).to_line();
+    let observation = Observation::read_within(&line, limit).unwrap();
+    assert!(!observation.may_lack_faults());
+    observation.snapshot
+}
+
+#[test]
+fn only_the_datagrams_and_lookups_of_the_subject_are_sent() {
+    for (subject, rows) in [
+        ("all", 0),
+        ("node=n2", 0),
+        ("node=n1", 1500),
+        ("namespace=web", 500),
+        ("pod=web/app-7", 2),
+        ("pod=shop/stats", 1000),
+    ] {
+        let snapshot = of_node_with_datagrams(subject, LIMIT);
+        assert_eq!(peer_rows::len(&snapshot), rows, "{subject}");
+        assert!(snapshot.peer_rows_cut.is_empty(), "{subject}");
+    }
+}
+
+#[test]
+fn datagrams_that_do_not_fit_are_merged_and_counted() {
+    for (subject, limit, others) in [
+        ("pod=shop/stats", LEAST_LIMIT, 0),
+        ("node=n1", 64 << 10, 250),
+    ] {
+        let snapshot = of_node_with_datagrams(subject, limit);
+        let rows = snapshot.datagrams.unwrap();
+        let (merged, named): (Vec<_>, Vec<_>) = rows.iter().partition(|row| row.merged);
+        let received: u64 = rows.iter().map(|row| row.received).sum();
+        assert_eq!(received, 500_500 + others);
+        assert_eq!((merged.len(), merged[0].port), (1, 8125));
+        assert_eq!(
+            named.len() as u64 + snapshot.peer_rows_cut.datagrams,
+            1000 + others
+        );
+    }
+}

@@ -26,14 +26,11 @@ pub struct FlowMap {
 impl FlowMap {
     /// Calls back with each flow and its index. After an error, some flows come twice.
     pub fn each(&self, mut see: impl FnMut(u32, Flow)) {
-        let mut see = |place, flow: Flow| {
+        each_used(&self.flows, |place, flow| {
             if flow.created_ns != 0 {
                 see(place, flow);
             }
-        };
-        if each_mapped(&self.flows, &mut see).is_err() {
-            each(&self.flows, see);
-        }
+        });
     }
 
     /// The same for the failed and waiting connects.
@@ -55,6 +52,16 @@ impl FlowMap {
                 see(place, tally);
             }
         });
+    }
+}
+
+/// Calls back with the used entries of a cache, and perhaps with free ones. After an error, some entries come twice.
+pub(super) fn each_used<T: Pod + Default>(
+    cache: &(Array<MapData, Set>, Array<MapData, T>),
+    mut see: impl FnMut(u32, T),
+) {
+    if each_mapped(cache, &mut see).is_err() {
+        each(cache, see);
     }
 }
 

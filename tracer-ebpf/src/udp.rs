@@ -1,0 +1,163 @@
+//! Counts the datagrams that are not DNS in [`crate::peer_sums`]. The packets come from [`crate::cgroup_skb`].
+//!
+//! Those of the kernel's tunnels never get here: a tunnel takes its packets before the socket's filter runs
+//! (`udp_queue_rcv_one_skb`, net/ipv4/udp.c), and the packets that it sends do not belong to its socket
+//! (`BPF_CGROUP_RUN_PROG_INET_EGRESS`, include/linux/bpf-cgroup.h).
+
+pub mod errors;
+
+use core::hint::cold_path;
+
+use aya_ebpf::{bindings::__sk_buff, programs::SkBuffContext};
+use tracer_common::{
+    dns::{self, Server},
+    peer_sums::{
+        Key, Kind,
+        index::{RECEIVED, SENT},
+    },
+};
+
+use crate::{
+    conntrack,
+    layout::*,
+    packet::{self, is_dns_port},
+    peer_sums,
+    socket::SOCK_DGRAM,
+    tcp::socket::owner,
+    util::{add, hide_from_verifier, is_active, read_fast},
+};
+
+/// Linux assigns client ports from this number up, unless the client or `net.ipv4.ip_local_port_range` chooses others.
+const CLIENT_PORTS: u16 = 32_768;
+
+/// A socket and the other end of its datagram.
+struct Ends {
+    sk: u64,
+    owner: dns::Key,
+    netns: u32,
+    port: u16,
+    peer: Server,
+}
+
+impl Ends {
+    /// `None` for DNS, and for the socket of another node.
+    #[inline(always)]
+    fn of(sk: u64, port: u16, peer: Server) -> Option<Self> {
+        if is_dns_port(port) || is_dns_port(peer.port) {
+            return None;
+        }
+        let (owner, netns) = owner(sk)?;
+        let owner = dns::Key {
+            cgroup_id: hide_from_verifier(owner.cgroup_id, sk),
+            net_cookie: owner.net_cookie,
+        };
+        Some(Self {
+            sk,
+            owner,
+            netns,
+            port,
+            peer,
+        })
+    }
+
+    #[inline(always)]
+    fn as_client(&self) -> Key {
+        Key::new(self.owner, self.netns, Kind::Client, &self.peer)
+    }
+
+    #[inline(always)]
+    fn as_server(&self) -> Key {
+        let port = self.port;
+        let client = Server { port, ..self.peer };
+        Key::new(self.owner, self.netns, Kind::Server, &client)
+    }
+
+    /// The key for the side that the socket is on: the client is the end that has sent first.
+    #[inline(always)]
+    fn key(&self, is_sent: bool) -> Key {
+        if self.is_server(is_sent) {
+            self.as_server()
+        } else {
+            self.as_client()
+        }
+    }
+
+    #[inline(always)]
+    fn is_server(&self, is_sent: bool) -> bool {
+        if peer_sums::has(&self.as_client()) {
+            return false;
+        }
+        if peer_sums::has(&self.as_server()) || peer_sums::has(&self.as_server().merged()) {
+            return true;
+        }
+        // Earlier datagrams may have passed before the programs were attached, so the socket and the ports count too.
+        let is_connected =
+            read_fast::<u16>(self.sk, OFF_SOCK_DPORT.load()).is_some_and(|to| to != 0);
+        !is_connected && (!is_sent || self.port < CLIENT_PORTS && self.peer.port >= CLIENT_PORTS)
+    }
+}
+
+/// A datagram leaves its socket. Global, like the next function: see [`crate::util`].
+#[unsafe(no_mangle)]
+#[inline(never)]
+pub extern "C" fn udp_leaves(skb: *mut __sk_buff) -> u64 {
+    count::<true>(&SkBuffContext::new(skb)).is_some() as u64
+}
+
+/// A datagram arrives at its socket.
+#[unsafe(no_mangle)]
+#[inline(never)]
+pub extern "C" fn udp_arrives(skb: *mut __sk_buff) -> u64 {
+    count::<false>(&SkBuffContext::new(skb)).is_some() as u64
+}
+
+#[inline(always)]
+fn count<const IS_SENT: bool>(ctx: &SkBuffContext) -> Option<()> {
+    // Parsed again, because values that stay alive in the caller would multiply the verifier's paths through the DNS code.
+    let carrier = packet::carrier::<IS_SENT>(ctx, |_| (), |_| ())?;
+    if carrier.over_tcp || !is_active() {
+        return None;
+    }
+    let skb = ctx.skb.skb;
+    let sk = read_fast::<u64>(skb as u64, OFF_SK_BUFF_SK.load())?;
+    // A raw socket gets copies of the packets for other sockets.
+    if read_fast::<u16>(sk, OFF_SOCK_TYPE.load())? != SOCK_DGRAM {
+        return None;
+    }
+    let mut peer = Server {
+        address: carrier.address(ctx, IS_SENT)?,
+        port: carrier.source_port,
+        family: carrier.family,
+    };
+    let mut port = carrier.destination_port;
+    // Netfilter comes before the hook in both directions, so only a packet that leaves differs from the socket's view.
+    if IS_SENT {
+        (peer.port, port) = (port, read_fast(sk, OFF_SOCK_NUM.load())?);
+        let _ = conntrack::restore_destination(skb as u64, &mut peer); // most pods do not track connections
+    }
+    // The verifier's paths merge here.
+    let hide = |number: u32| hide_from_verifier(number as u64, sk) as u32;
+    let bytes = hide(ctx.len().wrapping_sub(carrier.message));
+    peer.family = hide(peer.family as u32) as u16;
+    peer.address = peer.address.map(hide);
+    let ends = Ends::of(sk, port, peer)?;
+    // One packet may hold several datagrams (UDP_SEGMENT, UDP_GRO). Their number is not always set, but their size is.
+    // SAFETY: the verifier knows the context's fields.
+    let datagrams = match unsafe { (*skb).gso_size } {
+        0 => 1,
+        size => bytes.div_ceil(size),
+    };
+    let datagrams = hide(datagrams) as u64;
+    let known = peer_sums::current(ends.as_client().tag());
+    let sums = match known.or_else(|| peer_sums::current(ends.as_server().tag())) {
+        Some(sums) => sums,
+        None => {
+            cold_path();
+            peer_sums::sums(peer_sums::place(&ends.key(IS_SENT)), datagrams)?
+        }
+    };
+    let index = if IS_SENT { SENT } else { RECEIVED };
+    add(&mut sums.0[index], datagrams);
+    add(&mut sums.0[index + 1], bytes as u64);
+    Some(())
+}
