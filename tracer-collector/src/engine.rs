@@ -13,6 +13,7 @@ mod connects;
 mod conntrack_full;
 mod conntrack_holders;
 pub mod destinations;
+pub mod each;
 mod flows;
 mod follow_ups;
 mod last_owner;
@@ -53,6 +54,7 @@ use tracer_model::{
 
 use self::{
     collector::{Collector, Parts},
+    each::Each,
     flows::Flows,
     lifecycle::Lifecycles,
     locks::lock,
@@ -112,6 +114,7 @@ pub struct Engine {
     onsets: Mutex<Vec<Onset>>,
     traces: Traces,
     looker: Looker,
+    each: Each,
     directory: Option<Arc<Directory>>,
     stop: CancellationToken,
     /// Cancelled once a worker has ended: after `stop`, or because it panicked.
@@ -189,6 +192,9 @@ impl Engine {
             .context("the sums are taken already")?;
         let peer_sums = PeerSums::new(peer_sums, resolver.clone(), settings.window);
         let peer_sums = Arc::new(Mutex::new(peer_sums));
+        let each = maps
+            .take_each()
+            .context("the single calls are taken already")?;
         let hub = Arc::<Hub>::default();
         let undecodable = Arc::<AtomicU64>::default();
         let (facts, node_facts) = watch::channel(Arc::default());
@@ -231,7 +237,7 @@ impl Engine {
             peer_sums: peer_sums.clone(),
             aggregate: Aggregate::new(settings.window, settings.max_pods),
             hub: hub.clone(),
-            node_facts,
+            node_facts: node_facts.clone(),
             names,
             findings: shown,
             undecodable: undecodable.clone(),
@@ -242,6 +248,16 @@ impl Engine {
         }
         collector.collect();
 
+        let parts = each::Parts {
+            redact_names: settings.redact_names,
+            translations: translations.clone(),
+            reports: collector.reports(),
+            facts: node_facts,
+            hub: hub.clone(),
+            resolver: resolver.clone(),
+            directory: directory.clone(),
+        };
+        let each = Each::start(each, parts)?;
         let follower = names::Parts {
             answers,
             translations,
@@ -307,6 +323,7 @@ impl Engine {
             onsets: Mutex::default(),
             traces,
             looker,
+            each,
             directory,
             stop,
             worker_ended,
@@ -353,6 +370,11 @@ impl Engine {
     /// Reads the node on request.
     pub const fn looker(&self) -> &Looker {
         &self.looker
+    }
+
+    /// Follows single calls on request.
+    pub const fn each(&self) -> &Each {
+        &self.each
     }
 
     /// The state of each hook.

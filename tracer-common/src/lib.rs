@@ -8,6 +8,7 @@ pub mod connects;
 pub mod counters;
 pub mod dns;
 pub mod drops;
+pub mod each;
 pub mod ending;
 pub mod event;
 pub mod exchange;

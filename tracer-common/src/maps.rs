@@ -175,6 +175,10 @@ pub const MAPS: &[MapInfo] = &[
     map("RING_STATS", ALL),
     map("RATE", Discard),
     map("CGROUPS", Discard),
+    // Single calls.
+    map("EACH_UNTIL", Discard),
+    map("EACH_BUDGETS", Discard),
+    map("EACH_RING", Discard),
 ];
 
 /// Maps of earlier versions that had nothing to keep.

@@ -5,6 +5,7 @@
 mod age;
 mod answers;
 pub mod counters;
+mod each;
 mod end;
 pub mod endpoints;
 mod lookups;

@@ -18,6 +18,7 @@ mod conntrack;
 mod constant;
 mod dns;
 mod drops;
+mod each;
 mod gc;
 mod layout;
 mod log;

@@ -16,6 +16,7 @@ pub mod connects;
 mod context;
 mod count;
 pub mod counters;
+mod each;
 mod errors;
 mod exchanges;
 mod flows;

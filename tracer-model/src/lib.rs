@@ -6,6 +6,7 @@
 pub mod change;
 pub mod data_path;
 pub mod directory;
+pub mod each;
 pub mod event;
 pub mod facts;
 pub mod flow;

@@ -31,6 +31,8 @@ pub const PAST_EVENTS: &str = "tracer-past-events";
 pub const TRACE: &str = "/api/v1/trace";
 /// Where an agent is asked to look at addresses.
 pub const LOOK: &str = "/api/v1/look";
+/// Where an agent follows single calls.
+pub const CALLS: &str = "/api/v1/calls";
 /// A healthy agent answers within milliseconds.
 const PATIENCE: Duration = Duration::from_secs(10);
 /// 1,000 pods make about 2 MB.

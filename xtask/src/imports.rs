@@ -44,7 +44,7 @@ const CRATES: &[(&str, &[&str])] = &[
     (
         "tracer-model/src",
         &[
-            "observation watch",
+            "observation watch each",
             "recording history question peer_rows",
             "snapshot rule",
             "facts peer_counts",

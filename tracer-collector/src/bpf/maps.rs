@@ -2,6 +2,7 @@
 
 mod answers;
 mod delete;
+mod each;
 mod filling;
 mod flows;
 mod hints;
@@ -41,6 +42,7 @@ use super::reasons::Reasons;
 
 pub use answers::Answers;
 pub use delete::{DeleteKeys, Deletion};
+pub use each::EachMaps;
 pub use filling::Filling;
 pub use flows::FlowMap;
 pub use hints::Hints;
@@ -103,6 +105,7 @@ pub struct Maps {
     flows: Option<FlowMap>,
     peer_sums: Option<PeerSumMap>,
     answers: Option<Answers>,
+    each: Option<EachMaps>,
     translations: Option<Translations>,
     are_translations_used: Arc<AtomicBool>,
 }
@@ -226,6 +229,7 @@ impl Maps {
                     sampled: take(ebpf, "SAMPLED")?,
                 },
             )?),
+            each: Some(EachMaps::take(ebpf)?),
             flows: Some(FlowMap {
                 flows: (take(ebpf, "FLOW_SETS")?, take(ebpf, "FLOWS")?),
                 errors: (take(ebpf, "ERROR_SETS")?, take(ebpf, "ERRORS")?),
@@ -250,6 +254,11 @@ impl Maps {
     /// Takes the arrays that show what still works.
     pub fn take_hints(&mut self) -> Option<Hints> {
         self.hints.take()
+    }
+
+    /// Takes the maps of single calls.
+    pub fn take_each(&mut self) -> Option<EachMaps> {
+        self.each.take()
     }
 
     /// Takes the maps of flows.

@@ -4,6 +4,7 @@
 pub mod answers;
 pub mod dns;
 pub mod drops;
+pub mod each;
 pub mod neigh;
 pub mod samples;
 pub mod tcp;

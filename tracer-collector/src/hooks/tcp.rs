@@ -102,7 +102,7 @@ pub fn details(record: &Failure, reasons: &Reasons) -> Details {
     }
 }
 
-fn dialogue(raw: &tcp::Dialogue, stateless_reset: bool) -> Option<Dialogue> {
+pub(super) fn dialogue(raw: &tcp::Dialogue, stateless_reset: bool) -> Option<Dialogue> {
     let has = |flag: u32| raw.flags & flag != 0;
     let side = |flag: u32| Side::ALL[usize::from(has(flag))];
     let seconds = |ms: u32| (ms != 0).then_some(ms as f32 / 1e3);

@@ -5,6 +5,7 @@ use tracer_common::dns::{LATE_NS, LastAnswer, Lookup, LookupKey, Outcome};
 
 use super::{
     counters::{client, node},
+    each::dns_each,
     end::{count_arrived, dns_remember, end_answered},
     message::Answer,
     names::dns_report,
@@ -13,7 +14,7 @@ use super::{
     socket::Socket,
 };
 use crate::{
-    conntrack,
+    conntrack, each,
     layout::DNS_TIMEOUT_NS,
     maps::{EXPIRED, LAST_ANSWER},
     util::add,
@@ -111,6 +112,9 @@ pub fn accept(
         dns_remember(key, lookup);
     }
     dns_report(ctx.skb.skb, answer, lookup, now_ns, 0);
+    if each::is_on() {
+        dns_each(ctx.skb.skb, answer, lookup);
+    }
     // SAFETY: a per-CPU array's value; answers come in softirqs, which do not interrupt each other.
     let answered = unsafe { &mut *LAST_ANSWER.get_ptr_mut(0)? };
     answered.key = *key;

@@ -386,7 +386,7 @@ fn is_failure(outcome: u8) -> bool {
 }
 
 #[inline(always)]
-fn fill(
+pub fn fill(
     record: *mut Failure,
     key: &LookupKey,
     lookup: &Lookup,

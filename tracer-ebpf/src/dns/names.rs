@@ -142,7 +142,7 @@ fn is_muted(lookup: &Lookup, now_ns: u64) -> bool {
 }
 
 #[inline(always)]
-fn question_type(lookup: &Lookup) -> Option<u16> {
+pub fn question_type(lookup: &Lookup) -> Option<u16> {
     // black_box: LLVM checks one register and indexes with another.
     let at = black_box((lookup.question_len as usize).wrapping_sub(4));
     if at >= QUESTION_LEN - 4 {

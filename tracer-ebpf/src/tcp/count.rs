@@ -14,7 +14,7 @@ use tracer_common::{
 use super::{
     context,
     counters::{client, node},
-    follow_up,
+    each, follow_up,
     proxy::is_proxied,
     report::{End, redirected, send_record},
     silence,
@@ -66,6 +66,7 @@ fn try_succeeded(sk: u64, connecting: &Connecting) -> Option<()> {
     try_ends(sk, &mut ends)?;
     context::prefetch_connected(&key, &ends, connecting.pid);
     let value = count_result(&key, netns, Outcome::Established)?;
+    each::opened(sk, connecting);
     if silence::is_silent_port(ends.destination_port) {
         silence::watch(sk, place(&key));
     }

@@ -4,6 +4,7 @@
 //! The functions with C linkage are global: see [`crate::util`].
 
 use tracer_common::{
+    each::step,
     ending::{ENDINGS, Ending},
     exchange::{
         Exchange, flag,
@@ -18,6 +19,7 @@ use tracer_common::{
 use super::{
     context,
     counters::{client, node},
+    each,
     exchanges::{self, tcp_adopt, tcp_follow},
     flows,
     inspect::tcp_inspect,
@@ -80,7 +82,29 @@ pub fn conclude(sk: u64, how: u32) -> u64 {
 #[unsafe(no_mangle)]
 #[inline(never)]
 extern "C" fn tcp_conclude(sk: u64, how: u64) -> u64 {
-    try_conclude(sk, how as u32).unwrap_or_default()
+    let word = try_conclude(sk, how as u32).unwrap_or_default();
+    if crate::each::is_on() {
+        tcp_each_end(sk, how, word);
+    }
+    word
+}
+
+/// Reports the connection as a single call.
+#[unsafe(no_mangle)]
+#[inline(never)]
+extern "C" fn tcp_each_end(sk: u64, how: u64, word: u64) -> u64 {
+    const RESET_BY_PEER: u32 = how::BY_PEER | socket::RESET;
+    let (how, Some(exchange)) = (how as u32, exchanges::of(sk)) else {
+        return 0;
+    };
+    let has_event = word != 0 || how & RESET_BY_PEER == RESET_BY_PEER;
+    // All other ends happen in a softirq, where the current task is unrelated.
+    let is_by_process = how & (how::FIRST | how::BY_PEER | socket::TIMED_OUT) == how::FIRST;
+    let steps = (!exchange.has(flag::ENDED) as u32 * step::HALF)
+        | (has_event as u32 * step::HAS_EVENT)
+        | (is_by_process as u32 * step::BY_PROCESS);
+    each::closed(sk, how, steps);
+    0
 }
 
 #[inline(always)]

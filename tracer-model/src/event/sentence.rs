@@ -242,45 +242,53 @@ fn protocol_error(connection: &Connection, peer: &Peer) -> String {
 
 /// What followed a failure, where that changes its meaning.
 fn next(circumstances: &Circumstances) -> String {
+    let notes = notes(circumstances, true).into_iter();
+    notes.fold(String::new(), |all, note| all + "; " + &note)
+}
+
+/// The clauses of [`next`].
+pub(crate) fn notes(circumstances: &Circumstances, with_idle_time: bool) -> Vec<String> {
     let notes = [
         (
             circumstances.refused_at_socket,
-            "; a BPF program refused it at the socket",
+            "a BPF program refused it at the socket",
         ),
         (
             circumstances.via_proxy,
-            "; a proxy in the pod had accepted it",
+            "a proxy in the pod had accepted it",
         ),
-        (circumstances.exited, "; the process ended"),
+        (circumstances.exited, "the process ended"),
         (
             circumstances.request_read == Some(false),
-            "; the server had not read the request",
+            "the server had not read the request",
         ),
         (
             circumstances.server_closed || circumstances.server_closed_late,
-            "; the server then closed too",
+            "the server then closed too",
         ),
     ];
     let fallback = circumstances
         .fallback
-        .map(|to| format!("; then connected to {to}"));
-    let idle = circumstances.idle_seconds.filter(|idle| *idle >= 1.0);
+        .map(|to| format!("then connected to {to}"));
+    let idle = circumstances
+        .idle_seconds
+        .filter(|idle| with_idle_time && *idle >= 1.0);
     let idle = idle.map(|idle| match circumstances.closed_seconds {
         Some(_) => format!(
-            "; the server had closed it after {} without data",
+            "the server had closed it after {} without data",
             seconds(idle)
         ),
-        None => format!("; it had been idle for {}", seconds(idle)),
+        None => format!("it had been idle for {}", seconds(idle)),
     });
     let icmp = circumstances.icmp.map(|icmp| {
         let sender = circumstances
             .icmp_from
             .map(|sender| format!(" from {sender}"));
-        format!("; ICMP {}{}", icmp.label(), sender.unwrap_or_default())
+        format!("ICMP {}{}", icmp.label(), sender.unwrap_or_default())
     });
     let notes = notes.into_iter().filter(|(applies, _)| *applies);
-    let first = [icmp, idle, fallback].into_iter().flatten().collect();
-    notes.fold(first, |all: String, (_, note)| all + note)
+    let first = [icmp, idle, fallback].into_iter().flatten();
+    first.chain(notes.map(|(_, note)| note.into())).collect()
 }
 
 /// The pod of this node that has an address, if it has no name yet, or that had it last.

@@ -20,6 +20,7 @@ use axum::{
     response::{IntoResponse, Response},
     routing::{MethodRouter, get, post},
 };
+use futures_util::StreamExt as _;
 use rustix::{io::Errno, net::sockopt};
 use serde::Deserialize;
 use tokio::{
@@ -35,6 +36,7 @@ use tracer_collector::{
     sys,
 };
 use tracer_model::{
+    each::{LONGEST, Line},
     facts::{LookTarget, MOST_LOOKS},
     question::PodName,
     trace::Trace,
@@ -47,7 +49,7 @@ use super::{
     watch,
 };
 use crate::{
-    client::{LOOK, PAST_EVENTS, TRACE},
+    client::{CALLS, LOOK, PAST_EVENTS, TRACE},
     config::Api,
     history::{History, Observations},
 };
@@ -246,7 +248,7 @@ fn metrics_router(engine: Arc<Engine>) -> Router {
 }
 
 /// `/api/v1/snapshot`, `/api/v1/events`, `/api/v1/findings`, `/api/v1/observations`, `/api/v1/report`, `/api/v1/watch`,
-/// `/api/v1/trace`, `/api/v1/look`.
+/// `/api/v1/trace`, `/api/v1/look`, `/api/v1/calls`.
 fn api_router(
     engine: Arc<Engine>,
     history: Arc<History>,
@@ -275,6 +277,10 @@ fn api_router(
             post(trace)
                 .layer(DefaultBodyLimit::max(MAX_POLL))
                 .layer(middleware::from_fn(only_local)),
+        )
+        .route(
+            CALLS,
+            only(get(calls)).layer(middleware::from_fn(only_local)),
         )
         .layer(Extension(history))
         .layer(Extension(observations))
@@ -408,7 +414,7 @@ async fn only_local(
     match peer {
         Some(_) => (
             StatusCode::FORBIDDEN,
-            "the API on TCP cannot start a trace or a look\n",
+            "the API on TCP cannot start a trace or a look, or follow calls\n",
         )
             .into_response(),
         None => next.run(request).await,
@@ -549,6 +555,38 @@ async fn events(
         Body::from_stream(stream),
     )
         .into_response()
+}
+
+async fn calls(
+    State(service): State<Service>,
+    Extension(client): Extension<Arc<Client>>,
+    RawQuery(query): RawQuery,
+) -> Response {
+    let query = query.unwrap_or_default();
+    let subjects = match Question::from_query(&query) {
+        Ok(question) if question.subjects.is_empty() => return refused("subject: it is missing"),
+        Ok(question) => question.subjects,
+        Err(error) => return refused(&error),
+    };
+    let given = url::form_urlencoded::parse(query.as_bytes()).find(|(key, _)| key == "for");
+    let duration = given.and_then(|(_, text)| humantime::parse_duration(&text).ok());
+    let Some(duration) = duration.filter(|duration| *duration <= LONGEST) else {
+        let longest = humantime::format_duration(LONGEST);
+        return refused(&format!("for: expected a duration of at most {longest}"));
+    };
+    if let Err(count) = client.follow() {
+        let text = format!("{count} readers follow events or calls already\n");
+        return (StatusCode::SERVICE_UNAVAILABLE, text).into_response();
+    }
+    let engine = service.engine;
+    let mut lines = engine
+        .each()
+        .follow(subjects.into_iter().collect(), duration);
+    let json = |line: Arc<Line>| serde_json::to_string(&*line).map(|json| json + "\n");
+    let stream = futures_util::stream::poll_fn(move |context| lines.poll_recv(context))
+        .map(json)
+        .take_until(engine.stopping().cancelled_owned());
+    ([(header::CONTENT_TYPE, NDJSON)], Body::from_stream(stream)).into_response()
 }
 
 /// One line for each event, after one with the number of events that a slow reader missed.
