@@ -1,7 +1,13 @@
 //! The flags that the plugin knows. It passes all others to tracer, each with one value.
 
 /// The flags of tracer that have no value, unless it follows `=`.
-pub const TRACER_SWITCHES: [&str; 4] = ["--end-with-stdin", "--once", "--redact", "--redact-names"];
+pub const TRACER_SWITCHES: [&str; 5] = [
+    "--each",
+    "--end-with-stdin",
+    "--once",
+    "--redact",
+    "--redact-names",
+];
 
 /// The plugin's flags with a value.
 pub const OWN: [&str; 9] = [

@@ -222,7 +222,15 @@ impl Question {
 
     /// Its scope with that word.
     pub fn lasting_scope(&self) -> Scope {
-        scope_of(self.words().into_iter().chain(self.workload_word()))
+        scope_of(self.lasting_words())
+    }
+
+    /// The words of that scope.
+    pub fn lasting_words(&self) -> Vec<String> {
+        self.words()
+            .into_iter()
+            .chain(self.workload_word())
+            .collect()
     }
 
     fn words_about(&self, is_wanted: impl Fn(&Placed) -> bool) -> Vec<String> {

@@ -110,6 +110,8 @@ fn the_api_on_tcp_answers_but_starts_no_trace_or_look() {
     let look =
         tests::http::tcp(socket, "GET", "/api/v1/look?target=127.0.0.1:80").expect("it answers");
     assert_eq!(look.status, 403, "{}", look.body);
+    let calls = tests::http::tcp(socket, "GET", "/api/v1/calls?for=1s&subject=all");
+    assert_eq!(calls.expect("it answers").status, 403);
     agent.stop_cleanly();
 }
 

@@ -13,10 +13,13 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 pub use self::of_event::{is_about, rules_for};
-use crate::{facts::FirewallRule, flow::Side};
+use crate::{facts::FirewallRule, flow::Side, question::Span};
 
 /// The longest time for which an agent follows calls.
 pub const LONGEST: Duration = Duration::from_mins(10);
+
+/// The value of `--for`.
+pub type FollowTime = Span<1, { LONGEST.as_millis() as u64 }>;
 
 /// One line of `calls --each --output json`. The first is the head, and the last is the end.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
@@ -219,6 +222,8 @@ pub struct PodStep {
     pub time: String,
     /// The pod.
     pub pod: String,
+    /// The node that reports it.
+    pub node: String,
     /// What happened.
     pub step: Step,
     /// The addresses that it got or lost.

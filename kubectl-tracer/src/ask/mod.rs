@@ -67,7 +67,8 @@ pub struct Inquiry<'a> {
 struct Observed {
     answers: Answers,
     hints: Vec<Lead>,
-    pool: Pool,
+    /// `None` keeps the events as they are.
+    pool: Option<Pool>,
 }
 
 impl Collector<(Observation, Vec<Lead>)> for Observed {
@@ -78,7 +79,9 @@ impl Collector<(Observation, Vec<Lead>)> for Observed {
     ) -> Result<Result<(), NoAnswer>> {
         let (name, addresses) = (agent.node.clone(), agent.addresses.clone());
         let mut answer = Answer::new(name, addresses, observation);
-        answer.compact(&mut self.pool);
+        if let Some(pool) = &mut self.pool {
+            answer.compact(pool);
+        }
         self.answers.observations.push(answer);
         self.hints.extend(hints);
         Ok(Ok(()))
@@ -90,7 +93,7 @@ impl Observed {
         Self {
             answers,
             hints: Vec::new(),
-            pool: Pool::default(),
+            pool: Some(Pool::default()),
         }
     }
 
@@ -169,6 +172,9 @@ impl<'a> Inquiry<'a> {
             ..Answers::default()
         };
         let mut observed = Observed::new(answers);
+        if self.args.is_on("--each") {
+            observed.pool = None;
+        }
         let mut request = Observe::new(question);
         let mut nodes = self.first_nodes().await?;
         if question.subject.is_on_one_node() {

@@ -4,21 +4,22 @@ use anyhow::Result;
 use tracer_diagnosis::calls::{text, to::To, view::View};
 use tracer_model::text::printable;
 
-use super::answer::Printer;
+use super::{answer::Printer, each};
 use crate::{
     args::{Args, Format},
     ask::{Inquiry, judge::judge},
     error::{Usage, refuse},
+    output::print,
 };
 
 /// Finds the mistakes that need no cluster.
 pub fn check(args: &Args) -> Result<()> {
-    match args.passed_except(&["--from", "--to"]) {
+    match args.passed_except(&["--each", "--for", "--from", "--to"]) {
         Some(flag @ ("--since" | "--at")) => {
             refuse!("calls shows only the last minute. For earlier failures, use why {flag}")
         }
         Some(flag) => refuse!("{flag} is no flag of calls"),
-        None => to(args).map(drop),
+        None => each::follow_time(args).and(to(args)).map(drop),
     }
 }
 
@@ -42,9 +43,24 @@ pub fn table(view: &View, format: Format) -> String {
 
 pub async fn run(mut inquiry: Inquiry<'_>) -> Result<()> {
     let (to, format) = (to(inquiry.args)?, inquiry.args.format());
+    let (api, args) = (inquiry.api, inquiry.args);
+    if let Some(time) = each::follow_time(args)? {
+        return each::follow(
+            api,
+            args,
+            inquiry.agents,
+            inquiry.question,
+            to.as_ref(),
+            time,
+        )
+        .await;
+    }
     let mut survey = inquiry.survey();
     let mut answers = inquiry.observe(&mut survey, usize::MAX).await?;
     Box::pin(inquiry.describe_peers(&mut answers, to.as_ref())).await?;
+    if args.is_on("--each") {
+        return print(each::past(args, &answers, to.as_ref())?).await;
+    }
     let view = judge(&mut answers, move |all| all.calls(to.as_ref())).await??;
     let target = inquiry.api.target();
     let printer = Printer { target, format };

@@ -17,7 +17,7 @@ use tracer_top::{
     overview::{Overview, saved::read_about},
 };
 
-use super::{calls, top};
+use super::{calls, each, top};
 use crate::{
     args::{Args, Format},
     error::refuse,
@@ -31,7 +31,7 @@ pub async fn run(args: &Args) -> Result<()> {
             &["--from", "--trace"]
         }
         "why" => &["--from"],
-        "calls" => &["--from", "--to"],
+        "calls" => &["--each", "--from", "--to"],
         "top" => &["--from", "--color", "--once", "--sort"],
         _ => refuse!("--from is for why, calls and top"),
     };
@@ -67,6 +67,9 @@ fn read(args: &Args) -> Result<Answers> {
 }
 
 fn calls(args: &Args) -> Result<String> {
+    if args.is_on("--each") {
+        return each::past(args, &read(args)?, calls::to(args)?.as_ref());
+    }
     let (view, format) = (read(args)?.calls(calls::to(args)?.as_ref())?, args.format());
     Ok(match format {
         Format::Json => formats::json(&view)?,

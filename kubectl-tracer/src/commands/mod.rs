@@ -6,8 +6,10 @@ pub mod complete;
 mod debug_pod;
 mod direct;
 mod doctor;
+mod each;
 mod events;
 mod from_file;
+mod merge;
 mod record;
 mod redact;
 mod stream;
@@ -135,6 +137,8 @@ fn check(args: &Args) -> Result<()> {
         calls::check(args)?;
     } else if args.value("--to").is_some() {
         refuse!("--to is for calls");
+    } else if args.value("--each").is_some() {
+        refuse!("--each is for calls");
     }
     Ok(())
 }

@@ -135,3 +135,45 @@ fn doctor_lists_the_worst_node_first_and_each_step_once() {
     assert_eq!(json["reports"]["n3"]["main_job_can_run"], false);
     assert_eq!(json["nodes"]["unanswered"][0]["node"], "n4");
 }
+
+#[test]
+fn single_calls_of_all_nodes_have_one_head_and_one_sum() {
+    let cluster = with_nodes(3);
+    cluster.answer_with(|exec| {
+        if exec.pod == "n3" {
+            return Reply::new("", End::Code(2));
+        }
+        let call = |second, port| {
+            let time = format!("2026-01-02T03:04:0{second}Z");
+            let to = json!({"address": "10.0.0.1", "port": port});
+            json!({"kind": "call", "time": time, "node": exec.pod, "side": "client", "to": to, "pod": "a\x1b[2J"})
+        };
+        let seconds = if exec.pod == "n1" { [3, 1] } else { [4, 2] };
+        let lines = [
+            json!({"kind": "head", "has_successful": true}),
+            call(seconds[0], 80),
+            call(seconds[1], 80),
+            call(5, 81),
+            json!({"kind": "of a newer agent"}),
+            json!({"kind": "end", "left_out": 7}),
+        ];
+        Reply::new(lines.map(|line| format!("{line}\n")).concat(), End::Code(0))
+    });
+    let command = "calls -A --each --for 5s --to :80";
+    let all = cluster.run(&format!("{command} -o json")).stdout;
+    let lines: Vec<Value> = all.lines().map(|line| line.parse().unwrap()).collect();
+    let [head, calls @ .., end] = &lines[..] else {
+        panic!("{all}");
+    };
+    assert_eq!(head["kind"], "head");
+    let nodes: Vec<&Value> = calls.iter().map(|call| &call["node"]).collect();
+    assert_eq!(nodes, ["n1", "n2", "n1", "n2"], "{all}");
+    assert_eq!((&end["listed"], &end["left_out"]), (&json!(4), &json!(14)));
+    assert!(end["missing"][0].to_string().contains("node n3"), "{end}");
+    assert!(cluster.execs()[0].ends_with("each 5000ms all"));
+    let text = cluster.run(command).stdout;
+    assert!(
+        text.contains("14 calls left out") && !text.contains('\x1b'),
+        "{text}"
+    );
+}

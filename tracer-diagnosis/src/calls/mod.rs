@@ -6,8 +6,10 @@
 //! - `endings` lists how the calls of a row ended, and `common` finds what they have in common.
 //! - `tracked` has conntrack's view, `names` the failing names, and `gaps` what is missing.
 //! - [`view`] is the result, and [`text`] prints it.
+//! - [`each`] lists single calls instead.
 
 mod common;
+pub mod each;
 mod endings;
 pub mod ends;
 mod fields;

@@ -54,7 +54,7 @@ mod network {
     pub mod stalled_answers;
     pub mod takeover;
 }
-mod node {
+pub(crate) mod node {
     pub mod conntrack_full;
     pub mod conntrack_invalid;
     pub mod conntrack_missing;

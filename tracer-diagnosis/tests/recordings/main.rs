@@ -3,6 +3,7 @@
 mod cases;
 mod commands;
 mod decoys;
+mod each;
 mod flood;
 mod hosts;
 mod lookalikes;

@@ -13,6 +13,7 @@ use tracer_model::{question::PodName, recording::Recording, text::plain_json};
 use tracer_top::answer::fitted;
 
 use super::{
+    each,
     fetch::{self, PATIENCE, fetch_all},
     look,
 };
@@ -24,7 +25,8 @@ use crate::{
 /// Returns what to print.
 pub async fn run(config: &CallsConfig) -> Result<String> {
     let (pod, to) = (config.pod.as_ref(), config.to.as_ref());
-    let view = if config.from.is_empty() {
+    let mut late = None;
+    let answers = if config.from.is_empty() {
         let client = Client::new(config.agent.clone());
         let fetched = fetch_all(&client, PATIENCE).await?;
         let mut answers = of_node(fetched.recording, pod)?;
@@ -35,21 +37,25 @@ pub async fn run(config: &CallsConfig) -> Result<String> {
             let snapshot = &mut answers.observations[0].observation.snapshot;
             snapshot.node_facts.add_looks(looks);
         }
-        let mut view = answers.calls(to)?;
-        if !fetched.is_complete {
-            view.is_complete = false;
-            view.missing.push(fetch::LATE.to_owned());
-        }
-        view
+        late = (!fetched.is_complete).then(|| fetch::LATE.to_owned());
+        answers
     } else {
         match fetch::files(&config.from, pod)? {
-            Evidence::Node(recording) => of_node(*recording, pod)?.calls(to)?,
-            Evidence::Nodes(answers) => answers.calls(to)?,
+            Evidence::Node(recording) => of_node(*recording, pod)?,
+            Evidence::Nodes(answers) => answers,
             Evidence::Past(_) => {
                 bail!("the file has a timeline, which only `tracer why --from` shows")
             }
         }
     };
+    if config.each {
+        let (listing, lines) = answers.each_call(to, late)?;
+        let text = |line| each::text(&listing, line, config.output);
+        return Ok(lines.iter().map(text).collect());
+    }
+    let mut view = answers.calls(to)?;
+    view.is_complete &= late.is_none();
+    view.missing.extend(late);
     Ok(match config.output {
         CallsOutput::Text => fitted(|| text::text(&view)),
         CallsOutput::Wide => fitted(|| text::wide(&view)),

@@ -1,25 +1,16 @@
 //! `tracer events`: the agent's stream of failures, one a line.
 
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, SystemTime};
 
-use crate::client::{Client, Lines};
+use super::stream::{Printer, Stream, Text};
 use crate::config::{EventsConfig, OutputFormat};
 use crate::output::{Output, Signals};
-use anyhow::anyhow;
 use tracer_diagnosis::words::parse_time;
 use tracer_model::{
-    event::{Event, Line, order::Sorter, sentence},
+    event::{Event, Line, sentence},
     question::PodName,
     text::{plain_json, printable},
 };
-
-/// Why the stream ended, if not by an error.
-#[derive(PartialEq, Eq)]
-enum End {
-    Signal,
-    Duration,
-    ReaderGone,
-}
 
 /// Streams to standard output until a signal, the end of `--for`, or until the reader has gone. It is an error if the
 /// agent ends the stream.
@@ -29,92 +20,23 @@ pub async fn run(config: EventsConfig) -> anyhow::Result<()> {
 }
 
 async fn stream(
-    config: &EventsConfig,
+    mut config: &EventsConfig,
     output: Output,
     signals: &mut Signals,
 ) -> anyhow::Result<()> {
-    let mut sorter = Sorter::default();
-    let end = tokio::select! {
-        () = signals.recv() => Ok(End::Signal),
-        () = end_of_stdin(), if config.ends_with_stdin => Ok(End::Signal),
-        end = copy(config, &output, &mut sorter) => end,
+    let stream = Stream {
+        agent: &config.agent,
+        path: path(config.since),
+        duration: config.duration,
+        ends_with_stdin: config.ends_with_stdin,
     };
-    let signalled = matches!(end, Ok(End::Signal));
-    let written = output
-        .finish_with(sorter.finish(), signalled, signals)
-        .await;
-    end.and(written)
+    stream.print(&mut config, output, signals).await
 }
 
-async fn end_of_stdin() {
-    let (reading, ended) = tokio::sync::oneshot::channel::<()>();
-    // Not a thread of the runtime, which would wait for it at the end.
-    std::thread::spawn(move || {
-        // An error is an end too.
-        let _ = std::io::copy(&mut std::io::stdin(), &mut std::io::sink());
-        drop(reading);
-    });
-    let _ = ended.await;
-}
-
-/// Never returns where no duration is given.
-async fn pause(duration: Option<Duration>) {
-    match duration {
-        Some(duration) => tokio::time::sleep(duration).await,
-        None => std::future::pending().await,
+impl Printer for &EventsConfig {
+    fn text(&mut self, line: String) -> Option<Text> {
+        render(self, line).map(|(time, text)| (time, text + "\n"))
     }
-}
-
-async fn copy(config: &EventsConfig, output: &Output, sorter: &mut Sorter) -> anyhow::Result<End> {
-    let client = Client::new(config.agent.clone());
-    let mut lines = client.stream_lines(&path(config.since)).await?;
-    // `--for` must not cut these off: on a busy node they take seconds, and the latest come last.
-    while let Some(line) = lines.next_past().await? {
-        if !print(config, line, output, sorter).await {
-            return Ok(End::ReaderGone);
-        }
-    }
-    tokio::select! {
-        () = pause(config.duration) => Ok(End::Duration),
-        end = copy_lines(config, &mut lines, output, sorter) => end,
-    }
-}
-
-/// Adds a line if it is wanted, and prints those that are due. False if the reader has gone.
-async fn print(config: &EventsConfig, line: String, output: &Output, sorter: &mut Sorter) -> bool {
-    let now = Instant::now();
-    if let Some((time, text)) = render(config, line) {
-        sorter.add(time, text + "\n", now);
-    }
-    output.write_from(|| sorter.take(now)).await
-}
-
-async fn copy_lines(
-    config: &EventsConfig,
-    lines: &mut Lines,
-    output: &Output,
-    sorter: &mut Sorter,
-) -> anyhow::Result<End> {
-    loop {
-        let due = sorter
-            .next_due()
-            .map(|at| at.saturating_duration_since(Instant::now()));
-        let line = tokio::select! {
-            line = lines.next() => line?,
-            () = pause(due) => Some(String::new()),
-            () = output.gone() => return Ok(End::ReaderGone),
-        };
-        let Some(line) = line else {
-            break;
-        };
-        if !print(config, line, output, sorter).await {
-            return Ok(End::ReaderGone);
-        }
-    }
-    let addr = &config.agent;
-    Err(anyhow!(
-        "the agent at {addr} has ended the stream; is it stopping?"
-    ))
 }
 
 /// The duration is in milliseconds, so that no space needs escaping.

@@ -3,12 +3,14 @@
 
 mod calls;
 mod doctor;
+mod each;
 mod events;
 mod fetch;
 mod look;
 mod man;
 mod record;
 mod report;
+mod stream;
 mod top;
 mod trace;
 mod usage;
@@ -81,7 +83,10 @@ fn run(cli: Cli) -> Result<ExitCode> {
         }
         Command::Calls(args) => {
             let config = CallsConfig::new(&args, &file)?;
-            print(runtime()?.block_on(calls::run(&config))?.as_bytes())?;
+            match config.duration {
+                Some(time) => runtime()?.block_on(each::follow(&config, time))?,
+                None => print(runtime()?.block_on(calls::run(&config))?.as_bytes())?,
+            }
         }
         Command::Explain { id } => {
             print(explain::text(id.as_deref()).map_err(UsageError)?.as_bytes())?;
@@ -107,6 +112,10 @@ fn run(cli: Cli) -> Result<ExitCode> {
             print(runtime()?.block_on(look)?.as_bytes())?;
         }
         Command::Watch(args) => watch::run(args.agent(&file), &runtime()?)?,
+        Command::Each(args) => {
+            let agent = args.agent.agent(&file);
+            runtime()?.block_on(each::relay(&agent, args.subjects, args.duration.0))?;
+        }
         Command::Doctor(args) => {
             let (text, code) = doctor::run(&args, &file, &runtime()?)?;
             print(text.as_bytes())?;

@@ -9,6 +9,7 @@ use std::path::PathBuf;
 use clap::builder::BoolishValueParser;
 use clap::parser::ValueSource;
 use clap::{Args, CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
+use tracer_model::each::FollowTime;
 use tracer_model::{
     event::Kind,
     question::{PodName, Span, Subject, TraceTime},
@@ -134,6 +135,9 @@ pub enum Command {
     /// Answer the requests on standard input, for `kubectl tracer top`
     #[command(hide = true)]
     Watch(PollArgs),
+    /// Follow this node's single calls until standard input ends, for `kubectl tracer calls --each --for`
+    #[command(hide = true)]
+    Each(EachArgs),
     /// Print the completion script for a shell
     #[command(hide = true)]
     Completions {
@@ -513,6 +517,20 @@ pub struct WhyArgs {
     /// The flags that are on the command line.
     #[arg(skip)]
     pub flags: HashSet<String>,
+}
+
+/// Arguments of `tracer each`.
+#[derive(Clone, Debug, Args)]
+pub struct EachArgs {
+    /// How long to follow the calls, up to 10m
+    #[arg(value_name = "DURATION")]
+    pub duration: FollowTime,
+    /// Whose calls: all, node=NAME, namespace=NAME, service=NS/NAME or pod=NS/NAME
+    #[arg(value_name = "SUBJECT", required = true)]
+    pub subjects: Vec<Subject>,
+    /// The agent.
+    #[command(flatten)]
+    pub agent: PollArgs,
 }
 
 /// Arguments of `tracer trace` and `tracer watch`.

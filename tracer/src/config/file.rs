@@ -84,6 +84,7 @@ pub struct File {
     #[serde(deserialize_with = "text")]
     pub(super) agent: Option<AgentAddr>,
     pub(super) once: Option<bool>,
+    pub(super) each: Option<bool>,
     pub(super) end_with_stdin: Option<bool>,
     pub(super) color: Option<Color>,
     #[serde(deserialize_with = "text")]

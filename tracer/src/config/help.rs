@@ -33,6 +33,7 @@ pub const OF_CALLS: &str = "\
 Examples:
   tracer calls shop/cart             what a pod calls, and who calls it
   tracer calls --to 10.0.0.0/8:5432  the calls of this node's pods and processes to some servers
+  tracer calls --each --for 30s      each connection and lookup of the next 30 s
   tracer calls --from n1.recording   read saved evidence";
 
 /// The end of `tracer events --help`.

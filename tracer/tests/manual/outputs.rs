@@ -70,6 +70,7 @@ fn reference_of_outputs() {
         "event",
         "`tracer events` and `/api/v1/events`, one object per line",
     );
+    schema::expect::<tracer_model::each::Line>("calls-each", "`calls --each`, one object per line");
     schema::expect::<Snapshot>("snapshot", "`/api/v1/snapshot`");
     schema::expect::<tracer_collector::doctor::Report>("doctor", "`tracer doctor`");
 }

@@ -29,7 +29,7 @@ impl Pods {
     }
 
     /// What has happened since the last call.
-    pub fn steps(&mut self, resolver: &Resolver) -> Vec<PodStep> {
+    pub fn steps(&mut self, resolver: &Resolver, node: &str) -> Vec<PodStep> {
         let earlier = std::mem::replace(self, Self::of(resolver));
         let mut steps = Vec::new();
         for (has, lacks, step) in [
@@ -42,6 +42,7 @@ impl Pods {
                 steps.push(PodStep {
                     time: time_of(at).to_string(),
                     pod: pod.to_string(),
+                    node: node.to_owned(),
                     step,
                     addresses: addresses.clone(),
                 });

@@ -330,7 +330,7 @@ impl<'a> Session<'a> {
         self.lose_events(lost.saturating_sub(before));
         self.connections.age(now);
         self.ends.refresh();
-        let steps = self.pods.steps(&lock(&self.parts.resolver));
+        let steps = self.pods.steps(&lock(&self.parts.resolver), &self.node);
         let steps: Vec<_> = steps.into_iter().map(Line::Pod).map(Arc::new).collect();
         for follower in self.followers.iter_mut().filter(|of| !of.is_over) {
             for line in &steps {
