@@ -212,7 +212,8 @@ impl Call {
         self.idle_seconds = circumstances.idle_seconds.or(reused).or(quiet);
         self.waited_seconds = connection.waited_seconds;
         self.add_similar(dialogue.errors.map_or(0, |all| all.get() - 1).into());
-        let reason = connection.reset_reason.as_ref();
+        let reason =
+            (connection.reset_reason.as_ref()).filter(|_| connection.result == Outcome::Reset);
         self.notes
             .extend(reason.map(|reason| format!("the reset's reason is {reason}")));
         if dialogue.stateless_reset {
@@ -243,10 +244,18 @@ impl Call {
             node: self.node.clone(),
             ..Dropped::default()
         });
-        let is_plain = [Cause::Server, Cause::NoAnswer, Cause::Dropped].map(Field::from);
+        let is_plain = [
+            Cause::Server,
+            Cause::NoAnswer,
+            Cause::Dropped,
+            Cause::Netfilter,
+        ]
+        .map(Field::from);
         if is_slow {
             self.notes.push(format!("slow because of {}", lookup.cause));
-        } else if !is_plain.contains(&lookup.cause) {
+        } else if !is_plain.contains(&lookup.cause)
+            || lookup.cause == Cause::Netfilter && self.dropped.is_none()
+        {
             self.notes.push(format!("because of {}", lookup.cause));
         }
         let stray = lookup.answered_from.as_deref();

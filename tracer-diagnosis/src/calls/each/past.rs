@@ -145,8 +145,16 @@ fn join_drops(calls: &mut [Timed], drops: Vec<Timed>) -> Vec<Timed> {
     for drop in drops {
         let ports = [drop.call.from.port, drop.call.to.port];
         let places = ports.iter().filter_map(|port| by_port.get(&(*port)?));
-        let mut places = places.flatten().copied();
-        if let Some(place) = places.find(|place| has_packet(&calls[*place], &drop)) {
+        let places = places.flatten().copied();
+        let fitting = places.filter(|place| has_packet(&calls[*place], &drop));
+        // The lookups of one socket share their port, and each has sent its own query.
+        let packets = |call: &Call| {
+            call.lookup
+                .as_ref()
+                .and(call.dropped.as_ref())
+                .map_or(0, |of| of.packets)
+        };
+        if let Some(place) = fitting.min_by_key(|place| packets(&calls[*place].call)) {
             add_drop(&mut calls[place].call, drop.call);
         } else if drop.is_wanted {
             let of = &drop.call;

@@ -53,7 +53,7 @@ fn begin(out: &mut String, head: &Head, subject: &str) {
     let covers = if head.has_successful {
         "TCP connections when they end, lookups, and dropped packets; at the end, new connections that are still open"
     } else {
-        "only calls that have an event: failed, slow or dropped ones. Add --for 30s to follow all"
+        "only calls that have an event: most failures that a client sees, slow calls, and drops. Without --each, all calls are counted. With --for 30s, all new ones are listed"
     };
     paragraph(out, "  covers   ", "           ", covers);
     for missing in &head.missing {
