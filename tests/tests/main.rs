@@ -141,3 +141,4 @@ mod why_routes;
 mod why_top;
 mod why_traced;
 mod why_traced_devices;
+mod why_waiting;

@@ -5,6 +5,7 @@
 mod agent_paused;
 pub mod away;
 mod fallback;
+pub mod long_poll;
 mod port_scan;
 mod retried;
 mod send_only;

@@ -14,7 +14,7 @@ use crate::thresholds::{
 };
 use crate::words::seconds_between;
 
-const ONE_WAY: &str = "one-way-client";
+pub(super) const ONE_WAY: &str = "one-way-client";
 const CANCELLED: &str = "cancelled-requests";
 const EXITED: &str = "client-exit";
 pub const CAUSE: Cause = Cause {

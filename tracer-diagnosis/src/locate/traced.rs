@@ -15,7 +15,7 @@ use tracer_model::{
 use crate::evidence::Evidence;
 use crate::evidence::trace::{Call, Traced, Traces};
 use crate::symptoms::{Symptom, What};
-use crate::thresholds::CLIENTS_STOPPED;
+use crate::thresholds::{CLIENTS_STOPPED, LAST_SYN};
 use crate::words::{parse_time, seconds_between};
 
 fn plain(at: SocketAddr) -> SocketAddr {
@@ -66,7 +66,16 @@ pub fn call(node: &str, evidence: &Evidence, symptom: &Symptom) -> Option<Call> 
         server: symptom.server.map_or(called, plain),
         is_in_cluster: symptom.peer().is_some_and(Peer::is_in_cluster),
         other_nodes: server_node.into_iter().chain(on_route).collect(),
+        awaits_syn: symptom.is_connecting()
+            && !has_place(symptom)
+            && (symptom.events.iter()).any(|of| evidence.counters.age(of.began()) < LAST_SYN),
     })
+}
+
+/// True if a trace has shown as much as any can: the hop, or that the packets leave the cluster.
+pub fn has_place(symptom: &Symptom) -> bool {
+    let leaves = (symptom.route.as_ref()).is_some_and(|route| route.leaves_cluster());
+    (symptom.loss()).is_some_and(|loss| loss.place.hop().is_some() || leaves)
 }
 
 /// The busiest connections on a path that loses packets.
@@ -85,6 +94,7 @@ fn on_path(node: &str, evidence: &Evidence, path: &BadPath) -> Option<Call> {
         server: called,
         is_in_cluster: false,
         other_nodes: Vec::new(),
+        awaits_syn: false,
     })
 }
 

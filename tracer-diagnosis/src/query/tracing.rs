@@ -12,11 +12,11 @@ use crate::evidence::trace::{Call, Part, Traced};
 use crate::link::chain::Chain;
 use crate::link::fault::{Scale, Weight, faults};
 use crate::link::incident::Incident;
-use crate::locate::traced::call;
+use crate::locate::traced::{call, has_place};
 use crate::query::answers::{Answer, Answers, Lead};
 use crate::symptoms::{Symptom, resent};
 use crate::thresholds::{
-    CLIENTS_STOPPED, STEADY_FAILURES, TRACE_REUSED, TRACED_CALLS, TRACED_NODES,
+    CLIENTS_STOPPED, NEXT_SYN, STEADY_FAILURES, TRACE_REUSED, TRACED_CALLS, TRACED_NODES,
 };
 use crate::words::{counted, parse_time};
 
@@ -44,8 +44,10 @@ fn has_recent_place(evidence: &Evidence, symptom: &Symptom) -> bool {
         .traced
         .as_ref()
         .and_then(|of| parse_time(&of.own.time));
-    symptom.loss().is_some_and(|of| of.place.hop().is_some())
-        && ended.is_some_and(|at| evidence.counters.age(at) < TRACE_REUSED)
+    // A connect that waits sends too seldom for a second trace.
+    symptom.is_connecting() && has_place(symptom)
+        || symptom.loss().is_some_and(|of| of.place.hop().is_some())
+            && ended.is_some_and(|at| evidence.counters.age(at) < TRACE_REUSED)
 }
 
 /// The first call of each group, then the second, and so on. Thus a large fault does not displace the others.
@@ -137,6 +139,8 @@ pub struct Tracing {
     key: Key,
     calls: Vec<Call>,
     deadline: Instant,
+    /// From then on, it goes on only for a connect that has not sent its SYN again.
+    usual_end: Instant,
     round: u32,
     /// What all nodes trace.
     targets: Vec<Target>,
@@ -152,10 +156,17 @@ pub struct Tracing {
 impl Tracing {
     /// `deadline`: the user's, if there is one.
     pub fn new(key: Key, calls: Vec<Call>, deadline: Option<Instant>) -> Self {
+        let now = Instant::now();
+        let longest = if calls.iter().any(|call| call.awaits_syn) {
+            Duration::from_secs(NEXT_SYN)
+        } else {
+            USUAL_TIME
+        };
         let mut tracing = Self {
             key,
             calls,
-            deadline: deadline.unwrap_or_else(|| Instant::now() + USUAL_TIME),
+            deadline: deadline.unwrap_or(now + longest),
+            usual_end: deadline.unwrap_or(now + USUAL_TIME),
             round: 0,
             targets: Vec::new(),
             parts: BTreeMap::new(),
@@ -306,6 +317,12 @@ impl Tracing {
         let is_known = traced
             .iter()
             .all(|of| of.is_conclusive() || has_place && of.loss.is_none() && of.undecided == 0);
+        let has_syn = traced.iter().any(|of| of.has_result() && of.undecided == 0);
+        let end = if has_syn {
+            self.usual_end
+        } else {
+            self.deadline
+        };
         let resolved = self
             .parts
             .values()
@@ -317,7 +334,7 @@ impl Tracing {
                 .collect(),
         );
         let was_last = self.is_last;
-        self.is_last = is_known || Instant::now() + LAST_ROUND >= self.deadline;
+        self.is_last = is_known || Instant::now() + LAST_ROUND >= end;
         (self.round, self.counts) = (self.round + 1, counts);
         !was_last && self.parts.values().any(|of| of.message.is_none())
     }

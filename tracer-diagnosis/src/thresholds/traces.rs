@@ -14,6 +14,10 @@ pub const NONE_LOST: u64 = 90;
 pub const HARMFUL_LOSS: f64 = 0.05;
 /// Every path carries packets of so many bytes (RFC 791), so the loss of smaller ones is not due to their size.
 pub const SMALL_PACKET: u16 = 576;
+/// By default, Linux sends the last SYN of a connect after so many seconds.
+pub const LAST_SYN: f64 = 67.0;
+/// A question waits so many seconds for the next SYN of a waiting connect. The longest pause is 32 s, and timers may be late.
+pub const NEXT_SYN: u64 = 40;
 /// A question reuses a trace that ended so many seconds ago.
 pub const TRACE_REUSED: f64 = 3.0;
 /// Most pairs of a client and a server in a trace. Others with the same fault share the result.

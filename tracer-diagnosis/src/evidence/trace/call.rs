@@ -24,6 +24,8 @@ pub struct Call {
     pub is_in_cluster: bool,
     /// The other nodes that the calls are known to pass or reach.
     pub other_nodes: Vec<String>,
+    /// True for a connect that waits, has no known place yet, and will send its SYN again. That may take half a minute.
+    pub awaits_syn: bool,
 }
 
 impl Call {

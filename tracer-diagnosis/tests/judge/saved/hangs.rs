@@ -97,3 +97,24 @@ fn a_service_is_not_blamed_for_an_old_connection_to_a_deleted_pod() {
     assert_eq!(causes(&verdict)[0], "deleted-pod", "{text}");
     assert!(text.contains("connect again"), "{text}");
 }
+
+/// One connect has three events so far.
+#[test]
+fn a_connect_that_waits_counts_once_and_only_while_it_waits() {
+    let totals = |cluster: &Cluster| {
+        let verdict = cluster.ask("pod=s429/migrate-5bfbf6dfcd-4dnzx");
+        let totals = verdict.findings.iter().flat_map(|of| &of.totals);
+        totals
+            .map(|of| (of.kind.clone(), of.failed))
+            .collect::<Vec<_>>()
+    };
+    let mut cluster = Cluster::load("connect-without-timeout");
+    assert_eq!(totals(&cluster), [("connects_waiting".to_owned(), 1)]);
+    // The entry may be left out for a limit.
+    let mut uncounted = cluster.clone();
+    uncounted.snapshot("node1")["connects_by_server"] = json!([]);
+    assert_eq!(totals(&uncounted), totals(&cluster));
+    // It has ended, and the event of that is lost.
+    cluster.snapshot("node1")["connects_by_server"][0]["overdue"] = json!(0);
+    assert_eq!(totals(&cluster), []);
+}
