@@ -155,6 +155,14 @@ impl Args {
         self.flags.iter().map(|flag| (&*flag.name, &*flag.value))
     }
 
+    /// The flags for another run of the plugin in the same cluster.
+    pub fn inherited(&self) -> Vec<String> {
+        let flags = self.flags().filter(|(name, _)| is_inherited(name));
+        flags
+            .map(|(name, value)| format!("{name}={value}"))
+            .collect()
+    }
+
     /// The first flag for tracer that is none of these.
     pub fn passed_except(&self, names: &[&str]) -> Option<&str> {
         let mut given = self.flags().map(|(name, _)| name);
@@ -233,6 +241,10 @@ pub fn split(word: &str) -> (&str, Option<&str>) {
 
 pub fn is_switch(name: &str) -> bool {
     flags::SWITCHES.contains(&name) || flags::TRACER_SWITCHES.contains(&name)
+}
+
+pub fn is_inherited(name: &str) -> bool {
+    flags::KUBECTL.contains(&name) || flags::INHERITED.contains(&name)
 }
 
 fn is_own(name: &str) -> bool {

@@ -63,6 +63,18 @@ pub const SWITCHES: [&str; 9] = [
     "--warnings-as-errors",
 ];
 
+/// The flags that the plugin passes on when it runs itself, besides those of kubectl with a value.
+pub const INHERITED: [&str; 8] = [
+    "--agent-namespace",
+    "--disable-compression",
+    "--insecure-skip-tls-verify",
+    "--match-server-version",
+    "--no-debug-pod",
+    "--node-timeout",
+    "--time-limit",
+    "--warnings-as-errors",
+];
+
 /// Short flags, and what they stand for.
 pub const SHORT: [(&str, &str); 7] = [
     ("-A", "--all-namespaces"),

@@ -2,6 +2,7 @@
 //! runs the tests of the file NAME, and those with NAME in their own name.
 mod agent;
 mod alerts;
+mod calls;
 mod calls_each;
 mod capabilities;
 mod capacity;

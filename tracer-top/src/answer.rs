@@ -8,6 +8,9 @@ use std::{
 use tracer_diagnosis::render::colour::coloured;
 use tracer_model::text::with_width;
 
+/// The variable with the width for a table that `top` reads from a pipe.
+pub(crate) const COLUMNS: &str = "TRACER_COLUMNS";
+
 /// The text that `write` makes, as stdout should get it.
 pub fn styled(write: impl FnOnce() -> String) -> String {
     let text = fitted(write);
@@ -20,8 +23,10 @@ pub fn styled(write: impl FnOnce() -> String) -> String {
 
 /// The same without colours, for a text that is no verdict.
 pub fn fitted(write: impl FnOnce() -> String) -> String {
-    match io::stdout().is_terminal().then(crossterm::terminal::size) {
-        Some(Ok((columns @ 1.., _))) => with_width(columns.into(), write),
+    let of_terminal = io::stdout().is_terminal().then(crossterm::terminal::size);
+    let of_terminal = of_terminal.and_then(|size| Some(usize::from(size.ok()?.0)));
+    match of_terminal.or_else(|| env::var(COLUMNS).ok()?.parse().ok()) {
+        Some(columns @ 1..) => with_width(columns, write),
         _ => write(),
     }
 }

@@ -20,6 +20,11 @@ impl Target {
     /// How [`Self::line`] begins.
     pub const LABEL: &str = "context: ";
 
+    /// The name of the kubeconfig's context.
+    pub fn context(&self) -> Option<&str> {
+        self.context.as_deref()
+    }
+
     /// It gets no credentials, and sends no request.
     pub async fn of(args: &Args) -> Result<Self> {
         Ok(Self::read(args).await?.0)

@@ -13,7 +13,7 @@ use tokio::{
 use tracer_model::nodes::NoAnswer;
 use tracer_top::{
     column::Column,
-    live::{Origin, Top, Update},
+    live::{Origin, Plugin, Top, Update},
     overview::{Overview, text::text},
     screen::{event_loop, terminal::is_interactive, theme::Theme},
 };
@@ -61,7 +61,7 @@ pub async fn several_nodes(
     if args.is_on("--once") || !is_interactive() {
         return print(text(&watch.await?.once().await?)).await;
     }
-    let view = Top::new(Origin::Cluster, Column::Worst).in_context(api.target().short_name());
+    let view = live(Origin::Cluster, Column::Worst, api, args);
     show(view, theme, async |view| {
         watch.await?.run(interval, view).await
     })
@@ -87,7 +87,7 @@ pub async fn one_node(api: &Api, args: &Args, agent: &Agent) -> Result<bool> {
         }
         Err(_) => return Ok(false),
     };
-    let view = Top::new(Origin::Agent, sort).in_context(api.target().short_name());
+    let view = live(Origin::Agent, sort, api, args);
     show(view, theme, async |view| {
         match Box::pin(source.run(first, view)).await {}
     })
@@ -104,6 +104,21 @@ pub async fn recording(args: &Args, overview: Box<Overview>) -> Result<()> {
     let mut view = Top::new(Origin::Recording, sort);
     view.update(Update::Overview(overview, None));
     show(view, theme, async |_| std::future::pending().await).await
+}
+
+fn live(origin: Origin, sort: Column, api: &Api, args: &Args) -> Top {
+    // The kubeconfig's current context may change while the view is open.
+    let context = api
+        .target()
+        .context()
+        .map(|name| format!("--context={name}"));
+    let flags = context.into_iter().chain(args.inherited()).collect();
+    let plugin = env::current_exe()
+        .ok()
+        .map(|program| Plugin { program, flags });
+    Top::new(origin, sort)
+        .in_context(api.target().short_name())
+        .with_plugin(plugin)
 }
 
 fn sort(args: &Args) -> Result<Column> {

@@ -23,6 +23,7 @@ pub fn verdict(printed: &Printed) -> Result<Value> {
     let has_findings = answer.get("findings").and_then(|all| all.get(0)).is_some();
     // The findings and the summary have these counts in fewer bytes.
     answer.remove("calls");
+    answer.remove("calls_command");
     if (answer["health"] == "fine" || !has_findings) && !answer.contains_key("proof") {
         let first = answer.get("sentences").and_then(|all| all.get(0)).cloned();
         answer.extend(first.map(|first| ("summary".to_owned(), first)));
@@ -103,6 +104,37 @@ pub fn events(printed: &Printed, limit: usize) -> Result<Value> {
         printed,
         vec![("counts", counts.collect()), ("events", events)],
     )
+}
+
+pub fn calls(printed: &Printed) -> Result<Value> {
+    let mut answer = object(printed)?;
+    let (mut rows, names) = (take(&mut answer, "rows"), take(&mut answer, "names"));
+    for row in rows.iter_mut().filter_map(Value::as_object_mut) {
+        row.retain(|_, value| !value.is_null() && *value != json!([]) && *value != json!({}));
+        let endings = row.get_mut("endings").and_then(Value::as_array_mut);
+        for ending in endings
+            .into_iter()
+            .flatten()
+            .filter_map(Value::as_object_mut)
+        {
+            let facts = take(ending, "common")
+                .into_iter()
+                .map(|fact| fact["text"].clone());
+            ending.insert("common".to_owned(), facts.collect());
+        }
+    }
+    // A few names come first, because the rows may take all the space.
+    let omitted = answer
+        .get("names_omitted")
+        .and_then(Value::as_u64)
+        .unwrap_or_default();
+    let more = names.len().saturating_sub(MOST_GROUPS) as u64;
+    answer.insert(
+        "names_omitted".to_owned(),
+        omitted.saturating_add(more).into(),
+    );
+    let names = names.into_iter().take(MOST_GROUPS).collect();
+    finish(answer, printed, vec![("names", names), ("rows", rows)])
 }
 
 pub fn explanation(cause: Option<&str>) -> Result<Value> {

@@ -3,6 +3,7 @@
 
 use anyhow::{Result, bail, ensure};
 use serde_json::{Map, Value};
+use tracer_diagnosis::calls::to::To;
 use tracer_model::{event, question::Span};
 
 use super::tools::{DEFAULT_EVENTS, MOST_EVENTS, Tool};
@@ -46,7 +47,8 @@ impl Arguments {
                     text.is_some_and(is_selector),
                     "a label selector, such as app=cart".to_owned(),
                 ),
-                "all_namespaces" => (value.is_boolean(), "true or false".to_owned()),
+                "to" => (text.is_some_and(|text| text.parse::<To>().is_ok()), "svc/NAME, a name, an address or a range, each with an optional :PORT, or :PORT alone".to_owned()),
+"all_namespaces" => (value.is_boolean(), "true or false".to_owned()),
                 "since" => (
                     text.is_some_and(|text| text.parse::<Span>().is_ok()),
                     "a time range of at most 30d, such as 30m or 2h".to_owned(),
@@ -91,6 +93,7 @@ impl Arguments {
                 bail!("events needs a `subject`: a pod, or node/NAME")
             }
             Tool::Events => ("events", Some("1s")),
+            Tool::Calls => ("calls", None),
             _ => ("why", None),
         };
         let parts = subject.and_then(|subject| subject.split_once('/'));
@@ -111,6 +114,7 @@ impl Arguments {
             ("node", self.text("node")),
             ("since", self.text("since").or(self.tool.default_since())),
             ("kind", self.text("kind")),
+            ("to", self.text("to")),
             ("for", follow),
         ];
         let flags = flags

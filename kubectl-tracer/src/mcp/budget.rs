@@ -22,7 +22,7 @@ const STEPS: [(usize, usize); 6] = [
 /// Most items of one list.
 const MOST_ITEMS: usize = 50;
 /// The fields that an item keeps if there is no space for all.
-const BRIEF: [&str; 17] = [
+const BRIEF: [&str; 26] = [
     "cause",
     "certainty",
     "headline",
@@ -40,6 +40,15 @@ const BRIEF: [&str; 17] = [
     "finding",
     "start",
     "end",
+    "direction",
+    "peer",
+    "transport",
+    "served",
+    "waiting",
+    "failed",
+    "name",
+    "server",
+    "results",
 ];
 /// These fields come first in the text, in this order.
 const FIRST: [&str; 21] = [

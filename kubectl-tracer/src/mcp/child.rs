@@ -11,7 +11,11 @@ use tokio::{
     time::timeout,
 };
 
-use crate::{api::Target, args::Args, error::refuse, flags};
+use crate::{
+    api::Target,
+    args::{Args, is_inherited},
+    error::refuse,
+};
 
 /// Most commands at a time. Further calls wait.
 const CONCURRENCY: usize = 4;
@@ -19,18 +23,6 @@ const CONCURRENCY: usize = 4;
 const MAX_BYTES: u64 = 64 << 20;
 /// The time for a command, in addition to the user's `--time-limit` and `--node-timeout`.
 const PATIENCE: Duration = Duration::from_mins(2);
-/// The server's flags that each command gets, besides those of kubectl with a value.
-const INHERITED: [&str; 8] = [
-    "--agent-namespace",
-    "--disable-compression",
-    "--insecure-skip-tls-verify",
-    "--match-server-version",
-    "--no-debug-pod",
-    "--node-timeout",
-    "--time-limit",
-    "--warnings-as-errors",
-];
-
 pub struct Plugin {
     program: PathBuf,
     flags: Vec<String>,
@@ -51,17 +43,14 @@ pub struct Printed {
 impl Plugin {
     /// Refuses the flags that would be ignored, such as `--redact`.
     pub fn new(args: &Args) -> Result<Self> {
-        let mut inherited = Vec::new();
-        for (name, value) in args.flags().filter(|(name, _)| *name != "--namespace") {
-            if !flags::KUBECTL.contains(&name) && !INHERITED.contains(&name) {
-                refuse!("mcp has no {name}");
-            }
-            inherited.push(format!("{name}={value}"));
+        let mut names = args.flags().map(|(name, _)| name);
+        if let Some(name) = names.find(|name| *name != "--namespace" && !is_inherited(name)) {
+            refuse!("mcp has no {name}");
         }
         let limits = ["--time-limit", "--node-timeout"].map(|flag| args.duration(flag));
         Ok(Self {
             program: env::current_exe().context("cannot find the plugin's own file")?,
-            flags: inherited,
+            flags: args.inherited(),
             patience: PATIENCE + limits.into_iter().flatten().sum::<Duration>(),
             slots: Semaphore::new(CONCURRENCY),
         })

@@ -15,10 +15,17 @@ pub enum Tool {
     Timeline,
     Events,
     Explain,
+    Calls,
 }
 
 impl Tool {
-    pub const ALL: [Self; 4] = [Self::Why, Self::Timeline, Self::Events, Self::Explain];
+    pub const ALL: [Self; 5] = [
+        Self::Why,
+        Self::Timeline,
+        Self::Events,
+        Self::Explain,
+        Self::Calls,
+    ];
 
     pub fn name(self) -> &'static str {
         match self {
@@ -26,6 +33,7 @@ impl Tool {
             Self::Timeline => "timeline",
             Self::Events => "events",
             Self::Explain => "explain",
+            Self::Calls => "calls",
         }
     }
 
@@ -42,6 +50,14 @@ impl Tool {
             ],
             Self::Events => &["subject", "namespace", "node", "since", "kind", "limit"],
             Self::Explain => &["cause"],
+            Self::Calls => &[
+                "subject",
+                "namespace",
+                "selector",
+                "all_namespaces",
+                "node",
+                "to",
+            ],
         }
     }
 
@@ -49,7 +65,7 @@ impl Tool {
         match self {
             Self::Timeline => Some("1h"),
             Self::Events => Some("5m"),
-            Self::Why | Self::Explain => None,
+            Self::Why | Self::Explain | Self::Calls => None,
         }
     }
 
@@ -68,6 +84,11 @@ impl Tool {
                 "The latest failed lookups, connections and dropped packets of one pod or node, with counts. Use it for details \
                  after `why`. These are not Kubernetes Events, and the user needs the right to exec into tracer's pods.",
                 events(),
+            ),
+            Self::Calls => (
+                "The subject's calls of the last 60 s by peer, including those that work or still wait: counts, how they ended, and \
+                 what the failures have in common. Use it if `why` is fine or knows no cause, or to check its verdict.",
+                calls(),
             ),
             Self::Explain => (
                 "What a cause means, and how to fix it. Without `cause`, it lists all causes. It needs no cluster.",
@@ -115,6 +136,9 @@ impl Tool {
             }
             "all_namespaces" => flag("Instead of a subject: the whole cluster"),
             "node" => text("Only for a deleted pod: the node that it ran on"),
+            "to" => text(
+                "Only this other end: svc/NAME, a name, an address or a range, each with an optional :PORT, or :PORT alone",
+            ),
             "since" => {
                 json!({"type": "string", "description": "How far back, such as 30m or 2h", "default": self.default_since()})
             }
@@ -207,6 +231,30 @@ fn verdict() -> Value {
             "summary": text("Without a fault in findings: what was seen"),
             "unknown": texts("What this answer cannot show"),
             "ask_platform_team": text("The question for someone who may ask the agents"),
+        }),
+    )
+}
+
+fn calls() -> Value {
+    let row = record(
+        &[],
+        &json!({
+            "direction": text("out if the subject calls, in if it is called"),
+            "peer": text("The other end"),
+            "served": number("Calls that got an answer, or needed none"),
+            "waiting": number("Connects and requests that are still open"),
+            "failed": number("Calls that failed without an excuse. For UDP: datagrams that were dropped or got an error"),
+            "endings": list("How the calls ended, each with what they have in common", &json!({"type": "object"})),
+        }),
+    );
+    answer(
+        &["complete", "rows"],
+        json!({
+            "complete": flag("False if evidence is missing"),
+            "missing": texts("What was not watched, was lost, or was cut"),
+            "rows": list("One for each peer and direction, failures first", &row),
+            "rows_omitted": number("How many more there are"),
+            "names": list("The DNS names whose lookups failed", &json!({"type": "object"})),
         }),
     )
 }

@@ -89,6 +89,18 @@ pub fn repeat(host: &Host, count: u64, command: &str, text: &str) {
     );
 }
 
+/// Runs a command once, and returns what it has printed.
+pub fn output(host: &Host, command: &str) -> String {
+    let program = Program::start(
+        host,
+        "root",
+        &[],
+        &format!("{command} </dev/null; echo all ended"),
+    );
+    program.await_log("all ended", 1);
+    program.log().replace("all ended\n", "")
+}
+
 /// Starts curl with these arguments.
 pub fn start_curl(host: &Host, arguments: &str) -> Reaped {
     let mut curl = Command::new("curl");
@@ -103,6 +115,7 @@ pub fn start_curl(host: &Host, arguments: &str) -> Reaped {
 pub fn curl(host: &Host, count: u64, arguments: &str, outcome: &str) {
     let code = match outcome {
         "answered" => 0,
+        "refused" => 7,
         "partial" => 18,
         "given_up" => 28,
         "no_handshake" => 35,

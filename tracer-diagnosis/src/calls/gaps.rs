@@ -88,7 +88,9 @@ pub(super) fn of(cluster: &Cluster, question: &Question, groups: &[Group]) -> Ve
                 "tracer could not follow all open connections",
             ),
             (
-                snapshot.flows_omitted > 0 || snapshot.connects_omitted > 0,
+                snapshot.flows_omitted > 0
+                    || snapshot.connects_omitted > 0
+                    || !snapshot.peer_rows_cut.is_empty(),
                 "the agent has left out the quietest peers of its busiest pods",
             ),
             (

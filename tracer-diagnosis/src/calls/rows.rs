@@ -129,7 +129,7 @@ fn lookup_seconds(group: &Group) -> Option<f64> {
         .iter()
         .filter_map(|pair| pair.entry.as_ref()?.sources.lookups);
     let weighted = all.filter_map(|of| {
-        let weight = of.lookups.saturating_sub(of.failed).max(1) as f64;
+        let weight = of.answered.max(1) as f64;
         Some((of.answer_seconds? * weight, weight))
     });
     let (seconds, weight) = weighted.reduce(|sum, more| (sum.0 + more.0, sum.1 + more.1))?;

@@ -250,6 +250,12 @@ impl Row {
 }
 
 impl View {
+    /// Adds a gap that only the caller knows of.
+    pub fn lacks(&mut self, gap: &str) {
+        self.is_complete = false;
+        self.missing.push(gap.to_owned());
+    }
+
     /// The addresses without a name, the most important first. Each has the end that the subject is.
     pub fn unnamed(&self) -> Vec<(Side, IpAddr)> {
         let ends = self.rows.iter().flat_map(|row| {

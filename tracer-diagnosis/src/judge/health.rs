@@ -5,7 +5,11 @@ use std::net::IpAddr;
 use schemars::JsonSchema;
 use serde::Serialize;
 use tracer_common::Hook;
-use tracer_model::{event::Signal, flow::Side, owner::OwnerRef};
+use tracer_model::{
+    event::Signal,
+    flow::{Flow, Side},
+    owner::OwnerRef,
+};
 
 use super::{ledger::Ledger, question::Question};
 use crate::evidence::cluster::{Cluster, Node};
@@ -56,15 +60,25 @@ pub struct Watched {
     /// subjects, and if an older agent does not report it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub calls_seen: Option<bool>,
+    /// True if it has only such calls.
+    #[serde(skip)]
+    pub has_only_local_calls: bool,
 }
 
 impl Watched {
     pub(super) fn of(cluster: &Cluster, question: &Question, ledger: &Ledger) -> Self {
         let all_watch = |hook| blind_nodes(cluster, question, hook).next().is_none();
+        let (scope, calls_seen) = (question.scope, has_calls(cluster, question, ledger));
+        let mut flows = (cluster.nodes.iter())
+            .flat_map(|node| node.evidence.counters.snapshot.flows.iter().flatten());
+        let is_row = |flow: &Flow| {
+            scope.has_pod(&flow.pod) && (flow.side == Side::Server || scope.service().is_none())
+        };
         Self {
             lookups: all_watch(Hook::Dns),
             connections: all_watch(Hook::Tcp),
-            calls_seen: has_calls(cluster, question, ledger),
+            calls_seen,
+            has_only_local_calls: calls_seen == Some(false) && flows.any(is_row),
         }
     }
 
@@ -141,5 +155,14 @@ fn has_calls(cluster: &Cluster, question: &Question, ledger: &Ledger) -> Option<
     let has_failures = ledger
         .rows()
         .any(|((_, pod, _), row)| row.unserved() > 0 && !OwnerRef::of(pod).is_host());
-    Some(has_connections || has_lookups || has_failures)
+    let has_datagrams = cluster.nodes.iter().any(|Node { evidence, .. }| {
+        let mut counted = evidence.counters.snapshot.datagrams.iter().flatten();
+        counted.any(|of| scope.has_datagrams(of))
+            || is_caller
+                && evidence
+                    .events
+                    .iter()
+                    .any(|of| of.is_udp && scope.has_pod(&of.pod))
+    });
+    Some(has_connections || has_lookups || has_failures || has_datagrams)
 }

@@ -254,7 +254,7 @@ impl<'a> Sorter<'a, '_> {
                     .missing_name
                     .map_or(symptom.called, |name| name.server);
                 let servers = snapshot.lookups_by_server.iter().flatten();
-                let own = servers.filter(|of| of.pod == pod);
+                let own = servers.filter(|of| of.pod == pod && !of.pod_replaced);
                 let server = own.max_by_key(|of| (Some(of.server) == asked, of.failed));
                 Peer::Dns(server.map(|of| of.server))
             }
@@ -410,7 +410,7 @@ impl<'a> Sorter<'a, '_> {
             .lookups_by_server
             .iter()
             .flatten()
-            .filter(|_| is_all)
+            .filter(|of| is_all && !of.pod_replaced)
         {
             let ends = (name, &*lookups.pod, Peer::Dns(Some(lookups.server)));
             if self.is_caller(ends.1) || self.rows.contains_key(&ends) {

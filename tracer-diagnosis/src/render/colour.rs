@@ -7,12 +7,13 @@ const YELLOW: &str = "1;33";
 const CYAN: &str = "36";
 
 /// The states in the first line, after the subject.
-const STATES: [(&str, &str); 6] = [
+const STATES: [(&str, &str); 7] = [
     (": sick", RED),
     (": fails", RED),
     (": warning", YELLOW),
     (": fine", GREEN),
     (": nothing was seen", CYAN),
+    (": only probes or calls inside a pod were seen", CYAN),
     (": could not watch", YELLOW),
 ];
 const SEVERITIES: [(&str, &str); 3] = [("critical", RED), ("warning", YELLOW), ("info", CYAN)];

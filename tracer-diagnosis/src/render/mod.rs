@@ -11,6 +11,7 @@ mod figures;
 mod hit;
 pub mod nodes;
 mod only;
+mod other_calls;
 pub mod text;
 
 mod proof;

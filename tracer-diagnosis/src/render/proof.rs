@@ -10,7 +10,7 @@ use tracer_model::{
 };
 
 use super::chain::{Context, of_incident};
-use super::{routing, traffic, unread, upstream};
+use super::{other_calls, routing, traffic, unread, upstream};
 use crate::causes::command::Command;
 use crate::causes::states::words::ended;
 use crate::evidence::cluster::Cluster;
@@ -58,19 +58,24 @@ pub(super) fn of<'a>(judgement: &Judgement<'a>, context: &Context<'a>) -> Option
         .evidence
         .counters;
     let has_calls = judgement.watched.calls_seen != Some(false);
-    if peers.iter().all(|of| of.kind == "own_node") && judgement.watched.is_complete() {
+    let others = other_calls::notes(context.cluster);
+    if peers.iter().all(|of| of.kind == "own_node")
+        && judgement.watched.is_complete()
+        && others.is_empty()
+    {
         notes.push(format!(
             "{}no TCP connection {} was used in the last {:.0} s. {}",
-            if has_calls { "" } else { "nothing was seen: " },
+            if has_calls || judgement.watched.has_only_local_calls { "" } else { "nothing was seen: " },
             if scope.service().is_some() { "to its pods" } else { "with another pod or host" },
             counters.snapshot.window_seconds,
             match (has_calls, scope.service()) {
                 (true, _) => "Repeat the call, and ask again",
-                (false, Some(_)) => "If a client had errors in that time, it uses UDP other than DNS, fails before the network, calls another address, or is blocked before it reaches a node",
-                (false, None) => "If its program had errors in that time, it uses UDP other than DNS, or it fails before the network. Else repeat the call, and ask again",
+                (false, Some(_)) => "If a client had errors in that time, it fails before the network, calls another address, or is blocked before it reaches a node",
+                (false, None) => "If its program had errors in that time, it fails before the network. Else repeat the call, and ask again",
             }
         ));
     }
+    notes.extend(others);
     let callers = connections.directory.callers.iter();
     let callers = callers.filter(|caller| scope.service() == Some(&caller.service));
     notes.extend(
@@ -186,7 +191,10 @@ fn not_watched(cluster: &Cluster) -> Vec<String> {
         }
         _ => "what the answers said (an error is an answer too)",
     };
-    let mut lines = vec![answers.to_owned(), "UDP other than DNS".to_owned()];
+    let mut lines = vec![answers.to_owned()];
+    if (cluster.nodes.iter()).any(|node| node.evidence.counters.snapshot.datagrams.is_none()) {
+        lines.push("UDP other than DNS".to_owned());
+    }
     let mut pods = connections.subject();
     pods.extend(connections.servers().iter().map(|of| of.pod));
     pods.retain(|pod| !connections.is_watched(pod));

@@ -90,6 +90,9 @@ fn first_line(verdict: &Verdict) -> String {
         .map(|what| format!("could not watch {what}"));
     let state = unwatched.take_if(|_| is_fine);
     let state = state.as_deref().unwrap_or(match verdict.health {
+        Health::Fine if verdict.watched.has_only_local_calls => {
+            "only probes or calls inside a pod were seen"
+        }
         Health::Fine if verdict.watched.calls_seen == Some(false) => "nothing was seen",
         Health::Fine => "fine",
         Health::FailsElsewhere
@@ -204,20 +207,25 @@ fn write(verdict: &Verdict, length: Length) -> String {
     out
 }
 
-/// A last line with the command that explains the worst finding's cause. Empty if nothing is wrong.
+/// The last lines: the command that explains the worst finding's cause, and the one for the calls unless all causes are known.
 pub fn manual(verdict: &Verdict) -> String {
-    let worst = verdict
-        .findings
-        .first()
-        .filter(|_| verdict.health != Health::Fine);
+    let is_fine = verdict.health == Health::Fine;
+    let worst = verdict.findings.first().filter(|_| !is_fine);
     let kubectl = if verdict.nodes.is_some() {
         "kubectl "
     } else {
         ""
     };
-    worst.map_or_else(String::new, |of| {
-        format!("\nmore: {kubectl}tracer explain {}\n", of.cause)
-    })
+    let more = worst.map(|of| format!("more: {kubectl}tracer explain {}\n", of.cause));
+    let lacks_cause = is_fine
+        || verdict.findings.iter().any(|of| of.cause == UNKNOWN)
+        || verdict.calls.iter().any(|row| row.unexplained > 0);
+    let calls = lacks_cause.then(|| format!("calls: {}\n", verdict.calls_command));
+    format!(
+        "\n{}{}",
+        more.unwrap_or_default(),
+        calls.unwrap_or_default()
+    )
 }
 
 /// The evidence for `fine`. Above `max_lines`, it leaves out peers without failures, except the main server and client. If it is

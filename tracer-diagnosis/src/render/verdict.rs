@@ -8,7 +8,7 @@ use tracer_model::text::printable;
 
 use super::chain::{Context, finding};
 use super::proof::{self, sentence};
-use super::{blind_spots, calls, states, unread};
+use super::{blind_spots, calls, other_calls, states, unread};
 use crate::causes::command::Command;
 use crate::causes::throttling_note;
 use crate::evidence::cluster::{Cluster, Node};
@@ -131,6 +131,7 @@ pub fn verdict(
         next: (proof.as_ref().and_then(|of| of.log.clone()))
             .or_else(|| Some(findings.first()?.next.clone()))
             .unwrap_or_else(|| next(home, scope.only_pod())),
+        calls_command: printable(&other_calls::command(cluster, question)).into_owned(),
         proof,
         all_clear,
         findings_omitted: chains.len() - findings.len(),

@@ -44,6 +44,8 @@ pub struct Verdict {
     pub sentences: Vec<String>,
     /// The command to run next.
     pub next: String,
+    /// The command that shows all calls of the subject.
+    pub calls_command: String,
     /// What was seen of a pod, a workload or a Service that is fine.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub proof: Option<Proof>,

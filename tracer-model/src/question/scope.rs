@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::{subject::Subject, workload};
-use crate::event::Peer;
+use crate::{event::Peer, flow::Side, peer_counts::Datagrams};
 
 /// All that a question is about.
 #[derive(Clone, Debug, Default)]
@@ -108,6 +108,21 @@ impl Scope {
     /// True if it is about one pod itself, and not about a workload with one pod.
     pub fn is_one_pod(&self) -> bool {
         self.only_pod().is_some() && self.workload.is_none()
+    }
+
+    /// `KIND/NS/NAME` of the workload, if one is asked for.
+    pub fn workload_name(&self) -> Option<&str> {
+        self.workload
+            .as_deref()
+            .filter(|_| self.services.is_empty())
+    }
+
+    /// True if these datagrams are the subject's. A Service has only those that its pods serve.
+    pub fn has_datagrams(&self, datagrams: &Datagrams) -> bool {
+        match datagrams.side {
+            Side::Client => self.has_pod(&datagrams.pod) && self.service().is_none(),
+            Side::Server => self.has_pod(&datagrams.pod),
+        }
     }
 
     /// The pods of the workload or the selector that is asked for.

@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use ratatui::{Terminal, backend::TestBackend};
+use ratatui::{Terminal, backend::TestBackend, crossterm::event::KeyCode};
 use tracer_diagnosis::evidence::Failure;
 use tracer_model::snapshot::Snapshot;
 
 use super::{
-    draw,
+    draw, keys,
     state::{Page, Top},
     update::Update,
 };
@@ -29,6 +29,8 @@ pub fn agent(before: &Snapshot, after: &Snapshot, failures: &[Failure]) {
         state.switch_to(list);
         check(&state);
         state.open();
+        check(&state);
+        keys::press(&mut state, KeyCode::Char('c'));
         check(&state);
     }
 }

@@ -4,6 +4,7 @@ use std::path::Path;
 
 use ratatui::crossterm::event::KeyCode;
 
+use super::calls::Table;
 use super::export;
 use super::field::Field;
 use super::state::{Page, Top};
@@ -22,9 +23,11 @@ pub(super) fn press(state: &mut Top, key: KeyCode) -> bool {
         KeyCode::Tab => state.switch_to(list_after(1)),
         KeyCode::BackTab => state.switch_to(list_after(List::ALL.len() - 1)),
         KeyCode::Char(' ' | 'f') => state.toggle_frozen(),
-        KeyCode::Char('/') if state.page != Page::Detail => state.controls.editing = true,
+        KeyCode::Char('/') if has_filter(state) => state.controls.editing = true,
         KeyCode::Char('e') if state.page == Page::Events => leave_events(state),
         KeyCode::Char('e') => state.turn_to(Page::Events),
+        KeyCode::Char('c') => show_calls(state, state.page == Page::Calls && state.calls.is_wide),
+        KeyCode::Enter if state.page == Page::Calls => show_calls(state, !state.calls.is_wide),
         KeyCode::Esc | KeyCode::Backspace => back(state),
         KeyCode::Enter | KeyCode::Char('l') if state.page == Page::List => state.open(),
         KeyCode::Enter | KeyCode::Char('l')
@@ -55,6 +58,23 @@ pub(super) fn press(state: &mut Top, key: KeyCode) -> bool {
     true
 }
 
+const fn has_filter(state: &Top) -> bool {
+    matches!(state.page, Page::List | Page::Events)
+}
+
+/// Asks for the calls of the open row, or of the one under the cursor.
+fn show_calls(state: &mut Top, is_wide: bool) {
+    if state.page == Page::List {
+        state.open();
+    }
+    // One question at a time, even if the key is held down.
+    let is_busy = state.page == Page::Calls && state.calls.text.get().is_none();
+    if state.opened.is_some() && !is_busy {
+        state.calls = Table::ask(state, is_wide);
+        state.turn_to(Page::Calls);
+    }
+}
+
 fn leave_events(state: &mut Top) {
     let is_open = state.opened.is_some();
     state.turn_to(if is_open { Page::Detail } else { Page::List });
@@ -62,9 +82,9 @@ fn leave_events(state: &mut Top) {
 
 /// One step back towards the whole list.
 fn back(state: &mut Top) {
-    if state.page != Page::Detail && !state.filter().is_empty() {
+    if has_filter(state) && !state.filter().is_empty() {
         state.filter().clear();
-    } else if state.page == Page::Events {
+    } else if matches!(state.page, Page::Events | Page::Calls) {
         leave_events(state);
     } else if state.page == Page::Detail {
         state.turn_to(Page::List);

@@ -1,5 +1,6 @@
-//! The live view: lists of findings, nodes, workloads and pods, the page of one row, and the events.
+//! The live view: lists of findings, nodes, workloads and pods, the page of one row, its calls, and the events.
 
+mod calls;
 mod draw;
 mod export;
 mod field;
@@ -19,6 +20,7 @@ use std::time::Duration;
 use ratatui::Frame;
 use ratatui::crossterm::event::KeyCode;
 
+pub use self::calls::Plugin;
 pub use self::state::{Origin, Top};
 pub use self::update::Update;
 use crate::screen::theme::Theme;

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use tracer_model::{snapshot::Pod, text::printable};
 
+use super::calls::{Plugin, Table};
 use super::field::Field;
 use super::log::{Log, mark, shows};
 use super::node::{Figures, Snapshots};
@@ -40,6 +41,8 @@ pub(super) enum Page {
     Detail,
     /// The events of the open row, or all.
     Events,
+    /// The calls of the open row.
+    Calls,
 }
 
 /// A row that the user has opened.
@@ -99,6 +102,11 @@ pub struct Top {
     pub(super) scrolled: usize,
     /// The lines of that page that do not fit on the screen. Only drawing can count them.
     pub(super) hidden_lines: Cell<usize>,
+    /// The width of the screen, likewise.
+    pub(super) columns: Cell<usize>,
+    pub(super) calls: Table,
+    /// What asks the nodes for the calls of a row. Without it, they come from the figures on the screen.
+    pub(super) plugin: Option<Plugin>,
     pub(super) log: Log,
     /// Marks of the events from earlier streams, so that a new stream does not repeat them.
     repeated: HashSet<u64>,
@@ -129,6 +137,12 @@ impl Top {
             context: Some(printable(context).into_owned()),
             ..self
         }
+    }
+
+    /// Lets the plugin answer the key `c`.
+    #[must_use]
+    pub fn with_plugin(self, plugin: Option<Plugin>) -> Self {
+        Self { plugin, ..self }
     }
 
     /// Handles an update.
@@ -251,7 +265,7 @@ impl Top {
     pub(super) fn filter(&mut self) -> &mut String {
         match self.page {
             Page::Events => &mut self.event_filter,
-            Page::List | Page::Detail => &mut self.row_filter,
+            Page::List | Page::Detail | Page::Calls => &mut self.row_filter,
         }
     }
 
@@ -358,7 +372,7 @@ impl Top {
     pub(super) fn scroll(&mut self, by: isize) {
         match self.page {
             Page::List => self.move_cursor(by),
-            Page::Detail => {
+            Page::Detail | Page::Calls => {
                 let last = self.hidden_lines.get();
                 self.scrolled = self.scrolled.min(last).saturating_add_signed(by).min(last);
             }
@@ -400,7 +414,7 @@ impl Top {
     pub(super) fn visible_events(&self) -> Vec<&Logged> {
         let is_member = self.members(self.opened.as_ref());
         let filter = match self.page {
-            Page::Detail => String::new(),
+            Page::Detail | Page::Calls => String::new(),
             Page::List | Page::Events => self.event_filter.to_lowercase(),
         };
         let all = self.events().iter().rev();

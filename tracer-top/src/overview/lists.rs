@@ -66,6 +66,7 @@ pub fn overview(verdict: Verdict, nodes: &[Node], mut figures: HashMap<String, R
     });
     let omitted = nodes.iter().map(|of| u64::from(of.calls.pods_omitted));
     Overview {
+        recorded: None,
         is_loading: false,
         lists: [findings, of_nodes, workloads, pods],
         pods_omitted: omitted.sum(),

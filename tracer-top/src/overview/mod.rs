@@ -12,7 +12,7 @@ use std::{
 };
 
 use tracer_diagnosis::{
-    Verdict,
+    Answers, Verdict,
     evidence::Failure,
     verdict::finding::{Finding, Total, Weight},
 };
@@ -169,6 +169,8 @@ pub struct Overview {
     pub(crate) notes: Vec<String>,
     /// Of several nodes: a sample of their events, oldest first.
     pub(crate) events: Vec<Logged>,
+    /// Of a file: all its evidence.
+    pub(crate) recorded: Option<Box<Answers>>,
 }
 
 impl Overview {

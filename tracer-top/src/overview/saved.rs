@@ -44,6 +44,7 @@ pub fn read_about(
         }
     };
     ask(&mut answers)?;
+    let recorded = Some(Box::new(answers.clone()));
     let (observations, nodes) = (
         mem::take(&mut answers.observations),
         mem::take(&mut answers.nodes),
@@ -64,5 +65,8 @@ pub fn read_about(
     for silent in nodes.unanswered {
         cluster.unanswered(silent);
     }
-    cluster.overview(&[])
+    Ok(Overview {
+        recorded,
+        ..cluster.overview(&[])?
+    })
 }

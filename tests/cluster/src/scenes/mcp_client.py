@@ -37,7 +37,7 @@ async def until_cause(client, tool, arguments):
 async def main():
     async with connect() as client:
         tools = (await client.list_tools()).tools
-        assert [tool.name for tool in tools] == ["why", "timeline", "events", "explain"], tools
+        assert [tool.name for tool in tools] == ["why", "timeline", "events", "explain", "calls"], tools
         for tool in tools:
             assert tool.annotations.read_only_hint, tool
             Draft202012Validator.check_schema(tool.input_schema)

@@ -1,5 +1,6 @@
 //! Draws the view. Drawing only depends on the state.
 
+mod calls;
 mod cells;
 mod detail;
 mod events;
@@ -20,12 +21,13 @@ use crate::screen::widgets::{self, put};
 /// A screen of at least this height shows the events below a list.
 const HEIGHT_FOR_EVENTS: u16 = 36;
 
-const HELP: [(&str, &str); 17] = [
+const HELP: [(&str, &str); 18] = [
     ("1 2 3 4, Tab", "findings, nodes, workloads, pods"),
     ("up down, j k", "move; PgUp PgDn, g G, mouse wheel too"),
     ("Enter, l", "the verdict of a row; again: its pods"),
     ("Esc", "back; clears the filter"),
     ("e", "events: all, or those of the open row"),
+    ("c", "the calls of a row; Enter: all details"),
     ("/", "filter the rows or the events by typing"),
     ("s S, < >, arrows", "sort by the next or previous column"),
     ("w, r", "worst first; reverse the order"),
@@ -53,6 +55,7 @@ pub(super) fn draw(frame: &mut Frame, state: &Top, theme: Theme) {
         old: state.silent.is_some(),
         ..theme
     };
+    state.columns.set(area.width.into());
     let head = head::lines(state, theme, area);
     let tall = area.height >= HEIGHT_FOR_EVENTS && state.page == Page::List;
     let [top, middle, below, bottom] = Layout::vertical([
@@ -66,6 +69,7 @@ pub(super) fn draw(frame: &mut Frame, state: &Top, theme: Theme) {
     match state.page {
         Page::List => list::draw(frame, middle, state, theme),
         Page::Detail => detail::draw(frame, middle, state, theme),
+        Page::Calls => calls::draw(frame, middle, state, theme),
         Page::Events => events::draw(frame, middle, state, theme),
     }
     if tall {
@@ -73,7 +77,7 @@ pub(super) fn draw(frame: &mut Frame, state: &Top, theme: Theme) {
     }
     let filter = match state.page {
         Page::Events => &state.event_filter,
-        Page::List | Page::Detail => &state.row_filter,
+        Page::List | Page::Detail | Page::Calls => &state.row_filter,
     };
     let footer = widgets::footer(&state.controls, filter, &keys(state), bottom.width, theme);
     put(frame, bottom, vec![footer]);
@@ -118,8 +122,20 @@ fn keys(state: &Top) -> Vec<(&'static str, &'static str)> {
         Page::Detail => {
             keys.push(back);
             keys.extend((state.list != List::Pods).then_some(("Enter", "pods")));
-            keys.extend([events, freeze]);
+            keys.extend([("c", "calls"), events, freeze]);
         }
+        Page::Calls => keys.extend([
+            back,
+            ("c", "ask again"),
+            (
+                "Enter",
+                if state.calls.is_wide {
+                    "less"
+                } else {
+                    "details"
+                },
+            ),
+        ]),
         Page::Events => keys.extend([back, filter, ("Down", "older"), ("g", "newest"), freeze]),
     }
     keys.extend((state.origin != Origin::Recording).then_some(("R", "record")));

@@ -82,6 +82,19 @@ fn each_list_and_a_verdict_are_drawn() {
 }
 
 #[test]
+fn c_shows_the_calls_of_a_row() {
+    let mut state = recorded("download-cut");
+    press(&mut state, "3");
+    screen(&state, 80, 24);
+    press(&mut state, "c");
+    insta::assert_snapshot!("calls-80x24", screen(&state, 80, 24));
+    press(&mut state, "\n");
+    assert!(screen(&state, 80, 60).contains("counted on node1"));
+    press(&mut state, "\x1b");
+    assert!(screen(&state, 80, 24).contains("last failures"));
+}
+
+#[test]
 fn enter_shows_every_word_of_each_finding() {
     let mut state = recorded("ten-faults");
     let verdict = state.overview().unwrap().verdict.clone();
