@@ -469,9 +469,14 @@ impl<'a> Pair<'a> {
 }
 
 impl Group<'_> {
-    /// The sum of its pairs.
+    /// The sum of its pairs. Packets count only if no call is known.
     pub fn failed(&self) -> u64 {
-        sum(self.pairs.iter().map(Pair::failed))
+        let has_calls = self.pairs.iter().any(|pair| pair.entry.is_some());
+        sum(self
+            .pairs
+            .iter()
+            .filter(|pair| pair.entry.is_some() == has_calls)
+            .map(Pair::failed))
     }
 
     /// Keeps the pairs with the other end that is asked for. False if none is left.

@@ -1,5 +1,7 @@
 //! How many calls a caller has made to a server. The [ledger](crate::judge::ledger) and the rules before it count in this one way.
 
+use std::time::SystemTime;
+
 use tracer_common::ending::Ending;
 use tracer_model::{
     event::Signal,
@@ -65,22 +67,33 @@ fn unserved(traffic: &Traffic) -> u64 {
     sum([connections, errors(true), traffic.waiting]).min(calls(traffic))
 }
 
-/// True for an answer that has stopped on an open connection. Its flow counts it as an answer until the connection ends.
-fn is_broken_answer(event: &Failure) -> bool {
-    event.dialogue.is_open() && event.dialogue.halfway
+/// True for a failure whose flow counts it as an answer, because the connection was still open when the counters were read.
+fn is_broken_answer(event: &Failure, read_at: SystemTime) -> bool {
+    let has_begun = matches!(
+        event.dialogue.ending,
+        Some(Ending::CutOff | Ending::Stalled)
+    );
+    event.dialogue.is_open() && event.dialogue.halfway || has_begun && event.time > read_at
 }
 
-/// True for a call that its flow lacks: the connection had ended well before the request, or it has failed between two requests.
-fn is_uncounted(event: &Failure) -> bool {
-    event
-        .dialogue
-        .ending
-        .is_none_or(|ending| !ending.is_failure())
+/// True for a call that its flow lacks: it is later than the counters, its connection had ended well before the request, or it has
+/// failed between two requests.
+fn is_uncounted(event: &Failure, read_at: SystemTime) -> bool {
+    event.time > read_at
+        || event
+            .dialogue
+            .ending
+            .is_none_or(|ending| !ending.is_failure())
 }
 
 impl Count {
     /// The last argument has the successes and the failures that are in no flow and no symptom.
-    pub fn of(flows: &[&Flow], symptoms: &[&Symptom], (successes, failures): (u64, u64)) -> Self {
+    pub fn of(
+        evidence: &Evidence,
+        flows: &[&Flow],
+        symptoms: &[&Symptom],
+        (successes, failures): (u64, u64),
+    ) -> Self {
         let in_flows =
             |count: fn(&Traffic) -> u64| sum(flows.iter().map(|flow| count(&flow.traffic)));
         let those =
@@ -88,13 +101,17 @@ impl Count {
         let failed = |is_wanted| sum(those(is_wanted).map(|symptom| symptom.failed));
         let is_of_connections: fn(&Symptom) -> bool =
             |symptom| matches!(symptom.what, What::Established(_)) && symptom.errors.is_none();
-        let events = |holds: fn(&Failure) -> bool| {
+        let events = |holds: fn(&Failure, SystemTime) -> bool| {
+            let holds = |event| holds(event, evidence.counters.now);
             sum(those(is_of_connections).map(|symptom| symptom.events.count(holds)))
         };
         let claimed = failed(is_of_connections).max(failed(|symptom| symptom.errors.is_some()));
         let beyond_flows = claimed.saturating_sub(in_flows(unserved));
         let answered = in_flows(calls).saturating_sub(in_flows(unserved));
-        let broken = events(is_broken_answer).min(beyond_flows).min(answered);
+        let broken = events(is_broken_answer)
+            .min(beyond_flows)
+            .min(answered)
+            .min(in_flows(|traffic| traffic.open));
         let uncounted = if flows.is_empty() {
             beyond_flows
         } else {
@@ -143,7 +160,7 @@ impl Count {
         };
         let own = flows.iter().filter(|of| Some(&*of.pod) == symptom.pod);
         let own: Vec<&Flow> = own.filter(is_between_ends).collect();
-        Some(Self::of(&own, &[symptom], (0, 0))).filter(|count| count.attempts > 0)
+        Some(Self::of(evidence, &own, &[symptom], (0, 0))).filter(|count| count.attempts > 0)
     }
 
     /// An upper limit: the client's calls to all servers.

@@ -68,14 +68,10 @@ fn select(answers: &Answers, to: &str) -> View {
 
 #[test]
 fn a_broken_answer_is_not_served() {
-    // Of 32 answers, 13 were cut off when the flow was read.
+    // Of 32 answers, 13 were cut off when the flow was read, and one just afterwards.
     let view = select(case("download-cut"), "svc/gateway");
     let row = &view.rows[0];
-    assert_eq!(
-        (row.seen, row.served.map(|served| served + row.failed)),
-        (Some(32), Some(32))
-    );
-    assert!(row.failed >= 13, "{row:?}");
+    assert_eq!((row.seen, row.served, row.failed), (Some(32), Some(18), 14));
 }
 
 #[test]

@@ -62,19 +62,19 @@ impl<'a> Sources<'a> {
     }
 
     /// The row before any call is booked.
-    fn totals(&self) -> Row {
+    fn totals(&self, evidence: &Evidence) -> Row {
         let (successes, failures) = self.counted;
         let is_estimate = |symptom: &&Symptom| self.exact.is_some() && symptom.is_call();
         let exact = self.exact.map_or(0, |(failed, _)| failed);
         let hanging = self.symptoms().filter(is_estimate).map(hanging_connects);
         let unserved = sum([failures, exact, sum(hanging), self.waiting_connects()]);
         let symptoms: Vec<_> = self.symptoms().filter(|of| !is_estimate(of)).collect();
-        Count::of(&self.flows, &symptoms, (successes, unserved)).into()
+        Count::of(evidence, &self.flows, &symptoms, (successes, unserved)).into()
     }
 
     /// The row with all calls booked that a finding or an excuse covers.
     pub(super) fn row(&self, evidence: &Evidence, pod: &str, peer: Peer) -> Row {
-        let (mut row, counters) = (self.totals(), &evidence.counters);
+        let (mut row, counters) = (self.totals(evidence), &evidence.counters);
         let (mut covered, mut uncovered) = (Vec::new(), self.exact.map(|(failed, _)| failed));
         for (symptom, column) in &self.symptoms {
             let Some(column) = *column else { continue };
