@@ -67,6 +67,10 @@ fn the_share_is_that_of_the_calls_since_the_first_failure() {
 
             let partial = &finding(case, half, "attempts", all)["totals"][0];
             assert_eq!(partial["failed"], rounds, "{partial}");
+            assert_eq!(
+                partial["calls"], rounds,
+                "none to this port works: {partial}"
+            );
             // The reading with the first failure has earlier calls too. It may come up to a second late.
             let counted = partial["attempts_since_first_failure"]
                 .as_u64()

@@ -264,10 +264,7 @@ pub(super) fn of_incident<'a>(incident: &Incident<'a>, context: &Context<'a>) ->
     let once = incident.counted_once();
     let tallies = once.iter().map(|(part, seen)| {
         let start = part.fault.first().max(finding.since);
-        (
-            *part,
-            Tally::since(&part.node.evidence.counters, seen, start),
-        )
+        (*part, Tally::since(part.node.evidence, seen, start))
     });
     let tallies: Vec<_> = tallies.collect();
     finding.totals = totals(tallies.iter().flat_map(|(_, all)| all));

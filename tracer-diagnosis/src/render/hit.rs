@@ -6,6 +6,7 @@ use std::net::SocketAddr;
 use tracer_common::tcp::Outcome;
 use tracer_model::{event::DropReason, rule::Rule};
 
+use super::share::Base;
 use super::tally::{Tally, Unit};
 use crate::evidence::Evidence;
 use crate::evidence::failure::median_wait;
@@ -34,12 +35,13 @@ pub(super) fn hit(evidence: &Evidence, tally: &Tally, earlier: Option<&Tally>) -
             .map_or_else(String::new, |to| format!(" {word} {to}"))
     };
     let about = if tally.is_estimate { "about " } else { "" };
-    let some = |one: &str, many: &str| match attempts(tally) {
-        Some((all, of_what)) => format!(
-            "{about}{} of {}{of} ({}{of_what})",
+    let some = |one: &str, many: &str| match tally.base {
+        Some(base) => format!(
+            "{about}{} of {}{of} ({}{})",
             count(tally.failed),
-            counted(all, one, many),
-            share(tally.failed, all)
+            counted(base.calls, one, many),
+            share(tally.failed, base.calls),
+            limits(base, called.len())
         ),
         None => format!("{about}{}{of}", counted(tally.failed, one, many)),
     };
@@ -163,7 +165,7 @@ pub(super) fn hit(evidence: &Evidence, tally: &Tally, earlier: Option<&Tally>) -
         Unit::Connections(..) => format!("{} got no answer{}", connections(), to("from")),
         Unit::ErrorAnswers | Unit::Handshakes => errors(tally, &who),
         Unit::Queries => {
-            let all = tally.attempts.unwrap_or(tally.failed);
+            let all = tally.base.map_or(tally.failed, |base| base.calls);
             let queries = counted(all, "DNS query", "DNS queries");
             format!(
                 "{who} left {} of {queries} ({}) unanswered",
@@ -201,7 +203,7 @@ pub(super) fn hit(evidence: &Evidence, tally: &Tally, earlier: Option<&Tally>) -
 /// `9 of 14 requests (64 %) from shop/cart to 10.0.0.9:80 (shop/api) got an error`.
 fn errors(tally: &Tally, pods: &str) -> String {
     let all = || tally.symptoms().filter_map(|of| of.errors.as_deref());
-    let calls = all().map(|of| of.calls).fold(0, u64::saturating_add);
+    let calls = tally.base.map_or(tally.failed, |base| base.calls);
     let others: BTreeSet<String> = all()
         .map(|of| {
             let service = of.service.map(|name| format!("Service {name}"));
@@ -238,13 +240,19 @@ fn errors(tally: &Tally, pods: &str) -> String {
     )
 }
 
-/// The attempts that the failures are a share of, and their time unless that is the whole window.
-fn attempts(tally: &Tally) -> Option<(u64, &'static str)> {
-    let all = tally.attempts?;
-    Some(match tally.attempts_since {
-        Some(since) if since < all => (since, " since the first failure"),
-        _ => (all, ""),
-    })
+/// Which calls a share is of, unless that is all of the window.
+fn limits(base: Base, servers: usize) -> String {
+    let to = match (base.is_by_server, servers) {
+        (false, _) => "",
+        (true, 1) => " of those to this server",
+        (true, _) => " of those to these servers",
+    };
+    let since = if base.is_since_failure {
+        " since the first failure"
+    } else {
+        ""
+    };
+    format!("{to}{since}")
 }
 
 /// `shop/cart`, `shop/cart and an earlier shop/db-0`, or `28 pods`.

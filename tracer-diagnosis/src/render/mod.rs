@@ -16,6 +16,7 @@ pub mod text;
 
 mod proof;
 mod routing;
+mod share;
 mod shortage;
 mod states;
 mod summary;
@@ -115,7 +116,7 @@ fn of_case(case: &Case, fault: &Fault) -> Finding {
         cause: of.id,
         headline: capital(&(of.describe)(case).headline),
     };
-    let tallies = Tally::since(&evidence.counters, &fault.seen, fault.first());
+    let tallies = Tally::since(evidence, &fault.seen, fault.first());
     let hit = hits(evidence, &tallies);
     let window = evidence.counters.snapshot.window_seconds;
     let trace = trace::report(case, explanation).filter(|_| explanation.blame > Blame::Undecided);

@@ -104,10 +104,10 @@ fn harm(finding: &Finding) -> Option<String> {
     for total in finding.totals.iter().filter(|of| of.failed > 0) {
         let (is_failure, call) = (!total.kind.ends_with("_slow"), total.kind.split('_').next());
         let (failed, all) = kinds
-            .entry((is_failure, call, total.attempts.is_some()))
+            .entry((is_failure, call, total.calls.is_some()))
             .or_default();
         *failed = failed.saturating_add(total.failed);
-        *all = total.attempts.unwrap_or(0).max(*all);
+        *all = total.calls.unwrap_or(0).max(*all);
     }
     let ranked = kinds.into_iter().map(|((is_failure, ..), (failed, all))| {
         let percent = failed.saturating_mul(100).checked_div(all);

@@ -6,12 +6,12 @@ use std::time::SystemTime;
 use tracer_common::{dns, tcp::Outcome};
 use tracer_model::{event::FailureKind, rule::Rule};
 
-use crate::evidence::Events;
-
+use super::share::{self, Base};
 use crate::causes::diagnoses::Seen;
-use crate::evidence::counters::Counters;
+use crate::evidence::{Events, Evidence};
 use crate::link::fault::attempts_since_first_failure;
 use crate::symptoms::{Symptom, What};
+use crate::thresholds::{NEARLY_ALL, ratio};
 use crate::verdict::finding::Total;
 
 /// What is counted.
@@ -111,6 +111,8 @@ pub(super) struct Tally<'a> {
     pub attempts: Option<u64>,
     /// Those since each pod's first failure. `None` if they are not known.
     pub attempts_since: Option<u64>,
+    /// The calls that `failed` is a share of, in every view. `None` if they are not counted.
+    pub base: Option<Base>,
     /// True if `failed` is a share of a counter, because events are missing.
     pub is_estimate: bool,
     /// The one with most failures first.
@@ -134,8 +136,12 @@ impl<'a> Tally<'a> {
             .collect()
     }
 
-    /// The same with the attempts since the first failure. `start`: that of the fault.
-    pub fn since(counters: &Counters, seen: &[Seen<'a>], start: Option<SystemTime>) -> Vec<Self> {
+    /// The same with the attempts since the first failure, and the base of the share. `start`: that of the fault.
+    pub fn since(
+        evidence: &Evidence<'a>,
+        seen: &[Seen<'a>],
+        start: Option<SystemTime>,
+    ) -> Vec<Self> {
         let key = |of: &Symptom<'a>| (of.pod, of.counted().map(|kind| kind.signal().name()));
         let mut pods: BTreeMap<_, Vec<&Symptom>> = BTreeMap::new();
         for Seen { symptom, .. } in seen {
@@ -143,17 +149,59 @@ impl<'a> Tally<'a> {
         }
         let mut all = Self::all(seen);
         for tally in &mut all {
-            let mut own = tally.distinct(|of| Some(key(of))).into_iter();
-            let sum = own.try_fold(0, |sum: u64, key| {
-                let repeated = pods[&key].iter().map(|of| of.repeated).max()?;
-                let attempts = attempts_since_first_failure(counters, &pods[&key], start?)?;
+            let own = tally.distinct(|of| Some(key(of)));
+            let own: Vec<&[&Symptom]> = own.iter().map(|key| &*pods[key]).collect();
+            let sum = own.iter().try_fold(0, |sum: u64, symptoms| {
+                let repeated = symptoms.iter().map(|of| of.repeated).max()?;
+                let attempts = attempts_since_first_failure(&evidence.counters, symptoms, start?)?;
                 Some(sum.saturating_add(attempts.saturating_sub(repeated)))
             });
             tally.attempts_since = sum
                 .zip(tally.attempts)
                 .map(|(sum, all)| sum.max(tally.failed).min(all));
+            tally.base = tally.base(evidence, &own, start);
         }
         all
+    }
+
+    /// The narrowest that is known. `pods`: for each pod, all symptoms that this kind of call has in the fault.
+    fn base(
+        &self,
+        evidence: &Evidence<'a>,
+        pods: &[&[&Symptom<'a>]],
+        start: Option<SystemTime>,
+    ) -> Option<Base> {
+        if matches!(self.unit, Unit::ErrorAnswers | Unit::Handshakes) {
+            let errors = self.symptoms().filter_map(|of| of.errors.as_deref());
+            return Some(Base {
+                calls: errors.map(|of| of.calls).fold(0, u64::saturating_add),
+                ..Base::default()
+            });
+        }
+        let calls = self.attempts_since.or(self.attempts)?;
+        let to_any_server = Base {
+            calls,
+            is_since_failure: Some(calls) < self.attempts,
+            is_by_server: false,
+        };
+        if !matches!(self.unit, Unit::Connects(_) | Unit::SlowConnects) {
+            return Some(to_any_server);
+        }
+        let by_server = pods.iter().try_fold(Base::default(), |sum, symptoms| {
+            let mut alike = symptoms.to_vec();
+            alike.retain(|of| of.is_slow() == self.main().is_slow());
+            Some(sum.plus(share::connects(evidence, symptoms[0].pod?, &alike, start)?))
+        });
+        Some(match by_server.filter(|of| of.calls < calls) {
+            // A few other calls are not worth a mention.
+            Some(base) if ratio(base.calls, calls) >= NEARLY_ALL => Base {
+                calls: base.calls,
+                is_since_failure: base.is_since_failure || to_any_server.is_since_failure,
+                is_by_server: false,
+            },
+            Some(base) => base,
+            None => to_any_server,
+        })
     }
 
     fn of(unit: Unit, seen: Vec<Seen<'a>>) -> Self {
@@ -197,6 +245,7 @@ impl<'a> Tally<'a> {
                 .fold(0, u64::saturating_add),
             attempts,
             attempts_since: None,
+            base: None,
             is_estimate: sampled.values().any(|(part, whole)| part < whole)
                 || seen
                     .iter()
@@ -253,6 +302,7 @@ pub(super) fn totals<'a>(tallies: impl IntoIterator<Item = &'a Tally<'a>>) -> Ve
             failed: all.iter().map(|of| of.failed).fold(0, u64::saturating_add),
             attempts: sum(|of| of.attempts),
             attempts_since_first_failure: sum(|of| of.attempts_since),
+            calls: sum(|of| Some(of.base?.calls)),
             by_pod,
         }
     };

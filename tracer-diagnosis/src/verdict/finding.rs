@@ -198,6 +198,10 @@ pub struct Total {
     /// Those since each pod's first failure, to the second. Missing if the counters do not show them.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub attempts_since_first_failure: Option<u64>,
+    /// The calls that the finding's share is of. For connects and requests, those to the same servers, as far as they are known.
+    /// Calls from before the first failure are left out if that is possible. Missing if they are not counted.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub calls: Option<u64>,
     /// `failed` by the pod that it counts for, without earlier pods of that name.
     #[serde(skip)]
     pub by_pod: BTreeMap<String, u64>,

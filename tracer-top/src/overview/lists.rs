@@ -352,16 +352,15 @@ fn findings(verdict: &Verdict, pods: &[Entry]) -> Vec<Entry> {
     entries
 }
 
-/// The failures of one kind in a finding and its effects, among all such calls of its pods.
+/// The finding's own share of one kind of call. If it has none: the failures in it and its effects, among all such calls of its pods.
 fn share_of(finding: &Finding, of_pods: Share, is_of_kind: fn(&Total) -> bool) -> Share {
+    let is_counted = |of: &&Total| is_of_kind(of) && !is_of_slow_calls(of);
+    let own = finding.totals.iter().filter(is_counted);
+    let calls = own.clone().filter_map(|of| of.calls).max();
     let of_effects = finding.effects.iter().flat_map(|of| &of.totals);
-    let totals = finding.totals.iter().chain(of_effects);
-    let totals = totals.filter(|of| is_of_kind(of) && !is_of_slow_calls(of));
-    let failed = (totals.clone()).fold(0, |sum: u64, of| sum.saturating_add(of.failed));
-    let attempts = totals.filter_map(|of| of.attempts).max();
-    // The attempts of one total lack those of the pods that only the effects hit.
-    let attempts = attempts.filter(|_| finding.effects.is_empty());
-    let all = match attempts.unwrap_or(of_pods.all) {
+    let totals = own.chain(of_effects.filter(is_counted).filter(|_| calls.is_none()));
+    let failed = totals.fold(0, |sum: u64, of| sum.saturating_add(of.failed));
+    let all = match calls.unwrap_or(of_pods.all) {
         all if all > 0 && failed > 0 => all.max(failed),
         _ => 0,
     };
