@@ -1,6 +1,7 @@
 //! A subject with its pods and their nodes.
 
 pub mod recorded;
+mod selectors;
 pub mod workload;
 
 use std::collections::HashSet;
@@ -34,6 +35,8 @@ pub struct Placed {
 pub struct Question {
     pub subject: Subject,
     pub pods: Vec<Placed>,
+    /// `KIND/NS/NAME` of the workloads behind its Service. Their names show which deleted pods were its own.
+    pub workloads: Vec<String>,
     /// What the judge needs to know of these pods.
     pub directory: Directory,
 }
@@ -41,7 +44,7 @@ pub struct Question {
 impl Question {
     /// Looks up the pods of the subject.
     pub async fn about(subject: Subject, api: &Api) -> Result<Self> {
-        let mut directory = Directory::default();
+        let (mut directory, mut workloads) = (Directory::default(), Vec::new());
         let mut selected = |pods: Result<Vec<Pod>, ApiError>| {
             let pods = pods.with_context(|| match &subject {
                 Subject::Workload { kind, name, .. } => {
@@ -88,7 +91,10 @@ impl Question {
                     .get::<Service>(&Resource::SERVICES.one(Some(namespace), name))
                     .await;
                 let service = service.with_context(|| format!("cannot get the Service {name}"))?;
-                directory = directory::of_service(api, &service).await;
+                (directory, workloads) = tokio::join!(
+                    directory::of_service(api, &service),
+                    Box::pin(selectors::workloads(api, &service))
+                );
                 service_pods(api, namespace, name)
                     .await
                     .unwrap_or_else(|error| {
@@ -137,13 +143,23 @@ impl Question {
                 kind,
                 namespace,
                 name,
-            } => selected(workload::pods(api, kind, namespace, name).await)?,
+            } => {
+                let pods = workload::pods(api, kind, namespace, name).await;
+                let selections = match &pods {
+                    Ok(pods) => selectors::services(api, namespace, pods).await,
+                    Err(_) => Vec::new(),
+                };
+                let pods = selected(pods)?;
+                directory.selections = selections;
+                pods
+            }
         };
         directory.needs_ready_pod =
             matches!(&subject, Subject::Workload { kind, .. } if !kind.name.ends_with("job"));
         Ok(Self {
             subject,
             pods,
+            workloads,
             directory,
         })
     }
@@ -164,6 +180,7 @@ impl Question {
                 Ok(Self {
                     subject,
                     pods: Vec::new(),
+                    workloads: Vec::new(),
                     directory: Directory::default(),
                 })
             }
@@ -213,26 +230,6 @@ impl Question {
         })
     }
 
-    /// For a command that keeps running: the word by which a workload's deleted and later pods are recognised.
-    pub fn workload_word(&self) -> Option<String> {
-        self.subject
-            .lasting_word()
-            .filter(|_| !self.subject.is_on_one_node())
-    }
-
-    /// Its scope with that word.
-    pub fn lasting_scope(&self) -> Scope {
-        scope_of(self.lasting_words())
-    }
-
-    /// The words of that scope.
-    pub fn lasting_words(&self) -> Vec<String> {
-        self.words()
-            .into_iter()
-            .chain(self.workload_word())
-            .collect()
-    }
-
     fn words_about(&self, is_wanted: impl Fn(&Placed) -> bool) -> Vec<String> {
         let service = |namespace: &str, name: &str| format!("service={namespace}/{name}");
         let first = match &self.subject {
@@ -248,8 +245,10 @@ impl Question {
                 .iter()
                 .map(|name| service(namespace, name))
                 .collect(),
-            Subject::Pod { .. } | Subject::Workload { .. } | Subject::Selector { .. } => Vec::new(),
+            Subject::Workload { .. } => Vec::from_iter(self.subject.lasting_word()),
+            Subject::Pod { .. } | Subject::Selector { .. } => Vec::new(),
         };
+        let workloads = self.workloads.iter().map(|of| format!("workload={of}"));
         let pods = self
             .pods
             .iter()
@@ -258,20 +257,16 @@ impl Question {
         unique(
             first
                 .into_iter()
+                .chain(workloads)
                 .chain(pods.map(|pod| format!("pod={pod}"))),
         )
     }
 
     pub fn scope(&self) -> Scope {
-        scope_of(self.words())
+        let words = self.words();
+        let scope: Scope = words.iter().flat_map(|word| word.parse()).collect();
+        scope.with(&self.directory)
     }
-}
-
-fn scope_of(words: impl IntoIterator<Item = String>) -> Scope {
-    let subjects = words
-        .into_iter()
-        .map(|word| word.parse::<tracer_model::question::Subject>());
-    subjects.flatten().collect()
 }
 
 /// Each item once, in the order of the input.

@@ -39,6 +39,12 @@ pub struct Directory {
     /// True if the subject is a workload that should have ready pods.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub needs_ready_pod: bool,
+    /// The Services that select pods of the workload that was asked for.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub selections: Vec<Selection>,
+    /// Only in a redacted recording: the subject's deleted pods. Their pseudonyms do not show their workload.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub deleted_pods: Vec<String>,
     /// The states of the subject's pods, and of those on failing paths.
     pub pods: Vec<PodState>,
     /// Those of their nodes, and of nodes that are not ready.
@@ -116,6 +122,15 @@ impl Directory {
         times.sort_by_key(|(time, _)| std::cmp::Reverse(*time));
         times.into_iter().map(|(_, pod)| pod)
     }
+}
+
+/// A Service, and one of the pods that it selects.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Selection {
+    /// The Service.
+    pub service: String,
+    /// The pod. It need not be ready.
+    pub pod: String,
 }
 
 /// One port of a Service.

@@ -37,6 +37,9 @@ impl Side {
     }
 }
 
+/// The ports to which Istio and Linkerd redirect a pod's incoming connections.
+pub const SIDECAR_PORTS: [u16; 2] = [15_006, 4143];
+
 /// The connections between one pod of this node and one peer, at one port of the server.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Flow {

@@ -405,6 +405,7 @@ objects! {
 
     pub struct Source {
         pub component: String,
+        pub host: String,
     }
 
     pub struct Event {
@@ -576,6 +577,12 @@ impl Service {
 }
 
 impl ServiceSpec {
+    /// For a pod of its namespace. A Service without a selector selects none.
+    pub fn selects(&self, pod: &Pod) -> bool {
+        let has = |(key, value)| pod.metadata.labels.get(key) == Some(value);
+        !self.selector.is_empty() && self.selector.iter().all(has)
+    }
+
     /// Empty for a headless Service.
     pub fn addresses(&self) -> Vec<IpAddr> {
         self.cluster_ips

@@ -4,6 +4,7 @@
 mod changes;
 mod corefile;
 mod declared;
+mod former;
 pub mod judge;
 pub mod leads;
 mod names;
@@ -20,7 +21,7 @@ pub mod survey;
 pub mod suspects;
 mod trace;
 
-use std::{collections::HashMap, time::Duration};
+use std::{collections::HashMap, sync::Once, time::Duration};
 
 use anyhow::Result;
 use tokio::time::Instant;
@@ -37,6 +38,7 @@ use crate::{
     agents::{Agent, Agents},
     api::Api,
     args::Args,
+    output::say,
     question::{Question, unique},
     subject::{Subject, is_name},
 };
@@ -145,6 +147,35 @@ impl<'a> Inquiry<'a> {
         Ok(self.sorted(nodes).await)
     }
 
+    /// The nodes without a pod of a workload that may have its failures: those of its deleted pods, and those of the callers of
+    /// its Services. A large cluster is searched for callers only if the question is about the Service.
+    async fn other_nodes(&mut self) -> Result<Vec<String>> {
+        // `--trace` repeats the question.
+        static SAID: Once = Once::new();
+        let Subject::Workload { namespace, .. } = &self.question.subject else {
+            return Ok(Vec::new());
+        };
+        let scope = self.question.scope();
+        if let Some(service) = scope.own_services().first() {
+            self.agents.find_all().await?;
+            if self.agents.nodes().len() <= MANY_NODES {
+                return Ok(self.agents.nodes());
+            }
+            let name = service.rsplit('/').next().unwrap_or_default();
+            SAID.call_once(|| {
+                say(format!(
+                    "with more than {MANY_NODES} nodes, calls that reach no pod may be missing. To ask all nodes, name \
+                     the Service: svc/{name}"
+                ));
+            });
+        }
+        let mut nodes = former::nodes(self.api, namespace, &scope).await;
+        self.agents.find(&nodes).await?;
+        // A node may have been removed together with its pods.
+        nodes.retain(|node| self.agents.on(node).is_some());
+        Ok(nodes)
+    }
+
     async fn sorted(&self, nodes: Vec<String>) -> Vec<String> {
         if nodes.len() <= MANY_NODES {
             return nodes;
@@ -177,6 +208,7 @@ impl<'a> Inquiry<'a> {
         }
         let mut request = Observe::new(question);
         let mut nodes = self.first_nodes().await?;
+        nodes = unique(nodes.into_iter().chain(self.other_nodes().await?));
         if question.subject.is_on_one_node() {
             survey
                 .ask(&self.agents, &nodes, &request, self.limit(), &mut observed)
@@ -300,7 +332,7 @@ impl<'a> Inquiry<'a> {
                 break;
             }
             if let Err(error) = self.agents.find(&nodes).await {
-                crate::output::say(format!(
+                say(format!(
                     "the other ends of the failures are left out: {error:#}"
                 ));
                 break;

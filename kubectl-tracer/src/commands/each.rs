@@ -84,8 +84,8 @@ pub async fn follow(
     time: FollowTime,
 ) -> Result<()> {
     let mut arguments = vec!["each".to_owned(), format!("{}ms", time.0.as_millis())];
-    arguments.extend(question.lasting_words());
-    let (subject, scope) = (question.subject.to_string(), question.lasting_scope());
+    arguments.extend(question.words());
+    let (subject, scope) = (question.subject.to_string(), question.scope());
     let calls = |nodes: &[String]| Calls {
         args,
         arguments,

@@ -7,6 +7,7 @@ use serde_json::Value;
 use tracer_diagnosis::words::parse_time;
 use tracer_model::{
     event::{Event, Line, sentence},
+    observation::is_of_subject,
     question::Scope,
     text::{plain_json, printable},
 };
@@ -44,15 +45,12 @@ pub async fn run(api: &Api, args: &Args, agents: Agents<'_>, question: &Question
 
 /// `None` for all events.
 fn scope(question: &Question) -> Option<Scope> {
-    (question.subject != Subject::Cluster).then(|| question.lasting_scope())
+    (question.subject != Subject::Cluster).then(|| question.scope())
 }
 
 impl Events<'_> {
     fn is_wanted(&self, event: &Event) -> bool {
-        self.scope.as_ref().is_none_or(|scope| {
-            let is_called = event.peer.as_ref().is_some_and(|of| scope.is_called(of));
-            is_called || scope.has_pod(&event.pod.to_string())
-        })
+        (self.scope.as_ref()).is_none_or(|scope| is_of_subject(event, scope))
     }
 }
 

@@ -199,8 +199,8 @@ async fn ask_agents(
         Ok(question) => question,
         Err(error) => return without_exec::about_missing_pods(api, args, &subject, error).await,
     };
-    // Only the view of one node has the columns of `--sort`.
-    if !needs_verdict && (!is_live || args.value("--sort").is_some()) {
+    // Only the view of one node has the columns of `--sort`. Events of a Service or a workload may be on any node.
+    if !needs_verdict && command != "events" && (!is_live || args.value("--sort").is_some()) {
         question = question.about_only_pod(api).await?;
     }
     if question.subject.is_on_one_node() && !question.pods.is_empty() {

@@ -91,12 +91,16 @@ pub async fn run(mut inquiry: Inquiry<'_>) -> Result<()> {
     } else {
         let Answers {
             nodes,
-            directory,
+            mut directory,
             observations,
+            scope,
             ..
         } = inquiry
             .observe(&mut inquiry.survey(), FURTHER_NODES)
             .await?;
+        if args.is_on("--redact") {
+            directory.deleted_pods = redact::deleted_pods(&scope, &observations);
+        }
         let facts = (observations.into_iter())
             .map(|answer| (answer.name, answer.observation.snapshot.node_facts));
         looks.extend(facts.filter(|(_, facts)| !facts.looks.is_empty()));

@@ -1,10 +1,14 @@
 //! `record --redact`: one set of pseudonyms for the recordings of all nodes, and for the lines between them.
 
+use std::collections::BTreeSet;
+
 use anyhow::Result;
+use tracer_diagnosis::{Answer, words};
 use tracer_model::{
     directory::Directory,
     event::question::REDACTED,
     nodes::{NoAnswer, Nodes},
+    question::Scope,
     recording::{Raw, redact::Redactor},
 };
 
@@ -81,12 +85,39 @@ pub fn question(redactor: &mut Redactor, question: &Question) -> (String, Vec<St
             .as_ref()
             .map(|pod| redactor.namespaced("pod", pod)),
     };
+    let pods = question.pods.iter().map(pod).collect();
+    let workloads = question.workloads.iter().filter_map(|of| {
+        let (kind, name) = of.split_once('/')?;
+        Some(format!("{kind}/{}", redactor.namespaced("workload", name)))
+    });
     let redacted = Question {
         subject,
-        pods: question.pods.iter().map(pod).collect(),
+        pods,
+        workloads: workloads.collect(),
         directory: Directory::default(),
     };
     (redacted.subject.to_string(), redacted.words())
+}
+
+/// The pods of the subject that these nodes have had, and that it recognises only by their names.
+pub fn deleted_pods(scope: &Scope, answers: &[Answer]) -> Vec<String> {
+    let mut all = BTreeSet::new();
+    for snapshot in answers.iter().map(|of| &of.observation.snapshot) {
+        all.extend(snapshot.pods.iter().map(words::name));
+        all.extend(snapshot.flows.iter().flatten().map(|of| of.pod.clone()));
+        all.extend(
+            snapshot
+                .addresses
+                .former
+                .iter()
+                .map(|of| of.last_owner.clone()),
+        );
+    }
+    all.retain(|pod| scope.is_specific() && scope.has_pod(pod));
+    for pod in scope.pods() {
+        all.remove(pod);
+    }
+    all.into_iter().collect()
 }
 
 pub fn nodes(redactor: &mut Redactor, nodes: &mut Nodes) {

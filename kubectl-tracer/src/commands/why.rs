@@ -123,8 +123,8 @@ async fn timelines(inquiry: &mut Inquiry<'_>, since: &str) -> Result<String> {
     inquiry.agents.find_all().await?;
     let nodes = unique(first.into_iter().chain(inquiry.agents.nodes()));
     let (question, mut survey) = (inquiry.question, inquiry.survey());
-    let mut words = question.words();
-    words.extend(question.subject.lasting_word());
+    let words = question.words().into_iter();
+    let words = unique(words.chain(question.subject.lasting_word()));
     let mut bundle = BundleWriter::new(
         Vec::new(),
         &question.subject.to_string(),

@@ -5,7 +5,10 @@ use std::collections::BTreeSet;
 use anyhow::{Result, bail, ensure};
 use tracer_diagnosis::{Answers, words};
 use tracer_model::{
-    directory::Directory, owner::workload_by_name, question::is_named_like_pod_of, typo,
+    directory::{Directory, Selection},
+    owner::workload_by_name,
+    question::is_named_like_pod_of,
+    typo,
 };
 
 use super::{Placed, Question};
@@ -31,7 +34,11 @@ pub fn ask(args: &Args, answers: &mut Answers) -> Result<()> {
             "the recording was made for {own}, so it may lack nodes that matter here"
         ));
     }
-    (answers.subject, answers.scope) = (question.subject.to_string(), question.scope());
+    (answers.subject, answers.scope) = (
+        question.subject.to_string(),
+        question.scope().with(&answers.directory),
+    );
+
     // Both describe the subject for which it was made.
     answers.directory.needs_ready_pod = false;
     answers.directory.callers.clear();
@@ -165,10 +172,18 @@ impl Contents {
             node: None,
             pod: Some(pod.clone()),
         };
+        let selection = |(service, pod): &(String, String)| Selection {
+            service: service.clone(),
+            pod: pod.clone(),
+        };
         Some(Question {
             subject: subject.clone(),
             pods: pods.into_iter().map(placed).collect(),
-            directory: Directory::default(),
+            workloads: Vec::new(),
+            directory: Directory {
+                selections: self.backends.iter().map(selection).collect(),
+                ..Directory::default()
+            },
         })
     }
 

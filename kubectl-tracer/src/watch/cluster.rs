@@ -173,8 +173,7 @@ impl<'a> Watch<'a> {
         nodes.sort_by_key(|node| places.get(node).copied());
         let nodes = unique(self.leads.borrow().iter().cloned().chain(nodes));
         let mut cluster = self.shared.cluster.borrow_mut();
-        (cluster.answers.scope, cluster.words) = (question.lasting_scope(), question.words());
-        cluster.words.extend(question.workload_word());
+        (cluster.answers.scope, cluster.words) = (question.scope(), question.words());
         cluster.want(nodes.clone());
         let mut followed = Vec::new();
         for node in &nodes {

@@ -115,9 +115,8 @@ impl Follower<'_> {
         let mut link = Link::watch(shared.api, &agent.pod, patience).await?;
         let mut round = shared.round.subscribe();
         loop {
-            let ((limit, pods), mut subjects) =
+            let ((limit, pods), subjects) =
                 (self.limits(), shared.question().words_for(&agent.node));
-            subjects.extend(shared.question().workload_word());
             let lines = {
                 let mut answer = pin!(async {
                     link.send(&Request::Report {

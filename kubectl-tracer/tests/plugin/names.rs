@@ -1,5 +1,7 @@
 //! The subject of a question is named as with kubectl.
 
+use std::time::SystemTime;
+
 use serde_json::{Value, json};
 
 use crate::{
@@ -55,13 +57,68 @@ fn workload_stands_for_its_pods() {
         for name in names.split(',') {
             let expected = (
                 format!("{kind} shop/web"),
-                "pod=shop/web-1 pod=shop/web-2".into(),
+                format!("workload={kind}/shop/web pod=shop/web-1 pod=shop/web-2"),
                 "n1 n2".into(),
             );
             assert_eq!(asked(&cluster, name), expected);
         }
     }
     assert!(cluster.count("/namespaces/shop/pods?labelSelector=app=web,tier in (a,b),!old&") > 0);
+}
+
+#[test]
+fn workload_is_asked_where_its_pods_were_deleted_and_where_its_services_are_called() {
+    let cluster = with_nodes(5);
+    add_workload(&cluster, "statefulsets", "web");
+    let now = humantime::format_rfc3339_seconds(SystemTime::now()).to_string();
+    let stopped = |(pod, node, time): (&str, &str, &str)| {
+        json!({
+            "metadata": {"namespace": "shop", "name": pod}, "reason": "Killing", "lastTimestamp": time,
+            "involvedObject": {"kind": "Pod", "name": pod}, "source": {"host": node},
+        })
+    };
+    let events = [
+        ("web-3", "n3", &*now),
+        ("web-4", "n4", "2020-01-01T00:00:00Z"),
+        ("web-5", "removed-node", &now),
+        ("db-0", "n5", &now),
+    ];
+    cluster.add("events", events.map(stopped));
+    cluster.add("services", [service("cart")]);
+    assert_eq!(asked(&cluster, "sts/web").2, "n1 n2 n3");
+    cluster.add("services", [service("web")]);
+    assert_eq!(asked(&cluster, "sts/web").2, "n1 n2 n3 n4 n5");
+}
+
+#[test]
+fn service_has_the_deleted_pods_of_a_workload_only_if_it_selects_all_its_pods() {
+    let cluster = with_nodes(2);
+    let metadata = json!({"namespace": "shop", "name": "db"});
+    let spec = json!({"selector": {"matchLabels": {"app": "db"}}});
+    cluster.add(
+        "statefulsets",
+        [json!({"metadata": metadata, "spec": spec})],
+    );
+    let member = |(name, role)| {
+        let mut pod = owned(pod("shop/db", "n1"), name, "apps/v1 StatefulSet db");
+        pod["metadata"]["labels"] = json!({"app": "db", "role": role});
+        pod
+    };
+    cluster.add(
+        "pods",
+        [("db-0", "primary"), ("db-1", "replica")].map(member),
+    );
+    let mut primary = service("primary");
+    primary["spec"]["selector"] = json!({"role": "primary"});
+    cluster.add("services", [service("db"), primary]);
+    assert_eq!(
+        asked(&cluster, "svc/db").1,
+        "service=shop/db workload=statefulset/shop/db pod=shop/db-0 pod=shop/db-1"
+    );
+    assert_eq!(
+        asked(&cluster, "svc/primary").1,
+        "service=shop/primary pod=shop/db-0"
+    );
 }
 
 #[test]
@@ -149,7 +206,7 @@ fn commands_for_one_node_take_a_node_or_an_only_pod() {
     assert_eq!(cluster.execs(), ["n2: doctor"]);
     assert_eq!(cluster.passed("top deploy/cart --once"), "top --once");
     assert_eq!(
-        cluster.passed("events deploy/cart"),
+        cluster.passed("events cart"),
         "events --for=1h --pod=shop/cart"
     );
 }
@@ -203,7 +260,8 @@ fn any_type_that_owns_pods_is_a_subject() {
     ] {
         for line in lines.split(',') {
             let (found, arguments, _) = asked(&cluster, line);
-            assert_eq!((&*found, &*arguments), (subject, words), "{line}");
+            let words = format!("workload={} {words}", subject.replace(' ', "/"));
+            assert_eq!((&*found, arguments), (subject, words), "{line}");
         }
     }
     assert_eq!(cluster.count("/../"), 0);

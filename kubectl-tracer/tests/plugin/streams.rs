@@ -5,7 +5,7 @@ use std::io::{BufRead as _, BufReader};
 use serde_json::{Value, json};
 
 use crate::{
-    cluster::{Ended, failing, hanging, send_signal, with_nodes},
+    cluster::{Ended, failing, hanging, send_signal, service, slice, with_nodes, words},
     standin::{End, Exec, Reply},
 };
 
@@ -34,6 +34,46 @@ fn events_of_all_nodes_are_filtered_by_the_subject() {
         let pod = |line| serde_json::from_str::<Value>(line).unwrap()["pod"]["name"].clone();
         assert_eq!(own.lines().map(pod).collect::<Vec<_>>(), ["web-1", "web-1"]);
         assert!(cluster.execs()[0].ends_with("--for=1h --for 5s"));
+    }
+}
+
+#[test]
+fn events_of_a_service_are_the_calls_to_it_and_to_its_own_ports() {
+    let cluster = with_nodes(2);
+    let (mut web, mut endpoints) = (service("web"), slice("web", [1]));
+    web["spec"]["clusterIPs"] = json!(["10.96.0.1"]);
+    web["spec"]["ports"] = json!([{"port": 80, "protocol": "TCP"}]);
+    endpoints["ports"] = json!([{"port": 8080}]);
+    endpoints["endpoints"][0]["addresses"] = json!(["10.1.0.1"]);
+    cluster.add("services", [web]);
+    cluster.add("endpointslices", [endpoints]);
+    let workload = json!({"metadata": {"namespace": "shop", "name": "web"}, "spec": {"selector": {"app": "web"}}});
+    cluster.add("deployments", [workload]);
+    cluster.answer_with(|exec| {
+        let line = |(what, pod, destination, peer): (&str, &str, &str, Value)| {
+            let event = json!({
+                "kind": "connect_failure", "result": "refused", "comm": what, "pod": {"namespace": "shop", "name": pod},
+                "source": "10.1.0.9:40000", "destination": destination, "peer": peer,
+            });
+            event.to_string() + "\n"
+        };
+        let events = [
+            ("service", "cart", "10.96.0.1:80", json!({"service": "shop/web"})),
+            ("own-port", "cart", "10.1.0.1:8080", json!({"pod": "shop/web-1"})),
+            ("other-port", "cart", "10.1.0.1:9090", json!({"pod": "shop/web-1"})),
+            ("outgoing", "web-1", "10.1.0.2:8080", json!({"pod": "shop/db"})),
+            ("unrelated", "cart", "10.1.0.2:8080", json!({"pod": "shop/db"})),
+        ];
+        let lines = events.map(line).concat();
+        Reply::new(if exec.pod == "n2" { &lines } else { "" }, End::Code(0))
+    });
+    for (subject, expected) in [
+        ("svc/web", "service own-port"),
+        ("deploy/web", "service own-port other-port outgoing"),
+    ] {
+        let text = cluster.text(&format!("events {subject} -o json"));
+        let what = |line| serde_json::from_str::<Value>(line).unwrap()["comm"].clone();
+        assert_eq!(words(&text.lines().map(what).collect()), expected);
     }
 }
 

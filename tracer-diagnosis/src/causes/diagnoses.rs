@@ -304,10 +304,15 @@ impl<'a> Diagnoses<'a> {
     /// What the verdict on several pods or a Service shows: the symptoms of the pods, and those of their clients.
     pub fn scope(&self, scope: &Scope) -> Vec<Seen<'_>> {
         let mut selected: BTreeMap<usize, Seen> = BTreeMap::new();
+        let is_at_other_port = |seen: &Seen| {
+            let served = seen.symptom.served_at();
+            served.is_some_and(|(pod, port)| scope.is_other_port(pod, port))
+        };
         let is_caller = |seen: &Seen| {
             let peer = seen.symptom.peer();
             peer.is_some_and(|of| {
-                scope.is_called(of) || scope.is_server(of) && concerns_server(seen)
+                scope.is_called(of)
+                    || scope.is_server(of) && concerns_server(seen) && !is_at_other_port(seen)
             })
         };
         let own = self
@@ -318,7 +323,7 @@ impl<'a> Diagnoses<'a> {
         let own = own.filter(|seen| {
             let is_served = seen.is_incoming || seen.symptom.is_server_end;
             (seen.cause.blame > Blame::Past || seen.cause.excuse.is_some())
-                && (scope.service().is_none() || is_served)
+                && (scope.service().is_none() || is_served && !is_at_other_port(seen))
         });
         let shown = self
             .node()

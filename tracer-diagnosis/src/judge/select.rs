@@ -92,8 +92,8 @@ fn parts<'a>(
     errors: Option<&ProtocolErrors<'a>>,
 ) -> [Vec<Part<'a>>; 2] {
     let (scope, is_home) = (question.scope, question.is_home(node));
-    let pod = scope.only_pod().filter(|_| is_home);
-    let (mut seen, scale) = match pod {
+    let mut pod = scope.only_pod().filter(|_| is_home);
+    let (mut seen, mut scale) = match pod {
         Some(pod) => (diagnoses.pod(pod), Scale::Pod(pod)),
         None if is_home || scope.has_node(node.name) => (
             diagnoses
@@ -105,6 +105,21 @@ fn parts<'a>(
         ),
         None => (diagnoses.scope(scope), Scale::EachPod),
     };
+    // A workload with one pod also has its deleted pods, and its Services.
+    if pod.is_some() && !scope.is_one_pod() {
+        let known: HashSet<usize> = seen.iter().map(|seen| seen.place).collect();
+        let mut more = diagnoses.scope(scope);
+        more.retain(|Seen { symptom, place, .. }| {
+            let mut pods = symptom.pod.into_iter().chain(symptom.called_pod());
+            let is_more = pods.any(|of| Some(of) != pod && scope.has_pod(of))
+                || symptom.peer().is_some_and(|peer| scope.is_called(peer));
+            is_more && !known.contains(place)
+        });
+        if !more.is_empty() {
+            (pod, scale) = (None, Scale::EachPod);
+        }
+        seen.extend(more);
+    }
     if scope.is_specific() {
         let known: HashSet<usize> = seen.iter().map(|seen| seen.place).collect();
         let served = diagnoses.all().filter(|seen| {

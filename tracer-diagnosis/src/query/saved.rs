@@ -105,6 +105,7 @@ pub fn of_bundle(bundle: &Bundle, question: Option<Answers>) -> Result<Evidence>
     let asked = answered.chain(bundle.unanswered.iter().map(|of| &*of.node));
     answers.were_asked_at_once = true;
     answers.directory.clone_from(&bundle.directory);
+    answers.scope = answers.scope.with(&bundle.directory);
     answers.nodes = Nodes {
         asked: asked.map(str::to_owned).collect(),
         unanswered: bundle.unanswered.clone(),

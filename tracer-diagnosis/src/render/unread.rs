@@ -22,7 +22,9 @@ pub(super) fn answers(cluster: &Cluster) -> Option<String> {
             .clock(connections.node_of(pod))
             .snapshot
             .reads_headers;
-        let flows = sides.clone().flat_map(|side| connections.of_pod(pod, side));
+        let flows = sides
+            .clone()
+            .flat_map(|side| connections.asked_of_pod(pod, side));
         for flow in flows.filter(|of| of.traffic.answers > 0 && !connections.is_probe(of)) {
             match reads {
                 None => unread.extend(["older agent"]),

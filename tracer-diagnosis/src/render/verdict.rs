@@ -113,14 +113,23 @@ pub fn verdict(
     }
     let snapshot = home.unwrap_or(cluster.nodes[0]).evidence.counters.snapshot;
     let gaps = cluster.asked.and_then(gaps);
+    // The only pod of a workload does not stand for its deleted ones.
+    let mut affected = findings.iter().flat_map(|of| &of.pods);
+    let has_more_pods = scope
+        .only_pod()
+        .is_some_and(|only| affected.any(|pod| pod != only && scope.has_pod(pod)));
     Verdict {
         subject: subject.map(str::to_owned),
         node: home
+            .filter(|_| !has_more_pods)
             .map(|of| of.name)
             .or(scope.node())
             .unwrap_or_default()
             .to_owned(),
-        pod: scope.only_pod().map(str::to_owned),
+        pod: scope
+            .only_pod()
+            .filter(|_| !has_more_pods)
+            .map(str::to_owned),
         time: snapshot.time.clone(),
         health,
         is_complete: gaps.is_none() && judgement.watched.is_complete(),

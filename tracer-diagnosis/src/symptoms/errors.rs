@@ -6,7 +6,6 @@ pub mod ports;
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -22,7 +21,6 @@ use self::ports::{CLOSED_BY_TLS, Place, Ports};
 use super::symptom::{Period, Symptom, What};
 use crate::evidence::cluster::{Cluster, Node};
 use crate::evidence::failure::HTTPS_PORTS;
-use crate::evidence::traffic::SIDECAR_PORTS;
 use crate::evidence::traffic::errors::{Errors, Problem, total};
 use crate::evidence::{Events, Failure, protocol_errors::ProtocolErrors};
 use crate::thresholds::{NEARLY_ALL, RESTART_GRACE, is_most, ratio};
@@ -170,15 +168,7 @@ impl<'a, 'p> Finder<'a, 'p> {
         // What the pods of a Service call themselves is not asked for.
         let is_caller = scope.service().is_none() && errors.client.is_some_and(is_subject);
         if flow.side == Side::Server {
-            let services = connections.directory.services.iter();
-            let asked = services.filter(|of| Some(&*of.service) == scope.service());
-            let ports: Vec<u16> = asked
-                .flat_map(|of| &of.backends)
-                .map(SocketAddr::port)
-                .collect();
-            let is_served = ports.is_empty()
-                || ports.contains(&flow.port)
-                || SIDECAR_PORTS.contains(&flow.port);
+            let is_served = scope.has_port(&flow.pod, flow.port);
             return (is_subject(&flow.pod) && is_served && !is_caller).then_some(true);
         }
         if is_caller {

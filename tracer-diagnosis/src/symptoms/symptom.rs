@@ -72,6 +72,8 @@ pub struct Symptom<'a> {
     pub server_pod: Option<&'a str>,
     /// True if `pod` is the server, and only its end of the connections is seen.
     pub is_server_end: bool,
+    /// The port of that end, if it has no events.
+    pub own_port: Option<u16>,
     /// True for resets after the client's last data that go on for longer than a restart takes.
     pub are_lasting_resets: bool,
     /// True if so little fails that only a question with a [high sensitivity](crate::causes::sensitivity) sees it.
@@ -132,6 +134,7 @@ impl<'a> Symptom<'a> {
             server: None,
             server_pod: None,
             is_server_end: false,
+            own_port: None,
             are_lasting_resets: false,
             is_below_threshold: false,
             still_waiting: None,
@@ -435,6 +438,19 @@ impl<'a> Symptom<'a> {
         pod.or_else(|| self.unready_pod())
             .or_else(|| self.errors.as_ref()?.servers.first().copied())
             .filter(|_| !self.is_server_end)
+    }
+
+    /// `NS/NAME` of the pod that gets the calls, and its port. `None` if one of them is not known.
+    pub fn served_at(&self) -> Option<(&'a str, u16)> {
+        if self.is_server_end {
+            let of_events = || Some(self.events.last()?.source?.port());
+            return self.pod.zip(self.own_port.or_else(of_events));
+        }
+        // The port of a Service need not be that of its pods.
+        let is_untranslated =
+            self.called == self.server && self.peer().is_some_and(|peer| peer.service.is_some());
+        let server = self.server.filter(|_| !is_untranslated)?;
+        Some((self.called_pod()?, server.port()))
     }
 
     /// The node's device on which the packets waited in vain for the next host.

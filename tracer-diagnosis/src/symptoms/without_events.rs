@@ -13,6 +13,7 @@ use tracer_model::{
 
 use super::excuse::Excuse;
 use super::symptom::{Period, Symptom, What};
+use crate::evidence::failure::DNS_PORT;
 use crate::evidence::{Evidence, Failure};
 use crate::thresholds::{CLIENTS_STOPPED, FEW, are_many, is_most};
 use crate::words::parse_time;
@@ -93,6 +94,7 @@ pub(super) fn of_servers<'a>(evidence: &'a Evidence, known: &[Symptom]) -> Vec<S
             called: client,
             server: client,
             is_server_end: true,
+            own_port: Some(flow.port),
             is_below_threshold: true,
             is_start_unknown: first.is_none(),
             failed,
@@ -158,6 +160,7 @@ pub(super) fn of_dns_servers<'a>(evidence: &'a Evidence) -> Vec<Symptom<'a>> {
             called: Some((client, 0).into()),
             server: Some((client, 0).into()),
             is_server_end: true,
+            own_port: Some(DNS_PORT),
             is_below_threshold: true,
             is_start_unknown: true,
             failed,

@@ -7,6 +7,7 @@ mod figures;
 mod flows;
 mod line;
 mod shorten;
+mod subject;
 #[cfg(test)]
 mod tests;
 mod thin;
@@ -18,6 +19,7 @@ use std::time::SystemTime;
 pub use figures::are_tables_calm;
 pub use flows::compared_flows;
 use line::Draft;
+pub use subject::is_of_subject;
 use thin::Ranking;
 
 use crate::{

@@ -15,7 +15,7 @@ pub enum Subject {
     Service(String),
     /// `pod=NS/NAME`.
     Pod(String),
-    /// `workload=KIND/NS/NAME`, for a timeline: all pods that it has had.
+    /// `workload=KIND/NS/NAME`: all pods that it has had.
     Workload(String),
 }
 

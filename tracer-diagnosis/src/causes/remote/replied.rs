@@ -1,6 +1,7 @@
 //! Requests get no answer or a reset, and no cause is known. The server's end of the connections shows on which side they fail.
 
 use tracer_common::ending::Ending;
+use tracer_model::flow::SIDECAR_PORTS;
 use tracer_model::flow::{Side, Traffic};
 
 use super::Flow;
@@ -13,7 +14,6 @@ use crate::causes::server_pod::{
 };
 use crate::evidence::cluster::Cluster;
 use crate::evidence::failure::median_wait;
-use crate::evidence::traffic::SIDECAR_PORTS;
 use crate::thresholds::{NEARLY_ALL, SHORTEST_TIMEOUT, ratio};
 use crate::words::counted;
 

@@ -28,9 +28,6 @@ use tracer_model::{
 
 use crate::thresholds::{NEARLY_ALL, ratio};
 
-/// The ports to which Istio and Linkerd redirect a pod's incoming connections.
-pub const SIDECAR_PORTS: [u16; 2] = [15_006, 4143];
-
 /// The established connections that a question may need. Pods are `NS/NAME`.
 pub struct Connections<'a> {
     /// The question.
@@ -168,6 +165,16 @@ impl<'a> Connections<'a> {
         all.map(|(_, flow)| *flow).filter(move |of| of.side == side)
     }
 
+    /// The same without those at the other ports of a Service that is asked for.
+    pub fn asked_of_pod(
+        &self,
+        pod: &str,
+        side: Side,
+    ) -> impl Iterator<Item = &'a Flow> + use<'a, '_> {
+        let all = self.of_pod(pod, side);
+        all.filter(move |of| side == Side::Client || !self.scope.is_other_port(&of.pod, of.port))
+    }
+
     /// All flows, each with its node.
     pub fn all(&self) -> impl Iterator<Item = (&'a str, &'a Flow)> + Clone {
         self.flows.values().flatten().copied()
@@ -180,7 +187,7 @@ impl<'a> Connections<'a> {
 
     /// What a pod has served, without its node's probes.
     pub fn served(&self, pod: &str) -> Traffic {
-        let flows = self.of_pod(pod, Side::Server);
+        let flows = self.asked_of_pod(pod, Side::Server);
         flows
             .filter(|of| !self.is_probe(of))
             .map(|of| &of.traffic)
@@ -217,7 +224,8 @@ impl<'a> Connections<'a> {
             _ if !self.scope.is_specific() => false,
             (Some(asked), port) => port.is_some_and(|port| port.service == asked),
             (None, Some(port)) if port.address == Some(called) => {
-                !port.backends.is_empty() && port.backends.iter().all(is_subject)
+                (!port.backends.is_empty() || self.scope.has_service(&port.service))
+                    && port.backends.iter().all(is_subject)
             }
             (None, _) => is_subject(&called),
         }
@@ -228,7 +236,7 @@ impl<'a> Connections<'a> {
         let flows = self
             .subject()
             .into_iter()
-            .flat_map(|pod| self.of_pod(pod, Side::Server));
+            .flat_map(|pod| self.asked_of_pod(pod, Side::Server));
         let failing = flows.filter(|of| of.traffic.failed() > 0);
         failing.filter_map(|of| self.pods.get(&of.address).copied())
     }

@@ -91,7 +91,7 @@ impl<'a> Connections<'a> {
     /// The peers of pods that are this end: first those with missing answers or errors, then the busiest.
     pub fn peers(&self, pods: &BTreeSet<&str>, side: Side) -> Vec<Peer<'a>> {
         let mut groups: BTreeMap<_, Vec<&Flow>> = BTreeMap::new();
-        for flow in pods.iter().flat_map(|pod| self.of_pod(pod, side)) {
+        for flow in pods.iter().flat_map(|pod| self.asked_of_pod(pod, side)) {
             let key = (self.name(flow), flow.port, flow.via_proxy);
             groups.entry(key).or_default().push(flow);
         }

@@ -41,8 +41,8 @@ impl<'a> Connections<'a> {
                 .or_default()
                 .extend(pods);
         }
-        if self.scope.workload().is_some() {
-            groups.insert(None, self.subject());
+        if let Some(pods) = self.scope.workload() {
+            groups.insert(None, pods.iter().map(String::as_str).collect());
         }
         let compare = |(service, pods): (_, BTreeSet<&'a str>)| {
             let watched = pods.into_iter().filter(|pod| self.is_watched(pod));

@@ -18,6 +18,7 @@ mod services;
 mod shortages;
 mod silent_node;
 mod states;
+mod subjects;
 mod traffic;
 
 use std::fs::File;
