@@ -12,6 +12,9 @@ use tracer_common::ending::Ending;
 
 use crate::protocol::{ErrorCount, ProtocolError, Protocols, known_errors};
 
+/// The period of a flow moves in this many steps, so it may begin one step before or after the window.
+pub const STEPS: u32 = 12;
+
 /// An end of a connection.
 #[derive(
     Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema,
@@ -80,7 +83,7 @@ impl Flow {
     }
 }
 
-/// The figures of a [`Flow`]. They may include up to 5 s before the window.
+/// The figures of a [`Flow`]. Their period may begin up to 5 s before or after the window.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct Traffic {

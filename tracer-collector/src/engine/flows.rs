@@ -16,7 +16,7 @@ use tracer_common::{
     flow::{self, Counts, Open, Path},
 };
 use tracer_model::{
-    flow::{Flow, Side, Traffic},
+    flow::{Flow, STEPS, Side, Traffic},
     owner::Owner,
     peer_counts::Connects,
     protocol::{ErrorCount, ProtocolError, Protocols},
@@ -29,8 +29,6 @@ use crate::{
     pods::{Identity, Resolver, When},
 };
 
-/// The window moves in this many steps.
-pub(super) const STEPS: u32 = 12;
 /// The longest time between two readings. A pod that has ended must still be known at the next one.
 pub(super) const INTERVAL: Duration = Duration::from_secs(5);
 /// Open connections are counted once a second. A count older than this refers to connections that have ended.

@@ -17,6 +17,7 @@ use tracer_common::{
     },
 };
 use tracer_model::{
+    flow::STEPS,
     flow::Side,
     owner::Owner,
     peer_counts::{Datagrams, ServerLookups},
@@ -24,10 +25,7 @@ use tracer_model::{
     snapshot::Snapshot,
 };
 
-use super::{
-    flows::{INTERVAL, STEPS},
-    locks::lock,
-};
+use super::{flows::INTERVAL, locks::lock};
 use crate::{
     bpf::{address::address, maps::PeerSumMap},
     pods::{Identity, Resolver, When},

@@ -14,13 +14,13 @@ use super::{
     view::Ending,
 };
 use crate::evidence::{Failure, cluster::Node};
-use crate::symptoms::count::sum;
+use crate::symptoms::{What, count::sum};
 
 /// Most events of one ending that are compared: the latest.
 const MOST_EVENTS: usize = 200;
 
 /// Each ending with its words. Those of established connections have the names of their outcomes.
-const ENDINGS: [(&str, &str); 24] = [
+const ENDINGS: [(&str, &str); 25] = [
     ("answered", "closed after an answer"),
     ("unused", "closed without a request"),
     ("one_way", "closed after data that got no answer"),
@@ -50,6 +50,7 @@ const ENDINGS: [(&str, &str); 24] = [
     ("no_answer", "ended without an answer"),
     ("failed_lookup", "failed"),
     ("slow_lookup", "answered slowly"),
+    ("no_address", "got no address"),
     ("dropped", "dropped"),
 ];
 
@@ -90,9 +91,10 @@ fn of_pair<'a>(pair: &Pair<'a>) -> BTreeMap<&'static str, Calls<'a>> {
     let recent: Vec<_> = pair.recent().collect();
     for (node, event) in recent.into_iter().rev() {
         let Some(name) = name(event) else { continue };
-        // A call that has not ended is reported again and again.
-        let is_open = matches!(name, "waiting" | "connecting" | "peer_silent" | "unread");
-        if !is_open || known.insert((name, event.source, event.destination)) {
+        // A call that has not ended is reported again and again, and a reset may follow a close.
+        let may_repeat = event.is_connecting()
+            || event.kind == Kind::ConnectFailure && !event.is_failed_connect();
+        if !may_repeat || known.insert((name, event.source, event.destination)) {
             let calls = all.entry(name).or_default();
             calls.count = calls.count.saturating_add(event.count);
             calls.events.push((node, event));
@@ -101,6 +103,10 @@ fn of_pair<'a>(pair: &Pair<'a>) -> BTreeMap<&'static str, Calls<'a>> {
     let Some(sources) = pair.entry.as_ref().map(|entry| &entry.sources) else {
         return all;
     };
+    let unresolved = sources
+        .symptoms()
+        .filter(|symptom| symptom.what == What::Unresolved);
+    all.entry("no_address").or_default().count = sum(unresolved.map(|symptom| symptom.failed));
     let traffic: Traffic = sources.flows.iter().map(|flow| &flow.traffic).sum();
     let counters = &pair.node.evidence.counters;
     let mut counted: BTreeMap<&str, u64> =

@@ -14,8 +14,15 @@ use crate::words::{parse_time, seconds_between};
 
 /// A pod's start or end that is further from a call than this many seconds is not mentioned.
 const NEAR: f64 = 30.0;
-/// These fields name the ending, or count the calls themselves.
-const LEFT_OUT: [&str; 5] = ["side", "ending", "ended_by", "in_a_row", "answered_before"];
+/// These fields name the ending, count the calls themselves, or repeat `answers`.
+const LEFT_OUT: [&str; 6] = [
+    "turns",
+    "side",
+    "ending",
+    "ended_by",
+    "in_a_row",
+    "answered_before",
+];
 
 /// The value of a field.
 #[derive(Clone, Debug, PartialEq)]
@@ -56,7 +63,7 @@ impl Record {
                 Json::Bool(true) => drop(self.0.insert(field, Value::Set)),
                 Json::Number(number) => self.number(&field, number.as_f64()),
                 Json::String(text) => self.text(&field, Some(text)),
-                Json::Bool(false) => self.text(&field, Some("no")),
+                Json::Bool(false) => drop(self.0.insert(format!("not_{field}"), Value::Set)),
                 _ => {}
             }
         }
@@ -170,7 +177,10 @@ pub(super) fn of_event(node: Node, event: &Failure, book: &Book) -> Record {
             .map(|pod| format!("in pod {}", book.short(pod)));
         record.text("place", place.or(Some(format!("on {}", node.name))));
         record.text("device", event.device.as_ref());
-        record.text("source_port", event.client_port());
+        record.text(
+            "source_port",
+            event.client_port().filter(|_| event.opens || event.is_udp),
+        );
         return record;
     }
     record.text(

@@ -103,6 +103,7 @@ pub(super) fn row(group: &Group, book: &Book) -> Row {
         seen: group.in_ledger(|row| row.seen),
         served: group.in_ledger(|row| row.served),
         waiting: group.in_ledger(|row| row.waiting),
+        undecided: group.in_ledger(|row| row.undecided).unwrap_or_default(),
         excused,
         failed: group.failed(),
         unexplained: group.in_ledger(|row| row.unexplained).unwrap_or_default(),

@@ -285,7 +285,9 @@ impl Table {
         for ending in row.endings.iter().filter(|of| !of.is_normal) {
             let label = match ending.ending {
                 "dropped" => "packets",
-                "failed_lookup" | "slow_lookup" => "lookups",
+                "failed_lookup" | "slow_lookup" | "no_address" => "lookups",
+                // These connections have another ending too.
+                "peer_reset" | "peer_silent" | "unread" | "slow_connect" => "also",
                 "waiting" | "connecting" => "now",
                 _ => "ended",
             };
@@ -298,6 +300,15 @@ impl Table {
             .map(|(name, n)| format!("{} as {name}", count(*n)))
             .collect();
         self.detail("excused", &excuses.join(", "));
+        if row.undecided > 0 {
+            self.detail(
+                "waiting",
+                &format!(
+                    "{} failed, which may still be part of a start or a rollout",
+                    count(row.undecided)
+                ),
+            );
+        }
         for line in row.conntrack.iter().filter(|_| is_full) {
             self.detail("conntrack", line);
         }

@@ -18,7 +18,7 @@ pub struct View {
     pub subject: String,
     /// The end of the period, RFC 3339, UTC.
     pub time: String,
-    /// Its length. Figures from counters may include up to 10 s more.
+    /// Its length. The period of the counters may begin up to 5 s earlier or later.
     pub window_seconds: f64,
     /// The subject's pods and other owners of sockets that are known.
     pub pods: usize,
@@ -113,6 +113,8 @@ pub struct Row {
     pub served: Option<u64>,
     /// As `seen`.
     pub waiting: Option<u64>,
+    /// The part of `waiting` that has failed, but may still turn out to be part of a start or a rollout.
+    pub undecided: u64,
     /// As in the `calls` of a verdict.
     pub excused: BTreeMap<&'static str, u64>,
     /// As in the `calls` of a verdict. If `seen` is `null`: the packets that were dropped, or got an error.

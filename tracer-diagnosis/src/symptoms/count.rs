@@ -1,16 +1,14 @@
 //! How many calls a caller has made to a server. The [ledger](crate::judge::ledger) and the rules before it count in this one way.
 
-use std::time::SystemTime;
-
 use tracer_common::ending::Ending;
 use tracer_model::{
     event::Signal,
-    flow::{Flow, Traffic},
+    flow::{Flow, STEPS, Traffic},
 };
 
 use super::symptom::{Symptom, What};
 use crate::evidence::traffic::errors::{self, Problem};
-use crate::evidence::{Evidence, Failure};
+use crate::evidence::{Evidence, Failure, counters::Counters};
 use crate::thresholds::{SMALL_SHARE, ratio};
 
 /// The calls between two ends in the window.
@@ -68,18 +66,19 @@ fn unserved(traffic: &Traffic) -> u64 {
 }
 
 /// True for a failure whose flow counts it as an answer, because the connection was still open when the counters were read.
-fn is_broken_answer(event: &Failure, read_at: SystemTime) -> bool {
+fn is_broken_answer(event: &Failure, counters: &Counters) -> bool {
     let has_begun = matches!(
         event.dialogue.ending,
         Some(Ending::CutOff | Ending::Stalled)
     );
-    event.dialogue.is_open() && event.dialogue.halfway || has_begun && event.time > read_at
+    event.dialogue.is_open() && event.dialogue.halfway || has_begun && event.time > counters.now
 }
 
-/// True for a call that its flow lacks: it is later than the counters, its connection had ended well before the request, or it has
+/// True for a call that its flow lacks: it is outside the flow's period, its connection had ended well before the request, or it has
 /// failed between two requests.
-fn is_uncounted(event: &Failure, read_at: SystemTime) -> bool {
-    event.time > read_at
+fn is_uncounted(event: &Failure, counters: &Counters) -> bool {
+    let surely_covered = 0.0..counters.snapshot.window_seconds * (1.0 - 1.0 / f64::from(STEPS));
+    !surely_covered.contains(&counters.age(event.time))
         || event
             .dialogue
             .ending
@@ -101,8 +100,8 @@ impl Count {
         let failed = |is_wanted| sum(those(is_wanted).map(|symptom| symptom.failed));
         let is_of_connections: fn(&Symptom) -> bool =
             |symptom| matches!(symptom.what, What::Established(_)) && symptom.errors.is_none();
-        let events = |holds: fn(&Failure, SystemTime) -> bool| {
-            let holds = |event| holds(event, evidence.counters.now);
+        let events = |holds: fn(&Failure, &Counters) -> bool| {
+            let holds = |event| holds(event, &evidence.counters);
             sum(those(is_of_connections).map(|symptom| symptom.events.count(holds)))
         };
         let claimed = failed(is_of_connections).max(failed(|symptom| symptom.errors.is_some()));

@@ -239,3 +239,49 @@ fn names_that_others_choose_stay_text() {
         "{text}"
     );
 }
+
+/// No cause fits these faults, or the one that does lacks the deciding fact.
+#[test]
+fn the_usual_text_has_the_deciding_evidence() {
+    for (name, facts) in [
+        (
+            "outside-remembers-source-ports",
+            &[
+                "203.0.113.113:8113",
+                "the source port takes only",
+                "invalid",
+            ][..],
+        ),
+        (
+            "two-nodes-hold-one-address",
+            &["203.0.113.121:16421 (held by 2 nodes: node2 and node3)"],
+        ),
+        (
+            "plain-http2-to-outside-tls",
+            &[
+                "20 closed by the server before an answer",
+                "http2",
+                "24 or 33 B",
+                "0 B back",
+            ],
+        ),
+        (
+            "balancer-closes-quiet-streams",
+            &["203.0.113.125:16443", "All: after 5.9 to 6.0 s idle"],
+        ),
+        (
+            "datagrams-miss-host-port",
+            &["node3:18428 udp", "0 received", "no_socket; on node3"],
+        ),
+        (
+            "connect-without-timeout",
+            &["203.0.113.129:5432", "1 still connecting"],
+        ),
+    ] {
+        let text = text::text(&case(name).calls(None).unwrap());
+        let words = text.split_whitespace().collect::<Vec<_>>().join(" ");
+        for fact in facts {
+            assert!(words.contains(fact), "{name} lacks {fact}:\n{text}");
+        }
+    }
+}
