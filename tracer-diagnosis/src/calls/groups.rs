@@ -147,8 +147,8 @@ impl<'a> Pairs<'a, '_> {
         self.scope.has_node(node.name) || self.scope.has_pod(pod) && self.scope.service().is_none()
     }
 
-    fn is_server(&self, node: Node, pod: &str, _port: u16) -> bool {
-        self.scope.has_node(node.name) || self.scope.has_pod(pod)
+    fn is_server(&self, node: Node, pod: &str, port: u16) -> bool {
+        self.scope.has_node(node.name) || self.scope.has_port(pod, port)
     }
 
     /// True if the client's row shows the same calls.

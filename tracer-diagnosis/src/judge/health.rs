@@ -71,8 +71,9 @@ impl Watched {
         let (scope, calls_seen) = (question.scope, has_calls(cluster, question, ledger));
         let mut flows = (cluster.nodes.iter())
             .flat_map(|node| node.evidence.counters.snapshot.flows.iter().flatten());
-        let is_row = |flow: &Flow| {
-            scope.has_pod(&flow.pod) && (flow.side == Side::Server || scope.service().is_none())
+        let is_row = |flow: &Flow| match flow.side {
+            Side::Client => scope.has_pod(&flow.pod) && scope.service().is_none(),
+            Side::Server => scope.has_port(&flow.pod, flow.port),
         };
         Self {
             lookups: all_watch(Hook::Dns),

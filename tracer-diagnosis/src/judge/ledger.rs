@@ -228,8 +228,8 @@ impl<'a> Sorter<'a, '_> {
     }
 
     /// True if the question is about the calls that this port of a pod gets.
-    fn is_server(&self, pod: &str, _port: u16) -> bool {
-        self.is_caller(pod) || self.question.scope.has_pod(pod)
+    fn is_server(&self, pod: &str, port: u16) -> bool {
+        self.is_caller(pod) || self.question.scope.has_port(pod, port)
     }
 
     /// True if these failed calls were for the subject.
@@ -239,8 +239,7 @@ impl<'a> Sorter<'a, '_> {
             symptom.server.map_or(0, |at| at.port()),
         );
         symptom.peer().is_some_and(|peer| scope.is_called(peer))
-            || (symptom.called_pod())
-                .is_some_and(|pod| scope.has_pod(pod) && self.is_server(pod, port))
+            || (symptom.called_pod()).is_some_and(|pod| scope.has_port(pod, port))
     }
 
     /// The row of a symptom.
