@@ -151,6 +151,7 @@ fn result(call: &Call) -> String {
     let outcome = match call.result.as_str() {
         "open" => "still open".to_owned(),
         "established" => "connected only".to_owned(),
+        "closed" => "not answered".to_owned(),
         "error" => "error answer".to_owned(),
         other => other.replace('_', " "),
     } + &waited.unwrap_or_default();
