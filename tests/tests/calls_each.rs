@@ -26,7 +26,7 @@ struct Follower(Reaped, Collected);
 impl Follower {
     fn start(case: &Case, pod: &Host) -> Self {
         let mut command = tracer();
-        command.args(["calls", &pod.name, "--each", "--for=2m", "--output=json"]);
+        command.args(["calls", &pod.name, "--each", "--for=10m", "--output=json"]);
         command.args(["--agent", &case.agent.address()]);
         let mut child = command.stdout(Stdio::piped()).spawn().unwrap();
         let output = collect(child.stdout.take().unwrap());

@@ -120,6 +120,10 @@ pub fn name(parts: &Parts, node: &str, call: &mut Call) -> bool {
         }
         true
     };
+    if call.side.is_none() {
+        // The event of a drop names only the destination.
+        return find(&mut call.from);
+    }
     // The answer about a Service usually names the receiver too.
     find(call.other_end()) && call.receiver.as_mut().is_none_or(find)
 }

@@ -41,14 +41,18 @@ const SLOW_TICK: Duration = Duration::from_secs(1);
 const LEASE: Duration = Duration::from_secs(3);
 /// How long a call may wait for its pod, for names, or for the rule of a drop.
 const HOLD: Duration = Duration::from_secs(2);
+/// An event that comes late may still wait so long.
+const EVENT_HOLD: Duration = Duration::from_millis(300);
 /// How long a follower waits for late lines. The agent holds an event for up to 2.5 s.
-const LINGER: Duration = Duration::from_millis(2_600);
+const LINGER: Duration = Duration::from_secs(3);
 /// Most calls that wait for names or rules. Further ones go without.
 const MOST_WAITING: usize = 5_000;
 
 /// A call that lacks only names, or the rule of a drop.
 struct Waiting {
     at: Duration,
+    /// When it is sent without them.
+    due: Duration,
     call: Call,
     event: Option<Event>,
     /// The end of the only follower that gets it.
@@ -125,6 +129,7 @@ impl<'a> Session<'a> {
                 self.waiting
                     .extend(open.filter(|_| !follower.lacks_ends).map(|call| Waiting {
                         at: until,
+                        due: until + HOLD,
                         call,
                         event: None,
                         only_for: Some(until),
@@ -220,6 +225,7 @@ impl<'a> Session<'a> {
         };
         self.waiting.extend(ended.map(|call| Waiting {
             at,
+            due: at + HOLD,
             call,
             event: None,
             only_for: None,
@@ -234,10 +240,9 @@ impl<'a> Session<'a> {
                 return;
             }
             for event in batch.events {
-                let is_wanted = self
-                    .followers
-                    .iter()
-                    .any(|of| is_about(&of.scope, &event, &self.node));
+                // The source of a dropped packet may turn out to be the subject's pod on another node.
+                let is_wanted = matches!(event.details, Details::Drop { .. })
+                    || (self.followers.iter()).any(|of| is_about(&of.scope, &event, &self.node));
                 let Some(mut call) = is_wanted.then(|| Call::of(&event, &self.node)).flatten()
                 else {
                     continue;
@@ -248,6 +253,7 @@ impl<'a> Session<'a> {
                 self.ends.join_lookups(&mut call);
                 self.waiting.push(Waiting {
                     at,
+                    due: (at + HOLD).max(now + EVENT_HOLD),
                     call,
                     event: Some(event),
                     only_for: None,
@@ -259,33 +265,36 @@ impl<'a> Session<'a> {
     fn send_waiting(&mut self, now: Duration) {
         let facts = self.parts.facts.borrow().clone();
         for mut next in mem::take(&mut self.waiting) {
-            let is_complete = match (&next.event, &mut next.call.dropped) {
-                (None, _) => ends::name(self.parts, &self.node, &mut next.call),
-                (Some(event), Some(dropped)) => {
-                    dropped.rules = rules_for(event, &facts).to_vec();
-                    let is_by_rule = matches!(&event.details, Details::Drop { reason, .. }
-                        if *reason == DropReason::NetfilterDrop);
-                    !is_by_rule || !dropped.rules.is_empty()
-                }
-                // The agent does not name the servers of protocol errors unasked.
-                (Some(event), None) => {
-                    !event.details.is_protocol_error()
-                        || ends::name(self.parts, &self.node, &mut next.call)
-                }
-            };
-            if !is_complete && now < next.at + HOLD && self.waiting.len() < MOST_WAITING {
+            let details = next.event.as_ref().map(|event| &event.details);
+            let is_by_rule = matches!(details, Some(Details::Drop { reason, .. })
+                if *reason == DropReason::NetfilterDrop);
+            let mut is_complete = true;
+            if let (Some(event), Some(dropped)) = (&next.event, &mut next.call.dropped) {
+                dropped.rules = rules_for(event, &facts).to_vec();
+                is_complete = !is_by_rule || !dropped.rules.is_empty();
+            }
+            // Other events have their names.
+            if next.call.side.is_none() || details.is_none_or(Details::is_protocol_error) {
+                is_complete &= ends::name(self.parts, &self.node, &mut next.call);
+            }
+            if !is_complete && now < next.due && self.waiting.len() < MOST_WAITING {
                 self.waiting.push(next);
                 continue;
             }
             if next.event.is_none() {
                 next.call.time = time_of_day(next.at);
             }
-            let pod = next.call.pod.clone();
+            let (pod, source) = (next.call.pod.clone(), next.call.from.pod.clone());
             let line = Arc::new(Line::Call(next.call.into()));
             for follower in &mut self.followers {
                 let is_subject = next.event.as_ref().map_or_else(
                     || follower.has_pod(&pod, &self.node),
-                    |event| is_about(&follower.scope, event, &self.node),
+                    |event| {
+                        is_about(&follower.scope, event, &self.node)
+                            || source
+                                .as_ref()
+                                .is_some_and(|pod| follower.scope.has_pod(pod))
+                    },
                 );
                 let is_for_it = next.only_for.is_none_or(|end| end == follower.until());
                 if is_subject && is_for_it && follower.covers(next.at) {
