@@ -84,6 +84,19 @@ fn other_ends(call: &Call) -> impl Iterator<Item = &End> {
     from.into_iter().chain(to).chain(&call.receiver)
 }
 
+/// True if a Service is asked for, and the call went neither to it nor to one of its ports on its pods.
+fn is_beside_service(scope: &Scope, call: &Call) -> bool {
+    let server = call.receiver.as_ref().unwrap_or(&call.to);
+    let pod = match call.side {
+        Some(Side::Client) => server.pod.as_ref(),
+        Some(Side::Server) => Some(&call.pod),
+        None => return false,
+    };
+    scope.service().is_some()
+        && call.to.service.as_deref() != scope.service()
+        && !pod.is_some_and(|pod| scope.has_port(pod, server.port.unwrap_or_default()))
+}
+
 fn selects(to: &To, call: &Call) -> bool {
     let is_selected = |end: &End| {
         let Some(address) = end.address else {
@@ -151,6 +164,7 @@ impl Listing {
                 return None;
             }
             Line::Head(_) => {}
+            Line::Call(call) if is_beside_service(&self.scope, call) => return None,
             Line::Call(call) => {
                 if let Some(to) = self.to.as_ref().filter(|to| !selects(to, call)) {
                     let needs_name = matches!(to.host, Host::Object { .. } | Host::Name(_));
