@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 use std::process::Command;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use nix::sys::socket::{setsockopt, sockopt};
 use serde_json::{Value, json};
@@ -198,7 +198,10 @@ fn datagrams_and_lookups_by_peer_equal_the_clients_counts() {
     let lab = Lab::new();
     let (pod, scanner) = (lab.pod("client", 1, 1), lab.pod("scanner", 2, 1));
     let agent = Agent::start(&["--dns-timeout", "1s", "--window", "10m"]);
+    let started = Instant::now();
     scan(&scanner);
+    // A container gets 1,024 more rows in each period that has begun.
+    let most = 1_024 * (started.elapsed().as_secs() as usize / 8 + 2);
     let (netns, mut expected) = (&*pod.netns, Expected::default());
     for family in Family::ALL {
         call(&pod, &lab.hub, family, &mut expected);
@@ -235,9 +238,9 @@ fn datagrams_and_lookups_by_peer_equal_the_clients_counts() {
     targets.retain(|row| row["side"] == "client");
     let sent = targets.iter().map(|row| row["sent"].as_u64().unwrap());
     assert_eq!(sent.sum::<u64>(), SCANNED);
-    targets.retain(|row| row["merged"] != true);
+    targets.retain(|row| row["merged"] != true && row["port"] == 7000);
     assert!(
-        (1_000..=2_048).contains(&targets.len()),
+        (1_000..=most).contains(&targets.len()),
         "{}",
         targets.len()
     );

@@ -82,8 +82,9 @@ fn limit<R: Row>(rows: &mut Option<Vec<R>>, most: usize) -> usize {
     for own in &mut groups {
         if own.len() > share {
             own.sort_by_key(|row| (row.is_merged(), Reverse(row.importance())));
-            for row in own.split_off(share) {
-                own[share - 1].merge(row);
+            let last = named(own).min(share - 1);
+            for row in own.split_off(last + 1) {
+                own[last].merge(row);
             }
         }
     }

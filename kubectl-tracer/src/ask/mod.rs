@@ -20,6 +20,7 @@ pub mod states;
 pub mod survey;
 pub mod suspects;
 mod trace;
+mod udp_servers;
 
 use std::{collections::HashMap, sync::Once, time::Duration};
 

@@ -5,7 +5,7 @@ use std::{collections::HashSet, net::IpAddr, time::Duration};
 use futures_util::{StreamExt as _, stream};
 use tokio::{sync::OnceCell, time::timeout};
 use tracer_model::{
-    directory::{Directory, Host},
+    directory::{Directory, Host, ServicePort},
     flow::Side,
 };
 
@@ -31,6 +31,8 @@ pub struct Names<'a> {
     namespace: &'a str,
     tried: HashSet<IpAddr>,
     is_slow: bool,
+    /// The UDP ports of the Services that were found. A verdict checks only those of its subject, so they are kept apart.
+    pub udp_services: Vec<ServicePort>,
     near_services: OnceCell<Vec<Service>>,
     all_services: OnceCell<Vec<Service>>,
 }
@@ -46,6 +48,7 @@ impl<'a> Names<'a> {
             namespace: pod.map_or(api.namespace(), |(namespace, _)| namespace),
             tried: HashSet::new(),
             is_slow: false,
+            udp_services: Vec::new(),
             near_services: OnceCell::new(),
             all_services: OnceCell::new(),
         }
@@ -68,6 +71,7 @@ impl<'a> Names<'a> {
                 .without_pod
                 .extend(found.without_pod.into_iter().filter(is_selectable));
             known.services.extend(found.services);
+            self.udp_services.extend(found.udp_services);
             known.hosts = unique(known.hosts.drain(..).chain(found.hosts));
         }
         !wanted.is_empty()

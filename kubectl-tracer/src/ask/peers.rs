@@ -38,6 +38,7 @@ impl Inquiry<'_> {
         let view = judge(answers, move |all| all.calls(selected.as_ref())).await??;
         let mut names = Names::new(self.api, self.question);
         names.add(view.unnamed(), &mut answers.directory).await;
+        answers.directory.udp_services.extend(names.udp_services);
         let to = to.cloned();
         let looks = judge(answers, move |all| all.calls(to.as_ref()))
             .await??

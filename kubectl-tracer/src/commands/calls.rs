@@ -58,6 +58,7 @@ pub async fn run(mut inquiry: Inquiry<'_>) -> Result<()> {
     let mut survey = inquiry.survey();
     let mut answers = inquiry.observe(&mut survey, usize::MAX).await?;
     Box::pin(inquiry.describe_peers(&mut answers, to.as_ref())).await?;
+    answers = Box::pin(inquiry.ask_udp_servers(&mut survey, answers, to.clone())).await?;
     if args.is_on("--each") {
         return print(each::past(args, &answers, to.as_ref())?).await;
     }
