@@ -239,11 +239,7 @@ fn datagrams_and_lookups_by_peer_equal_the_clients_counts() {
     let sent = targets.iter().map(|row| row["sent"].as_u64().unwrap());
     assert_eq!(sent.sum::<u64>(), SCANNED);
     targets.retain(|row| row["merged"] != true && row["port"] == 7000);
-    assert!(
-        (1_000..=most).contains(&targets.len()),
-        "{}",
-        targets.len()
-    );
+    assert!((1_000..=most).contains(&targets.len()), "{}", targets.len());
 
     // The pod's observation has its own rows, and the place where its datagrams were dropped.
     let subject = format!("pod={}", name(netns));

@@ -49,7 +49,8 @@ impl Inquiry<'_> {
 /// Where the datagrams of the first rows go.
 fn servers(view: &View) -> Vec<Lead> {
     let rows = view.rows.iter();
-    let rows = rows.filter(|row| row.transport == Transport::Udp && row.direction == Direction::Out);
+    let rows =
+        rows.filter(|row| row.transport == Transport::Udp && row.direction == Direction::Out);
     let ends = rows.flat_map(|row| row.receivers.iter().chain(&row.called));
     let leads = ends.flat_map(|end| {
         let nodes = end.holders.iter().filter_map(|of| of.node.clone());
