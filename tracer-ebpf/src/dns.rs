@@ -66,17 +66,23 @@ pub fn leaves(ctx: &SkBuffContext, carrier: &Carrier) -> bool {
     }
 }
 
-/// A packet that may carry a DNS message arrives at its socket. Returns false for a datagram that has none.
+/// A packet that may carry a DNS message arrives at its socket. Returns false for a datagram that has no DNS port.
 #[inline(always)]
 pub fn arrives(ctx: &SkBuffContext, carrier: &Carrier) -> bool {
     let mut answer = Answer::default();
     if carrier.over_tcp {
         samples::report(ctx, carrier.message, OVER_TCP | ANSWER);
         stream::on_ingress(ctx, carrier, &mut answer);
-        true
-    } else {
-        on_ingress(ctx, carrier, &mut answer).is_some()
+        return true;
     }
+    // Uses the socket's port: a transparent proxy receives the query at a port of its own, and answers through a raw socket.
+    let to_server = packet::is_dns_port(own_port(ctx));
+    let from_server = packet::is_dns_port(carrier.source_port);
+    if !to_server && !from_server {
+        return false;
+    }
+    let _ = on_ingress(ctx, carrier, (to_server, from_server), &mut answer); // an unreadable packet is not DNS
+    true
 }
 
 /// Samples a TCP segment of a DNS server. Nothing else tracks these segments. `len` is the size of the packet's payload.
@@ -197,11 +203,13 @@ fn is_as_connected(ctx: &SkBuffContext, carrier: &Carrier) -> bool {
 }
 
 #[inline(always)]
-fn on_ingress(ctx: &SkBuffContext, carrier: &Carrier, answer: &mut Answer) -> Option<()> {
-    // Uses the socket's port: a transparent proxy receives the query at a port of its own, and answers through a raw socket.
-    let to_server = packet::is_dns_port(own_port(ctx));
-    let from_server = packet::is_dns_port(carrier.source_port);
-    if (!to_server && !from_server) || !is_active() {
+fn on_ingress(
+    ctx: &SkBuffContext,
+    carrier: &Carrier,
+    (to_server, from_server): (bool, bool),
+    answer: &mut Answer,
+) -> Option<()> {
+    if !is_active() {
         return None;
     }
     let to = Server {

@@ -40,9 +40,15 @@ struct Ends {
 }
 
 impl Ends {
-    /// `None` for DNS, and for the socket of another node.
+    /// Takes the result of [`pack`]. `None` for DNS, and for the socket of another node.
     #[inline(always)]
-    fn of(sk: u64, port: u16, peer: Server) -> Option<Self> {
+    fn of(sk: u64, [low, high, ports]: [u64; 3]) -> Option<Self> {
+        let port = (ports >> 32) as u16;
+        let peer = Server {
+            address: [low, low >> 32, high, high >> 32].map(|word| word as u32),
+            port: ports as u16,
+            family: (ports >> 16) as u16,
+        };
         if is_dns_port(port) || is_dns_port(peer.port) {
             return None;
         }
@@ -97,33 +103,34 @@ impl Ends {
     }
 }
 
-/// A datagram leaves its socket. Global, like the next function: see [`crate::util`].
+/// A peer and the socket's own port as numbers, so that the functions which take them stay global on the oldest kernels.
+#[inline(always)]
+fn pack(port: u16, peer: &Server) -> [u64; 3] {
+    let [a, b, c, d] = peer.address.map(u64::from);
+    let ports = (port as u64) << 32 | (peer.family as u64) << 16 | peer.port as u64;
+    [a | b << 32, c | d << 32, ports]
+}
+
+/// A datagram leaves its socket. Global, like the next functions: see [`crate::util`].
 #[unsafe(no_mangle)]
 #[inline(never)]
 pub extern "C" fn udp_leaves(skb: *mut __sk_buff) -> u64 {
-    count::<true>(&SkBuffContext::new(skb)).is_some() as u64
+    parse::<true>(&SkBuffContext::new(skb)).unwrap_or_default()
 }
 
 /// A datagram arrives at its socket.
 #[unsafe(no_mangle)]
 #[inline(never)]
 pub extern "C" fn udp_arrives(skb: *mut __sk_buff) -> u64 {
-    count::<false>(&SkBuffContext::new(skb)).is_some() as u64
+    parse::<false>(&SkBuffContext::new(skb)).unwrap_or_default()
 }
 
 #[inline(always)]
-fn count<const IS_SENT: bool>(ctx: &SkBuffContext) -> Option<()> {
+fn parse<const IS_SENT: bool>(ctx: &SkBuffContext) -> Option<u64> {
     // Parsed again, because values that stay alive in the caller would multiply the verifier's paths through the DNS code.
-    let carrier = packet::carrier::<IS_SENT>(ctx, |_| (), |_| ())?;
-    if carrier.over_tcp || !is_active() {
-        return None;
-    }
+    let carrier = packet::carrier::<IS_SENT>(ctx, |_| (), |_| ()).filter(|of| !of.over_tcp)?;
     let skb = ctx.skb.skb;
     let sk = read_fast::<u64>(skb as u64, OFF_SK_BUFF_SK.load())?;
-    // A raw socket gets copies of the packets for other sockets.
-    if read_fast::<u16>(sk, OFF_SOCK_TYPE.load())? != SOCK_DGRAM {
-        return None;
-    }
     let mut peer = Server {
         address: carrier.address(ctx, IS_SENT)?,
         port: carrier.source_port,
@@ -135,29 +142,49 @@ fn count<const IS_SENT: bool>(ctx: &SkBuffContext) -> Option<()> {
         (peer.port, port) = (port, read_fast(sk, OFF_SOCK_NUM.load())?);
         let _ = conntrack::restore_destination(skb as u64, &mut peer); // most pods do not track connections
     }
-    // The verifier's paths merge here.
-    let hide = |number: u32| hide_from_verifier(number as u64, sk) as u32;
-    let bytes = hide(ctx.len().wrapping_sub(carrier.message));
-    peer.family = hide(peer.family as u32) as u16;
-    peer.address = peer.address.map(hide);
-    let ends = Ends::of(sk, port, peer)?;
-    // One packet may hold several datagrams (UDP_SEGMENT, UDP_GRO). Their number is not always set, but their size is.
+    let [low, high, ports] = pack(port, &peer);
+    let bytes = ctx.len().wrapping_sub(carrier.message) as u64;
     // SAFETY: the verifier knows the context's fields.
-    let datagrams = match unsafe { (*skb).gso_size } {
+    let size = unsafe { (*skb).gso_size } as u16 as u64;
+    let packet = (IS_SENT as u64) << 48 | size << 32 | bytes;
+    Some(udp_count(sk, low, high, ports, packet))
+}
+
+/// `packet`, from the highest bit: whether it is sent, the size of each datagram if it has several (16), and its payload (32).
+#[unsafe(no_mangle)]
+#[inline(never)]
+extern "C" fn udp_count(sk: u64, low: u64, high: u64, ports: u64, packet: u64) -> u64 {
+    count(sk, [low, high, ports], packet).is_some() as u64
+}
+
+#[inline(always)]
+fn count(sk: u64, ends: [u64; 3], packet: u64) -> Option<()> {
+    // A raw socket gets copies of the packets for other sockets.
+    if !is_active() || read_fast::<u16>(sk, OFF_SOCK_TYPE.load())? != SOCK_DGRAM {
+        return None;
+    }
+    let ends = Ends::of(sk, ends)?;
+    let (is_sent, bytes) = (packet >> 48 != 0, packet as u32);
+    // With UDP_SEGMENT and UDP_GRO, the number of datagrams is not always set, but their size is.
+    let datagrams = match (packet >> 32) as u16 {
         0 => 1,
-        size => bytes.div_ceil(size),
+        size => bytes.div_ceil(size as u32),
     };
-    let datagrams = hide(datagrams) as u64;
+    let datagrams = hide_from_verifier(datagrams as u64, sk);
     let known = peer_sums::current(ends.as_client().tag());
     let sums = match known.or_else(|| peer_sums::current(ends.as_server().tag())) {
         Some(sums) => sums,
         None => {
             cold_path();
-            peer_sums::sums(peer_sums::place(&ends.key(IS_SENT)), datagrams)?
+            peer_sums::sums(peer_sums::place(&ends.key(is_sent)), datagrams)?
         }
     };
-    let index = if IS_SENT { SENT } else { RECEIVED };
-    add(&mut sums.0[index], datagrams);
-    add(&mut sums.0[index + 1], bytes as u64);
+    if is_sent {
+        add(&mut sums.0[SENT], datagrams);
+        add(&mut sums.0[SENT + 1], bytes as u64);
+    } else {
+        add(&mut sums.0[RECEIVED], datagrams);
+        add(&mut sums.0[RECEIVED + 1], bytes as u64);
+    }
     Some(())
 }

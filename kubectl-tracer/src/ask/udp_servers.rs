@@ -36,6 +36,9 @@ impl Inquiry<'_> {
         survey.want(&nodes);
         nodes.truncate(SERVER_NODES);
         let mut observed = Observed::new(answers);
+        if self.args.is_on("--each") {
+            observed.pool = None;
+        }
         if !nodes.is_empty() && self.agents.find(&nodes).await.is_ok() {
             let request = Observe::new(self.question);
             (survey.ask(&self.agents, &nodes, &request, self.limit(), &mut observed)).await?;

@@ -322,7 +322,11 @@ impl<'a> Pairs<'a, '_> {
             .into_iter()
             .find_map(|at| self.sockets.get(&at));
         let known = (of_socket.copied().filter(|_| !packet.is_udp)).or_else(|| {
-            ends.into_iter()
+            // The sender's node may have translated a Service, which the receiver's node cannot see.
+            let services = self.book.cluster.directory().udp_services.iter();
+            let services = services.filter(|of| packet.is_udp && of.backends.contains(&called));
+            let through = services.filter_map(|of| Some((sender, server(Some(of.address?)))));
+            (ends.into_iter().chain(through))
                 .find_map(|(pod, peer)| self.find(node, (pod?, transport, peer)))
         });
         let is_new = node.evidence.counters.age(packet.time)

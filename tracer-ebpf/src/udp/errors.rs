@@ -6,7 +6,7 @@
 
 use tracer_common::{AF_INET, AF_INET6, dns::Server, peer_sums::UNKNOWN_ERROR, tcp};
 
-use super::Ends;
+use super::{Ends, pack};
 use crate::{
     layout::*,
     packet::kernel::network_header,
@@ -102,23 +102,16 @@ pub fn send_failed(sk: u64, to: &Server, error: i32) -> Option<()> {
 
 #[inline(always)]
 fn count(sk: u64, peer: &Server, error: u32) -> Option<()> {
-    let [a, b, c, d] = peer.address.map(u64::from);
-    let rest = (peer.family as u64) << 16 | peer.port as u64;
-    udp_count_error(sk, a | b << 32, c | d << 32, rest, error as u64);
+    let [low, high, ports] = pack(read(sk, OFF_SOCK_NUM.load())?, peer);
+    udp_count_error(sk, low, high, ports, error as u64);
     Some(())
 }
 
-/// Global, and with numbers for the fields of the peer: see [`crate::util`].
+/// Global: see [`crate::util`].
 #[unsafe(no_mangle)]
 #[inline(never)]
-extern "C" fn udp_count_error(sk: u64, low: u64, high: u64, rest: u64, error: u64) -> u64 {
-    let peer = Server {
-        address: [low, low >> 32, high, high >> 32].map(|word| word as u32),
-        port: rest as u16,
-        family: (rest >> 16) as u16,
-    };
-    let port = read(sk, OFF_SOCK_NUM.load()).unwrap_or_default();
-    let Some(ends) = Ends::of(sk, port, peer) else {
+extern "C" fn udp_count_error(sk: u64, low: u64, high: u64, ports: u64, error: u64) -> u64 {
+    let Some(ends) = Ends::of(sk, [low, high, ports]) else {
         return 0;
     };
     let key = ends.key(true).with_error(error as u8);
