@@ -38,6 +38,12 @@ const WORDS: &[(&str, Unit, &str)] = &[
     ("pod", Place, "in pod {}"),
     ("node", Place, "on {}"),
     ("receiver", Place, "to {}"),
+    ("pod_deleted", Plain, "in a pod that is deleted by now"),
+    (
+        "last_use_exit_seconds",
+        RoughSeconds,
+        "that pod's last traffic with this peer was within {} of its exit",
+    ),
     (
         "server_exit_seconds",
         RoughSeconds,

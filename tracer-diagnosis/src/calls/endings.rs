@@ -2,6 +2,7 @@
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashSet};
+use std::iter::repeat_n;
 
 use tracer_common::{ending::Ending as Outcome, tcp};
 use tracer_model::{event::Kind, flow::Traffic};
@@ -160,6 +161,22 @@ fn of_pair<'a>(pair: &Pair<'a>) -> BTreeMap<&'static str, Calls<'a>> {
     all
 }
 
+/// A record for each connection that the flows count as failed with this ending.
+fn of_flows(group: &Group, name: &str, book: &Book) -> Vec<Record> {
+    let Some(outcome) = Outcome::parse(name).filter(|outcome| outcome.is_failure()) else {
+        return Vec::new();
+    };
+    let entries = group.pairs.iter().filter_map(|pair| pair.entry.as_ref());
+    let flows =
+        entries.flat_map(|entry| entry.sources.flows.iter().map(|flow| (entry.node, *flow)));
+    let failing = flows.filter(|(_, flow)| flow.traffic.count(outcome) > 0);
+    let records = failing.flat_map(|(node, flow)| {
+        let count = flow.traffic.count(outcome).min(MOST_EVENTS as u64);
+        repeat_n(fields::of_flow(node, flow, book), count as usize)
+    });
+    records.take(MOST_EVENTS).collect()
+}
+
 /// The endings of a row: first those that are not normal, and of those the most frequent.
 pub(super) fn of(group: &Group, traffic: Option<&Traffic>, book: &Book) -> Vec<Ending> {
     let mut all: BTreeMap<&str, Calls> = BTreeMap::new();
@@ -183,9 +200,12 @@ pub(super) fn of(group: &Group, traffic: Option<&Traffic>, book: &Book) -> Vec<E
         let mut calls = all.remove(name)?;
         calls.events.sort_by_key(|(_, event)| Reverse(event.time));
         let latest = calls.events.iter().take(MOST_EVENTS);
-        let records: Vec<Record> = latest
+        let mut records: Vec<Record> = latest
             .map(|(node, event)| fields::of_event(*node, event, book))
             .collect();
+        if records.is_empty() {
+            records = of_flows(group, name, book);
+        }
         let idle = traffic
             .and_then(|all| all.idle_close_seconds)
             .filter(|_| name == "answered");

@@ -268,11 +268,13 @@ impl End {
         let pods = self.holders.iter().filter_map(|holder| {
             let deleted = if holder.is_deleted { "deleted " } else { "" };
             let node = holder.node.as_ref().map(|node| format!(" on {node}"));
-            Some(format!(
-                "{deleted}pod {}{}",
-                holder.pod.as_ref()?,
-                node.unwrap_or_default()
-            ))
+            let pod = holder.pod.as_ref()?;
+            let kind = if OwnerRef::of(pod).is_pod() {
+                "pod "
+            } else {
+                ""
+            };
+            Some(format!("{deleted}{kind}{pod}{}", node.unwrap_or_default()))
         });
         let nodes = self.holders.iter().filter(|holder| holder.pod.is_none());
         let nodes: Vec<&str> = nodes.filter_map(|holder| holder.node.as_deref()).collect();

@@ -1,12 +1,15 @@
 //! All that is recorded about one call, as named values. A new field of an event's dialogue or circumstances is included by itself.
 
 use std::collections::BTreeMap;
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use serde::Serialize;
 use serde_json::Value as Json;
 use tracer_common::{ending::Ending, tcp::Outcome};
-use tracer_model::event::{Field, Kind};
+use tracer_model::{
+    event::{Field, Kind},
+    flow::Flow,
+};
 
 use super::{ends::Book, groups::Pair};
 use crate::evidence::{Failure, cluster::Node};
@@ -34,7 +37,7 @@ pub(super) enum Value {
 }
 
 /// The fields of one call.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct Record(pub BTreeMap<String, Value>);
 
 impl Record {
@@ -177,10 +180,7 @@ pub(super) fn of_event(node: Node, event: &Failure, book: &Book) -> Record {
             .map(|pod| format!("in pod {}", book.short(pod)));
         record.text("place", place.or(Some(format!("on {}", node.name))));
         record.text("device", event.device.as_ref());
-        record.text(
-            "source_port",
-            event.client_port().filter(|_| event.opens || event.is_udp),
-        );
+        record.text("source_port", event.client_port().filter(|_| event.is_udp));
         return record;
     }
     record.text(
@@ -201,6 +201,23 @@ pub(super) fn of_event(node: Node, event: &Failure, book: &Book) -> Record {
     }
     record.add_life("client", pods[0], event.time, book);
     record.add_life("server", pods[1], event.time, book);
+    record
+}
+
+/// What a flow shows of its connections that failed without an event, as most do at a server.
+pub(super) fn of_flow(node: Node, flow: &Flow, book: &Book) -> Record {
+    let mut record = Record::default();
+    let idle = Duration::try_from_secs_f64(flow.traffic.idle_seconds).ok();
+    if let Some(last_use) = idle.and_then(|idle| node.evidence.counters.now.checked_sub(idle)) {
+        record.add_life("last_use", Some(&flow.pod), last_use, book);
+        record.0.retain(|field, _| field == "last_use_exit_seconds");
+    }
+    record.0.extend(
+        book.is_deleted(&flow.pod)
+            .then(|| ("pod_deleted".to_owned(), Value::Set)),
+    );
+    record.text("pod", Some(book.short(&flow.pod)));
+    record.text("node", Some(node.name));
     record
 }
 

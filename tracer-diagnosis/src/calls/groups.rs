@@ -116,7 +116,11 @@ pub(super) fn of<'a>(
                 .pod_at(at)
                 .map_or(client, |pod| Client::Pod(workload(pod))),
         });
-        let key = (own, client, pair.transport, pair.called, pair.port);
+        // The subject's pods share a row, whichever of them a client calls by its address.
+        let called = pair
+            .called
+            .filter(|at| client.is_none() || book.pod_at(at.ip()).is_none());
+        let key = (own, client, pair.transport, called, pair.port);
         let group = groups.entry(key).or_insert_with(|| Group {
             direction: client.map_or(Direction::Out, |_| Direction::In),
             transport: pair.transport,

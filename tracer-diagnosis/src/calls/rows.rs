@@ -81,7 +81,12 @@ pub(super) fn row(group: &Group, book: &Book) -> Row {
         }
     }
     let called = servers(pairs().flat_map(Pair::called_addresses).collect());
-    let nodes: BTreeSet<&str> = pairs().map(|pair| pair.node.name).collect();
+    let dropping = pairs()
+        .filter(|pair| pair.entry.is_none())
+        .flat_map(Pair::recent);
+    let nodes: BTreeSet<&str> = (pairs().map(|pair| pair.node.name))
+        .chain(dropping.map(|(node, _)| node.name))
+        .collect();
     let ended_by_server = of_flows(|all| all.ended_by_server).unwrap_or_default();
     let peer = label(group, &clients, &called, book);
     clients.truncate(MOST_ENDS);
@@ -174,7 +179,7 @@ fn label(group: &Group, clients: &[End], called: &[End], book: &Book) -> String 
     let (own, pair) = (group.own.map(|own| book.short(own)), &group.pairs[0]);
     let server = match (pair.called, pair.port, called) {
         (Some(at), ..) if at.ip().is_unspecified() => "other servers".to_owned(),
-        (Some(_), _, [end, ..]) => book.label(end),
+        (Some(_), _, [end]) => book.label(end),
         (_, Some(port), _) => format!("{}:{port}", own.unwrap_or_default()),
         _ if group.transport == Transport::Dns => "all DNS servers".to_owned(),
         _ => "unknown servers".to_owned(),

@@ -199,7 +199,7 @@ pub struct Ending {
     /// True if nothing went wrong.
     #[serde(rename = "normal")]
     pub is_normal: bool,
-    /// The number of events that `common` rests on.
+    /// The number of calls that `common` rests on: those with an event, or else those of the flows.
     pub events: usize,
     /// What those have in common, the most telling first.
     pub common: Vec<Fact>,
@@ -212,7 +212,7 @@ pub struct Fact {
     pub field: String,
     /// For people.
     pub text: String,
-    /// The number of events for which it holds.
+    /// The number of those for which it holds.
     pub events: usize,
     /// True if it holds for none of the row's calls that work.
     pub separates: bool,

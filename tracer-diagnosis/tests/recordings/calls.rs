@@ -274,6 +274,14 @@ fn the_usual_text_has_the_deciding_evidence() {
             &["node3:18428 udp", "0 received", "no_socket; on node3"],
         ),
         (
+            "rollout-ends-busy-connections",
+            &[
+                ":8443",
+                "7 closed by the server before an answer. All: in a pod that is deleted",
+                "of its exit",
+            ],
+        ),
+        (
             "connect-without-timeout",
             &["203.0.113.129:5432", "1 still connecting"],
         ),
