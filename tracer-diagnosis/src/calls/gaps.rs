@@ -70,6 +70,14 @@ pub(super) fn of(cluster: &Cluster, question: &Question, groups: &[Group]) -> Ve
                 "the agent reports only the UDP datagrams that were dropped",
             ),
             (
+                snapshot.lookups_by_server.is_none(),
+                "the agent does not count lookups by server",
+            ),
+            (
+                snapshot.peer_rows_cut.uncounted > 0,
+                "a map of the kernel was full, so some datagrams and lookups are in no row",
+            ),
+            (
                 counters.lacks(Hook::Drops),
                 "dropped packets were not watched",
             ),
@@ -90,7 +98,8 @@ pub(super) fn of(cluster: &Cluster, question: &Question, groups: &[Group]) -> Ve
             (
                 snapshot.flows_omitted > 0
                     || snapshot.connects_omitted > 0
-                    || !snapshot.peer_rows_cut.is_empty(),
+                    || snapshot.peer_rows_cut.datagrams > 0
+                    || snapshot.peer_rows_cut.lookups > 0,
                 "the agent has left out the quietest peers of its busiest pods",
             ),
             (

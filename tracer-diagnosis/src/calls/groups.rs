@@ -13,7 +13,7 @@ use tracer_model::{
 
 use super::{
     ends::Book,
-    to::To,
+    to::{Host, To},
     view::{Direction, End, Holder, Transport},
 };
 use crate::evidence::{
@@ -372,14 +372,22 @@ impl<'a> Pair<'a> {
         })
     }
 
-    /// The ledger's figure, or else the packets that were dropped or got an error.
+    /// The ledger's figure, or else the connects or datagrams that were dropped or got an error.
     pub fn failed(&self) -> u64 {
         let errors = self
             .datagrams
             .iter()
             .flat_map(|of| of.errors.values().copied());
         // One datagram may have both.
-        let packets = || sum(self.recent().map(|(_, event)| event.count)).max(sum(errors));
+        let packets = || match self.transport {
+            // A SYN is sent several times.
+            Transport::Tcp => self
+                .recent()
+                .map(|(_, packet)| packet.source)
+                .collect::<HashSet<_>>()
+                .len() as u64,
+            _ => sum(self.recent().map(|(_, event)| event.count)).max(sum(errors)),
+        };
         self.entry
             .as_ref()
             .map_or_else(packets, |entry| entry.row.failed)
@@ -462,15 +470,35 @@ impl<'a> Pair<'a> {
             .into_iter()
             .chain(self.receivers())
             .collect();
-        if !to.has_port(servers.iter().map(SocketAddr::port).chain(self.port)) {
+        // An older agent does not count lookups by server.
+        let port = self
+            .port
+            .or((self.transport == Transport::Dns).then_some(DNS_PORT));
+        if !to.has_port(servers.iter().map(SocketAddr::port).chain(port)) {
             return false;
         }
         let ends = match self.client_end(book) {
+            // A Service makes no calls, so its name also selects those to it.
+            Some(client) if to.service().is_some() => {
+                let own = self
+                    .pod
+                    .and_then(|pod| book.address_of(pod))
+                    .zip(self.port)
+                    .map(SocketAddr::from);
+                servers
+                    .into_iter()
+                    .chain(own)
+                    .map(|at| book.server(at))
+                    .chain([client])
+                    .collect()
+            }
             Some(client) => vec![client],
             None => servers.into_iter().map(|at| book.server(at)).collect(),
         };
         let objects: Vec<String> = ends.iter().filter_map(|end| to.object_at(end)).collect();
-        let is_selected = !objects.is_empty() || ends.iter().any(|end| to.has_address(end.address));
+        let is_selected = !objects.is_empty()
+            || to.host == Host::Any
+            || ends.iter().any(|end| to.has_address(end.address));
         matched.extend(objects);
         is_selected
     }

@@ -182,6 +182,7 @@ fn label(group: &Group, clients: &[End], called: &[End], book: &Book) -> String 
         (Some(_), _, [end]) => book.label(end),
         (_, Some(port), _) => format!("{}:{port}", own.unwrap_or_default()),
         _ if group.transport == Transport::Dns => "all DNS servers".to_owned(),
+        _ if matches!(pair.client, Some(Client::Address(_))) => "other ports".to_owned(),
         _ => "unknown servers".to_owned(),
     };
     let pods: BTreeSet<&str> = clients

@@ -9,6 +9,7 @@ use tracer_model::{
 };
 
 use super::view::End;
+use crate::evidence::failure::is_of_cluster;
 
 /// The longest DNS name, with a kind, a namespace and a port.
 const LONGEST: usize = 400;
@@ -228,19 +229,25 @@ impl To {
         })
     }
 
-    /// True if it is this name of a lookup, also with a search domain behind it.
+    /// True if it is this name of a lookup, also with one of the cluster's search domains behind it.
     pub fn has_name(&self, looked_up: &str) -> bool {
-        let (Host::Name(name)
-        | Host::Object {
-            kind: "service",
-            name,
-            ..
-        }) = &self.host
-        else {
-            return false;
+        let name = match &self.host {
+            Host::Object {
+                kind: "service",
+                namespace: Some(namespace),
+                name,
+            } => &format!("{name}.{namespace}"),
+            Host::Name(name)
+            | Host::Object {
+                kind: "service",
+                name,
+                ..
+            } => name,
+            _ => return false,
         };
         let looked_up = looked_up.to_ascii_lowercase();
-        (looked_up.strip_prefix(name)).is_some_and(|rest| rest.is_empty() || rest.starts_with('.'))
+        let rest = looked_up.trim_end_matches('.').strip_prefix(name);
+        rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('.') && is_of_cluster(rest))
     }
 }
 
@@ -276,6 +283,17 @@ mod tests {
             range("fd00::1:80")
         );
         assert_eq!(":53".parse::<To>().unwrap().host, Host::Any);
+    }
+
+    #[test]
+    fn a_name_matches_only_with_a_search_domain_of_the_cluster() {
+        let has = |to: &str, name| to.parse::<To>().unwrap().has_name(name);
+        assert!(has("api", "API.") && has("svc/api", "api.shop.svc.cluster.local"));
+        assert!(
+            has("example.com", "example.com.svc.cluster.local") && has("svc/shop/api", "api.shop")
+        );
+        assert!(!has("svc/api", "api.example.com") && !has("api", "apis.svc"));
+        assert!(!has("svc/other/api", "api.shop.svc.cluster.local"));
     }
 
     #[test]

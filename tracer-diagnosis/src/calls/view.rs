@@ -117,7 +117,7 @@ pub struct Row {
     pub undecided: u64,
     /// As in the `calls` of a verdict.
     pub excused: BTreeMap<&'static str, u64>,
-    /// As in the `calls` of a verdict. If `seen` is `null`: the packets that were dropped, or got an error.
+    /// As in the `calls` of a verdict. If `seen` is `null`: the connects or datagrams that were dropped, or got an error.
     pub failed: u64,
     /// The part of `failed` that is in no finding of the verdict.
     pub unexplained: u64,

@@ -50,6 +50,10 @@ pub fn all_clear(counters: &Counters, pod: Option<&str>) -> String {
     if made.is_empty() && (nxdomain > Some(&0) || counters.is_meshed(pod)) {
         made = vec!["lookup", "TCP connect"];
     }
+    let mut connects = snapshot.connects_by_server.iter().flatten();
+    if made.is_empty() && connects.any(|of| of.waiting > 0 && pod.is_none_or(|pod| pod == of.pod)) {
+        made = vec!["TCP connect"];
+    }
     let names = snapshot.node_facts.names.missing.iter();
     let names = names.filter(|of| pod.is_none_or(|pod| pod == of.pod));
     let unresolved = names.fold(0, |sum: u64, of| sum.saturating_add(of.failed));

@@ -127,6 +127,19 @@ fn to_selects_the_other_end_in_either_direction() {
     }
 }
 
+#[test]
+fn a_service_selects_the_calls_to_it_and_a_repeated_syn_counts_once() {
+    // 51 SYNs of 17 connects were dropped.
+    assert_eq!(
+        select(case("node-port-not-forwarded"), "svc/registry").rows[0].failed,
+        17
+    );
+    assert_eq!(
+        select(case("connect-hangs-at-empty-service"), ":53").rows[0].served,
+        Some(2)
+    );
+}
+
 /// A node without events, on which one pod has these flows to different servers.
 fn with_flows(servers: u16, traffic: &Value, are_events_lost: bool) -> Answers {
     let mut snapshot: Value =
