@@ -1,7 +1,7 @@
 //! Single calls: the lines of `calls --each` and of `/api/v1/calls`. Pods and Services are `NS/NAME`, and times are RFC 3339,
 //! UTC.
 
-mod of_event;
+pub mod of_event;
 
 use std::{
     net::{IpAddr, SocketAddr},
@@ -12,7 +12,6 @@ use std::{
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-pub use self::of_event::{is_about, rules_for};
 use crate::{facts::FirewallRule, flow::Side, question::Span};
 
 /// The longest time for which an agent follows calls.

@@ -7,36 +7,23 @@
 mod connections;
 mod ends;
 mod follower;
+mod parts;
 mod pods;
 mod session;
 
 use std::{
-    sync::{Arc, Mutex, mpsc},
+    sync::{Arc, mpsc},
     thread,
     time::Duration,
 };
 
 use anyhow::{Context as _, Result};
-use tokio::sync::{mpsc::Receiver, watch};
+use tokio::sync::mpsc::Receiver;
 use tracer_model::{each::Line, question::Scope};
 
 use self::{follower::Follower, session::Session};
-use crate::{
-    bpf::maps::{EachMaps, Translations},
-    export::{events::Hub, report::NodeReport},
-    pods::{Resolver, kubernetes::Directory},
-};
-
-/// What the thread reads.
-pub(super) struct Parts {
-    pub redact_names: bool,
-    pub translations: Option<Translations>,
-    pub reports: watch::Receiver<Arc<NodeReport>>,
-    pub facts: watch::Receiver<Arc<tracer_model::facts::NodeFacts>>,
-    pub hub: Arc<Hub>,
-    pub resolver: Arc<Mutex<Resolver>>,
-    pub directory: Option<Arc<Directory>>,
-}
+pub(super) use self::parts::Parts;
+use crate::bpf::maps::EachMaps;
 
 /// See the module.
 pub struct Each(mpsc::Sender<Follower>);

@@ -23,7 +23,7 @@ use tracer_model::{
 };
 
 use self::row::Column;
-pub use self::{row::Row, sources::Sources};
+pub use self::{row::{Peer, Row}, sources::Sources};
 use super::question::Question;
 use crate::causes::diagnoses::{Diagnoses, Seen};
 use crate::causes::explanation::Blame;
@@ -33,17 +33,6 @@ use crate::evidence::traffic::Connections;
 use crate::link::{chain::Chain, fault::Weight};
 use crate::symptoms::{Symptom, What, count::sum, excuse::Excuse};
 use crate::thresholds::{FEW, are_many, ratio};
-
-/// The other end of a pod's calls.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum Peer {
-    /// A DNS server. `None` for all of them together.
-    Dns(Option<SocketAddr>),
-    /// The address that it called over TCP. `None` if no event or flow has it.
-    Server(Option<SocketAddr>),
-    /// A client as the server's node sees it, and the server's port. That is 0 for all ports together.
-    Client(IpAddr, u16),
-}
 
 /// A node, `NS/NAME` of its pod, and the other end.
 pub type Ends<'a> = (&'a str, &'a str, Peer);

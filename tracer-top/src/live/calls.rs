@@ -1,9 +1,8 @@
 //! The table of `calls` for one row. It is made when the user asks, because the usual rounds lack the calls that work.
 
 use std::io;
-use std::path::PathBuf;
 use std::process::{Command, Stdio};
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 use std::thread;
 
 use anyhow::{Context as _, Result};
@@ -16,25 +15,9 @@ use tracer_model::{
     text::with_width,
 };
 
-use super::state::{Opened, Top};
+use super::state::{Opened, Plugin, Table, Top};
 use crate::answer::COLUMNS;
 use crate::overview::{List, workload};
-
-/// The plugin, with the flags that lead to its cluster. It runs in a process of its own, so that it cannot disturb the screen.
-#[derive(Clone, Debug)]
-pub struct Plugin {
-    /// Its file.
-    pub program: PathBuf,
-    /// Those flags.
-    pub flags: Vec<String>,
-}
-
-/// The text of the page, once it is there.
-#[derive(Debug, Default)]
-pub(super) struct Table {
-    pub text: Arc<OnceLock<String>>,
-    pub is_wide: bool,
-}
 
 /// What a row stands for. Pods and workloads are `NS/NAME`.
 enum Asked {

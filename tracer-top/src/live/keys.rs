@@ -4,10 +4,9 @@ use std::path::Path;
 
 use ratatui::crossterm::event::KeyCode;
 
-use super::calls::Table;
 use super::export;
 use super::field::Field;
-use super::state::{Page, Top};
+use super::state::{Table, Page, Top};
 use crate::overview::List;
 use crate::screen::keys::next_column;
 

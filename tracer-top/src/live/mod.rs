@@ -20,7 +20,7 @@ use std::time::Duration;
 use ratatui::Frame;
 use ratatui::crossterm::event::KeyCode;
 
-pub use self::calls::Plugin;
+pub use self::state::Plugin;
 pub use self::state::{Origin, Top};
 pub use self::update::Update;
 use crate::screen::theme::Theme;

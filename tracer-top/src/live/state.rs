@@ -3,12 +3,13 @@
 use std::cell::Cell;
 use std::collections::HashSet;
 use std::mem;
+use std::path::PathBuf;
+use std::sync::{Arc, OnceLock};
 use std::thread;
 use std::time::Duration;
 
 use tracer_model::{snapshot::Pod, text::printable};
 
-use super::calls::{Plugin, Table};
 use super::field::Field;
 use super::log::{Log, mark, shows};
 use super::node::{Figures, Snapshots};
@@ -61,6 +62,22 @@ pub(super) struct Shown {
     pub node: Option<Figures>,
     /// In the view of a cluster.
     pub evidence: Option<Box<Evidence>>,
+}
+
+/// The plugin, with the flags that lead to its cluster. It runs in a process of its own, so that it cannot disturb the screen.
+#[derive(Clone, Debug)]
+pub struct Plugin {
+    /// Its file.
+    pub program: PathBuf,
+    /// Those flags.
+    pub flags: Vec<String>,
+}
+
+/// The table of `calls`, once it is there.
+#[derive(Debug, Default)]
+pub(super) struct Table {
+    pub text: Arc<OnceLock<String>>,
+    pub is_wide: bool,
 }
 
 /// Everything that the view shows.

@@ -12,7 +12,7 @@ use tracer_model::{
     owner::Owner,
 };
 
-use super::Parts;
+use super::parts::Parts;
 use crate::{
     engine::locks::lock,
     host::conntrack::{

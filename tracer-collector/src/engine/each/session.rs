@@ -11,14 +11,14 @@ use std::{
 use anyhow::Result;
 use tracer_common::{Hook, dns::Key, each::step};
 use tracer_model::{
-    each::{Call, Head, Line, is_about, rules_for},
+    each::{Call, Head, Line, of_event::{is_about, rules_for}},
     event::{Details, DropReason, Event},
     hook::State,
     owner::Owner,
 };
 
 use super::{
-    Parts,
+    parts::Parts,
     connections::Connections,
     ends::{self, Ends},
     follower::{Follower, time_of_day},

@@ -1,8 +1,20 @@
 //! The figures of one row, and how calls are booked into them.
 
 use std::collections::BTreeMap;
+use std::net::{IpAddr, SocketAddr};
 
 use crate::symptoms::{count::Count, excuse::Excuse};
+
+/// The other end of a pod's calls.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum Peer {
+    /// A DNS server. `None` for all of them together.
+    Dns(Option<SocketAddr>),
+    /// The address that it called over TCP. `None` if no event or flow has it.
+    Server(Option<SocketAddr>),
+    /// A client as the server's node sees it, and the server's port. That is 0 for all ports together.
+    Client(IpAddr, u16),
+}
 
 /// The calls between two ends in the window.
 #[derive(Debug, Default)]

@@ -7,10 +7,7 @@ use tracer_model::{
     peer_counts::{Connects, ServerLookups},
 };
 
-use super::{
-    Peer,
-    row::{Column, Row},
-};
+use super::row::{Column, Peer, Row};
 use crate::evidence::{Events, Evidence, traffic::errors};
 use crate::symptoms::{
     Symptom,
