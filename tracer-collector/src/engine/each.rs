@@ -21,8 +21,8 @@ use anyhow::{Context as _, Result};
 use tokio::sync::mpsc::Receiver;
 use tracer_model::{each::Line, question::Scope};
 
-use self::{follower::Follower, session::Session};
 pub(super) use self::parts::Parts;
+use self::{follower::Follower, session::Session};
 use crate::bpf::maps::EachMaps;
 
 /// See the module.

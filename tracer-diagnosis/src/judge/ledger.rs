@@ -23,7 +23,10 @@ use tracer_model::{
 };
 
 use self::row::Column;
-pub use self::{row::{Peer, Row}, sources::Sources};
+pub use self::{
+    row::{Peer, Row},
+    sources::Sources,
+};
 use super::question::Question;
 use crate::causes::diagnoses::{Diagnoses, Seen};
 use crate::causes::explanation::Blame;

@@ -6,7 +6,7 @@ use ratatui::crossterm::event::KeyCode;
 
 use super::export;
 use super::field::Field;
-use super::state::{Table, Page, Top};
+use super::state::{Page, Table, Top};
 use crate::overview::List;
 use crate::screen::keys::next_column;
 

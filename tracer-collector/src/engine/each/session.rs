@@ -11,17 +11,20 @@ use std::{
 use anyhow::Result;
 use tracer_common::{Hook, dns::Key, each::step};
 use tracer_model::{
-    each::{Call, Head, Line, of_event::{is_about, rules_for}},
+    each::{
+        Call, Head, Line,
+        of_event::{is_about, rules_for},
+    },
     event::{Details, DropReason, Event},
     hook::State,
     owner::Owner,
 };
 
 use super::{
-    parts::Parts,
     connections::Connections,
     ends::{self, Ends},
     follower::{Follower, time_of_day},
+    parts::Parts,
     pods::Pods,
 };
 use crate::{

@@ -7,7 +7,10 @@ use std::{
 
 use tracer_model::{
     change::{Action, Object},
-    each::{Call, End, Head, Line, PodStep, Step, of_event::{is_about, rules_for}},
+    each::{
+        Call, End, Head, Line, PodStep, Step,
+        of_event::{is_about, rules_for},
+    },
     flow::Side,
     observation::Observation,
     snapshot::Snapshot,
