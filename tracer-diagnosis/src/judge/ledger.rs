@@ -13,7 +13,7 @@ mod sources;
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::mem::{discriminant, take};
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::net::{Ipv4Addr, SocketAddr};
 
 use tracer_common::{Hook, tcp::Outcome};
 use tracer_model::{

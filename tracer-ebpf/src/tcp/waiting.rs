@@ -71,6 +71,9 @@ pub fn look_at_others(mut round: u64) {
             0,
         )
     };
+    // Otherwise LLVM merges this call with that in `silence`, and Linux 6.1 refuses one call for two maps.
+    // SAFETY: it has no instruction.
+    unsafe { core::arch::asm!("", options(nostack)) };
 }
 
 /// Looks at the attempt of one socket.
