@@ -9,7 +9,7 @@ pub const MAX_BYTES: usize = 7900;
 /// The most that the fields beside the lists may take, unless the lists are empty.
 const HEAD_BYTES: usize = 2400;
 /// The most that one item may take.
-const ITEM_BYTES: usize = 4500;
+const ITEM_BYTES: usize = 4700;
 /// Steps of shortening: the items of each array, and the characters of each string.
 const STEPS: [(usize, usize); 6] = [
     (usize::MAX, usize::MAX),

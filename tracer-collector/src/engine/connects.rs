@@ -159,6 +159,9 @@ mod tests {
         let scan = (10..100).map(|port| refused("a/scanner", port));
         let kept = most_important(scan.chain([refused("b/cart", 1)]).collect(), 3);
         let counts = kept.iter().map(|of| (of.called.port(), of.all_failed()));
-        assert_eq!(Vec::from_iter(counts), [(10, 1), (1, 1), (11, 1), (0, 88)]);
+        assert_eq!(
+            counts.collect::<Vec<_>>(),
+            [(10, 1), (1, 1), (11, 1), (0, 88)]
+        );
     }
 }

@@ -10,6 +10,7 @@ use super::symptom::{Symptom, What};
 use crate::evidence::traffic::errors::{self, Problem};
 use crate::evidence::{Evidence, Failure, counters::Counters};
 use crate::thresholds::{SMALL_SHARE, ratio};
+use crate::words::parse_time;
 
 /// The calls between two ends in the window.
 #[derive(Clone, Copy, Debug)]
@@ -74,11 +75,14 @@ fn is_broken_answer(event: &Failure, counters: &Counters) -> bool {
     event.dialogue.is_open() && event.dialogue.halfway || has_begun && event.time > counters.now
 }
 
-/// True for a call that its flow lacks: it is outside the flow's period, its connection had ended well before the request, or it has
-/// failed between two requests.
+/// True for a call that its flow lacks: it is outside the flow's period, it began before the agent did, its connection had ended well
+/// before the request, or it has failed between two requests.
 fn is_uncounted(event: &Failure, counters: &Counters) -> bool {
     let surely_covered = 0.0..counters.snapshot.window_seconds * (1.0 - 1.0 / f64::from(STEPS));
-    !surely_covered.contains(&counters.age(event.time))
+    let age = counters.age(event.time);
+    let watched = parse_time(counters.snapshot.watched_since()).map(|since| counters.age(since));
+    !surely_covered.contains(&age)
+        || watched.is_some_and(|watched| age + event.waited.unwrap_or_default() > watched)
         || event
             .dialogue
             .ending

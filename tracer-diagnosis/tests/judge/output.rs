@@ -333,7 +333,7 @@ fn a_server_is_not_sick_because_of_a_drop_on_the_way() {
 fn a_verdict_with_a_fault_leads_to_the_manual() {
     use tracer_diagnosis::{judge, recordings, render::text::manual};
     for (recording, last) in [
-        ("fine", ""),
+        ("fine", "\ncalls: tracer calls\n"),
         ("deleted-pod", "\nmore: tracer explain deleted-pod\n"),
     ] {
         let (snapshot, failures) = recordings::load(recording);

@@ -274,7 +274,7 @@ fn the_usual_text_has_the_deciding_evidence() {
             &[
                 "20 closed by the server before an answer",
                 "http2",
-                "24 or 33 B",
+                "33 B from the client",
                 "0 B back",
             ],
         ),
