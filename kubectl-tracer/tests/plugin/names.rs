@@ -427,7 +427,7 @@ fn impossible_questions_are_refused() {
         ("why -o name", 2, "text, wide, json, yaml or markdown"),
         ("version -o wide", 2, "wide is for why"),
         ("why --from a", 1, "cannot read a"),
-        ("events --from a", 2, "--from is for why and top"),
+        ("events --from a", 2, "--from is for why, calls and top"),
         ("why --from=a --since 1h", 2, "cannot be combined"),
         ("why svc/gone", 1, "cannot get the Service gone"),
         ("why deploy/gone", 1, "cannot get the deployment gone"),
