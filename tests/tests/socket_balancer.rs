@@ -128,7 +128,7 @@ fn the_programs_are_attached_only_while_a_balancer_is_and_follow_its_restart() {
             drop(balancer);
             expect_attached(false);
         }
-        case.expect(cart, &[REFUSED_AT_SOCKET, "10 of 16"]);
+        case.expect(cart, &[REFUSED_AT_SOCKET, "10 of 10"]);
     });
 }
 

@@ -160,10 +160,11 @@ fn has_calls(cluster: &Cluster, question: &Question, ledger: &Ledger) -> Option<
         let mut counted = evidence.counters.snapshot.datagrams.iter().flatten();
         counted.any(|of| scope.has_datagrams(of))
             || is_caller
-                && evidence
-                    .events
-                    .iter()
-                    .any(|of| of.is_udp && scope.has_pod(&of.pod))
+                && evidence.events.iter().any(|of| {
+                    of.is_udp
+                        && scope.has_pod(&of.pod)
+                        && !(of.is_pod_replaced && scope.is_one_pod())
+                })
     });
     Some(has_connections || has_lookups || has_failures || has_datagrams)
 }

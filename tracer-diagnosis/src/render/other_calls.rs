@@ -23,6 +23,7 @@ pub(super) fn notes(cluster: &Cluster) -> Vec<String> {
     let connects = snapshots().flat_map(|all| all.connects_by_server.iter().flatten());
     let waiting: Vec<_> = connects
         .filter(|of| of.waiting > 0 && is_caller(&of.pod))
+        .filter(|of| !(of.pod_replaced && scope.is_one_pod()))
         .collect();
     let servers: BTreeSet<String> = waiting.iter().map(|of| of.called.to_string()).collect();
     let connects = (!waiting.is_empty()).then(|| {
@@ -44,7 +45,8 @@ pub(super) fn notes(cluster: &Cluster) -> Vec<String> {
     let datagrams: Vec<_> = datagrams.filter(|of| scope.has_datagrams(of)).collect();
     let events = cluster.nodes.iter().flat_map(|node| &node.evidence.events);
     let dropped = events
-        .filter(|of| of.kind == Kind::Drop && of.is_udp && !of.is_request() && is_caller(&of.pod));
+        .filter(|of| of.kind == Kind::Drop && of.is_udp && !of.is_request() && is_caller(&of.pod))
+        .filter(|of| !(of.is_pod_replaced && scope.is_one_pod()));
     let (dropped, errors) = (
         sum(dropped.map(|of| of.count)),
         sum(datagrams.iter().flat_map(|of| of.errors.values().copied())),

@@ -182,9 +182,11 @@ impl Scope {
         first.filter(|_| self.services.is_empty())
     }
 
-    /// True if these datagrams are the subject's. A Service has only those that its pods serve.
+    /// True if these datagrams are the subject's. A Service has only those that its pods serve, and a pod has none of
+    /// an earlier pod with its name.
     pub fn has_datagrams(&self, datagrams: &Datagrams) -> bool {
         match datagrams.side {
+            _ if datagrams.pod_replaced && self.is_one_pod() => false,
             Side::Client => self.has_pod(&datagrams.pod) && self.service().is_none(),
             Side::Server => self.has_port(&datagrams.pod, datagrams.port),
         }
