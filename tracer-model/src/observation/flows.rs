@@ -120,7 +120,8 @@ pub(super) fn shorten(snapshot: &mut Snapshot, scope: &Scope, most: usize) {
     let mut sums: Vec<Flow> = sums.collect();
     sums.sort_by_cached_key(rank);
     flows.extend(sums);
-    snapshot.flows_omitted =
-        (snapshot.flows_omitted).saturating_add(flows.len().saturating_sub(most) as u64);
+    let inside_pods = rest.iter().filter(|of| of.is_inside_pod()).count();
+    let omitted = inside_pods + flows.len().saturating_sub(most);
+    snapshot.flows_omitted = snapshot.flows_omitted.saturating_add(omitted as u64);
     flows.truncate(most);
 }

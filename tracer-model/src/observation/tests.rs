@@ -189,6 +189,19 @@ fn flows_of_the_subject_stay_and_the_others_keep_their_sum() {
     }
 }
 
+#[test]
+fn flows_inside_a_pod_that_do_not_fit_are_counted_as_omitted() {
+    let mut snapshot = of_busy_node("pod=shop/cart", LIMIT).snapshot;
+    let mut flow = snapshot.flows.unwrap().swap_remove(0);
+    flow.address = [127, 0, 0, 1].into();
+    snapshot.flows = Some(vec![flow; 10]);
+    flows::shorten(&mut snapshot, &Scope::default(), 8);
+    assert_eq!(
+        (snapshot.flows.unwrap().len(), snapshot.flows_omitted),
+        (6, 4)
+    );
+}
+
 /// The observation of a node on which 250 pods have one UDP peer and one DNS server each, and `shop/stats` has 1,000 clients.
 fn of_node_with_datagrams(subject: &str, limit: usize) -> Snapshot {
     let row = |pod: &str, peer: u32| {
