@@ -12,7 +12,7 @@ use crate::{
     subject::is_name,
 };
 
-/// A pod may run for minutes after it was told to stop, and its failures then stay in the window.
+/// A pod may run for minutes after its deletion began, and its failures then stay in the window.
 const RECENT: Duration = Duration::from_mins(10);
 
 /// The latest first. Empty if the user may not list Events.

@@ -12,7 +12,7 @@ use crate::{
     subject::Kind,
 };
 
-/// Most workloads of a Service whose deleted pods count.
+/// A Service includes the deleted pods of at most this many workloads.
 const MOST_WORKLOADS: usize = 8;
 
 /// The Services that select any of these pods.

@@ -22,7 +22,7 @@ use crate::{
     pods::kubernetes::{Held, Holder, Name},
 };
 
-/// Most addresses whose looked-up name is remembered.
+/// The looked-up name is remembered for at most this many addresses.
 const MOST_NAMES: usize = 8_192;
 
 #[derive(Default)]
