@@ -201,3 +201,27 @@ fn the_dns_log_of_openshift_is_in_its_own_namespace() {
     let findings = json!(tracer_diagnosis::judge(&snapshot, &events, None).findings).to_string();
     assert!(findings.contains("logs -n openshift-dns"), "{findings}");
 }
+
+#[test]
+fn without_the_clusters_domain_an_unusual_one_is_only_likely_wrong() {
+    use tracer_diagnosis::causes::explanation::Certainty;
+    let (mut snapshot, events) = recordings::load("cluster-names");
+    let names = &mut snapshot.node_facts.names.missing;
+    names.retain(|of| of.domain.is_some());
+    (
+        names[0].domain,
+        names[0].has_cluster_search,
+        names[0].has_unusual_domain,
+    ) = (None, None, true);
+    let finding = &tracer_diagnosis::judge(&snapshot, &events, None).findings[0];
+    assert_eq!(
+        (finding.cause, finding.certainty),
+        ("wrong-cluster-domain", Certainty::Inferred)
+    );
+    assert!(
+        finding
+            .sentence
+            .contains("most clusters have the domain cluster.local"),
+        "{finding:#?}"
+    );
+}

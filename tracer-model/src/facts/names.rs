@@ -181,6 +181,9 @@ pub struct MissingName {
     pub is_cluster_dns: Option<bool>,
     /// The cluster's domain, if the name or the search list has another.
     pub domain: Option<String>,
+    /// True if the name has another domain than `cluster.local`, and the cluster's is not known.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub has_unusual_domain: bool,
     /// What the API server knows of a Service with that name. `None` if it was not asked.
     pub found: Option<FoundService>,
     /// The whole name of that Service.

@@ -380,6 +380,8 @@ impl Missing {
             .domain
             .as_deref()
             .or(searched_in.filter(|_| meant.service.is_some()));
+        let is_other_domain =
+            used.is_some_and(|used| used != domain && !domains.iter().any(|listed| listed == used));
         MissingName {
             pod: owner.to_string(),
             qname: miss.name.to_string(),
@@ -401,13 +403,8 @@ impl Missing {
             in_hosts_file: conf.is_some_and(|conf| conf.hosts.contains(&miss.name.to_string())),
             host_network: is_in_cluster && look.host_netns == Some(miss.head.netns),
             is_cluster_dns: look.servers.is_cluster_dns(server),
-            domain: known
-                .filter(|known| {
-                    used.is_some_and(|used| {
-                        used != *known && !domains.iter().any(|listed| listed == used)
-                    })
-                })
-                .map(str::to_owned),
+            domain: known.filter(|_| is_other_domain).map(str::to_owned),
+            has_unusual_domain: known.is_none() && is_other_domain,
             found,
             suggestion: suggestion.flatten(),
             ..MissingName::default()

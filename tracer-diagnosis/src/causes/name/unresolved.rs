@@ -237,7 +237,8 @@ fn of_fact<'a>(
         rule: Some(Rule::NameUnresolved),
         ..Explanation::observed(Reason::IDS[reason as usize], Hop::Name, blame, describe)
     };
-    Some((symptom, explanation.of([object])))
+    let is_guess = reason == Reason::WrongDomain && fact.domain.is_none();
+    Some((symptom, explanation.of([object]).inferred_if(is_guess)))
 }
 
 fn reason(fact: &MissingName, last: std::time::SystemTime) -> Reason {
@@ -275,6 +276,7 @@ fn reason(fact: &MissingName, last: std::time::SystemTime) -> Reason {
         {
             Reason::WrongDomain
         }
+        _ if fact.has_unusual_domain && exists => Reason::WrongDomain,
         Some(Relation::OtherNamespace) => Reason::OtherNamespace,
         Some(Relation::Similar) => Reason::Misspelled,
         _ if exists && fact.form == NameForm::Malformed => Reason::Misspelled,

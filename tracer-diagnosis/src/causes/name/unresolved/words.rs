@@ -107,6 +107,9 @@ pub(super) fn describe(case: &Case, reason: Reason, fact: &MissingName) -> Descr
         Reason::NotFound | Reason::ManyNames => {
             Some("whether the application needs an address: if not, add the name to --ignore-name")
         }
+        Reason::WrongDomain if fact.domain.is_none() => {
+            Some("this cluster's domain: the pod's resolv.conf could not be read")
+        }
         Reason::UnknownToDns => Some(
             "why the DNS server lacks it: it may not reach the API server, or serve another domain",
         ),
@@ -368,8 +371,11 @@ impl Words<'_> {
             Reason::WrongDomain => (
                 format!("{asks} for a Service in the wrong cluster domain"),
                 format!(
-                    "{name} {does} not exist (NXDOMAIN), and this cluster's domain is {}{}",
-                    fact.domain.as_deref().unwrap_or_default(),
+                    "{name} {does} not exist (NXDOMAIN), and {}{}",
+                    fact.domain.as_ref().map_or_else(
+                        || "most clusters have the domain cluster.local".to_owned(),
+                        |domain| format!("this cluster's domain is {domain}")
+                    ),
                     if fact.form == NameForm::Short {
                         format!(
                             ". The pod's search list has another{}",
