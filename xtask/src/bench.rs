@@ -161,15 +161,7 @@ pub fn run(subject: Option<Subject>, output: Output) -> Result<()> {
         cargo
             .envs(binary.iter().map(|binary| ("TRACER_BIN", binary)))
             .envs(part.map(|part| ("TRACER_BENCH_PART", part)))
-            .args([
-                "bench",
-                build::SHIPPED,
-                "--quiet",
-                "--package",
-                package,
-                "--bench",
-                bench,
-            ])
+            .args(["bench", "--quiet", "--package", package, "--bench", bench])
             .args(["--", &format!("--output={output}")]);
         let mut name = bench;
         if matches!(subject, Subject::Nginx) {

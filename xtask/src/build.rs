@@ -14,8 +14,6 @@ use crate::{arch::Arch, ebpf, setup::cross, sh};
 
 /// The profile for a first look.
 const QUICK: &str = "quick";
-/// Makes cargo optimize the profiles `release` and `bench` fully. Cargo must run in the repository's root.
-pub const SHIPPED: &str = "--config=.cargo/shipped.toml";
 /// The package and the binary of the kubectl plugin.
 pub const PLUGIN: &str = "kubectl-tracer";
 /// The binary with the cluster's tests.
@@ -178,7 +176,6 @@ fn build_binary(arch: Arch, profile: &str, binary: &Path) -> Result<()> {
     cross::ensure(arch)?;
     let mut cargo = cross::cargo("rustc", arch);
     cargo.args([
-        SHIPPED,
         "--package",
         "tracer",
         "--bin",
@@ -212,22 +209,4 @@ pub fn binary(arch: Arch) -> PathBuf {
 /// The one that the tests run.
 pub fn tested_binary(arch: Arch) -> PathBuf {
     cross::folder(arch).join("debug/tracer")
-}
-
-#[cfg(test)]
-mod tests {
-    use toml::Table;
-
-    #[test]
-    fn releases_replace_each_optimization_level_of_cargo_install() {
-        let [install, shipped] = [
-            include_str!("../../Cargo.toml"),
-            include_str!("../../.cargo/shipped.toml"),
-        ]
-        .map(|text| text.parse::<Table>().unwrap()["profile"]["release"]["package"].clone());
-        for name in install.as_table().unwrap().keys() {
-            let level = shipped.get(name).and_then(|entry| entry.get("opt-level"));
-            assert!(level.is_some(), "shipped.toml has no opt-level for {name}");
-        }
-    }
 }

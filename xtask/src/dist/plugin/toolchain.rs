@@ -6,7 +6,7 @@ use anyhow::{Context as _, Result};
 
 use super::platform::{Os, Platform};
 use crate::{
-    build::{PLUGIN, SHIPPED},
+    build::PLUGIN,
     disk,
     dist::{
         glibc,
@@ -73,7 +73,6 @@ impl Toolchain {
         let Self { platform, zig, .. } = self;
         let arguments = [
             "--locked",
-            SHIPPED,
             "--package",
             PLUGIN,
             "--bin",
