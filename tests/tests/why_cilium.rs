@@ -80,7 +80,7 @@ fn without_its_drop_events_the_reason_is_said_to_be_unknown() {
 }
 
 #[test]
-fn a_dns_proxy_that_refuses_or_is_down_is_distinguished_from_a_server_and_a_rule() {
+fn a_dns_proxy_is_blamed_for_its_refusals_but_not_for_a_server_or_any_drop() {
     replay_over(
         V4,
         ["cart", "web", "shop", "pay", "dns"],
@@ -105,7 +105,8 @@ fn a_dns_proxy_that_refuses_or_is_down_is_distinguished_from_a_server_and_a_rule
             }
             case.expect(web, &[DNS_PROXY, &failed(6)]);
             case.expect(shop, &[DNS_ERROR, &failed(6)]);
-            case.expect(cart, &["[dns-proxy-down]", &failed(6)]);
+            // Nothing shows that an agent of Cilium is down, so the redirect may be that of another program.
+            case.expect(cart, &[FIREWALL, &failed(6)]);
             case.expect(pay, &[FIREWALL, &failed(6)]);
         },
     );

@@ -3,8 +3,6 @@
 use tracer_model::{data_path::Plugin, owner::OwnerRef};
 
 use crate::causes::prelude::*;
-use crate::thresholds::PLUGIN_RESTARTS;
-use crate::words::{seconds_between, span};
 
 const ID: &str = "plugin-probe";
 pub const CAUSE: Cause = Cause {
@@ -27,23 +25,25 @@ fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanat
     let is_of_node = |event: &Failure| {
         Some(event.netns) == evidence.counters.snapshot.netns
             || !OwnerRef::of(&event.pod).is_pod() && event.owner().is_none()
-            || AGENTS.iter().any(|name| event.pod.contains(name))
+            || symptom.is_server_end && AGENTS.iter().any(|name| event.pod.contains(name))
     };
     let is_probe = port == Some(PORT)
         && evidence.data_path().is(Plugin::Cilium)
         && symptom.service().is_none()
-        && symptom.mostly(is_of_node)
-        && seconds_between(symptom.first()?, symptom.last()?) < PLUGIN_RESTARTS;
-    let describe = |case: &Case| Description {
+        && symptom.mostly(is_of_node);
+    let describe = |case: &Case| {
+        Description {
         headline: format!(
             "Cilium's own health probes {}",
             case.tense("fail", "failed")
         ),
-        why: format!(
-            "they do while one of its agents restarts, and no pod needs them. This becomes a failure if it lasts more than {}",
-            span(PLUGIN_RESTARTS)
+        why: "they do while one of its agents restarts, and no pod needs them".into(),
+        unknown: Some(
+            "whether an agent restarts: if this lasts, `cilium-health status` shows which node is not reached"
+                .into(),
         ),
         ..Description::default()
+    }
     };
     is_probe.then(|| Explanation::observed(ID, None, Blame::Harmless, describe))
 }

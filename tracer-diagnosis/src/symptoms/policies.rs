@@ -41,7 +41,7 @@ impl<'a> Symptom<'a> {
         kinds.find(|of| !of.is_empty()).unwrap_or_default()
     }
 
-    /// The ends of the calls whose policies may have stopped them. A node enforces only the policies of its own pods.
+    /// The ends at which a policy may have stopped the calls. A node enforces only the policies of its own pods.
     pub fn policy_calls(&self) -> Vec<PolicyCall> {
         let (call, client, server) = match (&self.dropped, self.packet(), self.events.last()) {
             (Some(dropped), Some(packet), _)

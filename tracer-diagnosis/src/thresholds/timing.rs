@@ -55,5 +55,5 @@ pub const NOT_READY_LAGS: f64 = 60.0;
 pub const STALE_COUNTERS: f64 = 10.0;
 /// Seconds in which every network plugin enforces a changed policy.
 pub const POLICY_ENFORCED: f64 = 30.0;
-/// Seconds for which a restart of Cilium lets its own probes fail. They come once a minute.
-pub const PLUGIN_RESTARTS: f64 = 180.0;
+/// Seconds after the start of Cilium's agent in which its DNS proxy may not listen yet. It first reads the cluster's objects.
+pub const DNS_PROXY_STARTS: f64 = 60.0;

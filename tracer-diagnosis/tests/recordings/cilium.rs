@@ -1,7 +1,10 @@
 //! Recordings from beside a real Cilium 1.20.0-dev. Each scene's own policies and faults are the truth.
 
 use tracer_diagnosis::Answers;
-use tracer_model::directory::{Policy, PolicyEffect};
+use tracer_model::{
+    directory::{Policy, PolicyEffect},
+    facts::DaemonState,
+};
 
 use crate::{busy::words, calls::case};
 
@@ -90,6 +93,34 @@ fn a_drop_that_no_policy_makes_has_its_own_cause() {
     ] {
         expect(case(name), &[has], &["[network-policy", "default-deny"]);
     }
+}
+
+#[test]
+fn the_dns_proxy_is_blamed_after_a_restart_of_the_agent_but_not_beside_an_old_one() {
+    let running_for = |seconds| {
+        let mut answers = case("dns-proxy-down").clone();
+        for node in &mut answers.observations {
+            let snapshot = &mut node.observation.snapshot;
+            let start = humantime::parse_rfc3339(&snapshot.time).unwrap()
+                - std::time::Duration::from_secs(seconds);
+            for daemon in snapshot
+                .node_facts
+                .daemons
+                .iter_mut()
+                .filter(|of| of.program == "cilium-agent")
+            {
+                daemon.state = DaemonState::Running;
+                daemon.since = Some(humantime::format_rfc3339(start).to_string());
+            }
+        }
+        answers
+    };
+    expect(
+        &running_for(5),
+        &["[dns-proxy-down]", "(likely", "cilium-agent started at"],
+        &[],
+    );
+    expect(&running_for(600), &["[firewall-rule]"], &["DNS proxy"]);
 }
 
 #[test]

@@ -264,3 +264,30 @@ fn a_backend_without_a_link_is_neither_a_wrong_route_nor_a_wrong_mtu() {
             .all(|of| of["cause"] != "large-packets-lost")
     );
 }
+
+#[test]
+fn closed_requests_are_not_excused_as_an_exit_if_no_process_exits() {
+    let mut answers = crate::calls::case("jobs-close-before-exit").clone();
+    let exits = |answers: &tracer_diagnosis::Answers| {
+        let findings = answers.verdict().unwrap().findings;
+        findings
+            .iter()
+            .filter(|of| of.cause == "client-exit")
+            .count()
+    };
+    let job = "real-programs-raise-no-alarm/job-1-1-t655d";
+    answers.scope = [tracer_model::question::Subject::Pod(job.into())]
+        .into_iter()
+        .collect();
+    assert_eq!(exits(&answers), 3);
+    for event in answers
+        .observations
+        .iter_mut()
+        .flat_map(|of| &mut of.observation.events)
+    {
+        if let tracer_model::event::Details::ConnectFailure(call) = &mut event.details {
+            call.circumstances.exited = false;
+        }
+    }
+    assert_eq!(exits(&answers), 0);
+}

@@ -87,7 +87,7 @@ impl CiliumDrop {
         matches!(self.reason, Self::NOT_ALLOWED | Self::DENIED)
     }
 
-    /// True if the end whose policies did not decide is a pod. Other identities are reserved, or belong to addresses.
+    /// True if the peer of the pod that the policy selects is a pod too. Other identities are reserved, or belong to addresses.
     pub const fn is_peer_a_pod(self) -> bool {
         let identity = if self.ingress {
             self.source_identity

@@ -14,13 +14,16 @@ pub const DAEMONS: [&str; 8] = [
     "ovn-controller",
 ];
 
-/// One of them, on a node whose kubelet is a process of its own. In k3s, all are one process.
+/// One of them.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Daemon {
     /// One of [`DAEMONS`].
     pub program: String,
     /// What became of its process.
     pub state: DaemonState,
+    /// When the running process started, RFC 3339, UTC. Older agents did not write it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub since: Option<String>,
 }
 
 /// What became of a daemon's process.
@@ -31,7 +34,8 @@ pub enum DaemonState {
     Stopped,
     /// The agent has seen it, and it is gone.
     Ended,
-    /// The agent has never seen it. Only kube-proxy is reported so.
+    /// The agent has never seen it. Only kube-proxy is reported so, and only if the kubelet is a process of its own. In k3s,
+    /// both are one process.
     Absent,
     /// It runs.
     #[serde(other)]

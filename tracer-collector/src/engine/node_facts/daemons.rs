@@ -7,7 +7,13 @@ use std::{
     time::{Duration, Instant},
 };
 
+use rustix::{
+    param::clock_ticks_per_second,
+    time::{ClockId, clock_gettime},
+};
 use tracer_model::facts::{DAEMONS, Daemon, DaemonState};
+
+use super::kept::stamp_before;
 
 /// Time between two searches, each of which reads a file of every process. `CALM` applies normally, `FAILING` while
 /// something fails and a daemon has ended.
@@ -19,6 +25,8 @@ const KUBELET: &str = "kubelet";
 pub struct Daemons {
     /// The `/proc` folder of each daemon's process. `None` if the process has ended.
     processes: BTreeMap<&'static str, Option<PathBuf>>,
+    /// When each process started.
+    starts: BTreeMap<&'static str, Option<String>>,
     /// When the processes were last searched, and whether something failed then.
     searched: Option<(Instant, bool)>,
     facts: Vec<Daemon>,
@@ -40,17 +48,20 @@ impl Daemons {
         }
         self.facts.clear();
         // Without a kubelet, the node's processes may be hidden, or kube-proxy may be a part of another program.
-        if is_failing && self.processes.contains_key(KUBELET) {
+        let sees_all = self.processes.contains_key(KUBELET);
+        if is_failing {
             self.facts.extend(DAEMONS.into_iter().filter_map(|name| {
                 let state = match self.processes.get(name) {
                     Some(Some(folder)) => state(name, folder),
                     Some(None) => DaemonState::Ended,
-                    None if name == DAEMONS[0] => DaemonState::Absent,
+                    None if name == DAEMONS[0] && sees_all => DaemonState::Absent,
                     None => return None,
                 };
                 Some(Daemon {
                     program: name.to_owned(),
                     state,
+                    since: (self.starts.get(name).cloned().flatten())
+                        .filter(|_| state == DaemonState::Running),
                 })
             }));
         }
@@ -88,7 +99,21 @@ impl Daemons {
                     .get_or_insert(folder);
             }
         }
+        self.starts = (self.processes.iter())
+            .map(|(name, folder)| (*name, folder.as_deref().and_then(age).map(stamp_before)))
+            .collect();
     }
+}
+
+/// The time since a process started.
+fn age(folder: &Path) -> Option<Duration> {
+    let stat = fs::read_to_string(folder.join("stat")).ok()?;
+    // Field 22 in proc_pid_stat(5). Field 3 is the first after the name.
+    let ticks: u64 = stat.rsplit_once(") ")?.1.split(' ').nth(19)?.parse().ok()?;
+    let started = Duration::from_millis(ticks * 1000 / clock_ticks_per_second());
+    Duration::try_from(clock_gettime(ClockId::Boottime))
+        .ok()?
+        .checked_sub(started)
 }
 
 fn state(name: &str, folder: &Path) -> DaemonState {
@@ -106,6 +131,18 @@ mod tests {
     use DaemonState::{Absent, Ended, Running, Stopped};
 
     use super::*;
+
+    #[test]
+    fn a_new_process_is_no_older_than_its_start() {
+        let before = Instant::now();
+        let mut child = std::process::Command::new("true").spawn().unwrap();
+        let age = age(&Path::new("/proc").join(child.id().to_string())).unwrap();
+        assert!(
+            age < before.elapsed() + Duration::from_millis(20),
+            "{age:?}"
+        );
+        child.wait().unwrap();
+    }
 
     #[test]
     fn kube_proxy_is_followed_in_a_mock_of_proc() {

@@ -1,11 +1,15 @@
 //! Cilium sends a pod's queries to its DNS proxy if a policy has a `dns` rule. The proxy is a part of Cilium's agent.
 
-use tracer_model::{data_path::Plugin, facts::Daemon};
+use tracer_model::{
+    data_path::Plugin,
+    facts::{Daemon, DaemonState},
+};
 
 use crate::causes::node::firewall::rules;
 use crate::causes::prelude::*;
 use crate::causes::states::daemons;
-use crate::words::argument;
+use crate::thresholds::DNS_PROXY_STARTS;
+use crate::words::{argument, moment, parse_time, seconds_between};
 
 const ID: &str = "dns-proxy-down";
 pub const CAUSE: Cause = Cause {
@@ -24,24 +28,30 @@ fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanat
             .is_none_or(|of| of.dropped_by_end().is_none())
         && rules(evidence, symptom).is_empty();
     is_at_redirect.then_some(())?;
-    let down = daemons::failed_plugins(evidence).find(|of| of.program == "cilium-agent");
+    let agent = (evidence.facts().daemons.iter()).find(|of| of.program == "cilium-agent")?;
+    let is_down = agent.state != DaemonState::Running;
+    if !is_down {
+        let (started, last) = (parse_time(agent.since.as_deref()?)?, symptom.last()?);
+        (seconds_between(started, last) < DNS_PROXY_STARTS).then_some(())?;
+    }
     let explanation = Explanation::observed(ID, Hop::ClientNode, Blame::Node, move |case| {
-        describe(case, down)
+        describe(case, agent)
     });
     Some(
         explanation
-            .inferred_if(down.is_none())
+            .inferred_if(!is_down)
             .builds_on(&["firewall-rule"])
-            .lacking_facts(down.is_none()),
+            .lacking_facts(!is_down),
     )
 }
 
-fn describe(case: &Case, down: Option<&Daemon>) -> Description {
-    let node = &case.evidence.counters.snapshot.node;
+fn describe(case: &Case, agent: &Daemon) -> Description {
+    let snapshot = case.evidence.counters.snapshot;
+    let node = &snapshot.node;
     let selector = argument(&format!("spec.nodeName={node}"));
-    let state = down.map_or_else(
-        || "no firewall rule was found that drops them".to_owned(),
-        |agent| daemons::words(agent, node),
+    let state = agent.since.as_ref().map_or_else(
+        || daemons::words(agent, node),
+        |since| format!("cilium-agent started at {}", moment(since, &snapshot.time)),
     );
     Description {
         headline: format!(
@@ -54,9 +64,6 @@ fn describe(case: &Case, down: Option<&Daemon>) -> Description {
              fail while that restarts",
             case.tense("drops", "dropped")
         ),
-        unknown: down
-            .is_none()
-            .then(|| "whether the agent was down then: compare the start of its pod".into()),
         commands: vec![Command::kubectl(&format!(
             "get pods -A -l k8s-app=cilium --field-selector {selector}"
         ))],

@@ -55,7 +55,7 @@ fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanat
     Some(Explanation::observed(ID, hop, blame, describe).of(objects))
 }
 
-/// The policies, or else the ends whose policies they are.
+/// The policies, or else the pods that they select.
 fn objects<'a>(decision: &Decision<'a>, symptom: &Symptom<'a>) -> Vec<Object<'a>> {
     let named: Vec<Object> = decision.names().map(Object::Name).collect();
     if !named.is_empty() {

@@ -53,6 +53,7 @@ fn kube_proxy_is_not_missed_on_a_node_that_does_without_it() {
     let daemon = |program: &str, state| Daemon {
         program: program.into(),
         state,
+        since: None,
     };
     let with_cilium = vec![
         daemon("kube-proxy", DaemonState::Absent),
@@ -74,6 +75,7 @@ fn a_network_plugin_that_has_ended_is_shown() {
     let mut answers = load("kube-proxy-ended");
     let facts = &mut answers.observations[0].observation.snapshot.node_facts;
     facts.daemons.push(Daemon {
+        since: None,
         program: "flanneld".into(),
         state: DaemonState::Ended,
     });

@@ -24,7 +24,7 @@ pub struct Decision<'a> {
     pub is_deny: bool,
     /// True if they are only candidates.
     pub is_likely: bool,
-    /// The end whose policies they are, if they were read.
+    /// The pod that they select, if they were read.
     pub check: Option<&'a PolicyCheck>,
 }
 
