@@ -258,6 +258,7 @@ fn of_trace<'a>(symptom: &Symptom<'a>, present: &Explanation<'a>) -> Option<Expl
         Blame::Warning => Blame::Warning,
         // That the node drops them was observed before.
         blame if present.id == KERNEL_DROP && id == ON_NODE => blame,
+        _ if id == ON_NODE && place.end == End::Misrouted => Blame::Node,
         _ if is_here => Blame::Involved,
         _ => Blame::Elsewhere,
     };

@@ -45,8 +45,8 @@ pub fn verdict(
     let but = unread.as_ref().map_or_else(String::new, |of| {
         format!("; answers that tracer could not read ({of}) may be errors")
     });
-    let all_clear =
-        (health == Health::Fine).then(|| sentence(&(all_clear(cluster, question) + &but)));
+    let all_clear = (health == Health::Fine)
+        .then(|| sentence(&(all_clear(cluster, question, judgement) + &but)));
     let proof = all_clear
         .as_ref()
         .and_then(|_| proof::of(judgement, &context));
@@ -257,7 +257,7 @@ fn of_unknown_pods(cluster: &Cluster) -> Option<String> {
     })
 }
 
-fn all_clear(cluster: &Cluster, question: &Question) -> String {
+fn all_clear(cluster: &Cluster, question: &Question, judgement: &Judgement) -> String {
     if let Some(home) = question.home {
         if unknown_pods(cluster, home).next().is_some() {
             return blind_spots::PARTLY_BLIND.into();
@@ -269,6 +269,10 @@ fn all_clear(cluster: &Cluster, question: &Question) -> String {
         .asked
         .map_or(0, |of| of.unanswered.len() + of.left_out.len())
     {
+        // Calls that never arrive may need action.
+        0 if judgement.watched.calls_seen == Some(false) => {
+            format!("no failure was seen on {nodes}")
+        }
         0 => format!("nothing needs action on {nodes}"),
         missing => {
             format!(

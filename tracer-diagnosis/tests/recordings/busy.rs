@@ -234,3 +234,12 @@ fn clients_that_ask_other_names_do_not_show_that_only_some_clients_fail() {
     let words = words(case("one-name-fails-for-all"));
     assert!(!words.contains("some clients"), "{words}");
 }
+
+#[test]
+fn a_service_that_gets_no_calls_is_not_said_to_need_no_action() {
+    let words = words(case("webhook-port-walled"));
+    assert!(
+        words.contains("No failure was seen on 3 nodes") && words.contains("may reach port 8443"),
+        "{words}"
+    );
+}
